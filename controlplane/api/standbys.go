@@ -23,6 +23,7 @@ type primary interface {
 	DescribeSite(status *control.Status, now time.Time)
 	ReadOnly(ctx context.Context) (control.ReadOnlyStatus, error)
 	SetReadOnly(ctx context.Context, newSite string) (control.ReadOnlyStatus, error)
+	HandOver(ctx context.Context, r control.HandoverRequest) (control.ReadOnlyStatus, error)
 	LiftReadOnly(ctx context.Context) error
 }
 
@@ -81,7 +82,13 @@ func (a *API) registerReadOnly(p primary) {
 		return respond(p.SetReadOnly(ctx, in.Body.NewSite))
 	})
 	serve(a, route{
-		id: "lift-read-only", method: http.MethodDelete, path: path, tag: tag, summary: "Accept changes again",
+		id: "hand-over", method: http.MethodPut, path: control.HandoverPath, tag: tag,
+		summary: "Make the node or cluster read-only, and record the standby that takes over. A second standby is refused.",
+	}, func(ctx context.Context, in *payload[control.HandoverRequest]) (*payload[control.ReadOnlyStatus], error) {
+		return respond(p.HandOver(ctx, in.Body))
+	})
+	serve(a, route{
+		id: "lift-read-only", method: http.MethodDelete, path: path, tag: tag, summary: "Accept changes again, and end any handover",
 	}, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		return nil, p.LiftReadOnly(ctx)
 	})

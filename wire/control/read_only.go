@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
@@ -26,6 +28,8 @@ type ReadOnly struct {
 	Version uint64    `json:"version,omitempty" doc:"The catalog version that began the mode. It differs if the mode was lifted in between"`
 	Since   time.Time `json:"since,omitzero"`
 	NewSite string    `json:"new_site,omitempty" doc:"Where clients should write instead"`
+
+	Handover Handover `json:"handover,omitzero" doc:"Absent unless a planned switch has chosen a standby"`
 }
 
 // Refusal returns the error for a change, or nil if there is no order.
@@ -42,6 +46,20 @@ func (r ReadOnly) Refusal() *code.Error {
 // ReadOnlyRequest is the request body that begins the read-only mode.
 type ReadOnlyRequest struct {
 	NewSite string `json:"new_site,omitempty" maxLength:"300" doc:"Text for refusals, such as an address. If omitted, an earlier one stays"`
+}
+
+// maxNewSite is the greatest length of a new site, in characters.
+const maxNewSite = 300
+
+// Validate returns [code.BadRequest] if the control plane would refuse the request.
+func (r ReadOnlyRequest) Validate() error {
+	switch {
+	case utf8.RuneCountInString(r.NewSite) > maxNewSite:
+		return code.New(code.BadRequest, "the new site has more than %d characters", maxNewSite)
+	case strings.ContainsFunc(r.NewSite, func(r rune) bool { return !unicode.IsPrint(r) }): // it ends up in clients' logs
+		return code.New(code.BadRequest, "the new site %q has an unprintable character", r.NewSite)
+	}
+	return nil
 }
 
 // ReadOnlyStatus is the progress of the read-only mode.
@@ -90,7 +108,7 @@ func (c *Client) AwaitReadOnly(ctx context.Context) (latest ReadOnlyStatus, _ er
 	return latest, code.New(code.From(ctx.Err()).Code, "the site may still accept writes: %s", cause)
 }
 
-// LiftReadOnly ends the read-only mode. The call is idempotent, and for operators only.
+// LiftReadOnly ends the read-only mode and any [Handover]. The call is idempotent, and for operators only.
 func (c *Client) LiftReadOnly(ctx context.Context) error {
 	return c.do(ctx, http.MethodDelete, ReadOnlyPath, "", nil, nil)
 }

@@ -60,6 +60,7 @@ func TestBackupKeyFollowsTheCatalogAndChangesNothing(t *testing.T) {
 		"delete log": standby.Logs(control.PresetStream).Delete(ctx, cc.Tenant, cc.Namespace, "s", 0),
 		"create key": errorOf(standby.Tenancy().Keys(cc.Tenant).Create(ctx, control.APIKeySpec{Name: "k"})),
 		"read-only":  errorOf(standby.SetReadOnly(ctx, "")),
+		"hand over":  errorOf(standby.HandOver(ctx, control.HandoverRequest{ID: "b"})),
 		"lift":       standby.LiftReadOnly(ctx),
 		"forget":     standby.ForgetStandby(ctx, "b"),
 	} {

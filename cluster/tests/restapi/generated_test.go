@@ -265,6 +265,8 @@ func (d *driver) driveCluster() {
 		200 list-standbys
 		204 forget-standby b
 		200 set-read-only {"new_site":"b.example"}
+		200 hand-over {"id":"b","standby":"b"}
+		409 hand-over {"id":"c"}
 		200 get-read-only
 		204 lift-read-only
 		200 set-log-level {"level":"warn"}

@@ -99,7 +99,7 @@ const (
 var notRefusedHere = map[string]string{
 	"it only reads":       "create-token await-replies",
 	"it withdraws access": "delete-key rotate-signing-key revoke-signing-key close-connection close-tenant-connection",
-	"it concerns only this site": `set-read-only lift-read-only report-standby forget-standby set-log-level confirm-catalog
+	"it concerns only this site": `set-read-only hand-over lift-read-only report-standby forget-standby set-log-level confirm-catalog
 		move-shard cancel-move promote-shard drain-node cancel-drain remove-node retire-node rebalance
 		create-invitation revoke-invitation raise-format drop-orphan prune-tier claim-tier`,
 	"it waits for the end of the mode": `ack-message reply-message nack-message reject-message release-message

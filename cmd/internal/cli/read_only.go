@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/promote"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -29,7 +31,8 @@ func (a *app) readOnlyOnCommand() *cobra.Command {
 wills wait. The mode outlasts restarts, and raises the format version to 7.
 
 The command succeeds once every broker has stored the mode and committed its last writes. Otherwise
-it names the brokers that have not, and the mode stays on. It can be repeated.`,
+it names the brokers that have not, and the mode stays on. It can be repeated. At a prompt, it asks
+first if a broker is down.`,
 		Example:     exampleLines("read-only on", "--new-site b.example.com:7420", "--wait 5m"),
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
@@ -37,9 +40,13 @@ it names the brokers that have not, and the mode stays on. It can be repeated.`,
 	wait := 30 * time.Second
 	newSite := cmd.Flags().String("new-site", "", "where clients should write instead; refusals include this text")
 	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for all brokers to confirm")
+	cmd.Flags().BoolP("yes", "y", false, "do not ask if a broker is down")
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
 		if wait <= 0 {
 			return exit.Misuse("--wait %v: must be above zero", wait)
+		}
+		if err := a.askIfBrokersAreDown(ctx, cmd, c.client); err != nil {
+			return err
 		}
 		if _, err := c.client.SetReadOnly(ctx, *newSite); err != nil {
 			return needsUpgrade(err)
@@ -60,21 +67,52 @@ it names the brokers that have not, and the mode stays on. It can be repeated.`,
 	})
 }
 
+// askIfBrokersAreDown lets a person avoid a mode that cannot complete. A script goes ahead, because it may
+// depend on the other brokers' refusing writes. Its error then names the missing ones.
+func (a *app) askIfBrokersAreDown(ctx context.Context, cmd *cobra.Command, client *control.Client) error {
+	if !a.asks(cmd) {
+		return nil
+	}
+	nodes, err := client.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	down := promote.BrokersDown(nodes)
+	if down == nil || a.confirm(ctx, fmt.Sprintf("The mode cannot complete, because %v. The others would refuse writes. Continue?", down)) {
+		return nil
+	}
+	return &exit.Error{Err: down, Code: exit.Refused, Data: "nothing was changed", Do: "start or remove those brokers, or add --yes"}
+}
+
 func (a *app) readOnlyOffCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "off",
 		Short: "Accept writes again",
 		Long: `End the read-only mode after an abandoned switch. Do not run it if a standby has been promoted: both
-sites would accept writes, deliver the same jobs and push the same ticks.`,
+sites would accept writes, deliver the same jobs and push the same ticks.
+
+If a planned switch has handed the site over, the command asks first at a prompt, and warns in a
+script. It ends that handover, so that another switch is possible.`,
 		Example:     "  margay read-only off\n  margay read-only off --context primary.yaml",
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
 	}
+	addYesFlag(cmd)
 	return a.onCluster(cmd, func(ctx context.Context, c tenantCall) error {
-		if err := c.client.LiftReadOnly(ctx); err != nil {
+		status, err := c.client.ReadOnly(ctx)
+		if err != nil {
 			return needsUpgrade(err)
 		}
-		return a.printReadOnly(control.ReadOnlyStatus{})
+		var loss string
+		if h := status.Handover; h.ID != "" {
+			loss = "ends a planned switch: the site was " + h.Describe() + ". If that standby serves, both sites accept writes"
+		}
+		return a.withConsent(cmd, loss, func() error {
+			if err := c.client.LiftReadOnly(ctx); err != nil {
+				return needsUpgrade(err)
+			}
+			return a.printReadOnly(control.ReadOnlyStatus{})
+		})
 	})
 }
 
@@ -102,6 +140,9 @@ func (a *app) printReadOnly(s control.ReadOnlyStatus) error {
 	text := "read-only since " + s.Since.Format(time.RFC3339)
 	if s.NewSite != "" {
 		text += ", with the new site " + s.NewSite
+	}
+	if s.Handover.ID != "" {
+		text += "; " + s.Handover.Describe()
 	}
 	if !s.Complete {
 		return a.PrintOutcome(s, "pending", text+"; pending: "+strings.Join(s.Pending, "; "))

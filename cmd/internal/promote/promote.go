@@ -2,12 +2,15 @@
 
 // Package promote turns a standby's directory into that of a single node. [Run] takes these steps:
 //
-//  1. For a planned switch, it verifies the copy, makes the primary read-only, and copies the rest.
+//  1. For a planned switch, it checks the primary and verifies the copy. It then makes the primary
+//     read-only, which records the handover, and copies the rest.
 //  2. It settles the files, and works out what is lost and what Kafka's state needs.
 //  3. It writes that report. From here on, no standby follows into the directory.
 //  4. It moves deleted logs to lost/, and appends Kafka's corrections and any missing trims.
 //  5. It restores the catalog in place. The identity file comes last, and lets a node start.
 //  6. It removes the standby's own files.
+//
+// Step 5 is rehearsed before the primary becomes read-only, or else before step 3.
 //
 // A run that was killed can be repeated. It keeps the first report, because step 4 removes the evidence.
 package promote
@@ -22,7 +25,6 @@ import (
 	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/standby"
-	"margay.dev/controlplane/identity"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -48,10 +50,8 @@ func Run(ctx context.Context, fsys vfs.FS, dir string, o Options) (_ *Report, er
 	switch done, err := finished(fsys, dir); {
 	case err != nil:
 		return nil, err
-	case done != nil && o.Switch != nil: // the switch may have been abandoned since
-		return done, o.Switch.confirm(ctx, done.ReadOnlyVersion, ErrNoLongerPlanned)
 	case done != nil:
-		return done, nil
+		return done, o.repeat(ctx, fsys, dir, done)
 	}
 	d, err := standby.Open(fsys, dir)
 	if err != nil {
@@ -81,7 +81,36 @@ func Drill(ctx context.Context, fsys vfs.FS, dir, to string, o Options) (*Report
 		return nil, err
 	}
 	o.drill = true
-	return Run(ctx, fsys, to, o)
+	r, err := Run(ctx, fsys, to, o)
+	if err != nil && !errors.Is(err, vfs.ErrLocked) { // a locked directory is another command's
+		err = errors.Join(err, emptyDrill(fsys, to))
+	}
+	return r, err
+}
+
+// emptyDrill removes a failed drill's files, so that it can be repeated. The directory was empty before,
+// and may be a mount point.
+func emptyDrill(fsys vfs.FS, dir string) error {
+	names, err := disk.List(fsys, dir)
+	for _, name := range names {
+		if name != "lost+found" {
+			err = errors.Join(err, disk.RemoveAll(fsys, filepath.Join(dir, name)))
+		}
+	}
+	return err
+}
+
+// repeat applies the options to a directory whose promotion has finished.
+func (o *Options) repeat(ctx context.Context, fsys vfs.FS, dir string, done *Report) error {
+	if o.Switch != nil {
+		if err := o.Switch.repeat(ctx, done); err != nil {
+			return err
+		}
+	}
+	if o.Certs != "" {
+		o.addCerts(fsys, dir, done)
+	}
+	return nil
 }
 
 // finished returns the report of a directory that has become a node's, or else nil.
@@ -138,20 +167,6 @@ func (o *Options) checkShards(s *standby.State) error {
 	return nil
 }
 
-func readAuthority(certs string, catalog *control.CatalogExport) ([]byte, error) {
-	if catalog.Authority != "" {
-		return nil, errors.New("the standby has its primary's CA: leave out --certs")
-	}
-	cluster, err := identity.ClusterName(certs)
-	if err != nil {
-		return nil, err
-	}
-	if cluster != catalog.Cluster {
-		return nil, fmt.Errorf("%s has the CA of cluster %q, but the primary is %q", certs, cluster, catalog.Cluster)
-	}
-	return identity.ReadAuthority(certs)
-}
-
 // promotion is one run of steps 1 to 5.
 type promotion struct {
 	Options
@@ -160,6 +175,26 @@ type promotion struct {
 	standby *standby.Dir
 	state   standby.State
 	report  *Report
+}
+
+// completeSwitch takes step 1. The result is the primary's order.
+func (p *promotion) completeSwitch(ctx context.Context, earlier *Report, authority []byte) (control.ReadOnly, error) {
+	if err := p.rehearse(ctx, earlier); err != nil {
+		return control.ReadOnly{}, err
+	}
+	h, err := readHandover(p.fsys, p.dir, p.state.Name)
+	if err != nil {
+		return control.ReadOnly{}, err
+	}
+	return p.Switch.complete(ctx, p.standby, h, earlier, authority)
+}
+
+// rehearse tries step 5 without effect. Once an earlier run has taken step 3, a failure has nothing to spare.
+func (p *promotion) rehearse(ctx context.Context, earlier *Report) error {
+	if earlier != nil {
+		return nil
+	}
+	return backup.RehearseInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, p.state.Logs)
 }
 
 func (p *promotion) run(ctx context.Context) error {
@@ -171,9 +206,9 @@ func (p *promotion) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var readOnly uint64
+	var readOnly control.ReadOnly
 	if p.Switch != nil {
-		if readOnly, err = p.Switch.complete(ctx, p.standby, earlier); err != nil {
+		if readOnly, err = p.completeSwitch(ctx, earlier, authority); err != nil {
 			return err
 		}
 	}
@@ -188,7 +223,13 @@ func (p *promotion) run(ctx context.Context) error {
 		p.state.Catalog.Authority = string(authority)
 	}
 	p.report = newReport(&p.state, time.Now())
-	p.report.Planned, p.report.ReadOnlyVersion = p.Switch != nil, readOnly
+	if p.Switch != nil {
+		p.report.Planned = true
+		p.report.ReadOnlyVersion, p.report.Handover = readOnly.Version, readOnly.Handover.ID
+		p.report.Warnings = append(p.report.Warnings, p.Switch.warnings...)
+	} else if err := p.rehearse(ctx, earlier); err != nil {
+		return err
+	}
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
 	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)

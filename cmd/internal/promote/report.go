@@ -33,6 +33,7 @@ type Report struct {
 	// Planned is set if nothing is lost, because the primary has been read-only since ReadOnlyVersion.
 	Planned         bool      `json:"planned"`
 	ReadOnlyVersion uint64    `json:"read_only_version,omitempty"`
+	Handover        string    `json:"handover,omitempty"` // the id in the primary's record, if its release keeps one
 	Logs            int       `json:"logs"`
 	CatalogAsOf     time.Time `json:"catalog_as_of"`
 	Verified        time.Time `json:"verified"` // see [standby.State.Verified]
@@ -41,6 +42,8 @@ type Report struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Repeated is set if an earlier run had finished the promotion.
 	Repeated bool `json:"repeated,omitempty"`
+	// Changes lists what a repeated run has done because of its flags.
+	Changes []string `json:"changes,omitempty"`
 }
 
 // Shard is the end of one shard's copy.
@@ -80,7 +83,7 @@ func newReport(s *standby.State, now time.Time) *Report {
 		r.warn("The objects of tiered streams are in the data directory: start the node without tier.url.")
 	}
 	if s.Catalog.Authority == "" {
-		r.warn("Without --certs, the node creates a new CA: give clients control/identity/ca.pem from its data directory.")
+		r.warn(newCAWarning)
 	}
 	return r
 }

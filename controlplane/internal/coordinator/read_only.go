@@ -24,17 +24,30 @@ import (
 
 // SetReadOnly takes step 1, and returns the progress.
 func (c *Coordinator) SetReadOnly(ctx context.Context, newSite string) (control.ReadOnlyStatus, error) {
-	if strings.ContainsFunc(newSite, func(r rune) bool { return !unicode.IsPrint(r) }) { // it ends up in clients' logs
-		return control.ReadOnlyStatus{}, code.New(code.BadRequest, "the new site %q has an unprintable character", newSite)
+	return c.beginReadOnly(ctx, newSite, func(tx *store.Tx) error {
+		tx.SetReadOnly(strings.TrimSpace(newSite))
+		return nil
+	})
+}
+
+// HandOver takes step 1 for a planned switch. Of two standbys, only the first succeeds.
+func (c *Coordinator) HandOver(ctx context.Context, r control.HandoverRequest) (control.ReadOnlyStatus, error) {
+	// These end up in operators' terminals.
+	if strings.ContainsFunc(r.Standby+r.Directory, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return control.ReadOnlyStatus{}, code.New(code.BadRequest, "the standby %q in %q has an unprintable character", r.Standby, r.Directory)
+	}
+	r.NewSite = strings.TrimSpace(r.NewSite)
+	return c.beginReadOnly(ctx, r.NewSite, func(tx *store.Tx) error { return tx.HandOver(r) })
+}
+
+func (c *Coordinator) beginReadOnly(ctx context.Context, newSite string, order func(*store.Tx) error) (control.ReadOnlyStatus, error) {
+	if err := (control.ReadOnlyRequest{NewSite: newSite}).Validate(); err != nil {
+		return control.ReadOnlyStatus{}, err
 	}
 	if err := c.NeedFormat(ctx, control.FormatStandby, "the read-only mode"); err != nil {
 		return control.ReadOnlyStatus{}, err
 	}
-	err := c.store.Transact(ctx, func(tx *store.Tx) error {
-		tx.SetReadOnly(strings.TrimSpace(newSite))
-		return nil
-	})
-	if err != nil {
+	if err := c.store.Transact(ctx, order); err != nil {
 		return control.ReadOnlyStatus{}, err
 	}
 	return c.cachedReadOnly(), nil
@@ -42,14 +55,21 @@ func (c *Coordinator) SetReadOnly(ctx context.Context, newSite string) (control.
 
 // LiftReadOnly ends the mode. It waits, for a bounded time, until the brokers accept writes.
 func (c *Coordinator) LiftReadOnly(ctx context.Context) error {
+	var ended control.Handover
 	err := c.store.Transact(ctx, func(tx *store.Tx) error {
+		ended = tx.ReadOnly().Handover
 		tx.LiftReadOnly()
 		return nil
 	})
-	if err == nil {
-		c.awaitHeadApplied(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+	if ended.ID != "" {
+		c.log.Warn("this site accepts writes again, although it was handed over to a standby",
+			"standby", ended.Standby, "directory", ended.Directory, "at", ended.At)
+	}
+	c.awaitHeadApplied(ctx)
+	return nil
 }
 
 // ReadOnly returns the mode's progress. It fails without the database, because another instance may
@@ -92,6 +112,9 @@ func readOnlyStatus(order control.ReadOnly, nodes []control.Node, live fleet) co
 
 func readOnlyWarning(status control.ReadOnlyStatus) control.StatusWarning {
 	reason := status.Refusal().Message
+	if status.Handover.ID != "" {
+		reason += "; it was " + status.Handover.Describe()
+	}
 	if !status.Complete {
 		reason += "; it may still accept writes, because " + strings.Join(status.Pending, "; ")
 	}

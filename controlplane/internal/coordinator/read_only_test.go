@@ -5,8 +5,10 @@ package coordinator
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -57,11 +59,46 @@ func TestRolledBackCatalogLearnsTheReadOnlyModeFromABroker(t *testing.T) {
 	}
 	openEmpty()
 	r.orderReadOnly()
+	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error { return tx.HandOver(control.HandoverRequest{ID: "b"}) }))
 	broker, seen := caller{head: r.store.Head()}, brokerapi.Recovery{Snapshot: r.snapshot()}
 	openEmpty()
 	merged, err := r.recover(r.ctx, broker, seen)
 	r.must(err)
-	if order := merged.Change.ReadOnly; order.NewSite != "site-b" {
+	if order := merged.Change.ReadOnly; order.NewSite != "site-b" || order.Handover.ID != "b" {
 		t.Errorf("the broker gets the order %+v", order)
 	}
+}
+
+func TestSiteIsHandedOverOnceUntilTheModeIsLifted(t *testing.T) {
+	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+		r.permitStandbys()
+		handOver := func(request control.HandoverRequest) error {
+			_, err := r.HandOver(r.ctx, request)
+			return err
+		}
+		r.refused(handOver(control.HandoverRequest{ID: "b1", Directory: "\x1b"}), code.BadRequest, "unprintable")
+		r.must(handOver(control.HandoverRequest{ID: "b1", Standby: "b", NewSite: "site-b"}))
+		first := r.snapshot().ReadOnly
+		time.Sleep(time.Second)
+
+		r.orderReadOnly() // as `read-only on` does
+		r.refused(handOver(control.HandoverRequest{ID: "c1", Standby: "b", NewSite: "site-c"}), code.AlreadyExists, "standby b")
+		for range 2 { // the response may be lost
+			r.must(handOver(control.HandoverRequest{ID: "b2", Replaces: "b1", Standby: "b", Version: first.Version}))
+		}
+		r.refused(handOver(control.HandoverRequest{ID: "copy", Replaces: "b1"}), code.AlreadyExists, "standby b")
+		first.Handover.ID = "b2"
+		if order := r.snapshot().ReadOnly; order != first {
+			t.Errorf("got %+v, want %+v", order, first)
+		}
+		var status control.Status
+		r.DescribeSite(&status, time.Now())
+		if !strings.Contains(status.Warnings[0].Reason, "handed over to standby b") {
+			t.Errorf("the warnings are %+v", status.Warnings)
+		}
+
+		r.must(r.LiftReadOnly(r.ctx))
+		r.refused(handOver(control.HandoverRequest{ID: "b2", Version: first.Version}), code.Conflict, "lifted")
+		r.must(handOver(control.HandoverRequest{ID: "c1"}))
+	})
 }

@@ -84,7 +84,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 		tx.PutMeta(meta)
 		m.logs(snap)
 		if snap.ReadOnly.Version != 0 { // another site may have taken over
-			tx.SetReadOnly(snap.ReadOnly.NewSite)
+			tx.RecoverReadOnly(snap.ReadOnly)
 		}
 	}
 	// The brokers' directories hold what that version permits, so an earlier release must stay out.

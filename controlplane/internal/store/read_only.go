@@ -3,6 +3,9 @@
 package store
 
 import (
+	"cmp"
+
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -17,19 +20,46 @@ func (st *State) ReadOnly() control.ReadOnly { return st.readOnly.Of("")[readOnl
 
 // SetReadOnly begins the read-only mode. If that has begun, it only replaces the new site, unless
 // newSite is empty.
-func (tx *Tx) SetReadOnly(newSite string) {
+func (tx *Tx) SetReadOnly(newSite string) { tx.putReadOnly(newSite, tx.ReadOnly().Handover) }
+
+// HandOver is like [Tx.SetReadOnly], and records the standby that takes over. It refuses a second standby.
+func (tx *Tx) HandOver(r control.HandoverRequest) error {
 	order := tx.ReadOnly()
+	held := order.Handover
+	next := control.Handover{ID: r.ID, Standby: r.Standby, Directory: r.Directory, At: held.At}
 	switch {
-	case order.Version == 0:
-		order = control.ReadOnly{Version: tx.next.Version, Since: tx.now}
-	case newSite == "", newSite == order.NewSite:
-		return
+	case r.Version != 0 && r.Version != order.Version:
+		return code.New(code.Conflict, "the read-only mode of version %d has been lifted", r.Version)
+	case held.ID == "":
+		next.At = tx.now
+	case held.ID != r.ID && held.ID != r.Replaces:
+		return code.New(code.AlreadyExists, "this site was %s", held.Describe())
 	}
-	order.NewSite = newSite
-	tx.readOnly.Put(tx, "", readOnlyName, Record[control.ReadOnly]{Spec: order})
+	tx.putReadOnly(r.NewSite, next)
+	return nil
 }
 
-// LiftReadOnly ends the read-only mode.
+// RecoverReadOnly adopts the order that a broker has saved, after the catalog has lost it. A handover that
+// the catalog has stays.
+func (tx *Tx) RecoverReadOnly(saved control.ReadOnly) {
+	tx.putReadOnly(saved.NewSite, cmp.Or(tx.ReadOnly().Handover, saved.Handover))
+}
+
+// putReadOnly keeps the handover in the order's row. Whichever release lifts the mode then ends both.
+func (tx *Tx) putReadOnly(newSite string, handover control.Handover) {
+	stored := tx.ReadOnly()
+	order := stored
+	if order.Version == 0 {
+		order = control.ReadOnly{Version: tx.next.Version, Since: tx.now}
+	}
+	order.NewSite = cmp.Or(newSite, order.NewSite)
+	order.Handover = handover
+	if order != stored {
+		tx.readOnly.Put(tx, "", readOnlyName, Record[control.ReadOnly]{Spec: order})
+	}
+}
+
+// LiftReadOnly ends the read-only mode and any handover.
 func (tx *Tx) LiftReadOnly() { tx.readOnly.Remove(tx, "", readOnlyName) }
 
 // CheckWritable returns the refusal of a change if the cluster is read-only.

@@ -65,7 +65,7 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	// A start without the control plane serves only the logs and shards that were saved.
 	urgent := change.Full || len(change.Logs) > 0 || !slices.Equal(c.common.Nodes, change.Nodes) ||
 		c.common.Transactions != change.Transactions || c.common.Format != change.Format ||
-		c.common.ReadOnly.Version != change.ReadOnly.Version
+		c.common.ReadOnly.Version != change.ReadOnly.Version || c.common.ReadOnly.Handover.ID != change.ReadOnly.Handover.ID
 	for _, id := range change.Forgotten {
 		c.removeShards(id)
 		delete(c.logs, id)

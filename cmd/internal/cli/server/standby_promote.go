@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
@@ -36,6 +37,7 @@ type promoteFlags struct {
 	data, drill, newSite string
 	planned              bool
 	wait                 time.Duration
+	unused               []string // a warning for each flag that has no effect
 }
 
 func (a *app) promoteCommand() *cobra.Command {
@@ -48,7 +50,7 @@ and the CA stay valid. The directory can never follow again. If the command is i
 
 Without --planned, the primary is not contacted: make sure that it stays down. With --planned and an
 operator's context, the copy is verified, the primary then becomes read-only, and no durable write
-is lost.
+is lost. The primary records that handover, and refuses a switch to another standby.
 
 --drill promotes a copy instead, while the standby keeps running.`,
 		Example: `  margay standby promote --data ./standby --drill ./drill
@@ -60,6 +62,7 @@ is lost.
 			if err := f.resolve(cmd.Flags().Changed, a.Getenv); err != nil {
 				return exit.Misuse("%w", err)
 			}
+			f.unused = f.unusedFlags(cmd.Flags(), a.Getenv)
 			if !f.planned {
 				return a.promote(cmd.Context(), &f)
 			}
@@ -107,6 +110,24 @@ func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(strin
 	return nil
 }
 
+// unusedFlags describes the flags that have no effect. They are not refused, because release 0.10 accepts them.
+func (f *promoteFlags) unusedFlags(flags *pflag.FlagSet, getenv func(string) string) (warnings []string) {
+	for _, name := range []string{"context", "address", "token", "ca", "timeout"} {
+		variable := getenv(command.EnvName(name))
+		// A variable also marks its flag as changed. A duration may be spelled differently afterwards.
+		fromVariable := variable != "" && (name == "timeout" || variable == flags.Lookup(name).Value.String())
+		if !f.planned && flags.Changed(name) && !fromVariable {
+			warnings = append(warnings, fmt.Sprintf("--%s had no effect: without --planned, the primary is not contacted.", name))
+		}
+	}
+	for _, name := range []string{"certs", "new-site"} { // typically an unset variable
+		if flags.Changed(name) && strings.TrimSpace(flags.Lookup(name).Value.String()) == "" {
+			warnings = append(warnings, fmt.Sprintf("--%s had no effect: it is empty.", name))
+		}
+	}
+	return warnings
+}
+
 func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	var r *promote.Report
 	dir := f.data
@@ -119,6 +140,12 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	if err != nil {
 		return f.failure(err)
 	}
+	r.Warnings = append(r.Warnings, f.unused...)
+	if a.Format() == output.Raw { // its output has no place for them
+		for _, warning := range r.Warnings {
+			a.Warn("warning: %s", warning)
+		}
+	}
 	if a.Format() != output.Text {
 		return a.PrintOutcome(r, dir, "")
 	}
@@ -127,6 +154,8 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	}
 	advice := "This command cannot stop the old primary: keep it down, or clients may write to both sites."
 	switch {
+	case len(r.Changes) > 0:
+		advice = fmt.Sprintf("That was at %s. %s", r.Time.Format(time.RFC3339), strings.Join(r.Changes, " "))
 	case r.Repeated:
 		advice = fmt.Sprintf("That was at %s. This run changed nothing.", r.Time.Format(time.RFC3339))
 	case r.Drill:
@@ -148,12 +177,22 @@ func isStandby(dir string) bool {
 
 func (f *promoteFlags) failure(err error) error {
 	e := &exit.Error{Err: err, Code: exit.Refused, Data: "nothing that was copied has been deleted", Do: "correct the cause and repeat the command"}
+	if f.Switch != nil && !f.Switch.Fenced {
+		e.Data = "this run has not made the primary read-only, and " + e.Data
+	}
 	switch {
+	case errors.Is(err, promote.ErrHandedOver):
+		e.Data = "the primary is unchanged, and nothing that was copied has been deleted"
+		e.Do = "use the other site; only if that has taken no writes, run `margay read-only off` on the primary and repeat the command"
 	case errors.Is(err, promote.ErrNoLongerPlanned):
 		e.Do = "start a new standby, or accept the loss and repeat the command without --planned"
 	case f.Switch != nil && f.Switch.Fenced:
 		e.Data = "nothing is lost, but the primary may be read-only"
 		e.Do = "correct the cause and repeat the command, or abandon the switch with `margay read-only off`"
+	case errors.Is(err, promote.ErrBrokersDown):
+		e.Do = "start or reconnect those brokers, or stop and remove them; then repeat the command"
+	case errors.Is(err, standby.ErrOtherCluster):
+		e.Do = "check --context; if the primary was restored, start the standby and see `margay standby status`"
 	case errors.Is(err, vfs.ErrLocked):
 		e.Do = "stop the standby first, or use --drill"
 	case errors.Is(err, standby.ErrDiverged):
