@@ -40,10 +40,12 @@ const (
 	maxOrders = 8
 )
 
-// Config configures a [Checker]. Only OwnerFound is optional. The functions must not block.
+// Config configures a [Checker]. Only Unused and OwnerFound are optional. The functions must not block.
 type Config struct {
 	Store tier.Store
-	Node  string
+	// Unused is a single node's default store, if tier.url names another.
+	Unused tier.Store
+	Node   string
 	// OwnerFound, if set, is called if an order finds the right owner, and the previous one did not.
 	OwnerFound func()
 	// Owner returns the owner that the store must name, once the broker knows it.
@@ -171,7 +173,17 @@ func (c *Checker) checkOwner(ctx context.Context, owner tier.Owner) error {
 	defer wait.Progress(ctx)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return tier.CheckOwner(ctx, c.cfg.Store, owner)
+	err := tier.CheckOwner(ctx, c.cfg.Store, owner)
+	if !errors.Is(err, tier.ErrOtherOwner) || c.cfg.Unused == nil {
+		return err
+	}
+	// A promoted node may have been given its old primary's settings. The usual advice, to claim the store,
+	// would let it delete the objects of that primary.
+	if tier.CheckOwner(ctx, tier.Private(c.cfg.Unused), owner) == nil {
+		return fmt.Errorf("use %s: %w, and this node's objects are in %s; restart it without tier.url, or move those objects to a new store",
+			c.cfg.Store, tier.ErrOtherOwner, c.cfg.Unused)
+	}
+	return err
 }
 
 // Examine carries out an order within a bounded time. It changes nothing in a store of another owner or

@@ -73,8 +73,15 @@ func Open(cfg Config, h Host) (_ *Tier, err error) {
 	if err != nil {
 		return nil, err
 	}
+	var unused tier.Store
+	if h.Single && t.private == nil {
+		if unused, err = defaultStore(h); err != nil {
+			return nil, err
+		}
+	}
 	t.checker = tiercheck.New(tiercheck.Config{
 		Store:      t.store,
+		Unused:     unused,
 		Node:       h.Node,
 		InUse:      t.inUse,
 		Owner:      func() (tier.Owner, bool) { return t.broker().TierOwner() }, // the broker does not exist yet
@@ -85,12 +92,18 @@ func Open(cfg Config, h Host) (_ *Tier, err error) {
 	return t, nil
 }
 
-func (t *Tier) openPrivate(h Host) error {
+func defaultStore(h Host) (*tier.Dir, error) {
 	dir, err := filepath.Abs(DefaultDir(h.DataDir))
 	if err != nil {
+		return nil, err
+	}
+	return tier.NewDir(h.FS, filepath.ToSlash(dir)), nil
+}
+
+func (t *Tier) openPrivate(h Host) (err error) {
+	if t.private, err = defaultStore(h); err != nil {
 		return err
 	}
-	t.private = tier.NewDir(h.FS, filepath.ToSlash(dir))
 	t.store = tier.Private(tier.Interruptible(t.private))
 	return nil
 }
