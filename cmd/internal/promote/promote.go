@@ -41,8 +41,11 @@ type Options struct {
 	Force bool
 	// Certs is a directory with the CA and its key, for a primary with a separate control plane.
 	Certs string
+	// Deleted makes a [Drill] include the deleted logs that the standby still keeps.
+	Deleted bool
 
-	drill bool // set by Drill
+	drill    bool // set by Drill
+	revivals []standby.Revival
 }
 
 // Run promotes the stopped standby in dir. If that has been done, it returns the report again.
@@ -79,6 +82,11 @@ func Drill(ctx context.Context, fsys vfs.FS, dir, to string, o Options) (*Report
 	}
 	if err := standby.Clone(ctx, fsys, dir, to); err != nil {
 		return nil, err
+	}
+	if o.Deleted {
+		if o.revivals, err = standby.Revive(fsys, to); err != nil {
+			return nil, err
+		}
 	}
 	o.drill = true
 	r, err := Run(ctx, fsys, to, o)
@@ -231,6 +239,7 @@ func (p *promotion) run(ctx context.Context) error {
 		return err
 	}
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
+	p.report.noteRevivals(p.revivals)
 	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {

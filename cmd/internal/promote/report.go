@@ -110,6 +110,19 @@ func (r *Report) checkObjects(ctx context.Context, fsys vfs.FS, dir string, s *s
 	}
 }
 
+func (r *Report) noteRevivals(revivals []standby.Revival) {
+	for _, v := range revivals {
+		switch v.As {
+		case "":
+			r.warn("The deleted log %s is left out, because release 0.10 did not keep its settings: use `margay log replay`.", v.Name)
+		case v.Name:
+			r.warn("The deleted log %s is included.", v.Name)
+		default:
+			r.warn("The deleted log %s is included as %s, because its name was reused.", v.Name, v.As)
+		}
+	}
+}
+
 // AsOf returns a time before which nothing is lost, or zero if there is none.
 func (r *Report) AsOf() time.Time {
 	if len(r.Shards) > 0 && r.Shards[0].AsOf.Before(r.CatalogAsOf) {
@@ -138,11 +151,16 @@ func IsDrill(fsys vfs.FS, dir string) bool {
 
 // readReport returns nil if no promotion has begun.
 func readReport(fsys vfs.FS, dir string) (*Report, error) {
-	name := filepath.Join(dir, ReportName)
-	text, err := disk.ReadFile(fsys, name)
+	r, err := ReadReportFile(fsys, filepath.Join(dir, ReportName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+	return r, err
+}
+
+// ReadReportFile reads a [ReportName], which may have been copied from its directory.
+func ReadReportFile(fsys vfs.FS, name string) (*Report, error) {
+	text, err := disk.ReadFile(fsys, name)
 	if err != nil {
 		return nil, err
 	}

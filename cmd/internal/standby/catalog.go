@@ -39,6 +39,8 @@ type DeletedLog struct {
 	At   time.Time   `json:"at"`
 	// Marked is set if the primary has a mark of the deletion. Otherwise the files are never erased.
 	Marked bool `json:"marked,omitempty"`
+	// Row is the log's last row before the deletion. Release 0.10 neither writes nor keeps it.
+	Row json.RawMessage `json:"row,omitempty"`
 }
 
 func readCatalog(fsys vfs.FS, name string) (*catalog, error) {
@@ -160,7 +162,7 @@ func (c *catalog) dropped(next *catalog, now time.Time) (dropped []DeletedLog) {
 	}
 	for _, l := range c.logs {
 		if live[l.ID] == nil && l.Storage != control.StorageMemory {
-			dropped = append(dropped, DeletedLog{ID: l.ID, Name: l.FullName(), At: now.UTC(), Marked: marked[l.ID]})
+			dropped = append(dropped, DeletedLog{ID: l.ID, Name: l.FullName(), At: now.UTC(), Marked: marked[l.ID], Row: c.rowOf(l.ID)})
 		}
 	}
 	return dropped

@@ -78,6 +78,7 @@ func (f *follower) beginCommit() (write func() error) {
 	c.inFlight = &entry{header: header{
 		Time: c.began.UnixMicro(), CatalogAsOf: f.catalogAsOf, Links: map[uint64]int64{}, Running: true, Problem: f.unreachable,
 		Verified: f.verified, Name: cmp.Or(f.Name, f.ledger.Name), Full: len(f.space.starved) > 0,
+		KeepDeleted: f.KeepDeleted.Microseconds(),
 	}}
 	for id, l := range f.links {
 		c.inFlight.Links[id] = l.asOf

@@ -61,9 +61,10 @@ type header struct {
 	Format      int              `json:"format"`
 	Time        int64            `json:"time"`
 	CatalogAsOf int64            `json:"catalog_as_of"`
-	Links       map[uint64]int64 `json:"links,omitempty"`    // when each link requested its last finished round
-	Verified    int64            `json:"verified,omitempty"` // when the last finished verification began
-	Name        string           `json:"name,omitempty"`     // under which the standby last reported
+	Links       map[uint64]int64 `json:"links,omitempty"`        // when each link requested its last finished round
+	Verified    int64            `json:"verified,omitempty"`     // when the last finished verification began
+	Name        string           `json:"name,omitempty"`         // under which the standby last reported
+	KeepDeleted int64            `json:"keep_deleted,omitempty"` // microseconds; see [Options.KeepDeleted]
 	Running     bool             `json:"running,omitempty"`
 	Full        bool             `json:"full,omitempty"`     // some shards wait for disk space
 	Settling    bool             `json:"settling,omitempty"` // [Dir.Settle] may have moved parts of each record's Written

@@ -22,6 +22,7 @@ type State struct {
 	CatalogDiverged bool
 	Shards          []Shard // of all Logs except memory logs
 	Deleted         []DeletedLog
+	KeepDeleted     time.Duration // of the last run; zero if that was of release 0.10
 
 	// Verified is a time since which every byte has matched its checksum, on the disk or on arrival. That
 	// excludes the shards that have stopped.
@@ -78,6 +79,7 @@ func stateOf(l *ledger, c *catalog) State {
 		CatalogAsOf: timeOf(l.CatalogAsOf), CatalogDiverged: c.Diverged != "", Created: c.Created,
 		Running: l.Running && time.Since(timeOf(l.Time)) < silence, Problem: cmp.Or(l.Problem, c.Diverged),
 		Verified: cmp.Or(timeOf(l.Verified), c.Created), Name: l.Name, Full: l.Full,
+		KeepDeleted: time.Duration(l.KeepDeleted) * time.Microsecond,
 	}
 	if l.Full {
 		s.Problem = cmp.Or(s.Problem, problemFull)

@@ -52,7 +52,8 @@ Without --planned, the primary is not contacted: make sure that it stays down. W
 operator's context, the copy is verified, the primary then becomes read-only, and no durable write
 is lost. The primary records that handover, and refuses a switch to another standby.
 
---drill promotes a copy instead, while the standby keeps running.`,
+--drill promotes a copy instead, while the standby keeps running. With --deleted, the copy also has the
+deleted logs that the standby still keeps.`,
 		Example: `  margay standby promote --data ./standby --drill ./drill
   margay standby promote --data ./standby --planned --context operator.yaml --new-site b.example.com
   margay standby promote --data ./standby`,
@@ -82,6 +83,7 @@ is lost. The primary records that handover, and refuses a switch to another stan
 	flags := cmd.Flags()
 	flags.StringVar(&f.data, "data", "", "the standby's directory")
 	flags.StringVar(&f.drill, "drill", "", "promote a copy in this new directory, and leave the standby as it is")
+	flags.BoolVar(&f.Deleted, "deleted", false, "with --drill, include the deleted logs that are still kept")
 	flags.BoolVar(&f.planned, "planned", false, "make the primary read-only and copy the rest first")
 	flags.StringVar(&f.newSite, "new-site", "", "with --planned, the address that the primary's refusals name")
 	flags.Var((*command.Duration)(&f.wait), "wait", "with --planned, time allowed for an unavailable broker or shard to return")
@@ -100,6 +102,8 @@ func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(strin
 		return errors.New("--data is required")
 	case changed("drill") && f.drill == "": // an unset variable must not promote the standby itself
 		return errors.New("--drill needs a directory")
+	case f.Deleted && f.drill == "":
+		return errors.New("--deleted needs --drill")
 	case f.planned && (f.drill != "" || f.Force):
 		return errors.New("--planned cannot be combined with --drill or --force")
 	case !f.planned && (changed("new-site") || changed("wait") || namesPrimary):

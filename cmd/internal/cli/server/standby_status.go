@@ -28,16 +28,16 @@ const (
 )
 
 type standbyStatus struct {
-	Cluster    string               `json:"cluster"`
-	State      string               `json:"state"`
-	Running    bool                 `json:"running"`
-	AsOf       time.Time            `json:"as_of,omitzero"`
-	LagSeconds float64              `json:"lag_seconds"`
-	Copying    int                  `json:"copying"`
-	Stopped    int                  `json:"stopped"`
-	Problem    string               `json:"problem,omitempty"`
-	Shards     []standbyShard       `json:"shards"`
-	Deleted    []standby.DeletedLog `json:"deleted_logs,omitempty"`
+	Cluster    string         `json:"cluster"`
+	State      string         `json:"state"`
+	Running    bool           `json:"running"`
+	AsOf       time.Time      `json:"as_of,omitzero"`
+	LagSeconds float64        `json:"lag_seconds"`
+	Copying    int            `json:"copying"`
+	Stopped    int            `json:"stopped"`
+	Problem    string         `json:"problem,omitempty"`
+	Shards     []standbyShard `json:"shards"`
+	Deleted    []deletedLog   `json:"deleted_logs,omitempty"`
 }
 
 type standbyShard struct {
@@ -66,7 +66,7 @@ func standbyStatusOf(s *standby.State) standbyStatus {
 	status := standbyStatus{
 		Cluster: s.Catalog.Cluster, State: standbyState(!s.Running || s.Full || s.CatalogDiverged || r.Stopped > 0, s.AsOf()),
 		Running: s.Running, AsOf: s.AsOf(), LagSeconds: r.LagSeconds, Copying: r.Copying, Stopped: r.Stopped,
-		Problem: s.Problem, Shards: []standbyShard{}, Deleted: s.Deleted,
+		Problem: s.Problem, Shards: []standbyShard{}, Deleted: deletedLogsOf(s),
 	}
 	for _, x := range s.Shards {
 		status.Shards = append(status.Shards, standbyShard{
@@ -150,10 +150,7 @@ func (a *app) printStandbyStatus(state *standby.State) error {
 		err = errors.Join(err, a.Line("%s", s.Problem))
 	}
 	err = errors.Join(err, a.printLateShards(s.Shards))
-	if len(s.Deleted) > 0 {
-		err = errors.Join(err, a.Line("keeping the files of %s", command.Count(len(s.Deleted), "deleted log")))
-	}
-	return err
+	return errors.Join(err, a.printDeletedLogs(s.Deleted))
 }
 
 func (a *app) printLateShards(shards []standbyShard) error {
