@@ -26,13 +26,13 @@ func (a *app) logCommand() *cobra.Command {
 		Short: "Inspect and repair a node's data files",
 		Long: `DIR is a node's data directory, or the directory of one log or shard inside it. Only fetch and repair
 change files, and they need the node to be stopped. The other commands also work on a running node, whose
-last batches may appear partly written.`,
+last batches may appear partly written. Replay publishes the records of such files to a running site.`,
 		Example: `  margay log verify ~/.local/share/margay
   margay log dump DATA/shards/ID/0 --output json`,
 		Args: cobra.ArbitraryArgs,
 		RunE: command.Group,
 	}
-	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logFetchCommand(), a.logRepairCommand())
+	cmd.AddCommand(a.logInspectCommand(), a.logVerifyCommand(), a.logDumpCommand(), a.logFetchCommand(), a.logRepairCommand(), a.logReplayCommand())
 	return cmd
 }
 

@@ -83,3 +83,16 @@ func inspect(path string, lockWait time.Duration) (rows []store.Row, err error) 
 	})
 	return rows, err
 }
+
+// Rows returns the rows of the catalog at path, without writing to it. If a process has the file open, the
+// error matches [catalog.ErrLocked].
+func Rows(path string) ([]store.Row, error) {
+	rows, err := verify(path, checkWait)
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		err = catalog.ErrLocked
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read catalog %s: %w", path, err)
+	}
+	return rows, nil
+}

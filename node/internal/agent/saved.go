@@ -65,6 +65,16 @@ func (a *Agent) load() (bool, error) {
 	return true, nil
 }
 
+// Saved returns the catalog that a broker has last saved in its data directory.
+func Saved(dir string) (control.Snapshot, error) {
+	path := filepath.Join(dir, FileName)
+	saved, err := readSaved(path)
+	if err != nil {
+		return control.Snapshot{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	return saved.Snapshot, nil
+}
+
 func readSaved(path string) (saved savedCatalog, err error) {
 	err = readChecked(path, catalogFormat, &saved)
 	return saved, err
