@@ -35,7 +35,7 @@ func RehearseInPlace(ctx context.Context, fsys vfs.FS, dir string, catalog *cont
 	if err := disk.RemoveAll(fsys, scratch); err != nil { // that of an interrupted call
 		return err
 	}
-	err = plan.WriteCatalog(ctx, scratch, "")
+	err = disk.WriteWithOS(fsys, scratch, func(osDir string) error { return plan.WriteCatalog(ctx, osDir, "") })
 	if err := errors.Join(err, disk.RemoveAll(fsys, scratch)); err != nil {
 		return fmt.Errorf("write a catalog in %s: %w", dir, err)
 	}
