@@ -5,6 +5,15 @@ package main
 func standbyDeletionRules() []mutation {
 	return []mutation{
 		{
+			name: "trust-the-keys-of-a-repaired-log",
+			why:  "A cache would list keys that it cannot read, and a standby could not bring them back.",
+			file: "broker/internal/shardkeys/snapshots.go",
+			old:  "case k.repairedWithin(b.From, meta.Sequence):",
+			new:  "case false:",
+
+			caught: by("cluster/bubble", "TestCacheForgetsKeysThatARepairHasDeleted"),
+		},
+		{
 			name: "standby-drop-a-segment-before-its-object",
 			why:  "A standby would delete records of which it has no other copy.",
 			file: "cmd/internal/standby/progress.go",

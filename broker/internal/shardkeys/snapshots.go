@@ -4,9 +4,12 @@ package shardkeys
 
 import (
 	"errors"
+	"path"
+	"slices"
 	"time"
 
 	"margay.dev/broker/shard"
+	"margay.dev/storage"
 	"margay.dev/storage/keyindex"
 	"margay.dev/storage/vfs"
 )
@@ -41,9 +44,22 @@ func (k *State) load(b *shard.BuildKeys) (from uint64) {
 		return b.From
 	case !b.Agrees(meta.Generation, meta.Sequence): // it may hold batches that were truncated since
 		return b.From
+	case k.repairedWithin(b.From, meta.Sequence):
+		// If it stayed, it would be trusted again once compaction has passed the gap.
+		if err := k.Options.FS.Remove(path.Join(k.Options.Dir, keyindex.FileName)); err != nil {
+			k.Logger.Warn("removing the key index snapshot of a repaired log failed", "error", err)
+		}
+		return b.From
 	}
 	b.Index = index
 	return meta.Sequence
+}
+
+// repairedWithin reports whether a repair may have deleted batches that a snapshot of a range lists. A gap that
+// ends at the range's start counts, because the repair may have moved the log's start there.
+func (k *State) repairedWithin(from, until uint64) bool {
+	gaps, err := storage.ReadGaps(k.Options.FS, k.Options.Dir)
+	return err != nil || slices.ContainsFunc(gaps, func(g storage.Gap) bool { return g.ToSequence >= from && g.FromSequence < until })
 }
 
 // Wrote counts bytes appended to the log.
