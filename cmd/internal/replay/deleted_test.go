@@ -140,6 +140,19 @@ func TestADrillBringsBackDeletedLogsWithTheirGroups(t *testing.T) {
 	})
 }
 
+func TestRecordsThatACacheCannotTakeAreReported(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := startSite(t, t.TempDir())
+		a.create(control.PresetStream, control.LogSpec{Name: "s"})
+		a.create(control.PresetCache, control.LogSpec{Name: "c"})
+		a.publish("s", pair("key", "value"), client.Record{Value: []byte("keyless")})
+		o := named("s")
+		o.Into = "default/default/c"
+		r := a.replay(o, a.standby())["s"]
+		equal(t, "the records and problems", fmt.Sprint(r.Stored, len(r.Problems)), "1 1")
+	})
+}
+
 func TestRecordsThatARepairDeletedReturnFromAStandby(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		a := startSite(t, t.TempDir())

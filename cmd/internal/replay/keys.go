@@ -57,13 +57,20 @@ func (p *putter) putShard(ctx context.Context, s *shard) error {
 	if p.o.After != nil && p.continued() && s.horizon.Offset > s.From {
 		s.problem("compaction has removed deletions from before offset %d, so keys that were deleted there may stay", s.horizon.Offset)
 	}
-	newest := map[string]uint64{}
+	newest, keyless := map[string]uint64{}, 0
 	err := s.records(ctx, control.KeepNewest, func(rec *record) error {
-		newest[string(rec.Key)] = rec.offset
+		if rec.Key == nil {
+			keyless++
+		} else {
+			newest[string(rec.Key)] = rec.offset
+		}
 		return nil
 	})
 	if err != nil {
 		return err
+	}
+	if keyless > 0 {
+		s.problem("%d records have no key, which a cache needs: replay them into a stream", keyless)
 	}
 	err = s.records(ctx, control.KeepNewest, func(stored *record) error {
 		if stored.Key == nil || newest[string(stored.Key)] != stored.offset {

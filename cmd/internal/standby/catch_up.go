@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/code"
 )
 
@@ -50,6 +51,9 @@ func (g *goal) reached(f *follower, now time.Time) (bool, error) {
 		g.position, g.progressed = position, now
 	}
 	if now.Sub(g.progressed) > g.patience {
+		if s.Full {
+			return false, fmt.Errorf("the standby cannot catch up: %w", vfs.ErrFull)
+		}
 		return false, code.New(code.Unavailable, "the standby cannot catch up: %s", missing)
 	}
 	verified := f.ledger.Verified >= g.asOf.UnixMicro()

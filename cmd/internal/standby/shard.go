@@ -71,7 +71,7 @@ func (s *shard) holds(from, to uint64) bool {
 func (s *shard) lostByRepair(offer *wire.CopyOffer) string {
 	for _, r := range offer.Repairs {
 		if s.holds(r[0], r[1]) {
-			return fmt.Sprintf("%v: a repair has deleted batches %d to %d", shardcopy.ErrLost, r[0], r[1]-1)
+			return fmt.Sprintf("%v: a repair has deleted batches %d to %d; `margay log verify` there shows their offsets", shardcopy.ErrLost, r[0], r[1]-1)
 		}
 	}
 	return ""

@@ -3,6 +3,7 @@
 package standby_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,8 @@ import (
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/promote"
 	"margay.dev/cmd/internal/shardcopy"
+	"margay.dev/cmd/internal/standby"
+	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )
@@ -127,6 +130,14 @@ func TestFullStandbyKeepsKeysThatCompactionHasRelocated(t *testing.T) {
 
 func TestFullStandbyResumesOnceThereIsSpace(t *testing.T) {
 	withFullStandby(t, "tiered", func(p *pair, small *memfs.FS, _ logInfo) {
+		t := p.t
+		p.stop()
+		d := got(standby.Open(p.fsys, p.dir))(t)
+		if err := errors.Join(d.CatchUp(t.Context(), p.options), d.Close()); !vfs.IsFull(err) {
+			t.Errorf("a planned switch would end with %v", err)
+		}
+		p.start()
+		eventually(t, "a running standby", func() bool { return p.state().Running && p.state().Full })
 		small.SetCapacity(0)
 		p.noteCurrent()
 		if p.state().Full {

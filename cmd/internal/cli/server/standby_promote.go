@@ -209,6 +209,8 @@ func (f *promoteFlags) failure(err error) error {
 		e.Do = "give --drill a new or empty directory"
 	case errors.Is(err, code.PermissionDenied):
 		e.Do = "use an operator's context: the standby's key cannot make the primary read-only"
+	case vfs.IsFull(err):
+		e.Do = "free disk space or enlarge the volume, and repeat the command"
 	case errors.Is(err, code.Unavailable):
 		e.Do = "check the primary; if it is lost, promote without --planned"
 	}

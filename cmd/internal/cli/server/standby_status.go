@@ -123,7 +123,7 @@ func standbyVerdict(s *standby.State) error {
 		e.Do = "promote the standby to keep its history, or run `margay standby resync` to follow the primary's"
 	case !s.Running:
 		e.Err = errors.New("the standby is not running")
-		e.Do = "start it with `margay standby`"
+		e.Do = "start it with `margay standby`; if its process exists, that is frozen or its disk is stalled"
 	case s.Full:
 		e.Err = errors.New("the standby's disk is full")
 		e.Do = "free disk space, or trim or delete logs on the primary; the standby then resumes"
