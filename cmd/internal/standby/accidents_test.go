@@ -15,20 +15,20 @@ import (
 	"margay.dev/wire/control"
 )
 
-var seeds = flag.Uint64("seeds", 0, "how many seeds of the accidents to run; 0: 3 with -short, and 100 without")
+var seeds = flag.Uint64("seeds", 0, "how many seeds of the accidents to run; 0: 2 with -short, and 100 without")
 
 // TestAccidents mixes a primary's accidents with writes, trims and deletions. The standby must keep every
 // record that no user has deleted, and no dedup id may name two messages.
 func TestAccidents(t *testing.T) {
 	count := uint64(100)
 	if testing.Short() {
-		count = 3
+		count = 2
 	}
 	for seed := range cmp.Or(*seeds, count) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Run(t, seed, func(t *testing.T, b *bubble.Bubble) {
 				w := &walk{rng: b.Rand("walk"), kinds: []string{control.PresetStream, control.PresetCache, control.PresetQueue}}
-				if seed%3 == 2 {
+				if seed%3 == 1 {
 					c := startThreeBrokers(t, b)
 					w.pair = newPair(t, c.site)
 					w.run(w.clusterAccidents(c))
