@@ -16,6 +16,7 @@ import (
 	"margay.dev/cmd/internal/shardcopy"
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/storage/vfs"
+	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )
@@ -148,7 +149,27 @@ func TestFullStandbyResumesOnceThereIsSpace(t *testing.T) {
 
 // A tiered shard's batches are ahead of its objects, and a promotion keeps them in lost/.
 func TestFullStandbyIsPromoted(t *testing.T) {
-	withFullStandby(t, "tiered", func(p *pair, small *memfs.FS, _ logInfo) {
+	bubble.Run(t, 1, func(t *testing.T, _ *bubble.Bubble) {
+		n, small := startSingleNode(t), memfs.New(nil)
+		p := newPair(t, n.site)
+		p.padding = largeRecord
+		faults := faultfs.Wrap(small, &faultfs.Rule{
+			Ops: []faultfs.Op{faultfs.Create}, Err: errors.New("no object arrives"),
+			Path: func(name string) bool { return strings.Contains(name, "/tier/") },
+		})
+		p.fsys = faults
+		log := p.create("tiered")
+		p.start()
+		for range 12 { // 3 records at a time, so that the complete copy can end inside a segment
+			p.write(n.site, log, 3, 0)
+			time.Sleep(5 * time.Second)
+		}
+		p.stop()
+		p.checkFiles()
+		if copied := p.state().Shards[0].NextOffset; len(p.copied) != 36 || copied >= 36 {
+			t.Fatalf("the standby has %d records, and %d of them are complete", len(p.copied), copied)
+		}
+		faults.Clear()
 		small.SetCapacity(small.Used() + 4*largeRecord) // less than a segment
 		p.promoteAndServe()
 	})
