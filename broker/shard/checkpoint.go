@@ -119,7 +119,9 @@ func (c *Core) replayControl(b batch.Batch) error {
 				c.log.addGeneration(generation{g.Generation, g.Sequence, g.Offset, g.Lossy})
 			}
 		case batch.Producer:
-			if isFork := c.log.fork.replay(e); !isFork {
+			if repairs, ok := repairsIn(e); ok {
+				c.log.repairs = repairs
+			} else if isFork := c.log.fork.replay(e); !isFork {
 				c.producers.load(e)
 			}
 		case batch.KafkaProducer:

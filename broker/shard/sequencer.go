@@ -4,6 +4,7 @@ package shard
 
 import (
 	"errors"
+	"slices"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -35,6 +36,7 @@ type sequencer struct {
 	gens      generations
 	lastLossy uint64 // latest generation with a lossy opening
 	fork      fork
+	repairs   Repairs
 
 	openings   *batch.Generations // copy of gens that views share
 	lastShared generation         // last of gens when that copy was made
@@ -111,7 +113,7 @@ func (seq *sequencer) open(now int64, eff *Effects) {
 		o.Lossy, o.LossySequence, o.LossyOffset = true, seq.length, seq.nextOffset
 	}
 	seq.addGeneration(generation{seq.cfg.Generation, seq.length, seq.nextOffset, o.Lossy})
-	seq.control(now, eff, append([]batch.Entry{o}, seq.forkEntries()...)...)
+	seq.control(now, eff, slices.Concat([]batch.Entry{o}, seq.forkEntries(), seq.repairs.entries())...)
 	eff.Flush = eff.Flush || !seq.cfg.Memory
 }
 
@@ -164,6 +166,7 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 	}
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
 	entries = append(entries, seq.forkEntries()...)
+	entries = append(entries, seq.repairs.entries()...)
 	entries = append(entries, seq.tierEntries()...)
 	entries = append(entries, seq.tables.snapshot()...)
 	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {

@@ -35,7 +35,8 @@ type View struct {
 
 	StoredPlacement batch.Placement // Placement with its flags
 	ScheduleBytes   int64           // of the schedules' names and settings
-	Manifest        *Manifest       // nil unless the log is tiered
+	Repairs         Repairs
+	Manifest        *Manifest // nil unless the log is tiered
 
 	openings *batch.Generations // see [View.Lineage]
 }
@@ -53,6 +54,7 @@ func (c *Core) View() View {
 		Trimmed:    c.log.horizon.trimmed,
 
 		Fork:          c.log.forkGeneration(),
+		Repairs:       c.log.repairs,
 		Routing:       c.queue.groups.Routing(),
 		ScheduleBytes: c.schedules.bytes,
 		Manifest:      c.log.manifest(),

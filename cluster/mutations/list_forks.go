@@ -107,8 +107,8 @@ func forkRules() []mutation {
 			name: "opening-without-its-fork",
 			why:  "Q20: the same.",
 			file: "broker/shard/sequencer.go",
-			old:  "append([]batch.Entry{o}, seq.forkEntries()...)...",
-			new:  "o",
+			old:  "[]batch.Entry{o}, seq.forkEntries(),",
+			new:  "[]batch.Entry{o},",
 
 			caught: by("broker/shard", "TestForkNeverMoves"),
 		},

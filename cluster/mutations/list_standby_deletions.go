@@ -5,6 +5,15 @@ package main
 func standbyDeletionRules() []mutation {
 	return []mutation{
 		{
+			name: "offer-only-the-gaps-of-this-copy",
+			why:  "A standby that was down during a cluster's repair would delete the keys that it has lost.",
+			file: "broker/internal/copyfeed/feed.go",
+			old:  "if v.Repairs != listed &&",
+			new:  "if false &&",
+
+			caught: by("cmd/internal/standby", "TestStandbyKeepsWhatANewLeaderNeverHad"),
+		},
+		{
 			name: "trust-the-keys-of-a-repaired-log",
 			why:  "A cache would list keys that it cannot read, and a standby could not bring them back.",
 			file: "broker/internal/shardkeys/snapshots.go",
@@ -38,7 +47,7 @@ func standbyDeletionRules() []mutation {
 			old:  "if repeated > decided &&",
 			new:  "if false &&",
 
-			caught: by("cmd/internal/standby", "TestStandbyKeepsWhatANewLeaderNeverHad"),
+			caught: by("cmd/internal/standby", "TestStandbyKeepsASegmentThatIsMissingWithoutAGap"),
 		},
 		{
 			name: "standby-delete-on-the-leaders-word",

@@ -114,9 +114,15 @@ func (f *Feed) offer(r *round, led iter.Seq2[control.ShardRef, Source]) {
 func offerOf(v *shard.View, source Source) wire.CopyOffer {
 	o := wire.CopyOffer{Start: v.Start.Sequence, StartOffset: v.Start.Offset, Earliest: v.Earliest, LastLoss: v.LastLoss}
 	// The gaps before the log's start count too: a copy may still hold those batches.
-	_, gaps := source.Files()
+	first, gaps := source.Files()
+	var listed shard.Repairs
 	for _, g := range gaps {
 		o.Repairs = append(o.Repairs, [2]uint64{g.FromSequence, g.ToSequence})
+		listed = listed.With(g.FromSequence, g.ToSequence)
+	}
+	// This copy lacks the gaps from before it was built. They are somewhere in the range, and before its files.
+	if v.Repairs != listed && v.Repairs.From < first {
+		o.Repairs = append(o.Repairs, [2]uint64{v.Repairs.From, min(v.Repairs.To, first)})
 	}
 	return o
 }

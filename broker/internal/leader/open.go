@@ -42,6 +42,11 @@ func (s *Loop) Attach(l storage.Log) error {
 	s.core.Recovered(st.Length, st.NextOffset, st.NeedsCheckpoint)
 	s.core.BeginAt(shard.LogStart{Sequence: st.StartSequence, Offset: st.StartOffset})
 	s.core.Repaired(repair.DeletedOffsets(l))
+	if d, ok := l.(*storage.Disk); ok {
+		for _, g := range d.Gaps() {
+			s.core.NoteGap(g.FromSequence, g.ToSequence)
+		}
+	}
 	return nil
 }
 

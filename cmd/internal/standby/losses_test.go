@@ -4,11 +4,15 @@ package standby_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/cluster/bubble"
+	"margay.dev/storage"
+	"margay.dev/storage/segment"
 	"margay.dev/wire/control"
 )
 
@@ -69,21 +73,41 @@ func TestStandbyKeepsASegmentThatARepairHasGivenUp(t *testing.T) {
 	})
 }
 
-// The other brokers' new copies begin after the gap, so a leader among them knows of no repair.
+// Earlier releases record no gap before the oldest segment, so only the leader's checkpoint shows the loss.
+func TestStandbyKeepsASegmentThatIsMissingWithoutAGap(t *testing.T) {
+	withSingleNode(t, func(p *pair, n singleNode) {
+		log := p.create(control.PresetStream)
+		p.write(n.site, log, 40, 0)
+		p.noteCurrent()
+		n.Stop()
+		dir := filepath.Join(n.Dir(), "shards", log.ID, "0")
+		aside := filepath.Join(dir, storage.LostName, "repair")
+		noError(p.t, os.MkdirAll(aside, 0o700))
+		noError(p.t, os.Rename(filepath.Join(dir, segment.Name(0)), filepath.Join(aside, segment.Name(0))))
+		n.StartAgain()
+		p.write(n.site, log, 10, 0)
+		p.wantStopped("it begins at batch")
+	})
+}
+
+// The other brokers' new copies begin after the gap, so only the log's entries tell them of the repair.
 func TestStandbyKeepsWhatANewLeaderNeverHad(t *testing.T) {
 	bubble.Run(t, 1, func(t *testing.T, b *bubble.Bubble) {
 		c := startThreeBrokers(t, b)
 		p := newPair(t, c.site)
 		p.start()
-		log := p.create(control.PresetStream)
-		p.write(c.site, log, 40, 0)
+		log := p.create(control.PresetCache)
+		p.write(c.site, log, 40, 1000)
 		p.noteCurrent()
 		p.stop()
 		c.force("b1", func(n *bubble.Node) { harmAndRepair(t, n.Disk(), n.Dir(), log, removeOldestSegment) })
+		for range 6 { // until compaction has passed the checkpoint that shows the loss
+			p.write(c.site, log, 40, 2)
+			time.Sleep(5 * time.Second)
+		}
 		c.brokers["b1"].Stop()
-		p.write(c.site, log, 10, 0)
 		p.start()
-		p.wantStopped("it begins at batch")
+		p.wantStopped("a repair has deleted")
 	})
 }
 
