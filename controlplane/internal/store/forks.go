@@ -13,14 +13,14 @@ func hasWeakDurability(l *control.Log) bool {
 	return l.Fsync != control.FsyncAlways || l.Replicas > 1 && l.Ack != control.AckQuorum
 }
 
-// ForkLogs sets [control.Log.Forked] in every log, and reports whether that has changed any.
+// ForkLogs sets [control.Log.Forked] in every log, and reports whether that has changed any. The logs
+// keep their versions: no setting has changed, and a client may hold one for a conditional update.
 func (tx *Tx) ForkLogs() (changed bool) {
 	for _, l := range tx.Logs {
 		if l.Forked || l.Deleted {
 			continue
 		}
 		l.Forked = true
-		l.Version = tx.next.Version
 		tx.PutLog(l)
 		changed = true
 	}
