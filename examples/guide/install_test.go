@@ -12,12 +12,7 @@ import (
 
 func TestOrders(t *testing.T) {
 	node := margaytest.Start(t) // stops when the test ends
-	api, err := admin.FromContext(node.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer api.Close()
-	if _, err := api.EnsureStream(t.Context(), admin.StreamSpec{Name: "orders"}); err != nil {
+	if _, err := node.Admin().EnsureStream(t.Context(), admin.StreamSpec{Name: "orders"}); err != nil {
 		t.Fatal(err)
 	}
 	orders := node.Connect().Publisher("orders")
