@@ -27,7 +27,7 @@ func withSingleNode(t *testing.T, test func(p *pair, n singleNode)) {
 	})
 }
 
-// wantStopped checks that the standby keeps its records for good, and reports a reason for stopping.
+// wantStopped checks that the standby keeps its records permanently, and reports a reason for stopping.
 func (p *pair) wantStopped(reason string) {
 	p.t.Helper()
 	time.Sleep(3 * keepDeleted)

@@ -264,7 +264,7 @@ func (p *pair) wantAll(where string, expected, found tokens) {
 	p.t.Helper()
 	missing := slices.DeleteFunc(slices.Sorted(maps.Keys(expected)), func(token string) bool { return found[token] || !p.wanted(token) })
 	if len(missing) > 0 {
-		p.t.Fatalf("%s lacks records that nobody deleted: %v", where, missing)
+		p.t.Fatalf("%s lacks records that no user deleted: %v", where, missing)
 	}
 }
 

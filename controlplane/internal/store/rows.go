@@ -59,7 +59,7 @@ type commitRow struct {
 	RemovedAPIKeys []string      `json:"removed_api_keys,omitempty"`
 	Removed        [][2]string   `json:"removed,omitempty"`      // kinds and keys of other rows
 	AuditTrimmed   [2]uint64     `json:"audit_trimmed,omitzero"` // the last deleted id of each class
-	// Spared has those of RemovedLogs that nobody has deleted.
+	// Spared lists the RemovedLogs that a merge has dropped without deleting them.
 	Spared []batch.LogID `json:"spared_logs,omitempty"`
 	// Carried has the deletions of the commit whose row this one displaces.
 	Carried []deletion `json:"carried_deletions,omitempty"`
