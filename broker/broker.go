@@ -85,6 +85,8 @@ type Config struct {
 	GuardWrites func(ctx context.Context, shard control.ShardRef, producer int64) error
 	// EnableRouting is [ingress.Config.EnableRouting].
 	EnableRouting func(context.Context) error
+	// NeedFormat is [ingress.Config.NeedFormat].
+	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 }
 
 // Validate reports every fault of the configuration.
@@ -162,7 +164,7 @@ func New(cfg Config) (*Broker, error) {
 		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
-		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableRouting: cfg.EnableRouting,
+		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableRouting: cfg.EnableRouting, NeedFormat: cfg.NeedFormat,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}

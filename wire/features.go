@@ -71,6 +71,10 @@ const (
 	FeatureCalls Features = 1 << 32
 	// FeatureForks: the broker may send Consumed with FlagForks.
 	FeatureForks Features = 1 << 33
+	// FeatureErrorReplies: a settlement and a call's outcome may be a worker's error.
+	FeatureErrorReplies Features = 1 << 34
+	// FeatureTemporaryGroups: a group's settings may have a time after which it is deleted.
+	FeatureTemporaryGroups Features = 1 << 35
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

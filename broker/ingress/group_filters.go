@@ -80,12 +80,6 @@ func (l *lane) needsFormat(f *wire.GroupCommand) bool {
 	return sets && f.Settings.Filter.Len() > 0 && l.conn.srv.belowFormat(control.FormatGroupFilters)
 }
 
-// belowFormat reports whether the cluster has yet to reach a format version. Without a host, only the shard
-// checks that.
-func (s *Server) belowFormat(version control.Format) bool {
-	return s.cfg.Host != nil && s.cfg.Host.Format() < version
-}
-
 // enableFilters raises the format version for a command. The rise is permanent, so a command that the shard
 // would refuse must not cause it.
 func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCommand, patterns []string) error {
@@ -101,14 +95,6 @@ func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCo
 		}
 	}
 	return l.conn.srv.enableRouting(ctx)
-}
-
-// enableRouting raises the format version to the one that permits filters and calls.
-func (s *Server) enableRouting(ctx context.Context) error {
-	if s.cfg.EnableRouting == nil {
-		return code.New(code.Unsupported, "a group's filter or a call needs format version %d: run `margay format raise %[1]d`", control.FormatGroupFilters)
-	}
-	return s.cfg.EnableRouting(ctx)
 }
 
 func (l *lane) knowsFilters() bool {

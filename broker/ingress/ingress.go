@@ -30,6 +30,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
@@ -80,6 +81,8 @@ type Config struct {
 	// EnableRouting raises the format version to [control.FormatGroupFilters], or returns why it cannot.
 	// If it is nil, filters and calls are refused below that version.
 	EnableRouting func(context.Context) error
+	// NeedFormat is like EnableRouting for a later version. The action names the feature that needs it.
+	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 }
 
 // Server serves listeners.

@@ -289,7 +289,8 @@ func badFrame(err error) error {
 const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
-	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks
+	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
+	wire.FeatureTemporaryGroups
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -77,6 +77,8 @@ type Config struct {
 	Verdicts func() bool
 	// Filters is like Fields for format version 7, which permits a group with a filter, and calls.
 	Filters func() bool
+	// QueueRules is like Fields for format version 8, which permits error replies and temporary groups.
+	QueueRules func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
 	Zone func(name string) (*time.Location, error)
@@ -90,6 +92,8 @@ func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields(
 
 // routes reports whether the shard may store filters and calls.
 func (cfg *Config) routes() bool { return cfg.Filters != nil && cfg.Filters() }
+
+func (cfg *Config) hasQueueRules() bool { return cfg.QueueRules != nil && cfg.QueueRules() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 

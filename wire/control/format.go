@@ -45,6 +45,12 @@ const (
 	FormatCalls = FormatAwaitOpen
 	// FormatStandby permits the catalog's rows for the reports of standbys and for the read-only mode.
 	FormatStandby = FormatAwaitOpen
+	// FormatErrorReplies permits a call's outcome to be a worker's error.
+	FormatErrorReplies Format = 8
+	// FormatUnmatched permits a queue's rule for the messages that no group selects.
+	FormatUnmatched = FormatErrorReplies
+	// FormatTemporaryGroups permits consumer groups that are deleted after a time without a consumer.
+	FormatTemporaryGroups = FormatErrorReplies
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
@@ -52,7 +58,7 @@ const (
 const FormatAutomatic = FormatTiering
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatAwaitOpen }
+func NewestFormat() Format { return FormatErrorReplies }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.

@@ -7,7 +7,16 @@ import (
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
 )
+
+func (c *Coordinator) needFormat(ctx context.Context, from caller, r brokerapi.NeedFormatRequest) (struct{}, error) {
+	err := c.admit(ctx, from, func(*store.State) {})
+	if err == nil {
+		err = c.NeedFormat(ctx, r.Version, r.Action)
+	}
+	return struct{}{}, err
+}
 
 func (c *Coordinator) enableRouting(ctx context.Context, from caller, _ struct{}) (struct{}, error) {
 	err := c.admit(ctx, from, func(*store.State) {})

@@ -59,3 +59,14 @@ func (a *Agent) EnableRouting(ctx context.Context) error {
 		return a.call(ctx, in, brokerapi.RoutingPath, a.catalog.position(), struct{}{}, nil)
 	})
 }
+
+// NeedFormat asks the control plane for a format version that release 0.10 lacks. The action names the feature.
+func (a *Agent) NeedFormat(ctx context.Context, needed control.Format, action string) error {
+	if err := a.CheckFormat(needed); err != nil { // an earlier release lacks the route
+		return code.New(code.From(err).Code, "%s needs format version %d, but %s", action, needed, code.From(err).Message)
+	}
+	request := brokerapi.NeedFormatRequest{Version: needed, Action: action}
+	return a.anyInstance(func(in *instance) error {
+		return a.call(ctx, in, brokerapi.NeedFormatPath, a.catalog.position(), request, nil)
+	})
+}

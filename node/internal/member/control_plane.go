@@ -20,7 +20,8 @@ func (m *Role) ControlPlane() server.ControlPlane {
 	if m.Dialer != nil {
 		rest.Dial = m.Dialer.DialContext
 	}
-	return server.ControlPlane{Client: rest, Kafka: m.cluster.Agent, EnableRouting: m.cluster.Agent.EnableRouting}
+	agent := m.cluster.Agent
+	return server.ControlPlane{Client: rest, Kafka: agent, EnableRouting: agent.EnableRouting, NeedFormat: agent.NeedFormat}
 }
 
 // AdminKey derives the key from the control plane's secret, which only a local cluster has in Certs.

@@ -195,6 +195,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 	}
 	cfg.Listeners = n.serving
 	cfg.EnableRouting = n.Role.ControlPlane().EnableRouting
+	cfg.NeedFormat = n.Role.ControlPlane().NeedFormat
 	n.Broker, err = broker.New(cfg)
 	return err
 }

@@ -78,6 +78,8 @@ type ControlPlane struct {
 	Local LocalLogins
 	// EnableRouting is [broker.Config.EnableRouting].
 	EnableRouting func(context.Context) error
+	// NeedFormat is [broker.Config.NeedFormat].
+	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 }
 
 // LocalLogins is the part of a single node's control plane that checks logins. A field of the concrete

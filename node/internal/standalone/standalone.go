@@ -286,7 +286,7 @@ func (s *Role) ControlPlane() server.ControlPlane {
 			TLS:     &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostport.Host(n.Address)},
 			Dial:    sockets.DialerOf(n.Config.Sockets),
 		},
-		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting,
+		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting, NeedFormat: s.control.NeedFormat,
 	}
 }
 
