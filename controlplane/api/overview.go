@@ -39,7 +39,7 @@ type findLogsInput struct {
 	Preset  string `query:"preset" enum:"stream,cache,queue" doc:"Return only logs of this kind"`
 	Renamed bool   `query:"renamed" doc:"Return only logs that have a kafka_name"`
 	Usage   bool   `query:"usage" doc:"Have the brokers measure each log's size and traffic"`
-	Sort    string `query:"sort" enum:"name,bytes,records,keys,depth,rate" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
+	Sort    string `query:"sort" enum:"name,bytes,records,keys,depth,rate,unmatched,dropped" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
 }
 
 type trafficInput struct {

@@ -44,7 +44,10 @@ type LogUsage struct {
 	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.
 	Scattered bool `json:"scattered,omitempty" doc:"A Kafka producer has placed keys by another hash: reads by key ask every shard, and conditions, counters and watches are refused"`
 
-	DepthIsUpperBound bool `json:"depth_is_upper_bound,omitempty" doc:"Whether depth includes messages that are yet to be compared with a group's filter"`
+	DepthIsUpperBound bool `json:"depth_is_upper_bound,omitempty" doc:"Whether depth may include messages that have just expired, or are yet to be compared with a group's filter"`
+
+	UnmatchedIsEstimate bool  `json:"unmatched_is_estimate,omitempty" doc:"Whether a broker is still comparing the queue with the filters, so that unmatched may be too low or too high"`
+	Dropped             int64 `json:"dropped,omitempty" doc:"Messages that a queue has dropped by its rule, because no group selected them"`
 
 	RemoteBytes  *int64 `json:"remote_bytes,omitempty" doc:"Size of a tiered log's segments in the store. The newest of them are also on the disks, and count in bytes"`
 	BacklogBytes *int64 `json:"backlog_bytes,omitempty" doc:"Size of a tiered log's sealed segments that await their upload"`
@@ -52,8 +55,8 @@ type LogUsage struct {
 	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Retained offsets that a repair or an accepted loss has left empty. They are not part of records"`
 }
 
-// Figure returns the value with the name "bytes", "records", "keys", "depth" or "rate" (records in).
-// If that is unknown or u is nil, it returns -1.
+// Figure returns the value with the name "bytes", "records", "keys", "depth", "unmatched", "dropped" or
+// "rate" (records in). If that is unknown or u is nil, it returns -1.
 func (u *LogUsage) Figure(name string) float64 {
 	if u == nil {
 		return -1
@@ -68,6 +71,10 @@ func (u *LogUsage) Figure(name string) float64 {
 		n = u.Keys
 	case "depth":
 		n = u.Depth
+	case "unmatched":
+		n = u.ofQueue(u.Unmatched)
+	case "dropped":
+		n = u.ofQueue(u.Dropped)
 	case "rate":
 		if u.Rates != nil {
 			return u.Rates.RecordsIn
@@ -77,6 +84,14 @@ func (u *LogUsage) Figure(name string) float64 {
 		return -1
 	}
 	return float64(*n)
+}
+
+// ofQueue returns nil unless u has the figures of a queue.
+func (u *LogUsage) ofQueue(figure int64) *int64 {
+	if u.Depth == nil {
+		return nil
+	}
+	return &figure
 }
 
 // LogRates is the traffic per second, averaged over about 10 s. It counts what quotas count.
@@ -111,7 +126,9 @@ type ConsumerLag struct {
 
 	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
-	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag includes messages that are yet to be compared with the group's filter"`
+	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag may include messages that have just expired, or are yet to be compared with the group's filter"`
+
+	DelayedIsLowerBound bool `json:"delayed_is_lower_bound,omitempty" doc:"Whether a broker is still counting the group's delayed messages. Until it has found them, they count as ready"`
 
 	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
 }
@@ -154,8 +171,8 @@ type UsageQuery struct {
 	Prefix string // such as "acme/prod/"
 	Log    string // one exact name
 	// Sort is the order of the results. The default is "name". Logs may also be sorted by "bytes",
-	// "records", "keys", "depth" or "rate", and consumers by "lag", largest first. Each page is measured
-	// separately, so with more than 1,000 results those orders may skip or repeat some.
+	// "records", "keys", "depth", "unmatched", "dropped" or "rate", and consumers by "lag", largest first.
+	// Each page is measured separately, so with more than 1,000 results those orders may skip or repeat some.
 	Sort string
 }
 

@@ -28,9 +28,10 @@ type usageSurvey struct {
 type usageSum struct {
 	shards, measured, current, withKeys          int
 	bytes, liveBytes, records, keys, depth, dead int64
-	unmatched, skipped                           int64
+	unmatched, dropped, skipped                  int64
 	rates                                        [4]float64
-	scattered, tiered, unrouted                  bool
+	scattered, tiered                            bool
+	depthIsUpperBound, unmatchedIsEstimate       bool
 	remoteBytes, backlogBytes                    int64
 	oldest                                       time.Time
 	cause                                        string // why the first shard that is not current did not report
@@ -55,7 +56,9 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		t.bytes, t.liveBytes = t.bytes+u.Bytes, t.liveBytes+u.LiveBytes
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
 		t.unmatched += u.Unmatched
-		t.unrouted = t.unrouted || u.Unrouted
+		t.dropped += u.Dropped
+		t.depthIsUpperBound = t.depthIsUpperBound || u.Unrouted || u.Expiring
+		t.unmatchedIsEstimate = t.unmatchedIsEstimate || u.Recounting
 		t.skipped += u.Skipped
 		t.scattered = t.scattered || u.Scattered
 		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
@@ -123,7 +126,9 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	if preset == control.PresetQueue {
 		u.Depth, u.Dead = new(t.depth), new(t.dead)
 		u.Unmatched = t.unmatched
-		u.DepthIsUpperBound = t.unrouted
+		u.Dropped = t.dropped
+		u.DepthIsUpperBound = t.depthIsUpperBound
+		u.UnmatchedIsEstimate = t.unmatchedIsEstimate
 	}
 	if t.current > 0 || t.shards == 0 {
 		u.Rates = &control.LogRates{BytesIn: t.rates[0], RecordsIn: t.rates[1], BytesOut: t.rates[2], RecordsOut: t.rates[3]}
@@ -178,7 +183,8 @@ func (s *usageSurvey) consumers(id batch.LogID, blank control.ConsumerLag) (all 
 			sum := &all[i]
 			sum.Lag, sum.InFlight, sum.Delayed, sum.Dead = sum.Lag+x.Lag, sum.InFlight+x.InFlight, sum.Delayed+x.Delayed, sum.Dead+x.Dead
 			sum.Active, sum.Paused = sum.Active || x.Active, sum.Paused || x.Paused
-			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted
+			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted || x.Expiring
+			sum.DelayedIsLowerBound = sum.DelayedIsLowerBound || x.Uncounted
 			if x.Updated.After(sum.Updated) {
 				sum.Updated = x.Updated
 			}

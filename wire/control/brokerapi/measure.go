@@ -41,6 +41,12 @@ type ShardUsage struct {
 	Consumers []ConsumerUsage  `json:"consumers,omitempty"`
 	// Unrouted is set if Depth includes messages that are yet to be compared with a group's filter.
 	Unrouted bool `json:"unrouted,omitempty"`
+	// Expiring is set if Depth may include messages that have expired, and are yet to be settled.
+	Expiring bool `json:"expiring,omitempty"`
+	// Recounting is set while the shard compares its messages with the filters, which may change Unmatched.
+	Recounting bool `json:"recounting,omitempty"`
+	// Dropped counts the messages that the queue's rule has dropped, because no group selected them.
+	Dropped int64 `json:"dropped,omitempty"`
 	// Truncated is set if Consumers was left out to bound the report.
 	Truncated bool `json:"truncated,omitempty"`
 	// RemoteBytes is the size of the uploaded segments, and BacklogBytes that of the sealed ones that are not.
@@ -72,4 +78,8 @@ type ConsumerUsage struct {
 	Paused   bool      `json:"paused,omitempty"`
 	// Unrouted is set if Lag includes messages that are yet to be compared with the group's filter.
 	Unrouted bool `json:"unrouted,omitempty"`
+	// Expiring is set if Lag may include messages that have expired, and are yet to be settled.
+	Expiring bool `json:"expiring,omitempty"`
+	// Uncounted is set if Delayed may be too low.
+	Uncounted bool `json:"uncounted,omitempty"`
 }
