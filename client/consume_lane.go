@@ -169,6 +169,9 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 	if wait <= 0 {
 		return code.New(code.Protocol, "consume: invalid ack wait of %d µs", ok.AckWaitUs)
 	}
+	if err := l.g.checkSameGroup(ok); err != nil {
+		return err
+	}
 	for _, s := range l.shards {
 		i := slices.IndexFunc(ok.Shards, func(c wire.Consuming) bool { return c.Shard == s.id })
 		if i < 0 {

@@ -24,6 +24,7 @@ type consumeConfig struct {
 	maxInFlight int
 	name        string
 	mustExist   bool
+	ensure      *GroupConfig // see [EnsureGroup]
 	concurrency int
 	buffer      int64
 	mergeAfter  time.Duration
@@ -96,6 +97,8 @@ func (c *consumeConfig) check(queue, group string) *Error {
 		return fail("a concurrency of %d: want at least 1", c.concurrency)
 	case c.timeLimit < 0:
 		return fail("the time limit %v is negative", c.timeLimit)
+	case c.mustExist && c.ensure != nil:
+		return fail("MustExist cannot be combined with EnsureGroup")
 	case c.buffer < 1:
 		return fail("a buffer of %d bytes: want at least 1", c.buffer)
 	case len(c.name) > wire.MaxName || !utf8.ValidString(c.name):

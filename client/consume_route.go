@@ -100,7 +100,7 @@ func (g *Consumer) rejoin(shards []*consumeShard) {
 		}
 	case g.ctx.Err() != nil:
 	case g.final(err):
-		g.end(err)
+		g.end(g.explainEnd(err))
 	default:
 		g.status(Status{Err: err, Attempt: 1})
 	}
@@ -138,7 +138,7 @@ func (g *Consumer) createGroup(ctx context.Context, notFound *Error) *Error {
 		ctx, done = g.creation.attempt(ctx)
 		defer done()
 	}
-	return g.q.Group(g.group).createMissing(ctx, notFound)
+	return g.createAgain(ctx, notFound)
 }
 
 // mayCreate reports whether a join failed because the group is missing but was not deleted. Either

@@ -69,6 +69,7 @@ type Consumer struct {
 
 	mu          sync.Mutex
 	err         *Error
+	setUp       bool // [Queue.Consume] has returned
 	draining    bool // accepts no more messages
 	closing     bool // releasing all messages
 	together    int  // how many shards are joined at a time
@@ -110,13 +111,17 @@ type consumeShard struct {
 	joined time.Time
 	// mayLackGroup is set for a shard that was added to the stream; see [Group.extend].
 	mayLackGroup bool
+	created      int64 // when a temporary group was created in the shard (us), or 0
 
 	interruptedAt time.Time // of the latest [ErrInterrupted]
 }
 
 // Consume joins a group of the queue. A missing group is created with default settings, unless
-// [MustExist] is given. ctx bounds only the set-up. The consumer runs until [Consumer.Close],
+// [MustExist] or [EnsureGroup] is given. ctx bounds only the set-up. The consumer runs until [Consumer.Close],
 // [Consumer.Drain] or a fatal error, such as a deleted group or a revoked permission.
+//
+// A temporary group must be joined in every shard before ctx ends. If a shard later deletes it, because the
+// consumer could not reach that shard for [GroupConfig.DeleteAfter], the consumer ends with [ErrDeleted].
 //
 // Brokers deliver up to [MaxInFlight] unsettled messages. Each comes with a claim, a lease that
 // expires after the group's ack wait. A prefetched message is released before its claim expires.
@@ -141,6 +146,9 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	g.book = settle.New(settleWindow, func(n int) time.Duration { return q.c.rng.UpTo(min(retryBase<<min(n-1, 10), q.c.retryCap)) })
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
+	if err := g.ensureGroup(ctx); err != nil {
+		return nil, err
+	}
 	r, err := q.resolve(ctx)
 	if err != nil {
 		return nil, err
@@ -158,6 +166,9 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	}
 	q.c.watchShards(g.ctx, r.info, g.addShards)
 	g.awaitLanes(ctx)
+	if err := g.finishSetUp(ctx); err != nil {
+		return nil, err
+	}
 	return g, nil
 }
 

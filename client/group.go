@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -62,8 +63,12 @@ type GroupConfig struct {
 	//
 	// A changed filter applies from the group's position: its first waiting message, or the end of the log,
 	// but after all that it has claimed or settled. A seek applies it to earlier messages too. A queue
-	// keeps the messages that no group selects.
+	// applies its setting unmatched to the messages that no group selects.
 	Filter *KeyFilter
+	// DeleteAfter makes the group temporary: it is deleted, as by [Group.Delete], after this long without a
+	// consumer, from 1 s to 365 days. Time in which it is paused, or no consumer could join, does not count. If
+	// DeleteAfter is zero, a new group is permanent, and an existing one keeps its setting. [Permanent] removes it.
+	DeleteAfter time.Duration `json:",omitempty"`
 }
 
 // Place is a position at which a group starts or resumes. The zero value means the default.
@@ -124,6 +129,14 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	}
 	s.OrderByKey, s.FairKeys, s.DeadExpired = c.OrderByKey, c.FairKeys, c.DeadLetterExpired
 	s.Filter = (*batch.KeyFilter)(c.Filter).Sorted()
+	switch c.DeleteAfter {
+	case 0:
+	case Permanent:
+		s.DeleteAfter = new(uint64)
+	default:
+		s.DeleteAfter = new(uint64)
+		us("DeleteAfter", c.DeleteAfter, s.DeleteAfter)
+	}
 	const subject = "group settings: "
 	if err := s.Validate(); err != nil {
 		faults = append(faults, strings.TrimPrefix(err.Error(), subject))
@@ -143,6 +156,9 @@ func configOf(s *batch.GroupSettings) GroupConfig {
 	}
 	if s.MaxAttempts == 0 {
 		c.MaxAttempts = Unlimited
+	}
+	if s.Temporary() {
+		c.DeleteAfter = micros(*s.DeleteAfter)
 	}
 	for _, us := range s.Backoff {
 		c.Backoff = append(c.Backoff, micros(us))
@@ -188,7 +204,7 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 	if err != nil {
 		return err
 	}
-	if err := g.checkFilter(&settings); err != nil {
+	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
 		return err
 	}
 	cmd, err := g.begin(ctx, wire.GroupCreate, cfg.From.shards)
@@ -200,6 +216,9 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 		return code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
 	}
 	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
+	if err := cmd.adoptRemainder(&f); err != nil {
+		return err
+	}
 	first, err := cmd.ask(0, &f)
 	if err != nil && g.q.pub.recreated(ctx, cmd.r, err) {
 		return g.create(ctx, cfg)
@@ -232,14 +251,14 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 }
 
 // Update replaces all settings with those of cfg. Zero fields revert to their defaults, except
-// [GroupConfig.Filter], and From is ignored. If concurrent updates all succeed, every shard ends with the
-// settings of the same one. That also holds for [Group.Pause] and [Group.Resume].
+// [GroupConfig.Filter] and [GroupConfig.DeleteAfter], and From is ignored. If concurrent updates all succeed,
+// every shard ends with the settings of the same one. That also holds for [Group.Pause] and [Group.Resume].
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
 		return err
 	}
-	if err := g.checkFilter(&settings); err != nil {
+	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
 		return err
 	}
 	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings}))

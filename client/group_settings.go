@@ -68,6 +68,10 @@ func (g *Group) correction(ctx context.Context, op wire.GroupOp) (_ *wire.GroupC
 	if filtered && wants[0].Settings.Filter == nil {
 		wants[0].Settings.Filter = &batch.KeyFilter{} // without it, the others would keep their filters
 	}
+	temporary := slices.ContainsFunc(wants, func(want *wire.GroupCommand) bool { return want.Settings.Temporary() })
+	if temporary && !wants[0].Settings.Temporary() {
+		wants[0].Settings.DeleteAfter = new(uint64) // without it, the others would stay temporary
+	}
 	return wants[0], differ, nil
 }
 
@@ -137,5 +141,6 @@ func (c *GroupConfig) named() []namedSetting {
 		{"dead_letter_expired", strconv.FormatBool(c.DeadLetterExpired)},
 		{"max_dead_letters", strconv.Itoa(c.MaxDeadLetters)},
 		{"filter", c.Filter.String()},
+		{"delete_after", control.Duration(c.DeleteAfter).String()},
 	}
 }

@@ -19,17 +19,29 @@ func forBroker(conn *link.Conn, request wire.Frame) (wire.Frame, *Error) {
 			return nil, errOldBroker(conn, "calls")
 		}
 	case *wire.GroupCommand:
-		if !f.HasSettings || f.Settings.Filter == nil || features.Has(wire.FeatureGroupFilters) {
-			break
+		if f.HasSettings {
+			return settingsForBroker(conn, *f)
 		}
+	}
+	return request, nil
+}
+
+// settingsForBroker is [forBroker] for a command with settings. A broker that does not know a setting has
+// nothing to remove, so such a removal is dropped.
+func settingsForBroker(conn *link.Conn, f wire.GroupCommand) (wire.Frame, *Error) {
+	if !conn.Hello.Features.Has(wire.FeatureGroupFilters) {
 		if f.Settings.Filter.Len() > 0 {
 			return nil, errOldBroker(conn, "filters")
 		}
-		plain := *f // such a broker has no filter to remove
-		plain.Settings.Filter = nil
-		return &plain, nil
+		f.Settings.Filter = nil
 	}
-	return request, nil
+	if !conn.Hello.Features.Has(wire.FeatureTemporaryGroups) {
+		if f.Settings.Temporary() {
+			return nil, errOldBroker(conn, "temporary groups")
+		}
+		f.Settings.DeleteAfter = nil
+	}
+	return &f, nil
 }
 
 func errOldBroker(conn *link.Conn, feature string) *Error {

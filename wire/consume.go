@@ -80,6 +80,10 @@ type Consumed struct {
 	Shards    []Consuming
 	// Forks lists those of the shards that have a fork. Flag FlagForks, which requires [FeatureForks].
 	Forks []ShardFork
+	// Created is empty unless the group is temporary. It then has, for each of Shards, when the group was
+	// created there, in Unix microseconds. A shard that deletes the group may get it again with the same id, but
+	// not with the same time. Flag FlagTemporary, which requires [FeatureTemporaryGroups].
+	Created []int64
 }
 
 // ShardFork gives the first generation whose records may reuse a shard's offsets, because it may
@@ -103,17 +107,20 @@ const consumingSize = 4 + 8 + 4
 // Type returns TypeConsumed.
 func (*Consumed) Type() Type { return TypeConsumed }
 
-// Flags returns FlagForks if there are forks.
-func (f *Consumed) Flags() uint8 {
+// Flags returns FlagForks if there are forks, and FlagTemporary if the group is temporary.
+func (f *Consumed) Flags() (flags uint8) {
 	if len(f.Forks) > 0 {
-		return FlagForks
+		flags |= FlagForks
 	}
-	return 0
+	if len(f.Created) > 0 {
+		flags |= FlagTemporary
+	}
+	return flags
 }
 
 // Size returns the size of the body.
 func (f *Consumed) Size() int {
-	n := 8 + 8 + 4 + consumingSize*len(f.Shards)
+	n := 8 + 8 + 4 + consumingSize*len(f.Shards) + 8*len(f.Created)
 	if len(f.Forks) > 0 {
 		n += 4 + shardForkSize*len(f.Forks)
 	}
@@ -136,6 +143,9 @@ func (f *Consumed) Append(dst []byte) []byte {
 	for _, fork := range f.Forks {
 		dst = binary.LittleEndian.AppendUint32(dst, fork.Shard)
 		dst = binary.LittleEndian.AppendUint64(dst, fork.Generation)
+	}
+	for _, at := range f.Created {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(at))
 	}
 	return dst
 }
@@ -161,6 +171,15 @@ func (f *Consumed) ParseFlags(flags uint8, body []byte) error {
 		}
 		for ; n > 0 && c.err == nil; n-- {
 			f.Forks = append(f.Forks, ShardFork{Shard: c.u32(), Generation: c.id()})
+		}
+	}
+	f.Created = f.Created[:0]
+	if flags&FlagTemporary != 0 {
+		if len(f.Shards) == 0 {
+			c.fail(ErrValue)
+		}
+		for range f.Shards {
+			f.Created = append(f.Created, int64(c.u64()))
 		}
 	}
 	return c.done()

@@ -73,8 +73,11 @@ const (
 	FeatureForks Features = 1 << 33
 	// FeatureErrorReplies: a settlement and a call's outcome may be a worker's error.
 	FeatureErrorReplies Features = 1 << 34
-	// FeatureTemporaryGroups: a group's settings may have a time after which it is deleted.
+	// FeatureTemporaryGroups: a group's settings may have a time after which it is deleted, and the broker
+	// may send Consumed with FlagTemporary.
 	FeatureTemporaryGroups Features = 1 << 35
+	// FeatureDropped: the broker may send GroupInfos with FlagDropped.
+	FeatureDropped Features = 1 << 38
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -47,16 +47,20 @@ const (
 	FlagShardCount uint8 = 1 << 0
 	// FlagStagedTimes of Newest: a time for each entry follows the entries.
 	FlagStagedTimes uint8 = 1 << 1
-	// FlagForks of Consumed: a list of forks ends the body.
+	// FlagForks of Consumed: a list of forks follows the shards.
 	FlagForks uint8 = 1 << 0
+	// FlagTemporary of Consumed: a time for each shard follows the forks.
+	FlagTemporary uint8 = 1 << 1
 	// FlagSlice marks a Messages frame that holds a slice instead of a whole batch.
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
 	FlagOffer uint8 = 1 << 2
 	// FlagSettings of GroupCommand: settings follow the fixed part.
 	FlagSettings uint8 = 1 << 0
-	// FlagUnmatched of GroupInfos: the number of messages that no group selects ends the body.
+	// FlagUnmatched of GroupInfos: the number of messages that no group selects follows the groups.
 	FlagUnmatched uint8 = 1 << 0
+	// FlagDropped of GroupInfos: the number of dropped messages follows that of the unmatched ones.
+	FlagDropped uint8 = 1 << 1
 	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
 	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
@@ -83,13 +87,13 @@ func (t Type) flags() uint8 {
 	case TypeNewest:
 		return FlagShardCount | FlagStagedTimes
 	case TypeConsumed:
-		return FlagForks
+		return FlagForks | FlagTemporary
 	case TypeMessages:
 		return FlagSlice | FlagOffer
 	case TypeGroupCommand:
 		return FlagSettings
 	case TypeGroupInfos:
-		return FlagUnmatched
+		return FlagUnmatched | FlagDropped
 	case TypeBrowse:
 		return FlagHeader
 	case TypeCursorList:

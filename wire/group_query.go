@@ -60,6 +60,9 @@ type GroupInfos struct {
 	// Unmatched counts the messages that the shard keeps because no group selects them. Flag FlagUnmatched,
 	// unless it is zero.
 	Unmatched uint64
+	// Dropped counts the messages that the shard has ever dropped because no group selected them. Flag
+	// FlagDropped, unless it is zero; that requires [FeatureDropped].
+	Dropped uint64
 }
 
 // Held is the reason why a group is not delivering.
@@ -193,18 +196,24 @@ func (c *cursor) read(n int, err error) {
 // Type returns TypeGroupInfos.
 func (*GroupInfos) Type() Type { return TypeGroupInfos }
 
-// Flags returns FlagUnmatched if Unmatched is not zero.
-func (f *GroupInfos) Flags() uint8 {
+// Flags returns the flags of the counts that are not zero.
+func (f *GroupInfos) Flags() (flags uint8) {
 	if f.Unmatched != 0 {
-		return FlagUnmatched
+		flags |= FlagUnmatched
 	}
-	return 0
+	if f.Dropped != 0 {
+		flags |= FlagDropped
+	}
+	return flags
 }
 
 // Size returns the size of the body.
 func (f *GroupInfos) Size() int {
 	n := 4 + 8 + 1 + 4
 	if f.Unmatched != 0 {
+		n += 8
+	}
+	if f.Dropped != 0 {
 		n += 8
 	}
 	for i := range f.Infos {
@@ -222,6 +231,9 @@ func (f *GroupInfos) Append(dst []byte) []byte {
 	}
 	if f.Unmatched != 0 {
 		dst = binary.LittleEndian.AppendUint64(dst, f.Unmatched)
+	}
+	if f.Dropped != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Dropped)
 	}
 	return dst
 }
@@ -247,6 +259,10 @@ func (f *GroupInfos) ParseFlags(flags uint8, body []byte) error {
 	f.Unmatched = 0
 	if flags&FlagUnmatched != 0 {
 		f.Unmatched = c.id() // which is never zero either
+	}
+	f.Dropped = 0
+	if flags&FlagDropped != 0 {
+		f.Dropped = c.id()
 	}
 	return c.done()
 }

@@ -18,6 +18,7 @@ type env struct {
 	survey     *survey
 	router     *router
 	calls      *calls
+	dropped    dropped
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // that time is unconfirmed; see [Groups.HoldTime]

@@ -28,5 +28,8 @@ func (c *Core) GroupInfos() []group.Info {
 	return c.queue.groups.View().Infos("", group.MaxGroups, true)
 }
 
+// Dropped counts the committed messages that the shard has ever dropped because no group selected them.
+func (c *Core) Dropped() uint64 { return c.queue.groups.Dropped() }
+
 // Unmatched counts the messages that a queue keeps because the filter of no group selects them.
 func (c *Core) Unmatched() uint64 { return c.queue.groups.Unmatched() }

@@ -73,7 +73,7 @@ func (d dataRoutes) registerGroups() {
 		func(ctx context.Context, r LogReaders, in *GroupInput) (*payload[control.GroupDocument], error) {
 			return brokerResult(r.Group(ctx, in.Group))
 		})
-	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except the filter"),
+	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except filter and delete_after"),
 		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*struct{}, error) {
 			return nil, r.UpdateGroup(ctx, in.Group, in.Body)
 		})

@@ -116,6 +116,7 @@ func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
 		OnFull:             &want.OnFull,
 		SegmentBytes:       &want.SegmentBytes,
 		MaxDedupIDs:        &want.MaxDedupIDs,
+		Unmatched:          new(cmp.Or(want.Unmatched, control.UnmatchedKeep)),
 		LocalMaxBytes:      &want.LocalMaxBytes,
 		FsyncInterval:      new(control.Duration(want.FsyncInterval)),
 		TTL:                new(control.Duration(want.TTL)),

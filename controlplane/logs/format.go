@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file raises the format version for [control.KafkaAwaitOpen], which earlier releases would ignore and
+// This file raises the format version for the settings of a log that earlier releases would ignore and
 // drop. The rise is permanent, so an invalid request must not cause it.
 
 // ConfigProblems checks a request's kafka_configs, which may be nil. Only the Kafka listener knows all configs,
@@ -30,9 +30,20 @@ func ConfigProblems(configs *string) []control.Problem {
 	return nil
 }
 
+// NeededFormat returns the format version that a log's settings need, or 0 if a cluster reaches that by itself.
+func NeededFormat(l *control.Log) control.Format {
+	switch {
+	case l.Unmatched != "":
+		return control.FormatUnmatched
+	case l.AwaitsOpenTransactions():
+		return control.FormatAwaitOpen
+	}
+	return 0
+}
+
 // RaiseForCreate raises the format version if a new log needs that, and the catalog would accept the log.
 func (s *Service) RaiseForCreate(ctx context.Context, want *control.Log) error {
-	if !want.AwaitsOpenTransactions() {
+	if NeededFormat(want) == 0 {
 		return nil
 	}
 	if _, err := s.Store.Log(ctx, catalog.NameOf(want)); !errors.Is(err, catalog.ErrNotFound) {
@@ -43,7 +54,7 @@ func (s *Service) RaiseForCreate(ctx context.Context, want *control.Log) error {
 			return err
 		}
 	}
-	return s.RaiseForConfig(ctx)
+	return s.RaiseFor(ctx, NeededFormat(want))
 }
 
 func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) error {
@@ -51,10 +62,21 @@ func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version ui
 	if err != nil || version != 0 && version < l.Version { // the update itself reports the conflict
 		return err
 	}
-	if err := change(&l); err != nil || !l.AwaitsOpenTransactions() {
+	if err := change(&l); err != nil || NeededFormat(&l) == 0 {
 		return err
 	}
-	return s.RaiseForConfig(ctx)
+	return s.RaiseFor(ctx, NeededFormat(&l))
+}
+
+// RaiseFor raises the format version to a result of [NeededFormat] that is not 0.
+func (s *Service) RaiseFor(ctx context.Context, needed control.Format) error {
+	if needed == control.FormatAwaitOpen {
+		return s.RaiseForConfig(ctx)
+	}
+	if s.NeedFormat == nil {
+		return code.New(code.Unsupported, "set unmatched: this control plane cannot raise the format version")
+	}
+	return s.NeedFormat(ctx, needed, "a queue's rule for unmatched messages")
 }
 
 // RaiseForConfig raises the format version to the one that [control.KafkaAwaitOpen] needs.

@@ -151,7 +151,7 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			return control.Log{}, Coded(err)
 		}
 	}
-	if patch.KafkaConfigs != nil {
+	if patch.KafkaConfigs != nil || patch.Unmatched != nil && *patch.Unmatched != control.UnmatchedKeep {
 		if err := s.raiseForUpdate(ctx, n, version, change); err != nil {
 			return control.Log{}, Coded(err)
 		}

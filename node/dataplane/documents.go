@@ -62,6 +62,9 @@ func groupSettings(c *client.GroupConfig) control.GroupSettings {
 	if c.OrderByKey {
 		s.Order = orderByKey
 	}
+	if c.DeleteAfter > 0 {
+		s.DeleteAfter = new(control.Duration(c.DeleteAfter))
+	}
 	for _, d := range c.Backoff {
 		s.Backoff = append(s.Backoff, control.Duration(d))
 	}
@@ -76,6 +79,9 @@ func groupConfig(s control.GroupSettings) client.GroupConfig {
 	}
 	if s.MaxAttempts != nil {
 		c.MaxAttempts = cmp.Or(*s.MaxAttempts, client.Unlimited)
+	}
+	if s.DeleteAfter != nil {
+		c.DeleteAfter = cmp.Or(time.Duration(*s.DeleteAfter), client.Permanent)
 	}
 	for _, d := range s.Backoff {
 		c.Backoff = append(c.Backoff, time.Duration(d))

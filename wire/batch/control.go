@@ -51,10 +51,13 @@ const (
 	TypeOutcomes EntryType = 26
 )
 
+// TypeDropped is an entry type that a cluster may store from its format version 8 on.
+const TypeDropped EntryType = 27
+
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
-// [LocalStart], [Verdict], [Calls], [Reply] or [Outcomes].
+// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes] or [Dropped].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -213,6 +216,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseReply(&in)
 	case TypeOutcomes:
 		e = parseOutcomes(&in)
+	case TypeDropped:
+		e = parseDropped(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

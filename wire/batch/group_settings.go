@@ -18,6 +18,9 @@ const (
 	MaxDead     = 100_000
 	// MaxPriorityAge is the upper limit of [GroupSettings.PriorityAge].
 	MaxPriorityAge = 24 * time.Hour
+	// MinDeleteAfter and MaxDeleteAfter are the limits of [GroupSettings.DeleteAfter].
+	MinDeleteAfter = time.Second
+	MaxDeleteAfter = 365 * 24 * time.Hour
 )
 
 // GroupSettings control how a group delivers messages. Durations are in microseconds.
@@ -34,7 +37,14 @@ type GroupSettings struct {
 	// Filter selects the group's messages, and needs format version 7. If it is nil in an update, the
 	// group keeps its filter.
 	Filter *KeyFilter
+	// DeleteAfter is the time without a consumer after which the group is deleted, and needs format version 8.
+	// If it is nil in an update, the group keeps its value, and zero makes the group permanent. The value is
+	// shared between copies, so it must not change.
+	DeleteAfter *uint64
 }
+
+// Temporary reports whether the group is deleted after a time without a consumer.
+func (s GroupSettings) Temporary() bool { return s.DeleteAfter != nil && *s.DeleteAfter > 0 }
 
 // DefaultGroupSettings returns the settings of a group that specifies none.
 func DefaultGroupSettings() GroupSettings {
@@ -65,6 +75,9 @@ func (s GroupSettings) Validate() error {
 	if s.MaxDead < 1 || s.MaxDead > MaxDead {
 		faults = append(faults, fmt.Sprintf("the limit of %d dead letters must be between 1 and %d", s.MaxDead, MaxDead))
 	}
+	if s.Temporary() {
+		within("delete after", *s.DeleteAfter, MinDeleteAfter, MaxDeleteAfter)
+	}
 	if err := s.Filter.Validate(); err != nil {
 		faults = append(faults, err.Error())
 	}
@@ -89,6 +102,7 @@ const (
 	settingPaused
 	settingDeadExpired
 	settingFilter
+	settingDeleteAfter
 	knownSettings = 1<<iota - 1
 )
 
@@ -103,6 +117,9 @@ func (s GroupSettings) flags() (flags byte) {
 	}
 	if s.Filter != nil {
 		flags |= settingFilter
+	}
+	if s.DeleteAfter != nil {
+		flags |= settingDeleteAfter
 	}
 	return flags
 }
@@ -123,6 +140,9 @@ func (s GroupSettings) AppendTo(dst []byte) []byte {
 	if s.Filter != nil {
 		dst = s.Filter.appendTo(dst)
 	}
+	if s.DeleteAfter != nil {
+		dst = appendUvarint(dst, *s.DeleteAfter)
+	}
 	return dst
 }
 
@@ -133,6 +153,9 @@ func (s GroupSettings) Size() int {
 		uvarintSize(s.PriorityAge) + uvarintSize(uint64(s.MaxDead)) + s.Filter.Size()
 	for _, us := range backoff {
 		n += uvarintSize(us)
+	}
+	if s.DeleteAfter != nil {
+		n += uvarintSize(*s.DeleteAfter)
 	}
 	return n
 }
@@ -162,6 +185,9 @@ func parseGroupSettings(c *cursor) GroupSettings {
 	s.PriorityAge, s.MaxDead = c.uvarint(), c.u32()
 	if flags&settingFilter != 0 {
 		s.Filter = new(parseKeyFilter(c))
+	}
+	if flags&settingDeleteAfter != 0 {
+		s.DeleteAfter = new(c.uvarint())
 	}
 	return s
 }

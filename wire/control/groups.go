@@ -53,6 +53,7 @@ type GroupSettings struct {
 	DeadLetterExpired bool       `json:"dead_letter_expired" required:"false" doc:"Turn expired messages into dead letters"`
 	MaxDeadLetters    int        `json:"max_dead_letters,omitempty" doc:"Dead letters at which delivery stops: default 10,000"`
 	Filter            *KeyFilter `json:"filter,omitempty" doc:"Selects the group's messages by key. If it is omitted, a new group gets every message and an existing one keeps its filter; {} removes the filter"`
+	DeleteAfter       *Duration  `json:"delete_after,omitempty" doc:"Makes the group temporary: it is deleted after this long without a consumer, 1s to 365d. If it is omitted, a new group is permanent and an existing one keeps its setting; 0s makes a group permanent" example:"5m"`
 }
 
 // KeyFilter selects the messages whose key matches any of its parts. Without parts, it selects all.
@@ -175,7 +176,7 @@ func (g Groups) Get(ctx context.Context, group string) (d GroupDocument, err err
 	return d, err
 }
 
-// Update replaces all of a group's settings, except a filter that is nil.
+// Update replaces all of a group's settings, except Filter and DeleteAfter if they are nil.
 func (g Groups) Update(ctx context.Context, group string, s GroupSettings) error {
 	return g.do(ctx, http.MethodPut, group, "/settings", s, nil)
 }

@@ -139,6 +139,10 @@ type Log struct {
 	MaxBytes int64         // per shard; 0: no limit
 	OnFull   string        // a memory log always drops its oldest records
 
+	// Unmatched is [UnmatchedRefuse] or [UnmatchedDrop], which need KeepUnsettled and [FormatUnmatched]. It is
+	// empty for [UnmatchedKeep].
+	Unmatched string `json:",omitempty"`
+
 	// Tiered makes the leaders copy sealed segments to the brokers' store. MaxAge and MaxBytes then cover
 	// both tiers. It needs [FormatTiering], and cannot be unset.
 	Tiered bool `json:",omitempty"`
@@ -288,6 +292,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	}
 	l.validateSegments(&ps)
 	l.validateTier(&ps)
+	l.validateUnmatched(&ps)
 	return ps
 }
 

@@ -36,6 +36,8 @@ type LogSpec struct {
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 100000"`
 
+	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: what happens to a new message that no group selects. keep stores it for a later group, refuse fails the push, and drop acknowledges and counts it but never delivers it. Default keep"`
+
 	Tiered        *bool     `json:"tiered,omitempty" doc:"Copy sealed segments to the brokers' store, so that max_age and max_bytes can exceed the disks. Only for a stream on disk with keep all and on_full refuse. Cannot be turned off. Default false"`
 	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: uploaded segments older than this leave the brokers' disks; at least 1s, or 0s for no limit. Default 1d" example:"6h"`
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: bytes per shard beyond which uploaded segments leave the brokers' disks; at least segment_bytes, and 1 MiB where that is not set. Default 0: no limit"`
@@ -83,6 +85,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.KafkaName, s.KafkaName)
 	set(&l.KafkaConfigs, s.KafkaConfigs)
 	set(&l.AppendTimestamps, s.AppendTimestamps)
+	l.setUnmatched(s.Unmatched)
 	l.setTier(s.Tiered, s.LocalMaxAge, s.LocalMaxBytes)
 	if set(&l.Partitioner, s.Partitioner); l.Partitioner == PartitionerXXH64 {
 		l.Partitioner = ""
@@ -115,6 +118,8 @@ type LogPatch struct {
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 100000. Lowering it forgets no ids"`
+
+	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: keep, refuse or drop. Applies to the messages that are pushed from now on"`
 
 	Tiered        *bool     `json:"tiered,omitempty" doc:"Can change only to true, for a stream on disk with keep all and on_full refuse. Gets, watches, conditions and counters then stop working"`
 	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: at least 1s; 0s: no limit. Becomes 1d when tiering is enabled. Raising it brings no segments back" example:"6h"`
@@ -151,6 +156,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	set(&l.SegmentBytes, p.SegmentBytes)
 	set(&l.KafkaConfigs, p.KafkaConfigs)
 	set(&l.AppendTimestamps, p.AppendTimestamps)
+	l.setUnmatched(p.Unmatched)
 	if p.Fsync != nil && *p.Fsync != l.Fsync {
 		l.Fsync, l.FsyncInterval = *p.Fsync, 0
 		if l.Fsync == FsyncInterval {
@@ -234,6 +240,8 @@ type LogDocument struct {
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
 	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 100000"`
 
+	Unmatched string `json:"unmatched,omitempty" doc:"A queue's rule for a new message that no group selects: refuse or drop; absent for keep"`
+
 	Tiered        bool     `json:"tiered,omitempty" doc:"Sealed segments are copied to the brokers' store; absent if false"`
 	LocalMaxAge   Duration `json:"local_max_age,omitempty" doc:"The age at which uploaded segments leave the brokers' disks; absent if there is no limit"`
 	LocalMaxBytes int64    `json:"local_max_bytes,omitempty" doc:"The size per shard beyond which uploaded segments leave the brokers' disks; absent if there is no limit"`
@@ -251,6 +259,7 @@ func NewLogDocument(l *Log) LogDocument {
 		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		MaxDedupIDs: l.MaxDedupIDs, CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 		Tiered: l.Tiered, LocalMaxAge: Duration(l.LocalMaxAge), LocalMaxBytes: l.LocalMaxBytes,
+		Unmatched: l.Unmatched,
 	}
 	if l.Fsync == FsyncInterval {
 		d := Duration(l.FsyncInterval)
@@ -284,6 +293,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("max_age", Duration(have.MaxAge), Duration(want.MaxAge))
 	diff("max_bytes", have.MaxBytes, want.MaxBytes)
 	diff("on_full", have.OnFull, want.OnFull)
+	diff("unmatched", cmp.Or(have.Unmatched, UnmatchedKeep), cmp.Or(want.Unmatched, UnmatchedKeep))
 	diff("tiered", have.Tiered, want.Tiered)
 	diff("local_max_age", Duration(have.LocalMaxAge), Duration(want.LocalMaxAge))
 	diff("local_max_bytes", have.LocalMaxBytes, want.LocalMaxBytes)

@@ -325,4 +325,5 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureScattered | wire.FeatureGrowth | wire.FeatureStagedTimes |
 	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss | wire.FeatureWaiting | wire.FeatureGroupFilters |
-	wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups
+	wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
+	wire.FeatureDropped

@@ -15,5 +15,8 @@ func (st *State) CheckSettings(l *control.Log) error {
 	if l.Tiered && st.Format < control.FormatTiering {
 		return code.New(code.Unsupported, "tiered needs the cluster's format version %d: finish the upgrade first", control.FormatTiering)
 	}
+	if l.Unmatched != "" && st.Format < control.FormatUnmatched {
+		return code.New(code.Unsupported, "unmatched needs the cluster's format version %d: finish the upgrade first", control.FormatUnmatched)
+	}
 	return nil
 }

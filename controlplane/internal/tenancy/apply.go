@@ -37,7 +37,7 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 	}
 	p, err := s.commitPlan(ctx, m, o)
 	if errors.Is(err, errNeedsFormat) {
-		if err := s.Logs.RaiseForConfig(ctx); err != nil {
+		if err := s.Logs.RaiseFor(ctx, p.format); err != nil {
 			return control.Diff{}, err
 		}
 		p, err = s.commitPlan(ctx, m, o)
@@ -77,7 +77,7 @@ func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOp
 			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
 		}
 		// A log's own step would raise the version too, but a refusal would leave the manifest applied in part.
-		if p.awaitsOpen && !o.DryRun && tx.Format < control.FormatAwaitOpen {
+		if !o.DryRun && tx.Format < p.format {
 			return errNeedsFormat
 		}
 		for _, step := range p.steps {

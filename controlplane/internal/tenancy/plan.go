@@ -40,7 +40,7 @@ type plan struct {
 	steps    []step
 	problems []*code.Error
 
-	awaitsOpen bool // a step stores [control.KafkaAwaitOpen], which needs a format version
+	format control.Format // the highest [logs.NeededFormat] of the steps
 }
 
 // step is one change. It has either write or, for a log, run.
@@ -214,7 +214,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 			return []control.Problem{{Path: "replicas", Message: "no broker accepts new shards"}}
 		}
 		l, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
-		p.awaitsOpen = p.awaitsOpen || l.AwaitsOpenTransactions()
+		p.format = max(p.format, logs.NeededFormat(&l))
 		return append(problems, logs.ConfigProblems(spec.KafkaConfigs)...)
 	}
 	old := p.state.Logs[id].Log
@@ -231,7 +231,9 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
-		p.awaitsOpen = p.awaitsOpen || patch.KafkaConfigs != nil && next.AwaitsOpenTransactions()
+		if patch.KafkaConfigs != nil || next.Unmatched != "" {
+			p.format = max(p.format, logs.NeededFormat(&next))
+		}
 		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
 			return err

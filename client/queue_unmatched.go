@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+// Dropped returns the number of messages that the queue has ever dropped, because its setting unmatched was
+// drop and no group selected them. The count is exact and durable. It requires the consume grant for all keys,
+// or the manage grant.
+func (q *Queue) Dropped(ctx context.Context) (uint64, error) {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	return byName(ctx, q.pub, func() (uint64, error) {
+		r, err := q.resolve(ctx)
+		if err != nil {
+			return 0, err
+		}
+		counts := make([]uint64, len(r.lanes))
+		err = together(len(counts), func(i int) *Error {
+			var page wire.GroupInfos
+			err := q.c.caller.call(ctx, &wire.GroupQuery{Log: r.info.Log, Shard: uint32(i), Limit: 1}, &page)
+			counts[i] = page.Dropped
+			return err
+		})
+		if err != nil {
+			q.gone(r, err)
+			return 0, err
+		}
+		return sum(counts), nil
+	})
+}
+
+// IsUnmatched reports whether a push failed because no group selects the message, and the queue's setting
+// unmatched is refuse. Such an error is an [ErrNotFound], like that for a missing queue.
+func IsUnmatched(err error) bool {
+	e := AsError(err)
+	return e != nil && e.Code == code.NotFound && e.Details.Set.Has(code.DetailIndex)
+}
