@@ -115,7 +115,7 @@ func (f lifeOption) applyPut(o *putOptions) { o.lives, o.ttl = f.lives, f.ttl }
 func (f lifeOption) applyAdd(o *putOptions) { o.lives, o.ttl = f.lives, f.ttl }
 
 func (f lifeOption) applyRecord(o *recordOptions) {
-	o.givenTTL = &f.ttl
+	o.givenTTL, o.call.Deadlines = &f.ttl, false
 	if f.lives == livesGiven {
 		o.problem = checkTTL(f.ttl)
 	}

@@ -45,6 +45,20 @@ func ReplyFrom(group string) RecordOption {
 	})
 }
 
+// ReplyWithin makes a record a call whose caller leaves d after it is stored. The group that replies does not
+// start it later, and its consumers see d as the message's TTL. Other groups and subscribers get the record
+// without a TTL, unless the broker is of release 0.10. Of this option and [TTL], the last one applies.
+func ReplyWithin(d time.Duration) RecordOption {
+	return recordOption(func(o *recordOptions) {
+		if d <= 0 {
+			o.problem = code.New(code.BadRequest, "call: reply within %v: want a positive time", d)
+			return
+		}
+		o.givenTTL, o.call.Deadlines = &d, true
+		o.makeCall()
+	})
+}
+
 // IsCall reports whether [Record.With] has made the record a call. It is false for a received record.
 func (r *Record) IsCall() bool { return r.options.isCall() }
 
@@ -69,25 +83,30 @@ type CallState string
 // The states. All but CallPending are final.
 const (
 	CallPending   CallState = "pending"   // the wait ended first; [Queue.Reply] can resume it
+	CallErrored   CallState = "error"     // the worker replied with an [ErrorReply]
 	CallRejected  CallState = "rejected"  // the message became a dead letter
 	CallFailed    CallState = "failed"    // it became a dead letter after its last attempt
-	CallExpired   CallState = "expired"   // its TTL has passed
+	CallExpired   CallState = "expired"   // its TTL or its caller's deadline has passed
 	CallCancelled CallState = "cancelled" // it was cancelled, or its group was moved or deleted
 	CallLost      CallState = "lost"      // a limit, a trim or a failure has deleted it, or its queue is gone
 )
 
 var callStates = [...]CallState{
 	batch.CallPending: CallPending, batch.CallRejected: CallRejected, batch.CallFailed: CallFailed,
-	batch.CallExpired: CallExpired, batch.CallCancelled: CallCancelled, batch.CallLost: CallLost,
+	batch.CallExpired: CallExpired, batch.CallCancelled: CallCancelled, batch.CallLost: CallLost, batch.CallErrored: CallErrored,
 }
 
 // CallError reports that a call was stored and has no reply. It wraps an [*Error]: that of the wait with
-// [CallPending], [ErrTimeout] with [CallExpired], and otherwise [ErrConflict].
+// [CallPending], [ErrTimeout] with [CallExpired], and otherwise [ErrConflict]. With [CallErrored], it also
+// wraps the [*ErrorReply].
 type CallError struct {
 	ID     MessageID
 	Ticket Ticket // for [Queue.Reply]
 	State  CallState
-	Reason string // such as the worker's last error; may be empty
+	// Reason may be empty. With [CallErrored], it is the error's message. With [CallPending], [CallFailed] and
+	// [CallExpired], it is the error of the last attempt that is known to have failed.
+	Reason    string
+	ErrorType string // [ErrorReply.Type], with CallErrored
 
 	err *Error
 }
@@ -100,8 +119,8 @@ func (e *CallError) Unwrap() error { return e.err }
 // Call pushes a message and waits for its worker's reply until ctx ends. It needs only the grant to
 // publish. Workers reply with [Consumer.HandleCalls] or [Message.Reply].
 //
-// If the record has no TTL, the deadline of ctx sets it, so that no worker starts after the caller has
-// left. If no group would receive the message, the error is [ErrNotFound]. If several would, see
+// If the record has no TTL, the deadline of ctx sets [ReplyWithin], so that no worker starts after the caller
+// has left. If no group would receive the message, the error is [ErrNotFound]. If several would, see
 // [ReplyFrom]. Once the message is stored, a failure is a [*CallError]. The outcome is also kept for
 // [Queue.Reply], and for a repeat with the same dedup id; see [KeepReply]. Afterwards both get ErrNotFound.
 //
@@ -112,6 +131,7 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 	rec.options.makeCall()
 	if deadline, ok := ctx.Deadline(); ok && rec.TTL == 0 && rec.options.givenTTL == nil {
 		rec.TTL = max(time.Until(deadline), time.Microsecond)
+		rec.options.call.Deadlines = true
 		if rec.Delay > 0 && rec.TTL <= rec.Delay {
 			return Reply{}, code.New(code.BadRequest, "call %s: the deadline ends before the delay %v", q.name, rec.Delay)
 		}
@@ -135,7 +155,7 @@ func (q *Queue) Call(ctx context.Context, rec Record, opts ...RecordOption) (Rep
 	case !plain:
 		return reply, refused
 	case !noOutcome(failure):
-		return reply, unfinished(q.name, reply.Ticket, failure)
+		return reply, unfinished(q.name, reply.Ticket, failure, "")
 	case ack.Duplicate && rec.DedupID != "":
 		return reply, code.New(code.NotFound, "call %s: not stored, because message %s has the same dedup id, and no outcome of "+
 			"that one is kept for this credential", q.name, reply.ID).With(code.DetailIndex, 0)
@@ -218,6 +238,10 @@ func (q *Queue) reply(ctx context.Context, t Ticket, waits bool) (Reply, error) 
 func (q *Queue) awaitCall(ctx context.Context, log batch.LogID, t Ticket, waits bool) (Reply, error) {
 	ask := &wire.AwaitCall{Log: log, Shard: t.id.Shard, Offset: t.id.Offset, Generation: t.generation, Wait: waits}
 	none := Reply{ID: t.id, Ticket: t}
+	var last lastError
+	if waits {
+		defer last.pollBeforeDeadline(ctx, q.c, *ask)()
+	}
 	for waited := false; ; waited = true {
 		var got wire.CallOutcome
 		err := q.c.awaits.callAndNote(ctx, ask, &got, func(*Error) { waited = ask.Wait })
@@ -226,7 +250,7 @@ func (q *Queue) awaitCall(ctx context.Context, log batch.LogID, t Ticket, waits 
 			if err.Code == code.Timeout || err.Code == code.Cancelled { // else it says why the broker was out of reach
 				err = ended(ctx, Unknown, "the wait has ended")
 			}
-			return none, unfinished(q.name, t, err)
+			return none, unfinished(q.name, t, err, last.get())
 		case waited && logGone(err) && !err.Details.Set.Has(code.DetailIndex):
 			// The wait must not continue in a new log of the name, where the id is another message's.
 			return none, failedCall(q.name, t, CallLost, "its queue was deleted")
@@ -236,18 +260,21 @@ func (q *Queue) awaitCall(ctx context.Context, log batch.LogID, t Ticket, waits 
 			return none, &failure
 		case got.State == batch.CallReplied:
 			return Reply{ID: t.id, Ticket: t, Value: append([]byte{}, got.Value...)}, nil
+		case got.State == batch.CallErrored:
+			return none, erroredCall(q.name, t, &ErrorReply{Type: got.ErrorType, Message: string(got.Value)})
 		case got.State == batch.CallAcked:
 			return none, nil
 		case got.State != batch.CallPending || !ask.Wait:
 			return none, failedCall(q.name, t, callStates[got.State], string(got.Value))
 		}
+		last.note(&got)
 	}
 }
 
 // unfinished returns the error of a stored call whose outcome the caller has not learned.
-func unfinished(queue string, t Ticket, cause *Error) *CallError {
-	err := code.New(cause.Code, "call %s of %s has no reply yet, and may still run: %w", t, queue, cause)
-	return &CallError{ID: t.id, Ticket: t, State: CallPending, err: err.WithClass(Unknown)}
+func unfinished(queue string, t Ticket, cause *Error, reason string) *CallError {
+	err := code.New(cause.Code, "call %s of %s has no reply yet, and may still run: %w%s", t, queue, cause, afterFailure(reason))
+	return &CallError{ID: t.id, Ticket: t, State: CallPending, Reason: reason, err: err.WithClass(Unknown)}
 }
 
 func failedCall(queue string, t Ticket, state CallState, reason string) *CallError {
@@ -260,9 +287,12 @@ func failedCall(queue string, t Ticket, state CallState, reason string) *CallErr
 		c, what = code.Timeout, "expired"
 	case CallFailed:
 		what = "failed in its last attempt"
-	case CallRejected, CallCancelled, CallLost:
+	case CallErrored, CallRejected, CallCancelled, CallLost:
 	}
-	if reason != "" {
+	switch {
+	case state == CallPending || state == CallExpired:
+		what += afterFailure(reason)
+	case reason != "":
 		what += ": " + reason
 	}
 	return &CallError{ID: t.id, Ticket: t, State: state, Reason: reason, err: code.New(c, "call %s of %s %s", t, queue, what).WithClass(class)}

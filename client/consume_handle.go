@@ -52,8 +52,9 @@ func RetryAfter(after time.Duration, err error) error {
 // reason after all calls have returned.
 //
 // Unless fn settles the message itself, its result does: nil acks it, and an error nacks it with
-// the group's backoff. See also [RejectMessage], [RetryAfter] and [PostponeMessage]. A panic is
-// logged and treated as an error. A call that fails because ctx ended does not count as an attempt.
+// the group's backoff. See also [RejectMessage], [RetryAfter], [PostponeMessage] and [ErrorReply].
+// A panic is logged and treated as an error. A call that fails because ctx ended does not count as an
+// attempt.
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
 // to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
@@ -172,6 +173,10 @@ func (h *handler) settle(m *Message, err error) {
 	}
 	if r, ok := errors.AsType[*rejection](err); ok {
 		m.RejectAsync(r.err.Error())
+		return
+	}
+	if e := errorReplyIn(err); e != nil {
+		m.replyErrorOrReject(e)
 		return
 	}
 	if h.asked.Err() != nil && errors.Is(err, h.asked.Err()) {

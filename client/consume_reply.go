@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -33,7 +34,8 @@ func replyTooLarge(size int) *Error {
 }
 
 // HandleCalls is like [Consumer.Handle] for a function that returns a reply; see [Message.Reply]. If the
-// reply is too large, the message is rejected, so that its caller learns why.
+// reply is too large, the message is rejected, so that its caller learns why. To fail a call without a retry
+// or a dead letter, return an [*ErrorReply].
 func (g *Consumer) HandleCalls(ctx context.Context, n int, fn func(ctx context.Context, m *Message) ([]byte, error)) error {
 	if fn == nil {
 		return g.Handle(ctx, n, nil) // for its error
@@ -51,16 +53,20 @@ func (g *Consumer) HandleCalls(ctx context.Context, n int, fn func(ctx context.C
 	})
 }
 
-// withoutReplies turns replies into acks for a broker that has no calls. No shard has any until all brokers
-// do.
+// withoutReplies converts the replies that the lane's broker cannot parse. If it has no calls, no shard has
+// any, and a reply becomes an ack. An error reply becomes a rejection, which takes its text to the caller.
 func (l *consumeLane) withoutReplies(runs []wire.SettleRun) []wire.SettleRun {
-	if l.conn.Hello.Features.Has(wire.FeatureCalls) {
+	features := l.conn.Hello.Features
+	if features.Has(wire.FeatureCalls | wire.FeatureErrorReplies) {
 		return runs
 	}
 	runs = slices.Clone(runs) // the next lane may lead to a newer broker
 	for i := range runs {
-		if runs[i].Op == wire.SettleReply {
-			runs[i].Op = wire.SettleAck
+		switch r := &runs[i]; {
+		case r.Op == wire.SettleReply && !features.Has(wire.FeatureCalls):
+			r.Op = wire.SettleAck
+		case r.Op == wire.SettleErrorReply:
+			r.Op, r.Reason = wire.SettleReject, keptReason(batch.ErrorText(r.Reason, r.Reply))
 		}
 	}
 	return runs

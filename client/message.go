@@ -192,7 +192,7 @@ func (m *Message) settleWith(t settle.Token) *Settlement {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case m.op == op, m.op == wire.SettleReply && op == wire.SettleAck:
+	case m.op == op, m.op.Replies() && op == wire.SettleAck:
 		return &m.settlement
 	case m.op == opPublished && op == wire.SettleAck:
 		return &Settlement{m: m} // it is done

@@ -174,7 +174,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker
 		}
-		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket))
+		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket), s.conn.Hello.Features)
 		s.choosePath(len(head.Batch))
 		if len(head.Batch) <= joinBelow {
 			s.buf = append(s.buf, head.Batch...)
@@ -193,11 +193,12 @@ func (l *lane) write(s *publishStream, items []*item) error {
 }
 
 // appendHead appends the flight's frame up to its batch.
-func (f *flight) appendHead(dst []byte, head *wire.Publish, corr uint64) []byte {
+func (f *flight) appendHead(dst []byte, head *wire.Publish, corr uint64, features wire.Features) []byte {
 	if f.call.KeepMs == 0 {
 		return head.AppendHead(dst, corr)
 	}
 	call := wire.Call{CallSettings: f.call, Publish: *head}
+	call.Deadlines = call.Deadlines && features.Has(wire.FeatureCallDeadlines) // otherwise they stay TTLs
 	return call.AppendHead(dst, corr)
 }
 

@@ -13,7 +13,19 @@ import (
 type CallSettings struct {
 	KeepMs uint32 // how long an outcome is kept; within [batch.MinKeepReply] and [batch.MaxKeepReply]
 	Group  string // the group that replies; if empty, exactly one must select each record
+	// Deadlines makes the TTL of each record its caller's deadline, which binds only the group that replies.
+	// The records are stored without a TTL. That group's consumers receive them with it, so a delivered call
+	// carries its deadline as any TTL: it ends at the append time plus the TTL. It requires
+	// [FeatureCallDeadlines].
+	Deadlines bool
 }
+
+// The flags of a Call are all taken by its publish. Its own options follow a time to keep of zero, which is
+// otherwise invalid.
+const (
+	callOptionsSize     = 4 + 1
+	callOptionDeadlines = 1
+)
 
 // Call is a [Publish] of calls, with its flags and responses. It requires [FeatureCalls].
 type Call struct {
@@ -28,7 +40,13 @@ func (*Call) Type() Type { return TypeCall }
 func (f *Call) Flags() uint8 { return f.Publish.Flags() }
 
 // Head is the size of the body before the batch.
-func (f *Call) Head() int { return 4 + stringSize(f.Group) + f.Publish.Head() }
+func (f *Call) Head() int {
+	n := 4 + stringSize(f.Group) + f.Publish.Head()
+	if f.Deadlines {
+		n += callOptionsSize
+	}
+	return n
+}
 
 // Size returns the size of the body.
 func (f *Call) Size() int { return f.Head() + len(f.Publish.Batch) }
@@ -42,6 +60,9 @@ func (f *Call) AppendHead(dst []byte, corr uint64) []byte {
 }
 
 func (f *Call) appendFields(dst []byte) []byte {
+	if f.Deadlines {
+		dst = append(binary.LittleEndian.AppendUint32(dst, 0), callOptionDeadlines)
+	}
 	dst = binary.LittleEndian.AppendUint32(dst, f.KeepMs)
 	dst = appendString(dst, f.Group)
 	return f.Publish.appendFields(dst)
@@ -54,7 +75,13 @@ func (f *Call) Parse(body []byte) error { return f.ParseFlags(0, body) }
 func (f *Call) ParseFlags(flags uint8, body []byte) error {
 	const least, most = uint64(batch.MinKeepReply / time.Millisecond), uint64(batch.MaxKeepReply / time.Millisecond)
 	c := cursor{body: body, typ: TypeCall}
-	f.KeepMs = uint32(c.within(uint64(c.u32()), least, most))
+	keep := c.u32()
+	f.Deadlines = keep == 0
+	if f.Deadlines {
+		c.within(uint64(c.u8()), callOptionDeadlines, callOptionDeadlines)
+		keep = c.u32()
+	}
+	f.KeepMs = uint32(c.within(uint64(keep), least, most))
 	f.Group = c.nameOrNone()
 	return f.Publish.parseFrom(&c, flags)
 }
@@ -95,24 +122,49 @@ func (f *AwaitCall) Parse(body []byte) error {
 // CallOutcome is the response to [AwaitCall].
 type CallOutcome struct {
 	State batch.CallState
-	// Value is the reply with [batch.CallReplied], and otherwise the reason, which may be empty.
+	// Value is the reply with [batch.CallReplied], and the error's message with [batch.CallErrored].
+	// Otherwise it is the reason, which may be empty. That of a pending call is its last attempt's error.
 	Value []byte
+	// ErrorType is set with [batch.CallErrored], which requires [FeatureErrorReplies].
+	ErrorType string
 }
 
 // Type returns TypeCallOutcome.
 func (*CallOutcome) Type() Type { return TypeCallOutcome }
 
 // Size returns the size of the body.
-func (f *CallOutcome) Size() int { return 1 + blobSize(f.Value) }
+func (f *CallOutcome) Size() int {
+	n := 1 + blobSize(f.Value)
+	if f.State == batch.CallErrored {
+		n += stringSize(f.ErrorType)
+	}
+	return n
+}
 
 // Append appends the body.
 func (f *CallOutcome) Append(dst []byte) []byte {
-	return appendBlob(append(dst, byte(f.State)), f.Value)
+	dst = appendBlob(append(dst, byte(f.State)), f.Value)
+	if f.State == batch.CallErrored {
+		dst = appendString(dst, f.ErrorType)
+	}
+	return dst
 }
 
 // Parse reads the body. Value aliases it.
 func (f *CallOutcome) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeCallOutcome}
-	*f = CallOutcome{State: batch.CallState(c.enum(uint8(batch.CallLost))), Value: c.blob()}
+	*f = CallOutcome{State: batch.CallState(c.enum(uint8(batch.CallErrored))), Value: c.blob()}
+	if f.State == batch.CallErrored {
+		f.ErrorType = c.errorType()
+	}
 	return c.done()
+}
+
+// errorType reads the type of an error reply.
+func (c *cursor) errorType() string {
+	s := c.text(batch.MaxErrorType)
+	if c.err == nil && !batch.ValidErrorType(s) {
+		c.fail(ErrValue)
+	}
+	return s
 }

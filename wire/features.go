@@ -76,6 +76,8 @@ const (
 	// FeatureTemporaryGroups: a group's settings may have a time after which it is deleted, and the broker
 	// may send Consumed with FlagTemporary.
 	FeatureTemporaryGroups Features = 1 << 35
+	// FeatureCallDeadlines: [CallSettings.Deadlines].
+	FeatureCallDeadlines Features = 1 << 36
 	// FeatureDropped: the broker may send GroupInfos with FlagDropped.
 	FeatureDropped Features = 1 << 38
 )

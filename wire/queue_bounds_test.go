@@ -4,6 +4,7 @@ package wire
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,6 +40,10 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 	reply := func(size int) *Settle {
 		return &Settle{GroupID: 1, Runs: []SettleRun{{Op: SettleReply, Count: 1, Reply: string(make([]byte, size))}}}
 	}
+	errorReply := func(errorType string, size int) *Settle {
+		return &Settle{GroupID: 1, Runs: []SettleRun{{Op: SettleErrorReply, Count: 1, Reason: errorType, Reply: string(make([]byte, size))}}}
+	}
+	longestType := strings.Repeat("t", batch.MaxErrorType)
 	keep := func(d time.Duration) *Call {
 		return &Call{CallSettings{KeepMs: uint32(d / time.Millisecond)}, Publish{Batch: batch.Batch("b")}}
 	}
@@ -59,6 +64,10 @@ func TestQueueFrameListsAreBounded(t *testing.T) {
 		{"tokens", &Extend{GroupID: 1, Tokens: tokens[:MaxSettleTokens]}, &Extend{GroupID: 1, Tokens: tokens}},
 		{"unextended", &Extended{Failed: late[:MaxSettleTokens]}, &Extended{Failed: late}},
 		{"reply", reply(batch.MaxReply), reply(batch.MaxReply + 1)},
+		{"error's message", errorReply("t", batch.MaxErrorMessage), errorReply("t", batch.MaxErrorMessage+1)},
+		{"error's type", errorReply(longestType, 0), errorReply(longestType+"t", 0)},
+		{"error without a type", errorReply("t", 0), errorReply("", 0)},
+		{"error's type with a control character", errorReply("é t", 0), errorReply("t\n", 0)},
 		{"time to keep a reply", keep(batch.MaxKeepReply), keep(batch.MaxKeepReply + time.Millisecond)},
 		{"offsets", seek(MaxCommandOffsets), seek(MaxCommandOffsets + 1)},
 		{"part of a filter", filter(batch.MaxKey), filter(batch.MaxKey + 1)},

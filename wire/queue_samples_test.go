@@ -70,6 +70,11 @@ func queueSamples(log batch.LogID) []sample {
 			{Op: SettleReply, HandOut: 1, Offset: 500, Count: 1, Reply: "42"}, {Op: SettleReply, HandOut: 2, Offset: 501, Count: 1},
 		}}},
 		{"call", 33, &Call{CallSettings{KeepMs: 60_000, Group: "workers"}, Publish{Log: log, Shard: 1, Previous: 3, Batch: batch.Batch("batch")}}},
+		{"call_deadlines", 33, &Call{CallSettings{KeepMs: 60_000, Deadlines: true}, Publish{Log: log, Shard: 1, Batch: batch.Batch("batch")}}},
+		{"settle_error_reply", 25, &Settle{GroupID: 1 << 63, Shard: 1, Generation: 7, Runs: []SettleRun{
+			{Op: SettleErrorReply, HandOut: 1, Offset: 500, Count: 1, Reason: "not_found", Reply: "no user 7"},
+		}}},
+		{"call_outcome_error", 34, &CallOutcome{State: batch.CallErrored, Value: []byte("no user 7"), ErrorType: "not_found"}},
 		{"await_call", 34, &AwaitCall{Log: log, Shard: 1, Offset: 500, Generation: 7, Wait: true}},
 		{"call_outcome", 34, &CallOutcome{State: batch.CallReplied, Value: []byte("42")}},
 		{"group_command_seek", 27, &GroupCommand{ID: id, Log: log, Op: GroupSeek, Group: "workers", Position: Position{Kind: PositionOffset, Offset: 500}}},

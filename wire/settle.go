@@ -33,7 +33,17 @@ const (
 	SettlePostpone SettleOp = 5
 	// SettleReply is SettleAck of one message with a reply. It requires [FeatureCalls].
 	SettleReply SettleOp = 6
+	// SettleErrorReply is SettleReply with an error. If no caller awaits the group's reply, it is SettleReject.
+	// It requires [FeatureErrorReplies].
+	SettleErrorReply SettleOp = 7
 )
+
+// Replies reports whether the operation has a reply, and so settles one message.
+func (op SettleOp) Replies() bool { return op == SettleReply || op == SettleErrorReply }
+
+func (op SettleOp) hasReason() bool {
+	return op == SettleNack || op == SettleReject || op == SettleErrorReply
+}
 
 func (op SettleOp) hasDelay() bool { return op == SettleNack || op == SettlePostpone }
 
@@ -45,9 +55,11 @@ type SettleRun struct {
 	// AfterUs is the redelivery delay of SettleNack or SettlePostpone, in microseconds. With
 	// SettleNack, 0 means the group's backoff.
 	AfterUs uint64
-	// Reason, of SettleNack and SettleReject: why; at most MaxReason bytes.
+	// Reason is why the message failed. With SettleNack and SettleReject, it has at most MaxReason bytes.
+	// With SettleErrorReply, it is the error's type; see [batch.ValidErrorType].
 	Reason string
-	// Reply, of SettleReply: any bytes, at most [batch.MaxReply].
+	// Reply is for the caller. With SettleReply, it is any bytes, at most [batch.MaxReply]. With
+	// SettleErrorReply, it is the error's message, of at most [batch.MaxErrorMessage] bytes.
 	Reply string
 }
 
@@ -58,10 +70,10 @@ func (r *SettleRun) size() int {
 	if r.Op.hasDelay() {
 		n += 8
 	}
-	if r.Op == SettleNack || r.Op == SettleReject {
+	if r.Op.hasReason() {
 		n += stringSize(r.Reason)
 	}
-	if r.Op == SettleReply {
+	if r.Op.Replies() {
 		n += stringSize(r.Reply)
 	}
 	return n
@@ -74,31 +86,35 @@ func (r *SettleRun) append(dst []byte) []byte {
 	if r.Op.hasDelay() {
 		dst = binary.LittleEndian.AppendUint64(dst, r.AfterUs)
 	}
-	if r.Op == SettleNack || r.Op == SettleReject {
+	if r.Op.hasReason() {
 		dst = appendString(dst, r.Reason)
 	}
-	if r.Op == SettleReply {
+	if r.Op.Replies() {
 		dst = appendString(dst, r.Reply)
 	}
 	return dst
 }
 
 func (c *cursor) settleRun() SettleRun {
-	r := SettleRun{Op: SettleOp(c.enum(uint8(SettleReply))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
+	r := SettleRun{Op: SettleOp(c.enum(uint8(SettleErrorReply))), HandOut: c.u64(), Offset: c.u64(), Count: c.u32()}
 	if last := uint64(r.Count) - 1; r.Op == 0 || r.Count == 0 || r.HandOut > math.MaxUint64-last || r.Offset > math.MaxUint64-last {
 		c.fail(ErrValue)
 	}
 	if r.Op.hasDelay() {
 		r.AfterUs = c.within(c.u64(), 0, maxAfterUs)
 	}
-	if r.Op == SettleNack || r.Op == SettleReject {
+	switch r.Op {
+	case SettleNack, SettleReject:
 		r.Reason = c.text(MaxReason)
+	case SettleReply:
+		r.Reply = c.text(batch.MaxReply)
+	case SettleErrorReply:
+		r.Reason = c.errorType()
+		r.Reply = c.text(batch.MaxErrorMessage)
+	case SettleAck, SettleRelease, SettlePostpone:
 	}
-	if r.Op == SettleReply {
-		r.Reply = c.string()
-		if r.Count != 1 || len(r.Reply) > batch.MaxReply {
-			c.fail(ErrValue)
-		}
+	if r.Op.Replies() && r.Count != 1 {
+		c.fail(ErrValue)
 	}
 	return r
 }

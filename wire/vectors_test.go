@@ -432,8 +432,11 @@ func plain(v reflect.Value) any {
 			if f := v.Field(i); f.Kind() == reflect.Pointer && f.IsNil() {
 				continue // an optional field that is not encoded
 			}
-			if run, ok := reflect.TypeAssert[SettleRun](v); ok && run.Op != SettleReply && v.Type().Field(i).Name == "Reply" {
+			if run, ok := reflect.TypeAssert[SettleRun](v); ok && !run.Op.Replies() && v.Type().Field(i).Name == "Reply" {
 				continue
+			}
+			if name := v.Type().Field(i).Name; (name == "ErrorType" || name == "Deadlines") && v.Field(i).IsZero() {
+				continue // added after the first vectors of their frames
 			}
 			m[snake(v.Type().Field(i).Name)] = plain(v.Field(i))
 			if f := v.Field(i); v.Type() == reflect.TypeFor[BrowsedMessage]() && f.Kind() == reflect.Slice && f.IsNil() && v.Type().Field(i).Name != "Headers" {

@@ -15,7 +15,10 @@ import (
 //  2. The first entry that ends the message in that group ends the call: a reply, a settlement, a dead
 //     letter, a seek or the group's deletion. No later entry changes the outcome, so a message that runs
 //     twice has one reply.
-//  3. The outcome is forgotten after the time that the call has asked for.
+//  3. The outcome is forgotten after the time that the call has asked for, or when a trim passes its
+//     message, or when the log deletes its reply.
+//
+// A caller's deadline is stored only in the call's row, so no other group or subscriber sees it.
 //
 // Only a reply has an entry of its own. Other outcomes follow from the group's entries, in a replay too, so
 // they cannot be stored without their cause. A reply's bytes stay in the log, and out of checkpoints.
@@ -45,7 +48,7 @@ type outcome struct {
 const replyOverhead = 16
 
 func (o *outcome) logBytes() int64 {
-	if o.state != batch.CallReplied {
+	if !o.state.HasReply() {
 		return 0
 	}
 	return int64(o.size) + replyOverhead
@@ -111,11 +114,15 @@ func (t *calls) endWithin(g *Group, offsets span, state batch.CallState, reason 
 		return offset < offsets.to
 	})
 	for _, c := range list {
-		t.end(c, outcome{state: state}, reason)
+		why := reason
+		if state == batch.CallExpired && why == "" {
+			why = g.parked[c.Offset].Error
+		}
+		t.end(c, outcome{state: state}, why)
 	}
 }
 
-// settled ends the calls of a group's entry.
+// settled ends the calls of a group's entry. It must precede the entry's effect, which drops the last error.
 func (t *calls) settled(g *Group, e batch.Settled) {
 	if tree(&t.pending).Len() == 0 {
 		return
@@ -170,6 +177,26 @@ func (t *calls) awaits(g *Group, offset uint64) bool {
 	return ok && c.Group == g.id
 }
 
+// anyWithin reports whether a span has a pending call.
+func (t *calls) anyWithin(offsets span) (found bool) {
+	tree(&t.pending).Ascend(offsets.from, func(offset uint64, _ batch.Call) bool {
+		found = offset < offsets.to
+		return false
+	})
+	return found
+}
+
+// bind gives a message the expiry of its call, and returns that (us). It returns 0 unless the call expires
+// and awaits this group's reply.
+func (t *calls) bind(g *Group, it *item) int64 {
+	c, ok := tree(&t.pending).Get(it.offset)
+	if !ok || c.Group != g.id || c.Expires == 0 {
+		return 0
+	}
+	it.expires, it.appended = c.Expires, c.AppendTime
+	return c.Expires
+}
+
 // after returns the offset after a group's last pending call, or 0.
 func (t *calls) after(g *Group) (offset uint64) {
 	tree(&t.pending).Reverse(func(o uint64, c batch.Call) bool {
@@ -191,7 +218,11 @@ func (t *calls) addReply(e batch.Reply) {
 func (t *calls) applyReply(e batch.Reply) {
 	sequence := t.env.undo.sequence
 	if c, ok := tree(&t.pending).Get(e.Offset); ok {
-		t.end(c, outcome{state: batch.CallReplied, sequence: sequence, size: uint32(len(e.Value))}, "")
+		state := batch.CallReplied
+		if e.ErrorType != "" {
+			state = batch.CallErrored
+		}
+		t.end(c, outcome{state: state, sequence: sequence, size: uint32(len(e.Value) + len(e.ErrorType))}, "")
 		return
 	}
 	if was, ok := tree(&t.outcomes).Get(e.Offset); ok {

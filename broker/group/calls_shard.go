@@ -52,6 +52,8 @@ type CallSettings struct {
 	Owner uint64 // identifies the publisher's credential
 	Keep  int64  // how long an outcome is kept (us)
 	Group string // the group that replies; if empty, exactly one must select each record
+	// Deadlines is set if the records' TTLs bind only that group. The shard stores the records without them.
+	Deadlines bool
 }
 
 // PlanCalls returns the calls of a batch that is about to be appended at an offset and a time (us). If it
@@ -127,11 +129,12 @@ func (s *Groups) BeginCalls(rows []batch.Call) {
 }
 
 // Outcome returns the state of a call, including uncommitted changes. It returns false if the message is
-// no call, or its outcome has been forgotten.
+// no call, or its outcome has been forgotten. The reason of a pending call is its last attempt's error.
 func (s *Groups) Outcome(offset uint64) (batch.Outcome, bool) {
 	t := s.env.calls
 	if c, ok := tree(&t.pending).Get(offset); ok {
-		return batch.Outcome{Offset: offset, Owner: c.Owner, State: batch.CallPending}, true
+		lastError := s.groups.byID[c.Group].parked[offset].Error
+		return batch.Outcome{Offset: offset, Owner: c.Owner, State: batch.CallPending, Reason: lastError}, true
 	}
 	o, ok := tree(&t.outcomes).Get(offset)
 	return t.row(offset, o), ok
@@ -159,13 +162,63 @@ func (s *Groups) PostponeOutcomes(jump int64) bool {
 	return tree(&t.outcomes).Len() > 0
 }
 
+// HasOutcomeBelow reports whether an outcome is kept for a message below an offset.
+func (s *Groups) HasOutcomeBelow(offset uint64) (found bool) {
+	tree(&s.env.calls.outcomes).Scan(func(first uint64, _ outcome) bool {
+		found = first < offset
+		return false
+	})
+	return found
+}
+
+// ForgetOutcomesBelow forgets the outcomes of the messages below an offset. No entry has that effect, so the
+// batch that [Groups.At] has named must begin a checkpoint.
+func (s *Groups) ForgetOutcomesBelow(offset uint64) {
+	t := s.env.calls
+	var gone batch.Outcomes
+	tree(&t.outcomes).Scan(func(at uint64, o outcome) bool {
+		if at < offset {
+			gone.Rows = append(gone.Rows, t.row(at, o))
+		}
+		return at < offset
+	})
+	for _, r := range gone.Rows {
+		t.forget(r.Offset)
+	}
+	s.env.dirty = true // a turn releases their memory
+	s.env.undo.on = true
+	s.env.undo.note(nil, func() { t.load(gone) })
+	s.env.undo.on = false
+}
+
+// ForgetRepliesBelow forgets the outcomes whose replies were in the batches below a sequence. The deletion of
+// those must be committed.
+func (s *Groups) ForgetRepliesBelow(start uint64) {
+	var gone []uint64
+	s.Replies(func(offset, sequence uint64) {
+		if sequence < start {
+			gone = append(gone, offset)
+		}
+	})
+	for _, offset := range gone {
+		s.env.calls.forget(offset)
+	}
+	s.env.dirty = s.env.dirty || len(gone) > 0
+}
+
+// AwaitsReply reports whether a message is a pending call of the group with an id.
+func (v *View) AwaitsReply(groupID, offset uint64) bool {
+	g := v.s.groups.byID[groupID]
+	return g != nil && g.env.calls.awaits(g, offset)
+}
+
 // ReplyBytes returns the size of the replies that the log must keep.
 func (s *Groups) ReplyBytes() int64 { return s.env.calls.replyBytes }
 
 // Replies calls f with the offset of each kept reply, and the sequence of the batch that holds it.
 func (s *Groups) Replies(f func(offset, sequence uint64)) {
 	tree(&s.env.calls.outcomes).Scan(func(offset uint64, o outcome) bool {
-		if o.state == batch.CallReplied {
+		if o.state.HasReply() {
 			f(offset, o.sequence)
 		}
 		return true
@@ -174,7 +227,7 @@ func (s *Groups) Replies(f func(offset, sequence uint64)) {
 
 // RelocateReply appends a reply again, within a step, if the batch at sequence has the copy that is kept.
 func (s *Groups) RelocateReply(e batch.Reply, sequence uint64) {
-	if o, ok := tree(&s.env.calls.outcomes).Get(e.Offset); ok && o.state == batch.CallReplied && o.sequence == sequence {
+	if o, ok := tree(&s.env.calls.outcomes).Get(e.Offset); ok && o.state.HasReply() && o.sequence == sequence {
 		s.env.calls.addReply(e)
 	}
 }

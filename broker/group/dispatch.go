@@ -123,6 +123,12 @@ func (d *dispatcher) pick(c *Consumer, n int) []Handed {
 			q.pop()
 			waiting.held--
 			out = d.deliverOne(c, &one, out)
+		case g.env.calls.anyWithin(span{it.offset, it.to}): // a call may have a deadline, although its record is plain
+			one := *it
+			one.to = one.offset + 1
+			it.offset++
+			waiting.held--
+			out = d.deliverOne(c, &one, out)
 		default:
 			out = d.deliverRange(c, q, n, out)
 		}
@@ -166,6 +172,7 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	if g.work.backlog.stale(it) {
 		return out
 	}
+	deadline := g.env.calls.bind(g, it)
 	if it.expires != 0 && it.expires <= g.env.asOf {
 		g.env.expired = append(g.env.expired, expiredMessage{g, *it})
 		return out
@@ -175,7 +182,7 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 		return out
 	}
 	h := g.work.claims.add(c, it, g.env.asOf)
-	h.Sequence = g.env.log.placeOf(it.offset)
+	h.Sequence, h.Deadline = g.env.log.placeOf(it.offset), deadline
 	g.delivered.add(it.offset, it.offset+1)
 	return append(out, h)
 }

@@ -107,6 +107,7 @@ type Handed struct {
 	Sequence uint64 // batch that the message was relocated to, or 0
 	Attempt  uint32 // from 1
 	At       int64  // when the message became ready (us)
+	Deadline int64  // when the message's call expires (us), if it awaits this group's reply; or 0
 }
 
 // Hand is a list of deliveries to one consumer. The receiver owns Items.
@@ -133,6 +134,9 @@ const (
 	Reject   Op = 3 // failed permanently; make it a dead letter
 	Release  Op = 4 // not attempted; redeliver without counting an attempt
 	Postpone Op = 5 // cannot be processed yet; redeliver after a delay without counting an attempt
+	// ErrorReply ends the message's call with an error, and acks the message. If no caller awaits the group's
+	// reply, it is a Reject.
+	ErrorReply Op = 6
 )
 
 // Token identifies one or more claims and how to settle them.
@@ -142,10 +146,10 @@ type Token struct {
 	Offset  uint64
 	Count   uint32 // number of consecutive deliveries and offsets; 0 means 1
 	After   int64  // Nack, Postpone: delay before the redelivery (us); for Nack, 0 means the backoff
-	Reason  string
-	Missing bool // Release: the broker did not find the message in the log
-	Replies bool // Ack: Reply ends the message's call
-	Reply   string
+	Reason  string // ErrorReply: the error's type
+	Missing bool   // Release: the broker did not find the message in the log
+	Replies bool   // Ack: Reply ends the message's call
+	Reply   string // ErrorReply: the error's message
 }
 
 // Settlement is a request to settle.
@@ -157,6 +161,8 @@ type Settlement struct {
 	To         any
 	// NoSpace is set if the disk or a quota is full. A call with a large reply is then rejected.
 	NoSpace bool
+	// ErrorReplies is set if the format version permits them. Otherwise their calls end as rejected.
+	ErrorReplies bool
 }
 
 // Extension is a request to extend claims.

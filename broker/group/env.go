@@ -70,7 +70,7 @@ func sizeOf(e batch.Entry) int {
 	case batch.Dead:
 		return 96 + len(e.Error)
 	case batch.Reply:
-		return 32 + len(e.Value)
+		return 32 + len(e.Value) + len(e.ErrorType)
 	}
 	return 1 << 10
 }

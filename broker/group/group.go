@@ -53,10 +53,10 @@ func (g *Group) apply(e batch.Entry, checkpoint bool) {
 	case batch.Group:
 		g.applyChange(e)
 	case batch.Settled:
-		g.applySettled(e, checkpoint)
 		if !checkpoint {
 			g.env.calls.settled(g, e)
 		}
+		g.applySettled(e, checkpoint)
 	case batch.Attempt:
 		g.applyAttempt(e, checkpoint)
 	case batch.Dead:

@@ -3,7 +3,6 @@
 package group
 
 import (
-	"fmt"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -37,19 +36,25 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 	unlocks := len(g.freed)
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
+		if t.Op == ErrorReply && !(x.ErrorReplies && g.env.calls.awaits(g, t.Offset)) {
+			if !g.rejectInstead(x, t) {
+				failed = append(failed, Failed{Index: i, Code: code.NoLongerOwner})
+			}
+			continue
+		}
 		if g.cannotStoreReply(x, t) {
 			failed = append(failed, Failed{Index: i, Code: g.rejectForSpace(x, t)})
 			continue
 		}
 		for sub := range max(t.Count, 1) {
 			offset := t.Offset + uint64(sub)
-			c, ok := g.holder(x, offset, t.HandOut+uint64(sub), t.Op == Ack)
+			c, ok := g.holder(x, offset, t.HandOut+uint64(sub), t.acks())
 			if !ok {
 				failed = append(failed, Failed{Index: i, Sub: int(sub), Code: code.NoLongerOwner})
 				continue
 			}
-			if t.Op == Ack {
-				g.storeReply(t)
+			if t.acks() {
+				g.storeReply(x, t)
 				g.done(offset, c)
 				acked = appendOffset(acked, offset)
 				continue
@@ -90,31 +95,6 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 		g.freed[i].sequence = g.env.undo.sequence
 	}
 	return failed, nil
-}
-
-// storeReply appends a token's reply, unless its message is no pending call of the group.
-func (g *Group) storeReply(t *Token) {
-	if t.Replies && g.env.calls.awaits(g, t.Offset) {
-		g.env.calls.addReply(batch.Reply{Offset: t.Offset, Value: []byte(t.Reply)})
-	}
-}
-
-// cannotStoreReply reports whether a token's reply needs space that the log does not have. One that is no
-// larger than a reason uses the reserve of control entries.
-func (g *Group) cannotStoreReply(x *Settlement, t *Token) bool {
-	return x.NoSpace && len(t.Reply) > batch.MaxGroupReason && g.env.calls.awaits(g, t.Offset)
-}
-
-// rejectForSpace makes a call a dead letter, and returns the code with which its reply is refused. Waiting
-// for space would stop the group, whose backlog may be what takes that space.
-func (g *Group) rejectForSpace(x *Settlement, t *Token) code.Code {
-	c, ok := g.holder(x, t.Offset, t.HandOut, false)
-	if !ok {
-		return code.NoLongerOwner
-	}
-	reason := fmt.Sprintf("its reply of %d bytes was not stored, because the disk or a quota is full", len(t.Reply))
-	g.work.claims.fail(t.Offset, c, 0, batch.DeadRejected, reason)
-	return code.StorageFull
 }
 
 func appendOffset(rs []batch.OffsetRange, offset uint64) []batch.OffsetRange {

@@ -49,7 +49,7 @@ func (l *lane) admitCalls(ctx context.Context, s *host.Shard, f *wire.Call, b ba
 	if f.Publish.Family != 0 || f.Publish.Connection != 0 || len(f.Publish.Derives) > 0 {
 		return nil, code.New(code.BadRequest, "a call cannot be an increment, a touch or a Kafka producer's record")
 	}
-	x := &group.CallSettings{Owner: ownerOf(l.publishes.claims), Keep: int64(f.KeepMs) * 1000, Group: f.Group}
+	x := &group.CallSettings{Owner: ownerOf(l.publishes.claims), Keep: int64(f.KeepMs) * 1000, Group: f.Group, Deadlines: f.Deadlines}
 	if !l.conn.srv.belowFormat(control.FormatCalls) {
 		return x, nil
 	}
@@ -148,7 +148,7 @@ type outcomeFeed struct {
 	ended bool
 
 	// Owned by run: the replies of the batch that was read last, by offset.
-	replies  map[uint64][]byte
+	replies  map[uint64]batch.Reply
 	shard    *host.Shard
 	sequence uint64
 }
@@ -202,17 +202,21 @@ func (f *outcomeFeed) outcome(x *awaited) (*wire.CallOutcome, error) {
 	switch {
 	case x.answer.Err != nil:
 		return nil, x.answer.Err
-	case o.State != batch.CallReplied:
+	case !o.State.HasReply():
 		return &wire.CallOutcome{State: o.State, Value: []byte(o.Reason)}, nil
 	}
 	if err := f.read(x.shard, o.Sequence); err != nil {
 		return nil, err
 	}
-	value, found := f.replies[o.Offset]
+	reply, found := f.replies[o.Offset]
 	if !found {
 		return nil, code.New(code.Internal, "batch %d does not hold the reply to message %d", o.Sequence, o.Offset)
 	}
-	return &wire.CallOutcome{State: o.State, Value: value}, nil
+	if o.State == batch.CallErrored && !wire.Features(f.lane.conn.features.Load()).Has(wire.FeatureErrorReplies) {
+		// An earlier client cannot parse the state. A rejection is as final.
+		return &wire.CallOutcome{State: batch.CallRejected, Value: []byte(batch.ErrorText(reply.ErrorType, string(reply.Value)))}, nil
+	}
+	return &wire.CallOutcome{State: o.State, Value: reply.Value, ErrorType: reply.ErrorType}, nil
 }
 
 // read loads the replies of a batch.
@@ -228,10 +232,10 @@ func (f *outcomeFeed) read(s *host.Shard, sequence uint64) error {
 	if err != nil {
 		return host.ReadError(err)
 	}
-	f.shard, f.sequence, f.replies = s, sequence, map[uint64][]byte{}
+	f.shard, f.sequence, f.replies = s, sequence, map[uint64]batch.Reply{}
 	for _, e := range entries {
 		if r, ok := e.(batch.Reply); ok {
-			f.replies[r.Offset] = r.Value
+			f.replies[r.Offset] = r
 		}
 	}
 	return nil

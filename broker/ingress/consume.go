@@ -57,6 +57,8 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Notify: wire.Features(l.conn.features.Load()).Has(wire.FeatureGroupChanges),
 		Forks:  wire.Features(l.conn.features.Load()).Has(wire.FeatureForks),
 		Keys:   patterns,
+
+		ErrorFormat: errorFormat{l.conn},
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

@@ -87,6 +87,8 @@ type Config struct {
 
 // Server serves listeners.
 type Server struct {
+	errorRise formatRise // to the version that permits error replies
+
 	cfg      Config
 	log      *slog.Logger
 	inflight *semaphore.Weighted

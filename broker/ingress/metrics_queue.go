@@ -18,9 +18,10 @@ func (m *metrics) queueMetrics(on meter.Set) {
 	on.CounterFunc("margay_consume_frames_total", "Frames of messages sent to consumers.", st.Frames.Load)
 	on.CounterFunc("margay_consume_bytes_total", "Bytes of messages sent to consumers.", st.Bytes.Load)
 	on.CounterFunc("margay_consume_unreadable_total", "Messages that could not be read for delivery; they are released, or rejected if they cannot be decompressed.", st.Unreadable.Load)
+	ops := []wire.SettleOp{wire.SettleAck, wire.SettleNack, wire.SettleReject, wire.SettleRelease, wire.SettlePostpone, wire.SettleErrorReply}
 	on.CounterFuncs("margay_settle_requests_total", "Settlements requested by consumers, by operation.", "op", func(i int) uint64 {
-		return st.Requested(wire.SettleAck + wire.SettleOp(i)).Load()
-	}, "ack", "nack", "reject", "release", "postpone")
+		return st.Requested(ops[i]).Load()
+	}, "ack", "nack", "reject", "release", "postpone", "error_reply")
 	on.CounterFunc("margay_settle_refused_total", "Settlements refused because the consumer no longer held the claim.", st.Refused.Load)
 	st.Waited = on.Histogram("margay_consume_wait_seconds", "Time from a message becoming ready until its delivery, sampled once per delivery batch.",
 		prometheus.ExponentialBuckets(1e-3, 4, 12))

@@ -85,7 +85,7 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	var n, replies, replyBytes int
 	for i := range f.Runs {
 		n += int(f.Runs[i].Count)
-		if f.Runs[i].Op == wire.SettleReply {
+		if f.Runs[i].Op.Replies() {
 			replies++
 			replyBytes += len(f.Runs[i].Reply)
 		}
@@ -106,6 +106,10 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	if refused == nil {
 		x := &settling{lane: l, corr: corr, messages: n}
 		x.of = group.Settlement{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, Tokens: l.tokens(f.Runs), To: x, NoSpace: noSpace}
+		if replies > 0 && l.mustRaiseFormat(f.Runs) {
+			l.settleAfterRise(ctx, s, x)
+			return
+		}
 		if refused = s.Post(&shard.Settle{List: []*group.Settlement{&x.of}}, x); refused == nil {
 			return
 		}
@@ -130,7 +134,7 @@ func (l *Lane) chargeReplies(ctx context.Context, replies, bytes int) (noSpace b
 
 var opOf = [...]group.Op{
 	wire.SettleAck: group.Ack, wire.SettleNack: group.Nack, wire.SettleReject: group.Reject, wire.SettleRelease: group.Release,
-	wire.SettlePostpone: group.Postpone, wire.SettleReply: group.Ack,
+	wire.SettlePostpone: group.Postpone, wire.SettleReply: group.Ack, wire.SettleErrorReply: group.ErrorReply,
 }
 
 func (l *Lane) tokens(runs []wire.SettleRun) []group.Token {

@@ -61,6 +61,9 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 		return len(notice), l.write(notice, nil)
 	}
 	n, b, slice, err := l.slicer.run(h.m, h.Items)
+	if err == nil {
+		b, err = withDeadlines(b, slice, h.Items[:n])
+	}
 	if err != nil {
 		if l.fetch.Begin(err, h.patience(), func() { wait.Signal(l.wake) }) {
 			return 0, nil

@@ -22,6 +22,7 @@ type Stats struct {
 	Unreadable atomic.Uint64 // messages released or rejected because they could not be read
 	Asked      [wire.SettleRelease + 1]atomic.Uint64
 	Postponed  atomic.Uint64 // continues Asked, whose length is part of the released API
+	Errored    atomic.Uint64 // error replies; likewise
 	Refused    atomic.Uint64 // messages settled after their claim had ended
 	// Waited and Worked observe, for a sample of messages, the seconds from ready to delivered and
 	// from delivered to settled. Either may be nil.
@@ -32,6 +33,9 @@ type Stats struct {
 func (s *Stats) Requested(op wire.SettleOp) *atomic.Uint64 {
 	if op == wire.SettlePostpone {
 		return &s.Postponed
+	}
+	if op == wire.SettleErrorReply {
+		return &s.Errored
 	}
 	if op == wire.SettleReply {
 		op = wire.SettleAck

@@ -69,6 +69,9 @@ func (l *Lane) Arriving(began time.Time) {
 func (m *member) Uploading() int64 {
 	m.lane.mu.Lock()
 	defer m.lane.mu.Unlock()
+	if m.lane.raising > 0 { // see [Lane.settleAfterRise]
+		return m.ackWait.Microseconds()
+	}
 	if m.lane.uploadedAt.IsZero() {
 		return 0
 	}

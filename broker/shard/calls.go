@@ -55,6 +55,35 @@ func (q *groupDriver) planCalls(now int64, p *Publish) ([]batch.Call, *code.Erro
 	return rows, err
 }
 
+// removeDeadlines removes the TTLs that are callers' deadlines from an accepted publish. The rows of its calls
+// must have been planned, since they alone keep them.
+func removeDeadlines(p *Publish) *code.Error {
+	if p.Call == nil || !p.Call.Deadlines || !p.Batch.Scheduled() {
+		return nil
+	}
+	made, err := p.Batch.WithTTLs(func(uint64, *batch.Meta) time.Duration { return 0 })
+	if err != nil {
+		return code.New(code.CorruptBatch, "%w", err)
+	}
+	p.Batch, p.Derived = made, true
+	return nil
+}
+
+// trimOutcomes deletes the outcomes of the calls below an offset, and reports whether there were any. It then
+// starts a segment, whose checkpoint records the deletion in a form that every release reads.
+func (q *groupDriver) trimOutcomes(now int64, offset uint64, eff *Effects) (segment uint64, trimmed bool) {
+	if !q.groups.HasOutcomeBelow(offset) {
+		return 0, false
+	}
+	q.log.open(now, eff)
+	segment = q.log.length
+	q.groups.At(segment, q.log.at(now))
+	q.groups.ForgetOutcomesBelow(offset)
+	q.log.checkpoint(now, eff)
+	eff.Flush = true // as for a new start
+	return segment, true
+}
+
 // checkCalls is planCalls without regard to the format version.
 func (q *groupDriver) checkCalls(now int64, b batch.Batch, x *group.CallSettings) ([]batch.Call, *code.Error) {
 	if err := q.check(); err != nil {
@@ -121,10 +150,11 @@ func (q *groupDriver) outcomeFor(ev *AwaitCall) (*batch.Outcome, *code.Error) {
 	}
 	o, known := q.groups.Outcome(ev.Offset)
 	if !known || o.Owner != ev.Owner && !ev.AnyOwner { // one error, so that a caller cannot detect the calls of others
-		return nil, code.New(code.NotFound, "no outcome is kept: the message is no call of this credential, or the time to keep its reply has passed").
+		return nil, code.New(code.NotFound, "no outcome is kept: the message is no call of this credential, or the time to keep its reply has passed, "+
+			"or a trim or a limit of the log has deleted it").
 			With(code.DetailIndex, 0) // it concerns the message, not the log
 	}
-	if o.State == batch.CallReplied && o.Sequence < q.log.start.Sequence {
+	if o.State.HasReply() && o.Sequence < q.log.start.Sequence { // its relocation was rolled back after the start had moved
 		return nil, code.New(code.NotFound, "the reply was deleted by a trim or a limit of the log").With(code.DetailIndex, 0)
 	}
 	return &o, nil

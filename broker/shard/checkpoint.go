@@ -89,6 +89,7 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.schedules.recovered()
 	c.slots.releases.resume()
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
+	c.queue.groups.ForgetRepliesBelow(c.log.start.Sequence)
 }
 
 func (c *Core) replayControl(b batch.Batch) error {

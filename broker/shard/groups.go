@@ -195,6 +195,7 @@ func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
 	q.step(now, eff, func() {
 		for i, x := range ev.List {
 			x.NoSpace = x.NoSpace || q.log.full
+			x.ErrorReplies = q.cfg.hasQueueRules()
 			responses[i].To = x.To
 			responses[i].Failed, responses[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
 		}

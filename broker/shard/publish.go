@@ -104,6 +104,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
+	if err := removeDeadlines(p); err != nil {
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+		return
+	}
 	c.keys.sums.note(counters)
 	c.appendRecords(now, p, accepted{sums, settled, calls}, eff)
 }

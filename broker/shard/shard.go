@@ -92,7 +92,7 @@ type Publish struct {
 	// Derives lists the records to compute from their keys' values, sorted by record index. The
 	// core then replaces Batch, keeping its producer ID and sequence, and sets Derived.
 	Derives []Derive
-	Derived bool
+	Derived bool // also set if the core has replaced Batch for another reason
 	// Call, unless nil, makes the records calls.
 	Call     *group.CallSettings
 	Level    AckLevel

@@ -94,6 +94,7 @@ func (c *Core) BeginAt(files LogStart) {
 		c.log.needsCheckpoint = true
 	}
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
+	c.queue.groups.ForgetRepliesBelow(c.log.start.Sequence)
 }
 
 // started applies a new start that is committed.
@@ -108,6 +109,7 @@ func (c *compactor) started(to LogStart, eff *Effects) {
 	c.keys.started()
 	c.queue.forgetDeleted()
 	c.queue.groups.Bounds(to.Offset, c.log.ceiling)
+	c.queue.groups.ForgetRepliesBelow(to.Sequence)
 	eff.Moves = append(eff.Moves, m)
 	eff.Drop = c.log.localStart().Sequence
 }
@@ -130,12 +132,16 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 			"a cache is compacted automatically and cannot be trimmed: delete keys or give them a time to live")})
 		return
 	}
+	segment, rolled := c.queue.trimOutcomes(now, t.Offset, eff) // first, so that the calls that this trim ends keep theirs
 	if t.Offset > c.log.pendingStart().Offset {
 		to := LogStart{Sequence: t.Sequence, Offset: t.Offset}
 		if c.log.tiered() && t.Sequence == 0 {
 			to.Sequence = c.log.sequenceBefore(t.Offset)
 		}
 		c.log.open(now, eff)
+		if t.Offset == c.log.nextOffset && rolled {
+			to.Sequence = segment
+		}
 		if t.Offset == c.log.nextOffset && c.log.segment.records {
 			// The newest segment is never deleted, so roll it to free its space.
 			to.Sequence = c.log.length
@@ -148,6 +154,10 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		c.moveStartAndHorizon(now, start, ByTrim, horizon{offset: t.Offset, at: start}, eff)
 	}
 	a := Answer{To: t.To, Ack: Ack{BaseOffset: c.pendingEarliest(), Generation: c.cfg.Generation}}
+	if rolled {
+		c.replies.respondAfterPending(a, eff)
+		return
+	}
 	if n := len(c.log.moves); n > 0 {
 		c.replies.respondAfter(c.log.moves[n-1].sequence, a, eff)
 		return

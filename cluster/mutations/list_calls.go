@@ -40,7 +40,7 @@ func callRules() []mutation {
 		{
 			name: "call-second-reply-replaces-the-first",
 			why:  "Q16: a caller would get two replies to one call.",
-			file: "broker/group/settle.go",
+			file: "broker/group/calls_reply.go",
 			old:  "if t.Replies && g.env.calls.awaits(g, t.Offset) {",
 			new:  "if _, ended := tree(&g.env.calls.outcomes).Get(t.Offset); t.Replies && (ended || g.env.calls.awaits(g, t.Offset)) {",
 

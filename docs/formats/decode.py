@@ -588,6 +588,14 @@ def read_calls(c):
     return entry
 
 
+def read_reply(c):
+    entry = {"type": "reply", "offset": c.uvarint(), "value": c.blob().hex()}
+    if c.left():
+        entry["error_type"] = read_most(c, 128)
+        need(entry["error_type"], "entry")
+    return entry
+
+
 def read_outcomes(c):
     rows = []
     row = dict.fromkeys(("offset", "owner", "until", "sequence"), 0)
@@ -596,7 +604,7 @@ def read_outcomes(c):
         row["owner"] ^= c.uvarint()
         row["until"] = signed(row["until"] + c.varint())
         row["sequence"] = (row["sequence"] + c.varint()) & U64
-        rows.append(row | {"size": c.u32(), "state": read_up_to(c, 7, least=1), "reason": read_most(c, 256)})
+        rows.append(row | {"size": c.u32(), "state": read_up_to(c, 8, least=1), "reason": read_most(c, 256)})
     return {"type": "outcomes", "rows": rows}
 
 
@@ -608,7 +616,7 @@ ENTRIES[20] = read_schedule_entry
 ENTRIES[21] = read_uploaded
 ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
 ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcome": c.u32(), "at": c.varint()}
-ENTRIES |= {24: read_calls, 25: lambda c: {"type": "reply", "offset": c.uvarint(), "value": c.blob().hex()}, 26: read_outcomes}
+ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
 
 
 def check_batch(raw, want):
@@ -1007,7 +1015,7 @@ FRAMES |= {
     121: ("loss", [("more", "bool"), ("objects", [("name", "text"), ("from", "Q"), ("to", "Q"), ("damaged", "bool")])]),
     122: ("accept_loss", [("log", "log"), ("shard", "I"), ("objects", "addresses")]),
     131: ("await_call", [("log", "log"), ("shard", "I"), ("offset", "Q"), ("generation", "Q"), ("wait", "bool")]),
-    132: ("call_outcome", [("state", 7), ("value", "bytes")]),
+    132: ("call_outcome", [("state", 8), ("value", "bytes")]),
 }
 FRAMES[130] = ("call", [("keep_ms", "I"), ("group", "name_or_none")] + FRAMES[20][1])
 # Flags that no field follows from: of messages, that the records are a slice.
@@ -1139,8 +1147,16 @@ def read_position(c):
     return out
 
 
+def read_error_type(c):
+    raw = c.blob()
+    text = raw.decode(errors="replace")
+    need(0 < len(raw) <= 128 and text.encode() == raw, "value")
+    need(not any(x < " " or "\x7f" <= x <= "\x9f" for x in text), "value")
+    return text
+
+
 def read_run(c):
-    op = read_field(c, 6)
+    op = read_field(c, 7)
     out = {"op": op, "hand_out": c.fixed("Q"), "offset": c.fixed("Q"), "count": c.fixed("I"), "after_us": 0, "reason": ""}
     need(op and out["count"] and max(out["hand_out"], out["offset"]) + out["count"] - 1 <= U64, "value")
     if op in (2, 5):
@@ -1148,9 +1164,11 @@ def read_run(c):
         need(out["after_us"] <= MAX_SCHEDULE_US, "value")
     if op in (2, 3):
         out["reason"] = read_label(c, 4096)
-    if op == 6:
+    if op == 7:
+        out["reason"] = read_error_type(c)
+    if op in (6, 7):
         reply = c.blob()
-        need(out["count"] == 1 and len(reply) <= 1 << 20, "value")
+        need(out["count"] == 1 and len(reply) <= (1 << 20 if op == 6 else 4096), "value")
         out["reply"] = reply.decode(errors="replace")
     return out
 
@@ -1191,7 +1209,13 @@ def read_body(name, flags, raw):
     known = sum({f[2] for f in fields if len(f) > 2 and isinstance(f[2], int)}) | OTHER_FLAGS.get(name, 0)
     need(flags & ~known == 0, "unsupported")
     c = Cursor(raw)
+    deadlines = name == "call" and raw[:4] == bytes(4)
+    if deadlines:
+        c.take(4)
+        need(c.fixed("B") == 1, "value")
     out = read_fields(c, fields, flags)
+    if name == "call_outcome" and out["state"] == 8:
+        out["error_type"] = read_error_type(c)
     c.end()
     if name == "hello":
         need(out["version_min"] <= out["version_max"], "value")
@@ -1208,7 +1232,7 @@ def read_body(name, flags, raw):
         need(all(x["op"] for x in out.get("derives", [])), "value")
         need(out.get("family", 1) and out.get("connection", 1) and out.get("attempt", 1), "value")
     elif name == "call":
-        settings = {key: out.pop(key) for key in ("keep_ms", "group")}
+        settings = {key: out.pop(key) for key in ("keep_ms", "group")} | ({"deadlines": True} if deadlines else {})
         need(1000 <= settings["keep_ms"] <= 30 * 86_400_000, "value")
         return {"call_settings": settings, "publish": out}
     elif name == "log_info":

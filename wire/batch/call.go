@@ -4,7 +4,10 @@ package batch
 
 import (
 	"slices"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Limits of calls. A call is a message whose publisher can get its outcome.
@@ -12,6 +15,9 @@ const (
 	MaxReply     = 1 << 20 // bytes of a reply
 	MinKeepReply = time.Second
 	MaxKeepReply = 30 * 24 * time.Hour
+
+	MaxErrorType    = 128     // bytes of an error reply's type
+	MaxErrorMessage = 4 << 10 // bytes of its message
 
 	// maxCallRows keeps an entry of a checkpoint below partTarget, even if each row has a reason.
 	maxCallRows = 2048
@@ -30,7 +36,25 @@ const (
 	CallExpired   CallState = 5
 	CallCancelled CallState = 6 // cancelled, or its group was moved or deleted
 	CallLost      CallState = 7 // the log deleted the message
+	CallErrored   CallState = 8 // its reply is an error; from format version 8 on
 )
+
+// HasReply reports whether a [Reply] has ended the call.
+func (s CallState) HasReply() bool { return s == CallReplied || s == CallErrored }
+
+// ValidErrorType reports whether s can be the type of an error reply: 1 to [MaxErrorType] bytes of UTF-8
+// without control characters.
+func ValidErrorType(s string) bool {
+	return s != "" && len(s) <= MaxErrorType && utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
+}
+
+// ErrorText joins the parts of an error reply, for a receiver that has only one field for them.
+func ErrorText(errorType, message string) string {
+	if message == "" {
+		return errorType
+	}
+	return errorType + ": " + message
+}
 
 // Calls lists pending calls. In a checkpoint it has all of them. Elsewhere it announces those of one batch
 // of records, and applies only if the log's next batch has the checksum.
@@ -46,7 +70,7 @@ type Call struct {
 	Group      uint64 // the group whose settlement ends it
 	Keep       int64  // how long the outcome is kept, in microseconds
 	AppendTime int64  // of the record
-	Expires    int64  // Unix microseconds; 0 = never
+	Expires    int64  // in its group, even if the record has no TTL (Unix microseconds); 0 = never
 	Key        uint64 // hash of the record's key; 0 = it has none
 	Priority   uint8  // of the record
 }
@@ -106,6 +130,8 @@ func parseCalls(c *cursor) Calls {
 type Reply struct {
 	Offset uint64
 	Value  []byte // aliases the batch
+	// ErrorType, unless empty, makes the reply an error whose message is Value. It needs format version 8.
+	ErrorType string
 }
 
 // Type returns TypeReply.
@@ -115,10 +141,24 @@ func (Reply) Type() EntryType { return TypeReply }
 func (e Reply) AppendTo(dst []byte) []byte {
 	dst = appendUvarint(dst, e.Offset)
 	dst = appendUvarint(dst, uint64(len(e.Value)))
-	return append(dst, e.Value...)
+	dst = append(dst, e.Value...)
+	if e.ErrorType != "" {
+		dst = appendString(dst, e.ErrorType)
+	}
+	return dst
 }
 
-func parseReply(c *cursor) Reply { return Reply{Offset: c.uvarint(), Value: c.bytes(c.length())} }
+func parseReply(c *cursor) Reply {
+	e := Reply{Offset: c.uvarint(), Value: c.bytes(c.length())}
+	if c.err != nil || c.left() == 0 {
+		return e
+	}
+	e.ErrorType = c.most(MaxErrorType)
+	if e.ErrorType == "" {
+		c.fail(ErrEntry)
+	}
+	return e
+}
 
 // Outcomes lists the calls that have ended and are still kept. It appears only in checkpoints, because
 // elsewhere the entries that end a message imply its outcome.
@@ -131,7 +171,7 @@ type Outcome struct {
 	Offset   uint64
 	Owner    uint64
 	Until    int64  // Unix microseconds: when it is forgotten
-	Sequence uint64 // of the batch that holds the [Reply], with CallReplied
+	Sequence uint64 // of the batch that holds the [Reply], if it has one
 	Size     uint32 // bytes of the reply
 	State    CallState
 	Reason   string
@@ -173,7 +213,7 @@ func parseOutcomes(c *cursor) (e Outcomes) {
 		r.Until += c.varint()
 		r.Sequence += uint64(c.varint())
 		r.Size = c.u32()
-		r.State = CallState(c.upTo(byte(CallLost)))
+		r.State = CallState(c.upTo(byte(CallErrored)))
 		if r.State == CallPending {
 			c.fail(ErrEntry)
 		}

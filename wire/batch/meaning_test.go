@@ -258,7 +258,11 @@ func entryMeaning(t *testing.T, e batch.Entry) map[string]any {
 		}
 		return map[string]any{"type": "calls", "checksum": e.Checksum, "rows": rows}
 	case batch.Reply:
-		return map[string]any{"type": "reply", "offset": e.Offset, "value": hex.EncodeToString(e.Value)}
+		m := map[string]any{"type": "reply", "offset": e.Offset, "value": hex.EncodeToString(e.Value)}
+		if e.ErrorType != "" {
+			m["error_type"] = e.ErrorType
+		}
+		return m
 	case batch.Outcomes:
 		var rows []map[string]any
 		for _, r := range e.Rows {

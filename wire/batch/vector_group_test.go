@@ -65,6 +65,9 @@ func groupCases() []vectorCase {
 				{Offset: 500, Owner: 1 << 63, Until: 1 << 51, Sequence: 90, Size: 2, State: batch.CallReplied},
 				{Offset: 501, Owner: 3, Until: 1 << 50, State: batch.CallRejected, Reason: "no"},
 			}}),
+		control("control_error_reply", "a call gets a reply that is an error; a checkpoint has its outcome",
+			batch.Reply{Offset: 500, Value: []byte("no user 7"), ErrorType: "not_found"},
+			batch.Outcomes{Rows: []batch.Outcome{{Offset: 500, Owner: 3, Until: 1 << 51, Sequence: 90, Size: 18, State: batch.CallErrored}}}),
 		control("control_settled", "messages were settled in each way", batch.Settled{Group: groupID, How: batch.SettledAcked, Ranges: []batch.OffsetRange{
 			{From: 500, To: 510}, {From: 510, To: 511}, {From: 1 << 40, To: math.MaxUint64},
 		}},

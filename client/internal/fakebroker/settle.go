@@ -149,6 +149,8 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 		gs.again = append(gs.again, offset)
 	case wire.SettlePostpone:
 		panic("a postponement was sent to a broker that did not advertise the feature")
+	case wire.SettleErrorReply:
+		panic("an error reply was sent to a broker that did not advertise the feature")
 	}
 	return true
 }

@@ -101,7 +101,26 @@ func (b *Book) Down(shard uint32) {
 // Ready reports whether a frame of the shard may be written now.
 func (b *Book) Ready(shard uint32, now time.Time) bool {
 	l := b.lines[shard]
-	return l.hasDue(now) && len(l.sent) < b.window
+	return l.hasDue(now) && !b.windowFull(l)
+}
+
+// errorWindows is the number of windows that frames with error replies may take in addition.
+const errorWindows = 15
+
+// windowFull reports whether a shard has too many unanswered frames. The first error replies wait for the
+// format version to rise, and must not hold back the other settlements.
+func (b *Book) windowFull(l *line) bool {
+	n := len(l.sent)
+	if n < b.window {
+		return false
+	}
+	withErrors := 0
+	for _, f := range l.sent {
+		if f.errors {
+			withErrors++
+		}
+	}
+	return n-min(withErrors, errorWindows*b.window) >= b.window
 }
 
 // hasDue reports whether a frame waits for nothing but the window. l may be nil.
@@ -112,7 +131,7 @@ func (l *line) hasDue(now time.Time) bool {
 // Wake returns when Ready may become true without an event; zero for never.
 func (b *Book) Wake(shard uint32, now time.Time) time.Time {
 	l := b.lines[shard]
-	if l == nil || !l.up || l.open == nil && len(l.waiting) == 0 || len(l.sent) >= b.window || !l.notBefore.After(now) {
+	if l == nil || !l.up || l.open == nil && len(l.waiting) == 0 || b.windowFull(l) || !l.notBefore.After(now) {
 		return time.Time{}
 	}
 	return l.notBefore

@@ -29,8 +29,7 @@ type Token struct {
 	HandOut, Offset uint64
 	Op              wire.SettleOp
 	After           uint64 // of a Nack or Postpone, in microseconds; 0 makes a Nack use the backoff
-	Reason          string
-	Reply           string // of a SettleReply
+	Reason, Reply   string // as in [wire.SettleRun]
 }
 
 // Flight is one frame, from its first token until its response.
@@ -45,6 +44,7 @@ type Flight struct {
 	runs   int // an upper bound on the number of runs after sorting
 	bytes  int // size of its replies
 	rising bool
+	errors bool // it has an error reply
 	maybe  bool // an earlier attempt may have been applied
 	old    bool // predates the shard's current lane
 	cut    []wire.SettleRun
@@ -88,11 +88,12 @@ func (f *Flight) full() bool {
 func (f *Flight) add(t Token) uint32 {
 	i := uint32(len(f.tokens))
 	f.bytes += len(t.Reply)
+	f.errors = f.errors || t.Op == wire.SettleErrorReply
 	if i == 0 {
 		f.runs, f.rising = 1, true
 	} else {
 		last := &f.tokens[i-1].Token
-		if t.Op != last.Op || t.Op == wire.SettleReply || t.HandOut != last.HandOut+1 || t.Offset != last.Offset+1 || t.After != last.After || t.Reason != last.Reason {
+		if t.Op != last.Op || t.Op.Replies() || t.HandOut != last.HandOut+1 || t.Offset != last.Offset+1 || t.After != last.After || t.Reason != last.Reason {
 			f.runs++
 		}
 		f.rising = f.rising && t.HandOut > last.HandOut
@@ -103,7 +104,7 @@ func (f *Flight) add(t Token) uint32 {
 
 // goesOn reports whether t continues the run r.
 func goesOn(r *wire.SettleRun, t *Token) bool {
-	return t.Op == r.Op && t.Op != wire.SettleReply && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
+	return t.Op == r.Op && !t.Op.Replies() && t.HandOut == r.HandOut+uint64(r.Count) && t.Offset == r.Offset+uint64(r.Count) && t.After == r.AfterUs && t.Reason == r.Reason
 }
 
 // Runs returns the tokens as runs of consecutive deliveries and offsets with the same settlement.

@@ -130,7 +130,7 @@ func (c *checker) checkKept(h *callHistory, firsts []ending, a *await) {
 	for _, e := range firsts {
 		// One clock may start the period, and another end it.
 		passed := a.NotAfter == 0 || e.notBefore+h.Call.Keep.Microseconds() <= a.NotAfter+2*c.skew
-		deleted := h.group.Loses && e.state == CallReplied
+		deleted := h.group.Loses // a trim deletes any outcome
 		if e.began < a.ended && (passed || deleted) {
 			return
 		}

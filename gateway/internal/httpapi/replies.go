@@ -144,7 +144,7 @@ func (in *callInput) record(c *call, wait time.Duration) (client.Record, error) 
 	case wait <= rec.Delay:
 		return rec, badRequest("the wait ends before the delay: give a ttl")
 	default:
-		rec.TTL = wait
+		rec = rec.With(client.ReplyWithin(wait))
 	}
 	rec.Value = c.body
 	return rec, nil

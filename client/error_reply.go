@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+
+	"margay.dev/client/internal/settle"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// Limits of an [ErrorReply], in bytes.
+const (
+	MaxErrorType    = batch.MaxErrorType
+	MaxErrorMessage = batch.MaxErrorMessage
+)
+
+// DefaultErrorType is the type of an [ErrorReply] that names none.
+const DefaultErrorType = "error"
+
+// ErrorReply is a reply that is an error. It is final: the message is not retried, and does not become a dead
+// letter. A handler of [Consumer.HandleCalls] or [Consumer.Handle] returns it, possibly wrapped; see also
+// [Message.ReplyError]. The caller gets a [*CallError] with [CallErrored], in which [errors.As] finds it.
+//
+// A handler that returns the CallError of a call of its own fails an attempt, as with any other error. To pass
+// that call's error reply on, it returns the ErrorReply itself.
+type ErrorReply struct {
+	// Type is what callers distinguish errors by, such as "not_found". It is at most [MaxErrorType] bytes of
+	// UTF-8 without control characters. The default is [DefaultErrorType].
+	Type string
+	// Message is text for people. The first [MaxErrorMessage] bytes are kept, or 256 on a full disk.
+	Message string
+}
+
+func (e *ErrorReply) Error() string {
+	return batch.ErrorText(cmp.Or(e.Type, DefaultErrorType), e.Message)
+}
+
+// Validate returns [ErrBadRequest] if the type is invalid.
+func (e *ErrorReply) Validate() error { return orNil(e.check()) }
+
+func (e *ErrorReply) check() *Error {
+	if e.Type == "" || batch.ValidErrorType(e.Type) {
+		return nil
+	}
+	return code.New(code.BadRequest, "error type %.40q: want at most %d bytes of UTF-8 without control characters", e.Type, MaxErrorType)
+}
+
+// ReplyError ends the message's call with an [ErrorReply] and acks the message, and returns when both are
+// durable. An invalid type fails with [ErrBadRequest], and the message stays unsettled.
+//
+// If no caller awaits this group's reply, as after a plain push, the message becomes a dead letter instead, so
+// that the failure is seen. It does so too if the broker is of release 0.10 or earlier. With such a broker, or
+// if the format version cannot rise to 8, the caller gets [CallRejected] with the reason "TYPE: MESSAGE".
+func (m *Message) ReplyError(ctx context.Context, errorType, message string) error {
+	return m.ReplyErrorAsync(errorType, message).Wait(ctx)
+}
+
+// ReplyErrorAsync is like [Message.ReplyError] but never blocks.
+func (m *Message) ReplyErrorAsync(errorType, message string) *Settlement {
+	if err := (&ErrorReply{Type: errorType}).check(); err != nil {
+		return &Settlement{err: err}
+	}
+	message = strings.ToValidUTF8(message, "\ufffd")
+	if len(message) > MaxErrorMessage {
+		message = strings.ToValidUTF8(message[:MaxErrorMessage], "")
+	}
+	return m.settleWith(settle.Token{Op: wire.SettleErrorReply, Reason: cmp.Or(errorType, DefaultErrorType), Reply: message})
+}
+
+// replyErrorOrReject settles a message with its handler's error reply. A retry would not repair an invalid one.
+func (m *Message) replyErrorOrReject(e *ErrorReply) {
+	if err := e.check(); err != nil {
+		m.RejectAsync(err.Message + ": " + e.Message)
+		return
+	}
+	m.ReplyErrorAsync(e.Type, e.Message)
+}
+
+// errorReplyIn returns the error reply that a handler's result asks for, or nil.
+func errorReplyIn(result error) *ErrorReply {
+	_, retried := errors.AsType[*retry](result)
+	_, ofOtherCall := errors.AsType[*CallError](result)
+	if retried || ofOtherCall {
+		return nil
+	}
+	e, _ := errors.AsType[*ErrorReply](result)
+	return e
+}
+
+// erroredCall returns the error of a call whose reply is e.
+func erroredCall(queue string, t Ticket, e *ErrorReply) *CallError {
+	err := code.New(code.Conflict, "call %s of %s failed: %w", t, queue, e).WithClass(Fatal)
+	return &CallError{ID: t.id, Ticket: t, State: CallErrored, Reason: e.Message, ErrorType: e.Type, err: err}
+}
