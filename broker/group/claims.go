@@ -4,6 +4,7 @@ package group
 
 import (
 	"container/heap"
+	"slices"
 
 	"margay.dev/wire/batch"
 )
@@ -124,7 +125,7 @@ func (t *claimTable) add(to *Consumer, it *item, now int64) Handed {
 	}
 	t.set(it.offset, c)
 	to.out++
-	return Handed{HandOut: c.deliveryID, Offset: it.offset, Attempt: c.attempts + 1, At: it.at}
+	return Handed{HandOut: c.deliveryID, Offset: it.offset, Attempt: c.attempts + 1, At: it.at, Expires: it.expires}
 }
 
 // end removes a claim and returns its credit to the consumer.
@@ -200,6 +201,13 @@ func (t *claimTable) requeue(offset uint64, c claim) {
 	g.work.backlog.putBack(it)
 }
 
+// requeueAll requeues claims that are in delivery order, so that the first is in front again.
+func (t *claimTable) requeueAll(list []ended) {
+	for _, e := range slices.Backward(list) {
+		t.requeue(e.offset, e.claim)
+	}
+}
+
 // fail records a failed attempt. The message is parked until due, or becomes a dead letter.
 func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadReason, why string) {
 	g := t.g
@@ -258,13 +266,14 @@ func (g *Group) claimed(offset uint64) bool {
 	return ok
 }
 
-// timeOut fails up to parkAtOnce expired claims. Later turns handle the rest.
+// timeOut ends up to parkAtOnce expired claims. Later turns handle the rest.
 func (t *claimTable) timeOut() {
 	g := t.g
+	var unstarted []ended
 	for n := 0; n < parkAtOnce; {
 		at := t.next()
 		if at == 0 || at > g.env.asOf {
-			return
+			break
 		}
 		r, other := t.deadlines.first()
 		offset := r.offset
@@ -280,13 +289,15 @@ func (t *claimTable) timeOut() {
 			continue
 		}
 		g.work.dispatcher.probe(c.to)
-		if c.offered {
-			t.requeue(offset, c)
+		n++
+		if reached := c.to.reach(); t.mayHaveBegun(&c, reached) {
+			t.failUnsettled(offset, c, reached, claimTimedOut)
 			continue
 		}
-		t.fail(offset, c, g.env.asOf, batch.DeadAttempts, claimTimedOut)
-		n++
+		delete(t.byOffset, offset) // so that another run with its deadline does not end it again
+		unstarted = append(unstarted, ended{offset, c})
 	}
+	t.requeueAll(unstarted)
 }
 
 // parkAtOnce limits the claims of a group that time out in one turn.

@@ -70,6 +70,13 @@ type Transit interface {
 	Uploading() int64
 }
 
+// Progress knows how far a consumer has got with its deliveries.
+type Progress interface {
+	// Reached returns the highest delivery numbers that the consumer was sent, and that it has reported
+	// as started. It must not block.
+	Reached() (delivered, begun uint64)
+}
+
 // Consumer is a member of one group in one shard.
 type Consumer struct {
 	Name        string
@@ -78,6 +85,8 @@ type Consumer struct {
 	Lane        any // opaque to this package
 	// Transit is asked before a claim expires. If it is nil, the ack wait counts from the assignment.
 	Transit Transit
+	// Progress is asked when a claim has expired. If it is nil, every such message counts as started.
+	Progress Progress
 	// Notify requests a notice when the group changes; see [Hand.AckWait]. Without it, the
 	// consumer's claims last at least as long as the ack wait that it received on joining.
 	Notify bool
@@ -94,6 +103,7 @@ type Consumer struct {
 	ackWait  int64  // the ack wait that it knows (us)
 	revision uint64 // the Group.revision that it knows
 	isolated bool   // it holds a suspect, and receives nothing else
+	ranking  ranking
 
 	group   *Group
 	out     int  // claims held
@@ -108,6 +118,7 @@ type Handed struct {
 	Attempt  uint32 // from 1
 	At       int64  // when the message became ready (us)
 	Deadline int64  // when the message's call expires (us), if it awaits this group's reply; or 0
+	Expires  int64  // when it must no longer be started (us), or 0 for never
 }
 
 // Hand is a list of deliveries to one consumer. The receiver owns Items.

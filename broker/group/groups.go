@@ -14,6 +14,7 @@ type Groups struct {
 	commands *commands
 	sweep    *sweep
 	wake     int64 // when Turn next has work unless env.dirty is set (us)
+	pulse    int64 // see [Groups.Pulse]
 }
 
 // New returns an empty set of groups for a shard at the given generation (leader epoch).

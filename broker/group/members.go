@@ -5,8 +5,6 @@ package group
 import (
 	"cmp"
 	"slices"
-
-	"margay.dev/wire/batch"
 )
 
 // ackWaitFor returns how long a claim of c lasts (us). A consumer times its extensions by the ack
@@ -53,41 +51,22 @@ func (s *Groups) CreditBack(c *Consumer) {
 	s.env.dirty = true
 }
 
-// leave removes a consumer and ends its claims. An orderly leave releases them all. Otherwise an
-// attempt is counted for each message that may have been started: those reported as begun, and at
-// least the first Concurrency messages that were sent. An offer counts only if it was accepted. The
-// rest are released.
+// leave removes a consumer and ends its claims. An orderly leave releases them all. Otherwise an attempt
+// is counted for each message that may have been started; see unsettled.go.
 func (d *dispatcher) leave(c *Consumer, orderly bool, delivered, begun uint64) {
-	g := d.g
+	g, claims := d.g, &d.g.work.claims
+	r := reach{delivered: delivered, begun: begun}
 	c.group = nil
 	d.consumers = slices.DeleteFunc(d.consumers, func(x *Consumer) bool { return x == c })
-	type held struct {
-		offset uint64
-		claim  claim
-	}
-	var out []held
-	for o, x := range g.work.claims.byOffset {
-		if x.to == c {
-			out = append(out, held{o, x})
+	var unstarted []ended
+	for _, h := range claims.heldBy(c) {
+		if orderly || !claims.mayHaveBegun(&h.claim, r) {
+			unstarted = append(unstarted, h)
+			continue
 		}
+		claims.failUnsettled(h.offset, h.claim, r, consumerLost)
 	}
-	slices.SortFunc(out, func(a, b held) int { return cmp.Compare(a.claim.deliveryID, b.claim.deliveryID) })
-	working := 0
-	for _, h := range out {
-		started := h.claim.deliveryID <= begun || working < max(c.Concurrency, 1)
-		if h.claim.suspect && c.Offers {
-			started = !h.claim.offered
-		}
-		if !orderly && h.claim.deliveryID <= delivered && started {
-			working++
-			g.work.claims.fail(h.offset, h.claim, g.env.asOf, batch.DeadAttempts, consumerLost)
-		}
-	}
-	for _, h := range slices.Backward(out) { // so that the first is in front again
-		if x, ok := g.work.claims.byOffset[h.offset]; ok && x.to == c {
-			g.work.claims.requeue(h.offset, x)
-		}
-	}
+	claims.requeueAll(unstarted)
 	g.env.dirty = true
 }
 

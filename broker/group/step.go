@@ -127,6 +127,7 @@ func (s *Groups) Turn(mayAppend bool) {
 	}
 	s.env.dirty = false
 	s.wake = s.next()
+	s.pulse = s.nextPulse()
 }
 
 // Stall suspends delivery until the pending batch with the given sequence commits or is rolled back.

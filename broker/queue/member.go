@@ -61,9 +61,16 @@ func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
-		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Keys: &l.cfg.Keys,
+		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Progress: m, Keys: &l.cfg.Keys,
 	}
 	return m
+}
+
+// Reached implements [group.Progress].
+func (m *member) Reached() (delivered, begun uint64) {
+	m.lane.mu.Lock()
+	defer m.lane.mu.Unlock()
+	return m.delivered, m.begun
 }
 
 // named adds the shard's ID to a copy of err, which may be shared.

@@ -24,9 +24,9 @@ func groupRules() []mutation {
 		{
 			name: "count-an-offer-that-was-not-accepted",
 			why:  "Q2: a poison message would take the suspects that wait for it along to the dead letters.",
-			file: "broker/group/members.go",
-			old:  "started = !h.claim.offered",
-			new:  "started = true",
+			file: "broker/group/unsettled.go",
+			old:  "	if c.offered || c.deliveryID > r.delivered {\n		return false\n",
+			new:  "	if c.offered || c.deliveryID > r.delivered {\n		c.offered = false\n		return c.deliveryID <= r.delivered\n",
 
 			caught: by("cluster/tests/queues", "TestWaitingSuspectKeepsItsLastAttempt"),
 		},
@@ -134,17 +134,17 @@ func groupRules() []mutation {
 			name: "count-no-attempt-of-a-consumer-that-died",
 			why:  "A message that crashes its consumer would crash all of them.",
 			file: "broker/group/members.go",
-			old:  "		if !orderly && h.claim.deliveryID <= delivered",
-			new:  "		if !orderly && false && h.claim.deliveryID <= delivered",
+			old:  "		if orderly || !claims",
+			new:  "		if orderly || true || !claims",
 
 			caught: by(groups, walks),
 		},
 		{
 			name: "count-an-attempt-of-an-unsent-message",
 			why:  "A lost connection would make dead letters of messages that no consumer has seen.",
-			file: "broker/group/members.go",
-			old:  "		if !orderly && h.claim.deliveryID <= delivered && started",
-			new:  "		if !orderly && started",
+			file: "broker/group/unsettled.go",
+			old:  "	if c.offered || c.deliveryID > r.delivered {",
+			new:  "	if c.offered {",
 
 			caught: by(groups, walks),
 		},

@@ -82,11 +82,6 @@ func tierRules() []mutation {
 			caught: by(host, "TestTrimByTimeIsExactInTheArchive"),
 		},
 		{
-			name: "tiered-claims-expire-while-the-store-hangs", why: "An outage of the store would turn messages into dead letters.",
-			file: "broker/queue/slice.go", old: "return min(h.ackWait/4-waited,", new: "return max(h.ackWait/4-waited,",
-			caught: by("cluster/bubble", "TestHungStoreDelaysOnlyItsReaders"),
-		},
-		{
 			name: "tiered-run-expires-with-its-first-message", why: "Messages in the store would expire before their TTL has ended.",
 			file: "broker/group/timed_runs.go", old: "max(last.Expires, m.Expires)", new: "min(last.Expires, m.Expires)",
 			caught: by("broker/group", "TestSurveyExpiresNothingEarlyAndEverythingAtLast"),

@@ -62,6 +62,7 @@ func (s *Loop) BeginRound(limit int) Round {
 	r := s.inbox.drain(limit)
 	s.reviewTimeHold()
 	r.Now = s.Now()
+	s.skipStall(r.Now)
 	s.applySettings()
 	s.applyReadOnly(r.Now)
 	return r

@@ -86,6 +86,7 @@ type loopState struct {
 	groups    groupread.Reader
 	staging   staging.Stage
 	hold      timeHold
+	stalls    stallWatch
 }
 
 // Hub returns the fan-out to the shard's live subscribers.
@@ -117,6 +118,9 @@ func (s *Shard) Pause() time.Duration {
 	}
 	if at := s.core.Next(); at != 0 {
 		d = min(d, time.Duration(at-s.Now())*time.Microsecond)
+	}
+	if pulse := s.core.Pulse(); pulse != 0 {
+		d = min(d, time.Duration(pulse)*time.Microsecond)
 	}
 	if s.hold.pending() {
 		d = min(d, holdPoll)

@@ -65,6 +65,7 @@ func (s *Shard) reviewTimeHold() {
 	case h.active && !s.clock.Unconfirmed():
 		held, now := s.clock.Release()
 		h.active = false
+		s.stalls.at += now - held // the core moves the claims itself
 		s.core.ConfirmTime(held, now, &s.eff)
 		if len(s.eff.Append) > 0 && !s.cfg.Memory {
 			h.corrected = s.core.View().Length

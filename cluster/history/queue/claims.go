@@ -192,9 +192,13 @@ func (c *checker) checkAttempt(l *line, a, b *claim) {
 		why = byPostponing // nothing else can have ended the claim
 	}
 	counts := byNack | byTime | byDeath // also byReject and byAck, but no claim follows those
+	mustCount := byNack | byTime
+	if !l.Exact { // a real consumer's report that it has started the message may not have arrived
+		mustCount = byNack
+	}
 	kept := a.Generation == b.Generation && !l.WritesFail
 	switch {
-	case kept && b.Attempt < a.Attempt, kept && b.Attempt == a.Attempt && why != 0 && why&^(byNack|byTime) == 0:
+	case kept && b.Attempt < a.Attempt, kept && b.Attempt == a.Attempt && why != 0 && why&^mustCount == 0:
 		c.report(Forgotten, l.group, l.Message, "%s; then %s", a, b)
 	case why != 0 && why&counts == 0 && b.Attempt > a.Attempt, l.Exact && b.Attempt > a.Attempt+1:
 		c.report(Miscounted, l.group, l.Message, "%s; then %s", a, b)

@@ -1,0 +1,153 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"testing"
+
+	"margay.dev/broker/group"
+	"margay.dev/wire/batch"
+)
+
+// reached is a consumer's progress, as a test sets it.
+type reached struct{ delivered, begun uint64 }
+
+func (p *reached) Reached() (delivered, begun uint64) { return p.delivered, p.begun }
+
+const defaultAckWait = 30_000_000 // us
+
+func (r *groupRig) joinAs(c *group.Consumer) *group.Consumer {
+	r.t.Helper()
+	c.Credit = &unlimited{}
+	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
+	if a := r.got[c]; a.Err != nil {
+		r.t.Fatal(a.Err)
+	}
+	return c
+}
+
+func (r *groupRig) elapse(us int64) {
+	r.t.Helper()
+	r.now += us
+	r.step(Time{})
+}
+
+// Q2: the claims expire one after another, and each is then the consumer's oldest.
+func TestTimeoutCountsOnlyForMessagesThatMayHaveBegun(t *testing.T) {
+	for name, x := range map[string]struct {
+		progress    reached
+		concurrency int
+		failed      int
+	}{
+		"nothing sent":        {reached{}, 2, 0},
+		"one sent":            {reached{delivered: 1}, 2, 1},
+		"nothing reported":    {reached{delivered: 6}, 2, 2},
+		"one reported":        {reached{delivered: 6, begun: 1}, 2, 2},
+		"many reported":       {reached{delivered: 6, begun: 4}, 2, 4},
+		"a handler for each":  {reached{delivered: 6}, 6, 6},
+		"no stated handlers":  {reached{delivered: 6}, 0, 1},
+		"everything reported": {reached{delivered: 6, begun: 6}, 1, 6},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newGroupRig(t, Config{})
+			r.create(nil)
+			c := r.joinAs(&group.Consumer{Concurrency: x.concurrency, Progress: &x.progress})
+			for range 6 {
+				r.push(batch.Record{})
+				r.elapse(1000)
+			}
+			r.take(c)
+			r.elapse(defaultAckWait - 7000)
+			for i := range 6 {
+				r.elapse(1000)
+				want := uint32(1)
+				if i < x.failed {
+					want = 2
+				}
+				if h := r.wantOffsets(c, uint64(i)); h[0].Attempt != want {
+					t.Errorf("message %d is redelivered at attempt %d, want %d", i, h[0].Attempt, want)
+				}
+			}
+		})
+	}
+}
+
+// A consumer that reports nothing still uses up the attempts of one message after another.
+func TestSilentConsumerEndsInDeadLetters(t *testing.T) {
+	r := newGroupRig(t, Config{})
+	r.create(func(s *batch.GroupSettings) { s.MaxAttempts = 1 })
+	c := r.joinAs(&group.Consumer{Concurrency: 1, Progress: &reached{delivered: 100}})
+	r.push(batch.Record{}, batch.Record{}, batch.Record{})
+	for _, left := range [][]uint64{{0, 1, 2}, {1, 2}, {2}} {
+		r.wantOffsets(c, left...)
+		r.elapse(defaultAckWait)
+	}
+	if i := r.info(); i.Dead != 3 {
+		t.Errorf("want 3 dead letters: %+v", i)
+	}
+}
+
+// Q2: the message may be a poison that crashes its consumer before any report leaves.
+func TestUnreportedMessageKeepsItsLastAttemptOnce(t *testing.T) {
+	for name, silence := range map[string]func(*groupRig, *group.Consumer){
+		"timeout": func(r *groupRig, c *group.Consumer) {
+			r.command(group.Command{Op: group.Pause, Name: "g"}) // or it would be redelivered to c
+			r.elapse(defaultAckWait)
+			r.step(&LeaveGroup{Consumer: c, Orderly: true})
+			r.command(group.Command{Op: group.Resume, Name: "g"})
+		},
+		"crash": func(r *groupRig, c *group.Consumer) { r.step(&LeaveGroup{Consumer: c, Delivered: 100}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newGroupRig(t, Config{})
+			r.create(func(s *batch.GroupSettings) { s.MaxAttempts = 1 })
+			join := func() *group.Consumer {
+				return r.joinAs(&group.Consumer{Concurrency: 1, Offers: true, Progress: &reached{delivered: 100}})
+			}
+			r.push(batch.Record{})
+			silence(r, join())
+			if i := r.info(); i.Dead != 0 || i.Totals.Attempts != 0 {
+				t.Fatalf("an attempt was counted: %+v", i)
+			}
+
+			r.open() // the suspicion is durable
+			c := join()
+			h := r.wantOffsets(c, 0)[0]
+			accept := group.Extension{Group: 7, Generation: r.cfg.Generation, Tokens: []group.Token{{HandOut: h.HandOut}}}
+			r.step(&ExtendClaims{Extension: accept, To: "accept"})
+			silence(r, c)
+			if i := r.info(); h.Attempt != 1 || i.Dead != 1 {
+				t.Errorf("after attempt %d, want a dead letter: %+v", h.Attempt, i)
+			}
+		})
+	}
+}
+
+// Q1: a claim resumes where the stall began, and one from its very end gets no extra time.
+func TestStallDoesNotAgeClaims(t *testing.T) {
+	const second = 1_000_000
+	r := newGroupRig(t, Config{})
+	r.create(nil)
+	c := r.join()
+	if r.c.Pulse() != 0 {
+		t.Errorf("a shard without claims has a pulse of %d us", r.c.Pulse())
+	}
+	r.push(batch.Record{})
+	if pulse := r.c.Pulse(); pulse <= 0 || pulse > defaultAckWait/8 {
+		t.Errorf("the pulse is %d us", pulse)
+	}
+	r.elapse(10 * second)
+	r.now += 15 * second
+	r.push(batch.Record{})
+	r.wantOffsets(c, 0, 1)
+	r.c.SkipStall(r.now, 15*second, &r.eff)
+
+	r.elapse(20*second - 1)
+	r.wantOffsets(c)
+	r.elapse(1)
+	r.wantOffsets(c, 0)
+	r.elapse(10*second - 1)
+	r.wantOffsets(c)
+	r.elapse(1)
+	r.wantOffsets(c, 1)
+}
