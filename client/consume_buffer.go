@@ -21,15 +21,18 @@ type delivery struct {
 	// at is the arrival time, and wait the longest that the claims last from then.
 	at   time.Time
 	wait time.Duration
-	// first is the delivery number of the first record. The rest are consecutive.
-	first    uint64
+	// first and last are the delivery numbers of the first and last record. They are consecutive.
+	first, last uint64
+
 	attempts []wire.MessageAttempt
+	expiries []wire.MessageExpiry // those not yet reached
+	expires  int64                // of the next record, by the shard's time (us); 0 for never
 	batch    batch.Batch
 	slice    batch.Slice
 	taken    int
-	size     int64
-	offer    bool // a suspect that is not accepted yet; see isolation
-	suspect  bool // an offer that was accepted
+	bytes    int64 // of the batch or slice
+	offer    bool  // a suspect that is not accepted yet; see isolation
+	suspect  bool  // an offer that was accepted
 	// adopted lists, in order, the delivery numbers of messages that the application already has.
 	adopted []uint64
 }
@@ -38,8 +41,8 @@ type delivery struct {
 type messageBuffer struct {
 	queue []*delivery
 	bytes int64
-	// full pauses deliveries until half the buffer is free. unread pauses them until the
-	// application reads again, after messages were released because it stopped.
+	// full pauses the deliveries of older brokers until half the buffer is free. unread pauses all
+	// until the application reads again, after messages were released because it stopped.
 	full, unread bool
 	read         time.Time // when a message was taken last
 
@@ -51,12 +54,19 @@ type messageBuffer struct {
 
 func (b *messageBuffer) put(d *delivery) {
 	b.queue = append(b.queue, d)
-	b.bytes += d.size
+	b.bytes += d.bytes + entryCost
+	d.lane.bytes.buffered += d.bytes
+}
+
+// uncount subtracts a delivery that leaves the buffer.
+func (b *messageBuffer) uncount(d *delivery) {
+	b.bytes -= d.bytes + entryCost
+	d.lane.bytes.buffered -= d.bytes
 }
 
 // shift removes the first delivery.
 func (b *messageBuffer) shift() {
-	b.bytes -= b.queue[0].size
+	b.uncount(b.queue[0])
 	b.queue[0] = nil
 	if b.queue = b.queue[1:]; len(b.queue) == 0 {
 		b.queue = nil
@@ -101,11 +111,12 @@ func (b *messageBuffer) drop(match func(d *delivery) bool) {
 	if len(b.queue) > 0 && match(b.queue[0]) {
 		b.shut()
 	}
-	b.queue = slices.DeleteFunc(b.queue, match)
-	b.bytes = 0
 	for _, d := range b.queue {
-		b.bytes += d.size
+		if match(d) {
+			b.uncount(d)
+		}
 	}
+	b.queue = slices.DeleteFunc(b.queue, match)
 }
 
 func (b *messageBuffer) clear() { b.drop(func(*delivery) bool { return true }) }
@@ -125,7 +136,7 @@ func (b *messageBuffer) before(at time.Time) []*delivery {
 	b.shut()
 	out := slices.Clone(b.queue[:n])
 	for _, d := range out {
-		b.bytes -= d.size
+		b.uncount(d)
 	}
 	clear(b.queue[:n])
 	if b.queue = b.queue[n:]; len(b.queue) == 0 {
@@ -170,7 +181,8 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 	for len(b.queue) > 0 {
 		d := b.queue[0]
 		if d.ended(now) {
-			g.shift() // the claim has expired, so the broker redelivers it
+			g.release([]*delivery{d})
+			g.shift()
 			continue
 		}
 		var rec batch.Record
@@ -189,7 +201,7 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 			d.lane.begin()
 			continue
 		}
-		if rec.TTL > 0 && now.Sub(d.at) >= max(rec.TTL, surplusWait) {
+		if d.expired(&rec, now) {
 			// It expired while prefetched. The broker settles it as expired once it is released.
 			g.book.Add(d.claims, settle.Token{HandOut: d.first + uint64(d.taken), Offset: b.offset(), Op: wire.SettleRelease})
 			d.taken++
@@ -217,7 +229,9 @@ func (g *Consumer) pull(now time.Time) (*Message, *Error) {
 // shift removes the first delivery and resumes deliveries if enough of the buffer is free.
 func (g *Consumer) shift() {
 	b := &g.buffer
+	l := b.queue[0].lane
 	b.shift()
+	l.grantBytes()
 	if b.full && b.bytes <= g.cfg.buffer/2 {
 		b.full = false
 		g.wakeWriters()
@@ -231,10 +245,8 @@ func (g *Consumer) unreadable(d *delivery, err error) {
 	g.shift()
 }
 
-// enqueue buffers a delivery, or releases it if it cannot be used.
+// enqueue buffers a delivery, or releases it if it cannot be used. The caller holds mu.
 func (g *Consumer) enqueue(d *delivery) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	b := &g.buffer
 	switch {
 	case d.shard.lane != d.lane || d.lane.leaving: // the lane is ending, which releases its messages
@@ -251,8 +263,8 @@ func (g *Consumer) enqueue(d *delivery) {
 	case d.offer:
 		g.beginIsolation(d)
 		return
-	case len(b.queue) > 0 && b.bytes+d.size > g.cfg.buffer:
-		// Keep reading the lane, because it also carries the responses to settlements.
+	case !d.lane.prefetch && len(b.queue) > 0 && b.bytes+d.bytes+entryCost > g.cfg.buffer:
+		// An older broker knows no window. Keep reading the lane, because it also carries the responses to settlements.
 		if !b.full {
 			b.full = true
 			g.wakeWriters()
@@ -269,10 +281,12 @@ func (g *Consumer) enqueue(d *delivery) {
 
 // release releases the messages that the application has not received. They are redelivered at
 // once, and no attempt is counted. The caller holds mu.
+//
+// That includes claims that seem to have ended. They last longer if the broker has stalled, and would
+// count as started once a later message is reported.
 func (g *Consumer) release(ds []*delivery) {
-	now := time.Now()
 	for _, d := range ds {
-		if d.shard.lane != d.lane || d.ended(now) {
+		if d.shard.lane != d.lane {
 			continue
 		}
 		err := d.each(func(deliveryID, offset, _ uint64) {
@@ -305,7 +319,7 @@ func (d *delivery) each(f func(deliveryID, offset, generation uint64)) error {
 	}
 }
 
-// sweep releases prefetched messages shortly before their claims expire, since an expiry would
+// sweep releases prefetched messages shortly before their claims expire, since an expiry could
 // count as a failed attempt. If the application has stopped reading, it also pauses deliveries.
 // It drives the isolation of suspects too.
 func (g *Consumer) sweep() {
@@ -315,11 +329,15 @@ func (g *Consumer) sweep() {
 		g.mu.Lock()
 		b, now := &g.buffer, time.Now()
 		ripe := g.ackWait / 4 * 3
-		if g.hasSurplus() {
+		surplus := g.hasSurplus()
+		if surplus {
 			ripe = min(ripe, surplusWait)
 		}
 		if old := b.before(now.Add(-ripe)); old != nil {
 			g.release(old)
+			if !surplus {
+				g.narrow(old)
+			}
 			if now.Sub(b.read) >= ripe && !b.unread {
 				b.unread = true
 				g.release(b.empty())

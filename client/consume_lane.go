@@ -33,6 +33,7 @@ type consumeLane struct {
 	*leaderLane
 	g           *Consumer
 	concurrency int
+	prefetch    bool // the broker has [wire.FeaturePrefetch]
 	small       []byte
 	arena       []byte
 
@@ -53,6 +54,7 @@ type consumeLane struct {
 	extends  uint64
 	asked    map[uint64][]*extension
 	transit  transit
+	bytes    laneBytes
 
 	wake  chan struct{} // capacity 1
 	awake bool          // the writer has been woken and has not looked yet
@@ -119,7 +121,7 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 	defer leader.unbind() // once joined, a shard that moves leaves the lane without disturbing the others
 	l := &consumeLane{
 		leaderLane: leader, g: g, shards: shards, down: make(chan struct{}), wake: make(chan struct{}, 1),
-		asked: map[uint64][]*extension{},
+		asked: map[uint64][]*extension{}, prefetch: leader.conn.Hello.Features.Has(wire.FeaturePrefetch),
 	}
 	if err := leader.handshake(ctx, func() (err error) {
 		responded, err = l.consume()
@@ -180,6 +182,7 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
 		s.begun, s.told, s.ackWait = 0, 0, wait
 		s.arrived = 0
+		s.clock = shardClock{} // another leader's time may be behind
 		s.fork = 0
 		if at := slices.IndexFunc(ok.Forks, func(f wire.ShardFork) bool { return f.Shard == s.id }); at >= 0 {
 			s.fork = ok.Forks[at].Generation

@@ -61,15 +61,18 @@ func ConsumerName(name string) ConsumeOption {
 func MustExist() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.mustExist = true }) }
 
 // Concurrency declares how many messages the application processes at once. The default is 1.
-// [Consumer.Handle] sets it automatically; concurrent iterations do not. If the process dies, a
-// broker counts a failed attempt for at most that many messages, in addition to those reported as
-// started.
+// [Consumer.Handle] sets it automatically; concurrent iterations do not. If the process dies or
+// stalls, each shard counts a failed attempt for at most that many messages, in addition to those
+// reported as started.
 func Concurrency(n int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.concurrency = n })
 }
 
-// ConsumeBuffer limits the bytes of prefetched messages. Messages beyond it are released. The
-// default is [DefaultConsumeBuffer].
+// ConsumeBuffer limits the bytes of prefetched messages. Each broker may exceed it by one batch. The
+// default is [DefaultConsumeBuffer]. Within the limit, the consumer prefetches about as much as the
+// application settles in a quarter of the ack wait, and at first 256 KiB.
+//
+// A broker of release 0.10 or earlier does not know the limit. Its messages beyond it are released.
 func ConsumeBuffer(bytes int64) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.buffer = bytes })
 }

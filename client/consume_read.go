@@ -51,7 +51,7 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return err
 	}
-	d := &delivery{lane: l, at: at, first: f.HandOut, attempts: f.Attempts, size: int64(len(body)) + entryCost}
+	d := &delivery{lane: l, at: at, first: f.HandOut, attempts: f.Attempts, expiries: f.Expiries, bytes: int64(len(f.Batch))}
 	d.offer = f.Offer
 	if f.Slice {
 		d.slice, err = batch.CheckSlice(f.Batch)
@@ -61,11 +61,14 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	if err != nil {
 		return code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", f.Shard, f.HandOut, err)
 	}
+	d.last = d.first + uint64(d.count()) - 1
 	g := l.g
 	g.mu.Lock()
+	defer g.mu.Unlock()
+	l.bytes.received += d.bytes // under the same lock as enqueue, or the writer would grant them again
+	defer l.grantBytes()
 	i := slices.IndexFunc(l.shards, func(s *consumeShard) bool { return s.id == f.Shard })
 	if i < 0 {
-		g.mu.Unlock()
 		return nil // it ended a moment ago
 	}
 	d.shard, d.wait = l.shards[i], l.shards[i].ackWait
@@ -74,9 +77,7 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	d.claims.Resets, d.claims.Generation = f.Resets, f.Generation
 	l.useful = true
 	d.shard.wait.Reset()
-	usable := l.arrived(d, stall)
-	g.mu.Unlock()
-	if usable {
+	if l.arrived(d, stall) {
 		g.enqueue(d)
 	}
 	return nil
@@ -103,6 +104,13 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 			return false, err
 		}
 		return false, l.groupChanged(&f)
+	case wire.TypeShardTime:
+		var f wire.ShardTime
+		if err := wire.ParseFrame(h, &f, body); err != nil {
+			return false, err
+		}
+		l.shardTime(&f)
+		return false, nil
 	case wire.TypeProgress:
 		var f wire.Progress
 		return false, f.Parse(body)

@@ -65,7 +65,7 @@ func (l *consumeLane) progressed(now time.Time) {
 // arrived records the arrival of d, and reports whether it may be used. If its claims may have expired
 // during a stall, it is released. The caller holds mu.
 func (l *consumeLane) arrived(d *delivery, stall time.Duration) bool {
-	d.shard.arrived = d.first + uint64(d.count()) - 1
+	d.shard.arrived = d.last
 	l.progressed(d.at)
 	stalled := stall >= d.wait
 	if d.offer || !stalled && !l.fenced() {

@@ -52,7 +52,9 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 	defer g.mu.Unlock()
 	l.awake = false
 	limit := l.limitNow()
-	if limit < l.limit && !l.leaveOut { // first, or released messages would come straight back
+	bytes, bytesDue := l.byteLimit()
+	lowered := limit < l.limit || bytes < l.bytes.granted
+	if lowered && !l.leaveOut { // first, or released messages would come straight back
 		buf = l.appendFlow(buf, limit)
 	}
 	idle := true
@@ -70,7 +72,7 @@ func (l *consumeLane) gather(buf []byte, now time.Time) (_ []byte, at time.Time)
 	due := l.notedAt.Add(notePause)
 	switch {
 	case l.leaveOut:
-	case limit != l.limit, l.begun && (len(buf) > 0 || !now.Before(due)):
+	case limit != l.limit, bytesDue && !lowered, l.begun && (len(buf) > 0 || !now.Before(due)):
 		buf = l.appendFlow(buf, limit)
 		l.notedAt = now
 	case l.begun:
@@ -95,10 +97,10 @@ func (l *consumeLane) appendSettle(buf []byte, f *settle.Flight) []byte {
 	})
 }
 
-// appendFlow appends a frame with the in-flight limit and the started messages. The caller holds
-// mu.
+// appendFlow appends a frame with the limits and the started messages. The caller holds mu.
 func (l *consumeLane) appendFlow(buf []byte, limit uint32) []byte {
-	f := wire.Flow{MaxInFlight: limit}
+	l.bytes.granted, _ = l.byteLimit()
+	f := wire.Flow{MaxInFlight: limit, ByteLimit: uint64(l.bytes.granted)}
 	for _, s := range l.shards {
 		if s.begun != s.told {
 			s.told = s.begun

@@ -83,6 +83,7 @@ type Consumer struct {
 	wait        backoff.Backoff // delays rejoining after a connection failure
 	book        *settle.Book
 	buffer      messageBuffer
+	window      int64 // bytes that may be prefetched at present; see consume_window.go
 	started     startedMessages
 	isolation   isolation
 	handlers    map[*handler]struct{}
@@ -100,6 +101,7 @@ type consumeShard struct {
 	// the highest reported to the broker.
 	begun, told uint64
 	arrived     uint64 // the highest delivery number that this lane has read
+	clock       shardClock
 	// joinAt is when to join, while there is no lane.
 	joinAt  time.Time
 	joining bool
@@ -124,7 +126,8 @@ type consumeShard struct {
 // consumer could not reach that shard for [GroupConfig.DeleteAfter], the consumer ends with [ErrDeleted].
 //
 // Brokers deliver up to [MaxInFlight] unsettled messages. Each comes with a claim, a lease that
-// expires after the group's ack wait. A prefetched message is released before its claim expires.
+// expires after the group's ack wait. A prefetched message is released before its claim expires,
+// and is not started once its TTL or its caller's deadline has passed. See also [ConsumeBuffer].
 func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption) (*Consumer, error) {
 	return byName(ctx, q.pub, func() (*Consumer, error) { return q.consume(ctx, group, opts) })
 }
@@ -143,6 +146,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 		return nil, err
 	}
 	g.concurrency = max(g.cfg.concurrency, 1)
+	g.window = min(firstWindow, g.cfg.buffer)
 	g.book = settle.New(settleWindow, func(n int) time.Duration { return q.c.rng.UpTo(min(retryBase<<min(n-1, 10), q.c.retryCap)) })
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()

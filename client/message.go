@@ -215,6 +215,7 @@ func (m *Message) settleWith(t settle.Token) *Settlement {
 // returned records that the application has settled a message. The caller holds mu.
 func (g *Consumer) returned(m *Message) {
 	g.started.remove(m)
+	g.widen(m)
 	g.wakeIsolation()
 	if g.out--; g.out > 0 {
 		return

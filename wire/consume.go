@@ -23,8 +23,9 @@ type Consume struct {
 	// reconnecting consumer with settlements to resend starts with 0, so that those messages are
 	// not redelivered before it has reported them.
 	MaxInFlight uint32
-	// Concurrency is how many messages the consumer processes at once, at least 1. If the
-	// connection dies, attempts count for at most this many messages, plus those reported as begun.
+	// Concurrency is how many messages the consumer processes at once, at least 1. If claims time
+	// out or the connection dies, attempts count for at most this many messages of a shard, plus those
+	// reported as begun.
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
@@ -191,6 +192,10 @@ type Flow struct {
 	MaxInFlight uint32
 	// Begun holds, for some shards, the highest delivery number that the consumer has started on.
 	Begun []Begun
+	// ByteLimit stops deliveries once the lane has carried so many bytes of [Messages.Batch] in all. The
+	// frame that crosses the limit is sent whole. Zero keeps the last limit, and at first there is none.
+	// Flag FlagByteLimit, which requires [FeaturePrefetch].
+	ByteLimit uint64
 }
 
 // Begun is the consumer's progress in one shard.
@@ -204,8 +209,22 @@ const begunSize = 4 + 8
 // Type returns TypeFlow.
 func (*Flow) Type() Type { return TypeFlow }
 
+// Flags returns FlagByteLimit if there is such a limit.
+func (f *Flow) Flags() uint8 {
+	if f.ByteLimit != 0 {
+		return FlagByteLimit
+	}
+	return 0
+}
+
 // Size returns the size of the body.
-func (f *Flow) Size() int { return 4 + 4 + begunSize*len(f.Begun) }
+func (f *Flow) Size() int {
+	n := 4 + 4 + begunSize*len(f.Begun)
+	if f.ByteLimit != 0 {
+		n += 8
+	}
+	return n
+}
 
 // Append appends the body.
 func (f *Flow) Append(dst []byte) []byte {
@@ -214,16 +233,27 @@ func (f *Flow) Append(dst []byte) []byte {
 	for _, b := range f.Begun {
 		dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, b.Shard), b.HandOut)
 	}
+	if f.ByteLimit != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.ByteLimit)
+	}
 	return dst
 }
 
-// Parse reads the body.
-func (f *Flow) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *Flow) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *Flow) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeFlow}
+	c.flags(flags)
 	f.MaxInFlight = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
 	f.Begun = f.Begun[:0]
 	for n := c.count(begunSize); n > 0 && c.err == nil; n-- {
 		f.Begun = append(f.Begun, Begun{Shard: c.u32(), HandOut: c.u64()})
+	}
+	f.ByteLimit = 0
+	if flags&FlagByteLimit != 0 {
+		f.ByteLimit = c.id()
 	}
 	return c.done()
 }

@@ -78,6 +78,8 @@ const (
 	FeatureTemporaryGroups Features = 1 << 35
 	// FeatureCallDeadlines: [CallSettings.Deadlines].
 	FeatureCallDeadlines Features = 1 << 36
+	// FeaturePrefetch: FlagByteLimit of Flow. The broker may send ShardTime, and Messages with FlagExpiries.
+	FeaturePrefetch Features = 1 << 37
 	// FeatureDropped: the broker may send GroupInfos with FlagDropped.
 	FeatureDropped Features = 1 << 38
 )

@@ -55,6 +55,10 @@ const (
 	FlagSlice uint8 = 1 << 0
 	// FlagOffer of Messages: see [Messages.Offer].
 	FlagOffer uint8 = 1 << 2
+	// FlagExpiries of Messages: a list of expiry times follows the attempts.
+	FlagExpiries uint8 = 1 << 3
+	// FlagByteLimit of Flow: a limit in bytes ends the body.
+	FlagByteLimit uint8 = 1 << 0
 	// FlagSettings of GroupCommand: settings follow the fixed part.
 	FlagSettings uint8 = 1 << 0
 	// FlagUnmatched of GroupInfos: the number of messages that no group selects follows the groups.
@@ -89,7 +93,9 @@ func (t Type) flags() uint8 {
 	case TypeConsumed:
 		return FlagForks | FlagTemporary
 	case TypeMessages:
-		return FlagSlice | FlagOffer
+		return FlagSlice | FlagOffer | FlagExpiries
+	case TypeFlow:
+		return FlagByteLimit
 	case TypeGroupCommand:
 		return FlagSettings
 	case TypeGroupInfos:

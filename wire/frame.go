@@ -144,6 +144,8 @@ const (
 	TypeCopyFrom  Type = 140
 	TypeCopyRound Type = 141
 	TypeCopyEvent Type = 142
+
+	TypeShardTime Type = 150
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -166,7 +168,7 @@ var typeNames = [...]string{
 	TypeLeave: "leave", TypeConsumeEnd: "consume_end", TypeGroupCommand: "group_command", TypeGroupDone: "group_done",
 	TypeGroupQuery: "group_query", TypeGroupInfos: "group_infos", TypeBrowse: "browse", TypeBrowsed: "browsed",
 	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
-	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed",
+	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed", TypeShardTime: "shard_time",
 	TypeReadCopy: "read_copy", TypeCopyBounds: "copy_bounds", TypeCopyData: "copy_data",
 	TypeConnectionList: "connection_list", TypeConnections: "connections", TypeConnectionClose: "connection_close",
 	TypeScatter: "scatter", TypeSurvey: "survey", TypePlacement: "placement",

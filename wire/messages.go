@@ -13,6 +13,9 @@ type Messages struct {
 	HandOut uint64
 	// Attempts lists the records that are past their first attempt, by ascending zero-based index.
 	Attempts []MessageAttempt
+	// Expiries says when the records expire for this group, by ascending index. The records' own TTLs
+	// may not apply, as after a redrive. Flag FlagExpiries, which requires [FeaturePrefetch].
+	Expiries []MessageExpiry
 	// If Slice is set, Batch is a slice (batch.CheckSlice) of the delivered records. Otherwise it
 	// is a stored batch (batch.CheckStored), delivered in full. Flag FlagSlice.
 	Slice bool
@@ -32,10 +35,19 @@ type MessageAttempt struct {
 
 const messageAttemptSize = 4 + 4
 
+// MessageExpiry applies to the records from Index up to the next entry. Those before the first entry
+// never expire.
+type MessageExpiry struct {
+	Index uint32
+	At    int64 // by [ShardTime], in Unix microseconds; 0 for never
+}
+
+const messageExpirySize = 4 + 8
+
 // Type returns TypeMessages.
 func (*Messages) Type() Type { return TypeMessages }
 
-// Flags returns the flags for Slice and Offer.
+// Flags returns the flags for Slice, Offer and Expiries.
 func (f *Messages) Flags() (flags uint8) {
 	if f.Slice {
 		flags |= FlagSlice
@@ -43,11 +55,20 @@ func (f *Messages) Flags() (flags uint8) {
 	if f.Offer {
 		flags |= FlagOffer
 	}
+	if len(f.Expiries) > 0 {
+		flags |= FlagExpiries
+	}
 	return flags
 }
 
 // Head is the size of the body before the records.
-func (f *Messages) Head() int { return 4 + 8 + 4 + 8 + 4 + messageAttemptSize*len(f.Attempts) }
+func (f *Messages) Head() int {
+	n := 4 + 8 + 4 + 8 + 4 + messageAttemptSize*len(f.Attempts)
+	if len(f.Expiries) > 0 {
+		n += 4 + messageExpirySize*len(f.Expiries)
+	}
+	return n
+}
 
 // Size returns the size of the body.
 func (f *Messages) Size() int { return f.Head() + len(f.Batch) }
@@ -69,6 +90,12 @@ func (f *Messages) appendFields(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Attempts)))
 	for _, a := range f.Attempts {
 		dst = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(dst, a.Index), a.Attempt)
+	}
+	if len(f.Expiries) > 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Expiries)))
+	}
+	for _, e := range f.Expiries {
+		dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, e.Index), uint64(e.At))
 	}
 	return dst
 }
@@ -92,7 +119,26 @@ func (f *Messages) ParseFlags(flags uint8, body []byte) error {
 		}
 		f.Attempts = append(f.Attempts, a)
 	}
+	f.Expiries = f.Expiries[:0]
+	if flags&FlagExpiries != 0 {
+		f.Expiries = c.expiries(f.Expiries)
+	}
 	f.Slice, f.Offer = flags&FlagSlice != 0, flags&FlagOffer != 0
 	f.Batch = c.rest()
 	return c.done()
+}
+
+func (c *cursor) expiries(into []MessageExpiry) []MessageExpiry {
+	n := c.count(messageExpirySize)
+	if n == 0 {
+		c.fail(ErrValue)
+	}
+	for ; n > 0 && c.err == nil; n-- {
+		e := MessageExpiry{Index: c.u32(), At: int64(c.u64())}
+		if last := len(into) - 1; last >= 0 && e.Index <= into[last].Index {
+			c.fail(ErrValue)
+		}
+		into = append(into, e)
+	}
+	return into
 }

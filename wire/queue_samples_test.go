@@ -33,6 +33,10 @@ func queueSamples(log batch.LogID) []sample {
 		}},
 		{"messages", 0, &Messages{Shard: 2, Generation: 7, Resets: 3, HandOut: 41, Batch: []byte("\x01\x02\x03")}},
 		{"messages_offer", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Offer: true, Batch: []byte("\x01")}},
+		{"messages_expiries", 0, &Messages{
+			Shard: 2, Generation: 7, HandOut: 41, Expiries: []MessageExpiry{{1, sampleTime}, {4, 0}}, Batch: []byte("\x01"),
+		}},
+		{"shard_time", 0, &ShardTime{Shard: 2, Now: sampleTime}},
 		{"messages_slice", 0, &Messages{
 			Shard: 2, Generation: 7, HandOut: 1 << 40, Attempts: []MessageAttempt{{0, 2}, {5, 10}}, Slice: true, Batch: []byte("\x01"),
 		}},
@@ -53,6 +57,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"extended", 25, &Extended{Failed: []ExtendFailed{{1, code.NoLongerOwner}}}},
 		{"flow", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{0, 17}, {2, 1 << 40}}}},
 		{"flow_receipt", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{2 | Receipt, 17}}}},
+		{"flow_byte_limit", 0, &Flow{MaxInFlight: 32, ByteLimit: 1 << 40}},
 		{"flow_stop", 0, &Flow{}},
 		{"leave", 26, &Leave{}},
 		{"group_changed", 0, &GroupChanged{Shard: 2, Resets: 1, AckWaitUs: 1_000_000}},

@@ -365,6 +365,8 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypePublish, FlagProbe, "probe"},
 		{TypePublish, FlagAttempt, "attempt"},
 		{TypeConsumed, FlagForks, "forks"},
+		{TypeMessages, FlagExpiries, "expiries"},
+		{TypeFlow, FlagByteLimit, "byte_limit"},
 		{TypeGroupCommand, FlagSettings, "settings"},
 		{TypeGroupInfos, FlagUnmatched, "unmatched"},
 		{TypeCursorList, FlagShard, "shard"},

@@ -59,6 +59,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Keys:   patterns,
 
 		ErrorFormat: errorFormat{l.conn},
+		Expiries:    wire.Features(l.conn.features.Load()).Has(wire.FeaturePrefetch),
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

@@ -3,6 +3,7 @@
 package queue
 
 import (
+	"cmp"
 	"sync"
 
 	"margay.dev/wire/code"
@@ -41,6 +42,7 @@ type pool struct {
 	budget int // limit of the unwritten bytes; below maxUnwritten on a slow link
 	taking int // estimated credit taken for messages that are not in unsent yet
 
+	bytes    byteCredit
 	throttle throttle
 }
 
@@ -119,6 +121,9 @@ func (p *pool) free() int {
 		// A shard takes credit many times in one step, before any of its messages is queued.
 		capacity -= p.taking + p.promised
 	}
+	if fit, known := p.bytes.messages(); known {
+		capacity = min(capacity, fit-p.unsent-p.taking-p.promised)
+	}
 	return min(p.max-p.out-p.promised, capacity, p.withinQuota())
 }
 
@@ -170,9 +175,11 @@ func (s *creditShare) leave() {
 	p.wake()
 }
 
-// limit sets the number of messages that may be in flight, and ends a suspension.
-func (p *pool) limit(most int) {
+// limit sets the number of messages that may be in flight, and ends a suspension. bytes is
+// [wire.Flow.ByteLimit].
+func (p *pool) limit(most int, bytes uint64) {
 	p.mu.Lock()
+	p.bytes.limit = cmp.Or(bytes, p.bytes.limit)
 	p.max, p.suspender = most, nil
 	p.wake()
 }
@@ -268,7 +275,9 @@ func (p *pool) writing(messages, bytes int) {
 	p.busy += bytes
 	p.throttle.account.Sent(messages, bytes)
 	p.throttle.uncharged = 0
+	p.bytes.sent += uint64(bytes)
 	if messages > 0 {
+		p.bytes.size = max(1, bytes/messages)
 		// The estimate rises at once, because this write may block and be the last sample.
 		p.size = max(1, bytes/messages, (7*p.size+bytes/messages)/8)
 	}

@@ -35,6 +35,7 @@ func (m *member) progress() {
 		m.asked = false
 		if a.Err == nil && !m.over && !l.closed {
 			l.replies = wire.AppendFrame(l.replies, 0, &f)
+			l.replies = m.appendTime(l.replies)
 		}
 		l.mu.Unlock()
 		wait.Signal(l.wake)

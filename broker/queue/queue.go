@@ -68,6 +68,8 @@ type Config struct {
 	Notify bool
 	// Forks is set if the consumer accepts [wire.Consumed.Forks].
 	Forks bool
+	// Expiries is set if the consumer accepts [wire.ShardTime] and [wire.Messages.Expiries].
+	Expiries bool
 	// Quota limits the rate of deliveries. The zero value sets no limit.
 	Quota quota.Account
 	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.
@@ -99,8 +101,9 @@ type Lane struct {
 	leaving     bool              // the consumer sent Leave
 	staying     int               // members that have not left yet
 	samples     samples
-	uploadedAt  time.Time // when a slow frame from the consumer last made progress
-	raising     int       // settlements that wait for the format version
+	uploadedAt  time.Time  // when a slow frame from the consumer last made progress
+	raising     int        // settlements that wait for the format version
+	unreleased  []*release // releases that a shard has refused
 
 	// Owned by Serve.
 	out      []byte
@@ -132,6 +135,9 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 		return nil, nil, err
 	}
 	l.groupID = ok.GroupID
+	for _, m := range l.members {
+		l.out = m.appendTime(l.out)
+	}
 	l.cfg.Stats.Lanes.Add(1)
 	return l, ok, nil
 }

@@ -60,6 +60,7 @@ func (l *Lane) later() (<-chan time.Time, func()) {
 // has left its group and end is the result described at [Lane.Serve].
 func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd) {
 	leaving := l.takeReplies()
+	l.releaseAgain()
 	l.retrying = l.pool.again()
 	if leaving {
 		l.retrying = l.leaveAll() || l.retrying
@@ -164,6 +165,10 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 			l.popDelivery()
 			continue
 		case h.stale():
+			l.pool.narrow()
+			l.releaseUnwritten()
+			return true, nil
+		case h.ages() && l.pool.bytesSpent(): // the messages were larger than estimated
 			l.releaseUnwritten()
 			return true, nil
 		case written >= stepBytes:

@@ -203,7 +203,7 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	}
 }
 
-// Flow updates the consumer's in-flight limit and the deliveries that it has received or started.
+// Flow updates the consumer's limits, and the deliveries that it has received or started.
 func (l *Lane) Flow(f *wire.Flow) {
 	l.mu.Lock()
 	for _, b := range f.Begun {
@@ -216,7 +216,7 @@ func (l *Lane) Flow(f *wire.Flow) {
 		}
 	}
 	l.mu.Unlock()
-	l.pool.limit(int(f.MaxInFlight))
+	l.pool.limit(int(f.MaxInFlight), f.ByteLimit)
 }
 
 // Leave releases all claims. [Lane.Serve] returns once that is done and every request has a

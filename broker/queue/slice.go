@@ -28,6 +28,7 @@ type slicer struct {
 	offsets  []uint64
 	slice    []byte
 	attempts []wire.MessageAttempt
+	expiries []wire.MessageExpiry
 	head     []byte
 	released map[place]struct{} // messages released because they could not be found
 }
@@ -82,7 +83,15 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 		Shard: h.m.id, Generation: h.m.generation, Resets: h.Resets, HandOut: h.Items[0].HandOut, Attempts: c.attempts, Slice: slice, Batch: b,
 		Offer: h.Offer,
 	}
-	c.head = f.AppendHead(c.head[:0])
+	c.head = c.head[:0]
+	if l.cfg.Expiries {
+		c.expiries = appendExpiries(c.expiries[:0], h.Items[:n])
+		f.Expiries = c.expiries
+	}
+	if len(f.Expiries) > 0 {
+		c.head = h.m.appendTime(c.head)
+	}
+	c.head = f.AppendHead(c.head)
 	l.mu.Lock()
 	// Record this before writing: the consumer may receive messages even if the write fails.
 	h.m.delivered = max(h.m.delivered, h.Items[n-1].HandOut)
@@ -98,7 +107,7 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 }
 
 // patience returns how long the lane may still wait for the object store with h unwritten. Its claims have
-// begun, and each that expires counts an attempt. The consumer keeps three quarters of the ack wait.
+// begun, and the consumer keeps three quarters of the ack wait.
 func (h *delivery) patience() time.Duration {
 	renewed := time.Duration(h.m.Remaining(h.Items[0].HandOut)) * time.Microsecond
 	waited := min(h.waited(), h.ackWait-renewed)

@@ -5,10 +5,6 @@ package queue
 import (
 	"slices"
 	"time"
-
-	"margay.dev/broker/group"
-	"margay.dev/broker/internal/tierread"
-	"margay.dev/broker/shard"
 )
 
 // A claim begins when its message is assigned, and a slow link may take longer than the ack wait to
@@ -118,27 +114,3 @@ func (h *delivery) ages() bool { return len(h.Items) > 0 && !h.Offer }
 
 // stale reports whether h has waited too long to be written.
 func (h *delivery) stale() bool { return h.ages() && h.waited() > h.ackWait/2 }
-
-// releaseUnwritten returns the unwritten messages to their groups, and counts no attempt. The recent
-// ones go too, or they would overtake the stale ones each time.
-func (l *Lane) releaseUnwritten() {
-	l.mu.Lock()
-	unwritten := slices.Clone(l.deliveries)
-	l.deliveries = slices.DeleteFunc(l.deliveries, (*delivery).ages)
-	l.mu.Unlock()
-	l.fetch = tierread.Waiter{}
-	l.pool.narrow()
-
-	releases := map[*member][]*group.Settlement{}
-	count := 0
-	for _, h := range slices.Backward(unwritten) { // so that the first is in front again
-		if h.ages() {
-			releases[h.m] = append(releases[h.m], h.settlement(len(h.Items), group.Token{Op: group.Release}))
-			count += len(h.Items)
-		}
-	}
-	for m, list := range releases {
-		_ = m.shard.Post(&shard.Settle{List: list}, nil) // if the shard refuses, the claims expire
-	}
-	l.pool.addUnwritten(-count)
-}

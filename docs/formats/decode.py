@@ -970,13 +970,15 @@ FRAMES = {
     64: (
         "messages",
         [("shard", "I"), ("generation", "Q"), ("resets", "I"), ("hand_out", "Q")]
-        + [("attempts", [("index", "I"), ("attempt", "I")]), ("batch", "rest")],
+        + [("attempts", [("index", "I"), ("attempt", "I")]), ("expiries", [("index", "I"), ("at", "q")], 8)]
+        + [("batch", "rest")],
     ),
     65: ("settle", TOKEN + [("runs", "runs")]),
     66: ("settled", [("failed", [("run", "I"), ("index", "I"), ("code", "H")])]),
     67: ("extend", TOKEN + [("for_us", "Q"), ("tokens", [("hand_out", "Q"), ("offset", "Q")])]),
     68: ("extended", [("failed", [("index", "I"), ("code", "H")])]),
-    69: ("flow", [("max_in_flight", "I"), ("begun", [("shard", "I"), ("hand_out", "Q")])]),
+    69: ("flow", [("max_in_flight", "I"), ("begun", [("shard", "I"), ("hand_out", "Q")]), ("byte_limit", "id", 1)]),
+    150: ("shard_time", [("shard", "I"), ("now", "q")]),
     70: ("leave", []),
     82: ("group_changed", [("shard", "I"), ("resets", "I"), ("ack_wait_us", "id")]),
     71: ("consume_end", [("shard", "I"), ("code", "H"), ("message", "text")]),
@@ -1271,7 +1273,10 @@ def rising(numbers):
 # What must be so of the bodies of queues, beyond what their fields say.
 QUEUE_RULES = {
     "consume": lambda f: f["max_in_flight"] <= 100_000 and f["concurrency"] and f["shards"],
-    "messages": lambda f: rising([a["index"] for a in f["attempts"]]) and all(a["attempt"] >= 2 for a in f["attempts"]),
+    "messages": lambda f: rising([a["index"] for a in f["attempts"]])
+    and all(a["attempt"] >= 2 for a in f["attempts"])
+    and f.get("expiries") != []
+    and rising([e["index"] for e in f.get("expiries", [])]),
     "settle": lambda f: 0 < len(f["runs"]) <= 4096 and sum(r["count"] for r in f["runs"]) <= 65_536,
     "settled": lambda f: len(f["failed"]) <= 65_536 and all(x["code"] for x in f["failed"]),
     "extend": lambda f: f["for_us"] <= 12 * 3_600_000_000 and 0 < len(f["tokens"]) <= 65_536,

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+)
+
+// clockLag is the part of the elapsed time, as a divisor, by which a shard's time may fall behind this
+// machine's. A shard slows its time by 1% to correct it.
+const clockLag = 64
+
+// shardClock is a lower bound on a shard's time. It needs no synchronized clocks: it counts on from a
+// broker's reading with the monotonic clock. It must never be ahead, or the consumer would release messages
+// that the broker redelivers at once.
+type shardClock struct {
+	reading int64     // Unix microseconds
+	at      time.Time // when it arrived; zero if there is none
+}
+
+// observe takes a reading, unless an earlier one gives a later time. So a reading that was delayed, as in the
+// socket of a stopped process, does not set the clock back.
+func (c *shardClock) observe(reading int64, now time.Time) {
+	if reading >= c.time(now) {
+		c.reading, c.at = reading, now
+	}
+}
+
+// time returns the shard's time in Unix microseconds, or 0 if it is unknown.
+func (c *shardClock) time(now time.Time) int64 {
+	if c.at.IsZero() {
+		return 0
+	}
+	elapsed := now.Sub(c.at).Microseconds()
+	return c.reading + elapsed - elapsed/clockLag
+}
+
+func (l *consumeLane) shardTime(f *wire.ShardTime) {
+	g := l.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if int(f.Shard) < len(g.shards) && g.shards[f.Shard].lane == l {
+		g.shards[f.Shard].clock.observe(f.Now, time.Now())
+	}
+}
+
+// expired reports whether rec, the next record of d, must no longer be started. The caller holds mu.
+func (d *delivery) expired(rec *batch.Record, now time.Time) bool {
+	if !d.lane.prefetch {
+		// An older broker does not say how much of the TTL is left, or whether it still applies.
+		return rec.TTL > 0 && now.Sub(d.at) >= max(rec.TTL, surplusWait)
+	}
+	for len(d.expiries) > 0 && int(d.expiries[0].Index) <= d.taken {
+		d.expires = d.expiries[0].At
+		d.expiries = d.expiries[1:]
+	}
+	return d.expires != 0 && d.expires <= d.shard.clock.time(now)
+}
