@@ -3,6 +3,7 @@
 package queue_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,10 +45,15 @@ func TestExpiredClaimsAreNotWritten(t *testing.T) {
 		if len(got) != 5 {
 			t.Fatalf("got %d deliveries, want the blocked one and 4 redeliveries", len(got))
 		}
-		for i, m := range got[1:] {
-			if m.offset != uint64(i) || m.attempt != 2 || !x.settle(wire.SettleAck, m) {
-				t.Errorf("redelivery %d has offset %d and attempt %d, or its ack was refused", i, m.offset, m.attempt)
+		attempts := make([]uint32, 4)
+		for _, m := range got[1:] {
+			attempts[m.offset] = m.attempt
+			if !x.settle(wire.SettleAck, m) {
+				t.Errorf("the ack of message %d was refused", m.offset)
 			}
+		}
+		if !slices.Equal(attempts, []uint32{2, 1, 1, 1}) {
+			t.Errorf("redelivered at attempts %v; only the message that was being written may have begun", attempts)
 		}
 	})
 }

@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// claimRules are the rules by which stalls cost no attempts, and prefetched messages expire.
+func claimRules() []mutation {
+	return []mutation{
+		{
+			name: "claims-rank-anew-for-each-expiry",
+			why:  "Q2: each prefetched message would reach the front in its turn, and fail an attempt untried.",
+			file: "broker/group/unsettled.go",
+			old:  "	if c.deliveryID > c.to.ranking.upTo {",
+			new:  "	if true {",
+
+			caught: by("broker/shard", "TestTimeoutCountsOnlyForMessagesThatMayHaveBegun"),
+		},
+		{
+			name: "claims-take-the-last-attempt-on-a-guess",
+			why:  "Q2: a message that was sent to a stopped worker would become a dead letter untried.",
+			file: "broker/group/unsettled.go",
+			old:  "	if !last || !c.to.Offers",
+			new:  "	if true || !last || !c.to.Offers",
+
+			caught: by("broker/shard", "TestUnreportedMessageKeepsItsLastAttemptOnce"),
+		},
+		{
+			name: "claims-age-during-a-stall",
+			why:  "Q1: a stall of the broker would fail the jobs that are running.",
+			file: "broker/internal/leader/round.go",
+			old:  "	s.skipStall(r.Now)\n",
+			new:  "",
+
+			caught: by("cluster/tests/queues", "TestStalledDiskDoesNotAgeClaims"),
+		},
+		{
+			name: "claims-trust-a-delayed-reading-of-the-time",
+			why:  "Q3: a message that expired on its way would be started.",
+			file: "client/consume_expiry.go",
+			old:  "	if reading >= c.time(now) {",
+			new:  "	if true {",
+
+			caught: by("cluster/tests/queues", "TestMessageThatExpiresOnItsWayDoesNotStart"),
+		},
+	}
+}
