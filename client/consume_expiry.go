@@ -59,3 +59,20 @@ func (d *delivery) expired(rec *batch.Record, now time.Time) bool {
 	}
 	return d.expires != 0 && d.expires <= d.shard.clock.time(now)
 }
+
+// Expires returns when the message's TTL or its call's deadline ends, by this machine's clock. An application
+// that queues messages should release one instead of starting it later. The result is zero if neither applies
+// to this delivery, or if the broker is of release 0.10 or earlier.
+func (m *Message) Expires() time.Time {
+	if m.expires == 0 {
+		return time.Time{}
+	}
+	m.g.mu.Lock()
+	defer m.g.mu.Unlock()
+	now := time.Now()
+	shardNow := m.from.shard.clock.time(now)
+	if shardNow == 0 {
+		return time.Time{}
+	}
+	return now.Add(time.Duration(m.expires-shardNow) * time.Microsecond)
+}

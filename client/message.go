@@ -59,7 +59,8 @@ type Message struct {
 	g          *Consumer
 	from       *delivery
 	deliveryID uint64
-	afterFork  bool // a lost message may have had the same offset
+	afterFork  bool  // a lost message may have had the same offset
+	expires    int64 // by the shard's time (us); 0 for never
 
 	// Under Consumer.mu.
 	op         wire.SettleOp // 0 until it is settled
@@ -77,7 +78,7 @@ func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Messa
 			Key: b.Key, Value: b.Value, Headers: b.Headers, Timestamp: time.UnixMicro(b.Timestamp), Delay: b.Delay, TTL: b.TTL,
 			Priority: b.Priority, Shard: d.shard.id, Offset: offset,
 		},
-		Attempt: d.attempt(d.taken), g: g, from: d, deliveryID: d.first + uint64(d.taken),
+		Attempt: d.attempt(d.taken), g: g, from: d, deliveryID: d.first + uint64(d.taken), expires: d.expires,
 	}
 	if d.slice != nil {
 		m.Generation, m.AppendTime = d.slice.Generation(), time.UnixMicro(d.slice.AppendTime())
