@@ -97,13 +97,13 @@ const (
 
 // notRefusedHere lists the other operations that are no GET, by the reason.
 var notRefusedHere = map[string]string{
-	"it only reads":       "create-token await-replies",
+	"it only reads":       "create-token await-replies keep-group-alive",
 	"it withdraws access": "delete-key rotate-signing-key revoke-signing-key close-connection close-tenant-connection",
 	"it concerns only this site": `set-read-only hand-over lift-read-only report-standby forget-standby set-log-level confirm-catalog
 		move-shard cancel-move promote-shard drain-node cancel-drain remove-node retire-node rebalance
 		create-invitation revoke-invitation raise-format drop-orphan prune-tier claim-tier`,
 	"it waits for the end of the mode": `ack-message reply-message nack-message reject-message release-message
-		postpone-message extend-message settle-messages commit-cursor`,
+		postpone-message error-message extend-message settle-messages commit-cursor`,
 	"it needs joined nodes":    "rotate-ca finish-ca-rotation",
 	"the Kafka tests cover it": "abort-kafka-transaction reset-kafka-group delete-kafka-group",
 	"it needs lost data":       "attach-orphan recover-stream accept-loss",

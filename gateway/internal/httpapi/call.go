@@ -43,14 +43,16 @@ type call struct {
 	log     string // the full name of the log in the path
 	body    []byte
 	charged int64 // bytes charged to the memory budgets for body
+	calling bool  // the records that a push's error concerns are calls
 
 	operation, peer string
 	began           time.Time
 	cleanups        []func()
 	detached        bool // a copy of the call continues the response, and counts it
 
-	status  int
-	outcome error
+	status    int
+	outcome   error
+	truncated bool // the response's body could not be sent in full
 }
 
 type callKey struct{}
@@ -189,7 +191,7 @@ func needsValue(op *huma.Operation, p *huma.Param) bool {
 	return p.Required || op.OperationID == trimOperation || op.OperationID == lossOperation || op.OperationID == purgeOperation ||
 		p.Name == "at" && op.RequestBody != nil ||
 		slices.Contains([]string{"key", "shard_key", "if_version", "delta", "durable", "holder", "sequence", "shards", "doubt", "group", "dedup_key"}, p.Name) ||
-		p.Name == "keep_reply" || p.Name == "reply_from"
+		p.Name == "keep_reply" || p.Name == "reply_from" || p.Name == "reply_within"
 }
 
 func (c *call) setWriteDeadline(t time.Time) {
@@ -220,7 +222,7 @@ func (c *call) respond(status int, mediaType string, body []byte) {
 	c.w.Header().Set("Content-Type", mediaType)
 	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	c.writeHeader(status)
-	_ = c.write(body) // the caller has disconnected or stalled
+	c.truncated = c.write(body) != nil // the caller has disconnected or stalled
 }
 
 func (c *call) encode(status int, mediaType string, v any) error {

@@ -84,6 +84,7 @@ type Gateway struct {
 	pool     *pool
 	receipts sync.Map // maps a receipt's text to its *receipt
 	holders  sync.Map // maps a holder's text to its *holder
+	retries  retries
 	bodies   *semaphore.Weighted
 	waits    *semaphore.Weighted // one unit for each awaited call
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests
@@ -135,6 +136,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerKeys()
 	g.registerSchedules()
 	g.registerQueues()
+	g.registerKeepAlive()
 	g.registerJobs()
 	g.registerReplies()
 	g.registerPurge()

@@ -25,6 +25,13 @@ type lease struct {
 	log      string
 	consumer *client.Consumer
 	extended chan struct{} // signals a new deadline, which may be earlier
+
+	concurrency int // messages that the worker runs at once; 0 if it has not said so
+	key         retryKey
+	retry       uint64
+	// abandon ends the lease, and releases its unsettled messages.
+	abandon context.CancelFunc
+	life    context.Context //nolint:containedctx // ends with abandon, or when the gateway stops
 }
 
 // receipt is a claimed message. Its key in Gateway.receipts has 128 random bits.
@@ -56,7 +63,25 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 		return nil, err
 	}
 	c.session.retain()
-	return &lease{c.g, c.session, c.log, consumer, make(chan struct{}, 1)}, nil
+	l := &lease{
+		g: c.g, session: c.session, log: c.log, consumer: consumer, extended: make(chan struct{}, 1),
+		concurrency: in.Concurrency, key: retryKey{c.log, in.Group, in.RetryKey}, retry: in.Retry,
+	}
+	l.life, l.abandon = context.WithCancel(c.g.stopping)
+	c.g.retries.add(l) // only now, because joining has checked the caller's grant
+	return l, nil
+}
+
+// ended returns why the lease can hold no messages, or nil if it can.
+func (l *lease) ended() error {
+	abandoned := l.life.Err() != nil // first, because a stop ends it too
+	switch {
+	case l.g.stopping.Err() != nil:
+		return shuttingDown() // the request's wait ends a moment later, and the claims end with the gateway
+	case abandoned:
+		return code.New(code.Conflict, "receive: a request with the same retry_key and a higher retry has replaced this one")
+	}
+	return nil
 }
 
 // hold returns a receipt for each message, and ends the lease once all are settled or expired.
@@ -66,14 +91,17 @@ func (l *lease) hold(messages []*client.Message) []string {
 		texts[i] = rand.Text()
 		l.g.receipts.Store(texts[i], &receipt{l, m})
 	}
-	ctx, cancel := context.WithCancel(l.g.stopping)
 	l.g.running.Go(func() {
-		defer cancel()
-		l.awaitExpiry(ctx, messages)
+		defer l.abandon()
+		l.awaitExpiry(l.life, messages)
 	})
+	if l.concurrency > 0 && len(messages) > l.concurrency {
+		l.g.running.Go(func() { l.releaseQueued(l.life, messages) })
+	}
 	l.g.running.Go(func() {
-		defer cancel()
-		_ = l.consumer.Drain(ctx) // each settlement has reported its own result
+		defer l.abandon()
+		_ = l.consumer.Drain(l.life) // each settlement has reported its own result
+		l.g.retries.remove(l)
 		for _, text := range texts {
 			l.g.receipts.Delete(text)
 		}

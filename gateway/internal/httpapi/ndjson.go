@@ -38,6 +38,7 @@ type line struct {
 	Priority    uint8     `json:"priority,omitempty" maximum:"9"`
 	KeepReply   string    `json:"keep_reply,omitempty" doc:"With each: like the parameter"`
 	ReplyFrom   string    `json:"reply_from,omitempty" doc:"With each: like the parameter"`
+	ReplyWithin string    `json:"reply_within,omitempty" doc:"With each: like the parameter"`
 }
 
 func isNDJSON(contentType string) bool {
@@ -81,7 +82,7 @@ func (b *lineBatch) parse(body []byte, defaults *client.Record) error {
 			return badRequest("line %d: %.300s; nothing was stored", number, err)
 		}
 		if d.calling != (Calling{}) { // a shard's records share these, so lines that differ would fail after others are stored
-			return badRequest("line %d: keep_reply and reply_from are parameters of the whole batch; nothing was stored", number)
+			return badRequest("line %d: keep_reply and reply_from are parameters of the whole batch, and reply_within needs each=true; nothing was stored", number)
 		}
 		b.conditional = b.conditional || d.ifVersion != nil
 	}
@@ -191,6 +192,8 @@ func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 		d.calling.KeepReply, err = d.json.Str()
 	case "reply_from":
 		d.calling.ReplyFrom, err = d.json.Str()
+	case "reply_within":
+		d.calling.ReplyWithin, err = d.json.Str()
 	case "shard", "offset", "generation", "append_time", "gap": // a record that was read can be published
 		err = d.json.Skip()
 	default:

@@ -126,11 +126,14 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	if err != nil {
 		return err
 	}
+	c.calling = rec.IsCall()
 	switch lines := isNDJSON(c.r.Header.Get("Content-Type")); {
 	case c.hasConditions():
 		return badRequest("a publish takes no If-Match or If-None-Match: use the parameter if_version")
 	case lines && in.IfVersion != "":
 		return badRequest("in NDJSON, if_version is a field of a line, not a parameter")
+	case lines && in.ReplyWithin != "": // a line's ttl could not override it
+		return badRequest("in NDJSON, reply_within is a field of a line with each=true, not a parameter")
 	case in.Each && (!lines || attempts == nil):
 		return badRequest("each requires NDJSON, and a sequence for each line")
 	case in.Each:

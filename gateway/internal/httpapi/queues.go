@@ -50,6 +50,14 @@ type receiveInput struct {
 	Create bool   `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
 	Busy   bool   `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
 	Worker string `query:"worker" default:"gateway" doc:"The worker's name in the group's listings, up to 64 bytes"`
+
+	Concurrency int `query:"concurrency" minimum:"1" doc:"Messages that the worker runs at once, in the order received. If it stalls, the others use no attempt"`
+	Retrying
+}
+
+type errorReplyInput struct {
+	ReceiptPath
+	Type string `query:"type" doc:"What callers distinguish errors by: up to 128 bytes without control characters. The default is error"`
 }
 
 type nackInput struct {
@@ -74,6 +82,8 @@ type message struct {
 	Deadline time.Time `json:"deadline" doc:"When the claim expires"`
 	DedupID  string    `json:"dedup_id" doc:"The same in every delivery to this group, and new if the id is reused. Use it as the Idempotency-Key of a result"`
 	Record
+	Expires     time.Time `json:"expires,omitzero" doc:"When the message's TTL or its call's deadline ends. After that, release it instead of starting it"`
+	StartWithin *int64    `json:"start_within_ms,omitempty" doc:"The same in milliseconds after the request was sent, for callers whose clock differs"`
 }
 
 type messageList struct {
@@ -109,6 +119,13 @@ func (g *Gateway) registerQueues() {
 	replyOp.description += " The body is the reply. If it exceeds 1 MiB, the status is 413 and the message stays unsettled."
 	register(g, replyOp, func(ctx context.Context, c *call, in *ReceiptPath) error {
 		return settle(ctx, c, in, func(m *client.Message) error { return m.Reply(ctx, c.body) })
+	})
+	errorOp := op("error", "End a call with an error, without a retry or a dead letter")
+	errorOp.takes = bodies{binaryType: rawBytes()}
+	errorOp.description += " The body is the error's message, of which 4 KiB are kept. " +
+		"If no caller awaits this group's reply, the message becomes a dead letter."
+	register(g, errorOp, func(ctx context.Context, c *call, in *errorReplyInput) error {
+		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error { return m.ReplyError(ctx, in.Type, string(c.body)) })
 	})
 	register(g, op("nack", "Report a failed attempt"), func(ctx context.Context, c *call, in *nackInput) error {
 		return settle(ctx, c, &in.ReceiptPath, func(m *client.Message) error {
@@ -159,8 +176,8 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	if declined && errors.Is(err, code.Cancelled) && waiting.Err() == nil {
 		err = nil
 	}
-	if err == nil && c.g.stopping.Err() != nil {
-		err = shuttingDown() // waiting ends a moment later, and the claims end with the gateway
+	if err == nil {
+		err = l.ended()
 	}
 	if err != nil {
 		l.hold(nil)
@@ -176,10 +193,27 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	for i, text := range l.hold(claimed) {
 		m := claimed[i]
 		list.ExpiresIn = min(list.ExpiresIn, max(time.Until(m.Deadline()).Milliseconds(), 0))
-		list.Items = append(list.Items, message{m.ID().String(), m.Attempt, text, m.Deadline().UTC(), m.DedupID(), viewRecord(&m.Record)})
+		list.Items = append(list.Items, viewMessage(m, text, c.began))
 	}
 	defer l.extendWhileSending(waiting, claimed)()
-	return c.ok(list)
+	err = c.ok(list)
+	if err != nil || c.truncated {
+		l.abandon()
+	}
+	return err
+}
+
+// viewMessage returns a delivery for a request that arrived at the given time.
+func viewMessage(m *client.Message, receipt string, arrived time.Time) message {
+	view := message{
+		ID: m.ID().String(), Attempt: m.Attempt, Receipt: receipt, Deadline: m.Deadline().UTC(), DedupID: m.DedupID(),
+		Record: viewRecord(&m.Record),
+	}
+	if expires := m.Expires(); !expires.IsZero() {
+		within := max(expires.Sub(arrived).Milliseconds(), 0)
+		view.Expires, view.StartWithin = expires.UTC(), &within
+	}
+	return view
 }
 
 func settle(ctx context.Context, c *call, in *ReceiptPath, op func(*client.Message) error) error {

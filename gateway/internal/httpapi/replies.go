@@ -32,19 +32,24 @@ const (
 
 	stateReplied = "replied"
 	stateAcked   = "acked"
+
+	// lastErrorPatience is how long a call whose wait has ended asks for its last error.
+	lastErrorPatience = 500 * time.Millisecond
 )
 
 // Calling holds the parameters that make a record a call.
 type Calling struct {
 	KeepReply string `query:"keep_reply" doc:"Makes the record a call, whose outcome is kept for this time: 1s to 30d. The default for a call is 1m"`
 	ReplyFrom string `query:"reply_from" doc:"Makes the record a call, and names the group that replies. It is required if several would receive the record"`
+
+	ReplyWithin string `query:"reply_within" doc:"Makes the record a call that the replying group does not start after this time. Unlike a ttl, it binds no other group"`
 }
 
 type callInput struct {
 	LogPath
 	Sequenced
 	RecordParameters
-	Wait           string `query:"wait" default:"20s" doc:"Time to wait for the outcome, up to 60s. It is also the default ttl; ttl=0s sets none. A wait of 0s requires a ttl"`
+	Wait           string `query:"wait" default:"20s" doc:"Time to wait for the outcome, up to 60s. Without a ttl, it is also the default reply_within; ttl=0s sets neither. A wait of 0s requires one of them"`
 	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"A repeat within the log's dedup window stores nothing, and waits for the first call"`
 }
 
@@ -67,6 +72,13 @@ type callOutcome struct {
 	Encoding string                   `json:"encoding,omitempty" doc:"text, or base64 if the value is not UTF-8"`
 	Reason   string                   `json:"reason,omitempty" doc:"Why there is no reply, such as the worker's last error"`
 	Error    *control.ProblemDocument `json:"error,omitempty" doc:"In a list, instead of a state: why the outcome cannot be read"`
+
+	ErrorReply *errorReply `json:"error_reply,omitempty" doc:"With the state rejected: the worker has replied with this error, and there is no dead letter"`
+}
+
+type errorReply struct {
+	Type    string `json:"type" doc:"What callers distinguish errors by, such as not_found"`
+	Message string `json:"message"`
 }
 
 type ticketList struct {
@@ -104,7 +116,7 @@ func pendingResponse(ok *huma.Response) *huma.Response {
 	return &huma.Response{Description: "The call is pending", Content: ok.Content}
 }
 
-// apply makes a record a call if either parameter is given.
+// apply makes a record a call if any parameter is given.
 func (in Calling) apply(rec *client.Record) error {
 	if in.KeepReply != "" {
 		keep, err := control.ParseDuration(in.KeepReply)
@@ -115,6 +127,18 @@ func (in Calling) apply(rec *client.Record) error {
 	}
 	if in.ReplyFrom != "" {
 		*rec = rec.With(client.ReplyFrom(in.ReplyFrom))
+	}
+	if in.ReplyWithin != "" {
+		within, err := control.ParseDuration(in.ReplyWithin)
+		switch {
+		case err != nil || within <= 0 || within > batch.MaxSchedule:
+			return fmt.Errorf("reply_within %.40q: want a positive duration up to %v", in.ReplyWithin, batch.MaxSchedule)
+		case rec.TTL != 0:
+			return errors.New("want either ttl or reply_within")
+		case within <= rec.Delay:
+			return errors.New("reply_within ends before the delay")
+		}
+		*rec = rec.With(client.ReplyWithin(within))
 	}
 	return nil
 }
@@ -127,7 +151,7 @@ func parseWait(text string) (time.Duration, error) {
 	return wait, nil
 }
 
-// record returns the call's message. Unless it has a ttl, it expires when the wait ends.
+// record returns the call's message. Unless it has a ttl or reply_within, it expires when the wait ends.
 func (in *callInput) record(c *call, wait time.Duration) (client.Record, error) {
 	in.KeepReply = cmp.Or(in.KeepReply, client.DefaultKeepReply.String())
 	rec, err := in.RecordParameters.record(c)
@@ -138,7 +162,7 @@ func (in *callInput) record(c *call, wait time.Duration) (client.Record, error) 
 		return rec, badRequest("a call takes no If-Match or If-None-Match")
 	case isNDJSON(c.r.Header.Get("Content-Type")):
 		return rec, badRequest("the body of a call is one value: push a batch with keep_reply instead")
-	case c.r.URL.Query().Get("ttl") != "":
+	case c.r.URL.Query().Get("ttl") != "", in.ReplyWithin != "":
 	case wait == 0: // as a TTL, it would mean none
 		return rec, badRequest("a wait of 0s cannot be the message's TTL: give a ttl, or push with keep_reply")
 	case wait <= rec.Delay:
@@ -170,6 +194,7 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 		return err
 	}
 	defer c.g.removeReader()
+	c.calling = true
 	a, err := publishOne(ctx, c, rec, in.IdempotencyKey, attempts)
 	if err != nil {
 		return err
@@ -179,6 +204,9 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 	ticket := a.Ticket()
 	view := callOutcome{ID: ticket.ID().String(), Ticket: ticket.String(), State: string(client.CallPending)}
 	ended, err := c.awaitCalls([]client.Ticket{ticket}, wait)
+	if len(ended) == 0 && err == nil && wait > 0 {
+		ended = c.pollOnce(ticket)
+	}
 	if len(ended) > 0 {
 		var outcome callOutcome
 		if outcome, err = viewOutcome(ended[0]); err == nil {
@@ -192,6 +220,18 @@ func callQueue(ctx context.Context, c *call, in *callInput) error {
 		view.Reason = c.problem(err).Detail
 	}
 	return c.respondWithOutcome(view)
+}
+
+// pollOnce asks once for a call whose wait has ended, to learn the error of its last attempt. It returns
+// nothing if the shard does not respond in time.
+func (c *call) pollOnce(ticket client.Ticket) []callResult {
+	ctx, cancel := context.WithTimeout(c.r.Context(), lastErrorPatience)
+	defer cancel()
+	reply, err := c.session.queue(c.log).PollReply(ctx, ticket)
+	if _, stored := errors.AsType[*client.CallError](err); err != nil && !stored {
+		return nil
+	}
+	return []callResult{{ticket, reply, err}}
 }
 
 func getReply(_ context.Context, c *call, in *replyInput) error {
@@ -306,6 +346,10 @@ func viewOutcome(r callResult) (callOutcome, error) {
 	view := callOutcome{ID: r.ticket.ID().String(), Ticket: r.ticket.String()}
 	failed, stored := errors.AsType[*client.CallError](r.err)
 	switch {
+	case stored && failed.State == client.CallErrored:
+		// Released clients know no state for it. They take this one as final, and show the reason.
+		view.State, view.Reason = string(client.CallRejected), batch.ErrorText(failed.ErrorType, failed.Reason)
+		view.ErrorReply = &errorReply{failed.ErrorType, failed.Reason}
 	case stored:
 		view.State, view.Reason = string(failed.State), failed.Reason
 	case r.err != nil:
@@ -326,13 +370,18 @@ func (c *call) respondWithOutcome(view callOutcome) error {
 	return c.ok(view)
 }
 
-// explainMissing distinguishes a call's missing group or outcome from a missing queue, which has the same code.
+// explainMissing distinguishes a missing group or outcome from a missing queue, which has the same code.
 func (c *call) explainMissing(e *code.Error, doc *control.ProblemDocument) {
 	if e.Code != code.NotFound || !e.Details.Set.Has(code.DetailIndex) {
 		return
 	}
 	switch c.operation {
 	case callOperation, pushOperation, publishOperation:
+		if !c.calling {
+			doc.Errors = append(doc.Errors, control.Problem{Path: "group", Message: "no group selects the message"})
+			doc.Remedy = "check the key, create a group that selects it, or change the queue's setting unmatched"
+			return
+		}
 		doc.Errors = append(doc.Errors, control.Problem{Path: "group", Message: "no group would reply"})
 		doc.Remedy = "create a group that receives the message, or check reply_from"
 	case replyOperation, awaitOperation:

@@ -23,12 +23,14 @@ const maxSettlements = 1000
 // settlement is one item of a batch.
 type settlement struct {
 	Receipt  string           `json:"receipt" doc:"From a receive at the same gateway"`
-	Action   string           `json:"action" enum:"ack,nack,reject,release,postpone,extend,reply"`
+	Action   string           `json:"action" enum:"ack,nack,reject,release,postpone,extend,reply,error"`
 	Delay    control.Duration `json:"delay,omitempty" doc:"With nack: time before redelivery; the default is the group's backoff. With postpone: the same, and the default is none"`
 	Reason   string           `json:"reason,omitempty" doc:"With nack or reject: kept with the dead letter, up to 256 bytes"`
 	By       control.Duration `json:"by,omitempty" doc:"With extend: time from now, up to 12h; the default is the group's ack wait"`
 	Value    *string          `json:"value,omitempty" doc:"With reply: the reply, up to 1 MiB. A larger one fails as too_large, and leaves its message unsettled"`
 	Encoding string           `json:"encoding,omitempty" doc:"With reply: text or base64"`
+	Type     string           `json:"type,omitempty" doc:"With error: what callers distinguish errors by, up to 128 bytes without control characters. The default is error"`
+	Message  string           `json:"message,omitempty" doc:"With error: its text, of which 4 KiB are kept"`
 
 	reply []byte // the decoded Value
 }
@@ -44,9 +46,9 @@ type settledCount struct {
 
 func (s *settlement) check() error {
 	switch s.Action {
-	case "ack", "reply", "nack", "reject", "release", "postpone", "extend":
+	case "ack", "reply", "error", "nack", "reject", "release", "postpone", "extend":
 	default:
-		return fmt.Errorf("action %.40q: want ack, reply, nack, reject, release, postpone or extend", s.Action)
+		return fmt.Errorf("action %.40q: want ack, reply, error, nack, reject, release, postpone or extend", s.Action)
 	}
 	switch {
 	case s.Receipt == "":
@@ -61,6 +63,10 @@ func (s *settlement) check() error {
 		return errors.New("a reply needs a value")
 	case (s.Value != nil || s.Encoding != "") && s.Action != "reply":
 		return errors.New("value and encoding apply only to reply")
+	case (s.Type != "" || s.Message != "") && s.Action != "error":
+		return errors.New("type and message apply only to error")
+	case s.Type != "" && !batch.ValidErrorType(s.Type):
+		return fmt.Errorf("type %.40q: want at most %d bytes without control characters", s.Type, batch.MaxErrorType)
 	case s.Delay < 0 || time.Duration(s.Delay) > batch.MaxSchedule:
 		return fmt.Errorf("delay must be from 0s to %v", batch.MaxSchedule)
 	case s.By < 0 || time.Duration(s.By) > batch.MaxAckWait:
@@ -161,6 +167,8 @@ func (s *settlement) begin(ctx context.Context, r *receipt) func(context.Context
 		return r.message.AckAsync().Wait
 	case "reply":
 		return r.message.ReplyAsync(s.reply).Wait
+	case "error":
+		return r.message.ReplyErrorAsync(s.Type, s.Message).Wait
 	case "nack":
 		return r.message.NackAsync(time.Duration(s.Delay), s.Reason).Wait
 	case "postpone":

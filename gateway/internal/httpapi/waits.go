@@ -85,6 +85,14 @@ func (r callResult) pending() bool {
 	return ok && failed.State == client.CallPending
 }
 
+// size approximates the bytes of the result's outcome.
+func (r callResult) size() int {
+	if failed, ok := errors.AsType[*client.CallError](r.err); ok {
+		return 2*len(failed.Reason) + outcomeOverhead // an error reply has its message twice
+	}
+	return len(r.reply.Value) + outcomeOverhead
+}
+
 // awaitCalls returns the results of some calls that have ended, or none after limit. It returns an error if
 // the caller disconnects, the gateway stops, or it has no memory budget for any of the calls.
 func (c *call) awaitCalls(tickets []client.Ticket, limit time.Duration) ([]callResult, error) {
@@ -161,7 +169,7 @@ func (w *waits) deliver(s *sharedWait, r callResult) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.running--
-	polls, size := s.polls, len(r.reply.Value)+outcomeOverhead
+	polls, size := s.polls, r.size()
 	s.cancel, s.polls, s.dropped = nil, nil, size
 	if r.pending() { // the wait was cancelled
 		return

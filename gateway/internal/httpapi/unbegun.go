@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/wire/wait"
+)
+
+// A claim that expires costs its message an attempt, although the worker may never have begun it. A lease
+// therefore releases a message if it knows that the worker cannot have:
+//
+//   - The response could not be sent.
+//   - The worker repeats the receive, so it has not got the response.
+//   - The claim is about to expire, and earlier messages still occupy all of the worker's handlers.
+
+// Retrying holds the parameters by which a receive replaces those whose responses were lost.
+type Retrying struct {
+	RetryKey string `query:"retry_key" minLength:"16" maxLength:"64" doc:"A random text. Keep it until a receive succeeds, and then choose a new one"`
+	Retry    uint64 `query:"retry" doc:"With retry_key: a rising number. The messages of a receive with a lower one are released"`
+}
+
+// retryKey names a receive and its retries.
+type retryKey struct{ log, group, secret string }
+
+// retries holds the latest lease of each key. It is safe for concurrent use.
+type retries struct {
+	mu     sync.Mutex
+	latest map[retryKey]*lease
+}
+
+// add abandons the earlier of l and the lease that has its key. A proxy can reorder requests, so
+// that may be l.
+func (r *retries) add(l *lease) {
+	if l.key.secret == "" {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch other := r.latest[l.key]; {
+	case other == nil:
+	case other.retry < l.retry:
+		other.abandon()
+	case other.retry > l.retry:
+		l.abandon()
+		return
+	default: // a proxy has sent the request twice, and the worker may get either response
+	}
+	if r.latest == nil {
+		r.latest = map[retryKey]*lease{}
+	}
+	r.latest[l.key] = l
+}
+
+func (r *retries) remove(l *lease) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.latest[l.key] == l {
+		delete(r.latest, l.key)
+	}
+}
+
+// releaseQueued releases each message that waits behind l.concurrency unsettled ones, if its claim has
+// only a quarter of the ack wait left. A worker that is not stalled has extended or released it by then.
+// It returns when ctx ends, or when no message waits.
+func (l *lease) releaseQueued(ctx context.Context, messages []*client.Message) {
+	for {
+		queued := queuedAfter(messages, l.concurrency)
+		if len(queued) == 0 {
+			return
+		}
+		margin := l.consumer.AckWait() / 4
+		pause := margin // an extension can also shorten a claim
+		var releases sync.WaitGroup
+		for _, m := range queued {
+			if left := time.Until(m.Deadline()) - margin; left > 0 {
+				pause = min(pause, left)
+				continue
+			}
+			releases.Go(func() { _ = m.Release(ctx) }) // if it fails, the claim expires
+		}
+		releases.Wait()
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// queuedAfter returns the unsettled messages, except the first n.
+func queuedAfter(messages []*client.Message, n int) (queued []*client.Message) {
+	for _, m := range messages {
+		switch {
+		case m.Settled():
+		case n > 0:
+			n--
+		default:
+			queued = append(queued, m)
+		}
+	}
+	return queued
+}

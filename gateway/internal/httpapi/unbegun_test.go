@@ -1,0 +1,86 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+)
+
+// deadLetters returns the number of group g's dead letters.
+func (f *fixture) deadLetters() uint64 {
+	return parse[groupDepth](f.want(200, "GET /queues/q/groups/g/depth", "").body).Dead
+}
+
+// brokenWriter is the connection of a caller that has stopped reading.
+type brokenWriter struct{ http.ResponseWriter }
+
+func (brokenWriter) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+
+func TestUnsentResponseUsesNoAttempt(t *testing.T) { simulate(t, testUnsentResponseUsesNoAttempt) }
+
+func testUnsentResponseUsesNoAttempt(t *testing.T) {
+	f := startWithGroup(t, Config{})
+	f.want(200, push, "job")
+	req := httptest.NewRequestWithContext(t.Context(), http.MethodPost, f.base+"/queues/q/groups/g/receive", nil)
+	req.Header.Set("Authorization", "Bearer "+f.credential)
+	f.gateway.Handler(http.NotFoundHandler()).ServeHTTP(brokenWriter{httptest.NewRecorder()}, req)
+	if got := f.receive("wait=20s"); len(got) != 1 || got[0].Attempt != 1 {
+		t.Errorf("the next receive returned %+v", got)
+	}
+}
+
+func TestRetryReleasesTheMessagesOfALostResponse(t *testing.T) {
+	simulate(t, testRetryReleasesTheMessagesOfALostResponse)
+}
+
+func testRetryReleasesTheMessagesOfALostResponse(t *testing.T) {
+	const key = "retry_key=0123456789abcdef&retry="
+	f := startWithGroup(t, Config{})
+	f.want(200, push, "job")
+	lost := f.receive(key + "1")
+	got := f.receive(key + "2")
+	if len(lost) != 1 || len(got) != 1 || got[0].Attempt != 1 {
+		t.Fatalf("got %+v, and then %+v", lost, got)
+	}
+	f.want(409, lost[0].do("ack"), "")
+
+	// Neither a late copy nor another worker may take the message away.
+	f.want(409, "POST /queues/q/groups/g/receive?wait=1s&"+key+"1", "")
+	for _, query := range []string{key + "2", "retry_key=fedcba9876543210&retry=3", "retry=3"} {
+		if other := f.receive("wait=1s&" + query); len(other) > 0 {
+			t.Errorf("%s returned %+v", query, other)
+		}
+	}
+	f.key("producer", "publish:default/q").want(403, "POST /queues/q/groups/g/receive?"+key+"3", "")
+	f.want(204, got[0].do("ack"), "")
+}
+
+func TestStalledWorkerFailsOnlyWhatItCanHaveBegun(t *testing.T) {
+	simulate(t, testStalledWorkerFailsOnlyWhatItCanHaveBegun)
+}
+
+func testStalledWorkerFailsOnlyWhatItCanHaveBegun(t *testing.T) {
+	f := start(t, Config{})
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: 8 * time.Second, MaxAttempts: 1}))
+	f.want(200, push+"?shard_key=a", numbered(0, 10), "Content-Type", ndjsonType)
+	got := f.receive("max=10&concurrency=2")
+	if len(got) != 10 {
+		t.Fatalf("received %d messages", len(got))
+	}
+	f.want(204, got[0].do("ack"), "")
+	eventually(t, "the lease to end", func() bool { return len(f.gateway.readers) == 0 })
+	if dead := f.deadLetters(); dead != 2 {
+		t.Errorf("%d dead letters, want 2", dead)
+	}
+	for i, m := range got[1:] {
+		if state := f.state("g", m.ID); (state.State == "dead") != (i < 2) {
+			t.Errorf("message %s: %+v", m.ID, state)
+		}
+	}
+}
