@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The client against stand-ins that respond as released servers do."""
 
+import json
 import re
 from collections.abc import Callable
 from dataclasses import replace
@@ -70,6 +71,26 @@ def test_filter_is_unsupported(connect: Connect, serve: Serve) -> None:
     for update in False, True:
         with pytest.raises(MargayError, match=r"^unsupported"):
             connect(url=url).queue("q").create_group("g", filter={"keys": ["a"]}, update=update)
+
+
+def test_deadline_falls_back_to_a_ttl(connect: Connect, serve: Serve) -> None:
+    features = "Margay-Features: sequences,calls\r\n"
+    ticket = "0/7@1-00000000"
+
+    def respond(head: str) -> str:
+        if "each=true" in head:
+            return response('{"results":[{"error":{"class":"fatal"}}]}', 207, features)
+        if "reply_within=" in head:
+            errors = [{"path": "query.reply_within", "message": "unknown query parameter"}]
+            return problem(422, "bad_request", "fatal", "", features, errors=errors)
+        outcome = {"id": "0/7", "ticket": ticket, "state": "acked"}
+        body = {"shard": 0, "offset": 7, "duplicate": False, "ticket": ticket, "items": [outcome]}
+        return response(json.dumps(body), headers=features)
+
+    url, heads = serve(respond)
+    queue = connect(url=url).queue("q")
+    assert [queue.call("job", timeout=100).state for _ in range(2)] == ["acked", "acked"]
+    assert [sum(name in head for head in heads) for name in ("reply_within=", "ttl=100")] == [1, 2]
 
 
 def test_batch_is_stored_without_ids(connect: Connect, serve: Serve) -> None:

@@ -82,7 +82,7 @@ def drain(queue: SlowQueue, concurrency: int, within: float) -> list[int]:
     now, runs = 0.0, []
     while queue.unsettled:
         assert now < within
-        while claim := work.take(now):
+        while claim := work.take(now, lambda: None):
             runs.append(claim.message.offset)
             work.finish(claim, ACK, now)
         for job in work.due(now):

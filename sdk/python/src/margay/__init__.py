@@ -7,7 +7,7 @@ Start with `connect`, or with `margay.aio.connect` for asyncio.
 from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
-from ._errors import CallError, ConfigError, MargayError, Postpone, Reject, Retry
+from ._errors import CallError, ConfigError, ErrorReply, MargayError, Postpone, Reject, Retry
 from ._options import GroupSettings, KeyFilter, LogSettings
 from ._schedules import Schedule
 from ._types import (
@@ -22,6 +22,7 @@ from ._types import (
     NewRecord,
     Record,
     Reply,
+    Unmatched,
 )
 
 __all__ = [
@@ -35,6 +36,7 @@ __all__ = [
     "DeadLetter",
     "Depth",
     "Entry",
+    "ErrorReply",
     "GroupSettings",
     "KeyFilter",
     "LogSettings",
@@ -52,6 +54,7 @@ __all__ = [
     "Schedule",
     "Stream",
     "Subscription",
+    "Unmatched",
     "Worker",
     "aio",
     "connect",

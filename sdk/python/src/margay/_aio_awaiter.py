@@ -48,12 +48,14 @@ class Awaiter:
         polls.add(waiter)
         polls.callers += 1
         self._schedule(polls)
-        left = waiter.time_left()
-        timer = loop.call_later(left, waiter.signal.set) if left < math.inf else None
+        timers = []
+        if waiter.deadline < math.inf:
+            timers.append(loop.call_later(waiter.time_to_probe(), self._probe, polls, waiter))
+            timers.append(loop.call_later(waiter.time_left(), waiter.signal.set))
         try:
             await waiter.signal.wait()
         finally:
-            if timer:
+            for timer in timers:
                 timer.cancel()
             polls.remove(waiter)
             polls.callers -= 1
@@ -61,6 +63,10 @@ class Awaiter:
                 del self._by_target[target]
                 for task in polls.tasks:
                     task.cancel()
+
+    def _probe(self, polls: _Polls, waiter: Waiter[asyncio.Event]) -> None:
+        polls.probe(waiter)
+        self._schedule(polls)
 
     def _schedule(self, polls: _Polls) -> None:
         if not polls.scheduled:

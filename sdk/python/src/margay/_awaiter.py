@@ -3,7 +3,9 @@
 
 from __future__ import annotations
 
+import math
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -14,6 +16,14 @@ from ._session import Call
 from ._types import Reply
 
 _Target = tuple[str, str]  # path and token
+
+
+def _wait(signal: threading.Event, seconds: float) -> bool:
+    end = time.monotonic() + seconds
+    # On Windows, an endless wait ignores Ctrl-C.
+    while (left := end - time.monotonic()) > 0 and not signal.wait(min(left, 1)):
+        pass
+    return signal.is_set()
 
 
 class _Process:
@@ -33,9 +43,11 @@ class _Process:
                 polls = self._by_target.setdefault(target, polls)
                 polls.add(waiter)
                 self._advance(target, polls)
-            # On Windows, an endless wait ignores Ctrl-C.
-            while (left := waiter.time_left()) and not waiter.signal.wait(min(left, 1)):
-                pass
+            if waiter.deadline < math.inf and not _wait(waiter.signal, waiter.time_to_probe()):
+                with self._lock:
+                    polls.probe(waiter)
+                    self._advance(target, polls)
+            _wait(waiter.signal, waiter.time_left())
         finally:
             with self._lock:
                 polls.remove(waiter)

@@ -15,14 +15,25 @@ from typing import Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _handlers, _replies, _schedules, _trace, _work
+from . import (
+    _calls,
+    _closing,
+    _config,
+    _feed,
+    _groups,
+    _handlers,
+    _replies,
+    _schedules,
+    _trace,
+    _work,
+)
 from ._attempts import FAILURES, Attempts
 from ._awaiter import Awaiter
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
 from ._session import Call, Session, T
-from ._types import Message, Reply, Value
+from ._types import Ack, Message, Reply, Value
 from ._writer import Writer
 
 P = ParamSpec("P")
@@ -44,6 +55,7 @@ class Client:
         self._http = Pool(config.verify, config.timeout)
         self._writer = Writer(self._session, self._send)
         self._awaiter = Awaiter(self._send)
+        self._workers = _closing.Workers()
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -62,7 +74,18 @@ class Client:
         return self._items(_schedules.all_schedules(self._session))
 
     def close(self) -> None:
-        self._http.close()
+        """Stops the client's workers, waits until their messages are settled, and disconnects.
+
+        Running handlers get the `grace` of an earlier `Worker.stop`, or else 30 s. Their results
+        get another 10 s. If a handler calls it, it returns at once, and the client closes later.
+        """
+        if not self._workers.stop(time.monotonic()):
+            return
+        try:
+            while self._workers.settling(time.monotonic()):
+                time.sleep(_closing.POLL)
+        finally:
+            self._http.close()
 
     def __enter__(self) -> Self:
         return self
@@ -194,6 +217,7 @@ class Worker:
         self._work.start()
         # The dispatcher has its own thread, so that an interrupt cannot break it halfway.
         try:
+            self._client._workers.add(self._work, self._wake_dispatcher)
             for target in [self._dispatch] + [self._handle] * self._work.concurrency:
                 threading.Thread(target=target, name="margay-worker", daemon=True).start()
             self._wait()
@@ -201,6 +225,8 @@ class Worker:
             self.stop()
             if self._dispatching.is_set():  # otherwise it will see the stop, and claim nothing
                 self._wait()
+            else:
+                self._leave_client()
             raise
         if self._work.error:
             raise self._work.error
@@ -213,10 +239,19 @@ class Worker:
         """Makes `run` return once the running handlers have finished and everything is settled.
 
         Messages that have not started are released. So are those whose handlers outlast `grace`.
-        It does not wait, and may be called from any thread or from a signal handler.
+        It does not wait, and may be called from any thread or from a signal handler. `Client.close`
+        waits.
         """
         self._work.stop(time.monotonic() + seconds(grace))
         self._wake.put(None)
+
+    def _wake_dispatcher(self) -> bool:
+        self._wake.put(None)
+        return True
+
+    def _leave_client(self) -> None:
+        if self._client._workers.remove(self._work):
+            self._client._http.close()
 
     def _dispatch(self) -> None:
         self._dispatching.set()
@@ -229,6 +264,8 @@ class Worker:
             self._work.error = error
             self.stop()
         finally:
+            # Before `_done`, whose lock a thread may hold while its signal handler is in `close`.
+            self._leave_client()
             with self._available:
                 self._available.notify_all()
             self._done.set()
@@ -250,9 +287,10 @@ class Worker:
         self._wake.put(None)
 
     def _handle(self) -> None:
+        _closing.enter_runner(self._work)
         while True:
             with self._available:
-                while (claim := self._work.take(time.monotonic())) is None:
+                while (claim := self._work.take(time.monotonic(), self._wake_dispatcher)) is None:
                     if self._work.stopping:
                         return
                     self._available.wait()
@@ -358,6 +396,7 @@ class Queue(_Handle):
     reschedule = _once(_groups.reschedule)
     purge = _once(_groups.purge)
     depth = _once(_groups.depth)
+    unmatched = _once(_groups.unmatched)
     pause = _once(_groups.pause)
     resume = _once(_groups.resume)
     dead_letters = _paged(_groups.dead_letters)
@@ -381,23 +420,30 @@ class Queue(_Handle):
     ) -> Reply:
         """Pushes a message, once despite retries, and returns its worker's reply.
 
-        The `options` are those of `push`. Without a `ttl`, the message expires after `timeout`, so
-        that no worker starts after the caller has left. None waits without a limit.
+        The `options` are those of `push`. Without a `ttl`, no worker of the replying group starts
+        the message after `timeout`; other groups still get it. None waits without a limit.
 
         Once the message is stored, a failure is a `CallError`. If no group would receive it, the
         error is "not_found", with "group" in its `details`. Any number of calls to a queue wait on
-        four connections. A request that stalls in the push can outlast the timeout.
+        five connections. A request that stalls in the push can outlast the timeout.
         """
         limit = _replies.limit_of(timeout)
         deadline = time.monotonic() + limit
         with _trace.pushing(self._log.given_name):
-            push = _replies.push(self._log, value, limit, **options)
-            push.retry_for = min(limit, self._log.session.config.retry_for)
-            ack = self._client._writer.send(push)
+            try:
+                ack = self._push_call(value, limit, options)
+            except MargayError as error:
+                _replies.fall_back(self._log, error, options)
+                ack = self._push_call(value, limit, options)
         try:
             return self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
             raise _replies.unfinished(ack.ticket, error) from error.__cause__
+
+    def _push_call(self, value: Value, limit: float, options: _replies.CallOptions) -> Ack:
+        push = _replies.push(self._log, value, limit, **options)
+        push.retry_for = min(limit, self._log.session.config.retry_for)
+        return self._client._writer.send(push)
 
     @checked
     def reply(self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:
@@ -428,10 +474,10 @@ class Queue(_Handle):
         """Returns a worker that calls `handler` on `concurrency` threads once you `run` it.
 
         If the handler returns, the message is acked. If it raises, the message is redelivered
-        after the group's backoff; see also `Retry`, `Postpone` and `Reject`. Claims are extended
-        meanwhile. Delivery is at least once. A missing group is an error, unless `create_group` is
-        true. That creates a group without a filter; for one with a filter, first call the method
-        `create_group`.
+        after the group's backoff; see also `Retry`, `Postpone`, `Reject` and `ErrorReply`. Claims
+        are extended meanwhile. Delivery is at least once. A missing group is an error, unless
+        `create_group` is true. That creates a permanent group without a filter; for any other,
+        first call the method `create_group`.
         With a `rate`, this worker starts at most that many handlers per second, evenly spaced.
         `name` identifies it in the group's listings. The default is HOST/PID.
 

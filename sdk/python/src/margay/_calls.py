@@ -13,7 +13,7 @@ from typing import Generic, Literal
 from typing_extensions import Unpack
 
 from . import _trace
-from ._errors import MargayError, Seconds, duration, instant
+from ._errors import MargayError, Seconds, duration, from_response, instant
 from ._http import Response
 from ._options import LogSettings, encode_settings
 from ._session import Call, Query, Session, T, Write, check, segment
@@ -40,6 +40,12 @@ _MAX_SHARED = 16 << 10
 # How often `create` tries to update a log that other callers keep changing.
 _MAX_SET_ROUNDS = 100
 
+_NEWER_SETTINGS = {
+    "filter": "a group's filter",
+    "delete_after": "temporary groups",
+    "unmatched": "the setting unmatched",
+}
+
 
 def namespace_path(tenant: str, namespace: str) -> str:
     return f"/v1/tenants/{segment(tenant)}/namespaces/{segment(namespace)}"
@@ -56,6 +62,7 @@ class Log:
         tenant, namespace, self.name = defaults[: 3 - len(levels)] + levels
         self.session = session
         self.given_name = name
+        self.full_name = f"{tenant}/{namespace}/{self.name}"
         self.traced = kind == "queues"
         self.collection = f"{namespace_path(tenant, namespace)}/{kind}"
         self.path = f"{self.collection}/{segment(self.name)}"
@@ -90,6 +97,22 @@ class Page(Generic[T]):
 
 def nothing(response: Response) -> None:
     check(response)
+
+
+def check_settings(response: Response) -> None:
+    """Raises the refusal of a log's or a group's settings."""
+    if response.is_success:
+        return
+    error = from_response(response)
+    # The control plane decides, so the gateway's features do not tell.
+    for name, what in _NEWER_SETTINGS.items():
+        if "unexpected property" in (
+            error.details.get(f"settings.{name}"),
+            error.details.get(name),
+        ):
+            error.code = "unsupported"
+            error.message = f"the server is too old for {what}: {error.message}"
+    raise error
 
 
 def post_json(path: str, body: Json, read: Callable[[Response], T]) -> Call[T]:
@@ -128,7 +151,7 @@ def create(log: Log, /, *, update: bool = False, **settings: Unpack[LogSettings]
     """
     spec = {**encode_settings("create", settings, LogSettings), "name": log.name}
     if not update:
-        return post_json(log.collection, spec, nothing)
+        return post_json(log.collection, spec, check_settings)
     return _set(log, spec, _MAX_SET_ROUNDS)
 
 
@@ -147,7 +170,7 @@ def _set(log: Log, spec: Json, rounds: int) -> Call[None]:
         if response.status_code == 412 and rounds > 1:
             replacement.then = _set(log, spec, rounds - 1)
         else:
-            check(response)
+            check_settings(response)
 
     replacement = replace(post_json(log.path, spec, replaced), method="PUT")
     return Call("GET", log.path, found, then=replacement)
@@ -161,6 +184,10 @@ def _calling(keep_reply: Seconds | None, reply_from: str | None) -> dict[str, st
             raise ValueError("reply_from is empty: want the name of a group")
         given["reply_from"] = reply_from
     return given
+
+
+class Deadline(float):
+    """As a `ttl`, the seconds for which a caller waits. They bind only the group that replies."""
 
 
 def publish(
@@ -190,6 +217,8 @@ def publish(
     has ended. `reply_from` names the group that replies, if several would receive the record.
     """
     calling = _calling(keep_reply, reply_from)
+    if isinstance(ttl, Deadline):
+        calling["reply_within"], ttl = duration(ttl), None
     if log.traced:
         headers = _trace.with_context(headers)
     query: list[tuple[str, str | bytes | int | None]] = [

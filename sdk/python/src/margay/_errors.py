@@ -52,7 +52,7 @@ class MargayError(Exception):
         return f"{type(self).__name__}({self.code!r}, {self.message!r})"
 
 
-CallState = Literal["pending", "rejected", "failed", "expired", "cancelled", "lost"]
+CallState = Literal["pending", "error", "rejected", "failed", "expired", "cancelled", "lost"]
 
 
 class CallError(MargayError):
@@ -61,8 +61,11 @@ class CallError(MargayError):
     Attributes:
         id: The message's id.
         ticket: Pass it to `Queue.reply` to wait again for a pending call.
-        state: All but "pending" are final. A "failed" call has used its last attempt.
-        reason: Why there is no reply, such as the worker's last error. It may be empty.
+        state: All but "pending" are final. A "failed" call has used its last attempt. With "error",
+            the worker has raised `ErrorReply`.
+        reason: That error's message, or else why there is no reply, such as the error of the last
+            attempt. It may be empty.
+        error_type: That error's type, or "" in any other state.
     """
 
     def __init__(
@@ -72,12 +75,14 @@ class CallError(MargayError):
         ticket: str = "",
         state: CallState = "pending",
         reason: str = "",
+        error_type: str = "",
     ) -> None:
         super().__init__(code, message, may_have_happened=state == "pending")
         self.id = ticket.partition("@")[0]
         self.ticket = ticket
         self.state = state
         self.reason = reason
+        self.error_type = error_type
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
@@ -106,6 +111,32 @@ class Postpone(Exception):
 
 class Reject(Exception):
     """Raise it in a handler to make the message a dead letter at once, with the given reason."""
+
+
+class ErrorReply(Exception):
+    """Raise it in a handler to end a call with an error, without a retry or a dead letter.
+
+    The caller gets a `CallError` with the state "error". If no caller awaits this group's reply,
+    the message becomes a dead letter, so that the failure is seen.
+
+    Attributes:
+        type: What callers distinguish errors by, such as "not_found". It has at most 128 bytes and
+            no control characters; otherwise the message is rejected.
+        message: Text for people. The first 4 KiB are kept.
+    """
+
+    def __init__(self, type: str, message: str = "") -> None:
+        super().__init__(type, message)
+        self.type = type
+        self.message = message
+
+    def __str__(self) -> str:
+        return error_text(self.type, self.message)
+
+
+def error_text(type: str, message: str) -> str:
+    """Joins the parts of an error reply."""
+    return f"{type}: {message}" if message else f"{type}"
 
 
 def seconds(value: Seconds) -> float:

@@ -10,12 +10,12 @@ from datetime import datetime
 
 from typing_extensions import Unpack
 
-from ._calls import Log, Page, nothing, pages, post_json
-from ._errors import Seconds, duration, from_response, instant
+from ._calls import Log, Page, check_settings, nothing, pages, post_json
+from ._errors import MargayError, Seconds, duration, from_response, instant
 from ._http import Response
 from ._options import GroupSettings, encode_settings
 from ._session import Call, Query, check, command
-from ._types import DeadLetter, Depth, Json, MessageState, parse_time
+from ._types import DeadLetter, Depth, Json, MessageState, Unmatched, parse_time
 
 
 def create_group(
@@ -31,36 +31,42 @@ def create_group(
 
     If it exists and a given setting differs, the error is "conflict". With `update`, the given
     settings replace the group's instead, and omitted ones return to their defaults.
-    The group keeps its position, and stays paused if it is. It also keeps its filter, unless one
-    is given: `filter={}` removes it.
+    The group keeps its position, and stays paused if it is. It also keeps its filter and its
+    `delete_after`, unless they are given: `filter={}` and `delete_after=0` remove them.
 
     `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
-    group whose filter selects it has settled it. It also keeps the messages that no group selects.
+    group whose filter selects it has settled it. Its setting `unmatched` decides on the messages
+    that no group selects.
     """
     encoded = encode_settings("create_group", settings, GroupSettings)
     spec = {"name": group, "from": start, "settings": encoded}
-    create = command(post_json(log.path + "/groups", spec, _check_settings))
+    create = command(post_json(log.path + "/groups", spec, check_settings))
     if not update:
         return create
 
     def exists(response: Response) -> None:
         if not response.is_success and from_response(response).code != "conflict":
-            _check_settings(response)
+            check_settings(response)
 
     # Update even without a conflict: an interrupted update may have reached only some shards.
-    put = replace(post_json(log.group(group) + "/settings", encoded, _check_settings), method="PUT")
+    put = replace(post_json(log.group(group) + "/settings", encoded, check_settings), method="PUT")
     return replace(create, read=exists, then=command(put))
 
 
-def _check_settings(response: Response) -> None:
-    if response.is_success:
-        return
-    error = from_response(response)
-    # The control plane decides, so the gateway's features do not tell.
-    if "unexpected property" in (error.details.get("settings.filter"), error.details.get("filter")):
-        error.code = "unsupported"
-        error.message = f"the server is too old for a group's filter: {error.message}"
-    raise error
+def unmatched(log: Log, /) -> Call[Unmatched]:
+    """Counts the messages that no group has selected. It needs `consume` or `manage`."""
+
+    def read(response: Response) -> Unmatched:
+        logs = check(response).json()["items"]
+        if not logs:
+            raise MargayError("not_found", f"count the messages of {log.full_name}: no such queue")
+        if not (usage := logs[0].get("usage")):
+            message = f"count the messages of {log.full_name}: the credential may not read them all"
+            raise MargayError("permission_denied", message)
+        exact = usage["state"] == "current" and not usage.get("unmatched_is_estimate")
+        return Unmatched(usage.get("unmatched", 0), usage.get("dropped", 0), exact)
+
+    return Call("GET", "/v1/logs", read, [("usage", "true"), ("log", log.full_name)])
 
 
 def depth(log: Log, /, group: str) -> Call[Depth]:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from typing import cast
 
-from ._errors import Postpone, Reject, Retry
+from ._errors import ErrorReply, Postpone, Reject, Retry, error_text
 from ._types import Message, Value, value_bytes
 
 logger = logging.getLogger("margay")
@@ -19,6 +19,10 @@ logger = logging.getLogger("margay")
 _DELAY = re.compile(r"[\d.]+s")  # the gateway refuses a whole batch for one malformed item
 
 _MAX_REPLY = 1 << 20  # bytes
+_MAX_ERROR_TYPE = 128  # bytes
+_MAX_ERROR_MESSAGE = 4096  # bytes
+_MAX_REASON = 256  # the broker keeps no more; a batch must fit in a request
+_NOT_IN_A_TYPE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 Outcome = Mapping[str, str]
 """The fields of a settlement, other than its receipt."""
@@ -44,6 +48,23 @@ def replied(result: object) -> Outcome:
     return {"action": "reply", "value": base64.b64encode(value).decode(), "encoding": "base64"}
 
 
+def rejection_of(error_reply: Outcome) -> Outcome:
+    """Returns the settlement that takes an error reply's text to a caller by an old gateway."""
+    reason = error_text(error_reply["type"], error_reply["message"])
+    return {"action": "reject", "reason": reason[:_MAX_REASON]}
+
+
+def _error_reply(error: ErrorReply) -> Outcome:
+    kind = (error.type if isinstance(error.type, str) else str(error.type)) or "error"
+    kept = str(error.message).encode(errors="replace")[:_MAX_ERROR_MESSAGE]
+    message = kept.decode(errors="ignore")
+    # The gateway would refuse a whole batch for it, and a retry would not repair it.
+    if _NOT_IN_A_TYPE.search(kind) or len(kind.encode()) > _MAX_ERROR_TYPE:
+        fault = f"error type {kind[:40]!r}: want at most 128 bytes without control characters"
+        return rejection_of({"type": fault, "message": message})
+    return {"action": "error", "type": kind, "message": message}
+
+
 def failed(message: Message, failure: BaseException) -> Outcome:
     """Logs a handler's exception and returns its settlement. It never raises.
 
@@ -52,6 +73,8 @@ def failed(message: Message, failure: BaseException) -> Outcome:
     with contextlib.suppress(BaseException):
         if isinstance(failure, Postpone) and _DELAY.fullmatch(failure.delay):
             return {"action": "postpone", "delay": failure.delay}
+        if isinstance(failure, ErrorReply):
+            return _error_reply(failure)
     if not isinstance(failure, Retry | Reject) and not message.claim_lost:
         with contextlib.suppress(BaseException):
             logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
@@ -64,5 +87,5 @@ def failed(message: Message, failure: BaseException) -> Outcome:
             reason = str(failure.reason)
         else:
             reason = str(failure) if isinstance(failure, Reject) else f"{name}: {failure}"
-        outcome["reason"] = reason[:256]  # the broker keeps no more; a batch must fit in a request
+        outcome["reason"] = reason[:_MAX_REASON]
     return outcome

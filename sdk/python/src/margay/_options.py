@@ -49,6 +49,7 @@ class LogSettings(TypedDict, total=False):
     tiered: bool
     local_max_age: Span
     local_max_bytes: int
+    unmatched: Literal["keep", "refuse", "drop"] | str
 
 
 class KeyFilter(TypedDict, total=False):
@@ -84,6 +85,9 @@ class GroupSettings(TypedDict, total=False):
         filter: Selects the group's messages by key. If it is omitted, a new group gets every
             message, and an existing one keeps its filter. In an update, `{}` removes the filter.
             A change applies from the group's position on.
+        delete_after: Makes the group temporary: it is deleted after this time without a worker,
+            from 1 s to 365 days. If it is omitted, a new group is permanent, and an existing one
+            keeps its setting. In an update, 0 makes the group permanent.
     """
 
     ack_wait: Span
@@ -95,9 +99,10 @@ class GroupSettings(TypedDict, total=False):
     dead_letter_expired: bool
     max_dead_letters: int
     filter: KeyFilter
+    delete_after: Span
 
 
-_TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_retention")
+_TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_retention", "_after")
 
 # The names that other queue libraries have for an argument.
 _SYNONYMS = {

@@ -8,6 +8,7 @@ import itertools
 import math
 import re
 import time
+from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Generic
@@ -28,6 +29,8 @@ _MAX_TICKETS = 10_000  # the gateway's limit for a poll
 _MAX_LONG_POLLS = 3
 _LONG_WAIT = 10.0  # seconds
 _SHORT_WAIT = 0.05  # seconds
+_MAX_PROBE_LEAD = 0.5  # seconds
+_OLD_GATEWAY_FOR = 60.0  # seconds
 # It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
 _NUMBER = "(0|[1-9][0-9]{0,18})"
 _TICKET = re.compile(f"(0|[1-9][0-9]{{0,8}})/{_NUMBER}@(any|{_NUMBER}-[0-9a-f]{{8}})")
@@ -64,10 +67,23 @@ def push(log: _calls.Log, value: Value, limit: float, **options: Unpack[CallOpti
     if limit == 0:
         raise ValueError("call: the timeout is 0: to not wait, use push with keep_reply")
     if options.get("ttl") is None and limit < math.inf:
-        options["ttl"] = max(limit, 1e-6)  # a shorter one would be sent as 0, which means none
+        ttl = max(limit, 1e-6)  # a shorter one would be sent as 0, which means none
+        old = time.monotonic() < log.session.ttls_until
+        options["ttl"] = ttl if old else _calls.Deadline(ttl)
     if options.get("keep_reply") is None:
         options["keep_reply"] = _DEFAULT_KEEP
     return _calls.publish(log, value, **options)
+
+
+def fall_back(log: _calls.Log, error: MargayError, options: CallOptions) -> None:
+    """Raises a push's error, unless the gateway is too old for a deadline. Then push again."""
+    if "query.reply_within" not in error.details:
+        raise error
+    if error.may_have_happened:  # by another gateway
+        if not error.idempotency_key:
+            raise error
+        options["idempotency_key"] = error.idempotency_key
+    log.session.ttls_until = time.monotonic() + _OLD_GATEWAY_FOR
 
 
 def checked_ticket(ticket: str) -> str:
@@ -92,13 +108,19 @@ def reply_of(outcome: Json) -> Reply:
     ticket, state, reason = outcome["ticket"], outcome["state"], outcome.get("reason", "")
     if state in ("replied", "acked"):
         return Reply(outcome)
+    if error := outcome.get("error_reply"):
+        message = f"call {ticket} failed: {reason}"
+        raise CallError("conflict", message, ticket, "error", error["message"], error["type"])
     what = {
         "pending": "has no reply yet, and may still run",
         "expired": "expired",
         "failed": "failed in its last attempt",
     }.get(state, f"was {state}")
-    code = "timeout" if state in ("pending", "expired") else "conflict"
-    raise CallError(code, f"call {ticket} {what}{reason and ': '}{reason}", ticket, state, reason)
+    late = state in ("pending", "expired")
+    if reason:
+        what += f"; its last attempt failed: {reason}" if late else f": {reason}"
+    code = "timeout" if late else "conflict"
+    raise CallError(code, f"call {ticket} {what}", ticket, state, reason)
 
 
 def unfinished(ticket: str, cause: MargayError) -> MargayError:
@@ -122,6 +144,11 @@ class Waiter(Generic[T]):
     def time_left(self) -> float:
         return max(self.deadline - time.monotonic(), 0)
 
+    def time_to_probe(self) -> float:
+        """Returns the seconds until `Polls.probe` is due."""
+        left = self.time_left()
+        return left - min(left / 8, _MAX_PROBE_LEAD)
+
     def needs_token(self, session: Session, token: str) -> bool:
         """Reports whether the wait has outlasted its token, and there is a newer one."""
         expired = isinstance(self.outcome, MargayError) and self.outcome.code == "unauthenticated"
@@ -142,6 +169,7 @@ class Poll:
     call: Call[dict[str, Json]]  # returns outcomes by ticket
     tickets: list[str]
     short: bool
+    probe: bool = False
 
 
 class Polls(Generic[T]):
@@ -150,9 +178,13 @@ class Polls(Generic[T]):
     A poll names its tickets when it starts, so a later caller needs another. After _MAX_LONG_POLLS,
     one short poll at a time serves all further callers. No poll starts meanwhile, so that the
     tickets of those that return are merged into one.
+
+    A call expires just after its caller has left, so its outcome would have its last error too
+    late. Shortly before, a probe asks for that error. Probes run one at a time.
     """
 
     def __init__(self, log: _calls.Log, token: str) -> None:
+        self._log = log
         self._path = log.path + "/replies"
         self._token = token
         self._long_wait = min(_LONG_WAIT, log.session.config.timeout / 2)
@@ -160,10 +192,12 @@ class Polls(Generic[T]):
         self._unasked: dict[str, None] = {}  # the tickets that no poll has, oldest first
         self._long = 0
         self._short = False
+        self._unprobed: deque[str] = deque()  # tickets
+        self._probing = False
 
     @property
     def unused(self) -> bool:
-        return not self.waiters and not self._long and not self._short
+        return not self.waiters and not self._long and not self._short and not self._probing
 
     def add(self, waiter: Waiter[T]) -> None:
         if waiter.ticket not in self.waiters:
@@ -177,8 +211,31 @@ class Polls(Generic[T]):
                 del self.waiters[waiter.ticket]
                 self._unasked.pop(waiter.ticket, None)
 
+    def probe(self, waiter: Waiter[T]) -> None:
+        self._unprobed.append(waiter.ticket)
+
+    def _take_probe(self) -> Poll | None:
+        while self._unprobed and not self._probing:
+            if (ticket := self._unprobed.popleft()) in self.waiters:
+                self._probing = True
+                query = [("ticket", ticket)]
+                call = Call("GET", self._log.path + "/reply", _read_outcome, query, retry_for=0)
+                call.token = self._token
+                return Poll(call, [ticket], short=False, probe=True)
+        return None
+
+    def _probed(self, ticket: str, result: Mapping[str, Json] | Exception) -> None:
+        """Notes a pending call's last error. Any other result is left to the polls."""
+        self._probing = False
+        outcome = None if isinstance(result, Exception) else result.get(ticket)
+        if outcome and outcome["state"] in ("pending", "expired"):
+            for waiter in self.waiters.get(ticket, ()):
+                waiter.outcome = outcome
+
     def take(self) -> Poll | None:
         """Returns a poll that may start. Pass its result or its exception to `done`."""
+        if probe := self._take_probe():
+            return probe
         if self._short or not self._unasked:
             return None
         tickets = list(itertools.islice(self._unasked, _MAX_TICKETS))
@@ -199,6 +256,9 @@ class Polls(Generic[T]):
 
     def done(self, poll: Poll, result: Mapping[str, Json] | Exception) -> list[Waiter[T]]:
         """Returns the waiters that now have an outcome."""
+        if poll.probe:
+            self._probed(poll.tickets[0], result)
+            return []
         if poll.short:
             self._short = False
         else:
@@ -214,6 +274,11 @@ class Polls(Generic[T]):
             elif ticket in self.waiters:
                 self._unasked[ticket] = None
         return ended
+
+
+def _read_outcome(response: Response) -> dict[str, Json]:
+    outcome = check(response).json()
+    return {outcome["ticket"]: outcome}
 
 
 def _read_outcomes(response: Response) -> dict[str, Json]:

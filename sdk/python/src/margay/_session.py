@@ -91,6 +91,7 @@ class Session:
         self.address = config.addresses[0]  # the one in use
         self.gateways: defaultdict[str, Gateway] = defaultdict(Gateway)  # by URL
         self.reached = False  # a gateway has responded
+        self.ttls_until = float("-inf")  # until then, calls have a TTL instead of a deadline
         self._directed = False  # a control plane has replaced the addresses
 
     def token(self) -> str:

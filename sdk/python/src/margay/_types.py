@@ -176,6 +176,21 @@ class Depth:
     paused: bool
 
 
+@dataclass(frozen=True)
+class Unmatched:
+    """A queue's messages that no group has selected.
+
+    Attributes:
+        kept: Those that wait for a group that selects them.
+        dropped: Those that the setting `unmatched="drop"` has ever dropped.
+        exact: False while a broker is still counting, or if one has not reported.
+    """
+
+    kept: int
+    dropped: int
+    exact: bool
+
+
 class _Content:
     """The key, value and headers of a gateway's JSON object."""
 

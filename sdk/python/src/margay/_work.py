@@ -5,21 +5,24 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import itertools
 import logging
 import math
 import os
+import secrets
 import socket
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _trace
 from ._attempts import backoff
 from ._calls import Log, post_json
 from ._errors import MargayError, Seconds, from_response
-from ._handlers import ACK, Outcome
+from ._handlers import ACK, Outcome, rejection_of
 from ._http import Address, Response
+from ._keep_alive import KeepAlive
 from ._prefetch import PREFETCH, Prefetch
 from ._rate import Rate
 from ._session import Call, Query, check
@@ -32,7 +35,7 @@ _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
 _MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
 _MAX_REPLIES = 4 << 20  # characters of the replies in a settlement; half of the gateway's limit
 _MAX_NAME = 64  # bytes of a worker's name
-MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 1
+MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 2  # with a receive and a keep-alive
 
 # Times are in seconds.
 DEFAULT_GRACE = 30.0
@@ -44,13 +47,14 @@ _MAX_IDLE = 1.0
 _MAX_TRANSFER = 1.0
 # While a settlement is in flight, new results wait up to this long to share the next request.
 _SETTLE_LINGER = 0.05
-# How long a failed settlement is retried. After that, its messages are redelivered.
+# How long a failed settlement is retried. Unless the worker is stopping, it is then sent again for
+# as long as its claims can last, because an expiry would cost each message an attempt.
 _SETTLE_FOR = 10.0
 # A busy worker stops receiving while a suspect waits, but another worker may take that suspect. So
 # it checks again after this time.
 _SUSPECT_POLL = 1.0
 # An old gateway refuses these parameters. The worker then omits each for _OLD_GATEWAY_FOR.
-_NEWER_PARAMETERS = ("busy", "worker")
+_NEWER_PARAMETERS = ("busy", "worker", "concurrency", "retry_key", "retry")
 _OLD_GATEWAY_FOR = 60.0
 # A message that cannot be postponed is released. It returns at once, so receives pause this long.
 _REFUSED_POSTPONE_PAUSE = 1.0
@@ -69,12 +73,29 @@ class Claim:
     received: float
     extend_at: float
     extend_every: float
+    expires: float  # when the message's TTL or its call's deadline ends
     started: float = 0
     cancel: Callable[[], object] | None = (
         None  # interrupts the running handler, if that is possible
     )
     timed_out: bool = False
     stale: bool = False  # it may have expired in transit, so it runs only after an extension
+
+    @property
+    def start_by(self) -> float:
+        """When it is too late to start. After a stall, another worker may have the message."""
+        return min(self.expires, self.received + 2 * self.extend_every)
+
+
+class Result(NamedTuple):
+    """A settlement that is not confirmed yet."""
+
+    gateway: Address
+    item: Json
+    until: float  # when its claim has ended for certain
+
+    def instead(self, outcome: Outcome) -> Result:
+        return self._replace(item={"receipt": self.item["receipt"], **outcome})
 
 
 @dataclass
@@ -131,7 +152,7 @@ class Work:
         self._waiting: deque[Claim] = deque()
         self._running = 0
         self._stale = 0  # claims that wait for an extension
-        self._results: list[tuple[Address, Json]] = []
+        self._results: list[Result] = []
         self._paused_until = 0.0  # for a suspect; being idle ends the pause
         self._omit_until: dict[str, float] = {}  # by parameter
         self._settled_at = self._receive_at = 0.0
@@ -140,6 +161,10 @@ class Work:
         self._started = self._receiving = self._woken = self.stopping = False
         self._batch = _MAX_BATCH  # the most messages to ask for; see _MAX_TRANSFER
         self._prefetch = Prefetch(concurrency)
+        self._keep_alive = KeepAlive(self._path)
+        # Receives share a key until one succeeds, so the gateway releases what the others got.
+        self._retry_key = ""
+        self._retries = itertools.count()
 
     @property
     def waiting(self) -> int:
@@ -150,6 +175,11 @@ class Work:
     def finished(self) -> bool:
         busy = self._claims or self._results or self._receiving or self._settling
         return self.stopping and not busy and not self._extending
+
+    @property
+    def settled_by(self) -> float:
+        """When a stopping worker has had the time to settle its last message."""
+        return self._abandon_at + _SETTLE_FOR
 
     @property
     def _busy(self) -> bool:
@@ -167,10 +197,14 @@ class Work:
         self.stopping = True
         self._abandon_at = min(self._abandon_at, abandon_at)
 
-    def take(self, now: float) -> Claim | None:
+    def take(self, now: float, wake: Callable[[], object]) -> Claim | None:
+        """Returns a message to start. It releases any that is too late, and then calls `wake`."""
         while self.waiting and not self.stopping:
             claim = self._waiting.popleft()
-            if not claim.message.claim_lost:
+            if now >= claim.start_by:
+                self._settle(claim, _RELEASE, now)  # the broker decides whether it has expired
+                wake()
+            elif not claim.message.claim_lost:
                 self._permits = max(self._permits - 1, 0)
                 self._running += 1
                 claim.started = now
@@ -184,8 +218,8 @@ class Work:
         self._running -= 1
         self._prefetch.finished(now - claim.started)
         if self._limit and self._limit.end(claim, now):  # it may have blocked the dispatcher
-            self._time_out(claim, self._limit.outcome)
-        self._settle(claim, outcome)
+            self._time_out(claim, self._limit.outcome, now)
+        self._settle(claim, outcome, now)
         wake = self.stopping or len(self._results) in (1, _MAX_BATCH) or self._wanted() > 0
         wake = wake or self._rate is not None  # a message may be waiting for a permit
         if not wake or self._woken:
@@ -193,9 +227,10 @@ class Work:
         self._woken = True
         return True
 
-    def _settle(self, claim: Claim, outcome: Outcome) -> None:
+    def _settle(self, claim: Claim, outcome: Outcome, now: float) -> None:
         if self._claims.pop(claim.receipt, None):
-            self._results.append((claim.gateway, {"receipt": claim.receipt, **outcome}))
+            item = {"receipt": claim.receipt, **outcome}
+            self._results.append(Result(claim.gateway, item, now + 3 * claim.extend_every))
 
     def due(self, now: float) -> list[Job]:
         self._woken = False
@@ -206,7 +241,14 @@ class Work:
         self._permit(now)
         if self._paused_until and self._reached(self._paused_until, now):
             self._paused_until = 0
-        return self._extensions(now) + self._settlements(now) + self._receives(now)
+        jobs = self._extensions(now) + self._settlements(now) + self._receives(now)
+        return jobs + self._keep_alives(now)
+
+    def _keep_alives(self, now: float) -> list[Job]:
+        consumes = self._receiving or self._claims or self._results or self._settling
+        if consumes or self.stopping or not self._reached(self._keep_alive.due, now):
+            return []
+        return [Job(self._keep_alive.start(), self._keep_alive.done)]
 
     def _reached(self, at: float, now: float) -> bool:
         """Reports whether a time has come, and otherwise arranges to wake then."""
@@ -219,17 +261,17 @@ class Work:
             return
         while self._reached(limit.next_deadline, now):
             claim = limit.pop()
-            self._time_out(claim, limit.outcome)
+            self._time_out(claim, limit.outcome, now)
             if claim.cancel:
                 claim.cancel()
         if self._waiting:  # a runner starts a handler without waking the dispatcher
             self._reached(now + limit.seconds, now)
 
-    def _time_out(self, claim: Claim, outcome: Outcome) -> None:
+    def _time_out(self, claim: Claim, outcome: Outcome, now: float) -> None:
         """Fails the attempt. The handler keeps its runner until it ends, and its result is void."""
         message = claim.message
         claim.timed_out = message.claim_lost = True
-        self._settle(claim, outcome)
+        self._settle(claim, outcome, now)
         with contextlib.suppress(Exception):  # the logger's handlers are the user's code
             logger.error(
                 "attempt %d of %s failed: %s", message.attempt, message.id, outcome["reason"]
@@ -251,12 +293,12 @@ class Work:
             idle = self._reached(self._waiting[0].received + _MAX_IDLE, now)
             if not idle and not self.stopping:
                 break
-            self._settle(self._waiting.popleft(), _RELEASE)
+            self._settle(self._waiting.popleft(), _RELEASE, now)
         if self._reached(self._abandon_at, now):
             for claim in list(self._claims.values()):
                 logger.warning("stopping without the handler of message %s", claim.message.id)
                 claim.message.claim_lost = True
-                self._settle(claim, _RELEASE)
+                self._settle(claim, _RELEASE, now)
 
     def _wanted(self) -> int:
         """Returns the number of messages to receive now."""
@@ -278,6 +320,10 @@ class Work:
         if wanted <= 0 or not self._reached(self._receive_at, now):
             return []
         self._receiving = True
+        return [Job(self._receive_call(wanted, now), functools.partial(self._received, now))]
+
+    def _receive_call(self, wanted: int, now: float) -> Call[tuple[Response, Json]]:
+        self._retry_key = self._retry_key or secrets.token_hex(16)
         create = "true" if self._create else "false"
         query: Query = [
             ("max", wanted),
@@ -285,13 +331,23 @@ class Work:
             ("create", create),
             ("busy", "true" if self._busy else None),
             ("worker", self._name),
+            ("concurrency", self.concurrency),
+            ("retry_key", self._retry_key),
         ]
-        query = [(name, value) for name, value in query if now >= self._omit_until.get(name, now)]
+        omitted = {name for name, until in self._omit_until.items() if now < until}
+        query = [(name, value) for name, value in query if name not in omitted]
+
+        def number(_: bool) -> None:
+            call.query = [*query, ("retry", None if "retry" in omitted else next(self._retries))]
+
         # The worker does the later retries, so that a stop need not wait for them.
         call = Call("POST", self._path + "/receive", _read_messages, query, retry_for=1)
-        return [Job(call, self._received)]
+        call.prepare = number
+        return call
 
-    def _received(self, outcome: tuple[Response, Json] | Exception, now: float) -> None:
+    def _received(
+        self, sent: float, outcome: tuple[Response, Json] | Exception, now: float
+    ) -> None:
         self._receiving = False
         if isinstance(outcome, Exception):
             self._receive_failed(outcome, now)
@@ -300,12 +356,13 @@ class Work:
         pauses = {"waiting": now + _SUSPECT_POLL, "delivered": math.inf}
         self._paused_until = pauses.get(result.get("suspect", ""), 0)
         self._failures = 0
+        self._retry_key = ""  # another receive with that key would release these messages
         self._create = False  # a group that is deleted later must stay deleted
         self._prefetch.received(len(result["items"]))
         if result["items"]:
-            self._claim(response, result, now)
+            self._claim(response, result, sent, now)
 
-    def _claim(self, response: Response, result: Json, now: float) -> None:
+    def _claim(self, response: Response, result: Json, sent: float, now: float) -> None:
         transfer = max(now - response.began, 1e-6)
         life = result["expires_in_ms"] / 1000
         every = result["ack_wait_ms"] / 3000
@@ -314,7 +371,10 @@ class Work:
         extend_at = response.began + life / 3
         self._extend_at = min(self._extend_at, extend_at)
         for data in result["items"]:
-            claim = Claim(Message(data), data["receipt"], response.address, now, extend_at, every)
+            # It counts from the request, so no delay of the response can prolong it.
+            expires = sent + data.get("start_within_ms", math.inf) / 1000
+            message, receipt = Message(data), data["receipt"]
+            claim = Claim(message, receipt, response.address, now, extend_at, every, expires)
             claim.stale = transfer > life / 2
             self._claims[claim.receipt] = claim
             if claim.stale:
@@ -330,7 +390,7 @@ class Work:
             claim.received = now
             self._waiting.append(claim)
         else:
-            self._settle(claim, _RELEASE)
+            self._settle(claim, _RELEASE, now)
 
     def _receive_failed(self, error: Exception, now: float) -> None:
         if isinstance(error, MargayError):
@@ -392,31 +452,41 @@ class Work:
             self._results = [result for result in batch if _request_of(result) != first] + rest
             self._settling += 1
             self._settled_at = now
-            items = [result[1] for result in batch if _request_of(result) == first]
-            jobs.append(self._settlement(batch[0][0], items))
+            jobs.append(self._settlement([r for r in batch if _request_of(r) == first]))
         return jobs
 
-    def _settlement(self, gateway: Address, items: list[Json]) -> Job:
-        def done(result: dict[int, str] | Exception, now: float) -> None:
-            self._settling -= 1
-            if _refused_replies(items, result):
-                logger.error("acking %d messages: the gateway is too old for replies", len(items))
-                self._results += [(gateway, {"receipt": i["receipt"], **ACK}) for i in items]
-                return
-            refused = _refused_postponements(items, result)
-            if refused:
-                logger.error(
-                    "releasing %d messages: the server is too old to postpone", len(refused)
-                )
-                self._results += [(gateway, {"receipt": i["receipt"], **_RELEASE}) for i in refused]
-                self._receive_at = max(self._receive_at, now + _REFUSED_POSTPONE_PAUSE)
-            if isinstance(result, Exception):
-                if not refused:
-                    logger.warning("settling failed, so messages may be redelivered: %s", result)
-            elif unconfirmed := len(result) - len(refused):
-                logger.warning("unconfirmed settlements: %d; expect redeliveries", unconfirmed)
+    def _settlement(self, results: list[Result]) -> Job:
+        call = self._settle_call(results[0].gateway, [r.item for r in results], _SETTLE_FOR)
+        return Job(call, functools.partial(self._settled, results))
 
-        return Job(self._settle_call(gateway, items, _SETTLE_FOR), done)
+    def _settled(self, sent: list[Result], failed: dict[int, str] | Exception, now: float) -> None:
+        self._settling -= 1
+        if _unknown_action("error", sent, failed):
+            logger.error("rejecting %d messages: the gateway is too old for errors", len(sent))
+            self._results += [result.instead(rejection_of(result.item)) for result in sent]
+            return
+        if _unknown_action("reply", sent, failed):  # their work is done, and must not repeat
+            logger.error("acking %d messages: the gateway is too old for replies", len(sent))
+            self._results += [result.instead(ACK) for result in sent]
+            return
+        refused = _refused_postponements(sent, failed)
+        if refused:
+            logger.error("releasing %d messages: the server is too old to postpone", len(refused))
+            self._results += [result.instead(_RELEASE) for result in refused]
+            self._receive_at = max(self._receive_at, now + _REFUSED_POSTPONE_PAUSE)
+        if isinstance(failed, Exception):
+            if not refused:
+                self._settlement_failed(sent, failed, now)
+        elif unconfirmed := len(failed) - len(refused):
+            logger.warning("unconfirmed settlements: %d; expect redeliveries", unconfirmed)
+
+    def _settlement_failed(self, sent: list[Result], error: Exception, now: float) -> None:
+        logger.warning("settling failed, so messages may be redelivered: %s", error)
+        if not isinstance(error, MargayError) or not error.retryable or self.stopping:
+            return
+        # A request that is asked for a longer pause fails at once, so its repeats would not pause.
+        if error.retry_after < _SETTLE_FOR / 2:
+            self._results += [result for result in sent if now < result.until]
 
     def _settle_call(
         self, gateway: Address, items: list[Json], retry_for: float
@@ -433,38 +503,39 @@ def _process_name() -> str:
     return host.decode(errors="ignore") + pid
 
 
-def _fitting(results: list[tuple[Address, Json]]) -> int:
+def _fitting(results: list[Result]) -> int:
     """Returns how many of the first results fit in one request. The first always does."""
     size = 0
-    for count, (_, item) in enumerate(results[:_MAX_BATCH]):
-        size += len(item.get("value", ""))
+    for count, result in enumerate(results[:_MAX_BATCH]):
+        size += len(result.item.get("value", ""))
+        size += 12 * len(result.item.get("message", ""))  # JSON's longest escape
         if size > _MAX_REPLIES:
             return count
     return min(len(results), _MAX_BATCH)
 
 
-def _request_of(result: tuple[Address, Json]) -> tuple[int, bool, bool]:
+def _request_of(result: Result) -> tuple[int, str]:
     """Results may share a request if this is equal.
 
-    An old gateway refuses a whole batch for one postponement or reply, so those are sent apart.
+    An old gateway refuses a whole batch for one action that it lacks, so those are sent apart.
     """
-    gateway, item = result
-    return id(gateway), item["action"] == "postpone", item["action"] == "reply"
+    action = result.item["action"]
+    return id(result.gateway), action if action in ("postpone", "reply", "error") else ""
 
 
-def _refused_replies(items: list[Json], result: dict[int, str] | Exception) -> bool:
-    """Reports whether a gateway does not know replies. Their work is done, and must not repeat."""
+def _unknown_action(action: str, sent: list[Result], result: dict[int, str] | Exception) -> bool:
+    """Reports whether a request had that action, and a gateway does not know it."""
     malformed = isinstance(result, MargayError) and result.code == "bad_request"
-    return malformed and items[0]["action"] == "reply"
+    return malformed and sent[0].item["action"] == action
 
 
-def _refused_postponements(items: list[Json], result: dict[int, str] | Exception) -> list[Json]:
+def _refused_postponements(sent: list[Result], result: dict[int, str] | Exception) -> list[Result]:
     """Returns the items that an old gateway or broker has left unsettled."""
-    if items[0]["action"] != "postpone":
+    if sent[0].item["action"] != "postpone":
         return []
     if isinstance(result, Exception):
-        return items if isinstance(result, MargayError) and result.code == "bad_request" else []
-    return [items[index] for index, code in result.items() if code == "unsupported"]
+        return sent if isinstance(result, MargayError) and result.code == "bad_request" else []
+    return [sent[index] for index, code in result.items() if code == "unsupported"]
 
 
 def _read_messages(response: Response) -> tuple[Response, Json]:

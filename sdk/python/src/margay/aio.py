@@ -14,7 +14,18 @@ from typing import Any, Concatenate, Generic, ParamSpec
 
 from typing_extensions import Self, Unpack
 
-from . import _calls, _config, _feed, _groups, _handlers, _replies, _schedules, _trace, _work
+from . import (
+    _calls,
+    _closing,
+    _config,
+    _feed,
+    _groups,
+    _handlers,
+    _replies,
+    _schedules,
+    _trace,
+    _work,
+)
 from ._aio_awaiter import Awaiter
 from ._aio_pool import Connection, Pool
 from ._aio_writer import Writer
@@ -22,7 +33,7 @@ from ._attempts import FAILURES, Attempts
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._session import Call, Session, T
-from ._types import Message, Reply, Value
+from ._types import Ack, Message, Reply, Value
 
 __all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
 
@@ -42,6 +53,7 @@ class Client:
         self._http = Pool(config.verify, config.timeout)
         self._writer = Writer(self._session, self._send)
         self._awaiter = Awaiter(functools.partial(self._send, urgent=True))  # its polls are few
+        self._workers = _closing.Workers()
 
     def stream(self, name: str) -> Stream:
         return Stream(self, _calls.Log(self._session, "streams", name))
@@ -57,7 +69,14 @@ class Client:
         return self._items(_schedules.all_schedules(self._session))
 
     async def aclose(self) -> None:
-        await self._http.aclose()
+        """Like `margay.Client.close`: it first lets the client's workers settle their messages."""
+        if not self._workers.stop(time.monotonic()):
+            return
+        try:
+            while self._workers.settling(time.monotonic()):  # noqa: ASYNC110 - see POLL
+                await asyncio.sleep(_closing.POLL)
+        finally:
+            await self._http.aclose()
 
     async def __aenter__(self) -> Self:
         return self
@@ -218,6 +237,8 @@ class Worker:
         A second cancellation also cancels the handlers, and leaves their claims to expire.
         """
         self._work.start()
+        wake = functools.partial(self._wake_on, asyncio.get_running_loop())
+        self._client._workers.add(self._work, wake)
         for _ in range(self._work.concurrency):
             self._spawn(self._handle())
         try:
@@ -230,6 +251,9 @@ class Worker:
             self._ended = True
             for task in self._tasks:
                 task.cancel()
+            # Before the wait, which a handler that ignores its cancellation can prolong.
+            if self._client._workers.remove(self._work):
+                await self._client._http.aclose()
             await asyncio.gather(*self._tasks, return_exceptions=True)
         if self._work.error:
             raise self._work.error
@@ -239,9 +263,16 @@ class Worker:
 
         Messages that have not started are released. So are those whose handlers outlast `grace`,
         which are cancelled. It does not wait. Call it on the loop, as `add_signal_handler` does.
+        `Client.aclose` waits.
         """
         self._work.stop(time.monotonic() + seconds(grace))
         self._wake.set()
+
+    def _wake_on(self, loop: asyncio.AbstractEventLoop) -> bool:
+        """Wakes the dispatcher from any thread, and reports whether its loop is running."""
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(self._wake.set)
+        return loop.is_running()
 
     def _spawn(self, coroutine: Coroutine[Any, Any, None]) -> None:
         task = asyncio.create_task(coroutine)
@@ -276,8 +307,9 @@ class Worker:
     async def _handle(self) -> None:
         task = asyncio.current_task()
         assert task
+        _closing.enter_runner(self._work)
         while not self._ended and not self._work.stopping:
-            if (claim := self._work.take(time.monotonic())) is None:
+            if (claim := self._work.take(time.monotonic(), self._wake.set)) is None:
                 self._available.clear()
                 await self._available.wait()
                 continue
@@ -388,6 +420,7 @@ class Queue(_Handle):
     reschedule = _once(_groups.reschedule)
     purge = _once(_groups.purge)
     depth = _once(_groups.depth)
+    unmatched = _once(_groups.unmatched)
     pause = _once(_groups.pause)
     resume = _once(_groups.resume)
     dead_letters = _paged(_groups.dead_letters)
@@ -413,7 +446,7 @@ class Queue(_Handle):
         limit = _replies.limit_of(timeout)
         deadline = time.monotonic() + limit
         with _trace.pushing(self._log.given_name):
-            sending = self._client._writer.send(_replies.push(self._log, value, limit, **options))
+            sending = self._push_call(value, limit, options)
             try:
                 ack = await asyncio.wait_for(sending, limit if limit < math.inf else None)
             except asyncio.TimeoutError:
@@ -423,6 +456,14 @@ class Queue(_Handle):
             return await self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
             raise _replies.unfinished(ack.ticket, error) from error.__cause__
+
+    async def _push_call(self, value: Value, limit: float, options: _replies.CallOptions) -> Ack:
+        send = self._client._writer.send
+        try:
+            return await send(_replies.push(self._log, value, limit, **options))
+        except MargayError as error:
+            _replies.fall_back(self._log, error, options)
+        return await send(_replies.push(self._log, value, limit, **options))
 
     async def reply(
         self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT
