@@ -4,6 +4,9 @@
 // A poll names its tickets when it starts, so a later caller needs another. Once a queue has maxLongPolls,
 // one short poll at a time serves all further callers. No poll starts meanwhile, so that the tickets of
 // those that return are merged into one.
+//
+// A call expires just after its caller has left, so its outcome would have its last error too late. Shortly
+// before, a probe asks for that error. Probes run one at a time.
 import { inBrowser } from "./browser.js";
 import { copyOf, MargayError } from "./errors.js";
 import { after, cancelled, checkSignal, onAbort } from "./signals.js";
@@ -11,6 +14,7 @@ const maxTickets = 10_000; // the gateway's limit for a poll
 const maxLongPolls = inBrowser ? 1 : 3; // a browser has six connections over HTTP/1.1
 const longWaitMs = 10_000;
 const shortWaitMs = 50;
+const maxProbeLeadMs = 500;
 /** The callers that wait with one queue and credential. It ends with the last of them. */
 class Polls {
     session;
@@ -23,6 +27,7 @@ class Polls {
     #long = 0;
     #short = false;
     #scheduled = false;
+    #probes = Promise.resolve();
     constructor(session, log, token, onEnd) {
         this.session = session;
         this.log = log;
@@ -54,6 +59,28 @@ class Polls {
             return;
         this.#ended.abort(); // a poll must not keep the process alive
         this.onEnd();
+    }
+    probe(ticket) {
+        // The polls report any failure, and any outcome.
+        this.#probes = this.#probes.then(() => this.#probe(ticket)).catch(() => { });
+    }
+    async #probe(ticket) {
+        if (!this.#waiters.has(ticket))
+            return;
+        const reply = await this.session.send({
+            method: "GET",
+            path: `${this.log}/reply`,
+            query: [["ticket", ticket]],
+            retryForMs: 0,
+            token: this.token,
+            bounded: true,
+            signal: this.#ended.signal,
+        });
+        const outcome = reply.json();
+        if (outcome.state !== "pending" && outcome.state !== "expired")
+            return;
+        for (const waiter of this.#waiters.get(ticket) ?? [])
+            waiter.reason = outcome.reason;
     }
     #advance() {
         while (!this.#short && this.#unasked.size > 0) {
@@ -139,7 +166,8 @@ export class Awaiter {
         this.#polls.set(key, polls);
         return new Promise((resolve, reject) => {
             const leave = () => {
-                clearTimeout(timer);
+                for (const timer of timers)
+                    clearTimeout(timer);
                 unlisten();
                 polls.remove(ticket, waiter);
             };
@@ -153,8 +181,10 @@ export class Awaiter {
                     reject(error);
                 },
             };
-            const expire = () => waiter.resolve({ ticket, state: "pending" });
-            const timer = deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
+            const expire = () => waiter.resolve({ ticket, state: "pending", reason: waiter.reason });
+            const leftMs = Math.max(deadline - performance.now(), 0);
+            const probeMs = leftMs - Math.min(leftMs / 8, maxProbeLeadMs);
+            const timers = leftMs < Infinity ? [after(probeMs, () => polls.probe(ticket)), after(leftMs, expire)] : [];
             const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));
             polls.add(ticket, waiter);
         });

@@ -18,16 +18,21 @@ export interface ReplyOptions extends CallOptions {
     timeoutMs?: number;
 }
 /** The parameters that make messages calls. */
-export type Calling = Record<"keep_reply" | "reply_from", string | undefined>;
+export type Calling = Partial<Record<"keep_reply" | "reply_from" | "reply_within", string>>;
 export declare function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined;
 /** Returns the newest feature that a push needs, if any. */
 export declare function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined;
 export declare function checkTicket(ticket: unknown): asserts ticket is string;
+type StoredError = {
+    type: string;
+    message: string;
+};
 /** The gateway's form of an outcome. */
 export type CallOutcome = StoredReply | {
     ticket: string;
     state: CallState;
     reason?: string;
+    error_reply?: StoredError;
 } | {
     ticket: string;
     state?: undefined;
@@ -35,3 +40,4 @@ export type CallOutcome = StoredReply | {
 };
 /** Returns an outcome's reply, or throws its error. */
 export declare function replyOf(outcome: CallOutcome): CallReply;
+export {};

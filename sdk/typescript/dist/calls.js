@@ -37,8 +37,13 @@ export function replyOf(outcome) {
         return new CallReply(outcome);
     if (outcome.state === undefined)
         throw fromProblem(outcome.error);
-    const { ticket, state, reason = "" } = outcome;
-    const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
-    const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
-    throw new CallError(code, message, ticket, state, reason);
+    const { ticket, state, reason = "", error_reply: error } = outcome;
+    if (error) {
+        const message = `call ${ticket} failed: ${reason}`;
+        throw new CallError("conflict", message, ticket, "error", error.message, error.type);
+    }
+    const late = state === "pending" || state === "expired";
+    const why = reason && (late ? "; its last attempt failed: " : ": ") + reason;
+    const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${why}`;
+    throw new CallError(late ? "timeout" : "conflict", message, ticket, state, reason);
 }

@@ -16,19 +16,26 @@ export declare class MargayError extends Error {
     /** The stable name of the error, such as "not_found" or "conflict". */
     code: string, message: string, fields?: Partial<Pick<MargayError, "mayHaveHappened" | "retryable" | "cause">>);
 }
-/** Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. */
-export type CallState = "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+/**
+ * Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. With
+ * "error", the worker has thrown an {@link ErrorReply}.
+ */
+export type CallState = "pending" | "error" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
 /** A call is stored, and has no reply. If it is pending, pass its ticket to `Queue.reply` to wait again. */
 export declare class CallError extends MargayError {
     readonly ticket: string;
     readonly state: CallState;
-    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    /** An error reply's message, or else why there is no reply, such as the last attempt's error. */
     readonly reason: string;
+    /** An error reply's type, or "" in any other state. */
+    readonly errorType: string;
     /** The message's id. */
     readonly id: string;
     constructor(code: string, message: string, ticket: string, state: CallState, 
-    /** Why there is no reply, such as the worker's last error. It may be empty. */
-    reason?: string);
+    /** An error reply's message, or else why there is no reply, such as the last attempt's error. */
+    reason?: string, 
+    /** An error reply's type, or "" in any other state. */
+    errorType?: string);
 }
 /** Returns the error of another call that has failed for the same reason. */
 export declare function copyOf(error: MargayError, mayHaveHappened: boolean): MargayError;
@@ -62,6 +69,25 @@ export declare class Postpone extends Error {
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export declare class Reject extends Error {
     readonly name = "Reject";
+}
+/**
+ * Throw it in a handler to end a call with an error, without a retry or a dead letter. The caller gets a
+ * {@link CallError} with the state "error". If no caller awaits this group's reply, the message becomes a
+ * dead letter, so that the failure is seen. The first 4 KiB of the message are kept.
+ */
+export declare class ErrorReply extends Error {
+    /**
+     * What callers distinguish errors by, such as "not_found". It has at most 128 bytes and no control
+     * characters; otherwise the message is rejected.
+     */
+    readonly type: string;
+    readonly name = "ErrorReply";
+    constructor(
+    /**
+     * What callers distinguish errors by, such as "not_found". It has at most 128 bytes and no control
+     * characters; otherwise the message is rejected.
+     */
+    type: string, message?: string);
 }
 /** Formats a duration for the gateway. */
 export declare function duration(ms: number | undefined, name?: string): string | undefined;

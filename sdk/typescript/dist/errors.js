@@ -25,15 +25,19 @@ export class CallError extends MargayError {
     ticket;
     state;
     reason;
+    errorType;
     /** The message's id. */
     id;
     constructor(code, message, ticket, state, 
-    /** Why there is no reply, such as the worker's last error. It may be empty. */
-    reason = "") {
+    /** An error reply's message, or else why there is no reply, such as the last attempt's error. */
+    reason = "", 
+    /** An error reply's type, or "" in any other state. */
+    errorType = "") {
         super(code, message, { mayHaveHappened: state === "pending" });
         this.ticket = ticket;
         this.state = state;
         this.reason = reason;
+        this.errorType = errorType;
         this.id = ticket.replace(/@.*/, "");
     }
 }
@@ -74,6 +78,24 @@ export class Postpone extends Error {
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export class Reject extends Error {
     name = "Reject";
+}
+/**
+ * Throw it in a handler to end a call with an error, without a retry or a dead letter. The caller gets a
+ * {@link CallError} with the state "error". If no caller awaits this group's reply, the message becomes a
+ * dead letter, so that the failure is seen. The first 4 KiB of the message are kept.
+ */
+export class ErrorReply extends Error {
+    type;
+    name = "ErrorReply";
+    constructor(
+    /**
+     * What callers distinguish errors by, such as "not_found". It has at most 128 bytes and no control
+     * characters; otherwise the message is rejected.
+     */
+    type, message = "") {
+        super(message);
+        this.type = type;
+    }
 }
 const maxDurationMs = 9e12; // the gateway's limit, about 285 years
 /** Formats a duration for the gateway. */

@@ -18,8 +18,8 @@ export declare function supports({ headers }: Reply, feature: string): boolean;
 export declare const mayLackRoute: ({ status, headers }: Reply) => boolean;
 /** Corrects a response's error. An old gateway's "not_found" would mean that a job is gone. */
 export declare function orUnsupported(error: MargayError, reply: Reply, needs: Feature | undefined): MargayError;
-/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
-export declare function blameMissingFilters(error: unknown): never;
+/** Rethrows a refusal of settings. The control plane decides, so features do not tell. */
+export declare function blameNewerSettings(error: unknown): never;
 export declare class Features {
     #private;
     note(gateway: string, headers: Reply["headers"], arrived: number): void;

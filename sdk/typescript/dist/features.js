@@ -34,14 +34,22 @@ export function orUnsupported(error, reply, needs) {
         return error;
     return recode(error, "unsupported", `${reply.gateway} lacks the feature "${needs}"; upgrade it`);
 }
-/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
-export function blameMissingFilters(error) {
+const newerSettings = {
+    filter: "a group's filter",
+    delete_after: "temporary groups",
+    unmatched: "the setting unmatched",
+};
+/** Rethrows a refusal of settings. The control plane decides, so features do not tell. */
+export function blameNewerSettings(error) {
     if (!(error instanceof MargayError))
         throw error;
     const { details } = error;
-    if ((details["settings.filter"] ?? details.filter) !== "unexpected property")
-        throw error;
-    throw recode(error, "unsupported", "the server is too old for a group's filter; upgrade it");
+    for (const [name, what] of Object.entries(newerSettings)) {
+        if ((details[`settings.${name}`] ?? details[name]) !== "unexpected property")
+            continue;
+        throw recode(error, "unsupported", `the server is too old for ${what}; upgrade it`);
+    }
+    throw error;
 }
 export class Features {
     #offsets = new Map(); // each gateway's clock, less `performance.now`

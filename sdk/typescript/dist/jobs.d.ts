@@ -25,6 +25,27 @@ export interface Depth {
     exact: boolean;
     paused: boolean;
 }
+/** A queue's messages that no group has selected. */
+export interface Unmatched {
+    /** Those that wait for a group that selects them. */
+    kept: number;
+    /** Those that the setting `unmatched: "drop"` has ever dropped. */
+    dropped: number;
+    /** False while a broker is still counting, or if one has not reported. */
+    exact: boolean;
+}
+/** The control plane's list of the logs that have one name. */
+export interface UsageList {
+    items: {
+        usage?: {
+            state: string;
+            unmatched?: number;
+            dropped?: number;
+            unmatched_is_estimate?: true;
+        };
+    }[];
+}
+export declare function unmatchedOf(name: string, { items: [log] }: UsageList): Unmatched;
 export interface CancelOptions extends CallOptions {
     /** Changes the message only for this group. The default is every group. */
     group?: string;

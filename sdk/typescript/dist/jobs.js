@@ -2,6 +2,17 @@
 // The arguments and results of the operations on a queue's groups and on single messages.
 import { duration, MargayError } from "./errors.js";
 import { checkStrictly } from "./options.js";
+export function unmatchedOf(name, { items: [log] }) {
+    const what = `count the messages of ${name}`;
+    if (!log)
+        throw new MargayError("not_found", `${what}: no such queue`);
+    const { usage } = log;
+    if (!usage) {
+        throw new MargayError("permission_denied", `${what}: the credential may not read them all`);
+    }
+    const exact = usage.state === "current" && !usage.unmatched_is_estimate;
+    return { kept: usage.unmatched ?? 0, dropped: usage.dropped ?? 0, exact };
+}
 export function checkedId(id) {
     if (typeof id === "string" && /^\d+\/\d+$/.test(id))
         return id;

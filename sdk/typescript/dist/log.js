@@ -2,8 +2,10 @@
 import { featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
+import { blameNewerSettings } from "./features.js";
 import { checkOptions, realSignal } from "./options.js";
 import { headersOf, lineOf, recordNames, toBytes, toData, } from "./records.js";
+import { concatenate } from "./reply.js";
 import { segment } from "./session.js";
 import { encodeSettings, logNames, } from "./settings.js";
 import { checkSignal } from "./signals.js";
@@ -50,10 +52,10 @@ export class Log {
     async create(settings = {}) {
         const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
         const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
-        if (update)
-            await this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" });
-        else
-            await this.session.send(call);
+        const sending = update
+            ? this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" })
+            : this.session.send(call);
+        await sending.catch(blameNewerSettings);
     }
     /** Replaces only the version that it has read, so that a late attempt undoes no later change. */
     async #set(put) {
@@ -86,7 +88,7 @@ export class Log {
             if (name.includes(":")) {
                 throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
             }
-            query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+            query.push(["header", concatenate([toBytes(`${name}:`), toBytes(data)])]);
         }
         // A character takes at most three bytes, so short text can share a request without being encoded.
         const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;

@@ -1,5 +1,5 @@
 import { type KeepReplyOptions, type ReplyOptions } from "./calls.js";
-import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions } from "./jobs.js";
+import { type CancelOptions, type DeadLetterSelection, type Depth, type MessageState, type RescheduleOptions, type Unmatched } from "./jobs.js";
 import { Log, type WriteOptions } from "./log.js";
 import { type CallReply, type Data, DeadLetter, type NewRecord, type Pushed, type PushedBatch, type RecordOptions, type Value } from "./records.js";
 import { type Schedule, type ScheduleOptions } from "./schedules.js";
@@ -31,11 +31,11 @@ export declare class Queue extends Log {
     /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
     pushAt(at: Date, value: Value, options?: PushOptions): Promise<Pushed>;
     /**
-     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
-     * expires after `timeoutMs`, so that no worker starts after the caller has left.
+     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, no worker of
+     * the replying group starts the message after `timeoutMs`; other groups still get it.
      *
      * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
-     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on five connections.
      */
     call(value: Value, options?: QueueCallOptions): Promise<CallReply>;
     /**
@@ -77,7 +77,7 @@ export declare class Queue extends Log {
     /**
      * Makes sure that a group exists. Without `update`, a given setting that an existing group does not
      * have is a "conflict". A queue keeps each message until every group whose filter selects it has
-     * settled it. It also keeps the messages that no group selects.
+     * settled it. Its setting `unmatched` decides on the messages that no group selects.
      */
     createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
     createGroup(group: string, options?: GroupSettings | (GroupSettings & RestSpelling & {
@@ -85,6 +85,8 @@ export declare class Queue extends Log {
     })): Promise<void>;
     /** Counts the group's unsettled messages. */
     depth(group: string, options?: CallOptions): Promise<Depth>;
+    /** Counts the messages that no group has selected. It needs the grant `consume` or `manage`. */
+    unmatched(options?: CallOptions): Promise<Unmatched>;
     /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
     pause(group: string, options?: CallOptions): Promise<void>;
     /** Restarts the group's deliveries. */
@@ -102,8 +104,8 @@ export declare class Queue extends Log {
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
      * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
-     * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
-     * Delivery is at least once.
+     * `Postpone`, `Reject` and `ErrorReply`. Claims are extended meanwhile, unless the handler blocks the
+     * event loop. Delivery is at least once.
      */
     worker(group: string, handler: Handler, options?: WorkerOptions): Worker;
     /** Iterates over the messages that the group no longer delivers. */

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import { callingOf, checkTicket, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
-import { CallError, MargayError } from "./errors.js";
-import { blameMissingFilters } from "./features.js";
-import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, } from "./jobs.js";
+import { CallError, duration, MargayError } from "./errors.js";
+import { blameNewerSettings } from "./features.js";
+import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, unmatchedOf, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
 import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import { DeadLetter, dueTime, encodeLine, } from "./records.js";
@@ -17,6 +17,9 @@ const pushNames = { ...appendNames, keepReplyMs: true };
 const batchNames = { ...writeNames, at: true, keepReplyMs: true };
 const replyNames = { ...callNames, timeoutMs: true };
 const queueCallNames = { ...pushNames, ...replyNames, replyFrom: true };
+/** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
+const ttlsUntil = new WeakMap();
+const oldGatewayForMs = 60_000;
 const warnedOfAt = new WeakSet();
 /** Reports whether the options of a push look like a request for a later time, rather than a row. */
 const meansPushAt = (options) => "at" in options &&
@@ -51,17 +54,18 @@ export class Queue extends Log {
         checkOptions("pushAt", options, pushNames);
         return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
     }
-    async #push(value, options, at) {
-        const { shard, offset, duplicate, ticket } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)));
+    async #push(value, options, at, more) {
+        const calling = more ? { ...callingOf(options), ...more } : callingOf(options);
+        const { shard, offset, duplicate, ticket } = await this.#pushing((inject) => this.append("/messages", value, inject?.(options) ?? options, at, calling));
         const pushed = { shard, offset, duplicate, id: `${shard}/${offset}` };
         return ticket ? { ...pushed, ticket } : pushed;
     }
     /**
-     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
-     * expires after `timeoutMs`, so that no worker starts after the caller has left.
+     * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, no worker of
+     * the replying group starts the message after `timeoutMs`; other groups still get it.
      *
      * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
-     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+     * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on five connections.
      */
     async call(value, options = {}) {
         checkStrictly("call", options, queueCallNames);
@@ -71,10 +75,7 @@ export class Queue extends Log {
         if (timeoutMs === 0)
             throw new RangeError("call: timeoutMs is 0: to not wait, use push with keepReplyMs");
         const deadline = performance.now() + timeoutMs;
-        // A shorter one could be sent as 0, which means none.
-        const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
-        const pushing = { ...options, ttlMs, keepReplyMs };
-        const { ticket = "" } = await this.#pushWithin(timeoutMs, value, pushing);
+        const { ticket = "" } = await this.#pushWithin(timeoutMs, value, { ...options, keepReplyMs });
         try {
             return replyOf(await this.session.awaiter.wait(this.path, ticket, deadline, signal));
         }
@@ -97,7 +98,7 @@ export class Queue extends Log {
         const timer = after(ms, () => limit.abort());
         const unlisten = onAbort(signal, () => limit.abort(signal?.reason));
         try {
-            return await this.#push(value, { ...options, signal: limit.signal });
+            return await this.#pushCall(ms, value, { ...options, signal: limit.signal });
         }
         catch (error) {
             const late = error instanceof MargayError && error.code === "cancelled" && !signal?.aborted;
@@ -110,6 +111,31 @@ export class Queue extends Log {
             clearTimeout(timer);
             unlisten();
         }
+    }
+    /** Pushes a call whose caller waits for the given time. */
+    async #pushCall(timeoutMs, value, options) {
+        const given = options.ttlMs ?? undefined; // a row may have null
+        if (given !== undefined || timeoutMs === Infinity) {
+            return this.#push(value, { ...options, ttlMs: given });
+        }
+        const ttlMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
+        let { idempotencyKey } = options;
+        if (performance.now() >= (ttlsUntil.get(this.session) ?? 0)) {
+            try {
+                const deadline = { reply_within: duration(ttlMs, "timeoutMs") };
+                return await this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
+            }
+            catch (error) {
+                if (!(error instanceof MargayError) || !("query.reply_within" in error.details))
+                    throw error;
+                if (error.mayHaveHappened && !error.idempotencyKey)
+                    throw error; // by another gateway
+                if (error.mayHaveHappened)
+                    idempotencyKey = error.idempotencyKey;
+                ttlsUntil.set(this.session, performance.now() + oldGatewayForMs);
+            }
+        }
+        return this.#push(value, { ...options, ttlMs, idempotencyKey });
     }
     /**
      * Waits for an outcome, by the `ticket` of a push with `keepReplyMs` or of an error. Without a reply, it
@@ -220,12 +246,12 @@ export class Queue extends Log {
         const { start, update, signal, ...settings } = encodeSettings("createGroup", options, groupNames);
         const accepts = (reply) => Boolean(update) && reply.error().code === "conflict";
         const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-        await this.session.command({ ...create, accepts, signal }).catch(blameMissingFilters);
+        await this.session.command({ ...create, accepts, signal }).catch(blameNewerSettings);
         if (!update)
             return;
         // Update even without a conflict: an interrupted update may have reached only some shards.
         const set = postJson(`${this.#group(group)}/settings`, settings);
-        await this.session.command({ ...set, method: "PUT", signal }).catch(blameMissingFilters);
+        await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
     }
     #group(name) {
         return `${this.path}/groups/${segment(name)}`;
@@ -237,6 +263,18 @@ export class Queue extends Log {
         const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
         const { in_flight, ...rest } = reply.json();
         return { ...rest, inFlight: in_flight };
+    }
+    /** Counts the messages that no group has selected. It needs the grant `consume` or `manage`. */
+    async unmatched(options) {
+        const signal = signalOf("unmatched", options);
+        const [, , , tenant, , namespace, , name] = this.path.split("/");
+        const log = decodeURIComponent(`${tenant}/${namespace}/${name}`);
+        const query = [
+            ["usage", "true"],
+            ["log", log],
+        ];
+        const reply = await this.session.send({ method: "GET", path: "/v1/logs", query, signal });
+        return unmatchedOf(log, reply.json());
     }
     /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
     async pause(group, options) {
@@ -276,8 +314,8 @@ export class Queue extends Log {
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
      * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
-     * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
-     * Delivery is at least once.
+     * `Postpone`, `Reject` and `ErrorReply`. Claims are extended meanwhile, unless the handler blocks the
+     * event loop. Delivery is at least once.
      */
     worker(group, handler, options = {}) {
         const span = this.#tracing?.processing.bind(this.#tracing, group);

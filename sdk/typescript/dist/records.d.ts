@@ -10,7 +10,6 @@ export declare function toBytes(data: Data): Uint8Array<ArrayBuffer>;
 export declare function toData(value: Value): Data;
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export declare const wellFormed: (text: string) => string;
-export declare function toBase64(bytes: Uint8Array): string;
 export interface RecordOptions {
     /** Selects the shard. Records with one key keep their order. */
     key?: Data;
@@ -121,6 +120,7 @@ export interface StoredMessage extends StoredRecord {
     attempt: number;
     receipt: string;
     dedup_id?: string;
+    start_within_ms?: number;
 }
 /** A delivery of a queue's message. */
 export declare class Message extends StreamRecord {

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import { fromBase64, toBase64 } from "./base64.js";
 import { duration, MargayError } from "./errors.js";
 import { checkOptions } from "./options.js";
 const encoder = new TextEncoder();
@@ -35,14 +36,6 @@ export function toData(value) {
 }
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
-export function toBase64(bytes) {
-    const chunk = 8192; // arguments of one call
-    let text = "";
-    for (let at = 0; at < bytes.length; at += chunk) {
-        text += String.fromCharCode(...bytes.subarray(at, at + chunk));
-    }
-    return btoa(text);
-}
 function encode(data) {
     if (typeof data === "string")
         return [wellFormed(data), "text"];
@@ -51,9 +44,7 @@ function encode(data) {
 function decode(text, encoding) {
     if (typeof text !== "string")
         return text ?? new Uint8Array();
-    if (encoding !== "base64")
-        return encoder.encode(text);
-    return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
+    return encoding === "base64" ? fromBase64(text) : encoder.encode(text);
 }
 function decodeText(text, encoding) {
     return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));

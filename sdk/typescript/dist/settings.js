@@ -30,6 +30,7 @@ export const logNames = {
     tiered: true,
     localMaxAgeMs: true,
     localMaxBytes: true,
+    unmatched: true,
 };
 export const groupNames = {
     signal: true,
@@ -44,6 +45,7 @@ export const groupNames = {
     deadLetterExpired: true,
     maxDeadLetters: true,
     filter: true,
+    deleteAfterMs: true,
 };
 const filterLists = ["keys", "prefixes", "patterns"];
 // JSON would turn a Set, a Map or a RegExp into {}, which selects every message.

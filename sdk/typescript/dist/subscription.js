@@ -122,8 +122,12 @@ export class Subscription {
         if (!chunk?.value) {
             throw new MargayError("unavailable", "the gateway ended the response", { retryable: true });
         }
-        const text = connection.partial + connection.decoder.decode(chunk.value, { stream: true });
-        connection.events = text.split("\n\n");
+        const text = connection.decoder.decode(chunk.value, { stream: true });
+        connection.partial += text;
+        // A large value has many chunks, and searching all of them each time would take quadratic time.
+        if (!text.includes("\n"))
+            return;
+        connection.events = connection.partial.split("\n\n");
         connection.partial = connection.events.pop() ?? "";
         connection.events.reverse();
     }

@@ -7,7 +7,7 @@ export interface WorkerOptions {
     concurrency?: number;
     /**
      * Creates a missing group. By default that is an error, because the name may be misspelt. The new
-     * group has no filter; for one with a filter, first call `Queue.createGroup`.
+     * group is permanent and has no filter; for any other, first call `Queue.createGroup`.
      */
     createGroup?: boolean;
     /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */

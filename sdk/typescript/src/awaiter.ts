@@ -5,6 +5,9 @@
 // A poll names its tickets when it starts, so a later caller needs another. Once a queue has maxLongPolls,
 // one short poll at a time serves all further callers. No poll starts meanwhile, so that the tickets of
 // those that return are merged into one.
+//
+// A call expires just after its caller has left, so its outcome would have its last error too late. Shortly
+// before, a probe asks for that error. Probes run one at a time.
 
 import { inBrowser } from "./browser.js";
 import type { CallOutcome } from "./calls.js";
@@ -16,11 +19,14 @@ const maxTickets = 10_000; // the gateway's limit for a poll
 const maxLongPolls = inBrowser ? 1 : 3; // a browser has six connections over HTTP/1.1
 const longWaitMs = 10_000;
 const shortWaitMs = 50;
+const maxProbeLeadMs = 500;
 
 /** Ends one caller's wait. */
 interface Waiter {
   resolve(outcome: CallOutcome): void;
   reject(error: unknown): void;
+  /** The error of the call's last failed attempt, if a probe has found one. */
+  reason?: string;
 }
 
 /** The callers that wait with one queue and credential. It ends with the last of them. */
@@ -31,6 +37,7 @@ class Polls {
   #long = 0;
   #short = false;
   #scheduled = false;
+  #probes = Promise.resolve();
 
   constructor(
     private readonly session: Session,
@@ -61,6 +68,27 @@ class Polls {
     if (this.#waiters.size > 0) return;
     this.#ended.abort(); // a poll must not keep the process alive
     this.onEnd();
+  }
+
+  probe(ticket: string) {
+    // The polls report any failure, and any outcome.
+    this.#probes = this.#probes.then(() => this.#probe(ticket)).catch(() => {});
+  }
+
+  async #probe(ticket: string) {
+    if (!this.#waiters.has(ticket)) return;
+    const reply = await this.session.send({
+      method: "GET",
+      path: `${this.log}/reply`,
+      query: [["ticket", ticket]],
+      retryForMs: 0,
+      token: this.token,
+      bounded: true,
+      signal: this.#ended.signal,
+    });
+    const outcome = reply.json<CallOutcome>();
+    if (outcome.state !== "pending" && outcome.state !== "expired") return;
+    for (const waiter of this.#waiters.get(ticket) ?? []) waiter.reason = outcome.reason;
   }
 
   #advance() {
@@ -146,7 +174,7 @@ export class Awaiter {
     this.#polls.set(key, polls);
     return new Promise<CallOutcome>((resolve, reject) => {
       const leave = () => {
-        clearTimeout(timer);
+        for (const timer of timers) clearTimeout(timer);
         unlisten();
         polls.remove(ticket, waiter);
       };
@@ -160,9 +188,11 @@ export class Awaiter {
           reject(error);
         },
       };
-      const expire = () => waiter.resolve({ ticket, state: "pending" });
-      const timer =
-        deadline < Infinity ? after(Math.max(deadline - performance.now(), 0), expire) : undefined;
+      const expire = () => waiter.resolve({ ticket, state: "pending", reason: waiter.reason });
+      const leftMs = Math.max(deadline - performance.now(), 0);
+      const probeMs = leftMs - Math.min(leftMs / 8, maxProbeLeadMs);
+      const timers =
+        leftMs < Infinity ? [after(probeMs, () => polls.probe(ticket)), after(leftMs, expire)] : [];
       const unlisten = onAbort(signal, () => waiter.reject(cancelled(signal)));
       polls.add(ticket, waiter);
     });

@@ -26,7 +26,7 @@ export interface ReplyOptions extends CallOptions {
 }
 
 /** The parameters that make messages calls. */
-export type Calling = Record<"keep_reply" | "reply_from", string | undefined>;
+export type Calling = Partial<Record<"keep_reply" | "reply_from" | "reply_within", string>>;
 
 export function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined {
   if (keepReplyMs === undefined) return undefined;
@@ -50,10 +50,12 @@ export function checkTicket(ticket: unknown): asserts ticket is string {
   throw new TypeError(`ticket ${ticket}: want the ticket of a call's push or of a CallError`);
 }
 
+type StoredError = { type: string; message: string };
+
 /** The gateway's form of an outcome. */
 export type CallOutcome =
   | StoredReply
-  | { ticket: string; state: CallState; reason?: string }
+  | { ticket: string; state: CallState; reason?: string; error_reply?: StoredError }
   | { ticket: string; state?: undefined; error: Problem };
 
 const phrases: Partial<Record<CallState, string>> = {
@@ -69,8 +71,13 @@ const isReply = (outcome: CallOutcome): outcome is StoredReply =>
 export function replyOf(outcome: CallOutcome): CallReply {
   if (isReply(outcome)) return new CallReply(outcome);
   if (outcome.state === undefined) throw fromProblem(outcome.error);
-  const { ticket, state, reason = "" } = outcome;
-  const code = state === "pending" || state === "expired" ? "timeout" : "conflict";
-  const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${reason && ": "}${reason}`;
-  throw new CallError(code, message, ticket, state, reason);
+  const { ticket, state, reason = "", error_reply: error } = outcome;
+  if (error) {
+    const message = `call ${ticket} failed: ${reason}`;
+    throw new CallError("conflict", message, ticket, "error", error.message, error.type);
+  }
+  const late = state === "pending" || state === "expired";
+  const why = reason && (late ? "; its last attempt failed: " : ": ") + reason;
+  const message = `call ${ticket} ${phrases[state] ?? `was ${state}`}${why}`;
+  throw new CallError(late ? "timeout" : "conflict", message, ticket, state, reason);
 }

@@ -24,8 +24,12 @@ export class MargayError extends Error {
   }
 }
 
-/** Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. */
-export type CallState = "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+/**
+ * Why a call has no reply. All but "pending" are final. A "failed" call has used its last attempt. With
+ * "error", the worker has thrown an {@link ErrorReply}.
+ */
+export type CallState =
+  "pending" | "error" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
 
 /** A call is stored, and has no reply. If it is pending, pass its ticket to `Queue.reply` to wait again. */
 export class CallError extends MargayError {
@@ -37,8 +41,10 @@ export class CallError extends MargayError {
     message: string,
     readonly ticket: string,
     readonly state: CallState,
-    /** Why there is no reply, such as the worker's last error. It may be empty. */
+    /** An error reply's message, or else why there is no reply, such as the last attempt's error. */
     readonly reason = "",
+    /** An error reply's type, or "" in any other state. */
+    readonly errorType = "",
   ) {
     super(code, message, { mayHaveHappened: state === "pending" });
     this.id = ticket.replace(/@.*/, "");
@@ -100,6 +106,26 @@ export class Postpone extends Error {
 /** Throw it in a handler to make the message a dead letter at once, with the given reason. */
 export class Reject extends Error {
   override readonly name = "Reject";
+}
+
+/**
+ * Throw it in a handler to end a call with an error, without a retry or a dead letter. The caller gets a
+ * {@link CallError} with the state "error". If no caller awaits this group's reply, the message becomes a
+ * dead letter, so that the failure is seen. The first 4 KiB of the message are kept.
+ */
+export class ErrorReply extends Error {
+  override readonly name = "ErrorReply";
+
+  constructor(
+    /**
+     * What callers distinguish errors by, such as "not_found". It has at most 128 bytes and no control
+     * characters; otherwise the message is rejected.
+     */
+    readonly type: string,
+    message = "",
+  ) {
+    super(message);
+  }
 }
 
 const maxDurationMs = 9e12; // the gateway's limit, about 285 years

@@ -48,12 +48,21 @@ export function orUnsupported(
   return recode(error, "unsupported", `${reply.gateway} lacks the feature "${needs}"; upgrade it`);
 }
 
-/** Rethrows a refusal of a group's settings. The control plane decides, so features do not tell. */
-export function blameMissingFilters(error: unknown): never {
+const newerSettings = {
+  filter: "a group's filter",
+  delete_after: "temporary groups",
+  unmatched: "the setting unmatched",
+};
+
+/** Rethrows a refusal of settings. The control plane decides, so features do not tell. */
+export function blameNewerSettings(error: unknown): never {
   if (!(error instanceof MargayError)) throw error;
   const { details } = error;
-  if ((details["settings.filter"] ?? details.filter) !== "unexpected property") throw error;
-  throw recode(error, "unsupported", "the server is too old for a group's filter; upgrade it");
+  for (const [name, what] of Object.entries(newerSettings)) {
+    if ((details[`settings.${name}`] ?? details[name]) !== "unexpected property") continue;
+    throw recode(error, "unsupported", `the server is too old for ${what}; upgrade it`);
+  }
+  throw error;
 }
 
 export class Features {

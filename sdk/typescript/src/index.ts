@@ -4,13 +4,22 @@ export type { Cache, PutOptions, WatchOptions } from "./cache.js";
 export type { KeepReplyOptions, ReplyOptions } from "./calls.js";
 export { Client } from "./client.js";
 export type { CallState } from "./errors.js";
-export { CallError, ConfigError, MargayError, Postpone, Reject, Retry } from "./errors.js";
+export {
+  CallError,
+  ConfigError,
+  ErrorReply,
+  MargayError,
+  Postpone,
+  Reject,
+  Retry,
+} from "./errors.js";
 export type {
   CancelOptions,
   DeadLetterSelection,
   Depth,
   MessageState,
   RescheduleOptions,
+  Unmatched,
 } from "./jobs.js";
 export type { Selector, WriteOptions } from "./log.js";
 export type { BatchOptions, Queue, QueueCallOptions } from "./queue.js";

@@ -34,6 +34,34 @@ export interface Depth {
   paused: boolean;
 }
 
+/** A queue's messages that no group has selected. */
+export interface Unmatched {
+  /** Those that wait for a group that selects them. */
+  kept: number;
+  /** Those that the setting `unmatched: "drop"` has ever dropped. */
+  dropped: number;
+  /** False while a broker is still counting, or if one has not reported. */
+  exact: boolean;
+}
+
+/** The control plane's list of the logs that have one name. */
+export interface UsageList {
+  items: {
+    usage?: { state: string; unmatched?: number; dropped?: number; unmatched_is_estimate?: true };
+  }[];
+}
+
+export function unmatchedOf(name: string, { items: [log] }: UsageList): Unmatched {
+  const what = `count the messages of ${name}`;
+  if (!log) throw new MargayError("not_found", `${what}: no such queue`);
+  const { usage } = log;
+  if (!usage) {
+    throw new MargayError("permission_denied", `${what}: the credential may not read them all`);
+  }
+  const exact = usage.state === "current" && !usage.unmatched_is_estimate;
+  return { kept: usage.unmatched ?? 0, dropped: usage.dropped ?? 0, exact };
+}
+
 export interface CancelOptions extends CallOptions {
   /** Changes the message only for this group. The default is every group. */
   group?: string;

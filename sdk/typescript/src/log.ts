@@ -3,6 +3,7 @@
 import { type Calling, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
+import { blameNewerSettings } from "./features.js";
 import { checkOptions, type Names, realSignal } from "./options.js";
 import {
   type Ack,
@@ -15,6 +16,7 @@ import {
   toData,
   type Value,
 } from "./records.js";
+import { concatenate } from "./reply.js";
 import { type Call, type Query, type Session, segment } from "./session.js";
 import {
   encodeSettings,
@@ -102,8 +104,10 @@ export class Log {
   async create(settings: object = {}) {
     const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
     const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
-    if (update) await this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" });
-    else await this.session.send(call);
+    const sending = update
+      ? this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" })
+      : this.session.send(call);
+    await sending.catch(blameNewerSettings);
   }
 
   /** Replaces only the version that it has read, so that a late attempt undoes no later change. */
@@ -140,7 +144,7 @@ export class Log {
       if (name.includes(":")) {
         throw new TypeError(`header "${name}": only a batch can have a name with a colon`);
       }
-      query.push(["header", Uint8Array.from([...toBytes(`${name}:`), ...toBytes(data)])]);
+      query.push(["header", concatenate([toBytes(`${name}:`), toBytes(data)])]);
     }
     // A character takes at most three bytes, so short text can share a request without being encoded.
     const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;

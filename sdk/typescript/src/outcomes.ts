@@ -2,43 +2,62 @@
 
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
 
-import { duration, Postpone, Reject, Retry } from "./errors.js";
-import { toBase64, toBytes, toData, type Value, wellFormed } from "./records.js";
+import { toBase64 } from "./base64.js";
+import { duration, ErrorReply, Postpone, Reject, Retry } from "./errors.js";
+import { toBytes, toData, type Value, wellFormed } from "./records.js";
 import type { Reply } from "./reply.js";
 
 const maxReplyBytes = 1 << 20;
+const maxErrorTypeBytes = 128;
+const maxErrorMessage = 4096; // the broker keeps that many bytes
+const maxReason = 256; // the broker keeps no more, and a batch must fit in a request
 const maxRepliesLength = 4 << 20; // characters of the replies in a request; half of the gateway's limit
 
 export interface Outcome {
-  action: "ack" | "reply" | "nack" | "reject" | "release" | "postpone" | "extend";
+  action: "ack" | "reply" | "error" | "nack" | "reject" | "release" | "postpone" | "extend";
   delay?: string;
   reason?: string;
   value?: string;
   encoding?: "base64";
+  type?: string;
+  message?: string;
 }
 
 export type Item = Outcome & { receipt: string };
 
+/** A settlement that is not confirmed yet. */
 export interface Result {
   gateway: string;
   item: Item;
+  /** When its claim has ended for certain, by `performance.now`. */
+  until: number;
 }
+
+/** Returns a result with another outcome. */
+export const instead = (result: Result, outcome: Outcome): Result => ({
+  ...result,
+  item: { receipt: result.item.receipt, ...outcome },
+});
 
 export const isPostponement = (item?: Item) => item?.action === "postpone";
 
 export const isReply = (item?: Item) => item?.action === "reply";
 
-/** An old gateway refuses a whole batch for one postponement or reply, so those are sent apart. */
+export const isErrorReply = (item?: Item) => item?.action === "error";
+
+/** An old gateway refuses a whole batch for one action that it lacks, so those are sent apart. */
 export const shareRequest = (a: Result, b: Result) =>
   a.gateway === b.gateway &&
   isPostponement(a.item) === isPostponement(b.item) &&
-  isReply(a.item) === isReply(b.item);
+  isReply(a.item) === isReply(b.item) &&
+  isErrorReply(a.item) === isErrorReply(b.item);
 
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
 export function fitting(results: Result[], most: number): number {
   let length = 0;
   const end = results.findIndex(({ item }, count) => {
     length += item.value?.length ?? 0;
+    length += 6 * (item.message?.length ?? 0); // JSON's longest escape
     return count === most || length > maxRepliesLength;
   });
   return end < 0 ? results.length : end;
@@ -54,18 +73,36 @@ export function replyWith(result: unknown): Outcome {
   return { action: "reply", value: toBase64(bytes), encoding: "base64" };
 }
 
+/** Returns the settlement that takes an error reply's text to a caller by an old gateway. */
+export function rejectionOf({ type = "", message }: Pick<Outcome, "type" | "message">): Outcome {
+  const reason = message ? `${type}: ${message}` : type;
+  return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
+}
+
+function errorReplyOf(error: ErrorReply): Outcome {
+  const type = String(error.type ?? "") || "error";
+  const message = wellFormed(String(error.message).slice(0, maxErrorMessage));
+  if (!/[\p{Cc}\p{Surrogate}]/u.test(type) && toBytes(type).length <= maxErrorTypeBytes) {
+    return { action: "error", type, message };
+  }
+  // The gateway would refuse a whole batch for it, and a retry would not repair it.
+  const quoted = JSON.stringify(type.slice(0, 40));
+  const fault = `error type ${quoted}: want at most 128 bytes without control characters`;
+  return rejectionOf({ type: fault, message });
+}
+
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure: unknown): Outcome {
   const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
   try {
     if (failure instanceof Postpone)
       return { action: "postpone", delay: duration(failure.delayMs) };
+    if (failure instanceof ErrorReply) return errorReplyOf(failure);
     if (failure instanceof Reject) outcome.action = "reject";
     if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
     if (failure instanceof Error || typeof failure !== "object") {
       const text = String(isDeliberate(failure) ? failure.message : failure);
-      // The broker keeps no more of a reason, and a batch must fit in a request.
-      outcome.reason = wellFormed(text.slice(0, 256));
+      outcome.reason = wellFormed(text.slice(0, maxReason));
     }
   } catch {
     // The attempt has failed all the same.
@@ -73,9 +110,9 @@ export function outcomeOf(failure: unknown): Outcome {
   return outcome;
 }
 
-export function isDeliberate(failure: unknown): failure is Retry | Postpone | Reject {
+export function isDeliberate(failure: unknown): failure is Error {
   try {
-    return failure instanceof Retry || failure instanceof Postpone || failure instanceof Reject;
+    return [Retry, Postpone, Reject, ErrorReply].some((kind) => failure instanceof kind);
   } catch {
     return false; // a revoked proxy
   }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import {
+  type Calling,
   type CallOutcome,
   callingOf,
   checkTicket,
@@ -11,8 +12,8 @@ import {
   type ReplyOptions,
   replyOf,
 } from "./calls.js";
-import { CallError, MargayError } from "./errors.js";
-import { blameMissingFilters } from "./features.js";
+import { CallError, duration, MargayError } from "./errors.js";
+import { blameNewerSettings } from "./features.js";
 import {
   type CancelOptions,
   checkedId,
@@ -23,6 +24,9 @@ import {
   pushedBatch,
   type RescheduleOptions,
   rescheduleQuery,
+  type Unmatched,
+  type UsageList,
+  unmatchedOf,
 } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, type WriteOptions, writeNames } from "./log.js";
 import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
@@ -71,6 +75,10 @@ type PushOptions = (RecordOptions | NewRecord<Value>) &
   ({ keepReplyMs?: undefined } | KeepReplyOptions);
 
 export type QueueCallOptions = RecordOptions & WriteOptions & KeepReplyOptions & ReplyOptions;
+
+/** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
+const ttlsUntil = new WeakMap<Session, number>();
+const oldGatewayForMs = 60_000;
 
 const warnedOfAt = new WeakSet<Session>();
 
@@ -124,20 +132,21 @@ export class Queue extends Log {
     return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
   }
 
-  async #push(value: Value, options: PushOptions, at?: string): Promise<Pushed> {
+  async #push(value: Value, options: PushOptions, at?: string, more?: Calling): Promise<Pushed> {
+    const calling = more ? { ...callingOf(options), ...more } : callingOf(options);
     const { shard, offset, duplicate, ticket } = await this.#pushing((inject) =>
-      this.append("/messages", value, inject?.(options) ?? options, at, callingOf(options)),
+      this.append("/messages", value, inject?.(options) ?? options, at, calling),
     );
     const pushed = { shard, offset, duplicate, id: `${shard}/${offset}` };
     return ticket ? { ...pushed, ticket } : pushed;
   }
 
   /**
-   * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, the message
-   * expires after `timeoutMs`, so that no worker starts after the caller has left.
+   * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, no worker of
+   * the replying group starts the message after `timeoutMs`; other groups still get it.
    *
    * Once the message is stored, a failure is a {@link CallError}. If no group would receive it, the error
-   * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on four connections.
+   * is "not_found", with "group" in its `details`. Any number of calls to a queue wait on five connections.
    */
   async call(value: Value, options: QueueCallOptions = {}): Promise<CallReply> {
     checkStrictly("call", options, queueCallNames);
@@ -147,10 +156,7 @@ export class Queue extends Log {
     if (timeoutMs === 0)
       throw new RangeError("call: timeoutMs is 0: to not wait, use push with keepReplyMs");
     const deadline = performance.now() + timeoutMs;
-    // A shorter one could be sent as 0, which means none.
-    const ttlMs = options.ttlMs ?? (timeoutMs < Infinity ? Math.max(timeoutMs, 1) : undefined);
-    const pushing = { ...options, ttlMs, keepReplyMs };
-    const { ticket = "" } = await this.#pushWithin(timeoutMs, value, pushing);
+    const { ticket = "" } = await this.#pushWithin(timeoutMs, value, { ...options, keepReplyMs });
     try {
       return replyOf(await this.session.awaiter.wait(this.path, ticket, deadline, signal));
     } catch (error) {
@@ -171,7 +177,7 @@ export class Queue extends Log {
     const timer = after(ms, () => limit.abort());
     const unlisten = onAbort(signal, () => limit.abort(signal?.reason));
     try {
-      return await this.#push(value, { ...options, signal: limit.signal });
+      return await this.#pushCall(ms, value, { ...options, signal: limit.signal });
     } catch (error) {
       const late = error instanceof MargayError && error.code === "cancelled" && !signal?.aborted;
       if (!late) throw error;
@@ -181,6 +187,29 @@ export class Queue extends Log {
       clearTimeout(timer);
       unlisten();
     }
+  }
+
+  /** Pushes a call whose caller waits for the given time. */
+  async #pushCall(timeoutMs: number, value: Value, options: QueueCallOptions): Promise<Pushed> {
+    const given = options.ttlMs ?? undefined; // a row may have null
+    if (given !== undefined || timeoutMs === Infinity) {
+      return this.#push(value, { ...options, ttlMs: given });
+    }
+    const ttlMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
+    let { idempotencyKey } = options;
+    if (performance.now() >= (ttlsUntil.get(this.session) ?? 0)) {
+      try {
+        const deadline = { reply_within: duration(ttlMs, "timeoutMs") };
+        return await this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
+      } catch (error) {
+        if (!(error instanceof MargayError) || !("query.reply_within" in error.details))
+          throw error;
+        if (error.mayHaveHappened && !error.idempotencyKey) throw error; // by another gateway
+        if (error.mayHaveHappened) idempotencyKey = error.idempotencyKey;
+        ttlsUntil.set(this.session, performance.now() + oldGatewayForMs);
+      }
+    }
+    return this.#push(value, { ...options, ttlMs, idempotencyKey });
   }
 
   /**
@@ -310,7 +339,7 @@ export class Queue extends Log {
   /**
    * Makes sure that a group exists. Without `update`, a given setting that an existing group does not
    * have is a "conflict". A queue keeps each message until every group whose filter selects it has
-   * settled it. It also keeps the messages that no group selects.
+   * settled it. Its setting `unmatched` decides on the messages that no group selects.
    */
   createGroup<S extends Settings>(group: string, options: Untyped<S>): Promise<void>;
   createGroup(
@@ -325,11 +354,11 @@ export class Queue extends Log {
     );
     const accepts = (reply: Reply) => Boolean(update) && reply.error().code === "conflict";
     const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-    await this.session.command({ ...create, accepts, signal }).catch(blameMissingFilters);
+    await this.session.command({ ...create, accepts, signal }).catch(blameNewerSettings);
     if (!update) return;
     // Update even without a conflict: an interrupted update may have reached only some shards.
     const set = postJson(`${this.#group(group)}/settings`, settings);
-    await this.session.command({ ...set, method: "PUT", signal }).catch(blameMissingFilters);
+    await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
   }
 
   #group(name: string) {
@@ -343,6 +372,19 @@ export class Queue extends Log {
     const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
     const { in_flight, ...rest } = reply.json<Omit<Depth, "inFlight"> & { in_flight: number }>();
     return { ...rest, inFlight: in_flight };
+  }
+
+  /** Counts the messages that no group has selected. It needs the grant `consume` or `manage`. */
+  async unmatched(options?: CallOptions): Promise<Unmatched> {
+    const signal = signalOf("unmatched", options);
+    const [, , , tenant, , namespace, , name] = this.path.split("/");
+    const log = decodeURIComponent(`${tenant}/${namespace}/${name}`);
+    const query: Query = [
+      ["usage", "true"],
+      ["log", log],
+    ];
+    const reply = await this.session.send({ method: "GET", path: "/v1/logs", query, signal });
+    return unmatchedOf(log, reply.json<UsageList>());
   }
 
   /** Stops the group's deliveries until {@link resume}. Messages that workers hold are finished. */
@@ -389,8 +431,8 @@ export class Queue extends Log {
   /**
    * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
    * is acked. If it throws, the message is redelivered after the group's backoff; see also `Retry`,
-   * `Postpone` and `Reject`. Claims are extended meanwhile, unless the handler blocks the event loop.
-   * Delivery is at least once.
+   * `Postpone`, `Reject` and `ErrorReply`. Claims are extended meanwhile, unless the handler blocks the
+   * event loop. Delivery is at least once.
    */
   worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
     const span = this.#tracing?.processing.bind(this.#tracing, group);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { fromBase64, toBase64 } from "./base64.js";
 import { duration, MargayError } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 
@@ -46,15 +47,6 @@ export function toData(value: Value): Data {
 /** Replaces halves of surrogate pairs, as TextEncoder does. */
 export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
 
-export function toBase64(bytes: Uint8Array): string {
-  const chunk = 8192; // arguments of one call
-  let text = "";
-  for (let at = 0; at < bytes.length; at += chunk) {
-    text += String.fromCharCode(...bytes.subarray(at, at + chunk));
-  }
-  return btoa(text);
-}
-
 function encode(data: Data): [text: string, encoding: string] {
   if (typeof data === "string") return [wellFormed(data), "text"];
   return [toBase64(toBytes(data)), "base64"];
@@ -62,8 +54,7 @@ function encode(data: Data): [text: string, encoding: string] {
 
 function decode(text: Stored["value"], encoding: string | undefined): Uint8Array {
   if (typeof text !== "string") return text ?? new Uint8Array();
-  if (encoding !== "base64") return encoder.encode(text);
-  return Uint8Array.from(atob(text), (char) => char.charCodeAt(0));
+  return encoding === "base64" ? fromBase64(text) : encoder.encode(text);
 }
 
 function decodeText(text: Stored["value"], encoding: string | undefined): string {
@@ -271,6 +262,7 @@ export interface StoredMessage extends StoredRecord {
   attempt: number;
   receipt: string;
   dedup_id?: string;
+  start_within_ms?: number;
 }
 
 /** A delivery of a queue's message. */

@@ -43,6 +43,8 @@ export interface LogSettings extends CallOptions {
   tiered?: boolean;
   localMaxAgeMs?: number;
   localMaxBytes?: number;
+  /** What a queue does with a new message that no group selects. The default is "keep". */
+  unmatched?: OneOf<"keep" | "refuse" | "drop">;
 }
 
 /**
@@ -65,7 +67,8 @@ export interface GroupSettings extends CallOptions {
   start?: string;
   /**
    * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
-   * group keeps its position, and stays paused if it is. It also keeps its filter, unless one is given.
+   * group keeps its position, and stays paused if it is. It also keeps its filter and its
+   * `deleteAfterMs`, unless they are given.
    */
   update?: boolean;
   /** The time to settle a message or extend its claim. The default is 30 s. */
@@ -90,6 +93,12 @@ export interface GroupSettings extends CallOptions {
    * group's position on.
    */
   filter?: KeyFilter;
+  /**
+   * Makes the group temporary: it is deleted after this time without a worker, from 1 s to 365 days. If
+   * it is omitted, a new group is permanent, and an existing one keeps its setting. With `update`, 0 makes
+   * the group permanent.
+   */
+  deleteAfterMs?: number;
 }
 
 /** Editors offer the listed values. A variable of type string is accepted too. */
@@ -127,6 +136,7 @@ export const logNames: Names<LogSettings> = {
   tiered: true,
   localMaxAgeMs: true,
   localMaxBytes: true,
+  unmatched: true,
 };
 
 export const groupNames: Names<GroupSettings> = {
@@ -142,6 +152,7 @@ export const groupNames: Names<GroupSettings> = {
   deadLetterExpired: true,
   maxDeadLetters: true,
   filter: true,
+  deleteAfterMs: true,
 };
 
 const filterLists: string[] = ["keys", "prefixes", "patterns"] satisfies (keyof KeyFilter)[];

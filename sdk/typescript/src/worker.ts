@@ -2,20 +2,25 @@
 
 import { backoffMs } from "./attempts.js";
 import { MargayError } from "./errors.js";
+import { KeepAlive } from "./keep-alive.js";
 import { checkMs, checkOptions, type Names, signalOf } from "./options.js";
 import {
   failedItems,
   fitting,
   type Item,
+  instead,
   isDeliberate,
+  isErrorReply,
   isPostponement,
   isReply,
   type Outcome,
   outcomeOf,
   type Result,
+  rejectionOf,
   replyWith,
   shareRequest,
 } from "./outcomes.js";
+import { randomHex } from "./producers.js";
 import { Rate } from "./rate.js";
 import { Message, type StoredMessage, toBytes } from "./records.js";
 import type { Reply } from "./reply.js";
@@ -30,12 +35,14 @@ const defaultGraceMs = 30_000;
 const prefetchMs = 250; // of work that is fetched ahead, at the recent pace
 const maxIdleMs = 1000; // that a message waits for a handler before other workers get it
 const settleLingerMs = 50; // that results wait for a settlement in flight
-const settleForMs = 10_000; // of retries; after that the messages are redelivered
+// How long a failed settlement is retried. Unless the worker is stopping, it is then sent again for as
+// long as its claims can last, because an expiry would cost each message an attempt.
+const settleForMs = 10_000;
 const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
 const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
-const newerParameters = ["busy", "worker"];
+const newerParameters = ["busy", "worker", "concurrency", "retry_key", "retry"];
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -47,7 +54,7 @@ export interface WorkerOptions {
   concurrency?: number;
   /**
    * Creates a missing group. By default that is an error, because the name may be misspelt. The new
-   * group has no filter; for one with a filter, first call `Queue.createGroup`.
+   * group is permanent and has no filter; for any other, first call `Queue.createGroup`.
    */
   createGroup?: boolean;
   /** The most handlers that this worker starts per second, evenly spaced. The default is no limit. */
@@ -105,6 +112,8 @@ interface Claim {
   received: number;
   extendAt: number;
   extendEveryMs: number;
+  /** When the message has expired, or its claim may have, as after a blocked event loop. */
+  startBy: number;
 }
 
 // A suspect, a message that may be crashing its workers, runs alone:
@@ -124,6 +133,7 @@ export class Worker {
   readonly #timeLimitMs: number;
   readonly #replies: boolean;
   readonly #signal?: AbortSignal;
+  readonly #keepAlive: KeepAlive;
   #create: boolean;
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
@@ -136,6 +146,9 @@ export class Worker {
   #pace = 0; // messages finished in about the last prefetchMs
   #backlog = false; // whether the latest receive got all that it asked for
   #failures = 0; // consecutive, of receives
+  // Receives share a key until one succeeds, so the gateway releases what the others got.
+  #retryKey = randomHex();
+  #retries = 0;
   #abandonAt?: number; // set once the worker is stopping
   #error?: unknown; // why the worker stopped by itself
   #running?: Promise<void>;
@@ -155,6 +168,7 @@ export class Worker {
     }
     this.#session = session;
     this.#path = path;
+    this.#keepAlive = new KeepAlive(session, path);
     this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;
     this.#name = options.name ?? processName();
     this.#concurrency = options.concurrency ?? 1;
@@ -243,12 +257,18 @@ export class Worker {
       const wanted = Math.min(this.#wanted(), this.#startable(now));
       if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
       const requests = active.receives + active.settlements + active.extensions;
-      if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
+      if (this.#claims.size + this.#results.length + requests === 0) {
+        if (this.#stopping) break;
+        if (this.#reached(this.#keepAlive.due, now)) {
+          void this.#keepAlive.send().then(() => this.#wake());
+        }
+      }
       starved = this.#backlog && active.receives > 0 && active.handlers === 0;
       const timer = setTimeout(this.#wake, this.#at.wake - now);
       await woken;
       clearTimeout(timer);
     }
+    this.#keepAlive.end();
     if (this.#error) throw this.#error;
   }
 
@@ -260,7 +280,20 @@ export class Worker {
 
   #record(claim: Claim, outcome: Outcome) {
     if (!this.#claims.delete(claim.receipt)) return; // the claim was lost
-    this.#results.push({ gateway: claim.gateway, item: { receipt: claim.receipt, ...outcome } });
+    const { gateway, receipt } = claim;
+    const until = performance.now() + 3 * claim.extendEveryMs;
+    this.#results.push({ gateway, item: { receipt, ...outcome }, until });
+  }
+
+  /** Returns the next message to start, if any. It releases those that are too late. */
+  #take(): Claim | undefined {
+    for (let claim = this.#waiting.shift(); claim; claim = this.#waiting.shift()) {
+      if (!this.#claims.has(claim.receipt)) continue;
+      if (performance.now() < claim.startBy) return claim;
+      this.#record(claim, { action: "release" }); // the broker decides whether it has expired
+      this.#wake();
+    }
+    return undefined;
   }
 
   #release(now: number) {
@@ -281,8 +314,8 @@ export class Worker {
   #startDue(rate: Rate, now: number) {
     while (this.#waiting.length > 0 && this.#active.handlers < this.#concurrency) {
       if (this.#stopping || !this.#reached(rate.nextStart, now)) return;
-      const claim = this.#waiting.shift() as Claim;
-      if (!this.#claims.has(claim.receipt)) continue;
+      const claim = this.#take();
+      if (!claim) return;
       rate.start(now);
       void this.#handle(claim).then(() => this.#wake());
     }
@@ -315,18 +348,26 @@ export class Worker {
       ["create", String(this.#create)],
       ["busy", this.#busy ? "true" : undefined],
       ["worker", this.#name],
+      ["concurrency", this.#concurrency],
+      ["retry_key", this.#retryKey],
     ];
+    const sent = performance.now();
+    const queryOf = () => {
+      const numbered: Query = [...query, ["retry", this.#retries++]];
+      return numbered.filter(([name]) => sent >= (this.#omitUntil.get(name) ?? 0));
+    };
     try {
       const reply = await this.#session.send({
         method: "POST",
         path: `${this.#path}/receive`,
-        query: query.filter(([name]) => performance.now() >= (this.#omitUntil.get(name) ?? 0)),
+        queryOf,
         retryForMs: 1000, // the worker does the later retries, so that a stop need not wait
         bounded: true,
       });
       const list = reply.json<MessageList>();
       this.#backlog = list.items.length === max;
-      this.#hold(list, reply);
+      this.#retryKey = randomHex(); // another receive with that key would release these messages
+      this.#hold(list, reply, sent);
       this.#failures = 0;
       this.#create = false; // a group that is deleted later must stay deleted
     } catch (error) {
@@ -353,7 +394,7 @@ export class Worker {
     void this.stop();
   }
 
-  #hold(list: MessageList, { gateway, began }: Reply) {
+  #hold(list: MessageList, { gateway, began }: Reply, sent: number) {
     const received = performance.now();
     const pauses = { waiting: received + suspectPollMs, delivered: Infinity };
     this.#pausedUntil = list.suspect ? pauses[list.suspect] : 0;
@@ -364,7 +405,10 @@ export class Worker {
       const lost = new AbortController();
       const message = new Message(data, lost);
       const { receipt } = data;
-      const claim = { message, receipt, gateway, lost, received, extendAt, extendEveryMs };
+      // It counts from the request, so no delay of the response can prolong it.
+      const expires = sent + (data.start_within_ms ?? Infinity);
+      const startBy = Math.min(expires, received + 2 * extendEveryMs);
+      const claim = { message, receipt, gateway, lost, received, extendAt, extendEveryMs, startBy };
       this.#claims.set(claim.receipt, claim);
       this.#waiting.push(claim);
     }
@@ -377,9 +421,9 @@ export class Worker {
     this.#active.runners++;
     let yieldAt = performance.now() + yieldEveryMs;
     while (!this.#stopping) {
-      const claim = this.#waiting.shift();
+      const claim = this.#take();
       if (!claim) break;
-      if (this.#claims.has(claim.receipt)) await this.#handle(claim);
+      await this.#handle(claim);
       if (performance.now() >= yieldAt && this.#waiting.length > 0) {
         await sleep(0);
         yieldAt = performance.now() + yieldEveryMs;
@@ -468,44 +512,57 @@ export class Worker {
       const batch = this.#results.splice(0, fitting(this.#results, maxBatch));
       const first = batch[0] as Result;
       this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
-      const items = batch.filter((result) => shareRequest(result, first)).map(({ item }) => item);
-      void this.#settle(first.gateway, items);
+      const shared = batch.filter((result) => shareRequest(result, first));
+      void this.#settle(first.gateway, shared);
     }
   }
 
-  async #settle(gateway: string, items: Item[]) {
+  async #settle(gateway: string, sent: Result[]) {
     this.#active.settlements++;
+    const items = sent.map(({ item }) => item);
     try {
       const failed = await this.#send(gateway, items, settleForMs);
-      const refused = items.filter(
-        (item, i) => isPostponement(item) && failed.get(i) === "unsupported",
+      const refused = sent.filter(
+        ({ item }, i) => isPostponement(item) && failed.get(i) === "unsupported",
       );
-      if (refused.length > 0) this.#releaseRefused(gateway, refused);
+      if (refused.length > 0) this.#releaseRefused(refused);
       const size = failed.size - refused.length;
       if (size > 0) this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
     } catch (error) {
       const malformed = error instanceof MargayError && error.code === "bad_request";
-      if (malformed && isPostponement(items[0])) this.#releaseRefused(gateway, items);
-      else if (malformed && isReply(items[0])) this.#ackRefused(gateway, items);
-      else this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+      if (malformed && isPostponement(items[0])) this.#releaseRefused(sent);
+      else if (malformed && isReply(items[0])) this.#ackRefused(sent);
+      else if (malformed && isErrorReply(items[0])) this.#rejectRefused(sent);
+      else this.#settlementFailed(sent, error);
     }
     this.#active.settlements--;
     this.#wake();
   }
 
+  #settlementFailed(sent: Result[], error: unknown) {
+    this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+    if (!(error instanceof MargayError) || !error.retryable || this.#stopping) return;
+    // A request that is asked for a longer pause fails at once, so its repeats would not pause.
+    if (error.retryAfterMs >= settleForMs / 2) return;
+    this.#results.push(...sent.filter(({ until }) => performance.now() < until));
+  }
+
   /** Releases messages that an old gateway or broker did not postpone, so that no attempt counts. */
-  #releaseRefused(gateway: string, items: Item[]) {
-    this.#session.warn(`releasing ${items.length} messages: the server is too old to postpone`);
-    for (const { receipt } of items)
-      this.#results.push({ gateway, item: { receipt, action: "release" } });
+  #releaseRefused(sent: Result[]) {
+    this.#session.warn(`releasing ${sent.length} messages: the server is too old to postpone`);
+    for (const result of sent) this.#results.push(instead(result, { action: "release" }));
     this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
   }
 
   /** Acks messages whose replies an old gateway has refused. Their work is done, and must not repeat. */
-  #ackRefused(gateway: string, items: Item[]) {
-    this.#session.warn(`acking ${items.length} messages: the gateway is too old for replies`);
-    for (const { receipt } of items)
-      this.#results.push({ gateway, item: { receipt, action: "ack" } });
+  #ackRefused(sent: Result[]) {
+    this.#session.warn(`acking ${sent.length} messages: the gateway is too old for replies`);
+    for (const result of sent) this.#results.push(instead(result, { action: "ack" }));
+  }
+
+  #rejectRefused(sent: Result[]) {
+    this.#session.warn(`rejecting ${sent.length} messages: the gateway is too old for errors`);
+    for (const result of sent) this.#results.push(instead(result, rejectionOf(result.item)));
   }
 
   async #send(gateway: string, items: Item[], retryForMs: number) {

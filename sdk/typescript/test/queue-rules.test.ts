@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Error replies, deadlines, unmatched messages and temporary groups.
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  type CallError,
+  ErrorReply,
+  type GroupSettings,
+  type Handler,
+  type Queue,
+  Retry,
+  type WorkerOptions,
+} from "../src/node.js";
+import { eventually, newName, patienceMs, sharedServer } from "./harness.js";
+
+const server = await sharedServer();
+const client = await server.connect();
+const patient = { timeoutMs: patienceMs };
+
+async function create(settings: GroupSettings = {}, by = client) {
+  const queue = by.queue(newName());
+  await queue.create({ shards: 2 });
+  await queue.createGroup("g", settings);
+  return queue;
+}
+
+function work(t: TestContext, queue: Queue, handler: Handler, options?: WorkerOptions) {
+  const worker = queue.worker("g", handler, options);
+  void worker.run();
+  t.after(() => worker.stop());
+  return worker;
+}
+
+const failure = (call: Promise<unknown>) =>
+  call.then(
+    () => assert.fail("no error"),
+    (error: CallError) => error,
+  );
+
+const replyWithError: Handler = (message) => {
+  throw new ErrorReply(...message.json<[string, string]>());
+};
+
+test("an error reply", async (t) => {
+  const queue = await create();
+  work(t, queue, replyWithError);
+  const want = { state: "error", errorType: "not_found", reason: "no größe" };
+  const { ticket } = await failure(queue.call(["not_found", "no größe"], patient));
+  await assert.rejects(queue.reply(ticket), { ...want, message: /failed: not_found: no größe$/ });
+  const long = { errorType: "error", reason: "ö".repeat(2048) };
+  await assert.rejects(queue.call(["", "ö".repeat(5000)], patient), long);
+  assert.equal((await queue.depth("g")).dead, 0);
+  const invalid = { state: "rejected", errorType: "", reason: /control characters: text$/ };
+  await assert.rejects(queue.call(["a\nb", "text"], patient), invalid);
+});
+
+test("an old gateway gets a TTL and a rejection", async (t) => {
+  const old = await server.connect({
+    url: server.url,
+    fetch: (url, init) => {
+      const unknown = (text: string) =>
+        text.replace('"action":"error"', '"action":"newer"').replace('"reply_within"', '"newer"');
+      if (String(url).includes("reply_within")) {
+        const errors = [{ path: "query.reply_within", message: "unknown query parameter" }];
+        const problem = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
+        const headers = { "Margay-Features": "sequences,calls" };
+        return Promise.resolve(Response.json(problem, { status: 422, headers }));
+      }
+      const body = typeof init?.body === "string" ? unknown(init.body) : init?.body;
+      return fetch(url, { ...init, body });
+    },
+  });
+  const queue = await create({}, old);
+  const { ticket } = await failure(queue.call("unanswered", { timeoutMs: 2000 }));
+  await assert.rejects(queue.reply(ticket, patient), { state: "expired" });
+  work(t, queue, replyWithError);
+  const want = { state: "rejected", reason: "not_found: no image" };
+  await assert.rejects(queue.call(["not_found", "no image"], patient), want);
+});
+
+test("a timeout has the last error", async (t) => {
+  const queue = await create();
+  const { id, ticket } = await queue.push("v", { keepReplyMs: 60_000 });
+  work(t, queue, () => Promise.reject(new Retry(3_600_000, "no disk")));
+  await eventually(async () => (await queue.state("g", id)).attempts);
+  // On a busy machine, the request for that error can take longer than the rest of the wait.
+  await eventually(async () => (await failure(queue.reply(ticket, { timeoutMs: 1000 }))).reason);
+  await assert.rejects(queue.reply(ticket, { timeoutMs: 0 }), /its last attempt failed: no disk$/);
+});
+
+test("a deadline binds only the replying group", async () => {
+  const queue = await create();
+  await queue.createGroup("audit");
+  const { id, ticket } = await failure(queue.call("v", { timeoutMs: 2000, replyFrom: "g" }));
+  await assert.rejects(queue.reply(ticket, patient), { state: "expired" });
+  assert.equal((await queue.state("audit", id)).state, "ready");
+});
+
+test("unmatched messages", async () => {
+  const [strict, lossy] = [client.queue(newName()), client.queue(newName())];
+  await strict.create({ unmatched: "refuse" });
+  await assert.rejects(strict.push("v", { key: "us/1" }), {
+    code: "not_found",
+    message: /us\/1/,
+    mayHaveHappened: false,
+    details: { group: "no group selects the message" },
+  });
+  await lossy.create({ unmatched: "drop" });
+  await lossy.push("v");
+  await eventually(async () => (await lossy.unmatched()).dropped);
+  await eventually(async () => (await lossy.unmatched()).exact);
+  assert.deepEqual(await lossy.unmatched(), { kept: 0, dropped: 1, exact: true });
+  await assert.rejects(client.queue("missing").unmatched(), { code: "not_found" });
+});
+
+test("a worker keeps a temporary group", async (t) => {
+  const queue = await create({ deleteAfterMs: 3000 });
+  await queue.push("job");
+  const worker = work(t, queue, () => {}, { rate: 1 / 3600 });
+  await eventually(async () => (await server.group(queue.name)).acked);
+  await sleep(7000); // it receives nothing meanwhile
+  assert.equal((await queue.depth("g")).ready, 0);
+  await worker.stop();
+  const depthOrCode = () => queue.depth("g").catch(({ code }) => code);
+  await eventually(async () => (await depthOrCode()) === "not_found", 500);
+});
