@@ -111,7 +111,12 @@ type CallError struct {
 	err *Error
 }
 
-func (e *CallError) Error() string { return e.err.Error() }
+func (e *CallError) Error() string {
+	if e.err.Code == code.Conflict { // its remedy concerns conditional writes
+		return e.err.Code.Error() + ": " + e.err.Message
+	}
+	return e.err.Error()
+}
 
 // Unwrap returns the [*Error].
 func (e *CallError) Unwrap() error { return e.err }

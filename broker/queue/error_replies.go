@@ -34,11 +34,11 @@ func (l *Lane) mustRaiseFormat(runs []wire.SettleRun) bool {
 // version cannot rise, the shard stores the errors in an older form.
 func (l *Lane) settleAfterRise(ctx context.Context, s Shard, x *settling) {
 	failures, others := x.part(true), x.part(false)
-	l.addRaising(1)
 	first := others.post(s)
 	l.cfg.ErrorFormat.Go(func() {
-		defer l.addRaising(-1)
 		if awaitsReply(ctx, s, &failures.of) { // the rise is permanent, so a dead letter must not cause it
+			l.addRaising(1)
+			defer l.addRaising(-1)
 			l.cfg.ErrorFormat.Raise(ctx)
 		}
 		a := others.answer(ctx, first)

@@ -65,6 +65,51 @@ func callRules() []mutation {
 			caught: by(sim, "TestCallsSurviveRestarts"),
 		},
 		{
+			name: "call-error-reply-without-a-caller-vanishes",
+			why:  "A failed job would leave neither a reply nor a dead letter.",
+			file: "broker/group/calls_reply.go",
+			old:  "	if awaited {\n",
+			new:  "	if awaited || ok {\n",
+
+			caught: by("broker/shard", "TestErrorReplyWithoutACallerBecomesADeadLetter"),
+		},
+		{
+			name: "call-error-reply-ignores-the-format",
+			why:  "A replica of an earlier release could not read its log.",
+			file: "broker/shard/groups.go",
+			old:  "x.ErrorReplies = q.cfg.hasQueueRules()",
+			new:  "x.ErrorReplies = true",
+
+			caught: by("broker/shard", "TestErrorReplyBelowItsFormatVersionIsARejectionWithoutADeadLetter"),
+		},
+		{
+			name: "call-deadline-binds-every-group",
+			why:  "A group that lags would never see calls that ran.",
+			file: core,
+			old:  "	p.Batch, p.Derived = made, true\n",
+			new:  "	_ = made\n",
+
+			caught: by("broker/shard", "TestDeadlineBindsOnlyTheGroupThatReplies"),
+		},
+		{
+			name: "call-trim-deletes-a-later-outcome",
+			why:  "Q17: the first message that a trim keeps would lose its outcome.",
+			file: "broker/group/calls_shard.go",
+			old:  "		if at < offset {\n",
+			new:  "		if at <= offset {\n",
+
+			caught: by("broker/shard", "TestTrimKeepsTheOutcomesOfLaterMessages"),
+		},
+		{
+			name: "call-failed-trim-deletes-outcomes",
+			why:  "Q17: outcomes would be deleted without a committed decision.",
+			file: "broker/group/calls_shard.go",
+			old:  "func() { t.load(gone) }",
+			new:  "func() {}",
+
+			caught: by("broker/shard", "TestTrimThatIsRolledBackKeepsTheOutcomes"),
+		},
+		{
 			name: "call-outlives-its-dead-letter",
 			why:  "Q18: the caller of a rejected message would wait until its deadline.",
 			file: table,

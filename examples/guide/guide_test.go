@@ -348,6 +348,23 @@ func TestCalls(t *testing.T) {
 	}
 }
 
+func TestErrorReplies(t *testing.T) {
+	ctx, c := start(t, "users")
+	workers, err := c.Queue("users").Consume(ctx, "workers")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	defer workers.Close()
+	serving.Go(func() { _ = serveUsers(ctx, workers, map[string]string{"ada": "ada@example.com"}) })
+	for user, want := range map[string]string{"ada": "ada@example.com", "eve": ""} {
+		if got, err := emailOf(ctx, c, user); err != nil || got != want {
+			t.Errorf("%s: got %q, %v", user, got, err)
+		}
+	}
+}
+
 func TestQueues(t *testing.T) {
 	ctx, c := start(t, "emails", "invoices")
 	if _, err := c.Queue("emails").Push(ctx, client.Record{Key: []byte("ada"), Value: []byte("welcome")}); err != nil {

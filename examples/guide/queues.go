@@ -42,6 +42,25 @@ func serveShouts(ctx context.Context, workers *client.Consumer) error {
 	})
 }
 
+func serveUsers(ctx context.Context, workers *client.Consumer, emails map[string]string) error {
+	return workers.HandleCalls(ctx, 8, func(_ context.Context, m *client.Message) ([]byte, error) {
+		email, ok := emails[string(m.Value)]
+		if !ok {
+			return nil, &client.ErrorReply{Type: "not_found", Message: "no such user"}
+		}
+		return []byte(email), nil
+	})
+}
+
+// emailOf returns an empty address for an unknown user.
+func emailOf(ctx context.Context, c *client.Client, user string) (string, error) {
+	reply, err := c.Queue("users").Call(ctx, client.Record{Value: []byte(user)})
+	if e, ok := errors.AsType[*client.ErrorReply](err); ok && e.Type == "not_found" {
+		return "", nil
+	}
+	return string(reply.Value), err
+}
+
 func shout(ctx context.Context, c *client.Client) ([]byte, error) {
 	reply, err := c.Queue("shouts").Call(ctx, client.Record{Value: []byte("hello")})
 	if err != nil {

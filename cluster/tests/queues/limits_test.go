@@ -77,6 +77,8 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
+	"cluster/tests/queues TestErrorReplyReachesItsCaller":                "MaxErrorMessage",
+	"client TestOldBrokerGetsAnErrorReplyAsARejection":                   "MaxErrorType",
 	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":         "MaxReply MaxKeepReply",
 	"wire/batch TestKeyFilterBounds":                                     "MaxFilterParts MaxFilterBytes",
 	"gateway/internal/httpapi TestMalformedCallsAndRepliesChangeNothing": "maxAwaitedTickets",
