@@ -186,15 +186,15 @@ func (t *calls) anyWithin(offsets span) (found bool) {
 	return found
 }
 
-// bind gives a message the expiry of its call, and returns that (us). It returns 0 unless the call expires
-// and awaits this group's reply.
-func (t *calls) bind(g *Group, it *item) int64 {
+// bind gives a message the expiry of its call, if that has one and awaits this group's reply. It reports
+// whether it did.
+func (t *calls) bind(g *Group, it *item) bool {
 	c, ok := tree(&t.pending).Get(it.offset)
 	if !ok || c.Group != g.id || c.Expires == 0 {
-		return 0
+		return false
 	}
 	it.expires, it.appended = c.Expires, c.AppendTime
-	return c.Expires
+	return true
 }
 
 // after returns the offset after a group's last pending call, or 0.

@@ -172,7 +172,7 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	if g.work.backlog.stale(it) {
 		return out
 	}
-	deadline := g.env.calls.bind(g, it)
+	ofCall := g.env.calls.bind(g, it)
 	if it.expires != 0 && it.expires <= g.env.asOf {
 		g.env.expired = append(g.env.expired, expiredMessage{g, *it})
 		return out
@@ -182,7 +182,7 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 		return out
 	}
 	h := g.work.claims.add(c, it, g.env.asOf)
-	h.Sequence, h.Deadline = g.env.log.placeOf(it.offset), deadline
+	h.Sequence, h.OfCall = g.env.log.placeOf(it.offset), ofCall
 	g.delivered.add(it.offset, it.offset+1)
 	return append(out, h)
 }

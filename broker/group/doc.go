@@ -116,8 +116,8 @@ type Handed struct {
 	Offset   uint64
 	Sequence uint64 // batch that the message was relocated to, or 0
 	Attempt  uint32 // from 1
+	OfCall   bool   // Expires is that of the message's call, so the record may lack it
 	At       int64  // when the message became ready (us)
-	Deadline int64  // when the message's call expires (us), if it awaits this group's reply; or 0
 	Expires  int64  // when it must no longer be started (us), or 0 for never
 }
 

@@ -13,7 +13,7 @@ import (
 // withDeadlines returns the encoded records of items, in which each call has its caller's deadline as its TTL.
 // The log has such a record without one. Consumers of every release thus know not to start it late.
 func withDeadlines(records []byte, slice bool, items []group.Handed) ([]byte, error) {
-	if !slices.ContainsFunc(items, func(h group.Handed) bool { return h.Deadline != 0 }) {
+	if !slices.ContainsFunc(items, func(h group.Handed) bool { return h.OfCall }) {
 		return records, nil
 	}
 	if slice {
@@ -27,12 +27,12 @@ func withDeadlines(records []byte, slice bool, items []group.Handed) ([]byte, er
 // deadlinesOf returns a function that must be called once for each item, in order.
 func deadlinesOf(items []group.Handed, appendTime int64) batch.TTLFunc {
 	return func(_ uint64, m *batch.Meta) time.Duration {
-		deadline := items[0].Deadline
+		h := &items[0]
 		items = items[1:]
-		if deadline == 0 {
+		if !h.OfCall {
 			return m.TTL
 		}
 		// This is the TTL that the caller sent. An invalid one would end the shard's deliveries.
-		return min(max(time.Duration(deadline-appendTime)*time.Microsecond, m.Delay+time.Microsecond), batch.MaxSchedule)
+		return min(max(time.Duration(h.Expires-appendTime)*time.Microsecond, m.Delay+time.Microsecond), batch.MaxSchedule)
 	}
 }

@@ -46,10 +46,10 @@ func TestDeadlineBindsOnlyTheGroupThatReplies(t *testing.T) {
 	if a := r.outcome(0); a.Outcome.State != batch.CallExpired {
 		t.Errorf("got %+v", a.Outcome)
 	}
-	if h := r.wantOffsets(r.join(), 1, 2); h[0].Deadline != 0 || h[1].Deadline != began+(24*time.Hour).Microseconds() {
+	if h := r.wantOffsets(r.join(), 1, 2); h[0].Expires != 0 || !h[1].OfCall || h[1].Expires != began+(24*time.Hour).Microseconds() {
 		t.Errorf("the group that replies got %+v", h)
 	}
-	if h := r.wantOffsets(r.joinAudit(), 0, 1, 2); h[2].Deadline != 0 {
+	if h := r.wantOffsets(r.joinAudit(), 0, 1, 2); h[2].Expires != 0 {
 		t.Errorf("the other group got %+v", h)
 	}
 }
@@ -86,7 +86,7 @@ func TestPlainRangeDoesNotDeliverACallAfterItsDeadline(t *testing.T) {
 	r.push(batch.Record{}, batch.Record{})
 	r.now += time.Second.Microseconds()
 	r.command(group.Command{Op: group.Resume, Name: "g"})
-	if h := r.wantOffsets(c, 0, 2, 3, 4); h[1].Deadline == 0 {
+	if h := r.wantOffsets(c, 0, 2, 3, 4); !h[1].OfCall {
 		t.Errorf("got %+v", h)
 	}
 }
