@@ -71,20 +71,3 @@ func TestDepthDoesNotBuildATreeOfParkedMessages(t *testing.T) {
 		t.Errorf("Depth allocates %v times, want at most 200", n)
 	}
 }
-
-func TestLiveWithinEachAgreesWithLiveWithin(t *testing.T) {
-	const end = 300
-	for seed := range uint64(100) {
-		rng := rand.New(rand.NewPCG(seed, 1))
-		s := randomGroups(rng, end)
-		var spans []Span
-		for from := rng.Uint64N(50); from < end-50; from = spans[len(spans)-1].To + rng.Uint64N(3) {
-			spans = append(spans, Span{from, from + 1 + rng.Uint64N(40)})
-		}
-		for i, got := range s.LiveWithinEach(spans) {
-			if want := s.LiveWithin(spans[i].From, spans[i].To); got != want {
-				t.Fatalf("seed %d: %v has %d live messages, want %d", seed, spans[i], got, want)
-			}
-		}
-	}
-}

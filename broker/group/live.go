@@ -2,8 +2,6 @@
 
 package group
 
-import "sort"
-
 // This file tells a queue's compaction which messages it must keep.
 
 // Live reports whether a message is outstanding or dead in any group, and so must be kept. See also
@@ -81,87 +79,36 @@ func (s *Groups) LiveTest(end uint64) func(offset uint64) bool {
 // liveSet returns the offsets in [from, to) that are outstanding or dead in any group.
 func (s *Groups) liveSet(from, to uint64) *ranges {
 	all := new(ranges)
-	for _, g := range s.groups.byID {
-		for gap := range g.passed.gaps(from, to) {
-			all.add(gap.from, gap.to)
-		}
-		for o := range g.parked {
-			if from <= o && o < to {
-				all.add(o, o+1)
-			}
-		}
-		for o := range g.dead {
-			if from <= o && o < to {
-				all.add(o, o+1)
-			}
-		}
-	}
+	s.eachLive(span{from, to}, func(x span) { all.add(x.from, x.to) })
 	return all
 }
 
-// LiveWithinEach returns an estimate like that of [Groups.LiveWithin] for each span, but visits each parked
-// message and dead letter only once. The spans must be in order and must not overlap.
+// eachLive calls f with the offsets in a span that are outstanding or dead, for one group after the other.
+func (s *Groups) eachLive(offsets span, f func(span)) {
+	for _, g := range s.groups.byID {
+		g.passed.eachGap(offsets.from, offsets.to, f)
+		for o := range g.parked {
+			if offsets.has(o) {
+				f(span{o, o + 1})
+			}
+		}
+		for o := range g.dead {
+			if offsets.has(o) {
+				f(span{o, o + 1})
+			}
+		}
+	}
+}
+
+// LiveWithinEach counts the offsets of [Groups.LiveSet] in each span. The spans must be in order and must not
+// overlap.
 func (s *Groups) LiveWithinEach(spans []Span) []uint64 {
 	live := make([]uint64, len(spans))
 	if len(spans) == 0 {
 		return live
 	}
-	// Groups with the same filter tend to need the same messages, and other groups different ones.
-	type part struct {
-		filter string
-		span   int
-	}
-	var filtered []*Group
-	unfiltered := make([]uint64, len(spans))
-	for _, g := range s.groups.byID {
-		if g.filtered() {
-			filtered = append(filtered, g)
-			continue
-		}
-		for i, n := range g.liveWithinEach(spans) {
-			unfiltered[i] = max(unfiltered[i], n)
-		}
-	}
-	most := map[part]uint64{}
-	for _, g := range filtered {
-		counts := g.liveWithinEach(spans)
-		if counts == nil {
-			continue
-		}
-		filter := g.settings.Filter.String()
-		for i, n := range counts {
-			if p := (part{filter, i}); n > most[p] {
-				live[i] += n - most[p]
-				most[p] = n
-			}
-		}
-	}
-	for i, x := range spans {
-		n := max(live[i], unfiltered[i]) + s.env.router.keptWithin(span{x.From, x.To})
-		live[i] = min(n, x.To-x.From)
-	}
-	return live
-}
-
-// liveWithinEach counts the group's outstanding and dead messages in each span. It may return nil for none.
-func (g *Group) liveWithinEach(spans []Span) []uint64 {
-	if g.passed.gap(spans[0].From) >= spans[len(spans)-1].To && len(g.parked)+len(g.dead) == 0 {
-		return nil
-	}
-	live := make([]uint64, len(spans))
-	for i, x := range spans {
-		live[i] = g.passed.missing(x.From, x.To)
-	}
-	count := func(o uint64) {
-		if i := sort.Search(len(spans), func(i int) bool { return o < spans[i].To }); i < len(spans) && spans[i].From <= o {
-			live[i]++
-		}
-	}
-	for o := range g.parked {
-		count(o)
-	}
-	for o := range g.dead {
-		count(o)
+	for i, t := range s.LiveSet(spans[0].From, spans[len(spans)-1].To).Tallies(spans) {
+		live[i] = t.Count
 	}
 	return live
 }

@@ -69,6 +69,9 @@ func (c *Core) Replay(b batch.Batch) error {
 			return fmt.Errorf("replay batch %d: %w", b.Sequence(), err)
 		}
 	}
+	if c.cfg.KeepUnsettled {
+		c.queue.sizes.add(b)
+	}
 	c.log.segment.grow(b)
 	c.log.restore(b.Sequence()+1, b.NextOffset())
 	c.log.lastAppend = max(c.log.lastAppend, b.AppendTime())
@@ -90,6 +93,7 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.slots.releases.resume()
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
 	c.queue.groups.ForgetRepliesBelow(c.log.start.Sequence)
+	c.queue.deleteSettledCopies()
 }
 
 func (c *Core) replayControl(b batch.Batch) error {

@@ -26,6 +26,9 @@ func (c *Core) commit(eff *Effects) {
 		case e.batch.HasOffsets():
 			c.queue.groups.Committed(e.batch)
 		}
+		if c.cfg.KeepUnsettled {
+			c.queue.sizes.add(e.batch)
+		}
 		eff.Committed = append(eff.Committed, Committed{Batch: e.batch, To: e.to})
 	}
 	c.log.commit(to)

@@ -24,12 +24,12 @@ const (
 type ReclaimHead struct {
 	From, To LogStart
 	Bytes    int64 // size of the segment
-	// If Expired is set, the caller abandons the compaction unless at least half of the records have
-	// expired by AsOf (us).
+	// If Expired is set, the caller abandons the compaction unless at least half of the segment's bytes
+	// are garbage. That includes the records that have expired by AsOf (us).
 	Expired bool
 	AsOf    int64
 	// If MaxRelocated is not 0, the caller first measures the live records, and abandons the compaction if
-	// they have more bytes. The core knows only their number.
+	// they have more bytes. The core may know only a bound.
 	MaxRelocated int64
 	// A cache relocates the tombstones appended after this time (us), or none if it is 0.
 	// [ReclaimHead.RetainsTombstoneOf] has the whole rule.
@@ -93,6 +93,11 @@ type compactor struct {
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
 
 	mayUseReserve bool // the running compaction has a [ReclaimHead.MaxRelocated]
+
+	// These are a queue's earliest times (us) for its next compaction without groups, measurement, and
+	// deletion of settled copies.
+	compactExpiredAt, measureAt, deleteCopiesAt int64
+	trimChecked                                 bool // repeatTrim has run since the last Tick
 
 	expiry      expiry
 	expireAt    int64 // earliest start of the next expiry scan (us)
@@ -212,6 +217,9 @@ func countWithin[T any](items []T, limit int, size func(*T) int) int {
 func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	c.compacting, c.mayUseReserve = false, false
 	switch {
+	case ev.Err != nil && ev.Head.Expired: // the long wait for expiries must not outlast the first group
+		c.compactExpiredAt = now + max(ev.Again, time.Second).Microseconds()
+		return
 	case ev.Err != nil:
 		c.compactAt = now + max(ev.Again, time.Second).Microseconds()
 		return

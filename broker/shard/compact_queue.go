@@ -4,6 +4,8 @@ package shard
 
 import (
 	"math"
+	"sort"
+	"time"
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
@@ -72,53 +74,130 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 	return l
 }
 
+// measurePause is the least time between the measurements that compaction asks for. Each causes a [Tick].
+const measurePause = time.Second
+
+// load bounds the bytes of a segment that a compaction cannot free.
+type load struct{ least, most int64 }
+
+func (l *load) add(bytes int64) {
+	l.least += bytes
+	l.most += bytes
+}
+
 // compactSettled frees space in a queue. It deletes leading segments with no needed message, or
-// compacts the oldest if the log is mostly garbage.
+// compacts the oldest if the log begins with mostly garbage.
 func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) {
-	if !c.queue.places.ready || c.compacting || len(c.log.moves) > 0 || len(segments) < 2 {
+	if !c.queue.places.ready || c.compacting || len(c.log.moves) > 0 {
 		return
 	}
+	loads := make([]load, len(segments))
+	lowest := uint64(math.MaxUint64) // the first relocated message that is needed
+	c.queue.eachNeeded(func(x place) {
+		lowest = min(lowest, x.message.Offset)
+		loads[segmentOf(segments, x.sequence)].add(int64(x.size))
+	})
 	if c.queue.groups.Len() == 0 {
 		c.compactExpired(now, segments, eff)
 		return
 	}
-	c.queue.forgetPlaces()
+	if oldest := c.oldestReply(); oldest != math.MaxUint64 {
+		// Only their total is known. Counting it early errs towards less compaction.
+		loads[segmentOf(segments, oldest)].add(max(c.queue.groups.ReplyBytes(), 1))
+	}
+	if !c.deleteSettled(now, segments, loads, lowest, eff) {
+		c.compactIfWorthwhile(now, segments, loads, eff)
+	}
+}
+
+// segmentOf returns the index of the segment that holds a sequence.
+func segmentOf(segments []Segment, sequence uint64) int {
+	return max(sort.Search(len(segments), func(i int) bool { return sequence < segments[i].BaseSequence })-1, 0)
+}
+
+// deleteSettled deletes the leading segments that hold nothing needed, and the relocated messages below the
+// offset lowest. loads has the needed copies and replies. It reports whether it deleted anything.
+func (c *compactor) deleteSettled(now int64, segments []Segment, loads []load, lowest uint64, eff *Effects) bool {
 	to := c.log.start
-	oldestReply := c.oldestReply()
-	n := 0
-	for ; n+1 < len(segments); n++ {
-		next := segments[n+1]
-		if !c.mayDeleteBelow(next.BaseSequence) || oldestReply < next.BaseSequence || c.headNeeded(segments[n], next) {
+	for i := 0; i+1 < len(segments); i++ {
+		next := segments[i+1]
+		if !c.mayDeleteBelow(next.BaseSequence) || loads[i].most > 0 || c.hasLive(segments[i], next) {
 			break
 		}
 		if next.BaseSequence > to.Sequence {
 			to = LogStart{next.BaseSequence, next.BaseOffset}
 		}
 	}
-	if to != c.log.start {
-		c.moveStart(now, to, ByLiveness, eff)
+	h := c.log.horizon.raise(min(lowest, max(to.Offset, c.log.start.Offset)), to)
+	if to == c.log.start {
+		first, _, found := rowsOf(&c.queue.places).Min()
+		// A group would count its unrouted offsets as lost. The pause matters because each move causes a Tick.
+		if !found || first >= h.offset || c.queue.groups.Routing() || now < c.deleteCopiesAt {
+			return false
+		}
+		c.deleteCopiesAt = now + compactionPause.Microseconds()
+	}
+	c.moveStartAndHorizon(now, to, ByLiveness, h, eff)
+	return true
+}
+
+// hasLive reports whether a segment holds a needed message that was not relocated into it.
+func (c *compactor) hasLive(s, next Segment) bool {
+	return next.BaseOffset > s.BaseOffset && c.queue.groups.LiveWithin(s.BaseOffset, next.BaseOffset) > 0
+}
+
+// compactIfWorthwhile starts compacting the oldest segment if that is known to lead to free space. If that
+// depends on the sizes of some messages, it asks for a measurement.
+func (c *compactor) compactIfWorthwhile(now int64, segments []Segment, loads []load, eff *Effects) {
+	if now < c.compactAt || !c.mayCompactOldest(segments) {
 		return
 	}
-	if now < c.compactAt {
-		return
+	live, readings := c.queue.readSizes(segments)
+	for i, r := range readings {
+		l := &loads[segmentOf(segments, c.queue.sizes.blocks[i].from)]
+		l.most += r.space
+		if r.exact {
+			l.least += r.space
+		}
 	}
-	var total int64
-	for _, s := range segments {
-		total += s.Bytes
-	}
-	if total <= compactionRatio*c.unsettledBytes(segments)+c.cfg.SegmentBytes {
-		return
-	}
-	head, next := segments[0], segments[1]
-	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
+	surely, perhaps := beginsWithGarbage(segments, loads, c.cfg.SegmentBytes)
+	if !surely {
+		if perhaps && now >= c.measureAt {
+			c.measureAt = now + measurePause.Microseconds()
+			eff.Measure = c.queue.sizes.plan(now, live, readings)
+		}
 		return
 	}
 	c.compacting, c.mayUseReserve = true, c.log.full
-	eff.Reclaim = &ReclaimHead{From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes}
+	eff.Reclaim = c.oldestSegment(segments)
 	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
 	if c.log.full {
 		eff.Reclaim.MaxRelocated = fullDiskRelocation
 	}
+}
+
+// beginsWithGarbage reports whether compacting some number of leading segments would free more than it
+// writes, by more than slack. Without the slack, a group that is halfway through a segment would have the
+// rest relocated.
+func beginsWithGarbage(segments []Segment, loads []load, slack int64) (surely, perhaps bool) {
+	var total int64
+	var sum load
+	for i, s := range segments {
+		total += s.Bytes
+		sum.least += loads[i].least
+		sum.most += loads[i].most
+		surely = surely || total > compactionRatio*sum.most+slack
+		perhaps = perhaps || total > compactionRatio*sum.least+slack
+	}
+	return surely, perhaps
+}
+
+func (c *compactor) mayCompactOldest(segments []Segment) bool {
+	return len(segments) > 1 && c.mayDeleteBelow(segments[1].BaseSequence) && segments[1].BaseSequence > c.log.start.Sequence
+}
+
+func (c *compactor) oldestSegment(segments []Segment) *ReclaimHead {
+	return &ReclaimHead{From: c.log.start, To: LogStart{segments[1].BaseSequence, segments[1].BaseOffset}, Bytes: segments[0].Bytes}
 }
 
 // oldestReply returns the first sequence at which the log holds a kept reply, or the largest sequence.
@@ -132,49 +211,30 @@ func (c *compactor) oldestReply() uint64 {
 	return oldest
 }
 
-// UnsettledBytes estimates the size of the messages that a queue's groups still need.
-func (c *Core) UnsettledBytes(segments []Segment) int64 { return c.compactor.unsettledBytes(segments) }
-
-func (c *compactor) unsettledBytes(segments []Segment) int64 {
-	spans, sizes := make([]group.Span, 0, len(segments)), make([]int64, 0, len(segments))
-	for i, s := range segments {
-		end := c.log.ceiling
-		if i+1 < len(segments) {
-			end = segments[i+1].BaseOffset
-		}
-		if end > s.BaseOffset {
-			spans, sizes = append(spans, group.Span{From: s.BaseOffset, To: end}), append(sizes, s.Bytes)
-		}
-	}
-	live := c.queue.places.bytes + c.queue.groups.ReplyBytes()
-	for i, n := range c.queue.groups.LiveWithinEach(spans) {
-		live += int64(float64(sizes[i]) * float64(n) / float64(spans[i].To-spans[i].From))
-	}
-	return live
-}
-
 // compactExpired proposes compacting the oldest segment of a queue without groups, where only
-// expired messages are garbage.
+// expired and trimmed messages are garbage.
 func (c *compactor) compactExpired(now int64, segments []Segment, eff *Effects) {
-	next := segments[1]
-	if now < c.compactAt || c.log.full || !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
+	if now < max(c.compactAt, c.compactExpiredAt) || c.log.full || !c.mayCompactOldest(segments) {
 		return
 	}
 	c.compacting = true
-	eff.Reclaim = &ReclaimHead{
-		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: segments[0].Bytes, Expired: true, AsOf: c.log.at(now),
-	}
+	eff.Reclaim = c.oldestSegment(segments)
+	eff.Reclaim.Expired, eff.Reclaim.AsOf = true, c.log.at(now)
 }
 
-// headNeeded reports whether a segment holds a needed message.
-func (c *compactor) headNeeded(s, next Segment) bool {
-	if next.BaseOffset > s.BaseOffset && c.queue.groups.LiveWithin(s.BaseOffset, next.BaseOffset) > 0 {
-		return true
+// repeatTrim settles the messages that a group still has below the horizon. Release 0.10 could give a group
+// a trimmed message after a restart, and nothing else would end the group's wait for it.
+func (c *compactor) repeatTrim(now int64, eff *Effects) {
+	if c.trimChecked || !c.cfg.KeepUnsettled || !c.queue.places.complete() {
+		return
 	}
-	needed := false
-	rowsOf(&c.queue.places).Scan(func(_ uint64, x place) bool {
-		needed = x.sequence >= s.BaseSequence && x.sequence < next.BaseSequence
-		return !needed
-	})
-	return needed
+	c.trimChecked = true
+	groups, h := c.queue.groups, c.log.pendingHorizon()
+	if c.log.refusal() != nil || c.compacting || groups.Len() == 0 || h.offset == 0 {
+		return
+	}
+	// The router passes an unrouted offset without counting it as lost.
+	if lowest := groups.Lowest(); lowest < h.offset && len(groups.View().Unrouted("", []uint64{lowest})) == 0 {
+		c.moveStartAndHorizon(now, c.log.pendingStart(), ByTrim, h, eff)
+	}
 }

@@ -80,6 +80,7 @@ type groupDriver struct {
 	groups *group.Groups
 	opened bool // groups.Open was called
 	places places
+	sizes  sizes // empty unless the log is a queue
 
 	callers   callers
 	announced batch.Calls // by the latest batch of a replay

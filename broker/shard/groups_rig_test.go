@@ -91,8 +91,10 @@ func (r *groupRig) perform() {
 		r.deliveries[h.To] = append(r.deliveries[h.To], h.Items...)
 	}
 	scans, places, head, drop := r.eff.Scans, r.eff.Places, r.eff.Reclaim, r.eff.Drop
+	measure := r.eff.Measure
 	r.eff.Scans = nil
 	r.eff.Reset()
+	r.measure(measure)
 	r.relocate(head)
 	for drop > 0 && r.log[0].Sequence() < drop {
 		r.log = r.log[1:]
@@ -126,6 +128,26 @@ func (r *groupRig) scan(scans []group.Scan) {
 		r.c.Step(r.now, ev, &r.eff)
 		r.perform()
 	}
+}
+
+// measure carries out a measurement, unless it is nil.
+func (r *groupRig) measure(m *Measure) {
+	if m == nil {
+		return
+	}
+	err := m.Run(func(from, until uint64, add func(batch.Batch) error) (err error) {
+		for _, b := range r.log {
+			if from <= b.Sequence() && b.Sequence() < until && err == nil {
+				err = add(b)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.c.Step(r.now, Measured{Measure: m}, &r.eff)
+	r.perform()
 }
 
 // relocate compacts the oldest segment as the host does.

@@ -14,11 +14,18 @@ import (
 // placesAgain is the retry delay after a read error (us).
 const placesAgain = 1_000_000
 
+// scannedPlaces is the most relocated messages that are examined for each report of the live bytes.
+const scannedPlaces = 1 << 16
+
 // places indexes the messages that compaction has relocated, which cannot be found by offset. It is
-// rebuilt from the log when the shard opens, if a message below the log's start may be needed.
+// rebuilt from the log when the shard opens, unless the horizon has reached the log's start.
+//
+// The log alone decides what it holds: see [places.stored]. So a settled message stays until a committed
+// entry deletes it. If it were dropped earlier, the next leader would bring it back.
 type places struct {
+	log   *sequencer
 	rows  placeMap // by offset
-	bytes int64    // total size of the records
+	bytes int64    // total size of the records that are not marked as settled
 	ready bool
 	build *BuildPlaces
 	again int64 // earliest time to retry the build (us)
@@ -30,6 +37,7 @@ type places struct {
 type place struct {
 	sequence uint64
 	size     uint32 // approximate bytes
+	settled  bool   // it was not needed when that was last checked
 	message  group.Message
 	key      unique.Handle[string] // zero if the message has no key, or keys are not held
 }
@@ -66,7 +74,7 @@ func eachPlace(x batch.Batch, keyed bool, f func(place)) error {
 			return err
 		}
 		p := place{
-			sequence: x.Sequence(), size: uint32(len(m.Key) + m.ValueSize + m.HeadersSize + 32),
+			sequence: x.Sequence(), size: uint32(RelocatedSize(&m)),
 			message: group.MessageOf(&m, metas.Offset(), metas.AppendTime()),
 		}
 		if keyed && m.Key != nil {
@@ -82,9 +90,19 @@ func (p *places) Place(offset uint64) uint64 {
 	return x.sequence
 }
 
-// Below implements [group.Carried].
+// Below implements [group.Carried]. It omits the messages that a pending batch deletes, because a group that
+// began with one would wait for it forever.
 func (p *places) Below(offset uint64, f func(group.Message) bool) {
-	rowsOf(p).Scan(func(o uint64, x place) bool { return o < offset && f(x.message) })
+	start := p.log.pendingStart()
+	rowsOf(p).Ascend(p.log.pendingHorizon().offset, func(o uint64, x place) bool {
+		return o < offset && (x.sequence < start.Sequence || f(x.message))
+	})
+}
+
+// stored reports whether a relocated copy is not deleted. The groups have no say: an offset that is yet to be
+// compared with a filter counts as outstanding, even if it was trimmed.
+func (p *places) stored(x place) bool {
+	return x.message.Offset >= p.log.horizon.offset && x.sequence >= p.log.start.Sequence
 }
 
 // Ready implements [group.Carried].
@@ -114,10 +132,25 @@ func (p *places) KeysReady() bool { return p.ready && p.keyed }
 func (p *places) complete() bool { return p.ready && (p.keyed || !p.wantsKeys) }
 
 func (p *places) set(x place) {
-	if was, ok := rowsOf(p).Set(x.message.Offset, x); ok {
-		p.bytes -= int64(was.size)
+	was, _ := rowsOf(p).Set(x.message.Offset, x)
+	p.bytes += x.liveBytes() - was.liveBytes()
+}
+
+func (x place) liveBytes() int64 {
+	if x.settled {
+		return 0
 	}
-	p.bytes += int64(x.size)
+	return int64(x.size)
+}
+
+// deleteSettledCopies raises the horizon to the log's start, after a replay, if no message below it is needed.
+// That spares the shard a read of its whole log. The next append records it in a checkpoint.
+func (q *groupDriver) deleteSettledCopies() {
+	start := q.log.start
+	if q.cfg.KeepUnsettled && q.log.horizon.offset < start.Offset && q.lowestNeeded() >= start.Offset {
+		q.log.horizon = q.log.horizon.raise(start.Offset, start)
+		q.log.needsCheckpoint = true
+	}
 }
 
 // learnPlaces starts building the index of relocated messages if it is missing.
@@ -127,7 +160,7 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 	if !q.cfg.KeepUnsettled || p.complete() || p.build != nil || q.log.lost != nil || now < p.again {
 		return
 	}
-	if rowsOf(p).Len() == 0 && (p.ready || q.log.start.Sequence >= q.log.mark || q.lowestNeeded() >= q.log.start.Offset) {
+	if rowsOf(p).Len() == 0 && (p.ready || q.log.start.Sequence >= q.log.mark || q.log.horizon.offset >= q.log.start.Offset) {
 		p.ready, p.keyed = true, p.wantsKeys
 		if p.keyed {
 			q.groups.Known()
@@ -158,12 +191,11 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 		q.groups.Unreadable(ev.Err)
 		return
 	}
-	needed := q.neededTest(q.log.ceiling)
 	for o, x := range ev.Build.found {
 		if known, ok := rowsOf(p).Get(o); ok {
 			known.key = cmp.Or(known.key, x.key)
 			p.set(known)
-		} else if !p.ready && needed(o) { // a ready index has dropped the others on purpose
+		} else if !p.ready && p.stored(x) {
 			p.set(x)
 		}
 	}
@@ -176,27 +208,20 @@ func (q *groupDriver) indexRelocated(b batch.Batch) {
 	if !q.cfg.KeepUnsettled {
 		return
 	}
-	var found []place
-	var end uint64
-	_ = eachPlace(b, q.places.wantsKeys, func(x place) { // this core encoded it
-		found = append(found, x)
-		end = max(end, x.message.Offset+1)
-	})
-	needed := q.neededTest(end)
-	for _, x := range found {
-		if needed(x.message.Offset) {
-			q.places.set(x)
+	p := &q.places
+	_ = eachPlace(b, p.wantsKeys, func(x place) { // this core encoded it
+		if p.stored(x) {
+			p.set(x)
 		}
-	}
+	})
 }
 
-// neededTest returns a function that reports whether a message below an offset must be kept. One that no
-// group selects is kept for a later group, unless it was trimmed. The function is valid within this step.
+// neededTest returns a function that reports whether a stored message below an offset must be kept. One that
+// no group selects is kept for a later group. The function is valid within this step.
 func (q *groupDriver) neededTest(end uint64) func(offset uint64) bool {
 	live := q.groups.LiveTest(end)
 	return func(offset uint64) bool {
-		unmatched := q.groups.Len() == 0 || q.groups.MayBeUnmatched(offset)
-		return unmatched && offset >= q.log.horizon.offset || live(offset)
+		return q.groups.Len() == 0 || q.groups.MayBeUnmatched(offset) || live(offset)
 	}
 }
 
@@ -220,31 +245,49 @@ func (q *groupDriver) lowestNeeded() uint64 {
 	return q.groups.Lowest()
 }
 
-// forgetPlaces removes the messages that are no longer needed.
-func (q *groupDriver) forgetPlaces() {
-	needed := q.neededTest(q.places.end())
-	q.forget(func(offset uint64, _ place) bool { return !needed(offset) })
-}
-
-// forgetDeleted removes the messages that were trimmed, or deleted with their segment.
-func (q *groupDriver) forgetDeleted() {
-	needed := q.neededTest(q.log.horizon.offset)
-	q.forget(func(offset uint64, x place) bool {
-		return x.sequence < q.log.start.Sequence || offset < q.log.horizon.offset && !needed(offset)
+// eachNeeded calls f for the relocated messages that must be kept, in order, and notes which are settled.
+func (q *groupDriver) eachNeeded(f func(place)) {
+	p := &q.places
+	if rowsOf(p).Len() == 0 {
+		return
+	}
+	needed := q.neededTest(p.end())
+	var changed []place
+	rowsOf(p).Scan(func(o uint64, x place) bool {
+		if settled := !needed(o); settled != x.settled {
+			x.settled = settled
+			changed = append(changed, x)
+		}
+		if !x.settled {
+			f(x)
+		}
+		return true
 	})
+	for _, x := range changed {
+		p.set(x)
+	}
 }
 
-func (q *groupDriver) forget(match func(offset uint64, x place) bool) {
+// relocatedBytes returns the size of the relocated messages that must be kept. If they are many, it lags until
+// the next [Tick].
+func (q *groupDriver) relocatedBytes() int64 {
+	if rowsOf(&q.places).Len() <= scannedPlaces {
+		q.eachNeeded(func(place) {})
+	}
+	return q.places.bytes
+}
+
+// forgetDeleted removes the messages that are below the horizon, or were deleted with their segment.
+func (p *places) forgetDeleted() {
 	var gone []uint64
-	rowsOf(&q.places).Scan(func(o uint64, x place) bool {
-		if match(o, x) {
+	rowsOf(p).Scan(func(o uint64, x place) bool {
+		if !p.stored(x) {
 			gone = append(gone, o)
 		}
 		return true
 	})
 	for _, o := range gone {
-		if was, ok := rowsOf(&q.places).Delete(o); ok {
-			q.places.bytes -= int64(was.size)
-		}
+		was, _ := rowsOf(p).Delete(o)
+		p.bytes -= was.liveBytes()
 	}
 }

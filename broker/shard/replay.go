@@ -9,8 +9,8 @@ import (
 )
 
 // horizon marks the deletions below a log's start that leave no trace in its batches. In a cache,
-// compaction has removed no deleted key's tombstone at or above offset. In a queue, a trim has
-// deleted the messages below offset, although relocated copies may still be stored.
+// compaction has removed no deleted key's tombstone at or above offset. In a queue, the messages
+// below offset are trimmed, or settled and deleted, although relocated copies may still be stored.
 type horizon struct {
 	offset uint64
 	at     LogStart // the log's start after the last such deletion, or a later one

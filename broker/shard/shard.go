@@ -147,6 +147,7 @@ type Effects struct {
 	Ticks          int // of schedules
 	Keys           *BuildKeys
 	Places         *BuildPlaces
+	Measure        *Measure
 	Reclaim        *ReclaimHead
 	Expiry         *ExpiryScan
 	Staged         *ReadStaged
@@ -314,7 +315,7 @@ func New(cfg Config) *Core {
 	c.replies = &responder{log: c.log}
 	c.verdicts = &verdicts{log: c.log}
 	c.keys = &keys{env: c.env()}
-	c.queue = &groupDriver{env: c.env()}
+	c.queue = &groupDriver{env: c.env(), places: places{log: c.log}}
 	c.slots = &slots{env: c.env(), keys: c.keys, records: c}
 	c.compactor = compactor{env: c.env(), keys: c.keys, queue: c.queue, slots: c.slots}
 	c.resetTables()
@@ -418,6 +419,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.finishExpiry(now, ev, eff)
 	case PlacesBuilt:
 		c.queue.placesBuilt(now, ev)
+	case Measured:
+		c.queue.sizes.measured(now, ev, eff)
 	default:
 		c.queue.handle(now, ev, eff)
 	}
@@ -425,6 +428,9 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	c.slots.readNext(now, eff)
 	c.queue.learnPlaces(now, eff)
 	c.queue.turn(now, mayAppend(ev), eff)
+	if mayAppend(ev) {
+		c.compactor.repeatTrim(now, eff)
+	}
 	c.queue.respondToCallers(now, eff)
 	c.replies.expire(now, eff)
 	return c.replies.nextDeadline

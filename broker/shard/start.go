@@ -107,7 +107,9 @@ func (c *compactor) started(to LogStart, eff *Effects) {
 	c.log.start = to
 	c.log.tier.forgetBelow(to)
 	c.keys.started()
-	c.queue.forgetDeleted()
+	c.queue.places.forgetDeleted()
+	c.queue.sizes.forgetBelow(to.Offset)
+	c.compactExpiredAt = 0 // the oldest segment has changed
 	c.queue.groups.Bounds(to.Offset, c.log.ceiling)
 	c.queue.groups.ForgetRepliesBelow(to.Sequence)
 	eff.Moves = append(eff.Moves, m)
@@ -133,7 +135,10 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		return
 	}
 	segment, rolled := c.queue.trimOutcomes(now, t.Offset, eff) // first, so that the calls that this trim ends keep theirs
-	if t.Offset > c.log.pendingStart().Offset {
+	// A queue may store copies below its start, so a trim there is recorded even if the index lists none.
+	hidesCopies := c.cfg.KeepUnsettled && t.Offset > c.log.pendingHorizon().offset
+	purges := hidesCopies && t.Offset == c.log.nextOffset
+	if t.Offset > c.log.pendingStart().Offset || purges {
 		to := LogStart{Sequence: t.Sequence, Offset: t.Offset}
 		if c.log.tiered() && t.Sequence == 0 {
 			to.Sequence = c.log.sequenceBefore(t.Offset)
@@ -142,14 +147,14 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 		if t.Offset == c.log.nextOffset && rolled {
 			to.Sequence = segment
 		}
-		if t.Offset == c.log.nextOffset && c.log.segment.records {
+		if t.Offset == c.log.nextOffset && c.log.segment.records || purges && !rolled {
 			// The newest segment is never deleted, so roll it to free its space.
 			to.Sequence = c.log.length
 			c.log.checkpoint(now, eff)
 		}
 		to.Sequence = c.slots.firstNeeded(to.Sequence) // see finishTrim
 		c.moveStart(now, to, ByTrim, eff)
-	} else if t.Offset > c.pendingEarliest() { // only relocated messages are deleted
+	} else if hidesCopies { // only relocated messages are deleted
 		start := c.log.pendingStart()
 		c.moveStartAndHorizon(now, start, ByTrim, horizon{offset: t.Offset, at: start}, eff)
 	}
@@ -265,6 +270,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 		if !c.queue.places.ready { // the lost messages cannot be determined yet
 			return
 		}
+		c.trimChecked = false
 		c.compactSettled(now, segments, eff)
 		if len(c.log.moves) > 0 || c.compacting {
 			return

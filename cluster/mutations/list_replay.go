@@ -90,8 +90,8 @@ func replayRules() []mutation {
 			name: "keep-relocated-messages-after-a-trim",
 			why:  "R19: trimmed messages would still be delivered.",
 			file: "broker/shard/relocated.go",
-			old:  "return unmatched && offset >= q.log.horizon.offset ||",
-			new:  "return unmatched ||",
+			old:  "return x.message.Offset >= p.log.horizon.offset &&",
+			new:  "return",
 
 			caught: by("cluster/tests/queues", "TestTrimDeletesRelocatedMessages"),
 		},

@@ -25,8 +25,8 @@ const MaxPasses = 32
 
 // Horizon describes the deletions below the [LogStart] in the same batch.
 type Horizon struct {
-	// In a cache, compaction has removed no deleted key's tombstone at or above Offset. In a queue, a
-	// trim has deleted the messages below it.
+	// In a cache, compaction has removed no deleted key's tombstone at or above Offset. In a queue, the
+	// messages below it are deleted, by a trim or because they were settled.
 	Offset uint64
 	Passes []Pass // oldest first
 	// Trimmed is the offset below which a trim has deleted a cache's records, although relocated copies

@@ -32,7 +32,7 @@ const (
 )
 
 var (
-	errNotWorth = errors.New("too few records of the oldest segment have expired")
+	errNotWorth = errors.New("too little of the oldest segment has expired")
 	errTooLarge = errors.New("the oldest segment has too many live bytes to relocate on a full disk")
 )
 
@@ -59,7 +59,7 @@ type compaction struct {
 	relocated int64             // bytes that the relocated records took in the oldest segment
 	removed   uint64            // offset after the last tombstone that was not relocated
 
-	nextExpiry int64 // earliest future expiry that expired saw (us), or 0
+	nextExpiry int64 // earliest future expiry that mostlyGarbage saw (us), or 0
 
 	needed    *shard.LiveMessages    // a queue's unsettled messages in the segment; nil for a cache
 	deletions *shard.Deletions       // later tombstones; nil until a tombstone is to be relocated
@@ -153,16 +153,18 @@ func (c *compaction) look() error {
 	if !c.Config.KeepUnsettled || c.needed != nil {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
+	defer cancel()
+	if err := c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) }); err != nil {
+		return err
+	}
 	if c.oldest.Expired {
-		if worth, err := c.expired(); err != nil || !worth {
+		if worth, err := c.mostlyGarbage(); err != nil || !worth {
 			return errors.Join(err, errNotWorth)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
-	defer cancel()
-	err := c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
-	if err != nil || c.oldest.MaxRelocated == 0 {
-		return err
+	if c.oldest.MaxRelocated == 0 {
+		return nil
 	}
 	return c.checkSize()
 }
@@ -184,35 +186,56 @@ func (c *compaction) checkSize() error {
 	return errTooLarge
 }
 
-// expired reports whether at least half of the segment's records have expired.
-func (c *compaction) expired() (worth bool, err error) {
+// mostlyGarbage reports whether at least half of the segment's bytes are expired or no longer needed, and
+// whether the copies of the rest would be smaller than the segment, which may be compressed.
+func (c *compaction) mostlyGarbage() (worth bool, err error) {
 	defer c.job.End()
-	gone, all := 0, 0
+	var kept, gone int64
 	it := c.segment()
 	for b := range it.All() {
+		weigh := c.weighRecords
 		if b.IsControl() {
+			weigh = c.weighControl
+		}
+		needed, all, err := weigh(b)
+		if err != nil {
+			return false, err
+		}
+		kept += needed
+		gone += all - needed
+	}
+	return gone >= kept && kept < c.oldest.Bytes, it.Err()
+}
+
+// weighControl returns the bytes of a control batch's needed replies, and those of the whole batch.
+func (c *compaction) weighControl(b batch.Batch) (needed, all int64, _ error) {
+	if b.IsCheckpoint() { // each segment has one
+		return 0, 0, nil
+	}
+	replies, err := c.needed.Replies(b)
+	for _, r := range replies {
+		needed += shard.RelocatedSize(&batch.Meta{ValueSize: len(r.Value)})
+	}
+	return needed, int64(b.Size()), err
+}
+
+// weighRecords returns the bytes that the copies of a batch's needed records would take, and those of all.
+func (c *compaction) weighRecords(b batch.Batch) (needed, all int64, _ error) {
+	var m batch.Meta
+	for metas := b.Metas(); ; {
+		if ok, err := metas.Next(&m); err != nil || !ok {
+			return needed, all, err
+		}
+		all += shard.RelocatedSize(&m)
+		expires := metas.AppendTime() + m.TTL.Microseconds()
+		if m.TTL > 0 && expires <= c.oldest.AsOf || !c.needed.Has(metas.Offset(), b.Sequence(), b.IsCarried()) {
 			continue
 		}
-		all += b.Count()
-		var m batch.Meta
-		for metas := b.Metas(); b.Scheduled(); {
-			ok, err := metas.Next(&m)
-			if err != nil {
-				return false, err
-			}
-			if !ok {
-				break
-			}
-			switch expires := metas.AppendTime() + m.TTL.Microseconds(); {
-			case m.TTL <= 0:
-			case expires <= c.oldest.AsOf:
-				gone++
-			case c.nextExpiry == 0 || expires < c.nextExpiry:
-				c.nextExpiry = expires
-			}
+		needed += shard.RelocatedSize(&m)
+		if m.TTL > 0 && (c.nextExpiry == 0 || expires < c.nextExpiry) {
+			c.nextExpiry = expires
 		}
 	}
-	return all == 0 || 2*gone >= all, it.Err()
 }
 
 // share returns the records' size in the old segment. Small records are larger once relocated.

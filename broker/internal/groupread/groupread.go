@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package groupread reads a shard's log for its consumer groups, in the background: the batches that a
-// group is about to deliver, and the positions of the messages that compaction has relocated.
+// group is about to deliver, the positions of the messages that compaction has relocated, and the sizes of
+// the messages that wait.
 package groupread
 
 import (
@@ -17,6 +18,7 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -120,4 +122,30 @@ func (g *Reader) readPlaces(b *shard.BuildPlaces) *code.Error {
 		}
 	}
 	return g.Log.IndexError(it.Err())
+}
+
+// Measure finds the sizes of a queue's live messages in the background. done is called on the shard's loop
+// once the core has the result. It may not be called if the shard ends.
+func (g *Reader) Measure(m *shard.Measure, done func()) {
+	g.Tasks.Start(func() {
+		if err := g.readSizes(m); err != nil && !g.Tasks.Closing() {
+			g.Logger.Error("measuring the unsettled messages failed", "error", err)
+		}
+		to := shardloop.Func(func(shard.Answer) { done() })
+		g.Tasks.Post(shard.Measured{Measure: m, To: to}, to)
+	})
+}
+
+func (g *Reader) readSizes(m *shard.Measure) error {
+	job := g.Log.Job(historypool.Upkeep)
+	defer job.End()
+	return m.Run(func(from, until uint64, add func(batch.Batch) error) error {
+		it := g.Log.IndexBatches(job, from, until)
+		for b := range it.All() {
+			if err := add(b); err != nil {
+				return err
+			}
+		}
+		return it.Err()
+	})
 }

@@ -106,6 +106,9 @@ func (s *Shard) startReads() {
 	if s.eff.Places != nil {
 		s.groups.BuildPlaces(s.eff.Places)
 	}
+	if s.eff.Measure != nil {
+		s.groups.Measure(s.eff.Measure, s.retention.checkSoon) // compaction waits for it
+	}
 	if s.eff.Reclaim != nil {
 		compaction.Start(compaction.Shard{
 			Config: &s.cfg, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks, Logger: s.logger, Relocated: s.metrics.relocated,

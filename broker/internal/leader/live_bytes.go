@@ -4,6 +4,8 @@ package leader
 
 import (
 	"context"
+	"sync"
+	"time"
 
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
@@ -19,14 +21,48 @@ func (s *Shard) LiveBytes(ctx context.Context) (int64, error) {
 		return 0, nil
 	case s.cfg.KeepNewest && v.Keys != nil:
 		return v.Keys.LiveBytes(), nil
-	case s.cfg.KeepUnsettled && v.Groups > 0:
-		var unsettled int64
-		if err := s.Ask(ctx, func(c *shard.Core) { unsettled = c.UnsettledBytes(s.log.Load().ForCore()) }); err != nil {
-			return 0, err
-		}
-		return unsettled + v.ScheduleBytes, nil
+	case s.cfg.KeepUnsettled && !v.Tiered():
+		unsettled, err := s.unsettledBytes(ctx)
+		return unsettled + v.ScheduleBytes, err
 	}
 	return retainedBytes(&v, log), nil
+}
+
+// measurePatience is how long a report waits for a queue's log to be read. It then gives an estimate.
+const measurePatience = 250 * time.Millisecond
+
+// unsettledBytes returns the size of the messages and replies that a queue keeps.
+func (s *Shard) unsettledBytes(ctx context.Context) (int64, error) {
+	var estimate int64
+	var measured chan struct{} // nil if the log is not being read
+	err := s.Ask(ctx, func(c *shard.Core) {
+		var m *shard.Measure
+		estimate, m = c.MeasureUnsettled(s.Now(), s.log.Load().ForCore())
+		if m != nil {
+			measured = make(chan struct{})
+			s.groups.Measure(m, sync.OnceFunc(func() { close(measured) }))
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+	if measured == nil || s.inbox.simulated != nil { // a simulator runs the read only after this call
+		return estimate, nil
+	}
+	timer := time.NewTimer(measurePatience)
+	defer timer.Stop()
+	select {
+	case <-measured:
+	case <-timer.C:
+		return estimate, nil
+	case <-ctx.Done():
+		return estimate, nil
+	}
+	var exact int64
+	if err := s.Ask(ctx, func(c *shard.Core) { exact = c.UnsettledBytes(s.log.Load().ForCore()) }); err != nil {
+		return 0, err
+	}
+	return exact, nil
 }
 
 // retainedBytes estimates the size of a stream from its start on. A segment that is in both tiers counts
