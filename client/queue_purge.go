@@ -13,50 +13,123 @@ import (
 // flight or a dead letter. Groups and schedules stay, and the groups count the messages in
 // [GroupTotals.Lost]. It requires the manage grant.
 //
-// It returns the number of messages that the group with the largest backlog had just before, or without a
-// group, that the queue had. If all groups have a filter, it adds up the backlogs of different filters and
-// the messages that none selects, so overlapping filters make it too high. After an error, some shards may
-// be purged.
+// It returns [PurgePlan.Messages]. To learn whether that is exact, call [Queue.PreparePurge] and
+// [PurgePlan.Run] instead. After an error, some shards may be purged.
 func (q *Queue) Purge(ctx context.Context) (uint64, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
-	// The ends are read once, so that a retry of a trim cannot delete later messages.
-	ends, n, err := q.PlanPurge(ctx)
+	plan, err := q.PreparePurge(ctx)
 	if err != nil {
 		return 0, err
 	}
-	shards := make([]uint32, len(ends))
-	for i := range ends {
-		shards[i] = ends[i].Shard
-	}
-	if err := changeShards(shards, func(i int) *Error {
-		_, err := q.c.Trim(ctx, q.name, TrimBeforeOffset(shards[i], ends[i].Latest))
-		return AsError(err)
-	}); err != nil {
+	if err := plan.Run(ctx); err != nil {
 		return 0, err
 	}
-	return n, nil
+	return plan.Messages, nil
 }
 
-// PlanPurge changes nothing. It returns the number that [Queue.Purge] would return now, and the shards, which
-// that would trim to their [Offsets.Latest].
-func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err error) {
-	if shards, err = q.c.Offsets(ctx, q.name); err != nil {
-		return nil, 0, err
+// PurgePlan describes a purge that [Queue.PreparePurge] has prepared.
+type PurgePlan struct {
+	// Shards lists the shards, which the purge trims to their [Offsets.Latest].
+	Shards []Offsets
+	// Messages counts those that any group had yet to settle, the dead letters, and those that were kept
+	// because no group selects them. A message counts once, however many groups have it.
+	Messages uint64
+	// Exact is false if Messages is an estimate. That is so while a broker is still comparing the messages with
+	// the groups' filters, and with brokers of release 0.10 or earlier.
+	Exact bool
+
+	q *Queue
+}
+
+// PreparePurge changes nothing. It counts the messages that [Queue.Purge] would delete now.
+func (q *Queue) PreparePurge(ctx context.Context) (*PurgePlan, error) {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	// The ends are read once, so that a retry of a trim cannot delete later messages.
+	shards, err := q.c.Offsets(ctx, q.name)
+	if err != nil {
+		return nil, err
 	}
-	groups, err := q.Groups(ctx)
+	pages, err := q.countBelow(ctx, shards)
+	if err != nil {
+		return nil, err
+	}
+	plan := &PurgePlan{Shards: shards, Exact: true, q: q}
+	if slices.ContainsFunc(pages, func(page wire.GroupInfos) bool { return !page.Counted }) {
+		plan.Exact = false
+		plan.Messages, err = q.estimatePurge(ctx, shards, pages)
+		if err != nil {
+			return nil, err
+		}
+		return plan, nil
+	}
+	for _, page := range pages {
+		plan.Messages += page.Messages
+		plan.Exact = plan.Exact && page.Exact
+	}
+	return plan, nil
+}
+
+// Run deletes the messages that were pushed before the plan was prepared, so it is safe to repeat. After an
+// error, some shards may be purged.
+func (p *PurgePlan) Run(ctx context.Context) error {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	shards := make([]uint32, len(p.Shards))
+	for i := range p.Shards {
+		shards[i] = p.Shards[i].Shard
+	}
+	if err := changeShards(shards, func(i int) *Error {
+		_, err := p.q.c.Trim(ctx, p.q.name, TrimBeforeOffset(shards[i], p.Shards[i].Latest))
+		return AsError(err)
+	}); err != nil {
+		return err
+	}
+	return nil
+}
+
+// PlanPurge is like [Queue.PreparePurge], and returns [PurgePlan.Shards] and [PurgePlan.Messages].
+func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err error) {
+	plan, err := q.PreparePurge(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
-	if len(groups) == 0 {
-		n, err = q.retained(ctx, shards)
-		return shards, n, err
+	return plan.Shards, plan.Messages, nil
+}
+
+// countBelow asks each shard for the number of messages below its end.
+func (q *Queue) countBelow(ctx context.Context, shards []Offsets) ([]wire.GroupInfos, error) {
+	r, err := q.resolve(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if slices.ContainsFunc(groups, func(g *GroupInfo) bool { return g.Config.Filter == nil }) {
-		return shards, largestBacklog(groups), nil
+	pages := make([]wire.GroupInfos, len(shards))
+	err = together(len(shards), func(i int) *Error {
+		s := shards[i]
+		if s.Latest == 0 { // which a query cannot express
+			pages[i] = wire.GroupInfos{Counted: true, Exact: true}
+			return nil
+		}
+		return q.c.caller.call(ctx, &wire.GroupQuery{Log: r.info.Log, Shard: s.Shard, Limit: 1, CountBelow: s.Latest}, &pages[i])
+	})
+	return pages, orNil(err)
+}
+
+// estimatePurge stands in for brokers that cannot count. It returns the largest backlog of a group. If all
+// groups have a filter, it adds up the backlogs of different filters and the messages that none selects.
+func (q *Queue) estimatePurge(ctx context.Context, shards []Offsets, pages []wire.GroupInfos) (n uint64, _ error) {
+	groups, err := q.Groups(ctx)
+	switch {
+	case err != nil:
+		return 0, err
+	case len(groups) == 0:
+		return q.retained(ctx, shards)
+	case slices.ContainsFunc(groups, func(g *GroupInfo) bool { return g.Config.Filter == nil }):
+		return largestBacklog(groups), nil
 	}
-	if n, err = q.unmatched(ctx); err != nil {
-		return nil, 0, err
+	for _, page := range pages {
+		n += page.Unmatched
 	}
 	byFilter := map[string][]*GroupInfo{}
 	for _, g := range groups {
@@ -66,25 +139,7 @@ func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err 
 	for _, alike := range byFilter {
 		n += largestBacklog(alike)
 	}
-	return shards, n, nil
-}
-
-// unmatched counts the messages that the queue keeps because no group selects them.
-func (q *Queue) unmatched(ctx context.Context) (uint64, error) {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
-	defer cancel()
-	r, err := q.resolve(ctx)
-	if err != nil {
-		return 0, err
-	}
-	counts := make([]uint64, len(r.lanes))
-	err = together(len(counts), func(i int) *Error {
-		var page wire.GroupInfos
-		err := q.c.caller.call(ctx, &wire.GroupQuery{Log: r.info.Log, Shard: uint32(i), Limit: 1}, &page)
-		counts[i] = page.Unmatched
-		return err
-	})
-	return sum(counts), orNil(err)
+	return n, nil
 }
 
 // retained counts the messages in the shards' readable ranges.

@@ -18,6 +18,12 @@ func forBroker(conn *link.Conn, request wire.Frame) (wire.Frame, *Error) {
 		if !features.Has(wire.FeatureCalls) {
 			return nil, errOldBroker(conn, "calls")
 		}
+	case *wire.GroupQuery:
+		if f.CountBelow != 0 && !features.Has(wire.FeatureCount) {
+			plain := *f // the caller estimates the count
+			plain.CountBelow = 0
+			return &plain, nil
+		}
 	case *wire.GroupCommand:
 		if f.HasSettings {
 			return settingsForBroker(conn, *f)

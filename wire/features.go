@@ -82,6 +82,8 @@ const (
 	FeaturePrefetch Features = 1 << 37
 	// FeatureDropped: the broker may send GroupInfos with FlagDropped.
 	FeatureDropped Features = 1 << 38
+	// FeatureCount: FlagCount of GroupQuery, and FlagCounted of GroupInfos.
+	FeatureCount Features = 1 << 39
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

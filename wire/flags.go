@@ -65,6 +65,10 @@ const (
 	FlagUnmatched uint8 = 1 << 0
 	// FlagDropped of GroupInfos: the number of dropped messages follows that of the unmatched ones.
 	FlagDropped uint8 = 1 << 1
+	// FlagCount of GroupQuery: the offset below which to count the messages ends the body.
+	FlagCount uint8 = 1 << 0
+	// FlagCounted of GroupInfos: that count, and whether it is exact, follow the number of dropped messages.
+	FlagCounted uint8 = 1 << 2
 	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
 	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
@@ -98,8 +102,10 @@ func (t Type) flags() uint8 {
 		return FlagByteLimit
 	case TypeGroupCommand:
 		return FlagSettings
+	case TypeGroupQuery:
+		return FlagCount
 	case TypeGroupInfos:
-		return FlagUnmatched | FlagDropped
+		return FlagUnmatched | FlagDropped | FlagCounted
 	case TypeBrowse:
 		return FlagHeader
 	case TypeCursorList:

@@ -23,30 +23,58 @@ type GroupQuery struct {
 	Limit uint32 // 1 to MaxGroupInfos
 	// Look scans the backlog, so that the ready and delayed counts are exact.
 	Look bool
+	// CountBelow asks for [GroupInfos.Messages]. Flag FlagCount, unless it is zero; that requires [FeatureCount].
+	CountBelow uint64
 }
 
 // Type returns TypeGroupQuery.
 func (*GroupQuery) Type() Type { return TypeGroupQuery }
 
+// Flags returns FlagCount if CountBelow is not zero.
+func (f *GroupQuery) Flags() uint8 {
+	if f.CountBelow != 0 {
+		return FlagCount
+	}
+	return 0
+}
+
 // Size returns the size of the body.
-func (f *GroupQuery) Size() int { return 16 + 4 + stringSize(f.Group) + stringSize(f.After) + 4 + 1 }
+func (f *GroupQuery) Size() int {
+	n := 16 + 4 + stringSize(f.Group) + stringSize(f.After) + 4 + 1
+	if f.CountBelow != 0 {
+		n += 8
+	}
+	return n
+}
 
 // Append appends the body.
 func (f *GroupQuery) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
 	dst = appendString(appendString(dst, f.Group), f.After)
-	return appendBool(binary.LittleEndian.AppendUint32(dst, f.Limit), f.Look)
+	dst = appendBool(binary.LittleEndian.AppendUint32(dst, f.Limit), f.Look)
+	if f.CountBelow != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, f.CountBelow)
+	}
+	return dst
 }
 
-// Parse reads the body.
-func (f *GroupQuery) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *GroupQuery) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *GroupQuery) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeGroupQuery}
+	c.flags(flags)
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Group = c.nameOrNone()
 	f.After = c.nameOrNone()
 	f.Limit = uint32(c.within(uint64(c.u32()), 1, MaxGroupInfos))
 	f.Look = c.bool()
+	f.CountBelow = 0
+	if flags&FlagCount != 0 {
+		f.CountBelow = c.id()
+	}
 	return c.done()
 }
 
@@ -63,6 +91,12 @@ type GroupInfos struct {
 	// Dropped counts the messages that the shard has ever dropped because no group selected them. Flag
 	// FlagDropped, unless it is zero; that requires [FeatureDropped].
 	Dropped uint64
+	// Counted is set if Messages and Exact are present (flag FlagCounted). A grant for some keys gets neither.
+	Counted bool
+	// Messages counts the messages below [GroupQuery.CountBelow] that any group has yet to settle, that are dead
+	// letters, or that are kept for a later group. Each counts once. Unless Exact is set, it is an estimate.
+	Messages uint64
+	Exact    bool
 }
 
 // Held is the reason why a group is not delivering.
@@ -196,13 +230,16 @@ func (c *cursor) read(n int, err error) {
 // Type returns TypeGroupInfos.
 func (*GroupInfos) Type() Type { return TypeGroupInfos }
 
-// Flags returns the flags of the counts that are not zero.
+// Flags returns the flags of the counts that are present.
 func (f *GroupInfos) Flags() (flags uint8) {
 	if f.Unmatched != 0 {
 		flags |= FlagUnmatched
 	}
 	if f.Dropped != 0 {
 		flags |= FlagDropped
+	}
+	if f.Counted {
+		flags |= FlagCounted
 	}
 	return flags
 }
@@ -215,6 +252,9 @@ func (f *GroupInfos) Size() int {
 	}
 	if f.Dropped != 0 {
 		n += 8
+	}
+	if f.Counted {
+		n += 8 + 1
 	}
 	for i := range f.Infos {
 		n += f.Infos[i].Size()
@@ -234,6 +274,9 @@ func (f *GroupInfos) Append(dst []byte) []byte {
 	}
 	if f.Dropped != 0 {
 		dst = binary.LittleEndian.AppendUint64(dst, f.Dropped)
+	}
+	if f.Counted {
+		dst = appendBool(binary.LittleEndian.AppendUint64(dst, f.Messages), f.Exact)
 	}
 	return dst
 }
@@ -263,6 +306,11 @@ func (f *GroupInfos) ParseFlags(flags uint8, body []byte) error {
 	f.Dropped = 0
 	if flags&FlagDropped != 0 {
 		f.Dropped = c.id()
+	}
+	f.Counted, f.Messages, f.Exact = flags&FlagCounted != 0, 0, false
+	if f.Counted {
+		f.Messages = c.u64()
+		f.Exact = c.bool()
 	}
 	return c.done()
 }

@@ -104,6 +104,8 @@ func queueSamples(log batch.LogID) []sample {
 			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},
 		}}},
 		{"group_infos_unmatched", 28, &GroupInfos{Shard: 1, Generation: 7, Unmatched: 20}},
+		{"group_query_count", 28, &GroupQuery{Log: log, Shard: 1, Limit: 1, CountBelow: 900}},
+		{"group_infos_counted", 28, &GroupInfos{Shard: 1, Generation: 7, Counted: true, Messages: 4, Exact: true}},
 		{"group_infos_none", 28, &GroupInfos{Shard: 1, Generation: 7}},
 		{"browse", 29, &Browse{
 			Log: log, Shard: 1, Group: "workers", States: MessageReady | MessageDead, HasAfter: true, After: 500, Limit: MaxBrowse,

@@ -369,6 +369,9 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeFlow, FlagByteLimit, "byte_limit"},
 		{TypeGroupCommand, FlagSettings, "settings"},
 		{TypeGroupInfos, FlagUnmatched, "unmatched"},
+		{TypeGroupQuery, FlagCount, "count_below"},
+		{TypeGroupInfos, FlagCounted, "messages"},
+		{TypeGroupInfos, FlagCounted, "exact"},
 		{TypeCursorList, FlagShard, "shard"},
 		{TypeCursorDelete, FlagShard, "shard"},
 		{TypeCursorDelete, FlagCommand, "id"},
@@ -379,7 +382,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 			delete(body, x.field)
 		}
 	}
-	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard", "has_earliest"} { // the flags already give these
+	for _, said := range []string{"slice", "offer", "has_settings", "has_header", "has_shard", "has_earliest", "counted"} { // the flags already give these
 		delete(body, said)
 	}
 	if conditions, ok := body["conditions"].([]any); ok && flags&FlagGenerations == 0 {

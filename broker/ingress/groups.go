@@ -185,6 +185,10 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 	}
 	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
 		out, err := queue.PermittedInfos(ctx, s, f, patterns)
+		if err == nil && f.CountBelow != 0 && patterns == nil {
+			out.Counted = true
+			out.Messages, out.Exact, err = queue.Count(ctx, s, f.CountBelow)
+		}
 		if err == nil {
 			err = l.hideFilters(f, out)
 		}

@@ -990,9 +990,14 @@ FRAMES = {
     73: ("group_done", [("group_id", "Q"), ("count", "Q"), ("again", "bool"), ("created", "bool")]),
     74: (
         "group_query",
-        [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("after", "name_or_none"), ("limit", "I"), ("look", "bool")],
+        [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("after", "name_or_none"), ("limit", "I"), ("look", "bool")]
+        + [("count_below", "id", 1)],
     ),
-    75: ("group_infos", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("infos", GROUP_INFO), ("unmatched", "id", 1)]),
+    75: (
+        "group_infos",
+        [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("infos", GROUP_INFO), ("unmatched", "id", 1)]
+        + [("dropped", "id", 2), ("messages", "Q", 4), ("exact", "bool", 4)],
+    ),
     76: (
         "browse",
         [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("states", 31), ("has_after", "bool")]

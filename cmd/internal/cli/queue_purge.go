@@ -45,10 +45,19 @@ dead letters. Groups and schedules stay. This cannot be undone.`,
 }
 
 func (a *app) purge(ctx context.Context, q *queued) error {
-	n, err := q.Purge(ctx)
+	plan, err := q.PreparePurge(ctx)
+	if err == nil {
+		err = plan.Run(ctx)
+	}
 	if err != nil {
 		return q.about(err)
 	}
-	text := fmt.Sprintf("%s was purged; messages deleted: %d", a.Bold(q.name), n)
-	return a.PrintOutcome(map[string]any{"queue": q.full, "count": n}, strconv.FormatUint(n, 10), text)
+	document := map[string]any{"queue": q.full, "count": plan.Messages}
+	raw := strconv.FormatUint(plan.Messages, 10)
+	count := raw
+	if !plan.Exact {
+		document["count_is_estimate"] = true
+		count = "about " + raw
+	}
+	return a.PrintOutcome(document, raw, fmt.Sprintf("%s was purged; messages deleted: %s", a.Bold(q.name), count))
 }

@@ -5,6 +5,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"margay.dev/wire/token"
@@ -19,8 +20,9 @@ type purgeInput struct {
 }
 
 type purgeResult struct {
-	Count  *uint64 `json:"count,omitempty" doc:"Messages of the group with the largest backlog, or of a queue without groups. Absent if the request has before"`
-	Before string  `json:"before" doc:"The first offset to keep in each shard, as SHARD/OFFSET"`
+	Count           *uint64 `json:"count,omitempty" doc:"Messages that were unsettled, dead or unmatched, each counted once. Absent if the request has before"`
+	CountIsEstimate bool    `json:"count_is_estimate,omitempty" doc:"The brokers could not count exactly"`
+	Before          string  `json:"before" doc:"The first offset to keep in each shard, as SHARD/OFFSET"`
 }
 
 func (g *Gateway) registerPurge() {
@@ -36,18 +38,22 @@ func purge(ctx context.Context, c *call, in *purgeInput) error {
 	if in.Before != "" && !strings.Contains(in.Before, "/") {
 		return badRequest("before %.40q: want the before of a dry run", in.Before)
 	}
-	_, count, err := c.session.queue(c.log).PlanPurge(ctx)
+	plan, err := c.session.queue(c.log).PreparePurge(ctx)
 	if err != nil {
 		return err
 	}
-	all := trimInput{Before: cmp.Or(in.Before, "latest"), DryRun: in.DryRun}
+	ends := make([]string, len(plan.Shards)) // rather than latest, so that only counted messages are deleted
+	for i, s := range plan.Shards {
+		ends[i] = fmt.Sprintf("%d/%d", s.Shard, s.Latest)
+	}
+	all := trimInput{Before: cmp.Or(in.Before, strings.Join(ends, ",")), DryRun: in.DryRun}
 	trimmed, err := all.run(ctx, c)
 	if err != nil {
 		return err
 	}
 	result := purgeResult{Before: trimmed.Before}
 	if in.Before == "" { // otherwise the count includes later messages
-		result.Count = &count
+		result.Count, result.CountIsEstimate = &plan.Messages, !plan.Exact
 	}
 	return c.ok(result)
 }
