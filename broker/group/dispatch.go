@@ -26,9 +26,7 @@ func (g *Group) held() Held {
 		return HeldOpening
 	case len(g.parked) >= g.env.limits.Parked || g.work != nil && g.work.loader.parkedOnly:
 		return HeldParked
-	case g.passed.len() >= g.env.limits.Ranges:
-		return HeldRanges
-	case g.awaitsRouting() && g.scattered() && g.attended() && g.work.backlog.idle() && g.work.loader.scan >= g.routedEnd():
+	case g.work != nil && g.work.loader.atRangeLimit():
 		return HeldRanges
 	}
 	return HeldNot

@@ -33,7 +33,7 @@ import (
 // Default limits of a shard's groups.
 const (
 	MaxGroups    = 10_000
-	MaxRanges    = 262_144      // passed ranges after the first gap; at the limit only gaps are loaded
+	MaxRanges    = 262_144      // passed ranges, less one per delayed message; at the limit only gaps are loaded
 	MaxParked    = 1_000_000    // per group; at the limit only parked messages are delivered
 	MaxConsumers = 10_000       // per group
 	MaxCommands  = 10_000       // command IDs remembered per shard

@@ -70,9 +70,17 @@ func (g *Group) oldestKept() uint64 {
 	return low
 }
 
-// changeFilter gives an entry of the group a new filter. It applies from the group's position on, which
-// is after each message that was claimed, parked or settled and each pending call, so those stay with it.
+// seeksFirst reports whether the router has yet to find the group's first waiting message.
+func (g *Group) seeksFirst() bool { return g.cursor() < g.env.log.end && g.undecided(g.cursor()) }
+
+// changeFilter gives an entry of the group a new filter. It applies from the first waiting message on, but
+// after each message that was claimed, parked or settled and each pending call, so those stay with the group.
 func (g *Group) changeFilter(e *batch.Group, filter *batch.KeyFilter) *code.Error {
+	if g.seeksFirst() { // the cursor is only as far as the scan has got
+		g.routes.soughtUntil = g.env.asOf + LookKept
+		g.env.dirty = true
+		return errRouting(g)
+	}
 	from := max(g.position, g.cursor(), g.filterFrom, g.env.calls.after(g))
 	if g.work != nil {
 		for o := range g.work.claims.byOffset {

@@ -103,6 +103,10 @@ func (g *Group) applyFilter(e batch.Group) {
 	if g.undo.on() { // it may follow uncommitted calls, which the router ignores until this entry commits
 		from = min(from, g.env.log.end)
 	}
+	var skipped []span // without a filter, no router would pass these again after a rollback
+	if !g.filtered() && g.undo.on() {
+		skipped = g.passed.within(span{g.position, endless})
+	}
 	g.reroute(from)
 	was, stableAt := g.entry(), g.stableAt
 	g.undo.note(func() {
@@ -110,6 +114,9 @@ func (g *Group) applyFilter(e batch.Group) {
 		g.stableAt = stableAt
 		if !g.filtered() {
 			g.unrouted = span{}
+		}
+		for _, x := range skipped {
+			g.passed.add(x.from, x.to)
 		}
 		g.env.router.changed(g)
 	})
@@ -163,6 +170,10 @@ func (g *Group) serve() {
 	g.work.claims.pruneDeadlines()
 	if g.delivered.len() > maxDelivered {
 		g.delivered.add(0, g.cursor())
+	}
+	// A delayed message can hold the cursor for days. Merging only refuses more acks of an earlier generation.
+	if g.delivered.len() > maxDelivered {
+		g.delivered.add(0, g.delivered.end())
 	}
 }
 

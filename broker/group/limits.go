@@ -121,10 +121,20 @@ func (l *loader) loadEnd() uint64 {
 	switch {
 	case l.parkedOnly:
 		return 0
-	case g.passed.len() >= g.env.limits.Ranges:
-		return min(g.passed.end(), g.routedEnd()) // settling the gaps merges the ranges
+	case l.atRangeLimit():
+		return g.passed.end() // settling the gaps merges the ranges
 	}
 	return g.routedEnd()
+}
+
+// atRangeLimit reports whether the group's settled messages form too many ranges. Each delayed message excuses
+// one, or it would block the ready ones until it is due. A filtered group is exempt, because the messages of other
+// groups cause its ranges; see [Group.scattered].
+func (l *loader) atRangeLimit() bool {
+	g := l.g
+	later := &g.work.backlog.later
+	delayed := later.len() - later.parked + int(l.unloaded)
+	return !g.filtered() && g.passed.len()-delayed >= g.env.limits.Ranges
 }
 
 // limitParked restricts the group to its parked messages while it has too many. The restriction is lifted

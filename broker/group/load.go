@@ -106,8 +106,8 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 // remain to be loaded.
 func (l *loader) loadRouted(b batch.Batch) {
 	l.g.env.dirty = true
-	if l.loaded && l.scan <= b.BaseOffset() && l.g.passed.gap(l.scan) >= b.BaseOffset() {
-		l.loadBatch(b, b.BaseOffset())
+	if l.loaded && l.g.passed.gap(l.scan) >= b.BaseOffset() {
+		l.loadBatch(b, l.scan)
 	}
 }
 

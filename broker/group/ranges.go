@@ -233,3 +233,13 @@ func (r *ranges) all() iter.Seq[span] {
 		tree(&r.above).Scan(func(f, t uint64) bool { return yield(span{f, t}) })
 	}
 }
+
+// within lists the parts of the set that are in a span.
+func (r *ranges) within(offsets span) (list []span) {
+	for x := range r.all() {
+		if part := x.within(offsets); !part.empty() {
+			list = append(list, part)
+		}
+	}
+	return list
+}

@@ -18,6 +18,9 @@ type routes struct {
 	queued   bool    // it is in router.waiting
 	scanned  bool    // the scan that is being applied advances it
 	selected span    // its latest run of messages in the batch that is being committed
+	delayed  int     // its messages that were not due when they were routed; at most its ranges
+
+	soughtUntil int64 // a change of its filter waits for the router until this time (us)
 
 	unfiltered bool // it is in router.unfiltered
 }
@@ -85,14 +88,38 @@ func (g *Group) keep(offsets span) {
 }
 
 // scattered reports whether the group's messages form so many ranges that no more are routed to it.
-// Those before its position are exempt, because routing them merges the ranges of its settled messages.
 func (g *Group) scattered() bool {
-	if g.awaitsRouting() && g.unrouted.from < g.position {
+	switch {
+	case g.awaitsRouting() && g.unrouted.from < g.position:
+		return false // routing these merges the ranges of its settled messages
+	case g.loaderWaits():
+		// Its ranges may all be delayed messages or locked keys, which must not block a ready message. The
+		// loader's limits now bound them, as they do the backlog of a group without a filter.
 		return false
 	}
-	// The other halves are left for messages that are settled out of order, and for loading.
-	n := g.passed.len()
-	return n >= max(g.env.limits.Ranges/2, 1) || n >= minLookAhead && g.env.memory.Used() >= g.env.memory.limit/2
+	return g.overRoutingLimit()
+}
+
+// overRoutingLimit reports whether the group has as many ranges as it may have ahead of its consumers.
+func (g *Group) overRoutingLimit() bool {
+	// The other half of the memory is left for loading.
+	short := g.passed.len() >= minLookAhead && g.env.memory.Used() >= g.env.memory.limit/2
+	return short || g.readyRanges() >= max(g.env.limits.Ranges/2, 1)
+}
+
+// readyRanges estimates the ranges that no delayed message causes. Only those count for the limit, so that a
+// group without consumers still knows whether it has work.
+func (g *Group) readyRanges() int { return g.passed.len() - g.routes.delayed }
+
+// loaderWaits reports whether the group has consumers, and has loaded all that is routed.
+func (g *Group) loaderWaits() bool {
+	return g.attended() && g.work.loader.loaded && g.passed.gap(g.work.loader.scan) >= min(g.routedEnd(), g.env.log.end)
+}
+
+// routed must be called after the router has given the group messages.
+func (g *Group) routed() {
+	g.routes.delayed = min(g.routes.delayed, g.passed.len())
+	g.charge(g.usage())
 }
 
 // wantsRouting reports whether the router should read the log for the group now.
@@ -102,6 +129,9 @@ func (g *Group) wantsRouting() bool {
 		return false
 	}
 	if !g.env.log.inStore(from) {
+		return true
+	}
+	if g.env.asOf < g.routes.soughtUntil && g.seeksFirst() {
 		return true
 	}
 	// A download stays just ahead of the loader, which then finds the batches in the broker's cache.

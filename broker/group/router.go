@@ -18,7 +18,7 @@ import (
 //     future offsets, and the router takes back each one that it selects as the message commits.
 //  3. One scan at a time routes the earlier offsets, for all groups that need them. Relocated messages
 //     are routed from their index.
-//  4. A group whose messages form too many ranges stops following until it has settled some.
+//  4. A group whose messages form too many ranges stops following until it has settled or loaded them.
 //
 // Invariants:
 //
@@ -164,8 +164,9 @@ func (r *router) route(offset uint64, key []byte, expires int64, selected func(*
 	}
 }
 
-// routeBatch routes the messages of a batch. selected also receives the offset.
-func (r *router) routeBatch(b batch.Batch, selected func(g *Group, offset uint64)) {
+// routeBatch routes the messages of a batch. selected also receives the offset, and whether the message is
+// not yet due.
+func (r *router) routeBatch(b batch.Batch, selected func(g *Group, offset uint64, delayed bool)) {
 	var m batch.Meta
 	for metas := b.Metas(); ; {
 		if ok, err := metas.Next(&m); !ok || err != nil { // the batch was validated on arrival
@@ -176,7 +177,8 @@ func (r *router) routeBatch(b batch.Batch, selected func(g *Group, offset uint64
 		if m.TTL > 0 {
 			expires = b.AppendTime() + m.TTL.Microseconds()
 		}
-		r.route(offset, m.Key, expires, func(g *Group) { selected(g, offset) })
+		delayed := m.Delay > 0 && b.AppendTime()+m.Delay.Microseconds() > r.env.asOf
+		r.route(offset, m.Key, expires, func(g *Group) { selected(g, offset, delayed) })
 	}
 }
 
@@ -193,10 +195,10 @@ func (r *router) committed(b batch.Batch) {
 		if g.work != nil {
 			g.work.loader.loadRouted(b)
 		}
+		g.routed()
 		if g.scattered() {
 			g.unfollow()
 		}
-		g.charge(g.usage())
 	}
 	clear(r.touched)
 	r.touched = r.touched[:0]
@@ -204,7 +206,7 @@ func (r *router) committed(b batch.Batch) {
 
 // add makes a new message outstanding in a group. It collects consecutive ones, because each change of
 // the passed offsets costs several searches.
-func (r *router) add(g *Group, offset uint64) {
+func (r *router) add(g *Group, offset uint64, delayed bool) {
 	run := &g.routes.selected
 	switch {
 	case g.unrouted.to == endless: // it does not follow the log; follows would also read its settings
@@ -215,6 +217,9 @@ func (r *router) add(g *Group, offset uint64) {
 	case offset > run.to:
 		g.passed.remove(run.from, run.to)
 		run.from = offset
+	}
+	if delayed && run.to != offset+1 { // several parts of a filter may select it
+		g.routes.delayed++
 	}
 	run.to = offset + 1
 }
@@ -257,7 +262,7 @@ func (r *router) admit(g *Group) {
 	case g.scattered() && g.awaitsRouting():
 		// The ranges of new messages cannot be settled before the unrouted ones, so they must go.
 		g.unfollow()
-	case !g.follows() && (g.unrouted.from >= end || g.passed.len() < r.env.limits.Ranges/4):
+	case !g.follows() && (g.unrouted.from >= end || g.loaderWaits() || g.readyRanges() < r.env.limits.Ranges/4):
 		g.follow()
 	}
 }

@@ -2,6 +2,8 @@
 
 package group
 
+import "margay.dev/wire/batch"
+
 // This file routes the messages that were committed while a group did not follow the log.
 
 // requestScan asks for the next part of the log that is needed. It moves through the log like an elevator,
@@ -75,6 +77,22 @@ func (r *router) scanned(x *Scanned) {
 	}
 	keepLostBelow(read.to)
 	r.finish(read, groups)
+	for _, g := range groups {
+		g.loadAhead(x.Batches)
+	}
+}
+
+// loadAhead gives the router's batches to a loader on which further routing depends. If the loader had to read
+// them again, it would always be behind, and the group could not follow a busy log.
+func (g *Group) loadAhead(batches []batch.Batch) {
+	if !g.attended() || !g.overRoutingLimit() {
+		return
+	}
+	for _, b := range batches {
+		if b.HasOffsets() {
+			g.work.loader.loadRouted(b)
+		}
+	}
 }
 
 // failed delays the next scan, and lets the consumers that wait for this one learn of damage.
@@ -105,7 +123,7 @@ func (r *router) routeRelocated() bool {
 	groups := r.begin(below)
 	if relocates {
 		keyed.KeysBelow(log.start, func(m Message, key []byte) {
-			r.route(m.Offset, key, m.Expires, func(g *Group) { keepScanned(g, m.Offset) })
+			r.route(m.Offset, key, m.Expires, func(g *Group) { keepScanned(g, m.Offset, m.Due > r.env.asOf) })
 			if m.Expires != 0 {
 				r.sweep.schedule(r.env.asOf)
 			}
@@ -127,17 +145,21 @@ func (r *router) begin(offsets span) (groups []*Group) {
 	return groups
 }
 
-func keepScanned(g *Group, offset uint64) {
-	if g.routes.scanned {
-		g.keep(span{offset, offset + 1})
+func keepScanned(g *Group, offset uint64, delayed bool) {
+	if !g.routes.scanned {
+		return
 	}
+	if delayed && g.undecided(offset) {
+		g.routes.delayed++
+	}
+	g.keep(span{offset, offset + 1})
 }
 
 func (r *router) finish(offsets span, groups []*Group) {
 	for _, g := range groups {
 		g.skipTo(offsets.to)
 		g.routes.scanned = false
-		g.charge(g.usage())
+		g.routed()
 		if g.work != nil && g.work.loader.scanning == 0 && g.failedScan.damage == nil {
 			g.work.loader.damage = nil
 		}

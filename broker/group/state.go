@@ -30,7 +30,7 @@ type state struct {
 
 	filterFrom uint64               // see [batch.Group.FilterFrom]
 	earlier    []batch.FilterPeriod // shared with entries, so no element may change
-	position   uint64               // no entry has passed an offset from this one on
+	position   uint64               // the group has settled or parked nothing from this offset on
 	unrouted   span                 // offsets that are yet to be compared with the filter; see [router]
 }
 
@@ -57,7 +57,12 @@ func (s *state) begin(e batch.Group) {
 
 // pass adds [from, to) to the passed offsets and returns how many were new.
 func (s *state) pass(from, to uint64) (n uint64) {
-	s.position = max(s.position, to)
+	return s.passWithPosition(from, to, max(s.position, to))
+}
+
+func (s *state) passWithPosition(from, to, position uint64) (n uint64) {
+	was := s.position
+	s.position = position
 	if !s.undo.on() {
 		n = s.passed.missing(from, to)
 		s.passed.add(from, to)
@@ -68,11 +73,12 @@ func (s *state) pass(from, to uint64) (n uint64) {
 		added = append(added, gap)
 		n += gap.to - gap.from
 	}
-	if n == 0 {
+	if n == 0 && position == was {
 		return 0
 	}
 	s.passed.add(from, to)
 	s.undo.note(func() {
+		s.position = was
 		for _, a := range added {
 			s.passed.remove(a.from, a.to)
 		}
@@ -107,7 +113,23 @@ func (s *state) count(change func(*batch.GroupTotals)) {
 	}
 }
 
+// skipsDeleted reports whether an entry passes offsets that were deleted before the group began; see
+// [Group.skip]. A checkpoint calls them lost, because it has [batch.SettledState] for all others.
+func skipsDeleted(e batch.Settled, checkpoint bool) bool {
+	if checkpoint {
+		return e.How == batch.SettledLost
+	}
+	return e.How == batch.SettledState
+}
+
 func (s *state) applySettled(e batch.Settled, checkpoint bool) {
+	if skipsDeleted(e, checkpoint) {
+		// The position must stay, or compaction would decide from where a new filter applies.
+		for _, r := range e.Ranges {
+			s.passWithPosition(r.From, r.To, s.position)
+		}
+		return
+	}
 	var n uint64
 	for _, r := range e.Ranges {
 		n += s.pass(r.From, r.To)
@@ -217,28 +239,39 @@ const maxRangesEntry = 8192 // ranges of one entry
 
 func (g *Group) entries() []batch.Entry {
 	out := []batch.Entry{g.entry()}
-	var some []batch.OffsetRange
-	for r := range g.passed.all() {
-		if r.from == 0 && len(out) == 1 && len(some) == 0 { // covered by the first entry's cursor
-			continue
-		}
-		// What the router has passed beyond the position must stay open to a change of the filter.
-		if r = r.within(span{0, g.position}); r.empty() {
-			break
-		}
-		if some = append(some, batch.OffsetRange{From: r.from, To: r.to}); len(some) == maxRangesEntry {
-			out = append(out, batch.Settled{Group: g.id, Ranges: some})
-			some = nil
-		}
-	}
-	if len(some) > 0 {
-		out = append(out, batch.Settled{Group: g.id, Ranges: some})
+	out = g.appendPassed(out, span{0, g.position}, batch.SettledState)
+	// What the router has passed beyond the position must stay open to a change of the filter.
+	if !g.filtered() {
+		out = g.appendPassed(out, span{g.position, endless}, batch.SettledLost)
 	}
 	for _, o := range sortedKeys(g.parked) {
 		out = append(out, g.parked[o])
 	}
 	for _, o := range sortedKeys(g.dead) {
 		out = append(out, g.dead[o])
+	}
+	return out
+}
+
+// appendPassed appends entries for the passed offsets in a span, except those that the cursor covers.
+func (g *Group) appendPassed(out []batch.Entry, offsets span, how batch.How) []batch.Entry {
+	var some []batch.OffsetRange
+	for r := range g.passed.all() {
+		if r.from >= offsets.to {
+			break
+		}
+		part := r.within(offsets)
+		if r.from == 0 || part.empty() {
+			continue
+		}
+		some = append(some, batch.OffsetRange{From: part.from, To: part.to})
+		if len(some) == maxRangesEntry {
+			out = append(out, batch.Settled{Group: g.id, How: how, Ranges: some})
+			some = nil
+		}
+	}
+	if len(some) > 0 {
+		out = append(out, batch.Settled{Group: g.id, How: how, Ranges: some})
 	}
 	return out
 }

@@ -29,6 +29,7 @@ type modelGroup struct {
 	cursor   uint64
 	periods  []batch.FilterPeriod
 	acked    map[uint64]bool
+	reached  uint64 // offset after its highest delivery
 	consumer *group.Consumer
 }
 
@@ -138,7 +139,7 @@ func (m *filterModel) restarted(g *modelGroup, cursor uint64, filter batch.KeyFi
 	case g.periods == nil:
 		g.periods = []batch.FilterPeriod{{From: g.cursor, Filter: filter}}
 	}
-	g.acked = map[uint64]bool{}
+	g.acked, g.reached = map[uint64]bool{}, 0
 }
 
 func (m *filterModel) change(i int) {
@@ -163,8 +164,30 @@ func (m *filterModel) change(i int) {
 		}
 	default:
 		if m.tryCommand(group.Command{Op: group.Update, Name: g.name, Settings: settings}) && !filter.Equal(&g.periods[len(g.periods)-1].Filter) {
-			g.periods = append(g.periods, batch.FilterPeriod{From: m.entryOf(g).FilterFrom, Filter: *filter})
+			from := m.entryOf(g).FilterFrom
+			m.checkPosition(g, from)
+			g.periods = append(g.periods, batch.FilterPeriod{From: from, Filter: *filter})
 		}
+	}
+}
+
+// checkPosition checks the offset from which a changed filter applies. The model knows only bounds for it,
+// because it tracks neither claims nor which released messages still exist.
+func (m *filterModel) checkPosition(g *modelGroup, from uint64) {
+	end := uint64(len(m.keys))
+	least, most := end, end
+	for offset := end; offset > 0; offset-- {
+		o := offset - 1
+		if !m.owes(g, o) {
+			continue
+		}
+		least = o
+		if !m.released[o] && o >= max(g.reached, g.periods[len(g.periods)-1].From) {
+			most = o
+		}
+	}
+	if from < least || from > most {
+		m.t.Fatalf("the new filter of %s applies from %d, want %d to %d: %+v", g.name, from, least, most, g)
 	}
 }
 
@@ -180,6 +203,7 @@ func (m *filterModel) takeDeliveries() {
 func (m *filterModel) deliveredTo(g *modelGroup) []group.Handed {
 	list := m.take(g.consumer)
 	for _, h := range list {
+		g.reached = max(g.reached, h.Offset+1)
 		if !m.owes(g, h.Offset) {
 			m.t.Fatalf("%s got message %d of key %q: %+v", g.name, h.Offset, m.keys[h.Offset], g)
 		}

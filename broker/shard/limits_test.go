@@ -43,18 +43,20 @@ func (r *groupRig) settleAll(c *group.Consumer, op group.Op) (n int) {
 }
 
 func TestDeliveryResumesAtRangeLimit(t *testing.T) {
-	const messages = 2 * 270_000
-	r := newGroupRig(t, Config{})
-	r.create(nil)
-	r.pushMany(messages, func(i int) batch.Record { return batch.Record{Delay: time.Duration(1-i%2) * 8 * time.Second} })
-	c := r.joinFew(4096)
+	const messages = 2000
+	r := newGroupRig(t, Config{GroupLimits: group.Limits{Ranges: 900}})
+	r.create(ordered)
+	c := r.join()
+	r.push(keyed("locked"))
+	first := r.wantOffsets(c, 0)
+	r.pushMany(messages, func(i int) batch.Record { return []batch.Record{keyed("locked"), {}}[i%2] })
 	acked := r.settleAll(c, group.Ack)
 	if i := r.info(); i.Held != group.HeldRanges {
 		t.Fatalf("the limit is not reported: %+v", i)
 	}
 	r.push(batch.Record{})
 	r.wantOffsets(c) // a new message could add a range
-	r.advance(8 * time.Second)
+	r.ackAll(first)
 	if acked += r.settleAll(c, group.Ack); acked != messages+1 {
 		t.Fatalf("delivered %d of %d messages", acked, messages+1)
 	}

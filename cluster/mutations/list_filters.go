@@ -105,6 +105,42 @@ func filterRules() []mutation {
 			caught: by("broker/shard", "TestChangedFilterAppliesFromThePosition"),
 		},
 		{
+			name: "filter-change-ignores-the-scan",
+			why:  "Q14: the scan's progress would decide which messages the group gets.",
+			file: "broker/group/filter.go",
+			old:  "if g.seeksFirst() {",
+			new:  "if false {",
+
+			caught: by("broker/shard", "TestScanDoesNotMoveAFiltersPosition"),
+		},
+		{
+			name: "checkpoint-counts-deleted-offsets-as-settled",
+			why:  "Q14: after a restart, a new filter would not apply to relocated messages.",
+			file: "broker/group/state.go",
+			old:  "span{g.position, endless}, batch.SettledLost)",
+			new:  "span{g.position, endless}, batch.SettledState)",
+
+			caught: by("broker/shard", "TestCompactionDoesNotMoveAFiltersPosition"),
+		},
+		{
+			name: "undone-filter-revives-deleted-offsets",
+			why:  "The group would wait forever for messages that do not exist.",
+			file: "broker/group/group.go",
+			old:  "if !g.filtered() && g.undo.on() {",
+			new:  "if false {",
+
+			caught: by("broker/shard", "TestUndoneFirstFilterLeavesDeletedMessagesPassed"),
+		},
+		{
+			name: "routing-ignores-a-waiting-loader",
+			why:  "Q12: delayed messages would block the ready ones after them.",
+			file: "broker/group/routed.go",
+			old:  "case g.loaderWaits():",
+			new:  "case false:",
+
+			caught: by("broker/shard", "TestDelayedMessagesDoNotBlockAFilteredGroup"),
+		},
+		{
 			name: "filter-change-keeps-limited-consumers",
 			why:  "Q15: a device would get the messages of others.",
 			file: "broker/group/operations.go",

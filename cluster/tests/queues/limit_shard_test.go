@@ -76,13 +76,19 @@ func shardLimits() []limitCase {
 			return settle(batch.MaxSettled + 1), settle(batch.MaxSettled)
 		}},
 		{"MaxRanges", errEnforced, "", groups(group.Limits{Ranges: 4}), func(w *world) (error, error) {
-			k, acked := w.consume("a"), 0
-			for range 10 {
-				w.pushRecord(client.Record{}, client.Delay(15*time.Second))
-				w.push("plain")
-				acked += len(k.rest(soon / 10))
+			k := w.consume("a")
+			var unsettled []*client.Message
+			for range 5 { // the fifth pair is beyond the limit
+				w.push("unsettled")
+				w.push("acked")
+				if m := k.take(soon); m != nil {
+					unsettled = append(unsettled, m)
+					w.ack(k.next())
+				}
 			}
-			return w.heldBy(client.HeldRanges), k.drains(20 - acked)
+			held := w.heldBy(client.HeldRanges)
+			w.ack(unsettled...)
+			return held, k.drains(2)
 		}},
 		{"MaxParked", errEnforced, "", groups(group.Limits{Parked: 4}), func(w *world) (error, error) {
 			k := w.consume("a", client.MaxInFlight(1))
