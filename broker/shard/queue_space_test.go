@@ -283,3 +283,29 @@ func TestGroupLosesATrimmedMessageThatAnEarlierReleaseGaveIt(t *testing.T) {
 		t.Errorf("the group has %v, want only message 2", got)
 	}
 }
+
+func TestMessageThatALimitDeletesStaysDeletedDespiteAnUnfinishedCompaction(t *testing.T) {
+	for name, cfg := range map[string]Config{"age": {MaxAge: time.Hour}, "size": {MaxBytes: 16 << 10}} {
+		t.Run(name, func(t *testing.T) {
+			cfg.KeepUnsettled, cfg.SegmentBytes = true, 8<<10
+			r := newFilterRig(t, cfg)
+			r.create(matching("job"))
+			for range 100 {
+				r.push(large("other"))
+			}
+			first := r.log[slices.IndexFunc(r.log, batch.Batch.HasOffsets)]
+			r.now += 2 * time.Hour.Microseconds()
+			r.step(&Carry{
+				Records:  []batch.Carried{{Record: large("other"), Generation: 1, AppendTime: first.AppendTime()}},
+				Sequence: []uint64{first.Sequence()},
+			})
+			r.failOver()
+			r.step(Tick{Segments: r.segments()})
+			copies, unmatched := r.copies(), r.c.Unmatched()
+			r.failOver()
+			if got := r.copies(); unmatched == 100 || !slices.Equal(got, copies) || r.c.Unmatched() != unmatched {
+				t.Errorf("the copies %v became %v, and %d unmatched messages %d", copies, got, unmatched, r.c.Unmatched())
+			}
+		})
+	}
+}

@@ -144,8 +144,12 @@ func (c *compactor) earliest() uint64 {
 
 // pendingEarliest returns the earliest offset of a stream or queue once all pending batches commit.
 func (c *compactor) pendingEarliest() uint64 {
-	start := c.log.pendingStart()
-	rowsOf(&c.queue.places).Ascend(c.log.pendingHorizon().offset, func(offset uint64, x place) bool {
+	return c.queue.places.earliest(c.log.pendingStart(), c.log.pendingHorizon())
+}
+
+// earliest returns the first offset that a start and a horizon leave.
+func (p *places) earliest(start LogStart, h horizon) uint64 {
+	rowsOf(p).Ascend(h.offset, func(offset uint64, x place) bool {
 		if x.sequence >= start.Sequence {
 			start.Offset = min(start.Offset, offset)
 		}

@@ -65,6 +65,11 @@ func (c *compactor) moveStart(now int64, to LogStart, cause Cause, eff *Effects)
 
 func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h horizon, eff *Effects) {
 	to.Offset = max(to.Offset, c.log.pendingStart().Offset) // a trim may be ahead of the segments; see finishTrim
+	if cause != ByTrim && c.cfg.KeepUnsettled && c.queue.places.ready {
+		// An earlier leader's unfinished compaction may have left copies that the index lacks. They must not
+		// outlive their originals.
+		h = h.raise(c.queue.places.earliest(to, h), to)
+	}
 	c.log.open(now, eff)
 	lost := to
 	if cause == ByTrim && c.cfg.KeepUnsettled {
