@@ -129,6 +129,14 @@ func (c *commands) everywhere(x *Command) (*Done, *code.Error) {
 	return done, nil
 }
 
+// started is called when a group starts at an offset, and so may need messages that all groups had passed.
+func (c *commands) started(cursor uint64) {
+	c.sweep.schedule(c.env.asOf)
+	c.env.survey.rewind(cursor)
+	c.env.expiries.rewind()
+	c.env.calendar.started(cursor)
+}
+
 func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 	switch x.Op {
 	case Update, Pause, Resume:
@@ -142,8 +150,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 			return 0, err
 		}
 		g.seek(cursor)
-		c.sweep.schedule(c.env.asOf)
-		c.env.survey.rewind(cursor)
+		c.started(cursor)
 		return 1, nil
 	case Reset:
 		cursor, err := c.env.log.cursorAt(0)
@@ -154,8 +161,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 			g.removeDead(g.dead[o], batch.DeadDiscarded)
 		}
 		g.seek(cursor)
-		c.sweep.schedule(c.env.asOf)
-		c.env.survey.rewind(cursor)
+		c.started(cursor)
 		return 1, nil
 	case Redrive:
 		return g.redrive(x)
@@ -221,7 +227,6 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	c.groups.applyGroup(e)
 	g := c.groups.byID[e.ID]
 	g.skip(cursor)
-	c.sweep.schedule(c.env.asOf)
-	c.env.survey.rewind(cursor)
+	c.started(cursor)
 	return &Done{Group: x.Group, Count: 1, Created: true}, nil
 }

@@ -22,7 +22,8 @@
 // backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
 // settled. A group knows its shard only through an env. In a tiered log, a survey stands in for reads of
 // the object store that no consumer needs. A router finds the messages of the groups that have a filter,
-// and a table of calls keeps outcomes for their publishers.
+// and a table of calls keeps outcomes for their publishers. A calendar counts the delayed messages of the
+// groups that have not loaded them.
 package group
 
 import (

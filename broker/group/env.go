@@ -16,6 +16,8 @@ type env struct {
 	limits     Limits
 	memory     *Budget
 	survey     *survey
+	calendar   *calendar
+	expiries   expiries
 	router     *router
 	calls      *calls
 	dropped    dropped

@@ -23,6 +23,7 @@ func New(generation uint64, relocated Carried) *Groups {
 	groups := &registry{env: e, byID: map[uint64]*Group{}, byName: map[string]*Group{}}
 	e.survey = &survey{env: e, groups: groups, runs: timedRuns{env: e}}
 	s := &Groups{env: e, groups: groups, sweep: &sweep{env: e, groups: groups}}
+	e.calendar = &calendar{env: e, groups: groups, sweep: s.sweep}
 	e.router = &router{env: e, groups: groups, sweep: s.sweep}
 	e.router.unmatched.forget()
 	e.calls = &calls{env: e}

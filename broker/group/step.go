@@ -67,6 +67,7 @@ func (s *Groups) Scanned(x *Scanned) {
 	if g := x.Scan.Group; g == nil {
 		s.sweep.scanned(x) // each ignores the scans of the others
 		s.env.survey.scanned(x)
+		s.env.calendar.scanned(x)
 		s.env.router.scanned(x)
 	} else if g.work != nil {
 		g.work.loader.scanned(x)
@@ -105,6 +106,7 @@ func (s *Groups) Turn(mayAppend bool) {
 	s.env.calls.turn(s.groups)
 	s.sweep.beginIfDue()
 	s.env.survey.turn()
+	s.env.calendar.turn()
 	s.groups.finishDeletions()
 	s.env.scanning = 0
 	for _, g := range s.groups.active {
@@ -151,6 +153,7 @@ func (s *Groups) next() int64 {
 		soonest(s.sweep.at)
 	}
 	soonest(s.env.survey.reviewAt)
+	soonest(s.env.calendar.reviewAt)
 	soonest(s.env.router.retryAt)
 	soonest(s.env.calls.next())
 	if len(s.env.expired) > 0 && !s.env.readOnly {
@@ -282,6 +285,7 @@ func (s *Groups) Committed(b batch.Batch) {
 	if b.Scheduled() {
 		s.sweep.schedule(s.env.asOf)
 	}
+	s.env.calendar.committed(b)
 	s.env.log.end = b.NextOffset()
 	s.env.survey.committed(b)
 	s.env.router.committed(b)

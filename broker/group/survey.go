@@ -45,6 +45,8 @@ func (s *survey) unfinished() bool { return len(s.runs.list) > 0 || s.to < s.env
 func (s *survey) reset() {
 	s.runs.clear()
 	s.to, s.complete, s.running = 0, 0, 0
+	s.env.calendar.surveyReset()
+	s.env.expiries.surveyed(nil, 0)
 }
 
 // turn reviews the runs if it is time, and plans the next review.
@@ -122,6 +124,7 @@ func (s *survey) dropEnded() {
 
 // expire adds the expired messages in the store to env.expired.
 func (s *survey) expire() {
+	s.env.expiries.surveyed(s.runs.list, s.env.asOf)
 	groups := s.groups.inOrder()
 	for _, r := range s.runs.list {
 		if r.Expires == 0 || r.Expires > s.env.asOf || !s.env.log.inStore(r.Offset) {

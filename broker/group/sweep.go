@@ -53,6 +53,7 @@ func (s *sweep) beginIfDue() {
 	if len(s.groups.byID) == 0 {
 		return
 	}
+	s.env.expiries.passBegan()
 	s.checkRelocated()
 	for _, g := range s.groups.inOrder() {
 		for _, o := range sortedKeys(g.parked) {
@@ -102,14 +103,15 @@ func (s *sweep) checkMessages(list []Message) {
 		switch {
 		case !unmatched.has(m.Offset):
 		case m.Expires > s.env.asOf:
-			s.noteExpiry(m.Expires)
+			s.noteExpiry(m.Offset, m.Expires)
 		default:
 			unmatched.set(m.Offset, false)
 		}
 	}
 }
 
-func (s *sweep) noteExpiry(at int64) {
+func (s *sweep) noteExpiry(offset uint64, at int64) {
+	s.env.expiries.added(offset, at)
 	if s.next == 0 || at < s.next {
 		s.next = at
 	}
@@ -120,9 +122,9 @@ func (s *sweep) check(g *Group, it item) {
 	switch {
 	case it.expires == 0:
 	case it.expires > s.env.asOf:
-		s.noteExpiry(it.expires)
+		s.noteExpiry(it.offset, it.expires)
 	case g.work != nil && g.claimed(it.offset): // check again in the next pass
-		s.next = s.env.asOf
+		s.noteExpiry(it.offset, it.expires)
 	default:
 		s.env.expired = append(s.env.expired, expiredMessage{g, it})
 		s.env.dirty = true
@@ -162,6 +164,7 @@ func (s *sweep) scanned(x *Scanned) {
 
 // finish plans the next pass.
 func (s *sweep) finish() {
+	s.env.expiries.passEnded()
 	if s.next == 0 {
 		return
 	}

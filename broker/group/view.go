@@ -26,8 +26,10 @@ type Info struct {
 	Dead         uint64
 	Ranges       uint64
 	Held         Held
-	Exact        bool // if false, Ready and Delayed are estimates
+	Exact        bool // if false, Ready and Delayed are estimates, for one of the next three reasons
 	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
+	Uncounted    bool // Ready may include delayed messages that are yet to be found
+	Expiring     bool // Ready or Delayed may include expired messages that are yet to be settled
 	Consumers    []ConsumerInfo
 	StalledAt    int64 // since when an available consumer has not received a ready message, or 0
 	NextAppended int64 // append time of the message at Next (us), or 0 if that needs a read of the log
@@ -94,18 +96,8 @@ func (g *Group) info(consumers bool) Info {
 		i.Settings.Filter = nil
 	}
 	i.NextAppended = g.env.survey.runs.appendTime(i.Next)
-	outstanding := g.backlogSize()
+	g.count(&i)
 	if w := g.work; w != nil {
-		i.InFlight, i.Delayed = uint64(len(w.claims.byOffset)), uint64(w.backlog.later.len())+w.loader.unloaded
-		scan := w.loader.scan
-		if g.filtered() { // the messages of other groups do not wake its loader
-			scan = g.passed.gap(scan)
-		}
-		i.Exact = scan >= g.env.log.end && w.loader.unloaded == 0
-		if g.env.log.inStore(scan) {
-			i.Delayed += g.env.survey.delayed(g, scan)
-			i.Exact = g.env.survey.to >= g.env.log.end && w.loader.unloaded == 0
-		}
 		if consumers {
 			for _, c := range w.dispatcher.consumers {
 				i.Consumers = append(i.Consumers, ConsumerInfo{Name: c.Name, InFlight: c.out, Starved: c.starved})
@@ -114,21 +106,6 @@ func (g *Group) info(consumers bool) Info {
 		if i.Held == HeldNot && !g.suspended() && !w.backlog.idle() && slices.ContainsFunc(w.dispatcher.consumers, w.dispatcher.available) {
 			i.StalledAt = w.dispatcher.deliveredAt
 		}
-	}
-	if g.work == nil || !g.work.loader.loaded { // only parked messages have known due times
-		for _, a := range g.parked {
-			if a.Due > g.env.asOf {
-				i.Delayed++
-			}
-		}
-		i.Exact = uint64(len(g.parked)) == outstanding
-	}
-	if g.filtered() {
-		i.Unrouted = g.passed.gap(g.routedEnd()) < g.env.log.end
-		i.Exact = i.Exact && !i.Unrouted
-	}
-	if taken := i.InFlight + i.Delayed; taken < outstanding {
-		i.Ready = outstanding - taken
 	}
 	return i
 }

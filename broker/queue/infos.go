@@ -93,7 +93,8 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) 
 			break
 		}
 		out.Infos = append(out.Infos, one.Infos[0])
-		exact = exact && list[i].Exact && !fetching
+		// The sweep of expired messages keeps its own pace, so waiting for it would be futile.
+		exact = exact && !list[i].Uncounted && !list[i].Unrouted && !fetching
 	}
 	return out, exact, nil
 }

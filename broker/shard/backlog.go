@@ -31,5 +31,12 @@ func (c *Core) GroupInfos() []group.Info {
 // Dropped counts the committed messages that the shard has ever dropped because no group selected them.
 func (c *Core) Dropped() uint64 { return c.queue.groups.Dropped() }
 
+// CountAt calls count, in which the figures of the groups include the messages that have become due or expired
+// since the latest step. now is the time that a step would get.
+func (c *Core) CountAt(now int64, count func()) { c.queue.groups.CountAt(c.log.at(now), count) }
+
+// UnmatchedExact reports whether [Core.Unmatched] is a count rather than an estimate.
+func (c *Core) UnmatchedExact() bool { return c.queue.groups.UnmatchedExact() }
+
 // Unmatched counts the messages that a queue keeps because the filter of no group selects them.
 func (c *Core) Unmatched() uint64 { return c.queue.groups.Unmatched() }

@@ -152,7 +152,8 @@ func (x *billed) idle(records int, day time.Duration, expire bool) {
 	for hour := range 24 {
 		time.Sleep(day / 24)
 		info := must(g.Info(x.t.Context(), client.Counted()))(x.t)
-		if !info.Exact || info.Ready+info.Totals.Expired != uint64(records) || expire && hour == 23 && info.Ready > 0 {
+		marked := expire && info.Ready > 0 // some of those may have just expired
+		if !info.Exact && !marked || info.Ready+info.Totals.Expired != uint64(records) || expire && hour == 23 && info.Ready > 0 {
 			x.t.Fatalf("count %d: %+v", hour, info)
 		}
 	}

@@ -40,19 +40,29 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 		return u, nil
 	}
 	err = s.Ask(ctx, func(c *shard.Core) {
-		u.Consumers = consumersOf(c, holes)
-		if s.cfg.KeepUnsettled {
-			u.Depth, u.Unmatched = int64(c.Depth()), int64(c.Unmatched())
-			for _, x := range u.Consumers {
-				u.Dead += x.Dead
-				u.Unrouted = u.Unrouted || x.Unrouted
+		c.CountAt(s.Now(), func() {
+			u.Consumers = consumersOf(c, holes)
+			if s.cfg.KeepUnsettled {
+				addQueueFigures(&u, c)
 			}
-		}
+		})
 	})
 	if err != nil {
 		return brokerapi.ShardUsage{}, err // the loop may still write to u
 	}
 	return u, nil
+}
+
+// addQueueFigures sets the figures of a queue in u, which must have its consumers.
+func addQueueFigures(u *brokerapi.ShardUsage, c *shard.Core) {
+	u.Depth = int64(c.Depth())
+	u.Unmatched = int64(c.Unmatched())
+	u.Recounting = !c.UnmatchedExact()
+	for _, x := range u.Consumers {
+		u.Dead += x.Dead
+		u.Unrouted = u.Unrouted || x.Unrouted
+		u.Expiring = u.Expiring || x.Expiring
+	}
 }
 
 func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsage) {
@@ -67,7 +77,7 @@ func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsag
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: g.Name, Kind: control.ConsumerGroup, Lag: int64(g.Ready + g.InFlight + g.Delayed), Active: len(g.Consumers) > 0,
 			InFlight: int64(g.InFlight), Delayed: int64(g.Delayed), Dead: int64(g.Dead), Paused: g.Settings.Paused,
-			Unrouted: g.Unrouted,
+			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted,
 		})
 	}
 	return all
