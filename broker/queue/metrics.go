@@ -44,7 +44,10 @@ type GroupMetrics struct {
 // groupStats is the state of a group in one or more shards.
 type groupStats struct {
 	group.Info
-	oldest int64 // us; 0 for none
+	oldest      int64  // us; 0 for none
+	work        uint64 // messages that a consumer is processing or could receive
+	shards      int    // shards that the figures should cover
+	exactShards int    // those of them whose figures are current and exact
 }
 
 // kind is one gauge.
@@ -68,9 +71,14 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 	counter := func(name, help string, of func(t *batch.GroupTotals) uint64) {
 		m.counters.kinds = append(m.counters.kinds, counterKind{groupDesc(name+"_total", help), of})
 	}
-	gauge("ready", "Messages waiting for delivery, including delayed messages that the group has not loaded yet.", func(s *groupStats) uint64 { return s.Ready })
+	gauge("ready", "Messages that can be delivered now. Too high rather than too low while margay_group_exact_ratio is below 1.",
+		func(s *groupStats) uint64 { return s.Ready })
 	gauge("in_flight", "Messages delivered and not yet settled.", func(s *groupStats) uint64 { return s.InFlight })
 	gauge("delayed", "Messages that are known to be due later.", func(s *groupStats) uint64 { return s.Delayed })
+	gauge("work", "Messages in flight, and those that are ready unless the group is paused or at its dead letter limit. Scale workers by it.",
+		func(s *groupStats) uint64 { return s.work })
+	add("exact_ratio", "Fraction of the log's shards that this broker leads and has counted exactly. The sum over all brokers is 1 if the gauges are exact.",
+		func(s *groupStats, _ int64) float64 { return s.exactRatio() })
 	gauge("dead", "Dead letters.", func(s *groupStats) uint64 { return s.Dead })
 	add("oldest_seconds", "Age of the oldest message that is not settled.", func(s *groupStats, now int64) float64 { return since(s.oldest, now) })
 	add("stalled_seconds", "Time without a delivery while a message is ready and a consumer has credit. A lasting nonzero value indicates a fault.",
@@ -127,6 +135,7 @@ func (m *GroupMetrics) Collect(to chan<- prometheus.Metric) {
 			rest.add(&all[i].groupStats)
 			continue
 		}
+		all[i].shards = max(all[i].shards, all[i].logShards) // so that a shard which no broker reports is missed
 		m.each(to, &all[i].groupStats, now, all[i].log, all[i].Name)
 	}
 	m.each(to, &rest, now, "", "")
@@ -158,10 +167,13 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 		permit <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-permit }()
-			if list, err := shardStats(ctx, s); err == nil {
-				m.mu.Lock()
+			list, err := shardStats(ctx, s)
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			if err == nil {
 				m.latest[s] = list
-				m.mu.Unlock()
+			} else if list, ok := m.latest[s]; ok {
+				m.latest[s] = outdated(list)
 			}
 		})
 	}
@@ -178,6 +190,15 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	return out
 }
 
+// outdated returns a copy of a shard's previous values, of which none counts as exact.
+func outdated(list []groupStats) []groupStats {
+	list = slices.Clone(list) // another scrape may be reading it
+	for i := range list {
+		list[i].exactShards = 0
+	}
+	return list
+}
+
 // shardStats returns the state of one shard's groups.
 func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	var infos []group.Info
@@ -188,7 +209,7 @@ func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	skew := s.Skew().Microseconds()
 	out := make([]groupStats, len(infos))
 	for i := range infos {
-		out[i].Info = infos[i]
+		out[i] = statsOf(&infos[i])
 		if ctx.Err() == nil {
 			out[i].oldest = Oldest(s, &infos[i])
 		}
@@ -198,32 +219,52 @@ func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	return out, nil
 }
 
+func statsOf(x *group.Info) groupStats {
+	s := groupStats{Info: *x, work: x.InFlight, shards: 1}
+	if x.Held != group.HeldPaused && x.Held != group.HeldDead { // those need an operator, not a worker
+		s.work += x.Ready
+	}
+	if x.Exact {
+		s.exactShards = 1
+	}
+	return s
+}
+
+func (s *groupStats) exactRatio() float64 {
+	if s.shards == 0 {
+		return 1
+	}
+	return float64(s.exactShards) / float64(s.shards)
+}
+
 // named is a group over all its shards.
 type named struct {
-	log string
+	log       string
+	logShards int
 	groupStats
 }
 
 // sum adds up the shards of each group, in the order of their names.
 func (m *GroupMetrics) sum(shards map[*host.Shard][]groupStats) []named {
-	groups := map[groupKey]*groupStats{}
+	groups := map[groupKey]*named{}
 	table := m.table.Load()
 	for s, list := range shards {
 		l, ok := table.ByID(router.LogID(s.Ref.Log))
-		if !ok {
+		if !ok || s.CheckLease() != nil { // another broker may lead the shard, and report it too
 			continue
 		}
 		for i := range list {
 			k := groupKey{l.Name, list[i].Name}
 			if groups[k] == nil {
-				groups[k] = &groupStats{Info: group.Info{Name: list[i].Name}}
+				groups[k] = &named{log: l.Name, logShards: len(l.Shards)}
+				groups[k].Name = list[i].Name
 			}
 			groups[k].add(&list[i])
 		}
 	}
 	out := make([]named, 0, len(groups))
-	for k, s := range groups {
-		out = append(out, named{k.log, *s})
+	for _, g := range groups {
+		out = append(out, *g)
 	}
 	slices.SortFunc(out, func(a, b named) int { return cmp.Or(cmp.Compare(a.log, b.log), cmp.Compare(a.Name, b.Name)) })
 	return out
@@ -235,6 +276,9 @@ func (s *groupStats) add(o *groupStats) {
 	s.InFlight += o.InFlight
 	s.Delayed += o.Delayed
 	s.Dead += o.Dead
+	s.work += o.work
+	s.shards += o.shards
+	s.exactShards += o.exactShards
 	s.oldest = earlier(s.oldest, o.oldest)
 	s.StalledAt = earlier(s.StalledAt, o.StalledAt)
 }

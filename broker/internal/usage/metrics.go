@@ -30,6 +30,7 @@ type Collector struct {
 	quotas, names                   *prometheus.Desc
 	bytes, disk, records, keys, lag *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
+	queueGauges                     []queueGauge
 
 	mu      sync.Mutex
 	latest  map[host.Ref]brokerapi.ShardUsage // stands in for a shard that is too busy to respond
@@ -42,7 +43,7 @@ func NewCollector(m *Meter, table *router.Table, access func() *control.Access) 
 		return prometheus.NewDesc(name, help, append([]string{"log"}, labels...), nil)
 	}
 	return &Collector{
-		meter: m, table: table, access: access,
+		meter: m, table: table, access: access, queueGauges: newQueueGauges(),
 		quotas: prometheus.NewDesc("margay_quota_used_ratio",
 			"This broker's use of a limit, as a fraction of it. The sum over all brokers is the cluster's.", []string{"scope", "quota"}, nil),
 		names:   desc("margay_log_kafka_name_info", "1 for each log in margay_log_bytes whose Kafka topic has another name.", "kafka_name"),
@@ -65,6 +66,9 @@ func (c *Collector) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range append([]*prometheus.Desc{c.bytes, c.disk, c.records, c.keys, c.lag, c.quotas, c.names}, c.counters[:]...) {
 		to <- d
 	}
+	for _, q := range c.queueGauges {
+		to <- q.desc
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -72,12 +76,16 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	table := c.table.Load()
 	bytes, disk, records, keys, lag := gauge{}, gauge{}, gauge{}, gauge{}, gauge{}
 	used := quotaUse{access: c.access(), ratios: gauge{}}
+	queues := map[string][]*brokerapi.ShardUsage{}
 	for ref, u := range c.shards() {
 		l, ok := table.ByID(router.LogID(ref.Log))
 		if !ok {
 			continue
 		}
 		used.addShard(l.Name, &u)
+		if info, ok := l.Info.(*control.Log); ok && info.Keep == control.KeepUnsettled {
+			queues[l.Name] = append(queues[l.Name], &u)
+		}
 		bytes[series{l.Name}] += float64(u.Bytes)
 		records[series{l.Name}] += float64(u.Records())
 		if u.Keys != nil {
@@ -98,6 +106,9 @@ func (c *Collector) Collect(to chan<- prometheus.Metric) {
 		for s, n := range g.largest(namedSeries) {
 			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, n, s[0])
 		}
+	}
+	for _, q := range c.queueGauges {
+		q.collect(to, queues)
 	}
 	c.collectNames(to, table, bytes)
 	for s, n := range lag.largest(namedSeries) {

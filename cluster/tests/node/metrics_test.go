@@ -151,7 +151,7 @@ var chapters = []struct {
 	{"Connections", "connections token transport quota"},
 	{"Publishing", "publishes publish inflight inbox errors"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
-	{"Queues", "consumers consume settle group groups schedule"},
+	{"Queues", "consumers consume settle group groups queue schedule"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
 	{"Tiering", "tier"},
 	{"Keys", "key keys carried cache watch watches"},
@@ -175,7 +175,7 @@ broker gives up to 1000 logs, groups or cursors their own series. The rest share
 | Metrics | Have their own series |
 | --- | --- |
 | Groups | Gauges: the first, ordered by log and group name. Counters: the first seen, until they are deleted, or for an hour after the broker last led one of their shards |
-| Sizes of logs, and lag of cursors | The largest |
+| Sizes of logs, figures of queues, and lag of cursors | The largest |
 | Use of quotas | The largest; the rest are omitted |
 | Traffic of logs | The first to have had traffic, until they are deleted |
 `

@@ -68,6 +68,12 @@ func TestStandbyAlertTrustsTheLatestReport(t *testing.T) {
 // expectOneAlert runs Prometheus on the samples until the named alert fires, with only this summary.
 func expectOneAlert(t *testing.T, samples, name, summary string) {
 	t.Helper()
+	expectAlerts(t, hasten(read(alertsFile)), samples, name, summary)
+}
+
+// expectAlerts is like expectOneAlert for any rules, and several summaries in sorted order.
+func expectAlerts(t *testing.T, rules, samples, name string, want ...string) {
+	t.Helper()
 	firing := make(chan []string, 1)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, samples) })
@@ -92,7 +98,7 @@ func expectOneAlert(t *testing.T, samples, name, summary string) {
 	defer server.Close()
 
 	dir := t.TempDir()
-	write(dir+"/alerts.yaml", hasten(read(alertsFile)), 0o600)
+	write(dir+"/alerts.yaml", rules, 0o600)
 	config := write(dir+"/prometheus.yaml", fmt.Sprintf(lagConfig, server.Listener.Addr().String()), 0o600)
 	ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer stop()
@@ -105,7 +111,7 @@ func expectOneAlert(t *testing.T, samples, name, summary string) {
 	}()
 	select {
 	case got := <-firing:
-		if want := []string{summary}; !slices.Equal(got, want) {
+		if !slices.Equal(got, want) {
 			t.Errorf("the alerts are %q, want %q", got, want)
 		}
 		stop()
