@@ -57,6 +57,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 func addQueueFigures(u *brokerapi.ShardUsage, c *shard.Core) {
 	u.Depth = int64(c.Depth())
 	u.Unmatched = int64(c.Unmatched())
+	u.Dropped = int64(c.Dropped())
 	u.Recounting = !c.UnmatchedExact()
 	for _, x := range u.Consumers {
 		u.Dead += x.Dead
