@@ -94,6 +94,12 @@ func PlaceTime(t time.Time) Place {
 	return Place{at: wire.Position{Kind: wire.PositionTime, Time: t.UnixMicro()}}
 }
 
+// InShard limits a position to one shard, for [Group.Seek]. Other shards are unaffected.
+func (p Place) InShard(shard uint32) Place {
+	p.shards = []uint32{shard}
+	return p
+}
+
 // settings validates the configuration and converts it to its wire form.
 func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 	s := batch.DefaultGroupSettings()

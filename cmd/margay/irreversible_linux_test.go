@@ -77,6 +77,7 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 		"stream update s --max-age 1s":  "older than 1s",
 		"trim s --before latest":        "of s before latest",
 		"group delete s g":              "its dead letters",
+		"group seek s g latest":         "skips 1 waiting message",
 		"del s --all":                   "every key",
 		"deadletter discard s g --all":  "every dead letter",
 		"stream cursor-delete s c":      "the position",

@@ -113,8 +113,17 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	for i := range schedules {
 		diff.Changes = append(diff.Changes, schedules[i].DiffEntry)
 	}
-	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil || f.dryRun || len(diff.Changes) == 0 {
+	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil {
 		return err
+	}
+	// A person needs the warnings before the question. A script parses the standard error of a failure
+	// as one JSON object, so it gets them after the change.
+	warnsFirst := f.dryRun || a.Format() != output.JSON
+	if warnsFirst {
+		a.warnOfFilters(groups)
+	}
+	if f.dryRun || len(diff.Changes) == 0 {
+		return nil
 	}
 	if a.Streams.InTerminal && !f.yes && !a.confirm(ctx, "Apply these changes?") {
 		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
@@ -125,8 +134,14 @@ func (a *app) applyManifest(ctx context.Context, c tenantCall, f applyFlags) err
 	if err := applyGroups(ctx, c.client, groups); err != nil {
 		return err
 	}
-	if err := a.applySchedules(ctx, c.target, schedules); err != nil || a.Format() != output.Text {
+	if err := a.applySchedules(ctx, c.target, schedules); err != nil {
 		return err
+	}
+	if !warnsFirst {
+		a.warnOfFilters(groups)
+	}
+	if a.Format() != output.Text {
+		return nil
 	}
 	return a.Line("applied")
 }

@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -76,6 +77,8 @@ type groupChange struct {
 	control.DiffEntry
 	log   manifest.PlacedLog
 	group manifest.Group
+	// newFilter is set if the change sets, replaces or removes a filter.
+	newFilter bool
 }
 
 // diffGroups returns the changes that the file's groups need, in addition to those of its catalog.
@@ -88,20 +91,37 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 		}
 		for _, g := range l.Groups {
 			entry := control.DiffEntry{Action: "create", Kind: "group", Name: l.FullName() + "/" + g.Name}
+			var filter *control.KeyFilter // the group's present one
 			if at := slices.IndexFunc(r.groups, func(have control.GroupDocument) bool { return have.Name == g.Name }); at >= 0 {
 				if entry.Action, entry.Fields = "update", changedSettings(r.groups[at].Settings, g.Effective()); len(entry.Fields) == 0 {
 					continue
 				}
-				if g.Filter == nil && r.groups[at].Settings.Filter != nil {
+				filter = r.groups[at].Settings.Filter
+				if g.Filter == nil && filter != nil {
 					g.Filter = &control.KeyFilter{} // an update without one would keep it
 				}
 			} else {
 				entry.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter})
 			}
-			changes = append(changes, groupChange{entry, l, g})
+			newFilter := !(*batch.KeyFilter)(filter).Equal((*batch.KeyFilter)(g.Filter))
+			changes = append(changes, groupChange{entry, l, g, newFilter})
 		}
 	}
 	return changes, nil
+}
+
+// warnOfFilters gives the warnings of `group create` and `group update` for the new filters.
+func (a *app) warnOfFilters(changes []groupChange) {
+	for i := range changes {
+		x := &changes[i]
+		if !x.newFilter {
+			continue
+		}
+		a.warnOfWildcards(x.Name, x.group.Filter)
+		if x.Action == "update" {
+			a.explainNewFilter(x.log.FullName(), x.group.Name)
+		}
+	}
 }
 
 // changedSettings describes each setting that differs, as the catalog's diff does.

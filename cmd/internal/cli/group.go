@@ -112,7 +112,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if _, err := strconv.ParseUint(from, 10, 64); err == nil && info.Shards > 1 {
 		return exit.Misuse("--from %s: each of the %d shards has its own offsets; start at a time, or create the group and run `margay group seek` for each shard", from, info.Shards)
 	}
-	place, err := a.groupPlace(from, 0, false, info.Shards)
+	start, err := a.parseGroupPlace(from, 0, false, info.Shards)
 	if err != nil {
 		return err
 	}
@@ -136,13 +136,14 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 			}
 		}
 	}
-	want.From = place
+	want.From = start.place()
 	if err := g.Ensure(ctx, want); err != nil {
 		return err
 	}
 	if have, err = g.Info(ctx); err != nil {
 		return err
 	}
+	a.warnOfWildcards(g.Name(), (*control.KeyFilter)(&set.filter))
 	if a.Format() == output.Text {
 		return a.Line("group %s of %s is ready: %s", a.Bold(g.Name()), q.name, groupSummary(have))
 	}
@@ -233,21 +234,8 @@ new messages. To apply it to earlier ones too, run 'margay group seek'.`,
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
 			a.SkipUnavailable(args[0])
-			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
-				info, err := g.Info(ctx)
-				if err != nil {
-					return err
-				}
-				if err := set.apply(cmd.Flags(), &info.Config); err != nil {
-					return err
-				}
-				if err := g.Update(ctx, info.Config); err != nil {
-					return err
-				}
-				if info, err = g.Info(ctx); err != nil {
-					return err
-				}
-				return a.printGroup(info)
+			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
+				return a.updateGroup(ctx, cmd, q, g, &set)
 			})
 		},
 	}
@@ -255,43 +243,30 @@ new messages. To apply it to earlier ones too, run 'margay group seek'.`,
 	return cmd
 }
 
-func (a *app) groupSeekCommand() *cobra.Command {
-	var shard uint32
-	cmd := &cobra.Command{
-		Use:   "seek QUEUE GROUP PLACE",
-		Short: "Move a group to another position",
-		Long: `Move a group to PLACE: earliest, latest, an offset (with --shard if the queue has several), a time
-such as '2026-01-31 12:00', or a time relative to now such as -15m (write -- before it).
-
-Messages before that position count as done. All retained messages from it onwards are delivered,
-even those settled earlier. A queue deletes messages that all groups have settled; a stream keeps
-them. Claims on messages in flight are revoked, and dead letters from the position onwards are
-cleared.`,
-		Example: `  margay group seek emails mailers latest
-  margay group seek orders billing 120000 --shard 2`,
-		Args:              cobra.ExactArgs(3),
-		Annotations:       command.Writes(),
-		ValidArgsFunction: a.completeGroups,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
-				info, err := q.c.Info(ctx, q.full)
-				if err != nil {
-					return q.about(err)
-				}
-				place, err := a.groupPlace(args[2], shard, cmd.Flags().Changed("shard"), info.Shards)
-				if err != nil {
-					return err
-				}
-				if err := g.Seek(ctx, place); err != nil {
-					return err
-				}
-				return a.groupChanged(q, g, "seek", "resumes at "+args[2])
-			})
-		},
+func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g *client.Group, set *groupFlags) error {
+	before, err := g.Info(ctx)
+	if err != nil {
+		return err
 	}
-	cmd.SetFlagErrorFunc(dashed("a relative time", "margay group seek QUEUE GROUP -- -15m"))
-	cmd.Flags().Uint32Var(&shard, "shard", 0, "move in this shard only")
-	return cmd
+	want := before.Config
+	if err := set.apply(cmd.Flags(), &want); err != nil {
+		return err
+	}
+	if err := g.Update(ctx, want); err != nil {
+		return err
+	}
+	after, err := g.Info(ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(a.printGroup(after), a.Flush()); err != nil {
+		return err
+	}
+	a.warnOfWildcards(g.Name(), (*control.KeyFilter)(&set.filter))
+	if want.Filter.String() != before.Config.Filter.String() {
+		a.explainNewFilter(q.name, g.Name())
+	}
+	return nil
 }
 
 // groupChangeCommand returns a command that takes only the group.

@@ -12,9 +12,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -114,10 +117,30 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	if filters && f.noFilter {
 		return exit.Misuse("--no-filter cannot be combined with --key, --prefix or --pattern")
 	}
+	if err := arg.CheckPatterns((*control.KeyFilter)(&f.filter)); err != nil {
+		return code.New(code.BadRequest, "%w", err) // as the client refuses other invalid patterns
+	}
 	if filters || f.noFilter {
 		c.Filter = &f.filter
 	}
 	return nil
+}
+
+// warnOfWildcards warns of the parts of a group's filter that seem to be in another system's notation.
+// Call it after the change, because scripts parse the standard error of a failure as one JSON object.
+func (a *app) warnOfWildcards(group string, filter *control.KeyFilter) {
+	for _, text := range arg.WildcardWarnings(filter) {
+		a.Warn("warning: group %s: %s", group, text)
+	}
+}
+
+// explainNewFilter says which messages a changed filter applies to. People expect a corrected one to
+// deliver the messages that its predecessor has missed.
+func (a *app) explainNewFilter(queue, group string) {
+	if a.Format() == output.Text {
+		a.Warn("group %s: the filter changes from its first waiting message on, or else only for new messages; "+
+			"to apply it to all retained ones, run `margay group seek %s %s earliest`, which also redelivers those that are settled", group, queue, group)
+	}
 }
 
 // durations is a flag that holds a list of durations.
@@ -146,29 +169,44 @@ func (d *durations) Set(s string) error {
 	return nil
 }
 
-// groupPlace parses where a group starts or resumes. Offsets are per shard, so an offset applies to
-// one shard.
-func (a *app) groupPlace(s string, shard uint32, oneShard bool, shards int) (client.Place, error) {
+// groupPlace is where a group starts or resumes.
+type groupPlace struct {
+	control.Start
+	typed    string
+	oneShard bool // the place applies only to shard
+	shard    uint32
+}
+
+// parseGroupPlace parses a place in a log with the given number of shards. Offsets are per shard, so an
+// offset applies to one shard.
+func (a *app) parseGroupPlace(s string, shard uint32, oneShard bool, shards int) (groupPlace, error) {
 	start, err := a.ParseStart(s)
-	if err != nil {
-		return client.Place{}, exit.Misuse("%w", err)
+	switch {
+	case err != nil:
+		return groupPlace{}, exit.Misuse("%w", err)
+	case oneShard && int64(shard) >= int64(shards):
+		return groupPlace{}, noShard(shard, shards)
+	case start.Kind == control.StartAtOffset && !oneShard && shards > 1:
+		return groupPlace{}, exit.Misuse("offset %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
 	}
-	if oneShard && int64(shard) >= int64(shards) {
-		return client.Place{}, noShard(shard, shards)
-	}
-	switch start.Kind {
+	return groupPlace{start, s, oneShard, shard}, nil
+}
+
+func (p *groupPlace) place() (place client.Place) {
+	switch p.Kind {
 	case control.StartEarliest:
-		return client.PlaceEarliest(), nil
+		place = client.PlaceEarliest()
 	case control.StartLatest:
-		return client.PlaceLatest(), nil
+		place = client.PlaceLatest()
 	case control.StartAtTime:
-		return client.PlaceTime(start.Time), nil
-	case control.StartAtOffset: // below
+		place = client.PlaceTime(p.Time)
+	case control.StartAtOffset:
+		place = client.PlaceOffset(p.shard, p.Offset)
 	}
-	if !oneShard && shards > 1 {
-		return client.Place{}, exit.Misuse("offset %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
+	if p.oneShard {
+		return place.InShard(p.shard)
 	}
-	return client.PlaceOffset(shard, start.Offset), nil
+	return place
 }
 
 // settingsDiffer lists the settings in which a group differs from the requested ones.

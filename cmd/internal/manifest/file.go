@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -134,6 +135,9 @@ func (g Group) check() error {
 		stored.Backoff = append(stored.Backoff, micros(d))
 	}
 	stored.Filter = (*batch.KeyFilter)(g.Filter)
+	if err := arg.CheckPatterns(g.Filter); err != nil {
+		return err
+	}
 	return stored.Validate()
 }
 

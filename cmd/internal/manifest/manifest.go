@@ -94,11 +94,13 @@ func Read(r io.Reader) (m File, err error) {
 
 // decode stores the value of the named key in v.
 func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
-	switch kind := v.Kind(); {
-	case n.Alias != nil:
+	if n.Alias != nil {
 		return decode(n.Alias, v, key)
-	case key == "keys" && (n.Tag == "!!null" || n.Kind == yaml.SequenceNode && len(n.Content) == 0):
-		err = errors.New("the value is missing, which would allow all keys; if it begins with #, put it in quotes")
+	}
+	if err := checkSelector(n, key, v.Kind() == reflect.String); err != nil {
+		return fmt.Errorf("line %d: %s: %w", n.Line, key, err)
+	}
+	switch kind := v.Kind(); {
 	case n.Tag == "!!null":
 		return nil
 	case kind == reflect.Pointer:
@@ -156,15 +158,14 @@ func decodeFields(n *yaml.Node, v reflect.Value) error {
 			return fmt.Errorf("line %d: unknown field %.100q: want one of %s",
 				value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
 		}
-		// The configuration file splits such a value, but a key may contain a comma.
-		if v.Type() == reflect.TypeFor[control.KeyFilter]() && value.Style == 0 && strings.Contains(value.Value, ",") {
-			return fmt.Errorf("line %d: %s: the comma is ambiguous: write a list as [a, b], or put one value in quotes", value.Line, key)
+		if err := checkComma(&value, v.Type(), key); err != nil {
+			return err
 		}
 		if err := decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
 			return err
 		}
 	}
-	return nil
+	return checkFilterLists(n, v)
 }
 
 func decodeScalar(text string, v reflect.Value, key string) (err error) {
