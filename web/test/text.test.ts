@@ -2,11 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { KeyFilter } from "../src/api/types";
 import { indentJSON } from "../src/text/bytes";
 import { formatParts, hasParts, parseParts } from "../src/text/filters";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
 import { exactBytes, parseBytes, parseCount, parseTime, seconds } from "../src/text/units";
+import { wildcardWarnings } from "../src/text/wildcards";
 
 test("indenting JSON changes only white space", () => {
   assert.equal(indentJSON('{"a, \\"{":[1.10,{}]}'), '{\n  "a, \\"{": [\n    1.10,\n    {}\n  ]\n}');
@@ -29,6 +31,19 @@ test("the parts of a filter round-trip, one per line", () => {
   assert.deepEqual(parseParts(" a \r\n\r\nb"), ["a", "b"]);
   assert.throws(() => parseParts('"open'), /JSON string/);
   assert.deepEqual([undefined, { keys: [] }, { keys: ["k"] }].map(hasParts), [false, false, true]);
+});
+
+test("the wildcards of other systems get advice", () => {
+  for (const [filter, advice] of [
+    [{ patterns: ["orders.eu.*"] }, /\* is not a wildcard. Did you mean the prefix "orders.eu."/],
+    [{ patterns: ["orders/>"] }, /the pattern "orders\/#"\?/],
+    [{ patterns: ["orders.#"] }, /the prefix "orders."\?/],
+    [{ patterns: ["*.eu.*"] }, /separates levels/],
+    [{ prefixes: ["orders/#"] }, /the pattern "orders\/#"\?/],
+  ] as [KeyFilter, RegExp][])
+    assert.match(wildcardWarnings(filter).join(), advice);
+  const plain = { keys: ["c++", "a->b"], prefixes: ["#general"], patterns: ["a/+/#", "v1.2/+"] };
+  assert.deepEqual(wildcardWarnings(plain), []);
 });
 
 test("figures round into the next unit", () => {

@@ -23,7 +23,7 @@ import (
 // unknownFigure stands for a figure that could not be measured.
 const unknownFigure = "?"
 
-const isUpperBound = "is an upper bound, because some messages are yet to be compared with a group's filter"
+const isUpperBound = "is an upper bound, because some messages are yet to be compared with a group's filter, or removed as expired"
 
 const aboutFigures = `
 
@@ -73,11 +73,22 @@ in the store, and BACKLOG the closed segments that await their upload.` + aboutF
 	return cmd
 }
 
-// noteUnmatched reports the messages that only a new group would receive. They are not part of DEPTH.
+// noteUnmatched reports the messages that no group receives. They are not part of DEPTH.
 func (a *app) noteUnmatched(logs []control.LogSummary) {
+	if a.Format() == output.JSON {
+		return
+	}
 	for _, l := range logs {
-		if n := l.Usage.Unmatched; n > 0 && a.Format() != output.JSON {
-			a.Warn("%s keeps %s that no group's filter selects", a.Shown(l.Log), command.Count(int(n), "message"))
+		u := l.Usage
+		if u.Unmatched > 0 {
+			kept := command.Count(int(u.Unmatched), "message")
+			if u.UnmatchedIsEstimate {
+				kept = "about " + kept
+			}
+			a.Warn("%s keeps %s that no group's filter selects", a.Shown(l.Log), kept)
+		}
+		if u.Dropped > 0 {
+			a.Warn("%s has dropped %s that no group's filter selected", a.Shown(l.Log), command.Count(int(u.Dropped), "message"))
 		}
 	}
 }
@@ -113,7 +124,8 @@ func (a *app) lagCommand() *cobra.Command {
 		Short: "Show how far behind groups and durable subscriptions are",
 		Long: `Show the lag of the consumers of one log, or of all logs, largest first. A subscription's lag is the
 number of retained records after its last commit. A group's is the number of messages that are ready,
-in flight or delayed. For single shards, see 'margay stream cursors' and 'margay group info'.` + aboutFigures,
+in flight or delayed. If any are delayed, text output adds READY and DELAYED. For single shards, see
+'margay stream cursors' and 'margay group info'.` + aboutFigures,
 		Example: exampleLines("lag", "--prefix acme/prod/", "orders --output json"),
 	}, a.printLag)
 }
@@ -144,25 +156,47 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	slices.SortStableFunc(all, func(x, y control.ConsumerLag) int { return cmp.Compare(y.Lag, x.Lag) })
 	a.warnOfUpperBounds(all)
-	return printItems(a, all, "LOG CONSUMER KIND LAG DEAD READER STATE", func(x control.ConsumerLag) []any {
-		dead, reader := "", "none"
-		if x.Kind == control.ConsumerGroup {
-			dead = strconv.FormatInt(x.Dead, 10)
-		}
-		if x.Paused {
-			reader = "paused"
-		} else if x.Active {
-			reader = "active"
-		}
-		lag := strconv.FormatInt(x.Lag, 10)
-		if x.LagIsLowerBound && a.Format() == output.Text { // raw output stays a number
-			lag = ">=" + lag
-		}
-		if x.LagIsUpperBound && a.Format() == output.Text {
-			lag = "<=" + lag
-		}
-		return []any{a.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
-	})
+	const columns = "LOG CONSUMER KIND LAG DEAD READER STATE"
+	// Raw output keeps its columns, because scripts count them.
+	delays := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Delayed > 0 || x.DelayedIsLowerBound })
+	if delays && a.Format() == output.Text {
+		return printItems(a, all, columns+" READY DELAYED", a.delayedLagRow)
+	}
+	return printItems(a, all, columns, a.lagRow)
+}
+
+func (a *app) lagRow(x control.ConsumerLag) []any {
+	dead, reader := "", "none"
+	if x.Kind == control.ConsumerGroup {
+		dead = strconv.FormatInt(x.Dead, 10)
+	}
+	if x.Paused {
+		reader = "paused"
+	} else if x.Active {
+		reader = "active"
+	}
+	lag := strconv.FormatInt(x.Lag, 10)
+	if x.LagIsLowerBound && a.Format() == output.Text { // raw output stays a number
+		lag = ">=" + lag
+	}
+	if x.LagIsUpperBound && a.Format() == output.Text {
+		lag = "<=" + lag
+	}
+	return []any{a.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
+}
+
+func (a *app) delayedLagRow(x control.ConsumerLag) []any {
+	if x.Kind != control.ConsumerGroup {
+		return append(a.lagRow(x), "", "")
+	}
+	ready, delayed := strconv.FormatInt(max(x.Lag-x.InFlight-x.Delayed, 0), 10), strconv.FormatInt(x.Delayed, 10)
+	if x.DelayedIsLowerBound || x.LagIsUpperBound {
+		ready = "<=" + ready
+	}
+	if x.DelayedIsLowerBound {
+		delayed = ">=" + delayed
+	}
+	return append(a.lagRow(x), ready, delayed)
 }
 
 func (a *app) warnOfUpperBounds(consumers []control.ConsumerLag) {
@@ -349,11 +383,33 @@ func (k collection) usageRows(u *control.LogUsage) [][]string {
 		traffic = fmt.Sprintf("%s records/s in (%s/s), %s out (%s/s)", number(r.RecordsIn), about(int64(r.BytesIn)), number(r.RecordsOut), about(int64(r.BytesOut)))
 	}
 	rows := [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
+	if k.preset == control.PresetQueue {
+		rows = slices.Insert(rows, 2, unmatchedRows(u)...)
+	}
 	if u != nil && u.SkippedOffsets > 0 {
 		rows = append(rows, []string{"gaps", fmt.Sprintf("%d offsets are empty after a repair or an accepted loss", u.SkippedOffsets)})
 	}
 	if u != nil && u.Scattered {
 		rows = append(rows, []string{"placement", "scattered by a Kafka producer: no conditions, counters or watches; key order only within a shard"})
+	}
+	return rows
+}
+
+// unmatchedRows returns the lines of `queue info` on the messages that no group selects. U may be nil.
+func unmatchedRows(u *control.LogUsage) [][]string {
+	if u == nil || u.Bytes == nil {
+		return [][]string{{"unmatched", unknownFigure}}
+	}
+	kept := estimate(uint64(u.Unmatched), !u.UnmatchedIsEstimate && u.State == control.UsageCurrent)
+	switch {
+	case u.UnmatchedIsEstimate:
+		kept += " (still being counted)"
+	case u.Unmatched > 0:
+		kept += " (kept, because no group's filter selects them)"
+	}
+	rows := [][]string{{"unmatched", kept}}
+	if u.Dropped > 0 {
+		rows = append(rows, []string{"dropped", estimate(uint64(u.Dropped), u.State == control.UsageCurrent) + " unmatched so far"})
 	}
 	return rows
 }

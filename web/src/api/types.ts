@@ -84,9 +84,12 @@ export interface Usage extends Measured {
   records?: number;
   keys?: number;
   depth?: number;
-  /** Messages that a queue keeps because no group selects them. Absent if 0. */
   depth_is_upper_bound?: boolean;
+  /** Messages that a queue keeps because no group selects them. Absent if 0. */
   unmatched?: number;
+  unmatched_is_estimate?: boolean;
+  /** Messages that a queue has dropped because no group selected them. Absent if 0. */
+  dropped?: number;
   dead?: number;
   rates?: Record<"records_in" | "bytes_in" | "records_out" | "bytes_out", number>;
 }
@@ -119,6 +122,9 @@ export interface Consumer extends Measured {
   lag?: number;
   lag_is_lower_bound?: boolean;
   lag_is_upper_bound?: boolean;
+  /** The part of a group's lag that is not due yet. */
+  delayed?: number;
+  delayed_is_lower_bound?: boolean;
   /** Records in partitions where a Kafka group has not committed. */
   uncommitted?: number;
   active?: boolean;
@@ -311,6 +317,8 @@ export interface Group {
   in_flight: number;
   delayed: number;
   dead: number;
+  /** Whether ready and delayed are counts, not estimates. */
+  exact: boolean;
   oldest?: string;
   totals: { acked: number; failed_attempts: number };
   consumers: { name: string; in_flight: number; room: boolean }[] | null;

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Measured } from "../api/types";
+import { count } from "../text/format";
 
 interface FigureProps {
   of?: Measured;
   value?: number;
-  /** The value includes messages that a filter may not select. */
+  /** The value includes messages that a filter may not select, or that have expired. */
   upperBound?: boolean;
   format(value?: number): string;
 }
@@ -13,7 +14,7 @@ interface FigureProps {
 /** A measured value, marked if it is old or only a bound. */
 export function Figure({ of, value, upperBound, format }: FigureProps) {
   if (upperBound) {
-    const note = "Some messages are yet to be compared with a group's filter.";
+    const note = "Some messages are yet to be compared with a filter, or removed as expired.";
     const mark = of?.state === "current" ? "≤" : "≈";
     return (
       <span title={of?.reason ?? note}>
@@ -30,6 +31,11 @@ export function Figure({ of, value, upperBound, format }: FigureProps) {
       {format(value)}
     </span>
   );
+}
+
+/** A count that the brokers have not finished. */
+export function Estimate({ value }: { value: number }) {
+  return <span title="The messages are still being counted.">≈ {count(value)}</span>;
 }
 
 /** The share of a limit that is used. */

@@ -7,6 +7,7 @@ import { Progress } from "../../ui/feedback";
 import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
 import { LaggingConsumers } from "../consumers/consumers";
 import { LargestLogs } from "../logs/list";
+import { StrandedMessages } from "../queues/unmatched";
 import { Brokers } from "./brokers";
 import { FailedChecks, LogWarnings } from "./cluster";
 import { Events } from "./events";
@@ -54,6 +55,7 @@ export function OverviewPage({ status }: { status?: Status }) {
         <MainPlots traffic={traffic.data} />
       </div>
       <LaggingConsumers />
+      <StrandedMessages />
       <Brokers load={traffic.data?.nodes} />
       {status?.standbys && <Standbys />}
       {status?.tier && (

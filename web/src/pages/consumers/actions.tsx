@@ -7,6 +7,7 @@ import { hasParts } from "../../text/filters";
 import { count, plural } from "../../text/format";
 import { splitList } from "../../text/grants";
 import { parseCount } from "../../text/units";
+import { wildcardWarnings } from "../../text/wildcards";
 import { Action, type Review } from "../../ui/dialog";
 import { Warning } from "../../ui/feedback";
 import { Field, type Fields } from "../../ui/form";
@@ -31,6 +32,9 @@ export const groupPath = (log: { log: string }, group: string) =>
 
 export const lagOf = (g: Group) => g.ready + g.in_flight + g.delayed;
 
+/** Without a filter, an estimate is uncertain only about which of the messages are delayed. */
+export const isLagExact = (g: Group) => g.exact || !hasParts(g.settings.filter);
+
 export function PauseGroup({ log, name, paused }: Target & { paused?: boolean }) {
   const run = async () => {
     await send("POST", `${groupPath({ log }, name)}/${paused ? "resume" : "pause"}`);
@@ -47,16 +51,18 @@ export function PauseGroup({ log, name, paused }: Target & { paused?: boolean })
   );
 }
 
-function seekWarnings(group: Group, to: Position): Review["warnings"] {
-  const skipped = "will count as settled, and this group will not receive them.";
+function seekWarnings(group: Group, to: Position, queue: boolean): Review["warnings"] {
+  const final = queue ? " The queue may then delete them. This cannot be undone." : "";
+  const skipped = `will count as settled, and this group will not receive them.${final}`;
+  const waiting = plural(lagOf(group), "waiting message");
   const repeated = "will be delivered, including settled ones and dead letters.";
   switch (to.kind) {
     case "earliest":
       return [`All stored messages ${repeated}`];
     case "latest":
-      return [`${plural(lagOf(group), "waiting message")} ${skipped}`];
+      return [`${isLagExact(group) ? "" : "Up to "}${waiting} ${skipped}`];
     case "time":
-      return [`Earlier messages ${skipped}`, `Later messages ${repeated}`];
+      return [`Earlier messages, of ${waiting}, ${skipped}`, `Later messages ${repeated}`];
     case "offset": {
       const shard = group.shards.find((s) => s.shard === to.shard);
       if (!shard) throw new Error(`shard ${to.shard} does not exist`);
@@ -72,7 +78,7 @@ function seekWarnings(group: Group, to: Position): Review["warnings"] {
   }
 }
 
-export function SeekGroup({ log, name }: Target) {
+export function SeekGroup({ log, name, queue }: Target & { queue: boolean }) {
   const path = groupPath({ log }, name);
   const review = async (fields: Fields): Promise<Review> => {
     const to = positionOf(fields);
@@ -83,7 +89,7 @@ export function SeekGroup({ log, name }: Target) {
           consumers lose the messages that they hold.
         </p>
       ),
-      warnings: seekWarnings(await get<Group>(path), to),
+      warnings: seekWarnings(await get<Group>(path), to, queue),
       confirm: "Seek",
       run: () =>
         send("POST", `${path}/seek`, { to: formatPosition(to) }).then(() => `Moved ${name}`),
@@ -131,7 +137,12 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
           {selects && <FilterFacts filter={filter} />}
         </>
       ),
-      warnings: [selects && "The group will skip all other messages, including waiting ones."],
+      warnings: [
+        selects
+          ? "The group will skip all other messages, including waiting ones."
+          : "The group's consumers will get the messages of every key.",
+        ...wildcardWarnings(lists),
+      ],
       confirm: selects ? "Change filter" : "Remove filter",
       run: () => save(fields, filter),
     };

@@ -12,9 +12,9 @@ import { Badge, Empty, Warning } from "../../ui/feedback";
 import { Trend } from "../../ui/figure";
 import { Search, Select } from "../../ui/form";
 import { Card, PageHeader } from "../../ui/layout";
-import { Table } from "../../ui/table";
+import { type Column, Table } from "../../ui/table";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
-import { kafkaGroupAddress, Lag } from "./lag";
+import { Delayed, kafkaGroupAddress, Lag } from "./lag";
 import { KafkaTransactions } from "./transactions";
 
 const kinds: Record<string, string> = {
@@ -78,10 +78,16 @@ function Actions({ consumer: c }: { consumer: Consumer }) {
   return (
     <>
       <PauseGroup {...c} />
-      <SeekGroup {...c} />
+      <SeekGroup {...c} queue={c.preset === "queue"} />
       <DeleteGroup {...c} lag={lag} queue={c.preset === "queue"} />
     </>
   );
+}
+
+/** The column is absent if no group has delayed messages. */
+function delayedColumn(page?: Page<Consumer>): Column<Consumer>[] {
+  if (!page?.items?.some((c) => c.delayed || c.delayed_is_lower_bound)) return [];
+  return [{ title: "Delayed", kind: "number", cell: (c) => <Delayed consumer={c} /> }];
 }
 
 interface Totals {
@@ -127,6 +133,7 @@ export function LaggingConsumers() {
           { title: "State", minor: true, cell: (c) => <State consumer={c} /> },
           { title: "Dead letters", cell: (c) => <Dead consumer={c} /> },
           { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
+          ...delayedColumn(consumers.data),
         ]}
       />
     </Card>
@@ -206,6 +213,7 @@ export function ConsumersPage() {
               sort: "lag",
               cell: (c) => <Lag consumer={c} />,
             },
+            ...delayedColumn(consumers.data),
             { title: "Trend", minor: true, cell: (c) => <Trend values={history(c)} /> },
             { title: "Actions", kind: "actions", cell: (c) => <Actions consumer={c} /> },
           ]}

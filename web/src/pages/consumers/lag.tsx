@@ -6,7 +6,7 @@ import type { Listing } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { count, plural } from "../../text/format";
 import { Badge } from "../../ui/feedback";
-import { Figure } from "../../ui/figure";
+import { Estimate, Figure } from "../../ui/figure";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
 
@@ -21,6 +21,13 @@ export function Lag({ consumer: c }: { consumer: Consumer }) {
   if (c.lag_is_lower_bound && c.state === "current")
     return <span title={uncommittedNote(c.uncommitted ?? 0)}>≥ {count(c.lag)}</span>;
   return <Figure of={c} value={c.lag} upperBound={c.lag_is_upper_bound} format={count} />;
+}
+
+/** The part of a group's lag that no worker could take now. */
+export function Delayed({ consumer: c }: { consumer: Consumer }) {
+  if (c.kind !== "group") return null;
+  if (c.delayed_is_lower_bound) return <Estimate value={c.delayed ?? 0} />;
+  return <Figure of={c} value={c.delayed ?? 0} format={count} />;
 }
 
 /** The Kafka groups that consume one log. */

@@ -31,7 +31,7 @@ const deadColumn: Column<Log> = {
   ),
 };
 
-function LogLink({ log }: { log: Log }) {
+export function LogLink({ log }: { log: Log }) {
   const name = realName(log.log, log.kafka_name);
   const split = name.lastIndexOf("/") + 1;
   return (

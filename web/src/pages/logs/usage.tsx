@@ -3,6 +3,7 @@
 import type { Preset, Usage } from "../../api/types";
 import { byteRate, bytes, count, rate } from "../../text/format";
 import { Figure } from "../../ui/figure";
+import { Unmatched } from "../queues/unmatched";
 
 /** A log's size and traffic, below its title. */
 export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) {
@@ -31,8 +32,16 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
           </dd>
         </div>
       )}
-      {Boolean(usage.unmatched) &&
-        item("Unmatched", usage.unmatched, count, "kept, because no group selects them")}
+      {Boolean(usage.unmatched || usage.unmatched_is_estimate) && (
+        <div>
+          <dt>Unmatched</dt>
+          <dd>
+            <Unmatched usage={usage} /> <small>kept, because no group selects them</small>
+          </dd>
+        </div>
+      )}
+      {Boolean(usage.dropped) &&
+        item("Dropped", usage.dropped, count, "because no group selected them")}
       {preset === "cache" && item("Keys", usage.keys, count)}
       {item(tiered ? "On disk" : "Size", usage.bytes, bytes)}
       {tiered && item("In the store", usage.remote_bytes, bytes)}

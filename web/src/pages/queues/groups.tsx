@@ -10,6 +10,7 @@ import { hasParts } from "../../text/filters";
 import { count, rate } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Estimate } from "../../ui/figure";
 import { Select } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
@@ -19,6 +20,7 @@ import {
   EditGroup,
   groupPath,
   groupsPath,
+  isLagExact,
   lagOf,
   PauseGroup,
   SeekGroup,
@@ -36,6 +38,8 @@ export function NoGroups({ log }: { log: Log }) {
     </Empty>
   );
 }
+
+const counted = (g: Group, n: number) => (g.exact ? count(n) : <Estimate value={n} />);
 
 /** Groups may receive the same message, so their figures must not be added. */
 function Plots({ group }: { group: Group }) {
@@ -137,9 +141,9 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                 </div>
               ),
             },
-            { title: "Ready", kind: "number", cell: (g) => count(g.ready) },
+            { title: "Ready", kind: "number", cell: (g) => counted(g, g.ready) },
             { title: "In flight", kind: "number", cell: (g) => count(g.in_flight) },
-            { title: "Delayed", kind: "number", minor: true, cell: (g) => count(g.delayed) },
+            { title: "Delayed", kind: "number", minor: true, cell: (g) => counted(g, g.delayed) },
             {
               title: "Dead",
               kind: "number",
@@ -153,12 +157,12 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
               cell: (g) => (
                 <>
                   <PauseGroup log={log.log} name={g.name} paused={g.paused} />
-                  <SeekGroup log={log.log} name={g.name} />
+                  <SeekGroup log={log.log} name={g.name} queue={log.preset === "queue"} />
                   <EditGroup log={log.log} group={g} />
                   <DeleteGroup
                     log={log.log}
                     name={g.name}
-                    lag={lagOf(g)}
+                    lag={isLagExact(g) ? lagOf(g) : undefined}
                     dead={g.dead}
                     queue={log.preset === "queue"}
                   />
