@@ -84,3 +84,23 @@ func TestSeekInOneShardLeavesTheOthers(t *testing.T) {
 		t.Errorf("got %+v, want all messages of shard 1, and none of shard 0", shards)
 	}
 }
+
+func TestDelayedMessagesAreNotShownAsReady(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q", "group create q g", "push q a", "push q b --delay 24h", "push q c --delay 24h")
+	h.wantOutput("lag q", 0, "g group 3 0 none current 1 2")
+	h.wantOutput("group list q", 0, "g 1 0 2 0")
+	if got := strings.Split(h.ok("lag", "q", "-o", "raw"), "\t"); len(got) != 7 {
+		t.Errorf("raw output has the columns %q", got)
+	}
+}
+
+func TestCallWhoseAttemptsFailShowsTheLastError(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create jobs", "group create jobs g --backoff 1h")
+	ticket := h.pushCall("x")
+	h.ok("work", "jobs", "--group", "g", "--count", "1", "--reply", "--", "sh", "-c", "echo no database >&2; exit 1")
+	if got := h.wantOutput("reply jobs --no-wait "+ticket, 1, "no database"); strings.Contains(got.err, "a worker runs") {
+		t.Errorf("the advice is to start a worker: %s", got.err)
+	}
+}

@@ -118,6 +118,10 @@ test("calls a worker, and finds a reply by its id", async () => {
   await find("0/1", "pending");
   await settle(`reject?reason=${encodeURIComponent(`bad ${markup}`)}`);
   await find("0/1", `bad ${markup}`);
+  await margay.api("POST", `${queue}/messages?keep_reply=1h`, "x");
+  await margay.run("consume acme/prod/sums --group g --count 1 --reply-error", `no_sum: ${markup}`);
+  await find("0/2", "no_sum");
+  await ui.see("The worker replied with an error");
   await find("0/9", "ticket: no outcome is kept");
   await ui.button("Close").click();
   await margay.run("queue delete acme/prod/sums");
@@ -186,6 +190,68 @@ test("shows, keeps, changes and removes a group's filter", async () => {
   await ui.button("Sign out").click();
   await margay.run("queue delete acme/prod/parcels");
   ui.expectClean();
+});
+
+test("creates a temporary group, and shows the messages that it does not select", async () => {
+  const groups = `${prod}/logs/shop/groups`;
+  const read = async (path: string) => JSON.parse(String(await margay.api("GET", path)));
+  const push = (query: string) => margay.api("POST", `${prod}/queues/shop/messages?${query}`, "x");
+  await margay.run("queue create acme/prod/shop");
+  await signInAsOperator();
+  await ui.go("queues/acme/prod/shop/groups");
+  await ui.button("Create group").click();
+  await ui.audit("create-group");
+  await ui.submit({ Name: "eu", "Delete after": "1h", Keys: "vip", Patterns: "orders.eu.*" });
+  await ui.confirm('Did you mean the prefix "orders.eu."?');
+  await ui.cell(ui.rows("Consumer groups"), "temporary");
+
+  await ui.button("Edit").click();
+  await ui.submit({ "Delete after": "30m" });
+  await ui.confirm("After 30m without a consumer");
+  await ui.page.getByTitle("Deleted after 30m").waitFor();
+  await ui.act("Edit", { "Delete after": "" });
+  assert.equal((await read(`${groups}/eu`)).settings.delete_after, undefined);
+
+  await push("key=orders.eu.1");
+  await push("key=vip&delay=24h");
+  await ui.follow("Settings");
+  await ui.button("Edit settings").click();
+  await ui.choose("Unmatched messages", "drop");
+  await ui.submit();
+  await ui.confirm("will be permanently deleted");
+  await push("key=orders.eu.2");
+  await push("key=orders.eu.3");
+  await ui.follow("Overview");
+  const stranded = ui.rows("Messages that no group selects").filter({ hasText: "shop" });
+  await ui.cell(stranded, "1");
+  await ui.cell(stranded, "2");
+  await ui.page.getByRole("columnheader", { name: "Delayed" }).waitFor();
+  await ui.audit("overview-unmatched");
+
+  await ui.go("queues/acme/prod/shop/groups");
+  await ui.button("Seek").click();
+  await ui.choose("Move to", "The end");
+  await ui.submit();
+  await ui.confirm(/1 waiting message .* This cannot be undone/);
+  await ui.button("Sign out").click();
+  await margay.run("queue delete acme/prod/shop");
+  ui.expectClean(/status of 401/);
+});
+
+test("marks counts that are estimates", async () => {
+  await margay.run("queue create acme/prod/large");
+  await margay.run("group create acme/prod/large g");
+  await signInAsOperator();
+  await ui.page.route("**/logs/large/groups", async (route) => {
+    const { items } = await (await route.fetch()).json();
+    await route.fulfill({ json: { items: [{ ...items[0], ready: 50, exact: false }] } });
+  });
+  await ui.go("queues/acme/prod/large/groups");
+  await ui.cell(ui.rows("Consumer groups"), "≈ 50");
+  await ui.page.unrouteAll({ behavior: "ignoreErrors" });
+  await ui.button("Sign out").click();
+  await margay.run("queue delete acme/prod/large");
+  ui.expectClean(/status of 401/);
 });
 
 test("lists the schedules of all queues, and names those that are missing", async () => {

@@ -90,24 +90,38 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), r.err)
 		}
 		for _, g := range l.Groups {
-			entry := control.DiffEntry{Action: "create", Kind: "group", Name: l.FullName() + "/" + g.Name}
-			var filter *control.KeyFilter // the group's present one
-			if at := slices.IndexFunc(r.groups, func(have control.GroupDocument) bool { return have.Name == g.Name }); at >= 0 {
-				if entry.Action, entry.Fields = "update", changedSettings(r.groups[at].Settings, g.Effective()); len(entry.Fields) == 0 {
-					continue
-				}
-				filter = r.groups[at].Settings.Filter
-				if g.Filter == nil && filter != nil {
-					g.Filter = &control.KeyFilter{} // an update without one would keep it
-				}
-			} else {
-				entry.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter})
+			if x := diffGroup(l, r.groups, g); x.Action != "" {
+				changes = append(changes, x)
 			}
-			newFilter := !(*batch.KeyFilter)(filter).Equal((*batch.KeyFilter)(g.Filter))
-			changes = append(changes, groupChange{entry, l, g, newFilter})
 		}
 	}
 	return changes, nil
+}
+
+// diffGroup compares a group with the stored ones. Without a difference, the result has no action.
+func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.Group) groupChange {
+	x := groupChange{DiffEntry: control.DiffEntry{Kind: "group", Name: l.FullName() + "/" + g.Name}, log: l, group: g}
+	want := g.Effective()
+	x.group.DeleteAfter = want.DeleteAfter
+	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })
+	if at < 0 {
+		x.Action, x.newFilter = "create", want.Filter != nil
+		x.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter, DeleteAfter: want.DeleteAfter})
+		return x
+	}
+	have := stored[at].Settings
+	if x.Fields = changedSettings(have, want); len(x.Fields) > 0 {
+		x.Action = "update"
+	}
+	x.newFilter = !(*batch.KeyFilter)(have.Filter).Equal((*batch.KeyFilter)(want.Filter))
+	// An update keeps these two settings if it omits them, whereas a manifest removes them.
+	if want.Filter == nil && have.Filter != nil {
+		x.group.Filter = &control.KeyFilter{}
+	}
+	if want.DeleteAfter == nil && have.DeleteAfter != nil {
+		x.group.DeleteAfter = new(control.Duration)
+	}
+	return x
 }
 
 // warnOfFilters gives the warnings of `group create` and `group update` for the new filters.

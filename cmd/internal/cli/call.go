@@ -49,9 +49,14 @@ func (f *replyFlags) options(cmd *cobra.Command) (options []client.RecordOption,
 	return options, nil
 }
 
-const replyOutputHelp = `Text output is the reply, with control characters escaped, and raw output is its exact bytes. If the
-message is rejected, runs out of attempts, expires or is cancelled, the exit code is 4 and the error has
-the reason. If the wait ends first, the exit code is 1. If the worker gives no reply, it is 5.`
+const replyOutputHelp = `Text output is the reply, with control characters escaped, and raw output is its exact bytes. Without
+a reply, the exit code says why, and standard error has the details:
+
+  6  the worker replied with an error; in JSON, details.error_type and details.reason are its type
+     and message
+  4  the message was rejected, ran out of attempts, expired or was cancelled
+  5  the worker acknowledged the message without a reply
+  1  the wait ended first`
 
 func (a *app) callCommand() *cobra.Command {
 	var f messageFlags
@@ -60,7 +65,7 @@ func (a *app) callCommand() *cobra.Command {
 		Use:   "call QUEUE [VALUE]",
 		Short: "Push a message and print its worker's reply",
 		Long: `Push VALUE, or all of standard input, as one message, and wait for the reply of a worker such as
-'margay work --reply'. Without --ttl, the message expires when the wait ends.
+'margay work --reply'. Without --ttl, the replying group does not start it after the wait has ended.
 
 The call is refused if no group would receive it, or if several would and --reply-from names none.
 
@@ -178,6 +183,8 @@ type callDetails struct {
 	Ticket client.Ticket    `json:"ticket"`
 	State  client.CallState `json:"state"`
 	Reason string           `json:"reason,omitempty"`
+
+	ErrorType string `json:"error_type,omitempty"`
 }
 
 // aboutCall is like [queued.about] for an error that may concern the call instead of the queue.
@@ -191,18 +198,25 @@ func (q *queued) aboutCall(err error) error {
 		return f
 	}
 	f := &exit.Error{
-		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.Ticket, failed.State, failed.Reason},
+		Err: err, Code: exit.Refused, Details: callDetails{failed.ID.String(), failed.Ticket, failed.State, failed.Reason, failed.ErrorType},
 		Data: "the message was stored, and will get no reply", Do: "call again if the work is still needed",
 	}
+	cause := "check that a worker runs"
+	if failed.Reason != "" { // a worker has run it
+		cause = "fix the error of its last attempt"
+	}
 	switch failed.State {
+	case client.CallErrored:
+		f.Code, f.Data = exit.ErrorReply, "a worker has processed the message; it is not retried, and is no dead letter"
+		f.Do = "correct the request as the worker's error says"
 	case client.CallPending:
 		f.Code, f.Data = exit.Unknown, "the message is stored, and a worker may still reply unless its TTL has ended"
-		f.Do = fmt.Sprintf("check that a worker runs, and wait again with `margay reply %s %s`", q.name, failed.Ticket)
+		f.Do = fmt.Sprintf("%s, and wait again with `margay reply %s %s`", cause, q.name, failed.Ticket)
 	case client.CallRejected, client.CallFailed:
 		f.Data = "the message became a dead letter; a redrive runs it again, but does not change this outcome"
 		f.Do = "call again for a reply; unless it was redriven or discarded, the message is in `margay deadletter list " + q.name + " GROUP`"
 	case client.CallExpired:
-		f.Do = "check that a worker runs, or allow more time with --wait or --ttl"
+		f.Do = cause + ", or allow more time with --wait or --ttl"
 	case client.CallCancelled, client.CallLost:
 	}
 	return f

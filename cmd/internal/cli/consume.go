@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/work"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -25,21 +25,20 @@ import (
 const acksInFlight = 256
 
 type consumeFlags struct {
-	group  string
-	name   string
-	count  int
-	wait   command.Duration
-	ack    bool
-	nack   bool
-	after  command.Duration
-	reject string
-	// postpone is nil without the flag, because a delay of zero is valid.
-	postpone *command.Duration
+	joinFlags
+	count      int
+	wait       command.Duration
+	ack        bool
+	nack       bool
+	after      command.Duration
+	reject     string
+	reply      string
+	replyError string
+	postpone   command.Duration
 }
 
 func (a *app) consumeCommand() *cobra.Command {
 	var f consumeFlags
-	var postpone command.Duration
 	cmd := &cobra.Command{
 		Use:   "consume QUEUE --group GROUP",
 		Short: "Consume messages from a queue and print them",
@@ -51,61 +50,66 @@ first message, the command waits at most half of the group's ack wait for the re
 With --ack, each message is acknowledged once it is printed. The command runs until it is
 interrupted, reaches --count, or receives nothing for --wait. --nack counts a failed attempt
 instead: the message is redelivered after --after or the group's backoff. --reject turns messages
-into dead letters. --postpone has them redelivered after a delay without counting an attempt.
+into dead letters. --postpone has them redelivered after a delay without counting an attempt. --reply
+and --reply-error end calls. A message that is no call to this group is acknowledged by the first, and
+becomes a dead letter by the second.
 
-If the group does not exist, it is created at the earliest message. To run a command for each
-message, use 'margay work'. To view messages without consuming them, use 'margay queue peek'.
+` + joinHelp + `
+
+To run a command for each message, use 'margay work'. To view messages without consuming them, use
+'margay queue peek'.
 
 Text output shows SHARD/OFFSET, the key, the value and, for a redelivery, the attempt. Raw output is
 the value and a newline. JSON output is one object per message. If the broker restarts, the command
 reconnects and reports it on standard error.`,
 		Example: `  margay consume emails --group mailers --count 10
-  margay consume emails --group mailers --ack --wait 2s --output raw`,
+  margay consume emails --group mailers --ack --wait 2s --output raw
+  margay consume shop --group tap --delete-after 1m --from latest --pattern 'orders/eu/#' --ack`,
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("postpone") {
-				f.postpone = &postpone
+			if err := a.checkJoin(cmd.Flags(), &f.joinFlags); err != nil {
+				return err
 			}
 			if err := f.check(cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return a.consume(cmd.Context(), args[0], &f, cmd.Flags().Changed("reject"))
+			return a.consume(cmd.Context(), args[0], &f, f.settlement(cmd.Flags().Changed))
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.group, "group", "", "consumer group to join; created if it does not exist")
-	flags.StringVar(&f.name, "name", "", "name of this consumer in listings (default: host name and process id)")
+	f.define(cmd, "consumer")
 	flags.IntVar(&f.count, "count", 0, "stop after this many messages")
 	flags.Var(&f.wait, "wait", "stop if no message arrives for this long")
 	flags.BoolVar(&f.ack, "ack", false, "acknowledge each printed message")
 	flags.BoolVar(&f.nack, "nack", false, "report a failed attempt for each printed message")
 	flags.Var(&f.after, "after", "with --nack: delay before redelivery (default: the group's backoff)")
 	flags.StringVar(&f.reject, "reject", "", "turn each printed message into a dead letter with this reason")
-	flags.Var(&postpone, "postpone", "have each printed message redelivered after this delay, without counting an attempt")
+	flags.Var(&f.postpone, "postpone", "have each printed message redelivered after this delay, without counting an attempt")
+	flags.StringVar(&f.reply, "reply", "", "acknowledge each printed message, and reply to its caller with this value")
+	flags.StringVar(&f.replyError, "reply-error", "", "reply to the caller of each printed message with this error, as 'TYPE: MESSAGE'")
 	return cmd
 }
 
 func (f *consumeFlags) check(given func(flag string) bool) error {
 	ends := 0
-	for _, flag := range []bool{f.ack, f.nack, given("reject"), given("postpone")} {
+	for _, flag := range []bool{f.ack, f.nack, given("reject"), given("postpone"), given("reply"), given("reply-error")} {
 		if flag {
 			ends++
 		}
 	}
-	if err := checkGroupName(f.group); err != nil {
-		return err
-	}
 	switch {
 	case ends > 1:
-		return exit.Misuse("use only one of --ack, --nack, --reject and --postpone")
+		return exit.Misuse("use only one of --ack, --nack, --reject, --postpone, --reply and --reply-error")
 	case given("count") && f.count < 1:
 		return exit.Misuse("--count %d: want at least one message", f.count)
 	case given("after") && !f.nack:
 		return exit.Misuse("--after requires --nack")
 	case given("reject") && strings.TrimSpace(f.reject) == "":
 		return exit.Misuse("--reject requires a reason")
+	case given("reply-error") && strings.TrimSpace(f.replyError) == "":
+		return exit.Misuse("--reply-error requires an error, as 'TYPE: MESSAGE'")
 	case ends == 0 && !given("count"):
 		return exit.Misuse("use --ack to acknowledge messages, or --count to print that many and release them")
 	case ends == 0 && f.count > wire.MaxInFlight:
@@ -124,84 +128,47 @@ func checkGroupName(group string) error {
 	return nil
 }
 
-// join consumes from a group, and reports if it created the group. ctx bounds the set-up.
-func (a *app) join(ctx context.Context, q *queued, group, name string, options ...client.ConsumeOption) (*client.Consumer, error) {
-	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
-	defer cancel()
-	if name == "" {
-		name = thisProcess()
-	}
-	options = append(options, client.ConsumerName(name), client.OnStatus(a.tellStatus(q.full, "")))
-	_, err := q.Group(group).Info(setup)
-	if errors.Is(err, code.NotFound) {
-		if _, gone := q.c.Info(setup, q.full); gone != nil {
-			return nil, q.about(gone)
+// settleFunc settles a message that `consume` has printed.
+type settleFunc func(*client.Message) *client.Settlement
+
+// settlement returns how the flags settle each message, or nil if messages are to be released.
+func (f *consumeFlags) settlement(given func(flag string) bool) settleFunc {
+	switch {
+	case f.ack:
+		return (*client.Message).AckAsync
+	case f.nack:
+		return func(m *client.Message) *client.Settlement {
+			return m.NackAsync(time.Duration(f.after), "nacked with margay consume")
 		}
-		a.Note("%s: created group %s, starting at the earliest message", q.full, group)
-		a.warnOfSimilarGroup(setup, q, group)
+	case given("postpone"):
+		return func(m *client.Message) *client.Settlement { return m.PostponeAsync(time.Duration(f.postpone)) }
+	case given("reject"):
+		return func(m *client.Message) *client.Settlement { return m.RejectAsync(f.reject) }
+	case given("reply"):
+		return func(m *client.Message) *client.Settlement { return m.ReplyAsync([]byte(f.reply)) }
+	case given("reply-error"):
+		return func(m *client.Message) *client.Settlement { return m.ReplyErrorAsync(work.SplitError(f.replyError)) }
 	}
-	if len(a.Partial.Shards()) > 0 {
-		// Other shards are served. The consumer waits briefly for the missing ones, and joins them later.
-		setup = ctx
-	}
-	g, err := q.Consume(setup, group, options...)
-	if err != nil {
-		return nil, q.about(err)
-	}
-	return g, nil
+	return nil
 }
 
-// warnOfSimilarGroup warns if a new group's name looks like a typo. Such a group runs every job again,
-// and later keeps the queue from deleting any.
-func (a *app) warnOfSimilarGroup(ctx context.Context, q *queued, group string) {
-	if len(a.Partial.Shards()) > 0 { // the listing would wait for the missing shards
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/5)
-	defer cancel()
-	groups, _ := q.Groups(ctx) // only for a hint
-	var names []string
-	for _, g := range groups {
-		const digits = "0123456789"
-		if strings.TrimRight(g.Name, digits) != strings.TrimRight(group, digits) { // numbering is deliberate
-			names = append(names, g.Name)
-		}
-	}
-	if near := arg.Nearest(group, names); near != "" {
-		a.Warn("warning: %s is a new group, which gets every message too; if you meant %s, run `margay group delete %s %s`", group, near, q.full, group)
-	}
-}
-
-func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, reject bool) error {
+func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, settle settleFunc) error {
 	a.SkipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
 	}
 	defer q.c.Close()
-	settles := f.ack || f.nack || reject || f.postpone != nil
 	most := f.count
-	if settles && (most == 0 || most > client.DefaultMaxInFlight) {
+	if settle != nil && (most == 0 || most > client.DefaultMaxInFlight) {
 		most = client.DefaultMaxInFlight
 	}
-	g, err := a.join(ctx, q, f.group, f.name, client.MaxInFlight(most))
+	g, err := a.join(ctx, q, &f.joinFlags, client.MaxInFlight(most))
 	if err != nil {
 		return err
 	}
 	defer g.Close()
-	t := &taker{a: a, q: q, g: g, f: f}
-	switch {
-	case f.ack:
-		t.settle = (*client.Message).AckAsync
-	case f.nack:
-		t.settle = func(m *client.Message) *client.Settlement {
-			return m.NackAsync(time.Duration(f.after), "nacked with margay consume")
-		}
-	case f.postpone != nil:
-		t.settle = func(m *client.Message) *client.Settlement { return m.PostponeAsync(time.Duration(*f.postpone)) }
-	case reject:
-		t.settle = func(m *client.Message) *client.Settlement { return m.RejectAsync(f.reject) }
-	}
+	t := &taker{a: a, q: q, g: g, f: f, settle: settle}
 	err = t.run(ctx)
 	return errors.Join(err, t.awaitSettlements(0))
 }
@@ -212,7 +179,7 @@ type taker struct {
 	q      *queued
 	g      *client.Consumer
 	f      *consumeFlags
-	settle func(*client.Message) *client.Settlement // nil: release at the end
+	settle settleFunc // nil: release at the end
 
 	taken   int
 	until   time.Time // deadline for releasing the first held message

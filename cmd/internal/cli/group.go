@@ -27,7 +27,8 @@ func (a *app) groupCommand() *cobra.Command {
 		Long: `A consumer group tracks which messages of a queue its consumers have processed. Every group receives
 every message, unless its filter selects some by key. Within a group, each message goes to one
 consumer. A queue keeps a message until every group that selects it has settled it, usually by
-acknowledging it. If no group selects a message, it is kept for a later one.
+acknowledging it. If no group selects a message, it is kept for a later one, unless the queue's
+--unmatched says otherwise.
 
 Streams that are stored on disk can have groups too.`,
 		Example: `  margay group create emails mailers --max-attempts 5
@@ -84,7 +85,9 @@ earliest, latest, an offset (if the queue has one shard), a time such as '2026-0
 time relative to now such as -15m.
 
 With --key, --prefix or --pattern, the group gets only the messages that match any of them. The first
-filter permanently raises the format version to 7.`,
+filter permanently raises the format version to 7.
+
+With --delete-after, the group is temporary. The first such group raises the format version to 8.`,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
   margay group create orders eu --pattern 'orders/eu/#'
   margay group create orders billing --order key --from latest`,
@@ -240,6 +243,7 @@ new messages. To apply it to earlier ones too, run 'margay group seek'.`,
 		},
 	}
 	set.define(cmd, false)
+	addYesFlag(cmd)
 	return cmd
 }
 
@@ -252,14 +256,13 @@ func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if err := set.apply(cmd.Flags(), &want); err != nil {
 		return err
 	}
-	if err := g.Update(ctx, want); err != nil {
-		return err
+	loss := ""
+	if lowers(before.Config.DeleteAfter, &want.DeleteAfter) {
+		loss = fmt.Sprintf("deletes the group %s with its waiting messages and its dead letters once it has had no consumer for %s",
+			g.Name(), deleteAfterWord(want.DeleteAfter))
 	}
-	after, err := g.Info(ctx)
+	err = a.withConsent(cmd, loss, func() error { return a.saveGroup(cmd.Context(), q, g, want) })
 	if err != nil {
-		return err
-	}
-	if err := errors.Join(a.printGroup(after), a.Flush()); err != nil {
 		return err
 	}
 	a.warnOfWildcards(g.Name(), (*control.KeyFilter)(&set.filter))
@@ -267,6 +270,21 @@ func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 		a.explainNewFilter(q.name, g.Name())
 	}
 	return nil
+}
+
+// saveGroup updates and prints a group. It has a timeout of its own, because a person may have taken long
+// to confirm the change.
+func (a *app) saveGroup(ctx context.Context, q *queued, g *client.Group, settings client.GroupConfig) error {
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	if err := g.Update(ctx, settings); err != nil {
+		return q.aboutMessage(ctx, g.Name(), err)
+	}
+	info, err := g.Info(ctx)
+	if err != nil {
+		return q.aboutMessage(ctx, g.Name(), err)
+	}
+	return errors.Join(a.printGroup(info), a.Flush())
 }
 
 // groupChangeCommand returns a command that takes only the group.

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,11 +40,12 @@ type groupFlags struct {
 	maxDead     int
 	filter      client.KeyFilter
 	noFilter    bool
+	deleteAfter command.Duration
 }
 
 var groupSettings = []string{
 	"ack-wait", "max-attempts", "backoff", "order", "fair-keys", "priority-age", "dead-letter-expired", "max-dead-letters",
-	"key", "prefix", "pattern", "no-filter",
+	"key", "prefix", "pattern", "no-filter", "delete-after",
 }
 
 func (f *groupFlags) define(cmd *cobra.Command, create bool) {
@@ -64,13 +66,20 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	flags.Var(&f.priorityAge, "priority-age", "longest time that higher-priority messages can hold a message back")
 	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
 	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
+	f.defineScope(flags)
+	if !create {
+		flags.BoolVar(&f.noFilter, "no-filter", false, "remove the filter that --key, --prefix and --pattern have set")
+		flags.Lookup("delete-after").Usage += "; 0s makes it permanent"
+	}
+	command.Complete(cmd, "order", orderKey, orderNone)
+}
+
+// defineScope defines the flags for which messages the group gets, and for how long.
+func (f *groupFlags) defineScope(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.filter.Keys, "key", nil, "only messages with this key; may be repeated")
 	flags.StringArrayVar(&f.filter.Prefixes, "prefix", nil, "only messages whose key begins with this; may be repeated")
 	flags.StringArrayVar(&f.filter.Patterns, "pattern", nil, "only messages whose key matches this topic pattern; may be repeated")
-	if !create {
-		flags.BoolVar(&f.noFilter, "no-filter", false, "remove the filter that --key, --prefix and --pattern have set")
-	}
-	command.Complete(cmd, "order", orderKey, orderNone)
+	flags.Var(&f.deleteAfter, "delete-after", "delete the group and its backlog after this long without a consumer: 1s to 365d")
 }
 
 func micros(us uint64) command.Duration {
@@ -112,6 +121,9 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	}
 	if given("max-dead-letters") {
 		c.MaxDeadLetters = f.maxDead
+	}
+	if given("delete-after") {
+		c.DeleteAfter = cmp.Or(time.Duration(f.deleteAfter), client.Permanent)
 	}
 	filters := given("key") || given("prefix") || given("pattern")
 	if filters && f.noFilter {
@@ -225,6 +237,7 @@ func settingsDiffer(have, want *client.GroupConfig) []string {
 	diff("priority-age", control.Duration(have.PriorityAge), control.Duration(want.PriorityAge))
 	diff("dead-letter-expired", have.DeadLetterExpired, want.DeadLetterExpired)
 	diff("max-dead-letters", have.MaxDeadLetters, want.MaxDeadLetters)
+	diff("delete-after", deleteAfterWord(have.DeleteAfter), deleteAfterWord(want.DeleteAfter))
 	diff("the filter", have.Filter, want.Filter)
 	return differ
 }
@@ -234,6 +247,13 @@ func attemptsWord(n int) string {
 		return "any number"
 	}
 	return fmt.Sprint(n)
+}
+
+func deleteAfterWord(d time.Duration) string {
+	if d == 0 || d == client.Permanent {
+		return "never"
+	}
+	return control.Duration(d).String()
 }
 
 func backoffWord(d durations) string { return d.String() }

@@ -21,6 +21,10 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 	if filtered {
 		heading = append(heading, "FILTER")
 	}
+	temporary := slices.ContainsFunc(all, func(g *client.GroupInfo) bool { return g.Config.DeleteAfter > 0 })
+	if temporary {
+		heading = append(heading, "DELETE AFTER")
+	}
 	var rows [][]string
 	for _, g := range all {
 		if a.Format() != output.Text {
@@ -35,6 +39,9 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 		}
 		if filtered {
 			row = append(row, filterCell(g.Config.Filter))
+		}
+		if temporary {
+			row = append(row, deleteAfterWord(g.Config.DeleteAfter))
 		}
 		rows = append(rows, row)
 	}
@@ -109,6 +116,9 @@ func groupSummary(g *client.GroupInfo) string {
 	if c.Filter != nil {
 		words = append(words, "only "+c.Filter.String())
 	}
+	if c.DeleteAfter > 0 {
+		words = append(words, "deleted after "+deleteAfterWord(c.DeleteAfter)+" without a consumer")
+	}
 	if g.Paused {
 		words = append(words, "paused")
 	}
@@ -148,6 +158,9 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %s lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
 			t.Acked, t.Expired, t.Cancelled, lostText(&g.Totals), t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
 		{"created", g.Created.Local().Format(time.RFC3339)},
+	}
+	if c.DeleteAfter > 0 {
+		rows = slices.Insert(rows, 2, []string{"delete after", deleteAfterWord(c.DeleteAfter) + " without a consumer"})
 	}
 	if c.Filter != nil {
 		rows = slices.Insert(rows, 2, []string{"filter", c.Filter.String()})

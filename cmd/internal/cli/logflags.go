@@ -20,6 +20,7 @@ type logFlags struct {
 	moveKeys                          bool
 	ack, minAck, fsync, storage       string
 	keep, onFull, partitioner         string
+	unmatched                         string
 	maxKeys, maxDedupIDs              int64
 	fsyncInterval, maxAge, segmentAge command.Duration
 	ttl, dedupWindow, tombstones      command.Duration
@@ -79,6 +80,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
+	flags.StringVar(&f.unmatched, "unmatched", word(control.UnmatchedKeep), "with --keep unsettled: if no group selects a new message, keep it, refuse the push, or drop and count it")
 	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id is remembered after its first use")
 	flags.Int64Var(&f.maxDedupIDs, "max-dedup-ids", 0, "refuse new dedup ids beyond this many in a shard, each of which takes about 200 bytes of memory; 0 is 100000")
 	flags.Var(&f.segmentBytes, "segment-bytes", "size at which a segment file is closed; 0 is the default")
@@ -87,6 +89,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	command.Complete(cmd, "min-ack", control.AckNone, control.AckLeader, control.AckQuorum)
 	command.Complete(cmd, "keep", control.KeepAll, control.KeepNewest, control.KeepUnsettled)
 	command.Complete(cmd, "on-full", control.OnFullRefuse, control.OnFullDropOldest)
+	command.Complete(cmd, "unmatched", control.UnmatchedKeep, control.UnmatchedRefuse, control.UnmatchedDrop)
 	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 }
 
@@ -102,7 +105,7 @@ const moveKeysHelp = "consent to more shards: a key's order does not hold across
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
-	"tombstone-retention", "compaction-lag", "max-dedup-ids", "tiered", "local-max-age", "local-max-bytes",
+	"tombstone-retention", "compaction-lag", "max-dedup-ids", "tiered", "local-max-age", "local-max-bytes", "unmatched",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -123,6 +126,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
+		Unmatched:          given(flags, "unmatched", f.unmatched),
 		Tiered:             given(flags, "tiered", f.tiered),
 		LocalMaxAge:        given(flags, "local-max-age", control.Duration(f.localMaxAge)),
 		LocalMaxBytes:      given(flags, "local-max-bytes", int64(f.localMaxBytes)),
@@ -142,6 +146,7 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		TombstoneRetention: given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      given(flags, "compaction-lag", control.Duration(f.compactionLag)),
 		MaxDedupIDs:        given(flags, "max-dedup-ids", f.maxDedupIDs),
+		Unmatched:          given(flags, "unmatched", f.unmatched),
 		Tiered:             given(flags, "tiered", f.tiered),
 		LocalMaxAge:        given(flags, "local-max-age", control.Duration(f.localMaxAge)),
 		LocalMaxBytes:      given(flags, "local-max-bytes", int64(f.localMaxBytes)),

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -163,6 +164,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}
+	if d.Keep == control.KeepUnsettled {
+		rows = append(rows, []string{"if unmatched", cmp.Or(d.Unmatched, control.UnmatchedKeep)})
+	}
 	if d.Tiered {
 		rows = append(rows, []string{"tiered", "yes"}, []string{"local max age", limit(d.LocalMaxAge)}, []string{"local max bytes", limitBytes(d.LocalMaxBytes)})
 	}
@@ -209,6 +213,12 @@ func kept(d *control.LogDocument) string {
 	}
 	if d.OnFull == control.OnFullDropOldest {
 		words += ", drops the oldest records when the disk is full"
+	}
+	switch d.Unmatched {
+	case control.UnmatchedRefuse:
+		words += ", refuses messages that no group selects"
+	case control.UnmatchedDrop:
+		words += ", drops messages that no group selects"
 	}
 	return words
 }

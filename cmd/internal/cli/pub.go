@@ -386,7 +386,7 @@ func linesFailure(err error, preset, name string) error {
 		f.Do = "to resume, send the remaining lines"
 	}
 	if errors.Is(err, code.NotFound) {
-		f.Do = command.CreateFirst(preset, name)
+		f.Do = command.AboutPreset(preset, err, name).Do
 	}
 	if len(stopped.Fates.Unknown) > 0 {
 		f.Do = lookAgain[preset]

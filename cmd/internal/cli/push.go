@@ -144,8 +144,11 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 	}
 	rec = rec.With(options...)
 	ack, err := q.Push(cmd.Context(), rec)
-	if err != nil {
+	if err != nil && rec.IsCall() {
 		return q.aboutCall(err)
+	}
+	if err != nil {
+		return q.about(err)
 	}
 	if a.Format() != output.Text {
 		return a.printPushed(0, ack)

@@ -25,10 +25,11 @@ func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
 		Short: "Create, list, change and delete queues, and inspect their messages",
-		Long: `A queue is a log that keeps each message until every consumer group has settled it. A queue without
-groups keeps its messages. Refer to it as NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted
-parts come from the context. A name is unique among the streams, caches and queues of its namespace.
-Names are
+		Long: `A queue is a log that keeps each message until every consumer group has settled it. --unmatched says
+what happens to a message that no group selects, as in a queue without groups. By default it is kept.
+
+Refer to a queue as NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts come from the
+context. A name is unique among the streams, caches and queues of its namespace. Names are
 ` + control.NameRule + `.
 
 Age and size limits also delete unsettled messages. Each group counts those as lost.

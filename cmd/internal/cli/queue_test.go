@@ -21,6 +21,7 @@ func TestQueueCommands(t *testing.T) {
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/queues ", "emails\n"},
 		{"info shop/emails -o raw", "GET /v1/tenants/default/namespaces/shop/queues/emails ", "emails\n"},
 		{"update emails --max-age 0s -o raw", "PATCH " + path + `/emails {"max_age":"0s"}`, "emails\n"},
+		{"update emails --unmatched Refuse -o raw", "PATCH " + path + `/emails {"unmatched":"refuse"}`, "emails\n"},
 		{"rm emails -o raw --yes", "DELETE " + path + "/emails ", "emails\n"},
 		{"delete emails --yes", "DELETE " + path + "/emails ", "queue default/default/emails and all of its records were deleted\n"},
 	}

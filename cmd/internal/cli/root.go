@@ -86,6 +86,7 @@ Exit codes:
   3  no response within --timeout
   4  refused; the operation was not applied
   5  not found
+  6  the worker of a call replied with an error
 
 Flags override environment variables (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
 MARGAY_CA, MARGAY_TIMEOUT), which override the context.

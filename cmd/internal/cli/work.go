@@ -29,8 +29,7 @@ const (
 )
 
 type workFlags struct {
-	group       string
-	name        string
+	joinFlags
 	concurrency int
 	maxInFlight int
 	count       uint64
@@ -38,6 +37,7 @@ type workFlags struct {
 	drain       command.Duration
 	postpone    command.Duration
 	reply       bool
+	errors      work.ErrorStatuses
 }
 
 func (a *app) workCommand() *cobra.Command {
@@ -58,6 +58,11 @@ With --postpone, exit 75 instead has the message redelivered after that delay, a
 With --reply, the standard output of a command that exits with 0 is the reply to 'margay call'. More
 than 1 MiB rejects the message.
 
+With --reply-error STATUS=TYPE, that exit status instead replies with an error, whose message is the
+last line of standard error. Without =TYPE, that line is read as 'TYPE: MESSAGE', like the end of a
+Python traceback. The error is final, and makes a dead letter only if the message is no call to this
+group.
+
 The recorded reason is the exit status and the last line of the command's standard error.
 
 The command's environment includes MARGAY_QUEUE, MARGAY_GROUP, MARGAY_ID (SHARD/OFFSET),
@@ -77,9 +82,12 @@ then terminates them and releases their messages. A second signal exits immediat
 dies, the process groups of its running commands are killed.
 
 The command inherits standard output and standard error. With --output json, standard output has one
-result object per message instead, and the command's output goes to standard error.`,
+result object per message instead, and the command's output goes to standard error.
+
+` + joinHelp,
 		Example: `  margay work emails --group mailers -- ./send-mail
-  margay work emails --group mailers --concurrency 8 --run-timeout 1m -- sh -c 'curl -fsS -d @- https://example.com/hook'`,
+  margay work emails --group mailers --concurrency 8 --run-timeout 1m -- sh -c 'curl -fsS -d @- https://example.com/hook'
+  margay work sums --group adders --reply --reply-error 3=bad_expression -- ./calculate`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if at := cmd.ArgsLenAtDash(); len(args) < 2 || at >= 0 && at != 1 {
 				return exit.Misuse("want QUEUE, then -- and the command to run: margay work QUEUE --group GROUP -- COMMAND")
@@ -101,7 +109,13 @@ result object per message instead, and the command's output goes to standard err
 			if f.postpone == 0 && cmd.Flags().Changed("postpone") {
 				return exit.Misuse("--postpone 0: want a delay, or the command would run again at once")
 			}
-			if err := checkGroupName(f.group); err != nil {
+			if len(f.errors) > 0 && !f.reply {
+				return exit.Misuse("--reply-error requires --reply")
+			}
+			if _, taken := f.errors[work.PostponeStatus]; taken && f.postpone > 0 {
+				return exit.Misuse("--reply-error %d: --postpone uses that exit status", work.PostponeStatus)
+			}
+			if err := a.checkJoin(cmd.Flags(), &f.joinFlags); err != nil {
 				return err
 			}
 			return a.work(cmd.Context(), args[0], args[1:], &f)
@@ -109,8 +123,7 @@ result object per message instead, and the command's output goes to standard err
 	}
 	flags := cmd.Flags()
 	flags.SetInterspersed(true)
-	flags.StringVar(&f.group, "group", "", "consumer group to join; created if it does not exist")
-	flags.StringVar(&f.name, "name", "", "name of this worker in listings (default: host name and process id)")
+	f.define(cmd, "worker")
 	flags.IntVar(&f.concurrency, "concurrency", 1, "run this many commands at a time")
 	flags.IntVar(&f.maxInFlight, "max-in-flight", 0, "messages to hold, running or prefetched (default: --concurrency)")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many messages")
@@ -118,6 +131,7 @@ result object per message instead, and the command's output goes to standard err
 	flags.Var(&f.drain, "drain", "time allowed for running commands to finish after an interrupt")
 	flags.Var(&f.postpone, "postpone", "if the command exits with 75, redeliver its message after this delay without counting an attempt")
 	flags.BoolVar(&f.reply, "reply", false, "reply to the caller with the command's standard output instead of printing it")
+	flags.Var(&f.errors, "reply-error", "with --reply: reply with an error if the command exits with this status; may be repeated")
 	return cmd
 }
 
@@ -130,7 +144,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		c.Stdout = c.Stderr
 	}
 	if f.reply {
-		c.Capture = client.MaxReply
+		c.Capture, c.Errors = client.MaxReply, f.errors
 	}
 	if err := c.Check(); err != nil {
 		return exit.Misuse("no message was consumed: %w", err)
@@ -145,7 +159,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		a.Warn("warning: the command's child processes will keep running if this worker is killed: %v", err)
 	}
 	defer c.Reaper.Close()
-	g, err := a.join(ctx, q, f.group, f.name, client.Concurrency(f.concurrency), client.MaxInFlight(ahead(f)))
+	g, err := a.join(ctx, q, &f.joinFlags, client.Concurrency(f.concurrency), client.MaxInFlight(ahead(f)))
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -135,6 +136,8 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	switch r.Outcome {
 	case work.Done:
 		outcome, s = "done", w.finish(m, r)
+	case work.Errored:
+		outcome, s = "error_reply", m.ReplyErrorAsync(r.ErrorType, r.ErrorMessage)
 	case work.Rejected:
 		outcome, s = "rejected", m.RejectAsync(r.Reason)
 	case work.Retry:
@@ -189,6 +192,7 @@ type workedView struct {
 	Outcome     string  `json:"outcome"`
 	Status      int     `json:"status"` // of the command; -1 if it did not exit normally
 	Reason      string  `json:"reason,omitempty"`
+	ErrorType   string  `json:"error_type,omitempty"` // of an error reply
 	Seconds     float64 `json:"seconds"`
 	Error       string  `json:"error,omitempty"` // of settling
 }
@@ -203,6 +207,9 @@ func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err err
 		}
 		record := viewRecord(&m.Record)
 		v.Key, v.KeyEncoding = record.Key, record.KeyEncoding
+		if r.Outcome == work.Errored {
+			v.ErrorType = cmp.Or(r.ErrorType, client.DefaultErrorType)
+		}
 		if err != nil {
 			v.Error = err.Error()
 		}
@@ -220,6 +227,8 @@ func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err err
 		w.a.Warn("%s: the command was terminated and the message released", at)
 	case outcome == "failed":
 		w.a.Warn("%s: failed: %s", at, r.Reason)
+	case outcome == "error_reply":
+		w.a.Warn("%s: replied with an error: %s", at, r.Reason)
 	case outcome == "rejected":
 		w.a.Warn("%s: rejected, now a dead letter: %s", at, r.Reason)
 	}

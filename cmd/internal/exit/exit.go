@@ -26,6 +26,7 @@ const (
 	Unreachable = 3 // no response within the timeout
 	Refused     = 4 // refused, so certainly not done
 	NotThere    = 5 // the named resource does not exist
+	ErrorReply  = 6 // a call's worker replied with an error
 )
 
 // Effect is what a command does to data. The same error is harmless for a reader, but may leave a

@@ -134,6 +134,9 @@ func (g Group) check() error {
 	for _, d := range s.Backoff {
 		stored.Backoff = append(stored.Backoff, micros(d))
 	}
+	if s.DeleteAfter != nil {
+		stored.DeleteAfter = new(max(micros(*s.DeleteAfter), 1)) // 0 would be valid
+	}
 	stored.Filter = (*batch.KeyFilter)(g.Filter)
 	if err := arg.CheckPatterns(g.Filter); err != nil {
 		return err
@@ -157,5 +160,8 @@ func (g Group) Effective() control.GroupSettings {
 		filter = nil
 	}
 	s.Filter = (*control.KeyFilter)(filter)
+	if s.DeleteAfter != nil && *s.DeleteAfter == 0 {
+		s.DeleteAfter = nil
+	}
 	return s
 }

@@ -52,6 +52,8 @@ func TestErrorsNameTheLine(t *testing.T) {
 		{"    roles", "\troles", "line 4: the line is indented with a tab"},
 		{"name: b", "name: b, groups: [{name: g, fair_keys: maybe}]", "line 11: fair_keys"},
 		{"name: b", "name: b, groups: [{name: g, ack_wait: 1ms}]", `group "g" of 007/prod/b: group settings: ack wait`},
+		{"name: b", "name: b, groups: [{name: g, delete_after: 1ns}]", "delete after"},
+		{"name: b", "name: b, groups: [{name: g, filter: {patterns: orders.#}}]", `did you mean the prefix "orders."?`},
 		{"name: b", "name: b, groups: [{name: g, order: keys}]", "want none or key"},
 		{"name: b", "name: b, groups: [{name: g}, {name: g}]", "appears twice"},
 		{"publish:prod/t:device/{id}/#", "{actions: publish, resource: t, keys: }", "line 6: keys"},

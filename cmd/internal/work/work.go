@@ -32,8 +32,8 @@ const PostponeStatus = 75
 const DefaultGrace = 5 * time.Second
 
 const (
-	// stderrTail is how many trailing bytes of standard error are kept for the reason.
-	stderrTail = 1 << 10
+	// stderrTail is how many trailing bytes of standard error are kept for a reason or an error reply.
+	stderrTail = 8 << 10
 	maxReason  = 200
 )
 
@@ -47,6 +47,7 @@ const (
 	Rejected                 // RejectStatus: make it a dead letter at once
 	Stopped                  // the command was interrupted before it finished
 	Postponed                // PostponeStatus: redeliver it later without counting an attempt
+	Errored                  // a status of [Command.Errors]: reply with an error
 )
 
 // Command is the program that runs for each message. It is safe for concurrent use.
@@ -63,6 +64,8 @@ type Command struct {
 	// Capture, unless 0, puts the standard output in the result instead of Stdout. A command that succeeds
 	// with more than this many bytes is rejected.
 	Capture int
+	// Errors has the statuses that reply with an error. They lose their usual meaning.
+	Errors ErrorStatuses
 }
 
 // Result describes how a command ended.
@@ -72,6 +75,8 @@ type Result struct {
 	Reason  string // for people: how it ended, and the last line of its standard error
 	Ran     time.Duration
 	Output  []byte // with [Command.Capture]
+	// ErrorType and ErrorMessage are set with Errored. An empty type means the default.
+	ErrorType, ErrorMessage string
 }
 
 // Check returns an error if the program does not exist, so that a misspelled name does not use up
@@ -118,6 +123,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
 	}
 	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began), Output: output.b}
+	_, isError := c.Errors[r.Status]
 	switch {
 	case r.Status == 0 && output.size > c.Capture:
 		r.Outcome, r.Reason = Rejected, fmt.Sprintf("the reply of %d bytes exceeds the limit of %d", output.size, c.Capture)
@@ -129,6 +135,9 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		return r, nil
 	case run.Err() != nil:
 		r.Outcome, r.Reason = Retry, fmt.Sprintf("the command did not finish within %v", c.Within)
+	case isError:
+		r.Outcome, r.Reason = Errored, cmd.ProcessState.String()
+		r.ErrorType, r.ErrorMessage = c.Errors.reply(r.Status, stderr.last())
 	case r.Status == PostponeStatus && c.Postpones:
 		r.Outcome, r.Reason = Postponed, cmd.ProcessState.String()
 	case r.Status == RejectStatus:
@@ -137,7 +146,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		r.Outcome, r.Reason = Retry, cmd.ProcessState.String()
 	}
 	if last := stderr.last(); last != "" {
-		r.Reason += ": " + last
+		r.Reason += ": " + truncate(last, maxReason)
 	}
 	return r, nil
 }
@@ -171,20 +180,24 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// last returns the last non-empty line, truncated to maxReason bytes.
+// last returns the last non-empty line.
 func (t *tail) last() string {
 	line := strings.TrimSpace(strings.ToValidUTF8(string(t.b), "\ufffd"))
 	if i := strings.LastIndexAny(line, "\r\n"); i >= 0 {
 		line = line[i+1:]
 	}
-	if len(line) <= maxReason {
-		return line
+	return line
+}
+
+// truncate returns the characters of text that fit in limit bytes.
+func truncate(text string, limit int) string {
+	if len(text) <= limit {
+		return text
 	}
-	end := maxReason
-	for !utf8.RuneStart(line[end]) {
-		end--
+	for !utf8.RuneStart(text[limit]) {
+		limit--
 	}
-	return line[:end]
+	return text[:limit]
 }
 
 // Shared wraps w so that several commands can write to it concurrently. A file needs no wrapper.

@@ -63,6 +63,8 @@ export interface Settings {
   max_age: string;
   max_bytes: number;
   on_full: string;
+  /** What happens to a message that no group selects. Absent if it is kept. */
+  unmatched?: string;
   tiered?: boolean;
   /** Absent if there is no limit. */
   local_max_age?: string;
@@ -322,7 +324,14 @@ export interface Group {
   oldest?: string;
   totals: { acked: number; failed_attempts: number };
   consumers: { name: string; in_flight: number; room: boolean }[] | null;
-  settings: { ack_wait?: string; max_attempts?: number; backoff?: string[]; filter?: KeyFilter };
+  settings: {
+    ack_wait?: string;
+    max_attempts?: number;
+    backoff?: string[];
+    filter?: KeyFilter;
+    /** Absent unless the group is temporary. */
+    delete_after?: string;
+  };
   shards: { shard: number; earliest: number; next: number; latest: number }[];
 }
 
@@ -357,8 +366,19 @@ export interface Resource {
 export interface CallOutcome {
   id: string;
   ticket: string;
-  state: "replied" | "acked" | "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
+  state:
+    | "replied"
+    | "acked"
+    | "pending"
+    | "error"
+    | "rejected"
+    | "failed"
+    | "expired"
+    | "cancelled"
+    | "lost";
   value?: string;
   encoding?: Encoding;
+  /** The message of an error reply, or else why there is no reply. */
   reason?: string;
+  error_type?: string;
 }

@@ -18,7 +18,8 @@ const isPattern = (text: string) =>
   text
     .split("/")
     .every(
-      (level, i, all) => level === "+" || (level === "#" ? i === all.length - 1 : !/[+#]/.test(level)),
+      (level, i, all) =>
+        level === "+" || (level === "#" ? i === all.length - 1 : !/[+#]/.test(level)),
     );
 
 /** Suggests a part that selects what another system would select by text. */

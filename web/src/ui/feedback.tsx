@@ -48,6 +48,7 @@ const tones = {
     "forced",
     "rejected",
     "failed",
+    "error",
   ],
 };
 

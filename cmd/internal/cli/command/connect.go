@@ -111,14 +111,17 @@ func AboutStream(err error, name string) error { return AboutPreset(control.Pres
 // AboutPreset is like [AboutStream] for a log of any preset.
 func AboutPreset(preset string, err error, name string) *exit.Error {
 	f := &exit.Error{Err: fmt.Errorf("%s %s: %w", preset, name, err)}
-	if errors.Is(err, code.NotFound) {
-		f.Do = CreateFirst(preset, name)
+	switch {
+	case client.IsUnmatched(err) && preset != control.PresetCache: // a missing key of a cache looks the same
+		f.Do = "check the key, or create a group that selects it; `margay group list " + name + "` shows the filters"
+	case errors.Is(err, code.NotFound):
+		f.Do = createFirst(preset, name)
 	}
 	return f
 }
 
-// CreateFirst returns the advice for a log that does not exist.
-func CreateFirst(preset, name string) string {
+// createFirst returns the advice for a log that does not exist.
+func createFirst(preset, name string) string {
 	if control.StoredName(name) != name || control.MayBeStoredName(name) {
 		name += " --kafka-topic"
 	}

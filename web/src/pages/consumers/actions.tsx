@@ -1,16 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { get, logPath, send } from "../../api/client";
-import type { Group, KeyFilter } from "../../api/types";
+import type { Group } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { hasParts } from "../../text/filters";
 import { count, plural } from "../../text/format";
-import { splitList } from "../../text/grants";
-import { parseCount } from "../../text/units";
-import { wildcardWarnings } from "../../text/wildcards";
 import { Action, type Review } from "../../ui/dialog";
 import { Warning } from "../../ui/feedback";
-import { Field, type Fields } from "../../ui/form";
+import type { Fields } from "../../ui/form";
 import {
   describePosition,
   formatPosition,
@@ -18,7 +15,6 @@ import {
   PositionFields,
   positionOf,
 } from "../../ui/position";
-import { editedLists, FilterFacts, FilterFields } from "./filter";
 
 /** Names a group or subscription, and its log in full. */
 interface Target {
@@ -98,80 +94,6 @@ export function SeekGroup({ log, name, queue }: Target & { queue: boolean }) {
   return (
     <Action label="Seek" title={`Seek group ${name}`} confirm="Review" run={review}>
       <PositionFields label="Move to" kinds={["earliest", "latest", "time", "offset"]} />
-    </Action>
-  );
-}
-
-export function EditGroup({ log, group: { name, settings } }: { log: string; group: Group }) {
-  const path = groupPath({ log }, name);
-  const initial = {
-    wait: settings.ack_wait ?? "",
-    attempts: String(settings.max_attempts ?? 0),
-    backoff: settings.backoff?.join(", ") ?? "",
-  };
-  const save = async (fields: Fields, filter?: KeyFilter) => {
-    const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
-    // The request replaces all settings, so those that were not edited get their current values.
-    await send("PUT", `${path}/settings`, {
-      ...(await get<Group>(path)).settings,
-      ...(edited("wait") && { ack_wait: fields("wait").trim() }),
-      ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
-      ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),
-      filter, // the exception: if it is omitted, the group keeps its own
-    });
-    return `Saved the settings of ${name}`;
-  };
-  const run = async (fields: Fields): Promise<string | Review> => {
-    const lists = editedLists(fields, settings.filter);
-    if (Object.keys(lists).length === 0) return save(fields);
-    const filter = { ...(await get<Group>(path)).settings.filter, ...lists };
-    const selects = hasParts(filter);
-    return {
-      summary: (
-        <>
-          <p>
-            From its current position on, {name} will receive{" "}
-            {selects ? "only the messages whose key matches this filter." : "every message."} To
-            apply the change to earlier messages, seek afterwards.
-          </p>
-          {selects && <FilterFacts filter={filter} />}
-        </>
-      ),
-      warnings: [
-        selects
-          ? "The group will skip all other messages, including waiting ones."
-          : "The group's consumers will get the messages of every key.",
-        ...wildcardWarnings(lists),
-      ],
-      confirm: selects ? "Change filter" : "Remove filter",
-      run: () => save(fields, filter),
-    };
-  };
-  return (
-    <Action label="Edit" title={`Edit group ${name}`} confirm="Save" run={run}>
-      <div class="fields">
-        <Field
-          label="Ack wait"
-          name="wait"
-          initial={initial.wait}
-          required
-          hint="Time allowed to settle a message"
-        />
-        <Field
-          label="Attempts"
-          name="attempts"
-          initial={initial.attempts}
-          required
-          hint="Before a dead letter; 0 for no limit"
-        />
-      </div>
-      <Field
-        label="Backoff"
-        name="backoff"
-        initial={initial.backoff}
-        hint="Delays before each redelivery; the last one repeats. Empty restores the default"
-      />
-      <FilterFields initial={settings.filter} />
     </Action>
   );
 }

@@ -5,6 +5,7 @@ import type { Caller, Preset } from "../../api/types";
 import { parseGrant } from "../../text/grants";
 import { Action } from "../../ui/dialog";
 import { Field, type Fields, NameField, namePattern } from "../../ui/form";
+import { unmatchedField } from "./edit";
 
 export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }) {
   const grant = caller.grants
@@ -19,6 +20,8 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
       shards: number("shards"),
       replicas: number("replicas"),
       partitioner: fields("partitioner"),
+      // The default is omitted, because earlier releases refuse the field.
+      unmatched: ["", "keep"].includes(fields("unmatched")) ? undefined : fields("unmatched"),
       [preset === "cache" ? "ttl" : "max_age"]: fields("age").trim() || undefined,
     });
     location.hash = `#/${preset}s/${["tenant", "namespace", "name"].map(fields).join("/")}`;
@@ -59,6 +62,7 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
         placeholder="Unlimited"
         hint="Such as 30m, 12h or 7d"
       />
+      {preset === "queue" && <Field {...unmatchedField} />}
     </Action>
   );
 }

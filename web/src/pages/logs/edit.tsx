@@ -93,6 +93,24 @@ function retention(d: Settings): Setting[] {
   ];
 }
 
+export const unmatchedField = {
+  name: "unmatched",
+  label: "Unmatched messages",
+  options: ["keep", "refuse", "drop"],
+  hint: "If no group selects a new message",
+} satisfies Partial<Setting>;
+
+function unmatched(d: Settings): Setting[] {
+  if (d.keep !== "unsettled") return [];
+  const risks: Record<string, string> = {
+    refuse: "A push will fail if no group selects its message.",
+    drop: "New messages that no group selects will be permanently deleted, although their push succeeds.",
+  };
+  return [
+    { ...unmatchedField, initial: d.unmatched ?? "keep", risk: (text) => risks[text] ?? false },
+  ];
+}
+
 /** Only a stream on disk that keeps all records can be tiered. Its local limits delete no records. */
 function tiering(log: Log, d: Settings): Setting[] {
   if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
@@ -196,6 +214,7 @@ export function EditSettings({
 }) {
   const settings = [
     ...retention(current),
+    ...unmatched(current),
     ...durability(current),
     ...shards(log, current),
     ...tiering(log, current),

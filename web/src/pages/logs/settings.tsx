@@ -29,6 +29,7 @@ const describe = (d: Settings) => ({
   Retention: d.max_age === "0s" ? "unlimited" : d.max_age,
   "Size per shard": sizeLimit(d.max_bytes),
   "When full": d.on_full,
+  "Unmatched messages": d.keep === "unsettled" ? (d.unmatched ?? "keep") : undefined,
   Tiered: d.tiered ? "yes" : undefined,
   "Retention on disk": d.tiered ? (d.local_max_age ?? "unlimited") : undefined,
   "Size on disk per shard": d.tiered ? sizeLimit(d.local_max_bytes) : undefined,

@@ -15,15 +15,20 @@ const wait = "20s"; // below the timeout of a request
 
 const notes: Partial<Record<CallOutcome["state"], string>> = {
   acked: "The worker acked the message without a reply.",
+  error: "The worker replied with an error. The message is not retried, and is no dead letter.",
   pending: "No worker has settled the message yet. Use Find reply to check again.",
 };
 
 function Outcome({ outcome }: { outcome: CallOutcome }) {
-  const { ticket, state, value, encoding, reason } = outcome;
+  const { ticket, value, encoding, reason, error_type: type } = outcome;
+  const state = type ? "error" : outcome.state;
   const facts = {
     Ticket: <code>{ticket}</code>,
     State: <Badge state={state} />,
-    Reason: reason ? <Data text={reason} limit={reason.length} /> : undefined,
+    "Error type": type ? <Data text={type} limit={type.length} /> : undefined,
+    [type ? "Message" : "Reason"]: reason ? (
+      <Data text={reason} limit={reason.length} />
+    ) : undefined,
   };
   if (value !== undefined) return <ValueDetails value={value} encoding={encoding} facts={facts} />;
   return (

@@ -17,7 +17,6 @@ import { Plot } from "../../ui/plot";
 import { Table } from "../../ui/table";
 import {
   DeleteGroup,
-  EditGroup,
   groupPath,
   groupsPath,
   isLagExact,
@@ -27,6 +26,7 @@ import {
 } from "../consumers/actions";
 import { FilterFacts } from "../consumers/filter";
 import { KafkaGroups } from "../consumers/lag";
+import { CreateGroup, EditGroup } from "../consumers/settings";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
@@ -122,7 +122,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
   const filter = group?.settings.filter;
   return (
     <>
-      <Card title="Consumer groups">
+      <Card title="Consumer groups" tools={<CreateGroup log={log.log} />}>
         <Table
           listing={listing}
           id={(g) => g.name}
@@ -138,6 +138,11 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                   </strong>{" "}
                   {g.paused && <Badge state="paused" />}
                   {hasParts(g.settings.filter) && <Badge state="filtered" />}
+                  {g.settings.delete_after && (
+                    <span title={`Deleted after ${g.settings.delete_after} without a consumer`}>
+                      <Badge state="temporary" />
+                    </span>
+                  )}
                 </div>
               ),
             },
