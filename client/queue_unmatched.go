@@ -10,8 +10,7 @@ import (
 )
 
 // Dropped returns the number of messages that the queue has ever dropped, because its setting unmatched was
-// drop and no group selected them. The count is exact and durable. It requires the consume grant for all keys,
-// or the manage grant.
+// drop and no group selected them. The count is exact and durable. It requires the consume or the manage grant.
 func (q *Queue) Dropped(ctx context.Context) (uint64, error) {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()

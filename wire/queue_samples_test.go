@@ -18,6 +18,8 @@ func queueSamples(log batch.LogID) []sample {
 	filtered, unfiltered := settings, settings
 	filtered.Filter = &batch.KeyFilter{Keys: []string{"kéy", "vip"}, Prefixes: []string{"uk-"}, Patterns: []string{"orders/eu/#"}}
 	unfiltered.Filter = &batch.KeyFilter{}
+	temporary := filtered
+	temporary.DeleteAfter = new(uint64(300_000_000))
 	totals := batch.GroupTotals{
 		Acked: 400, Expired: 3, Cancelled: 2, Lost: 1, Discarded: 4, Dead: 5, Redriven: 6, Attempts: 1 << 40, Base: 100,
 	}
@@ -28,6 +30,9 @@ func queueSamples(log batch.LogID) []sample {
 			Log: log, Group: "w", Consumer: strings.Repeat("n", MaxName), MaxInFlight: MaxInFlight, Concurrency: 1<<32 - 1, Shards: []uint32{1<<32 - 1},
 		}},
 		{"consumed", 23, &Consumed{GroupID: 1 << 63, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 1 << 40, 3}}}},
+		{"consumed_temporary", 23, &Consumed{
+			GroupID: 1, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 9, 0}}, Created: []int64{sampleTime, sampleTime + 1},
+		}},
 		{"consumed_forks", 23, &Consumed{
 			GroupID: 1, AckWaitUs: 30_000_000, Shards: []Consuming{{0, 7, 0}, {2, 1 << 40, 3}}, Forks: []ShardFork{{2, 1 << 39}},
 		}},
@@ -70,6 +75,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"group_command_filter", 27, &GroupCommand{
 			ID: id, Log: log, Op: GroupCreate, Group: "eu", GroupID: 1 << 63, HasSettings: true, Settings: filtered,
 		}},
+		{"group_command_temporary", 27, &GroupCommand{ID: id, Log: log, Op: GroupCreate, Group: "eu", HasSettings: true, Settings: temporary}},
 		{"group_command_remove_filter", 27, &GroupCommand{ID: id, Log: log, Op: GroupUpdate, Group: "eu", HasSettings: true, Settings: unfiltered}},
 		{"settle_reply", 25, &Settle{GroupID: 1 << 63, Shard: 1, Generation: 7, Runs: []SettleRun{
 			{Op: SettleReply, HandOut: 1, Offset: 500, Count: 1, Reply: "42"}, {Op: SettleReply, HandOut: 2, Offset: 501, Count: 1},
@@ -99,6 +105,7 @@ func queueSamples(log batch.LogID) []sample {
 			},
 			{ID: 1, Name: "z", Created: -1, Held: HeldOpening},
 		}}},
+		{"group_infos_dropped", 28, &GroupInfos{Shard: 1, Generation: 7, Unmatched: 20, Dropped: 1 << 40}},
 		{"group_infos_filter", 28, &GroupInfos{Shard: 1, Generation: 7, Infos: []GroupInfo{
 			{ID: 1 << 63, Name: "eu", Settings: filtered, Totals: totals, Created: sampleTime},
 			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},

@@ -364,6 +364,8 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypePublish, FlagExternal, "external"},
 		{TypePublish, FlagProbe, "probe"},
 		{TypePublish, FlagAttempt, "attempt"},
+		{TypeConsumed, FlagTemporary, "created"},
+		{TypeGroupInfos, FlagDropped, "dropped"},
 		{TypeConsumed, FlagForks, "forks"},
 		{TypeMessages, FlagExpiries, "expiries"},
 		{TypeFlow, FlagByteLimit, "byte_limit"},

@@ -44,6 +44,8 @@ type Command struct {
 	// DropsFilter is set if the caller knows no filters, and copies an existing group's settings to the shards
 	// that lack it. Only Create observes it.
 	DropsFilter bool
+	// DropsDeleteAfter is like DropsFilter for a caller that knows no temporary groups.
+	DropsDeleteAfter bool
 	// MessageKeys has the keys of the messages that [View.Unrouted] has returned for a Cancel, by offset.
 	MessageKeys map[uint64][]byte
 }
@@ -184,6 +186,9 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 		if x.DropsFilter && g.settings.Filter.Len() > 0 { // the copies would get every message
 			return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
 		}
+		if x.DropsDeleteAfter && g.settings.Temporary() { // the copies would be permanent
+			return nil, code.New(code.Unsupported, "create group %q: it exists as a temporary group, which this client does not support: upgrade the client", x.Name)
+		}
 		return &Done{Group: g.id}, nil
 	}
 	if len(c.groups.byID) >= c.env.limits.Groups {
@@ -216,6 +221,8 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 		// empty filter also selects every message, but only from there on.
 		settings.Filter = &batch.KeyFilter{}
 	}
+	c.env.withholdDropped(&settings)
+	settings.DeleteAfter = permanentIfZero(settings.DeleteAfter)
 	e := batch.Group{
 		ID: x.Group, Name: x.Name, Created: c.env.asOf, Updated: c.env.asOf, Settings: settings, Cursor: cursor,
 		Totals: batch.GroupTotals{Base: c.env.log.base(cursor)},

@@ -33,6 +33,7 @@ func (s *Groups) NoteReserved(gaps []Span) {
 // addLost settles ascending ranges that the log no longer has. The entries decide what counts, so that
 // a replay gives the same totals after the gap itself has left the log.
 func (g *Group) addLost(missing []batch.OffsetRange) {
+	g.skipDropped(missing)
 	var lost, reserved []batch.OffsetRange
 	for _, r := range missing {
 		for x := range g.env.log.reserved.gaps(r.From, r.To) {

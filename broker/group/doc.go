@@ -23,7 +23,7 @@
 // settled. A group knows its shard only through an env. In a tiered log, a survey stands in for reads of
 // the object store that no consumer needs. A router finds the messages of the groups that have a filter,
 // and a table of calls keeps outcomes for their publishers. A calendar counts the delayed messages of the
-// groups that have not loaded them.
+// groups that have not loaded them. A reaper deletes abandoned temporary groups.
 package group
 
 import (
@@ -198,6 +198,7 @@ type Joined struct {
 	ID      uint64
 	Resets  uint32
 	AckWait int64 // us
+	Created int64 // when a temporary group was created in this shard (us); 0 for a permanent one
 }
 
 // Message holds the fields of a record that affect its delivery.
@@ -216,6 +217,9 @@ type Effects struct {
 	Hands   []Hand
 	Scans   []Scan
 	Gone    []*Consumer // removed from their group; see [Consumer.Err]
+
+	Abandoned []Abandoned
+	Strict    bool // Entries delete a temporary group, and must be as durable as a command's
 
 	size int // estimated bytes of the last list in Entries
 }

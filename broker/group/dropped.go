@@ -27,8 +27,8 @@ func (d *dropped) has(offset uint64) bool {
 	if d.empty() {
 		return false
 	}
-	word, _ := tree(&d.words).Get(offset / 64)
-	return word&(1<<(offset%64)) != 0
+	word, _ := tree(&d.words).Get(offset / wordOffsets)
+	return word&(1<<(offset%wordOffsets)) != 0
 }
 
 func (d *dropped) add(words []batch.OffsetWord) {
@@ -60,17 +60,11 @@ func (d *dropped) count(offsets span) (n uint64) {
 }
 
 func (d *dropped) each(offsets span, f func(batch.OffsetWord)) {
-	tree(&d.words).Ascend(offsets.from/64, func(index, word uint64) bool {
-		base := index * 64
-		if base >= offsets.to {
+	tree(&d.words).Ascend(offsets.from/wordOffsets, func(index, word uint64) bool {
+		if index*wordOffsets >= offsets.to {
 			return false
 		}
-		if base < offsets.from {
-			word &^= 1<<(offsets.from-base) - 1
-		}
-		if offsets.to-base < 64 {
-			word &= 1<<(offsets.to-base) - 1
-		}
+		word &= offsets.mask(index)
 		if word != 0 {
 			f(batch.OffsetWord{Index: index, Bits: word})
 		}
@@ -78,7 +72,107 @@ func (d *dropped) each(offsets span, f func(batch.OffsetWord)) {
 	})
 }
 
+// outside returns the parts of a span that have no member.
+func (d *dropped) outside(offsets span) (parts []Span) {
+	at := offsets.from
+	d.each(offsets, func(w batch.OffsetWord) {
+		for word := w.Bits; word != 0; word &= word - 1 {
+			member := w.Index*wordOffsets + uint64(bits.TrailingZeros64(word))
+			if at < member {
+				parts = append(parts, Span{at, member})
+			}
+			at = member + 1
+		}
+	})
+	if at < offsets.to {
+		parts = append(parts, Span{at, offsets.to})
+	}
+	return parts
+}
+
+// forgetBelow removes the members that the log has deleted.
+func (d *dropped) forgetBelow(start uint64) { d.remove(d.within(span{0, start})) }
+
+// replay applies a stored entry. The totals of a checkpoint already include its members.
+func (d *dropped) replay(e batch.Dropped, checkpoint bool) {
+	d.add(e.Words)
+	if checkpoint {
+		d.total = e.Total
+		return
+	}
+	d.total += countBits(e.Words)
+}
+
+func (d *dropped) entries() []batch.Entry {
+	return batch.DroppedEntries(d.total, d.within(span{0, endless}))
+}
+
+func countBits(words []batch.OffsetWord) (n uint64) {
+	for _, w := range words {
+		n += uint64(bits.OnesCount64(w.Bits))
+	}
+	return n
+}
+
+// selects is like [state.selects], and false for a dropped message.
+func (g *Group) selects(offset uint64, key []byte) bool {
+	return !g.env.dropped.has(offset) && g.state.selects(offset, key)
+}
+
+// withholdDropped gives the settings of a new or moved group the empty filter, if it would otherwise get
+// dropped messages.
+func (v *env) withholdDropped(s *batch.GroupSettings) {
+	if s.Filter == nil && !v.dropped.empty() {
+		s.Filter = &batch.KeyFilter{}
+	}
+}
+
+// skipDropped precedes the loss of ranges, so that the dropped messages among the unrouted ones do not count
+// as lost. Only their number matters, because the caller settles all the other offsets next. Their exact
+// offsets could form millions of ranges.
+func (g *Group) skipDropped(lost []batch.OffsetRange) {
+	if g.env.dropped.empty() {
+		return
+	}
+	var skipped []batch.OffsetRange
+	for _, r := range lost {
+		g.passed.eachGap(r.From, r.To, func(gap span) {
+			if n := g.env.dropped.count(gap); n > 0 {
+				skipped = append(skipped, batch.OffsetRange{From: gap.from, To: gap.from + n})
+			}
+		})
+	}
+	if len(skipped) > 0 {
+		g.add(batch.Settled{Group: g.id, How: batch.SettledState, Ranges: skipped})
+	}
+}
+
+// Drop applies the result of [Groups.PlanDrops] for the batch that [Groups.At] has named.
+func (s *Groups) Drop(words []batch.OffsetWord) {
+	d, n := &s.env.dropped, countBits(words)
+	d.add(words)
+	d.total += n
+	s.env.undo.on = true
+	s.env.undo.note(nil, func() {
+		d.remove(words)
+		d.total -= n
+	})
+	s.env.undo.on = false
+}
+
+// IsDropped reports whether a message that the log still holds was dropped.
+func (s *Groups) IsDropped(offset uint64) bool { return s.env.dropped.has(offset) }
+
+// HoldsDropped reports whether the log still holds any dropped message.
+func (s *Groups) HoldsDropped() bool { return !s.env.dropped.empty() }
+
+// DroppedWithin counts the dropped messages in [from, to) that the log still holds.
+func (s *Groups) DroppedWithin(from, to uint64) uint64 { return s.env.dropped.count(span{from, to}) }
+
 // Dropped counts the committed messages that the shard has ever dropped.
 func (s *Groups) Dropped() uint64 {
 	return s.env.dropped.total - s.env.dropped.count(span{s.env.log.end, endless})
 }
+
+// Dropped is [Groups.Dropped].
+func (v *View) Dropped() uint64 { return v.s.Dropped() }

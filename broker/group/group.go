@@ -21,6 +21,7 @@ type Group struct {
 	parkedOld  bool    // an ack from an earlier generation settled a parked message
 	work       *work   // nil while the group is inactive
 	routes     routes
+	lifetime   lifetime // if it is temporary
 
 	recent     batch.GroupTotals // see [Info]
 	failedScan scanFailure

@@ -13,6 +13,7 @@ type Groups struct {
 	groups   *registry
 	commands *commands
 	sweep    *sweep
+	reaper   *reaper
 	wake     int64 // when Turn next has work unless env.dirty is set (us)
 	pulse    int64 // see [Groups.Pulse]
 }
@@ -27,6 +28,7 @@ func New(generation uint64, relocated Carried) *Groups {
 	e.router = &router{env: e, groups: groups, sweep: s.sweep}
 	e.router.unmatched.forget()
 	e.calls = &calls{env: e}
+	s.reaper = &reaper{env: e, groups: groups}
 	s.commands = &commands{env: e, groups: groups, sweep: s.sweep, ids: newCommandIDs()}
 	s.SetLimits(Limits{}, nil)
 	return s
@@ -48,6 +50,9 @@ func (s *Groups) Replay(e batch.Entry, checkpoint bool) {
 	switch e := e.(type) {
 	case batch.Group:
 		s.groups.applyGroup(e)
+		if e.Settings.Temporary() {
+			s.wake = 1 // an idle shard would otherwise never begin to count
+		}
 	case batch.Command:
 		s.commands.ids.put(&s.env.undo, e)
 	case batch.Calls:
@@ -60,6 +65,8 @@ func (s *Groups) Replay(e batch.Entry, checkpoint bool) {
 		s.env.calls.applyReply(e)
 	case batch.Outcomes:
 		s.env.calls.load(e)
+	case batch.Dropped:
+		s.env.dropped.replay(e, checkpoint)
 	case batch.Settled:
 		g = s.groups.byID[e.Group]
 	case batch.Attempt:
@@ -79,5 +86,6 @@ func (s *Groups) Entries() []batch.Entry {
 		out = append(out, g.entries()...)
 	}
 	out = append(out, s.env.calls.entries()...)
+	out = append(out, s.env.dropped.entries()...)
 	return append(out, s.commands.ids.entries()...)
 }

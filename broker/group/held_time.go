@@ -28,6 +28,7 @@ func (s *Groups) HoldTime(resumed bool) {
 // It appends entries only if mayAppend is true, which it must be if the hold has appended any.
 func (s *Groups) ConfirmTime(held int64, mayAppend bool) {
 	s.env.timeHeld = false
+	s.reaper.interrupt()
 	s.env.dirty = true
 	jump := s.env.asOf - held
 	for _, g := range s.groups.inOrder() {

@@ -21,6 +21,10 @@ func (s *Groups) Live(offset uint64) bool {
 // LiveWithin estimates the number of live messages in [from, to). It returns 0 only if there are
 // none.
 func (s *Groups) LiveWithin(from, to uint64) (n uint64) {
+	if s.Len() == 0 {
+		stored := span{max(from, s.env.log.start), to}
+		return stored.len() - s.env.dropped.count(stored)
+	}
 	for _, g := range s.groups.byID {
 		m := g.passed.missing(from, to)
 		for o := range g.parked {
@@ -52,10 +56,10 @@ func (s *Groups) Lowest() uint64 {
 // Span is the offset range [From, To).
 type Span struct{ From, To uint64 }
 
-// LiveSpans returns the live offsets in [from, to), in order. Without groups, all are live.
+// LiveSpans returns the live offsets in [from, to), in order. Without groups, all but the dropped are live.
 func (s *Groups) LiveSpans(from, to uint64) []Span {
 	if len(s.groups.byID) == 0 {
-		return []Span{{from, to}}
+		return s.env.dropped.outside(span{from, to})
 	}
 	all := s.liveSet(from, to)
 	s.env.router.addKept(all, span{from, to})

@@ -5,6 +5,8 @@ package group
 import (
 	"math/bits"
 	"sort"
+
+	"margay.dev/wire/batch"
 )
 
 // wordOffsets is the number of offsets in one word of a bitmap.
@@ -26,7 +28,7 @@ type Tally struct {
 }
 
 // LiveSet returns the offsets in [from, to) that are outstanding or dead in any group, or that are kept for
-// a later group. Without groups, that is all of them.
+// a later group. Without groups, that is all but the dropped ones.
 func (s *Groups) LiveSet(from, to uint64) *LiveSet {
 	offsets := span{from, to}
 	set := &LiveSet{words: map[uint64]uint64{}}
@@ -43,7 +45,13 @@ func (s *Groups) LiveSet(from, to uint64) *LiveSet {
 	s.eachLive(offsets, add)
 	switch r := s.env.router; {
 	case s.Len() == 0:
-		add(offsets)
+		rest := offsets
+		s.env.dropped.each(offsets, func(w batch.OffsetWord) {
+			add(span{rest.from, w.Index * wordOffsets})
+			set.words[w.Index] |= offsets.mask(w.Index) &^ w.Bits
+			rest.from = (w.Index + 1) * wordOffsets
+		})
+		add(rest)
 	case r.keepsUnmatched():
 		add(r.unmatched.unknown.within(offsets))
 		r.unmatched.eachWord(offsets, func(base, word uint64) bool {

@@ -3,6 +3,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -29,6 +30,7 @@ func (g *Group) update(x *Command) *code.Error {
 	e := g.entry()
 	e.Settings, e.Updated = settings, g.env.asOf
 	e.Settings.Filter = g.settings.Filter // a client that knows no filters must not remove one
+	e.Settings.DeleteAfter = permanentIfZero(cmp.Or(settings.DeleteAfter, g.settings.DeleteAfter))
 	refiltered := settings.Filter != nil && !settings.Filter.Equal(g.settings.Filter)
 	if refiltered {
 		if err := g.changeFilter(&e, settings.Filter.Sorted()); err != nil {
@@ -69,6 +71,7 @@ func (g *Group) seek(cursor uint64) {
 	g.revision++
 	e.Updated, e.Cursor = g.env.asOf, cursor
 	g.rewindFilter(&e)
+	g.env.withholdDropped(&e.Settings)
 	e.Totals = batch.GroupTotals{Base: g.env.log.base(cursor)}
 	g.add(e)
 	g.skip(cursor)
@@ -134,6 +137,8 @@ func (g *Group) checkWaiting(offset uint64) *code.Error {
 		return code.New(code.NotFound, "there is no message %d", offset)
 	case g.work != nil && g.claimed(offset):
 		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)
+	case g.env.dropped.has(offset):
+		return code.New(code.NotFound, "message %d was dropped, because no group selected it", offset)
 	case !g.outstanding(offset) && g.env.router.unmatched.has(offset):
 		return code.New(code.Conflict, "no group selects message %d, so it is kept unchanged: create a group for its key, or trim the queue", offset)
 	case !g.outstanding(offset) && g.filtered():

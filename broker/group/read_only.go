@@ -11,6 +11,7 @@ func (s *Groups) SetReadOnly(readOnly bool) {
 	if !lifted {
 		return
 	}
+	s.reaper.interrupt()
 	for _, g := range s.groups.active {
 		g.work.claims.renew()
 	}

@@ -80,6 +80,7 @@ func (r *registry) finishDeletions() {
 			r.deactivate(g)
 		}
 		g.charge(usage{})
+		g.reportAbandoned()
 	}
 }
 

@@ -157,6 +157,9 @@ func (r *router) match(offset uint64, key []byte, selected func(*Group)) (matche
 
 // route is like match, and notes a message that no group selects as unmatched.
 func (r *router) route(offset uint64, key []byte, expires int64, selected func(*Group)) {
+	if r.env.dropped.has(offset) {
+		return
+	}
 	matched := r.match(offset, key, selected)
 	if r.keepsUnmatched() {
 		expired := expires != 0 && expires <= r.env.asOf

@@ -27,6 +27,7 @@ func (s *Groups) Pulse() int64 { return s.pulse }
 func pulseFor(wait int64) int64 { return max(wait/pulsesPerWait, minPulse) }
 
 func (s *Groups) nextPulse() (pulse int64) {
+	pulse = s.reaper.pulse()
 	for _, g := range s.groups.active {
 		if len(g.work.claims.byOffset) == 0 {
 			continue
@@ -39,9 +40,10 @@ func (s *Groups) nextPulse() (pulse int64) {
 }
 
 // SkipStall reports, within a step, that the shard has just stalled for so long (us). That time does not
-// age claims. TTLs, delays and backoffs keep running. It must precede the next [Groups.Turn].
+// age claims or temporary groups. TTLs, delays and backoffs keep running. It must precede the next [Groups.Turn].
 func (s *Groups) SkipStall(stalled int64) {
 	s.env.dirty = true
+	s.reaper.skip(stalled)
 	for _, g := range s.groups.active {
 		g.work.claims.skip(stalled)
 	}

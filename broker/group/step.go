@@ -59,7 +59,11 @@ func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
 // Command applies a command, within a step.
 func (s *Groups) Command(x *Command) (*Done, *code.Error) {
 	defer s.env.survey.followSettings()
-	return s.commands.apply(x)
+	done, err := s.commands.apply(x)
+	if err == nil {
+		s.reaper.commanded(x)
+	}
+	return done, err
 }
 
 // Scanned accepts the result of a [Scan], within a step.
@@ -74,12 +78,12 @@ func (s *Groups) Scanned(x *Scanned) {
 	}
 }
 
-// Due reports whether expired claims or messages need to be recorded at the given time.
+// Due reports whether expired claims, messages or groups need to be recorded at the given time.
 func (s *Groups) Due(at int64) bool {
 	if s.env.readOnly {
 		return false
 	}
-	if len(s.env.expired) > 0 {
+	if len(s.env.expired) > 0 || s.reaper.mayDelete(at) {
 		return true
 	}
 	for _, g := range s.groups.active {
@@ -102,6 +106,7 @@ func (s *Groups) Turn(mayAppend bool) {
 		}
 		s.sweep.settleExpired()
 	}
+	s.reaper.turn(mayAppend)
 	s.env.router.turn()
 	s.env.calls.turn(s.groups)
 	s.sweep.beginIfDue()
@@ -155,6 +160,7 @@ func (s *Groups) next() int64 {
 	soonest(s.env.survey.reviewAt)
 	soonest(s.env.calendar.reviewAt)
 	soonest(s.env.router.retryAt)
+	soonest(s.reaper.next())
 	soonest(s.env.calls.next())
 	if len(s.env.expired) > 0 && !s.env.readOnly {
 		soonest(1)
@@ -201,6 +207,7 @@ func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	s.env.expired = nil
 	touched := s.env.undo.cut(at)
 	s.groups.dropUncreated()
+	s.reaper.restart()
 	for _, g := range s.groups.inOrder() {
 		for n := len(g.freed); n > 0 && g.freed[n-1].sequence >= at; n-- {
 			g.freed = g.freed[:n-1]
@@ -242,6 +249,7 @@ func (s *Groups) recall(deliveries []Hand) {
 // Bounds sets the log's committed offset range to [start, end).
 func (s *Groups) Bounds(start, end uint64) {
 	s.env.log.start, s.env.log.end = start, max(s.env.log.end, end)
+	s.env.dropped.forgetBelow(start)
 	if s.Filtered() {
 		s.env.router.dropDeleted()
 		s.env.dirty = true // the start may have overtaken unrouted offsets
@@ -254,6 +262,7 @@ func (s *Groups) Open(at int64) {
 	for _, g := range s.groups.byID {
 		g.charge(g.usage())
 	}
+	s.reaper.restart()
 	if len(s.groups.byID) > 0 {
 		s.sweep.schedule(s.env.asOf)
 	}
@@ -312,5 +321,5 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	}
 	s.groups.activate(g)
 	g.work.dispatcher.join(c)
-	return &Joined{ID: g.id, Resets: g.resets, AckWait: int64(g.settings.AckWait)}, nil
+	return &Joined{ID: g.id, Resets: g.resets, AckWait: int64(g.settings.AckWait), Created: g.createdIfTemporary()}, nil
 }

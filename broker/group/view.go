@@ -154,7 +154,7 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 		}
 		return m, true
 	}
-	if g.passed.has(offset) {
+	if g.passed.has(offset) || g.env.dropped.has(offset) {
 		return MessageState{}, true
 	}
 	return MessageState{State: StateReady}, true // the record's own delay may still apply

@@ -58,6 +58,8 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Forks:  wire.Features(l.conn.features.Load()).Has(wire.FeatureForks),
 		Keys:   patterns,
 
+		Temporary: l.knowsTemporaryGroups(),
+
 		ErrorFormat: errorFormat{l.conn},
 		Expiries:    wire.Features(l.conn.features.Load()).Has(wire.FeaturePrefetch),
 	})

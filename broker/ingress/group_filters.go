@@ -74,15 +74,19 @@ func (l *lane) mayGroupOfKeys(id batch.LogID, n uint32) (_ *host.Shard, patterns
 	return s, patterns, nil
 }
 
-// needsFormat reports whether a command stores a filter, and the format version does not permit that yet.
+// needsFormat reports whether a command stores a filter or a temporary group, and the format version does not
+// permit that yet.
 func (l *lane) needsFormat(f *wire.GroupCommand) bool {
 	sets := f.HasSettings && (f.Op == wire.GroupCreate || f.Op == wire.GroupUpdate)
+	if sets && f.Settings.Temporary() {
+		return l.conn.srv.belowFormat(control.FormatTemporaryGroups)
+	}
 	return sets && f.Settings.Filter.Len() > 0 && l.conn.srv.belowFormat(control.FormatGroupFilters)
 }
 
-// enableFilters raises the format version for a command. The rise is permanent, so a command that the shard
+// raiseFormatFor raises the format version for a command. The rise is permanent, so a command that the shard
 // would refuse must not cause it.
-func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCommand, patterns []string) error {
+func (l *lane) raiseFormatFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand, patterns []string) error {
 	if err := f.Settings.Validate(); err != nil {
 		return code.New(code.BadRequest, "group %q: %w", f.Group, err)
 	}
@@ -93,6 +97,9 @@ func (l *lane) enableFilters(ctx context.Context, s *host.Shard, f *wire.GroupCo
 		if _, err := queue.Infos(ctx, s, &wire.GroupQuery{Group: f.Group, Limit: 1}); err != nil {
 			return err
 		}
+	}
+	if f.Settings.Temporary() {
+		return l.conn.srv.needFormat(ctx, control.FormatTemporaryGroups, "a temporary group")
 	}
 	return l.conn.srv.enableRouting(ctx)
 }
@@ -116,10 +123,10 @@ func (l *lane) dropsFilter(id batch.LogID) bool {
 // that the settings are incomplete. Refusing the listing would stop the consumers of the other groups too.
 const hiddenFilterID = math.MaxUint64
 
-// checkCopy refuses to create a group from a listing that lacks its filter.
+// checkCopy refuses to create a group from a listing that lacks its filter, or that it is temporary.
 func (l *lane) checkCopy(f *wire.GroupCommand) error {
-	if f.Op == wire.GroupCreate && f.GroupID == hiddenFilterID && l.dropsFilter(f.Log) {
-		return code.New(code.Unsupported, "restore group %q: it has a filter, which this client does not support: upgrade the client", f.Group)
+	if f.Op == wire.GroupCreate && f.GroupID == hiddenFilterID && (l.dropsFilter(f.Log) || l.dropsDeleteAfter(f.Log)) {
+		return code.New(code.Unsupported, "restore group %q: it has a filter or is temporary, which this client does not support: upgrade the client", f.Group)
 	}
 	return nil
 }

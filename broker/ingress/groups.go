@@ -3,6 +3,7 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -65,7 +66,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	}
 	return l.async(h.Corr, func() {
 		if needsFormat {
-			if err := l.enableFilters(ctx, s, &f, patterns); err != nil {
+			if err := l.raiseFormatFor(ctx, s, &f, patterns); err != nil {
 				l.sendError(h.Corr, code.From(err))
 				return
 			}
@@ -107,7 +108,7 @@ func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCo
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
 		ID: f.ID, Op: group.CommandOp(f.Op), Name: f.Group, Group: f.GroupID, Offsets: f.Offsets, Rate: f.Rate, At: f.AtUs,
-		Keys: patterns, DropsFilter: l.dropsFilter(f.Log),
+		Keys: patterns, DropsFilter: l.dropsFilter(f.Log), DropsDeleteAfter: l.dropsDeleteAfter(f.Log),
 	}
 	if f.HasSettings {
 		x.Settings = &f.Settings
@@ -190,7 +191,7 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 			out.Messages, out.Exact, err = queue.Count(ctx, s, f.CountBelow)
 		}
 		if err == nil {
-			err = l.hideFilters(f, out)
+			err = cmp.Or(l.hideFilters(f, out), l.hideTemporary(f, out))
 		}
 		return framed(out, err)
 	})

@@ -54,6 +54,7 @@ func infos(ctx context.Context, s Shard, f *wire.GroupQuery, patterns []string) 
 		if patterns == nil {
 			out.Unmatched = v.Unmatched()
 		}
+		out.Dropped = v.Dropped()
 		if f.Group != "" {
 			if refused = v.Permits(f.Group, patterns); refused != nil {
 				return

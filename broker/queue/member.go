@@ -215,7 +215,7 @@ func (m *member) leave(orderly bool, done func()) bool {
 		return true
 	}
 	m.left = true
-	ev := &shard.LeaveGroup{Consumer: &m.consumer, Orderly: orderly, Delivered: m.delivered, Begun: m.begun}
+	ev := &shard.LeaveGroup{Consumer: &m.consumer, Orderly: orderly, Delivered: m.delivered, Begun: m.begun, Refused: l.refused}
 	l.mu.Unlock()
 	var to host.Waiter
 	if done != nil {

@@ -8,6 +8,7 @@ package queue
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,6 +71,8 @@ type Config struct {
 	Forks bool
 	// Expiries is set if the consumer accepts [wire.ShardTime] and [wire.Messages.Expiries].
 	Expiries bool
+	// Temporary is set if the consumer accepts [wire.Consumed.Created].
+	Temporary bool
 	// Quota limits the rate of deliveries. The zero value sets no limit.
 	Quota quota.Account
 	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.
@@ -98,6 +101,7 @@ type Lane struct {
 	asking      int               // unanswered requests
 	ends        []wire.ConsumeEnd // end frames that have yet to be written
 	closed      bool              // nothing is written any more
+	refused     bool              // Open has failed
 	leaving     bool              // the consumer sent Leave
 	staying     int               // members that have not left yet
 	samples     samples
@@ -130,6 +134,9 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 	}
 	ok, err := l.join(ctx)
 	if err != nil {
+		l.mu.Lock()
+		l.refused = true
+		l.mu.Unlock()
 		l.close()
 		l.depart(true)
 		return nil, nil, err
@@ -170,7 +177,20 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 			ok.Forks = append(ok.Forks, wire.ShardFork{Shard: m.id, Generation: m.fork})
 		}
 	}
+	ok.Created = l.created()
 	return ok, nil
+}
+
+// created returns [wire.Consumed.Created], once all members have joined.
+func (l *Lane) created() (times []int64) {
+	temporary := slices.ContainsFunc(l.members, func(m *member) bool { return m.joined.Created != 0 })
+	if !temporary || !l.cfg.Temporary {
+		return nil
+	}
+	for _, m := range l.members {
+		times = append(times, m.joined.Created)
+	}
+	return times
 }
 
 // Ready receives a value when [Lane.Step] may have work.

@@ -5,10 +5,12 @@ package shard
 import "margay.dev/broker/group"
 
 // Depth counts the messages of a queue that at least one group has yet to settle, without dead
-// letters. If the queue has no group, it counts all messages.
+// letters. If the queue has no group, it counts all messages that were not dropped.
 func (c *Core) Depth() uint64 {
 	if c.queue.groups.Len() == 0 {
-		return c.log.ceiling - c.log.start.Offset - c.queue.groups.Deleted() + uint64(rowsOf(&c.queue.places).Len())
+		gone := c.queue.groups.Deleted() + c.queue.groups.DroppedWithin(c.log.start.Offset, c.log.ceiling)
+		stored := c.log.ceiling - c.log.start.Offset
+		return stored - min(gone, stored) + uint64(rowsOf(&c.queue.places).Len())
 	}
 	return c.queue.groups.Depth()
 }

@@ -50,6 +50,7 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 func (c *Core) Replay(b batch.Batch) error {
 	c.queue.groups.At(b.Sequence(), b.AppendTime())
 	c.queue.replayCalls(b)
+	c.queue.replayDrops(b)
 	if b.HasOffsets() {
 		external := c.externals.remember(b, b.BaseOffset())
 		if id := b.ProducerID(); id != 0 && !external && !c.lasts.endedBy(b) && !c.slots.releasedBy(b) && !c.schedules.advancedBy(b) {
@@ -157,6 +158,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			} else {
 				c.queue.announced = e
 			}
+		case batch.Dropped:
+			c.queue.replayDropped(e, b.IsCheckpoint())
 		case batch.Group, batch.Settled, batch.Attempt, batch.Dead, batch.Command, batch.Reply, batch.Outcomes:
 			c.queue.groups.Replay(e, b.IsCheckpoint())
 		default:

@@ -62,6 +62,7 @@ func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {
 	c.dedups.cut(c.log.nextOffset)
 	c.keys.cut(at)
 	c.placements.cut(at)
+	c.queue.drops.cut(at)
 	// This step's deliveries may depend on those batches and have not been sent yet.
 	c.queue.groups.Cut(at, eff.Hands)
 	clear(eff.Hands)

@@ -97,7 +97,7 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		lowest = min(lowest, x.message.Offset)
 		loads[segmentOf(segments, x.sequence)].add(int64(x.size))
 	})
-	if c.queue.groups.Len() == 0 {
+	if c.queue.groups.Len() == 0 && !c.queue.groups.HoldsDropped() {
 		c.compactExpired(now, segments, eff)
 		return
 	}
@@ -105,8 +105,12 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		// Only their total is known. Counting it early errs towards less compaction.
 		loads[segmentOf(segments, oldest)].add(max(c.queue.groups.ReplyBytes(), 1))
 	}
-	if !c.deleteSettled(now, segments, loads, lowest, eff) {
-		c.compactIfWorthwhile(now, segments, loads, eff)
+	if c.deleteSettled(now, segments, loads, lowest, eff) {
+		return
+	}
+	c.compactIfWorthwhile(now, segments, loads, eff)
+	if c.queue.groups.Len() == 0 && !c.compacting {
+		c.compactExpired(now, segments, eff)
 	}
 }
 

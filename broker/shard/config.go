@@ -65,6 +65,7 @@ type Config struct {
 	Cleanup            Cleanup // with KeepNewest
 	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
 	KeepUnsettled bool
+	Unmatched     Unmatched // with KeepUnsettled
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
 	Read func(sequence, offset uint64) (batch.Record, error)
 	// Fields reports whether the cluster has reached format version 4, which permits real fields and entries
@@ -77,7 +78,7 @@ type Config struct {
 	Verdicts func() bool
 	// Filters is like Fields for format version 7, which permits a group with a filter, and calls.
 	Filters func() bool
-	// QueueRules is like Fields for format version 8, which permits error replies and temporary groups.
+	// QueueRules is like Fields for format version 8, which permits error replies, temporary groups and dropped messages.
 	QueueRules func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
@@ -152,6 +153,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.LocalMaxAge, cfg.LocalMaxBytes = next.LocalMaxAge, next.LocalMaxBytes
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs
+	cfg.Unmatched = next.Unmatched
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 

@@ -25,6 +25,7 @@ type LeaveGroup struct {
 	Consumer         *group.Consumer
 	Orderly          bool
 	Delivered, Begun uint64
+	Refused          bool // its join has failed in another shard; see [group.Groups.NoteUse]
 	To               any
 }
 
@@ -84,6 +85,7 @@ type groupDriver struct {
 
 	callers   callers
 	announced batch.Calls // by the latest batch of a replay
+	drops     drops
 }
 
 // newGroups returns the groups of an empty log.
@@ -107,7 +109,12 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 		q.join(now, ev, eff)
 	case *LeaveGroup:
 		orderly := ev.Orderly || q.log.readOnly != nil // the consumer could not settle, so no attempt counts
-		q.stepAppending(now, eff, func() { q.groups.Leave(ev.Consumer, orderly, ev.Delivered, ev.Begun) })
+		q.stepAppending(now, eff, func() {
+			if !ev.Refused {
+				q.groups.NoteUse(ev.Consumer)
+			}
+			q.groups.Leave(ev.Consumer, orderly, ev.Delivered, ev.Begun)
+		})
 		if ev.To != nil {
 			q.replies.respondAfterPending(Answer{To: ev.To}, eff)
 		}
@@ -158,6 +165,10 @@ func (q *groupDriver) step(now int64, eff *Effects, step func()) {
 	eff.Hands = append(eff.Hands, fx.Hands...)
 	eff.Scans = append(eff.Scans, fx.Scans...)
 	eff.Gone = append(eff.Gone, fx.Gone...)
+	eff.Abandoned = append(eff.Abandoned, fx.Abandoned...)
+	if fx.Strict {
+		q.log.durable.strict = q.log.length
+	}
 }
 
 // check returns an error if the shard cannot serve groups.
@@ -248,9 +259,12 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 	q.replies.respondAfterPending(a, eff)
 }
 
-// checkFormat refuses a filter while a replica may run a release that cannot read it. The broker raises
+// checkFormat refuses a setting while a replica may run a release that cannot read it. The broker raises
 // the format version before it passes such a command on, so this only waits for the news.
 func (q *groupDriver) checkFormat(ev *GroupCommand) *code.Error {
+	if ev.Settings != nil && ev.Settings.Temporary() && !q.cfg.hasQueueRules() {
+		return code.New(code.Unavailable, "a temporary group needs format version 8, which this broker has not reached").Retry(keysSoon)
+	}
 	if ev.Settings == nil || ev.Settings.Filter.Len() == 0 || q.cfg.routes() {
 		return nil
 	}

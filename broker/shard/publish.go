@@ -83,6 +83,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.refuseCalls(now, p, err, eff)
 		return
 	}
+	if err := c.queue.checkUnmatched(p.Batch); err != nil {
+		c.refuseCalls(now, p, err, eff)
+		return
+	}
 	sums, counters, ok := c.keys.derive(now, p, eff)
 	if !ok {
 		return
@@ -159,6 +163,7 @@ func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
 	c.log.open(now, eff)
 	c.producers.announce(now, p, eff) // after the roll, because a checkpoint would not repeat it
 	c.externals.announce(now, p, eff)
+	c.queue.dropUnmatched(now, p.Batch, eff)
 	c.queue.announceCalls(now, p.Batch, x.calls, eff)
 	if x.settled != nil || len(x.calls) > 0 {
 		c.queue.groups.At(c.log.length, c.log.at(now))

@@ -221,6 +221,9 @@ func (q *groupDriver) indexRelocated(b batch.Batch) {
 func (q *groupDriver) neededTest(end uint64) func(offset uint64) bool {
 	live := q.groups.LiveTest(end)
 	return func(offset uint64) bool {
+		if q.groups.IsDropped(offset) { // the groups forget that at the log's start, so a copy would come back
+			return false
+		}
 		return q.groups.Len() == 0 || q.groups.MayBeUnmatched(offset) || live(offset)
 	}
 }

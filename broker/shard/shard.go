@@ -155,6 +155,8 @@ type Effects struct {
 	Hands []group.Hand      // deliveries, to send after the responses
 	Scans []group.Scan      // reads of the log, each completed by GroupsScanned
 	Gone  []*group.Consumer // consumers removed from their group
+
+	Abandoned []group.Abandoned // temporary groups whose deletion has committed
 }
 
 // Committed is a batch that readers may now see. To is [Publish.To], or nil if the core created the
@@ -316,7 +318,7 @@ func New(cfg Config) *Core {
 	c.verdicts = &verdicts{log: c.log}
 	c.keys = &keys{env: c.env()}
 	c.queue = &groupDriver{env: c.env(), places: places{log: c.log}}
-	c.slots = &slots{env: c.env(), keys: c.keys, records: c}
+	c.slots = &slots{env: c.env(), keys: c.keys, queue: c.queue, records: c}
 	c.compactor = compactor{env: c.env(), keys: c.keys, queue: c.queue, slots: c.slots}
 	c.resetTables()
 	return c

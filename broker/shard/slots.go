@@ -65,6 +65,7 @@ type slots struct {
 	env
 	table[uint64, batch.Slot]
 	keys    *keys
+	queue   *groupDriver
 	records appender
 
 	totals   StagedTotals
@@ -236,6 +237,10 @@ func (t *slots) stage(now int64, p *Publish, eff *Effects) {
 	}
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+		return
+	}
+	if err := t.queue.checkUnmatched(p.Batch); err != nil {
+		t.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff) // a group's deletion may be pending
 		return
 	}
 	b := batch.BuildStaged(p.Batch)

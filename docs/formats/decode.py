@@ -483,10 +483,22 @@ def read_settings(c):
     n = c.length()
     need(n <= 16, "entry")
     out["backoff"] = [c.uvarint() for _ in range(n)]
-    flags = read_up_to(c, 31)
+    flags = read_up_to(c, 63)
     out |= {name: flags >> bit & 1 == 1 for bit, name in enumerate(SETTINGS)}
     out |= {"priority_age": c.uvarint(), "max_dead": c.u32()}
-    return out | ({"filter": read_key_filter(c)} if flags & 16 else {})
+    out |= {"filter": read_key_filter(c)} if flags & 16 else {}
+    return out | ({"delete_after": c.uvarint()} if flags & 32 else {})
+
+
+def read_dropped(c):
+    entry = {"type": "dropped", "checksum": c.u32(), "total": c.uvarint(), "words": []}
+    index = -1
+    for _ in range(c.length()):
+        index += 1 + c.uvarint()
+        bits = c.fixed("Q")
+        need(index < 1 << 58 and bits, "entry")
+        entry["words"].append([index, bits])
+    return entry
 
 
 def read_key_filter(c):
@@ -617,6 +629,7 @@ ENTRIES[21] = read_uploaded
 ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
 ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcome": c.u32(), "at": c.varint()}
 ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
+ENTRIES[27] = read_dropped
 
 
 def check_batch(raw, want):
@@ -965,7 +978,7 @@ FRAMES = {
     63: (
         "consumed",
         [("group_id", "id"), ("ack_wait_us", "Q"), ("shards", [("shard", "I"), ("generation", "Q"), ("resets", "I")])]
-        + [("forks", [("shard", "I"), ("generation", "id")], 1)],
+        + [("forks", [("shard", "I"), ("generation", "id")], 1), ("created", "created", 2)],
     ),
     64: (
         "messages",
@@ -1041,6 +1054,9 @@ def read_fields(c, fields, flags=0):
             for condition in out.get("conditions", []):
                 condition["generation"] = c.fixed("Q")
             need(any(x["generation"] for x in out.get("conditions", [])), "value")
+        elif kind == "created" and flags & flag[0]:
+            need(out["shards"], "value")
+            out[name] = [c.fixed("q") for _ in out["shards"]]
         elif not flag or flags & flag[0]:
             out[name] = read_durable(c, out["shards"]) if kind == "durable" else read_field(c, kind)
     return out

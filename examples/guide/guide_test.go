@@ -365,6 +365,18 @@ func TestErrorReplies(t *testing.T) {
 	}
 }
 
+func TestTemporaryGroup(t *testing.T) {
+	ctx, c := start(t, "shop")
+	events, err := watchOrders(ctx, c, "screen-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer events.Close()
+	if info, err := c.Queue("shop").Group("screen-1").Info(ctx); err != nil || info.Config.DeleteAfter != 5*time.Minute {
+		t.Errorf("got %+v, %v", info, err)
+	}
+}
+
 func TestQueues(t *testing.T) {
 	ctx, c := start(t, "emails", "invoices")
 	if _, err := c.Queue("emails").Push(ctx, client.Record{Key: []byte("ada"), Value: []byte("welcome")}); err != nil {

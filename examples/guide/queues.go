@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"time"
 
 	"margay.dev/client"
 )
@@ -34,6 +35,15 @@ func bill(ctx context.Context, invoices *client.Cache, m *client.Message, invoic
 		return nil // it was written before, and the ack was lost
 	}
 	return err
+}
+
+func watchOrders(ctx context.Context, c *client.Client, name string) (*client.Consumer, error) {
+	events, err := c.Queue("shop").Consume(ctx, name, client.EnsureGroup(client.GroupConfig{
+		Filter:      client.MatchKeys("orders/eu/#"),
+		From:        client.PlaceLatest(),
+		DeleteAfter: 5 * time.Minute,
+	}))
+	return events, err
 }
 
 func serveShouts(ctx context.Context, workers *client.Consumer) error {

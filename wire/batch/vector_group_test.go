@@ -35,6 +35,15 @@ func filteredGroups() []batch.Entry {
 	return []batch.Entry{first, changed, removed}
 }
 
+func temporaryGroups() []batch.Entry {
+	plain, filtered := workers(), workers()
+	plain.Settings.DeleteAfter = new(uint64(300_000_000))
+	filtered.ID, filtered.Name = 1, "filtered"
+	filtered.Settings.DeleteAfter = new(uint64(1_000_000))
+	filtered.Settings.Filter = &batch.KeyFilter{Keys: []string{"vip"}}
+	return []batch.Entry{plain, filtered}
+}
+
 // groupCases are the log entries of groups.
 func groupCases() []vectorCase {
 	control := func(name, about string, entries ...batch.Entry) vectorCase {
@@ -55,6 +64,10 @@ func groupCases() []vectorCase {
 			batch.Group{ID: 1, Name: strings.Repeat("n", batch.MaxGroupName), Settings: odd},
 			batch.Group{ID: 2, Name: "gone", Removed: true, Updated: -1}),
 		control("control_group_filter", "a group with a filter; one whose filter changed twice; one whose filter was removed", filteredGroups()...),
+		control("control_group_temporary", "a temporary group; one that also has a filter", temporaryGroups()...),
+		control("control_dropped", "three messages of a batch are dropped; a checkpoint has only the total",
+			batch.Dropped{Checksum: 1 << 31, Words: []batch.OffsetWord{{Index: 1, Bits: 1 << 63}, {Index: 2, Bits: 1}, {Index: 1 << 40, Bits: 4}}},
+			batch.Dropped{Total: 1 << 40}),
 		control("control_calls", "two calls are announced; one gets a reply; a checkpoint has two outcomes",
 			batch.Calls{Checksum: 1 << 31, Rows: []batch.Call{
 				{Offset: 500, Owner: 1 << 63, Group: groupID, Keep: 60_000_000, AppendTime: 1 << 50, Expires: 1 << 51, Key: 7, Priority: 9},
@@ -107,13 +120,16 @@ func refusedGroupCases() []vectorCase {
 		control("group_name", "a name of 65 bytes", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 65), make([]byte, 65+20)...)}),
 		control("group_removed", "neither removed nor not", set(10, 2), small),
 		control("group_backoffs", "17 waits of backoff", nothing, rawEntry{batch.TypeGroup, append(append(append(make([]byte, 8), 1, 'w', 0, 0, 0, 0, 0, 0), 17), make([]byte, 17+13)...)}),
-		control("group_setting", "a setting without a meaning", set(18, 32), small),
+		control("group_setting", "a setting without a meaning", set(18, 64), small),
 		control("group_short", "a group without its totals", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 1, 'w'), make([]byte, 12)...)}),
 		control("group_filter_count", "a filter with more keys than there are bytes", set(21, 100), filtered),
 		control("group_filter_part", "a prefix of 4097 bytes", nothing, long),
 		control("group_filter_periods", "a filter without its periods", nothing, rawEntry{batch.TypeGroup, whole[:len(whole)-2]}),
 		control("group_filter_earlier", "more earlier filters than there are bytes", set(len(whole)-1, 1), filtered),
 		control("group_filter_flag", "periods without a filter", nothing, rawEntry{batch.TypeGroup, append(small.AppendTo(nil), 0, 0)}),
+		control("dropped_word", "a word without an offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1}}}),
+		control("dropped_index", "a word beyond the last offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1 << 58, Bits: 1}}}),
+		control("dropped_order", "a word twice", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1, Bits: 1}, {Index: 1, Bits: 2}}}),
 		control("outcome_state", "an outcome that is pending", nothing, batch.Outcomes{Rows: []batch.Outcome{{}}}),
 		control("settled_how", "settled in a way without a meaning", set(8, 5), settled),
 		control("settled_empty", "a range without an offset", set(11, 0), settled),

@@ -188,6 +188,12 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 			"type": "dead", "group": e.Group, "offset": e.Offset, "removed": e.Removed, "attempts": e.Attempts, "reason": e.Reason,
 			"at": e.At, "append_time": e.AppendTime, "key": e.Key, "priority": e.Priority, "error": e.Error,
 		}
+	case batch.Dropped:
+		words := [][2]uint64{}
+		for _, w := range e.Words {
+			words = append(words, [2]uint64{w.Index, w.Bits})
+		}
+		return map[string]any{"type": "dropped", "checksum": e.Checksum, "total": e.Total, "words": words}
 	case batch.Command:
 		return map[string]any{"type": "command", "id": hex.EncodeToString(e.ID[:]), "at": e.At, "group": e.Group, "count": e.Count}
 	}
@@ -208,6 +214,9 @@ func groupEntryMeaning(e batch.Group) map[string]any {
 			"acked": all.Acked, "expired": all.Expired, "cancelled": all.Cancelled, "lost": all.Lost, "discarded": all.Discarded,
 			"dead": all.Dead, "redriven": all.Redriven, "attempts": all.Attempts, "base": all.Base,
 		},
+	}
+	if s.DeleteAfter != nil {
+		settings["delete_after"] = *s.DeleteAfter
 	}
 	if s.Filter == nil {
 		return out

@@ -3,6 +3,8 @@
 package leader
 
 import (
+	"time"
+
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/internal/compaction"
 	"margay.dev/broker/internal/expiry"
@@ -36,9 +38,18 @@ func (s *Loop) Deliver() (committed int64) {
 		s.uploads.Step()
 		s.startOverdue()
 	}
+	s.logAbandoned()
 	s.metrics.did(&s.eff)
 	s.eff.Reset()
 	return committed
+}
+
+// logAbandoned tells the operator why a group has vanished.
+func (s *Shard) logAbandoned() {
+	for _, g := range s.eff.Abandoned {
+		s.logger.Info("deleted a temporary group that had no consumer", "group", g.Name,
+			"delete_after", time.Duration(g.After)*time.Microsecond, "backlog", g.Backlog, "dead_letters", g.Dead)
+	}
 }
 
 func (s *Shard) publishView() {

@@ -172,6 +172,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
 		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes, Forked: l.Forked,
+		Unmatched: unmatchedOf(l),
 	}
 	c.GroupMemory = f.GroupMemory
 	f.Limits.Apply(&c)

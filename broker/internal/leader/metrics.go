@@ -12,6 +12,7 @@ import (
 // Metrics are summed over a broker's shards: a label per shard would grow with the catalog.
 type Metrics struct {
 	expired, lasts, ticks, expiredKeys, relocated prometheus.Counter
+	abandoned                                     prometheus.Counter
 	moves, deletedRecords                         []prometheus.Counter // log start moves and deleted records, indexed by shard.Cause
 }
 
@@ -38,6 +39,7 @@ func NewMetrics(on meter.Set, open func() []*Shard) *Metrics {
 	})
 	return &Metrics{
 		expired:        on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
+		abandoned:      on.Counter("margay_groups_abandoned_total", "Temporary groups deleted because they had no consumer, once for each shard."),
 		ticks:          on.Counter("margay_schedule_ticks_total", "Ticks that schedules have pushed."),
 		lasts:          on.Counter("margay_last_records_published_total", "Last wills published after a lost connection."),
 		expiredKeys:    on.Counter("margay_keys_expired_total", "Keys whose time to live has ended, and whose tombstone was appended."),
@@ -58,6 +60,7 @@ func (m *Metrics) did(eff *shard.Effects) {
 	m.lasts.Add(float64(eff.LastsPublished))
 	m.ticks.Add(float64(eff.Ticks))
 	m.expiredKeys.Add(float64(eff.Expired))
+	m.abandoned.Add(float64(len(eff.Abandoned)))
 }
 
 // queued returns the total size of the shards' inboxes.

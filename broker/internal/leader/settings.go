@@ -44,6 +44,16 @@ func cleanupOf(l *control.Log) shard.Cleanup {
 	}
 }
 
+func unmatchedOf(l *control.Log) shard.Unmatched {
+	switch l.Unmatched {
+	case control.UnmatchedRefuse:
+		return shard.UnmatchedRefuse
+	case control.UnmatchedDrop:
+		return shard.UnmatchedDrop
+	}
+	return shard.UnmatchedKeep
+}
+
 // applySettings applies the latest update, if any. An open log keeps its preallocation hints.
 func (s *Shard) applySettings() {
 	update := s.settings.Swap(nil)

@@ -277,6 +277,8 @@ func entryName(e batch.Entry) string {
 		return "reply"
 	case batch.Outcomes:
 		return "outcomes"
+	case batch.Dropped:
+		return "dropped"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

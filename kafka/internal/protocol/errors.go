@@ -43,6 +43,8 @@ func PartitionError(err error) *errcode.Error {
 		out.Code = errcode.InvalidTxnState
 	case is == code.StorageFull, is == code.Quarantined:
 		out.Code = errcode.KafkaStorageError
+	case is == code.NotFound && e.Details.Set.Has(code.DetailIndex):
+		// A queue has refused an unmatched key. Clients would retry an unknown topic until their timeout.
 	case is == code.NotFound, is == code.Deleted:
 		out.Code = errcode.UnknownTopicOrPartition
 	case is == code.PermissionDenied:

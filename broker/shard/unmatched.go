@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"math/bits"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// Unmatched is a queue's rule for a new message that no group selects. It is applied once, when the message is
+// appended, so a change of the rule, of a filter or of the groups never deletes a stored message.
+type Unmatched uint8
+
+// The rules.
+const (
+	UnmatchedKeep   Unmatched = iota // store it for a later group
+	UnmatchedRefuse                  // fail its publish; a record without a waiting publisher is kept
+	UnmatchedDrop                    // store it with a [batch.Dropped], so that no group ever gets it
+)
+
+// drops is a shard's state for announcing dropped messages.
+type drops struct {
+	announced batch.Dropped // by the latest batch of a replay
+	used      bool          // this leader has announced drops
+	cutAt     uint64        // the log's length after the latest rollback since then, or 0
+}
+
+// cut must follow a rollback of the batches from a sequence on.
+func (d *drops) cut(at uint64) {
+	if d.used {
+		d.cutAt = at
+	}
+}
+
+// checkUnmatched returns why the queue's rule refuses a batch, or nil.
+func (q *groupDriver) checkUnmatched(b batch.Batch) *code.Error {
+	switch {
+	case !q.cfg.KeepUnsettled:
+	case q.cfg.Unmatched == UnmatchedRefuse:
+		return q.groups.CheckSelected(b, q.log.nextOffset)
+	case q.cfg.Unmatched == UnmatchedDrop && !q.cfg.hasQueueRules():
+		// The catalog raises the version before it stores the rule, so this only waits for the news.
+		return code.New(code.Unavailable, "dropping unmatched messages needs format version 8, which this broker has not reached").Retry(keysSoon)
+	}
+	return nil
+}
+
+// dropUnmatched precedes the append of a batch of records. It drops those that no group selects, if that is the
+// rule. Only calls, which always have a group, may be announced between the two.
+func (q *groupDriver) dropUnmatched(now int64, b batch.Batch, eff *Effects) {
+	var words []batch.OffsetWord
+	if q.cfg.Unmatched == UnmatchedDrop && q.cfg.KeepUnsettled && q.cfg.hasQueueRules() {
+		words = q.groups.PlanDrops(b, q.log.nextOffset)
+	}
+	// A failed write may have left an announcement without its batch. If that batch is now sent again under
+	// another rule, an empty announcement must keep a replay from dropping it.
+	if len(words) == 0 && q.drops.cutAt != q.log.length {
+		return
+	}
+	q.log.control(now, eff, batch.Dropped{Checksum: b.ProducedChecksum(), Words: words})
+	q.drops.used = true
+	q.groups.At(q.log.length, q.log.at(now))
+	q.groups.Drop(words)
+}
+
+// replayDrops applies the drops that the previous batch has announced, if they are those of b.
+func (q *groupDriver) replayDrops(b batch.Batch) {
+	e := q.drops.announced
+	q.drops.announced = batch.Dropped{}
+	if len(e.Words) == 0 || !b.HasOffsets() || b.ProducedChecksum() != e.Checksum {
+		return
+	}
+	first := e.Words[0].Index*64 + uint64(bits.TrailingZeros64(e.Words[0].Bits))
+	if b.BaseOffset() <= first && first < b.NextOffset() {
+		q.groups.Replay(e, false)
+	}
+}
+
+// replayDropped applies an entry of a checkpoint, or notes an announcement.
+func (q *groupDriver) replayDropped(e batch.Dropped, checkpoint bool) {
+	if checkpoint {
+		q.groups.Replay(e, true)
+		return
+	}
+	q.drops.announced = e
+}

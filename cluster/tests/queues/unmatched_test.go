@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package queues_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
+	"margay.dev/node"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func onlyEurope() client.GroupConfig { return client.GroupConfig{Filter: client.MatchKeys("eu/#")} }
+
+func ofKey(key string) client.Record { return client.Record{Key: []byte(key), Value: []byte(key)} }
+
+func (w *world) setUnmatched(rule string) error {
+	_, err := w.n.API().Logs(control.PresetQueue).Update(w.t.Context(), "default", "default", "q", 0, control.LogPatch{Unmatched: &rule})
+	return err
+}
+
+func (w *world) formatVersion() control.Format {
+	w.t.Helper()
+	status, err := w.n.API().Status(w.t.Context())
+	w.must(err)
+	return status.Format.Version
+}
+
+// Q21
+func TestRefusedPushSparesItsNeighbours(t *testing.T) {
+	run(t, &control.QueueSpec{Unmatched: new(control.UnmatchedRefuse)}, onlyEurope(), func(t *testing.T, w *world) {
+		ctx := t.Context()
+		var futures []client.Future
+		var want []string
+		for i := range 10 {
+			want = append(want, fmt.Sprint("eu/", i))
+			futures = append(futures, w.q.PushAsync(ctx, ofKey(want[i])), w.q.PushAsync(ctx, ofKey(fmt.Sprint("us/", i))))
+		}
+		for i, f := range futures {
+			_, err := f.Wait(ctx)
+			if refused := i%2 == 1; client.IsUnmatched(err) != refused || !refused && err != nil {
+				t.Errorf("push %d: %v", i, err)
+			}
+		}
+		if _, err := w.q.Push(ctx, ofKey("us/x")); !client.IsUnmatched(err) || !strings.Contains(err.Error(), `"us/x"`) {
+			t.Errorf("a single push: %v", err)
+		}
+		if _, err := w.q.PushBatch(ctx, ofKey("eu/atomic"), ofKey("us/x")); !client.IsUnmatched(err) {
+			t.Errorf("an atomic batch: %v", err)
+		}
+		if _, err := w.c.Queue("missing").Push(ctx, ofKey("eu/x")); !errors.Is(err, client.ErrNotFound) || client.IsUnmatched(err) {
+			t.Errorf("a missing queue: %v", err)
+		}
+
+		k := w.consume("k")
+		m := k.next()
+		if _, err := m.AckAndPublish(ctx, ofKey("eu/atomic"), ofKey("us/x")); !client.IsUnmatched(err) {
+			t.Errorf("AckAndPublish: %v", err)
+		}
+		_, err := m.AckAndPublish(ctx, ofKey("eu/next")) // the refusal has left the claim
+		w.must(err)
+		w.are(append(k.rest(soon+slack(5*time.Second)), string(m.Value)), append(want, "eu/next")...)
+	})
+}
+
+// Q21
+func TestDroppedMessagesAreCountedAndNeverDelivered(t *testing.T) {
+	run(t, &control.QueueSpec{Shards: new(3)}, onlyEurope(), func(t *testing.T, w *world) {
+		ctx := t.Context()
+		w.pushKeys("kept")
+		w.must(w.setUnmatched(control.UnmatchedKeep))
+		if got := w.formatVersion(); got >= control.FormatUnmatched {
+			t.Errorf("the rule keep has raised the format version to %d", got)
+		}
+		w.must(w.setUnmatched(control.UnmatchedDrop))
+		w.pushKeys("us/1", "eu/1", "us/2", "us/3")
+		_, err := w.consume("k").next().AckAndPublish(ctx, client.Record{Value: []byte("no key")})
+		w.must(err)
+		w.kill()
+		if n, err := w.q.Dropped(ctx); n != 4 || err != nil || w.formatVersion() != control.FormatUnmatched {
+			t.Errorf("%d dropped at format version %d, %v; want 4", n, w.formatVersion(), err)
+		}
+		w.eventually("REST shows the count", func() bool {
+			for l, err := range w.n.API().LogUsage(ctx, control.UsageQuery{}) {
+				return err == nil && l.Usage != nil && l.Usage.Dropped == 4 && l.Usage.Unmatched == 1
+			}
+			return false
+		})
+		w.must(w.g.Update(ctx, client.GroupConfig{Filter: &client.KeyFilter{}}))
+		w.must(w.g.Reset(ctx))
+		if i := w.info(); i.Ready+i.InFlight != 2 {
+			t.Errorf("want only the kept and the matched message: %+v", i)
+		}
+	})
+}
+
+func TestRuleForUnmatchedMessagesIsASettingOfQueues(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		ctx, api := t.Context(), w.n.API()
+		for preset, rule := range map[string]string{
+			control.PresetStream: control.UnmatchedDrop, control.PresetCache: control.UnmatchedRefuse, control.PresetQueue: "return",
+		} {
+			_, err := api.Logs(preset).Create(ctx, "default", "default", control.LogSpec{Name: "other", Unmatched: &rule})
+			if !errors.Is(err, code.BadRequest) || !strings.Contains(err.Error(), "unmatched") {
+				t.Errorf("%s with %s: %v", preset, rule, err)
+			}
+		}
+		if got := w.formatVersion(); got >= control.FormatUnmatched {
+			t.Errorf("a refused request has raised the format version to %d", got)
+		}
+		queue := control.LogManifest{LogSpec: control.LogSpec{Name: "q", Unmatched: new(control.UnmatchedRefuse)}}
+		namespace := control.NamespaceManifest{Name: "default", Queues: []control.LogManifest{queue}}
+		manifest := control.Manifest{Tenants: []control.TenantManifest{{Name: "default", Namespaces: []control.NamespaceManifest{namespace}}}}
+		_, err := api.Tenancy().Apply(ctx, manifest, "")
+		w.must(err)
+		w.restart()
+		exported, err := w.n.API().Tenancy().Export(ctx, "default")
+		w.must(err)
+		if got := exported.Tenants[0].Namespaces[0].Queues[0].Unmatched; got == nil || *got != control.UnmatchedRefuse {
+			t.Errorf("the export has the rule %v", got)
+		}
+		d, err := w.n.API().Logs(control.PresetQueue).Set(ctx, "default", "default", control.LogSpec{Name: "q"})
+		if err != nil || d.Unmatched != "" {
+			t.Errorf("a declaration without the rule gives %q, %v", d.Unmatched, err)
+		}
+	})
+}
+
+func TestQueueRulesAreRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
+	trio.Skip(t, "the setting is a single node's")
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		for what, err := range map[string]error{
+			"unmatched":    w.setUnmatched(control.UnmatchedDrop),
+			"delete_after": w.g.Update(t.Context(), client.GroupConfig{DeleteAfter: time.Minute}),
+		} {
+			if !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") {
+				t.Errorf("%s: got %v", what, err)
+			}
+		}
+		w.must(w.g.Update(t.Context(), client.GroupConfig{DeleteAfter: client.Permanent}))
+	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatGroupFilters })
+}
