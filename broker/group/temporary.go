@@ -83,8 +83,8 @@ func (r *reaper) commanded(x *Command) {
 // consumer was refused as a whole. One that keeps retrying would otherwise keep the remainder of a group alive,
 // which may be the cause of its refusal.
 func (s *Groups) NoteUse(c *Consumer) {
-	if g := c.group; g != nil && s.groups.byID[g.id] == g {
-		s.reaper.renew(g)
+	if g := c.group; g != nil && g.settings.Temporary() {
+		g.use(0)
 	}
 }
 
@@ -176,12 +176,19 @@ func (g *Group) age(interval int64) {
 	switch {
 	case g.settings.Paused, g.work != nil && len(g.work.dispatcher.consumers) > 0:
 		// An operator who pauses a group wants it to stay. A consumer may leave late in the next interval.
-		g.lifetime = lifetime{left: g.deleteAfter(), renewed: true}
+		g.use(interval)
 	case g.lifetime.renewed:
 		g.lifetime.renewed = false
 	default:
 		g.lifetime.left -= interval
 	}
+}
+
+// use restarts the count of a temporary group that has been in use for an interval (us). It keeps what remains of
+// a longer rejoinTime, because the interruption may be why the consumer leaves.
+func (g *Group) use(interval int64) {
+	g.lifetime.left = max(g.lifetime.left-interval, g.deleteAfter())
+	g.lifetime.renewed = true
 }
 
 // reportAbandoned must follow the commit of a group's deletion.

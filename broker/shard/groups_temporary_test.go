@@ -142,6 +142,18 @@ func TestTimeInWhichNoConsumerCouldJoinDoesNotCount(t *testing.T) {
 	}
 }
 
+// Q23
+func TestConsumerThatAStallHasDisconnectedGetsTimeToReturn(t *testing.T) {
+	r := newRuleRig(t, UnmatchedKeep)
+	r.create(deletedAfter(time.Second))
+	c := r.join()
+	r.live(time.Minute)
+	r.now += time.Minute.Microseconds()
+	r.step(Time{})
+	r.step(&LeaveGroup{Consumer: c})
+	r.wantDeletedIn(4 * time.Second)
+}
+
 func TestUpdateMakesAGroupPermanentOrTemporary(t *testing.T) {
 	r := newTemporaryRig(t)
 	r.command(group.Command{Op: group.Update, Name: "g", Settings: settingsOf(deletedAfter(0))})
