@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,6 +19,50 @@ const (
 	// filterRounds is the number of times that the two queues are measured in turn.
 	filterRounds = 5
 )
+
+// delayFiltered delays messages of a filtered group, each followed by one that another group keeps, and then
+// times a ready message.
+func (m *measurer) delayFiltered(ctx context.Context) error {
+	const queue, other = "routed", "other"
+	if err := m.node.Queue(ctx, queue); err != nil {
+		return err
+	}
+	for _, name := range []string{workers, other} {
+		if err := m.queue(queue).Group(name).Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys(name)}); err != nil {
+			return err
+		}
+	}
+	waiting, err := m.queue(queue).Consume(ctx, workers, client.MustExist())
+	if err != nil {
+		return err
+	}
+	defer waiting.Close()
+	before, err := m.node.Held(ctx)
+	if err != nil {
+		return err
+	}
+	pair := []client.Record{{Key: []byte(workers), Value: m.message(0), Delay: ahead}, {Key: []byte(other)}}
+	if err := m.pushEach(ctx, queue, 2*m.messages, func(i int) client.Record { return pair[i%2] }); err != nil {
+		return err
+	}
+	after, err := m.node.Held(ctx)
+	if err != nil {
+		return err
+	}
+	m.r.FilteredDelayedBytes = float64(after-before) / float64(m.messages)
+	begin := time.Now()
+	if _, err := m.queue(queue).Push(ctx, client.Record{Key: []byte(workers), Value: m.message(fresh)}); err != nil {
+		return err
+	}
+	for msg, err := range waiting.Messages(ctx) {
+		m.r.FilteredReady = time.Since(begin).Seconds()
+		if err == nil && number(msg) != fresh {
+			err = errors.New("a message of a filtered group was delivered an hour early")
+		}
+		return err
+	}
+	return errEnd
+}
 
 // makeFiltered creates a queue with one unfiltered group, and one with a group for each device.
 func (m *measurer) makeFiltered(ctx context.Context) error {

@@ -119,6 +119,10 @@ type Result struct {
 	// queue with such a group for each device, compared with a queue that has one group.
 	FilteredBytes float64 `json:"filtered_group_bytes"`
 	FilteredRatio float64 `json:"filtered_push_ratio"`
+	// FilteredDelayedBytes is like DelayedBytes for a filtered group whose messages alternate with another's.
+	// FilteredReady is the seconds from the push of a ready message after them until its delivery.
+	FilteredDelayedBytes float64 `json:"filtered_delayed_bytes_per_message"`
+	FilteredReady        float64 `json:"filtered_ready_seconds"`
 }
 
 func (r *Result) print(w io.Writer) error {
@@ -130,10 +134,12 @@ func (r *Result) print(w io.Writer) error {
   groups      %s that do nothing: %.0f B of memory each, %.2f %% of a core
   ranges      %s: %s messages/s worked off behind them, %s before (%.2fx); what was not settled came again within %.2f s of a kill
   filters     a group for each of %s devices: %.0f B of memory each, pushes at %.2fx of the rate with one group
+  both        delayed messages between another group's: %.1f B of memory each (%.2fx), and a ready one arrives after %.1f ms
 `,
 		r.System, n(r.Messages), r.Size, n(int(r.FillRate)), r.DelayedBytes, r.DelayedReopened, r.DelayedCPU, r.EmptyCPU, r.Open, r.OpenStopped,
 		n(r.Due), load.Span(r.Late.P50), load.Span(r.Late.P99), load.Span(r.Late.Max),
 		n(r.Groups), r.GroupBytes, r.GroupsCPU, n(r.Ranges), n(int(r.RangesRate)), n(int(r.WorkRate)), r.RangesRatio, r.RangesOpen,
-		n(r.Groups), r.FilteredBytes, r.FilteredRatio)
+		n(r.Groups), r.FilteredBytes, r.FilteredRatio,
+		r.FilteredDelayedBytes, r.FilteredDelayedBytes/r.DelayedBytes, 1000*r.FilteredReady)
 	return err
 }

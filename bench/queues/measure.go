@@ -64,6 +64,7 @@ func (m *measurer) measure(ctx context.Context, progress io.Writer) (*Result, er
 		{What: "opening after a kill", Do: m.again},
 		{What: "creating a group for each device", Do: m.makeFiltered},
 		{What: "pushing to the devices", Do: m.pushToDevices},
+		{What: "delaying messages between those of another group", Do: m.delayFiltered},
 	})
 	if err != nil {
 		return nil, err

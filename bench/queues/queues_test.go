@@ -41,7 +41,7 @@ func TestQuick(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r.Messages != 1000 || r.Open <= 0 || r.OpenStopped <= 0 || r.Due != 100 || r.Late == nil || r.Groups != 20 || r.Ranges < 999 || r.RangesRatio <= 0 ||
-		r.FilteredRatio <= 0 {
+		r.FilteredRatio <= 0 || r.FilteredReady <= 0 {
 		t.Errorf("%s", out.String())
 	}
 	out.Reset()

@@ -7,12 +7,12 @@ import (
 	"math"
 )
 
-// ranges is a set of offsets stored as ranges. The range that starts at 0 is kept outside the tree,
+// ranges is a set of offsets stored as ranges. The range that starts at 0 is kept outside the list,
 // which makes settling in order cheap.
 type ranges struct {
-	low   uint64            // the set contains [0, low)
-	above offsetMap[uint64] // other ranges, start to end; none are adjacent
-	count uint64            // offsets in above
+	low   uint64   // the set contains [0, low)
+	above spanList // the other ranges; none are adjacent, and none begins at 0
+	count uint64   // offsets in above
 }
 
 // span is the offset range [from, to).
@@ -28,35 +28,16 @@ func (s span) has(offset uint64) bool { return s.from <= offset && offset < s.to
 func (s span) within(other span) span { return span{max(s.from, other.from), min(s.to, other.to)} }
 
 // len is how many ranges there are above the first.
-func (r *ranges) len() int { return tree(&r.above).Len() }
+func (r *ranges) len() int { return r.above.n }
 
 // total is how many offsets are in the set.
 func (r *ranges) total() uint64 { return r.low + r.count }
 
 // end returns the offset after the highest one in the set.
-func (r *ranges) end() uint64 {
-	_, to, _ := tree(&r.above).Max()
-	return max(to, r.low)
-}
+func (r *ranges) end() uint64 { return max(r.above.last().to, r.low) }
 
 func (r *ranges) has(offset uint64) bool {
-	if offset < r.low {
-		return true
-	}
-	if tree(&r.above).Len() == 0 {
-		return false
-	}
-	_, to, ok := r.floor(offset)
-	return ok && offset < to
-}
-
-// floor is the range above low that begins at or below an offset.
-func (r *ranges) floor(offset uint64) (from, to uint64, ok bool) {
-	tree(&r.above).Descend(offset, func(f, t uint64) bool {
-		from, to, ok = f, t, true
-		return false
-	})
-	return from, to, ok
+	return offset < r.low || r.above.n > 0 && r.above.floor(offset).has(offset)
 }
 
 // next is the first offset at or above this one that is in the set; MaxUint64 when none is.
@@ -64,25 +45,16 @@ func (r *ranges) next(offset uint64) uint64 {
 	if r.has(offset) {
 		return offset
 	}
-	at := uint64(math.MaxUint64)
-	if tree(&r.above).Len() > 0 {
-		tree(&r.above).Ascend(offset, func(f, _ uint64) bool {
-			at = f
-			return false
-		})
+	if x := r.above.after(offset); !x.empty() {
+		return x.from
 	}
-	return at
+	return math.MaxUint64
 }
 
 // gap is the first offset at or above this one that is not in the set.
 func (r *ranges) gap(offset uint64) uint64 {
-	if offset < r.low {
-		offset = r.low
-	}
-	if _, to, ok := r.floor(offset); ok && offset < to {
-		return to
-	}
-	return offset
+	offset = max(offset, r.low)
+	return max(offset, r.above.floor(offset).to)
 }
 
 // gaps are the ranges within [from, to) that are not in the set.
@@ -100,22 +72,22 @@ func (r *ranges) gaps(from, to uint64) iter.Seq[span] {
 
 // missing is how many offsets within [from, to) are not in the set.
 func (r *ranges) missing(from, to uint64) (n uint64) {
-	if last, end, _ := tree(&r.above).Max(); from <= r.low && r.low <= last && last <= to && tree(&r.above).Len() > 0 {
-		return max(to, end) - r.total() // the span includes every gap
+	if last := r.above.last(); from <= r.low && last.from <= to && r.above.n > 0 {
+		return max(to, last.to) - r.total() // the span includes every gap
 	}
 	r.eachGap(from, to, func(gap span) { n += gap.len() })
 	return n
 }
 
-// eachGap is like gaps, but walks the tree only once. f must not change the set.
+// eachGap is like gaps, but searches only once. f must not change the set.
 func (r *ranges) eachGap(from, to uint64, f func(span)) {
 	at := r.gap(from)
 	if at >= to {
 		return
 	}
-	tree(&r.above).Ascend(at, func(start, end uint64) bool {
-		f(span{at, min(start, to)})
-		at = end
+	r.above.eachAfter(at, func(x span) bool {
+		f(span{at, min(x.from, to)})
+		at = x.to
 		return at < to
 	})
 	if at < to {
@@ -133,42 +105,33 @@ func (r *ranges) add(from, to uint64) {
 		r.absorb()
 		return
 	}
-	if f, t, ok := r.floor(from); ok && t >= from {
-		from, to = f, max(to, t)
-		r.drop(f, t)
+	if x := r.above.floor(from); !x.empty() && x.to >= from {
+		from, to = x.from, max(to, x.to)
+		r.count -= x.len() // put replaces it
 	}
-	for {
-		var f, t uint64
-		ok := false
-		tree(&r.above).Ascend(from, func(k, v uint64) bool {
-			f, t, ok = k, v, true
-			return false
-		})
-		if !ok || f > to {
-			break
-		}
-		to = max(to, t)
-		r.drop(f, t)
+	for x := r.above.after(from); !x.empty() && x.from <= to; x = r.above.after(from) {
+		to = max(to, x.to)
+		r.drop(x)
 	}
-	tree(&r.above).Set(from, to)
-	r.count += to - from
+	r.put(span{from, to})
 }
 
 // absorb merges the ranges that low has reached into it.
 func (r *ranges) absorb() {
-	for {
-		f, t, ok := tree(&r.above).Min()
-		if !ok || f > r.low {
-			return
-		}
-		r.drop(f, t)
-		r.low = max(r.low, t)
+	for x := r.above.first(); !x.empty() && x.from <= r.low; x = r.above.first() {
+		r.drop(x)
+		r.low = max(r.low, x.to)
 	}
 }
 
-func (r *ranges) drop(from, to uint64) {
-	tree(&r.above).Delete(from)
-	r.count -= to - from
+func (r *ranges) put(x span) {
+	r.above.set(x)
+	r.count += x.len()
+}
+
+func (r *ranges) drop(x span) {
+	r.above.delete(x.from)
+	r.count -= x.len()
 }
 
 // remove takes [from, to) out of the set.
@@ -176,51 +139,26 @@ func (r *ranges) remove(from, to uint64) {
 	if from >= to {
 		return
 	}
-	if f, t, ok := tree(&r.above).Max(); ok && f < from && to < t { // the router's case, which needs no search
-		tree(&r.above).PopMax()
-		tree(&r.above).Load(f, from)
-		tree(&r.above).Load(to, t)
-		r.count -= to - from
-		return
+	end := r.low // of the last range that is cut
+	r.low = min(r.low, from)
+	if x := r.above.floor(from); x.to > from && x.from == from {
+		end = x.to
+		r.drop(x)
+	} else if x.to > from {
+		end = x.to
+		r.count -= x.len() // put replaces it
+		r.put(span{x.from, from})
 	}
-	if from < r.low {
-		end := r.low
-		r.low = from
-		if to < end {
-			tree(&r.above).Set(to, end)
-			r.count += end - to
-			return
+	for end < to {
+		x := r.above.after(from)
+		if x.empty() || x.from >= to {
+			break
 		}
-		from = end
+		end = x.to
+		r.drop(x)
 	}
-	if f, t, ok := r.floor(from); ok && t > from {
-		r.drop(f, t)
-		if f < from {
-			tree(&r.above).Set(f, from)
-			r.count += from - f
-		}
-		if to < t {
-			tree(&r.above).Set(to, t)
-			r.count += t - to
-			return
-		}
-	}
-	for {
-		var f, t uint64
-		ok := false
-		tree(&r.above).Ascend(from, func(k, v uint64) bool {
-			f, t, ok = k, v, true
-			return false
-		})
-		if !ok || f >= to {
-			return
-		}
-		r.drop(f, t)
-		if to < t {
-			tree(&r.above).Set(to, t)
-			r.count += t - to
-			return
-		}
+	if to < end {
+		r.put(span{to, end})
 	}
 }
 
@@ -230,7 +168,7 @@ func (r *ranges) all() iter.Seq[span] {
 		if r.low > 0 && !yield(span{0, r.low}) {
 			return
 		}
-		tree(&r.above).Scan(func(f, t uint64) bool { return yield(span{f, t}) })
+		r.above.eachAfter(0, yield)
 	}
 }
 

@@ -30,6 +30,41 @@ func TestRangesAgainstABitmap(t *testing.T) {
 	}
 }
 
+// The set grows to several pages, and then shrinks.
+func TestManyRangesAgainstABitmap(t *testing.T) {
+	const size = 20 * pageSpans
+	for seed := range uint64(10) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		var r ranges
+		var bits [size]bool
+		most := 0
+		for i := range uint64(4 * size) {
+			from := rng.Uint64N(size)
+			if i < size/2 && seed%2 == 0 { // in order, as the router adds them
+				from = 2 * i
+			}
+			to := min(size, from+1+rng.Uint64N(1+i/size))
+			in := rng.Uint64N(4*size) > i
+			if in {
+				r.add(from, to)
+			} else {
+				r.remove(from, to)
+			}
+			for o := from; o < to; o++ {
+				bits[o] = in
+			}
+			most = max(most, len(r.above.pages))
+			if i%97 == 0 {
+				checkRanges(t, &r, bits[:], rng)
+			}
+		}
+		r.add(0, size)
+		if most < 3 || len(r.above.pages) != 0 || r.total() != size {
+			t.Fatalf("seed %d: the set had up to %d pages, and has %d with %d offsets", seed, most, len(r.above.pages), r.total())
+		}
+	}
+}
+
 func checkRanges(t *testing.T, r *ranges, bits []bool, rng *rand.Rand) {
 	t.Helper()
 	var total uint64

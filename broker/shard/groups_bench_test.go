@@ -4,7 +4,6 @@ package shard
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 
 	"margay.dev/broker/group"
@@ -108,43 +107,5 @@ func BenchmarkPushBesideFilteredGroups(b *testing.B) {
 	b.ResetTimer()
 	for i := 0; i < b.N; i += perBatch {
 		step(&Publish{Batch: batches[i/perBatch%len(batches)]})
-	}
-}
-
-// BenchmarkMillionDelayed reports the core's heap with a million delayed messages and a consumer. With a
-// filter, each is followed by a message of another group. The timed part is a ready message's push and delivery.
-func BenchmarkMillionDelayed(b *testing.B) {
-	heap := func() float64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
-	}
-	for _, name := range []string{"unfiltered", "filtered"} {
-		b.Run(name, func(b *testing.B) {
-			r := &groupRig{now: 1, deliveries: map[*group.Consumer][]group.Handed{}, got: map[any]Answer{}, t: b}
-			r.cfg = Config{Node: "n", KeepUnsettled: true, GroupMemory: group.NewBudget(256 << 20), Filters: func() bool { return true }}
-			r.open()
-			before := heap()
-			var c *group.Consumer
-			if name == "filtered" {
-				r.create(matching("mail"))
-				c = r.join()
-				r.pushMany(2_000_000, alternating(nextWeeksMail, keyed("sms")))
-			} else {
-				r.create(nil)
-				c = r.join()
-				r.pushMany(1_000_000, alternating(nextWeeksMail, nextWeeksMail))
-			}
-			r.log = []batch.Batch{r.log[len(r.log)-1]} // the rig's copy of the log is no part of the core
-			used := heap() - before
-			for b.Loop() {
-				r.push(keyed("mail"))
-				if n := r.settleAll(c, group.Ack); n != 1 {
-					b.Fatalf("%d messages were delivered", n)
-				}
-			}
-			b.ReportMetric(used/(1<<20), "heap-MiB")
-		})
 	}
 }

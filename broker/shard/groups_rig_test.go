@@ -18,7 +18,7 @@ func (u *unlimited) Give(n int)     { u.out -= n }
 // groupRig drives a core as the host does. It writes and flushes appended batches at once, and
 // keeps them for a restart.
 type groupRig struct {
-	t          testing.TB
+	t          *testing.T
 	c          *Core
 	cfg        Config
 	log        []batch.Batch
