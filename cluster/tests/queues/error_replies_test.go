@@ -13,6 +13,7 @@ import (
 	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
+	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -104,7 +105,6 @@ func TestErrorReplyIsARejectionWhileTheFormatVersionIsHeld(t *testing.T) {
 	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatCalls })
 }
 
-// A cluster's version rises within a heartbeat, which is longer than this ack wait.
 func TestFirstErrorRepliesDelayNoOtherSettlementAndSurviveAFailover(t *testing.T) {
 	bubble.Run(t, 1, func(t *testing.T, b *bubble.Bubble) {
 		const failures = 6 // more frames than a consumer's window
@@ -121,11 +121,14 @@ func TestFirstErrorRepliesDelayNoOtherSettlementAndSurviveAFailover(t *testing.T
 		for range failures + 1 {
 			tickets = append(tickets, w.pushCall(nil, time.Hour))
 		}
+		for _, broker := range brokers { // recording the version takes longer than the ack wait
+			broker.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Rename}, Max: 1, Hook: func(faultfs.Call) { time.Sleep(700 * time.Millisecond) }})
+		}
 		messages := w.consume("worker").nextN(failures + 1)
 		var errorReplies []*client.Settlement
 		for _, m := range messages[:failures] {
 			errorReplies = append(errorReplies, m.ReplyErrorAsync(errNoUser.Type, errNoUser.Message))
-			time.Sleep(100 * time.Microsecond)
+			time.Sleep(5 * time.Millisecond)
 		}
 		w.must(messages[failures].Ack(t.Context()))
 		select {
