@@ -163,7 +163,11 @@ func (r *router) route(offset uint64, key []byte, expires int64, selected func(*
 	matched := r.match(offset, key, selected)
 	if r.keepsUnmatched() {
 		expired := expires != 0 && expires <= r.env.asOf
-		r.unmatched.set(offset, !matched && !expired && r.env.log.holds(offset))
+		kept := !matched && !expired && r.env.log.holds(offset)
+		r.unmatched.set(offset, kept)
+		if kept { // the calendar skips what all groups have passed
+			r.env.expiries.added(offset, expires)
+		}
 	}
 }
 

@@ -237,6 +237,7 @@ func (m *figuresModel) work() {
 func (m *figuresModel) check() group.Info {
 	m.t.Helper()
 	var ready, delayed uint64
+	m.step(Time{}) // a new leader routes in its first turn, which would come between the two views
 	m.step(&Inspect{Look: func(v *group.View) {
 		for _, x := range m.messages {
 			switch s, _ := v.StateOf("g", x.Offset); {

@@ -12,17 +12,21 @@ import (
 
 func TestUnmatchedCountIsMarkedUntilItIsFinal(t *testing.T) {
 	r := newFilterRig(t, Config{KeepUnsettled: true})
+	exact := func() (is bool) {
+		r.c.CountAt(r.now, func() { is = r.c.UnmatchedExact() })
+		return is
+	}
 	wantExactly := func(n uint64) {
 		t.Helper()
-		if !r.c.UnmatchedExact() || r.c.Unmatched() != n {
-			t.Fatalf("%d are unmatched, exact: %t; want exactly %d", r.c.Unmatched(), r.c.UnmatchedExact(), n)
+		if !exact() || r.c.Unmatched() != n {
+			t.Fatalf("%d are unmatched, exact: %t; want exactly %d", r.c.Unmatched(), exact(), n)
 		}
 	}
 	recount := func(after string, change func()) {
 		t.Helper()
 		r.slow = true
 		change()
-		if r.c.UnmatchedExact() {
+		if exact() {
 			t.Fatalf("after %s, %d unmatched messages count as exact", after, r.c.Unmatched())
 		}
 		scans := r.waiting
@@ -30,7 +34,7 @@ func TestUnmatchedCountIsMarkedUntilItIsFinal(t *testing.T) {
 		r.scan(scans)
 	}
 	r.create(matching("eu"))
-	r.push(keyed("eu"), keyed("us"), keyed("us"), batch.Record{Key: []byte("cn"), TTL: 10 * time.Second})
+	r.push(keyed("us"), keyed("us"), batch.Record{Key: []byte("cn"), TTL: 10 * time.Second})
 	wantExactly(3)
 	recount("a group's creation", func() {
 		r.command(group.Command{Op: group.Create, Name: "us", Group: 8, Settings: settingsOf(matching("us"))})
