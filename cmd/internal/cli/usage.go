@@ -384,7 +384,7 @@ func (k collection) usageRows(u *control.LogUsage) [][]string {
 	}
 	rows := [][]string{{"size", size}, {k.countName(), count}, {"traffic", traffic}}
 	if k.preset == control.PresetQueue {
-		rows = slices.Insert(rows, 2, unmatchedRows(u)...)
+		rows = append(rows, unmatchedRows(u)...)
 	}
 	if u != nil && u.SkippedOffsets > 0 {
 		rows = append(rows, []string{"gaps", fmt.Sprintf("%d offsets are empty after a repair or an accepted loss", u.SkippedOffsets)})

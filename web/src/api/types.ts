@@ -366,19 +366,10 @@ export interface Resource {
 export interface CallOutcome {
   id: string;
   ticket: string;
-  state:
-    | "replied"
-    | "acked"
-    | "pending"
-    | "error"
-    | "rejected"
-    | "failed"
-    | "expired"
-    | "cancelled"
-    | "lost";
+  state: "replied" | "acked" | "pending" | "rejected" | "failed" | "expired" | "cancelled" | "lost";
   value?: string;
   encoding?: Encoding;
-  /** The message of an error reply, or else why there is no reply. */
   reason?: string;
-  error_type?: string;
+  /** Present if the worker has replied with an error. The state is then rejected. */
+  error_reply?: { type: string; message: string };
 }

@@ -13,22 +13,23 @@ import { Facts } from "../../ui/layout";
 
 const wait = "20s"; // below the timeout of a request
 
-const notes: Partial<Record<CallOutcome["state"], string>> = {
+const notes: Record<string, string> = {
   acked: "The worker acked the message without a reply.",
   error: "The worker replied with an error. The message is not retried, and is no dead letter.",
   pending: "No worker has settled the message yet. Use Find reply to check again.",
 };
 
+const whole = (text?: string) => (text ? <Data text={text} limit={text.length} /> : undefined);
+
 function Outcome({ outcome }: { outcome: CallOutcome }) {
-  const { ticket, value, encoding, reason, error_type: type } = outcome;
-  const state = type ? "error" : outcome.state;
+  const { ticket, value, encoding, reason, error_reply: error } = outcome;
+  const state = error ? "error" : outcome.state;
   const facts = {
     Ticket: <code>{ticket}</code>,
     State: <Badge state={state} />,
-    "Error type": type ? <Data text={type} limit={type.length} /> : undefined,
-    [type ? "Message" : "Reason"]: reason ? (
-      <Data text={reason} limit={reason.length} />
-    ) : undefined,
+    ...(error
+      ? { "Error type": whole(error.type), Message: whole(error.message) }
+      : { Reason: whole(reason) }),
   };
   if (value !== undefined) return <ValueDetails value={value} encoding={encoding} facts={facts} />;
   return (
