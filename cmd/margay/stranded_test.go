@@ -5,6 +5,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // wantOutput runs a command line, and checks its exit code and that its output or standard error has the text.
@@ -63,7 +64,7 @@ func TestSeekWarnsIfItSkipsWaitingMessages(t *testing.T) {
 	}
 	h.wantQuiet("group seek q g latest")
 	h.ok("push", "q", "d")
-	h.wantOutput("group seek q g 2100-01-01T00:00:00Z", 0, "permanently skips up to 1 waiting message")
+	h.wantOutput("group seek q g "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), 0, "permanently skips up to 1 waiting message")
 	h.ok("push", "q", "e")
 	h.wantQuiet("group seek q g latest --yes")
 	h.wantOutput("group seek q missing latest", 5, "margay group create")
