@@ -99,7 +99,7 @@ func TestRefusedPushSaysThatNoGroupSelectsIt(t *testing.T) {
 func testRefusedPushSaysThatNoGroupSelectsIt(t *testing.T) {
 	f := start(t, Config{})
 	f.operator().want(201, "POST /queues", `{"name":"strict","unmatched":"refuse"}`, "Content-Type", jsonType)
-	must(0, f.node.Connect().Queue("strict").Group("g").Ensure(t.Context(), client.GroupConfig{Filter: client.MatchKeys("eu/#")}))
+	f.operator().want(201, "POST /queues/strict/groups", `{"name":"g","settings":{"filter":{"prefixes":["eu/"]}}}`, "Content-Type", jsonType)
 	const push = "POST /queues/strict/messages"
 	f.want(200, push+"?key=eu/1", "v")
 	for _, r := range []reply{
