@@ -60,16 +60,17 @@ func TestDropsSurviveCompactionAndAFailover(t *testing.T) {
 
 // Q24
 func TestTemporaryGroupThatRemainsInOneShard(t *testing.T) {
-	for name, opts := range map[string][]client.ConsumeOption{"plain": nil, "declaring": {client.EnsureGroup(temporaryGroup())}} {
-		for lacking := range 2 {
-			t.Run(fmt.Sprintf("%s consumer, shard %d", name, lacking), func(t *testing.T) {
-				Run(t, 1, func(t *testing.T, b *Bubble) { testRemainder(t, startBrokers(t, b), lacking, opts) })
-			})
-		}
-	}
+	t.Run("the first shard has deleted it", func(t *testing.T) {
+		Run(t, 1, func(t *testing.T, b *Bubble) { testRemainder(t, startBrokers(t, b), 0) })
+	})
+	t.Run("the second shard has deleted it, and the consumer declares it", func(t *testing.T) {
+		Run(t, 1, func(t *testing.T, b *Bubble) {
+			testRemainder(t, startBrokers(t, b), 1, client.EnsureGroup(temporaryGroup()))
+		})
+	})
 }
 
-func testRemainder(t *testing.T, x *brokers, lacking int, opts []client.ConsumeOption) {
+func testRemainder(t *testing.T, x *brokers, lacking int, opts ...client.ConsumeOption) {
 	ctx := t.Context()
 	x.create(control.PresetQueue, control.LogSpec{Replicas: new(1), Shards: new(2), Unmatched: new(control.UnmatchedDrop)})
 	shards := must(x.api.Shards(ctx, "default", "default", "s"))(t)

@@ -50,7 +50,9 @@ func (s *Service) RaiseForCreate(ctx context.Context, want *control.Log) error {
 		return err // nil if the name is taken, in which case nothing is created
 	}
 	if s.Admit != nil {
-		if err := s.Admit(ctx, want); err != nil {
+		admitted := *want
+		admitted.Unmatched = "" // the catalog refuses it until the version has risen
+		if err := s.Admit(ctx, &admitted); err != nil {
 			return err
 		}
 	}

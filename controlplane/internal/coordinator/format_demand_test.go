@@ -147,6 +147,16 @@ func TestCatalogRisesToTheFormatOfADirectory(t *testing.T) {
 	})
 }
 
+func TestNewQueueWithARuleDemandsItsFormat(t *testing.T) {
+	withUpgradedCluster(t, func(r *rig) {
+		r.must(r.restartAt6("b2"))
+		r.run(3)
+		spec := control.LogSpec{Name: "q", Unmatched: new(control.UnmatchedDrop)}
+		_, _, err := r.Logs().Create(r.ctx, control.PresetQueue, control.DefaultTenant, control.DefaultNamespace, spec)
+		r.refused(err, code.Unsupported, "b2 runs a release")
+	})
+}
+
 func TestAttachedAndRecoveredLogsDemandTheirFormat(t *testing.T) {
 	withUpgradedCluster(t, func(r *rig) {
 		r.must(r.restartAt6("b2"))
