@@ -127,7 +127,7 @@ func (c *Client) EnsureStream(ctx context.Context, spec StreamSpec) (*Stream, er
 }
 
 // SetStream creates the stream, or gives the existing one the settings of spec. Nil fields return to their
-// defaults, except the shards, replicas, storage, keep, tiering, partitioner and those of Kafka, which stay.
+// defaults, except the shards, replicas, storage, keep, tiering, partitioner, unmatched and those of Kafka, which stay.
 // A change that is impossible is [code.BadRequest]. It retries transient failures until ctx ends.
 func (c *Client) SetStream(ctx context.Context, spec StreamSpec) (*Stream, error) {
 	d, err := c.logs(control.PresetStream).set(ctx, control.LogSpec(spec))

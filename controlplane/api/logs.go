@@ -146,7 +146,7 @@ func (k collection[Spec, Patch, Doc, List]) register() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "set-" + one, Method: http.MethodPut, Path: path, Tags: tags, Metadata: manage,
 		Summary:     "Create a " + one + ", or replace its settings",
-		Description: "Omitted settings return to their defaults, except shards, replicas, storage, keep, tiered, partitioner and those of Kafka.",
+		Description: "Omitted settings return to their defaults, except shards, replicas, storage, keep, tiered, partitioner, unmatched and those of Kafka.",
 	}), k.set)
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-" + one, Method: http.MethodGet, Path: path, Tags: tags, Metadata: orBackup(manage), Summary: "Get a " + one,

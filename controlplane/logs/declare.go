@@ -24,8 +24,8 @@ func onlyGiven(differences []control.Problem, spec *control.LogSpec) []control.P
 }
 
 // Set creates a log, or gives the existing one the settings of spec. Omitted settings return to their
-// defaults, except those that cannot change back, the replicas and the settings of a Kafka topic.
-// Set changes only a version that admit accepts. A missing log has version 0.
+// defaults, except those that cannot change back, the replicas, the rule for unmatched messages and the
+// settings of a Kafka topic. Set changes only a version that admit accepts. A missing log has version 0.
 func (s *Service) Set(
 	ctx context.Context, preset, tenant, namespace string, spec control.LogSpec, admit func(version uint64) error,
 ) (control.Log, error) {
@@ -90,6 +90,7 @@ func withLasting(spec control.LogSpec, have *control.Log) control.LogSpec {
 	spec.Keep = cmp.Or(spec.Keep, &have.Keep)
 	spec.Tiered = cmp.Or(spec.Tiered, &have.Tiered)
 	spec.Partitioner = cmp.Or(spec.Partitioner, &have.Partitioner)
+	spec.Unmatched = cmp.Or(spec.Unmatched, &have.Unmatched) // a program of release 0.10 cannot state it
 	spec.KafkaName = cmp.Or(spec.KafkaName, &have.KafkaName)
 	spec.KafkaConfigs = cmp.Or(spec.KafkaConfigs, &have.KafkaConfigs)
 	spec.AppendTimestamps = cmp.Or(spec.AppendTimestamps, &have.AppendTimestamps)
@@ -105,6 +106,7 @@ func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
 		Keep:             spec.Keep,
 		Tiered:           spec.Tiered,
 		Partitioner:      spec.Partitioner,
+		Unmatched:        spec.Unmatched,
 		KafkaConfigs:     spec.KafkaConfigs,
 		AppendTimestamps: spec.AppendTimestamps,
 
@@ -116,7 +118,6 @@ func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
 		OnFull:             &want.OnFull,
 		SegmentBytes:       &want.SegmentBytes,
 		MaxDedupIDs:        &want.MaxDedupIDs,
-		Unmatched:          new(cmp.Or(want.Unmatched, control.UnmatchedKeep)),
 		LocalMaxBytes:      &want.LocalMaxBytes,
 		FsyncInterval:      new(control.Duration(want.FsyncInterval)),
 		TTL:                new(control.Duration(want.TTL)),

@@ -35,7 +35,7 @@ func (s Logs) Create(ctx context.Context, tenant, namespace string, spec LogSpec
 }
 
 // Set creates a log, or replaces its settings. Omitted ones return to their defaults, except the shards,
-// replicas, storage, keep, tiering, partitioner and those of Kafka.
+// replicas, storage, keep, tiering, partitioner, unmatched and those of Kafka.
 func (s Logs) Set(ctx context.Context, tenant, namespace string, spec LogSpec) (LogDocument, error) {
 	var (
 		tried    string // the condition of the previous round

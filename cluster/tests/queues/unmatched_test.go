@@ -126,8 +126,12 @@ func TestRuleForUnmatchedMessagesIsASettingOfQueues(t *testing.T) {
 			t.Errorf("the export has the rule %v", got)
 		}
 		d, err := w.n.API().Logs(control.PresetQueue).Set(ctx, "default", "default", control.LogSpec{Name: "q"})
-		if err != nil || d.Unmatched != "" {
+		if err != nil || d.Unmatched != control.UnmatchedRefuse {
 			t.Errorf("a declaration without the rule gives %q, %v", d.Unmatched, err)
+		}
+		d, err = w.n.API().Logs(control.PresetQueue).Set(ctx, "default", "default", control.LogSpec{Name: "q", Unmatched: new(control.UnmatchedKeep)})
+		if err != nil || d.Unmatched != "" {
+			t.Errorf("a declaration of keep gives %q, %v", d.Unmatched, err)
 		}
 	})
 }

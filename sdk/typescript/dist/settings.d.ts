@@ -8,7 +8,7 @@ export type Untyped<S> = S & (string extends keyof S ? unknown : never);
 export interface LogSettings extends CallOptions {
     /**
      * Replaces the settings of an existing log, so that omitted ones return to their defaults. The log
-     * keeps its omitted shards, replicas, storage, keep, partitioner, tiered and Kafka settings.
+     * keeps its omitted shards, replicas, storage, keep, partitioner, tiered, unmatched and Kafka settings.
      */
     update?: boolean;
     shards?: number;
