@@ -228,7 +228,7 @@ func (c *compaction) weighRecords(b batch.Batch) (needed, all int64, _ error) {
 		}
 		all += shard.RelocatedSize(&m)
 		expires := metas.AppendTime() + m.TTL.Microseconds()
-		if m.TTL > 0 && expires <= c.oldest.AsOf || !c.needed.Has(metas.Offset(), b.Sequence(), b.IsCarried()) {
+		if c.expired(metas.AppendTime(), m.TTL) || !c.needed.Has(metas.Offset(), b.Sequence(), b.IsCarried()) {
 			continue
 		}
 		needed += shard.RelocatedSize(&m)
@@ -238,11 +238,19 @@ func (c *compaction) weighRecords(b batch.Batch) (needed, all int64, _ error) {
 	}
 }
 
+// expired reports whether a record of a queue without groups has expired. appended is its append time (us).
+func (c *compaction) expired(appended int64, ttl time.Duration) bool {
+	return c.oldest.Expired && ttl > 0 && appended+ttl.Microseconds() <= c.oldest.AsOf
+}
+
 // share returns the records' size in the old segment. Small records are larger once relocated.
 func (c *compaction) share(ev *shard.Carry) (n int64) {
 	if c.needed != nil {
 		for i := range ev.Records {
-			n += int64(ev.Records[i].PayloadSize() + 64)
+			// The core drops an expired record. Counting it would make the compaction look futile, and pause the next.
+			if r := &ev.Records[i]; !c.expired(r.AppendTime, r.TTL) {
+				n += int64(r.PayloadSize() + 64)
+			}
 		}
 		for _, r := range ev.Replies {
 			n += int64(len(r.Value))
