@@ -27,6 +27,8 @@ type lease struct {
 	extended chan struct{} // signals a new deadline, which may be earlier
 
 	concurrency int // messages that the worker runs at once; 0 if it has not said so
+	worker      retryKey
+	messages    []*client.Message // set by hold
 	key         retryKey
 	retry       uint64
 	// abandon ends the lease, and releases its unsettled messages.
@@ -66,6 +68,7 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 	l := &lease{
 		g: c.g, session: c.session, log: c.log, consumer: consumer, extended: make(chan struct{}, 1),
 		concurrency: in.Concurrency, key: retryKey{c.log, in.Group, in.RetryKey}, retry: in.Retry,
+		worker: retryKey{c.log, in.Group, in.WorkerKey},
 	}
 	l.life, l.abandon = context.WithCancel(c.g.stopping)
 	c.g.retries.add(l) // only now, because joining has checked the caller's grant
@@ -95,13 +98,16 @@ func (l *lease) hold(messages []*client.Message) []string {
 		defer l.abandon()
 		l.awaitExpiry(l.life, messages)
 	})
-	if l.concurrency > 0 && len(messages) > l.concurrency {
-		l.g.running.Go(func() { l.releaseQueued(l.life, messages) })
+	l.messages = messages
+	earlier := l.g.workers.add(l)
+	if l.concurrency > 0 && len(earlier)+len(messages) > l.concurrency {
+		l.g.running.Go(func() { l.releaseQueued(l.life, earlier) })
 	}
 	l.g.running.Go(func() {
 		defer l.abandon()
 		_ = l.consumer.Drain(l.life) // each settlement has reported its own result
 		l.g.retries.remove(l)
+		l.g.workers.remove(l)
 		for _, text := range texts {
 			l.g.receipts.Delete(text)
 		}

@@ -51,7 +51,8 @@ type receiveInput struct {
 	Busy   bool   `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
 	Worker string `query:"worker" default:"gateway" doc:"The worker's name in the group's listings, up to 64 bytes"`
 
-	Concurrency int `query:"concurrency" minimum:"1" doc:"Messages that the worker runs at once, in the order received. If it stalls, the others use no attempt"`
+	Concurrency int    `query:"concurrency" minimum:"1" doc:"Messages that the worker runs at once, in the order received. If it stalls, the others use no attempt"`
+	WorkerKey   string `query:"worker_key" minLength:"16" maxLength:"64" doc:"A random text, the same in all of a worker's receives. concurrency then covers them together"`
 	Retrying
 }
 

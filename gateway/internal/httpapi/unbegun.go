@@ -4,6 +4,7 @@ package httpapi
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,7 +25,7 @@ type Retrying struct {
 	Retry    uint64 `query:"retry" doc:"With retry_key: a rising number. The messages of a receive with a lower one are released"`
 }
 
-// retryKey names a receive and its retries.
+// retryKey names a receive and its retries, or a worker.
 type retryKey struct{ log, group, secret string }
 
 // retries holds the latest lease of each key. It is safe for concurrent use.
@@ -64,12 +65,55 @@ func (r *retries) remove(l *lease) {
 	}
 }
 
+// workers lists the leases of each worker that has sent a key, oldest first. It is safe for concurrent use.
+type workers struct {
+	mu     sync.Mutex
+	leases map[retryKey][]*lease
+}
+
+// add lists a lease that has its messages, and returns the worker's earlier messages that still have a claim.
+func (w *workers) add(l *lease) (earlier []*client.Message) {
+	if l.worker.secret == "" {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, other := range w.leases[l.worker] {
+		if other.life.Err() != nil { // its response was lost, so its messages occupy no handler
+			continue
+		}
+		for _, m := range other.messages {
+			if !m.Settled() && time.Now().Before(m.Deadline()) {
+				earlier = append(earlier, m)
+			}
+		}
+	}
+	if w.leases == nil {
+		w.leases = map[retryKey][]*lease{}
+	}
+	w.leases[l.worker] = append(w.leases[l.worker], l)
+	return earlier
+}
+
+func (w *workers) remove(l *lease) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	rest := slices.DeleteFunc(w.leases[l.worker], func(other *lease) bool { return other == l })
+	if len(rest) == 0 {
+		delete(w.leases, l.worker)
+		return
+	}
+	w.leases[l.worker] = rest
+}
+
 // releaseQueued releases each message that waits behind l.concurrency unsettled ones, if its claim has
 // only a quarter of the ack wait left. A worker that is not stalled has extended or released it by then.
+// An earlier message keeps its handler even if its own claim expires first.
 // It returns when ctx ends, or when no message waits.
-func (l *lease) releaseQueued(ctx context.Context, messages []*client.Message) {
+func (l *lease) releaseQueued(ctx context.Context, earlier []*client.Message) {
 	for {
-		queued := queuedAfter(messages, l.concurrency)
+		busy := len(queuedAfter(earlier, 0))
+		queued := queuedAfter(l.messages, l.concurrency-busy)
 		if len(queued) == 0 {
 			return
 		}

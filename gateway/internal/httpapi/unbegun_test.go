@@ -84,3 +84,28 @@ func testStalledWorkerFailsOnlyWhatItCanHaveBegun(t *testing.T) {
 		}
 	}
 }
+
+func TestConcurrencyCoversAllReceivesOfAWorker(t *testing.T) {
+	simulate(t, testConcurrencyCoversAllReceivesOfAWorker)
+}
+
+func testConcurrencyCoversAllReceivesOfAWorker(t *testing.T) {
+	f := start(t, Config{})
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{AckWait: 8 * time.Second, MaxAttempts: 1}))
+	f.want(200, push+"?shard_key=a", numbered(0, 6), "Content-Type", ndjsonType)
+	const worker = "max=2&concurrency=2&worker_key=0123456789abcdef"
+	got := f.receive(worker)
+	time.Sleep(3 * time.Second) // the first claims then expire before the second are released
+	got = append(got, f.receive(worker)...)
+	got = append(got, f.receive(worker+"-other")...)
+	if len(got) != 6 {
+		t.Fatalf("received %d messages", len(got))
+	}
+	f.want(204, got[0].do("ack"), "")
+	eventually(t, "the leases to end", func() bool { return len(f.gateway.readers) == 0 })
+	for i, dead := range []bool{false, true, true, false, true, true} {
+		if state := f.state("g", got[i].ID); (state.State == "dead") != dead {
+			t.Errorf("message %s: %+v", got[i].ID, state)
+		}
+	}
+}

@@ -23,7 +23,7 @@ const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
 const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
-const newerParameters = ["busy", "worker", "concurrency", "retry_key", "retry"];
+const newerParameters = ["busy", "worker", "concurrency", "worker_key", "retry_key", "retry"];
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -73,6 +73,7 @@ export class Worker {
     #backlog = false; // whether the latest receive got all that it asked for
     #failures = 0; // consecutive, of receives
     // Receives share a key until one succeeds, so the gateway releases what the others got.
+    #key = randomHex(); // makes the gateway apply the concurrency across receives
     #retryKey = randomHex();
     #retries = 0;
     #abandonAt; // set once the worker is stopping
@@ -274,6 +275,7 @@ export class Worker {
             ["busy", this.#busy ? "true" : undefined],
             ["worker", this.#name],
             ["concurrency", this.#concurrency],
+            ["worker_key", this.#key],
             ["retry_key", this.#retryKey],
         ];
         const sent = performance.now();

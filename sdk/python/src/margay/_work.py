@@ -54,7 +54,7 @@ _SETTLE_FOR = 10.0
 # it checks again after this time.
 _SUSPECT_POLL = 1.0
 # An old gateway refuses these parameters. The worker then omits each for _OLD_GATEWAY_FOR.
-_NEWER_PARAMETERS = ("busy", "worker", "concurrency", "retry_key", "retry")
+_NEWER_PARAMETERS = ("busy", "worker", "concurrency", "worker_key", "retry_key", "retry")
 _OLD_GATEWAY_FOR = 60.0
 # A message that cannot be postponed is released. It returns at once, so receives pause this long.
 _REFUSED_POSTPONE_PAUSE = 1.0
@@ -165,6 +165,7 @@ class Work:
         # Receives share a key until one succeeds, so the gateway releases what the others got.
         self._retry_key = ""
         self._retries = itertools.count()
+        self._key: str | None = None  # makes the gateway apply the concurrency across receives
 
     @property
     def waiting(self) -> int:
@@ -191,6 +192,7 @@ class Work:
             raise RuntimeError("a worker runs only once")
         self._started = True
         self._name = self._name or _process_name()  # only now, because a fork changes it
+        self._key = secrets.token_hex(16)
 
     def stop(self, abandon_at: float) -> None:
         """Ends receiving. Handlers that still run at `abandon_at` lose their messages."""
@@ -332,6 +334,7 @@ class Work:
             ("busy", "true" if self._busy else None),
             ("worker", self._name),
             ("concurrency", self.concurrency),
+            ("worker_key", self._key),
             ("retry_key", self._retry_key),
         ]
         omitted = {name for name, until in self._omit_until.items() if now < until}
