@@ -210,14 +210,16 @@ func (q *queued) aboutCall(err error) error {
 		f.Code, f.Data = exit.ErrorReply, "a worker has processed the message; it is not retried, and is no dead letter"
 		f.Do = "correct the request as the worker's error says"
 	case client.CallPending:
-		f.Code, f.Data = exit.Unknown, "the message is stored, and a worker may still reply unless its TTL has ended"
+		f.Code, f.Data = exit.Unknown, "the message is stored; a worker that starts it before its deadline or TTL may still reply"
 		f.Do = fmt.Sprintf("%s, and wait again with `margay reply %s %s`", cause, q.name, failed.Ticket)
 	case client.CallRejected, client.CallFailed:
 		f.Data = "the message became a dead letter; a redrive runs it again, but does not change this outcome"
 		f.Do = "call again for a reply; unless it was redriven or discarded, the message is in `margay deadletter list " + q.name + " GROUP`"
 	case client.CallExpired:
 		f.Do = cause + ", or allow more time with --wait or --ttl"
-	case client.CallCancelled, client.CallLost:
+	case client.CallCancelled:
+		f.Data += "; a group that is later created or moved before it still runs it, unless it has a --ttl that has ended"
+	case client.CallLost:
 	}
 	return f
 }
