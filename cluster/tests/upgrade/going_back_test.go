@@ -165,15 +165,15 @@ func TestReleasedBinaryServesWhatThisTreeCreated(t *testing.T) {
 	}
 	raise := []string{"format", "raise", fmt.Sprint(control.NewestFormat()), "--yes"}
 	goBack("b1")
-	if format == control.NewestFormat() {
-		raiseToNewest(t, c.Control())
-	} else if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, "b1 runs a release") {
+	if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, "b1 runs a release") {
 		t.Errorf("the refusal does not name the released broker: %s", out)
 	}
 	goBack("cp1")
-	if format == control.NewestFormat() {
-		awaitFormat(t, c.Control(), format)
-	} else if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, "upgrade") {
+	remedy := "upgrade"
+	if format >= control.FormatAwaitOpen { // it has the route, and names its limit
+		remedy = fmt.Sprint("supports 1 to ", format)
+	}
+	if out := operator.Run(t, c.Context(), 4, raise...); !strings.Contains(out, remedy) {
 		t.Errorf("the released control plane's refusal has no remedy: %s", out)
 	}
 	step{command: "sub orders --from earliest --end", want: "a"}.run(t, *released, c.ContextFile(), "")
