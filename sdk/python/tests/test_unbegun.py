@@ -54,7 +54,7 @@ def holding(**fields: Any) -> Work:
     """Returns a worker that asked at time 0, and received one message at time 1."""
     config = resolve({"url": "http://127.0.0.1:1", "token": "t"})
     work = Work(Log(Session(config), "queues", "q"), "g", 1, False, None, None, None)
-    (receive,) = work.due(0)
+    receive, _keep_alive = work.due(0)
     message = {"shard": 0, "offset": 0, "id": "0/0", "attempt": 1, "receipt": "r", **fields}
     body = {"items": [message], "expires_in_ms": 30_000, "ack_wait_ms": 30_000}
     receive.done((Response(config.addresses[0], 200, {}, b"", 1), body), 1)

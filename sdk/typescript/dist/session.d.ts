@@ -68,6 +68,8 @@ export interface Call {
     ids?: boolean;
     /** Instead of the client's. */
     retryForMs?: number;
+    /** If it is shorter than the client's. */
+    timeoutMs?: number;
     /** Instead of the client's. */
     token?: string;
     /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */

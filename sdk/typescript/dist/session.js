@@ -260,7 +260,8 @@ export class Session {
                 headers.Prefer = "return=representation";
         }
         const target = call.path + encodeQuery(query);
-        return { gateway, target, method, headers, body, signal, timeoutMs: this.timeoutMs };
+        const timeoutMs = Math.min(call.timeoutMs ?? Infinity, this.timeoutMs);
+        return { gateway, target, method, headers, body, signal, timeoutMs };
     }
     #transmit(request) {
         checkSignal(request.signal);

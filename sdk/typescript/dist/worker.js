@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { backoffMs } from "./attempts.js";
-import { MargayError } from "./errors.js";
+import { blameOf, MargayError, recode } from "./errors.js";
 import { KeepAlive } from "./keep-alive.js";
 import { checkMs, checkOptions, signalOf } from "./options.js";
 import { failedItems, fitting, instead, isDeliberate, isErrorReply, isPostponement, isReply, outcomeOf, rejectionOf, replyWith, shareRequest, } from "./outcomes.js";
@@ -27,6 +27,7 @@ const newerParameters = ["busy", "worker", "concurrency", "worker_key", "retry_k
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
+const deleted = "the group was deleted while this worker ran, so messages may have been missed";
 const workerNames = {
     concurrency: true,
     createGroup: true,
@@ -62,6 +63,7 @@ export class Worker {
     #signal;
     #keepAlive;
     #create;
+    #joined = false; // a receive has succeeded, so the group has existed
     #claims = new Map(); // waiting or running, by receipt
     #waiting = [];
     #results = [];
@@ -178,12 +180,10 @@ export class Worker {
             if (wanted > 0 && this.#reached(this.#at.receive, now))
                 void this.#receive(wanted);
             const requests = active.receives + active.settlements + active.extensions;
-            if (this.#claims.size + this.#results.length + requests === 0) {
-                if (this.#stopping)
-                    break;
-                if (this.#reached(this.#keepAlive.due, now)) {
-                    void this.#keepAlive.send().then(() => this.#wake());
-                }
+            if (this.#stopping && this.#claims.size + this.#results.length + requests === 0)
+                break;
+            if (this.#reached(this.#keepAlive.due, now)) {
+                void this.#keepAlive.send(now).then(() => this.#wake());
             }
             starved = this.#backlog && active.receives > 0 && active.handlers === 0;
             const timer = setTimeout(this.#wake, this.#at.wake - now);
@@ -297,6 +297,8 @@ export class Worker {
             this.#hold(list, reply, sent);
             this.#failures = 0;
             this.#create = false; // a group that is deleted later must stay deleted
+            this.#joined = true;
+            this.#keepAlive.received(sent, reply);
         }
         catch (error) {
             this.#receiveFailed(error);
@@ -317,6 +319,9 @@ export class Worker {
                 const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
                 this.#at.receive = performance.now() + pause;
                 return;
+            }
+            if (this.#joined && ["not_found", "deleted"].includes(error.code) && !blameOf(error)) {
+                recode(error, error.code, deleted); // programs match the code
             }
         }
         this.#error = error;

@@ -1,18 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { MargayError } from "./errors.js";
+import { supports } from "./features.js";
+import type { Reply } from "./reply.js";
 import type { Session } from "./session.js";
 
-const recheckMs = 60_000; // a permanent group can be made temporary
+const recheckMs = 60_000; // a group's delete_after can change
 const retryMs = 1000;
+const minTimeoutMs = 1000;
+const maxTimeoutMs = 5000;
+
+const hasRoute = (reply: Reply) => supports(reply, "keep-alive");
 
 /**
- * Keeps a temporary group while its worker neither receives nor holds a message. A worker is in that state
- * while it waits for its rate, or for a handler that has lost its claim.
+ * Keeps a worker's temporary group, also while its other requests hang at a frozen gateway.
+ *
+ * 1. The worker asks at its start and every recheckMs, because the response has `delete_after`.
+ * 2. If the group is temporary, it also asks a quarter of that time after it sent the last receive or
+ *    keep-alive that succeeded. A claim or a request in flight proves nothing, because its gateway may be
+ *    frozen.
+ * 3. The request times out after another quarter. The session then moves to the next gateway.
  */
 export class KeepAlive {
   /** When to call {@link send}, by `performance.now`. */
   due = 0;
+  #lifetimeMs?: number; // 0 if the group is permanent
+  #sent = 0; // the latest keep-alive
+  #retryMs = retryMs; // the next pause while the lifetime is unknown
+  #unsupported = false; // the latest keep-alive went to a server without the route
   readonly #ended = new AbortController();
 
   constructor(
@@ -20,25 +35,58 @@ export class KeepAlive {
     private readonly groupPath: string,
   ) {}
 
-  /** Tells the gateway that the worker exists. It never throws. */
-  async send() {
+  get #intervalMs() {
+    return this.#lifetimeMs ? Math.min(this.#lifetimeMs / 4, recheckMs) : recheckMs;
+  }
+
+  /** Tells a gateway that the worker exists. It never throws. */
+  async send(now: number) {
     this.due = Infinity;
-    let pauseMs = recheckMs;
+    this.#sent = now;
+    this.#unsupported = false;
+    let transient = false;
     try {
-      const reply = await this.session.send({
-        method: "POST",
-        path: `${this.groupPath}/keep-alive`,
-        retryForMs: 0,
-        bounded: true,
-        signal: this.#ended.signal,
-      });
-      const lifetimeMs = reply.json<{ delete_after_ms: number }>().delete_after_ms;
-      if (lifetimeMs > 0) pauseMs = Math.min(lifetimeMs / 3, recheckMs);
+      await this.#ask();
     } catch (error) {
-      // Otherwise the gateway is too old, or the next receive reports the error.
-      if (error instanceof MargayError && error.retryable) pauseMs = retryMs;
+      // Any lasting error is left to the next receive to report.
+      transient = error instanceof MargayError && error.retryable;
     }
-    this.due = performance.now() + pauseMs;
+    let pauseMs = this.#intervalMs;
+    if (this.#lifetimeMs && (transient || this.#unsupported)) {
+      pauseMs = Math.min(pauseMs, retryMs);
+    } else if (this.#lifetimeMs === undefined && transient) {
+      pauseMs = this.#retryMs;
+      this.#retryMs = Math.min(2 * pauseMs, recheckMs);
+    }
+    this.due = now + pauseMs; // so the next gateway is asked at once after a timeout
+  }
+
+  async #ask() {
+    const reply = await this.session.send({
+      method: "POST",
+      path: `${this.groupPath}/keep-alive`,
+      retryForMs: 0,
+      timeoutMs: Math.min(Math.max(this.#intervalMs, minTimeoutMs), maxTimeoutMs),
+      bounded: true,
+      signal: this.#ended.signal,
+      accepts: (reply) => [404, 405].includes(reply.status) && !hasRoute(reply),
+    });
+    if (reply.ok) {
+      this.#lifetimeMs = reply.json<{ delete_after_ms: number }>().delete_after_ms;
+      return;
+    }
+    this.#unsupported = true;
+    if (this.#lifetimeMs) this.session.gateways.leave(reply.gateway); // another has the route
+  }
+
+  /** Notes that a receive has succeeded. The worker was a consumer when it sent that. */
+  received(sent: number, reply: Reply) {
+    if (this.due === Infinity) return;
+    if (this.#lifetimeMs) {
+      this.due = Math.min(Math.max(this.due, sent + this.#intervalMs), this.#sent + recheckMs);
+    } else if (this.#unsupported && hasRoute(reply)) {
+      this.due = sent; // as after a control plane's redirection
+    }
   }
 
   /** Aborts the request, which must not keep the process alive. */

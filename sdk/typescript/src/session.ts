@@ -112,6 +112,8 @@ export interface Call {
   ids?: boolean;
   /** Instead of the client's. */
   retryForMs?: number;
+  /** If it is shorter than the client's. */
+  timeoutMs?: number;
   /** Instead of the client's. */
   token?: string;
   /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
@@ -359,7 +361,8 @@ export class Session {
       if (call.ids) headers.Prefer = "return=representation";
     }
     const target = call.path + encodeQuery(query);
-    return { gateway, target, method, headers, body, signal, timeoutMs: this.timeoutMs };
+    const timeoutMs = Math.min(call.timeoutMs ?? Infinity, this.timeoutMs);
+    return { gateway, target, method, headers, body, signal, timeoutMs };
   }
 
   #transmit(request: Outgoing): Promise<Reply> {

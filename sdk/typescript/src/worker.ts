@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { backoffMs } from "./attempts.js";
-import { MargayError } from "./errors.js";
+import { blameOf, MargayError, recode } from "./errors.js";
 import { KeepAlive } from "./keep-alive.js";
 import { checkMs, checkOptions, type Names, signalOf } from "./options.js";
 import {
@@ -46,6 +46,7 @@ const newerParameters = ["busy", "worker", "concurrency", "worker_key", "retry_k
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
+const deleted = "the group was deleted while this worker ran, so messages may have been missed";
 
 export type Handler = (message: Message) => unknown;
 
@@ -135,6 +136,7 @@ export class Worker {
   readonly #signal?: AbortSignal;
   readonly #keepAlive: KeepAlive;
   #create: boolean;
+  #joined = false; // a receive has succeeded, so the group has existed
 
   readonly #claims = new Map<string, Claim>(); // waiting or running, by receipt
   readonly #waiting: Claim[] = [];
@@ -258,11 +260,9 @@ export class Worker {
       const wanted = Math.min(this.#wanted(), this.#startable(now));
       if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
       const requests = active.receives + active.settlements + active.extensions;
-      if (this.#claims.size + this.#results.length + requests === 0) {
-        if (this.#stopping) break;
-        if (this.#reached(this.#keepAlive.due, now)) {
-          void this.#keepAlive.send().then(() => this.#wake());
-        }
+      if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
+      if (this.#reached(this.#keepAlive.due, now)) {
+        void this.#keepAlive.send(now).then(() => this.#wake());
       }
       starved = this.#backlog && active.receives > 0 && active.handlers === 0;
       const timer = setTimeout(this.#wake, this.#at.wake - now);
@@ -372,6 +372,8 @@ export class Worker {
       this.#hold(list, reply, sent);
       this.#failures = 0;
       this.#create = false; // a group that is deleted later must stay deleted
+      this.#joined = true;
+      this.#keepAlive.received(sent, reply);
     } catch (error) {
       this.#receiveFailed(error);
     }
@@ -390,6 +392,9 @@ export class Worker {
         const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
         this.#at.receive = performance.now() + pause;
         return;
+      }
+      if (this.#joined && ["not_found", "deleted"].includes(error.code) && !blameOf(error)) {
+        recode(error, error.code, deleted); // programs match the code
       }
     }
     this.#error = error;

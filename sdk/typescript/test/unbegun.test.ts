@@ -52,6 +52,7 @@ test("after a stall, a worker releases what it has not begun", async () => {
   const settled: object[] = [];
   const items = ["first", "second"].map((receipt) => ({ receipt, value: receipt }));
   const gateway: typeof fetch = async (url, init) => {
+    if (String(url).includes("/keep-alive")) return Response.json({ delete_after_ms: 0 });
     if (String(url).includes("/settle")) {
       settled.push(...JSON.parse(String(init?.body)).items);
       return Response.json({});

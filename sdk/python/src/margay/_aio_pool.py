@@ -195,7 +195,10 @@ class Pool:
             own.discard(connection)
             raise
         response.content = b"".join(parts)
-        own.put(request.address, connection)
+        if request.timeout:
+            own.discard(connection)
+        else:
+            own.put(request.address, connection)
         return response
 
     async def open(self, request: Request) -> tuple[Response, Connection]:
@@ -206,13 +209,13 @@ class Pool:
         if self._closed:
             raise RuntimeError("the client is closed")
         address = request.address
-        if (connection := own.take(address)) is None:
+        connection = None if request.timeout else own.take(address)
+        if connection is None:
+            timeout = min(request.timeout or self._timeout, self._timeout)
             if address.proxy:
-                connection = AsyncProxiedConnection(
-                    address, self._trust, self._timeout, own.closing
-                )
+                connection = AsyncProxiedConnection(address, self._trust, timeout, own.closing)
             else:
-                connection = await DirectConnection.open(address, self._trust, self._timeout)
+                connection = await DirectConnection.open(address, self._trust, timeout)
             own.open.add(connection)
             if self._closed:  # during the dial, so the close may have missed this connection
                 own.discard(connection)

@@ -78,6 +78,7 @@ class Attempts(Generic[T]):
             raise MargayError("too_large", "the key or the headers exceed a record's limits")
         target = call.path + (query and "?" + query)
         request = Request(address, call.method, target, headers | call.headers, call.body or b"")
+        request.timeout = call.timeout
         if call.method != "GET":
             request.clock = gateway.now_ms
         return request

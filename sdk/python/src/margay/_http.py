@@ -85,7 +85,7 @@ class Response:
 class Request:
     """A request. The caller has made sure that the target and the headers are printable ASCII."""
 
-    __slots__ = ("address", "body", "clock", "headers", "method", "target")
+    __slots__ = ("address", "body", "clock", "headers", "method", "target", "timeout")
 
     def __init__(
         self, address: Address, method: str, target: str, headers: dict[str, str], body: bytes
@@ -97,6 +97,8 @@ class Request:
         self.body = body
         headers[ECHO] = os.urandom(8).hex()
         self.clock: Callable[[], int] | None = None  # the gateway's, if the request must expire
+        # It shortens the client's. A connection's timeout is fixed, so such a request gets its own.
+        self.timeout: float | None = None
 
     def stamp(self) -> None:
         """Dates the request, so that a late copy is refused. Call it just before sending."""

@@ -120,7 +120,10 @@ class Pool:
         except BaseException:
             self.discard(connection)
             raise
-        self._own().put(request.address, connection)
+        if request.timeout:
+            self.discard(connection)
+        else:
+            self._own().put(request.address, connection)
         return response
 
     def open(self, request: Request) -> tuple[Response, Connection]:
@@ -128,9 +131,11 @@ class Pool:
         if self._closed:
             raise RuntimeError("the client is closed")
         address, own = request.address, self._own()
-        if (connection := own.take(address)) is None:
+        connection = None if request.timeout else own.take(address)
+        if connection is None:
+            timeout = min(request.timeout or self._timeout, self._timeout)
             kind = ProxiedConnection if address.proxy else DirectConnection
-            connection = kind(address, self._trust, self._timeout)
+            connection = kind(address, self._trust, timeout)
             own.open.add(connection)
             if self._closed:  # during the dial, so the close may have missed this connection
                 own.discard(connection)

@@ -52,6 +52,7 @@ class Call(Generic[T]):
     headers: dict[str, str] = field(default_factory=dict)
     repeatable: bool = True  # even after an unknown outcome
     retry_for: float | None = None  # instead of the client's
+    timeout: float | None = None  # if it is shorter than the client's
     token: str | None = None  # instead of the client's
     # The gateway that issued the receipts or the holder in the call. It is used while it is up.
     address: Address | None = None

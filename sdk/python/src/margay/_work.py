@@ -62,6 +62,8 @@ _REFUSED_POSTPONE_PAUSE = 1.0
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
 
+_DELETED = "the group was deleted while this worker ran, so messages may have been missed"
+
 _RELEASE: Outcome = {"action": "release"}
 
 
@@ -161,7 +163,8 @@ class Work:
         self._started = self._receiving = self._woken = self.stopping = False
         self._batch = _MAX_BATCH  # the most messages to ask for; see _MAX_TRANSFER
         self._prefetch = Prefetch(concurrency)
-        self._keep_alive = KeepAlive(self._path)
+        self._keep_alive = KeepAlive(log.session, self._path)
+        self._joined = False  # a receive has succeeded, so the group has existed
         # Receives share a key until one succeeds, so the gateway releases what the others got.
         self._retry_key = ""
         self._retries = itertools.count()
@@ -247,10 +250,9 @@ class Work:
         return jobs + self._keep_alives(now)
 
     def _keep_alives(self, now: float) -> list[Job]:
-        consumes = self._receiving or self._claims or self._results or self._settling
-        if consumes or self.stopping or not self._reached(self._keep_alive.due, now):
+        if self.finished or not self._reached(self._keep_alive.due, now):
             return []
-        return [Job(self._keep_alive.start(), self._keep_alive.done)]
+        return [Job(self._keep_alive.start(now), self._keep_alive.done)]
 
     def _reached(self, at: float, now: float) -> bool:
         """Reports whether a time has come, and otherwise arranges to wake then."""
@@ -361,6 +363,8 @@ class Work:
         self._failures = 0
         self._retry_key = ""  # another receive with that key would release these messages
         self._create = False  # a group that is deleted later must stay deleted
+        self._joined = True
+        self._keep_alive.received(sent, response)
         self._prefetch.received(len(result["items"]))
         if result["items"]:
             self._claim(response, result, sent, now)
@@ -406,6 +410,8 @@ class Work:
                 self._failures += 1
                 self._receive_at = now + max(error.retry_after, backoff(self._failures))
                 return
+            if self._joined and error.code in ("not_found", "deleted") and not error._misfit:
+                error.message = f"{_DELETED} ({error.message})"  # programs match the code
         self.error = error
         self.stop(now + DEFAULT_GRACE)
 
