@@ -113,7 +113,7 @@ func (c *conn) awaitCall(ev *shard.AwaitCall, onResponse func(historyqueue.Await
 	}
 	to := host.Func(func(a shard.Answer) {
 		// The reply is read after the shard's turn, so compaction may relocate it meanwhile.
-		c.proc.after(c.w.between(0, 200*time.Microsecond), "outcome", func() { respond(c.outcomeOf(s, a)) })
+		c.proc.after(c.w.between(0, 200*time.Microsecond), "outcome", func() { respond(c.proc.outcomeOf(s, a)) })
 	})
 	ev.To = to
 	if s.Post(ev, to) != nil {
@@ -130,7 +130,7 @@ var callStates = [...]historyqueue.CallState{
 }
 
 // outcomeOf converts a shard's response, and reads its reply from the log.
-func (c *conn) outcomeOf(s *host.Shard, a shard.Answer) historyqueue.AwaitAnswer {
+func (p *process) outcomeOf(s *host.Shard, a shard.Answer) historyqueue.AwaitAnswer {
 	switch {
 	case a.Err != nil && a.Err.Code == code.NotFound && a.Err.Details.Set.Has(code.DetailIndex):
 		return historyqueue.AwaitAnswer{State: historyqueue.CallNotFound}
@@ -141,7 +141,7 @@ func (c *conn) outcomeOf(s *host.Shard, a shard.Answer) historyqueue.AwaitAnswer
 	}
 	var b batch.Batch
 	var err error
-	c.proc.atomically(func() { b, err = s.Batch(nil, a.Outcome.Sequence) })
+	p.atomically(func() { b, err = s.Batch(nil, a.Outcome.Sequence) })
 	if err != nil || s.CheckLease() != nil { // an injected fault, or the segment has just been deleted
 		return historyqueue.AwaitAnswer{}
 	}
@@ -151,7 +151,7 @@ func (c *conn) outcomeOf(s *host.Shard, a shard.Answer) historyqueue.AwaitAnswer
 			return historyqueue.AwaitAnswer{State: historyqueue.CallReplied, Reply: string(r.Value)}
 		}
 	}
-	c.w.violate("Q17 %v: batch %d does not hold the reply to message %d", c.client, a.Outcome.Sequence, a.Outcome.Offset)
+	p.w.violate("Q17 batch %d does not hold the reply to message %d", a.Outcome.Sequence, a.Outcome.Offset)
 	return historyqueue.AwaitAnswer{}
 }
 

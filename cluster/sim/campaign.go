@@ -20,6 +20,8 @@ type Campaign struct {
 	Each func(Result)
 	// Cluster sets [Options.Cluster] for every seed.
 	Cluster bool
+	// Queue sets [Options.Queue] for every seed.
+	Queue bool
 }
 
 // Summary is the outcome of a [Campaign].
@@ -64,7 +66,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 				if !ok {
 					return
 				}
-				r := Run(seed, Options{Cluster: c.Cluster})
+				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue})
 				mu.Lock()
 				s.add(r)
 				if c.Each != nil {

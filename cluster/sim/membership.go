@@ -172,8 +172,11 @@ func (x *membership) write(items []group.Handed, all []*message) {
 	}
 	size := 0
 	for i, it := range items {
-		r, err := x.read(it)
+		r, err := p.readMessage(x.shard, it)
 		switch {
+		case errors.Is(err, errNotInBatch):
+			w.violate("S2 %s: message %d, by hand-out %d: %v", x.name, it.Offset, it.HandOut, err)
+			return
 		case err == nil:
 			x.c.ledger.queue.Got(all[i].id, x.c.ledger.bodyOf(&r, it.Offset), string(r.Key))
 			size += len(r.Value)
@@ -189,17 +192,17 @@ func (x *membership) write(items []group.Handed, all []*message) {
 
 var errNotInBatch = errors.New("the message is not where it is said to be")
 
-// read finds a message in the log.
-func (x *membership) read(it group.Handed) (r batch.Record, err error) {
-	x.conn.proc.atomically(func() {
+// readMessage finds a delivered message in a shard's log.
+func (p *process) readMessage(s *host.Shard, it group.Handed) (r batch.Record, err error) {
+	p.atomically(func() {
 		seq := it.Sequence
 		if seq == 0 {
-			if seq, err = x.shard.Find(it.Offset); err != nil {
+			if seq, err = s.Find(it.Offset); err != nil {
 				return
 			}
 		}
 		var b batch.Batch
-		if b, err = x.shard.Batch(nil, seq); err != nil {
+		if b, err = s.Batch(nil, seq); err != nil {
 			return
 		}
 		for records := b.Records(); ; {
@@ -209,8 +212,7 @@ func (x *membership) read(it group.Handed) (r batch.Record, err error) {
 				err = e
 				return
 			case !ok:
-				x.c.w.violate("S2 %s: message %d, by hand-out %d, is not in batch %d", x.name, it.Offset, it.HandOut, seq)
-				err = errNotInBatch
+				err = fmt.Errorf("batch %d: %w", seq, errNotInBatch)
 				return
 			case records.Offset() == it.Offset:
 				return

@@ -26,6 +26,7 @@ type plan struct {
 	latency  time.Duration
 	flush    time.Duration // longest duration of a normal flush
 	aimed    bool          // fail the writes of selected requests; see failNextWrite
+	driven   bool          // a [queueDriver] is the only client, and injects the faults
 
 	limits     shard.Limits
 	groupBytes int64

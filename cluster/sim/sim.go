@@ -15,6 +15,8 @@
 //     accept a new publisher.
 //  3. The logs are audited, every node loses power, and the logs are audited again.
 //  4. The checkers in cluster/history examine what the clients saw.
+//
+// The queue workload, [Options.Queue], has a single client instead, and checks each result against a model.
 package sim
 
 import (
@@ -33,6 +35,8 @@ type Options struct {
 	Trace func(line string)
 	// Cluster selects three to five brokers with replicated logs instead of one broker.
 	Cluster bool
+	// Queue selects the queue workload, which compares one queue with a model of its guide.
+	Queue bool
 }
 
 // Result is the outcome of one seed.
@@ -51,7 +55,8 @@ type Result struct {
 	Violations []string       `json:"violations"`
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
 	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run,
-	// the uploads, remote reads and deleted objects of tiered streams, and the outcomes that callers read.
+	// the uploads, remote reads and deleted objects of tiered streams, the outcomes that callers read,
+	// and the rare steps of the queue workload.
 	Replication map[string]int `json:"replication,omitempty"`
 }
 
@@ -126,12 +131,11 @@ func newWorld(seed uint64, o Options) *world {
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d6172676179)), trace: newTrace(o.Trace), faults: map[string]int{},
 		replication: map[string]int{},
 	}
-	w.plan = draw(w.rng, o.Cluster)
-	w.plan.drawStall(rand.New(rand.NewPCG(seed, 0x7374616c6c)))
-	w.plan.drawFormat(rand.New(rand.NewPCG(seed, 0x666f726d6174)))
-	w.plan.drawTiering(rand.New(rand.NewPCG(seed, 0x74696572)))
-	w.plan.drawFilters(rand.New(rand.NewPCG(seed, 0x66696c746572)))
-	w.plan.drawCalls(rand.New(rand.NewPCG(seed, 0x63616c6c)))
+	if o.Queue {
+		w.plan = drawQueuePlan(w.rng, o.Cluster)
+	} else {
+		w.drawPlan(o.Cluster)
+	}
 	if w.plan.tiering.on {
 		w.store = newStore(w)
 	}
@@ -145,11 +149,24 @@ func newWorld(seed uint64, o Options) *world {
 	return w
 }
 
+func (w *world) drawPlan(cluster bool) {
+	w.plan = draw(w.rng, cluster)
+	w.plan.drawStall(rand.New(rand.NewPCG(w.seed, 0x7374616c6c)))
+	w.plan.drawFormat(rand.New(rand.NewPCG(w.seed, 0x666f726d6174)))
+	w.plan.drawTiering(rand.New(rand.NewPCG(w.seed, 0x74696572)))
+	w.plan.drawFilters(rand.New(rand.NewPCG(w.seed, 0x66696c746572)))
+	w.plan.drawCalls(rand.New(rand.NewPCG(w.seed, 0x63616c6c)))
+}
+
 func (w *world) play() {
 	defer w.reportPanic()
 	w.logf("plan %s", &w.plan)
 	for _, n := range w.nodes {
 		n.boot()
+	}
+	if w.plan.driven {
+		w.playQueue()
+		return
 	}
 	w.populate()
 	for _, f := range w.plan.faults {

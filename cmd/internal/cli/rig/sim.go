@@ -41,6 +41,7 @@ The same seed always gives the same run. If a seed violates a guarantee, the com
 replay it and exits with code 1.`,
 		Example: `  margay sim --seeds 500
   margay sim --cluster --seeds 500
+  margay sim --queue --seeds 500
   margay sim --seed 9 --trace
   margay sim --minutes 60 --from 100000`,
 		Args: cobra.NoArgs,
@@ -52,7 +53,7 @@ replay it and exits with code 1.`,
 			case f.minutes < 0:
 				return exit.Misuse("--minutes %v: must not be below zero", f.minutes)
 			case cmd.Flags().Changed("seed"):
-				return a.simOne(f.seed, f.campaign.Cluster, f.trace)
+				return a.simOne(f.seed, simOptions(f.campaign), f.trace)
 			case f.trace:
 				return exit.Misuse("--trace needs --seed")
 			case f.minutes > 0 && !cmd.Flags().Changed("seeds"):
@@ -68,6 +69,7 @@ replay it and exits with code 1.`,
 	fl.IntVar(&f.campaign.Workers, "workers", runtime.GOMAXPROCS(0), "number of seeds to run in parallel")
 	fl.Uint64Var(&f.seed, "seed", 0, "run this one seed")
 	fl.BoolVar(&f.campaign.Cluster, "cluster", false, "simulate three or five brokers with replicated logs")
+	fl.BoolVar(&f.campaign.Queue, "queue", false, "run one queue, and compare its deliveries, listings, counts and disk use with a model")
 	fl.BoolVar(&f.trace, "trace", false, "with --seed: print every event")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("seed", "from")
@@ -82,7 +84,7 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 	var failed []error
 	c.Each = func(r sim.Result) {
 		if len(r.Violations) > 0 && a.Format() != output.JSON {
-			failed = append(failed, a.simFailure(r, c.Cluster))
+			failed = append(failed, a.simFailure(r, simOptions(c)))
 		}
 	}
 	s := c.Run(ctx)
@@ -97,21 +99,27 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 		return err
 	}
 	if n := len(s.Failures); n > 0 {
-		return simBroken(c.Cluster, "%d of %d seeds violate a guarantee", n, s.Seeds)
+		return simBroken(simOptions(c), "%d of %d seeds violate a guarantee", n, s.Seeds)
 	}
 	return ctx.Err()
 }
 
+func simOptions(c sim.Campaign) sim.Options { return sim.Options{Cluster: c.Cluster, Queue: c.Queue} }
+
 // simReplay returns the command that replays a seed.
-func simReplay(cluster bool, seed any) string {
-	if cluster {
-		return fmt.Sprintf("margay sim --cluster --seed %v", seed)
+func simReplay(o sim.Options, seed any) string {
+	command := "margay sim"
+	if o.Cluster {
+		command += " --cluster"
 	}
-	return fmt.Sprintf("margay sim --seed %v", seed)
+	if o.Queue {
+		command += " --queue"
+	}
+	return fmt.Sprintf("%s --seed %v", command, seed)
 }
 
-func simBroken(cluster bool, format string, args ...any) error {
-	return &exit.Error{Err: fmt.Errorf(format, args...), Code: exit.Unknown, Do: "replay it with `" + simReplay(cluster, "N") + " --trace`"}
+func simBroken(o sim.Options, format string, args ...any) error {
+	return &exit.Error{Err: fmt.Errorf(format, args...), Code: exit.Unknown, Do: "replay it with `" + simReplay(o, "N") + " --trace`"}
 }
 
 // listCounts returns the sum of the counts and a list of them in order of name.
@@ -139,8 +147,8 @@ func (a *app) simSummary(s sim.Summary) error {
 }
 
 // simFailure prints a seed's violations.
-func (a *app) simFailure(r sim.Result, cluster bool) error {
-	errs := []error{a.Line("%s", simReplay(cluster, r.Seed))}
+func (a *app) simFailure(r sim.Result, o sim.Options) error {
+	errs := []error{a.Line("%s", simReplay(o, r.Seed))}
 	for _, line := range r.Last {
 		errs = append(errs, a.Line("  %s", line))
 	}
@@ -151,8 +159,7 @@ func (a *app) simFailure(r sim.Result, cluster bool) error {
 }
 
 // simOne runs one seed.
-func (a *app) simOne(seed uint64, cluster, trace bool) error {
-	o := sim.Options{Cluster: cluster}
+func (a *app) simOne(seed uint64, o sim.Options, trace bool) error {
 	var printed error
 	if trace {
 		o.Trace = func(line string) { printed = errors.Join(printed, a.Line("%s", line)) }
@@ -164,14 +171,14 @@ func (a *app) simOne(seed uint64, cluster, trace bool) error {
 	case a.Format() == output.JSON:
 		printed = a.JSON(r)
 	case len(r.Violations) > 0:
-		printed = a.simFailure(r, cluster)
+		printed = a.simFailure(r, o)
 	default:
 		printed = a.Line("seed %d, trace %016x: %d steps, %d starts of the node, %d "+
 			"records acknowledged, %d read, %d messages delivered, %d settlements acknowledged, faults %v",
 			r.Seed, r.Hash, r.Steps, r.Starts, r.Acked, r.Reads, r.HandOuts, r.Settles, r.Faults)
 	}
 	if printed == nil && len(r.Violations) > 0 {
-		return simBroken(cluster, "seed %d violates a guarantee", seed)
+		return simBroken(o, "seed %d violates a guarantee", seed)
 	}
 	return printed
 }
