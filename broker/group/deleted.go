@@ -75,7 +75,7 @@ func (l *logView) addDeleted(deleted []Span) {
 func (s *Groups) LoseSpans(lost []Span) {
 	for _, g := range s.groups.inOrder() {
 		for _, x := range lost {
-			g.lose(x.From, x.To, func(uint64) bool { return false }, nil)
+			g.lose(x.From, x.To, func(uint64) bool { return false }, &relocations{})
 		}
 	}
 }

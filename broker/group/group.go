@@ -178,13 +178,39 @@ func (g *Group) serve() {
 	}
 }
 
-// lose implements [Groups.Lose] for the offsets in [from, below). relocated lists the kept messages that
-// were relocated.
-func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated []uint64) {
+// relocations says what a move of the log's start does to the relocated messages.
+type relocations struct {
+	offsets       span     // below the previous start, where no other messages exist
+	kept, deleted []uint64 // sorted
+}
+
+// appendLost appends the parts of a group's outstanding offsets that the move deletes. Its unrouted offsets include
+// those that compaction has deleted earlier. Settling them now would count them as lost, and move the position
+// from which a new filter applies (Q14).
+func (r *relocations) appendLost(lost []batch.OffsetRange, gap, unrouted span) []batch.OffsetRange {
+	sparse := gap.within(unrouted).within(r.offsets)
+	if sparse.empty() {
+		return notKept(lost, gap, r.kept)
+	}
+	lost = notKept(lost, span{gap.from, sparse.from}, r.kept)
+	i, _ := slices.BinarySearch(r.deleted, sparse.from)
+	for ; i < len(r.deleted) && r.deleted[i] < sparse.to; i++ {
+		lost = appendOffset(lost, r.deleted[i])
+	}
+	return notKept(lost, span{sparse.to, gap.to}, r.kept)
+}
+
+// lose implements [Groups.Lose] for the offsets in [from, below).
+func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relocations) {
 	var lost []batch.OffsetRange
 	for gap := range g.passed.gaps(from, below) {
-		lost = notKept(lost, gap, relocated)
+		lost = relocated.appendLost(lost, gap, g.unrouted)
 	}
+	// Compaction deletes dropped messages even if they are unrouted. The router passes those like other holes.
+	lost = slices.DeleteFunc(lost, func(r batch.OffsetRange) bool {
+		offsets := span{r.From, r.To}
+		return offsets.within(g.unrouted) == offsets && g.env.dropped.count(offsets) == offsets.len()
+	})
 	for _, o := range sortedKeys(g.parked) {
 		if from <= o && o < below && !kept(o) {
 			lost = append(lost, batch.OffsetRange{From: o, To: o + 1})

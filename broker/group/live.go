@@ -18,6 +18,10 @@ func (s *Groups) Live(offset uint64) bool {
 	return false
 }
 
+// Changes counts how often a group was created, deleted, moved or given a filter, and the rollbacks. Only such a
+// change makes a settled message live again.
+func (s *Groups) Changes() uint64 { return s.env.router.changes }
+
 // LiveWithin estimates the number of live messages in [from, to). It returns 0 only if there are
 // none.
 func (s *Groups) LiveWithin(from, to uint64) (n uint64) {

@@ -36,6 +36,7 @@ type router struct {
 	waiting    []*Group                // filtered groups that await routing
 	touched    []*Group                // groups with a message in the latest committed batch
 	unmatched  unmatched
+	changes    uint64 // see [Groups.Changes]
 
 	running uint64 // ID of the scan in flight, or 0
 	resume  uint64 // offset at which the latest scan ended
@@ -53,6 +54,7 @@ type rule struct {
 // changed must be called after a group is created, deleted, moved or given a filter, and after a rollback
 // of that. The group must not be following the log.
 func (r *router) changed(g *Group) {
+	r.changes++
 	filtered := r.groups.byID[g.id] == g && g.filtered()
 	switch {
 	case filtered && !g.routes.counted:

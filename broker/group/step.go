@@ -207,6 +207,7 @@ func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	s.env.expired = nil
 	touched := s.env.undo.cut(at)
 	s.groups.dropUncreated()
+	s.env.router.changes++ // it may have undone settlements
 	s.reaper.restart()
 	for _, g := range s.groups.inOrder() {
 		for n := len(g.freed); n > 0 && g.freed[n-1].sequence >= at; n-- {
@@ -273,19 +274,23 @@ func (s *Groups) Open(at int64) {
 // which kept returns true. They are counted as lost and are not delivered again.
 func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	was := s.env.log.gone
+	first := s.env.log.first()
 	s.env.log.gone = max(s.env.log.gone, below)
 	s.env.undo.note(nil, func() { s.env.log.gone = was })
-	var relocated []uint64
+	var relocated relocations
 	if s.env.log.relocated != nil {
+		relocated.offsets = span{0, first}
 		s.env.log.relocated.Below(below, func(m Message) bool {
 			if kept(m.Offset) {
-				relocated = append(relocated, m.Offset)
+				relocated.kept = append(relocated.kept, m.Offset)
+			} else {
+				relocated.deleted = append(relocated.deleted, m.Offset)
 			}
 			return true
 		})
 	}
 	for _, g := range s.groups.inOrder() {
-		g.lose(0, below, kept, relocated)
+		g.lose(0, below, kept, &relocated)
 	}
 }
 

@@ -38,6 +38,7 @@ type ReclaimHead struct {
 	tombstonesFrom uint64 // tombstones from this offset on are relocated too
 	expiredUntil   int64  // Kafka's tombstones that were appended by then (us) are not
 	settings       compactionSettings
+	groupChanges   uint64 // [group.Groups.Changes] when a queue's compaction began
 }
 
 // compactionSettings are the settings that decide what a cache's compaction removes.
@@ -226,6 +227,8 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	case c.log.lost != nil || ev.Head.From != c.log.pendingStart(): // the start moved meanwhile
 		return
 	case ev.Head.settings != c.cfg.compactionSettings(): // they may now keep more
+		return
+	case c.cfg.KeepUnsettled && c.leftNeeded(&ev.Head): // the next compaction relocates those too
 		return
 	}
 	// A fully live segment may precede garbage, so continue, but pause after two futile passes.

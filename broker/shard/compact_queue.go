@@ -101,6 +101,9 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		c.compactExpired(now, segments, eff)
 		return
 	}
+	if lowest != math.MaxUint64 && !c.queue.places.knowsAllCopies() {
+		return
+	}
 	if oldest := c.oldestReply(); oldest != math.MaxUint64 {
 		// Only their total is known. Counting it early errs towards less compaction.
 		loads[segmentOf(segments, oldest)].add(max(c.queue.groups.ReplyBytes(), 1))
@@ -172,6 +175,9 @@ func (c *compactor) compactIfWorthwhile(now int64, segments []Segment, loads []l
 		}
 		return
 	}
+	if !c.queue.places.knowsAllCopies() {
+		return
+	}
 	c.compacting, c.mayUseReserve = true, c.log.full
 	eff.Reclaim = c.oldestSegment(segments)
 	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
@@ -201,7 +207,30 @@ func (c *compactor) mayCompactOldest(segments []Segment) bool {
 }
 
 func (c *compactor) oldestSegment(segments []Segment) *ReclaimHead {
-	return &ReclaimHead{From: c.log.start, To: LogStart{segments[1].BaseSequence, segments[1].BaseOffset}, Bytes: segments[0].Bytes}
+	return &ReclaimHead{
+		From: c.log.start, To: LogStart{segments[1].BaseSequence, segments[1].BaseOffset}, Bytes: segments[0].Bytes,
+		groupChanges: c.queue.groups.Changes(),
+	}
+}
+
+// leftNeeded reports whether a compaction has left out a message that a change of the groups or a rollback has
+// made needed since. Deleting the segment would lose it (Q7, Q13).
+func (c *compactor) leftNeeded(head *ReclaimHead) bool {
+	q := c.queue
+	// Without a change, what was left out is garbage or does not exist, so the compaction must not be repeated.
+	if q.groups.Changes() == head.groupChanges {
+		return false
+	}
+	for _, live := range q.groups.LiveSpans(head.From.Offset, head.To.Offset) {
+		for offset := live.From; offset < live.To; offset++ {
+			if q.places.Place(offset) < head.To.Sequence && !q.groups.IsDropped(offset) {
+				return true
+			}
+		}
+	}
+	left := false
+	q.eachNeeded(func(x place) { left = left || x.sequence < head.To.Sequence })
+	return left
 }
 
 // oldestReply returns the first sequence at which the log holds a kept reply, or the largest sequence.

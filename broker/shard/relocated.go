@@ -31,6 +31,9 @@ type places struct {
 	again int64 // earliest time to retry the build (us)
 	// Keys are held only once a group has a filter. While keyed is set, every row has its key.
 	wantsKeys, keyed bool
+	// unread is set if the shard has opened without a build. The index then lacks the copies that an earlier
+	// leader's unfinished compaction has left; see [places.knowsAllCopies].
+	unread, wantsAll bool
 }
 
 // place is the location of a relocated message.
@@ -46,8 +49,10 @@ type place struct {
 // then respond with [PlacesBuilt].
 type BuildPlaces struct {
 	From, Until uint64
-	found       map[uint64]place
-	keyed       bool
+	// Awaited is set if compaction waits for the result, so the caller should follow it with a [Tick].
+	Awaited bool
+	found   map[uint64]place
+	keyed   bool
 }
 
 // Add indexes the next committed batch.
@@ -129,7 +134,15 @@ func (p *places) KeysBelow(offset uint64, f func(group.Message, []byte)) {
 func (p *places) KeysReady() bool { return p.ready && p.keyed }
 
 // complete reports whether the index has all that the groups need.
-func (p *places) complete() bool { return p.ready && (p.keyed || !p.wantsKeys) }
+func (p *places) complete() bool { return p.ready && (p.keyed || !p.wantsKeys) && !p.wantsAll }
+
+// knowsAllCopies reports whether the index has every copy in the log, and otherwise asks for a build. That must
+// precede a move of the start that the horizon does not follow. An unknown copy would outlive its original, and
+// the next leader would bring the message back.
+func (p *places) knowsAllCopies() bool {
+	p.wantsAll = p.unread
+	return !p.unread
+}
 
 func (p *places) set(x place) {
 	was, _ := rowsOf(p).Set(x.message.Offset, x)
@@ -160,14 +173,16 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 	if !q.cfg.KeepUnsettled || p.complete() || p.build != nil || q.log.lost != nil || now < p.again {
 		return
 	}
-	if rowsOf(p).Len() == 0 && (p.ready || q.log.start.Sequence >= q.log.mark || q.log.horizon.offset >= q.log.start.Offset) {
+	empty := q.log.start.Sequence >= q.log.mark
+	if !p.wantsAll && rowsOf(p).Len() == 0 && (p.ready || empty || q.log.horizon.offset >= q.log.start.Offset) {
+		p.unread = p.unread || !p.ready && q.log.ceiling > q.log.start.Offset
 		p.ready, p.keyed = true, p.wantsKeys
 		if p.keyed {
 			q.groups.Known()
 		}
 		return
 	}
-	p.build = &BuildPlaces{From: q.log.start.Sequence, Until: q.log.mark, found: map[uint64]place{}, keyed: p.wantsKeys}
+	p.build = &BuildPlaces{From: q.log.start.Sequence, Until: q.log.mark, Awaited: p.wantsAll, found: map[uint64]place{}, keyed: p.wantsKeys}
 	eff.Places = p.build
 }
 
@@ -188,18 +203,23 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 	p.build = nil
 	if ev.Err != nil {
 		p.again = now + placesAgain
-		q.groups.Unreadable(ev.Err)
+		if !p.ready || p.wantsKeys && !p.keyed {
+			q.groups.Unreadable(ev.Err)
+		} else if ev.Err.Code == code.Quarantined { // damage elsewhere must not stop compaction
+			p.unread, p.wantsAll = false, false
+		}
 		return
 	}
 	for o, x := range ev.Build.found {
 		if known, ok := rowsOf(p).Get(o); ok {
 			known.key = cmp.Or(known.key, x.key)
 			p.set(known)
-		} else if !p.ready && p.stored(x) {
+		} else if p.stored(x) {
 			p.set(x)
 		}
 	}
 	p.ready, p.keyed = true, ev.Build.keyed
+	p.unread, p.wantsAll = false, false
 	q.groups.Known()
 }
 

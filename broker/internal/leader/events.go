@@ -71,6 +71,12 @@ func (s *Shard) stepEvents(now int64, events []posted) {
 			commits.List = append(commits.List, e.List...)
 		case *shard.Settle:
 			settles.List = append(settles.List, e.List...)
+		case shard.PlacesBuilt:
+			join()
+			s.core.Step(now, e, &s.eff)
+			if e.Build.Awaited {
+				s.retention.checkSoon()
+			}
 		case *shard.GroupCommand:
 			if e.At != 0 { // a wall-clock time
 				e.At += max(s.Skew(), 0).Microseconds()
