@@ -139,20 +139,29 @@ func (p *process) outcomeOf(s *host.Shard, a shard.Answer) historyqueue.AwaitAns
 	case a.Outcome.State != batch.CallReplied:
 		return historyqueue.AwaitAnswer{State: callStates[a.Outcome.State]}
 	}
+	r, ok := p.readReply(s, a.Outcome)
+	if !ok {
+		return historyqueue.AwaitAnswer{}
+	}
+	return historyqueue.AwaitAnswer{State: historyqueue.CallReplied, Reply: string(r.Value)}
+}
+
+// readReply reads an outcome's reply from the log, and reports whether it could.
+func (p *process) readReply(s *host.Shard, o *batch.Outcome) (batch.Reply, bool) {
 	var b batch.Batch
 	var err error
-	p.atomically(func() { b, err = s.Batch(nil, a.Outcome.Sequence) })
+	p.atomically(func() { b, err = s.Batch(nil, o.Sequence) })
 	if err != nil || s.CheckLease() != nil { // an injected fault, or the segment has just been deleted
-		return historyqueue.AwaitAnswer{}
+		return batch.Reply{}, false
 	}
 	entries, _ := b.Entries() // the log has verified the batch
 	for _, e := range entries {
-		if r, ok := e.(batch.Reply); ok && r.Offset == a.Outcome.Offset {
-			return historyqueue.AwaitAnswer{State: historyqueue.CallReplied, Reply: string(r.Value)}
+		if r, ok := e.(batch.Reply); ok && r.Offset == o.Offset {
+			return r, true
 		}
 	}
-	p.w.violate("Q17 batch %d does not hold the reply to message %d", a.Outcome.Sequence, a.Outcome.Offset)
-	return historyqueue.AwaitAnswer{}
+	p.w.violate("Q17 batch %d does not hold the reply to message %d", o.Sequence, o.Offset)
+	return batch.Reply{}, false
 }
 
 // auditCalls asks for the outcome of every message. It must follow the audit of the groups, after which the

@@ -8,8 +8,8 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/shard"
-	historyqueue "margay.dev/cluster/history/queue"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -22,6 +22,9 @@ type queueListing struct {
 	held      []bool // by offset: a subscription from the earliest offset yields the message
 	relocated int
 	unmatched int
+	dropped   int
+	purgeable int  // the messages that a purge would report
+	counted   bool // unmatched and purgeable are not marked as estimates
 	groups    map[string]*groupListing
 }
 
@@ -33,15 +36,15 @@ type groupListing struct {
 
 var listedStates = group.StatesOf(group.StateReady, group.StateDelayed, group.StateInFlight, group.StateDead)
 
-// list returns a listing. If load is set, it also loads the groups, as a request for exact counts does.
-func (d *queueDriver) list(load bool) *queueListing {
+// list returns a listing. It loads no group, so the counts are those that a queue has without consumers.
+func (d *queueDriver) list() *queueListing {
 	for {
 		d.awaitLeader()
 		if !d.indexed { // a trim before offset 0 deletes nothing, but is refused until then
 			d.indexed = d.post(func(to any) shard.Event { return &shard.Trim{To: to} }).Err == nil
 		}
 		var l *queueListing
-		look := func(v *group.View) { l = d.look(v, load) }
+		look := func(v *group.View) { l = d.look(v) }
 		if d.indexed && d.post(func(to any) shard.Event { return &shard.Inspect{Look: look, To: to} }).Err == nil {
 			return l
 		}
@@ -50,9 +53,11 @@ func (d *queueDriver) list(load bool) *queueListing {
 }
 
 // look runs on the shard's loop.
-func (d *queueDriver) look(v *group.View, load bool) *queueListing {
+func (d *queueDriver) look(v *group.View) *queueListing {
 	log := d.shard.View()
 	l := &queueListing{now: v.Now(), end: int(log.NextOffset), unmatched: int(v.Unmatched()), groups: map[string]*groupListing{}}
+	l.dropped, l.purgeable, l.counted = int(v.Dropped()), int(v.CountBelow(log.NextOffset)), v.Countable(log.NextOffset)
+	d.w.debugf("the log holds %d up to %d, from batch %d; its horizon is %d", log.Start.Offset, log.NextOffset, log.Start.Sequence, log.Horizon)
 	l.held = make([]bool, l.end)
 	for o := range log.NextOffset {
 		l.held[o] = o >= log.Start.Offset || v.Place(o) != 0
@@ -72,9 +77,6 @@ func (d *queueDriver) look(v *group.View, load bool) *queueListing {
 			}
 		}
 		l.groups[info.Name] = x
-		if load {
-			v.Look(info.Name)
-		}
 	}
 	return l
 }
@@ -94,7 +96,7 @@ func (x *groupListing) showsSettlement(g *modelGroup, offset int) bool {
 
 var (
 	standingNames = [...]string{foreign: "not selected", skipped: "skipped", outstanding: "outstanding", deadLetter: "dead", settled: "settled"}
-	fateNames     = [...]string{fateKept: "kept", fateDoubtful: "not needed", fateCompacted: "deleted by compaction", fateTrimmed: "trimmed"}
+	fateNames     = [...]string{fateKept: "kept", fateDoubtful: "not needed", fateCompacted: "deleted by compaction", fateTrimmed: "trimmed", fateDropped: "dropped"}
 )
 
 // describe returns the model's view of a message.
@@ -108,7 +110,7 @@ func (d *queueDriver) describe(g *modelGroup, offset int) string {
 // needed, because only a listing tells the model whether that message still exists.
 func (d *queueDriver) check() {
 	d.begin("check")
-	d.compare(d.list(false))
+	d.compare(d.list())
 }
 
 func (d *queueDriver) compare(l *queueListing) {
@@ -127,6 +129,7 @@ func (d *queueDriver) compare(l *queueListing) {
 	if len(l.groups) != len(d.model.groups) {
 		d.violate("S9 the queue has %d groups instead of %d", len(l.groups), len(d.model.groups))
 	}
+	d.checkQueueCounts(l)
 	if l.relocated > 0 {
 		d.count("listings with relocated messages")
 	}
@@ -138,6 +141,7 @@ func (d *queueDriver) checkHeld(l *queueListing) {
 	q.doubt()
 	for o, held := range l.held {
 		switch m := &q.messages[o]; {
+		case m.fate == fateDropped: // a subscription may read it, but no group
 		case held && !m.exists():
 			d.violate("Q7 message %d with the key %q was %s, and is back", o, m.key, fateNames[m.fate])
 		case held && q.needed(o):
@@ -145,6 +149,7 @@ func (d *queueDriver) checkHeld(l *queueListing) {
 		case !held && m.fate == fateKept:
 			d.violate("Q7 message %d with the key %q is needed, and was deleted", o, m.key)
 		case !held && m.fate == fateDoubtful:
+			d.w.debugf("compaction has deleted message %d", o)
 			q.compacted(o)
 		}
 	}
@@ -203,49 +208,73 @@ func (d *queueDriver) checkCounts(g *modelGroup, i *group.Info, now int64) {
 	}
 }
 
-// audit waits until the queue's counts are no longer estimates, and checks them and the calls.
+// checkQueueCounts checks the counts of unmatched, dropped and purgeable messages.
+func (d *queueDriver) checkQueueCounts(l *queueListing) {
+	q := &d.model
+	if l.dropped != q.dropped {
+		d.violate("Q21 %d messages were dropped, but the queue reports %d", q.dropped, l.dropped)
+	}
+	if !l.counted {
+		return
+	}
+	var needed, unmatched, undecided int
+	for o := range q.messages {
+		if q.messages[o].exists() && q.needed(o) {
+			needed++
+		}
+		if must, may := q.unmatched(o); must {
+			unmatched++
+		} else if may {
+			undecided++
+		}
+	}
+	if l.unmatched < unmatched || l.unmatched > unmatched+undecided {
+		d.violate("Q13 %d to %d messages are unmatched, but the queue reports %d", unmatched, unmatched+undecided, l.unmatched)
+	}
+	if want := needed + l.unmatched - unmatched; l.purgeable != want {
+		d.violate("Q8 a purge would delete %d messages, but would report %d", want, l.purgeable)
+	}
+}
+
+// audit waits until no count is marked as an estimate, and checks the calls.
 func (d *queueDriver) audit() {
 	d.begin("audit")
 	for {
-		l := d.list(true)
+		l := d.list()
 		d.compare(l)
-		problem := d.estimate(l)
-		if problem == "" {
+		if l.exact() || d.scanMayPause(l) {
 			break
 		}
 		if d.w.now > d.began+drainTime {
-			d.violate("Q8 %s", problem)
+			d.violate("Q8 the counts are still estimates after %s", drainTime)
 		}
-		d.backOff()
+		d.sleep(d.w.now - d.began + 10*time.Millisecond)
 	}
 	d.checkCalls()
 }
 
-// estimate describes a count that must yet become exact, or returns "".
-func (d *queueDriver) estimate(l *queueListing) string {
-	for _, g := range d.model.groups {
-		info := &l.groups[g.name].info
-		if info.Unrouted && d.hasSmallLimits() { // the scan pauses until the group has settled more
-			return ""
-		}
-		if !info.Exact && !d.hasSmallLimits() && d.w.plan.limits.Groups.LookAhead == 0 {
-			return fmt.Sprintf("the counts of %s stay estimates: %+v", g.name, *info)
+func (l *queueListing) exact() bool {
+	for _, x := range l.groups {
+		if !x.info.Exact {
+			return false
 		}
 	}
-	var least, most int
-	for o := range d.model.messages {
-		must, may := d.model.unmatched(o)
-		if must {
-			least++
-		}
-		if may {
-			most++
+	return l.counted
+}
+
+// scanMayPause reports whether the comparison with a filter may wait until its group has consumed more.
+func (d *queueDriver) scanMayPause(l *queueListing) bool {
+	for _, x := range l.groups {
+		if x.info.Unrouted && d.hasSmallLimits() {
+			return true
 		}
 	}
-	if l.unmatched < least || l.unmatched > most {
-		return fmt.Sprintf("%d to %d messages are unmatched, but the queue reports %d", least, most, l.unmatched)
-	}
-	return ""
+	return false
+}
+
+var modelCallStates = map[batch.CallState]callState{
+	batch.CallPending: callPending, batch.CallReplied: callReplied, batch.CallErrored: callErrored, batch.CallAcked: callAcked,
+	batch.CallRejected: callRejected, batch.CallFailed: callFailed, batch.CallCancelled: callCancelled, batch.CallLost: callLost,
 }
 
 // checkCalls asks for the outcomes of some calls, or of all once the faults have stopped.
@@ -263,12 +292,13 @@ func (d *queueDriver) checkCalls() {
 		if a.Err != nil {
 			d.violate("Q17 call %d is %s, but has no outcome: %v", o, c.state, a.Err)
 		}
-		if got := callStates[a.Outcome.State]; got.String() != string(c.state) {
-			d.violate("Q16 call %d is %s, but is reported as %s", o, c.state, got)
+		if modelCallStates[a.Outcome.State] != c.state {
+			d.violate("Q16 call %d is %s, but is reported as %+v", o, c.state, *a.Outcome)
 		}
-		// The reply is unknown if its read has failed.
-		if got := d.proc.outcomeOf(d.shard, a); got.State == historyqueue.CallReplied && got.Reply != c.reply {
-			d.violate("Q16 call %d has the reply %q instead of %q", o, got.Reply, c.reply)
+		if a.Outcome.State.HasReply() && !d.proc.dead {
+			if r, ok := d.proc.readReply(d.shard, a.Outcome); ok && (string(r.Value) != c.reply || r.ErrorType != c.errorType) {
+				d.violate("Q16 call %d has the reply %q of the type %q, instead of %q of %q", o, r.Value, r.ErrorType, c.reply, c.errorType)
+			}
 		}
 		d.count("outcomes " + string(c.state))
 	}
@@ -287,7 +317,7 @@ func (d *queueDriver) checkDiskUse() {
 	d.begin("check the disk use")
 	live := d.model.liveBytes(recordOverhead)
 	for {
-		if l := d.list(false); d.hasSmallLimits() && l.routing() { // compaction keeps what is not routed
+		if d.scanMayPause(d.list()) { // compaction keeps what is not routed
 			return
 		}
 		log, _ := d.shard.LogState()
@@ -302,16 +332,6 @@ func (d *queueDriver) checkDiskUse() {
 		}
 		d.sleep(5 * time.Second)
 	}
-}
-
-// routing reports whether any group has messages that are yet to be compared with its filter.
-func (l *queueListing) routing() bool {
-	for _, x := range l.groups {
-		if x.info.Unrouted {
-			return true
-		}
-	}
-	return false
 }
 
 // diskUse measures the leader's segment files.

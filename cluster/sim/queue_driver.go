@@ -58,19 +58,23 @@ type queueDriver struct {
 	model queueModel
 	mix   queueMix
 
-	proc    *process
-	shard   *host.Shard // the latest leader
-	indexed bool        // that leader has found the relocated messages
-	began   time.Duration
-	doing   string // the step that began then
+	proc      *process
+	shard     *host.Shard // the latest leader
+	indexed   bool        // that leader has found the relocated messages
+	knowsRule bool        // it has learned the queue's rule for unmatched messages
+	began     time.Duration
+	doing     string // the step that began then
 
-	workers map[*modelGroup]*queueWorker
-	created int // groups so far
+	workers     map[*modelGroup]*queueWorker
+	created     int    // groups so far
+	ruleVersion uint64 // of the catalog that has the latest rule, or 0
+	flooded     bool   // see [queueDriver.flood]
 }
 
 // playQueue runs the queue workload.
 func (w *world) playQueue() {
 	d := &queueDriver{w: w, plan: &w.plan.logs[0], mix: drawQueueMix(w.rng), workers: map[*modelGroup]*queueWorker{}}
+	d.model.rule = keepUnmatched
 	for range d.mix.steps {
 		d.step()
 	}
@@ -134,7 +138,8 @@ func (d *queueDriver) awaitLeader() {
 	if s == d.shard {
 		return
 	}
-	d.proc, d.shard, d.indexed = p, s, false
+	d.proc, d.shard = p, s
+	d.indexed, d.knowsRule = false, false
 	for _, g := range d.model.groups {
 		d.forgetWorker(g)
 	}
@@ -257,7 +262,7 @@ func (d *queueDriver) publish(records []batch.Record, call *group.CallSettings) 
 		d.violate("build: %v", err)
 	}
 	buffer := append(make([]byte, host.HeadRoom, host.HeadRoom+len(encoded)), encoded...)
-	d.awaitLeader()
+	d.awaitRule()
 	d.w.failNextWrite(30)
 	return d.exchange(func(s *host.Shard, to host.Func) *code.Error {
 		r := &host.Request{Buffer: buffer, Head: host.HeadRoom, Lane: publishReplier(to)}

@@ -20,6 +20,7 @@ const (
 	fateDoubtful       // it was not needed at some time since the latest listing
 	fateCompacted      // it was doubtful, and a listing lacked it
 	fateTrimmed
+	fateDropped // by the rule for unmatched messages; the log may still have its record
 )
 
 // interval bounds a time of the shard (us).
@@ -55,6 +56,7 @@ type modelEntry struct {
 	standing standing
 	claimed  bool
 	parked   bool // it has failed, or was postponed or redriven
+	suspect  bool // it may have crashed a worker, and may thus be delivered alone
 	attempts uint32
 	due      interval
 }
@@ -104,6 +106,10 @@ func (e *modelEntry) isClaimed() bool { return e.claimed }
 func (e *modelEntry) isDead() bool    { return e.standing == deadLetter }
 func (e *modelEntry) isWaiting() bool { return e.standing == outstanding && !e.claimed }
 
+func (g *modelGroup) hasSuspects() bool {
+	return slices.ContainsFunc(g.entries, func(e modelEntry) bool { return e.standing == outstanding && e.suspect })
+}
+
 // releaseAll ends the group's claims, which costs no attempt.
 func (g *modelGroup) releaseAll() {
 	for o := range g.entries {
@@ -111,10 +117,21 @@ func (g *modelGroup) releaseAll() {
 	}
 }
 
+// unmatchedRule is what a queue does with a new message that no group selects.
+type unmatchedRule string
+
+const (
+	keepUnmatched   unmatchedRule = "keep"
+	refuseUnmatched unmatchedRule = "refuse"
+	dropUnmatched   unmatchedRule = "drop"
+)
+
 // queueModel is the state that a queue must have.
 type queueModel struct {
 	messages []modelMessage // by offset
 	groups   []*modelGroup
+	rule     unmatchedRule
+	dropped  int
 }
 
 func (q *queueModel) end() int { return len(q.messages) }
@@ -124,7 +141,14 @@ func (q *queueModel) selected(key string) bool {
 	return slices.ContainsFunc(q.groups, func(g *modelGroup) bool { return g.selects(key) })
 }
 
+// refuses reports whether a push fails as a whole if it has a message with a key.
+func (q *queueModel) refuses(key string) bool { return q.rule == refuseUnmatched && !q.selected(key) }
+
 func (q *queueModel) push(m modelMessage) {
+	if q.rule == dropUnmatched && !q.selected(m.key) {
+		m.fate = fateDropped
+		q.dropped++
+	}
 	q.messages = append(q.messages, m)
 	for _, g := range q.groups {
 		g.entries = append(g.entries, g.entryFor(&m))
@@ -266,7 +290,7 @@ func (q *queueModel) trim(before int) {
 
 // pass gives a message its state after the group has parked or settled it.
 func (g *modelGroup) pass(offset int, e modelEntry) {
-	e.parked = e.standing == outstanding
+	e.parked, e.suspect = e.standing == outstanding, g.entries[offset].suspect
 	g.entries[offset] = e
 	g.floor = max(g.floor, offset+1)
 }
@@ -279,6 +303,17 @@ func (q *queueModel) ack(g *modelGroup, offset int, reply string) {
 	q.endCall(g, offset, callAcked)
 	g.pass(offset, modelEntry{standing: settled})
 	g.totals.acked++
+}
+
+// replyError ends a call with an error and acks its message. Any other message becomes a dead letter.
+func (q *queueModel) replyError(g *modelGroup, offset int, errorType, message string) {
+	c := q.pendingCall(g, offset)
+	if c == nil {
+		q.fail(g, offset, true, interval{})
+		return
+	}
+	c.state, c.errorType, c.reply = callErrored, errorType, message
+	q.ack(g, offset, "")
 }
 
 func (q *queueModel) cancel(g *modelGroup, offset int) {
@@ -327,6 +362,7 @@ type callState string
 const (
 	callPending   callState = "pending"
 	callReplied   callState = "replied"
+	callErrored   callState = "errored"
 	callAcked     callState = "acked"
 	callRejected  callState = "rejected"
 	callFailed    callState = "failed"
@@ -339,8 +375,9 @@ type modelCall struct {
 	group         *modelGroup // that replies
 	state         callState
 	reply         string
-	earlierFilter bool // the group's filter has changed since the push
-	trimmed       bool // a trim may have deleted the outcome
+	errorType     string // of a reply that is an error
+	earlierFilter bool   // the group's filter has changed since the push
+	trimmed       bool   // a trim may have deleted the outcome
 }
 
 // pendingCall returns the call of a message if the group has yet to reply to it, or else nil.

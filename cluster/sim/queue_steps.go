@@ -83,6 +83,10 @@ func drawQueueMix(rng *rand.Rand) queueMix {
 		{weight: 1, ofGroup: (*queueDriver).cancel},
 		{weight: 1, ofGroup: (*queueDriver).clearDeadLetters},
 		{weight: 1, ofGroup: (*queueDriver).pauseOrResume},
+		{weight: 2, ofGroup: (*queueDriver).stall},
+		{weight: 1, ofGroup: (*queueDriver).abandon},
+		{weight: 1, ofGroup: (*queueDriver).flood},
+		{weight: 1, ofQueue: (*queueDriver).changeRule},
 		{weight: 2, ofQueue: (*queueDriver).trimOrPurge},
 		{weight: 3, ofQueue: (*queueDriver).restart},
 		{weight: 1, ofQueue: (*queueDriver).idle},
@@ -144,10 +148,46 @@ func (d *queueDriver) drawRecords(keys []string) (records []batch.Record) {
 	return records
 }
 
-func (d *queueDriver) pushSome() { d.push(d.drawRecords(queueKeys), nil) }
+// keysWhere lists the keys that match.
+func keysWhere(match func(key string) bool) []string {
+	return slices.DeleteFunc(slices.Clone(queueKeys), func(key string) bool { return !match(key) })
+}
+
+func (d *queueDriver) pushSome() {
+	keys := keysWhere(func(key string) bool { return !d.model.refuses(key) })
+	if len(keys) == 0 || d.w.chance(4) {
+		keys = queueKeys
+	}
+	d.push(d.drawRecords(keys), nil)
+}
+
+// flood alternates a filtered group's delayed messages with others, until their ranges exceed small limits. A
+// ready message after them must still be delivered.
+func (d *queueDriver) flood(g *modelGroup) {
+	const pairs = 300 // a group may have 256 ranges however little memory is left
+	own := keysWhere(g.selects)
+	others := keysWhere(func(key string) bool { return !g.selects(key) && !d.model.refuses(key) })
+	if d.flooded || !d.hasSmallLimits() || len(own) == 0 || len(others) == 0 {
+		return
+	}
+	d.flooded = true // each later step takes longer
+	for range 3 {
+		var records []batch.Record
+		for range pairs / 3 {
+			records = append(records, d.record(own[0], 16, longDelay), d.record(others[0], 16, 0))
+		}
+		d.push(records, nil)
+	}
+	d.push([]batch.Record{d.record(own[0], 16, 0)}, nil)
+	d.count("floods of delayed messages")
+	for d.leave(g); d.owed(g, 1) > 0; {
+		d.take(g, 64)
+		d.settle(g, group.Ack, g.offsets((*modelEntry).isClaimed))
+	}
+}
 
 func (d *queueDriver) pushCalls(g *modelGroup) {
-	if keys := slices.DeleteFunc(slices.Clone(queueKeys), func(key string) bool { return !g.selects(key) }); len(keys) > 0 {
+	if keys := keysWhere(g.selects); len(keys) > 0 {
 		d.push(d.drawRecords(keys), g)
 	}
 }
@@ -161,9 +201,13 @@ func (d *queueDriver) push(records []batch.Record, replier *modelGroup) {
 	}
 	sent := d.now()
 	a := d.publish(records, call)
+	if slices.ContainsFunc(records, func(r batch.Record) bool { return d.model.refuses(string(r.Key)) }) {
+		d.checkRefused(a)
+		return
+	}
 	appended := interval{a.Ack.AppendTime, a.Ack.AppendTime}
 	if !d.succeeded(a) {
-		if d.list(false).end == d.model.end() {
+		if d.list().end == d.model.end() {
 			return
 		}
 		appended = interval{sent, d.now()}
@@ -211,7 +255,7 @@ func (d *queueDriver) settleSome(g *modelGroup) {
 	if len(g.offsets((*modelEntry).isClaimed)) == 0 {
 		d.claimSome(g)
 	}
-	op := oneOf(d.w.rng, group.Ack, group.Nack, group.Nack, group.Reject, group.Postpone, group.Release)
+	op := oneOf(d.w.rng, group.Ack, group.Nack, group.Nack, group.Reject, group.Postpone, group.Release, group.ErrorReply, group.ErrorReply)
 	d.settle(g, op, g.offsets(func(e *modelEntry) bool { return e.claimed && d.w.chance(2) }))
 }
 
@@ -231,13 +275,6 @@ func (d *queueDriver) drawFilter() *queueFilter {
 		return &queueFilters[0]
 	}
 	return &queueFilters[1+d.w.rng.IntN(len(queueFilters)-1)]
-}
-
-// settingsOf returns a group's settings with a filter. No claim expires by itself.
-func settingsOf(g *modelGroup, f *queueFilter) *batch.GroupSettings {
-	s := batch.DefaultGroupSettings()
-	s.AckWait, s.MaxAttempts, s.Filter = uint64(batch.MaxAckWait.Microseconds()), g.maxAttempts, &f.filter
-	return &s
 }
 
 func (d *queueDriver) createGroup() {
@@ -282,7 +319,7 @@ func (d *queueDriver) refilter(g *modelGroup) {
 		position := d.model.position(g)
 		d.w.failNextWrite(12)
 		a := d.post(update)
-		if d.succeeded(a) || d.list(false).groups[g.name].info.Settings.Filter.String() == f.filter.Sorted().String() {
+		if d.succeeded(a) || d.list().groups[g.name].info.Settings.Filter.String() == f.filter.Sorted().String() {
 			d.w.logf("its position is %d", position)
 			d.model.refilter(g, f.keys, position)
 			break
@@ -325,13 +362,12 @@ func (d *queueDriver) cancel(g *modelGroup) {
 func (d *queueDriver) clearDeadLetters(g *modelGroup) {
 	op := oneOf(d.w.rng, group.Redrive, group.Discard)
 	d.begin("clear the dead letters of %s, redrive %t", g.name, op == group.Redrive)
-	sent := d.now()
 	done := d.command(group.Command{Op: op, Name: g.name})
 	if dead := len(g.offsets((*modelEntry).isDead)); int(done.Count) != dead {
 		d.violate("Q8 %s has %d dead letters, but reports %d as cleared", g.name, dead, done.Count)
 	}
 	if op == group.Redrive {
-		g.redrive(interval{most: max(sent, d.now())})
+		g.redrive(interval{most: d.now()})
 	} else {
 		g.discard()
 	}

@@ -6,13 +6,21 @@ import "testing"
 
 func anyPlan(*plan) bool { return true }
 
+func queueSeeds(short, long int) int {
+	if testing.Short() {
+		return short
+	}
+	return long
+}
+
 func TestQueueFollowsItsModel(t *testing.T) {
-	counts := runSeedsOf(t, Options{Queue: true}, 60, anyPlan)
+	counts := runSeedsOf(t, Options{Queue: true}, queueSeeds(45, 2000), anyPlan)
 	wantCounts(t, counts, "changed filters", "listings with relocated messages", "trims of relocated messages", "purges",
-		"requests without a result", "outcomes replied", "outcomes cancelled")
+		"requests without a result", "outcomes replied", "outcomes cancelled", "refused pushes", "deleted temporary groups",
+		"claims that outlasted a stall", "attempts of lost workers", "floods of delayed messages")
 }
 
 func TestReplicatedQueueFollowsItsModel(t *testing.T) {
-	counts := runSeedsOf(t, Options{Queue: true, Cluster: true}, 6, anyPlan)
+	counts := runSeedsOf(t, Options{Queue: true, Cluster: true}, queueSeeds(4, 500), anyPlan)
 	wantCounts(t, counts, "changed filters", "listings with relocated messages", "elections by replicas")
 }

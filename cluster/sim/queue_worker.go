@@ -23,7 +23,12 @@ type queueWorker struct {
 	most, out  int            // its credit, and the part that is in use
 	received   []group.Handed // since the driver last looked
 	deliveries map[int]uint64 // the latest delivery number of each offset
+
+	delivered, begun uint64 // the highest delivery numbers that it has received, and reported as started
 }
+
+// Reached implements [group.Progress].
+func (x *queueWorker) Reached() (delivered, begun uint64) { return x.delivered, x.begun }
 
 // workerCredit implements [group.Credit].
 type workerCredit struct{ *queueWorker }
@@ -38,8 +43,9 @@ func (x workerCredit) Give(n int) { x.out -= n }
 
 // Take receives a delivery from the shard.
 func (x *queueWorker) Take(_ *host.Shard, h *group.Hand) {
-	if !x.proc.dead {
+	if !x.proc.dead && len(h.Items) > 0 {
 		x.received = append(x.received, h.Items...)
+		x.delivered = h.Items[len(h.Items)-1].HandOut
 	}
 }
 
@@ -50,7 +56,7 @@ func (x *queueWorker) Gone(*host.Shard, *group.Consumer) {}
 func (d *queueDriver) join(g *modelGroup) *queueWorker {
 	for d.awaitLeader(); d.workers[g] == nil; d.awaitLeader() {
 		x := &queueWorker{proc: d.proc, generation: d.shard.View().Generation, deliveries: map[int]uint64{}}
-		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x}
+		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x, Progress: x, Offers: true}
 		d.workers[g] = x // a join without a result may have taken effect, and must be undone
 		a := d.post(func(to any) shard.Event { return &shard.JoinGroup{Group: g.name, Consumer: &x.member, To: to} })
 		if d.succeeded(a) {
@@ -86,9 +92,9 @@ func (d *queueDriver) owed(g *modelGroup, n int) int {
 	switch {
 	case g.paused:
 		return 0
-	case !d.hasSmallLimits():
+	case !d.hasSmallLimits() && !g.hasSuspects():
 		return min(n, ready)
-	case len(g.offsets((*modelEntry).isClaimed)) > 0: // a group at its limit may wait for their settlement
+	case len(g.offsets((*modelEntry).isClaimed)) > 0: // a group at its limit, or a suspect, may wait for their settlement
 		return 0
 	}
 	return min(1, ready)
@@ -109,7 +115,7 @@ func (d *queueDriver) take(g *modelGroup, n int) {
 	}
 	d.proc.wake(d.shard)
 	if !d.waitFor(drainTime, func() bool { return len(x.received) >= owed || d.replaced() }) {
-		d.violate("Q1 %s: %d messages are ready, but %d are delivered: %+v", g.name, owed, len(x.received), d.list(false).groups[g.name].info)
+		d.violate("Q1 %s: %d messages are ready, but %d are delivered: %+v", g.name, owed, len(x.received), d.list().groups[g.name].info)
 	}
 	d.sleep(d.w.between(0, time.Millisecond)) // for deliveries that are not owed
 	x.most = 0
@@ -169,13 +175,18 @@ func (d *queueDriver) settle(g *modelGroup, op group.Op, offsets []int) {
 		if op == group.Ack && d.model.messages[o].call != nil && !d.w.chance(4) {
 			tokens[i].Replies, tokens[i].Reply = true, fmt.Sprintf("reply %-*x", d.w.rng.IntN(200), d.w.unique())
 		}
+		if op == group.ErrorReply {
+			tokens[i].Reason, tokens[i].Reply = oneOf(d.w.rng, "KeyError", "timeout"), fmt.Sprintf("error %x", d.w.unique())
+		}
 	}
 	sent := d.now()
 	d.w.failNextWrite(20)
 	a := d.post(func(to any) shard.Event {
-		return &shard.Settle{List: []*group.Settlement{{Group: x.joined.ID, Resets: x.joined.Resets, Generation: x.generation, Tokens: tokens, To: to}}}
+		return &shard.Settle{List: []*group.Settlement{{
+			Group: x.joined.ID, Resets: x.joined.Resets, Generation: x.generation, Tokens: tokens, ErrorReplies: true, To: to,
+		}}}
 	})
-	if !d.succeeded(a) && !d.list(false).groups[g.name].showsSettlement(g, offsets[0]) {
+	if !d.succeeded(a) && !d.list().groups[g.name].showsSettlement(g, offsets[0]) {
 		return
 	}
 	if len(a.Failed) > 0 {
@@ -193,6 +204,8 @@ func (d *queueDriver) applyToken(g *modelGroup, t group.Token, due interval) {
 		d.model.ack(g, offset, t.Reply)
 	case group.Nack, group.Reject:
 		d.model.fail(g, offset, t.Op == group.Reject, due)
+	case group.ErrorReply:
+		d.model.replyError(g, offset, t.Reason, t.Reply)
 	case group.Postpone:
 		g.postpone(offset, due)
 	case group.Release:

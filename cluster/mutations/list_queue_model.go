@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// queueModelRules show that the simulator's queue workload finds the faults of release 0.10 that the mixed one
+// missed. The others guard the rules whose absence it has found.
+func queueModelRules() []mutation {
+	simulated := by("cluster/sim", "TestQueueFollowsItsModel")
+	return []mutation{
+		{
+			name: "simulated-compaction-moves-a-filter", why: "Q14: a new group would get keys that its first filter does not select.",
+			file: "broker/group/state.go", old: "s.passWithPosition(r.From, r.To, s.position)", new: "s.pass(r.From, r.To)",
+			caught: simulated,
+		},
+		{
+			name: "simulated-scan-moves-a-filter", why: "Q14: a changed filter would apply from wherever the scan has got.",
+			file: "broker/group/filter.go", old: "if g.seeksFirst() {", new: "if false {",
+			caught: simulated,
+		},
+		{
+			name: "simulated-trimmed-copy-returns", why: "Q7: after a restart, a filtered group would bring a trimmed message back.",
+			file: "broker/shard/relocated.go", old: "} else if p.stored(x) {", new: "} else if p.stored(x) || q.groups.Live(o) {",
+			caught: simulated,
+		},
+		{
+			name: "compaction-ignores-a-change-of-the-groups", why: "Q7: a group that was created or moved meanwhile would lose messages.",
+			file: "broker/shard/compact.go", old: "c.leftNeeded(&ev.Head):", new: "false:",
+			caught: by("broker/shard", "TestCompactionKeepsWhatAGroupNeedsSinceItBegan"),
+		},
+		{
+			name: "compaction-ignores-unknown-copies", why: "Q7: the next leader would bring a deleted message back.",
+			file: "broker/shard/relocated.go", old: "\tp.wantsAll = p.unread\n\treturn !p.unread\n", new: "\treturn true\n",
+			caught: by("broker/shard", "TestCopyOfAnUnfinishedCompactionDoesNotBringAMessageBack"),
+		},
+	}
+}
