@@ -29,7 +29,7 @@ const DefaultErrorType = "error"
 //
 // A handler that returns the CallError of a call of its own fails an attempt, as with any other error. To pass
 // that call's error reply on, it returns the ErrorReply itself.
-type ErrorReply struct {
+type ErrorReply struct { //nolint:errname // the name that the other clients and the guides use
 	// Type is what callers distinguish errors by, such as "not_found". It is at most [MaxErrorType] bytes of
 	// UTF-8 without control characters. The default is [DefaultErrorType].
 	Type string

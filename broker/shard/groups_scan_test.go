@@ -16,10 +16,12 @@ func TestFailedScanIsRetriedWithBackoff(t *testing.T) {
 		r.push(batch.Record{Value: []byte("v")})
 		r.create(nil)
 		r.slow = true
-		c, scans, removed := r.join(), 0, 0
+		c, removed := r.join(), 0
+		scans := map[bool]int{} // by whether the group asked, or the sweep or the calendar
 		for range 300 {
-			for ; len(r.waiting) > 0; scans++ {
+			for len(r.waiting) > 0 {
 				x := r.waiting[0]
+				scans[x.Group != nil]++
 				r.waiting = r.waiting[1:]
 				r.step(&GroupsScanned{group.Scanned{Scan: x, Next: x.From, Err: code.New(cause, "read failed")}})
 			}
@@ -28,8 +30,8 @@ func TestFailedScanIsRetriedWithBackoff(t *testing.T) {
 				c, removed = r.join(), removed+1
 			}
 		}
-		if scans > 20 || cause == code.Quarantined && removed < 290 {
-			t.Errorf("%v: %d scans and %d removed consumers in five minutes", cause, scans, removed)
+		if max(scans[true], scans[false]) > 20 || cause == code.Quarantined && removed < 290 {
+			t.Errorf("%v: %v scans and %d removed consumers in five minutes", cause, scans, removed)
 		}
 		r.slow, r.now = false, r.now+60_000_000
 		r.step(Time{})

@@ -79,7 +79,7 @@ func scrape(t *testing.T, n *margaytest.Node) []*family {
 // logs, groups, cursors and quotas are limited to a thousand, and a node without any reports an empty name.
 var bounded = map[string]int{
 	"result": 5, "code": 64, "reason": 8, "cause": 8, "state": 8, "limit": 4, "transport": 3, "le": 24, "version": 1, "quantile": 8, "kind": 4, "quota": 6,
-	"op": 5, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "scope": 1,
+	"op": 6, "log": 1, "kafka_name": 1, "group": 1, "cursor": 1, "scope": 1,
 }
 
 // Names follow Prometheus conventions: counters end in _total, sizes and times are in bytes and

@@ -105,7 +105,7 @@ func TestStallMakesNoDeadLettersOfPrefetchedJobs(t *testing.T) {
 // The broker cannot know whether the first jobs arrived.
 func TestJobsSentToAnUnreachableWorkerStillRun(t *testing.T) {
 	skipOverTLS(t)
-	run(t, nil, client.GroupConfig{MaxAttempts: 1, AckWait: 2 * time.Second}, func(t *testing.T, w *world) {
+	run(t, nil, client.GroupConfig{MaxAttempts: 1, AckWait: 2 * time.Second}, func(_ *testing.T, w *world) {
 		gone := w.consume("gone", client.Concurrency(2))
 		time.Sleep(soon)
 		w.b.Network.CutOff(gone.host)
