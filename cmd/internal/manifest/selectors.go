@@ -45,7 +45,7 @@ func checkSelector(n *yaml.Node, key string, isItem bool) error {
 // checkFilterLists returns an error if a filter has lists, but nothing in them. Only a filter without
 // any list, {}, deliberately selects every message.
 func checkFilterLists(n *yaml.Node, v reflect.Value) error {
-	f, ok := v.Addr().Interface().(*control.KeyFilter)
+	f, ok := reflect.TypeAssert[*control.KeyFilter](v.Addr())
 	if !ok || len(n.Content) == 0 || len(f.Keys)+len(f.Prefixes)+len(f.Patterns) > 0 {
 		return nil
 	}
