@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -102,7 +103,9 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 		if g.p.host != nil {
 			g.p.wakeSubscriptions() // this step may have queued frames for them
 		}
-		g.p.sleep(d, isLocked(name))
+		// A read may rebuild an index, and closing the log waits for that read.
+		rebuilds := g.w.tasks.current == g.p.job && strings.Contains(name, segment.IndexSuffix)
+		g.p.sleep(d, isLocked(name) || rebuilds)
 	}
 	return nil
 }

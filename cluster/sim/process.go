@@ -30,6 +30,7 @@ type process struct {
 	subs     []*served
 
 	working  bool     // a background job is scheduled or running
+	job      *task    // runs that job, on a single node
 	jobDue   bool     // that job waits for the running turns to end
 	retrying bool     // the host's next retry is scheduled
 	locked   bool     // a task sleeps exclusively
@@ -139,7 +140,9 @@ func (p *process) scheduleJobs() {
 	if p.cluster == nil {
 		p.after(p.w.between(0, 200*time.Microsecond), "job", func() {
 			p.w.spawn(func() {
+				p.job = p.w.tasks.current
 				work()
+				p.job = nil
 				done()
 			})
 		})
