@@ -273,7 +273,7 @@ func (d *queueDriver) publish(records []batch.Record, call *group.CallSettings) 
 }
 
 // trim deletes the messages before an offset, as the broker's Trim does.
-func (d *queueDriver) trim(before uint64) {
+func (d *queueDriver) trim(before uint64) (repeated bool) {
 	for {
 		d.awaitLeader()
 		var sequence uint64
@@ -287,8 +287,9 @@ func (d *queueDriver) trim(before uint64) {
 		}
 		d.w.failNextWrite(12)
 		if d.succeeded(d.post(func(to any) shard.Event { return &shard.Trim{Offset: before, Sequence: sequence, To: to} })) {
-			return
+			return repeated
 		}
+		repeated = true
 	}
 }
 

@@ -396,7 +396,9 @@ func (d *queueDriver) trimOrPurge() {
 	if before == end {
 		d.count("purges")
 	}
-	d.trim(uint64(before))
+	if repeated := d.trim(uint64(before)); repeated { // it deletes the outcomes of the calls that the first has ended
+		d.model.trim(before)
+	}
 	d.model.trim(before)
 	if d.w.chance(3) { // the next leader must not find the copies that are still on disk
 		d.restart()
