@@ -48,7 +48,7 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 	operator.Run(t, held.Context(), 0, "cache", "create", "k")
 	ok(held.Connect().Cache("k").Put(within(t), "key", []byte("x")))
 	status := operator.Run(t, held.Context(), 0, "status", "--output", "text")
-	if !strings.Contains(status, "version 3 of 7") || !strings.Contains(status, "has max_format set to 3") {
+	if !strings.Contains(status, "version 3 of 8") || !strings.Contains(status, "has max_format set to 3") {
 		t.Errorf("the status does not show the hold:\n%s", status)
 	}
 	before, after := filepath.Join(t.TempDir(), "before"), filepath.Join(t.TempDir(), "after")

@@ -50,6 +50,8 @@ class SlowQueue:
     def respond(self, job: Job, now: float) -> tuple[float, object]:
         """Returns when the response is complete, and the call's result."""
         now += self._round_trip
+        if job.call.path.endswith("/keep-alive"):
+            return now, None  # a released gateway lacks the route
         if job.call.body:
             items = enumerate(json.loads(job.call.body)["items"])
             return now, {i: "no_longer_owner" for i, x in items if not self._settle(x, now)}
