@@ -12,6 +12,7 @@ import (
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
+	"margay.dev/wire/await"
 )
 
 // browseAll reads all pages.
@@ -88,6 +89,17 @@ func TestBrowseReturnsMessagesByState(t *testing.T) {
 				}
 			}
 		}
+		// About half of the messages wait, so only further garbage makes compaction certain.
+		await.True(t, "compaction to relocate messages", func() bool {
+			if err := r.push(0, nil, some(rng, 8, 300)...); err != nil {
+				t.Fatal(err)
+			}
+			next += 8
+			for _, m := range x.poll() {
+				x.settle(wire.SettleAck, m)
+			}
+			return r.shard(0).View().Start.Offset > 0
+		})
 		x.lane.Flow(&wire.Flow{})
 		for _, m := range x.poll() {
 			if rng.IntN(3) == 0 {
@@ -117,11 +129,9 @@ func TestBrowseReturnsMessagesByState(t *testing.T) {
 		}
 		start := r.shard(0).View().Start.Offset
 		all := r.browseAll(wire.Browse{States: wire.MessageRecord, Limit: 9, Filter: wire.Filter{Kind: wire.FilterAll}})
-		if len(all) != int(next-start) {
-			t.Errorf("the log has %d records, want %d", len(all), next-start)
-		}
-		if start == 0 {
-			t.Error("no record was relocated, so the test did not exercise compaction")
+		later := r.shard(0).View().Start.Offset // compaction may have continued
+		if n := uint64(len(all)); n > next-start || n < next-later {
+			t.Errorf("the log has %d records, want %d to %d", n, next-later, next-start)
 		}
 	})
 }
