@@ -33,7 +33,7 @@ func (c *Consumer) reach() reach {
 	return reach{delivered: delivered, begun: begun}
 }
 
-// ranking remembers which claims were a consumer's first ones when it fell silent. Ranking them anew for
+// ranking remembers which claims were a consumer's first ones when it fell silent. Ranking them again for
 // each expiry would move every prefetched message to the front in its turn.
 type ranking struct {
 	upTo  uint64 // the claims up to this delivery number are ranked

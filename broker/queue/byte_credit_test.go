@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// The group first assigns all messages, because nobody knows their size yet.
+// The group first assigns all messages, because it does not know their sizes.
 func TestByteLimitLeavesTheOtherMessagesInTheGroup(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		for range 6 {

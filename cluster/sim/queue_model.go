@@ -9,7 +9,7 @@ import (
 // This file restates docs/guide/queues.md as a model of one shard. It must not import the product, or take
 // a decision from the product's state: it would then agree with the product's faults.
 //
-// The guide leaves one thing open: when compaction deletes a message that nobody needs. The model calls such
+// The guide leaves one thing open: when compaction deletes a message that no group needs. The model calls such
 // a message doubtful, and learns from the queue's next listing whether it still exists.
 
 // fate says whether a queue has a message.
