@@ -90,6 +90,8 @@ const (
 	// a Goodbye with the code unauthenticated, ends the subscriptions, and refuses new requests until the
 	// next Auth. It grants this only to clients in its own process.
 	FeatureSuspension Features = 1 << 44
+	// FeatureImport: Import.
+	FeatureImport Features = 1 << 45
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -150,6 +150,8 @@ const (
 	TypeResponseLimit Type = 160
 	TypeOversized     Type = 161
 	TypeGotSmall      Type = 162
+
+	TypeImport Type = 170
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -191,6 +193,8 @@ var typeNames = [...]string{
 	TypeCopyFrom: "copy_from", TypeCopyRound: "copy_round", TypeCopyEvent: "copy_event",
 
 	TypeResponseLimit: "response_limit", TypeOversized: "oversized", TypeGotSmall: "got_small",
+
+	TypeImport: "import",
 }
 
 // Known reports whether this build knows the type.

@@ -114,6 +114,9 @@ func (b Batch) checkHeader() (int, error) {
 	case !b.Compressed() && plain != uint64(len(b)-HeaderSize)-meta:
 		return posPlainSize, ErrSize
 	}
+	if attr&AttrSkip != 0 {
+		return b.checkSkipHeader(attr)
+	}
 	if attr&AttrControl != 0 {
 		return b.checkControlHeader(attr)
 	}

@@ -43,7 +43,7 @@ const (
 	minControlEntry  = 2                 // type and length
 	compressionMask  = Attr(3)
 	producerMaySet   = compressionMask | AttrScheduled | AttrDedup | AttrSettlement
-	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired | AttrOrigins
+	knownAttributes  = producerMaySet | AttrControl | AttrCheckpoint | AttrCheckpointStart | AttrCarried | AttrExpired | AttrOrigins | AttrSkip
 	maxFlushed       = 1<<56 - 1
 	compressionNone  = Attr(None)
 	compressionZstd  = Attr(Zstd)
@@ -63,6 +63,7 @@ const (
 	AttrDedup           Attr = 1 << 8  // the one record has a dedup id, see DedupID
 	AttrExpired         Attr = 1 << 9  // a leader's tombstones of keys whose time to live ended
 	AttrOrigins         Attr = 1 << 10 // each record of a carried batch states its Origin
+	AttrSkip            Attr = 1 << 11 // a control batch that takes offsets, see BuildSkip
 )
 
 // Compression is the codec of a batch's body, which holds the values and headers. Keys, tombstone
@@ -121,23 +122,27 @@ func (b Batch) ProducerID() uint64 { return le.Uint64(b[posProducerID:]) }
 func (b Batch) ProducerSequence() uint64 { return le.Uint64(b[posProducerSeq:]) }
 
 // FirstTimestamp returns the first record's timestamp, as set by the producer, in Unix
-// microseconds.
+// microseconds. It is meaningless for a control batch.
 func (b Batch) FirstTimestamp() int64 { return int64(le.Uint64(b[posFirstTime:])) }
 
 // PlainSize is the size of the body when it is not compressed.
 func (b Batch) PlainSize() int { return int(le.Uint32(b[posPlainSize:])) }
 
-// NextOffset returns the offset after the last record, or BaseOffset if the batch has no offsets.
+// NextOffset returns the offset after the last record, or after a skip. For any other batch it returns
+// BaseOffset.
 func (b Batch) NextOffset() uint64 {
-	if !b.HasOffsets() {
-		return b.BaseOffset()
+	switch {
+	case b.HasOffsets():
+		return b.BaseOffset() + uint64(b.Count())
+	case b.IsSkip():
+		return b.BaseOffset() + b.skipLength()
 	}
-	return b.BaseOffset() + uint64(b.Count())
+	return b.BaseOffset()
 }
 
 // HasOffsets reports whether the batch's records take the offsets from BaseOffset on. Clients see
 // only such batches. A control batch has no records, and a carried batch's records keep their
-// original offsets.
+// original offsets. A skip moves the offset although it has none; see [Batch.TakesOffsets].
 func (b Batch) HasOffsets() bool { return b.Attributes()&(AttrControl|AttrCarried) == 0 }
 
 // IsControl reports whether the batch holds entries instead of records. It never goes to clients.

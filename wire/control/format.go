@@ -57,6 +57,8 @@ const (
 	FormatAltNames = FormatErrorReplies
 	// FormatSchemas permits the log [SchemasLog].
 	FormatSchemas = FormatErrorReplies
+	// FormatSkips permits the batches that skip offsets.
+	FormatSkips = FormatErrorReplies
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
