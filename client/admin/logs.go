@@ -180,6 +180,7 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	diffs = diff(diffs, "compaction_lag", spec.CompactionLag, have.CompactionLag)
 	diffs = diff(diffs, "append_timestamps", spec.AppendTimestamps, have.AppendTimestamps)
 	diffs = diff(diffs, "kafka_configs", spec.KafkaConfigs, have.KafkaConfigs)
+	diffs = diff(diffs, "import_source", spec.ImportSource, have.ImportSource)
 	diffs = diff(diffs, "unmatched", spec.Unmatched, cmp.Or(have.Unmatched, control.UnmatchedKeep))
 	diffs = diff(diffs, "tiered", spec.Tiered, have.Tiered)
 	diffs = diff(diffs, "local_max_age", spec.LocalMaxAge, have.LocalMaxAge)

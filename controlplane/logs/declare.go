@@ -91,6 +91,7 @@ func withLasting(spec control.LogSpec, have *control.Log) control.LogSpec {
 	spec.Tiered = cmp.Or(spec.Tiered, &have.Tiered)
 	spec.Partitioner = cmp.Or(spec.Partitioner, &have.Partitioner)
 	spec.Unmatched = cmp.Or(spec.Unmatched, &have.Unmatched) // a program of release 0.10 cannot state it
+	spec.ImportSource = cmp.Or(spec.ImportSource, &have.ImportSource)
 	spec.KafkaName = cmp.Or(spec.KafkaName, &have.KafkaName)
 	spec.KafkaConfigs = cmp.Or(spec.KafkaConfigs, &have.KafkaConfigs)
 	spec.AppendTimestamps = cmp.Or(spec.AppendTimestamps, &have.AppendTimestamps)
@@ -107,6 +108,7 @@ func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
 		Tiered:           spec.Tiered,
 		Partitioner:      spec.Partitioner,
 		Unmatched:        spec.Unmatched,
+		ImportSource:     spec.ImportSource,
 		KafkaConfigs:     spec.KafkaConfigs,
 		AppendTimestamps: spec.AppendTimestamps,
 

@@ -33,6 +33,8 @@ func ConfigProblems(configs *string) []control.Problem {
 // NeededFormat returns the format version that a log's settings need, or 0 if a cluster reaches that by itself.
 func NeededFormat(l *control.Log) control.Format {
 	switch {
+	case l.Importing():
+		return control.FormatImport
 	case l.Unmatched != "":
 		return control.FormatUnmatched
 	case l.AwaitsOpenTransactions():
@@ -51,12 +53,12 @@ func (s *Service) RaiseForCreate(ctx context.Context, want *control.Log) error {
 	}
 	if s.Admit != nil {
 		admitted := *want
-		admitted.Unmatched = "" // the catalog refuses it until the version has risen
+		admitted.Unmatched, admitted.ImportSource = "", "" // the catalog refuses them until the version has risen
 		if err := s.Admit(ctx, &admitted); err != nil {
 			return err
 		}
 	}
-	return s.RaiseFor(ctx, NeededFormat(want))
+	return s.RaiseFor(ctx, want)
 }
 
 func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) error {
@@ -67,18 +69,24 @@ func (s *Service) raiseForUpdate(ctx context.Context, n catalog.Name, version ui
 	if err := change(&l); err != nil || NeededFormat(&l) == 0 {
 		return err
 	}
-	return s.RaiseFor(ctx, NeededFormat(&l))
+	return s.RaiseFor(ctx, &l)
 }
 
-// RaiseFor raises the format version to a result of [NeededFormat] that is not 0.
-func (s *Service) RaiseFor(ctx context.Context, needed control.Format) error {
-	if needed == control.FormatAwaitOpen {
+// RaiseFor raises the format version for a log whose [NeededFormat] is not 0.
+func (s *Service) RaiseFor(ctx context.Context, l *control.Log) error {
+	var setting, action string
+	switch {
+	case l.Importing():
+		setting, action = "import_source", "an import from Kafka"
+	case l.Unmatched != "":
+		setting, action = "unmatched", "a queue's rule for unmatched messages"
+	default:
 		return s.RaiseForConfig(ctx)
 	}
 	if s.NeedFormat == nil {
-		return code.New(code.Unsupported, "set unmatched: this control plane cannot raise the format version")
+		return code.New(code.Unsupported, "set %s: this control plane cannot raise the format version", setting)
 	}
-	return s.NeedFormat(ctx, needed, "a queue's rule for unmatched messages")
+	return s.NeedFormat(ctx, NeededFormat(l), action)
 }
 
 // RaiseForConfig raises the format version to the one that [control.KafkaAwaitOpen] needs.

@@ -48,7 +48,7 @@ var arrows = []arrow{
 	// level 3
 	{"cmd", []string{
 		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data", "kafka/reconcile",
-		"schemas",
+		"kafka/importapi", "schemas",
 	}},
 	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},

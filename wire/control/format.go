@@ -59,6 +59,8 @@ const (
 	FormatSchemas = FormatErrorReplies
 	// FormatSkips permits the batches that skip offsets.
 	FormatSkips = FormatErrorReplies
+	// FormatImport permits [Log.ImportSource].
+	FormatImport = FormatSkips
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request

@@ -119,6 +119,9 @@ type Log struct {
 	KafkaConfigs string `json:",omitempty"`
 	// AppendTimestamps makes the Kafka listener replace its producers' timestamps with its own time.
 	AppendTimestamps bool `json:",omitempty"`
+	// ImportSource names the Kafka topic that is being copied into the log with its offsets. While it is set,
+	// the shards refuse all other writers. Only creation sets it, and it needs [FormatImport].
+	ImportSource string `json:",omitempty"`
 
 	Ack    string // the level at which records commit, and the default for publishes
 	MinAck string // the weakest level that a publish may request
@@ -293,6 +296,7 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	l.validateSegments(&ps)
 	l.validateTier(&ps)
 	l.validateUnmatched(&ps)
+	l.validateImportSource(&ps)
 	return ps
 }
 

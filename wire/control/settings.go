@@ -38,6 +38,8 @@ type LogSpec struct {
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: what happens to a new message that no group selects. keep stores it for a later group, refuse fails the push, and drop acknowledges and counts it but never delivers it. Default keep"`
 
+	ImportSource *string `json:"import_source,omitempty" doc:"Set by margay kafka-import: the ids of the Kafka cluster and topic that are copied into the log. Other writers are refused until it is removed. Cannot be set later"`
+
 	Tiered        *bool     `json:"tiered,omitempty" doc:"Copy sealed segments to the brokers' store, so that max_age and max_bytes can exceed the disks. Only for a stream on disk with keep all and on_full refuse. Cannot be turned off. Default false"`
 	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: uploaded segments older than this leave the brokers' disks; at least 1s, or 0s for no limit. Default 1d" example:"6h"`
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: bytes per shard beyond which uploaded segments leave the brokers' disks; at least segment_bytes, and 1 MiB where that is not set. Default 0: no limit"`
@@ -83,6 +85,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	setDuration(&l.DedupWindow, s.DedupWindow)
 	setDuration(&l.SegmentAge, s.SegmentAge)
 	set(&l.KafkaName, s.KafkaName)
+	set(&l.ImportSource, s.ImportSource)
 	set(&l.KafkaConfigs, s.KafkaConfigs)
 	set(&l.AppendTimestamps, s.AppendTimestamps)
 	l.setUnmatched(s.Unmatched)
@@ -121,6 +124,8 @@ type LogPatch struct {
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: keep, refuse or drop. Applies to the messages that are pushed from now on"`
 
+	ImportSource *string `json:"import_source,omitempty" doc:"Can change only to the empty string, which permanently ends the import and admits other writers"`
+
 	Tiered        *bool     `json:"tiered,omitempty" doc:"Can change only to true, for a stream on disk with keep all and on_full refuse. Gets, watches, conditions and counters then stop working"`
 	LocalMaxAge   *Duration `json:"local_max_age,omitempty" doc:"With tiered: at least 1s; 0s: no limit. Becomes 1d when tiering is enabled. Raising it brings no segments back" example:"6h"`
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
@@ -143,6 +148,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	}
 	p.applyKeep(l, &fixed)
 	p.applyTier(l, &fixed)
+	p.applyImportSource(l, &fixed)
 	set(&l.Replicas, p.Replicas)
 	set(&l.Ack, p.Ack)
 	if l.Replicas > 1 && l.Ack == AckLeader && l.MinAck == AckQuorum {
@@ -242,6 +248,8 @@ type LogDocument struct {
 
 	Unmatched string `json:"unmatched,omitempty" doc:"A queue's rule for a new message that no group selects: refuse or drop; absent for keep"`
 
+	ImportSource string `json:"import_source,omitempty" doc:"The ids of the Kafka cluster and topic that are being copied into the log, which refuses other writers; absent otherwise"`
+
 	Tiered        bool     `json:"tiered,omitempty" doc:"Sealed segments are copied to the brokers' store; absent if false"`
 	LocalMaxAge   Duration `json:"local_max_age,omitempty" doc:"The age at which uploaded segments leave the brokers' disks; absent if there is no limit"`
 	LocalMaxBytes int64    `json:"local_max_bytes,omitempty" doc:"The size per shard beyond which uploaded segments leave the brokers' disks; absent if there is no limit"`
@@ -259,7 +267,7 @@ func NewLogDocument(l *Log) LogDocument {
 		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		MaxDedupIDs: l.MaxDedupIDs, CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 		Tiered: l.Tiered, LocalMaxAge: Duration(l.LocalMaxAge), LocalMaxBytes: l.LocalMaxBytes,
-		Unmatched: l.Unmatched,
+		Unmatched: l.Unmatched, ImportSource: l.ImportSource,
 	}
 	if l.Fsync == FsyncInterval {
 		d := Duration(l.FsyncInterval)
@@ -308,6 +316,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 	diff("compaction_lag", Duration(have.CompactionLag), Duration(want.CompactionLag))
 	diff("append_timestamps", have.AppendTimestamps, want.AppendTimestamps)
 	diff("kafka_configs", have.KafkaConfigs, want.KafkaConfigs)
+	diff("import_source", cmp.Or(have.ImportSource, "absent"), cmp.Or(want.ImportSource, "absent"))
 	return ps
 }
 

@@ -150,6 +150,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	if control.RealName(d.Name, d.KafkaName) != d.Name {
 		rows = append(rows, []string{"stored as", d.Name})
 	}
+	if d.ImportSource != "" {
+		rows = append(rows, []string{"imported from", d.ImportSource + " (other writers are refused until `margay kafka-import finish`)"})
+	}
 	if d.Partitioner != "" {
 		rows = append(rows, []string{"partitioner", d.Partitioner})
 	}

@@ -18,5 +18,8 @@ func (st *State) CheckSettings(l *control.Log) error {
 	if l.Unmatched != "" && st.Format < control.FormatUnmatched {
 		return code.New(code.Unsupported, "unmatched needs the cluster's format version %d: finish the upgrade first", control.FormatUnmatched)
 	}
+	if l.Importing() && st.Format < control.FormatImport {
+		return code.New(code.Unsupported, "import_source needs the cluster's format version %d: finish the upgrade first", control.FormatImport)
+	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 		return err
 	})
 	if errors.Is(err, errNeedsFormat) {
-		if err := s.Logs.RaiseFor(ctx, p.format); err != nil {
+		if err := s.Logs.RaiseFor(ctx, &p.neediest); err != nil {
 			return control.Diff{}, err
 		}
 		p, err = s.commitPlan(ctx, m, o)
@@ -84,7 +84,7 @@ func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOp
 			return err
 		}
 		// A log's own step would raise the version too, but a refusal would leave the manifest applied in part.
-		if !o.DryRun && tx.Format < p.format {
+		if !o.DryRun && tx.Format < logs.NeededFormat(&p.neediest) {
 			return errNeedsFormat
 		}
 		for _, step := range p.steps {

@@ -40,8 +40,8 @@ type plan struct {
 	steps    []step
 	problems []*code.Error
 
-	format control.Format // the highest [logs.NeededFormat] of the steps
-	need   formatNeed     // the highest of the resources other than logs
+	neediest control.Log // the log of the steps that has the highest [logs.NeededFormat]
+	need     formatNeed  // the highest of the resources other than logs
 }
 
 // step is one change. It has either write or, for a log, run.
@@ -218,7 +218,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 			return []control.Problem{{Path: "replicas", Message: "no broker accepts new shards"}}
 		}
 		l, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
-		p.format = max(p.format, logs.NeededFormat(&l))
+		p.noteFormat(&l)
 		return append(problems, logs.ConfigProblems(spec.KafkaConfigs)...)
 	}
 	old := p.state.Logs[id].Log
@@ -229,6 +229,9 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	if patch.Shards != nil && old.HadShards(*patch.Shards) {
 		patch.Shards = nil // a manifest from before an addition stays valid
 	}
+	if !old.Importing() {
+		patch.ImportSource = nil // a manifest from before the cut-over stays valid
+	}
 	patch.MoveKeys = p.options.MoveKeys
 	if old.Shards > 1 || patch.Shards == nil {
 		patch.Partitioner = nil // it applies only to a new log, or to one that gets its second shard
@@ -236,7 +239,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
 		if patch.KafkaConfigs != nil || next.Unmatched != "" {
-			p.format = max(p.format, logs.NeededFormat(&next))
+			p.noteFormat(&next)
 		}
 		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
@@ -244,6 +247,13 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		}})
 	}
 	return problems
+}
+
+// noteFormat records that a step needs the format version of a log's settings.
+func (p *plan) noteFormat(l *control.Log) {
+	if logs.NeededFormat(l) > logs.NeededFormat(&p.neediest) {
+		p.neediest = *l
+	}
 }
 
 // changedFields describes the differences between two documents. If old is nil, it lists next.

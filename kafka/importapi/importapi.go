@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package importapi defines how an importer writes records to the Kafka listener at their original offsets.
+//
+// The importer creates the topic with [SourceConfig], which keeps other writers out. It then sends Produce
+// requests of version 9 with acks=all, in which each partition has a [Tag]. That needs the grant manage in
+// addition to a producer's. The partition's records are one batch with real offsets, or empty. Each offset
+// that the tag covers and that has no record is skipped.
+//
+// A request is not atomic: after an error, a prefix may be stored. The partition's end is therefore the
+// importer's only checkpoint. Deleting the config ends the import permanently.
+package importapi
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/wire/control"
+)
+
+// SourceConfig is the topic config that names the source. Only CreateTopics can set it.
+const SourceConfig = control.KafkaImportSource
+
+// Source returns the value of [SourceConfig] for a topic of a Kafka cluster. It spells the topic's id as
+// Kafka's tools do.
+func Source(clusterID string, topicID [16]byte) string {
+	return clusterID + "/" + base64.RawURLEncoding.EncodeToString(topicID[:])
+}
+
+// The error codes that have a meaning of their own in the response to a partition with a [Tag].
+const (
+	// CodeOtherEnd: the partition does not end at Tag.Expected. The response's base offset is its end, or -1.
+	CodeOtherEnd = errcode.OutOfOrderSequenceNumber
+	// CodeRepaired: a repair has reserved offsets, so the end may be after records that were never copied.
+	CodeRepaired = errcode.UnknownProducerID
+	// CodeNotImporting: the topic's [SourceConfig] is absent, or is not Tag.Source.
+	CodeNotImporting = errcode.InvalidConfig
+)
+
+// TagKey is the number of the tagged field that holds a [Tag]. Kafka numbers its own fields from 0.
+const TagKey = 0x4d47
+
+// Tag says which offsets of a partition a Produce request fills. If Next equals Expected, the request only
+// checks the end.
+type Tag struct {
+	Expected int64  // the partition's end before the request
+	Next     int64  // its end afterwards, which is after the last record
+	Source   string // the topic's SourceConfig
+}
+
+const offsetsSize = 8 + 8
+
+// Append appends the field's value: Expected and Next in big-endian order, and then Source.
+func (t Tag) Append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(t.Expected))
+	dst = binary.BigEndian.AppendUint64(dst, uint64(t.Next))
+	return append(dst, t.Source...)
+}
+
+// ParseTag reads and checks a result of [Tag.Append].
+func ParseTag(value []byte) (Tag, error) {
+	if len(value) < offsetsSize {
+		return Tag{}, fmt.Errorf("parse import tag: it has %d bytes, and its offsets need %d", len(value), offsetsSize)
+	}
+	t := Tag{
+		Expected: int64(binary.BigEndian.Uint64(value)),
+		Next:     int64(binary.BigEndian.Uint64(value[8:])),
+		Source:   string(value[offsetsSize:]),
+	}
+	switch {
+	case t.Expected < 0 || t.Next < t.Expected:
+		return Tag{}, fmt.Errorf("parse import tag: %d to %d is not a range of offsets", t.Expected, t.Next)
+	case !control.ValidImportSource(t.Source):
+		return Tag{}, errors.New("parse import tag: the source is not " + control.ImportSourceRule)
+	}
+	return t, nil
+}
