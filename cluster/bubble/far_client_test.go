@@ -4,6 +4,7 @@ package bubble
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/netem"
 	"margay.dev/node"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -210,9 +212,11 @@ func TestFarBatchMayOutlastEveryTimeout(t *testing.T) {
 		c, rec := x.connect(), client.Record{Value: make([]byte, 900<<10)} // 150 s
 		must(c.Publisher("s").Publish(t.Context(), rec))(t)
 
+		// The timeout starts after the lookup of the name, whose packets this link may drop.
+		queued := c.Publisher("s", client.WithDeliveryTimeout(10*time.Second)).PublishAsync(t.Context(), rec)
 		start := time.Now()
-		_, err := c.Publisher("s", client.WithDeliveryTimeout(10*time.Second)).Publish(t.Context(), rec)
-		if err == nil || time.Since(start) > 12*time.Second {
+		_, err := queued.Wait(t.Context())
+		if !errors.Is(err, code.Timeout) || time.Since(start).Round(time.Second) != 10*time.Second {
 			t.Errorf("with a delivery timeout of 10s: %v after %v", err, time.Since(start))
 		}
 	})
