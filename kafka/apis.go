@@ -16,6 +16,7 @@ import (
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupapi"
 	"margay.dev/kafka/internal/metadata"
+	"margay.dev/kafka/internal/shareapi"
 	"margay.dev/kafka/internal/txnapi"
 	"margay.dev/wire/control"
 )
@@ -88,6 +89,14 @@ func newAPIs() map[int16]api {
 	register(m, groupsOf, 0, 2, groupListRequest, (*groupapi.Handler).DeleteGroups)
 	register(m, groupsOf, 0, 1, largeRequest, (*groupapi.Handler).ConsumerGroupHeartbeat)
 	register(m, groupsOf, 0, 1, groupListRequest, (*groupapi.Handler).ConsumerGroupDescribe)
+
+	// Version 0 of a member's requests was a preview, which Kafka 4.1 has removed.
+	shareGroupsOf := func(h *handlers) *shareapi.Handler { return h.shareGroups }
+	register(m, shareGroupsOf, 1, 1, largeRequest, (*shareapi.Handler).ShareGroupHeartbeat)
+	register(m, shareGroupsOf, 1, 1, groupListRequest, (*shareapi.Handler).ShareGroupDescribe)
+	register(m, shareGroupsOf, 0, 1, groupListRequest, (*shareapi.Handler).DescribeShareGroupOffsets)
+	register(m, shareGroupsOf, 0, 0, largeRequest, (*shareapi.Handler).AlterShareGroupOffsets)
+	register(m, shareGroupsOf, 0, 0, mediumRequest, (*shareapi.Handler).DeleteShareGroupOffsets)
 
 	// Later versions belong to transaction.version 2 (KIP-890), which librdkafka and Java 3 cannot use.
 	transactionsOf := func(h *handlers) *txnapi.Handler { return h.transactions }

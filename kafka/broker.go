@@ -103,6 +103,14 @@ type FormatChecker interface {
 	CheckFormat(needed control.Format) error
 }
 
+// FormatRaiser is an optional extension of [Broker]. Without it, share groups are refused until an operator
+// has raised the format version.
+type FormatRaiser interface {
+	// NeedFormat permanently raises the format version to at least needed. The action names the feature. If a
+	// process is of an earlier release or has max_format set, the error is [code.Unsupported].
+	NeedFormat(ctx context.Context, needed control.Format, action string) error
+}
+
 // TransactionBroker is a [Broker] that can store transactions. Without it, transactional producers are
 // refused. In a cluster, [Config.Groups] must also be a [PeerDialer].
 type TransactionBroker interface {

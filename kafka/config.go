@@ -45,7 +45,8 @@ type Config struct {
 	// Topics selects whether topics are created on use, and the defaults of new topics.
 	Topics Topics
 	// SessionTimeout is how long a member with group.protocol=consumer keeps its partitions without a
-	// heartbeat. Classic members choose their own. The default is 45 s, and the range 3 s to 30 minutes.
+	// heartbeat, and how long one stays in a share group. Classic members choose their own. The default is
+	// 45 s, and the range 3 s to 30 minutes.
 	SessionTimeout time.Duration
 	// InitialRebalanceDelay is how long an empty classic group waits for more members after each new one,
 	// from 0 to 5 minutes. If it is nil, the delay is 3 s, or 0 in developer mode.

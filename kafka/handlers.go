@@ -13,6 +13,7 @@ import (
 	"margay.dev/kafka/internal/metadata"
 	"margay.dev/kafka/internal/produce"
 	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/shareapi"
 	"margay.dev/kafka/internal/txnapi"
 	"margay.dev/kafka/internal/txnservice"
 	"margay.dev/wire/control"
@@ -28,6 +29,7 @@ type services struct {
 	produce      *produce.Service
 	fetch        *fetch.Service
 	admin        *admin.Service
+	shareGroups  *shareapi.Service
 }
 
 // newServices calls no method of the broker, which may not exist yet.
@@ -72,7 +74,19 @@ func (s *Server) newServices() services {
 		Partitions: cfg.Topics.Partitions, Retention: cfg.Topics.Retention, ShardBytes: cfg.Broker.ShardBytes, CopyBytes: copyBytes,
 		CheckFormat: checkFormat,
 	})
+	all.shareGroups = s.newShareGroups(&all)
 	return all
+}
+
+func (s *Server) newShareGroups(all *services) *shareapi.Service {
+	cfg := shareapi.Config{Catalog: all.catalog, Groups: all.groups, Calls: all.transactions, Report: s.report, SessionTimeout: s.cfg.SessionTimeout}
+	if raiser, ok := s.cfg.Broker.(FormatRaiser); ok {
+		cfg.NeedFormat = raiser.NeedFormat
+	}
+	if dialer, ok := s.cfg.Groups.(PeerDialer); ok {
+		cfg.DialBroker = dialer.DialBroker
+	}
+	return shareapi.New(cfg)
 }
 
 func (s *Server) createsOnUse() bool { return s.dev() || s.cfg.Topics.CreateOnUse }
@@ -84,6 +98,7 @@ type handlers struct {
 	metadata     *metadata.Handler
 	admin        *admin.Handler
 	groups       *groupapi.Handler
+	shareGroups  *shareapi.Handler
 	transactions *txnapi.Handler
 }
 
@@ -92,7 +107,8 @@ func (c *conn) newHandlers() handlers {
 	var h handlers
 	h.producer = s.produce.NewProducer(c.user, c.drain, c.openRelay)
 	h.fetcher = s.fetch.NewFetcher(c.user, func() bool { return len(c.queue) > 0 })
-	h.admin = s.admin.NewHandler(c.user, h.fetcher.Learn)
+	h.shareGroups = s.shareGroups.NewHandler(c.user, c.clusterTokenText, c.running.Go)
+	h.admin = s.admin.NewHandler(c.user, h.fetcher.Learn, h.shareGroups)
 
 	h.metadata = &metadata.Handler{User: c.user, Catalog: s.catalog, Cluster: s.cfg.Cluster, Report: s.report}
 	if reporter, ok := s.cfg.Broker.(AbsenceReporter); ok {
@@ -105,6 +121,7 @@ func (c *conn) newHandlers() handlers {
 	h.groups = &groupapi.Handler{
 		User: c.user, Budget: c.budget, Catalog: s.catalog, Groups: s.groups, Transactions: s.transactions,
 		Report: s.report, SessionTimeout: s.cfg.SessionTimeout, InitialRebalanceDelay: s.cfg.initialRebalanceDelay(),
+		DeleteShareGroups: h.shareGroups.DeleteGroups,
 	}
 	if dialer, ok := s.cfg.Groups.(PeerDialer); ok {
 		h.groups.DialBroker = dialer.DialBroker

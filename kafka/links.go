@@ -91,6 +91,11 @@ func (c *conn) clusterToken(ctx context.Context) (issuedToken, error) {
 	return localCredential(c.srv.cfg.ControlPlane, c.srv.cfg.DevKey, local).token(ctx, local)
 }
 
+func (c *conn) clusterTokenText(ctx context.Context) (string, error) {
+	t, err := c.clusterToken(ctx)
+	return t.text, err
+}
+
 // withWrites opens a connection's lane for writes. If that fails, it closes the connection.
 func withWrites(ctx context.Context, n *link.Conn) (*link.Conn, error) {
 	if err := n.OpenWrites(ctx); err != nil {

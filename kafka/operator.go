@@ -46,7 +46,8 @@ type position struct {
 }
 
 // NewOperator returns an operator that connects on demand, first to the seeds in their order. The
-// token must grant read and write on [control.KafkaGroupsLog], and subscribe on the topics.
+// token must grant read and write on [control.KafkaGroupsLog], and subscribe on the topics. The offsets of
+// share groups also need consume.
 func NewOperator(seeds []string, token string, dial func(ctx context.Context, address string) (session.Conn, error)) *Operator {
 	return &Operator{brokers: link.Router{Seeds: seeds, Token: token, Dial: dial, RetryUntil: time.Now().Add(leaderWait)}}
 }
@@ -113,6 +114,14 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	case group.Stable:
 		doc.State = control.KafkaGroupStable
 	}
+	byShard := func(a, b control.KafkaOffset) int {
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
+	}
+	if g.Membership.Share != nil {
+		o.describeShare(ctx, g, &doc)
+		slices.SortFunc(doc.Offsets, byShard)
+		return doc
+	}
 	rows := map[groupstore.Partition]control.KafkaOffset{}
 	for p, committed := range g.Offsets {
 		row := control.KafkaOffset{Topic: committed.Topic}
@@ -141,9 +150,6 @@ func (o *Operator) describe(ctx context.Context, g *groupstore.Group) control.Ka
 	doc.Offsets = o.measureAll(ctx, g, rows)
 	if others := o.unassigned(ctx, g, rows); len(others) > 0 {
 		doc.Unassigned = o.measureAll(ctx, g, others)
-	}
-	byShard := func(a, b control.KafkaOffset) int {
-		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
 	}
 	slices.SortFunc(doc.Offsets, byShard)
 	slices.SortFunc(doc.Unassigned, byShard)
@@ -254,13 +260,17 @@ func (o *Operator) addAssigned(ctx context.Context, g *groupstore.Group, member 
 	}
 }
 
-// Delete removes a group with its offsets. If it has members, Delete fails with code.Conflict.
+// Delete removes a group with its offsets. If it has members, or is a share group that still has queue groups,
+// Delete fails with code.Conflict.
 func (o *Operator) Delete(ctx context.Context, tenant, namespace, name string, allow func(log string) error) error {
-	store, err := o.store(ctx)
+	store, g, err := o.read(ctx, tenant, namespace, name)
 	if err != nil {
 		return err
 	}
-	return store.Delete(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name}, func(topicName string) error {
+	if err := o.checkShareDeletion(ctx, g, allow); err != nil {
+		return err
+	}
+	return store.Delete(ctx, g.Name, func(topicName string) error {
 		return allow(control.FullName(tenant, namespace, catalog.StoredName(topicName)))
 	})
 }
@@ -279,6 +289,9 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 	store, g, err := o.read(ctx, tenant, namespace, name)
 	if err != nil {
 		return doc, err
+	}
+	if g.Membership.Share != nil {
+		return doc, errShareReset(g)
 	}
 	offsets, err := o.toReset(ctx, g, r, allow)
 	switch {

@@ -103,7 +103,7 @@ func (k kafkaRoutes) inUse(ctx context.Context) bool {
 func (k kafkaRoutes) with(ctx context.Context, f func(context.Context, KafkaGroups) error) error {
 	grants := []token.Grant{
 		{Actions: []token.Action{token.Read, token.Write}, Resource: control.KafkaGroupsLog},
-		{Actions: []token.Action{token.Subscribe}, Resource: token.AllResources},
+		{Actions: []token.Action{token.Subscribe, token.Consume}, Resource: token.AllResources},
 	}
 	return k.withGrants(ctx, grants, func(ctx context.Context, b Brokers) error {
 		groups := k.plane.OpenKafkaGroups(b)
@@ -147,6 +147,15 @@ func maySeeOffsets(ctx context.Context) func(log string) bool {
 	return func(log string) bool { return maySeeConsumers(claims, log, control.ConsumerKafka) }
 }
 
+// maySeeRows is like maySeeOffsets, but the rows of a share group describe queue groups.
+func maySeeRows(ctx context.Context, g *control.KafkaGroup) func(log string) bool {
+	if g.Protocol != control.KafkaProtocolShare {
+		return maySeeOffsets(ctx)
+	}
+	claims := claimsOf(ctx)
+	return func(log string) bool { return maySeeConsumers(claims, log, control.ConsumerGroup) }
+}
+
 // mayChangeOffsets requires what a Kafka client needs to commit. Its error does not name the log,
 // which the caller may not be allowed to see.
 func mayChangeOffsets(ctx context.Context) func(log string) error {
@@ -167,7 +176,7 @@ func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(co
 	out := &payload[control.KafkaGroup]{}
 	return out, k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
 		out.Body, err = f(ctx, groups)
-		sumOffsets(&out.Body, maySeeOffsets(ctx))
+		sumOffsets(&out.Body, maySeeRows(ctx, &out.Body))
 		return err
 	})
 }

@@ -21,6 +21,9 @@ const namedSeries = 1000
 
 // lagByLog sums a group's offsets for each log. It does not set Preset and MeasuredAt.
 func lagByLog(g *control.KafkaGroup) (all []control.ConsumerLag) {
+	if g.Protocol == control.KafkaProtocolShare { // its queue groups already report this lag
+		return nil
+	}
 	rows := slices.Concat(g.Offsets, g.Unassigned)
 	slices.SortStableFunc(rows, func(a, b control.KafkaOffset) int { return cmp.Compare(a.Log, b.Log) })
 	for i, o := range rows {

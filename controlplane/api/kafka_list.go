@@ -61,16 +61,18 @@ func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[c
 }
 
 func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInput) kafkaListing {
-	allowed := maySeeOffsets(ctx)
-	visible := func(log string) bool {
-		return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
+	sumVisible := func(g *control.KafkaGroup) {
+		allowed := maySeeRows(ctx, g)
+		sumOffsets(g, func(log string) bool {
+			return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
+		})
 	}
 	if pager, ok := groups.(KafkaGroupPager); ok && in.Log == "" {
 		names, err := pager.Names(ctx, in.Tenant, in.Namespace)
 		return kafkaListing{names: names, complete: err == nil, read: func(names []string) ([]control.KafkaGroup, error) {
 			some, err := pager.Named(ctx, in.Tenant, in.Namespace, names)
 			for i := range some {
-				sumOffsets(&some[i], visible)
+				sumVisible(&some[i])
 			}
 			return some, err
 		}}
@@ -79,7 +81,7 @@ func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInp
 	all, err := groups.Groups(ctx, func(tenant, namespace string) bool { return tenant == in.Tenant && namespace == in.Namespace })
 	listing, byName := kafkaListing{complete: err == nil}, map[string]control.KafkaGroup{}
 	for _, g := range all {
-		sumOffsets(&g, visible)
+		sumVisible(&g)
 		if in.Log == "" || len(g.Offsets) > 0 {
 			listing.names, byName[g.Name] = append(listing.names, g.Name), g
 		}

@@ -57,6 +57,8 @@ const (
 	FormatAltNames = FormatErrorReplies
 	// FormatSchemas permits the log [SchemasLog].
 	FormatSchemas = FormatErrorReplies
+	// FormatShareGroups permits Kafka's share groups in [KafkaGroupsLog].
+	FormatShareGroups = FormatErrorReplies
 	// FormatSkips permits the batches that skip offsets.
 	FormatSkips = FormatErrorReplies
 	// FormatImport permits [Log.ImportSource].

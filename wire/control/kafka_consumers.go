@@ -21,15 +21,16 @@ const (
 const (
 	KafkaProtocolClassic  = "classic"
 	KafkaProtocolConsumer = "consumer"
+	KafkaProtocolShare    = "share"
 )
 
-// KafkaGroup is a consumer group of Kafka clients.
+// KafkaGroup is a consumer group or a share group of Kafka clients.
 type KafkaGroup struct {
 	Tenant       string        `json:"tenant"`
 	Namespace    string        `json:"namespace"`
 	Name         string        `json:"name"`
 	State        string        `json:"state" enum:"empty,rebalancing,stable"`
-	Protocol     string        `json:"protocol,omitempty" enum:"classic,consumer" doc:"The group.protocol of its current or last members"`
+	Protocol     string        `json:"protocol,omitempty" enum:"classic,consumer,share" doc:"The group.protocol of its current or last members; share for a share group"`
 	ProtocolType string        `json:"protocol_type" doc:"consumer, or another protocol such as connect; empty if the group only commits"`
 	Generation   int32         `json:"generation" doc:"Number of the last completed rebalance; with the consumer protocol, the group's epoch"`
 	Lag          int64         `json:"lag" doc:"Sum over the offsets"`
@@ -40,6 +41,8 @@ type KafkaGroup struct {
 	Unassigned      []KafkaOffset `json:"unassigned,omitempty" doc:"The other shards of the logs in offsets, which have neither a commit nor a member"`
 	Uncommitted     int64         `json:"uncommitted,omitempty" doc:"Retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool          `json:"lag_is_lower_bound,omitempty" doc:"Whether the group may have more than lag to read, because it is incomplete or has uncommitted offsets"`
+
+	QueueGroup string `json:"queue_group,omitempty" doc:"Only for a share group: the name of its group in each of its logs. Offsets then has the lowest unsettled offsets and the backlog of those, if the token grants consume or manage"`
 }
 
 // KafkaMember is one client in a [KafkaGroup].

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/cmd/internal/output"
@@ -32,6 +33,8 @@ func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.Kafka
 		}
 		return err
 	})
+	// A share group is one of the log's native groups.
+	all = slices.DeleteFunc(all, func(g control.KafkaGroup) bool { return g.Protocol == control.KafkaProtocolShare })
 	timedOut = err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 	if timedOut && a.Format() != output.JSON { // scripts parse standard error as one JSON error
 		a.Warn("the search for Kafka groups of %s timed out; see `margay kafka-group list`", q.full)

@@ -89,6 +89,9 @@ func (k *kafkaScope) listCommand() *cobra.Command {
 						if k.Format() == output.Raw { // it stays a number unless a shard did not respond
 							g.LagIsLowerBound = false
 						}
+						if k.Format() == output.Text && g.Protocol == control.KafkaProtocolShare {
+							g.State += " (share)"
+						}
 						return []any{printable(g.Name), g.State, len(g.Members), kafkaLag(&g)}
 					})
 				}
@@ -137,6 +140,9 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), g.State, command.Count(len(g.Members), "member"), kafkaLag(g))
 		if err == nil && g.Protocol == control.KafkaProtocolConsumer {
 			err = k.Line("It uses group.protocol=consumer, so the brokers assign its partitions")
+		}
+		if err == nil && g.Protocol == control.KafkaProtocolShare {
+			err = k.Line("It is a share group: `margay group info LOG %s` shows its settings and dead letters", printable(g.QueueGroup))
 		}
 		if err == nil && g.Uncommitted > 0 {
 			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", command.Count(int(g.Uncommitted), "record"))

@@ -47,9 +47,12 @@ func Of(holder string, g token.Grant, tenant, namespace string) (entries []Entry
 	if slices.ContainsFunc(user.TopicActions(), has) {
 		allow(topic, kmsg.ACLOperationDescribe, kmsg.ACLOperationDescribeConfigs)
 	}
-	if has(token.Subscribe) && len(g.Keys) == 0 { // a grant that is limited to some keys cannot fetch
+	if (has(token.Subscribe) || has(token.Consume)) && len(g.Keys) == 0 { // a grant that is limited to some keys cannot fetch
 		allow(topic, kmsg.ACLOperationRead)
 		allow(groups, kmsg.ACLOperationRead, kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
+	}
+	if has(token.Consume) && len(g.Keys) == 0 || has(token.Manage) { // only share groups have configs
+		allow(groups, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs)
 	}
 	if has(token.Publish) || has(token.Write) {
 		allow(topic, kmsg.ACLOperationWrite)

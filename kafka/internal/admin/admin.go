@@ -73,13 +73,21 @@ func New(cfg Config) *Service {
 // Handler serves one user.
 type Handler struct {
 	*Service
-	user  *user.User
-	learn func(topicName string, log batch.LogID) (replaced bool)
+	user   *user.User
+	learn  func(topicName string, log batch.LogID) (replaced bool)
+	groups GroupConfigs
+}
+
+// GroupConfigs serves a user's requests about the configs of groups.
+type GroupConfigs interface {
+	DescribeConfigs(ctx context.Context, group string) ([]topicconfig.Config, *errcode.Error)
+	// AlterConfigs applies edits. If replace is set, configs without one return to their defaults.
+	AlterConfigs(ctx context.Context, group string, edits []topicconfig.Edit, replace, validateOnly bool) *errcode.Error
 }
 
 // NewHandler returns the handler of one connection. learn is its fetch.Fetcher.Learn.
-func (s *Service) NewHandler(u *user.User, learn func(topicName string, log batch.LogID) (replaced bool)) *Handler {
-	return &Handler{s, u, learn}
+func (s *Service) NewHandler(u *user.User, learn func(topicName string, log batch.LogID) (replaced bool), groups GroupConfigs) *Handler {
+	return &Handler{s, u, learn, groups}
 }
 
 // outlive returns a context that ends when the server shuts down, and not when the client leaves.

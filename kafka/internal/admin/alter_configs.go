@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// resource is a topic or a broker in a request about configs.
+// resource is a topic, a group or a broker in a request about configs.
 type resource struct {
 	typ  kmsg.ConfigResourceType
 	name string
@@ -103,8 +103,8 @@ func (h *Handler) alterAll(ctx context.Context, all []alteration, validateOnly b
 }
 
 func (a *alteration) check() *errcode.Error {
-	if a.typ != kmsg.ConfigResourceTypeTopic {
-		return errcode.New(errcode.InvalidRequest, "only the configs of topics can change; a broker takes its settings from Margay's configuration")
+	if a.typ != kmsg.ConfigResourceTypeTopic && a.typ != kmsg.ConfigResourceTypeGroupConfig {
+		return errcode.New(errcode.InvalidRequest, "only the configs of topics and share groups can change; a broker takes its settings from Margay's configuration")
 	}
 	if once, _ := firstOfEach(a.edits, func(e topicconfig.Edit) string { return e.Name }); len(once) < len(a.edits) {
 		return errcode.New(errcode.InvalidRequest, "the request names a config more than once")
@@ -119,6 +119,9 @@ func (a *alteration) check() *errcode.Error {
 func (a changer) alter(ctx context.Context, change *alteration, validateOnly bool) (uint64, *errcode.Error) {
 	if refusal := change.check(); refusal != nil {
 		return 0, refusal
+	}
+	if change.typ == kmsg.ConfigResourceTypeGroupConfig {
+		return 0, a.groups.AlterConfigs(ctx, change.name, change.edits, change.replace, validateOnly)
 	}
 	t, refusal := a.user.Topic(change.name, token.Manage)
 	if refusal != nil {

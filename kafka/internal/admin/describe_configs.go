@@ -24,15 +24,17 @@ const protocolRelease = "3.6-IV2"
 // maxDescribed limits the resources of a DescribeConfigs request, whose response is much larger.
 const maxDescribed = 4096
 
-// DescribeConfigs returns the configs of topics and of this broker.
-func (h *Handler) DescribeConfigs(_ context.Context, r *kmsg.DescribeConfigsRequest) kmsg.Response {
+// DescribeConfigs returns the configs of topics, of share groups and of this broker.
+func (h *Handler) DescribeConfigs(ctx context.Context, r *kmsg.DescribeConfigsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, minChangeTimeout)
+	defer cancel()
 	out := kmsg.NewPtrDescribeConfigsResponse()
 	for i, asked := range r.Resources {
 		result := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
 		var configs []topicconfig.Config
 		var refusal *errcode.Error
 		if i < maxDescribed {
-			configs, refusal = h.configsOf(resource{asked.ResourceType, asked.ResourceName})
+			configs, refusal = h.configsOf(ctx, resource{asked.ResourceType, asked.ResourceName})
 		} else {
 			refusal = errcode.New(errcode.InvalidRequest, "a request may describe at most %d resources", maxDescribed)
 		}
@@ -54,7 +56,10 @@ func (h *Handler) DescribeConfigs(_ context.Context, r *kmsg.DescribeConfigsRequ
 	return out
 }
 
-func (h *Handler) configsOf(r resource) ([]topicconfig.Config, *errcode.Error) {
+func (h *Handler) configsOf(ctx context.Context, r resource) ([]topicconfig.Config, *errcode.Error) {
+	if r.typ == kmsg.ConfigResourceTypeGroupConfig {
+		return h.groups.DescribeConfigs(ctx, r.name)
+	}
 	if r.typ == kmsg.ConfigResourceTypeTopic {
 		t, refusal := h.user.Topic(r.name, user.TopicActions()...)
 		if refusal != nil {
@@ -64,7 +69,7 @@ func (h *Handler) configsOf(r resource) ([]topicconfig.Config, *errcode.Error) {
 	}
 	switch own := strconv.Itoa(int(catalog.BrokerID(h.Catalog.Node()))); {
 	case r.typ != kmsg.ConfigResourceTypeBroker:
-		return nil, errcode.New(errcode.InvalidRequest, "only topics and brokers have configs")
+		return nil, errcode.New(errcode.InvalidRequest, "only topics, share groups and brokers have configs")
 	case r.name == "": // the defaults that were set for all brokers through AlterConfigs, which refuses that
 		return nil, nil
 	case r.name != own:

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/router"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -57,6 +58,7 @@ type Catalog struct {
 	// report -1: a client that knows an epoch would send OffsetForLeaderEpoch to that broker, and stall.
 	withoutEpochs atomic.Bool
 	fields        atomic.Bool // the cluster has reached [control.FormatFields]
+	shareGroups   atomic.Bool // the cluster has reached [control.FormatShareGroups]
 
 	mu          sync.Mutex
 	brokers     []Broker // the brokers with a Kafka listener; the slice is replaced, never modified
@@ -64,6 +66,7 @@ type Catalog struct {
 	replicas    map[batch.LogID]map[uint32]*control.Replication
 	unreachable []string
 	probedAt    time.Time
+	readOnly    control.ReadOnly
 }
 
 // New returns the catalog of the broker self, whose Kafka address must be valid. h may be nil.
@@ -85,6 +88,16 @@ func (c *Catalog) ServesEpochs() bool { return !c.withoutEpochs.Load() }
 // HasFields reports whether the cluster has reached [control.FormatFields].
 func (c *Catalog) HasFields() bool { return c.fields.Load() }
 
+// HasShareGroups reports whether the cluster has reached [control.FormatShareGroups].
+func (c *Catalog) HasShareGroups() bool { return c.shareGroups.Load() }
+
+// ReadOnly returns the refusal of a read-only site, or nil if the site accepts changes.
+func (c *Catalog) ReadOnly() *code.Error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.readOnly.Refusal()
+}
+
 // Follow applies a change. It does not block.
 func (c *Catalog) Follow(change *control.Change) {
 	brokers := c.listBrokers(change.Nodes)
@@ -94,6 +107,10 @@ func (c *Catalog) Follow(change *control.Change) {
 	if change.Format >= control.FormatFields {
 		c.fields.Store(true)
 	}
+	if change.Format >= control.FormatShareGroups {
+		c.shareGroups.Store(true)
+	}
+	c.readOnly = change.ReadOnly
 	c.brokers, c.total = brokers, max(len(change.Nodes), 1)
 	if change.Full {
 		c.replicas = map[batch.LogID]map[uint32]*control.Replication{}

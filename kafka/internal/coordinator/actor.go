@@ -135,6 +135,9 @@ func (a *actor) dropMembersAfterRollback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if old.Share != nil { // its members hold no positions
+		return nil
+	}
 	empty := groupstore.Membership{Generation: old.Generation + 1, ProtocolType: old.ProtocolType}
 	summary := a.stored.Summary
 	summary.State, summary.Members = group.Empty, 0
@@ -171,7 +174,7 @@ func (a *actor) summary() groupstore.Summary {
 	return groupstore.Summary{
 		State: a.core.State(), Consumer: consumer, ProtocolType: a.core.ProtocolType(), Members: a.core.Len(),
 		Offsets: len(a.offsets), Bytes: bytes + a.offsetBytes + a.transactions.size(), Idle: a.idle,
-		Transactional: a.transactions.used, Transactions: a.transactions.open,
+		Transactional: a.transactions.used, Transactions: a.transactions.open, Share: a.isShare(),
 	}
 }
 
@@ -229,14 +232,18 @@ func (a *actor) remove() {
 	for p := range a.offsets {
 		a.setOffset(p, nil)
 	}
+	wasShare := a.isShare()
 	a.exists, a.idle = false, 0
 	a.replaceCore(group.Restore(a.now, group.Membership{}))
+	if wasShare { // a commit in this same step would otherwise be stored with the share group
+		a.unsaved = &group.Membership{}
+	}
 }
 
 // age counts one more step of idle time, of which the first may be incomplete. It deletes the offsets
 // whose retention has passed, and the group once it has none to keep.
 func (a *actor) age() {
-	if !a.exists || a.inUse() || a.transactions.open > 0 { // a member may have joined since the listing
+	if !a.exists || a.inUse() || a.transactions.open > 0 || a.keepsShare() { // a member may have joined since the listing
 		return
 	}
 	for p, o := range a.offsets {

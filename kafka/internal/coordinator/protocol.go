@@ -11,10 +11,11 @@ import (
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
+	"margay.dev/kafka/internal/sharegroup"
 )
 
-// core holds the members of a group: a [*group.Group] or a [*consumergroup.Group]. The offsets are
-// outside it, so they stay if a group without members changes its protocol.
+// core holds the members of a group: a [*group.Group], a [*consumergroup.Group] or a [*sharegroup.Group].
+// The offsets are outside it, so they stay if a group without members changes its protocol.
 type core interface {
 	coreState
 	Unsaved() *group.Membership
@@ -35,6 +36,9 @@ type coreState interface {
 
 // restoreCore returns the core that stored m.
 func (a *actor) restoreCore(now time.Time, m group.Membership) core {
+	if m.Share != nil {
+		return sharegroup.Restore(now, m.Share, a.shareTopic)
+	}
 	if m.OfConsumers {
 		return consumergroup.Restore(now, m, a.topic)
 	}
@@ -102,6 +106,9 @@ func (s *Shard) ConsumerHeartbeat(ctx context.Context, n groupstore.Name, h cons
 }
 
 func (a *actor) consumerHeartbeat(h consumergroup.Heartbeat) consumergroup.Result {
+	if a.isShare() {
+		return consumergroup.Result{Err: errcode.New(errcode.InconsistentGroupProtocol, "the name is that of a share group: delete that, or choose another name")}
+	}
 	c, current := a.core.(*consumergroup.Group)
 	if !current {
 		if a.core.Len() > 0 && h.Epoch == consumergroup.JoinEpoch {

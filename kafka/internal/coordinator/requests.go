@@ -26,6 +26,10 @@ func callForCode(ctx context.Context, s *Shard, n groupstore.Name, request func(
 // If the group has members of the consumer protocol, it fails with INCONSISTENT_GROUP_PROTOCOL.
 func (s *Shard) Join(ctx context.Context, n groupstore.Name, r group.JoinRequest) group.JoinResult {
 	result, failure := call(ctx, s, n, func(a *actor, respond func(group.JoinResult)) {
+		if a.isShare() {
+			respond(group.RefusedJoin(errcode.InconsistentGroupProtocol, r.ID))
+			return
+		}
 		c, current := a.core.(*group.Group)
 		if !current {
 			if a.core.Len() > 0 { // the two cores would each assign all partitions
@@ -152,14 +156,14 @@ func (s *Shard) Rewind(ctx context.Context, n groupstore.Name, rewinds map[group
 
 // Description is a group's state and its current members.
 type Description struct {
-	State string // empty if the group does not exist
+	State string // empty if the group does not exist, or is a share group
 	group.Membership
 }
 
 // Describe returns a group's state and members.
 func (s *Shard) Describe(ctx context.Context, n groupstore.Name) (Description, int16) {
 	return query(ctx, s, n, func(a *actor, respond func(Description)) {
-		if a.exists {
+		if a.exists && !a.isShare() {
 			respond(Description{a.core.State(), a.core.Current()})
 		} else {
 			respond(Description{})
@@ -167,11 +171,15 @@ func (s *Shard) Describe(ctx context.Context, n groupstore.Name) (Description, i
 	})
 }
 
-// Delete removes a group without members, if allowed accepts the topic of each of its offsets.
+// Delete removes a group without members, if allowed accepts the topic of each of its offsets. For a
+// share group, it fails with INCONSISTENT_GROUP_PROTOCOL.
 func (s *Shard) Delete(ctx context.Context, n groupstore.Name, allowed func(topic string) bool) int16 {
 	return callForCode(ctx, s, n, func(a *actor) int16 {
 		if !a.exists {
 			return errcode.GroupIDNotFound
+		}
+		if a.isShare() {
+			return errcode.InconsistentGroupProtocol
 		}
 		for _, o := range a.offsets {
 			if !allowed(o.Topic) {
@@ -201,7 +209,7 @@ func (s *Shard) DeleteOffsets(ctx context.Context, n groupstore.Name, partitions
 	r, failure := call(ctx, s, n, func(a *actor, respond func(result)) {
 		subscribed, known := subscriptions(a.core.Current())
 		switch {
-		case !a.exists:
+		case !a.exists, a.isShare():
 			respond(result{code: errcode.GroupIDNotFound})
 		case !known, a.transactions.open > 0:
 			respond(result{code: errcode.NonEmptyGroup})

@@ -11,7 +11,8 @@
 //  4. Before it responds from memory, the coordinator reads the fence key. That checks the leader's
 //     lease, and reveals writes by others, such as an operator who resets offsets.
 //
-// The rules of the members are in a core for each protocol: [group.Group] and [consumergroup.Group].
+// The rules of the members are in a core for each protocol: [group.Group], [consumergroup.Group] and that of
+// package sharegroup.
 //
 // Members outlive a failover, but not a rollback of the group's shard or the end of a topic's
 // [group.History]. Their positions may then be beyond records that they have never seen.

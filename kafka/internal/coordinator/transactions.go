@@ -147,7 +147,7 @@ func (a *actor) mayHoldPending(before, after Offsets) bool {
 
 // admitMember checks the consumer in whose name a producer commits, if it names one.
 func (a *actor) admitMember(who group.Identity, offsets Offsets) int16 {
-	if who.ID == "" && who.InstanceID == "" && who.Generation < 0 {
+	if who.ID == "" && who.InstanceID == "" && who.Generation < 0 && !a.isShare() {
 		return errcode.None
 	}
 	switch code := a.admitCommit(who, offsets); code {

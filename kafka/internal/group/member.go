@@ -34,6 +34,9 @@ type Membership struct {
 	// OfConsumers is set if the group uses the newer protocol. It then has Consumers instead of Members.
 	OfConsumers bool       `json:"consumer_protocol,omitempty"`
 	Consumers   []Consumer `json:"consumers,omitempty"`
+
+	// Share is set for a share group, and then holds its members too.
+	Share *Share `json:"share,omitempty"`
 }
 
 // Member is one client in a group. Its slices are never modified in place.

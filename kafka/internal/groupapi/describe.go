@@ -64,7 +64,8 @@ func (h *Handler) describeGroup(ctx context.Context, id string) kmsg.DescribeGro
 // ListGroups lists the groups that this broker coordinates. Clients ask every broker.
 func (h *Handler) ListGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kmsg.Response {
 	out := kmsg.NewPtrListGroupsResponse()
-	if !h.User.MayUseGroups(token.Subscribe, token.Manage) {
+	seesConsumers, seesShares := h.User.MayUseGroups(token.Subscribe, token.Manage), h.User.MayUseGroups(token.Consume, token.Manage)
+	if !seesConsumers && !seesShares {
 		return out
 	}
 	states, types := newFilter(r.StatesFilter), newFilter(r.TypesFilter)
@@ -79,6 +80,9 @@ func (h *Handler) ListGroups(ctx context.Context, r *kmsg.ListGroupsRequest) kms
 			break
 		}
 		for _, g := range all {
+			if g.Summary.Share && !seesShares || !g.Summary.Share && !seesConsumers {
+				continue
+			}
 			listed := kmsg.ListGroupsResponseGroup{
 				Group: g.Name.Group, ProtocolType: g.Summary.ProtocolType, GroupState: g.Summary.State, GroupType: protocol.ProtocolOf(g.Summary),
 			}
@@ -103,7 +107,7 @@ func newFilter(names []string) filter {
 
 func (f filter) accepts(name string) bool { return len(f) == 0 || f[strings.ToLower(name)] }
 
-// DeleteGroups deletes groups without members, with their offsets.
+// DeleteGroups deletes groups without members, with their offsets or queue groups.
 func (h *Handler) DeleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
 	defer cancel()
@@ -115,5 +119,21 @@ func (h *Handler) DeleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest)
 		}
 		return kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code}
 	})
+	h.deleteShareGroups(ctx, out.Groups)
 	return out
+}
+
+// deleteShareGroups tries again those of the groups that may be share groups, and replaces their results.
+func (h *Handler) deleteShareGroups(ctx context.Context, results []kmsg.DeleteGroupsResponseGroup) {
+	onlyShares := !h.User.MayUseGroups(token.Subscribe, token.Manage) && h.User.MayUseGroups(token.Consume)
+	var ids []string
+	var indexes []int
+	for i, r := range results {
+		if onlyShares || r.ErrorCode == errcode.InconsistentGroupProtocol {
+			ids, indexes = append(ids, r.Group), append(indexes, i)
+		}
+	}
+	for i, code := range h.DeleteShareGroups(ctx, ids) {
+		results[indexes[i]].ErrorCode = code
+	}
 }

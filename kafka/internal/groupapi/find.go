@@ -30,7 +30,7 @@ func (h *Handler) FindCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRe
 		keys = []string{r.CoordinatorKey}
 	}
 	var unavailable *errcode.Error
-	if r.CoordinatorType == coordinatorOfGroup && h.User.MayUseGroups(token.Subscribe, token.Manage) {
+	if r.CoordinatorType == coordinatorOfGroup && h.User.MayUseGroups(token.Subscribe, token.Consume, token.Manage) {
 		// Only a user who may have groups causes their cache to be created.
 		if err := h.Groups.Create(ctx); err != nil {
 			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release").OrReadOnly(err)
@@ -68,9 +68,9 @@ func (h *Handler) FindCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRe
 func coordinatedName(u *user.User, coordinatorType int8, key string) (groupstore.Name, *errcode.Error) {
 	switch coordinatorType {
 	case coordinatorOfGroup:
-		return u.GroupName(key, token.Subscribe, token.Manage)
+		return u.GroupName(key, token.Subscribe, token.Consume, token.Manage)
 	case coordinatorOfTransaction:
 		return u.TransactionalName(key, token.Manage)
 	}
-	return groupstore.Name{}, errcode.New(errcode.InvalidRequest, "Margay does not support share groups")
+	return groupstore.Name{}, errcode.New(errcode.InvalidRequest, "only groups and transactions have coordinators: the state of a share group is in its partitions")
 }

@@ -34,6 +34,8 @@ type Handler struct {
 	InitialRebalanceDelay time.Duration
 	// DialBroker opens a native connection to another broker; see kafka.PeerDialer.
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
+	// DeleteShareGroups deletes share groups, and returns a code for each.
+	DeleteShareGroups func(ctx context.Context, ids []string) []int16
 }
 
 // Coordinator returns a group's coordinator if it runs here and the user has one of the actions.

@@ -228,11 +228,16 @@ func (g *Shards) topic(n groupstore.Name, topicName string) consumergroup.Topic 
 	if t, visible := catalog.TopicOf(l); !visible || t.TopicName != topicName { // no client could resolve or fetch it
 		return consumergroup.Topic{}
 	}
-	h := group.History{Log: [16]byte(l.ID)}
-	for i := range l.Shards {
-		h.Era += group.Era(l.Shards[i].Generation)
+	return consumergroup.Topic{History: HistoryOf(batch.LogID(l.ID), l.Shards), Partitions: len(l.Shards)}
+}
+
+// HistoryOf returns the current history of a log.
+func HistoryOf(log batch.LogID, shards []router.Shard) group.History {
+	h := group.History{Log: log}
+	for i := range shards {
+		h.Era += group.Era(shards[i].Generation)
 	}
-	return consumergroup.Topic{History: h, Partitions: len(l.Shards)}
+	return h
 }
 
 // Locate returns the leader of a group's shard. If that is missing or seems to be down, it waits

@@ -68,6 +68,8 @@ type Summary struct {
 	// Transactional is set once the group has had a [Slot]. Transactions counts the open ones.
 	Transactional bool `json:"transactional,omitempty"`
 	Transactions  int  `json:"transactions,omitempty"`
+	// Share is set for a share group. It needs format version 8.
+	Share bool `json:"share,omitempty"`
 }
 
 type (

@@ -85,8 +85,11 @@ func ForEachGroup[G, R any](groups []G, serve func(G) R) []R {
 // groupWorkers is how many groups of one request are served at once.
 const groupWorkers = 64
 
-// ProtocolOf returns a group's value of group.protocol.
+// ProtocolOf returns a group's type: its value of group.protocol, or that of share groups.
 func ProtocolOf(s groupstore.Summary) string {
+	if s.Share {
+		return control.KafkaProtocolShare
+	}
 	if s.Consumer {
 		return control.KafkaProtocolConsumer
 	}

@@ -22,7 +22,7 @@ func (t *Table) Describe(l *control.Log) []Config {
 	configs := make([]Config, 0, len(t.rows))
 	for i := range t.rows {
 		r := &t.rows[i]
-		if _, set := o[r.name]; !set && strings.HasPrefix(r.name, "margay.") {
+		if _, set := o[r.name]; !set && (strings.HasPrefix(r.name, "margay.") || r.name == deadLetterTopic) {
 			continue // tools that copy every config would send it to Kafka, which refuses it
 		}
 		fallback := t.defaultOf(r, l)

@@ -86,7 +86,7 @@ type row struct {
 // NewTable returns the table for a broker.
 func NewTable(b Broker) *Table {
 	t := &Table{broker: b}
-	t.rows = slices.Concat(t.retentionRows(), compactionRows(), t.produceRows(), t.durabilityRows(), fileRows(), remoteRows())
+	t.rows = slices.Concat(t.retentionRows(), compactionRows(), t.produceRows(), t.durabilityRows(), fileRows(), shareRows(), remoteRows())
 	slices.SortFunc(t.rows, func(a, b row) int { return compareName(a, b.name) })
 	return t
 }
@@ -216,6 +216,13 @@ func fileRows() []row {
 		{name: "segment.index.bytes", synonym: "log.index.size.max.bytes", kind: integer(4), fallback: "10485760", doc: doc},
 		{name: "segment.jitter.ms", synonym: "log.roll.jitter.ms", kind: long(0), fallback: "0", doc: doc},
 	}
+}
+
+// deadLetterTopic is a config of Kafka 4.4, which earlier releases refuse.
+const deadLetterTopic = "errors.deadletterqueue.group.enable"
+
+func shareRows() []row {
+	return []row{{name: deadLetterTopic, kind: boolean(), fallback: "false", doc: "No effect: the dead letters of a share group stay in its queue groups."}}
 }
 
 func remoteRows() []row {

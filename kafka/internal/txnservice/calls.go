@@ -35,6 +35,8 @@ type listenerCall struct {
 	Expire bool `json:"expire,omitempty"`
 	// Pass is sent only by release e2901bff; see [replyTo].
 	Pass bool `json:"pass,omitempty"`
+	// Share makes this a call about the share group that ID names; see [Service.CallShare].
+	Share *json.RawMessage `json:"share,omitempty"`
 }
 
 // listenerReply is the body of a [wire.ListenerReply], in JSON.
@@ -44,6 +46,8 @@ type listenerReply struct {
 	Handover bool `json:"handover,omitempty"`
 	// Passed is read only by release e2901bff; see [replyTo].
 	Passed bool `json:"passed,omitempty"`
+	// Share is the reply to a call about a share group.
+	Share json.RawMessage `json:"share,omitempty"`
 }
 
 // receiver returns the group or the transactional id whose coordinator serves the call.
@@ -104,6 +108,9 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 	var call listenerCall
 	if err := json.Unmarshal(body, &call); err != nil {
 		return nil, code.New(code.BadRequest, "read another Kafka listener's call: %w", err)
+	}
+	if call.Share != nil {
+		return t.replyToShare(ctx, &call)
 	}
 	var standing txn.Standing
 	led, failure := t.Groups.Led(ctx, call.receiver().Shard())

@@ -50,7 +50,8 @@ type Config struct {
 // Service connects the coordinators of transactions to the cluster. It is safe for concurrent use.
 type Service struct {
 	Config
-	links brokerLinks
+	links      brokerLinks
+	serveShare ShareHandler
 
 	undecided recent[openSlot] // slots whose transactions were seen undecided
 	// clear and blocked hold the shards of caches by the result of their last check for a publish.

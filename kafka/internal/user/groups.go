@@ -29,7 +29,7 @@ func (u *User) GroupName(id string, actions ...token.Action) (groupstore.Name, *
 	n := groupstore.Name{Tenant: u.Tenant, Namespace: u.Namespace, Group: id}
 	switch {
 	case !u.MayUseGroups(actions...):
-		return n, errcode.New(errcode.GroupAuthorizationFailed, "the API key does not grant subscribe on any topic in %s/%s", u.Tenant, u.Namespace)
+		return n, errcode.New(errcode.GroupAuthorizationFailed, "the API key does not grant %s on any topic in %s/%s", actions[0], u.Tenant, u.Namespace)
 	case !group.ValidName(id):
 		return n, errcode.New(errcode.InvalidGroupID, "a group's name must be 1 to %d bytes of UTF-8", group.MaxName)
 	}

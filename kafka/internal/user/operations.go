@@ -23,7 +23,8 @@ func operationBits(operations ...kmsg.ACLOperation) int32 {
 func (u *User) TopicOperations(t catalog.Topic) int32 {
 	claims, name := u.Claims(), t.FullName()
 	bits := operationBits(kmsg.ACLOperationDescribe, kmsg.ACLOperationDescribeConfigs)
-	if claims.AllowsKey(token.Subscribe, name, nil) { // a grant that is limited to some keys cannot fetch
+	// A grant that is limited to some keys cannot fetch.
+	if claims.AllowsKey(token.Subscribe, name, nil) || claims.Allows(token.Consume, name) {
 		bits |= operationBits(kmsg.ACLOperationRead)
 	}
 	produce := token.Publish
@@ -58,6 +59,15 @@ func (u *User) ClusterOperations() int32 {
 func (u *User) GroupOperations() int32 {
 	operations := operationBits(kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
 	if u.MayUseGroups(token.Subscribe) {
+		operations |= operationBits(kmsg.ACLOperationRead)
+	}
+	return operations
+}
+
+// ShareGroupOperations is like [User.GroupOperations] for share groups.
+func (u *User) ShareGroupOperations() int32 {
+	operations := operationBits(kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs)
+	if u.MayUseGroups(token.Consume) {
 		operations |= operationBits(kmsg.ACLOperationRead)
 	}
 	return operations

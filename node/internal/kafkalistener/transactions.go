@@ -59,3 +59,8 @@ func (b kafkaBroker) CheckFormat(needed control.Format) error {
 	}
 	return nil
 }
+
+// NeedFormat implements [kafka.FormatRaiser].
+func (b kafkaBroker) NeedFormat(ctx context.Context, needed control.Format, action string) error {
+	return b.plane.NeedFormat(ctx, needed, action)
+}

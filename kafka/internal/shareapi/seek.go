@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shareapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/group"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/wire"
+)
+
+// topicSeek is one topic of an AlterShareGroupOffsets request.
+type topicSeek struct {
+	name       string
+	topic      catalog.Topic // zero if the lookup failed
+	partitions []*partitionSeek
+	idle       *idleTopic // nil unless the topic has a valid partition, and has been inspected
+}
+
+type partitionSeek struct {
+	partition int32
+	offset    int64
+	refusal   *errcode.Error
+}
+
+// valid returns the partitions that have not been refused.
+func (t *topicSeek) valid() []*partitionSeek {
+	return slices.DeleteFunc(slices.Clone(t.partitions), func(p *partitionSeek) bool { return p.refusal != nil })
+}
+
+func (t *topicSeek) refuse(refusal *errcode.Error) {
+	for _, p := range t.partitions {
+		p.refusal = cmp.Or(p.refusal, refusal)
+	}
+}
+
+// AlterShareGroupOffsets moves queue groups. It first creates a missing one in all partitions, as a member would.
+func (h *Handler) AlterShareGroupOffsets(ctx context.Context, r *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
+	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
+	defer cancel()
+	out := kmsg.NewPtrAlterShareGroupOffsetsResponse()
+	topics := h.seeksOf(r)
+	if refusal := h.seekAll(ctx, r.GroupID, topics); refusal != nil {
+		out.ErrorCode, out.ErrorMessage = refusal.Fields()
+		return out
+	}
+	for _, t := range topics {
+		result := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.name}
+		if t.topic.Log != nil {
+			result.TopicID = t.topic.ID
+		}
+		for _, p := range t.partitions {
+			partition := kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.partition}
+			partition.ErrorCode, partition.ErrorMessage = p.refusal.Fields()
+			result.Partitions = append(result.Partitions, partition)
+		}
+		out.Topics = append(out.Topics, result)
+	}
+	return out
+}
+
+// seeksOf converts and checks a request. It joins the entries of a topic that is named more than once.
+func (h *Handler) seeksOf(r *kmsg.AlterShareGroupOffsetsRequest) (all []*topicSeek) {
+	byName, seen := map[string]*topicSeek{}, map[catalog.PartitionName]*partitionSeek{}
+	unknown := errcode.New(errcode.UnknownTopicOrPartition, "there is no such partition")
+	invalid := errcode.New(errcode.InvalidRequest, "a partition needs one offset, which is not negative")
+	for _, asked := range r.Topics {
+		topic, lookup := h.user.Topic(asked.Topic, adminActions()...)
+		t := byName[asked.Topic]
+		if t == nil {
+			t = &topicSeek{name: asked.Topic, topic: topic}
+			byName[t.name] = t
+			all = append(all, t)
+		}
+		for _, entry := range asked.Partitions {
+			name := catalog.PartitionName{Topic: t.name, Partition: entry.Partition}
+			if earlier := seen[name]; earlier != nil {
+				earlier.refusal = cmp.Or(earlier.refusal, invalid)
+				continue
+			}
+			p := &partitionSeek{partition: entry.Partition, offset: entry.StartOffset}
+			switch {
+			case lookup != nil:
+				p.refusal = lookup
+			case p.partition < 0 || int(p.partition) >= len(t.topic.Routes):
+				p.refusal = unknown
+			case p.offset < 0:
+				p.refusal = invalid
+			}
+			seen[name] = p
+			t.partitions = append(t.partitions, p)
+		}
+	}
+	return all
+}
+
+// seekAll returns the error of the whole request, and leaves the others in the partitions.
+func (h *Handler) seekAll(ctx context.Context, id string, topics []*topicSeek) *errcode.Error {
+	l := h.newLeaders()
+	defer l.close()
+	g, refusal := h.lockIdle(ctx, l, id)
+	if refusal != nil {
+		return refusal
+	}
+	defer g.unlock()
+	for _, t := range topics {
+		if len(t.valid()) == 0 {
+			continue
+		}
+		t.idle, refusal = g.inspect(ctx, t.topic)
+		if endsRequest(refusal) {
+			return refusal
+		}
+		t.refuse(refusal)
+	}
+	for _, t := range topics {
+		if t.idle == nil {
+			continue
+		}
+		if refusal := h.raiseFormat(ctx); refusal != nil {
+			return refusal
+		}
+		t.refuse(t.idle.prepare(ctx, g.coordinated, cmp.Or(g.stored, &group.Share{}), t.idle.states))
+		protocol.ForEachGroup(t.valid(), func(p *partitionSeek) struct{} {
+			_, p.refusal = t.idle.command(ctx, int(p.partition), wire.GroupCommand{
+				Op: wire.GroupSeek, GroupID: t.idle.states[p.partition].ID, Position: wire.Position{Kind: wire.PositionOffset, Offset: uint64(p.offset)},
+			})
+			return struct{}{}
+		})
+	}
+	return nil
+}
