@@ -17,6 +17,7 @@ import (
 	"margay.dev/kafka/internal/groupapi"
 	"margay.dev/kafka/internal/metadata"
 	"margay.dev/kafka/internal/shareapi"
+	"margay.dev/kafka/internal/sharefetch"
 	"margay.dev/kafka/internal/txnapi"
 	"margay.dev/wire/control"
 )
@@ -56,6 +57,10 @@ func newAPIs() map[int16]api {
 	register(m, fetcherOf, 4, 15, largeRequest, (*fetch.Fetcher).Fetch)
 	register(m, fetcherOf, 1, 8, largeRequest, (*fetch.Fetcher).ListOffsets)
 	register(m, fetcherOf, 0, 4, largeRequest, (*fetch.Fetcher).OffsetForLeaderEpoch)
+
+	sessionOf := func(h *handlers) *sharefetch.Handler { return h.shares }
+	register(m, sessionOf, 1, 2, largeRequest, (*sharefetch.Handler).ShareFetch)
+	register(m, sessionOf, 1, 2, largeRequest, (*sharefetch.Handler).ShareAcknowledge)
 
 	metadataOf := func(h *handlers) *metadata.Handler { return h.metadata }
 	register(m, metadataOf, 0, 12, largeRequest, (*metadata.Handler).Metadata)

@@ -122,6 +122,7 @@ func (c *conn) serve(server context.Context) {
 	// The responder has ended, so its state is safe to use. The native connection had to outlive it,
 	// for the batches that were still in flight.
 	c.fetcher.Close()
+	c.shares.Close(ctx, server.Err() == nil && !errors.Is(context.Cause(ctx), errLogin))
 	if c.loggedIn() {
 		c.producer.Close(context.WithoutCancel(ctx))
 		c.user.Link.Close()

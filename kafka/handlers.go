@@ -14,6 +14,7 @@ import (
 	"margay.dev/kafka/internal/produce"
 	"margay.dev/kafka/internal/records"
 	"margay.dev/kafka/internal/shareapi"
+	"margay.dev/kafka/internal/sharefetch"
 	"margay.dev/kafka/internal/txnapi"
 	"margay.dev/kafka/internal/txnservice"
 	"margay.dev/wire/control"
@@ -28,6 +29,7 @@ type services struct {
 	transactions *txnservice.Service
 	produce      *produce.Service
 	fetch        *fetch.Service
+	shareFetch   *sharefetch.Service
 	admin        *admin.Service
 	shareGroups  *shareapi.Service
 }
@@ -69,6 +71,7 @@ func (s *Server) newServices() services {
 		Converter: fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted),
 		Sessions:  fetch.SessionLimit{Bytes: semaphore.NewWeighted(cfg.RequestBytes / 8), Open: s.metrics.sessions},
 	}
+	all.shareFetch = &sharefetch.Service{Catalog: all.catalog, FetchBytes: s.fetchBytes, Report: s.report}
 	all.admin = admin.New(admin.Config{
 		Catalog: all.catalog, Report: s.report, MaxBatch: cfg.Limits.Effective().Batch, Dev: s.dev(), CreatesOnUse: s.createsOnUse(),
 		Partitions: cfg.Topics.Partitions, Retention: cfg.Topics.Retention, ShardBytes: cfg.Broker.ShardBytes, CopyBytes: copyBytes,
@@ -95,6 +98,7 @@ func (s *Server) createsOnUse() bool { return s.dev() || s.cfg.Topics.CreateOnUs
 type handlers struct {
 	producer     *produce.Producer
 	fetcher      *fetch.Fetcher
+	shares       *sharefetch.Handler
 	metadata     *metadata.Handler
 	admin        *admin.Handler
 	groups       *groupapi.Handler
@@ -109,6 +113,7 @@ func (c *conn) newHandlers() handlers {
 	h.fetcher = s.fetch.NewFetcher(c.user, func() bool { return len(c.queue) > 0 })
 	h.shareGroups = s.shareGroups.NewHandler(c.user, c.clusterTokenText, c.running.Go)
 	h.admin = s.admin.NewHandler(c.user, h.fetcher.Learn, h.shareGroups)
+	h.shares = s.shareFetch.NewHandler(c.user)
 
 	h.metadata = &metadata.Handler{User: c.user, Catalog: s.catalog, Cluster: s.cfg.Cluster, Report: s.report}
 	if reporter, ok := s.cfg.Broker.(AbsenceReporter); ok {

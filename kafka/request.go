@@ -149,6 +149,7 @@ func (c *conn) replyAPIVersions(correlation int32, version int16, rest []byte) {
 	c.queue <- pending{correlation: correlation, respond: func() kmsg.Response {
 		if software != "" {
 			c.fetcher.SetSoftware(software)
+			c.shares.SetSoftware(software)
 		}
 		return c.srv.apiVersions(version)
 	}}

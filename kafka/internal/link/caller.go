@@ -73,15 +73,21 @@ func (c *Lane) forget(correlation uint64) chan response {
 	return to
 }
 
+// expect registers a request that is about to be sent.
+func (c *Lane) expect() Call {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last++
+	k := Call{c, c.last, make(chan response, 1)}
+	c.waiting[k.correlation] = k.response
+	return k
+}
+
 // Start sends a request. It blocks while the broker does not read the lane, at most until writeGrace
 // after ctx ends. A frame cannot be abandoned halfway, so the lane ends then. Wait reports that, like
 // any other failure.
 func (c *Lane) Start(ctx context.Context, request wire.Frame) Call {
-	c.mu.Lock()
-	c.last++
-	k := Call{c, c.last, make(chan response, 1)}
-	c.waiting[k.correlation] = k.response
-	c.mu.Unlock()
+	k := c.expect()
 	var written atomic.Bool
 	defer written.Store(true)
 	abandon := func() {

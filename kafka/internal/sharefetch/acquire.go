@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sharefetch
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"margay.dev/kafka/internal/codec"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/sharesession"
+	"margay.dev/kafka/internal/topicconfig"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+)
+
+// fetchVersion is the version of Fetch whose codecs every share consumer may get.
+const fetchVersion = 15
+
+// selection is the records of one partition that a response has, in the order of their arrival.
+type selection struct {
+	lane       *lane
+	claims     []sharesession.Claim
+	records    []batch.Record // of claims
+	appended   []int64        // of records, in Unix microseconds
+	size       int            // at least that of the encoded records
+	compressed bool           // some are stored compressed
+}
+
+// acquire puts as much of a harvest into the response as fits, and returns the rest to its groups.
+func (h *Handler) acquire(ctx context.Context, x *exchange, got *harvest) {
+	h.noteEnds(x)
+	selected := map[sharesession.Partition]*selection{}
+	left := allowance{records: got.maxRecords, bytes: got.maxBytes}
+	for i := range got.arrivals {
+		a := &got.arrivals[i]
+		name := a.lane.partition(a.Shard)
+		// A member that has gone, or that gets an error for the partition, would not see the records.
+		if p := x.byName[name]; ctx.Err() != nil || p != nil && p.fetchErr != nil || !a.lane.serves(a.Shard) || left.spent() {
+			a.lane.Return(&a.Delivery, 0, wire.SettleRelease, "")
+			continue
+		}
+		decoded, err := decode(a)
+		if err != nil { // a native producer compressed it wrongly, so no retry can read it
+			a.lane.Return(&a.Delivery, 0, wire.SettleReject, "the message cannot be decompressed: its producer sent invalid data")
+			continue
+		}
+		n, size := left.take(decoded)
+		a.lane.Return(&a.Delivery, n, wire.SettleRelease, "")
+		if n == 0 {
+			continue
+		}
+		if selected[name] == nil {
+			selected[name] = &selection{lane: a.lane}
+		}
+		selected[name].add(a, decoded[:n], size)
+	}
+	for name, s := range selected {
+		s.sort()
+		p := x.part(name)
+		p.acquired = h.session.Acquire(name, s.claims)
+		p.records = h.encode(s)
+	}
+}
+
+// allowance is what a response may still take.
+type allowance struct {
+	records, bytes int
+	used           bool
+}
+
+func (left *allowance) spent() bool { return left.records == 0 }
+
+// take returns how many of the first records fit, and their size. The first of a response always does, or
+// a large one would never be delivered.
+func (left *allowance) take(all []batch.Record) (n, size int) {
+	for ; n < len(all) && !left.spent(); n++ {
+		one := records.MaxSize(&all[n])
+		if left.used && one > left.bytes {
+			left.records = 0 // a later, smaller record must not overtake this one
+			break
+		}
+		left.records--
+		left.bytes -= one
+		left.used = true
+		size += one
+	}
+	return n, size
+}
+
+// decode returns the records of a delivery, which refer to its bytes.
+func decode(a *arrival) ([]batch.Record, error) {
+	var source records.Source
+	if a.Slice {
+		var r batch.SliceReader
+		r.Reset(a.Batch)
+		source = &r
+	} else {
+		source = batch.Batch(a.Batch).Records()
+	}
+	decoded := make([]batch.Record, len(a.Offsets))
+	for i := range decoded {
+		if _, err := source.Next(&decoded[i]); err != nil {
+			return nil, err
+		}
+		decoded[i].Headers = slices.Clone(decoded[i].Headers) // the reader reuses the slice
+	}
+	return decoded, nil
+}
+
+// add appends the first records of a delivery.
+func (s *selection) add(a *arrival, decoded []batch.Record, size int) {
+	c := sharesession.Claim{
+		Origin:  sharesession.Origin{Lane: a.lane.id, Generation: a.Generation, Resets: a.Resets},
+		Expires: time.Now().Add(a.lane.AckWait),
+	}
+	attempts := a.Attempts
+	s.claims = slices.Grow(s.claims, len(decoded))
+	for i := range decoded {
+		c.Offset = a.Offsets[i]
+		c.HandOut = a.HandOut + uint64(i)
+		c.Attempt = 1
+		if len(attempts) > 0 && attempts[0].Index == uint32(i) {
+			c.Attempt = attempts[0].Attempt
+			attempts = attempts[1:]
+		}
+		s.claims = append(s.claims, c)
+		s.appended = append(s.appended, a.Appended)
+	}
+	s.records = append(s.records, decoded...)
+	s.size += size
+	s.compressed = s.compressed || a.Compressed
+}
+
+// sort puts the selection into [sharesession.Order].
+func (s *selection) sort() {
+	order := sharesession.Order(s.claims)
+	if len(order) == len(s.claims) && slices.IsSorted(order) {
+		return
+	}
+	s.claims = permute(s.claims, order)
+	s.records = permute(s.records, order)
+	s.appended = permute(s.appended, order)
+}
+
+func permute[T any](all []T, order []int) []T {
+	out := make([]T, len(order))
+	for i, from := range order {
+		out[i] = all[from]
+	}
+	return out
+}
+
+// encode returns a sorted selection as Kafka batches.
+func (h *Handler) encode(s *selection) []byte {
+	const batchHeader = 64
+	t := s.lane.topic
+	offsets := make([]uint64, len(s.claims))
+	for i := range offsets {
+		offsets[i] = s.claims[i].Offset
+	}
+	out := make([]byte, 0, batchHeader+s.size)
+	for from, to := 0, 0; from < len(offsets); from = to {
+		// With the timestamp type LogAppendTime, a Kafka batch has one time for all records.
+		for to < len(offsets) && (!t.AppendTimestamps || s.appended[to] == s.appended[from]) {
+			to++
+		}
+		start := len(out)
+		out, _, _ = records.Append(out, &records.Listed{Records: s.records[from:to], Offsets: offsets[from:to]}, 0) // a list cannot fail
+		if t.AppendTimestamps {
+			millis, slack := s.appended[from]/1000, protocol.RequestTimeout.Milliseconds()
+			records.MarkAppendTime(out[start:], millis-slack, millis+slack)
+		}
+	}
+	choice := topicconfig.CompressionOf(t.Log).Choose(h.codecs|codec.OfClientID(h.user.ClientID), fetchVersion)
+	if s.compressed {
+		return h.compressor.Compress(out, choice.Compressed, choice.Level)
+	}
+	return h.compressor.Compress(out, choice.Plain, choice.Level)
+}

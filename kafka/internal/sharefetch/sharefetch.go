@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package sharefetch serves ShareFetch and ShareAcknowledge. A share group is the queue group of the same
+// name on each topic, and a share session is a native consumer of it. Package sharesession has the rules. A
+// request runs these steps:
+//
+//  1. Admit it to the connection's session. A refused request changes nothing.
+//  2. Send its acknowledgements to the shards, as settlements.
+//  3. If it fetches, give each topic a consume lane for the partitions that this broker leads.
+//  4. Grant credit, collect deliveries, and withdraw the credit.
+//  5. Wait until the settlements have committed.
+//  6. Record the collected claims, release the surplus, and respond.
+//
+// Invariants:
+//
+//   - Only the connection's responder touches a [Handler].
+//   - Lanes have credit only in step 4, so no claim runs while its member cannot see it.
+//   - Each delivered message is put into the response or returned to its group.
+//   - An acknowledgement is confirmed only by its shard's response.
+//   - If the session forgets claims that a shard may still hold, it retires their lane. Leaving the group then
+//     releases them without an attempt.
+package sharefetch
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/kafka/internal/catalog"
+	"margay.dev/kafka/internal/codec"
+	"margay.dev/kafka/internal/errcode"
+	"margay.dev/kafka/internal/memory"
+	"margay.dev/kafka/internal/protocol"
+	"margay.dev/kafka/internal/records"
+	"margay.dev/kafka/internal/sharegroup"
+	"margay.dev/kafka/internal/sharesession"
+	"margay.dev/kafka/internal/user"
+	"margay.dev/wire"
+	"margay.dev/wire/token"
+)
+
+// shardPatience limits a request's waits for shards, apart from that for deliveries. franz-go closes the
+// connection 5 s after a fetch's own limit, which would cost every claim of the session an attempt.
+const shardPatience = 4 * time.Second
+
+// Service is what the handlers of all connections share.
+type Service struct {
+	Catalog    *catalog.Catalog
+	FetchBytes *memory.Fetch
+	Report     protocol.Report
+
+	compressor records.Compressor
+}
+
+// NewHandler returns the handler of one connection, which the caller must close.
+func (s *Service) NewHandler(u *user.User) *Handler {
+	return &Handler{Service: s, user: u, wake: make(chan struct{}, 1)}
+}
+
+// Handler holds a connection's share session.
+type Handler struct {
+	*Service
+	user   *user.User
+	codecs codec.Set     // that the client's library always has
+	wake   chan struct{} // signals that a lane has a delivery or an end
+
+	session  *sharesession.Session // nil if none is open
+	group    string                // the name of the session's queue groups
+	consumer string                // the session's name in their listings
+	lanes    []*lane               // the first one is served first, and they rotate
+	lastLane sharesession.LaneID
+}
+
+// SetSoftware records the name of the client's library, from its ApiVersions request.
+func (h *Handler) SetSoftware(name string) { h.codecs = codec.OfSoftware(name) }
+
+// Close ends the session once the connection has closed. If the member is lost, as opposed to cut off by
+// this broker, each of its claims costs an attempt.
+func (h *Handler) Close(ctx context.Context, lost bool) {
+	if !lost {
+		h.closeSession(ctx)
+		return
+	}
+	for _, l := range h.lanes {
+		l.Close(true)
+	}
+}
+
+func (h *Handler) closeSession(ctx context.Context) {
+	h.closeLanes(ctx, func(*lane) bool { return true })
+	h.session = nil
+}
+
+// ShareFetch applies the request's acknowledgements, and then waits for records.
+func (h *Handler) ShareFetch(ctx context.Context, r *kmsg.ShareFetchRequest) kmsg.Response {
+	x := newFetchExchange(r)
+	if r.IsRenewAck && (r.MaxRecords != 0 || r.MaxBytes != 0 || r.MinBytes != 0 || r.MaxWaitMillis != 0) {
+		return h.fetchResponse(x, errcode.New(errcode.InvalidRequest, "a request with IsRenewAck cannot fetch: its limits must be 0"))
+	}
+	return h.fetchResponse(x, h.serve(ctx, x))
+}
+
+// ShareAcknowledge responds once the settlements have committed.
+func (h *Handler) ShareAcknowledge(ctx context.Context, r *kmsg.ShareAcknowledgeRequest) kmsg.Response {
+	x := newAcknowledgeExchange(r)
+	return h.acknowledgeResponse(x, h.serve(ctx, x))
+}
+
+// serve fills in the results of x, or returns the error of the whole request.
+func (h *Handler) serve(ctx context.Context, x *exchange) *errcode.Error {
+	patience, cancel := context.WithTimeout(ctx, shardPatience)
+	defer cancel()
+	if refusal := h.admit(patience, x); refusal != nil {
+		return refusal
+	}
+	h.noteEnds(nil) // the next lanes may work, so the member need not hear of these
+	pending := h.acknowledge(x)
+	// After the acknowledgements, so that the shard judges a late one. Its claims outlast a stall.
+	h.session.Expire(time.Now())
+	var got *harvest
+	if x.fetches() {
+		h.arrangeLanes(patience, x)
+		h.checkLanes(patience, x)
+		got = h.collect(ctx, x)
+		defer got.free()
+	}
+	h.awaitSettlements(patience, x, pending)
+	if got != nil {
+		h.acquire(ctx, x, got)
+	}
+	switch {
+	case x.Epoch == sharesession.EpochClose:
+		h.closeSession(ctx)
+	case ctx.Err() == nil: // otherwise [Handler.Close] decides whether the abandoned claims cost an attempt
+		held, _ := h.session.Held()
+		h.closeLanes(ctx, func(l *lane) bool { return l.retired && held[l.id] == 0 })
+	}
+	return nil
+}
+
+func (h *Handler) admit(ctx context.Context, x *exchange) *errcode.Error {
+	if _, refusal := h.user.GroupName(x.Group, token.Consume); refusal != nil {
+		return refusal
+	}
+	s, refusal := sharesession.Admit(h.session, &x.Request)
+	if refusal != nil || s == h.session {
+		return refusal
+	}
+	h.closeSession(ctx)
+	h.session = s
+	h.group = sharegroup.QueueGroup(x.Group)
+	name := "kafka " + x.Member + " " + h.user.ClientID
+	h.consumer = strings.ToValidUTF8(name[:min(len(name), wire.MaxName)], "")
+	return nil
+}
+
+// topic finds a topic whose every key the user may consume.
+func (h *Handler) topic(id [16]byte) (catalog.Topic, *errcode.Error) {
+	t, refusal := h.user.TopicByID(id, token.Consume)
+	if refusal == nil && !h.user.Claims().AllowsKey(token.Consume, t.FullName(), nil) {
+		return catalog.Topic{}, errcode.New(errcode.TopicAuthorizationFailed, "a share consumer needs consume on all keys of %s", t.TopicName)
+	}
+	return t, refusal
+}
