@@ -41,6 +41,9 @@ func (b *Bubble) StartJoined(edits ...func(*node.Config)) (entry *Node, nodes ma
 			edit(&n.cfg)
 		}
 		n.listeners = []string{n.cfg.Listen, host + ":7422", membership.ControlListen, n.cfg.HTTP}
+		if n.cfg.Kafka != nil {
+			n.listeners = append(n.listeners, n.cfg.Kafka.Listen)
+		}
 		n.Boot()
 		t.Cleanup(n.Stop)
 		nodes[name], seeds = n, append(seeds, n.cfg.Listen)

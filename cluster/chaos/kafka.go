@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
+	"margay.dev/wire/control"
 )
 
 // This file holds the Kafka clients of a run, and the faults that need them.
@@ -48,6 +49,25 @@ func (l *load) startKafka(ctx context.Context, c *local.Cluster, seed uint64) er
 			l.recreated = w
 		}
 	}
+	return nil
+}
+
+// startShares starts a queue whose group has Kafka's share consumers and native ones, unless the brokers are
+// of a release without share groups.
+func (l *load) startShares(ctx context.Context, c *local.Cluster, seed uint64) error {
+	if served, err := workload.ServesShareGroups(ctx, c.KafkaBrokers()); !served {
+		return err
+	}
+	spec := control.LogSpec{Name: "chaos-kafka-share", Shards: new(3)}
+	if err := l.create(ctx, c, control.PresetQueue, spec); err != nil {
+		return err
+	}
+	cfg := workload.Config{Log: spec.Name, Pause: pause, Seed: seed, Connect: l.alternate(seed)}
+	w, err := workload.StartSharedQueue(ctx, cfg, 2*maxClockStep, c.KafkaBrokers())
+	if err != nil {
+		return err
+	}
+	l.workloads = append(l.workloads, namedWorkload{"kafka-share", w})
 	return nil
 }
 

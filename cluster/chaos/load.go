@@ -98,6 +98,9 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 		if err := l.startTransactions(ctx, c, cfg.Seed); err != nil {
 			return err
 		}
+		if err := l.startShares(ctx, c, cfg.Seed); err != nil {
+			return err
+		}
 	}
 	if cfg.Leaks {
 		if err := l.create(ctx, c, control.PresetStream, control.LogSpec{Name: visitedLog}); err != nil {

@@ -107,7 +107,7 @@ func (c *checker) endsOf(a *Audit, m Message) *ends {
 	if e.line == nil {
 		return e
 	}
-	for _, x := range e.line.claims {
+	for _, x := range e.line.everyClaim() {
 		if x.Resets != a.Resets {
 			continue
 		}

@@ -45,6 +45,7 @@ type line struct {
 	Group
 	push     *push    // nil if the push is unknown
 	claims   []*claim // in delivery order
+	unfenced []*claim // see unfenced.go
 	commands []*command
 }
 
@@ -60,6 +61,7 @@ func (c *checker) check() []Violation {
 	for _, at := range c.order {
 		if _, ok := c.groups[at.group]; ok {
 			c.checkLine(c.lines[at])
+			c.checkUnfenced(c.lines[at])
 		}
 	}
 	c.checkKeys()
@@ -107,7 +109,11 @@ func (c *checker) gatherClaims() {
 			c.lines[at] = l
 			c.order = append(c.order, at)
 		}
-		l.claims = append(l.claims, x)
+		if x.unfenced() {
+			l.unfenced = append(l.unfenced, x)
+		} else {
+			l.claims = append(l.claims, x)
+		}
 		if known := x.Body != "" || l.push != nil; known && !l.selects(x.Key) {
 			c.report(Misrouted, x.Group, x.Message, "%s, but it has key %q", x, x.Key)
 		}
@@ -197,6 +203,9 @@ func (c *checker) checkDeliveries() {
 	highest := map[stream]*claim{}
 	for i := range c.claims {
 		x := &c.claims[i]
+		if x.unfenced() {
+			continue
+		}
 		at := token{x.Group, x.Shard, x.Resets, x.Generation, x.HandOut}
 		if other, ok := given[at]; ok {
 			c.report(Repeated, x.Group, x.Message, "%s, and for message %s %s", x, other.Message, other)

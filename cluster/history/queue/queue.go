@@ -84,6 +84,9 @@ type Claim struct {
 	// NotBefore is a lower bound on the time of the delivery, NotAfter an upper bound on its
 	// arrival.
 	NotBefore, NotAfter int64
+	// Requested is set for a consumer that does not learn Generation and HandOut. It is when the request for
+	// this delivery left. The group must be neither Exact nor ByKey.
+	Requested Moment
 }
 
 // Op is what a consumer does with a claim.

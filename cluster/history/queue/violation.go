@@ -127,6 +127,9 @@ func (p *push) String() string {
 }
 
 func (c *claim) String() string {
+	if c.unfenced() {
+		return fmt.Sprintf("%s holds it as attempt %d", c.Consumer, c.Attempt)
+	}
 	return fmt.Sprintf("%s holds it as delivery %d of generation %d, attempt %d", c.Consumer, c.HandOut, c.Generation, c.Attempt)
 }
 

@@ -74,13 +74,16 @@ func (k *Kafka) connect(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(k.options(), opts...)...)
 }
 
-// options configure a client that notices a fault within seconds, and never stops retrying.
 func (k *Kafka) options() []kgo.Opt {
+	return append(kafkaOptions(k.ctx, k.brokers), kgo.MetadataMaxAge(k.metadataAge()))
+}
+
+// kafkaOptions configure a client that notices a fault within seconds, and never stops retrying.
+func kafkaOptions(ctx context.Context, brokers []string) []kgo.Opt {
 	return []kgo.Opt{
-		kgo.WithContext(k.ctx), kgo.SeedBrokers(k.brokers...), kgo.MetadataMinAge(kafkaBackoff),
+		kgo.WithContext(ctx), kgo.SeedBrokers(brokers...), kgo.MetadataMinAge(kafkaBackoff),
 		kgo.RetryBackoffFn(func(int) time.Duration { return kafkaBackoff }), kgo.RetryTimeout(10 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * time.Second), kgo.DialTimeout(2 * time.Second), kgo.FetchMaxWait(time.Second),
-		kgo.MetadataMaxAge(k.metadataAge()),
 		kgo.AlwaysRetryEOF(), // or a broker that dies during the first request counts as a missing login
 	}
 }

@@ -3,6 +3,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ const (
 type queueGroup struct {
 	name    string
 	byKey   bool
+	ackWait time.Duration // zero for the default of this package
 	filter  *client.KeyFilter
 	selects func(key string) bool // the filter's meaning, without the code under test; nil for all
 }
@@ -114,7 +116,7 @@ func startQueue(ctx context.Context, cfg Config, faults QueueFaults, groups []qu
 }
 
 func (q *Queue) startGroup(ctx context.Context, g queueGroup) error {
-	group := g.name
+	group, ackWait := g.name, cmp.Or(g.ackWait, ackWait)
 	err := q.Connect().Queue(q.Log).Group(group).Ensure(ctx, client.GroupConfig{
 		AckWait: ackWait, MaxAttempts: client.Unlimited, Backoff: []time.Duration{time.Millisecond}, OrderByKey: g.byKey,
 		Filter: g.filter,
