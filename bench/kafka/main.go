@@ -4,10 +4,11 @@
 // JSON. It uses a topic of its own with three replicas, and an idempotent producer with acks=all.
 // The connections have neither TLS nor a login.
 //
-//	kafka -margay BINARY -dir DIR -workload pub|sub|fanout [flags]    starts three Margay brokers
-//	kafka -brokers HOST:PORT,... -workload pub|sub|fanout [flags]     uses any running cluster
+//	kafka -margay BINARY -dir DIR -workload WORKLOAD [flags]    starts three Margay brokers
+//	kafka -brokers HOST:PORT,... -workload WORKLOAD [flags]     uses any running cluster
 //
-// With fanout, each subscriber is a consumer group of one member.
+// The workloads are pub, latency, sub, fanout, work and handle. With fanout, each subscriber is a consumer
+// group of one member. With work and handle, the consumers are the members of one share group.
 package main
 
 import (
@@ -63,8 +64,10 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 		return o, errors.New("want flags only, a linger of 0 or more and a known compression (-h lists them)")
 	case (o.brokers == "") == (o.cluster.Binary == ""):
 		return o, errors.New("want either -brokers or -margay")
-	case !slices.Contains([]load.Workload{load.Pub, load.Latency, load.Sub, load.Fanout}, o.spec.Workload):
-		return o, errors.New("-workload must be pub, latency, sub or fanout")
+	case !slices.Contains([]load.Workload{load.Pub, load.Latency, load.Sub, load.Fanout, load.Work, load.Handle}, o.spec.Workload):
+		return o, errors.New("-workload must be pub, latency, sub, fanout, work or handle")
+	case o.spec.Workload.HasQueue() && (o.kcat || o.spec.Ordered):
+		return o, errors.New("a share group supports neither -kcat nor -ordered")
 	}
 	o.spec.Fill()
 	return o, o.spec.Validate()
@@ -104,7 +107,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 	if err := sys.createTopic(ctx); err != nil {
 		return err
 	}
-	r, err := load.Run(ctx, sys, *o.spec, load.Options{})
+	r, err := sys.measure(ctx)
 	if err == nil {
 		r.System = name
 		r.Server = sys.serverUse(r)
@@ -119,6 +122,17 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 		RecordsPerBatch:    float64(sys.written.records.Load()) / float64(max(sys.written.batches.Load(), 1)),
 		FetchedPerProduced: float64(sys.fetched.bytes.Load()) / float64(max(sys.written.bytes.Load()*int64(o.spec.Subscribers), 1)),
 	})
+}
+
+func (s *system) measure(ctx context.Context) (*load.Result, error) {
+	if !s.spec.Workload.HasQueue() {
+		return load.Run(ctx, s, *s.spec, load.Options{})
+	}
+	g := shareGroup{s}
+	if err := g.create(ctx); err != nil {
+		return nil, fmt.Errorf("create the share group: %w", err)
+	}
+	return load.Run(ctx, load.Queued(g), *s.spec, load.Options{})
 }
 
 // brokerCPU returns the CPU time of all brokers so far, or zero if another program has started them.
@@ -139,7 +153,7 @@ func (s *system) brokerCPU() (sum time.Duration) {
 func (s *system) serverUse(r *load.Result) *load.Server {
 	used := s.brokerCPU() - s.cpuBefore
 	records := s.written.records.Load()
-	if s.spec.Workload == load.Sub {
+	if s.spec.Workload == load.Sub || s.spec.Workload == load.Work {
 		records = r.Messages
 	}
 	if used <= 0 || records == 0 {

@@ -31,7 +31,7 @@ func TestRunningCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Down()
-	for _, workload := range []string{"pub -keys 100 -linger 1ms -compression snappy", "sub", "sub -kcat -json -compression zstd", "fanout -warmup 0s -json -compression lz4"} {
+	for _, workload := range []string{"pub -keys 100 -linger 1ms -compression snappy", "sub", "sub -kcat -json -compression zstd", "fanout -warmup 0s -json -compression lz4", "work"} {
 		var out strings.Builder
 		args := "-brokers " + strings.Join(c.KafkaBrokers(), ",") + " -shards 3 -messages 2000 -workload " + workload
 		if err := run(t.Context(), strings.Fields(args), &out, io.Discard); err != nil {

@@ -39,6 +39,8 @@ func (p planner) kafka() []row {
 		p.kafkaRow("kafka-consume-lz4", "Consume 128 B of JSON, 12 partitions, lz4", read(12), "-json", "-compression", "lz4"),
 		p.kafkaFetchedBytes(),
 		p.kafkaTail(),
+		p.shareBacklog(),
+		p.shareLatency(),
 	}
 }
 
@@ -101,6 +103,41 @@ func (p planner) kafkaTail() row {
 	},
 		p.kafkaCost("franz-go", "Margay, franz-go", "µs", cpu, l, args...),
 		p.kafkaCost("kcat", "Margay, kcat", "µs", cpu, l, append(args, "-kcat")...))
+}
+
+// shareRow compares a share group with native consumers under the same load.
+func (p planner) shareRow(r table.Row, l systems.Load) row {
+	cells := []cell{rate(listenerCell, "Margay, franz-go", p.MargayKafka(l), "")}
+	if p.kafkaBrokers != "" {
+		cells = append(cells, rate(clusterCell, "Kafka cluster, franz-go", p.Kafka(p.kafkaBrokers, l), ""))
+	}
+	l.Transport = "tls"
+	return named(r, append(cells, rate(mt, "Margay, native client, TLS", p.MargayCluster(l), ""))...)
+}
+
+func (p planner) shareBacklog() row {
+	const id = "kafka-share-work"
+	return p.shareRow(table.Row{
+		ID: id, What: "Kafka protocol: Consume a backlog in a share group, 128 B, 4 members",
+		Note:   "The topic has three replicas. An accept counts once a quorum has flushed it. A member fetches up to 2,000 records at once.",
+		Claims: []table.Claim{claim(id, listenerCell, mt, "share consumers over native ones", 0.5)},
+	}, systems.Load{Workload: "work", Size: 128, Messages: p.backlog(200_000), Consumers: 4, MaxInFlight: 2000})
+}
+
+func (p planner) shareLatency() row {
+	const id = "kafka-share-handle"
+	p50 := func(cell string) table.Operand { return table.Operand{Cell: id + "/" + cell, Extra: table.P50} }
+	l := systems.Load{Workload: "handle", Clients: 1, InFlight: 1, Size: 128, Duration: p.duration, Warmup: p.warmup}
+	if !p.quick {
+		l.Duration = "10s" // a share consumer's accept waits behind its fetch, so there are few samples per second
+	}
+	return p.shareRow(table.Row{
+		ID: id, What: "Kafka protocol: Push to an idle share consumer, 128 B, one message in flight",
+		Note: "From before the push until the handler has the message, on three replicas. The next push follows when the accept is confirmed.",
+		Claims: []table.Claim{{
+			What: "p50 vs the native one plus 5 ms", Of: []table.Operand{p50(listenerCell)}, Against: p50(mt), Margin: 5000, AtMost: 1,
+		}},
+	}, l)
 }
 
 // kafkaRow compares the listener with the cluster of -kafka, if there is one. Without args, which are

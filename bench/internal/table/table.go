@@ -62,6 +62,7 @@ type Claim struct {
 	// divisor.
 	Against Operand `json:"against"`
 	Plus    Operand `json:"plus,omitzero"`
+	Margin  float64 `json:"margin,omitempty"` // also added to Against, in its unit
 	Number  float64 `json:"number,omitempty"`
 	Unit    string  `json:"unit,omitempty"` // of Number
 	// AtLeast and AtMost bound the ratio. Exactly one is set.
@@ -167,11 +168,11 @@ func (s Samples) Values(o Operand) []float64 {
 
 // Ratio summarizes the ratios of two cells, each taken within one round.
 func (s Samples) Ratio(of, against string) Spread {
-	return SpreadOf(s.ratios(Operand{Cell: of}, Operand{Cell: against}, Operand{}))
+	return SpreadOf(s.ratios(Operand{Cell: of}, Operand{Cell: against}, Operand{}, 0))
 }
 
 // ratios divides within each round, so that a slow period of the machine affects both sides.
-func (s Samples) ratios(of, against, plus Operand) []float64 {
+func (s Samples) ratios(of, against, plus Operand, margin float64) []float64 {
 	below := s.byRound(against)
 	if plus.Cell != "" {
 		more := s.byRound(plus)
@@ -187,7 +188,7 @@ func (s Samples) ratios(of, against, plus Operand) []float64 {
 	for _, x := range s {
 		v, ok := of.of(x)
 		if d := below[x.Round]; ok && x.Cell == of.Cell && d > 0 {
-			r = append(r, v/d)
+			r = append(r, v/(d+margin))
 		}
 	}
 	return r
@@ -208,7 +209,7 @@ func (s Samples) byRound(o Operand) map[int]float64 {
 func (c Claim) Decide(s Samples) Outcome {
 	o := Outcome{Claim: c, Verdict: Open, Of: c.best(s)}
 	if c.Against.Cell != "" {
-		o.Ratio = SpreadOf(s.ratios(o.Of, c.Against, c.Plus))
+		o.Ratio = SpreadOf(s.ratios(o.Of, c.Against, c.Plus, c.Margin))
 	} else {
 		var r []float64
 		for _, v := range s.Values(o.Of) {

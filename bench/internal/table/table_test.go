@@ -69,6 +69,8 @@ func TestClaimVerdicts(t *testing.T) {
 		"at most, above":             {Claim{Against: peer, AtMost: 1.2}, [3]float64{121, 100, 0}, NotMet},
 		"at most a sum, within":      {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{110, 100, 10}, Met},
 		"at most a sum, above":       {Claim{Against: peer, Plus: Operand{Cell: "bare", Extra: "half"}, AtMost: 1}, [3]float64{110, 100, 10}, NotMet},
+		"within a margin":            {Claim{Against: peer, Margin: 10, AtMost: 1}, [3]float64{110, 100, 10}, Met},
+		"beyond a margin":            {Claim{Against: peer, Margin: 9, AtMost: 1}, [3]float64{110, 100, 10}, NotMet},
 		"half of a sum not measured": {Claim{Against: peer, Plus: Operand{Cell: "bare"}, AtMost: 1}, [3]float64{90, 100, 0}, Open},
 		"a number, within":           {Claim{Number: 40, AtMost: 1}, [3]float64{40, 0, 0}, Met},
 		"a number, above":            {Claim{Number: 40, AtMost: 1}, [3]float64{41, 0, 0}, NotMet},
