@@ -56,5 +56,6 @@ func mutations() []mutation {
 		all = append(all, part...)
 	}
 	all = append(all, schemaToolRules()...)
+	all = append(all, shareSessionRules()...)
 	return slices.Concat(all, readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// shareSessionRules are the rules by which a share session loses no message, and confirms only what is settled.
+func shareSessionRules() []mutation {
+	const rules, tests = "kafka/internal/sharesession", "cluster/tests/kafka"
+	return []mutation{
+		{
+			name: "share-ack-a-gap",
+			why:  "S8: a record that the client could not read would be lost.",
+			file: rules + "/acknowledge.go",
+			old:  "	case kind == Accept:\n",
+			new:  "	case kind == Accept, kind == Gap:\n",
+
+			caught: by(rules, "TestAcknowledgementsBecomeSettlements"),
+		},
+		{
+			name: "share-settle-the-claims-before-a-batch",
+			why:  "S8: an accept would also end records that the member is still processing.",
+			file: rules + "/acknowledge.go",
+			old:  "len(batches) == 0 || c.Offset < uint64(batches[0].First) {",
+			new:  "len(batches) == 0 || len(batches[0].Types) > 1 && c.Offset < uint64(batches[0].First) {",
+
+			caught: by(rules, "TestAcknowledgementsBecomeSettlements"),
+		},
+		{
+			name: "share-join-a-release-to-an-accept",
+			why:  "S8: a released record would be acked with its neighbor.",
+			file: rules + "/acknowledge.go",
+			old:  "follows && last.Op == op && last.Reason == reason {",
+			new:  "follows {",
+
+			caught: by(rules, "TestAcknowledgementsBecomeSettlements"),
+		},
+		{
+			name: "share-serve-a-repeated-request",
+			why:  "Its acknowledgements would settle a later delivery of their offsets.",
+			file: rules + "/session.go",
+			old:  "r.Epoch != s.epoch:",
+			new:  "r.Epoch > s.epoch:",
+
+			caught: by(rules, "TestRefusedRequestChangesNothing"),
+		},
+		{
+			name: "share-acquire-the-offsets-between-records",
+			why:  "The member would acknowledge records of other members, and of nobody.",
+			file: rules + "/claims.go",
+			old:  "ranges[n-1].Last+1 == offset &&",
+			new:  "ranges[n-1].Last < offset &&",
+
+			caught: by(rules, "TestResponseAcquiresExactlyItsRecordsInOrder"),
+		},
+		{
+			name: "share-confirm-a-refused-accept",
+			why:  "S8: a record would return after its accept was confirmed.",
+			file: "kafka/internal/sharefetch/settle.go",
+			old:  "		case refused > 0:\n",
+			new:  "		case refused < 0:\n",
+
+			caught: by(tests, "TestShareSessionDoesNotConfirmAnAcceptThatTheShardRefuses"),
+		},
+	}
+}

@@ -1,0 +1,315 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kafka
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/client"
+	"margay.dev/cluster/local"
+	"margay.dev/wire/token"
+)
+
+// sessionMember is a share consumer of franz-go that reports the result of each acknowledgement.
+type sessionMember struct {
+	*kgo.Client
+	tb      testing.TB
+	results chan error
+}
+
+func (s sessionSite) member(opts ...kgo.Opt) sessionMember {
+	m := sessionMember{tb: s.tb, results: make(chan error, 100)}
+	m.Client = s.franz(append(opts, kgo.ConsumeTopics("q"), kgo.ShareGroup("g"), kgo.FetchMaxWait(300*time.Millisecond),
+		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { m.results <- results.Error() }))...)
+	return m
+}
+
+func (m sessionMember) expect(want string) []*kgo.Record {
+	m.tb.Helper()
+	records, got := leasedBy(m.tb, m.Client, len(strings.Fields(want)))
+	if got != want {
+		m.tb.Fatalf("polled %q, want %q", got, want)
+	}
+	return records
+}
+
+func (m sessionMember) acknowledge(want *kerr.Error, status kgo.AckStatus, records ...*kgo.Record) {
+	m.tb.Helper()
+	m.MarkAcks(status, records...)
+	must(m.tb, m.FlushAcks(within(m.tb)))
+	if err := <-m.results; want == nil && err != nil || want != nil && fmt.Sprint(err) != want.Error() {
+		m.tb.Fatalf("%v: got %v, want %v", status, err, want)
+	}
+}
+
+// simulateSession runs a test that depends on which records share a response, or on the time.
+func simulateSession(t *testing.T, cfg client.GroupConfig, test func(*testing.T, sessionSite)) {
+	t.Helper()
+	simulate(t, func(t *testing.T) {
+		s := startSessionSite(t, cfg)
+		needVirtualTime(t, s.server)
+		test(t, s)
+	})
+}
+
+func TestShareSessionRenewalKeepsARecord(t *testing.T) {
+	simulateSession(t, client.GroupConfig{AckWait: 2 * time.Second}, func(t *testing.T, s sessionSite) {
+		s.push("renewed", "late")
+		m := s.member()
+		records := m.expect("renewed:1 late:1")
+		if left := time.Until(records[0].AcquisitionDeadline()); left < time.Second || left > 2*time.Second {
+			t.Errorf("the lock lasts %v, want the group's ack wait", left)
+		}
+		m.PauseFetchTopics("q")
+		for range 5 {
+			time.Sleep(1100 * time.Millisecond)
+			m.acknowledge(nil, kgo.AckRenew, records[0])
+		}
+		m.acknowledge(kerr.InvalidRecordState, kgo.AckAccept, records[1])
+		m.acknowledge(nil, kgo.AckAccept, records[0])
+		m.ResumeFetchTopics("q")
+		m.expect("late:2")
+		s.expectGroup("1 acked, 1 failed, 1 held, 0 dead")
+	})
+}
+
+func TestShareSessionSortsWhatPriorityAndKeysSelect(t *testing.T) {
+	simulateSession(t, client.GroupConfig{OrderByKey: true}, func(t *testing.T, s sessionSite) {
+		s.pushRecord(client.Record{Value: []byte("low")})
+		s.pushRecord(client.Record{Value: []byte("delayed")}, client.Delay(20*time.Second), client.Priority(9))
+		s.pushRecord(client.Record{Value: []byte("middle"), Key: []byte("k"), Headers: []client.Header{{Key: "h", Value: []byte("1")}}}, client.Priority(5))
+		s.pushRecord(client.Record{Value: []byte("next"), Key: []byte("k")}, client.Priority(5))
+		s.pushRecord(client.Record{Value: []byte("high"), Headers: []client.Header{{Key: "h", Value: []byte("2")}}}, client.Priority(9))
+		pushed := time.Now()
+		m := s.member(kgo.ShareMaxRecords(2))
+		records := m.expect("middle:1 high:1")
+		if r := records[0]; r.Offset != 2 || string(r.Key) != "k" || len(r.Headers) != 1 || string(r.Headers[0].Value) != "1" {
+			t.Errorf("got %+v", r)
+		}
+		time.Sleep(time.Second) // the next fetch precedes the accept of the key's first record
+		m.expect("low:1")
+		m.expect("next:1")
+		m.expect("delayed:1")
+		if waited := time.Since(pushed); waited < 19*time.Second || waited > 21*time.Second {
+			t.Errorf("the delayed record arrived after %v", waited)
+		}
+	})
+}
+
+func TestShareSessionSettlesEachKindOfAcknowledgement(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSessionSite(t, client.GroupConfig{MaxAttempts: 2})
+		s.push("a", "b", "c", "d", "e")
+		m := s.dial().rawShare("m", "q")
+		m.expect("a:1 b:1 c:1 d:1 e:1", 5)
+		const gap = 0
+		m.expect("b:2 d:2", 5, rawAck(0, 3, kgo.AckAccept, kgo.AckRelease, kgo.AckReject, gap))
+		m.expect("ack:INVALID_RECORD_STATE", 0, rawAck(0, 1, kgo.AckRelease)) // b has used its attempts
+		s.expectGroup("1 acked, 4 failed, 2 held, 2 dead")
+
+		closing := m.request(0, rawAck(3, 3, kgo.AckRelease))
+		closing.ShareSessionEpoch = -1
+		if got := m.exchange(closing); got != "" {
+			t.Fatalf("close: %s", got)
+		}
+		m.expect("d:2 e:1", 5)
+		m.epoch = 0
+		m.expect("d:2 e:1", 5)
+		s.expectGroup("1 acked, 4 failed, 2 held, 2 dead")
+	})
+}
+
+func TestShareSessionDoesNotConfirmAnAcceptThatTheShardRefuses(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startSessionSite(t, client.GroupConfig{AckWait: time.Hour})
+		s.push("a")
+		m := s.dial().rawShare("m", "q")
+		m.expect("a:1", 5)
+		must(t, s.jobs.Group("g").Reset(within(t)))
+		m.expect("ack:INVALID_RECORD_STATE", 0, rawAck(0, 0, kgo.AckAccept))
+		m.expect("a:1", 5)
+	})
+}
+
+func TestShareSessionIsolatesTheRecordsOfLostConnections(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		s.push("a", "b", "c")
+		for _, want := range []string{"a:1 b:1 c:1", "a:2 b:2 c:2"} {
+			m := s.dial().rawShare("crashes", "q")
+			m.expect(want, 10)
+			must(t, m.Close())
+		}
+		s.expectGroup("0 acked, 6 failed, 0 held, 0 dead")
+		m := s.member()
+		for _, want := range []string{"a:3", "b:3", "c:3"} {
+			if got := m.PollFetches(within(t)).Records(); len(got) != 1 || fmt.Sprintf("%s:%d", got[0].Value, got[0].DeliveryCount()) != want {
+				t.Fatalf("polled %v, want only %s", got, want)
+			}
+		}
+		s.push("d", "e")
+		m.expect("d:1 e:1")
+	})
+}
+
+func TestShareSessionCountsNoAttemptInReadOnlyMode(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		s.push("a", "b")
+		m := s.member()
+		records := m.expect("a:1 b:1")
+		s.makeReadOnly()
+		m.acknowledge(kerr.NotLeaderForPartition, kgo.AckAccept, records...)
+		joining := s.dial().rawShare("joins", "q")
+		p := joining.call(2, joining.request(5)).(*kmsg.ShareFetchResponse).Topics[0].Partitions[0]
+		expectCode(t, "join", p.ErrorCode, kerr.NotLeaderForPartition)
+		expectNewSite(t, "ShareFetch", p.ErrorMessage)
+		if p.CurrentLeader.LeaderID != -1 {
+			t.Errorf("the response names broker %d as the leader", p.CurrentLeader.LeaderID)
+		}
+		time.Sleep(40 * time.Second)
+		must(t, s.control.LiftReadOnly(within(t)))
+		m.acknowledge(nil, kgo.AckAccept, m.expect("a:1 b:1")...)
+		s.expectGroup("2 acked, 0 failed, 0 held, 0 dead")
+	})
+}
+
+func TestShareSessionCountsNoAttemptAtAShutdown(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(_ *testing.T, s sessionSite) {
+		s.push("a")
+		s.dial().rawShare("before", "q").expect("a:1", 5)
+		s.node.Restart()
+		s.dial().rawShare("after", "q").expect("a:1", 5)
+	})
+}
+
+func TestShareSessionHoldsOnlyWhatItsFetchesAskFor(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		other := s.withSessionQueue("other", client.GroupConfig{})
+		m := s.dial().rawShare("m", "q", "other")
+		m.expect("", 1)
+		s.push("a", "b")
+		other.push("x", "y")
+		s.expectGroup("0 acked, 0 failed, 0 held, 0 dead")
+
+		// Each topic has credit for one record, and the topics alternate in keeping it.
+		got := m.exchange(m.request(1)) + " " + m.exchange(m.request(1))
+		if got != "a:1 x:1" && got != "x:1 a:1" {
+			t.Fatalf("got %q, want one record of each topic", got)
+		}
+		s.expectGroup("0 acked, 0 failed, 1 held, 0 dead")
+		other.expectGroup("0 acked, 0 failed, 1 held, 0 dead")
+
+		forget := m.request(5)
+		forget.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: m.topics[0], Partitions: []int32{0}}}
+		if got := m.exchange(forget); got != "y:1" {
+			t.Fatalf("without the first topic: got %q", got)
+		}
+		m.expect("", 0, rawAck(0, 0, kgo.AckAccept))
+		s.expectGroup("1 acked, 0 failed, 0 held, 0 dead")
+
+		s.push(strings.Repeat("c", 5000), strings.Repeat("d", 5000), "e")
+		for _, want := range []string{"b:1", "cccccccc:1", "dddddddd:1", "e:1"} {
+			r := m.request(10)
+			r.MaxBytes, r.MaxWaitMillis = 1000, 0
+			if got := m.exchange(r); got != want {
+				t.Fatalf("with a limit of bytes: got %q, want %q", got, want)
+			}
+		}
+		s.expectGroup("1 acked, 0 failed, 4 held, 0 dead")
+	})
+}
+
+func TestShareSessionResumesBelowItsLimitOfClaims(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		const limit = 10_000
+		backlog := make([]*kgo.Record, limit+5)
+		for i := range backlog {
+			backlog[i] = &kgo.Record{Topic: "q", Value: []byte("v")}
+		}
+		must(t, s.franz(kgo.ProducerBatchCompression(kgo.NoCompression())).ProduceSync(within(t), backlog...).FirstErr())
+		m := s.dial().rawShare("m", "q")
+		if got := len(strings.Fields(m.exchange(m.request(2 * limit)))); got != limit {
+			t.Fatalf("got %d records, want %d", got, limit)
+		}
+		m.expect("", 10)
+		var alternating []rawShareAck // more runs than one settlement may have
+		for offset := int64(0); offset < limit; offset += 2 {
+			alternating = append(alternating, rawAck(offset, offset, kgo.AckAccept))
+		}
+		m.expect("v:1 v:1 v:1 v:1 v:1", 10, alternating...)
+		s.expectGroup("5000 acked, 0 failed, 5005 held, 0 dead")
+	})
+}
+
+func TestShareSessionFollowsChangesOfItsGroup(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		g, m := s.jobs.Group("g"), s.dial().rawShare("m", "q")
+		s.push("a")
+		m.expect("a:1", 5)
+		must(t, g.Update(within(t), client.GroupConfig{AckWait: 3 * time.Second}))
+		time.Sleep(6 * time.Second)
+		s.push("b")
+		m.expect("b:1", 5)
+		m.expect("", 0, rawAck(0, 0, kgo.AckAccept)) // its lock is as long as the member was told
+		time.Sleep(4 * time.Second)
+		m.expect("b:2", 5)
+
+		must(t, g.Delete(within(t)))
+		m.expect("ack:INVALID_RECORD_STATE UNKNOWN_SERVER_ERROR", 5, rawAck(1, 1, kgo.AckAccept))
+		if _, err := g.Info(within(t)); err == nil {
+			t.Error("the session has created the group again")
+		}
+	})
+}
+
+func TestShareSessionAnswersARepeatedPartitionOnce(t *testing.T) {
+	simulateSession(t, client.GroupConfig{}, func(t *testing.T, s sessionSite) {
+		s.push("a", "b")
+		m := s.dial().rawShare("m", "q")
+		m.expect("a:1", 1)
+		r := m.request(1, rawAck(0, 0, kgo.AckAccept))
+		r.Topics = append(m.request(1).Topics, r.Topics...)
+		topics := m.call(1, r).(*kmsg.ShareFetchResponse).Topics
+		if len(topics) != 1 || len(topics[0].Partitions) != 1 || len(topics[0].Partitions[0].AcquiredRecords) != 1 {
+			t.Errorf("got %+v", topics)
+		}
+		s.expectGroup("1 acked, 0 failed, 1 held, 0 dead")
+	})
+}
+
+func TestShareSessionLastsAsLongAsItsGrant(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		site := startNode(t, local.KafkaTLS)
+		needVirtualTime(t, site)
+		s := site.withSessionQueue("q", client.GroupConfig{AckWait: time.Hour})
+		s.withSessionQueue("other", client.GroupConfig{})
+		s.push("a", "b")
+		as := func(name string, grants ...token.Grant) *rawShare {
+			c := s.dial()
+			expectCode(t, "login", c.login(defaultUser, s.newKey(name, grants...)), nil)
+			return c.rawShare(name, "q")
+		}
+		someKeys := grant("q", token.Consume)
+		someKeys.Keys = []string{"a/#"}
+		as("reader", grant("q", token.Subscribe)).expect("GROUP_AUTHORIZATION_FAILED", 1)
+		as("elsewhere", grant("q", token.Subscribe), grant("other", token.Consume)).expect("TOPIC_AUTHORIZATION_FAILED", 1)
+		as("some-keys", someKeys, grant("other", token.Consume)).expect("TOPIC_AUTHORIZATION_FAILED", 1)
+
+		m := as("worker", grant("q", token.Consume))
+		m.expect("a:1 b:1", 2)
+		for range 4 { // longer than a token lasts
+			time.Sleep(5 * time.Minute)
+			m.expect("", 1)
+		}
+		m.expect("", 0, rawAck(0, 0, kgo.AckAccept))
+		must(t, site.control.Tenancy().Keys("default").Delete(within(t), "worker", 0))
+		m.expectClosed()
+		s.expectGroup("1 acked, 0 failed, 0 held, 0 dead")
+	})
+}
