@@ -356,7 +356,7 @@ tasks:
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.FRESH}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.
-      - "{{.FRESH}} -short=false -run 'TestFranzGo.*ETL|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
+      - "{{.FRESH}} -short=false -run 'TestFranzGo.*ETL|TestFranzGoShareGroups|TestIdleConsumerOfManyPartitions' ./cluster/tests/kafka"
       - task: test-replicated
       - task: test-release
         vars: { CLI_ARGS: -short=false -timeout 60m }

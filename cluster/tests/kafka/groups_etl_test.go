@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -32,7 +33,29 @@ func TestFranzGoTransactionalETL(t *testing.T) {
 	runFranzGoETL(t, "TestTxnEtl")
 }
 
+// franz-go's own tests of share groups: a chain of two groups whose members accept, release, reject and
+// leave, a consumer that closes, and the requests about offsets.
+func TestFranzGoShareGroups(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it builds franz-go's tests")
+	}
+	t.Parallel()
+	tests := []string{"TestShareGroupETL", "TestShareGroupAckOnClose", "TestShareGroupOffsetsAdmin"}
+	runFranzGo(t, strings.Join(tests, "|"), 10_000, tests)
+}
+
 func runFranzGoETL(t *testing.T, test string) {
+	t.Helper()
+	var cases []string
+	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static", "range/848", "sticky/848", "sticky/848/static"} {
+		cases = append(cases, test+"/"+name)
+	}
+	runFranzGo(t, test, 100_000, cases)
+}
+
+// runFranzGo runs the tests that match a pattern against three brokers, with fewer records than their 500,000.
+// Each of the named ones must pass, and not be skipped.
+func runFranzGo(t *testing.T, pattern string, records int, names []string) {
 	t.Helper()
 	if process.RaceDetector() {
 		t.Skip("under the race detector, this load outlasts the timeouts of franz-go's test")
@@ -43,11 +66,11 @@ func runFranzGoETL(t *testing.T, test string) {
 		t.Fatalf("build franz-go's tests: %v\n%s", err, out)
 	}
 	s, _ := startGroupCluster(t, local.Embedded)
-	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^"+test+"$", "-test.v", "-test.timeout=10m")
-	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS=100000") // instead of 500,000
+	cmd := exec.CommandContext(t.Context(), binary, "-test.run=^("+pattern+")$", "-test.v", "-test.timeout=10m")
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(s.seeds, ","), "KGO_TEST_RECORDS="+strconv.Itoa(records))
 	out, err := cmd.CombinedOutput()
-	for _, name := range []string{"range", "cooperative-sticky", "cooperative-sticky/static", "range/848", "sticky/848", "sticky/848/static"} {
-		if err != nil || !strings.Contains(string(out), "--- PASS: "+test+"/"+name+" ") {
+	for _, name := range names {
+		if err != nil || !strings.Contains(string(out), "--- PASS: "+name+" ") {
 			t.Fatalf("%s: %v; the output ends with:\n%s", name, err, out[max(0, len(out)-16<<10):])
 		}
 	}

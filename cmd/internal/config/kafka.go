@@ -25,7 +25,7 @@ type Kafka struct {
 	DefaultPartitions int      `yaml:"default_partitions" default:"1" min:"1" max:"1024" doc:"Partitions of a topic that is created on use, or by a request that gives no number"`
 	DefaultRetention  Duration `yaml:"default_retention" default:"0s" min:"0s" max:"3650d" doc:"retention.ms of a new topic that does not set it: at least 1s, or 0s for no limit. Existing topics keep theirs"`
 
-	SessionTimeout Duration `yaml:"session_timeout" default:"45s" min:"3s" max:"30m" doc:"How long a group member with group.protocol=consumer keeps its partitions without a heartbeat. Classic members choose their own"`
+	SessionTimeout Duration `yaml:"session_timeout" default:"45s" min:"3s" max:"30m" doc:"How long a group member with group.protocol=consumer keeps its partitions without a heartbeat, and one of a share group stays. Classic members choose their own"`
 
 	InitialRebalanceDelay Duration `yaml:"initial_rebalance_delay" default:"3s" min:"0s" max:"5m" doc:"How long an empty classic group waits for more members after each new one, as Kafka's group.initial.rebalance.delay.ms. With kafka.dev the default is 0s"`
 

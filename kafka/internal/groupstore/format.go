@@ -4,7 +4,7 @@
 // group are in one shard, and hold JSON:
 //
 //	f/TENANT/NAMESPACE/GROUP                  the fence key: a [Summary]
-//	m/TENANT/NAMESPACE/GROUP                  the [Membership]
+//	m/TENANT/NAMESPACE/GROUP                  the [Membership], with all the state of a share group
 //	o/TENANT/NAMESPACE/GROUP/LOG/PARTITION    an [Offset]
 //	p/TENANT/NAMESPACE/GROUP/PRODUCER         a [Slot]
 //

@@ -1,0 +1,34 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package guide
+
+import (
+	"context"
+	"errors"
+	"log"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func mailThroughKafka(ctx context.Context, broker string, send func(*kgo.Record) error) error {
+	c, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ShareGroup("mailers"), kgo.ConsumeTopics("emails"))
+	if err != nil {
+		return err
+	}
+	defer c.Close() // sends the last acknowledgements
+	for ctx.Err() == nil {
+		fetches := c.PollRecords(ctx, 100)
+		fetches.EachError(func(_ string, _ int32, err error) { log.Print(err) }) // the client retries
+		for r := range fetches.RecordsAll() {
+			switch err := send(r); {
+			case err == nil:
+				r.Ack(kgo.AckAccept)
+			case errors.Is(err, errNoAddress):
+				r.Ack(kgo.AckReject) // it becomes a dead letter
+			default:
+				r.Ack(kgo.AckRelease) // it is delivered again
+			}
+		}
+	}
+	return nil
+}
