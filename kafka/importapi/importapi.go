@@ -8,7 +8,8 @@
 // that the tag covers and that has no record is skipped.
 //
 // A request is not atomic: after an error, a prefix may be stored. The partition's end is therefore the
-// importer's only checkpoint. Deleting the config ends the import permanently.
+// importer's only checkpoint. A request succeeds if that end is within its tag's range, and stores only what is
+// missing, so a retry is safe. Deleting the config ends the import permanently.
 package importapi
 
 import (
@@ -32,7 +33,7 @@ func Source(clusterID string, topicID [16]byte) string {
 
 // The error codes that have a meaning of their own in the response to a partition with a [Tag].
 const (
-	// CodeOtherEnd: the partition does not end at Tag.Expected. The response's base offset is its end, or -1.
+	// CodeOtherEnd: the partition's end is outside the tag's range. The response's base offset is its end, or -1.
 	CodeOtherEnd = errcode.OutOfOrderSequenceNumber
 	// CodeRepaired: a repair has reserved offsets, so the end may be after records that were never copied.
 	CodeRepaired = errcode.UnknownProducerID

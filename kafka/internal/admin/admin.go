@@ -181,15 +181,23 @@ func adminError(err error) *errcode.Error {
 // checkFormat refuses a change of a topic if the control plane cannot raise the format version for it.
 // Release e2901bff would store the config without a rise, and its brokers would ignore it.
 func (s *Service) checkFormat(old, next *control.Log) *errcode.Error {
-	if s.CheckFormat == nil || old.AwaitsOpenTransactions() || !next.AwaitsOpenTransactions() {
+	var config string
+	var needed control.Format
+	switch {
+	case s.CheckFormat == nil:
+		return nil
+	case next.Importing() && !old.Importing():
+		config, needed = control.KafkaImportSource, control.FormatImport
+	case next.AwaitsOpenTransactions() && !old.AwaitsOpenTransactions():
+		config, needed = control.KafkaAwaitOpen, control.FormatAwaitOpen
+	default:
 		return nil
 	}
-	refusal := adminError(s.CheckFormat(control.FormatAwaitOpen))
+	refusal := adminError(s.CheckFormat(needed))
 	if refusal == nil {
 		return nil
 	}
-	return errcode.New(refusal.Code, "the topic config %s needs format version %d: %s",
-		control.KafkaAwaitOpen, control.FormatAwaitOpen, refusal.Message)
+	return errcode.New(refusal.Code, "the topic config %s needs format version %d: %s", config, needed, refusal.Message)
 }
 
 const upgradeAdvice = "if the control plane is older than this broker, upgrade it first"

@@ -112,6 +112,18 @@ func (a *alteration) check() *errcode.Error {
 	return a.refusal
 }
 
+// checkImport refuses every change of a topic's import source but an explicit deletion.
+func (a *alteration) checkImport(old, next string) *errcode.Error {
+	switch {
+	case next == old:
+	case next != "":
+		return errcode.New(errcode.InvalidConfig, "%s can be set only at creation: delete the topic, and import it again", control.KafkaImportSource)
+	case a.replace: // a tool that has never heard of the config would end the import permanently
+		return errcode.New(errcode.InvalidConfig, "the request lacks %s: repeat it, or end the import with `margay kafka-import finish`", control.KafkaImportSource)
+	}
+	return nil
+}
+
 // alter changes a topic, and returns the version of the catalog that has the change.
 //
 // It starts from the control plane's entry, and updates only that version. The broker's copy may
@@ -170,7 +182,11 @@ func (s *Service) altered(l control.Log, change *alteration) (control.Log, *errc
 	if refusal != nil {
 		return l, refusal
 	}
+	source := l.ImportSource
 	l, refusal = s.configs.Apply(l, wanted)
+	if refusal == nil {
+		refusal = change.checkImport(source, l.ImportSource)
+	}
 	if refusal != nil {
 		return l, refusal
 	}

@@ -52,6 +52,8 @@ func (h *Handler) trim(ctx context.Context, t catalog.Topic, shard uint32, offse
 		return -1, protocol.PartitionError(err)
 	case !topicconfig.PolicyOf(t.Log).Delete:
 		return -1, errcode.New(errcode.PolicyViolation, "the topic's cleanup.policy lacks delete")
+	case t.Importing() && t.Compacted(): // deleting its keys would take offsets of the source
+		return -1, errcode.New(errcode.PolicyViolation, "a compacted topic cannot delete records while it is being imported")
 	case offset == protocol.OffsetLatest:
 		offset = int64(bounds.Latest)
 	case offset < 0 || offset > int64(bounds.Latest):

@@ -81,12 +81,19 @@ func (c *Cursor) Text() []byte {
 }
 
 // SkipTags discards the tagged fields that end a structure in a flexible version.
-func (c *Cursor) SkipTags() {
+func (c *Cursor) SkipTags() { c.FindTag(0) }
+
+// FindTag is like [Cursor.SkipTags], but returns the value of the field with a key, or nil if there is none.
+func (c *Cursor) FindTag(key uint64) (value []byte) {
 	if !c.Flexible {
-		return
+		return nil
 	}
 	for n := c.uvarint(); n > 0 && !c.Bad; n-- {
-		c.uvarint()
-		c.Bytes(int64(c.uvarint()))
+		found := c.uvarint() == key
+		field := c.Bytes(int64(c.uvarint()))
+		if found {
+			value = field
+		}
 	}
+	return value
 }

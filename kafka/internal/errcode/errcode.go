@@ -26,6 +26,7 @@ const (
 	CoordinatorNotAvailable            int16 = 15
 	NotCoordinator                     int16 = 16
 	InvalidTopic                       int16 = 17
+	NotEnoughReplicas                  int16 = 19
 	InvalidRequiredAcks                int16 = 21
 	IllegalGeneration                  int16 = 22
 	InconsistentGroupProtocol          int16 = 23
@@ -120,7 +121,7 @@ func (e *Error) Fields() (int16, *string) {
 func (e *Error) Retriable() bool {
 	switch e.Code {
 	case CorruptMessage, UnknownTopicOrPartition, LeaderNotAvailable, NotLeaderOrFollower, RequestTimedOut,
-		KafkaStorageError:
+		NotEnoughReplicas, KafkaStorageError:
 		return true
 	}
 	return false

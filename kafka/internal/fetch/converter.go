@@ -101,14 +101,20 @@ func (c *Converter) convert(out *batches, job conversion) (sent uint64, err erro
 	if err != nil {
 		return sent, err
 	}
-	added := (*buf)[start:]
 	if job.appendTime {
-		markAppendTime(added, job.appended) // before the compression, because it reads the records
+		markAppendTime((*buf)[start:], job.appended) // before the compression, because it reads the records
 	}
-	packed := c.compressor.Compress(added, job.codec, job.level)
-	*buf = (*buf)[:start+len(packed)]
-	out.saved += len(added) - len(packed)
+	c.compress(out, start, job.format)
 	return sent, nil
+}
+
+// compress compresses the batches of out from a position on.
+func (c *Converter) compress(out *batches, start int, f format) {
+	buf := out.Grow(0)
+	plain := (*buf)[start:]
+	packed := c.compressor.Compress(plain, f.codec, f.level)
+	*buf = (*buf)[:start+len(packed)]
+	out.saved += len(plain) - len(packed)
 }
 
 // convertShared is like convert, for a job that includes every record of b. If another connection is

@@ -59,6 +59,7 @@ type partitionReader struct {
 	rest    []byte     // the batches or slices of that frame that are not converted yet
 	batches batch.Reader
 	slices  batch.SliceReader
+	merged  merged // open only during a read
 }
 
 // prepared is the result of a read that no fetch has asked for yet. The reader's position stays
@@ -161,6 +162,7 @@ func (r *partitionReader) read(out *batches, fits func(size int) bool) (full boo
 			return false, p.err
 		}
 	}
+	defer r.endMerge(out)
 	for r.lostUntil == 0 { // the consumer must hear of a loss before it gets later records
 		if len(r.rest) > 0 {
 			fit, err := r.readBatch(out, fits)
@@ -270,6 +272,7 @@ func (r *partitionReader) readBatch(out *batches, fits func(int) bool) (fit bool
 	var stored int
 	var generation, end uint64
 	var silent bool        // the subscription omits the silent records that would need a slice
+	var merges bool        // the records join those before them
 	var shared batch.Batch // set if other consumers may reuse the conversion
 	if r.current.Header.Type == wire.TypeDeliver {
 		b, err := batch.CheckStored(r.rest)
@@ -289,6 +292,7 @@ func (r *partitionReader) readBatch(out *batches, fits func(int) bool) (fit bool
 		if costly && whole {
 			shared = b
 		}
+		merges = r.merges(b, job.size)
 	} else {
 		s, err := batch.CheckSlice(r.rest)
 		if err != nil {
@@ -310,21 +314,35 @@ func (r *partitionReader) readBatch(out *batches, fits func(int) bool) (fit bool
 		return false, nil
 	}
 	r.rest = r.rest[stored:]
-	start := out.Size()
 	var sent uint64
-	if shared != nil {
-		sent, err = r.converter.convertShared(out, job, r.shard, shared)
+	if merges {
+		sent, err = r.merge(out, job, generation)
 	} else {
-		sent, err = r.converter.convert(out, job)
+		sent, err = r.convert(out, job, generation, shared)
 	}
 	if err != nil { // a native producer compressed it wrongly, so no retry can read it
 		return true, r.meetGap(&wire.Gap{To: end, Reason: wire.GapUnreadable})
 	}
-	// A relocated record keeps its generation, so epochs rise with the offsets.
-	records.SetLeaderEpoch(out.Slice()[start:], r.epochs.Of(generation))
 	if sent > r.next { // otherwise the batch had no record at or after the position
 		r.sent = sent
 	}
 	r.next = max(r.next, end)
 	return true, nil
+}
+
+// convert appends the result of a job to out. shared is its stored batch if others may reuse the result.
+func (r *partitionReader) convert(out *batches, job conversion, generation uint64, shared batch.Batch) (sent uint64, err error) {
+	r.endMerge(out)
+	start := out.Size()
+	if shared != nil {
+		sent, err = r.converter.convertShared(out, job, r.shard, shared)
+	} else {
+		sent, err = r.converter.convert(out, job)
+	}
+	if err != nil {
+		return sent, err
+	}
+	// A relocated record keeps its generation, so epochs rise with the offsets.
+	records.SetLeaderEpoch(out.Slice()[start:], r.epochs.Of(generation))
+	return sent, nil
 }

@@ -88,6 +88,16 @@ func (c *Lane) expect() Call {
 // any other failure.
 func (c *Lane) Start(ctx context.Context, request wire.Frame) Call {
 	k := c.expect()
+	if p, ok := request.(*wire.Publish); ok {
+		c.write(ctx, p.AppendHead(nil, k.correlation), p.Batch)
+	} else {
+		c.write(ctx, wire.AppendFrame(nil, k.correlation, request))
+	}
+	return k
+}
+
+// write sends whole frames. A failure ends the lane, which the calls report.
+func (c *Lane) write(ctx context.Context, parts ...[]byte) {
 	var written atomic.Bool
 	defer written.Store(true)
 	abandon := func() {
@@ -96,12 +106,7 @@ func (c *Lane) Start(ctx context.Context, request wire.Frame) Call {
 		}
 	}
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(writeGrace, abandon) })()
-	if p, ok := request.(*wire.Publish); ok {
-		_ = c.lane.Write(p.AppendHead(nil, k.correlation), p.Batch)
-	} else {
-		_ = c.lane.Write(wire.AppendFrame(nil, k.correlation, request))
-	}
-	return k
+	_ = c.lane.Write(parts...)
 }
 
 // Wait parses the response into out. If none arrives, the error has the class unknown.

@@ -16,7 +16,7 @@ import (
 // Features are the features of the native protocol that the listener offers. Without routing, the
 // broker would forward a publish to another leader instead of refusing it.
 const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
-	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth | wire.FeatureGroupFilters |
+	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth | wire.FeatureImport | wire.FeatureGroupFilters |
 	wire.FeatureTemporaryGroups
 
 // Conn is a connection to a broker in Margay's own protocol.

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"math"
 
+	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/records"
 	"margay.dev/kafka/internal/topicconfig"
@@ -18,6 +19,11 @@ func (p *publish) checkSize() *errcode.Error {
 		return errcode.New(errcode.MessageTooLarge, "the batch has %d bytes, and the topic's max.message.bytes is %d", len(p.records), most)
 	}
 	return nil
+}
+
+// compresses reports whether the topic's compression.type names a codec.
+func (p *publish) compresses() bool {
+	return topicconfig.CompressionOf(p.topic.Log).Codec != codec.None
 }
 
 // applyTimestampRules adds the topic's rules for timestamps to the target.

@@ -5,6 +5,7 @@ package produce
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/cursor"
 )
 
@@ -17,7 +18,7 @@ const (
 
 // Decode replaces kmsg's decoder, which would allocate gigabytes for the empty topics that fit
 // into a request of this size. It returns the number of topics and partitions, and false if the request
-// is malformed or has too many.
+// is malformed or has too many. Of the tagged fields, it keeps only an importer's.
 func Decode(r *kmsg.ProduceRequest, body []byte) (entries int, ok bool) {
 	in := cursor.Cursor{Rest: body, Flexible: r.IsFlexible()}
 	if r.Version >= 3 {
@@ -34,8 +35,11 @@ func Decode(r *kmsg.ProduceRequest, body []byte) (entries int, ok bool) {
 		name := in.Text()
 		t := kmsg.ProduceRequestTopic{Topic: string(name[:min(len(name), 256)])} // longer than any valid name
 		for parts := in.Length(); more(parts); parts-- {
-			t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: in.Int32(), Records: in.Bytes(in.Length())})
-			in.SkipTags()
+			part := kmsg.ProduceRequestTopicPartition{Partition: in.Int32(), Records: in.Bytes(in.Length())}
+			if tag := in.FindTag(importapi.TagKey); tag != nil {
+				part.UnknownTags.Set(importapi.TagKey, tag)
+			}
+			t.Partitions = append(t.Partitions, part)
 		}
 		in.SkipTags()
 		r.Topics = append(r.Topics, t)

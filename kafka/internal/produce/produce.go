@@ -7,6 +7,8 @@
 //     connection's later requests are in flight too.
 //  2. The connection's responder awaits the results in order. It resends a batch if the client could not
 //     safely do so itself; see [Producer.prepareResend].
+//
+// An importer's batches take the same steps without numbering; see [imported].
 package produce
 
 import (
@@ -19,13 +21,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/kafka/internal/catalog"
-	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/link"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/records"
-	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -98,6 +98,8 @@ type publish struct {
 	refusal *errcode.Error
 	// invalid lists the records that the response names as the cause of the refusal.
 	invalid []kmsg.ProduceResponseTopicPartitionErrorRecord
+	// imported is nil unless the batch is an importer's.
+	imported *imported
 }
 
 // Submit sends a request's batches to their shards. entries is the count that [Decode] has returned.
@@ -124,7 +126,11 @@ func (pr *Producer) Submit(ctx context.Context, r *kmsg.ProduceRequest, entries 
 		t, lookup := pr.user.Topic(asked.Topic, token.Publish, token.Write)
 		for _, part := range asked.Partitions {
 			p := publish{topic: t, shard: uint32(part.Partition), lane: pr.user.Link.Writes, refusal: checkProduce(r)}
-			if p.refusal == nil {
+			switch {
+			case p.refusal != nil:
+			case part.UnknownTags.Len() > 0:
+				p.refusal = pr.submitImport(ctx, &p, asked.Topic, lookup, r.Acks, part)
+			default:
 				p.refusal = pr.submit(ctx, &p, asked.Topic, lookup, part.Records)
 			}
 			if p.chain == nil {
@@ -171,6 +177,9 @@ func (pr *Producer) submit(ctx context.Context, p *publish, name string, lookup 
 	p.numbering.seesAllRetries = !pr.missesBatches && pr.Catalog.BrokerCount() <= 1
 	if refusal := pr.Catalog.CheckLeader(p.topic, lookup, int32(p.shard)); refusal != nil {
 		return refusal
+	}
+	if p.topic.Importing() {
+		return protocol.ImportingError(name)
 	}
 	// A broker without transactions would make the batch visible before its commit.
 	if p.records.Transactional() && pr.user.Connection == 0 {
@@ -238,7 +247,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 		to.CheckKey = func(key []byte) *errcode.Error { return pr.checkKey(p.topic, p.shard, key) }
 	}
 	p.applyTimestampRules(&to)
-	to.Compress = topicconfig.CompressionOf(p.topic.Log).Codec != codec.None
+	to.Compress = p.compresses()
 	b, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
 	kept := min(int64(len(b)), working) // the transcoded batch stays in memory while its write waits, as for a quota
 	pr.TranscodeBytes.Release(working - kept)
@@ -250,11 +259,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	if refusal := pr.placeKeys(ctx, p.topic, p.shard, b); refusal != nil {
 		return refusal
 	}
-	deadline, _ := ctx.Deadline()
-	request := &wire.Publish{
-		Log: p.topic.ID, Shard: p.shard, Previous: p.numbering.follows(), Batch: b,
-		TimeoutMs: uint32(max(time.Until(deadline).Milliseconds(), 1)), // zero would mean the default
-	}
+	request := &wire.Publish{Log: p.topic.ID, Shard: p.shard, Previous: p.numbering.follows(), Batch: b, TimeoutMs: timeLeft(ctx)}
 	if p.chain.idempotent {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id
 		request.Epoch = uint16(max(p.records.ProducerEpoch(), 0))
@@ -264,6 +269,12 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	}
 	p.call = p.lane.Start(ctx, request)
 	return nil
+}
+
+// timeLeft returns the milliseconds until the deadline of ctx. It is never zero, which would mean the default.
+func timeLeft(ctx context.Context) uint32 {
+	deadline, _ := ctx.Deadline()
+	return uint32(max(time.Until(deadline).Milliseconds(), 1))
 }
 
 // blame names a record in the response. The Java client then tells it from the rest of its batch.

@@ -65,6 +65,13 @@ func (p *publish) result() kmsg.ProduceResponseTopicPartition {
 	if p.refusal != nil {
 		result.ErrorCode, result.ErrorMessage = p.refusal.Fields()
 		result.BaseOffset, result.ErrorRecords = -1, p.invalid
+		if p.imported != nil {
+			result.BaseOffset = p.imported.otherEnd
+		}
+		return result
+	}
+	if p.imported != nil {
+		result.BaseOffset = p.imported.Expected
 		return result
 	}
 	result.BaseOffset, result.LogAppendTime = int64(p.stored.BaseOffset), p.logAppendTime()
@@ -138,6 +145,10 @@ func (p *publish) receive(ctx context.Context) *code.Error {
 // await waits until a batch is stored, or else sets p.refusal. It resends the batch as
 // [Producer.prepareResend] decides.
 func (pr *Producer) await(ctx context.Context, p *publish) {
+	if p.imported != nil {
+		pr.awaitImport(ctx, p)
+		return
+	}
 	resent := false
 	for backoff := minResendPause; p.refusal == nil; backoff = min(2*backoff, maxResendPause) {
 		if failure := p.receive(ctx); failure == nil {
@@ -180,8 +191,8 @@ func (pr *Producer) prepareResend(ctx context.Context, p *publish, backoff time.
 		p.uncertain = true // a later refusal says nothing of this attempt, so it is never cleared
 	}
 	switch {
-	case err.Code == code.Overloaded && err.Class == code.ClassRefused:
-		wait.Sleep(ctx, min(max(err.RetryAfter, 10*time.Millisecond), time.Second))
+	case overQuota(err):
+		wait.Sleep(ctx, quotaPause(err))
 	case p.lane.Suspended(err):
 		if resumed := p.lane.AwaitToken(ctx); !resumed {
 			return protocol.PartitionError(err)
@@ -196,6 +207,14 @@ func (pr *Producer) prepareResend(ctx context.Context, p *publish, backoff time.
 		return p.chain.judge(&p.numbering, err, time.Now())
 	}
 	return nil
+}
+
+func overQuota(err *code.Error) bool {
+	return err.Code == code.Overloaded && err.Class == code.ClassRefused
+}
+
+func quotaPause(err *code.Error) time.Duration {
+	return min(max(err.RetryAfter, 10*time.Millisecond), time.Second)
 }
 
 // mayPass reports whether a later attempt can succeed after err, without a change to the batch.

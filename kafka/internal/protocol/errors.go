@@ -23,6 +23,12 @@ func Refuse(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
+// ImportingError refuses a producer of a topic that is being imported. Every client retries after its code,
+// and takes it for proof that the batch is not stored.
+func ImportingError(topic string) *errcode.Error {
+	return errcode.New(errcode.NotEnoughReplicas, "the topic %s is being imported, and accepts producers after `margay kafka-import finish`", topic)
+}
+
 // PartitionError translates the failure of a request for one shard. A batch that may have been
 // stored never gets a code that would let the client conclude that it was not.
 func PartitionError(err error) *errcode.Error {

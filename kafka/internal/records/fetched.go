@@ -20,20 +20,39 @@ type Source interface {
 // Append appends the records of src from an offset on as an uncompressed Kafka batch. It returns
 // the offset after the last one. If there are none, or src fails, it returns dst and from.
 func Append(dst []byte, src Source, from uint64) (out []byte, next uint64, err error) {
-	var (
-		r batch.Record
-		h header
-	)
+	var b OpenBatch
+	out, next, err = b.Append(dst, src, from)
+	b.Seal(out)
+	return out, next, err
+}
+
+// OpenBatch is a Kafka batch at the end of a buffer, to which more records can be added. As in a compacted
+// topic, their offsets may have gaps. Its zero value has no records.
+type OpenBatch struct {
+	header header
+	record batch.Record // kept, because a source would otherwise allocate one for each call
+}
+
+// Seal completes the batch that ends out, if it has records. The next Append begins another.
+func (b *OpenBatch) Seal(out []byte) {
+	if b.header.count > 0 {
+		b.header.seal(out)
+	}
+	*b = OpenBatch{}
+}
+
+// Append is like the function [Append], but continues the batch and leaves it open. Unless the batch has no
+// records, dst must be the previous result.
+func (b *OpenBatch) Append(dst []byte, src Source, from uint64) (out []byte, next uint64, err error) {
+	r, h := &b.record, b.header
 	out, next = dst, from
 	for {
-		ok, err := src.Next(&r)
+		ok, err := src.Next(r)
 		if err != nil {
 			return dst, from, err
 		}
 		if !ok {
-			if h.count > 0 {
-				h.seal(out)
-			}
+			b.header = h
 			return out, next, nil
 		}
 		offset := src.Offset()
@@ -44,13 +63,13 @@ func Append(dst []byte, src Source, from uint64) (out []byte, next uint64, err e
 			h.seal(out)
 			h.count = 0
 		}
-		millis := restore(&r)
+		millis := restore(r)
 		if h.count == 0 {
 			h = header{at: len(out), base: offset, firstTime: millis, maxTime: millis}
 			out = append(out, make([]byte, headerSize)...)
 		}
 		h.count, h.lastDelta, h.maxTime = h.count+1, uint32(offset-h.base), max(h.maxTime, millis)
-		out, next = appendRecord(out, &r, millis-h.firstTime, int64(h.lastDelta)), offset+1
+		out, next = appendRecord(out, r, millis-h.firstTime, int64(h.lastDelta)), offset+1
 	}
 }
 

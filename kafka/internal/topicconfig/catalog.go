@@ -24,6 +24,7 @@ func Patch(old, next *control.Log) control.LogPatch {
 		CompactionLag:      differing(span(old.CompactionLag), span(next.CompactionLag)),
 		AppendTimestamps:   differing(old.AppendTimestamps, next.AppendTimestamps),
 		KafkaConfigs:       differing(old.KafkaConfigs, next.KafkaConfigs),
+		ImportSource:       differing(old.ImportSource, next.ImportSource),
 		Tiered:             differing(old.Tiered, next.Tiered),
 		LocalMaxAge:        differing(span(old.LocalMaxAge), span(next.LocalMaxAge)),
 		LocalMaxBytes:      differing(old.LocalMaxBytes, next.LocalMaxBytes),
@@ -60,6 +61,7 @@ func AddToSpec(spec *control.LogSpec, l *control.Log) {
 	spec.SegmentBytes, spec.SegmentAge = p.SegmentBytes, p.SegmentAge
 	spec.TombstoneRetention, spec.CompactionLag = p.TombstoneRetention, p.CompactionLag
 	spec.AppendTimestamps, spec.KafkaConfigs = p.AppendTimestamps, p.KafkaConfigs
+	spec.ImportSource = p.ImportSource
 	spec.Tiered, spec.LocalMaxAge, spec.LocalMaxBytes = p.Tiered, p.LocalMaxAge, p.LocalMaxBytes
 }
 
@@ -76,6 +78,7 @@ func Current(l control.Log, d *control.LogDocument) control.Log {
 	l.SegmentBytes, l.SegmentAge = d.SegmentBytes, time.Duration(d.SegmentAge)
 	l.TombstoneRetention, l.CompactionLag = time.Duration(d.TombstoneRetention), time.Duration(d.CompactionLag)
 	l.AppendTimestamps, l.KafkaConfigs = d.AppendTimestamps, d.KafkaConfigs
+	l.ImportSource = d.ImportSource
 	l.Tiered, l.LocalMaxAge, l.LocalMaxBytes = d.Tiered, time.Duration(d.LocalMaxAge), d.LocalMaxBytes
 	return l
 }

@@ -16,7 +16,7 @@ type Config = kmsg.DescribeConfigsResponseResourceConfig
 type synonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 
 // Describe returns every config of a log's topic in order of name, with synonyms and documentation.
-// None is read-only, or MirrorMaker would not copy it.
+// MirrorMaker copies no read-only config, so only the source of an import is one.
 func (t *Table) Describe(l *control.Log) []Config {
 	o := t.Overrides(l)
 	configs := make([]Config, 0, len(t.rows))
@@ -34,6 +34,7 @@ func (t *Table) Describe(l *control.Log) []Config {
 		if r.synonym != "" {
 			c.ConfigSynonyms = append(c.ConfigSynonyms, fallback)
 		}
+		c.ReadOnly = r.name == importSource
 		c.IsDefault = c.Source != kmsg.ConfigSourceDynamicTopicConfig // replaces Source in version 0
 		configs = append(configs, c)
 	}

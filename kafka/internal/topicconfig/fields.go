@@ -108,6 +108,7 @@ func (t *Table) update(l *control.Log, next Overrides) {
 	change(&l.LocalMaxAge, old[localMillis] != next[localMillis], before.localMaxAge, after.localMaxAge)
 	change(&l.LocalMaxBytes, old[localBytes] != next[localBytes], before.localMaxBytes, after.localMaxBytes)
 	l.AppendTimestamps, l.Tiered = after.appendTimestamps, after.tiered
+	l.ImportSource = next[importSource]
 }
 
 func change[T comparable](field *T, edited bool, before, after T) {
@@ -125,6 +126,7 @@ func (t *Table) reconcile(o Overrides, l *control.Log) {
 			delete(o, name)
 		}
 	}
+	set(importSource, l.ImportSource, !l.Importing())
 	if text := policyText(l); text != o[cleanupPolicy] {
 		set(cleanupPolicy, text, text == "delete")
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/wire/control"
 )
 
 // kind is the syntax of a config's values.
@@ -66,6 +68,12 @@ func release() kind {
 	pattern := regexp.MustCompile(`^\d+(\.\d+){1,3}(-IV\d+)?$`)
 	return kind{kmsg.ConfigTypeString, "a release of Kafka, such as 3.0-IV1", func(text string) (string, bool) {
 		return text, pattern.MatchString(text)
+	}}
+}
+
+func source() kind {
+	return kind{kmsg.ConfigTypeString, control.ImportSourceRule, func(text string) (string, bool) {
+		return text, control.ValidImportSource(text)
 	}}
 }
 

@@ -48,6 +48,7 @@ const (
 	expireUnknown       = control.KafkaExpireUnknown // Margay's own
 	consumerCodecs      = "margay.consumer.codecs"   // likewise
 	awaitOpen           = control.KafkaAwaitOpen     // likewise
+	importSource        = control.KafkaImportSource  // likewise
 )
 
 // maxLong is how Kafka spells "no limit" for most times.
@@ -167,6 +168,9 @@ func (t *Table) produceRows() []row {
 	}, {
 		name: awaitOpen, kind: boolean(), fallback: "false",
 		doc: "Whether an end offset with read_uncommitted waits for every open transaction in its partition.",
+	}, {
+		name: importSource, kind: source(),
+		doc: "The Kafka topic that is being imported into this one. Other producers wait until the config is deleted. Only creation sets it.",
 	}, {
 		name: gzipLevelName, synonym: gzipLevelName, kind: gzipLevel(), fallback: defaultGzipLevel, doc: level,
 	}, {

@@ -149,6 +149,9 @@ func (h *Handler) hasForgotten(producer txn.Identity, version int16) bool {
 func (h *Handler) transactionTopic(name string) (catalog.Topic, int16) {
 	t, refusal := h.User.Topic(name, token.Publish, token.Write)
 	switch {
+	case refusal == nil && t.Importing():
+		h.reportProducer(protocol.ImportingError(t.TopicName))
+		return t, errcode.CoordinatorLoadInProgress // every client retries it
 	case refusal == nil:
 		return t, errcode.None
 	case refusal.Code == errcode.TopicAuthorizationFailed:

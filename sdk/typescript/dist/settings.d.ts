@@ -34,6 +34,7 @@ export interface LogSettings extends CallOptions {
     compactionLagMs?: number;
     appendTimestamps?: boolean;
     kafkaConfigs?: string;
+    importSource?: string;
     tiered?: boolean;
     localMaxAgeMs?: number;
     localMaxBytes?: number;

@@ -27,6 +27,7 @@ export const logNames = {
     compactionLagMs: true,
     appendTimestamps: true,
     kafkaConfigs: true,
+    importSource: true,
     tiered: true,
     localMaxAgeMs: true,
     localMaxBytes: true,

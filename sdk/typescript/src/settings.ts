@@ -40,6 +40,7 @@ export interface LogSettings extends CallOptions {
   compactionLagMs?: number;
   appendTimestamps?: boolean;
   kafkaConfigs?: string;
+  importSource?: string;
   tiered?: boolean;
   localMaxAgeMs?: number;
   localMaxBytes?: number;
@@ -133,6 +134,7 @@ export const logNames: Names<LogSettings> = {
   compactionLagMs: true,
   appendTimestamps: true,
   kafkaConfigs: true,
+  importSource: true,
   tiered: true,
   localMaxAgeMs: true,
   localMaxBytes: true,

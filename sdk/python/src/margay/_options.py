@@ -46,6 +46,7 @@ class LogSettings(TypedDict, total=False):
     compaction_lag: Span
     append_timestamps: bool
     kafka_configs: str
+    import_source: str
     tiered: bool
     local_max_age: Span
     local_max_bytes: int
