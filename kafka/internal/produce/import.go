@@ -114,7 +114,8 @@ func importsOf(next wire.Import, runs []records.Run, until uint64) []wire.Import
 		requests = append(requests, next)
 		next.End = run.First + uint64(run.Batch.Count())
 	}
-	if next.End < until || len(runs) == 0 {
+	// No quota refuses a request without records. If it is the last, it reports how many runs were stored.
+	if next.End < until || len(runs) != 1 {
 		next.First, next.Batch = until, nil
 		requests = append(requests, next)
 	}
@@ -187,7 +188,7 @@ func (pr *Producer) prepareImport(ctx context.Context, p *publish, cause *code.E
 		if resumed := p.lane.AwaitToken(ctx); !resumed {
 			return protocol.PartitionError(cause)
 		}
-	case cause.Code == code.Quarantined && cause.Details.Set.Has(code.DetailLatest): // a damaged shard has no end, and may heal
+	case cause.Code == code.Unsupported && cause.Details.Set.Has(code.DetailLatest):
 		return errcode.New(importapi.CodeRepaired, "%s", cause.Message)
 	case cause.Code == code.Unsupported: // the shard has seen the import end before this broker's routes
 		return errcode.New(importapi.CodeNotImporting, "%s", cause.Message)
