@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// FindOffset returns the sequence of the record batch that holds offset; see Log.
+// FindOffset returns the sequence of the record batch or the skip that holds offset; see Log.
 func (l *Disk) FindOffset(offset uint64) (uint64, error) {
 	var seq uint64
 	err := l.reading(func() error {
@@ -38,7 +38,7 @@ func (l *Disk) FindOffset(offset uint64) (uint64, error) {
 			func(entries []segment.Entry) (segment.Entry, bool) { return segment.ByOffset(entries, offset) },
 			func(b batch.Batch, _ int64) bool {
 				seq = b.Sequence()
-				return b.HasOffsets() && b.NextOffset() > offset
+				return b.TakesOffsets() && b.NextOffset() > offset
 			})
 	})
 	if err != nil {

@@ -225,7 +225,7 @@ func (m *Memory) FindOffset(offset uint64) (uint64, error) {
 		return m.cursor.Sequence, nil
 	}
 	s := m.segs[i]
-	// A control or carried batch takes no offset, so the first batch that ends beyond the offset is one that holds it.
+	// Only records and skips take offsets, so the first batch that ends beyond the offset is one that holds it.
 	j := sort.Search(len(s.batches), func(j int) bool { return s.batches[j].NextOffset() > offset })
 	return s.Base + uint64(j), nil
 }

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// HoleList asks the leader which offsets of a shard a repair or an accepted loss has left empty. The
-// response is [Holes]. Earlier releases refuse it as unsupported.
+// HoleList asks the leader which offsets of a shard a repair, an accepted loss or one of its longest skips
+// has left empty. The response is [Holes]. Earlier releases refuse it as unsupported.
 type HoleList struct {
 	Log   batch.LogID
 	Shard uint32

@@ -235,7 +235,7 @@ func (h *history) turn(_ context.Context, f *feed) (n int, done bool, err error)
 			break
 		}
 		h.seq = b.Sequence() + 1
-		if !b.HasOffsets() {
+		if !b.TakesOffsets() { // a skip moves the position, and matches no watch
 			continue
 		}
 		h.next = b.NextOffset()

@@ -89,6 +89,21 @@ func (h *Hub) Publish(envs []*Envelope, next Position, now int64) {
 	h.wakeReached()
 }
 
+// Skipped tells every live queue that the hub's position has moved past a skip, which no delivery shows. It
+// must follow [Hub.Publish].
+func (h *Hub) Skipped() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, q := range h.plain.queues {
+		q.noteSkip()
+	}
+	for _, g := range h.filtered {
+		for _, q := range g.queues {
+			q.noteSkip()
+		}
+	}
+}
+
 // sort adds e, or a slice of it, to the items of every group that selects any of its records. Each
 // record is looked up once, regardless of the number of selections.
 func (h *Hub) sort(e *Envelope, now int64) {

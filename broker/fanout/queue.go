@@ -46,6 +46,7 @@ type Queue struct {
 	passed  map[uint32]Range // by shard: the range dropped before its first item
 	left    []uint32         // shards whose hub this queue has left by overflow
 	ended   map[uint32]error
+	skipped bool // see [Taken.Skipped]
 }
 
 // NewQueue returns an empty queue for the records that s selects. A nil s selects everything. Zero
@@ -161,6 +162,7 @@ type Taken struct {
 	Deliveries []Delivery
 	Left       []uint32         // shards to continue from the log; set only if the queue is empty
 	Ended      map[uint32]error // shards whose hub ended
+	Skipped    bool             // a shard has skipped offsets after the deliveries; set only if the queue is empty
 
 	items []item
 }
@@ -190,6 +192,7 @@ func (q *Queue) take(t *Taken, maxBytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	t.Left, t.Ended, t.items = nil, nil, t.items[:0]
+	t.Skipped = false
 	for n := 0; q.head < len(q.items) && (n == 0 || n+q.items[q.head].size() <= maxBytes); {
 		it := q.pop()
 		if lost, ok := q.passed[it.envelope.Shard]; ok {
@@ -205,6 +208,14 @@ func (q *Queue) take(t *Taken, maxBytes int) {
 	}
 	t.Left, q.left = q.left, nil
 	t.Ended, q.ended = q.ended, nil
+	t.Skipped, q.skipped = q.skipped, false
+}
+
+func (q *Queue) noteSkip() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.skipped = true
+	wait.Signal(q.ready)
 }
 
 // caught reports whether the queue is empty and no shard has left or ended. If so, it returns and

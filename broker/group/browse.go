@@ -61,13 +61,8 @@ func (v *View) candidates(g *Group, from uint64, states States, limit int) (out 
 	most := limit + 1
 	switch {
 	case states.Has(StateReady), states.Has(StateDelayed):
-		for gap := range g.passed.gaps(from, v.s.env.log.end) {
-			for o := gap.from; o < gap.to && len(out) < most; o++ {
-				out = append(out, o)
-			}
-			if len(out) == most {
-				break
-			}
+		for o := g.firstMessage(from); o < v.s.env.log.end && len(out) < most; o = g.firstMessage(o + 1) {
+			out = append(out, o)
 		}
 		out = append(out, lowestOf(maps.All(g.parked), from, most)...)
 	case states.Has(StateInFlight) && g.work != nil:

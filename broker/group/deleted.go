@@ -28,6 +28,7 @@ func (s *Groups) NoteReserved(gaps []Span) {
 			s.env.log.reserved.add(x.From, x.To)
 		}
 	}
+	s.env.log.addSkips()
 }
 
 // addLost settles ascending ranges that the log no longer has. The entries decide what counts, so that
@@ -57,6 +58,7 @@ func (g *Group) addLost(missing []batch.OffsetRange) {
 func (s *Groups) Repaired(deleted []Span) {
 	s.env.log.deleted = ranges{}
 	s.AddDeleted(deleted)
+	s.env.log.addSkips()
 }
 
 // AddDeleted adds to the offsets of [Groups.Repaired].

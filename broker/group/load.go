@@ -222,10 +222,12 @@ func (l *loader) scanned(x *Scanned) {
 	}
 	next, held := x.Next, g.work.backlog.held
 	l.followStart()
-	for _, b := range x.Batches {
+	read := x.Batches
+	for i, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > l.scan {
 			if l.loadBatch(b, l.scan); l.scan < b.NextOffset() {
-				next = l.scan // a limit was reached
+				next = l.scan        // a limit was reached
+				read = x.Batches[:i] // each later skip would add a range
 				break
 			}
 		}
@@ -233,6 +235,7 @@ func (l *loader) scanned(x *Scanned) {
 	l.scan = max(l.scan, min(next, g.routedEnd()))
 	l.lastScanned = g.work.backlog.held - held
 	g.settleLost(x.Lost)
+	g.settleSkips(read)
 }
 
 // settleLost settles the outstanding offsets among those that the log lacks.

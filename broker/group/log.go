@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -14,10 +15,13 @@ type logView struct {
 	start     uint64      // committed start offset
 	gone      uint64      // start offset once pending deletions commit
 	end       uint64      // offset after the last committed record
-	deleted   ranges      // by repairs
+	deleted   ranges      // by repairs, and the listed skips
 	reserved  ranges      // the part of deleted that may never have held messages
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
+
+	listed []batch.OffsetRange // see [Groups.NoteSkips]
+	skips  ranges              // the offsets in listed
 
 	tiered      bool
 	localStart  uint64 // offset at which a tiered log's files begin; 0 for other logs

@@ -133,7 +133,7 @@ func (g *Group) park(a batch.Attempt) {
 // checkWaiting returns an error unless the message is outstanding and unclaimed.
 func (g *Group) checkWaiting(offset uint64) *code.Error {
 	switch {
-	case offset >= g.env.log.end:
+	case offset >= g.env.log.end, g.env.log.skips.has(offset):
 		return code.New(code.NotFound, "there is no message %d", offset)
 	case g.work != nil && g.claimed(offset):
 		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)

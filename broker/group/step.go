@@ -294,7 +294,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	}
 }
 
-// Committed makes a newly committed batch of records available to the groups.
+// Committed makes a newly committed batch of records available to the groups, or passes them a skip.
 func (s *Groups) Committed(b batch.Batch) {
 	if b.Scheduled() {
 		s.sweep.schedule(s.env.asOf)
@@ -302,6 +302,10 @@ func (s *Groups) Committed(b batch.Batch) {
 	s.env.calendar.committed(b)
 	s.env.log.end = b.NextOffset()
 	s.env.survey.committed(b)
+	if b.IsSkip() { // settling it appends an entry, so the loaders must read it in a later step
+		s.env.dirty = true
+		return
+	}
 	s.env.router.committed(b)
 	for _, g := range s.groups.active {
 		if !g.filtered() && g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {

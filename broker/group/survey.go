@@ -205,7 +205,7 @@ func (s *survey) committed(b batch.Batch) {
 // add surveys consecutive batches, and reports whether all have fitted.
 func (s *survey) add(batches ...batch.Batch) bool {
 	for _, b := range batches {
-		if !b.HasOffsets() {
+		if !b.TakesOffsets() {
 			continue
 		}
 		if b.Scheduled() && !s.addMessages(b) {

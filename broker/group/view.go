@@ -87,7 +87,7 @@ func (v *View) Info(name string) (Info, bool) {
 func (g *Group) info(consumers bool) Info {
 	i := Info{
 		ID: g.id, Name: g.name, Resets: g.resets, Settings: *g.settings, Totals: g.totals, Created: g.created, Start: g.env.log.start,
-		Next: g.lowest(g.env.log.end), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
+		Next: g.lowestMessage(), End: g.env.log.end, Dead: uint64(len(g.dead)), Ranges: uint64(g.passed.len()), Held: g.held(),
 	}
 	i.Recent = g.recent
 	// Nothing can tell whose a message was that was deleted before it was routed. So a removed filter is
@@ -154,7 +154,7 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 		}
 		return m, true
 	}
-	if g.passed.has(offset) || g.env.dropped.has(offset) {
+	if g.passed.has(offset) || g.env.dropped.has(offset) || g.env.log.skips.has(offset) {
 		return MessageState{}, true
 	}
 	return MessageState{State: StateReady}, true // the record's own delay may still apply

@@ -81,7 +81,7 @@ func (l *lane) forward(ctx context.Context, ref host.Ref, address string, h wire
 	if r.to.Write(wire.AppendHeader(nil, h), body) != nil {
 		r.to.Reset(code.Cancelled) // relayResponses reports the unknown outcome
 	}
-	if h.Type == wire.TypePublish || h.Type == wire.TypeCall {
+	if hasBatch(h.Type) {
 		l.conn.srv.metrics.forwarded.Inc()
 		l.release(int64(len(body)))
 	}

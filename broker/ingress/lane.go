@@ -22,7 +22,7 @@ import (
 
 // A delivery header must fit before a publish's batch, because one buffer serves both storage and
 // subscribers.
-const _ = uint(wire.PublishHead - host.HeadRoom)
+const _ = uint(min(wire.PublishHead, wire.ImportHead) - host.HeadRoom)
 
 // lane serves the requests of one lane in order. Publishes are acknowledged as they commit.
 type lane struct {
@@ -99,7 +99,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeReadCopy, wire.TypeCopyFrom, wire.TypeCopyRound, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
 		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
-		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit:
+		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit, wire.TypeImport:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -109,7 +109,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 	default:
 		return l.skip(h, code.New(code.Unsupported, "frame %s is not a request", h.Type))
 	}
-	if h.Type == wire.TypePublish || h.Type == wire.TypeCall {
+	if hasBatch(h.Type) {
 		return l.publish(ctx, h)
 	}
 	if limit := maxBody(h.Type); h.Size > limit {
@@ -299,7 +299,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
 	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
 	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
-	wire.FeatureResponseLimits
+	wire.FeatureResponseLimits | wire.FeatureImport
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

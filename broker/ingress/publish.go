@@ -18,6 +18,11 @@ import (
 
 const retryOpening = 50 * time.Millisecond
 
+// hasBatch reports whether a request is read, budgeted and forwarded as a publish.
+func hasBatch(t wire.Type) bool {
+	return t == wire.TypePublish || t == wire.TypeCall || t == wire.TypeImport
+}
+
 // publish reads one publish and submits it. It first waits for memory budget, so that overload
 // becomes backpressure on the client.
 func (l *lane) publish(ctx context.Context, h wire.Header) error {
@@ -35,7 +40,12 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 		return err
 	}
 	l.conn.published.Add(uint64(n))
-	if err := l.submit(ctx, h, buf); err != nil {
+	if h.Type == wire.TypeImport {
+		err = l.submitImport(ctx, h, buf)
+	} else {
+		err = l.submit(ctx, h, buf)
+	}
+	if err != nil {
 		l.release(n)
 		l.conn.srv.metrics.published(outcomeOf(err), 0, len(buf), time.Time{})
 		if l.overQuota.err != nil {

@@ -281,6 +281,9 @@ func (b *browser) log(ctx context.Context, from uint64) error {
 			return host.ReadError(err)
 		}
 		next := x.NextOffset()
+		if x.IsSkip() {
+			from = next
+		}
 		for ; from < min(next, v.Ceiling); from++ {
 			err := b.seek(x, from)
 			if errors.Is(err, batch.ErrCompression) {

@@ -142,7 +142,8 @@ func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 	}
 	var l last
 	b, _, err := l.find(s, x.Next, 0)
-	if err != nil || !has(b, x.Next) {
+	// An import appends a skip together with the message that follows it.
+	if err != nil || !has(b, x.Next) && !b.IsSkip() {
 		return 0, false // relocated or deleted
 	}
 	return b.AppendTime(), false

@@ -32,6 +32,7 @@ func (c *Core) resetTables() {
 	c.verdicts.reset()
 	c.log.gens = nil
 	c.log.tier = tiering{}
+	c.log.skips = skipList{}
 	c.placements = placements{}
 	c.queue.groups = c.queue.newGroups()
 }
@@ -65,6 +66,8 @@ func (c *Core) Replay(b batch.Batch) error {
 		} else if ok {
 			c.queue.groups.ReplaySettlement(&x)
 		}
+	} else if b.IsSkip() {
+		c.log.skips.add(b, c.log.start.Offset)
 	} else if b.IsControl() { // relocated records affect only indexes that are built separately
 		if err := c.replayControl(b); err != nil {
 			return fmt.Errorf("replay batch %d: %w", b.Sequence(), err)
@@ -93,6 +96,7 @@ func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.schedules.recovered()
 	c.slots.releases.resume()
 	c.queue.groups.Bounds(c.log.start.Offset, c.log.ceiling)
+	c.queue.noteSkips()
 	c.queue.groups.ForgetRepliesBelow(c.log.start.Sequence)
 	c.queue.deleteSettledCopies()
 }
@@ -119,6 +123,8 @@ func (c *Core) replayControl(b batch.Batch) error {
 			c.log.tier.beginAt(LogStart(e))
 		case batch.Uploaded:
 			c.log.tier.add(batch.TierRow(e))
+		case batch.Skipped:
+			c.log.skips.listed = &e
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {

@@ -19,6 +19,9 @@ func (c *Core) commit(eff *Effects) {
 		}
 		c.log.ceiling = e.batch.NextOffset()
 		switch {
+		case e.batch.IsSkip():
+			c.queue.noteSkips()
+			c.queue.groups.Committed(e.batch)
 		case e.batch.IsControl() && !e.batch.IsCheckpoint():
 			c.compactor.committedControl(e.batch, eff)
 		case e.batch.IsCarried():

@@ -44,6 +44,11 @@ type Config struct {
 	Forced bool
 	// Forked means that the log may have lost records although its batches do not show that, as after a restore.
 	Forked bool
+	// SkipTo is the lowest offset of a new record. If the log ends before it, the shard skips there. Like
+	// Importing, it needs format version 8.
+	SkipTo uint64
+	// Importing lets only an [Import] take offsets.
+	Importing bool
 	// Floor is ignored.
 	//
 	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
@@ -154,6 +159,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.Unmatched = next.Unmatched
+	cfg.Importing = next.Importing
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 

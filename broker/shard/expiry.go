@@ -138,6 +138,8 @@ func (c *compactor) startExpiry(now int64, eff *Effects) bool {
 		return false
 	case c.log.full: // tombstones are records
 		return false
+	case c.cfg.Importing: // they would take the offsets of the source's records
+		return false
 	case c.expiry.next >= c.log.ceiling, c.expiry.appended > until:
 		return false
 	}

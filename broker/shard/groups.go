@@ -5,6 +5,7 @@ package shard
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
@@ -133,7 +134,7 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 		q.awaitCall(now, ev, eff)
 	case *GroupsScanned:
 		step := q.step
-		if len(ev.Lost) > 0 {
+		if len(ev.Lost) > 0 || slices.ContainsFunc(ev.Batches, batch.Batch.IsSkip) {
 			step = q.stepAppending
 		}
 		step(now, eff, func() { q.groups.Scanned(&ev.Scanned) })

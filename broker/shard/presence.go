@@ -119,6 +119,10 @@ func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: t.log.readOnly})
 		return
 	}
+	if err := t.cfg.checkWriter(); err != nil {
+		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
+		return
+	}
 	if ev.OverQuota != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: ev.OverQuota})
 		return

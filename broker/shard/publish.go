@@ -12,6 +12,10 @@ import (
 // publish decides whether to append a batch: step 1 of the commit path (see [Core]).
 func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	p.Earliest = c.compactor.earliest()
+	if p.Import != nil {
+		c.importBatch(now, p, eff)
+		return
+	}
 	if err := c.admit(p); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
@@ -56,6 +60,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	}
 	if c.log.readOnly != nil { // after the checks for retries, and before the fence, which appends
 		c.replies.refuseAfter(p, 0, c.log.readOnly, eff)
+		return
+	}
+	if err := c.cfg.checkWriter(); err != nil {
+		c.replies.refuseAfter(p, 0, err, eff)
 		return
 	}
 	if err := cmp.Or(c.verdicts.fence(now, p, eff), p.Refusal); err != nil {

@@ -22,7 +22,7 @@ func (Stalled) shardEvent() {}
 // Open appends the generation's opening batch. The leader of a replicated shard calls it right after
 // the replay. Replayed batches may not be on a majority yet, so until the opening batch commits the
 // caller must only write and flush: it must not serve requests or perform any other effect.
-func (c *Core) Open(now int64, eff *Effects) { c.log.open(now, eff) }
+func (c *Core) Open(now int64, eff *Effects) { c.log.appendOpening(now, eff) }
 
 func (c *Core) stall(err *code.Error, eff *Effects) {
 	c.replies.fail(c.log.mark, err, eff)

@@ -122,6 +122,8 @@ func (t *schedules) admit(ev *ChangeSchedule, known bool) *code.Error {
 		return nil
 	case ev.Op != ScheduleCreate && ev.Op != ScheduleSet:
 		return errNoSchedule(ev.Name)
+	case t.cfg.Importing:
+		return t.cfg.checkWriter()
 	case !t.cfg.KeepUnsettled:
 		// Other logs can gain shards, which would change the shard of a name, or lose their files.
 		return code.New(code.BadRequest, "only a queue (a log with keep unsettled) can have schedules")

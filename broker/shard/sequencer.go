@@ -37,6 +37,7 @@ type sequencer struct {
 	lastLossy uint64 // latest generation with a lossy opening
 	fork      fork
 	repairs   Repairs
+	skips     skipList
 
 	openings   *batch.Generations // copy of gens that views share
 	lastShared generation         // last of gens when that copy was made
@@ -94,9 +95,18 @@ func (a *segmentStats) grow(b batch.Batch) {
 // at returns the shard's time, which never decreases. A record appended now would get this time.
 func (seq *sequencer) at(now int64) int64 { return max(now, seq.lastAppend, seq.notBefore) }
 
-// open appends this generation's opening batch if it is missing, after a checkpoint if the log
-// needs one. A single-copy shard does so lazily, so restarting an idle shard costs no write.
+// open prepares the log for any append. The skip follows the opening, so that a reader whose position was
+// lost with an earlier generation is still told of that.
 func (seq *sequencer) open(now int64, eff *Effects) {
+	seq.appendOpening(now, eff)
+	if seq.mustSkip() {
+		seq.skipTo(now, seq.cfg.SkipTo, eff)
+	}
+}
+
+// appendOpening appends this generation's opening batch if it is missing, after a checkpoint if the log
+// needs one. A single-copy shard does so lazily, so restarting an idle shard costs no write.
+func (seq *sequencer) appendOpening(now int64, eff *Effects) {
 	if seq.opened {
 		return
 	}
@@ -167,6 +177,7 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
 	entries = append(entries, seq.forkEntries()...)
 	entries = append(entries, seq.repairs.entries()...)
+	entries = append(entries, seq.skips.entries()...)
 	entries = append(entries, seq.tierEntries()...)
 	entries = append(entries, seq.tables.snapshot()...)
 	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {
@@ -251,6 +262,7 @@ func (seq *sequencer) cut(at uint64) {
 	seq.pending = seq.pending[:keep]
 	seq.cutMoves(at)
 	seq.tier.cut(at)
+	seq.skips.cut(seq.nextOffset, seq.lastAppend)
 }
 
 // restore sets the end of the log during a replay. Everything before it counts as committed.

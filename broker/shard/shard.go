@@ -94,7 +94,9 @@ type Publish struct {
 	Derives []Derive
 	Derived bool // also set if the core has replaced Batch for another reason
 	// Call, unless nil, makes the records calls.
-	Call     *group.CallSettings
+	Call *group.CallSettings
+	// Import, unless nil, gives the records their offsets.
+	Import   *Import
 	Level    AckLevel
 	Deadline int64 // us; 0 for none
 	To       any   // opaque; copied to Answer.To
@@ -329,6 +331,7 @@ func New(cfg Config) *Core {
 func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	switch ev := ev.(type) {
 	case *Publish:
+		c.log.skipIfDue(now, eff)
 		c.schedules.pushDue(now, eff)
 		c.publish(now, ev, eff)
 	case CloseProducer:
@@ -440,6 +443,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 
 // passTime pushes due ticks and overdue last wills, expires cursors and keys, and starts a due index build.
 func (c *Core) passTime(now int64, eff *Effects) {
+	c.log.skipIfDue(now, eff)
 	c.schedules.pushDue(now, eff)
 	c.lasts.publishOverdue(now, eff)
 	c.cursors.expire(now, c.log.lastAppend, eff)
@@ -460,7 +464,7 @@ func (c *Core) Next() int64 {
 	next := c.lasts.next
 	for _, at := range [...]int64{
 		c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline,
-		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt,
+		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt, c.log.skipAt(),
 	} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at

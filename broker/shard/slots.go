@@ -286,6 +286,8 @@ func (t *slots) admitBatch(p *Publish) *code.Error {
 			With(code.DetailLimit, batch.MaxStaged)
 	case t.log.readOnly != nil:
 		return t.log.readOnly
+	case t.cfg.Importing: // its release would take offsets
+		return t.cfg.checkWriter()
 	case t.log.full:
 		return code.New(code.StorageFull, "storage is full: free space to resume publishing")
 	case t.totals.Batches >= MaxStaged:

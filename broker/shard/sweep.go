@@ -57,6 +57,9 @@ func (k *keys) appendExpired(now int64, gone [][]byte, timestamp int64, origin b
 // sweepAt returns when the next key expires (us), or 0 if none does or the sweep must wait. It
 // pauses on a full disk, but not in a full memory log, which reserves space for it.
 func (k *keys) sweepAt() int64 {
+	if k.cfg.Importing { // tombstones take offsets
+		return 0
+	}
 	if !k.cfg.KeepNewest || !k.ready() || k.log.full && !k.cfg.Memory || k.log.refusal() != nil || k.sweepAgain > k.log.mark {
 		return 0
 	}

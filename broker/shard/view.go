@@ -39,6 +39,7 @@ type View struct {
 	Manifest        *Manifest // nil unless the log is tiered
 
 	openings *batch.Generations // see [View.Lineage]
+	skips    *batch.Skipped     // see [View.Skips]
 }
 
 // View returns the shard's state.
@@ -59,6 +60,7 @@ func (c *Core) View() View {
 		ScheduleBytes: c.schedules.bytes,
 		Manifest:      c.log.manifest(),
 		openings:      c.log.sharedOpenings(),
+		skips:         c.log.skips.listed,
 	}
 }
 

@@ -24,6 +24,7 @@ type chunk struct {
 	examined []byte         // the batches to deliver; any after them are read again
 	partial  []partialBatch // those that are neither skipped nor sent whole, in order
 	mark     uint64         // the shard's ceiling, for the frames
+	joined   []byte         // see [run]
 }
 
 type partialBatch struct {
@@ -40,6 +41,10 @@ type selected struct {
 func (c *chunk) recycle() {
 	clear(c.partial)
 	c.examined, c.partial = nil, c.partial[:0]
+	c.joined = c.joined[:0]
+	if cap(c.joined) > 2*readChunk { // one batch may be far larger
+		c.joined = nil
+	}
 	chunks.Put(c)
 }
 

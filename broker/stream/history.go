@@ -135,10 +135,10 @@ func (p *part) failure(err *code.Error) error {
 // deliverStored sends an examined chunk: runs of batches as stored, and slices of batches that the
 // subscriber receives only in part.
 func (s *Subscription) deliverStored(p *part, c *chunk) error {
-	r := run{s: s, p: p, chunk: c.examined, mark: c.mark}
+	r := run{s: s, p: p, chunk: c.examined, mark: c.mark, joined: &c.joined}
 	partial := c.partial
 	for b := range logread.Batches(c.examined) {
-		if p.skips(b) {
+		if p.skips(b) && !b.IsSkip() {
 			if err := r.skip(b); err != nil {
 				return err
 			}
@@ -149,6 +149,12 @@ func (s *Subscription) deliverStored(p *part, c *chunk) error {
 				return err
 			}
 			s.gap(p, p.next, b.BaseOffset(), wire.GapAcceptedLoss)
+		}
+		if b.IsSkip() { // it is no loss, unlike a repair's gap before it
+			if err := r.bridge(b); err != nil {
+				return err
+			}
+			continue
 		}
 		// Whatever was skipped above, no later batch may pass for a whole one: that would bypass the filter.
 		for len(partial) > 0 && partial[0].sequence < b.Sequence() {
@@ -182,7 +188,7 @@ func (s *Subscription) sendSlice(p *part, b batch.Batch, x selected) error {
 	return nil
 }
 
-// run is a stretch of a chunk that goes out as it is stored: chunk[from:at].
+// run is a stretch of a chunk that goes out as it is stored: joined, and then chunk[from:at].
 type run struct {
 	s        *Subscription
 	p        *part
@@ -190,6 +196,7 @@ type run struct {
 	mark     uint64
 	from, at int
 	records  int
+	joined   *[]byte // copies of the batches before the run's last skip
 }
 
 // pass adds a batch to the run.
@@ -207,9 +214,22 @@ func (r *run) skip(b batch.Batch) error {
 	r.at += len(b)
 	r.from = r.at
 	r.p.seq = b.Sequence() + 1
-	if b.HasOffsets() {
+	if b.TakesOffsets() {
 		r.p.next = max(r.p.next, b.NextOffset())
 	}
+	return nil
+}
+
+// bridge moves the position past a skip. The run of a Kafka listener continues after it, because an imported
+// topic may have a skip every few records.
+func (r *run) bridge(b batch.Batch) error {
+	r.p.skipped = true
+	if !r.p.kafka {
+		return r.skip(b)
+	}
+	*r.joined = append(*r.joined, r.chunk[r.from:r.at]...)
+	r.pass(b)
+	r.from = r.at
 	return nil
 }
 
@@ -217,6 +237,10 @@ func (r *run) skip(b batch.Batch) error {
 func (r *run) send() error {
 	stored := r.chunk[r.from:r.at]
 	r.from = r.at
+	if len(*r.joined) > 0 {
+		*r.joined = append(*r.joined, stored...)
+		stored, *r.joined = *r.joined, (*r.joined)[:0]
+	}
 	if len(stored) == 0 {
 		return nil
 	}

@@ -58,6 +58,8 @@ type part struct {
 	live  bool
 	done  bool
 	kafka bool // Part.ForKafka
+	// skipped is set if the subscriber may not know that its position has passed a skip.
+	skipped bool
 	// readBytes is the size of the next read of the log, if records are too small for a whole readChunk.
 	readBytes int
 	// seeks is set if seq may be far before the batch of next, which only the object store can tell.
@@ -234,6 +236,11 @@ func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 		}
 	}
 	more = len(s.taken.Deliveries) > 0
+	if s.taken.Skipped {
+		for _, p := range s.parts {
+			p.skipped = true
+		}
+	}
 	for _, id := range s.taken.Left {
 		if s.stop == fanout.Disconnect {
 			s.tally.slow++
@@ -249,6 +256,7 @@ func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	s.reportSkips()
 	done := s.ends
 	for _, p := range s.parts {
 		if s.ends && p.next >= p.until {
@@ -347,12 +355,33 @@ func (s *Subscription) progress() {
 	for _, p := range s.parts {
 		v := p.shard.View()
 		if p.live {
-			// Records since the last delivery were filtered out, or dropped and reported here.
-			if pos, lost, caught := p.shard.Hub().Caught(s.queue); caught {
-				s.gap(p, lost.From, lost.To, wire.GapDropped)
-				p.next = max(p.next, pos.Offset)
-			}
+			s.passUndelivered(p)
 		}
+		s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
+	}
+}
+
+// passUndelivered moves a live part to the hub's position, and reports whether it did. It does not while
+// deliveries are queued.
+func (s *Subscription) passUndelivered(p *part) bool {
+	// Offsets since the last delivery were skipped, filtered out, or dropped and reported here.
+	pos, lost, caught := p.shard.Hub().Caught(s.queue)
+	if caught {
+		s.gap(p, lost.From, lost.To, wire.GapDropped)
+		p.next = max(p.next, pos.Offset)
+	}
+	return caught
+}
+
+// reportSkips sends the position of each part that has caught up after a skip. If no record follows the skip,
+// the subscriber would otherwise seem to lag until it has been idle for [ProgressEvery].
+func (s *Subscription) reportSkips() {
+	for _, p := range s.parts {
+		if !p.skipped || !p.live || !s.passUndelivered(p) {
+			continue
+		}
+		p.skipped = false
+		v := p.shard.View()
 		s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
 	}
 }

@@ -127,7 +127,7 @@ func (m *Model) Newest() []batch.Batch {
 // FindOffset returns the sequence of the first record batch that ends after offset, or the length.
 func (m *Model) FindOffset(offset uint64) uint64 {
 	for _, b := range m.Batches {
-		if b.HasOffsets() && b.NextOffset() > offset {
+		if b.TakesOffsets() && b.NextOffset() > offset {
 			return b.Sequence()
 		}
 	}

@@ -51,13 +51,16 @@ const (
 	TypeOutcomes EntryType = 26
 )
 
-// TypeDropped is an entry type that a cluster may store from its format version 8 on.
-const TypeDropped EntryType = 27
+// The entry types that a cluster may store from its format version 8 on.
+const (
+	TypeDropped EntryType = 27
+	TypeSkipped EntryType = 28
+)
 
 // Entry is one entry of a control batch: [Opening], [LogStart], [CheckpointPart], [Producer],
 // [Generations], [Cursor], [Dedup], [Last], [Group], [Settled], [Attempt], [Dead], [Command], [Slot],
 // [Staged], [Placement], [KafkaProducer], [Horizon], [ExternalProducer], [Schedule], [Uploaded],
-// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes] or [Dropped].
+// [LocalStart], [Verdict], [Calls], [Reply], [Outcomes], [Dropped] or [Skipped].
 type Entry interface {
 	Type() EntryType
 	// AppendTo appends the entry's bytes, without type and length.
@@ -122,7 +125,7 @@ func BuildCheckpoint(entries ...Entry) []Batch {
 	return out
 }
 
-// Entries returns the entries of a control batch, or nil for a record batch. It fails with
+// Entries returns the entries of a control batch, or nil for a record batch. A skip has none. It fails with
 // [ErrUnknownEntry] on an unknown type, because an entry from a newer release must not be ignored.
 func (b Batch) Entries() ([]Entry, error) {
 	if !b.IsControl() {
@@ -218,6 +221,8 @@ func parseEntry(c *cursor) Entry {
 		e = parseOutcomes(&in)
 	case TypeDropped:
 		e = parseDropped(&in)
+	case TypeSkipped:
+		e = Skipped{Ranges: parseRanges(&in)}
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

@@ -117,10 +117,13 @@ func (Settled) Type() EntryType { return TypeSettled }
 // AppendTo appends the entry's bytes. Each range is encoded as its distance from the end of the
 // previous range, and its length.
 func (e Settled) AppendTo(dst []byte) []byte {
-	dst = append(le.AppendUint64(dst, e.Group), byte(e.How))
-	dst = appendUvarint(dst, uint64(len(e.Ranges)))
+	return appendRanges(append(le.AppendUint64(dst, e.Group), byte(e.How)), e.Ranges)
+}
+
+func appendRanges(dst []byte, ranges []OffsetRange) []byte {
+	dst = appendUvarint(dst, uint64(len(ranges)))
 	var last uint64
-	for _, r := range e.Ranges {
+	for _, r := range ranges {
 		dst = appendUvarint(dst, r.From-last)
 		dst = appendUvarint(dst, r.To-r.From)
 		last = r.To
@@ -129,15 +132,18 @@ func (e Settled) AppendTo(dst []byte) []byte {
 }
 
 func parseSettled(c *cursor) Settled {
-	e := Settled{Group: c.u64(), How: How(c.upTo(byte(SettledLost)))}
+	return Settled{Group: c.u64(), How: How(c.upTo(byte(SettledLost))), Ranges: parseRanges(c)}
+}
+
+func parseRanges(c *cursor) []OffsetRange {
 	n := c.length()
 	if n > c.left()/2 { // a range takes at least two bytes
 		c.fail(ErrSize)
 	}
 	if n == 0 || c.err != nil {
-		return e
+		return nil
 	}
-	e.Ranges = make([]OffsetRange, 0, n)
+	ranges := make([]OffsetRange, 0, n)
 	var last uint64
 	for range n {
 		from := last + c.uvarint()
@@ -146,12 +152,12 @@ func parseSettled(c *cursor) Settled {
 			c.fail(ErrEntry)
 		}
 		if c.err != nil {
-			return e
+			return ranges
 		}
-		e.Ranges = append(e.Ranges, OffsetRange{from, to})
+		ranges = append(ranges, OffsetRange{from, to})
 		last = to
 	}
-	return e
+	return ranges
 }
 
 // Attempt parks a message: the group moves past it and redelivers it when it is due. The newest

@@ -40,3 +40,15 @@ func (b Batch) checkSkipHeader(attr Attr) (int, error) {
 	}
 	return 0, nil
 }
+
+// Skipped lists a shard's longest skips in its checkpoints, so that counts can leave them out without
+// reading the log. No reader depends on it to pass a skip.
+type Skipped struct {
+	Ranges []OffsetRange // ascending, non-empty and non-overlapping
+}
+
+// Type returns TypeSkipped.
+func (Skipped) Type() EntryType { return TypeSkipped }
+
+// AppendTo appends the entry's bytes. The ranges are encoded as in [Settled].
+func (e Skipped) AppendTo(dst []byte) []byte { return appendRanges(dst, e.Ranges) }

@@ -59,7 +59,7 @@ const (
 	FormatSchemas = FormatErrorReplies
 	// FormatShareGroups permits Kafka's share groups in [KafkaGroupsLog].
 	FormatShareGroups = FormatErrorReplies
-	// FormatSkips permits the batches that skip offsets.
+	// FormatSkips permits the batches that skip offsets, and [Log.SkipTo].
 	FormatSkips = FormatErrorReplies
 	// FormatImport permits [Log.ImportSource].
 	FormatImport = FormatSkips

@@ -164,6 +164,9 @@ type Log struct {
 	// Forked is set if the log may have lost records in a way that its shards' files do not show, as by
 	// a restore. Their next leaders then give new messages other dedup ids. It cannot be unset.
 	Forked bool `json:",omitempty"`
+	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore or a
+	// promotion sets it, so that the offsets of lost records are not used again. It needs [FormatSkips].
+	SkipTo uint64 `json:",omitempty"`
 
 	CreatedAt time.Time
 	Version   uint64 // catalog version of the last change; used as the ETag

@@ -97,7 +97,11 @@ func (s *Shard) fanOut() {
 	}
 	v := s.core.View()
 	envs := make([]*fanout.Envelope, 0, len(s.eff.Committed))
+	endsInSkip := false
 	for _, c := range s.eff.Committed {
+		if c.Batch.TakesOffsets() {
+			endsInSkip = c.Batch.IsSkip()
+		}
 		// A request's buffer becomes the frame, unless the core stored a batch derived from it.
 		if r, ok := c.To.(*Request); ok && !r.Publish.Derived {
 			envs = append(envs, r.envelope(s.Ref.Shard, v.Ceiling))
@@ -106,6 +110,9 @@ func (s *Shard) fanOut() {
 		}
 	}
 	s.hub.Publish(envs, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}, s.Now())
+	if endsInSkip {
+		s.hub.Skipped()
+	}
 }
 
 // startReads starts the long reads of the log that the core has asked for. They run in the

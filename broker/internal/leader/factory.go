@@ -172,7 +172,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
 		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes, Forked: l.Forked,
-		Unmatched: unmatchedOf(l),
+		Unmatched: unmatchedOf(l), Importing: l.Importing(), SkipTo: l.SkipTo,
 	}
 	c.GroupMemory = f.GroupMemory
 	f.Limits.Apply(&c)
@@ -206,6 +206,7 @@ func ackLevel(s string) shard.AckLevel {
 func (f *Factory) NewDetachedCore(l *control.Log) *shard.Core {
 	cfg := f.config(l, 0)
 	cfg.GroupMemory = group.NewBudget(math.MaxInt64)
+	cfg.SkipTo = 0 // left to the leader of the result
 	cfg.Zone = f.Zones.Load
 	// Tiering needs a later format version than these, although a new cluster has yet to choose one.
 	cfg.Fields = func() bool { return true }

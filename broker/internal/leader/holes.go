@@ -12,9 +12,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Holes returns the offsets that repairs and accepted losses have left empty.
+// Holes returns the offsets that repairs, accepted losses and the longest skips have left empty.
 func (s *Shard) Holes() *wire.Holes {
-	var all []batch.OffsetRange
+	all := slices.Clone(s.View().Skips())
 	for _, x := range s.repairGaps() {
 		all = append(all, batch.OffsetRange{From: x.From, To: x.To})
 	}
@@ -23,21 +23,24 @@ func (s *Shard) Holes() *wire.Holes {
 			all = append(all, batch.OffsetRange{From: h.From.Offset, To: h.To.Offset})
 		}
 	}
-	slices.SortFunc(all, func(a, b batch.OffsetRange) int { return cmp.Compare(a.From, b.From) })
+	slices.SortFunc(all, byStart)
 	return &wire.Holes{Ranges: all}
 }
 
 // Unreserved counts the offsets of [from, to) that are known to have had a record. A log keeps its list
 // of gaps after a trim, so the range may precede its start.
 func (s *Shard) Unreserved(from, to uint64) uint64 {
-	var reserved wire.Holes
+	reserved := wire.Holes{Ranges: slices.Clone(s.View().Skips())}
 	for _, x := range s.repairGaps() {
 		if x.Reserved() {
 			reserved.Ranges = append(reserved.Ranges, batch.OffsetRange{From: x.From, To: x.To})
 		}
 	}
+	slices.SortFunc(reserved.Ranges, byStart)
 	return reserved.Outside(from, to)
 }
+
+func byStart(a, b batch.OffsetRange) int { return cmp.Compare(a.From, b.From) }
 
 func (s *Shard) repairGaps() []group.Span {
 	if log := s.log.Load(); log != nil {

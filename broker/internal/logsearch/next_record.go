@@ -126,7 +126,7 @@ func (r *recordSearch) readLog(ctx context.Context) error {
 	r.read += max(len(chunk), nextRecordRead) // so that empty reads end too
 	r.job.Count(len(chunk))
 	for b := range logread.Batches(chunk) {
-		if !b.HasOffsets() {
+		if !b.TakesOffsets() { // a skip has no records, so find passes it
 			continue
 		}
 		if err := r.find(b, b.NextOffset()); err != nil || r.found {

@@ -42,7 +42,7 @@ func (l *Log) Read(buf []byte, seq, until uint64, maxBytes int) ([]byte, error) 
 // [storage.ErrDropped], for which a reader would skip the records or retry without a pause.
 var errNoTier = errors.New("the batch is neither in the files nor in the manifest")
 
-// Find returns the sequence of the record batch that holds offset, or of the first one after it.
+// Find returns the sequence of the record batch or the skip that holds offset, or of the first one after it.
 func (l *Log) Find(offset uint64) (uint64, error) {
 	files := l.Load()
 	if files == nil {

@@ -72,7 +72,7 @@ func (a *Archive) FindOffset(row batch.TierRow, offset uint64) (uint64, error) {
 	return b.Sequence(), nil
 }
 
-// batchAt returns the batch that holds one of the row's offsets. It aliases the cache.
+// batchAt returns the batch or the skip that holds one of the row's offsets. It aliases the cache.
 func (a *Archive) batchAt(row batch.TierRow, offset uint64) (batch.Batch, error) {
 	at := func(e segment.Entry) bool { return e.Offset > offset }
 	_, found, err := a.rangeAt(row, at)
@@ -80,7 +80,7 @@ func (a *Archive) batchAt(row batch.TierRow, offset uint64) (batch.Batch, error)
 		return nil, err
 	}
 	for _, b := range found.batches(at) {
-		if b.HasOffsets() && b.NextOffset() > offset {
+		if b.TakesOffsets() && b.NextOffset() > offset {
 			return b, nil
 		}
 	}

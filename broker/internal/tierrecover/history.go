@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/shard"
 	"margay.dev/storage/tier"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -33,12 +34,13 @@ type history struct {
 	extent
 	id         string
 	manifest   *shard.Manifest
+	skips      wire.Holes
 	lastAppend int64
 	core       *shard.Core // has replayed the last object; nil if the shard serves this history
 }
 
 func newHistory(id string, v *shard.View) *history {
-	return &history{extent: extent{v.Lineage(), v.Start}, id: id, manifest: v.Manifest, lastAppend: v.LastAppend}
+	return &history{extent: extent{v.Lineage(), v.Start}, id: id, manifest: v.Manifest, skips: wire.Holes{Ranges: v.Skips()}, lastAppend: v.LastAppend}
 }
 
 func idOf(name tier.Name) string { return fmt.Sprintf("%d-%08x", name.Shard, name.Hash>>32) }

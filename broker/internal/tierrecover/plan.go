@@ -15,9 +15,10 @@ import (
 
 // This file decides what a recovery keeps. It does no I/O.
 
-// ownRecords returns the number of h's offsets that other lacks.
+// ownRecords returns the number of h's offsets that other lacks. The skip that follows a restore is no reason
+// to keep a history.
 func (h *history) ownRecords(other *history) uint64 {
-	return h.End.Offset - h.Fork(other.Lineage).Offset
+	return h.skips.Outside(h.Fork(other.Lineage).Offset, h.End.Offset)
 }
 
 // lastWriter returns the generation of h's last record, or zero. A later one shows only that h was opened.

@@ -40,6 +40,10 @@ type Target struct {
 	Broker   string // the broker whose directory to restore; if empty, the catalog is restored
 	Postgres string // for the catalog, instead of Dir
 
+	// SkipOffsets is the fewest offsets that each shard skips; see [SkipOffsets]. The restore of a broker does
+	// not use it.
+	SkipOffsets uint64
+
 	NewTrust bool   // as in [controlplane.RestoreConfig]
 	Certs    string // the directory with the CA of Brokers
 
@@ -106,7 +110,11 @@ func (b *Backup) Check(ctx context.Context, p *Progress) error {
 // empty. checked and written count the two phases.
 func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progress) error {
 	single := len(to.Brokers) == 0
-	plan, err := to.plan(b.id, &b.manifest.Catalog, b.logs)
+	logs, err := b.logsSkipping(to.SkipOffsets)
+	if err != nil {
+		return err
+	}
+	plan, err := to.plan(b.id, &b.manifest.Catalog, logs)
 	if err != nil {
 		return err
 	}

@@ -205,10 +205,13 @@ func (d dumper) printControl(file string, pos int64, b batch.Batch) error {
 			views[i].Entry = stagedView{staged.Batch.ProducerID(), staged.Batch.Count(), staged.Batch.Size()}
 		}
 	}
+	if b.IsSkip() {
+		views = append(views, entryView{"skip", batch.OffsetRange{From: b.BaseOffset(), To: b.NextOffset()}})
+	}
 	switch d.Format() {
 	case output.JSON:
 		return d.JSON(controlView{
-			Control: views, Sequence: b.Sequence(), NextOffset: b.BaseOffset(), Generation: b.Generation(),
+			Control: views, Sequence: b.Sequence(), NextOffset: b.NextOffset(), Generation: b.Generation(),
 			AppendTime: stamp(b.AppendTime()), Checkpoint: b.IsCheckpoint(), File: file, Position: pos, LogID: d.log,
 		})
 	case output.Raw:
@@ -279,6 +282,8 @@ func entryName(e batch.Entry) string {
 		return "outcomes"
 	case batch.Dropped:
 		return "dropped"
+	case batch.Skipped:
+		return "skipped"
 	}
 	return fmt.Sprintf("type_%d", e.Type())
 }

@@ -27,11 +27,15 @@ import (
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
 // ErrIncomplete means that the promotion needs [Options.Force].
 var ErrIncomplete = errors.New("not every shard has a current copy")
+
+// ErrSkipTooLate means that [Options.SkipOffsets] was raised after the promotion had finished.
+var ErrSkipTooLate = errors.New("the promotion has finished already")
 
 // Options configure a promotion. The zero value is for a primary that is lost.
 type Options struct {
@@ -43,6 +47,9 @@ type Options struct {
 	Certs string
 	// Deleted makes a [Drill] include the deleted logs that the standby still keeps.
 	Deleted bool
+	// SkipOffsets is the fewest offsets that each shard skips; see [backup.SkipOffsets]. A repeated run keeps
+	// the number of an earlier one, unless that is lower.
+	SkipOffsets uint64
 
 	drill    bool // set by Drill
 	revivals []standby.Revival
@@ -110,6 +117,9 @@ func emptyDrill(fsys vfs.FS, dir string) error {
 
 // repeat applies the options to a directory whose promotion has finished.
 func (o *Options) repeat(ctx context.Context, fsys vfs.FS, dir string, done *Report) error {
+	if o.SkipOffsets > done.SkipOffsets {
+		return fmt.Errorf("%w, and skipped %d offsets instead of %d", ErrSkipTooLate, done.SkipOffsets, o.SkipOffsets)
+	}
 	if o.Switch != nil {
 		if err := o.Switch.repeat(ctx, done); err != nil {
 			return err
@@ -240,6 +250,10 @@ func (p *promotion) run(ctx context.Context) error {
 	}
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
 	p.report.noteRevivals(p.revivals)
+	logs, err := p.skipOffsets(earlier)
+	if err != nil {
+		return err
+	}
 	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {
@@ -268,5 +282,18 @@ func (p *promotion) run(ctx context.Context) error {
 			stored = append(stored, storage.ShardRef{Log: s.Ref.Log, Shard: s.Ref.Shard})
 		}
 	}
-	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, p.state.Logs, stored)
+	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, logs, stored)
+}
+
+// skipOffsets returns the logs for step 5, and notes in the report what they skip.
+func (p *promotion) skipOffsets(earlier *Report) ([]control.Log, error) {
+	p.report.SkipOffsets = p.SkipOffsets
+	if earlier != nil { // an operator who repeats a killed run may forget the flag
+		p.report.SkipOffsets = max(p.SkipOffsets, earlier.SkipOffsets)
+	}
+	ends := map[batch.LogID]uint64{}
+	for _, s := range p.state.Shards {
+		ends[s.Ref.Log] = max(ends[s.Ref.Log], s.NextOffset)
+	}
+	return backup.SkipOffsets(p.state.Logs, ends, p.report.SkipOffsets)
 }

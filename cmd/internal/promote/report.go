@@ -36,8 +36,9 @@ type Report struct {
 	Handover        string    `json:"handover,omitempty"` // the id in the primary's record, if its release keeps one
 	Logs            int       `json:"logs"`
 	CatalogAsOf     time.Time `json:"catalog_as_of"`
-	Verified        time.Time `json:"verified"` // see [standby.State.Verified]
-	Shards          []Shard   `json:"shards"`   // the one that is furthest behind comes first
+	Verified        time.Time `json:"verified"`               // see [standby.State.Verified]
+	Shards          []Shard   `json:"shards"`                 // the one that is furthest behind comes first
+	SkipOffsets     uint64    `json:"skip_offsets,omitempty"` // see [Options.SkipOffsets]
 	reconcile.Findings
 	Warnings []string `json:"warnings,omitempty"`
 	// Repeated is set if an earlier run had finished the promotion.

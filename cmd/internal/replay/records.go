@@ -77,6 +77,9 @@ func (s *shard) records(ctx context.Context, keep string, visit func(*record) er
 	}
 	each := func(b batch.Batch) error {
 		reach(b.BaseOffset())
+		if b.IsSkip() { // no record is missing
+			next = max(next, b.NextOffset())
+		}
 		if b.IsControl() || b.IsCarried() {
 			return nil
 		}

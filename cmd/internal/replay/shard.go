@@ -137,6 +137,9 @@ func (s *shard) readState(ctx context.Context) error {
 		if b.IsCarried() {
 			return s.noteRelocated(b, at)
 		}
+		if b.IsSkip() { // it has no entries
+			return nil
+		}
 		if !b.IsControl() {
 			return s.groups.applySettlement(b)
 		}

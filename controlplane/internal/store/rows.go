@@ -113,6 +113,7 @@ type logRow struct {
 	Forked           bool   `json:"forked,omitempty"`
 	Unmatched        string `json:"unmatched,omitempty"`
 	ImportSource     string `json:"import_source,omitempty"`
+	SkipTo           uint64 `json:"skip_to,omitempty"`
 
 	Tiered        bool  `json:"tiered,omitempty"`
 	LocalMaxAgeUS int64 `json:"local_max_age_us,omitempty"`
@@ -133,7 +134,7 @@ func newLogRow(l *Log) logRow {
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		Tiered: l.Tiered, LocalMaxAgeUS: l.LocalMaxAge.Microseconds(), LocalMaxBytes: l.LocalMaxBytes,
 		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy, Forked: l.Forked,
-		Unmatched: l.Unmatched, ImportSource: l.ImportSource,
+		Unmatched: l.Unmatched, ImportSource: l.ImportSource, SkipTo: l.SkipTo,
 	}
 }
 
@@ -159,7 +160,7 @@ func (r *logRow) log() Log {
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
 		Tiered: r.Tiered, LocalMaxAge: us(r.LocalMaxAgeUS), LocalMaxBytes: r.LocalMaxBytes,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy, Forked: r.Forked,
-		Unmatched: r.Unmatched, ImportSource: r.ImportSource,
+		Unmatched: r.Unmatched, ImportSource: r.ImportSource, SkipTo: r.SkipTo,
 	}}
 }
 

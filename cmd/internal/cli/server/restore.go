@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/backup"
@@ -48,11 +49,16 @@ A restore keeps the API keys, and a single node also gets the CA of the backup. 
 --new-trust, which keeps no CA, API key or single sign-on provider. A single node then creates its own CA
 and key. For --brokers, first create new certificates with "margay cert" in an empty directory.
 
+New records get the offsets of those that the backup lacks, so versions of keys repeat. If they serve
+as fencing tokens, give --skip-offsets a number above the records that a shard can have received
+since the backup. That raises the format version to 8.
+
 The objects of tiered streams go to the store that tier.url names, with the single node or the catalog.
 That store is changed only with --claim-store. A single node without tier.url gets them in its data
 directory.`,
 		Example: `  margay restore ./backup --check
   margay restore ./backup --data ./data
+  margay restore ./backup --data ./data --skip-offsets 1000000000
   margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
   margay restore ./backup --brokers b1,b2,b3 --name b1 --data ./data`,
 		Args:        cobra.ExactArgs(1),
@@ -87,12 +93,28 @@ directory.`,
 	flags.BoolVar(&f.to.ClaimStore, "claim-store", false, "write the objects to the store of tier.url, and take it from its owner")
 	flags.BoolVar(&f.to.ForceClaim, "force-claim", false, "with --claim-store, do not check whether the owner still runs")
 	flags.IntVar(&f.to.Replicas, "replicas", 0, "copies of every shard (default: as in the backup)")
+	addSkipOffsets(flags, &f.to.SkipOffsets)
 	return cmd
+}
+
+// addSkipOffsets adds the flag that restore and promote share. The command must call checkSkipOffsets.
+func addSkipOffsets(flags *pflag.FlagSet, n *uint64) {
+	flags.Uint64Var(n, "skip-offsets", 0, "skip at least this many offsets in every shard, so that no lost record's offset or version is used again")
+}
+
+func checkSkipOffsets(n uint64) error {
+	if n > backup.MaxSkipOffsets {
+		return fmt.Errorf("--skip-offsets must be at most %d", uint64(backup.MaxSkipOffsets))
+	}
+	return nil
 }
 
 // resolve checks the combination of flags and completes the target.
 func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	to := &f.to
+	if err := checkSkipOffsets(to.SkipOffsets); err != nil {
+		return err
+	}
 	if to.Dir = arg.Path(to.Dir, getenv("HOME")); f.catalog && to.Dir == "" {
 		to.Postgres = cmp.Or(to.Postgres, getenv(command.EnvName("postgres")))
 	}
@@ -108,6 +130,8 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 		return errors.New("--force-claim needs --claim-store")
 	case to.ClaimStore && (f.check || to.Broker != ""):
 		return errors.New("--claim-store applies only to a single node or --catalog")
+	case to.SkipOffsets > 0 && (f.check || to.Broker != ""):
+		return errors.New("--skip-offsets applies only to a single node or --catalog")
 	case len(to.Brokers) == 0 && (f.catalog || to.Broker != "" || to.Replicas > 1):
 		return errors.New("--catalog, --name and --replicas need --brokers")
 	case len(to.Brokers) == 0:

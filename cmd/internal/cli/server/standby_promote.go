@@ -52,6 +52,10 @@ Without --planned, the primary is not contacted: make sure that it stays down. W
 operator's context, the copy is verified, the primary then becomes read-only, and no durable write
 is lost. The primary records that handover, and refuses a switch to another standby.
 
+New records get the offsets of lost ones, so versions of keys repeat. If they serve as fencing tokens,
+give --skip-offsets a number above the records that a shard can have lost. That raises the format
+version to 8.
+
 --drill promotes a copy instead, while the standby keeps running. With --deleted, the copy also has the
 deleted logs that the standby still keeps.`,
 		Example: `  margay standby promote --data ./standby --drill ./drill
@@ -89,6 +93,7 @@ deleted logs that the standby still keeps.`,
 	flags.Var((*command.Duration)(&f.wait), "wait", "with --planned, time allowed for an unavailable broker or shard to return")
 	flags.BoolVar(&f.Force, "force", false, "accept shards whose first copy is unfinished, or that have diverged")
 	flags.StringVar(&f.Certs, "certs", "", "directory with ca.crt and ca.key, to keep the CA of a separate control plane")
+	addSkipOffsets(flags, &f.SkipOffsets)
 	return cmd
 }
 
@@ -111,7 +116,7 @@ func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(strin
 	case f.wait <= 0:
 		return errors.New("--wait must be positive")
 	}
-	return nil
+	return checkSkipOffsets(f.SkipOffsets)
 }
 
 // unusedFlags describes the flags that have no effect. They are not refused, because release 0.10 accepts them.
@@ -188,6 +193,8 @@ func (f *promoteFlags) failure(err error) error {
 	case errors.Is(err, promote.ErrHandedOver):
 		e.Data = "the primary is unchanged, and nothing that was copied has been deleted"
 		e.Do = "use the other site; only if that has taken no writes, run `margay read-only off` on the primary and repeat the command"
+	case errors.Is(err, promote.ErrSkipTooLate):
+		e.Data, e.Do = "nothing was changed", "keep the writers away, back up the promoted node, and restore that with --skip-offsets"
 	case errors.Is(err, promote.ErrNoLongerPlanned):
 		e.Do = "start a new standby, or accept the loss and repeat the command without --planned"
 	case f.Switch != nil && f.Switch.Fenced:
@@ -235,6 +242,9 @@ func (a *app) printPromotion(r *promote.Report, dir string) error {
 	}
 	if !r.Planned && len(r.Shards) > 0 {
 		err = errors.Join(err, a.Table([]string{"LOG", "SHARD", "NEXT OFFSET", "COMPLETE AS OF"}, lossRows(r)))
+	}
+	if r.SkipOffsets > 0 {
+		lines = append(lines, fmt.Sprintf("Every shard skips at least %d offsets.", r.SkipOffsets))
 	}
 	for _, o := range firstRows(r.Offsets) {
 		lines = append(lines, fmt.Sprintf("Kafka group %s: moved %s/%d back from %d to %d.", o.Group, o.Topic, o.Partition, o.From, o.To))

@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"margay.dev/wire/batch"
+)
+
+// A skip is a control batch that takes offsets; see [batch.BuildSkip]. An [Import] appends one for a gap in
+// its source, and a restored shard one up to [Config.SkipTo]. Readers pass a skip when they meet it in the
+// log, so a shard needs no memory for it.
+
+// MaxListedSkips is the number of skips that a shard lists, so that counts can leave them out. It lists the
+// longest ones. The others count like records until a reader has passed them.
+const MaxListedSkips = 64
+
+// skipRetry is the pause before an idle shard repeats a skip that the disk has refused.
+const skipRetry = time.Second
+
+// skipList is the listed skips, including pending ones.
+type skipList struct {
+	// listed is nil if the shard has had no skip. Views share it, so every change replaces it.
+	listed  *batch.Skipped
+	retryAt int64 // when a skip to Config.SkipTo that was rolled back is due again (us), or 0
+}
+
+func (s *skipList) ranges() []batch.OffsetRange {
+	if s.listed == nil {
+		return nil
+	}
+	return s.listed.Ranges
+}
+
+// add lists a new skip. If the list is full, it replaces one that the log has deleted, or else a shorter one.
+func (s *skipList) add(skip batch.Batch, start uint64) {
+	ranges := s.ranges()
+	if len(ranges) < MaxListedSkips {
+		s.appendTo(slices.Clone(ranges), skip)
+		return
+	}
+	length := func(r batch.OffsetRange) uint64 { return r.To - r.From }
+	victim := ranges[0]
+	if victim.To > start {
+		victim = slices.MinFunc(ranges, func(a, b batch.OffsetRange) int { return cmp.Compare(length(a), length(b)) })
+		if length(victim) >= skip.NextOffset()-skip.BaseOffset() { // the usual case in an import, which must not allocate
+			return
+		}
+	}
+	s.appendTo(slices.DeleteFunc(slices.Clone(ranges), func(r batch.OffsetRange) bool { return r == victim }), skip)
+}
+
+func (s *skipList) appendTo(earlier []batch.OffsetRange, skip batch.Batch) {
+	s.listed = &batch.Skipped{Ranges: append(earlier, batch.OffsetRange{From: skip.BaseOffset(), To: skip.NextOffset()})}
+}
+
+// cut follows a rollback of the log's end to an offset, at the shard's time at (us).
+func (s *skipList) cut(end uint64, at int64) {
+	if kept := skipsBelow(s.listed, end); len(kept) < len(s.ranges()) {
+		s.listed = &batch.Skipped{Ranges: kept}
+	}
+	s.retryAt = at + skipRetry.Microseconds()
+}
+
+// entries returns the list for a checkpoint. A shard without skips stores none, so it needs no format version.
+func (s *skipList) entries() []batch.Entry {
+	if len(s.ranges()) == 0 {
+		return nil
+	}
+	return []batch.Entry{*s.listed}
+}
+
+// skipsBelow returns the skips that end at or before an offset. listed may be nil.
+func skipsBelow(listed *batch.Skipped, end uint64) []batch.OffsetRange {
+	if listed == nil {
+		return nil
+	}
+	n := len(listed.Ranges)
+	for n > 0 && listed.Ranges[n-1].To > end {
+		n--
+	}
+	return listed.Ranges[:n:n]
+}
+
+// Skips returns the committed skips that the shard lists, in order; see [MaxListedSkips]. The caller must not
+// modify them.
+func (v View) Skips() []batch.OffsetRange { return skipsBelow(v.skips, v.Ceiling) }
+
+// skipTo appends a skip that ends at an offset above the log's end. The generation must be open.
+func (seq *sequencer) skipTo(now int64, offset uint64, eff *Effects) {
+	b := batch.BuildSkip(offset - seq.nextOffset)
+	seq.append(now, entry{batch: b}, eff)
+	seq.skips.add(b, seq.start.Offset)
+}
+
+// mustSkip reports whether the log ends before [Config.SkipTo]. That depends on no stored decision, so it
+// also holds again if a crash or a failover has lost the skip.
+func (seq *sequencer) mustSkip() bool { return seq.nextOffset < seq.cfg.SkipTo && seq.lost == nil }
+
+// skipAt returns when an idle shard must skip (us), or 0. Readers should see the new end before any write.
+func (seq *sequencer) skipAt() int64 {
+	if !seq.mustSkip() {
+		return 0
+	}
+	return max(seq.skips.retryAt, 1)
+}
+
+// skipIfDue skips to [Config.SkipTo] before a step that plans with the next offset.
+func (seq *sequencer) skipIfDue(now int64, eff *Effects) {
+	if seq.mustSkip() {
+		seq.open(now, eff)
+	}
+}
+
+// noteSkips tells the groups which committed offsets never had a message.
+func (q *groupDriver) noteSkips() { q.groups.NoteSkips(skipsBelow(q.log.skips.listed, q.log.ceiling)) }
