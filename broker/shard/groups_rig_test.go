@@ -120,7 +120,7 @@ func (r *groupRig) scan(scans []group.Scan) {
 	for _, x := range scans {
 		ev := &GroupsScanned{group.Scanned{Scan: x, Next: x.From}}
 		for _, b := range r.log {
-			if b.HasOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.log.mark {
+			if b.TakesOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.log.mark {
 				ev.Batches = append(ev.Batches, b)
 				ev.Next = b.NextOffset()
 			}

@@ -22,6 +22,8 @@ type Campaign struct {
 	Cluster bool
 	// Queue sets [Options.Queue] for every seed.
 	Queue bool
+	// Import sets [Options.Import] for every seed.
+	Import bool
 }
 
 // Summary is the outcome of a [Campaign].
@@ -66,7 +68,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 				if !ok {
 					return
 				}
-				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue})
+				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import})
 				mu.Lock()
 				s.add(r)
 				if c.Each != nil {

@@ -63,31 +63,47 @@ func parsePublish(h wire.Header, body []byte, owner uint64) (*wire.Publish, *gro
 	return &f.Publish, &group.CallSettings{Owner: owner, Keep: int64(f.KeepMs) * 1000, Group: f.Group}, err
 }
 
+// convert returns the shard's request for a Publish, a Call or an Import, and the size of the body before the batch.
+func (c *conn) convert(h wire.Header, body []byte, owner uint64) (_ shard.Publish, head int, _ error) {
+	wall := c.proc.host.Host().Wall
+	if h.Type == wire.TypeImport {
+		var f wire.Import
+		if err := f.Parse(body); err != nil {
+			return shard.Publish{}, 0, err
+		}
+		p, err := ingress.ShardImport(&f, batch.Limits{}, wall)
+		return p, wire.ImportHead, err
+	}
+	f, call, err := parsePublish(h, body, owner)
+	if err != nil {
+		return shard.Publish{}, 0, err
+	}
+	b, err := batch.CheckProduced(f.Batch, batch.Limits{})
+	if err != nil {
+		return shard.Publish{}, 0, err
+	}
+	p := ingress.ShardPublish(f, b, wall)
+	p.Call = call
+	return p, len(body) - len(b), nil
+}
+
 // publish handles a publish at the broker, in place of its ingress. Any calls belong to owner.
 func (c *conn) publish(frame []byte, owner uint64) {
 	h, body := split(frame)
 	buf := append(make([]byte, 0, len(body)), body...)
 	refuse := func(err error) { c.toClient(wire.AppendFrame(nil, h.Corr, wire.NewError(err))) }
-	f, call, err := parsePublish(h, buf, owner)
-	if err != nil {
-		refuse(err)
-		return
-	}
 	s, refused := c.route()
 	if refused != nil {
 		refuse(refused)
 		return
 	}
-	b, err := batch.CheckProduced(f.Batch, batch.Limits{})
+	p, head, err := c.convert(h, buf, owner)
 	if err != nil {
 		refuse(err)
 		return
 	}
-	r := &host.Request{
-		Buffer: buf, Head: len(buf) - len(f.Batch), Correlation: h.Corr, Lane: c.responses,
-		Publish: ingress.ShardPublish(f, b, c.proc.host.Host().Wall),
-	}
-	r.Publish.To, r.Publish.Call = r, call
+	r := &host.Request{Buffer: buf, Head: head, Correlation: h.Corr, Lane: c.responses, Publish: p}
+	r.Publish.To = r
 	if refused := s.Submit(r); refused != nil {
 		refuse(refused)
 		return

@@ -42,7 +42,7 @@ func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool) map[st
 			counts[kind] += count
 		}
 		if len(r.Violations) > 0 {
-			t.Errorf("margay sim --cluster=%t --queue=%t --seed %d:\n%s", o.Cluster, o.Queue, seed, strings.Join(r.Violations[:1], "\n"))
+			t.Errorf("margay sim --cluster=%t --queue=%t --import=%t --seed %d:\n%s", o.Cluster, o.Queue, o.Import, seed, strings.Join(r.Violations[:1], "\n"))
 		}
 	}
 	t.Log(counts)

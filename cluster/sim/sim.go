@@ -17,6 +17,7 @@
 //  4. The checkers in cluster/history examine what the clients saw.
 //
 // The queue workload, [Options.Queue], has a single client instead, and checks each result against a model.
+// The import workload, [Options.Import], checks each result against its source.
 package sim
 
 import (
@@ -37,6 +38,8 @@ type Options struct {
 	Cluster bool
 	// Queue selects the queue workload, which compares one queue with a model of its guide.
 	Queue bool
+	// Import selects the import workload, which copies a log with gaps in its offsets. It overrides Queue.
+	Import bool
 }
 
 // Result is the outcome of one seed.
@@ -56,7 +59,7 @@ type Result struct {
 	Last       []string       `json:"last"` // the last trace lines, if there are violations
 	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run,
 	// the uploads, remote reads and deleted objects of tiered streams, the outcomes that callers read,
-	// and the rare steps of the queue workload.
+	// and the rare steps of the queue workload and the import workload.
 	Replication map[string]int `json:"replication,omitempty"`
 }
 
@@ -131,9 +134,12 @@ func newWorld(seed uint64, o Options) *world {
 		seed: seed, rng: rand.New(rand.NewPCG(seed, 0x6d6172676179)), trace: newTrace(o.Trace), faults: map[string]int{},
 		replication: map[string]int{},
 	}
-	if o.Queue {
+	switch {
+	case o.Import:
+		w.plan = drawImportPlan(w.rng, o.Cluster)
+	case o.Queue:
 		w.plan = drawQueuePlan(w.rng, o.Cluster)
-	} else {
+	default:
 		w.drawPlan(o.Cluster)
 	}
 	if w.plan.tiering.on {
@@ -166,6 +172,10 @@ func (w *world) play() {
 	}
 	if w.plan.driven {
 		w.playQueue()
+		return
+	}
+	if w.plan.logs[0].Importing() {
+		w.playImport()
 		return
 	}
 	w.populate()

@@ -109,8 +109,9 @@ class Cursor:
 # ---- batch.md ------------------------------------------------------------------------------------------------
 
 ATTRIBUTES = {1: "zstd", 4: "control", 8: "checkpoint", 16: "checkpoint_start", 32: "carried", 64: "settlement", 128: "scheduled", 256: "dedup"}
-ATTRIBUTES |= {512: "expired", 1024: "origins"}
+ATTRIBUTES |= {512: "expired", 1024: "origins", 2048: "skip"}
 MAX_SLICE = MAX_BATCH + 3 * MAX_COUNT
+MAX_SKIP_END = 1 << 62
 DEDUP = "dedup-id"
 
 
@@ -133,7 +134,7 @@ def read_batch(raw, form):
     raw = raw[:size]
     need(crc32c(raw[52:]) == crc, "checksum")
     need(stored or attributes & ~0x1C3 == 0, "attributes")
-    need(reserved == 0 and attributes & ~0x7FF == 0 and attributes & 3 <= 1, "attributes")
+    need(reserved == 0 and attributes & ~0xFFF == 0 and attributes & 3 <= 1, "attributes")
     need(not attributes & 1024 or attributes & 32, "attributes")
     origin, flushed = divmod(head[6], 1 << 56)
     need(origin <= 3 and not (origin and attributes & 0x24), "attributes")
@@ -141,7 +142,14 @@ def read_batch(raw, form):
     carried, expired = attributes & 32, attributes & 512
     need(meta <= size - 96, "size")
     need(plain <= MAX_BATCH - 96 - meta and (zstd or plain == size - 96 - meta), "size")
-    if control:
+    skip = attributes & 2048
+    if skip:
+        need(attributes == 2048 | 4, "attributes")
+        need(size == 96, "size")
+        need(count == 0, "count")
+        need(producer == 0 and sequence == 0, "producer")
+        need(0 < first <= MAX_SKIP_END, "count")
+    elif control:
         need(attributes & 0x3E3 == 0 and attributes & 0x18 != 0x10, "attributes")
         need(plain == 0, "size")
     else:
@@ -155,9 +163,9 @@ def read_batch(raw, form):
     metas = Cursor(raw[96 : 96 + meta])
     settlement = read_settlement(metas) if attributes & 64 else None
     least = 5 if carried else 3 if expired else 2
-    need(0 < count <= MAX_COUNT and count * least <= metas.left(), "count")
+    need(skip or 0 < count <= MAX_COUNT and count * least <= metas.left(), "count")
     need((producer == 0) == (sequence == 0) and not (control and producer), "producer")
-    need(not control or first == 0, "timestamp")
+    need(skip or not control or first == 0, "timestamp")
     out = {
         "header": {
             "sequence": head[2],
@@ -178,6 +186,8 @@ def read_batch(raw, form):
         out["header"]["origin"] = origin
     if settlement:
         out["header"]["settlement"] = settlement
+    if skip:
+        return out
     if control:
         out["entries"] = read_entries(metas, count, attributes)
         return out
@@ -532,15 +542,23 @@ def read_group(c):
 
 
 def read_settled(c):
-    entry = {"type": "settled", "group": c.fixed("Q"), "how": read_up_to(c, 4), "ranges": []}
-    n, at = c.length(), 0
+    entry = {"type": "settled", "group": c.fixed("Q"), "how": read_up_to(c, 4)}
+    return entry | {"ranges": read_ranges(c)}
+
+
+def read_skipped(c):
+    return {"type": "skipped", "ranges": read_ranges(c)}
+
+
+def read_ranges(c):
+    ranges, n, at = [], c.length(), 0
     need(n <= c.left() // 2, "size")
     for _ in range(n):
         start = at + c.uvarint()
         at = start + c.uvarint()
         need(start < at <= U64, "entry")
-        entry["ranges"].append([start, at])
-    return entry
+        ranges.append([start, at])
+    return ranges
 
 
 def read_attempt(c):
@@ -630,6 +648,7 @@ ENTRIES[22] = lambda c: read_log_start(c) | {"type": "local_start"}
 ENTRIES[23] = lambda c: {"type": "verdict", "request": c.take(12).hex(), "outcome": c.u32(), "at": c.varint()}
 ENTRIES |= {24: read_calls, 25: read_reply, 26: read_outcomes}
 ENTRIES[27] = read_dropped
+ENTRIES[28] = read_skipped
 
 
 def check_batch(raw, want):
@@ -994,6 +1013,7 @@ FRAMES = {
     150: ("shard_time", [("shard", "I"), ("now", "q")]),
     160: ("response_limit", [("bytes", "I"), ("per_value", "bool")]),
     161: ("oversized", []),
+    170: ("import", [("log", "log"), ("shard", "I"), ("end", "Q"), ("first", "Q"), ("timeout_ms", "I"), ("batch", "rest")]),
     162: ("got_small", SHARD_AS_OF + [("entries", "entries")]),
     70: ("leave", []),
     82: ("group_changed", [("shard", "I"), ("resets", "I"), ("ack_wait_us", "id")]),
@@ -1258,6 +1278,8 @@ def read_body(name, flags, raw):
             need(indexes and indexes == sorted(set(indexes)), "value")
         need(all(x["op"] for x in out.get("derives", [])), "value")
         need(out.get("family", 1) and out.get("connection", 1) and out.get("attempt", 1), "value")
+    elif name == "import":
+        need(out["end"] <= out["first"] <= MAX_SKIP_END, "value")
     elif name == "call":
         settings = {key: out.pop(key) for key in ("keep_ms", "group")} | ({"deadlines": True} if deadlines else {})
         need(1000 <= settings["keep_ms"] <= 30 * 86_400_000, "value")

@@ -494,6 +494,30 @@ func TestOldGapDoesNotExcuseMissingSegments(t *testing.T) {
 	}
 }
 
+func TestRepairReusesNoOffsetAfterADamagedSkip(t *testing.T) {
+	fs, o, d := repairedEnd(t)
+	base := d.State().Length
+	extend(t, d, 1)
+	s := d.State()
+	skip := batch.BuildSkip(1 << 40)
+	skip.Assign(batch.Assigned{Sequence: s.Length, BaseOffset: s.NextOffset, Generation: 3, AppendTime: 5000, Flushed: s.Flushed})
+	if err := errors.Join(d.Append(skip), d.Close()); err != nil {
+		t.Fatal(err)
+	}
+	spoil(t, fs, base, skip.Sequence())
+	if _, err := inspect.Repair(fs, dir, now); err != nil {
+		t.Fatal(err)
+	}
+	d, _, err := storage.Open(o, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if got := d.State().NextOffset; got < skip.NextOffset() {
+		t.Errorf("the log resumes at offset %d, but had reached %d", got, skip.NextOffset())
+	}
+}
+
 func TestRepairRefuses(t *testing.T) {
 	fs := build(t, 1)
 	lock, err := fs.Lock("data/LOCK")

@@ -363,8 +363,11 @@ func testFindOffset(t *testing.T, f *fixture) {
 	f.fill(1, 2, 50)
 	f.append(f.w.Control(), f.w.Records([]byte("a"), []byte("b"), []byte("c")), f.w.Control())
 	f.append(f.w.Carried(3, 100_000), f.w.Carried(3, 100_000), f.w.Expired(3), f.w.Carried(1, 10)) // more than an index entry apart
+	f.append(f.w.Assign(batch.BuildSkip(3)), f.w.Assign(batch.BuildSkip(1)))
 	f.fill(2, 5, 100)
-	f.append(f.w.Checkpoint(2, 10)...) // a segment without records
+	f.append(f.w.Checkpoint(1, 10)...)
+	f.append(f.w.Assign(batch.BuildSkip(2))) // the only batch with offsets in its segment
+	f.append(f.w.Checkpoint(2, 10)...)       // a segment without records
 	f.append(f.w.Checkpoint(1, 10)...)
 	f.append(f.w.Control(), f.w.Carried(1, 10))
 	for pass := range 3 {

@@ -184,6 +184,7 @@ func attributeNames(b batch.Batch) []string {
 		{b.Attributes()&batch.AttrDedup != 0, "dedup"},
 		{b.IsExpired(), "expired"},
 		{b.Attributes()&batch.AttrOrigins != 0, "origins"},
+		{b.IsSkip(), "skip"},
 	} {
 		if a.set {
 			names = append(names, a.name)

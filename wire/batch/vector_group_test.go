@@ -68,6 +68,7 @@ func groupCases() []vectorCase {
 		control("control_dropped", "three messages of a batch are dropped; a checkpoint has only the total",
 			batch.Dropped{Checksum: 1 << 31, Words: []batch.OffsetWord{{Index: 1, Bits: 1 << 63}, {Index: 2, Bits: 1}, {Index: 1 << 40, Bits: 4}}},
 			batch.Dropped{Total: 1 << 40}),
+		control("control_skipped", "a checkpoint's list of two skips", batch.Skipped{Ranges: []batch.OffsetRange{{To: 7}, {From: 9, To: 1 << 40}}}),
 		control("control_calls", "two calls are announced; one gets a reply; a checkpoint has two outcomes",
 			batch.Calls{Checksum: 1 << 31, Rows: []batch.Call{
 				{Offset: 500, Owner: 1 << 63, Group: groupID, Keep: 60_000_000, AppendTime: 1 << 50, Expires: 1 << 51, Key: 7, Priority: 9},
@@ -127,6 +128,7 @@ func refusedGroupCases() []vectorCase {
 		control("group_filter_periods", "a filter without its periods", nothing, rawEntry{batch.TypeGroup, whole[:len(whole)-2]}),
 		control("group_filter_earlier", "more earlier filters than there are bytes", set(len(whole)-1, 1), filtered),
 		control("group_filter_flag", "periods without a filter", nothing, rawEntry{batch.TypeGroup, append(small.AppendTo(nil), 0, 0)}),
+		control("skipped_empty", "a skip without an offset", nothing, batch.Skipped{Ranges: []batch.OffsetRange{{From: 7, To: 7}}}),
 		control("dropped_word", "a word without an offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1}}}),
 		control("dropped_index", "a word beyond the last offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1 << 58, Bits: 1}}}),
 		control("dropped_order", "a word twice", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1, Bits: 1}, {Index: 1, Bits: 2}}}),

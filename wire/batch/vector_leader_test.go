@@ -70,6 +70,7 @@ func leaderCases(t *testing.T) []vectorCase {
 				batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}, Offset: 999, Generation: 4, AppendTime: math.MinInt64},
 				batch.Carried{Record: batch.Record{Key: []byte("l"), Value: []byte("w"), TTL: batch.MaxSchedule}, AppendTime: math.MaxInt64})),
 		packed,
+		stored("stored_skip", "a skip of more offsets than 32 bits can count", batch.BuildSkip(1<<40)),
 		stored("stored_expired", "the time to live of three keys has ended", expired),
 		{name: "slice_expired", about: "first and last of three expired keys", form: "slice", raw: slice(t, cut, 0, 2)},
 	}
@@ -87,6 +88,7 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 	stated := func() []byte {
 		return assigned(relocatedWithOrigins(t, batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}), leaderPlace)
 	}
+	skip := func() []byte { return assigned(batch.BuildSkip(1), leaderPlace) }
 	var out []vectorCase
 	for _, c := range []struct {
 		name, about string
@@ -103,6 +105,12 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 		{"carried_header_origin", "one origin for a carried batch", stated, func(b []byte) { b[47] = 1 }},
 		{"carried_origin", "an undefined bit in a record's origin", stated, func(b []byte) { b[meta+3] = 8 }},
 		{"carried_expiry_value", "a relocated expiry with a value", stated, func(b []byte) { b[meta+3] = 4 }},
+		{"skip_empty", "a skip of no offset", skip, func(b []byte) { b[80] = 0 }},
+		{"skip_long", "a skip of more than 2^62 offsets", skip, func(b []byte) { b[87] = 0x40 }},
+		{"skip_count", "a skip with an entry", skip, func(b []byte) { b[60] = 1 }},
+		{"skip_records", "a skip that is no control batch", skip, func(b []byte) { b[58] = 0 }},
+		{"skip_checkpoint", "a skip in a checkpoint", skip, func(b []byte) { b[58] |= 8 }},
+		{"skip_producer", "a producer's skip", skip, func(b []byte) { b[64], b[72] = 1, 1 }},
 		{"expired_origin", "an undefined origin", gone, func(b []byte) { b[47] = 4 }},
 		{"expired_origins", "origins in a batch that is not carried", gone, func(b []byte) { b[59] |= 4 }},
 		{"expired_producer", "expired keys of a producer", gone, func(b []byte) { b[64], b[72] = 1, 1 }},

@@ -188,6 +188,12 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 			"type": "dead", "group": e.Group, "offset": e.Offset, "removed": e.Removed, "attempts": e.Attempts, "reason": e.Reason,
 			"at": e.At, "append_time": e.AppendTime, "key": e.Key, "priority": e.Priority, "error": e.Error,
 		}
+	case batch.Skipped:
+		ranges := [][2]uint64{}
+		for _, r := range e.Ranges {
+			ranges = append(ranges, [2]uint64{r.From, r.To})
+		}
+		return map[string]any{"type": "skipped", "ranges": ranges}
 	case batch.Dropped:
 		words := [][2]uint64{}
 		for _, w := range e.Words {

@@ -27,6 +27,8 @@ func line(id string, end uint64, openings ...uint64) *history {
 
 func TestOnlyTheOperatorChoosesBetweenRecords(t *testing.T) {
 	old, restored, written := line("old", 100, 1, 0, 2, 60), line("restored", 40, 1, 0, 9, 40), line("written", 41, 1, 0, 9, 40)
+	skipped := line("skipped", 1000, 1, 0, 9, 40)
+	skipped.skips.Ranges = []batch.OffsetRange{{From: 40, To: 1000}}
 	for i, c := range []struct {
 		all    []*history
 		wanted []string
@@ -34,6 +36,7 @@ func TestOnlyTheOperatorChoosesBetweenRecords(t *testing.T) {
 	}{
 		{[]*history{line("empty", 0, 9, 0), old}, nil, old},
 		{[]*history{restored, old}, nil, old},
+		{[]*history{skipped, old}, nil, old},
 		{[]*history{restored, old}, []string{"newest"}, old},
 		{[]*history{restored, line("same", 40, 1, 0, 2, 40)}, nil, restored},
 		{[]*history{written, old}, nil, nil},

@@ -50,6 +50,8 @@ replay it and exits with code 1.`,
 			switch {
 			case f.campaign.Workers < 1 || f.campaign.Workers > 4096:
 				return exit.Misuse("--workers %d: want 1 to 4096", f.campaign.Workers)
+			case f.campaign.Queue && f.campaign.Import:
+				return exit.Misuse("--queue and --import exclude each other")
 			case f.minutes < 0:
 				return exit.Misuse("--minutes %v: must not be below zero", f.minutes)
 			case cmd.Flags().Changed("seed"):
@@ -70,6 +72,7 @@ replay it and exits with code 1.`,
 	fl.Uint64Var(&f.seed, "seed", 0, "run this one seed")
 	fl.BoolVar(&f.campaign.Cluster, "cluster", false, "simulate three or five brokers with replicated logs")
 	fl.BoolVar(&f.campaign.Queue, "queue", false, "run one queue, and compare its deliveries, listings, counts and disk use with a model")
+	fl.BoolVar(&f.campaign.Import, "import", false, "import a log with gaps in its offsets, and compare what readers and groups get with it")
 	fl.BoolVar(&f.trace, "trace", false, "with --seed: print every event")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("seed", "from")
@@ -104,7 +107,9 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 	return ctx.Err()
 }
 
-func simOptions(c sim.Campaign) sim.Options { return sim.Options{Cluster: c.Cluster, Queue: c.Queue} }
+func simOptions(c sim.Campaign) sim.Options {
+	return sim.Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import}
+}
 
 // simReplay returns the command that replays a seed.
 func simReplay(o sim.Options, seed any) string {
@@ -114,6 +119,9 @@ func simReplay(o sim.Options, seed any) string {
 	}
 	if o.Queue {
 		command += " --queue"
+	}
+	if o.Import {
+		command += " --import"
 	}
 	return fmt.Sprintf("%s --seed %v", command, seed)
 }

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// skipRules cover the skips of offsets, and the imports and restores that write them.
+func skipRules() []mutation {
+	readers := by("cmd/internal/powercut", "TestReadersPassImportedSkips")
+	simulated := by("cluster/sim", "TestImportSurvivesRestarts")
+	writers := by("broker/shard", "TestImportingLogRefusesOtherWritersUntilTheImportEnds")
+	tombstones := by("broker/shard", "TestImportingCacheAppendsNoTombstones")
+	return []mutation{
+		{
+			name: "skip-takes-no-offsets-in-a-search", why: "A reader that starts inside a skip would be told of a loss.",
+			file: "storage/find.go", old: "b.TakesOffsets() &&", new: "b.HasOffsets() &&",
+			caught: readers,
+		},
+		{
+			name: "archived-skip-is-not-found", why: "A reader that starts inside an archived skip would fail, or be told of a loss.",
+			file: "broker/internal/tierread/archive.go", old: "b.TakesOffsets() &&", new: "b.HasOffsets() &&",
+			caught: readers,
+		},
+		{
+			name: "history-takes-a-skip-for-a-loss", why: "R2: a subscriber would get a gap for offsets that never had a record.",
+			file: "broker/stream/history.go", old: "if b.TakesOffsets() {", new: "if b.HasOffsets() {",
+			caught: simulated,
+		},
+		{
+			name: "group-stalls-at-a-skip", why: "A group's cursor would never pass a skip.",
+			file: "broker/group/load.go", old: "g.settleSkips(read)", new: "_ = read",
+			caught: by("broker/shard", "TestGroupSettlesTheSkipsThatItReads"),
+		},
+		{
+			name: "skip-counts-as-backlog", why: "A restored queue would report a billion waiting messages.",
+			file: "broker/group/skips.go", old: "l.deleted.add(r.From, r.To)", new: "",
+			caught: by("broker/shard", "TestSkipIsNoBacklog"),
+		},
+		{
+			name: "skip-counts-as-lost", why: "A trim would report skipped offsets as lost messages.",
+			file: "broker/group/skips.go", old: "l.reserved.add(r.From, r.To)", new: "",
+			caught: by("broker/shard", "TestTrimmedSkipIsNoLoss"),
+		},
+		{
+			name: "checkpoint-forgets-skips", why: "After a restart, a restored queue would report a billion waiting messages.",
+			file: "broker/shard/sequencer.go", old: "entries = append(entries, seq.skips.entries()...)", new: "",
+			caught: by("broker/shard", "TestShardListsItsLongestSkipsInCheckpoints"),
+		},
+		{
+			name: "import-ignores-the-end", why: "A retry or a second importer would store records twice, at other offsets.",
+			file: "broker/shard/import.go", old: "case p.Import.End != c.log.nextOffset:", new: "case false:",
+			caught: simulated,
+		},
+		{
+			name: "import-continues-after-a-repair", why: "The importer would pass records that it has never copied.",
+			file: "broker/shard/import.go", old: "case c.log.repairs.To != 0:", new: "case false:",
+			caught: by("broker/shard", "TestImportNeedsAnImportingLogWithoutARepair"),
+		},
+		{
+			name: "import-without-manage", why: "Any publisher could choose offsets.",
+			file: "broker/ingress/import.go", old: "l.allow(rl, found, token.Manage)", new: "l.allow(rl, found, token.Publish)",
+			caught: by("broker/ingress", "TestImportNeedsTheManageGrant"),
+		},
+		{
+			name: "importing-log-takes-publishes", why: "A producer would take the offsets of the source's records.",
+			file: "broker/shard/publish.go", old: "if err := c.cfg.checkWriter(); err != nil {", new: "if err := c.cfg.checkWriter(); err != nil && false {",
+			caught: simulated,
+		},
+		{
+			name: "importing-log-takes-transactions", why: "A transaction would take the offsets of the source's records.",
+			file: "broker/shard/slots.go", old: "case t.cfg.Importing:", new: "case false:",
+			caught: writers,
+		},
+		{
+			name: "importing-log-takes-wills", why: "A last will would take the offset of a source's record.",
+			file: "broker/shard/presence.go", old: "if err := t.cfg.checkWriter(); err != nil {", new: "if err := t.cfg.checkWriter(); err != nil && false {",
+			caught: writers,
+		},
+		{
+			name: "importing-cache-expires-keys", why: "A tombstone would take the offset of a source's record.",
+			file: "broker/shard/sweep.go", old: "if k.cfg.Importing {", new: "if false {",
+			caught: tombstones,
+		},
+		{
+			name: "importing-cache-applies-retention", why: "The same, by a topic's retention.",
+			file: "broker/shard/expiry.go", old: "case c.cfg.Importing:", new: "case false:",
+			caught: tombstones,
+		},
+		{
+			name: "importing-cache-is-trimmed", why: "The same, by a trim.",
+			file: "broker/shard/trim_cache.go", old: "case c.cfg.Importing:", new: "case false:",
+			caught: tombstones,
+		},
+		{
+			name: "restored-will-precedes-the-skip", why: "A record would get the offset of a lost one.",
+			file: "broker/shard/sequencer.go", old: "if seq.mustSkip() {", new: "if seq.mustSkip() && seq.length < 2 {",
+			caught: by("broker/shard", "TestLastWillOfARestoredShardFollowsTheSkip"),
+		},
+		{
+			name: "restore-skips-in-an-import", why: "The importer would pass records that it has never copied.",
+			file: "cmd/internal/backup/skip.go", old: "n == 0 || l.Importing() ||", new: "n == 0 ||",
+			caught: by("cmd/internal/backup", "TestSkipOffsets"),
+		},
+		{
+			name: "repeated-promotion-forgets-its-skip", why: "Versions would repeat although the operator has asked for a skip.",
+			file: "cmd/internal/promote/promote.go", old: "max(p.SkipOffsets, earlier.SkipOffsets)", new: "p.SkipOffsets",
+			caught: by("cmd/internal/powercut", "TestRepeatedPromotionKeepsItsSkip"),
+		},
+	}
+}
