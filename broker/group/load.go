@@ -221,8 +221,8 @@ func (l *loader) scanned(x *Scanned) {
 		return
 	}
 	next, held := x.Next, g.work.backlog.held
-	l.followStart()
 	read := x.Batches
+	l.followStart()
 	for i, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > l.scan {
 			if l.loadBatch(b, l.scan); l.scan < b.NextOffset() {

@@ -9,8 +9,8 @@ func leaderRules() []mutation {
 			name: "give-relocated-records-offsets",
 			why:  "A relocated value keeps its version, and readers see no holes in the offsets.",
 			file: "wire/batch/header.go",
-			old:  "	if !b.HasOffsets() {\n",
-			new:  "	if b.IsControl() {\n",
+			old:  "	case b.HasOffsets():\n",
+			new:  "	case !b.IsControl():\n",
 
 			caught: by("broker/stream", "TestRelocatedRecordsAreNotDelivered"),
 		},
