@@ -52,6 +52,8 @@ func restOf(f Frame) int {
 		return len(f.Body)
 	case *SetLast:
 		return len(f.Batch)
+	case *Import:
+		return len(f.Batch) + 1 // it may be empty
 	case *CopyData:
 		return len(f.Data) + 1 // it may be empty
 	case *Messages:
@@ -112,6 +114,8 @@ func TestAppendHeadIsTheFrameUpToTheBatch(t *testing.T) {
 			if head = f.AppendHead(nil, s.corr); len(head) != HeaderSize+f.Head() {
 				t.Errorf("%s: head has %d bytes, but Head() = %d", s.name, len(head)-HeaderSize, f.Head())
 			}
+		case *Import:
+			head = f.AppendHead(nil, s.corr)
 		case *Deliver:
 			head = f.AppendHead(nil)
 		case *DeliverSlice:
