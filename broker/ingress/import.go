@@ -74,7 +74,15 @@ func (l *lane) admitImported(ctx context.Context, m *router.Map, s *host.Shard, 
 	if err := l.conn.srv.cfg.Memory.AdmitPublish(); err != nil {
 		return err
 	}
+	o, end := &l.overQuota, p.Import.First+uint64(p.Batch.Count())
+	// The shard would reject the successor of a refused import, so it must not use up the quota.
+	if o.importEnd != 0 && o.importEnd == p.Import.End && o.shard == s.Ref {
+		o.importEnd = end
+		o.successors++
+		return o.err
+	}
 	if overQuota := l.chargePublish(ctx, s, p.Batch, 0); overQuota != nil {
+		o.importEnd = end
 		return overQuota
 	}
 	return nil

@@ -48,7 +48,7 @@ func (l *lane) publish(ctx context.Context, h wire.Header) error {
 	if err != nil {
 		l.release(n)
 		l.conn.srv.metrics.published(outcomeOf(err), 0, len(buf), time.Time{})
-		if l.overQuota.err != nil {
+		if l.overQuota.pauses() {
 			defer wait.Sleep(ctx, refusalPause)
 		}
 		return l.lane.Send(l.frameError(h.Corr, err))

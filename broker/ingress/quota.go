@@ -32,7 +32,16 @@ type overQuota struct {
 	shard              host.Ref
 	producer, sequence uint64
 	err                *code.Error
+	importEnd          uint64 // the end that the successor of a refused import expects; 0 after a publish
+	successors         int    // imports that were refused only because they followed it
 }
+
+// successorsPerPause is how many successors of a refused import share one [refusalPause]. A single Kafka
+// batch may have thousands.
+const successorsPerPause = 256
+
+// pauses reports whether the lane must pause after it has refused a request.
+func (o *overQuota) pauses() bool { return o.err != nil && o.successors%successorsPerPause == 0 }
 
 // chargePublish applies the quotas to an authorized batch, and waits if they ask for a short delay.
 // Previous is the sequence of the batch's predecessor.
@@ -44,7 +53,7 @@ func (l *lane) chargePublish(ctx context.Context, s *host.Shard, b batch.Batch, 
 	}
 	delay, err := l.publishes.account.Publish(b.Count(), len(b), func() bool { return deletesKeys(s, b) })
 	if err != nil {
-		l.overQuota = overQuota{s.Ref, b.ProducerID(), b.ProducerSequence(), err}
+		l.overQuota = overQuota{shard: s.Ref, producer: b.ProducerID(), sequence: b.ProducerSequence(), err: err}
 		return err
 	}
 	l.overQuota = overQuota{}

@@ -118,18 +118,25 @@ func testQuotaDelaysPipelinedImports(t *testing.T) {
 	s.createImported(1)
 	_, err := s.control.Tenancy().SetQuota(within(t), defaultUser+"/t", 0, control.Quota{RecordsIn: 200})
 	must(t, err)
-	const requests, size = 6, 110
+	const requests, size = 4, 300
+	var offsets []int64
+	for offset := range int64(requests * size) {
+		if offset%size < 100 || offset%2 == 0 { // a run that overdraws the quota, and a hundred short ones
+			offsets = append(offsets, offset)
+		}
+	}
 	c, began := s.dial(), time.Now()
-	for from := int64(0); from < requests*size; from += size {
-		c.send(9, importRequest(from, from+size, sparseBatch(nil, markedOffsets(from, from+size)...)))
+	for i := range int64(requests) {
+		c.send(9, importRequest(i*size, (i+1)*size, sparseBatch(nil, offsets[i*200:(i+1)*200]...)))
 	}
 	for i := range int64(requests) {
 		expectOffset(t, "import", c.receive(produceRequest("", nil)).(*kmsg.ProduceResponse).Topics[0].Partitions[0], i*size)
 	}
-	if took := time.Since(began); took < time.Second {
-		t.Errorf("the quota allowed 600 records in %v", took)
+	// Runs that follow a refused one must cost neither quota nor a pause each.
+	if took := time.Since(began); took < 2*time.Second || hasBuildTag("synctests") && took > 4500*time.Millisecond {
+		t.Errorf("the quota allowed 800 records in %v", took)
 	}
-	c.expectPartition(requests*size, markedOffsets(0, requests*size)...)
+	c.expectPartition(requests*size, offsets...)
 }
 
 func TestImportTakesABatchOfManyRuns(t *testing.T) {
