@@ -83,11 +83,11 @@ tasks:
     env: { MARGAY_TEST_SKIP_PROCESSES: "1", GOGC: "400" } # small heaps would be collected constantly
     vars:
       # `go test` starts packages in the given order, so the longest comes first.
-      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.SYSTEM}}|/tests/kafka$') ./bench/internal/report"
+      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.SYSTEM}}|/tests/kafka$|/kafkaimport$') ./bench/internal/report"
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} -skip '{{.SLOW}}' {{.PACKAGES}} {{.CLI_ARGS}}
-      - "{{.TEST}} -tags synctests ./cluster/tests/kafka {{.CLI_ARGS}}"
+      - "{{.TEST}} -tags synctests ./cluster/tests/kafka ./cmd/internal/kafkaimport {{.CLI_ARGS}}"
       - cd tools && GOWORK=off {{.FRESH}} ./... {{.CLI_ARGS}}
 
   test-processes:
@@ -421,6 +421,12 @@ tasks:
     cmds:
       - go build -o bin/links/ ./cmd/margay ./bench/lossy
       - unshare -rn bin/links/lossy standby -binaries bin/links -dir bin/links {{.CLI_ARGS}}
+
+  bench-import:
+    desc: measure the rate, lag and memory of `margay kafka-import`, and replays of what it has copied (`-- -source HOST:PORT` for a real Kafka); needs Linux
+    deps: [build]
+    cmds:
+      - go run ./bench/kafkaimport -margay bin/margay {{.CLI_ARGS}}
 
   links:
     desc: measure long and thin links, and print the tables of docs/benchmarks/links.md (`-- -only first` for one row)

@@ -23,7 +23,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Publish and subscribe (streams):", "stream pub sub trim schema"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch"},
 	{"Distribute work (queues):", "queue push call reply consume work group deadletter schedule"},
-	{"Monitor and repair:", "status top usage lag probe node shard move event catalog tier connection kafka-group key-placement backup restore standby read-only log debug"},
+	{"Monitor and repair:", "status top usage lag probe node shard move event catalog tier connection kafka-group kafka-import key-placement backup restore standby read-only log debug"},
 	{"Manage tenants and access:", "tenant namespace key role provider token signing-key ca quota audit export apply"},
 	{"Measure and test:", "bench sim"},
 }
@@ -33,7 +33,7 @@ var synonyms = map[string]string{
 	"pub": "publish produce send", "sub": "subscribe tail read", "put": "set", "del": "delete rm remove",
 	"incr": "increment decr", "touch": "expire", "push": "enqueue", "call": "request rpc", "reply": "result", "consume": "pop pull dequeue receive",
 	"stream": "topic topics", "cache": "kv bucket", "group": "consumers", "deadletter": "dlq", "schedule": "cron",
-	"serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate", "usage": "du size", "schema": "registry subject",
+	"kafka-import": "migrate import mirror", "serve": "start run", "status": "health", "bench": "benchmark", "trim": "truncate", "usage": "du size", "schema": "registry subject",
 	"create": "new", "info": "describe show get", "update": "edit alter set", "delete": "remove drop",
 }
 

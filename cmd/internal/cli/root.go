@@ -125,6 +125,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.caCommand(),
 		a.kafkaGroupCommand(),
 		a.kafkaTransactionCommand(),
+		a.kafkaImportCommand(),
 		a.keyPlacementCommand(),
 		a.streamCommand(),
 		a.cacheCommand(),

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// importerRules are the rules by which `margay kafka-import` neither loses, repeats nor shifts a record.
+func importerRules() []mutation {
+	const (
+		rules, records     = "cmd/internal/kafkaimport/rules", "cmd/internal/kafkaimport/records"
+		partition, commits = rules + "/partition.go", rules + "/commits.go"
+	)
+	return []mutation{
+		{
+			name: "importer-copies-aborted-records",
+			why:  "Every reader in Margay would see them.",
+			file: records + "/decode.go", old: "case b.Attributes&transactional != 0 && d.aborting[b.ProducerID]:", new: "case false:",
+			caught: by(records, "TestOnlyCommittedRecordsAreRead"),
+		},
+		{
+			name: "importer-overlooks-the-end-of-an-aborted-transaction",
+			why:  "The producer's next transaction would be lost.",
+			file: records + "/decode.go", old: "if len(markers) > 0 && isAbort(markers[0]) {", new: "if len(markers) < 0 {",
+			caught: by(records, "TestOnlyCommittedRecordsAreRead"),
+		},
+		{
+			name: "importer-passes-deleted-records",
+			why:  "Records would be lost without the operator's consent.",
+			file: partition, old: "case copied == 0:", new: "case copied >= 0:",
+			caught: by(rules, "TestResume"),
+		},
+		{
+			name: "importer-follows-a-truncated-source",
+			why:  "The source's next records would be lost, because their offsets are taken.",
+			file: partition, old: "case source.Stable < copied:", new: "case false:",
+			caught: by(rules, "TestResume"),
+		},
+		{
+			name: "importer-follows-a-recreated-topic",
+			why:  "The copy would mix two topics.",
+			file: partition, old: "\t\treturn Recreated\n", new: "\t\treturn SameTopic\n",
+			caught: by(rules, "TestOrigin"),
+		},
+		{
+			name: "importer-overwrites-a-moved-group",
+			why:  "Its consumers would repeat or skip records.",
+			file: commits, old: "case now.Copy != before.Copy || now.Copy.Offset > before.Source.Offset:", new: "case false:",
+			caught: by(rules, "TestFollow"),
+		},
+		{
+			name: "importer-copies-a-commit-before-its-records",
+			why:  "A consumer would find it out of range, and reset its position.",
+			file: commits, old: "if now.Source.Offset > end {", new: "if false {",
+			caught: by(rules, "TestFollow"),
+		},
+		{
+			name: "importer-trusts-any-broker-without-the-check-of-its-name",
+			why:  "Anyone on the path would get the source's password.",
+			file: "cmd/internal/kafkalogin/tls.go", old: "{ return verifyChain(state.PeerCertificates, c.RootCAs) }", new: "{ return nil }",
+			caught: by("cmd/internal/kafkalogin", "TestStores"),
+		},
+	}
+}

@@ -1,0 +1,318 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/kafkaimport"
+	"margay.dev/cmd/internal/output"
+)
+
+// kafkaImport holds the flags that the kafka-import commands share.
+type kafkaImport struct {
+	*app
+	from, brokers, to string
+	exclude           []string
+	acceptLoss        []string
+	rate              command.ByteSize
+	wait              command.Duration
+}
+
+func (a *app) kafkaImportCommand() *cobra.Command {
+	k := &kafkaImport{app: a, wait: command.Duration(time.Minute)}
+	cmd := parentCommand("kafka-import", "Move topics and consumer groups in from Kafka, with their offsets",
+		k.runCommand(), k.statusCommand(), k.verifyCommand(), k.moveCommand(), k.finishCommand())
+	cmd.Long = `Move topics and consumer groups in from a Kafka cluster, the source. Every record keeps its offset, so
+consumers change only their address. Nothing is written to the source.
+
+  1. run     copies topics and their groups' offsets, and follows them. Keep it running until the end.
+  2. status  shows the lag, and verify compares all records.
+  3. move    copies the final offsets of a group whose consumers you have stopped.
+  4. finish  opens a topic to producers, once you have stopped them and moved its groups.
+
+--from names the source: a client.properties, a librdkafka file, YAML with the same settings, or
+HOST:PORT for plaintext without a login. --to names Margay's Kafka listener in the same ways, but
+HOST:PORT uses the context's API key and CA. The default is port 9092 of the context's brokers.`
+	for _, sub := range cmd.Commands() {
+		f := sub.Flags()
+		f.StringVar(&k.from, "from", "", "the source: a file of a Kafka client's settings, or HOST:PORT")
+		f.StringVar(&k.brokers, "bootstrap-server", "", "the source's brokers, instead of those in the file of --from")
+		f.StringVar(&k.to, "to", "", "Margay's Kafka listener: HOST:PORT, or a file like that of --from (default: port 9092 of the context's brokers)")
+		f.StringSliceVar(&k.exclude, "exclude", nil, "leave out the names that match this pattern; repeatable")
+		f.Var(&k.wait, "wait", "how long to wait for a failure or an obstacle to pass")
+	}
+	return cmd
+}
+
+func (k *kafkaImport) addRateFlag(cmd *cobra.Command) {
+	cmd.Flags().Var(&k.rate, "rate", "the most bytes per second to fetch from the source, such as 50MB (default: no limit)")
+}
+
+func (k *kafkaImport) addAcceptLossFlag(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&k.acceptLoss, "accept-loss", nil, "let the topics that match this pattern lack records that the source has deleted or that Margay refuses; repeatable")
+}
+
+// selection also splits at commas, which a topic's name cannot have, if the names are those of topics.
+func (k *kafkaImport) selection(args []string, topics bool) kafkaimport.Selection {
+	if topics {
+		args = strings.FieldsFunc(strings.Join(args, ","), func(r rune) bool { return r == ',' || r == ' ' })
+	}
+	return kafkaimport.Selection{Patterns: args, Exclude: k.exclude}
+}
+
+// namesArgs requires at least n names, of which none is empty.
+func namesArgs(n int) cobra.PositionalArgs {
+	return cobra.MatchAll(cobra.MinimumNArgs(n), func(_ *cobra.Command, args []string) error {
+		for _, name := range args {
+			if strings.Trim(name, ", ") == "" {
+				return exit.Misuse("a name is empty")
+			}
+		}
+		return nil
+	})
+}
+
+// with runs a step, and gives its error an exit code. effect is what a failure leaves behind.
+func (k *kafkaImport) with(ctx context.Context, effect string, step func(*kafkaimport.Importer) error) error {
+	cfg := kafkaimport.Config{BytesPerSecond: int64(k.rate), Patience: time.Duration(k.wait), AcceptLoss: k.acceptLoss, Report: k.report}
+	if cfg.Patience < 0 || cfg.BytesPerSecond < 0 {
+		return exit.Misuse("--wait and --rate must not be negative")
+	}
+	var err error
+	if cfg.Source, err = k.source(); err != nil {
+		return err
+	}
+	if cfg.Target, err = k.target(ctx); err != nil {
+		return err
+	}
+	im, err := kafkaimport.Open(cfg)
+	if err != nil {
+		return exit.Misuse("%w", err)
+	}
+	defer im.Close()
+	return kafkaImportFailure(step(im), effect)
+}
+
+func kafkaImportFailure(err error, effect string) error {
+	if _, described := errors.AsType[*exit.Error](err); described || err == nil {
+		return err
+	}
+	failure := &exit.Error{Err: err, Code: exit.Unreachable, Data: effect, Do: "check the address, security.protocol and the login of that side: --from for the source, and --to for Margay"}
+	if kafkaimport.Refused(err) {
+		failure.Code, failure.Do = exit.Refused, "check the login of that side, and its permissions"
+	}
+	if errors.Is(err, context.Canceled) {
+		failure.Code, failure.Do = exit.Unknown, "run the command again"
+	}
+	if stop, ok := errors.AsType[*kafkaimport.StopError](err); ok {
+		failure.Err, failure.Do = errors.New(strings.TrimSuffix(err.Error(), "; "+stop.Remedy)), stop.Remedy
+		if stop.Absent {
+			failure.Code = exit.NotThere
+		}
+	}
+	return failure
+}
+
+func (k *kafkaImport) report(e kafkaimport.Event) {
+	if e.Topic != "" {
+		e.Message = e.Topic + ": " + e.Message
+	}
+	if e.Problem {
+		e.Message = "warning: " + e.Message
+	}
+	k.Warn("%s", e.Message)
+}
+
+// problems prints the problem of each item after a table, and fails if there is any.
+func problems[T any](k *kafkaImport, items []T, summary, effect string, of func(T) (name, problem string)) error {
+	var names []string
+	for _, item := range items {
+		name, problem := of(item)
+		if problem == "" {
+			continue
+		}
+		names = append(names, printable(name))
+		if k.Format() != output.JSON {
+			if err := k.Flush(); err != nil {
+				return err
+			}
+			k.Warn("%s: %s", printable(name), problem)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &exit.Error{Err: fmt.Errorf("%s: %s", summary, strings.Join(names, ", ")), Code: exit.Refused, Data: effect, Do: "see the cause that is given for each"}
+}
+
+const unchanged = "nothing was changed"
+
+func (k *kafkaImport) statusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status [TOPIC...]",
+		Short: "Show how far topics and their groups are behind the source",
+		Long: `Show the lag of the topics that are being imported, in offsets, and the groups that read them. UNCOPIED
+counts the partitions in which a group's offset is behind the source's. The exit code is 4 if a topic
+cannot follow its source.`,
+		Example: exampleLines("kafka-import status", "--from client.properties", "--from kafka.yaml 'orders*' --output json"),
+		Args:    namesArgs(0),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return k.with(cmd.Context(), unchanged, func(im *kafkaimport.Importer) error {
+				status, err := im.Status(cmd.Context(), k.selection(args, true))
+				if err == nil {
+					err = k.printStatus(status)
+				}
+				if err != nil {
+					return err
+				}
+				return problems(k, status.Topics, "cannot follow the source", unchanged, func(t kafkaimport.TopicStatus) (string, string) { return t.Topic, t.Problem })
+			})
+		},
+	}
+	k.addAcceptLossFlag(cmd)
+	return cmd
+}
+
+func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
+	switch {
+	case k.Format() == output.JSON:
+		return k.JSON(s)
+	case len(s.Topics) == 0 && k.Format() == output.Text:
+		return k.Line("No topic is being imported from this source")
+	}
+	err := printItems(k.app, s.Topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
+		switch {
+		case t.Problem != "":
+			return []any{t.Topic, t.Partitions, t.Lag, "stopped"}
+		case t.Lag > 0:
+			return []any{t.Topic, t.Partitions, t.Lag, "behind"}
+		}
+		return []any{t.Topic, t.Partitions, t.Lag, "current"}
+	})
+	if err != nil || len(s.Groups) == 0 || k.Format() == output.Raw {
+		return err
+	}
+	if err := k.Line(""); err != nil {
+		return err
+	}
+	return printItems(k.app, s.Groups, "GROUP SOURCE-MEMBERS MARGAY-MEMBERS UNCOPIED TOPICS", func(g kafkaimport.GroupStatus) []any {
+		return []any{printable(g.Group), g.SourceMembers, g.MargayMembers, g.Uncopied, strings.Join(g.Topics, ",")}
+	})
+}
+
+func (k *kafkaImport) verifyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify [TOPIC...]",
+		Short: "Compare the imported records with the source's",
+		Long: `Read both sides of the topics that are being imported, and compare offsets, timestamps, keys, values and
+headers. In a compacted topic, a record that only one side has is a difference if it is its key's last.
+LAG counts the offsets that had not been copied yet. The exit code is 4 if there is a difference.`,
+		Example: exampleLines("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
+		Args:    namesArgs(0),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return k.with(cmd.Context(), unchanged, func(im *kafkaimport.Importer) error {
+				var read atomic.Int64
+				stop := k.LongProgress(func() string { return fmt.Sprintf("compared %d records", read.Load()) })
+				all, err := im.Verify(cmd.Context(), k.selection(args, true), &read)
+				stop()
+				if err == nil && len(all) == 0 { // a script must not take that for a match
+					err = &kafkaimport.StopError{Cause: "no topic is being imported from this source", Remedy: "verify a topic before you finish it", Absent: true}
+				}
+				if err == nil {
+					err = printItems(k.app, all, "TOPIC EQUAL DIFFERENCES LAG", func(v kafkaimport.Verified) []any { return []any{v.Topic, v.Records, v.Differences, v.Lag} })
+				}
+				if err != nil {
+					return err
+				}
+				return problems(k, all, "different from the source", unchanged, func(v kafkaimport.Verified) (string, string) { return v.Topic, v.Problem })
+			})
+		},
+	}
+	k.addRateFlag(cmd)
+	return cmd
+}
+
+func (k *kafkaImport) moveCommand() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "move GROUP...",
+		Short: "Copy the final offsets of groups whose consumers have stopped",
+		Long: `Wait until a group has no members in the source, its offsets have rested for 5 s, and the records before
+them have been imported. Then copy the offsets, and read them back. Start the consumers with Margay's
+address only after that. GROUP may be a pattern, such as '*'.`,
+		Example:     exampleLines("kafka-import move", "--from client.properties billing", "--from kafka.yaml '*' --wait 5m"),
+		Args:        namesArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			const effect = "only the groups that are reported as moved may start in Margay"
+			return k.with(cmd.Context(), effect, func(im *kafkaimport.Importer) error {
+				all, err := im.Move(cmd.Context(), k.selection(args, false), force)
+				for _, m := range all {
+					text := fmt.Sprintf("group %s has moved, with %s: start its consumers in Margay", k.Bold(printable(m.Group)), command.Count(m.Offsets, "offset"))
+					if m.Already {
+						text = fmt.Sprintf("group %s has members in Margay already, and keeps its offsets", k.Bold(printable(m.Group)))
+					}
+					if m.Problem == "" || k.Format() == output.JSON {
+						err = errors.Join(err, k.PrintOutcome(m, m.Group, text))
+					}
+				}
+				return cmp.Or(err, problems(k, all, "not moved", effect, func(m kafkaimport.Moved) (string, string) { return m.Group, m.Problem }))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "also overwrite offsets that are ahead in Margay, and leave out those in topics that are not being imported")
+	return cmd
+}
+
+func (k *kafkaImport) finishCommand() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "finish TOPIC...",
+		Short: "End the import of topics, and open them to producers",
+		Long: `Wait until a topic's groups have moved, the source has no open transaction in it, and both sides have
+ended at the same offsets for 10 s. Then give the topic the source's retention, and let producers in.
+The import cannot be resumed, and nothing copies Margay's records back to the source.
+
+--force skips all checks, for a source that is lost. Consumers may then repeat records, the last records
+may be missing, and transactions may be partial.`,
+		Example:     exampleLines("kafka-import finish", "--from client.properties orders", "--from kafka.yaml 'orders*' --force --yes"),
+		Args:        namesArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			const effect = "only the topics that are reported as finished are sure to accept producers"
+			return k.with(cmd.Context(), effect, func(im *kafkaimport.Importer) error {
+				finish := im.Finish
+				if force {
+					finish = im.Force
+				}
+				all, err := finish(cmd.Context(), k.selection(args, true))
+				for _, f := range all {
+					if f.Problem == "" || k.Format() == output.JSON {
+						err = errors.Join(err, k.PrintOutcome(f, f.Topic, "topic "+k.Bold(f.Topic)+" is finished: start its producers in Margay"))
+					}
+				}
+				return cmp.Or(err, problems(k, all, "not finished", effect, func(f kafkaimport.Finished) (string, string) { return f.Topic, f.Problem }))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "finish without any check, also if the source does not respond")
+	k.addAcceptLossFlag(cmd)
+	return k.irreversible(cmd, func(args []string) string {
+		loss := "ends the import of " + printable(strings.Join(args, ", "))
+		if force {
+			loss += " unchecked: consumers may repeat records, the last records may be missing, and transactions may be partial"
+		}
+		return loss
+	})
+}

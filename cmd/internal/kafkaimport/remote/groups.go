@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package remote
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/cmd/internal/kafkaimport/rules"
+)
+
+// Groups lists the groups that the login may describe, in order of name. It fails unless every broker responds.
+func (c *Cluster) Groups(ctx context.Context) ([]string, error) {
+	var names []string
+	var failure error
+	for _, shard := range c.client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+		failure = cmp.Or(failure, shard.Err)
+		if response, ok := shard.Resp.(*kmsg.ListGroupsResponse); ok && shard.Err == nil {
+			failure = cmp.Or(failure, kerr.ErrorForCode(response.ErrorCode))
+			for _, g := range response.Groups {
+				names = append(names, g.Group)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), c.failed("list groups", failure)
+}
+
+// Commits are a group's positions.
+type Commits struct {
+	Stable map[Partition]rules.Commit
+	// Pending has the partitions in which an open transaction has committed. Stable lacks them.
+	Pending []Partition
+}
+
+// At returns the commit in a partition, or [rules.NoCommit].
+func (c Commits) At(p Partition) rules.Commit {
+	if commit, ok := c.Stable[p]; ok {
+		return commit
+	}
+	return rules.NoCommit
+}
+
+// Commits returns a group's positions in all topics that the login may describe.
+func (c *Cluster) Commits(ctx context.Context, group string) (Commits, error) {
+	request := kmsg.NewPtrOffsetFetchRequest()
+	request.RequireStable = true
+	request.Groups = []kmsg.OffsetFetchRequestGroup{{Group: group, MemberEpoch: -1}}
+	commits := Commits{Stable: map[Partition]rules.Commit{}}
+	response, err := request.RequestWith(ctx, c.client)
+	if err == nil && len(response.Groups) != 1 {
+		err = errOmitted
+	}
+	if err == nil {
+		err = commits.add(&response.Groups[0])
+	}
+	return commits, c.failed("read the offsets of group "+group, err)
+}
+
+func (c *Commits) add(g *kmsg.OffsetFetchResponseGroup) error {
+	if g.ErrorCode != 0 && g.ErrorCode != kerr.GroupIDNotFound.Code {
+		return kerr.ErrorForCode(g.ErrorCode)
+	}
+	for _, topic := range g.Topics {
+		for _, p := range topic.Partitions {
+			at := Partition{topic.Topic, p.Partition}
+			switch {
+			case p.ErrorCode == kerr.UnstableOffsetCommit.Code:
+				c.Pending = append(c.Pending, at)
+			case p.ErrorCode != 0:
+				return kerr.ErrorForCode(p.ErrorCode)
+			case p.Offset >= 0:
+				c.Stable[at] = rules.Commit{Offset: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))}
+			}
+		}
+	}
+	return nil
+}
+
+// Members describes a group's members.
+type Members struct {
+	Count  int
+	Topics []string // those that they subscribe to or are assigned
+	Opaque bool     // some member's topics are unknown, as during a rebalance
+}
+
+// Members returns a group's members, in either protocol. A group that does not exist has none.
+func (c *Cluster) Members(ctx context.Context, group string) (Members, error) {
+	m, found, err := c.classicMembers(ctx, group)
+	if err == nil && !found {
+		m, err = c.consumerMembers(ctx, group)
+	}
+	return m, c.failed("describe group "+group, err)
+}
+
+func (c *Cluster) classicMembers(ctx context.Context, group string) (m Members, found bool, _ error) {
+	response, err := (&kmsg.DescribeGroupsRequest{Groups: []string{group}}).RequestWith(ctx, c.client)
+	if err != nil || len(response.Groups) != 1 {
+		return m, false, cmp.Or(err, errOmitted)
+	}
+	g := response.Groups[0]
+	if g.ErrorCode == kerr.GroupIDNotFound.Code || g.ErrorCode == 0 && g.State == "Dead" {
+		return m, false, nil
+	}
+	m.Count = len(g.Members)
+	for _, member := range g.Members {
+		var subscription kmsg.ConsumerMemberMetadata
+		if g.ProtocolType != "consumer" || subscription.ReadFrom(member.ProtocolMetadata) != nil {
+			m.Opaque = true
+		}
+		m.Topics = append(m.Topics, subscription.Topics...)
+	}
+	return m, true, kerr.ErrorForCode(g.ErrorCode)
+}
+
+func (c *Cluster) consumerMembers(ctx context.Context, group string) (m Members, _ error) {
+	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.client)
+	if err != nil {
+		return m, err
+	}
+	if !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.ConsumerGroupDescribe.Int16() }) {
+		return m, nil
+	}
+	response, err := (&kmsg.ConsumerGroupDescribeRequest{Groups: []string{group}}).RequestWith(ctx, c.client)
+	if err != nil || len(response.Groups) != 1 {
+		return m, cmp.Or(err, errOmitted)
+	}
+	g := response.Groups[0]
+	if g.ErrorCode == kerr.GroupIDNotFound.Code || g.ErrorCode == kerr.UnsupportedVersion.Code { // the protocol can be turned off
+		return m, nil
+	}
+	m.Count = len(g.Members)
+	for _, member := range g.Members {
+		m.Topics = append(m.Topics, member.SubscribedTopics...)
+		for _, assigned := range member.TargetAssignment.TopicPartitions {
+			m.Topics = append(m.Topics, assigned.Topic)
+		}
+	}
+	return m, errorOf(g.ErrorCode, g.ErrorMessage)
+}

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rules holds the decisions of an import that could lose, repeat or shift a record. It does no I/O.
+//
+// The source is the Kafka cluster, and a copy is a topic or partition in Margay.
+package rules
+
+import (
+	"strings"
+
+	"margay.dev/cmd/internal/kafkaimport/records"
+)
+
+// Bounds are the offsets of a partition.
+type Bounds struct {
+	Start  int64
+	Stable int64 // the first offset of the oldest open transaction, or else End
+	End    int64
+}
+
+// Origin is how a copy's margay.import.source relates to the source's topic of the same name.
+type Origin int
+
+// The origins.
+const (
+	SameTopic    Origin = iota
+	NotImported         // the import has finished, or the topic never had one
+	OtherCluster        // the copy is of another source
+	Recreated           // the source has deleted the topic, and created it again
+)
+
+// noTopicID is how a topic without an id is spelled. Kafka has had ids since 2.8.
+const noTopicID = "AAAAAAAAAAAAAAAAAAAAAA"
+
+// OriginOf compares two values of the form CLUSTER/TOPIC. If current has no topic, only clusters are compared.
+func OriginOf(stored, current string) Origin {
+	storedCluster, storedTopic := splitSource(stored)
+	currentCluster, currentTopic := splitSource(current)
+	switch {
+	case stored == "":
+		return NotImported
+	case storedCluster != currentCluster:
+		return OtherCluster
+	case storedTopic != currentTopic && storedTopic != noTopicID && currentTopic != noTopicID: // an upgrade adds ids
+		return Recreated
+	}
+	return SameTopic
+}
+
+func splitSource(s string) (cluster, topic string) {
+	i := strings.LastIndexByte(s, '/')
+	return s[:max(i, 0)], s[i+1:]
+}
+
+// Continuity is whether the source still continues a copy.
+type Continuity int
+
+// The results of [Resume].
+const (
+	Continues Continuity = iota
+	Truncated            // the source ends before the copy does
+	Deleted              // the source has deleted offsets that the copy has not reached
+)
+
+// Resume returns where to read the source, for a copy that ends at copied.
+func Resume(copied int64, source Bounds) (from int64, _ Continuity) {
+	switch {
+	case source.Stable < copied: // only stable offsets are copied, and the stable end never falls
+		return copied, Truncated
+	case source.Start <= copied:
+		return copied, Continues
+	case copied == 0: // what the source deleted before the first copy is not part of the import
+		return source.Start, Continues
+	}
+	return source.Start, Deleted
+}
+
+// EpochEndedEarly reports whether the source has truncated a batch that was copied. after is the offset
+// after that batch, and epochEnd is where the source says that its leader epoch ends, or -1.
+func EpochEndedEarly(after, epochEnd int64) bool { return epochEnd >= 0 && epochEnd < after }
+
+// TrimTo returns the offset before which a copy's records are deleted, because the source has deleted its own.
+func TrimTo(source, copied Bounds, compacted bool) (offset int64, trim bool) {
+	// A start after the copy's end is a loss, on which the operator decides. A compacted topic's start says
+	// nothing about which keys are live.
+	return source.Start, !compacted && source.Start > copied.Start && source.Start <= copied.End
+}
+
+// Difference is how the two sides differ at an offset or in a key.
+type Difference string
+
+// The differences, worded to follow "offset N".
+const (
+	Same    Difference = ""
+	Changed Difference = "has different records"
+	Missing Difference = "has a record only in the source"
+	Extra   Difference = "has a record only in Margay"
+)
+
+// Scope says why a side may lack a record that the other has.
+type Scope struct {
+	SourceStart, CopyStart int64
+	Compacted              bool // the sides compact at different times
+}
+
+// Compare compares the records at one offset. At most one is nil.
+func (s Scope) Compare(source, copied *records.Record) Difference {
+	switch {
+	case source != nil && copied != nil:
+		if !source.Equal(*copied) {
+			return Changed
+		}
+	case s.Compacted:
+	case copied == nil && source.Offset >= s.CopyStart:
+		return Missing
+	case source == nil && copied.Offset >= s.SourceStart:
+		return Extra
+	}
+	return Same
+}
+
+// Drained is whether a partition can be cut over.
+type Drained int
+
+// The results of [DrainOf].
+const (
+	IsDrained Drained = iota
+	Behind
+	InTransaction
+)
+
+// DrainOf compares a copy's end with the source's.
+func DrainOf(copied int64, source Bounds) Drained {
+	switch {
+	case source.Stable < source.End:
+		return InTransaction
+	case copied != source.End:
+		return Behind
+	}
+	return IsDrained
+}
