@@ -28,7 +28,8 @@ type Imported struct {
 }
 
 // Import copies a registry into another, with its ids, versions, GUIDs, soft deletes and settings. It only
-// reads from, and can be repeated. It removes nothing that the source lacks.
+// reads from, and can be repeated. It removes nothing that the source lacks, and changes no subject that is
+// read-only in the target.
 //
 // If a registry refuses a subject, Import continues with the others. It returns an error only if it has to
 // stop. Subjects may then be left in IMPORT mode, which the next run ends.
@@ -92,7 +93,10 @@ type subjectCopy struct {
 	copying        bool   // versions[done] waits for its references
 	importing      bool   // this run has set IMPORT mode
 	mode           string // the subject's own mode in the target, before this run
+	readOnly       bool   // by that mode or the namespace's
 }
+
+func isReadOnly(mode string) bool { return strings.HasPrefix(mode, "READONLY") }
 
 // isFatal reports whether an error would repeat for every subject.
 func isFatal(err error) bool {
@@ -133,6 +137,7 @@ func (im *importer) list(ctx context.Context, s *subjectCopy) error {
 	if own {
 		s.mode = mode
 	}
+	s.readOnly = isReadOnly(mode)
 	return err
 }
 
@@ -234,6 +239,10 @@ func (im *importer) enterImport(ctx context.Context, s *subjectCopy) error {
 	if s.importing || s.name == "" {
 		return nil
 	}
+	// IMPORT would override that mode, and an interrupted run could not bring it back.
+	if s.readOnly {
+		return code.New(code.BadRequest, "the subject is read-only in the target, and differs from the source")
+	}
 	err := im.to.call(ctx, http.MethodPut, Mode.path(s.name)+"?force=true", map[string]string{"mode": modeImport}, nil)
 	s.importing = err == nil
 	return err
@@ -290,7 +299,7 @@ func (im *importer) restoreMode(ctx context.Context, s *subjectCopy) error {
 	if isFatal(err) {
 		return err
 	}
-	if own && theirs != im.sourceMode && strings.HasPrefix(theirs, "READONLY") {
+	if own && theirs != im.sourceMode && isReadOnly(theirs) {
 		want = theirs
 	}
 	switch {

@@ -201,7 +201,8 @@ func (a *app) schemaImportCommand() *cobra.Command {
 levels, so that existing records stay readable. The source is only read. Repeat the command until the
 clients have switched; it removes nothing that the source lacks.
 
-A subject that is refused does not stop the others. The command then names it, and exits with code 4.
+A subject that is refused, or is read-only here, does not stop the others. The command then names it,
+and exits with code 4.
 
 ` + registryLoginHelp,
 		Example: exampleLines("schema import", "http://registry:8081", "https://reader@registry.example.com --password-file ./password"),

@@ -98,7 +98,7 @@ func (s *State) SetMode(subject string, mode Mode, force bool) ([]Entry, error) 
 		prefix = subjectPart(subject)
 	}
 	if mode == Import && s.Mode(subject) != Import && !force && first(s.All(prefix, Live)) != nil {
-		return nil, Errorf(NotPermitted, "%s has schemas: set force=true to import into it", scopeName(subject))
+		return nil, Errorf(NotPermitted, "%s has schemas: import with `margay schema import`, or set force=true", scopeName(subject))
 	}
 	next := s.Settings(subject)
 	next.Mode = mode
