@@ -97,6 +97,12 @@ func TestCommandsEncodeAndDecodeRecords(t *testing.T) {
 	for _, command := range []string{"get c one --key-schema k", "get c two -o json", "cache keys c --values", "watch c --snapshot --count 1 -o raw"} {
 		s.expect(0, "", command+" --decode", ink)
 	}
+	s.expect(0, "", "sub s --end --key ink --key-schema k --decode", ink)
+	s.expect(0, "", "watch c --key one --key-schema k --snapshot --count 1 --decode", ink)
+	s.expect(0, "", "touch c one --key-schema k --ttl 1h")
+	s.expect(2, "", "del c --prefix o --key-schema k", "requires a whole key")
+	s.expect(0, "", "del c none one --key-schema k")
+	s.expect(5, "", "get c one --key-schema k")
 	s.expect(0, "", "group create q g")
 	s.expect(0, ink, "push q --schema v")
 	for _, command := range []string{"queue peek q -o json", "consume q --group g --count 1 --reject no", "deadletter list q g -o raw"} {
@@ -137,6 +143,7 @@ func TestSchemaCommands(t *testing.T) {
 	s.expect(0, "", "namespace create other")
 	s.expect(0, orderV1, "schema register elsewhere - --namespace other")
 	s.expect(5, "", "schema show elsewhere")
+	s.expect(0, orderV1, "schema register elsewhere - --namespace typo/other", "tenant typo does not exist")
 	s.expect(2, "", "schema list --address http://"+s.Address(), "names none")
 
 	// A registry that the user has chosen outlives the node's next context, and its password stays with the user.
@@ -179,4 +186,7 @@ func TestSchemaImportKeepsIDsAndCanBeRepeated(t *testing.T) {
 	to.expect(4, "", importing, "clash: version 1: the target has this version", "1 version copied, 4 unchanged, 0 soft-deleted")
 	same("list --deleted", "list order --deleted", "show later")
 	to.expect(0, "", "schema config later -o raw", "READWRITE")
+
+	to.expect(0, "", "schema config --mode readonly --namespace frozen")
+	to.expect(4, "", importing+" --namespace frozen", "read-only in the target", "0 versions copied")
 }

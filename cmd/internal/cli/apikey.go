@@ -97,6 +97,10 @@ func (a *app) createKey(ctx context.Context, c tenantCall, spec control.APIKeySp
 		a.Warn("warning: use this context only on this machine: it sends the key to %s, whatever listens there. "+
 			"For other machines, restart the node with --http 0.0.0.0:PORT.", saved.HTTP)
 	}
+	if r := saved.SchemaRegistry; contextFile != "" && r != nil && r.Builtin && len(saved.Addresses) > 1 && !strings.Contains(r.URL, ",") {
+		a.Warn("warning: the context names the schema registry of only one broker. To outlast that broker, " +
+			"name the others too: `margay --context FILE context registry URL,URL --builtin`")
+	}
 	switch file {
 	case "-":
 		a.Note("%s; it will not be shown again", summary)

@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -51,13 +52,9 @@ shard. On a single node, neither changes the result.`,
 }
 
 func (a *app) get(ctx context.Context, k *keyed, keys []string, f *getFlags) error {
-	stored := make([]string, len(keys))
-	for i, key := range keys {
-		encoded, err := a.keys.key([]byte(key))
-		if err != nil {
-			return err
-		}
-		stored[i] = string(encoded)
+	stored := slices.Clone(keys)
+	if err := a.keys.replaceKeys(stored); err != nil {
+		return err
 	}
 	found, err := k.lookUp(ctx, stored, f)
 	if err != nil {

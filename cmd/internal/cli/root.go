@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"runtime"
 	"strconv"
 
@@ -131,13 +132,13 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		a.cacheCommand(),
 		a.queueCommand(),
 		a.encodable(a.pubCommand()),
-		a.decodable(a.subCommand()),
+		a.decodable(a.namingKeys(a.subCommand(), 0)),
 		a.encodable(a.putCommand()),
 		a.decodable(a.keysEncodable(a.getCommand())),
-		a.delCommand(),
-		a.incrCommand(),
-		a.touchCommand(),
-		a.decodable(a.watchCommand()),
+		a.namingKeys(a.delCommand(), math.MaxInt),
+		a.namingKeys(a.incrCommand(), 1),
+		a.namingKeys(a.touchCommand(), 1),
+		a.decodable(a.namingKeys(a.watchCommand(), 0)),
 		a.encodable(a.pushCommand()),
 		a.encodable(a.callCommand()),
 		a.replyCommand(),

@@ -24,6 +24,9 @@ import (
 	"margay.dev/wire/control"
 )
 
+// scopeWait is short, because the registry also works while the control plane is down.
+const scopeWait = 3 * time.Second
+
 func (a *app) schemaCommand() *cobra.Command {
 	cmd := parentCommand("schema", "Register, check and show the schemas of records",
 		a.schemaListCommand(), a.schemaShowCommand(), a.schemaRegisterCommand(), a.schemaCheckCommand(),
@@ -54,12 +57,25 @@ func (a *app) onRegistry(cmd *cobra.Command, run func(ctx context.Context, c *re
 			return err
 		}
 		defer c.Close()
+		if *namespace != "" {
+			a.warnOfMistypedNamespace(cmd.Context(), *namespace)
+		}
 		return aboutSubject(subject, run(cmd.Context(), c, args))
 	}
 	if hasSubject {
 		cmd.ValidArgsFunction = a.completeSubjects(namespace)
 	}
 	return cmd
+}
+
+// warnOfMistypedNamespace asks the control plane, because the registry serves any namespace that a grant covers.
+func (a *app) warnOfMistypedNamespace(ctx context.Context, name string) {
+	ctx, cancel := context.WithTimeout(ctx, min(a.Global.Timeout, scopeWait))
+	defer cancel()
+	_ = a.WithLog(name+"/any", func(c *control.Client, tenant, namespace, _ string) error { // the command works without it
+		a.warnOfMissingScope(ctx, c, tenant, namespace)
+		return nil
+	})
 }
 
 func (a *app) registryOf(namespace string, given bool) (*rest.Client, error) {
@@ -118,7 +134,8 @@ func aboutSubject(subject string, err error) error {
 	case code.Conflict:
 		f.Do = "change the schema, or the subject's level with `margay schema config`"
 	case code.Unavailable, code.Unsupported:
-		f.Do = "check that the registry runs at that URL with a trusted certificate; `margay context show` has the context's"
+		f.Do = "check that the registry runs at that URL with a trusted certificate; `margay context show` has the context's, " +
+			"and `margay context registry` can name several"
 	case code.Unauthenticated:
 		f.Do = "check the API key and the namespace, or an external registry's user and password"
 	case code.BadRequest:

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/schemas"
@@ -66,6 +67,62 @@ func (a *app) keysEncodable(cmd *cobra.Command) *cobra.Command {
 		return run(cmd, args)
 	}
 	return cmd
+}
+
+// namingKeys gives --key-schema to a command that selects stored keys, because an encoded key begins with a
+// zero byte, which no argument can hold. The keys are the values of --key, and up to count arguments after
+// the log. It returns cmd.
+func (a *app) namingKeys(cmd *cobra.Command, count int) *cobra.Command {
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if a.keys == nil {
+			return run(cmd, args)
+		}
+		keys := args[1:][:min(count, len(args)-1)]
+		flag := cmd.Flags().Lookup("key")
+		var err error
+		switch {
+		case len(keys) > 0:
+			err = a.keys.replaceKeys(keys)
+		case flag != nil && flag.Changed:
+			err = a.keys.replaceFlag(flag.Value)
+		default:
+			err = exit.Misuse("--key-schema requires a whole key")
+		}
+		if err != nil {
+			return err
+		}
+		return run(cmd, args)
+	}
+	return a.keysEncodable(cmd)
+}
+
+// replaceKeys encodes keys in place.
+func (e *encoder) replaceKeys(keys []string) error {
+	for i, key := range keys {
+		encoded, err := e.key([]byte(key))
+		if err != nil {
+			return err
+		}
+		keys[i] = string(encoded)
+	}
+	return nil
+}
+
+// replaceFlag encodes the keys that a flag holds.
+func (e *encoder) replaceFlag(value pflag.Value) error {
+	list, repeated := value.(pflag.SliceValue)
+	keys := []string{value.String()}
+	if repeated {
+		keys = list.GetSlice()
+	}
+	if err := e.replaceKeys(keys); err != nil {
+		return err
+	}
+	if repeated {
+		return list.Replace(keys)
+	}
+	return value.Set(keys[0])
 }
 
 func (a *app) newEncoder(ctx context.Context, log, subject string, version int) (*encoder, error) {

@@ -71,7 +71,7 @@ changes. An invalid or incompatible schema is refused with exit code 4. Raw outp
 func (a *app) schemaCheckCommand() *cobra.Command {
 	var f schemaFileFlags
 	cmd := &cobra.Command{
-		Use: "check SUBJECT FILE", Short: "Check that a subject would accept a schema",
+		Use: "check SUBJECT FILE", Short: "Check that a schema is compatible with a subject",
 		Long: `Check a schema against the subject's versions and compatibility level, and change nothing. If it is
 invalid or incompatible, the command gives the reasons and exits with code 4.
 
