@@ -142,7 +142,7 @@ func object(members []generated) func(*rand.Rand) string {
 	}
 }
 
-// An independent library judges the verdicts, and reads the records.
+// The library judges the verdicts. It reads the records with the schemas as they were written.
 func TestCompatibleAvroReadsAllValues(t *testing.T) {
 	forVersions(t, schemas.Avro, func(d dice) generated { return avroRecord(d, "", 2) }, func(v versions) {
 		writer := avro.MustParse(v.writer.Text())

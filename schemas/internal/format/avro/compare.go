@@ -11,6 +11,9 @@ import (
 
 // Compare returns the reasons why reader cannot read the records of writer, by the rules of schema
 // resolution in Avro's specification.
+//
+// The library's check has other verdicts than Confluent's: it invents a default for a union that
+// starts with null, and refuses a wider decimal. It also takes no budget.
 func Compare(reader, writer *Schema) []format.Problem {
 	c := comparison{seen: map[[2]*node]bool{}, steps: format.ComparisonSteps}
 	c.add(nil, "", reader.root, writer.root)
@@ -72,7 +75,7 @@ func (c *comparison) compare(p *pair) {
 		}
 	case promotes(w, r):
 	case r.kind != w.kind:
-		c.report(p, "", "the reader's %s cannot hold the writer's %s", kindNames[r.kind], kindNames[w.kind])
+		c.report(p, "", "the reader's %s cannot hold the writer's %s", r.Type, w.Type)
 	case !c.sameName(r, w):
 		c.report(p, "", "the reader calls the type %.80s and the writer %.80s; add an alias", r.name, w.name)
 	default:
@@ -128,18 +131,18 @@ func (c *comparison) contents(p *pair) {
 		for _, f := range r.fields {
 			c.field(p, f)
 		}
-	case r.kind == enum && !r.hasDefault:
-		for _, symbol := range w.symbols {
+	case r.kind == enum && !r.HasEnumDefault:
+		for _, symbol := range w.Symbols {
 			c.steps.Spend(1 + len(symbol)/bytesPerStep)
 			if _, ok := r.index[symbol]; !ok {
 				c.report(p, "", "the reader's enum has neither the symbol %.80s nor a default", symbol)
 			}
 		}
-	case r.size != w.size:
-		c.report(p, "", "the reader expects %d bytes, and the writer writes %d", r.size, w.size)
-	case r.logical.precision > 0 && w.logical.precision > 0 && r.logical.scale != w.logical.scale:
+	case r.Size != w.Size:
+		c.report(p, "", "the reader expects %d bytes, and the writer writes %d", r.Size, w.Size)
+	case r.isDecimal() && w.isDecimal() && r.Scale != w.Scale:
 		// Confluent accepts this, but each value would be read wrong by a power of ten.
-		c.report(p, "", "the reader's decimal has scale %d, and the writer's %d", r.logical.scale, w.logical.scale)
+		c.report(p, "", "the reader's decimal has scale %d, and the writer's %d", r.Scale, w.Scale)
 	}
 }
 

@@ -4,292 +4,154 @@ package avro
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"math/big"
+	"slices"
 	"strconv"
-	"unicode/utf8"
+	"time"
+
+	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
 	"margay.dev/schemas/internal/format/jsontext"
 )
 
-var errTruncated = errors.New("the record ends too early")
+// The input is a private copy, and the values end with the call.
+var (
+	untaggedOptions = []library.Opt{library.AliasInput()}
+	taggedOptions   = []library.Opt{library.AliasInput(), library.TaggedUnions()}
+)
 
-// Decode appends a record to dst as JSON. It stops soon after it has written limit bytes.
+// Decode appends a record to dst as JSON. It refuses a record that would take more than about limit
+// bytes.
 func (s *Schema) Decode(dst, payload []byte, limit int) ([]byte, error) {
-	d := decoder{in: payload, out: dst, end: len(dst) + limit}
+	enveloped := make([]byte, 1, 1+binary.MaxVarintLen64+len(payload))
 	if s.root.kind == byteString { // Confluent's serializers write such a record without its length
-		err := d.binary(s.root, int64(len(payload)))
-		return d.out, err
+		enveloped = binary.AppendVarint(enveloped, int64(len(payload)))
 	}
-	if err := d.value(s.root, 0); err != nil {
+	enveloped = append(enveloped, payload...)
+	m := meter{in: enveloped[1:], bytes: format.Budget(limit), tagged: s.tagged}
+	if err := m.value(s.root, 0); err != nil {
 		return nil, err
 	}
-	if len(d.in) > 0 {
-		return nil, fmt.Errorf("%d bytes follow the end of the record", len(d.in))
+	options := untaggedOptions
+	if s.tagged {
+		options = taggedOptions
 	}
-	return d.out, nil
+	envelope := library.ArrayRecord{nil, nil}
+	if s.root.kind == record {
+		envelope[1] = library.ArrayRecord{} // it is much cheaper than the default, a map
+	}
+	rest, err := s.codec.Decode(enveloped, &envelope, options...)
+	if err != nil {
+		return nil, libraryError(err)
+	}
+	if len(rest) > 0 {
+		return nil, fmt.Errorf("%d bytes follow the end of the record", len(rest))
+	}
+	return s.appendJSON(dst, s.root, envelope[1]), nil
 }
 
-// decoder writes JSON while it reads. Each value writes at least one byte, so the limit on the
-// output also bounds the work, even for values that take no input.
-type decoder struct {
-	in  []byte
-	out []byte
-	end int // limit on len(out)
-}
-
-func (d *decoder) value(n *node, depth int) error {
-	if len(d.out) > d.end {
-		return format.ErrTooLarge
+// appendJSON appends a value that the library has decoded. The library's own JSON has decimals as
+// bytes, times as numbers and maps in random order, and tags either all unions or none.
+func (s *Schema) appendJSON(dst []byte, n *node, value any) []byte {
+	if value != nil && n.kind == union {
+		return s.appendUnion(dst, n, value)
 	}
-	if depth > format.MaxValueDepth {
-		return format.ErrTooDeep
-	}
-	switch n.kind {
-	case null:
-		d.out = append(d.out, "null"...)
-		return nil
-	case boolean:
-		return d.boolean()
-	case integer, long:
-		return d.integer(n)
-	case float, double:
-		return d.float(n)
-	case text:
-		return d.text()
-	case byteString:
-		size, err := d.varint()
-		if err != nil {
-			return err
+	switch v := value.(type) {
+	case bool:
+		return strconv.AppendBool(dst, v)
+	case int32:
+		return strconv.AppendInt(dst, int64(v), 10)
+	case int64:
+		return strconv.AppendInt(dst, v, 10)
+	case float32:
+		return appendFloat(dst, float64(v), 32)
+	case float64:
+		return appendFloat(dst, v, 64)
+	case string:
+		return jsontext.AppendString(dst, []byte(v))
+	case []byte: // one character per byte, as in Avro's JSON encoding
+		dst = append(dst, '"')
+		for _, b := range v {
+			dst = jsontext.AppendRune(dst, rune(b))
 		}
-		return d.binary(n, size)
-	case fixed:
-		return d.binary(n, int64(n.size))
-	case enum:
-		return d.enum(n)
-	case record:
-		return d.record(n, depth)
-	case union:
-		return d.union(n, depth)
-	default:
-		return d.container(n, depth)
+		return append(dst, '"')
+	case *big.Rat:
+		return append(dst, v.FloatString(n.Scale)...)
+	case time.Time:
+		return n.clock.appendJSON(dst, v)
+	case time.Duration:
+		return n.clock.appendTimeOfDay(dst, v)
+	case [16]byte:
+		return fmt.Appendf(dst, `"%x-%x-%x-%x-%x"`, v[:4], v[4:6], v[6:8], v[8:10], v[10:])
+	case []any:
+		return appendList(dst, "[]", len(v), func(dst []byte, i int) []byte { return s.appendJSON(dst, n.element, v[i]) })
+	case library.ArrayRecord:
+		return appendList(dst, "{}", len(v), func(dst []byte, i int) []byte { return s.appendField(dst, &n.fields[i], v[i]) })
+	case map[string]any:
+		return s.appendObject(dst, n, v)
 	}
+	return append(dst, "null"...)
 }
 
-func (d *decoder) varint() (int64, error) {
-	v, size := binary.Varint(d.in)
-	if size == 0 {
-		return 0, errTruncated
-	}
-	if size < 0 {
-		return 0, errors.New("an integer has more than 64 bits")
-	}
-	d.in = d.in[size:]
-	return v, nil
-}
-
-func (d *decoder) take(size int64) ([]byte, error) {
-	if size < 0 {
-		return nil, errors.New("a length is negative")
-	}
-	if size > int64(len(d.in)) {
-		return nil, errTruncated
-	}
-	taken := d.in[:size]
-	d.in = d.in[size:]
-	return taken, nil
-}
-
-// choice reads an index into a list of the given length.
-func (d *decoder) choice(what string, length int) (int, error) {
-	i, err := d.varint()
-	if err == nil && (i < 0 || i >= int64(length)) {
-		err = fmt.Errorf("the schema has no %s %d", what, i)
-	}
-	return int(i), err
-}
-
-func (d *decoder) boolean() error {
-	raw, err := d.take(1)
-	if err != nil {
-		return err
-	}
-	if raw[0] > 1 {
-		return fmt.Errorf("%d is not a boolean", raw[0])
-	}
-	d.out = strconv.AppendBool(d.out, raw[0] == 1)
-	return nil
-}
-
-func (d *decoder) integer(n *node) error {
-	v, err := d.varint()
-	if err != nil {
-		return err
-	}
-	if n.kind == integer && v != int64(int32(v)) {
-		return fmt.Errorf("%d does not fit an int", v)
-	}
-	if c := n.logical.clock; c != nil {
-		if t, ok := c.instant(v); ok {
-			d.out = append(c.appendText(append(d.out, '"'), t), '"')
-			return nil
+func appendList(dst []byte, brackets string, length int, appendItem func(dst []byte, i int) []byte) []byte {
+	dst = append(dst, brackets[0])
+	for i := range length {
+		if i > 0 {
+			dst = append(dst, ',')
 		}
+		dst = appendItem(dst, i)
 	}
-	d.out = strconv.AppendInt(d.out, v, 10)
-	return nil
+	return append(dst, brackets[1])
 }
 
-func (d *decoder) float(n *node) error {
-	bits := n.floatBits()
-	raw, err := d.take(int64(bits / 8))
-	if err != nil {
-		return err
+func (s *Schema) appendField(dst []byte, f *field, value any) []byte {
+	return s.appendJSON(append(dst, f.key...), f.typ, value)
+}
+
+func (s *Schema) appendObject(dst []byte, n *node, object map[string]any) []byte {
+	if n.kind == record {
+		return appendList(dst, "{}", len(n.fields), func(dst []byte, i int) []byte {
+			return s.appendField(dst, &n.fields[i], object[n.fields[i].name])
+		})
 	}
-	v := float64(math.Float32frombits(binary.LittleEndian.Uint32(raw)))
-	if n.kind == double {
-		v = math.Float64frombits(binary.LittleEndian.Uint64(raw))
+	keys := slices.Sorted(maps.Keys(object))
+	return appendList(dst, "{}", len(keys), func(dst []byte, i int) []byte {
+		return s.appendJSON(append(jsontext.AppendString(dst, []byte(keys[i])), ':'), n.element, object[keys[i]])
+	})
+}
+
+// appendUnion appends a value other than null.
+func (s *Schema) appendUnion(dst []byte, n *node, value any) []byte {
+	branch := n.branches[0]
+	if s.tagged {
+		wrapper, _ := value.(map[string]any)
+		for tag, inner := range wrapper {
+			branch, value = n.byLibraryTag[tag], inner
+		}
+	} else if branch.kind == null {
+		branch = n.branches[1]
 	}
+	if n.isOptional() {
+		return s.appendJSON(dst, branch, value)
+	}
+	dst = append(jsontext.AppendString(append(dst, '{'), []byte(branch.tag())), ':')
+	return append(s.appendJSON(dst, branch, value), '}')
+}
+
+func appendFloat(dst []byte, v float64, bits int) []byte {
 	switch size := math.Abs(v); {
 	case math.IsNaN(v):
-		d.out = append(d.out, `"NaN"`...)
+		return append(dst, `"NaN"`...)
 	case math.IsInf(v, 1):
-		d.out = append(d.out, `"Infinity"`...)
+		return append(dst, `"Infinity"`...)
 	case math.IsInf(v, -1):
-		d.out = append(d.out, `"-Infinity"`...)
+		return append(dst, `"-Infinity"`...)
 	case size != 0 && size < 1e-6, size >= 1e21:
-		d.out = strconv.AppendFloat(d.out, v, 'e', -1, bits)
-	default:
-		d.out = strconv.AppendFloat(d.out, v, 'f', -1, bits)
+		return strconv.AppendFloat(dst, v, 'e', -1, bits)
 	}
-	return nil
-}
-
-func (n *node) floatBits() int {
-	if n.kind == float {
-		return 32
-	}
-	return 64
-}
-
-func (d *decoder) text() error {
-	size, err := d.varint()
-	if err != nil {
-		return err
-	}
-	raw, err := d.take(size)
-	if err != nil {
-		return err
-	}
-	if !utf8.Valid(raw) {
-		return errors.New("a string is not UTF-8")
-	}
-	d.out = jsontext.AppendString(d.out, raw)
-	return nil
-}
-
-// binary writes one character per byte, as Avro's JSON encoding does.
-func (d *decoder) binary(n *node, size int64) error {
-	raw, err := d.take(size)
-	if err != nil {
-		return err
-	}
-	if n.logical.precision > 0 {
-		d.out, err = n.logical.appendDecimal(d.out, raw)
-		return err
-	}
-	d.out = append(d.out, '"')
-	for _, b := range raw {
-		d.out = jsontext.AppendRune(d.out, rune(b))
-	}
-	d.out = append(d.out, '"')
-	return nil
-}
-
-func (d *decoder) enum(n *node) error {
-	i, err := d.choice("enum symbol", len(n.symbols))
-	if err != nil {
-		return err
-	}
-	d.out = jsontext.AppendString(d.out, []byte(n.symbols[i]))
-	return nil
-}
-
-func (d *decoder) record(n *node, depth int) error {
-	d.out = append(d.out, '{')
-	for i := range n.fields {
-		f := &n.fields[i]
-		if i > 0 {
-			d.out = append(d.out, ',')
-		}
-		d.out = append(d.out, f.key...)
-		if err := d.value(f.typ, depth+1); err != nil {
-			return format.At("."+f.name, err)
-		}
-	}
-	d.out = append(d.out, '}')
-	return nil
-}
-
-func (d *decoder) union(n *node, depth int) error {
-	i, err := d.choice("union branch", len(n.branches))
-	if err != nil {
-		return err
-	}
-	branch := n.branches[i]
-	if branch.kind == null || n.isOptional() {
-		return d.value(branch, depth)
-	}
-	d.out = append(jsontext.AppendString(append(d.out, '{'), []byte(branch.tag())), ':')
-	err = d.value(branch, depth+1)
-	d.out = append(d.out, '}')
-	return err
-}
-
-// container reads the blocks of an array or a map.
-func (d *decoder) container(n *node, depth int) error {
-	brackets := "[]"
-	if n.kind == dictionary {
-		brackets = "{}"
-	}
-	d.out = append(d.out, brackets[0])
-	for position := 0; ; {
-		count, err := d.blockCount()
-		if err != nil {
-			return err
-		}
-		if count == 0 {
-			d.out = append(d.out, brackets[1])
-			return nil
-		}
-		for range count {
-			if position > 0 {
-				d.out = append(d.out, ',')
-			}
-			if err := d.element(n, depth); err != nil {
-				return format.At(fmt.Sprintf("[%d]", position), err)
-			}
-			position++
-		}
-	}
-}
-
-func (d *decoder) blockCount() (uint64, error) {
-	count, err := d.varint()
-	if err != nil || count >= 0 {
-		return uint64(count), err
-	}
-	_, err = d.varint() // a negative count is followed by the block's size
-	return uint64(-count), err
-}
-
-func (d *decoder) element(n *node, depth int) error {
-	if n.kind == dictionary {
-		if err := d.text(); err != nil {
-			return err
-		}
-		d.out = append(d.out, ':')
-	}
-	return d.value(n.element, depth+1)
+	return strconv.AppendFloat(dst, v, 'f', -1, bits)
 }

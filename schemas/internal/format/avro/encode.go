@@ -8,173 +8,183 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
+
+	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
 	"margay.dev/schemas/internal/format/jsontext"
 )
 
-// A step is one value, or this many bytes of one.
-const bytesPerStep = 16
+const (
+	// A step is one value, or this many bytes of one.
+	bytesPerStep = 16
+	// A Go map, which also tags the value of a union, takes the memory of this many values.
+	mapSteps = 4
+	// maxSteps bounds the memory that defaults can take for a large document.
+	maxSteps = 8_000_000
+	// maxEmptyItems is the library's limit on an array whose items take no bytes.
+	maxEmptyItems = 4096
+)
 
 // Encode appends the record for a JSON document to dst. It accepts what [Schema.Decode] writes, and
 // unions with or without tags. A missing field gets its default.
 func (s *Schema) Encode(dst, document []byte) ([]byte, error) {
-	value, err := jsontext.Parse(document, format.MaxValueDepth+1)
+	parsed, err := jsontext.ParseRecord(document, format.MaxValueDepth+1)
 	if err != nil {
 		return nil, err
 	}
-	e := newEncoder(len(document))
-	if err := e.value(s.root, value, 0); err != nil {
+	value, err := newConverter(len(document)).value(s.root, parsed, 0)
+	if err != nil {
+		return nil, err
+	}
+	enveloped, err := s.codec.Encode(library.ArrayRecord{nil, value})
+	if err != nil {
+		return nil, libraryError(err)
+	}
+	payload := enveloped[1:]
+	m := meter{in: payload, bytes: 16 * format.MaxRecord, sortsMaps: true} // equal keys must reach the same shard
+	if err := m.value(s.root, 0); err != nil {
 		return nil, err
 	}
 	if s.root.kind == byteString { // see Decode
-		_, size := binary.Varint(e.out)
-		e.out = e.out[size:]
+		_, size := binary.Varint(payload)
+		payload = payload[size:]
 	}
-	return append(dst, e.out...), nil
+	return append(dst, payload...), nil
 }
 
-type encoder struct {
-	out       []byte
+// converter turns JSON into the Go values that the library encodes. Given JSON, the library would
+// take null for NaN, a decimal in quotes for bytes, and 1e39 for infinity.
+//
+// It tags each value of a union, and refuses all that the library would. After a failure inside a
+// tag, the library tries the other branches, without a budget.
+type converter struct {
 	steps     format.Budget // defaults can nest, and a union tries its branches in turn
+	size      int           // lower bound on the record's bytes; it grows whenever they do
 	inDefault bool          // a default has no union tags, and ignores logical types
 }
 
-func newEncoder(inputBytes int) *encoder {
-	return &encoder{steps: format.Budget(500_000 + 2*inputBytes)}
+func newConverter(inputBytes int) *converter {
+	return &converter{steps: format.Budget(min(500_000+4*inputBytes, maxSteps))}
 }
 
 func mismatch(want string, value any) error {
 	return fmt.Errorf("want %s, not %s", want, jsontext.Describe(value))
 }
 
-func (e *encoder) value(n *node, value any, depth int) error {
+func as[T any](value any, want string) (T, error) {
+	typed, ok := value.(T)
+	if !ok {
+		return typed, mismatch(want, value)
+	}
+	return typed, nil
+}
+
+func (c *converter) value(n *node, value any, depth int) (any, error) {
 	s, _ := value.(string)
-	if !e.steps.Spend(1+len(s)/bytesPerStep) || len(e.out) > format.MaxRecord {
-		return format.ErrTooLarge
+	number, _ := value.(json.Number)
+	if !c.steps.Spend(1+(len(s)+len(number))/bytesPerStep) || c.size > format.MaxRecord {
+		return nil, format.ErrTooLarge
 	}
 	if depth > format.MaxValueDepth {
-		return format.ErrTooDeep
+		return nil, format.ErrTooDeep
+	}
+	if n.kind != null && n.kind != record && n.kind != fixed {
+		c.size++
+	}
+	c.size += min(n.Size, format.MaxRecord)
+	if n.LogicalType == "uuid" && !c.inDefault {
+		if !uuidSyntax.MatchString(s) {
+			return nil, mismatch("a UUID", value)
+		}
+		return value, nil
 	}
 	switch n.kind {
 	case null:
 		if value != nil {
-			return mismatch("null", value)
+			return nil, mismatch("null", value)
 		}
-		return nil
+		return value, nil
 	case boolean:
-		return e.boolean(value)
+		return as[bool](value, "a boolean")
 	case integer, long:
-		return e.integer(n, value)
+		return c.integer(n, value)
 	case float, double:
-		return e.float(n, value)
+		return toFloat(n, value)
 	case text:
-		return e.text(value)
+		c.size += len(s)
+		return as[string](value, "a string")
 	case byteString, fixed:
-		return e.binary(n, value)
+		return c.binary(n, value)
 	case enum:
-		i, ok := n.index[s]
-		if !ok {
-			return mismatch("a symbol of "+n.shortName(), value)
+		if _, ok := n.index[s]; !ok {
+			return nil, fmt.Errorf("want a symbol of %.80s, not %s", n.name, jsontext.Describe(value))
 		}
-		e.varint(i)
-		return nil
+		return value, nil
 	case record:
-		return e.record(n, value, depth)
+		return c.record(n, value, depth)
 	case array:
-		return e.array(n, value, depth)
+		return c.array(n, value, depth)
 	case dictionary:
-		return e.dictionary(n, value, depth)
+		return c.dictionary(n, value, depth)
 	default:
-		return e.union(n, value, depth)
+		return c.union(n, value, depth)
 	}
 }
 
-func (e *encoder) varint(v int) { e.out = binary.AppendVarint(e.out, int64(v)) }
-
-func (e *encoder) boolean(value any) error {
-	switch value {
-	case false:
-		e.out = append(e.out, 0)
-	case true:
-		e.out = append(e.out, 1)
-	default:
-		return mismatch("a boolean", value)
+func (c *converter) integer(n *node, value any) (any, error) {
+	if s, isString := value.(string); isString && n.clock != nil && !c.inDefault {
+		return n.clock.parse(s)
 	}
-	return nil
-}
-
-func (e *encoder) integer(n *node, value any) error {
 	v, ok := jsontext.Int(value)
-	if s, isString := value.(string); isString && n.logical.clock != nil && !e.inDefault {
-		var err error
-		if v, err = n.logical.clock.parse(s); err != nil {
-			return err
-		}
-		ok = true
-	}
 	if n.kind == integer && (!ok || v != int64(int32(v))) {
-		return mismatch("an integer of 32 bits", value)
+		return nil, mismatch("an integer of 32 bits", value)
 	}
 	if !ok {
-		return mismatch("an integer of 64 bits", value)
+		return nil, mismatch("an integer of 64 bits", value)
 	}
-	e.out = binary.AppendVarint(e.out, v)
-	return nil
+	return v, nil
 }
 
-func (e *encoder) float(n *node, value any) error {
+func toFloat(n *node, value any) (any, error) {
 	number, _ := value.(json.Number)
 	if value == "NaN" || value == "Infinity" || value == "-Infinity" {
 		number = json.Number(fmt.Sprint(value))
 	}
 	v, err := strconv.ParseFloat(string(number), n.floatBits())
-	switch {
-	case err != nil:
-		return mismatch("a "+n.tag(), value)
-	case n.kind == float:
-		e.out = binary.LittleEndian.AppendUint32(e.out, math.Float32bits(float32(v)))
-	default:
-		e.out = binary.LittleEndian.AppendUint64(e.out, math.Float64bits(v))
-	}
-	return nil
-}
-
-func (e *encoder) text(value any) error {
-	s, ok := value.(string)
-	if !ok {
-		return mismatch("a string", value)
-	}
-	e.varint(len(s))
-	e.out = append(e.out, s...)
-	return nil
-}
-
-func (e *encoder) binary(n *node, value any) error {
-	raw, err := e.rawBytes(n, value)
 	if err != nil {
-		return err
+		return nil, mismatch("a "+n.Type, value)
 	}
-	if n.kind == byteString {
-		e.varint(len(raw))
-	} else if len(raw) != n.size {
-		return fmt.Errorf("want %d bytes, not %d", n.size, len(raw))
-	}
-	e.out = append(e.out, raw...)
-	return nil
+	return v, nil
 }
 
-func (e *encoder) rawBytes(n *node, value any) ([]byte, error) {
-	if n.logical.precision > 0 && !e.inDefault {
-		e.steps.Spend(n.logical.precision / bytesPerStep)
-		return decimalBytes(n, value)
+func (n *node) floatBits() int {
+	if n.kind == float {
+		return 32
 	}
-	s, ok := value.(string)
-	if !ok {
-		return nil, mismatch("a string with one character per byte", value)
+	return 64
+}
+
+// rounds reports whether a value that the type accepts would be decoded as another number.
+func (n *node) rounds(value any) bool {
+	number, ok := value.(json.Number)
+	if !ok || n.kind != float && n.kind != double {
+		return false
+	}
+	v, _ := strconv.ParseFloat(string(number), n.floatBits())
+	return jsontext.Canonical(number) != jsontext.Canonical(json.Number(strconv.FormatFloat(v, 'e', -1, n.floatBits())))
+}
+
+func (c *converter) binary(n *node, value any) (any, error) {
+	if n.isDecimal() && !c.inDefault {
+		c.steps.Spend(n.Precision / bytesPerStep)
+		return n.decimal(value)
+	}
+	s, err := as[string](value, "a string with one character per byte")
+	if err != nil {
+		return nil, err
 	}
 	raw := make([]byte, 0, len(s))
 	for _, r := range s {
@@ -183,152 +193,171 @@ func (e *encoder) rawBytes(n *node, value any) ([]byte, error) {
 		}
 		raw = append(raw, byte(r))
 	}
+	switch {
+	case n.kind == fixed && len(raw) != n.Size:
+		return nil, fmt.Errorf("want %d bytes, not %d", n.Size, len(raw))
+	case n.isDecimal() && len(raw) > maxDecimalBytes:
+		return nil, fmt.Errorf("a decimal of %d bytes is too long", len(raw))
+	}
+	c.size += len(raw) - n.Size
 	return raw, nil
 }
 
-func (e *encoder) record(n *node, value any, depth int) error {
-	object, ok := value.(map[string]any)
-	if !ok {
-		return mismatch("an object", value)
+func (c *converter) record(n *node, value any, depth int) (any, error) {
+	object, err := as[map[string]any](value, "an object")
+	if err == nil {
+		err = c.checkMembers(n, object)
 	}
-	if err := e.checkMembers(n, object); err != nil {
-		return err
+	if err != nil {
+		return nil, err
 	}
+	row := make(library.ArrayRecord, 0, min(len(object), len(n.fields)))
 	for _, f := range n.fields {
-		var err error
-		switch member, present := object[f.name]; {
+		c.steps.Spend(len(f.name) / (4 * bytesPerStep))
+		member, present := object[f.name]
+		switch {
 		case present:
-			err = e.value(f.typ, member, depth+1)
+			member, err = c.value(f.typ, member, depth+1)
 		case f.hasDefault:
-			err = e.fallback(f, depth+1)
+			member, err = c.fallback(f, depth+1)
 		default:
 			err = errors.New("the field is missing, and has no default")
 		}
 		if err != nil {
-			return format.At("."+f.name, err)
+			return nil, format.At("."+f.name, err)
 		}
+		row = append(row, member)
 	}
-	return nil
+	return row, nil
 }
 
 // checkMembers refuses unknown members, so that a typo does not become a default.
-func (e *encoder) checkMembers(n *node, object map[string]any) error {
-	if e.inDefault {
-		return nil
-	}
+func (c *converter) checkMembers(n *node, object map[string]any) error {
 	var unknown []string
 	for name := range object {
-		e.steps.Spend(1 + len(name)/bytesPerStep)
+		c.steps.Spend(1 + len(name)/bytesPerStep)
 		if _, known := n.index[name]; !known {
 			unknown = append(unknown, name)
 		}
 	}
-	if len(unknown) > 0 {
+	if len(unknown) > 0 && !c.inDefault {
 		return fmt.Errorf("%.80s has no field %.80q", n.name, slices.Min(unknown))
 	}
 	return nil
 }
 
-func (e *encoder) fallback(f field, depth int) error {
-	outer := e.inDefault
-	e.inDefault = true
-	err := e.value(f.typ, f.fallback, depth)
-	e.inDefault = outer
-	return err
+func (c *converter) fallback(f field, depth int) (any, error) {
+	outer := c.inDefault
+	c.inDefault = true
+	value, err := c.value(f.typ, f.fallback, depth)
+	c.inDefault = outer
+	return value, err
 }
 
-func (e *encoder) array(n *node, value any, depth int) error {
-	items, ok := value.([]any)
-	if !ok {
-		return mismatch("an array", value)
+func (c *converter) array(n *node, value any, depth int) (any, error) {
+	items, err := as[[]any](value, "an array")
+	if err != nil {
+		return nil, err
 	}
-	if len(items) > 0 {
-		e.varint(len(items))
-	}
+	converted, start := []any{}, c.size
 	for i, item := range items {
-		if err := e.value(n.element, item, depth+1); err != nil {
-			return format.At(fmt.Sprintf("[%d]", i), err)
+		if item, err = c.value(n.element, item, depth+1); err != nil {
+			return nil, format.At(fmt.Sprintf("[%d]", i), err)
 		}
+		converted = append(converted, item)
 	}
-	e.varint(0)
-	return nil
+	if len(items) > maxEmptyItems && c.size == start {
+		return nil, fmt.Errorf("the array has more than %d items that take no bytes", maxEmptyItems)
+	}
+	return converted, nil
 }
 
-func (e *encoder) dictionary(n *node, value any, depth int) error {
-	object, ok := value.(map[string]any)
-	if !ok {
-		return mismatch("an object", value)
+func (c *converter) dictionary(n *node, value any, depth int) (any, error) {
+	object, err := as[map[string]any](value, "an object")
+	if err != nil {
+		return nil, err
 	}
-	if len(object) > 0 {
-		e.varint(len(object))
-	}
-	e.steps.Spend(len(object))
-	for _, key := range slices.Sorted(maps.Keys(object)) { // equal keys must reach the same shard
-		e.steps.Spend(len(key) / bytesPerStep)
-		e.varint(len(key))
-		e.out = append(e.out, key...)
-		if err := e.value(n.element, object[key], depth+1); err != nil {
-			return format.At(fmt.Sprintf("[%.40q]", key), err)
+	c.steps.Spend(mapSteps + len(object))
+	converted := map[string]any{}
+	for _, key := range slices.Sorted(maps.Keys(object)) { // the error must not vary
+		c.steps.Spend(len(key) / bytesPerStep)
+		c.size += len(key)
+		if converted[key], err = c.value(n.element, object[key], depth+1); err != nil {
+			return nil, format.At(fmt.Sprintf("[%.40q]", key), err)
 		}
 	}
-	e.varint(0)
-	return nil
+	return converted, nil
 }
 
 // union first tries the spelling that Decode writes, because an object such as {"map": …} can be
 // read both with and without a tag.
-func (e *encoder) union(n *node, value any, depth int) error {
-	i, inner, hasTag := n.tagged(value)
-	if !hasTag || e.inDefault {
-		return e.untagged(n, value, depth)
+func (c *converter) union(n *node, value any, depth int) (any, error) {
+	branch, inner := n.tagged(value)
+	if branch == nil || c.inDefault {
+		return c.untagged(n, value, depth)
 	}
-	if n.isOptional() && e.untagged(n, value, depth) == nil {
-		return nil
+	if n.isOptional() {
+		if converted, err := c.untagged(n, value, depth); err == nil {
+			return converted, nil
+		}
 	}
-	err := e.branch(n, i, inner, depth+1)
-	if err != nil && !n.isOptional() && e.untagged(n, value, depth) == nil {
-		return nil
+	converted, err := c.branch(branch, inner, depth+1)
+	if err != nil && !n.isOptional() {
+		if converted, err := c.untagged(n, value, depth); err == nil {
+			return converted, nil
+		}
 	}
-	return err
+	return converted, err
 }
 
-// tagged returns the branch that an object with one member names, and that member's value.
-func (n *node) tagged(value any) (branch int, inner any, ok bool) {
+// tagged returns the branch that an object with one member names, or nil, and that member's value.
+func (n *node) tagged(value any) (*node, any) {
 	if object, _ := value.(map[string]any); len(object) == 1 {
 		for tag, member := range object {
-			branch, ok = n.index[tag]
-			inner = member
+			if i, ok := n.index[tag]; ok {
+				return n.branches[i], member
+			}
 		}
 	}
-	return branch, inner, ok
+	return nil, nil
 }
 
-// untagged writes the value as the first branch that accepts it.
-func (e *encoder) untagged(n *node, value any, depth int) error {
-	var last error
-	for i, branch := range n.branches {
+// untagged converts the value for the first branch that accepts it. A branch that would round it
+// is the last choice, except in a default.
+func (c *converter) untagged(n *node, value any, depth int) (converted any, err error) {
+	var rounded any
+	for _, branch := range n.branches {
 		if (branch.kind == null) != (value == nil) {
-			e.steps.Spend(1)
+			c.steps.Spend(1)
 			continue
 		}
-		last = e.branch(n, i, value, depth)
-		if last == nil || e.steps.Exhausted() {
-			return last
+		converted, err = c.branch(branch, value, depth)
+		switch {
+		case c.steps.Exhausted():
+			return nil, format.ErrTooLarge
+		case err != nil:
+		case c.inDefault || !branch.rounds(value):
+			return converted, nil
+		case rounded == nil || branch.kind == double:
+			rounded = converted
 		}
 	}
-	if last != nil && n.isOptional() {
-		return last
+	if rounded != nil {
+		return rounded, nil
 	}
-	return fmt.Errorf(`no branch of the union accepts %s; to choose one, write {"TYPE": value}`, jsontext.Describe(value))
+	if err != nil && n.isOptional() {
+		return nil, err
+	}
+	return nil, fmt.Errorf(`no branch of the union accepts %s; to choose one, write {"TYPE": value}`, jsontext.Describe(value))
 }
 
-// branch writes nothing if it fails.
-func (e *encoder) branch(n *node, i int, value any, depth int) error {
-	start := len(e.out)
-	e.varint(i)
-	err := e.value(n.branches[i], value, depth)
-	if err != nil {
-		e.out = e.out[:start]
+func (c *converter) branch(branch *node, value any, depth int) (any, error) {
+	start := c.size
+	converted, err := c.value(branch, value, depth)
+	if err != nil || branch.kind == null {
+		c.size = start
+		return nil, err
 	}
-	return err
+	c.steps.Spend(mapSteps + len(branch.name)/(4*bytesPerStep))
+	return map[string]any{branch.libraryTag(): converted}, nil
 }

@@ -4,11 +4,13 @@ package avro
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"math/big"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
+
+	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format/jsontext"
 )
@@ -19,16 +21,8 @@ const (
 	maxDecimalBytes = 512
 )
 
-// logical is a logical type that changes how a value is written in JSON.
-type logical struct {
-	clock     *clock // nil unless the type is a date or a timestamp
-	precision int    // zero unless the type is a decimal
-	scale     int
-}
-
-// clock converts between a count since 1970 and text.
+// clock is the text form of a date, a time of day or a timestamp.
 type clock struct {
-	kind   kind
 	unit   time.Duration
 	layout string // for printing
 	syntax string // for parsing
@@ -40,131 +34,94 @@ const (
 )
 
 var clocks = map[string]*clock{
-	"date":                   {integer, day, time.DateOnly, time.DateOnly},
-	"timestamp-millis":       {long, time.Millisecond, localTime + ".000Z", time.RFC3339},
-	"timestamp-micros":       {long, time.Microsecond, localTime + ".000000Z", time.RFC3339},
-	"timestamp-nanos":        {long, time.Nanosecond, localTime + ".000000000Z", time.RFC3339},
-	"local-timestamp-millis": {long, time.Millisecond, localTime + ".000", localTime},
-	"local-timestamp-micros": {long, time.Microsecond, localTime + ".000000", localTime},
-	"local-timestamp-nanos":  {long, time.Nanosecond, localTime + ".000000000", localTime},
+	"date":                   {day, time.DateOnly, time.DateOnly},
+	"time-millis":            {time.Millisecond, time.TimeOnly + ".000", time.TimeOnly},
+	"time-micros":            {time.Microsecond, time.TimeOnly + ".000000", time.TimeOnly},
+	"timestamp-millis":       {time.Millisecond, localTime + ".000Z", time.RFC3339},
+	"timestamp-micros":       {time.Microsecond, localTime + ".000000Z", time.RFC3339},
+	"timestamp-nanos":        {time.Nanosecond, localTime + ".000000000Z", time.RFC3339},
+	"local-timestamp-millis": {time.Millisecond, localTime + ".000", localTime},
+	"local-timestamp-micros": {time.Microsecond, localTime + ".000000", localTime},
+	"local-timestamp-nanos":  {time.Nanosecond, localTime + ".000000000", localTime},
 }
 
-// parseLogical ignores an unknown or invalid logical type, as the specification requires.
-func parseLogical(n *node, object map[string]any) logical {
-	name, _ := object["logicalType"].(string)
-	if c := clocks[name]; c != nil && c.kind == n.kind {
-		return logical{clock: c}
+// copyLogicalType copies a logical type that changes how a value is written in JSON. It omits an
+// invalid one, as the specification requires.
+func copyLogicalType(bare, object map[string]any) {
+	t := library.SchemaNode{Type: fmt.Sprint(bare["type"]), Size: smallInt(bare["size"])}
+	t.LogicalType, _ = object["logicalType"].(string)
+	isDecimal := t.LogicalType == "decimal"
+	if isDecimal {
+		t.Precision, t.Scale = smallInt(object["precision"]), smallInt(object["scale"])
 	}
-	if name != "decimal" || n.kind != byteString && n.kind != fixed {
-		return logical{}
+	isMapped := isDecimal || t.LogicalType == "uuid" || clocks[t.LogicalType] != nil
+	if !isMapped || !t.OkLogicalType() || t.Precision > maxPrecision || t.Size > maxDecimalBytes {
+		return
 	}
-	precision, _ := jsontext.Int(object["precision"])
-	scale, _ := jsontext.Int(object["scale"])
-	if precision < 1 || precision > maxPrecision || scale < 0 || scale > precision {
-		return logical{}
+	bare["logicalType"] = t.LogicalType
+	if isDecimal {
+		copyAttribute(bare, object, "precision")
+		copyAttribute(bare, object, "scale")
 	}
-	return logical{precision: int(precision), scale: int(scale)}
 }
 
-// instant returns the time of a count, and whether its year has four digits.
-func (c *clock) instant(count int64) (time.Time, bool) {
-	const firstSecond, lastSecond = -62_167_219_200, 253_402_300_799
-	var seconds, nanoseconds int64
-	if c.unit == day {
-		seconds = count * int64(day/time.Second)
-	} else {
-		perSecond := int64(time.Second / c.unit)
-		seconds, nanoseconds = count/perSecond, count%perSecond*int64(c.unit)
+// smallInt returns 0 for an absent attribute, and -1 for one that is not an integer of 32 bits.
+func smallInt(attribute any) int {
+	v, ok := jsontext.Int(attribute)
+	if attribute != nil && (!ok || v != int64(int32(v))) {
+		return -1
 	}
-	return time.Unix(seconds, nanoseconds).UTC(), firstSecond < seconds && seconds <= lastSecond
+	return int(v)
 }
 
-// appendText is [time.Time.AppendFormat] with c.layout, which would take a third of the time to
-// decode a flat record. Only RFC 3339 without a fraction has a fast path.
-func (c *clock) appendText(dst []byte, t time.Time) []byte {
-	start := len(dst)
-	dst = t.AppendFormat(dst, time.RFC3339)
-	if c.unit == day {
-		return dst[:start+len(time.DateOnly)]
+// appendJSON writes the underlying number if the year does not have four digits.
+func (c *clock) appendJSON(dst []byte, t time.Time) []byte {
+	switch year := t.Year(); {
+	case 0 <= year && year <= 9999:
+		return append(t.AppendFormat(append(dst, '"'), c.layout), '"')
+	case c.unit == day:
+		return strconv.AppendInt(dst, t.Unix()/int64(day/time.Second), 10)
 	}
-	// The layout's zeros become the digits of the fraction.
-	dst = append(dst[:start+len(localTime)], c.layout[len(localTime):]...)
-	last := len(dst) - 1
-	if dst[last] == 'Z' {
-		last--
-	}
-	for fraction := t.Nanosecond() / int(c.unit); fraction > 0; fraction /= 10 {
-		dst[last] += byte(fraction % 10)
-		last--
-	}
-	return dst
+	return strconv.AppendInt(dst, t.Unix()*int64(time.Second/c.unit)+int64(t.Nanosecond())/int64(c.unit), 10)
 }
 
-func (c *clock) parse(value string) (int64, error) {
+// appendTimeOfDay writes the underlying number if it is not within one day.
+func (c *clock) appendTimeOfDay(dst []byte, sinceMidnight time.Duration) []byte {
+	if sinceMidnight < 0 || sinceMidnight >= day {
+		return strconv.AppendInt(dst, int64(sinceMidnight/c.unit), 10)
+	}
+	return c.appendJSON(dst, time.Time{}.Add(sinceMidnight))
+}
+
+// parse refuses a time that the library would truncate, or that overflows.
+func (c *clock) parse(value string) (time.Time, error) {
 	t, err := time.Parse(c.syntax, value)
 	if err != nil {
-		return 0, fmt.Errorf("want a number or a time like %s, not %.40q", c.layout, value)
+		return t, fmt.Errorf("want a number or a time like %s, not %.40q", c.layout, value)
 	}
-	count := t.Unix() / int64(day/time.Second)
-	if c.unit != day {
-		count = t.Unix()*int64(time.Second/c.unit) + int64(t.Nanosecond())/int64(c.unit)
+	if !t.Truncate(c.unit).Equal(t) || c.unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t) {
+		return t, fmt.Errorf("%.40q does not fit a time in units of %v", value, c.unit)
 	}
-	if stored, _ := c.instant(count); !stored.Equal(t) {
-		return 0, fmt.Errorf("%.40q does not fit a timestamp in units of %v", value, c.unit)
-	}
-	return count, nil
+	return t, nil
 }
 
-// appendDecimal appends a big-endian two's complement integer, divided by 10^scale.
-func (l logical) appendDecimal(dst, raw []byte) ([]byte, error) {
-	if len(raw) > maxDecimalBytes {
-		return dst, fmt.Errorf("a decimal of %d bytes is too long", len(raw))
-	}
-	n := new(big.Int).SetBytes(raw)
-	if len(raw) > 0 && raw[0] >= 0x80 {
-		n.Sub(powerOf256(len(raw)), n)
-		dst = append(dst, '-')
-	}
-	digits := n.String()
-	if l.scale == 0 {
-		return append(dst, digits...), nil
-	}
-	digits = strings.Repeat("0", max(l.scale+1-len(digits), 0)) + digits
-	point := len(digits) - l.scale
-	return append(dst, digits[:point]+"."+digits[point:]...), nil
-}
+var uuidSyntax = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
-// decimalBytes is the inverse of appendDecimal. It never rounds. Many programs write decimals as
+// decimal returns a number that fits the type without rounding. Many programs write decimals as
 // strings, so it accepts those too.
-func decimalBytes(n *node, value any) ([]byte, error) {
+func (n *node) decimal(value any) (json.Number, error) {
 	number, ok := value.(json.Number)
 	if quoted, isString := value.(string); isString && len(quoted) <= 2*maxPrecision {
 		parsed, _ := jsontext.Parse([]byte(quoted), 0) // nil on an error
 		number, ok = parsed.(json.Number)
 	}
 	if !ok {
-		return nil, mismatch("a decimal number", value)
+		return "", mismatch("a decimal number", value)
 	}
 	digits, exponent := jsontext.Decimal(number)
-	zeros := exponent + n.logical.scale
-	if zeros < 0 || digits != "0" && len(strings.TrimPrefix(digits, "-"))+zeros > n.logical.precision {
-		return nil, fmt.Errorf("%.40s does not fit decimal(%d, %d)", number, n.logical.precision, n.logical.scale)
+	zeros := exponent + n.Scale
+	if zeros < 0 || digits != "0" && len(strings.TrimPrefix(digits, "-"))+zeros > n.Precision {
+		return "", fmt.Errorf("%.40s does not fit decimal(%d, %d)", number, n.Precision, n.Scale)
 	}
-	unscaled, _ := new(big.Int).SetString(digits+strings.Repeat("0", zeros), 10)
-	size := unscaled.BitLen()/8 + 1
-	if unscaled.Sign() < 0 {
-		size = new(big.Int).Not(unscaled).BitLen()/8 + 1
-	}
-	if n.kind == fixed {
-		if size > n.size || n.size > maxDecimalBytes {
-			return nil, errors.New("the decimal does not fit the size of its type")
-		}
-		size = n.size
-	}
-	if unscaled.Sign() < 0 {
-		unscaled.Add(unscaled, powerOf256(size))
-	}
-	return unscaled.FillBytes(make([]byte, size)), nil
+	return number, nil
 }
-
-func powerOf256(exponent int) *big.Int { return new(big.Int).Lsh(big.NewInt(1), uint(8*exponent)) }

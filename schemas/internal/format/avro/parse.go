@@ -6,405 +6,197 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
+
+	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
 	"margay.dev/schemas/internal/format/jsontext"
 )
 
+// A record takes three levels of JSON, and a default takes some more.
+const maxJSONDepth = 4 * format.MaxDepth
+
+// The library gets a schema and its references as one text, the envelope: a record whose first
+// field is null or the referenced types, and whose second is the schema. A zero byte in front of a
+// record chooses null. The library's cache of named types would parse each file again for every
+// file that uses it.
 const (
-	// A record takes three levels of JSON, and a default takes some more.
-	maxJSONDepth = 4 * format.MaxDepth
-	// A long namespace is copied into each name in it.
-	maxNameBytes = 16 << 20
+	envelopeName   = "margay.Envelope"
+	referencesName = "margay.References"
+	valueField     = "value"
 )
 
 // Parse returns a schema and its normal form. If lenient, it accepts names and defaults that the
 // specification forbids, as older registries did.
-//
-// The normal form has full names, no namespaces, sorted aliases, and primitives as strings where
-// they have no attributes. It keeps all other attributes.
 func Parse(file *format.File, lenient bool) (*Schema, any, error) {
-	l := &loader{defined: map[*format.File]map[string]*node{}, nameBytes: maxNameBytes}
-	root, normal, err := l.load(file, lenient)
+	l := &loader{
+		defined: map[*format.File]map[string]*node{}, nameBytes: maxNameBytes,
+		named: map[string]*node{envelopeName: {}, referencesName: {}},
+	}
+	if lenient {
+		l.options = append(l.options, library.WithLaxNames(nil))
+	}
+	normal, bare, err := l.load(file, lenient)
 	if err != nil {
 		return nil, nil, err
 	}
-	return &Schema{root}, normal, nil
+	codec, err := library.Parse(l.envelope(bare), l.options...)
+	if err != nil {
+		return nil, nil, l.explain(err, bare)
+	}
+	s := &Schema{codec: codec}
+	parts := codec.Root().Fields
+	references := parts[0].Type.Branches[1].Fields
+	for i := range references {
+		s.link(&references[i].Type, l.named)
+	}
+	s.root = s.link(&parts[1].Type, l.named)
+	if lenient {
+		return s, normal, nil
+	}
+	return s, normal, checkDefaults(l.defined[file])
 }
 
-// loader parses each file once, after its references.
+// loader normalizes each file once, after its references.
 type loader struct {
-	defined   map[*format.File]map[string]*node // named types, by file and full name
-	nameBytes format.Budget
+	options    []library.SchemaOpt
+	defined    map[*format.File]map[string]*node // named types, by file and full name
+	named      map[string]*node                  // named types of all files, by the library's name
+	references []part                            // in the order of their loading
+	nameBytes  format.Budget
 }
 
-func (l *loader) load(file *format.File, lenient bool) (*node, any, error) {
+// part is a bare type, with the words that name it in an error.
+type part struct {
+	label string
+	bare  any
+}
+
+func (l *loader) load(file *format.File, lenient bool) (normal, bare any, err error) {
 	for _, imported := range file.Imports {
 		if l.defined[imported.File] != nil {
 			continue
 		}
-		if _, _, err := l.load(imported.File, true); err != nil {
-			return nil, nil, fmt.Errorf("reference %.80q: %v", imported.Name, err) //nolint:errorlint // the path must stay inside the reference
+		label := fmt.Sprintf("reference %.80q", imported.Name)
+		_, bare, err := l.load(imported.File, true)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", label, err)
 		}
+		l.references = append(l.references, part{label, bare})
 	}
 	value, err := jsontext.Parse([]byte(file.Text), maxJSONDepth)
 	if err != nil {
 		return nil, nil, err
 	}
-	p := &parser{lenient: lenient, nameBytes: &l.nameBytes, own: map[string]*node{}}
+	n := &normalizer{loader: l, lenient: lenient, own: map[string]*node{}, used: map[string]*node{}}
 	seen := map[*format.File]bool{}
 	for _, imported := range file.Reachable() {
 		if !seen[imported.File] {
 			seen[imported.File] = true
-			p.imported = append(p.imported, l.defined[imported.File])
+			n.imported = append(n.imported, l.defined[imported.File])
 		}
 	}
-	root, normal, err := p.parse(value, "", 1)
-	if err != nil {
-		return nil, nil, err
-	}
-	l.defined[file] = p.own
-	if lenient {
-		return root, normal, nil
-	}
-	return root, normal, checkDefaults(p.own)
+	l.defined[file] = n.own
+	return n.rewrite(value, "", 1)
 }
 
-// parser parses one file. Its methods return a type and that type's normal form.
-type parser struct {
-	lenient   bool
-	nameBytes *format.Budget
-	own       map[string]*node
-	imported  []map[string]*node // nearest first
+func (l *loader) envelope(bare any) string {
+	references := []any{}
+	for i, reference := range l.references {
+		references = append(references, bareField(fmt.Sprint("r", i), reference.bare))
+	}
+	return jsontext.Canonical(map[string]any{"type": "record", "name": envelopeName, "fields": []any{
+		bareField("references", []any{"null", map[string]any{"type": "record", "name": referencesName, "fields": references}}),
+		bareField(valueField, bare),
+	}})
 }
 
-func (p *parser) parse(value any, namespace string, depth int) (*node, any, error) {
-	if depth > format.MaxDepth {
-		return nil, nil, fmt.Errorf("nested more than %d levels deep", format.MaxDepth)
-	}
-	switch v := value.(type) {
-	case string:
-		n, err := p.lookUp(v, namespace)
-		if err != nil {
-			return nil, nil, err
-		}
-		return n, n.tag(), nil
-	case []any:
-		return p.union(v, namespace, depth)
-	case map[string]any:
-		return p.object(v, namespace, depth)
-	}
-	return nil, nil, fmt.Errorf("a type must be a name, an object or an array, not %s", jsontext.Describe(value))
-}
+func bareField(name string, typ any) any { return map[string]any{"name": name, "type": typ} }
 
-func (p *parser) lookUp(name, namespace string) (*node, error) {
-	if k := slices.Index(kindNames[:record], name); k >= 0 {
-		return &node{kind: kind(k)}, nil
-	}
-	full, err := p.qualify(name, namespace)
-	if err != nil {
-		return nil, err
-	}
-	// As in Java, a short name can also mean a type without a namespace.
-	for _, candidate := range []string{full, name} {
-		if n := p.own[candidate]; n != nil {
-			return n, nil
-		}
-		for _, defined := range p.imported {
-			if n := defined[candidate]; n != nil {
-				return n, nil
-			}
+// explain returns the library's refusal of the envelope with the path of its cause.
+func (l *loader) explain(refusal error, root any) error {
+	for _, reference := range l.references {
+		if err := l.locate(reference.bare); err != nil {
+			return fmt.Errorf("%s: %w", reference.label, err)
 		}
 	}
-	return nil, fmt.Errorf("unknown type %.80q; define it before its first use, or add a reference", name)
+	if err := l.locate(root); err != nil {
+		return err
+	}
+	return libraryError(refusal)
 }
 
-func (p *parser) qualify(name, namespace string) (string, error) {
-	if !p.nameBytes.Spend(len(namespace) + len(name)) {
-		return "", errors.New("the full names are too long")
+// locate has the library parse each type without the types inside it, because its errors have no
+// path. It destroys the bare type.
+func (l *loader) locate(bare any) error {
+	var inside []part
+	if _, err := library.Parse(jsontext.Canonical(hollow(bare, &inside)), l.options...); err != nil {
+		return libraryError(err)
 	}
-	if namespace == "" || strings.Contains(name, ".") {
-		return strings.TrimPrefix(name, "."), nil
-	}
-	return namespace + "." + name, nil
-}
-
-func (p *parser) union(members []any, namespace string, depth int) (*node, any, error) {
-	n := &node{kind: union, index: map[string]int{}}
-	normal := make([]any, len(members))
-	for i, member := range members {
-		branch, form, err := p.parse(member, namespace, depth+1)
-		if err != nil {
-			return nil, nil, err
-		}
-		if branch.kind == union {
-			return nil, nil, errors.New("a union cannot contain a union")
-		}
-		if _, taken := n.index[branch.tag()]; taken {
-			return nil, nil, fmt.Errorf("the union contains %.80q twice", branch.tag())
-		}
-		n.index[branch.tag()] = i
-		n.branches = append(n.branches, branch)
-		normal[i] = form
-	}
-	return n, normal, nil
-}
-
-// object rewrites the object into its normal form.
-func (p *parser) object(object map[string]any, namespace string, depth int) (*node, any, error) {
-	name, err := attribute[string](object, "type", "a string")
-	if err != nil {
-		return nil, nil, err
-	}
-	var n *node
-	switch name {
-	case "record", "error":
-		n, err = p.record(object, namespace, depth)
-	case "enum":
-		n, err = p.enum(object, namespace)
-	case "fixed":
-		n, err = p.fixed(object, namespace)
-	case "array":
-		n, err = p.container(array, object, "items", namespace, depth)
-	case "map":
-		n, err = p.container(dictionary, object, "values", namespace, depth)
-	default:
-		return p.annotated(name, object, namespace)
-	}
-	return n, object, err
-}
-
-// annotated parses the object form of a primitive, or of a use of a named type.
-func (p *parser) annotated(name string, object map[string]any, namespace string) (*node, any, error) {
-	n, err := p.lookUp(name, namespace)
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(object) == 1 {
-		return n, n.tag(), nil
-	}
-	if n.name == "" { // a named type's node is shared, so only its definition may change it
-		n.logical = parseLogical(n, object)
-	}
-	object["type"] = n.tag()
-	return n, object, nil
-}
-
-func (p *parser) container(k kind, object map[string]any, key, namespace string, depth int) (*node, error) {
-	value, ok := object[key]
-	if !ok {
-		return nil, fmt.Errorf("%q is missing", key)
-	}
-	element, normal, err := p.parse(value, namespace, depth+1)
-	if err != nil {
-		return nil, format.At("[]", err)
-	}
-	object[key] = normal
-	return &node{kind: k, element: element}, nil
-}
-
-// define registers a named type, and returns the namespace that applies inside it.
-func (p *parser) define(k kind, object map[string]any, namespace string) (*node, string, error) {
-	name, err := attribute[string](object, "name", "a string")
-	if err != nil {
-		return nil, "", err
-	}
-	if object["namespace"] != nil {
-		if namespace, err = attribute[string](object, "namespace", "a string"); err != nil {
-			return nil, "", err
-		}
-	}
-	n := &node{kind: k, index: map[string]int{}}
-	if n.name, err = p.qualify(name, namespace); err != nil {
-		return nil, "", err
-	}
-	for part := range strings.SplitSeq(n.name, ".") {
-		if err := p.checkName(part); err != nil {
-			return nil, "", err
-		}
-	}
-	if p.own[n.name] != nil || slices.Contains(kindNames[:record], n.name) {
-		return nil, "", fmt.Errorf("the type %.80q is already defined", n.name)
-	}
-	p.own[n.name] = n
-	object["name"] = n.name
-	delete(object, "namespace")
-	namespace = n.name[:max(strings.LastIndexByte(n.name, '.'), 0)]
-	n.aliases, err = p.aliases(object, namespace)
-	return n, namespace, err
-}
-
-func (p *parser) checkName(name string) error {
-	if name == "" {
-		return errors.New("a name is empty")
-	}
-	for i, c := range name {
-		allowed := c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || i > 0 && '0' <= c && c <= '9'
-		if !allowed && !p.lenient {
-			return fmt.Errorf("the name %.80q must match [A-Za-z_][A-Za-z0-9_]*", name)
+	for _, p := range inside {
+		if err := l.locate(p.bare); err != nil {
+			return format.At(p.label, err)
 		}
 	}
 	return nil
 }
 
-func (p *parser) aliases(object map[string]any, namespace string) ([]string, error) {
-	if object["aliases"] == nil {
-		delete(object, "aliases")
-		return nil, nil
-	}
-	names, err := stringsAttribute(object, "aliases")
-	if err != nil {
-		return nil, err
-	}
-	for i, name := range names {
-		if names[i], err = p.qualify(name, namespace); err != nil {
-			return nil, err
+// hollow moves the types of fields, items and values to inside, and leaves null in their place.
+func hollow(bare any, inside *[]part) any {
+	take := func(label string, object map[string]any, key string) {
+		if typ, ok := object[key]; ok {
+			*inside = append(*inside, part{label, typ})
+			object[key] = "null"
 		}
 	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	var normal []any
-	for _, name := range names {
-		normal = append(normal, name)
+	switch v := bare.(type) {
+	case string:
+		if strings.Contains(v, ".") { // a use of a named type, whose definition is elsewhere
+			return map[string]any{"type": "enum", "name": strings.TrimPrefix(v, "."), "symbols": []any{}}
+		}
+	case []any:
+		for i, branch := range v {
+			v[i] = hollow(branch, inside)
+		}
+	case map[string]any:
+		take("[]", v, "items")
+		take("[]", v, "values")
+		fields, _ := v["fields"].([]any)
+		for _, f := range fields {
+			object, _ := f.(map[string]any)
+			take(fmt.Sprint(".", object["name"]), object, "type")
+		}
 	}
-	object["aliases"] = normal
-	if len(names) == 0 {
-		delete(object, "aliases")
-	}
-	return names, nil
+	return bare
 }
 
-func (p *parser) record(object map[string]any, namespace string, depth int) (*node, error) {
-	n, namespace, err := p.define(record, object, namespace)
-	if err != nil {
-		return nil, err
+// libraryError drops the library's prefixes, its Go types and the envelope.
+func libraryError(err error) error {
+	inField, ok := errors.AsType[*library.SemanticError](err)
+	if !ok || inField.Err == nil {
+		return errors.New(strings.TrimPrefix(strings.TrimPrefix(err.Error(), "avro: "), "invalid union: "))
 	}
-	fields, err := attribute[[]any](object, "fields", "an array")
-	if err != nil {
-		return nil, err
+	err = libraryError(inField.Err)
+	for _, name := range slices.Backward(strings.Split(inField.Field, ".")[1:]) {
+		err = format.At("."+name, err)
 	}
-	for i, value := range fields {
-		declared, _ := value.(map[string]any)
-		name, err := attribute[string](declared, "name", "a string")
-		if err != nil {
-			return nil, format.At(fmt.Sprintf(".fields[%d]", i), err)
-		}
-		if _, taken := n.index[name]; taken {
-			return nil, format.At("."+name, errors.New("the record has two fields with this name"))
-		}
-		f, err := p.field(name, declared, namespace, depth)
-		if err != nil {
-			return nil, format.At("."+name, err)
-		}
-		n.index[name] = i
-		n.fields = append(n.fields, f)
-	}
-	return n, nil
+	return err
 }
 
-func (p *parser) field(name string, object map[string]any, namespace string, depth int) (field, error) {
-	f := field{name: name, key: append(jsontext.AppendString(nil, []byte(name)), ':')}
-	err := p.checkName(name)
-	if err != nil {
-		return f, err
-	}
-	declared, ok := object["type"]
-	if !ok {
-		return f, errors.New(`"type" is missing`)
-	}
-	if f.typ, object["type"], err = p.parse(declared, namespace, depth+1); err != nil {
-		return f, err
-	}
-	if object["order"] == "ascending" {
-		delete(object, "order")
-	}
-	f.fallback, f.hasDefault = object["default"]
-	f.aliases, err = p.aliases(object, "")
-	return f, err
-}
-
-func (p *parser) enum(object map[string]any, namespace string) (*node, error) {
-	n, _, err := p.define(enum, object, namespace)
-	if err != nil {
-		return nil, err
-	}
-	if n.symbols, err = stringsAttribute(object, "symbols"); err != nil {
-		return nil, err
-	}
-	for i, symbol := range n.symbols {
-		if err := p.checkName(symbol); err != nil {
-			return nil, err
-		}
-		if _, taken := n.index[symbol]; taken {
-			return nil, fmt.Errorf("the enum contains %.80q twice", symbol)
-		}
-		n.index[symbol] = i
-	}
-	symbol, _ := object["default"].(string)
-	_, n.hasDefault = n.index[symbol]
-	if object["default"] != nil && !n.hasDefault && !p.lenient {
-		return nil, fmt.Errorf("the default %s is not a symbol of the enum", jsontext.Describe(object["default"]))
-	}
-	return n, nil
-}
-
-func (p *parser) fixed(object map[string]any, namespace string) (*node, error) {
-	n, _, err := p.define(fixed, object, namespace)
-	if err != nil {
-		return nil, err
-	}
-	size, ok := jsontext.Int(object["size"])
-	if !ok || size < 0 || size > math.MaxInt32 {
-		return nil, fmt.Errorf(`"size" must be a number of bytes, not %s`, jsontext.Describe(object["size"]))
-	}
-	n.size = int(size)
-	n.logical = parseLogical(n, object)
-	return n, nil
-}
-
-// checkDefaults runs after parsing, because a default can belong to a record that encloses it.
+// checkDefaults runs after linking, because a default can belong to a record that encloses it.
 func checkDefaults(defined map[string]*node) error {
-	e := newEncoder(0)
+	c := newConverter(0)
 	for _, name := range slices.Sorted(maps.Keys(defined)) {
 		for _, f := range defined[name].fields {
 			if !f.hasDefault {
 				continue
 			}
-			if err := e.fallback(f, 0); err != nil {
+			if _, err := c.fallback(f, 0); err != nil {
 				return fmt.Errorf("%.200s.%.80s: invalid default: %w", name, f.name, err)
 			}
 		}
 	}
 	return nil
-}
-
-func attribute[T any](object map[string]any, key, want string) (T, error) {
-	value, present := object[key]
-	typed, ok := value.(T)
-	switch {
-	case !present:
-		return typed, fmt.Errorf("%q is missing", key)
-	case !ok:
-		return typed, fmt.Errorf("%q must be %s, not %s", key, want, jsontext.Describe(value))
-	}
-	return typed, nil
-}
-
-func stringsAttribute(object map[string]any, key string) ([]string, error) {
-	values, err := attribute[[]any](object, key, "an array")
-	if err != nil {
-		return nil, err
-	}
-	names := make([]string, len(values))
-	for i, value := range values {
-		name, ok := value.(string)
-		if !ok {
-			return nil, fmt.Errorf("%q must contain strings, not %s", key, jsontext.Describe(value))
-		}
-		names[i] = name
-	}
-	return names, nil
 }
