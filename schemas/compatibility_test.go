@@ -193,6 +193,10 @@ func TestComparisonHasABudget(t *testing.T) {
 	reader := "[" + repeat(2000, record("B{i}"), ",") + "," + record("A") + "]"
 	checkChanges(t, schemas.Avro, []change{{writer, reader, "the schemas are too complex"}})
 
+	// Any one of these matches could take seconds.
+	costly := `{"type":"object","patternProperties":{"` + strings.Repeat("a{0,1000}", 100) + `b":{}}`
+	checkChanges(t, schemas.JSON, []change{{costly + `}`, costly + `,"properties":{"` + strings.Repeat("a", 2000) + `":{}}}`, "the schemas are too complex"}})
+
 	many := parse(t, schemas.Avro, record("A", repeat(100, field("f{i}", `"int"`), ",")))
 	if problems := schemas.Full.Check(many, parse(t, schemas.Avro, record("A", field("x", `"int"`)))); len(problems) != 20 {
 		t.Errorf("got %d problems, want 20", len(problems))

@@ -16,6 +16,9 @@ import (
 // maxComparisonDepth bounds the stack, since two cycles of references can form a very long one.
 const maxComparisonDepth = 5000
 
+// A step may read this many bytes of a name or a value.
+const bytesPerStep = 64
+
 // Compare returns a reason why reader may refuse a value that writer accepts. The rules compare
 // keywords, so they also refuse some changes that are harmless.
 func Compare(reader, writer *Schema) []format.Problem {
@@ -189,7 +192,7 @@ func (c *comparison) anyCandidate(r, w *term) *problem {
 func (c *comparison) values(r, w *term) *problem {
 	var missing []string
 	for value := range w.values {
-		c.steps.Spend(1 + len(value)/64)
+		c.steps.Spend(1 + len(value)/bytesPerStep)
 		if !r.values[value] {
 			missing = append(missing, value)
 		}
@@ -237,7 +240,14 @@ func sortedKeys[V any](c *comparison, sets ...map[string]V) []string {
 	for _, set := range sets {
 		keys = slices.AppendSeq(keys, maps.Keys(set))
 	}
-	c.steps.Spend(len(keys))
+	c.spendOn(keys)
 	slices.Sort(keys)
 	return slices.Compact(keys)
+}
+
+// spendOn pays for hashing or sorting names.
+func (c *comparison) spendOn(names []string) {
+	for _, name := range names {
+		c.steps.Spend(1 + len(name)/bytesPerStep)
+	}
 }

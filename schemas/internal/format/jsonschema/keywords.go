@@ -14,6 +14,7 @@ import (
 
 // keywords compares the keywords that apply to one JSON type.
 func (c *comparison) keywords(typ string, r, w *library.Schema) *problem {
+	c.steps.Spend(len(c.reader.stray[r]) / bytesPerStep)
 	if stray := c.reader.stray[r]; stray != "" && stray != c.writer.stray[w] {
 		return refuse(r, "/additionalItems", `the keyword differs, and has no rule without "items"`)
 	}
@@ -21,6 +22,9 @@ func (c *comparison) keywords(typ string, r, w *library.Schema) *problem {
 	case "string":
 		return stringKeywords(r, w)
 	case "number", "integer":
+		if !c.steps.Spend(arithmeticSteps(r) + arithmeticSteps(w)) {
+			return outOfSteps
+		}
 		return numberKeywords(r, w)
 	case "array":
 		return c.array(r, w)
@@ -66,6 +70,17 @@ func stringKeywords(r, w *library.Schema) *problem {
 		bound(r, "/minLength", lower, count(r.MinLength), count(w.MinLength)),
 		bound(r, "/maxLength", upper, count(r.MaxLength), count(w.MaxLength)),
 	)
+}
+
+// arithmeticSteps is zero unless a bound has hundreds of digits.
+func arithmeticSteps(s *library.Schema) int {
+	bits := 0
+	for _, number := range []*big.Rat{s.MultipleOf, s.Minimum, s.Maximum, s.ExclusiveMinimum, s.ExclusiveMaximum} {
+		if number != nil {
+			bits += number.Num().BitLen() + number.Denom().BitLen()
+		}
+	}
+	return bits / 512 * 16
 }
 
 func numberKeywords(r, w *library.Schema) *problem {
@@ -140,7 +155,8 @@ func (c *comparison) contains(r, w *library.Schema) *problem {
 
 // evaluatesElsewhere reports whether other schemas help decide which members count as unevaluated.
 func evaluatesElsewhere(s *library.Schema) bool {
-	return s.If != nil || s.Contains != nil || len(s.DependentSchemas) > 0 || len(s.Dependencies) > 0 || len(applied(s)) > 0
+	return s.If != nil || s.Contains != nil || len(s.DependentSchemas) > 0 || len(s.Dependencies) > 0 ||
+		len(references(s))+len(s.AllOf)+len(s.AnyOf)+len(s.OneOf) > 0
 }
 
 func applied(s *library.Schema) []*library.Schema {
@@ -154,6 +170,7 @@ func (c *comparison) unevaluated(keyword string, rRest, wRest, r, w *library.Sch
 	if c.termOf(rRest) == anyValue || !evaluatesElsewhere(r) {
 		return nil
 	}
+	c.steps.Spend(len(r.Properties))
 	same := slices.EqualFunc(applied(r), applied(w), c.equivalent) &&
 		maps.EqualFunc(r.Properties, w.Properties, func(_, _ *library.Schema) bool { return true }) &&
 		slices.Equal(sortedKeys(c, patternProperties(r)), sortedKeys(c, patternProperties(w))) &&
@@ -183,7 +200,8 @@ func (c *comparison) object(r, w *library.Schema) *problem {
 
 // missing returns the names that only the first list has.
 func (c *comparison) missing(names, from []string) []string {
-	c.steps.Spend(len(names) + len(from))
+	c.spendOn(names)
+	c.spendOn(from)
 	present := map[string]bool{}
 	for _, name := range from {
 		present[name] = true
@@ -244,11 +262,11 @@ func (c *comparison) schemasFor(s, other *library.Schema, name string) ([]any, b
 	if named != nil {
 		schemas = append(schemas, named)
 	}
-	patterns := patternProperties(s)
+	patterns, others := patternProperties(s), patternProperties(other)
 	for _, text := range sortedKeys(c, patterns) {
 		switch p := patterns[text]; {
 		case p.compiled == nil:
-			if named == nil || other.Properties[name] == nil || patternProperties(other)[text].schema == nil {
+			if named == nil || other.Properties[name] == nil || others[text].schema == nil {
 				return nil, false
 			}
 		case c.steps.Spend(p.cost(name)) && p.compiled.MatchString(name):

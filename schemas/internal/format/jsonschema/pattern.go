@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
+	"strings"
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 )
@@ -15,11 +16,17 @@ const (
 	maxPatternBytes = 16 << 10
 	// maxPatternSizes bounds the compiled size of all patterns. A repetition multiplies it.
 	maxPatternSizes = 1 << 20
+	// Parsing copies a table for each Unicode class. If case is ignored, it also visits each character
+	// of a range. Both count as this size, whatever the result.
+	unicodeClassSize = 256
+	foldedRangeSize  = 4096
 )
 
 var (
 	// unicodeEscape also matches every other escape, so that \\u is not taken for one.
 	unicodeEscape = regexp.MustCompile(`\\(u[0-9a-fA-F]{4}|.)`)
+	ignoresCase   = regexp.MustCompile(`\(\?[a-zA-Z-]*i`)
+	beyondASCII   = regexp.MustCompile(`\\x\{|[^[:ascii:]]`)
 	errPatterns   = errors.New("the patterns are too large")
 )
 
@@ -27,7 +34,7 @@ var (
 type pattern struct {
 	text      string
 	compiled  *regexp.Regexp // nil if it needs backtracking, which no budget could bound
-	size      int
+	steps     int            // instructions, each of which may run for each character
 	validator *validator
 }
 
@@ -46,14 +53,18 @@ func (v *validator) compilePattern(text string) (library.Regexp, error) {
 		}
 		return escape
 	})
+	if !v.patternSizes.Spend(parsingSize(translated)) {
+		return nil, errPatterns
+	}
 	p := &pattern{text: text, validator: v}
 	tree, err := syntax.Parse(translated, syntax.Perl)
 	if err != nil && !isUnsupported(err) {
 		return nil, err
 	}
 	if err == nil {
-		p.size = compiledSize(tree)
-		if !v.patternSizes.Spend(p.size) {
+		var size int
+		size, p.steps = compiledSize(tree)
+		if !v.patternSizes.Spend(size) {
 			return nil, errPatterns
 		}
 		if p.compiled, err = regexp.Compile(translated); err != nil {
@@ -79,18 +90,33 @@ func isUnsupported(err error) bool {
 	}
 }
 
-func compiledSize(tree *syntax.Regexp) int {
-	size := 1 + len(tree.Rune)
-	for _, sub := range tree.Sub {
-		size += compiledSize(sub) * max(tree.Min, tree.Max, 1)
+func parsingSize(text string) int {
+	size := unicodeClassSize * (strings.Count(text, `\p`) + strings.Count(text, `\P`))
+	if ignoresCase.MatchString(text) && beyondASCII.MatchString(text) {
+		size += foldedRangeSize * strings.Count(text, "-")
 	}
 	return size
+}
+
+// compiledSize returns the size with and without the ranges of character classes.
+func compiledSize(tree *syntax.Regexp) (size, instructions int) {
+	size, instructions = 1+len(tree.Rune), 1
+	if tree.Op == syntax.OpLiteral {
+		instructions = size
+	}
+	copies := max(tree.Min, tree.Max, 1)
+	for _, sub := range tree.Sub {
+		subSize, subInstructions := compiledSize(sub)
+		size += copies * subSize
+		instructions += copies * subInstructions
+	}
+	return size, instructions
 }
 
 func (p *pattern) String() string { return p.text }
 
 // cost returns the steps that matching s may take.
-func (p *pattern) cost(s string) int { return 1 + min(p.size, 4096)*len(s)/256 }
+func (p *pattern) cost(s string) int { return 1 + p.steps*len(s)/256 }
 
 // MatchString may be called only during a validation.
 func (p *pattern) MatchString(s string) bool {

@@ -4,13 +4,16 @@ package jsonschema
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math/big"
 	"slices"
 	"strings"
 	"sync"
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/santhosh-tekuri/jsonschema/v6/kind"
 	"golang.org/x/text/language"
 	"golang.org/x/text/message"
 
@@ -23,7 +26,7 @@ func (s *Schema) Encode(dst, document []byte) ([]byte, error) {
 	if s.broken != nil {
 		return nil, fmt.Errorf("the schema is invalid: %w", s.broken)
 	}
-	value, err := jsontext.Parse(document, format.MaxValueDepth)
+	value, err := jsontext.ParseRecord(document, format.MaxValueDepth)
 	if err != nil {
 		return nil, err
 	}
@@ -54,17 +57,29 @@ func newValidator() *validator {
 // attach hooks into the check of "format", which precedes each descent into subschemas.
 func (v *validator) attach(root *library.Schema, all []*library.Schema) {
 	v.root = root
+	constants := map[*library.Schema]int{}
 	for _, s := range all {
-		weight := 1 + len(s.Required)
+		if s.Enum != nil {
+			constants[s] += deepSize(s.Enum.Values) / 16
+		}
+		if s.Const != nil {
+			constants[s] += deepSize(*s.Const) / 16
+		}
+	}
+	for _, s := range all {
+		weight := 1 + len(s.Required) + len(s.Dependencies) + arithmeticSteps(s)
+		for _, names := range s.DependentRequired {
+			weight += 1 + len(names)
+		}
 		for _, sub := range subschemas(s) {
-			weight++
-			if sub.Enum != nil { // the library checks an enum before the hook
-				weight += len(sub.Enum.Values) / 16
-			}
+			weight += 1 + constants[sub] // the library checks these before the hook
 		}
 		original := s.Format
 		s.Format = &library.Format{Validate: func(value any) error {
 			v.spend(weight + size(value))
+			if s.UniqueItems {
+				v.spend(deepSize(value))
+			}
 			if original == nil || original.Name == "regex" { // that check would compile the record's text
 				return nil
 			}
@@ -79,13 +94,31 @@ func (v *validator) attach(root *library.Schema, all []*library.Schema) {
 func size(value any) int {
 	switch v := value.(type) {
 	case string:
-		return len(v) / 64
+		return len(v) / bytesPerStep
+	case json.Number: // the library parses it as an exact fraction
+		digits, exponent := jsontext.Decimal(v)
+		return (len(digits) + max(exponent, -exponent)) / 16
 	case []any:
 		return len(v)
 	case map[string]any:
 		return len(v)
 	}
 	return 0
+}
+
+func deepSize(value any) int {
+	total := size(value)
+	switch v := value.(type) {
+	case []any:
+		for _, item := range v {
+			total += deepSize(item)
+		}
+	case map[string]any:
+		for name, member := range v {
+			total += size(name) + deepSize(member)
+		}
+	}
+	return total
 }
 
 func (v *validator) spend(steps int) {
@@ -121,7 +154,35 @@ func firstCause(err error) error {
 	}
 	leaf := deepest(tree)
 	path := append([]string{"#"}, leaf.InstanceLocation...)
-	return fmt.Errorf("%.500s: %.500s", strings.Join(path, "/"), shorten(leaf.ErrorKind.LocalizedString(english)))
+	reason := shorten(describe(leaf.ErrorKind))
+	if half := 250; len(reason) > 2*half { // the cause often follows a quoted value
+		reason = strings.ToValidUTF8(reason[:half]+"…"+reason[len(reason)-half:], "")
+	}
+	return fmt.Errorf("%.500s: %s", strings.Join(path, "/"), reason)
+}
+
+// describe writes the numbers of a bound exactly. The library rounds them.
+func describe(failure library.ErrorKind) string {
+	var got, want *big.Rat
+	switch k := failure.(type) {
+	case *kind.Minimum:
+		got, want = k.Got, k.Want
+	case *kind.Maximum:
+		got, want = k.Got, k.Want
+	case *kind.ExclusiveMinimum:
+		got, want = k.Got, k.Want
+	case *kind.ExclusiveMaximum:
+		got, want = k.Got, k.Want
+	case *kind.MultipleOf:
+		got, want = k.Got, k.Want
+	default:
+		return failure.LocalizedString(english)
+	}
+	exact := func(number *big.Rat) string {
+		digits, _ := number.FloatPrec()
+		return number.FloatString(digits)
+	}
+	return fmt.Sprintf("%s: got %s, want %s", failure.KeywordPath()[0], exact(got), exact(want))
 }
 
 func deepest(tree *library.ValidationError) *library.ValidationError {
