@@ -117,9 +117,43 @@ func TestDescriptorKeepsTheIndexesOfNestedMessages(t *testing.T) {
 	original := parse(t, schemas.Protobuf, proto3+`message M {
 		message A { int32 a = 1; } message B { int32 b = 1; } map<int32, int32> m = 1; message C { int32 c = 1; } }`)
 	described := parse(t, schemas.Protobuf, original.Descriptor())
-	for index, want := range map[string]string{"\x00": `{"a":1}`, "\x02": `{"b":1}`, "\x06": `{"c":1}`} {
-		if got, err := decode(described, "\x04\x00"+index+"\x08\x01"); got != want {
-			t.Errorf("got %s, %v, want %s", got, err, want)
+	for message, want := range map[string]string{"A": "\x04\x00\x00", "B": "\x04\x00\x02", "C": "\x04\x00\x06"} {
+		if got := encode(t, described, message, `{}`); got != want {
+			t.Errorf("%s has the indexes %q, want %q", message, got, want)
 		}
+	}
+}
+
+// Most clients count a map's entry among the nested messages. Java does so only where a text spells
+// it out, and only if it does not normalize.
+func TestTextsThatNumberMessagesDifferentlyAreTwoSchemas(t *testing.T) {
+	const entry = `repeated MEntry m = 1; message MEntry { option map_entry = true; int32 key = 1; int32 value = 2; }`
+	of := func(body string) *schemas.Schema { return parse(t, schemas.Protobuf, proto3+"message M {"+body+"}") }
+	first, last := of(`map<int32, int32> m = 1; message A {}`), of(`message A {} map<int32, int32> m = 1;`)
+	spelled := of(entry + `message A {}`)
+	normalized, err := schemas.Parse(schemas.Source{Format: schemas.Protobuf, Text: spelled.Text(), Normalize: true}, nil)
+	if err != nil || strings.Contains(normalized.Text(), "map_entry") {
+		t.Fatalf("got %+v, %v", normalized, err)
+	}
+	described := parse(t, schemas.Protobuf, first.Descriptor())
+	for i, c := range []struct {
+		a, b          *schemas.Schema
+		same, variant bool
+	}{
+		{first, last, false, true},
+		{spelled, first, false, false},
+		{of(`message A {}` + entry), last, true, true},
+		{normalized, first, true, true},
+		{normalized, spelled, false, false},
+		{described, first, true, true},
+		{described, spelled, false, true},
+		{first, of(`map<int32, int64> m = 1; message A {}`), false, false},
+	} {
+		if (c.a.Normal() == c.b.Normal()) != c.same || c.a.IsVariantOf(c.b) != c.variant || !c.a.HasVariants() {
+			t.Errorf("case %d is wrong for\n%s\n%s", i, c.a.Normal(), c.b.Normal())
+		}
+	}
+	if of(`map<int32, int32> m = 1;`).HasVariants() {
+		t.Error("a map alone has variants")
 	}
 }

@@ -131,14 +131,14 @@ func (s *Schema) decode(dst []byte, frame Frame, limit int) ([]byte, error) {
 	case s.avro != nil:
 		return s.avro.Decode(dst, frame.data, limit)
 	case s.protobuf != nil:
-		message, payload, err := s.protobuf.ReadIndexes(frame.afterID)
+		candidates, payload, err := s.protobuf.ReadIndexes(frame.afterID)
 		if err != nil {
 			return nil, err
 		}
 		if frame.inHeader {
 			payload = frame.data
 		}
-		return s.protobuf.Decode(dst, message, payload, limit)
+		return s.protobuf.Decode(dst, candidates, payload, limit)
 	}
 	if err := jsontext.Check(frame.data, format.MaxValueDepth); err != nil {
 		return nil, err

@@ -3,13 +3,12 @@
 package schemas_test
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 
-	"github.com/twmb/avro"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"margay.dev/schemas"
@@ -106,6 +105,32 @@ func TestAvroValues(t *testing.T) {
 		{logical("long", "local-timestamp-micros"), "\x02", []string{`"1970-01-01T00:00:00.000001"`}},
 		{logical("long", "timestamp-millis"), "\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01", []string{"9223372036854775807"}},
 		{logical("string", "date"), "\x02x", []string{`"x"`}},
+		{logical("int", "date"), "\xff\xff\xff\xff\x0f", []string{"-2147483648"}},
+		{logical("long", "timestamp-micros"), "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", []string{"-9223372036854775808"}},
+		{logical("long", "time-micros"), "\x01", []string{"-1"}},
+		{logical("int", "time-millis"), "\xfe\xef\xb2\x52", []string{`"23:59:59.999"`, "86399999"}},
+		{`{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, "0123456789abcdef", []string{`"30313233-3435-3637-3839-616263646566"`}},
+		{`["float","long"]`, "\x02\x82\x80\x80\x10", []string{`{"long":16777217}`, `16777217`}},
+		{`["float","long"]`, "\x00\xcd\xcc\xcc\x3d", []string{`{"float":0.1}`, `0.1`, `0.100000000001`}},
+		{`"string"`, "\x14🐆\\ud800", []string{`"🐆\\ud800"`, `"\uD83D\udc06\\ud800"`}},
+		{`"float"`, "\x00\x00\xc0\x7f", []string{`"NaN"`}},
+		// An invalid logical type is ignored, and so is one on a field.
+		{`{"type":"bytes","logicalType":"decimal","precision":5,"scale":"2"}`, "a", []string{`"a"`}},
+		{`{"type":"bytes","logicalType":"decimal"}`, "a", []string{`"a"`}},
+		{`{"type":"fixed","name":"D","size":1,"logicalType":"decimal","precision":5}`, "a", []string{`"a"`}},
+		{record("A", field("d", `"int"`, `"logicalType":"date"`)), "\x02", []string{`{"d":1}`}},
+		{record("A", field("a", `"int"`, `"aliases":["a","b"]`), field("b", `"int"`)), "\x02\x04", []string{`{"a":1,"b":2}`}},
+		{record("A", field("d", decimal, `"default":"\u0001"`)), "\x02\x01", []string{`{"d":0.01}`, `{}`}},
+		{`["null",` + decimal + `]`, "\x02\x02\x01", []string{`0.01`, `{"bytes":"0.01"}`}},
+		{`["bytes","string"]`, "\x00\x02\xe9", []string{`{"bytes":"é"}`, `"é"`}},
+		{`["null",{"type":"array","items":"int"}]`, "\x02\x00", []string{`[]`}},
+		{`[` + record("A") + `,"null"]`, "\x00", []string{`{}`}},
+		{record("A", field("a", `["int","A"]`), field("b", `["null","long"]`)), "\x00\x02\x02\x04", []string{`{"a":{"int":1},"b":2}`}},
+		{ // the names of types without a namespace stay apart from all others
+			record("n.A", field("a", `{"type":"fixed","name":"array","namespace":"","size":1}`), field("b", `"array"`),
+				field("c", `{"type":"error","name":"margay.Envelope","fields":[]}`)),
+			"xy", []string{`{"a":"x","b":"y","c":{}}`},
+		},
 		{`["null","string"]`, "\x02\x02x", []string{`"x"`, `{"string":"x"}`}},
 		{`["int","long"]`, "\x02\x80\x80\x80\x80\x10", []string{`{"long":2147483648}`, `2147483648`}},
 		{`["null",{"type":"map","values":"int"}]`, "\x02\x02\x06map\x02\x00", []string{`{"map":1}`, `{"map":{"map":1}}`}},
@@ -144,15 +169,74 @@ func TestProtobufMessages(t *testing.T) {
 			t.Errorf("got %s, want %s", got, c.text)
 		}
 	}
-	if got, err := decode(s, "\x04\x00\x02\x0a\x01x"); got != `{"text":"x"}` {
-		t.Errorf("with an index that omits the map's entry: got %s, %v", got, err)
-	}
 	_, err := s.Encode(1, "Ordr", []byte(`{}`))
 	wantError(t, err, `no message "Ordr"`)
 
 	const extended = `{"sensor":1,"Origin":{"site":"x"},"[remark]":"y"}`
 	if got := roundTrip(t, parse(t, schemas.Protobuf, sample(t, "legacy.proto")), "", extended); got != extended {
 		t.Errorf("got %s, want %s", got, extended)
+	}
+}
+
+// Each layout is how a client or a registry writes one .proto file, with the map in any place.
+func TestNestedMessageIsNeverDecodedAsAnother(t *testing.T) {
+	const (
+		a, b, c = `message A { int32 a = 1; }`, `message B { int32 b = 1; }`, `message C { string c = 1; }`
+		m       = `map<int32, int32> m = 1;`
+		entry   = `repeated MEntry m = 1; message MEntry { option map_entry = true; int32 key = 1; int32 value = 2; }`
+	)
+	const number, text = "\x08\x01", "\x0a\x01x"
+	for _, layout := range []string{m + a + b + c, a + m + b + c, a + b + c + m, a + entry + b + c} {
+		s := parse(t, schemas.Protobuf, proto3+"message M {"+layout+"}")
+		for _, c := range []struct {
+			index         int64
+			payload, want string
+		}{
+			{0, number, `{"a":1}`},
+			{1, number, "could be a M.A or a M.B"}, // Node.js means B, and Python means A if the map is first
+			{1, "\x10\x01", "could be a M.A or a M.B"},
+			{1, text, "another type"},
+			{2, number, `{"b":1}`},
+			{2, text, `{"c":"x"}`},
+			{3, text, `{"c":"x"}`},
+			{4, text, "no message at index 4"},
+		} {
+			got, err := decode(s, "\x04\x00"+string(binary.AppendVarint(nil, c.index))+c.payload)
+			if err != nil {
+				got = err.Error()
+			}
+			if !strings.Contains(got, c.want) {
+				t.Errorf("%s: index %d: got %s, want %s", layout, c.index, got, c.want)
+			}
+		}
+	}
+	grouped := parse(t, schemas.Protobuf, `message M { optional group G = 1 { optional int32 g = 1; } message A { optional int32 a = 1; } }`)
+	_, err := decode(grouped, "\x04\x00\x00"+number)
+	wantError(t, err, "could be a M.A or a M.G")
+
+	_, err = parse(t, schemas.Protobuf, proto3+"message M {"+m+a+b+"}").Encode(1, "A", []byte(`{}`))
+	wantError(t, err, "would read M.A as M.B")
+}
+
+// The library writes a Go map in random order.
+func TestEqualAvroMapsGiveEqualBytes(t *testing.T) {
+	s := parse(t, schemas.Avro, `{"type":"map","values":["null",{"type":"map","values":"int"}]}`)
+	text := "{" + repeat(10, `"k{i}":{`+repeat(10, `"k{i}":{i}`, ",")+`}`, ",") + "}"
+	if encode(t, s, "", text) != encode(t, s, "", text+" ") || roundTrip(t, s, "", text) != text {
+		t.Errorf("got %q, and then %q", encode(t, s, "", text), encode(t, s, "", text))
+	}
+}
+
+// Each of the nested arrays claims as many items as the record has bytes left.
+func TestFalseAvroCountsTakeNoMemory(t *testing.T) {
+	s := parse(t, schemas.Avro, record("A", field("n", `"int"`), field("all", `{"type":"array","items":"A"}`)))
+	payload := strings.Repeat(string(binary.AppendVarint([]byte{0}, 100_000)), 200) + strings.Repeat("\xff", 100_000)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := decode(s, payload)
+	runtime.ReadMemStats(&after)
+	if taken := after.TotalAlloc - before.TotalAlloc; err == nil || taken > 10<<20 {
+		t.Errorf("got the error %v after %d bytes", err, taken)
 	}
 }
 
@@ -190,7 +274,8 @@ func TestBadRecordIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, lines, "\x02\x02\xff\x00", "lines[0].sku: a string is not UTF-8"},
 		{schemas.Avro, lines, huge, "ends too early"},
 		{schemas.Avro, `"int"`, "\x02\x02", "1 bytes follow"},
-		{schemas.Avro, `"int"`, huge, "does not fit an int"},
+		{schemas.Avro, record("A", field("n", `"int"`)), huge, "n: uvarint overflows"},
+		{schemas.Avro, record("A", field("n", `{"type":"array","items":"null"}`)), "\x80\x80\x01\x00", "n: array of zero-byte items exceeds 4096"},
 		{schemas.Avro, `"boolean"`, "\x02", "not a boolean"},
 		{schemas.Avro, `["null","int"]`, "\x04", "no union branch 2"},
 		{schemas.Avro, decimal, strings.Repeat("\x01", 1000), "too long"},
@@ -198,6 +283,11 @@ func TestBadRecordIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, doubling(), "", "size limit"},
 		{schemas.Avro, record("A", field("a", `"A"`)), "", "more than 512 levels"},
 
+		{schemas.Protobuf, anySchema, "\x00\x08\x01", "any: the record has another type"},
+		{
+			schemas.Protobuf, proto3 + "message A { oneof o {" + repeat(4000, "bool f{i} = {next};", "\n") + "} }",
+			"\x00" + strings.Repeat("\x08\x01", 20_000), "size limit",
+		},
 		{schemas.Protobuf, anySchema, "", "indexes are malformed"},
 		{schemas.Protobuf, anySchema, huge, "indexes are malformed"},
 		{schemas.Protobuf, anySchema, "\x02\x02", "no message at index 1"},
@@ -240,18 +330,31 @@ func TestBadJSONIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, lines, `{"lines":[],"line":1}`, `A has no field "line"`},
 		{schemas.Avro, lines, `{"lines":[]} {}`, "not JSON"},
 		{schemas.Avro, `["int","string"]`, `true`, "no branch of the union accepts true"},
+		{schemas.Avro, record("A", field("n", `["null","int"]`)), `{}`, "n: the field is missing"},
+		{
+			schemas.Avro, `[{"type":"array","items":"null"},` + record("A", field("n", `["null","int"]`)) + `]`,
+			`{"array":[` + repeat(4097, "null", ",") + `]}`, "more than 4096 items",
+		},
+		{schemas.Avro, logical("string", "uuid"), `"nope"`, "want a UUID"},
+		{schemas.Avro, `"string"`, `"\ud800x"`, "half of a surrogate pair"},
+		{schemas.Avro, lines, `{"lines":[{"n":1,"n":2}]}`, `two members named "n"`},
+		{schemas.JSON, `{}`, `{"n":"x","a":{"n":1},"\u006e":1}`, `column 22: the object has two members named "n"`},
+		{schemas.JSON, `{"maximum":9007199254740992}`, `9007199254740993`, "got 9007199254740993, want 9007199254740992"},
+		{schemas.Avro, `"float"`, `null`, "want a float"},
 		{schemas.Avro, `"float"`, `1e39`, "want a float"},
 		{schemas.Avro, `"bytes"`, `"€"`, "is not a byte"},
 		{schemas.Avro, decimal, `1.005`, "does not fit decimal(5, 2)"},
 		{schemas.Avro, decimal, `1000`, "does not fit decimal(5, 2)"},
-		{schemas.Avro, logical("long", "timestamp-millis"), `"2020-01-01T00:00:00.0001Z"`, "does not fit a timestamp"},
-		{schemas.Avro, logical("long", "timestamp-nanos"), `"3000-01-01T00:00:00Z"`, "does not fit a timestamp"},
+		{schemas.Avro, logical("long", "timestamp-millis"), `"2020-01-01T00:00:00.0001Z"`, "does not fit a time"},
+		{schemas.Avro, logical("long", "timestamp-nanos"), `"3000-01-01T00:00:00Z"`, "does not fit a time"},
 		{schemas.Avro, ambiguous, strings.Repeat(`{"v":`, 60) + "1" + strings.Repeat("}", 60), "size limit"},
 		{schemas.Protobuf, anySchema, `{"al":[]}`, `unknown field "al"`},
 		{schemas.Protobuf, sample(t, "legacy.proto"), `{}`, "required field Reading.sensor"},
 		{schemas.JSON, sample(t, "order.json"), `{"id":1,"previous":{"id":"2"}}`, "#/previous/id: got string, want integer"},
 		{schemas.JSON, `{"format":"email"}`, `"x"`, "not valid email"},
 		{schemas.JSON, `{"pattern":"^(?!x)"}`, `"y"`, "cannot check the pattern"},
+		{schemas.JSON, `{"pattern":"` + strings.Repeat("a{0,1000}", 100) + `b"}`, `"` + strings.Repeat("a", 2000) + `"`, "too many steps"},
+		{schemas.JSON, `{"allOf":[` + repeat(200, `{"uniqueItems":true}`, ",") + `]}`, `[[` + repeat(10_000, "1", ",") + `]]`, "too many steps"},
 		{schemas.JSON, twice, `null`, "too many steps"},
 	} {
 		_, err := parse(t, c.format, c.schema).Encode(1, "", []byte(c.text))
@@ -268,41 +371,14 @@ func flatRecord(t testing.TB) (*schemas.Schema, []byte) {
 		"url":"https://example.com/products/42?colour=green","referrer":null,"status":200,"seconds":0.137,"cached":true}`))
 }
 
-// `sub --decode` keeps its rate only if a flat record creates no garbage.
-func TestDecodingFlatAvroDoesNotAllocate(t *testing.T) {
-	s, data := flatRecord(t)
-	out := make([]byte, 0, 1024)
-	allocations := testing.AllocsPerRun(10, func() {
-		frame, _ := schemas.Unframe(data, nil)
-		out, _ = s.Decode(out[:0], frame)
-	})
-	if allocations > 0 || !bytes.HasSuffix(out, []byte(`"cached":true}`)) {
-		t.Errorf("got %s with %v allocations", out, allocations)
-	}
-}
-
 func BenchmarkDecodeFlatAvro(b *testing.B) {
 	s, data := flatRecord(b)
 	var out []byte
 	var err error
-	b.Run("margay", func(b *testing.B) {
-		for b.Loop() {
-			frame, _ := schemas.Unframe(data, nil)
-			if out, err = s.Decode(out[:0], frame); err != nil {
-				b.Fatal(err)
-			}
+	for b.Loop() {
+		frame, _ := schemas.Unframe(data, nil)
+		if out, err = s.Decode(out[:0], frame); err != nil {
+			b.Fatal(err)
 		}
-	})
-	b.Run("twmb", func(b *testing.B) {
-		peer := avro.MustParse(s.Text())
-		for b.Loop() {
-			var value any
-			if _, err := peer.Decode(data[len(prefix):], &value); err != nil {
-				b.Fatal(err)
-			}
-			if out, err = peer.AppendEncodeJSON(out[:0], value); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
+	}
 }

@@ -64,6 +64,11 @@ type Source struct {
 	// readable, so [Parse] tolerates Avro names and defaults that the specification forbids, and a
 	// JSON Schema that does not compile. It does not affect the normal form.
 	Registered bool
+
+	// Normalize is the parameter of that name in Confluent's API. It only affects Protobuf text that
+	// spells out the entry of a map before a nested message, as Java's does. Such text is rewritten
+	// with map fields, because its sender does not count the entry in a record's indexes.
+	Normalize bool
 }
 
 // ErrInvalid is wrapped by the errors of [Parse] that the schema causes.
@@ -80,7 +85,8 @@ type Schema struct {
 	text        string
 	normal      string
 	fingerprint [sha256.Size]byte
-	textBytes   int // including the references
+	context     string // normal form of the references and the metadata; only for Protobuf
+	textBytes   int    // including the references
 
 	// The field for the format is set.
 	avro     *avro.Schema
@@ -109,7 +115,7 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	case Avro:
 		s.avro, normal, err = avro.Parse(file, source.Registered)
 	case Protobuf:
-		s.protobuf, normal, err = protobuf.Parse(file)
+		s.protobuf, normal, err = protobuf.Parse(file, source.Normalize)
 	case JSON:
 		s.json, normal, err = jsonschema.Parse(file, source.Registered)
 	}
@@ -118,6 +124,7 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	}
 	if s.protobuf != nil {
 		s.text = s.protobuf.Text()
+		s.context, _ = normalForm(f, nil, source) // the next call reports an error
 	}
 	if s.normal, err = normalForm(f, normal, source); err != nil {
 		return nil, invalid(err)
@@ -172,8 +179,8 @@ func parseMetadata(text []byte) (map[string]any, error) {
 // Format returns the schema's format.
 func (s *Schema) Format() Format { return s.format }
 
-// Text returns the schema as it was given, without a byte order mark. For a Protobuf descriptor, it
-// returns source text with the same normal form.
+// Text returns the schema as it was given, without a byte order mark. For a Protobuf descriptor, and
+// in the case of [Source.Normalize], it returns source text with the same normal form.
 func (s *Schema) Text() string { return s.text }
 
 // Descriptor returns a Protobuf schema as a FileDescriptorProto in base64. For the other formats, it
@@ -192,8 +199,21 @@ func (s *Schema) Normal() string { return s.normal }
 // Fingerprint returns the SHA-256 of the normal form. It is the same in all releases.
 func (s *Schema) Fingerprint() [sha256.Size]byte { return s.fingerprint }
 
+// HasVariants reports whether [Schema.IsVariantOf] can hold for a schema with another normal form.
+func (s *Schema) HasVariants() bool { return s.protobuf != nil && s.protobuf.HasVariants() }
+
+// IsVariantOf reports whether two Protobuf schemas are equal but for the places of their maps, which
+// some clients and registries change.
+func (s *Schema) IsVariantOf(stored *Schema) bool {
+	return s.protobuf != nil && stored.protobuf != nil && s.context == stored.context && s.protobuf.IsVariantOf(stored.protobuf)
+}
+
 // Size estimates the bytes of memory that the schema holds.
 func (s *Schema) Size() int {
-	const overhead, perTextByte = 4 << 10, 48
-	return overhead + perTextByte*s.textBytes + len(s.normal)
+	const overhead = 4 << 10
+	perTextByte := 48
+	if s.avro != nil {
+		perTextByte = 128
+	}
+	return overhead + perTextByte*s.textBytes + len(s.normal) + len(s.context)
 }

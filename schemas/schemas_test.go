@@ -3,6 +3,7 @@
 package schemas_test
 
 import (
+	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,10 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"margay.dev/schemas"
 )
@@ -76,15 +81,22 @@ func TestInvalidSchemaIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, inner(field("y", `"strng"`)), `x.y: unknown type "strng"`},
 		{schemas.Avro, inner(`{"name":"y"}`), `x.y: "type" is missing`},
 		{schemas.Avro, inner(`5`), `x.fields[0]: "name" is missing`},
-		{schemas.Avro, inner(field("y", `["int","int"]`)), `x.y: the union contains "int" twice`},
-		{schemas.Avro, inner(field("y", `[["int"]]`)), "x.y: a union cannot contain a union"},
-		{schemas.Avro, inner(field("a-b", `"int"`)), `x.a-b: the name "a-b" must match`},
+		{schemas.Avro, inner(field("y", `["int","int"]`)), `x.y: duplicate union type "int"`},
+		{schemas.Avro, inner(field("y", `["A",{"type":"array","items":["A","A"]}]`)), `x.y[]: duplicate named type "A"`},
+		{schemas.Avro, record("A", field("x", `[`+record("B", field("y", `"int"`))+`,"B"]`)), `: x: duplicate named type "B"`},
+		{schemas.Avro, inner(field("y", `{"type":"map"}`)), `x.y: map is missing values`},
+		{schemas.Avro, inner(field("y", `{"type":"enum","name":"E","symbols":[1]}`)), `x.y: invalid schema: "symbols" must be`},
+		{schemas.Avro, inner(field("y", `{"type":"enum","name":"E","symbols":["A","A"]}`)), `x.y: duplicate enum symbol "A"`},
+		{schemas.Avro, inner(field("y", record("int"))), `x.y: record may not be named after the primitive type "int"`},
+		{schemas.Avro, inner(field(strings.Repeat("y", 2000), `"int"`)), `more than 1024 bytes`},
+		{schemas.Avro, inner(field("y", `[["int"]]`)), "x.y: unions cannot immediately contain other unions"},
+		{schemas.Avro, inner(field("a-b", `"int"`)), `x: invalid field name "a-b"`},
 		{schemas.Avro, inner(field("y", record("A"))), `x.y: the type "A" is already defined`},
 		{schemas.Avro, inner(field("y", `"string"`, `"default":null`)), "B.y: invalid default: want a string, not null"},
-		{schemas.Avro, record("A", field("x", `"int"`), field("x", `"int"`)), "x: the record has two fields"},
+		{schemas.Avro, record("A", field("x", `"int"`), field("x", `"int"`)), `duplicate record field name "x"`},
 		{schemas.Avro, record("A", field("x", `"A"`, `"default":{}`)), "nested more than 512 levels"},
-		{schemas.Avro, `{"type":"enum","name":"E","symbols":["A"],"default":"B"}`, "not a symbol"},
-		{schemas.Avro, `{"type":"fixed","name":"F","size":-1}`, `"size" must be`},
+		{schemas.Avro, `{"type":"enum","name":"E","symbols":["A"],"default":"B"}`, `"B" is not a member of symbols`},
+		{schemas.Avro, `{"type":"fixed","name":"F","size":-1}`, "invalid fixed size -1"},
 		{schemas.Avro, strings.Repeat(`{"type":"array","items":`, 64) + `"int"` + strings.Repeat("}", 64), "more than 64 levels"},
 		{schemas.Avro, strings.Repeat("[", 100_000), "levels deep"},
 		{schemas.Avro, doubling(`"default":{}`), "expands beyond"},
@@ -101,6 +113,8 @@ func TestInvalidSchemaIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Protobuf, proto3 + "message " + strings.Repeat("A", 10_000) + " {}", "longer than 255"},
 		{schemas.Protobuf, proto3 + "message A {" + repeat(4001, "bool f{i} = {next};", "\n") + "}", "more than 4000 fields"},
 		{schemas.Protobuf, proto3 + "message A { reserved " + repeat(20_000, `"r{i}"`, ",") + "; }", "lines are too long"},
+		{schemas.Protobuf, proto3 + "package google.protobuf; message BoolValue { BoolValue value = 1; }", "differs from the well-known type"},
+		{schemas.Protobuf, proto3 + "package google; message protobuf { message Timestamp {} }", "differs from the well-known type"},
 		{schemas.Protobuf, "////", "neither Protobuf source nor a file descriptor"},
 
 		{schemas.JSON, `{"properties":{"a":{"type":"strng"}}}`, "#/properties/a/type"},
@@ -114,6 +128,8 @@ func TestInvalidSchemaIsRefusedWithItsCause(t *testing.T) {
 		{schemas.JSON, `{"allOf":[` + repeat(10_000, "{}", ",") + `]}`, "more than 10000 objects"},
 		{schemas.JSON, `{"allOf":[` + repeat(1001, `{"$ref":"#/x/{i}"}`, ",") + `]}`, "more than 1000 ids"},
 		{schemas.JSON, `{"pattern":"` + strings.Repeat(`\\pL{1000}`, 3) + `"}`, "patterns are too large"},
+		{schemas.JSON, `{"pattern":"[` + strings.Repeat(`\\pL`, 5000) + `]"}`, "patterns are too large"},
+		{schemas.JSON, `{"pattern":"(?i)[` + strings.Repeat(`B-🐆`, 300) + `]"}`, "patterns are too large"},
 	} {
 		_, err := schemas.Parse(schemas.Source{Format: c.format, Text: c.text}, nil)
 		wantError(t, err, c.want)
@@ -134,7 +150,7 @@ func fileURL(t *testing.T, name string) string {
 
 func TestMessagesHaveNoControlCharacters(t *testing.T) {
 	_, err := schemas.Parse(schemas.Source{Text: record("A", `{"name":"\u001b[2J\n\u009b"}`)}, nil)
-	wantError(t, err, `\u001b[2J\n\u009b: the name`)
+	wantError(t, err, `\u001b[2J\n\u009b: "type" is missing`)
 }
 
 func TestRegisteredSchemaStaysReadable(t *testing.T) {
@@ -144,6 +160,7 @@ func TestRegisteredSchemaStaysReadable(t *testing.T) {
 		payload, want string
 	}{
 		{schemas.Avro, record("my-app.A", field("a-b", `"string"`, `"default":null`)), "\x02x", `{"a-b":"x"}`},
+		{schemas.Avro, `{"type":"enum","name":"E","symbols":["a b"],"default":"c"}`, "\x00", `"a b"`},
 		{schemas.JSON, `{"properties":{"a":{"required":true}}}`, `{"a": 1}`, `{"a":1}`},
 	} {
 		source := schemas.Source{Format: c.format, Text: c.text}
@@ -201,6 +218,10 @@ func TestReferencesAreFollowed(t *testing.T) {
 		"x.Right@2": source("", record("x.Right", field("v", `"Leaf"`)), "x.Leaf@2"),
 		"versions":  source("", record("x.Top", field("l", `"Left"`), field("r", `"Right"`)), "x.Left", "x.Right@2"),
 
+		"x.Either": source("", record("x.Either", field("v", `["int",{"type":"enum","name":"Leaf","symbols":["B"]}]`))),
+		"tags":     source("", record("x.Top", field("l", `["int","Leaf"]`), field("r", `"Either"`)), "x.Either", "a.Leaf@x"),
+		"a.Leaf@x": source("", `{"type":"enum","name":"x.Leaf","symbols":["A"]}`),
+
 		"leaf.proto": source(schemas.Protobuf, proto3+`package x; message Leaf { string v = 1; }`),
 		"left.proto": source(schemas.Protobuf, proto3+`import "leaf.proto"; message Left { x.Leaf v = 1; }`, "leaf.proto"),
 		"protobuf": source(schemas.Protobuf, proto3+`import "left.proto"; import "leaf.proto"; message Top { Left l = 1; x.Leaf r = 2; }`,
@@ -214,6 +235,7 @@ func TestReferencesAreFollowed(t *testing.T) {
 	for _, c := range []struct{ subject, good, bad string }{
 		{"avro", `{"l":{"v":"A"},"r":{"v":"A"}}`, `{"l":{"v":"A"},"r":{"v":"B"}}`},
 		{"versions", `{"l":{"v":"A"},"r":{"v":"B"}}`, `{"l":{"v":"B"},"r":{"v":"B"}}`},
+		{"tags", `{"l":{"x.Leaf":"A"},"r":{"v":{"x.Leaf":"B"}}}`, `{"l":{"x.Leaf":"A"},"r":{"v":{"x.Leaf":"A"}}}`},
 		{"protobuf", `{"l":{"v":{"v":"A"}},"r":{"v":"A"}}`, `{"l":{"v":{"v":1}}}`},
 		{"forwarding", `{"v":"A"}`, `{"v":1}`},
 		{"json", `{"l":{"v":"A"}}`, `{"l":{"v":"B"}}`},
@@ -242,6 +264,7 @@ func TestBadReferencesAreRefused(t *testing.T) {
 		"loop":   source("", `"int"`, "loop"),
 		"proto":  source(schemas.Protobuf, proto3),
 		"broken": source("", record("B", field("y", `"strng"`))),
+		"twice":  source("", record("B", field("y", `["int","int"]`))),
 	}
 	for i := range schemas.MaxReferences + 1 {
 		r[fmt.Sprint("chain", i)] = source("", `"int"`, fmt.Sprint("chain", i+1))
@@ -251,6 +274,7 @@ func TestBadReferencesAreRefused(t *testing.T) {
 		"form a cycle":                        {"loop"},
 		"its type is PROTOBUF, not AVRO":      {"proto"},
 		`reference "broken": y: unknown type`: {"broken"},
+		`reference "twice": y: duplicate`:     {"twice"},
 		"more than 100 references":            {"chain0"},
 		"more than 4194304 bytes":             {"large0"},
 		`two references have the name "a"`:    {"a@1", "a@2"},
@@ -282,6 +306,19 @@ func TestImportsThatClientsNeverUploadAreBuiltIn(t *testing.T) {
 	s := parse(t, schemas.Protobuf, proto3+imports.String()+`message A { google.type.Money m = 1; google.type.Month n = 2; }`)
 	if got, err := decode(s, "\x00\x0a\x07\x0a\x03EUR\x10\x05\x10\x0c"); got != `{"m":{"currency_code":"EUR","units":"5"},"n":"DECEMBER"}` {
 		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+// Clients that do not skip the well-known types register their definitions.
+func TestWellKnownTypeCanBeRegistered(t *testing.T) {
+	parse(t, schemas.Protobuf, parse(t, schemas.Protobuf, proto3+`package google.protobuf; message Duration { int64 seconds = 1; int32 nanos = 2; }`).Descriptor())
+	raw, err := proto.Marshal(protodesc.ToFileDescriptorProto(structpb.File_google_protobuf_struct_proto))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := parse(t, schemas.Protobuf, base64.StdEncoding.EncodeToString(raw))
+	if got := roundTrip(t, s, "", `{"a":[1,null]}`); got != `{"a":[1,null]}` {
+		t.Errorf("got %s", got)
 	}
 }
 

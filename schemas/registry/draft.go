@@ -102,7 +102,7 @@ func (c *call) draft() (_ *draft, err error) {
 	if err := r.RuleSet.refuse("ruleSet"); err != nil {
 		return nil, err
 	}
-	d.source.Text = r.Schema
+	d.source.Text, d.source.Normalize = r.Schema, c.flag("normalize")
 	if d.source.Format, err = schemas.ParseFormat(r.SchemaType); err != nil {
 		return nil, state.Errorf(state.InvalidSchema, "schemaType: %v", err)
 	}

@@ -125,12 +125,35 @@ func (c *call) lookUp(ctx context.Context) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return st.Find(c.subject, schema.Hash, c.filter())
+		v, err := st.Find(c.subject, schema.Hash, c.filter())
+		if err != nil && d.parsed.HasVariants() {
+			return c.findVariant(ctx, st, d.parsed, err)
+		}
+		return v, err
 	})
 	if err != nil {
 		return nil, err
 	}
 	return c.describeVersion(ctx, st, v)
+}
+
+// findVariant returns the newest version that differs from a schema only in the places of its Protobuf
+// maps, or else notFound. Go's serializer moves maps, and so do the registries that versions are imported from.
+func (c *call) findVariant(ctx context.Context, st *state.State, schema *schemas.Schema, notFound error) (*state.Version, error) {
+	for v := range st.NewestFirst(c.subject, c.filter()) {
+		stored, err := st.Schema(v.ID)
+		if err != nil {
+			return nil, err
+		}
+		parsed, err := c.server.parseStored(ctx, st, stored)
+		if err != nil {
+			return nil, err
+		}
+		if schema.IsVariantOf(parsed) {
+			return v, nil
+		}
+	}
+	return nil, notFound
 }
 
 // verdict is the response to a check of compatibility.

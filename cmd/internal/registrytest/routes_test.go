@@ -115,6 +115,22 @@ func checkReferences(t *testing.T, s site) {
 	same(t, got(cl.CreateSchema(ctx, "proto-value", descriptor))(t), created)
 	fails(t, cl.DeleteSchema(ctx, name, 1, sr.SoftDelete), 42206)
 	fails(t, errOf(cl.DeleteSubject(ctx, name, sr.SoftDelete)), 42206)
+
+	// Java spells out a map's entry. Unless it normalizes, that shifts the index of A.
+	java := sr.Schema{Type: sr.TypeProtobuf, Schema: `syntax = "proto3"; message M { repeated MEntry m = 1;
+		message MEntry { option map_entry = true; int32 key = 1; int32 value = 2; } message A {} }`}
+	plain := sr.Schema{Type: sr.TypeProtobuf, Schema: `syntax = "proto3"; message M { map<int32, int32> m = 1; message A {} }`}
+	shifted := got(cl.CreateSchema(ctx, "maps-value", java))(t)
+	descriptor = got(cl.SchemaByID(sr.WithParams(ctx, sr.Format("serialized")), shifted.ID))(t)
+	same(t, got(cl.LookupSchema(ctx, "maps-value", descriptor))(t), shifted)
+	unshifted := got(cl.CreateSchema(ctx, "maps-value", plain))(t)
+	same(t, unshifted.Version, 2)
+	same(t, got(cl.LookupSchema(sr.WithParams(ctx, sr.Normalize), "maps-value", java))(t), unshifted)
+	// Go moves maps to the front. A lookup finds such a variant, and a registration keeps them apart.
+	moved := sr.Schema{Type: sr.TypeProtobuf, Schema: `syntax = "proto3"; message M { message A {} map<int32, int32> m = 1; }`}
+	last := got(cl.CreateSchema(ctx, "moved-value", moved))(t)
+	same(t, got(cl.LookupSchema(ctx, "moved-value", plain))(t), last)
+	same(t, got(cl.CreateSchema(ctx, "moved-value", plain))(t).Version, 2)
 }
 
 func checkDeletes(t *testing.T, s site) {

@@ -9,7 +9,10 @@ import (
 	"strings"
 
 	"github.com/bufbuild/protocompile"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
 // Serializers never upload the imports below google/protobuf, google/type and confluent, so a
@@ -22,6 +25,24 @@ var standardImports = protocompile.WithStandardImports(protocompile.ResolverFunc
 func standardImport(path string) protoreflect.FileDescriptor {
 	found, _ := standardImports.FindFileByPath(path)
 	return found.Desc
+}
+
+// checkWellKnownTypes refuses a message that has the name of a type with a JSON form of its own,
+// and other fields. The library would panic on it, or recurse without end. Some clients register
+// the true definitions.
+func checkWellKnownTypes(files *protoregistry.Files) error {
+	for _, name := range []string{"any", "duration", "field_mask", "struct", "timestamp", "wrappers"} {
+		messages := standardImport("google/protobuf/" + name + ".proto").Messages()
+		for i := range messages.Len() {
+			standard := messages.Get(i)
+			found, _ := files.FindDescriptorByName(standard.FullName()) // nil if the schema lacks it
+			own, ok := found.(protoreflect.MessageDescriptor)
+			if ok && own != standard && !proto.Equal(protodesc.ToDescriptorProto(own), protodesc.ToDescriptorProto(standard)) {
+				return fmt.Errorf("%s differs from the well-known type of that name; import that, or use another package", own.FullName())
+			}
+		}
+	}
+	return nil
 }
 
 // builtinText returns the source of a file of google/type or confluent.

@@ -4,8 +4,10 @@ package protobuf
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -13,11 +15,12 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"margay.dev/schemas/internal/format"
+	"margay.dev/schemas/internal/format/jsontext"
 )
 
 // normalForm returns the file's descriptor as a JSON value, without what differs between the
 // clients that send one .proto file: comments, the file's name, and the order of all declarations
-// other than messages and enum values.
+// other than messages and enum values. It also sets s.unplaced.
 func (s *Schema) normalForm() (any, error) {
 	// A round trip gives custom options one representation, however the compiler has stored them.
 	raw, err := s.marshal()
@@ -43,7 +46,36 @@ func (s *Schema) normalForm() (any, error) {
 		sortByName(service.Method)
 	}
 	sortScope(file.MessageType, file.EnumType, file.Extension)
-	return messageValue(file.ProtoReflect()), nil
+	form := messageValue(file.ProtoReflect())
+	s.unplaced = sha256.Sum256([]byte(jsontext.Canonical(form)))
+	// Producers number messages by their own file, and consumers by the registry's text.
+	if len(s.indexes) > 0 {
+		form["indexes"] = s.indexes
+	}
+	if len(s.javaIndexes) > 0 {
+		form["java_indexes"] = s.javaIndexes
+	}
+	return form, nil
+}
+
+// HasVariants reports whether a message has both a map and a nested message, so that their order
+// is part of the normal form.
+func (s *Schema) HasVariants() bool {
+	return slices.ContainsFunc(appendMessages(nil, s.file.Messages()), func(m protoreflect.MessageDescriptor) bool {
+		entries := 0
+		for i := range m.Messages().Len() {
+			if m.Messages().Get(i).IsMapEntry() {
+				entries++
+			}
+		}
+		return 0 < entries && entries < m.Messages().Len()
+	})
+}
+
+// IsVariantOf reports whether a printer can have made one schema from the other, by moving maps or,
+// for a descriptor, by spelling out their entries.
+func (s *Schema) IsVariantOf(stored *Schema) bool {
+	return s.unplaced == stored.unplaced && (s.isDescriptor || maps.Equal(s.javaIndexes, stored.javaIndexes))
 }
 
 func sortByName[T interface{ GetName() string }](items []T) {
@@ -55,7 +87,8 @@ func sortByStart[T interface{ GetStart() int32 }](ranges []T) {
 }
 
 func sortScope(messages []*descriptorpb.DescriptorProto, enums []*descriptorpb.EnumDescriptorProto, extensions []*descriptorpb.FieldDescriptorProto) {
-	// A map's entry has no place of its own in source text, and printers move it. Entries go last.
+	// A map's entry has no place of its own in source text, so entries go last. The form has the
+	// indexes that they shift.
 	entryName := func(m *descriptorpb.DescriptorProto) string {
 		if m.GetOptions().GetMapEntry() {
 			return m.GetName()

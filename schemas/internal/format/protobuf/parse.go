@@ -5,6 +5,7 @@
 package protobuf
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,9 +14,12 @@ import (
 	"github.com/bufbuild/protocompile/options"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
+	"github.com/bufbuild/protocompile/walk"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"margay.dev/schemas/internal/format"
@@ -29,14 +33,35 @@ type Schema struct {
 	text  string
 	file  protoreflect.FileDescriptor
 	types *dynamicpb.Types
+
+	// These are the results of shiftedIndexes if all map entries count, and if only those do that
+	// the text spells out.
+	indexes, javaIndexes map[string]any
+	unplaced             [sha256.Size]byte // hash of the normal form without them
+	isDescriptor         bool              // it was given as one, by a client that does not normalize
 }
 
 // Text returns the schema as source text, even if it was given as a descriptor.
 func (s *Schema) Text() string { return s.text }
 
 // Parse returns a schema and its normal form. Each file may be source text, or a descriptor in
-// base64.
-func Parse(file *format.File) (schema *Schema, normal any, err error) {
+// base64. If normalize is set, the sender does not count the map entries that it has spelled out, so
+// the schema's text must not have them either.
+func Parse(file *format.File, normalize bool) (schema *Schema, normal any, err error) {
+	schema, err = parse(file)
+	if err == nil && normalize && len(schema.javaIndexes) > 0 {
+		schema, err = parse(&format.File{Text: schema.Descriptor(), Imports: file.Imports})
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	_, isDescriptor := fromBase64(file.Text)
+	schema.isDescriptor = isDescriptor && !normalize
+	normal, err = schema.normalForm()
+	return schema, normal, err
+}
+
+func parse(file *format.File) (schema *Schema, err error) {
 	defer func() {
 		// The compiler's own entry point recovers too. This package calls its stages directly, to
 		// apply limits between them.
@@ -46,7 +71,7 @@ func Parse(file *format.File) (schema *Schema, normal any, err error) {
 	}()
 	l := &loader{
 		texts: map[string]string{}, linked: map[string]linker.File{},
-		files: new(protoregistry.Files), declarations: maxDeclarations,
+		files: new(protoregistry.Files), declarations: maxDeclarations, mapFields: map[protoreflect.FullName]bool{},
 	}
 	for _, imported := range file.Reachable() {
 		if _, taken := l.texts[imported.Name]; !taken {
@@ -56,18 +81,23 @@ func Parse(file *format.File) (schema *Schema, normal any, err error) {
 	l.linked[rootName] = nil
 	text, err := l.sourceText(rootName, file.Text)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if _, err := l.compile(rootName, text); err != nil {
-		return nil, nil, err
+		return nil, err
+	}
+	if err := checkWellKnownTypes(l.files); err != nil {
+		return nil, err
 	}
 	root, err := l.files.FindFileByPath(rootName)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	schema = &Schema{text: text, file: root, types: dynamicpb.NewTypes(l.files)}
-	normal, err = schema.normalForm()
-	return schema, normal, err
+	return &Schema{
+		text: text, file: root, types: dynamicpb.NewTypes(l.files),
+		indexes:     shiftedIndexes(root.Messages(), nil),
+		javaIndexes: shiftedIndexes(root.Messages(), l.mapFields),
+	}, nil
 }
 
 // loader compiles each file once, after its imports.
@@ -79,6 +109,7 @@ type loader struct {
 	// linear search.
 	files        *protoregistry.Files
 	declarations format.Budget
+	mapFields    map[protoreflect.FullName]bool // entries that the texts declare with a map field
 }
 
 func (l *loader) loadAll(paths []string) (linker.Files, error) {
@@ -143,6 +174,13 @@ func (l *loader) compile(path, text string) (linker.File, error) {
 	if err := checkDeclarations(parsed.FileDescriptorProto(), &l.declarations); err != nil {
 		return nil, err
 	}
+	// Options are not yet interpreted, so an entry that is spelled out does not count as one here.
+	_ = walk.DescriptorProtos(parsed.FileDescriptorProto(), func(name protoreflect.FullName, declared proto.Message) error {
+		if message, _ := declared.(*descriptorpb.DescriptorProto); message.GetOptions().GetMapEntry() {
+			l.mapFields[name] = true
+		}
+		return nil
+	})
 	imports, err := l.loadAll(parsed.FileDescriptorProto().GetDependency())
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ package protobuf
 
 import (
 	"errors"
+	"fmt"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -15,11 +16,12 @@ import (
 	"margay.dev/schemas/internal/format/jsontext"
 )
 
-// Decode appends a record to dst as JSON. It refuses a record that would take more than about limit
-// bytes. Fields that the schema lacks are omitted.
-func (s *Schema) Decode(dst []byte, message protoreflect.MessageDescriptor, payload []byte, limit int) ([]byte, error) {
+// Decode appends a record to dst as JSON. Its type is one of the candidates. It refuses a record that
+// would take more than about limit bytes. Fields that the schema lacks are omitted.
+func (s *Schema) Decode(dst []byte, candidates []protoreflect.MessageDescriptor, payload []byte, limit int) ([]byte, error) {
 	m := meter{types: s.types, bytes: format.Budget(limit)}
-	if err := m.message(message, payload, 0); err != nil {
+	message, err := m.onlyFit(candidates, payload)
+	if err != nil {
 		return nil, err
 	}
 	record := dynamicpb.NewMessage(message)
@@ -37,6 +39,9 @@ func (s *Schema) Decode(dst []byte, message protoreflect.MessageDescriptor, payl
 func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error) {
 	message, err := s.messageNamed(name)
 	if err != nil {
+		return nil, err
+	}
+	if err := checkIndexes(message); err != nil {
 		return nil, err
 	}
 	if err := jsontext.Check(document, format.MaxValueDepth); err != nil {
@@ -57,7 +62,11 @@ func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error
 // An empty message takes two bytes of a record, and hundreds in memory.
 const messageCost = 32
 
-var errMalformed = errors.New("the record is malformed, or ends too early")
+// These errors prove that a record is not of a given type.
+var (
+	errMalformed = errors.New("the record is malformed, or ends too early")
+	errWireType  = errors.New("the record has another type in this field")
+)
 
 // meter estimates the cost of a record before the library, which has no budget, builds it in
 // memory. The cost is in bytes of JSON.
@@ -65,6 +74,34 @@ type meter struct {
 	types *dynamicpb.Types
 	bytes format.Budget
 	names map[protoreflect.EnumDescriptor]int // length of the longest name of a value
+}
+
+// onlyFit measures the record as each candidate, and returns the only one that it does not
+// contradict. An unknown field proves nothing, because a producer may pass on those of a later version.
+func (m *meter) onlyFit(candidates []protoreflect.MessageDescriptor, payload []byte) (protoreflect.MessageDescriptor, error) {
+	if len(candidates) == 1 {
+		return candidates[0], m.message(candidates[0], payload, 0)
+	}
+	var fit protoreflect.MessageDescriptor
+	var contradiction error
+	for _, candidate := range candidates {
+		m.bytes.Spend(len(payload)) // unknown fields cost nothing else
+		switch err := m.message(candidate, payload, 0); {
+		case errors.Is(err, errMalformed), errors.Is(err, errWireType):
+			contradiction = err
+		case err != nil:
+			return nil, err
+		case fit != nil:
+			return nil, fmt.Errorf("the record could be a %s or a %s, because clients disagree on how to number the messages "+
+				"that are nested next to a map or a group", fit.FullName(), candidate.FullName())
+		default:
+			fit = candidate
+		}
+	}
+	if fit == nil {
+		return nil, contradiction
+	}
+	return fit, nil
 }
 
 func (m *meter) message(message protoreflect.MessageDescriptor, data []byte, depth int) error {
@@ -136,7 +173,13 @@ func (m *meter) fieldOf(message protoreflect.MessageDescriptor, number protowire
 }
 
 func (m *meter) field(field protoreflect.FieldDescriptor, wireType protowire.Type, content []byte, depth int) error {
+	if !hasWireType(field, wireType) {
+		return errWireType // the library would silently drop the field
+	}
 	cost := len(field.TextName()) + 4
+	if oneof := field.ContainingOneof(); oneof != nil {
+		cost += oneof.Fields().Len() / 4 // setting one field clears each of the others
+	}
 	switch {
 	case field.Enum() != nil:
 		// One byte of a packed list can become a long name.
@@ -153,6 +196,22 @@ func (m *meter) field(field protoreflect.FieldDescriptor, wireType protowire.Typ
 		return nil
 	}
 	return m.message(field.Message(), content, depth+1)
+}
+
+func hasWireType(field protoreflect.FieldDescriptor, wireType protowire.Type) bool {
+	want := protowire.VarintType
+	switch encoding(field.Kind()) {
+	case protoreflect.BytesKind, protoreflect.MessageKind:
+		return wireType == protowire.BytesType
+	case protoreflect.GroupKind:
+		return wireType == protowire.StartGroupType
+	case protoreflect.Fixed32Kind, protoreflect.FloatKind:
+		want = protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
+		want = protowire.Fixed64Type
+	default:
+	}
+	return wireType == want || field.IsList() && wireType == protowire.BytesType // a list of numbers may be packed
 }
 
 func (m *meter) longestName(enum protoreflect.EnumDescriptor) int {
