@@ -28,7 +28,8 @@ function Subjects({ namespace, filter }: { namespace: string; filter: string }) 
   if (data?.no_registry)
     empty = (
       <Empty title="No schema registry" command="margay serve --schema-registry">
-        The setting gateway.registry names an external one instead, and gateway.registry_tenant the tenant that may read it.
+        The setting gateway.registry names an external one instead, and gateway.registry_tenant the
+        tenant that may read it.
       </Empty>
     );
   return (
