@@ -21,6 +21,7 @@ func (b *Bubble) StartJoined(edits ...func(*node.Config)) (entry *Node, nodes ma
 	t := b.t
 	t.Helper()
 	b.Network.SetWeather(Weather{Delay: time.Millisecond, TCPDelay: time.Millisecond})
+	t.Cleanup(func() { time.Sleep(time.Second) }) // Raft's listener may end just after its node, and a bubble must outlast it
 	began := time.Now().Add(-time.Hour)
 	nodes = map[string]*Node{}
 	var seeds []string

@@ -69,7 +69,6 @@ func testShareGroupOutlivesItsCoordinator(t *testing.T, b *bubble.Bubble) {
 
 	s.awaitGroupShards(func(d control.ShardDocument) bool { return len(d.Replicas) == 3 })
 	nodes[names[first]].Kill()
-	defer nodes[names[first]].Boot()
 	delete(brokers, first)
 	var next *shareGroupClient
 	eventually(t, "another broker knows the member", func() bool {

@@ -261,7 +261,7 @@ func testShareGroupNeedsConsumeOnEachTopic(t *testing.T) {
 	owner.join(2, "mine", "other")
 	owner.leave()
 	for name, granted := range map[string]token.Grant{"subscriber": grant("*", token.Subscribe), "device": someKeys} {
-		g := s.shareGroupAs(s.newKey(name, granted), "g")
+		g := s.shareGroupAs(s.newKey(name, granted, grant("mine", token.Publish)), "g")
 		expectCode(t, name+" joins", g.beat(0, "mine").ErrorCode, kerr.GroupAuthorizationFailed)
 		expectCode(t, name+" seeks", g.seek("mine", 0, 1), kerr.GroupAuthorizationFailed)
 		expectCode(t, name+" deletes", g.delete(), kerr.GroupAuthorizationFailed)
