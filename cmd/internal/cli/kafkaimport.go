@@ -84,7 +84,7 @@ func namesArgs(n int) cobra.PositionalArgs {
 }
 
 // with runs a step, and gives its error an exit code. effect is what a failure leaves behind.
-func (k *kafkaImport) with(ctx context.Context, effect string, step func(*kafkaimport.Importer) error) error {
+func (k *kafkaImport) with(cmd *cobra.Command, effect string, step func(*kafkaimport.Importer) error) error {
 	cfg := kafkaimport.Config{BytesPerSecond: int64(k.rate), Patience: time.Duration(k.wait), AcceptLoss: k.acceptLoss, Report: k.report}
 	if cfg.Patience < 0 || cfg.BytesPerSecond < 0 {
 		return exit.Misuse("--wait and --rate must not be negative")
@@ -93,8 +93,11 @@ func (k *kafkaImport) with(ctx context.Context, effect string, step func(*kafkai
 	if cfg.Source, err = k.source(); err != nil {
 		return err
 	}
-	if cfg.Target, err = k.target(ctx); err != nil {
+	if cfg.Target, err = k.target(cmd.Context()); err != nil {
 		return err
+	}
+	if cmd.Flags().Changed("timeout") { // its default is too short for a busy Kafka cluster
+		cfg.Source.Timeout, cfg.Target.Timeout = k.Global.Timeout, k.Global.Timeout
 	}
 	im, err := kafkaimport.Open(cfg)
 	if err != nil {
@@ -168,7 +171,7 @@ cannot follow its source.`,
 		Example: exampleLines("kafka-import status", "--from client.properties", "--from kafka.yaml 'orders*' --output json"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return k.with(cmd.Context(), unchanged, func(im *kafkaimport.Importer) error {
+			return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error {
 				status, err := im.Status(cmd.Context(), k.selection(args, true))
 				if err == nil {
 					err = k.printStatus(status)
@@ -221,7 +224,7 @@ LAG counts the offsets that had not been copied yet. The exit code is 4 if there
 		Example: exampleLines("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return k.with(cmd.Context(), unchanged, func(im *kafkaimport.Importer) error {
+			return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error {
 				var read atomic.Int64
 				stop := k.LongProgress(func() string { return fmt.Sprintf("compared %d records", read.Load()) })
 				all, err := im.Verify(cmd.Context(), k.selection(args, true), &read)
@@ -256,7 +259,7 @@ address only after that. GROUP may be a pattern, such as '*'.`,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			const effect = "only the groups that are reported as moved may start in Margay"
-			return k.with(cmd.Context(), effect, func(im *kafkaimport.Importer) error {
+			return k.with(cmd, effect, func(im *kafkaimport.Importer) error {
 				all, err := im.Move(cmd.Context(), k.selection(args, false), force)
 				for _, m := range all {
 					text := fmt.Sprintf("group %s has moved, with %s: start its consumers in Margay", k.Bold(printable(m.Group)), command.Count(m.Offsets, "offset"))
@@ -291,7 +294,7 @@ may be missing, and transactions may be partial.`,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			const effect = "only the topics that are reported as finished are sure to accept producers"
-			return k.with(cmd.Context(), effect, func(im *kafkaimport.Importer) error {
+			return k.with(cmd, effect, func(im *kafkaimport.Importer) error {
 				finish := im.Finish
 				if force {
 					finish = im.Force

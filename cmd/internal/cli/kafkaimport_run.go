@@ -49,10 +49,10 @@ The other topics go on, and the exit code is 4.`,
 				return exit.Misuse("--replicas %d: want at least 1, and no more than there are brokers", o.Replicas)
 			}
 			if dryRun {
-				return k.with(cmd.Context(), unchanged, func(im *kafkaimport.Importer) error { return k.plan(cmd.Context(), im, o) })
+				return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error { return k.plan(cmd.Context(), im, o) })
 			}
 			const effect = "Margay keeps what has been copied, and the same command resumes from there"
-			return k.with(cmd.Context(), effect, func(im *kafkaimport.Importer) error { return k.copy(cmd.Context(), im.NewRun(o)) })
+			return k.with(cmd, effect, func(im *kafkaimport.Importer) error { return k.copy(cmd.Context(), im.NewRun(o)) })
 		},
 	}
 	f := cmd.Flags()

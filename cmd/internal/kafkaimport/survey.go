@@ -105,7 +105,11 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 	if source.ClusterID == target.ClusterID {
 		return nil, stopf("give the address of Margay's Kafka listener with --to", "the source and the target are the same cluster, %s", source.ClusterID)
 	}
-	inSource, inTarget := selected(source, s), selected(target, s)
+	// Vendors mark their own topics only by two underscores. Such a topic must be named to get a copy.
+	inSource := slices.DeleteFunc(selected(source, s), func(name string) bool {
+		return strings.HasPrefix(name, "__") && !s.names(name) && target.Topics[name] == nil
+	})
+	inTarget := selected(target, s)
 	sourceConfigs, err := im.source.Configs(ctx, inSource, cleanupPolicy)
 	if err != nil {
 		return nil, err
@@ -135,11 +139,9 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 	return pairs, nil
 }
 
-// selected omits the cluster's own topics. Vendors mark theirs only by two underscores, so those must be named.
+// selected omits the cluster's own topics.
 func selected(c remote.Catalog, s Selection) []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(c.Topics)), func(name string) bool {
-		return !s.has(name) || c.Topics[name].Internal || strings.HasPrefix(name, "__") && !s.names(name)
-	})
+	return slices.DeleteFunc(slices.Collect(maps.Keys(c.Topics)), func(name string) bool { return !s.has(name) || c.Topics[name].Internal })
 }
 
 // surveyFully is [Importer.survey] for a step that must not mistake an unknown topic for an absent one.

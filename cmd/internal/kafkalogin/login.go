@@ -116,7 +116,10 @@ func ParseBrokers(list string) ([]string, error) {
 			host, port, err = net.SplitHostPort(address + ":9092")
 		}
 		number, _ := strconv.ParseUint(port, 10, 32)
-		if err != nil || host == "" || number == 0 || number > 65535 || strings.ContainsAny(host, `/@"'#;=`) {
+		if strings.ContainsAny(given, `"'#;`) {
+			return nil, fmt.Errorf("%.100q is not HOST:PORT: Kafka's files have no quotes around a value, and no comment after it", given)
+		}
+		if err != nil || host == "" || number == 0 || number > 65535 || strings.ContainsAny(host, "/@=") {
 			return nil, fmt.Errorf("%.100q is not HOST:PORT", given)
 		}
 		brokers = append(brokers, net.JoinHostPort(host, port))

@@ -29,8 +29,7 @@ import (
 )
 
 const (
-	// requestTimeout is how long a broker may take for a request, in addition to any wait that it names.
-	requestTimeout = 15 * time.Second
+	defaultTimeout = 15 * time.Second
 	// maxResponse allows for a first batch of any size that Kafka accepts by default.
 	maxResponse = 128 << 20
 )
@@ -38,6 +37,9 @@ const (
 // Endpoint is the way to a cluster.
 type Endpoint struct {
 	kafkalogin.Login
+	// Timeout is the time for connecting, and for a response in addition to any wait that its request names.
+	// The default is 15 s.
+	Timeout time.Duration
 	// Dial replaces TCP, if it is set.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -78,6 +80,7 @@ func OpenSource(e Endpoint, bytesPerSecond int64) (*Cluster, error) {
 }
 
 func open(name string, e Endpoint) (*Cluster, error) {
+	e.Timeout = cmp.Or(e.Timeout, defaultTimeout)
 	// Before Metadata version 4, a question about a topic could create it. Kafka 0.11 has these versions.
 	var oldest kversion.Versions
 	oldest.SetMaxKeyVersion(kmsg.Metadata.Int16(), 4)
@@ -89,7 +92,7 @@ func open(name string, e Endpoint) (*Cluster, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(e.Brokers...), kgo.Dialer(e.dial), kgo.MinVersions(&oldest), kgo.MaxVersions(newest),
 		kgo.ClientID(cmp.Or(e.ClientID, "margay-import")), kgo.SoftwareNameAndVersion("margay-import", "1"),
-		kgo.DisableClientMetrics(), kgo.RequestTimeoutOverhead(requestTimeout), kgo.BrokerMaxReadBytes(maxResponse),
+		kgo.DisableClientMetrics(), kgo.RequestTimeoutOverhead(e.Timeout), kgo.BrokerMaxReadBytes(maxResponse),
 		kgo.RequestRetries(3), kgo.MetadataMinAge(routeAge),
 	}
 	if e.SASL != nil {
@@ -114,7 +117,7 @@ func open(name string, e Endpoint) (*Cluster, error) {
 }
 
 func (e Endpoint) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
 	dial := e.Dial
 	if dial == nil {
