@@ -91,7 +91,7 @@ func (k *kafkaImport) copy(ctx context.Context, run *kafkaimport.Run) error {
 			perSecond = int64(float64(p.Bytes-last.Bytes) / elapsed.Seconds())
 			last, measured = p, time.Now()
 		}
-		return fmt.Sprintf("%s, %s/s", describeProgress(p), about(perSecond))
+		return fmt.Sprintf("%s; %s/s", describeProgress(p), about(perSecond))
 	})
 	err := run.Copy(ctx)
 	stop()
@@ -102,7 +102,7 @@ func (k *kafkaImport) copy(ctx context.Context, run *kafkaimport.Run) error {
 }
 
 func describeProgress(p kafkaimport.Progress) string {
-	text := fmt.Sprintf("copied %s (%s) of %s; the lag is %d", command.Count(int(p.Records), "record"), about(p.Bytes), command.Count(p.Topics, "topic"), p.Lag)
+	text := fmt.Sprintf("copied %s (%s); importing %s with a lag of %d", command.Count(int(p.Records), "record"), about(p.Bytes), command.Count(p.Topics, "topic"), p.Lag)
 	if p.Stopped > 0 {
 		text += fmt.Sprintf("; %s stopped", command.Count(p.Stopped, "topic"))
 	}
@@ -138,7 +138,7 @@ func (k *kafkaImport) summarize(plans []kafkaimport.Planned) error {
 			basis = "samples, because the source does not tell its sizes"
 		}
 		for _, r := range p.Refused {
-			line := r.Name + "=" + r.Value + ": " + strings.TrimPrefix(r.Reason, r.Name+"="+r.Value+": ")
+			line := r.Name + "=" + r.Value + ": " + r.Reason
 			topics[line] = append(topics[line], p.Topic)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -87,7 +88,8 @@ func addAccepted(configs, wanted remote.Configs, validate func(remote.Configs) e
 		switch err := validate(configs); {
 		case remote.HasCode(err, kerr.InvalidConfig.Code, kerr.PolicyViolation.Code):
 			delete(configs, name)
-			refused = append(refused, RefusedConfig{name, wanted[name], remote.Reason(err)})
+			reason := strings.TrimPrefix(remote.Reason(err), name+"="+wanted[name]+": ")
+			refused = append(refused, RefusedConfig{name, wanted[name], reason})
 		case err != nil:
 			return nil, err
 		}

@@ -118,7 +118,7 @@ func endsIfDrained(p pair, all []sides) (ends []int64, _ error) {
 		case rules.InTransaction:
 			return nil, obstaclef("a transaction is open in %s of the source", s.source)
 		case rules.Behind:
-			if _, continuity := rules.Resume(s.copyBounds.End, s.sourceBounds); continuity == rules.Truncated {
+			if _, continuity := rules.Resume(s.copyBounds.End, s.sourceBounds, p.keepsKeys); continuity == rules.Truncated {
 				return nil, truncated(s)
 			}
 			return nil, obstaclef("the copy of %s is behind the source; %s", s.source, behind)

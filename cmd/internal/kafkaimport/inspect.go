@@ -60,7 +60,7 @@ func (im *Importer) locateAll(ctx context.Context, p pair) ([]sides, error) {
 // valid together with the error.
 func (im *Importer) inspect(ctx context.Context, p pair, s sides) (from int64, _ error) {
 	end := s.copyBounds.End
-	from, continuity := rules.Resume(end, s.sourceBounds)
+	from, continuity := rules.Resume(end, s.sourceBounds, p.keepsKeys)
 	switch continuity {
 	case rules.Truncated:
 		return 0, truncated(s)

@@ -48,7 +48,7 @@ func (a *application) records(topic string, partitions int) []*kgo.Record {
 		a.serial++
 		all[i] = &kgo.Record{
 			Topic: topic, Partition: a.rng.Int32N(int32(partitions)), Key: fmt.Append(nil, "k", a.rng.IntN(6)), Value: fmt.Append(nil, "v", a.serial),
-			Timestamp: time.UnixMilli(a.rng.Int64N(900e9)), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("x")}}[:a.rng.IntN(2)],
+			Timestamp: time.UnixMilli(time.Now().UnixMilli() - a.rng.Int64N(3600e3)), Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("x")}}[:a.rng.IntN(2)],
 		}
 	}
 	return all
@@ -107,7 +107,9 @@ func (a *application) consume(s side, n int) {
 	defer cancel()
 	for n > 0 {
 		fetches := c.PollRecords(ctx, n)
-		noError(a.t, fetches.Err())
+		if err := fetches.Err(); err != nil {
+			a.t.Fatalf("%d records are missing: %v\nconsumed %v\nwritten  %v", n, err, a.consumed, a.written)
+		}
 		for _, r := range fetches.Records() {
 			a.consumed[partitionOf(r)] = append(a.consumed[partitionOf(r)], describe(r))
 			n--

@@ -138,12 +138,12 @@ func (p *partition) attach(ctx context.Context) (s sides, from int64, err error)
 	}
 	p.copied.Store(s.copyBounds.End)
 	if from >= s.sourceBounds.Stable { // no record will bring the gap before it along
-		err = p.write(ctx, nil, from, false)
-		if err == nil {
-			p.failures = 0
+		if err := p.write(ctx, nil, from, false); err != nil {
+			return s, 0, err
 		}
+		p.failures = 0
 	}
-	return s, from, err
+	return s, from, nil
 }
 
 func (p *partition) observe(s sides) {

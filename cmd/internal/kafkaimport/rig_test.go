@@ -28,7 +28,7 @@ import (
 	"margay.dev/wire/await"
 )
 
-var eventually = await.Poll{Every: 300 * time.Millisecond, Limit: 3 * time.Minute}.True
+var eventually = await.Poll{Every: 300 * time.Millisecond, Limit: 90 * time.Second}.True
 
 func got[T any](v T, err error) func(testing.TB) T {
 	return func(t testing.TB) T {

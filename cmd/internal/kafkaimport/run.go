@@ -213,9 +213,7 @@ func (r *Run) Progress() Progress {
 	p := Progress{Records: r.records.Load(), Bytes: r.bytes.Load()}
 	for _, t := range r.allTopics() {
 		for _, part := range t.active() {
-			if copied := part.copied.Load(); copied >= 0 {
-				p.Lag += max(part.sourceEnd.Load()-max(copied, part.sourceStart.Load()), 0)
-			}
+			p.Lag += max(part.sourceEnd.Load()-max(part.copied.Load(), part.sourceStart.Load()), 0)
 		}
 		switch {
 		case t.stopped.Load():

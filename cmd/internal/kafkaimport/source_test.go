@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -217,7 +218,9 @@ func TestCutOverWaitsForMembersProducersAndTransactions(t *testing.T) {
 			time.Sleep(8300 * time.Millisecond)
 			r.source.produce("t", "b")
 		})
-		contains(r.t, finish(), "the source still changes")
+		if problem := fmt.Sprint(finish()); !strings.Contains(problem, "still changes") && !strings.Contains(problem, "behind") {
+			r.t.Errorf("a write during the rest: %s", problem)
+		}
 		writing.Wait()
 		same(r.t, finish(), "[{t }]")
 		same(r.t, brief(r.target.read("t", 0, 3)), "[0:a 3:b]")

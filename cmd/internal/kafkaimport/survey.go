@@ -57,6 +57,7 @@ type pair struct {
 	identity     string        // the margay.import.source that a new copy would get
 	importedFrom string        // the copy's margay.import.source; empty if it has none
 	compacted    bool          // on either side
+	keepsKeys    bool          // the source's policy is compaction alone, which deletes no live key
 	err          error         // why the other fields are incomplete
 }
 
@@ -125,6 +126,7 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 			name: name, source: source.Topics[name], copy: target.Topics[name], err: cmp.Or(there.Err, here.Err),
 			identity: importapi.Source(source.ClusterID, [16]byte{}), importedFrom: here.Configs[importapi.SourceConfig],
 			compacted: strings.Contains(there.Configs[cleanupPolicy]+here.Configs[cleanupPolicy], "compact"),
+			keepsKeys: there.Configs[cleanupPolicy] == "compact",
 		}
 		if p.source != nil {
 			p.identity, p.err = importapi.Source(source.ClusterID, p.source.ID), cmp.Or(p.err, p.source.Err)

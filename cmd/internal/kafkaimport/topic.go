@@ -39,7 +39,7 @@ type topic struct {
 func (t *topic) outdatedBy(p pair) bool {
 	differ := func(a, b *remote.Topic) bool { return (a == nil) != (b == nil) || a != nil && a.ID != b.ID }
 	return differ(t.source, p.source) || differ(t.copy, p.copy) || t.importedFrom != p.importedFrom ||
-		t.compacted != p.compacted || (t.err == nil) != (p.err == nil)
+		t.compacted != p.compacted || t.keepsKeys != p.keepsKeys || (t.err == nil) != (p.err == nil)
 }
 
 func (t *topic) halt() {

@@ -90,21 +90,21 @@ type Members struct {
 
 // Members returns a group's members, in either protocol. A group that does not exist has none.
 func (c *Cluster) Members(ctx context.Context, group string) (Members, error) {
-	m, found, err := c.classicMembers(ctx, group)
-	if err == nil && !found {
+	m, err := c.classicMembers(ctx, group)
+	if err == nil && m.Count == 0 { // brokers describe a group of the other protocol as absent, dead or empty
 		m, err = c.consumerMembers(ctx, group)
 	}
 	return m, c.failed("describe group "+group, err)
 }
 
-func (c *Cluster) classicMembers(ctx context.Context, group string) (m Members, found bool, _ error) {
+func (c *Cluster) classicMembers(ctx context.Context, group string) (m Members, _ error) {
 	response, err := (&kmsg.DescribeGroupsRequest{Groups: []string{group}}).RequestWith(ctx, c.client)
 	if err != nil || len(response.Groups) != 1 {
-		return m, false, cmp.Or(err, errOmitted)
+		return m, cmp.Or(err, errOmitted)
 	}
 	g := response.Groups[0]
-	if g.ErrorCode == kerr.GroupIDNotFound.Code || g.ErrorCode == 0 && g.State == "Dead" {
-		return m, false, nil
+	if g.ErrorCode == kerr.GroupIDNotFound.Code {
+		return m, nil
 	}
 	m.Count = len(g.Members)
 	for _, member := range g.Members {
@@ -114,7 +114,7 @@ func (c *Cluster) classicMembers(ctx context.Context, group string) (m Members, 
 		}
 		m.Topics = append(m.Topics, subscription.Topics...)
 	}
-	return m, true, kerr.ErrorForCode(g.ErrorCode)
+	return m, kerr.ErrorForCode(g.ErrorCode)
 }
 
 func (c *Cluster) consumerMembers(ctx context.Context, group string) (m Members, _ error) {

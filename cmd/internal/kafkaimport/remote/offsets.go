@@ -29,8 +29,8 @@ var (
 
 const readCommitted = 1
 
-// Bounds returns a partition's offsets. They are read one after the other, in ascending order, so that
-// none exceeds the next.
+// Bounds returns a partition's offsets. They are read one after the other. The stable end comes last, so
+// that a record which arrives meanwhile does not look like an open transaction.
 func (c *Cluster) Bounds(ctx context.Context, r Route) (b rules.Bounds, err error) {
 	list := func(kind offsetKind) (offset int64) {
 		if err == nil {
@@ -39,8 +39,9 @@ func (c *Cluster) Bounds(ctx context.Context, r Route) (b rules.Bounds, err erro
 		return offset
 	}
 	b.Start = list(startOffset)
-	b.Stable = list(stableOffset)
 	b.End = list(endOffset)
+	b.Stable = list(stableOffset)
+	b.End = max(b.End, b.Stable)
 	return b, c.failed("list the offsets of "+r.String(), err)
 }
 

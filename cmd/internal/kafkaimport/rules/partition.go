@@ -62,14 +62,17 @@ const (
 	Deleted              // the source has deleted offsets that the copy has not reached
 )
 
-// Resume returns where to read the source, for a copy that ends at copied.
-func Resume(copied int64, source Bounds) (from int64, _ Continuity) {
+// Resume returns where to read the source, for a copy that ends at copied. keepsKeys says that the
+// source's cleanup policy is compaction alone.
+func Resume(copied int64, source Bounds, keepsKeys bool) (from int64, _ Continuity) {
 	switch {
 	case source.Stable < copied: // only stable offsets are copied, and the stable end never falls
 		return copied, Truncated
 	case source.Start <= copied:
 		return copied, Continues
 	case copied == 0: // what the source deleted before the first copy is not part of the import
+		return source.Start, Continues
+	case keepsKeys: // only compaction can have moved the start
 		return source.Start, Continues
 	}
 	return source.Start, Deleted

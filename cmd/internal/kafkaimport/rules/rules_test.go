@@ -34,8 +34,9 @@ func TestResume(t *testing.T) {
 	for copied, want := range map[int64][]any{
 		0: {10, Continues}, 9: {10, Deleted}, 10: {10, Continues}, 20: {20, Continues}, 21: {21, Truncated},
 	} {
-		same(t, fmt.Sprint("copied ", copied), pair(Resume(copied, source)), want)
+		same(t, fmt.Sprint("copied ", copied), pair(Resume(copied, source, false)), want)
 	}
+	same(t, "compaction", pair(Resume(9, source, true)), pair(10, Continues))
 	same(t, "epochs", []bool{EpochEndedEarly(5, 4), EpochEndedEarly(5, 5), EpochEndedEarly(5, -1)}, "[true false false]")
 	same(t, "drained", []Drained{DrainOf(20, source), DrainOf(24, Bounds{0, 25, 25}), DrainOf(25, Bounds{0, 25, 25})}, []Drained{InTransaction, Behind, IsDrained})
 }
