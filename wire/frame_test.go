@@ -109,13 +109,14 @@ func TestFlagsFollowTheFields(t *testing.T) {
 func TestAppendHeadIsTheFrameUpToTheBatch(t *testing.T) {
 	for _, s := range samples() {
 		var head []byte
+		rest := restOf(s.frame)
 		switch f := s.frame.(type) {
 		case *Publish:
 			if head = f.AppendHead(nil, s.corr); len(head) != HeaderSize+f.Head() {
 				t.Errorf("%s: head has %d bytes, but Head() = %d", s.name, len(head)-HeaderSize, f.Head())
 			}
 		case *Import:
-			head = f.AppendHead(nil, s.corr)
+			head, rest = f.AppendHead(nil, s.corr), len(f.Batch)
 		case *Deliver:
 			head = f.AppendHead(nil)
 		case *DeliverSlice:
@@ -125,7 +126,7 @@ func TestAppendHeadIsTheFrameUpToTheBatch(t *testing.T) {
 		default:
 			continue
 		}
-		if whole := AppendFrame(nil, s.corr, s.frame); !bytes.Equal(head, whole[:len(whole)-restOf(s.frame)]) {
+		if whole := AppendFrame(nil, s.corr, s.frame); !bytes.Equal(head, whole[:len(whole)-rest]) {
 			t.Errorf("%s: head %x of frame %x", s.name, head, whole)
 		}
 	}

@@ -60,6 +60,6 @@ func (f *Import) Parse(body []byte) error {
 	f.End = c.u64()
 	f.First = c.within(c.u64(), f.End, batch.MaxSkipEnd)
 	f.TimeoutMs = c.u32()
-	f.Batch = c.rest()
+	f.Batch = c.take(c.left()) // unlike that of a Publish, it may be empty
 	return c.done()
 }

@@ -248,6 +248,7 @@ func samples() []sample {
 			value, {Kind: EntryValue, Offset: 1 << 63, Generation: 1, AppendTime: 1}, {},
 		}}},
 		{"import", 19, &Import{Log: log, Shard: 1, End: 500, First: 1 << 40, TimeoutMs: 30_000, Batch: batch.Batch("batch")}},
+		{"import_skip", 19, &Import{Log: log, Shard: 1, End: 500, First: 501}},
 		{"response_limit", 0, &ResponseLimit{Bytes: 64 << 10, PerValue: true}},
 		{"oversized", 18, &Oversized{}},
 		{"got_small", 18, &GotSmall{Shard: 1, Generation: 7, AsOf: 500, Entries: []Entry{

@@ -73,7 +73,7 @@ type segmentStats struct {
 	bytes      int64 // after its checkpoint
 	first      int64 // append time of its first batch after the checkpoint
 	checkpoint int64 // bytes of its checkpoint
-	records    bool  // it holds records, not only control batches
+	records    bool  // it holds records or skips, not only the shard's state
 }
 
 func (a *segmentStats) grow(b batch.Batch) {
@@ -88,7 +88,7 @@ func (a *segmentStats) grow(b batch.Batch) {
 			a.first = b.AppendTime()
 		}
 		a.bytes += size
-		a.records = a.records || b.HasOffsets() || b.IsStaged()
+		a.records = a.records || b.TakesOffsets() || b.IsStaged()
 	}
 }
 

@@ -377,7 +377,14 @@ func (s *Subscription) passUndelivered(p *part) bool {
 // the subscriber would otherwise seem to lag until it has been idle for [ProgressEvery].
 func (s *Subscription) reportSkips() {
 	for _, p := range s.parts {
-		if !p.skipped || !p.live || !s.passUndelivered(p) {
+		if !p.skipped {
+			continue
+		}
+		caughtUp := s.ends && p.next >= p.until
+		if p.live {
+			caughtUp = s.passUndelivered(p)
+		}
+		if !caughtUp {
 			continue
 		}
 		p.skipped = false

@@ -1013,7 +1013,7 @@ FRAMES = {
     150: ("shard_time", [("shard", "I"), ("now", "q")]),
     160: ("response_limit", [("bytes", "I"), ("per_value", "bool")]),
     161: ("oversized", []),
-    170: ("import", [("log", "log"), ("shard", "I"), ("end", "Q"), ("first", "Q"), ("timeout_ms", "I"), ("batch", "rest")]),
+    170: ("import", [("log", "log"), ("shard", "I"), ("end", "Q"), ("first", "Q"), ("timeout_ms", "I"), ("batch", "rest_or_none")]),
     162: ("got_small", SHARD_AS_OF + [("entries", "entries")]),
     70: ("leave", []),
     82: ("group_changed", [("shard", "I"), ("resets", "I"), ("ack_wait_us", "id")]),
@@ -1160,8 +1160,8 @@ def read_field(c, kind):
         return read_filter(c, True)
     if kind == "details":
         return read_details(c)
-    if kind == "rest":
-        need(c.left(), "size")
+    if kind in ("rest", "rest_or_none"):
+        need(c.left() or kind == "rest_or_none", "size")
         return c.take(c.left()).hex()
     if kind == "filters":
         return read_filters(c)
