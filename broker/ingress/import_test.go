@@ -61,7 +61,7 @@ func TestImportNeedsTheManageGrant(t *testing.T) {
 func TestImportRefusesAProducersBatch(t *testing.T) {
 	f := startImporting(t, nil)
 	_, l := f.client()
-	f.wantImportError(l, &wire.Import{Log: f.log.ID, Batch: one(t, 1)}, code.BadRequest)
+	f.wantImportError(l, &wire.Import{Log: f.log.ID, Batch: keyedBatch(t, 9, "k", "v")}, code.BadRequest)
 }
 
 func TestKafkaListenerGetsRecordsAroundSkipsInOneFrame(t *testing.T) {

@@ -114,6 +114,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.NextRecord{Log: id}, &wire.OffsetsOk{}, "subscribe manage", false},
 		{&wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}, &wire.Published{}, writers, true},
 		{&wire.Call{CallSettings: keep, Publish: wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}}, &wire.Published{}, writers, true},
+		{&wire.Import{Log: id, Batch: keyedBatch(t, 0, key, "1")}, &wire.Published{}, "", false}, // it needs two actions
 		{&wire.AwaitCall{Log: id}, &wire.CallOutcome{}, writers + " consume", false},
 		{&wire.ProducerState{Log: id, Producer: 1}, &wire.ProducerLast{}, writers, false},
 		{&wire.ProducerClose{Log: id, Producer: 1}, &wire.Done{}, writers, false},
