@@ -5,6 +5,7 @@ package schemas_test
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
@@ -224,6 +225,21 @@ func TestEqualAvroMapsGiveEqualBytes(t *testing.T) {
 	text := "{" + repeat(10, `"k{i}":{`+repeat(10, `"k{i}":{i}`, ",")+`}`, ",") + "}"
 	if encode(t, s, "", text) != encode(t, s, "", text+" ") || roundTrip(t, s, "", text) != text {
 		t.Errorf("got %q, and then %q", encode(t, s, "", text), encode(t, s, "", text))
+	}
+}
+
+// Decode reuses its memory, and the library adds to a map that it finds there.
+func TestAvroRecordKeepsNothingOfTheLastOne(t *testing.T) {
+	const ints = `{"type":"map","values":"int"}`
+	for typ, wrapper := range map[string]string{ints: "%s", record("A", field("m", ints), field("n", `"int"`)): `{"m":%s,"n":1}`} {
+		s := parse(t, schemas.Avro, typ)
+		for _, members := range []string{`{"a":1}`, `{"b":2}`, `{}`} {
+			decode(s, "\x02\x02z\x02\x00\xff\xff\xff\xff\x7f") // it fails after its map
+			text := fmt.Sprintf(wrapper, members)
+			if got := roundTrip(t, s, "", text); got != text {
+				t.Errorf("got %s, want %s", got, text)
+			}
+		}
 	}
 }
 

@@ -24,14 +24,43 @@ var (
 	taggedOptions   = []library.Opt{library.AliasInput(), library.TaggedUnions()}
 )
 
+// scratch is the memory that one call of Decode passes on to the next.
+type scratch struct {
+	input    []byte
+	envelope library.ArrayRecord // holds no decoded value, which the library would merge into the next
+}
+
+func (s *Schema) takeScratch() *scratch {
+	if kept, ok := s.scratches.Get().(*scratch); ok {
+		return kept
+	}
+	fresh := &scratch{envelope: library.ArrayRecord{nil, nil}}
+	if s.root.kind == record {
+		fresh.envelope[1] = library.ArrayRecord{} // it is much cheaper than the default, a map
+	}
+	return fresh
+}
+
+func (s *Schema) keepScratch(used *scratch) {
+	if fields, ok := used.envelope[1].(library.ArrayRecord); ok {
+		clear(fields[:cap(fields)])
+	} else {
+		used.envelope[1] = nil
+	}
+	s.scratches.Put(used)
+}
+
 // Decode appends a record to dst as JSON. It refuses a record that would take more than about limit
 // bytes.
 func (s *Schema) Decode(dst, payload []byte, limit int) ([]byte, error) {
-	enveloped := make([]byte, 1, 1+binary.MaxVarintLen64+len(payload))
+	work := s.takeScratch()
+	defer s.keepScratch(work)
+	enveloped := append(work.input[:0], 0)
 	if s.root.kind == byteString { // Confluent's serializers write such a record without its length
 		enveloped = binary.AppendVarint(enveloped, int64(len(payload)))
 	}
 	enveloped = append(enveloped, payload...)
+	work.input = enveloped
 	m := meter{in: enveloped[1:], bytes: format.Budget(limit), tagged: s.tagged}
 	if err := m.value(s.root, 0); err != nil {
 		return nil, err
@@ -40,18 +69,14 @@ func (s *Schema) Decode(dst, payload []byte, limit int) ([]byte, error) {
 	if s.tagged {
 		options = taggedOptions
 	}
-	envelope := library.ArrayRecord{nil, nil}
-	if s.root.kind == record {
-		envelope[1] = library.ArrayRecord{} // it is much cheaper than the default, a map
-	}
-	rest, err := s.codec.Decode(enveloped, &envelope, options...)
+	rest, err := s.codec.Decode(enveloped, &work.envelope, options...)
 	if err != nil {
 		return nil, libraryError(err)
 	}
 	if len(rest) > 0 {
 		return nil, fmt.Errorf("%d bytes follow the end of the record", len(rest))
 	}
-	return s.appendJSON(dst, s.root, envelope[1]), nil
+	return s.appendJSON(dst, s.root, work.envelope[1]), nil
 }
 
 // appendJSON appends a value that the library has decoded. The library's own JSON has decimals as

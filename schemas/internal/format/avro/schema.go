@@ -10,6 +10,7 @@ package avro
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	library "github.com/twmb/avro"
 
@@ -22,7 +23,8 @@ type Schema struct {
 	root  *node
 	// tagged is set if some union has several branches besides null. Otherwise the library need not
 	// report branches, which costs it a map for each value.
-	tagged bool
+	tagged    bool
+	scratches sync.Pool // of *scratch
 }
 
 type kind uint8
