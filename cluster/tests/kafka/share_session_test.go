@@ -290,10 +290,13 @@ func TestShareSessionLastsAsLongAsItsGrant(t *testing.T) {
 		s := site.withSessionQueue("q", client.GroupConfig{AckWait: time.Hour})
 		s.withSessionQueue("other", client.GroupConfig{})
 		s.push("a", "b")
+		admin := s.dial()
+		expectCode(t, "login", admin.login(defaultUser, s.context.APIKey), nil)
+		topics := admin.rawShare("admin", "q").topics // some of the keys cannot look it up
 		as := func(name string, grants ...token.Grant) *rawShare {
 			c := s.dial()
 			expectCode(t, "login", c.login(defaultUser, s.newKey(name, grants...)), nil)
-			return c.rawShare(name, "q")
+			return &rawShare{socket: c, topics: topics, member: name}
 		}
 		someKeys := grant("q", token.Consume)
 		someKeys.Keys = []string{"a/#"}

@@ -3,6 +3,7 @@
 package sharefetch
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -40,17 +41,23 @@ type harvest struct {
 
 type arrival struct {
 	lane *lane
+	rank int // the lane's position in this fetch; a surplus is taken from the last ones
 	link.Delivery
 }
 
-func (got *harvest) full() bool { return got.records >= got.maxRecords || got.bytes >= got.maxBytes }
+// full reports whether a wait cannot improve the response. It can until the first lane has delivered, or a
+// topic that always responds sooner would starve the others.
+func (got *harvest) full() bool {
+	reached := got.records >= got.maxRecords || got.bytes >= got.maxBytes
+	return reached && slices.ContainsFunc(got.arrivals, func(a arrival) bool { return a.rank == 0 })
+}
 
 // take adds the lanes' new deliveries, and reports whether there were any.
 func (got *harvest) take(lanes []*lane) bool {
 	before := len(got.arrivals)
-	for _, l := range lanes {
+	for rank, l := range lanes {
 		for _, d := range l.Take() {
-			got.arrivals = append(got.arrivals, arrival{l, d})
+			got.arrivals = append(got.arrivals, arrival{l, rank, d})
 			got.records += len(d.Offsets)
 			got.bytes += len(d.Batch)
 			got.memory.Add(len(d.Batch))
@@ -90,6 +97,7 @@ func (h *Handler) collect(ctx context.Context, x *exchange) *harvest {
 		l.Stop()
 	}
 	got.take(open)
+	slices.SortStableFunc(got.arrivals, func(a, b arrival) int { return cmp.Compare(a.rank, b.rank) })
 	return got
 }
 
