@@ -42,7 +42,7 @@ func TestRunningCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Messages != 2000 || r.Errors+r.Missing != 0 || r.RecordsPerBatch < 1 || r.Server != nil ||
-			strings.HasPrefix(workload, "pub") != (r.FetchedPerProduced == 0) {
+			(strings.HasPrefix(workload, "pub") || workload == "work") != (r.FetchedPerProduced == 0) {
 			t.Errorf("%s: %s", workload, out.String())
 		}
 	}

@@ -81,7 +81,7 @@ func (g shareGroup) Consume(ctx context.Context, to load.Consumer) (io.Closer, e
 			stop()
 		}
 	}
-	client, err := g.join(kgo.WithHooks(&g.fetched), kgo.ShareMaxRecords(int32(to.MaxInFlight)), kgo.FetchMaxWait(500*time.Millisecond),
+	client, err := g.join(kgo.ShareMaxRecords(int32(to.MaxInFlight)), kgo.FetchMaxWait(500*time.Millisecond),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				fail(err)

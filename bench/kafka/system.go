@@ -63,7 +63,7 @@ type fetchCounts struct{ bytes atomic.Int64 }
 
 // OnBrokerRead implements [kgo.HookBrokerRead].
 func (c *fetchCounts) OnBrokerRead(_ kgo.BrokerMetadata, key int16, read int, _, _ time.Duration, _ error) {
-	if key == kmsg.Fetch.Int16() || key == kmsg.ShareFetch.Int16() {
+	if key == kmsg.Fetch.Int16() {
 		c.bytes.Add(int64(read))
 	}
 }

@@ -128,9 +128,6 @@ func (p planner) shareLatency() row {
 	const id = "kafka-share-handle"
 	p50 := func(cell string) table.Operand { return table.Operand{Cell: id + "/" + cell, Extra: table.P50} }
 	l := systems.Load{Workload: "handle", Clients: 1, InFlight: 1, Size: 128, Duration: p.duration, Warmup: p.warmup}
-	if !p.quick {
-		l.Duration = "10s" // a share consumer's accept waits behind its fetch, so there are few samples per second
-	}
 	return p.shareRow(table.Row{
 		ID: id, What: "Kafka protocol: Push to an idle share consumer, 128 B, one message in flight",
 		Note: "From before the push until the handler has the message, on three replicas. The next push follows when the accept is confirmed.",
