@@ -124,10 +124,7 @@ func (a *application) fault(kind int) (end func()) {
 	switch kind {
 	case 0:
 		noError(a.t, a.importer.kill())
-		return func() {
-			a.importer = a.start("*")
-			time.Sleep(time.Second) // a run fails if it starts without its clusters
-		}
+		return func() { a.importer = a.start("*") }
 	case 1:
 		broker := a.brokers[fmt.Sprint("b", 1+a.rng.IntN(3))]
 		broker.PowerCut(a.rng)
@@ -227,6 +224,7 @@ func testMigrationUnderKills(r *rig) {
 	}
 	same(t, r.target.config("orders", "retention.ms"), "-1")
 
+	time.Sleep(5 * time.Second) // the new importer reports a cut-over only of a topic that it has followed
 	a.underKills(func(ctx context.Context, im *kafkaimport.Importer) (any, bool) {
 		finished, err := im.Finish(ctx, only("*"))
 		status, unknown := im.Status(ctx, only())

@@ -26,6 +26,7 @@ import (
 	"margay.dev/cmd/internal/kafkalogin"
 	"margay.dev/node"
 	"margay.dev/wire/await"
+	"margay.dev/wire/wait"
 )
 
 var eventually = await.Poll{Every: 300 * time.Millisecond, Limit: 90 * time.Second}.True
@@ -192,7 +193,19 @@ func (r *rig) start(patterns ...string) process {
 	im := got(kafkaimport.Open(cfg))(r.t)
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error, 1)
-	go func() { result <- im.NewRun(kafkaimport.RunOptions{Topics: only(patterns...)}).Copy(ctx) }()
+	go func() {
+		for { // as a supervisor would, because a run that begins during a failover may fail
+			err := im.NewRun(kafkaimport.RunOptions{Topics: only(patterns...)}).Copy(ctx)
+			if kafkaimport.Refused(err) {
+				result <- err
+				return
+			}
+			if !wait.Sleep(ctx, time.Second) {
+				result <- nil
+				return
+			}
+		}
+	}()
 	kill := sync.OnceValue(func() error {
 		l.cut(true) // requests in flight may still be applied
 		cancel()

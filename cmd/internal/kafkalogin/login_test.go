@@ -175,7 +175,7 @@ func handshake(t *testing.T, client *tls.Config, host string, c *x509.Certificat
 	served := make(chan error, 1)
 	go func() { served <- far.(*tls.Conn).HandshakeContext(t.Context()) }()
 	if err := near.HandshakeContext(t.Context()); err != nil {
-		return err
+		return fmt.Errorf("the client refuses: %w", err)
 	}
 	return <-served
 }
@@ -227,7 +227,7 @@ func TestStores(t *testing.T) {
 		t.Error("ssl.endpoint.identification.algorithm does not decide on the check of the host name")
 	}
 	stranger, strangerKey := identity()
-	if err := handshake(t, unchecked, "broker", stranger, strangerKey); err == nil || !strings.Contains(err.Error(), "unknown authority") {
+	if err := handshake(t, unchecked, "broker", stranger, strangerKey); err == nil || !strings.Contains(err.Error(), "the client refuses: x509") {
 		t.Errorf("an untrusted broker: got %v", err)
 	}
 }
