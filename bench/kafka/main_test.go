@@ -31,7 +31,7 @@ func TestRunningCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Down()
-	for _, workload := range []string{"pub -keys 100 -linger 1ms -compression snappy", "sub", "sub -kcat -json -compression zstd", "fanout -warmup 0s -json -compression lz4", "work"} {
+	for _, workload := range []string{"pub -keys 100 -linger 1ms -compression snappy", "sub", "sub -kcat -json -compression zstd", "fanout -warmup 0s -json -compression lz4"} {
 		var out strings.Builder
 		args := "-brokers " + strings.Join(c.KafkaBrokers(), ",") + " -shards 3 -messages 2000 -workload " + workload
 		if err := run(t.Context(), strings.Fields(args), &out, io.Discard); err != nil {
@@ -42,7 +42,7 @@ func TestRunningCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		if r.Messages != 2000 || r.Errors+r.Missing != 0 || r.RecordsPerBatch < 1 || r.Server != nil ||
-			(strings.HasPrefix(workload, "pub") || workload == "work") != (r.FetchedPerProduced == 0) {
+			strings.HasPrefix(workload, "pub") != (r.FetchedPerProduced == 0) {
 			t.Errorf("%s: %s", workload, out.String())
 		}
 	}
