@@ -121,7 +121,7 @@ func (s *side) produce(ctx context.Context, t topic, l load) (time.Duration, err
 	}
 	defer c.Close()
 	noise := make([]byte, 4<<20)
-	rand.Read(noise) //nolint:errcheck // never fails
+	rand.Read(noise)
 	var failure atomic.Pointer[error]
 	done := func(_ *kgo.Record, err error) {
 		if err != nil {

@@ -31,7 +31,7 @@ func (s *settings) kerberos(j jaas) (sasl.Mechanism, error) {
 		keys = ""
 	}
 	cache := cmp.Or(j.take("ticketCache"), s.getenv("KRB5CCNAME"), fmt.Sprint("/tmp/krb5cc_", os.Getuid()))
-	for _, option := range strings.Fields("useTicketCache storeKey doNotPrompt refreshKrb5Config renewTGT renewTicket debug client") {
+	for option := range strings.FieldsSeq("useTicketCache storeKey doNotPrompt refreshKrb5Config renewTGT renewTicket debug client") {
 		j.take(option) // these steer Java's module, and do not change who logs in
 	}
 	realms, err := config.Load(cmp.Or(s.getenv("KRB5_CONFIG"), "/etc/krb5.conf"))

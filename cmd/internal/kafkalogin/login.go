@@ -106,7 +106,7 @@ func (s *settings) protocol() (useTLS, useSASL bool, _ error) {
 // in SASL_SSL://HOST:PORT, as Kafka's clients do. The default port is 9092.
 func ParseBrokers(list string) ([]string, error) {
 	var brokers []string
-	for _, given := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
+	for given := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		address := given
 		if _, rest, found := strings.Cut(given, "://"); found {
 			address = rest
