@@ -52,13 +52,18 @@ func testImportSourceIsSetOnlyAtCreation(t *testing.T) {
 	s.node.Stop()
 	s.node.StartAgain()
 	c = s.dial()
-	c.expectOverrides("t", importing)
+	if got := c.configs("t")[control.KafkaImportSource]; got != importedFrom {
+		t.Errorf("the source is described as %q", got)
+	}
+	c.expectOverrides("t", "") // those that MirrorMaker would copy
 	if d := s.settings(control.PresetStream, "t"); d.ImportSource != importedFrom || d.KafkaConfigs != "" {
 		t.Errorf("the log has the source %q and the configs %q", d.ImportSource, d.KafkaConfigs)
 	}
 
 	c.finishImport()
-	c.expectOverrides("t", "")
+	if got, described := c.configs("t")[control.KafkaImportSource]; described {
+		t.Errorf("the deleted source is described as %q", got)
+	}
 	expectCode(t, "set again", c.edit("t", kmsg.IncrementalAlterConfigOpSet, importing), kerr.InvalidConfig)
 	const exported = `{"tenants": [{"name": "default", "namespaces": [{"name": "default", "streams": [{"name": "t", "import_source": %q}]}]}]}`
 	var m control.Manifest
