@@ -5,6 +5,7 @@ package kafka
 import (
 	"bytes"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
 )
 
@@ -85,17 +87,13 @@ func testWaitingFetchPassesANewSkip(t *testing.T) {
 }
 
 func TestRunsBetweenSkipsShareABatchWithinAnEpoch(t *testing.T) {
-	simulate(t, testRunsBetweenSkipsShareABatchWithinAnEpoch)
-}
-
-func testRunsBetweenSkipsShareABatchWithinAnEpoch(t *testing.T) {
+	t.Parallel()
 	s := startNode(t, local.KafkaDev)
 	s.createImported(1, "compression.type", "gzip")
 	s.dial().importAt(0, 1100, markedOffsets(0, 1100)...)
-	before := s.dial().leaderEpoch()
-	s.node.Stop()
-	time.Sleep(2 * time.Second)
-	s.node.StartAgain()
+	before, backup := s.dial().leaderEpoch(), filepath.Join(t.TempDir(), "backup")
+	operator.Run(t, s.context, 0, "backup", backup)
+	s.restoreNode(backup)
 	c := s.dialWith("kgo")
 	c.importAt(1100, 2200, markedOffsets(1100, 2200)...)
 	after := c.leaderEpoch()
@@ -139,7 +137,7 @@ func testGroupResumesInsideASkip(t *testing.T) {
 	s.createImported(1)
 	s.dial().importAt(0, 12, 1, 2, 7, 8)
 	expectCode(t, "commit", s.group("g").commit("t", 0, 4), nil)
-	awaitLags(t, s.control, "g", "t/0:4+8")
+	awaitLags(t, s.control, "g", "t/0:4+2") // the records, without the skipped offsets
 	consumer := s.franz(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.DisableAutoCommit())
 	expectImported(t, poll(t, consumer, 2), 4, []int64{7, 8})
 	s.dial().importAt(12, 20, 15)
