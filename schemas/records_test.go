@@ -130,7 +130,8 @@ func TestAvroValues(t *testing.T) {
 		{ // the names of types without a namespace stay apart from all others
 			record("n.A", field("a", `{"type":"fixed","name":"array","namespace":"","size":1}`), field("b", `"array"`),
 				field("c", `{"type":"error","name":"margay.Envelope","fields":[]}`)),
-			"xy", []string{`{"a":"x","b":"y","c":{}}`},
+			"xy",
+			[]string{`{"a":"x","b":"y","c":{}}`},
 		},
 		{`["null","string"]`, "\x02\x02x", []string{`"x"`, `{"string":"x"}`}},
 		{`["int","long"]`, "\x02\x80\x80\x80\x80\x10", []string{`{"long":2147483648}`, `2147483648`}},

@@ -22,7 +22,7 @@ import (
 
 // A delivery header must fit before a publish's batch, because one buffer serves both storage and
 // subscribers.
-const _ = uint(min(wire.PublishHead, wire.ImportHead) - host.HeadRoom)
+const _ = uint(min(wire.PublishHead, wire.ImportHead) - host.HeadRoom) //nolint:unconvert // a negative constant does not compile
 
 // lane serves the requests of one lane in order. Publishes are acknowledged as they commit.
 type lane struct {

@@ -344,7 +344,7 @@ func (r *sourceReader) ended(body []byte) error {
 	}
 	r.hangUp()
 	if f.Code != 0 { // the next step tries again
-		return nil
+		return nil //nolint:nilerr // the code is a result of the simulation
 	}
 	if err := r.passTo(r.until); err != nil {
 		return err
