@@ -77,6 +77,7 @@ func (w *world) promptly() context.Context {
 
 // limitsTestedElsewhere maps tests that need another harness to the rows that they reach.
 var limitsTestedElsewhere = map[string]string{
+	"broker/shard TestShardListsItsLongestSkipsInCheckpoints":            "MaxListedSkips",
 	"cluster/tests/queues TestErrorReplyReachesItsCaller":                "MaxErrorMessage",
 	"client TestOldBrokerGetsAnErrorReplyAsARejection":                   "MaxErrorType",
 	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":         "MaxReply MaxKeepReply",
