@@ -31,7 +31,7 @@ import (
 )
 
 // clientName names the library to brokers and to the control plane.
-const clientName = "margay-go/0.10.0"
+const clientName = "margay-go/0.11.0"
 
 const (
 	// keepAlive is the keepalive interval of an idle connection.
