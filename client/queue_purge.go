@@ -36,7 +36,7 @@ type PurgePlan struct {
 	// because no group selects them. A message counts once, however many groups have it.
 	Messages uint64
 	// Exact is false if Messages is an estimate. That is so while a broker is still comparing the messages with
-	// the groups' filters, and with brokers of release 0.10 or earlier.
+	// the groups' filters, if the count may include skipped offsets, and with brokers of release 0.10 or earlier.
 	Exact bool
 
 	q *Queue

@@ -20,8 +20,9 @@ type logView struct {
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
 
-	listed []batch.OffsetRange // see [Groups.NoteSkips]
-	skips  ranges              // the offsets in listed
+	listed        []batch.OffsetRange // see [Groups.NoteSkips]
+	skips         ranges              // the offsets in listed
+	unlistedBelow uint64              // see [Groups.NoteUnlistedSkips]
 
 	tiered      bool
 	localStart  uint64 // offset at which a tiered log's files begin; 0 for other logs

@@ -10,7 +10,8 @@ import (
 
 // A skip takes offsets that never had a message. A group settles one when its loader reads it, because its
 // cursor could not pass it otherwise. The router passes it like the messages of other groups. Until then, the
-// counts leave out the skips that the shard lists, like a repair's reserved offsets.
+// counts leave out the skips that the shard lists, like a repair's reserved offsets. They include the others, and
+// are then not exact.
 
 // NoteSkips replaces the committed skips that the shard lists. It keeps the slice.
 func (s *Groups) NoteSkips(skips []batch.OffsetRange) {
@@ -25,6 +26,9 @@ func (s *Groups) NoteSkips(skips []batch.OffsetRange) {
 	log.skips, log.listed = ranges{}, skips
 	log.addSkips()
 }
+
+// NoteUnlistedSkips sets the offset at or before which every skip ends that the shard does not list.
+func (s *Groups) NoteUnlistedSkips(below uint64) { s.env.log.unlistedBelow = below }
 
 // addSkips puts the listed skips into the sets that have them.
 func (l *logView) addSkips() {

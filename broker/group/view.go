@@ -26,10 +26,11 @@ type Info struct {
 	Dead         uint64
 	Ranges       uint64
 	Held         Held
-	Exact        bool // if false, Ready and Delayed are estimates, for one of the next three reasons
+	Exact        bool // if false, Ready and Delayed are estimates, for one of the next four reasons
 	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
 	Uncounted    bool // Ready may include delayed messages that are yet to be found
 	Expiring     bool // Ready or Delayed may include expired messages that are yet to be settled
+	Sparse       bool // Ready may include skipped offsets that the group has yet to read
 	Consumers    []ConsumerInfo
 	StalledAt    int64 // since when an available consumer has not received a ready message, or 0
 	NextAppended int64 // append time of the message at Next (us), or 0 if that needs a read of the log

@@ -28,7 +28,7 @@ func Count(ctx context.Context, s Shard, below uint64) (n uint64, exact bool, _ 
 			return 0, false, err
 		}
 		if countable || last {
-			return count, countable, nil
+			return count, countable && !s.View().MayHaveUnlistedSkips(0), nil
 		}
 		if !wait.Sleep(ctx, lookAgain) {
 			return 0, false, context.Cause(ctx)

@@ -124,7 +124,7 @@ func (c *Core) replayControl(b batch.Batch) error {
 		case batch.Uploaded:
 			c.log.tier.add(batch.TierRow(e))
 		case batch.Skipped:
-			c.log.skips.listed = &e
+			c.log.skips.restore(e)
 		case batch.Generations:
 			c.log.gens = nil
 			for _, g := range e.Table {

@@ -91,3 +91,50 @@ func TestGroupSettlesTheSkipsThatItReads(t *testing.T) {
 		})
 	}
 }
+
+func TestCountWithUnlistedSkipsIsNotExact(t *testing.T) {
+	// A growing skip replaces a listed one, and a constant one is never listed.
+	for name, growth := range map[string]uint64{"growing": 1, "constant": 0} {
+		t.Run(name, func(t *testing.T) {
+			r := newGroupRig(t, Config{Importing: true})
+			r.create(nil)
+			var messages uint64
+			add := func(gap uint64) {
+				end := r.c.View().NextOffset
+				r.step(&Publish{Batch: r.build(batch.Record{}), Import: &Import{End: end, First: end + gap}})
+				messages++
+			}
+			check := func(when string, wantExact bool) {
+				t.Helper()
+				i := r.info()
+				if counted := i.Ready+i.InFlight == messages; i.Exact != wantExact || counted != wantExact || i.Sparse == wantExact {
+					t.Fatalf("%s, %d messages wait, and the group is %+v", when, messages, i)
+				}
+				if r.c.View().MayHaveUnlistedSkips(i.Next) == wantExact {
+					t.Fatalf("%s, the shard and the group disagree about skips from offset %d on", when, i.Next)
+				}
+			}
+			for i := range uint64(MaxListedSkips) {
+				add(2 + i*growth)
+			}
+			check("with all skips listed", true)
+			add(2 + MaxListedSkips*growth)
+			check("with one more skip", false)
+			r.c.Roll(r.now, 0, &r.eff)
+			r.perform()
+			r.open()
+			check("after a restart from a checkpoint", false)
+
+			c := r.join()
+			for len(r.deliveries[c]) > 0 {
+				for _, h := range r.take(c) {
+					r.settle(group.Ack, h)
+					messages--
+				}
+			}
+			r.open()
+			add(0)
+			check("after the group has passed the skips", true)
+		})
+	}
+}

@@ -15,8 +15,9 @@ import (
 // log, so a shard needs no memory for it.
 
 // MaxListedSkips is the number of skips that a shard lists, so that counts can leave them out. It lists the
-// longest ones. The others count like records until a reader has passed them. A shard that has had a skip lists
-// at least one, by which the gateway, a recovery from the store and the skip note recognize it.
+// longest ones. The others count like records until a reader has passed them, so such counts are marked; see
+// [View.MayHaveUnlistedSkips]. A shard that has had a skip lists at least one, by which the gateway, a recovery
+// from the store and the skip note recognize it.
 const MaxListedSkips = 64
 
 // skipRetry is the pause before an idle shard repeats a skip that the disk has refused.
@@ -25,8 +26,11 @@ const skipRetry = time.Second
 // skipList is the listed skips, including pending ones.
 type skipList struct {
 	// listed is nil if the shard has had no skip. Views share it, so every change replaces it.
-	listed  *batch.Skipped
-	retryAt int64 // when a skip to Config.SkipTo that was rolled back is due again (us), or 0
+	listed *batch.Skipped
+	// unlistedBelow is an offset at or before which every other skip ends, or 0. It is not part of listed,
+	// because an import raises it for most batches.
+	unlistedBelow uint64
+	retryAt       int64 // when a skip to Config.SkipTo that was rolled back is due again (us), or 0
 }
 
 func (s *skipList) ranges() []batch.OffsetRange {
@@ -48,9 +52,11 @@ func (s *skipList) add(skip batch.Batch, start uint64) {
 	if victim.To > start {
 		victim = slices.MinFunc(ranges, func(a, b batch.OffsetRange) int { return cmp.Compare(length(a), length(b)) })
 		if length(victim) >= skip.NextOffset()-skip.BaseOffset() { // the usual case in an import, which must not allocate
+			s.unlistedBelow = skip.NextOffset()
 			return
 		}
 	}
+	s.unlistedBelow = max(s.unlistedBelow, victim.To)
 	s.appendTo(slices.DeleteFunc(slices.Clone(ranges), func(r batch.OffsetRange) bool { return r == victim }), skip)
 }
 
@@ -63,6 +69,7 @@ func (s *skipList) cut(end uint64, at int64) {
 	if kept := skipsBelow(s.listed, end); len(kept) < len(s.ranges()) {
 		s.listed = &batch.Skipped{Ranges: kept}
 	}
+	s.unlistedBelow = min(s.unlistedBelow, end)
 	s.retryAt = at + skipRetry.Microseconds()
 }
 
@@ -71,7 +78,13 @@ func (s *skipList) entries() []batch.Entry {
 	if len(s.ranges()) == 0 {
 		return nil
 	}
-	return []batch.Entry{*s.listed}
+	return []batch.Entry{batch.Skipped{Ranges: s.ranges(), UnlistedBelow: s.unlistedBelow}}
+}
+
+// restore loads the entry of a checkpoint.
+func (s *skipList) restore(e batch.Skipped) {
+	s.listed = &batch.Skipped{Ranges: e.Ranges}
+	s.unlistedBelow = e.UnlistedBelow
 }
 
 // skipsBelow returns the skips that end at or before an offset. listed may be nil.
@@ -89,6 +102,12 @@ func skipsBelow(listed *batch.Skipped, end uint64) []batch.OffsetRange {
 // Skips returns the committed skips that the shard lists, in order; see [MaxListedSkips]. The caller must not
 // modify them.
 func (v View) Skips() []batch.OffsetRange { return skipsBelow(v.skips, v.Ceiling) }
+
+// MayHaveUnlistedSkips reports whether a count of the records from an offset on may include skips that
+// [View.Skips] omits. Such a count is an upper bound.
+func (v View) MayHaveUnlistedSkips(from uint64) bool {
+	return max(from, v.Start.Offset) < min(v.unlistedBelow, v.Ceiling)
+}
 
 // skipTo appends a skip that ends at an offset above the log's end. The generation must be open.
 func (seq *sequencer) skipTo(now int64, offset uint64, eff *Effects) {
@@ -117,4 +136,7 @@ func (seq *sequencer) skipIfDue(now int64, eff *Effects) {
 }
 
 // noteSkips tells the groups which committed offsets never had a message.
-func (q *groupDriver) noteSkips() { q.groups.NoteSkips(skipsBelow(q.log.skips.listed, q.log.ceiling)) }
+func (q *groupDriver) noteSkips() {
+	q.groups.NoteSkips(skipsBelow(q.log.skips.listed, q.log.ceiling))
+	q.groups.NoteUnlistedSkips(q.log.skips.unlistedBelow)
+}

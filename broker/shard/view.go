@@ -38,8 +38,9 @@ type View struct {
 	Repairs         Repairs
 	Manifest        *Manifest // nil unless the log is tiered
 
-	openings *batch.Generations // see [View.Lineage]
-	skips    *batch.Skipped     // see [View.Skips]
+	openings      *batch.Generations // see [View.Lineage]
+	skips         *batch.Skipped     // see [View.Skips]
+	unlistedBelow uint64             // see [View.MayHaveUnlistedSkips]
 }
 
 // View returns the shard's state.
@@ -61,6 +62,7 @@ func (c *Core) View() View {
 		Manifest:      c.log.manifest(),
 		openings:      c.log.sharedOpenings(),
 		skips:         c.log.skips.listed,
+		unlistedBelow: c.log.skips.unlistedBelow,
 	}
 }
 

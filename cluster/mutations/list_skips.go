@@ -44,6 +44,16 @@ func skipRules() []mutation {
 			caught: by("broker/shard", "TestShardListsItsLongestSkipsInCheckpoints"),
 		},
 		{
+			name: "checkpoint-forgets-unlisted-skips", why: "After a restart, a count that includes skipped offsets would be marked as exact.",
+			file: "broker/shard/skips.go", old: "s.unlistedBelow = e.UnlistedBelow", new: "",
+			caught: by("broker/shard", "TestCountWithUnlistedSkipsIsNotExact"),
+		},
+		{
+			name: "replaced-skip-is-forgotten", why: "A count that includes a skip which has left the list would be marked as exact.",
+			file: "broker/shard/skips.go", old: "s.unlistedBelow = max(s.unlistedBelow, victim.To)", new: "",
+			caught: by("broker/shard", "TestCountWithUnlistedSkipsIsNotExact"),
+		},
+		{
 			name: "import-ignores-the-end", why: "A retry or a second importer would store records twice, at other offsets.",
 			file: "broker/shard/import.go", old: "case p.Import.End != c.log.nextOffset:", new: "case false:",
 			caught: simulated,

@@ -547,7 +547,7 @@ def read_settled(c):
 
 
 def read_skipped(c):
-    return {"type": "skipped", "ranges": read_ranges(c)}
+    return {"type": "skipped", "unlisted_below": c.uvarint(), "ranges": read_ranges(c)}
 
 
 def read_ranges(c):

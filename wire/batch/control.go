@@ -222,7 +222,7 @@ func parseEntry(c *cursor) Entry {
 	case TypeDropped:
 		e = parseDropped(&in)
 	case TypeSkipped:
-		e = Skipped{Ranges: parseRanges(&in)}
+		e = parseSkipped(&in)
 	default:
 		c.pos = start
 		c.fail(ErrUnknownEntry)

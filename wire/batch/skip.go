@@ -2,6 +2,8 @@
 
 package batch
 
+import "encoding/binary"
+
 // MaxSkipEnd is the highest offset at which a skip may end. Kafka's offsets are signed, and the records
 // after the skip need offsets too.
 const MaxSkipEnd = 1 << 62
@@ -44,11 +46,19 @@ func (b Batch) checkSkipHeader(attr Attr) (int, error) {
 // Skipped lists a shard's longest skips in its checkpoints, so that counts can leave them out without
 // reading the log. No reader depends on it to pass a skip.
 type Skipped struct {
-	Ranges []OffsetRange // ascending, non-empty and non-overlapping
+	Ranges        []OffsetRange // ascending, non-empty and non-overlapping
+	UnlistedBelow uint64        // every skip that Ranges omits ends at or before this offset; 0 if it omits none
 }
 
 // Type returns TypeSkipped.
 func (Skipped) Type() EntryType { return TypeSkipped }
 
 // AppendTo appends the entry's bytes. The ranges are encoded as in [Settled].
-func (e Skipped) AppendTo(dst []byte) []byte { return appendRanges(dst, e.Ranges) }
+func (e Skipped) AppendTo(dst []byte) []byte {
+	return appendRanges(binary.AppendUvarint(dst, e.UnlistedBelow), e.Ranges)
+}
+
+func parseSkipped(in *cursor) Skipped {
+	unlistedBelow := in.uvarint()
+	return Skipped{Ranges: parseRanges(in), UnlistedBelow: unlistedBelow}
+}

@@ -68,7 +68,8 @@ func groupCases() []vectorCase {
 		control("control_dropped", "three messages of a batch are dropped; a checkpoint has only the total",
 			batch.Dropped{Checksum: 1 << 31, Words: []batch.OffsetWord{{Index: 1, Bits: 1 << 63}, {Index: 2, Bits: 1}, {Index: 1 << 40, Bits: 4}}},
 			batch.Dropped{Total: 1 << 40}),
-		control("control_skipped", "a checkpoint's list of two skips", batch.Skipped{Ranges: []batch.OffsetRange{{To: 7}, {From: 9, To: 1 << 40}}}),
+		control("control_skipped", "a checkpoint's list of two skips, which omits one",
+			batch.Skipped{Ranges: []batch.OffsetRange{{To: 7}, {From: 11, To: 1 << 40}}, UnlistedBelow: 10}),
 		control("control_calls", "two calls are announced; one gets a reply; a checkpoint has two outcomes",
 			batch.Calls{Checksum: 1 << 31, Rows: []batch.Call{
 				{Offset: 500, Owner: 1 << 63, Group: groupID, Keep: 60_000_000, AppendTime: 1 << 50, Expires: 1 << 51, Key: 7, Priority: 9},

@@ -193,7 +193,7 @@ func groupMeaning(t *testing.T, e batch.Entry) map[string]any {
 		for _, r := range e.Ranges {
 			ranges = append(ranges, [2]uint64{r.From, r.To})
 		}
-		return map[string]any{"type": "skipped", "ranges": ranges}
+		return map[string]any{"type": "skipped", "ranges": ranges, "unlisted_below": e.UnlistedBelow}
 	case batch.Dropped:
 		words := [][2]uint64{}
 		for _, w := range e.Words {

@@ -44,7 +44,7 @@ type LogUsage struct {
 	// Scattered reports that a Kafka producer has stored keys outside the shards that the partitioner selects.
 	Scattered bool `json:"scattered,omitempty" doc:"A Kafka producer has placed keys by another hash: reads by key ask every shard, and conditions, counters and watches are refused"`
 
-	DepthIsUpperBound bool `json:"depth_is_upper_bound,omitempty" doc:"Whether depth may include messages that have just expired, or are yet to be compared with a group's filter"`
+	DepthIsUpperBound bool `json:"depth_is_upper_bound,omitempty" doc:"Whether depth may include skipped offsets, or messages that have just expired, or are yet to be compared with a group's filter"`
 
 	UnmatchedIsEstimate bool  `json:"unmatched_is_estimate,omitempty" doc:"Whether a broker is still comparing the queue with the filters, so that unmatched may be too low or too high"`
 	Dropped             int64 `json:"dropped,omitempty" doc:"Messages that a queue has dropped by its rule, because no group selected them"`
@@ -53,6 +53,8 @@ type LogUsage struct {
 	BacklogBytes *int64 `json:"backlog_bytes,omitempty" doc:"Size of a tiered log's sealed segments that await their upload"`
 
 	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Retained offsets that a repair, an accepted loss or one of the longest skips has left empty. They are not part of records"`
+
+	RecordsIsUpperBound bool `json:"records_is_upper_bound,omitempty" doc:"Whether records may include the offsets of shorter skips"`
 }
 
 // Figure returns the value with the name "bytes", "records", "keys", "depth", "unmatched", "dropped" or
@@ -116,7 +118,7 @@ type ConsumerLag struct {
 	Name   string `json:"name"`
 	Kind   string `json:"kind" enum:"group,subscription,kafka"`
 	Measurement
-	Lag      int64     `json:"lag" doc:"Unread records; for a group, messages that are ready, in flight or delayed"`
+	Lag      int64     `json:"lag" doc:"Unread records; for a group, messages that are ready, in flight or delayed; for a Kafka group, offsets, as in Kafka"`
 	Active   bool      `json:"active" doc:"Whether a reader is attached"`
 	Updated  time.Time `json:"updated,omitzero" doc:"When a subscription was last opened or moved"`
 	InFlight int64     `json:"in_flight,omitempty"`
@@ -126,7 +128,7 @@ type ConsumerLag struct {
 
 	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
-	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag may include messages that have just expired, or are yet to be compared with the group's filter"`
+	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag may include skipped offsets, or messages that have just expired, or are yet to be compared with the group's filter"`
 
 	DelayedIsLowerBound bool `json:"delayed_is_lower_bound,omitempty" doc:"Whether a broker is still counting the group's delayed messages. Until it has found them, they count as ready"`
 

@@ -23,6 +23,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	}
 	holes := s.Holes()
 	u.Skipped = int64(u.Latest - min(u.Earliest, u.Latest) - holes.Outside(u.Earliest, u.Latest))
+	u.Sparse = v.MayHaveUnlistedSkips(u.Earliest)
 	if v.Tiered() {
 		u.RemoteBytes, u.BacklogBytes = v.Manifest.Bytes, s.backlog(&v).Bytes
 	}
@@ -71,14 +72,14 @@ func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsag
 	for _, x := range c.Cursors() {
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
-			Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)),
+			Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)), Sparse: v.MayHaveUnlistedSkips(x.Offset),
 		})
 	}
 	for _, g := range c.GroupInfos() {
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: g.Name, Kind: control.ConsumerGroup, Lag: int64(g.Ready + g.InFlight + g.Delayed), Active: len(g.Consumers) > 0,
 			InFlight: int64(g.InFlight), Delayed: int64(g.Delayed), Dead: int64(g.Dead), Paused: g.Settings.Paused,
-			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted,
+			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted, Sparse: g.Sparse,
 		})
 	}
 	return all

@@ -100,6 +100,5 @@ func skippedBy(g *client.GroupInfo, to *groupPlace) (n uint64, exact bool) {
 		}
 		n += waiting
 	}
-	// Without a filter, an estimate is uncertain only about which of the messages are delayed.
-	return n, to.Kind == control.StartLatest && (g.Exact || g.Config.Filter == nil)
+	return n, to.Kind == control.StartLatest && g.Exact
 }

@@ -23,7 +23,8 @@ import (
 // unknownFigure stands for a figure that could not be measured.
 const unknownFigure = "?"
 
-const isUpperBound = "is an upper bound, because some messages are yet to be compared with a group's filter, or removed as expired"
+const isUpperBound = "is an upper bound, because it may include skipped offsets, expired messages, or messages that are yet to be " +
+	"compared with a group's filter"
 
 const aboutFigures = `
 
@@ -96,6 +97,9 @@ func (a *app) noteUnmatched(logs []control.LogSummary) {
 func (a *app) usageRow(l control.LogSummary) []any {
 	u := l.Usage
 	row := []any{a.Shown(l.Log), l.Preset, a.size(u.Bytes), figure(u.Records), "", "", unknownFigure, unknownFigure, unknownFigure, unknownFigure, u.State}
+	if u.RecordsIsUpperBound && a.Format() == output.Text { // raw output stays a number
+		row[3] = "<=" + figure(u.Records)
+	}
 	switch l.Preset {
 	case control.PresetCache:
 		row[4] = figure(u.Keys)
@@ -362,7 +366,7 @@ func (k collection) contents(u *control.LogUsage) (size, count string) {
 	if n := u.Figure(k.countName()); n >= 0 {
 		count = strconv.FormatFloat(n, 'f', 0, 64)
 	}
-	if u.DepthIsUpperBound {
+	if u.DepthIsUpperBound || u.RecordsIsUpperBound && k.countName() == "records" {
 		count = "<=" + count
 	}
 	if u.RemoteBytes != nil {

@@ -30,7 +30,7 @@ type usageSum struct {
 	bytes, liveBytes, records, keys, depth, dead int64
 	unmatched, dropped, skipped                  int64
 	rates                                        [4]float64
-	scattered, tiered                            bool
+	scattered, tiered, sparse                    bool
 	depthIsUpperBound, unmatchedIsEstimate       bool
 	remoteBytes, backlogBytes                    int64
 	oldest                                       time.Time
@@ -57,9 +57,10 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 		t.records, t.depth, t.dead = t.records+u.Records(), t.depth+u.Depth, t.dead+u.Dead
 		t.unmatched += u.Unmatched
 		t.dropped += u.Dropped
-		t.depthIsUpperBound = t.depthIsUpperBound || u.Unrouted || u.Expiring
+		t.depthIsUpperBound = t.depthIsUpperBound || u.Unrouted || u.Expiring || u.Sparse
 		t.unmatchedIsEstimate = t.unmatchedIsEstimate || u.Recounting
 		t.skipped += u.Skipped
+		t.sparse = t.sparse || u.Sparse
 		t.scattered = t.scattered || u.Scattered
 		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
 		if u.Keys != nil {
@@ -117,6 +118,7 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 	u.Bytes, u.LiveBytes, u.Records = new(t.bytes), new(t.liveBytes), new(t.records)
 	u.Scattered = t.scattered
 	u.SkippedOffsets = t.skipped
+	u.RecordsIsUpperBound = t.sparse
 	if t.tiered || t.remoteBytes > 0 { // a restored catalog may not know that the log is tiered
 		u.RemoteBytes, u.BacklogBytes = new(t.remoteBytes), new(t.backlogBytes)
 	}
@@ -183,7 +185,7 @@ func (s *usageSurvey) consumers(id batch.LogID, blank control.ConsumerLag) (all 
 			sum := &all[i]
 			sum.Lag, sum.InFlight, sum.Delayed, sum.Dead = sum.Lag+x.Lag, sum.InFlight+x.InFlight, sum.Delayed+x.Delayed, sum.Dead+x.Dead
 			sum.Active, sum.Paused = sum.Active || x.Active, sum.Paused || x.Paused
-			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted || x.Expiring
+			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted || x.Expiring || x.Sparse
 			sum.DelayedIsLowerBound = sum.DelayedIsLowerBound || x.Uncounted
 			if x.Updated.After(sum.Updated) {
 				sum.Updated = x.Updated

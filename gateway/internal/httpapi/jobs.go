@@ -51,7 +51,7 @@ type groupDepth struct {
 	Delayed  uint64 `json:"delayed" doc:"Messages that are not due yet"`
 	InFlight uint64 `json:"in_flight" doc:"Messages held by consumers"`
 	Dead     uint64 `json:"dead" doc:"Dead letters"`
-	Exact    bool   `json:"exact" doc:"False if the backlog is too long to tell ready from delayed messages"`
+	Exact    bool   `json:"exact" doc:"False if ready and delayed are estimates"`
 	Paused   bool   `json:"paused"`
 }
 

@@ -89,6 +89,7 @@ export interface Usage extends Measured {
   keys?: number;
   depth?: number;
   depth_is_upper_bound?: boolean;
+  records_is_upper_bound?: boolean;
   /** Messages that a queue keeps because no group selects them. Absent if 0. */
   unmatched?: number;
   unmatched_is_estimate?: boolean;

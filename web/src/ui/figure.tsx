@@ -6,7 +6,7 @@ import { count } from "../text/format";
 interface FigureProps {
   of?: Measured;
   value?: number;
-  /** The value includes messages that a filter may not select, or that have expired. */
+  /** The value may include skipped offsets, expired messages, or those that no filter selects. */
   upperBound?: boolean;
   format(value?: number): string;
 }
@@ -14,7 +14,8 @@ interface FigureProps {
 /** A measured value, marked if it is old or only a bound. */
 export function Figure({ of, value, upperBound, format }: FigureProps) {
   if (upperBound) {
-    const note = "Some messages are yet to be compared with a filter, or removed as expired.";
+    const note =
+      "May include skipped offsets, or messages that are yet to be filtered or removed as expired.";
     const mark = of?.state === "current" ? "≤" : "≈";
     return (
       <span title={of?.reason ?? note}>

@@ -54,6 +54,8 @@ type ShardUsage struct {
 	BacklogBytes int64 `json:"backlog_bytes,omitempty"`
 	// Skipped counts the offsets between Earliest and Latest that a repair, an accepted loss or a listed skip has left empty.
 	Skipped int64 `json:"skipped,omitempty"`
+	// Sparse is set if the shard may have more skipped offsets, which count as records and as depth.
+	Sparse bool `json:"sparse,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
@@ -80,6 +82,8 @@ type ConsumerUsage struct {
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Expiring is set if Lag may include messages that have expired, and are yet to be settled.
 	Expiring bool `json:"expiring,omitempty"`
+	// Sparse is set if Lag may include skipped offsets.
+	Sparse bool `json:"sparse,omitempty"`
 	// Uncounted is set if Delayed may be too low.
 	Uncounted bool `json:"uncounted,omitempty"`
 }

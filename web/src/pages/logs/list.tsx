@@ -57,7 +57,10 @@ function columnsOf(preset?: Preset): (Column<Log> | false)[] {
       <Figure
         of={usage}
         value={usage && pick(usage)}
-        upperBound={sort === "depth" && usage?.depth_is_upper_bound}
+        upperBound={
+          (sort === "depth" && usage?.depth_is_upper_bound) ||
+          (sort === "records" && usage?.records_is_upper_bound)
+        }
         format={format}
       />
     ),

@@ -46,7 +46,17 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
       {item(tiered ? "On disk" : "Size", usage.bytes, bytes)}
       {tiered && item("In the store", usage.remote_bytes, bytes)}
       {tiered && item("Upload backlog", usage.backlog_bytes, bytes)}
-      {item("Records", usage.records, count)}
+      <div>
+        <dt>Records</dt>
+        <dd>
+          <Figure
+            of={usage}
+            value={usage.records}
+            upperBound={usage.records_is_upper_bound}
+            format={count}
+          />
+        </dd>
+      </div>
       {item("In", rates?.records_in, rate, rates && byteRate(rates.bytes_in))}
       {item("Out", rates?.records_out, rate, rates && byteRate(rates.bytes_out))}
     </dl>
