@@ -24,7 +24,7 @@ func (h *Host) newRecovery() *tierrecover.Service {
 		return nil
 	}
 	return tierrecover.New(tierrecover.Config{
-		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time, Format: h.Format,
+		Store: h.cfg.Tier.Store, Owner: h.TierOwner, Now: h.Time,
 		NewCore: h.shards.NewDetachedCore, Copy: h.ledCopy,
 	})
 }

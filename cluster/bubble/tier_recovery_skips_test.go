@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -60,7 +59,7 @@ func (a *archive) wantImported(offsets []uint64) {
 	}
 }
 
-func TestRecoveryOfSkipsNeedsTheirFormat(t *testing.T) {
+func TestRecoveryOfSkipsRaisesTheFormat(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		a, offsets := importedNode(t, b)
 		a.update(control.LogPatch{ImportSource: new("")})
@@ -72,11 +71,9 @@ func TestRecoveryOfSkipsNeedsTheirFormat(t *testing.T) {
 		a.startNode()
 		a.claim()
 		a.wantState(control.RecoveryReady, control.RecoverRequest{DryRun: true})
-		if _, err := a.try(control.RecoverRequest{}); err == nil || !strings.Contains(err.Error(), "margay format raise 8") {
-			t.Fatalf("a recovery at format version %d: %v", control.FormatAutomatic, err)
-		}
-		must(a.api.RaiseFormat(t.Context(), control.FormatSkips))(t)
+		a.wantFormat(control.FormatAutomatic)
 		a.wantImported(offsets)
+		a.wantFormat(control.FormatSkips)
 	})
 }
 
@@ -86,8 +83,6 @@ func TestRecoveryOfAnUnfinishedImportRaisesTheFormat(t *testing.T) {
 		a.startNode()
 		a.claim()
 		a.wantImported(offsets)
-		if got := must(storage.ReadFormat(a.node.Disk(), a.node.Dir()))(t); got != int(control.FormatSkips) {
-			t.Errorf("the data directory has format version %d", got)
-		}
+		a.wantFormat(control.FormatSkips)
 	})
 }

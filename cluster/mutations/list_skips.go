@@ -115,8 +115,8 @@ func skipRules() []mutation {
 		},
 		{
 			name: "skips-recovered-below-their-format", why: "An earlier release could be started on a log that it cannot read.",
-			file: "broker/internal/tierrecover/prepare.go", old: "case p.order.Request.DryRun:", new: "case true:",
-			caught: by("cluster/bubble", "TestRecoveryOfSkipsNeedsTheirFormat"),
+			file: "controlplane/internal/coordinator/tier_recovery.go", old: "needed = max(needed, p.Format)", new: "needed = min(needed, p.Format)",
+			caught: by("cluster/bubble", "TestRecoveryOfSkipsRaisesTheFormat"),
 		},
 		{
 			name: "restore-skips-in-an-import", why: "The importer would pass records that it has never copied.",

@@ -36,7 +36,8 @@ type history struct {
 	manifest   *shard.Manifest
 	skips      wire.Holes
 	lastAppend int64
-	core       *shard.Core // has replayed the last object; nil if the shard serves this history
+	format     control.Format // version that its last object needs; see [formatOf]
+	core       *shard.Core    // has replayed the last object; nil if the shard serves this history
 }
 
 func newHistory(id string, v *shard.View) *history {
@@ -114,11 +115,12 @@ func (s *survey) place(ctx context.Context, o *object, newCore func() *shard.Cor
 		return fmt.Errorf("it has more than %d histories: move the objects of unwanted generations away", maxHistories)
 	}
 	core := newCore()
-	if err := o.replay(ctx, core); err != nil {
+	format, err := o.replay(ctx, core)
+	if err != nil {
 		return err
 	}
 	h := newHistory(idOf(o.name), new(core.View()))
-	h.core = core
+	h.core, h.format = core, format
 	s.histories = append(s.histories, h)
 	return nil
 }

@@ -50,7 +50,7 @@ func (s *Service) prepare(ctx context.Context, order *brokerapi.Preparation) ([]
 	for i, p := range all {
 		plans[i].ShardRecovery = p.plan
 		if p.plan.State == control.RecoveryReady && !order.Request.DryRun {
-			plans[i].Generation = p.seed.generation
+			plans[i].Generation, plans[i].Format = p.seed.generation, p.seed.format
 			p.seed.plan = p.plan
 			seeds[p.ref] = p.seed
 		}
@@ -197,19 +197,6 @@ func (p *preparation) fillHoles(ctx context.Context, found *survey) error {
 	return nil
 }
 
-// checkFormat keeps skips out of a cluster that an earlier release may serve. A log's settings do not show them
-// once its import has ended. The broker checks this, because the control plane may be of that release.
-func (p *preparation) checkFormat(h *history) error {
-	switch {
-	case len(h.skips.Ranges) == 0, p.service.cfg.Format() >= control.FormatSkips:
-	case p.order.Request.DryRun:
-	case p.order.Log.Importing(): // the catalog raises the version before it accepts such a log
-	default:
-		return fmt.Errorf("it skips offsets, which needs format version %d: run `margay format raise %[1]d`", control.FormatSkips)
-	}
-	return nil
-}
-
 // replace plans to continue a history in the store, in place of any files.
 func (p *preparation) replace(ctx context.Context, found *survey, h *history) error {
 	if err := p.checkFormat(h); err != nil {
@@ -230,6 +217,7 @@ func (p *preparation) replace(ctx context.Context, found *survey, h *history) er
 		knowsStart = knowsStart || reachesEnd
 	}
 	p.seed = p.newSeed(found, generation)
+	p.seed.format = h.format
 	if own := found.current; own != nil {
 		h.start = h.startAfter(own.extent)
 		p.plan.Replaced = own.ownRecords(h)

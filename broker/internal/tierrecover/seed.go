@@ -17,6 +17,7 @@ import (
 // Seed is a prepared change of a shard's files. It has either batches or rows.
 type Seed struct {
 	generation uint64
+	format     control.Format // see [brokerapi.PreparedShard.Format]
 	plan       control.ShardRecovery
 	taken      bool // guarded by [Service.mu]
 

@@ -35,6 +35,7 @@ var formatFeatures = []formatFeature{
 	{"", "delete-after", control.FormatTemporaryGroups},
 	{"", "unmatched", control.FormatUnmatched},
 	{"", "reply-error", control.FormatErrorReplies},
+	{"tier recover", "", control.NewestFormat()},
 	{"apply", "", control.NewestFormat()},
 }
 

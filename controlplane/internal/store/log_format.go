@@ -21,7 +21,7 @@ func (st *State) CheckSettings(l *control.Log) error {
 	if l.Importing() && st.Format < control.FormatImport {
 		return code.New(code.Unsupported, "import_source needs the cluster's format version %d: finish the upgrade first", control.FormatImport)
 	}
-	if l.SkipTo > 0 && st.Format < control.FormatSkips { // a stream that is recovered from another cluster's store
+	if l.SkipTo > 0 && st.Format < control.FormatSkips {
 		return code.New(code.Unsupported, "the log skips offsets, which needs format version %d: run `margay format raise %[1]d`", control.FormatSkips)
 	}
 	return nil

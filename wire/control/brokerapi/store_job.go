@@ -24,6 +24,8 @@ type Preparation struct {
 	Request control.RecoverRequest `json:"request"`
 	Log     control.Log            `json:"log"`
 	Shards  []ShardTarget          `json:"shards"`
+	// RaisesFormat is set if the control plane acts on [PreparedShard.Format]. Release 0.10 ignores that field.
+	RaisesFormat bool `json:"raises_format,omitempty"`
 }
 
 // ShardTarget is a shard as the catalog knows it, and the broker that is to recover it.
@@ -57,6 +59,9 @@ type PreparedShard struct {
 	control.ShardRecovery
 	// Generation is set if the shard is ready. It is above all that the shard has had.
 	Generation uint64 `json:"generation,omitempty"`
+	// Format is the version that the cluster must have before the shard is recovered. It is zero if a cluster
+	// reaches that version by itself.
+	Format control.Format `json:"format,omitempty"`
 }
 
 // StoreJobs carries out jobs without blocking. It starts a job unless it is known, and returns its result if
