@@ -106,7 +106,7 @@ func (m *Message) Suspect() bool {
 // no duplicate. For several records, add a distinct suffix to each.
 //
 // Unlike [Message.ID], it is new for a message that reuses the offset of a lost one, as after a restore or
-// a forced promotion. That needs brokers of a release after 0.10. The id has at most 85 bytes.
+// a forced promotion. That needs brokers of release 0.11 or later. The id has at most 85 bytes.
 func (m *Message) DedupID() string {
 	m.g.mu.Lock()
 	group := m.from.claims.Group
