@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"margay.dev/cluster/child"
@@ -115,6 +116,18 @@ func (s *Standby) Kill() {
 		s.release()
 	}
 	s.process, s.release = nil, nil
+}
+
+// Stop ends a running standby with SIGTERM, and fails unless it exits cleanly.
+func (s *Standby) Stop() error {
+	defer s.Kill()
+	if err := s.process.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	if state := s.process.Wait(); !state.Success() {
+		return s.withLog(fmt.Errorf("the standby has ended with %v", state))
+	}
+	return nil
 }
 
 // Crash returns an error if the standby has exited by itself.

@@ -18,7 +18,8 @@ import (
 
 // Every process is upgraded. One broker holds the format version back, if it would rise by itself. The new
 // release then stores all that the version permits, and the processes return to the old one, which must serve it.
-// From release 0.9 on, no process gets any setting for that.
+// From release 0.9 on, no process gets any setting for that. From 0.10 on, a standby is upgraded last and
+// returns first, and the release then promotes it.
 func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -31,6 +32,7 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			if format >= control.FormatTransactions {
 				r.addTransactions()
 			}
+			r.addStandby()
 			r.progress()
 			const holder = "b1"
 			for _, name := range order {
@@ -40,12 +42,12 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 				}
 				r.replace(name, process.Binary(t), flags...)
 			}
+			r.replaceStandby(process.Binary(t))
 			var holders []string
 			if holdAt(format) != nil {
 				holders = []string{holder}
 			}
-			awaitFormat(t, r.Control(), min(format, control.FormatAutomatic), holders...)
-			// These raise the version to 7 if the release has it, so that the other contents are stored in that one.
+			awaitFormat(t, r.Control(), min(format, control.FormatStandby), holders...)
 			filters, calls := fillFilters(t, siteOf(r.Cluster), format), fillCalls(t, siteOf(r.Cluster), format)
 			tiered := fillTiered(t, siteOf(r.Cluster), format)
 			schedules := fillSchedules(t, siteOf(r.Cluster), format)
@@ -53,7 +55,9 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			if format >= control.FormatElections {
 				meanwhile = fillKafka(t, siteOf(r.Cluster), format)
 			}
+			r.standbyCatchesUp()
 
+			r.replaceStandby(*released)
 			for _, name := range slices.Backward(order) {
 				r.replace(name, *released)
 			}
@@ -65,6 +69,7 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			schedulesHold(t, returned, schedules)
 			filtersHold(t, returned, filters)
 			callsHold(t, returned, calls)
+			r.switchToStandby()
 		})
 	}
 }

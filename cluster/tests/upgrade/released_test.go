@@ -44,6 +44,8 @@ func releasedFormat(t *testing.T) control.Format {
 	commands := help()
 	hasCommand := func(name string) bool { return regexp.MustCompile(`(?m)^\s+` + name + `\s`).MatchString(commands) }
 	switch serve := help("serve"); {
+	case hasCommand("schema"):
+		return control.FormatSchemas
 	case hasCommand("standby"):
 		return control.FormatStandby
 	case strings.Contains(serve, "--max-format"):
@@ -159,6 +161,7 @@ func TestReleasedBinaryDrivesServe(t *testing.T) {
 		p := process.Start(t, process.Config{})
 		runSteps(t, *released, p, scheme, writeSteps)
 		runSteps(t, *released, p, scheme, readSteps)
+		awaitFormat(t, p.Control(), control.FormatAutomatic)
 	}
 }
 

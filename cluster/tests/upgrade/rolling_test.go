@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
+	secondsite "margay.dev/cluster/internal/site"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
@@ -32,6 +33,7 @@ type rolling struct {
 	format    control.Format // the release's
 	logs      []control.LogDocument
 	workloads []workload.Workload
+	standby   *secondsite.Standby // nil without one
 }
 
 // startRolling starts a cluster of the named processes. Without a control plane, they are joined nodes.
@@ -89,6 +91,7 @@ func (r *rolling) replace(name, binary string, flags ...string) {
 		r.restartKafkaConsumers()
 	}
 	r.progress()
+	r.standbyCatchesUp()
 }
 
 // restartKafkaConsumers is a step of going back to release 0.7, which has no topic ids. Once franz-go
@@ -127,7 +130,7 @@ func (r *rolling) check() {
 // then leads, so that old and new brokers meet in both roles. Leaders are killed between the steps.
 // At the end, the format version must rise, the replicas must elect leaders without the control plane,
 // and the release must refuse the data unless it serves the newest version. If it has the Kafka listener,
-// Kafka clients run too.
+// Kafka clients run too. If it has standbys, one follows the joined nodes, is upgraded after them, and takes over.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	format := needReleasedCluster(t)
 	for name, order := range map[string][]string{
@@ -143,6 +146,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			r := startRolling(t, format, order)
 			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
 				r.addTransactions()
+				r.addStandby()
 			}
 			if format >= control.FormatSchedules {
 				r.addSchedules()
@@ -150,7 +154,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			tiered := fillTiered(t, siteOf(r.Cluster), format)
 			var filters *heldFilters
 			var calls *heldCalls
-			if name != "joined" { // these need format version 7, to which that cluster rises only at the end
+			if name != "joined" { // these need format version 7, to which only a standby raises that cluster
 				filters, calls = fillFilters(t, siteOf(r.Cluster), format), fillCalls(t, siteOf(r.Cluster), format)
 			}
 			r.progress()
@@ -171,6 +175,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 					r.progress()
 				}
 			}
+			r.replaceStandby(process.Binary(t))
 			closed := closeWayBack(t, r.Control(), format)
 			if format < control.FormatSchedules {
 				r.addSchedules()
@@ -194,6 +199,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			tieredHolds(t, siteOf(r.Cluster), tiered)
 			filtersHold(t, siteOf(r.Cluster), filters)
 			callsHold(t, siteOf(r.Cluster), calls)
+			r.switchToStandby()
 			r.use("b4", *released)
 			if _, err := r.Cluster.Cluster.Add(within(t)); !closed {
 				must(t, err)
