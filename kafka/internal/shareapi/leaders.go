@@ -144,6 +144,15 @@ func firstNumbers[T int | int32](n int) []T {
 
 // command runs a command in one shard.
 func (q queueGroup) command(ctx context.Context, shard int, f wire.GroupCommand) (wire.GroupDone, *errcode.Error) {
+	done, err := q.send(ctx, shard, f)
+	if err == nil || f.Op == wire.GroupDelete && errors.Is(err, code.NotFound) {
+		return done, nil
+	}
+	return done, q.refusal(shard, err)
+}
+
+// send is like [queueGroup.command], but returns the leader's own error.
+func (q queueGroup) send(ctx context.Context, shard int, f wire.GroupCommand) (wire.GroupDone, error) {
 	f.Log, f.Shard, f.Group = q.topic.ID, uint32(shard), q.name
 	_, _ = rand.Read(f.ID[:]) // never fails
 	var done wire.GroupDone
@@ -151,10 +160,7 @@ func (q queueGroup) command(ctx context.Context, shard int, f wire.GroupCommand)
 		// The leader of a new topic may not know it yet.
 		return isRefused(err) || f.Op == wire.GroupCreate && errors.Is(err, code.NotFound)
 	})
-	if err == nil || f.Op == wire.GroupDelete && errors.Is(err, code.NotFound) {
-		return done, nil
-	}
-	return done, q.refusal(shard, err)
+	return done, err
 }
 
 // refusal translates a leader's error. Clients retry COORDINATOR_NOT_AVAILABLE in every response that has it.

@@ -5,6 +5,8 @@ package shareapi
 import (
 	"cmp"
 	"context"
+	"errors"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,6 +16,7 @@ import (
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 )
 
 // topicSeek is one topic of an AlterShareGroupOffsets request.
@@ -41,20 +44,36 @@ func (t *topicSeek) refuse(refusal *errcode.Error) {
 	}
 }
 
-// refuseBeyondEnd checks the offsets of a missing queue group, so that a refused request does not create it.
-// Asking for the end needs subscribe or manage. Without them, or after any other error, the seek decides.
+// refuseBeyondEnd checks the offsets before anything is changed. A refused seek must not create the share group
+// or a queue group, nor raise the format version.
 func (t *topicSeek) refuseBeyondEnd(ctx context.Context) {
-	if t.idle == nil || cmp.Or(t.idle.states...) != nil {
-		return
-	}
 	protocol.ForEachGroup(t.valid(), func(p *partitionSeek) struct{} {
-		var bounds wire.OffsetsOk
-		err := t.idle.leaders.call(ctx, t.topic, int(p.partition), &wire.Offsets{Log: t.topic.ID, Shard: uint32(p.partition)}, &bounds, isRefused)
-		if err == nil && uint64(p.offset) > bounds.Latest {
-			p.refusal = errcode.New(errcode.OffsetOutOfRange, "partition %d of %s ends at offset %d", p.partition, t.name, bounds.Latest)
+		var end uint64
+		end, p.refusal = t.idle.end(ctx, int(p.partition))
+		if p.refusal == nil && uint64(p.offset) > end {
+			p.refusal = errcode.New(errcode.OffsetOutOfRange, "partition %d of %s ends at offset %d", p.partition, t.name, end)
 		}
 		return struct{}{}
 	})
+}
+
+// end returns the highest offset to which the queue group can move in a shard, which need not have it yet.
+//
+// [wire.Offsets] needs subscribe, which a share consumer may lack. The shard is therefore asked to create the queue
+// group at an offset that no log reaches. Its refusal states the end, or why it would refuse any new group.
+func (t *idleTopic) end(ctx context.Context, shard int) (uint64, *errcode.Error) {
+	if state := t.states[shard]; state != nil {
+		return state.End, nil
+	}
+	const unreachable = math.MaxUint64 - 1 // within a shard, the maximum stands for the end
+	_, err := t.send(ctx, shard, wire.GroupCommand{Op: wire.GroupCreate, Position: wire.Position{Kind: wire.PositionOffset, Offset: unreachable}})
+	if err == nil { // a native client has created it since the inspection; clients retry this code
+		return 0, errcode.New(errcode.CoordinatorNotAvailable, "queue group %s of %s has just been created", t.name, t.topic.TopicName)
+	}
+	if end, known := code.From(err).Details.Get(code.DetailLatest); known && errors.Is(err, code.OutOfRange) {
+		return end, nil
+	}
+	return 0, t.refusal(shard, err)
 }
 
 // AlterShareGroupOffsets moves queue groups. It first creates a missing one in all partitions, as a member would.
