@@ -19,17 +19,18 @@ import (
 // This file shows share groups to an [Operator]. It does not change their queue groups: that needs the grant
 // consume, which the commands of those groups check.
 
-// describeShare adds the members of a share group, and a row for each shard of the topics that have its queue group.
+// describeShare adds the members of a share group, and a row for each shard of its topics.
 func (o *Operator) describeShare(ctx context.Context, g *groupstore.Group, doc *control.KafkaGroup) {
 	doc.QueueGroup = sharegroup.QueueGroup(g.Name.Group)
 	for _, m := range g.Membership.Share.Members {
 		doc.Members = append(doc.Members, control.KafkaMember{ID: m.ID, ClientID: m.ClientID, Host: m.Host})
 	}
-	doc.Offsets = o.queueGroupRows(ctx, g)
+	doc.Offsets, _ = o.queueGroupRows(ctx, g)
 }
 
-// queueGroupRows has a row without bounds for a shard whose leader does not respond.
-func (o *Operator) queueGroupRows(ctx context.Context, g *groupstore.Group) []control.KafkaOffset {
+// queueGroupRows has a row without bounds for a shard whose leader does not respond, and rows without an offset
+// for a topic that lacks the queue group. mayExist is false only if every shard is known to lack it.
+func (o *Operator) queueGroupRows(ctx context.Context, g *groupstore.Group) (_ []control.KafkaOffset, mayExist bool) {
 	type shardOfTopic struct {
 		groupstore.Partition
 		topic      string
@@ -67,18 +68,20 @@ func (o *Operator) queueGroupRows(ctx context.Context, g *groupstore.Group) []co
 	for _, row := range rows {
 		found[row.Topic] = found[row.Topic] || row.Offset != nil
 	}
-	// A shard that lacks the queue group of the others was added, and will get it at its earliest offset.
-	added := protocol.ForEachGroup(shards, func(s *shardOfTopic) control.KafkaOffset {
-		if !s.lacksGroup || !found[s.topic] {
+	lacking := protocol.ForEachGroup(shards, func(s *shardOfTopic) control.KafkaOffset {
+		if !s.lacksGroup {
 			return control.KafkaOffset{}
 		}
+		// A shard that lacks the queue group of the others was added, and will get it at its earliest offset. If
+		// all lack it, it was deleted. Their records then count as uncommitted, or the group would seem to be done.
 		row := control.KafkaOffset{Topic: s.topic}
-		if bounds, err := o.boundsOf(ctx, logOf(g, s.topic), s.Partition); err == nil {
+		if bounds, err := o.boundsOf(ctx, logOf(g, s.topic), s.Partition); err == nil && found[s.topic] {
 			row.Offset = new(int64(bounds.Earliest))
 		}
 		return o.measure(ctx, g, s.Partition, row)
 	})
-	return slices.DeleteFunc(append(rows, added...), func(row control.KafkaOffset) bool { return row.Topic == "" })
+	mayExist = slices.ContainsFunc(shards, func(s *shardOfTopic) bool { return !s.lacksGroup })
+	return slices.DeleteFunc(append(rows, lacking...), func(row control.KafkaOffset) bool { return row.Topic == "" }), mayExist
 }
 
 // checkShareDeletion refuses to delete a share group that still has a queue group, which would be forgotten
@@ -90,7 +93,7 @@ func (o *Operator) checkShareDeletion(ctx context.Context, g *groupstore.Group, 
 	if err := allow(control.FullName(g.Name.Tenant, g.Name.Namespace, "*")); err != nil { // its configs may come to apply to any log
 		return err
 	}
-	if len(o.queueGroupRows(ctx, g)) == 0 {
+	if _, mayExist := o.queueGroupRows(ctx, g); !mayExist {
 		return nil
 	}
 	return code.New(code.Conflict, "share group %q still has queue groups: run `margay group delete LOG %s` for each of its logs first, or use Kafka's DeleteGroups",

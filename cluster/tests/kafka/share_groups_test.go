@@ -144,6 +144,31 @@ func testShareGroupRefusalsChangeNothing(t *testing.T) {
 	}
 }
 
+func TestShareGroupIsNotCreatedByARefusedSeek(t *testing.T) {
+	simulate(t, testShareGroupIsNotCreatedByARefusedSeek)
+}
+
+func testShareGroupIsNotCreatedByARefusedSeek(t *testing.T) {
+	s := startNode(t, local.KafkaTLS)
+	q := s.shareGroupQueue("q", "a", "b")
+	must(t, s.shareGroupQueue("native", "a").Group("g").Ensure(within(t), client.GroupConfig{}))
+	for _, action := range []token.Action{token.Manage, token.Consume} {
+		g := s.shareGroupAs(s.newKey("may-"+string(action), grant("*", action)), "g")
+		expectCode(t, "seek without a queue group", g.seek("q", 0, 3), kerr.OffsetOutOfRange)
+		if shareGroupSettings(t, q.Group("g")) != nil {
+			t.Errorf("with %s, the seek has created the queue group", action)
+		}
+		expectCode(t, "seek in a native group", g.seek("native", 0, 2), kerr.OffsetOutOfRange)
+		g.expectListed("")
+	}
+	s.expectFormat(control.FormatAutomatic)
+
+	g := s.shareGroupAs(s.newKey("worker", grant("*", token.Consume)), "g")
+	expectCode(t, "seek to the end", g.seek("q", 0, 2), nil)
+	expectCode(t, "seek a native group to the end", g.seek("native", 0, 1), nil)
+	g.expectOffsets("native/0:1+0 q/0:2+0")
+}
+
 func TestShareGroupRequestsAreAdvertised(t *testing.T) {
 	simulate(t, testShareGroupRequestsAreAdvertised)
 }
@@ -366,6 +391,45 @@ func testShareGroupIsShownToOperators(t *testing.T) {
 	must(t, q.Group(shown.QueueGroup).Delete(within(t)))
 	must(t, s.control.DeleteKafkaGroup(within(t), "default", "default", "Billing"))
 	g.expectListed("")
+}
+
+func TestShareGroupShowsThatItsQueueGroupIsMissing(t *testing.T) {
+	simulate(t, testShareGroupShowsThatItsQueueGroupIsMissing)
+}
+
+func testShareGroupShowsThatItsQueueGroupIsMissing(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	q := s.shareGroupQueue("q", "a", "b")
+	s.shareGroupQueue("intact", "a")
+	g := s.shareGroup("g")
+	g.join(2, "q", "intact")
+	must(t, q.Group("g").Delete(within(t)))
+	shown, err := s.control.KafkaGroup(within(t), "default", "default", "g")
+	must(t, err)
+	if shown.Lag != 1 || !shown.LagIsLowerBound || shown.Uncommitted != 2 || len(shown.Offsets) != 2 || shown.Offsets[1].Offset != nil {
+		t.Errorf("without the queue group: got %+v", shown)
+	}
+
+	g.join(2, "q", "intact")
+	eventually(t, "the lag is exact again", func() bool {
+		shown, err := s.control.KafkaGroup(within(t), "default", "default", "g")
+		return err == nil && shown.Lag == 3 && !shown.LagIsLowerBound
+	})
+}
+
+func TestCommandsNameTheMissingQueueGroupOfAShareGroup(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	q := s.shareGroupQueue("q", "a")
+	s.shareGroup("g").join(1, "q")
+	must(t, q.Group("g").Delete(within(t)))
+	info := operator.Run(t, s.context, 0, "kafka-group", "info", "g")
+	if !strings.Contains(info, "is missing a queue group, with 1 member and a lag of >=0") || !strings.Contains(info, "no records from q") {
+		t.Errorf("info: %s", info)
+	}
+	if list := operator.Run(t, s.context, 0, "kafka-group", "list"); !strings.Contains(list, "missing a queue group (share)") {
+		t.Errorf("list: %s", list)
+	}
 }
 
 func TestShareGroupWithoutMembersShowsTheLagOfAddedPartitions(t *testing.T) {

@@ -74,6 +74,24 @@ func kafkaLag(g *control.KafkaGroup) string {
 	return fmt.Sprint(g.Lag)
 }
 
+// logsWithoutQueueGroup returns the logs in which a share group's queue group has been deleted.
+func logsWithoutQueueGroup(g *control.KafkaGroup) (logs []string) {
+	for _, o := range g.Offsets {
+		if g.Protocol == control.KafkaProtocolShare && o.Offset == nil && o.Latest != nil {
+			logs = append(logs, o.Log)
+		}
+	}
+	return slices.Compact(logs) // the rows are in order
+}
+
+// kafkaState returns the state for text output. Kafka's own states describe only the membership.
+func kafkaState(g *control.KafkaGroup) string {
+	if len(logsWithoutQueueGroup(g)) > 0 {
+		return "missing a queue group"
+	}
+	return g.State
+}
+
 func (k *kafkaScope) listCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
@@ -90,7 +108,7 @@ func (k *kafkaScope) listCommand() *cobra.Command {
 							g.LagIsLowerBound = false
 						}
 						if k.Format() == output.Text && g.Protocol == control.KafkaProtocolShare {
-							g.State += " (share)"
+							g.State = kafkaState(&g) + " (share)"
 						}
 						return []any{printable(g.Name), g.State, len(g.Members), kafkaLag(&g)}
 					})
@@ -137,12 +155,12 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 		return k.JSON(g)
 	}
 	if k.Format() == output.Text {
-		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), g.State, command.Count(len(g.Members), "member"), kafkaLag(g))
+		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), kafkaState(g), command.Count(len(g.Members), "member"), kafkaLag(g))
 		if err == nil && g.Protocol == control.KafkaProtocolConsumer {
 			err = k.Line("It uses group.protocol=consumer, so the brokers assign its partitions")
 		}
 		if err == nil && g.Protocol == control.KafkaProtocolShare {
-			err = k.Line("It is a share group: `margay group info LOG %s` shows its settings and dead letters", printable(g.QueueGroup))
+			err = k.printShare(g)
 		}
 		if err == nil && g.Uncommitted > 0 {
 			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", command.Count(int(g.Uncommitted), "record"))
@@ -169,6 +187,15 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 	return printItems(k.app, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
 		return []any{k.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
 	})
+}
+
+func (k *kafkaScope) printShare(g *control.KafkaGroup) error {
+	for _, log := range logsWithoutQueueGroup(g) {
+		if err := k.Line("It gets no records from %s, which has no queue group %s: restart a consumer to create that", k.Shown(log), printable(g.QueueGroup)); err != nil {
+			return err
+		}
+	}
+	return k.Line("It is a share group: `margay group info LOG %s` shows its settings and dead letters", printable(g.QueueGroup))
 }
 
 func (k *kafkaScope) resetCommand() *cobra.Command {
