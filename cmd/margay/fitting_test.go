@@ -3,9 +3,13 @@
 package main
 
 import (
+	"encoding/binary"
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf16"
 
 	"margay.dev/wire/control"
 )
@@ -33,15 +37,23 @@ func TestRiseOfTheFormatVersionIsReported(t *testing.T) {
 	h.wantOutput("push q x --keep-reply 1m --context app.yaml", 0, "rose to 7, which closes the way back to release 0.9")
 	h.wantQuiet("group create q eu --prefix eu/")
 	h.wantOutput("queue update q --unmatched drop", 0, "rose to 8, which closes the way back to release 0.10")
+}
 
-	// A build of 0.8 or 0.9 without a commit.
+// Builds of 0.8 and 0.9 without a commit send the same requests.
+func TestOldCommandIsToldToUpgradeOnceNoneCanBackUp(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q")
 	cfg := h.localContext().Client()
-	cfg.UserAgent = "margay/0.6.0-dev"
+	cfg.UserAgent, cfg.Timeout = "margay/0.6.0-dev", patience
 	c, err := control.NewClient(cfg)
 	h.must(err)
 	defer c.Close()
+	if _, err := c.ExportCatalog(t.Context()); err != nil {
+		t.Errorf("at the format version of 0.9: %v", err)
+	}
+	h.ok("group", "create", "q", "eu", "--prefix", "eu/")
 	if _, err := c.ExportCatalog(t.Context()); err == nil || !strings.Contains(err.Error(), "upgrade the command") {
-		t.Errorf("a backup by an old command: %v", err)
+		t.Errorf("at a later version: %v", err)
 	}
 }
 
@@ -50,7 +62,11 @@ func TestAdviceFitsQueuesWithSeveralGroups(t *testing.T) {
 	h := servedHome(t, "queue create q", "group create q a --prefix eu-", "group create q b --prefix eu-")
 	h.wantOutput("call q x --key eu-1", 4, "add --reply-from GROUP")
 	h.wantOutput("push q x --key eu-1 --keep-reply 1m", 4, "add --reply-from GROUP")
+}
 
+func TestScheduleThatNoGroupSelectsGetsAWarning(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q", "group create q a --prefix eu-")
 	const stranded = "which no group's filter selects"
 	h.wantOutput("schedule create q nightly x --cron @daily", 0, stranded)
 	h.wantOutput("schedule info q nightly", 0, stranded)
@@ -66,25 +82,43 @@ func TestAdviceFitsQueuesWithSeveralGroups(t *testing.T) {
 func TestLocalClusterServesProfilesAndKeepsADeclarationsConnection(t *testing.T) {
 	t.Parallel()
 	h, run := startPair(t)
-	h.wantOutput("debug profile heap", 0, "profiling broker b1")
-	h.wantOutput("debug profile goroutine --node b2", 0, "wrote goroutine.pprof")
-	h.wantOutput("node drain b9", 5, "with the command that the error names")
-
+	t.Run("profiles", func(t *testing.T) {
+		h := &home{t: t, dir: h.dir, env: h.env}
+		h.wantOutput("debug profile heap", 0, "profiling broker b1")
+		h.wantOutput("debug profile goroutine --node b2", 0, "wrote goroutine.pprof")
+		h.wantOutput("node drain b9", 5, "with the command that the error names")
+	})
 	run("queue create q --replicas 2")
 	cc, err := control.LoadContext(h.path(".local/share/margay-cluster/context.yaml"))
 	h.must(err)
-	cfg := cc.Client()
+	t.Run("declarations", func(t *testing.T) { expectDeclarationsShareAConnection(t, cc.Client()) })
+}
+
+func TestSingleNodeKeepsADeclarationsConnection(t *testing.T) {
+	t.Parallel()
+	expectDeclarationsShareAConnection(t, servedHome(t, "queue create q").localContext().Client())
+}
+
+// expectDeclarationsShareAConnection declares a group of the queue q several times.
+func expectDeclarationsShareAConnection(t *testing.T, cfg control.ClientConfig) {
+	t.Helper()
 	cfg.Timeout = time.Minute
 	c, err := control.NewClient(cfg)
-	h.must(err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer c.Close()
 	// Each listing has connections of its own, so one that two listings share has served both declarations.
 	seen := map[string]bool{}
 	for range 5 {
 		_, err := c.Groups("default", "default", "q").Create(t.Context(), control.GroupSpec{Name: "workers"})
-		h.must(err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		connections, _, err := c.Connections(t.Context(), "")
-		h.must(err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, conn := range connections {
 			if seen[conn.ID] && conn.Subject == "control-plane" && strings.HasPrefix(conn.Client, "margay-go") {
 				return
@@ -93,4 +127,22 @@ func TestLocalClusterServesProfilesAndKeepsADeclarationsConnection(t *testing.T)
 		}
 	}
 	t.Error("each declaration has opened new connections")
+}
+
+func TestIssuerCAFileAsEditorsSaveIt(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "role create reader --grant subscribe:default/*")
+	ca := h.localContext().CA
+	wide, err := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+ca)))
+	h.must(err)
+	for name, text := range map[string]string{
+		"mark":     "\ufeff" + ca,
+		"utf16":    string(wide),
+		"indented": "  " + strings.ReplaceAll(ca, "\n", "\r\n  "),
+		"joined":   "\ufeff# another CA\n\ufeff" + ca,
+	} {
+		h.must(os.WriteFile(h.path(name), []byte(text), 0o600))
+		// The control plane refuses a text without a certificate. It does not contact the issuer yet.
+		h.wantOutput(fmt.Sprintf("provider create %s --issuer https://127.0.0.1:1/%[1]s --audience margay --map groups=all:reader --issuer-ca %[1]s", name), 0, name)
+	}
 }

@@ -53,8 +53,9 @@ type Role struct {
 	node    *server.Node
 	cfg     Config
 	control *controlplane.Server
-	context control.Context // the node's address, CA and API key
-	running atomic.Bool     // node.Broker is set
+	broker  *dataplane.Dialer // the control plane's access to the broker; set before control
+	context control.Context   // the node's address, CA and API key
+	running atomic.Bool       // node.Broker is set
 
 	invited  atomic.Bool // the node is to become a cluster when it closes
 	foundErr error       // why Close failed to found the cluster
@@ -107,10 +108,11 @@ func checkCatalog(n *server.Node) error {
 // of peers, or was stopped between its first invitation and becoming a cluster.
 func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err error) {
 	n := s.node
-	self := &dataplane.Dialer{
+	s.broker = &dataplane.Dialer{
 		Address:    hostport.Advertised("", n.BoundAddress(), s.WildcardHost()),
 		ServerName: hostport.Host(n.Address),
 		Dial:       sockets.DialerOf(n.Config.Sockets),
+		KeepIdle:   true,
 	}
 	plane := controlplane.Config{
 		Dir:            datadir.Control(n.Config.Dir),
@@ -123,7 +125,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 		Level:          n.Config.Level,
 		Status:         n.Status,
 		Stored:         n.StoredShards,
-		DataPlane:      self,
+		DataPlane:      s.broker,
 		AwaitBroker:    s.awaitApplied,
 		BrokerTime:     s.brokerTime,
 		ReadOnly:       s.readOnly,
@@ -154,7 +156,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 	n.LogRegistry.MustRegister(s.control.KafkaMetrics())
 	n.LogRegistry.MustRegister(s.control.StandbyMetrics()) // it reads the status, which gathers n.Registry
 	err = s.makeContext(ctx)
-	self.CA = []byte(s.context.CA)
+	s.broker.CA = []byte(s.context.CA)
 	return err
 }
 
@@ -299,6 +301,7 @@ func (s *Role) Close() error {
 	if s.control == nil {
 		return nil
 	}
+	s.broker.Close()
 	if s.invited.Load() { // the data directory is still locked
 		s.foundErr = s.control.Found(context.Background(), datadir.Member(s.node.Config.Dir))
 		return nil
