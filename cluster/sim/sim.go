@@ -64,8 +64,9 @@ type Result struct {
 }
 
 // Run runs one seed. It is safe to run several concurrently.
-func Run(seed uint64, o Options) Result {
-	w := newWorld(seed, o)
+func Run(seed uint64, o Options) Result { return newWorld(seed, o).run() }
+
+func (w *world) run() Result {
 	w.play()
 	for _, t := range w.tasks.all {
 		t.stop()
