@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"math"
 	"slices"
 
 	"margay.dev/wire/control"
@@ -72,6 +73,16 @@ func (c *Core) Confirmed(node string) (length uint64, inSync bool) {
 		return f.confirmed, f.inSync
 	}
 	return 0, false
+}
+
+// FollowersFlushed returns the length that every follower has flushed in this generation, a learner
+// included. Without followers, it returns the largest uint64.
+func (c *Core) FollowersFlushed() uint64 {
+	length := uint64(math.MaxUint64)
+	for i := range c.leader.followers {
+		length = min(length, c.leader.followers[i].confirmed)
+	}
+	return length
 }
 
 func (c *Core) reportFollowers(hb *control.Heartbeat) {

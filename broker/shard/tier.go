@@ -11,7 +11,8 @@ import (
 )
 
 // Upload adds a row to the manifest. Its object must be durable in the store. The response follows the
-// commit. It also reports success if the row is there already, or if the log's start has passed it.
+// commit. It also reports success if the row is there already, or if the log's start has passed it. The
+// row may be of an earlier generation that [Lineage.Covers].
 type Upload struct {
 	Row batch.TierRow
 	To  any
@@ -164,7 +165,7 @@ func (c *compactor) checkUpload(row batch.TierRow) *code.Error {
 		return code.New(code.BadRequest, "record an upload: the log is not tiered")
 	case !row.Valid(): // no replica could replay it
 		return code.New(code.BadRequest, "record an upload: the row %+v is invalid", row)
-	case row.Generation != c.cfg.Generation: // another leader's log may have other batches there
+	case row.Generation != c.cfg.Generation && !c.log.covers(row): // that leader's log may have other batches there
 		return code.New(code.Conflict, "record an upload of generation %d: the shard is at generation %d", row.Generation, c.cfg.Generation)
 	case row.ToSequence >= c.log.mark: // a rollback could change the segment or its end
 		return code.New(code.Conflict, "record an upload: the checkpoint at sequence %d is not committed", row.ToSequence)
@@ -175,6 +176,12 @@ func (c *compactor) checkUpload(row batch.TierRow) *code.Error {
 			With(code.DetailLimit, RowLimit)
 	}
 	return nil
+}
+
+// covers reports whether the uploader of a row has sealed its segment in this log's history.
+func (seq *sequencer) covers(row batch.TierRow) bool {
+	history := Lineage{Openings: seq.gens.entry().Table, End: LogStart{seq.mark, seq.ceiling}}
+	return history.Covers(row.Generation, row.ToSequence)
 }
 
 // uploaded applies the oldest pending row, which has committed.

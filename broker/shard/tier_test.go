@@ -347,6 +347,24 @@ func TestUploadWaitsForTheNextCheckpoint(t *testing.T) {
 	l.upload(1)
 }
 
+func TestRowOfAnEarlierLeaderMustBeOfThisHistory(t *testing.T) {
+	l := newLog(t, shard.Config{Tiered: true})
+	l.seal(1)
+	inherited := l.rowOf(0)
+	l.reopen()
+	l.seal(1)
+	foreign := l.rowOf(1) // that leader had ended before this segment did
+	foreign.Generation = inherited.Generation
+	for _, row := range []batch.TierRow{inherited, foreign} {
+		l.step(&shard.Upload{Row: row})
+		l.confirm()
+	}
+	wantCode(t, l.lastResponse().Err, code.Conflict)
+	if rows := l.core.View().Manifest.Rows; !slices.Equal(rows, []batch.TierRow{inherited}) {
+		t.Errorf("the rows are %+v", rows)
+	}
+}
+
 func TestFullManifestSurvivesACheckpointAndStopsUploads(t *testing.T) {
 	if testing.Short() {
 		t.Skip("appends half a million batches")

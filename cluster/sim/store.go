@@ -119,9 +119,9 @@ func (g storeGate) Put(ctx context.Context, name string, body io.Reader, size in
 	g.w.replication["uploads"]++
 	if part, ok := tier.ParsePart(name); ok {
 		g.w.replication["parts"]++
-		g.w.noteUpload(name, part.Name)
+		g.p.noteUpload(name, part.Name)
 	} else if object, ok := tier.ParseName(name); ok {
-		g.w.noteUpload(name, object)
+		g.p.noteUpload(name, object)
 	}
 	return g.leave("an upload")
 }

@@ -12,6 +12,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/controlplane/election"
+	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
@@ -120,9 +121,17 @@ type archive struct {
 }
 
 // noteUpload observes an object or a part, which is listed under a name and belongs to a segment.
-func (w *world) noteUpload(listed string, segment tier.Name) {
+func (p *process) noteUpload(listed string, segment tier.Name) {
+	w := p.w
 	l := w.ledgerOf(host.Ref{Log: segment.Log})
 	if segment.Generation >= l.gen {
+		return
+	}
+	s, leads := p.table.Load().Resolve(router.LogID(segment.Log), 0).Shard.(*host.Shard)
+	if leads && s.View().Generation == l.gen { // the current leader uses an earlier one's name
+		if _, hasRow := s.View().Manifest.Row(segment.From); !hasRow && listed == segment.String() {
+			w.replication["repeated uploads"]++
+		}
 		return
 	}
 	if l.archive.late == nil {

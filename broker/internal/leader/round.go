@@ -170,6 +170,9 @@ func (s *Loop) Commit(now int64, flushed uint64, quorum shard.Quorum) {
 	s.core.Step(now, quorum, &s.eff)
 }
 
+// SetFollowersFlushed reports the length of the log that every other replica has flushed.
+func (s *Loop) SetFollowersFlushed(length uint64) { s.uploads.SetFollowersFlushed(length) }
+
 // EndRound runs the round's queries. They come last, so that they see its effects.
 func (s *Loop) EndRound(r *Round) {
 	s.inbox.releaseRound()

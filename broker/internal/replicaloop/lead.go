@@ -79,6 +79,7 @@ func (r *Replica) lead() {
 		r.failRequests(now, err)
 		return
 	}
+	s.SetFollowersFlushed(r.set.followersFlushed())
 	r.commit(now, quorum)
 	r.deliver()
 	if !r.leadership.serving {

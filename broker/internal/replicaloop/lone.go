@@ -3,6 +3,7 @@
 package replicaloop
 
 import (
+	"math"
 	"time"
 
 	"margay.dev/broker/internal/leader"
@@ -113,6 +114,8 @@ func (l *lone) quorum() (q shard.Quorum, established bool) {
 	state := l.log.state()
 	return shard.Quorum{Length: state.Flushed, Written: state.Length, Copies: 1}, true
 }
+
+func (l *lone) followersFlushed() uint64 { return math.MaxUint64 }
 
 func (l *lone) afterCommit(int64, time.Time) {}
 

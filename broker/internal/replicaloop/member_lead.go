@@ -97,6 +97,8 @@ func (m *member) quorum() (q shard.Quorum, established bool) {
 	return shard.Quorum{Length: m.core.Mark(), Written: m.core.Written(), Copies: m.tenure.lease.Replicas().Majority()}, m.core.Established()
 }
 
+func (m *member) followersFlushed() uint64 { return m.core.FollowersFlushed() }
+
 func (m *member) afterCommit(now int64, began time.Time) {
 	m.checkProgress(now, began)
 	if yielded := m.yieldToFasterLinks(began); yielded {

@@ -43,6 +43,8 @@ type turnRules interface {
 type leaderRules interface {
 	// quorum returns how much a majority holds. If established is false, the shard must not serve yet.
 	quorum() (q shard.Quorum, established bool)
+	// followersFlushed is [replica.Core.FollowersFlushed].
+	followersFlushed() uint64
 	// afterCommit follows each commit, which began at now in the shard's time (us), and at began on
 	// the broker's clock for intervals.
 	afterCommit(now int64, began time.Time)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -26,7 +27,12 @@ const healFor = 10 * time.Second
 type heals struct {
 	retry
 	faulty map[batch.TierRow]bool // rows whose objects must be stored again
+	// replaced is a length of the log that includes this leader's replacements of rows, or [replacing].
+	replaced uint64
 }
+
+// replacing stands for a length of the log that is not yet known.
+const replacing = math.MaxUint64
 
 func (h *heals) add(rows ...batch.TierRow) {
 	if h.faulty == nil {
@@ -50,6 +56,9 @@ func hasFile(files []shard.Segment, row batch.TierRow) bool {
 func (s *Shard) beginHeal(now time.Time, v *shard.View) []batch.TierRow {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.busy && s.heal.replaced == replacing { // the core has responded
+		s.heal.replaced = v.Length
+	}
 	if s.busy || len(s.heal.faulty) == 0 || !s.heal.due(now) {
 		return nil
 	}
@@ -100,6 +109,9 @@ func (s *Shard) runHeal(rows []batch.TierRow, generation uint64) {
 		s.end(&s.heal.retry, failure)
 		return
 	}
+	s.mu.Lock()
+	s.heal.replaced = replacing
+	s.mu.Unlock()
 	done := s.endOnResponse(&s.heal.retry, "record the repeated uploads", failure)
 	s.post(&shard.ReplaceRows{Rows: replacements, To: done}, done)
 }

@@ -27,9 +27,11 @@ const runBytes = 256 << 10
 // with its size: [source.describe] finds the name and checksum, which precede the body.
 type source struct {
 	log  storage.Log
-	name tier.Name // an upload ignores its hash
+	name tier.Name // an upload ignores its hash, unless earlier is set
 	job  *historypool.Job
 	buf  []byte
+
+	earlier *earlierObject // nil unless the upload repeats an earlier leader's
 }
 
 // object is what an upload needs in addition to the segment's batches.
@@ -60,6 +62,12 @@ func (s *source) read(ctx context.Context, from uint64) (run []byte, next uint64
 	}
 	for b := range logread.Batches(run) {
 		next = b.Sequence() + 1
+	}
+	if s.earlier != nil {
+		s.job.End() // the store may block
+		if err := s.earlier.restamp(ctx, s.name, run); err != nil {
+			return nil, 0, err
+		}
 	}
 	return run, next, nil
 }

@@ -3,6 +3,7 @@
 package tierwrite
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -120,6 +121,38 @@ func planPrune(f sweepFacts, v *shard.View, objects []tier.Object) (duplicates, 
 		uploading := name.Generation == f.generation && name.To > v.LocalStart().Sequence
 		return held || uploading
 	})
+}
+
+// replicaFacts tells whether every replica has left a duplicate behind. Both fields are lengths of the log.
+type replicaFacts struct {
+	flushed  uint64 // what every follower has flushed in this generation
+	replaced uint64 // see [heals.replaced]; it must be loaded after the view
+}
+
+// planDuplicate returns the row that makes an earlier leader's object unnecessary, or else the reason to keep
+// the object. The caller must also find the row's object intact.
+func planDuplicate(v *shard.View, replicas replicaFacts, duplicate tier.Name) (batch.TierRow, error) {
+	row, hasRow := v.Manifest.Row(duplicate.From)
+	switch {
+	case !hasRow || row.ToSequence < duplicate.To: // its upload may be repeated, or its loss was accepted
+		return row, errors.New("the stream has no other object with its records")
+	case tier.NameOf(duplicate.Log, duplicate.Shard, row) == duplicate: // since the duplicates were chosen
+		return row, errors.New("the stream now uses it")
+	case replicas.flushed <= openingOf(v) || replicas.flushed < replicas.replaced:
+		// That replica may have an uncommitted or replaced row for it, which a forced promotion commits.
+		return row, errors.New("a replica is down or behind, and may still refer to it")
+	}
+	return row, nil
+}
+
+// openingOf returns the sequence of the leader's opening. If that is not committed, it returns the
+// high-water mark.
+func openingOf(v *shard.View) uint64 {
+	history := v.Lineage()
+	if n := len(history.Openings); n > 0 && history.Generation() == v.Generation {
+		return min(history.Openings[n-1].Sequence, v.Mark)
+	}
+	return v.Mark
 }
 
 // planPurge divides the objects of a deleted log. It ignores what no broker can have written.

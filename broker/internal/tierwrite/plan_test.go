@@ -122,3 +122,44 @@ func TestPruneSparesRowsUploadsAndBackups(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnEarlierUploadOfTheSameSegmentIsRepeated(t *testing.T) {
+	wanted := tier.Name{From: 20, To: 30, Generation: 5}
+	for why, c := range map[string]struct {
+		name     tier.Name
+		repeated bool
+	}{
+		"an earlier leader's":  {tier.Name{From: 20, To: 30, Generation: 4}, true},
+		"of another history":   {tier.Name{From: 20, To: 30, Generation: 3}, false},
+		"a forgotten leader's": {tier.Name{From: 20, To: 30, Generation: 1}, false},
+		"this leader's":        {wanted, false},
+		"a later leader's":     {tier.Name{From: 20, To: 30, Generation: 6}, false},
+		"with another end":     {tier.Name{From: 20, To: 29, Generation: 4}, false},
+		"with another start":   {tier.Name{From: 21, To: 30, Generation: 4}, false},
+	} {
+		if _, repeated := planRepeat(history, wanted, []tier.Name{c.name}); repeated != c.repeated {
+			t.Errorf("%s: repeated is %v", why, repeated)
+		}
+	}
+}
+
+func TestDuplicateNeedsAnotherRowOnEveryReplica(t *testing.T) {
+	v := shard.View{Mark: 100, Manifest: &shard.Manifest{Rows: []batch.TierRow{{FromSequence: 20, ToSequence: 30, Generation: 4}}}}
+	duplicate, current := tier.Name{From: 20, To: 30, Generation: 3}, replicaFacts{flushed: 101, replaced: 101}
+	for why, c := range map[string]struct {
+		name     tier.Name
+		replicas replicaFacts
+		removed  bool
+	}{
+		"all replicas are current":  {duplicate, current, true},
+		"one lacks the opening":     {duplicate, replicaFacts{flushed: 100}, false},
+		"one lacks a replacement":   {duplicate, replicaFacts{flushed: 101, replaced: 102}, false},
+		"its segment has no row":    {tier.Name{From: 30, To: 40, Generation: 3}, current, false},
+		"it reaches beyond the row": {tier.Name{From: 20, To: 40, Generation: 3}, current, false},
+		"it has got the row":        {tier.Name{From: 20, To: 30, Generation: 4}, current, false},
+	} {
+		if _, err := planDuplicate(&v, c.replicas, c.name); (err == nil) != c.removed {
+			t.Errorf("%s: the error is %v", why, err)
+		}
+	}
+}

@@ -4,7 +4,6 @@ package tierwrite
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -155,7 +154,7 @@ func (p *Prune) removeUnused(ctx context.Context, ref control.ShardRef, led *Sha
 			break
 		}
 		if err := led.checkOriginal(ctx, o); err != nil {
-			p.kept[ref.Log] = fmt.Sprintf("%s may be the only intact copy of its segment: %v", o.Name, err)
+			p.kept[ref.Log] = fmt.Sprintf("%s may still be needed: %v", o.Name, err)
 			continue
 		}
 		if err := p.removeWhile(ctx, duplicates[i:i+1], leads); err != nil {
@@ -208,17 +207,20 @@ func (s *Shard) unused(objects []tier.Object) (duplicates, strays []tier.Object)
 	return duplicates, strays
 }
 
-// checkOriginal returns an error if the segment of a duplicate has a row whose object is not intact. A
-// segment in neither a row nor a hole is still on the disks, or deleted.
+// SetFollowersFlushed notes the length of the log that every other replica has flushed in this generation.
+func (s *Shard) SetFollowersFlushed(length uint64) { s.followers.Store(length) }
+
+// checkOriginal returns nil only if all replicas can do without a duplicate, and its segment has a row whose
+// object is intact.
 func (s *Shard) checkOriginal(ctx context.Context, duplicate tier.Object) error {
 	name, _ := tier.ParseName(duplicate.Name)
-	m := s.View.Load().Manifest
-	if _, lost := m.Hole(name.To - 1); lost { // accepted since the duplicates were chosen
-		return errors.New("the stream's own copy is lost")
-	}
-	row, ok := m.Row(name.From)
-	if !ok {
-		return nil
+	v := s.View.Load()
+	s.mu.Lock()
+	replicas := replicaFacts{flushed: s.followers.Load(), replaced: s.heal.replaced}
+	s.mu.Unlock()
+	row, err := planDuplicate(v, replicas, name)
+	if err != nil {
+		return err
 	}
 	return s.Writer.checkObject(ctx, s.nameOf(row), row.Size())
 }

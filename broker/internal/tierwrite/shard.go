@@ -34,7 +34,8 @@ const (
 //
 // The shard's loop calls [Shard.Step], which starts one task at a time. An upload takes these steps:
 //
-//  1. The task stores the oldest sealed segment without a row, and posts [shard.Upload].
+//  1. The task stores the oldest sealed segment without a row, and posts [shard.Upload]. If an earlier
+//     leader has left an object of it, the task stores that one again.
 //  2. The core responds once the row has committed. That ends the task.
 //
 // A file leaves the disks in these steps:
@@ -64,8 +65,10 @@ type Shard struct {
 	Wake   func() // makes the loop call Step
 	Logger *slog.Logger
 
-	parts   Parts
-	suspect atomic.Pointer[tier.Name] // see [Shard.Suspect]
+	parts     Parts
+	inherited inherited
+	suspect   atomic.Pointer[tier.Name] // see [Shard.Suspect]
+	followers atomic.Uint64             // see [Shard.SetFollowersFlushed]
 
 	// The loop owns these.
 	ctx    context.Context //nolint:containedctx // context of all tasks; nil until the shard is tiered
@@ -122,7 +125,7 @@ func (s *Shard) Step() {
 		return
 	}
 	if name, due := s.beginUpload(now, v); due {
-		s.Tasks.Start(func() { s.runUpload(name) })
+		s.Tasks.Start(func() { s.runUpload(v, name) })
 	}
 }
 
@@ -175,8 +178,8 @@ func (s *Shard) beginUpload(now time.Time, v *shard.View) (name tier.Name, due b
 	return tier.Name{Log: s.ID, Shard: s.Log.Shard, From: files[i].BaseSequence, To: files[i].NextSequence, Generation: v.Generation}, true
 }
 
-func (s *Shard) runUpload(name tier.Name) {
-	row, err := s.Writer.upload(s.ctx, s.sourceOf(name), s.needsMarker())
+func (s *Shard) runUpload(v *shard.View, name tier.Name) {
+	row, err := s.uploadOrRepeat(v, name)
 	if errors.Is(err, storage.ErrDropped) { // the log's start has passed it
 		s.end(&s.upload, nil)
 		return

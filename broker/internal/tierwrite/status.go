@@ -55,9 +55,9 @@ func (s *Shard) Warnings() (all []string) {
 	if len(swept.missing) > 0 {
 		all = append(all, missingText(s.Writer.store, swept))
 	}
-	if len(swept.duplicates) > 0 {
+	if duplicates := s.withRows(swept.duplicates); len(duplicates) > 0 {
 		all = append(all, fmt.Sprintf("objects in %s are unused second copies of segments (%s): remove them with `margay tier prune --yes`",
-			s.Writer.store, sample(swept.duplicates)))
+			s.Writer.store, sample(duplicates)))
 	}
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
@@ -67,6 +67,19 @@ func (s *Shard) Warnings() (all []string) {
 			"trim the log, lower max_age or max_bytes, or raise segment_bytes", len(m.Rows), shard.RowLimit))
 	}
 	return all
+}
+
+// withRows returns the duplicates whose segments have a row for another object. The leader may yet use the
+// others, or has done so since the sweep.
+func (s *Shard) withRows(duplicates []string) (unused []string) {
+	m := s.View.Load().Manifest
+	for _, listed := range duplicates {
+		name, _ := tier.ParseName(listed) // planSweep has parsed it
+		if row, ok := m.Row(name.From); ok && s.nameOf(row) != name {
+			unused = append(unused, listed)
+		}
+	}
+	return unused
 }
 
 func missingText(store tier.Store, swept sweepPlan) string {

@@ -37,6 +37,9 @@ func (w *Writer) upload(ctx context.Context, s *source, mark bool) (row batch.Ti
 		if err != nil {
 			return err
 		}
+		if s.earlier != nil && o.row.Hash != s.name.Hash {
+			return errOtherBytes
+		}
 		name := tier.NameOf(s.name.Log, s.name.Shard, o.row).String()
 		if mark {
 			if err := w.putMarker(ctx, name); err != nil {

@@ -17,6 +17,7 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/storagetest"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/tier/tiertest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/batch"
@@ -83,6 +84,25 @@ func (r *rig) writer(rate int64) *Writer {
 func (r *rig) upload(w *Writer) (batch.TierRow, error) {
 	name := tier.Name{Log: batch.LogID{1}, To: r.log.Segments()[0].NextSequence, Generation: 9}
 	return w.upload(r.t.Context(), &source{log: r.log, name: name}, false)
+}
+
+func TestRepeatedUploadRestoresTheRecordsFromTheFiles(t *testing.T) {
+	r := newRig(t)
+	row, err := r.upload(r.writer(0))
+	r.must(err)
+	name := tier.NameOf(batch.LogID{1}, 0, row)
+	want, err := r.Get(t.Context(), name.String(), 0, row.Size())
+	r.must(err)
+	damaged := bytes.Clone(want)
+	damaged[200_000]++ // within a record
+	tiertest.Put(t, r, name.String(), damaged)
+
+	again, err := r.writer(0).upload(t.Context(), &source{log: r.log, name: name, earlier: &earlierObject{store: r}}, false)
+	r.must(err)
+	got, err := r.Get(t.Context(), name.String(), 0, row.Size())
+	if err != nil || again != row || !bytes.Equal(got, want) {
+		t.Errorf("the row is %+v, want %+v and the same bytes: %v", again, row, err)
+	}
 }
 
 func TestObjectBeginsWithTheSegmentAndItsIndex(t *testing.T) {

@@ -23,13 +23,14 @@ func (a *app) tierPruneCommand() *cobra.Command {
 		Short: "List or remove the objects in the store that no stream uses",
 		Long: `Without --yes, the command only lists the unused objects of the given logs, or of the whole store.
 
-  duplicate  A second copy of a segment, as a leader leaves if it is killed during an upload.
+  duplicate  A second copy of a segment, such as a former leader's upload that arrived late.
   stray      Records that their stream has lost by a forced promotion, a repair or a restore.
   unlisted   Objects of a stream or shard that is not in the catalog.
 
 --yes removes the duplicates. The others may hold the only copy of their records, which "margay tier
 recover" brings back, so they also need --accept-loss. Unlisted objects stay while a broker is down or has
-files of their log. Shards without a leader are skipped. The command can be repeated.`,
+files of their log, and duplicates while a replica of their shard is down or behind. Shards without a
+leader are skipped. The command can be repeated.`,
 		Example:     exampleLines("tier prune", "", "--yes", "6529312f73a617864d64667c349e9603 --yes --accept-loss"),
 		Args:        cobra.ArbitraryArgs,
 		Annotations: command.Writes(),
