@@ -104,9 +104,19 @@ func Dial(ctx context.Context, preferred, other Dialer, fellBack func(cause erro
 			expired = true
 		}
 		if expired && spare != nil {
-			fellBack(cmp.Or(preferredErr, errSilent))
-			return spare, nil
+			return fallBack(spare, cmp.Or(preferredErr, errSilent), fellBack)
 		}
 	}
 	return nil, preferredErr
+}
+
+// fallBack returns the other transport's connection, unless it has ended. In TLS 1.3 a dial succeeds before
+// the peer has checked our certificate, so a peer that refuses both transports would seem to lack only one.
+func fallBack(spare session.Conn, cause error, fellBack func(cause error)) (session.Conn, error) {
+	if err := spare.Err(); err != nil {
+		_ = spare.Close(code.Closed, unused) // only waits for its goroutines
+		return nil, err
+	}
+	fellBack(cause)
+	return spare, nil
 }

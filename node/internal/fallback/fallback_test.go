@@ -18,9 +18,10 @@ var errRefused = errors.New("refused")
 
 // port is one transport of a peer.
 type port struct {
-	session.Conn // nil; only Close is used
+	session.Conn // nil; only Close and Err are used
 	opensAfter   time.Duration
-	refuses      bool // until it opens; otherwise a dial waits
+	refuses      bool  // until it opens; otherwise a dial waits
+	ended        error // why its connections end just after their dial
 	open         atomic.Int32
 }
 
@@ -28,6 +29,8 @@ func (p *port) Close(code.Code, string) error {
 	p.open.Add(-1)
 	return nil
 }
+
+func (p *port) Err() error { return p.ended }
 
 func (p *port) dialer(began time.Time) Dialer {
 	return func(ctx context.Context) (session.Conn, error) {
@@ -58,6 +61,7 @@ func TestDial(t *testing.T) {
 		"it restarts":                 {&port{opensAfter: restart, refuses: true}, &port{opensAfter: restart}, "preferred", restart + retryInterval},
 		"it restarts, with only one":  {&port{opensAfter: restart, refuses: true}, &port{opensAfter: never}, "preferred", restart + retryInterval},
 		"the other is just in time":   {&port{opensAfter: never}, &port{opensAfter: deadline - retryInterval}, "other", deadline},
+		"it refuses after the dial":   {&port{opensAfter: never, refuses: true}, &port{ended: errRefused}, "", headStart},
 		"it is down":                  {&port{opensAfter: never, refuses: true}, &port{opensAfter: never, refuses: true}, "", 0},
 		"it is behind a broken cable": {&port{opensAfter: never}, &port{opensAfter: never}, "", deadline},
 	} {
