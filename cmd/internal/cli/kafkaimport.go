@@ -285,8 +285,9 @@ func (k *kafkaImport) finishCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finish TOPIC...",
 		Short: "End the import of topics, and open them to producers",
-		Long: `Wait until a topic's groups have moved, the source has no open transaction in it, and both sides have
-ended at the same offsets for 10 s. Then give the topic its retention, and let producers in.
+		Long: `Wait until a topic's groups have no members in the source, and their offsets have been copied. The
+source must have no open transaction in the topic, and both sides must have had the same end offsets
+for 10 s. Then give the topic its retention, and let producers in.
 The import cannot be resumed, and nothing copies Margay's records back to the source.
 
 --force skips all checks, for a source that is lost. Consumers may then repeat records, the last records

@@ -44,9 +44,10 @@ operator's key. For a cluster, give every broker's directory: each shard's most 
 --after replays the writes that a promotion has lost. Without it, --log replays a whole log, such as a
 deleted one, into a log that you have created, or with --offsets the records that a repair has deleted.
 
-Records get new offsets, and keep their keys, values, headers, timestamps, priorities and dedup ids. They
-become due and expire at their original times. A queue gets no message that its groups had settled. A cache
-gets each key's newest value or deletion, unless the site has changed that key since.
+Records get new offsets, and keep their keys, values, headers, timestamps and priorities. They become due
+and expire at their original times. A queue gets no message that its groups had settled. A cache gets each
+key's newest value or deletion, unless the site has changed that key since. Dedup ids are kept, except in
+a cache or a stream with --keep newest.
 
 The command can be repeated, and resumes, except in a stream that has added shards. If some records
 could not be replayed, it says why and exits with code 4.`,

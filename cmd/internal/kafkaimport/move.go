@@ -90,7 +90,8 @@ func (im *Importer) Move(ctx context.Context, s Selection, force bool) (results 
 			for _, g := range groups {
 				moves[g.name] = &move{waiting: waiting{giveUp: giveUp}}
 			}
-			const remedy = "check the name, that the source's login may describe the group, and that `kafka-import run` copies its topics"
+			const remedy = "check the name, that the source's login may describe the group, and that `kafka-import run` copies its topics; " +
+				"if they are finished, `finish` has checked the group's offsets, unless it was forced"
 			if err := s.require(slices.Collect(maps.Keys(moves)), "group of the topics that are being imported", remedy); err != nil {
 				return nil, err
 			}
