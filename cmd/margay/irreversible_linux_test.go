@@ -153,7 +153,9 @@ func TestQuestionLeavesTheNextLinesToTheShell(t *testing.T) {
 	h.must(os.WriteFile(h.path("m.yaml"), []byte(manifest), 0o600))
 	p := h.inSession("--norc", "-i")
 	p.say("\"$margay\" apply -f m.yaml\ny\nexit 7\n")
-	if code := p.exit(patience); code != 7 || !strings.Contains(p.err.String(), "applied") {
+	p.await(p.err, "applied")
+	_, _ = io.WriteString(p.in, "exit 8\n") // ends a shell that has lost its line; any other may be gone already
+	if code := p.exit(patience); code != 7 {
 		t.Errorf("exit %d: %s", code, p.err)
 	}
 }
