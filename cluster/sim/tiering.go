@@ -193,11 +193,25 @@ func (w *world) auditArchives() bool {
 		if !w.await("the uploads and the sweep of "+l.plan.Name, l.archiveSettled) {
 			return false
 		}
+		if l.keepsPassedObject() {
+			w.replication["unswept late uploads"]++
+		}
 		if l.archive.deleted > l.passed() {
 			w.fail("S11 %s: objects up to sequence %d were deleted, but the committed start is %d", l.plan.Name, l.archive.deleted, l.passed())
 		}
 	}
 	return len(w.found) == 0
+}
+
+// keepsPassedObject reports whether the store has a late object that the log's start has passed.
+func (l *ledger) keepsPassedObject() bool {
+	for listed := range l.archive.late {
+		_, err := l.w.store.mem.Stat(storeRoot + "/" + listed)
+		if name, ok := tier.ParseName(listed); ok && err == nil && name.To <= l.passed() {
+			return true
+		}
+	}
+	return false
 }
 
 // archiveSettled reports whether the log's leader has nothing left to upload or to delete.

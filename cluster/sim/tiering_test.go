@@ -44,11 +44,38 @@ func TestOpenSegmentsReachTheStoreInParts(t *testing.T) {
 	}
 }
 
-// In this seed, a stalled leader stores an object after its successor's last sweep.
-func TestLateUploadOfADeposedLeaderIsNoViolation(t *testing.T) {
-	r := Run(8026, Options{Cluster: true})
-	if len(r.Violations) > 0 {
-		t.Error(r.Violations)
+// pauseBeforeUpload pauses the first log's leader once it has a job and a segment to upload, until after the
+// other faults.
+func (w *world) pauseBeforeUpload() {
+	if p, s := w.leading(&w.plan.logs[0]); s != nil && p.working && p.host.Host().TierStats().BacklogBytes > 0 {
+		p.paused = w.plan.length
+	} else if w.now < w.plan.length/4 {
+		w.after(200*time.Microsecond, "poll", w.pauseBeforeUpload)
 	}
-	wantCounts(t, r.Replication, "late uploads")
+}
+
+// A paused leader stores an object after its successor's last sweep. That depends on the order of its job and
+// the news of the election, so the test tries several seeds.
+func TestLateUploadOfADeposedLeaderIsNoViolation(t *testing.T) {
+	t.Parallel()
+	for seed, runs := uint64(0), 0; runs < 30; seed++ {
+		w := newWorld(seed, Options{Cluster: true})
+		l := &w.plan.logs[0]
+		passesObjects := l.tiered && l.MaxBytes == 16<<10 && l.pushers == 0
+		if !passesObjects || w.plan.copies[0] == 1 || w.plan.tiering.at > 0 || w.plan.stall.ops != nil {
+			continue
+		}
+		runs++
+		w.plan.faults, w.plan.length = nil, 8*time.Second
+		w.busyUntil = w.plan.length - time.Second
+		w.after(time.Millisecond, "poll", w.pauseBeforeUpload)
+		r := w.run()
+		if len(r.Violations) > 0 {
+			t.Fatalf("seed %d: %q", seed, r.Violations)
+		}
+		if r.Replication["unswept late uploads"] > 0 {
+			return
+		}
+	}
+	t.Error("no seed had a late upload that the log's start has passed")
 }
