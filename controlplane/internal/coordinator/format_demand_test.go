@@ -171,6 +171,6 @@ func TestAttachedAndRecoveredLogsDemandTheirFormat(t *testing.T) {
 		r.refused(err, code.Unsupported, "b2 runs a release")
 
 		r.tier.passed = time.Now() // the rig has no store
-		r.refused(r.createRecovered(r.ctx, &streamRecovery{log: l}), code.Unsupported, "b2 runs a release")
+		r.refused(r.commitRecovery(r.ctx, &streamRecovery{log: l}), code.Unsupported, "b2 runs a release")
 	})
 }
