@@ -4,6 +4,7 @@ package upgrade_test
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"maps"
 	"os"
@@ -97,8 +98,12 @@ func segmentsOf(t *testing.T, dir string) map[string]os.FileInfo {
 	must(t, err)
 	segments := map[string]os.FileInfo{}
 	for _, name := range names {
-		segments[name], err = os.Stat(filepath.Join(dir, name))
+		info, err := os.Stat(filepath.Join(dir, name))
+		if errors.Is(err, fs.ErrNotExist) { // a running standby has deleted it since the listing
+			continue
+		}
 		must(t, err)
+		segments[name] = info
 	}
 	return segments
 }
