@@ -71,7 +71,11 @@ func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) st
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout/2)
 	defer cancel()
 	skipped := "any waiting messages before " + to.typed
-	if info, err := g.Info(ctx); err == nil {
+	var options []client.InfoOption
+	if to.Kind == control.StartLatest { // no other place gets an exact figure
+		options = append(options, client.Counted())
+	}
+	if info, err := g.Info(ctx, options...); err == nil {
 		n, exact := skippedBy(info, to)
 		if n == 0 {
 			return ""
