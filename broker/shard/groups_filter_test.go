@@ -103,6 +103,31 @@ func TestUnmatchedMessageSurvivesCompactionForALaterGroup(t *testing.T) {
 	}
 }
 
+// Q13
+func TestNewLeaderKeepsMessagesThatItHasYetToCompare(t *testing.T) {
+	r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})
+	r.create(matching("busy"))
+	c := r.join()
+	r.push(keyed("late"))
+	for range 60 {
+		r.push(large("busy"))
+		r.ackAll(r.take(c))
+	}
+	r.slow = true
+	r.open()
+	r.compact()
+	r.relocate(r.c.compactor.oldestSegment(r.segments())) // while the scan for keys is in flight
+	if r.c.View().Start.Offset == 0 {
+		t.Fatal("the oldest segment was not compacted")
+	}
+	r.slow = false
+	r.scan(r.waiting)
+	r.command(group.Command{Op: group.Create, Name: "late", Group: 8, Settings: settingsOf(matching("late"))})
+	late := &group.Consumer{Credit: &unlimited{}}
+	r.step(&JoinGroup{Group: "late", Consumer: late, To: late})
+	r.wantOffsets(late, 0)
+}
+
 // The first filter finds messages that were relocated while the index held no keys.
 func TestFirstFilterRoutesRelocatedMessages(t *testing.T) {
 	r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10})

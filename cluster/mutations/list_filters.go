@@ -93,7 +93,7 @@ func filterRules() []mutation {
 			old:  "r.unmatched.unknown.has(offset) || r.unmatched.has(offset)",
 			new:  "r.unmatched.has(offset)",
 
-			caught: by("broker/shard", "TestUnmatchedMessageSurvivesCompactionForALaterGroup"),
+			caught: by("broker/shard", "TestNewLeaderKeepsMessagesThatItHasYetToCompare"),
 		},
 		{
 			name: "filter-change-takes-claimed-messages",
