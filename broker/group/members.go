@@ -58,12 +58,16 @@ func (d *dispatcher) leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	r := reach{delivered: delivered, begun: begun}
 	c.group = nil
 	d.consumers = slices.DeleteFunc(d.consumers, func(x *Consumer) bool { return x == c })
-	var unstarted []ended
+	var started, unstarted []ended
 	for _, h := range claims.heldBy(c) {
 		if orderly || !claims.mayHaveBegun(&h.claim, r) {
 			unstarted = append(unstarted, h)
 			continue
 		}
+		started = append(started, h)
+	}
+	// No claim may end before all are judged, or a prefetched message would move up into its place.
+	for _, h := range started {
 		claims.failUnsettled(h.offset, h.claim, r, consumerLost)
 	}
 	claims.requeueAll(unstarted)

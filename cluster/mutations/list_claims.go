@@ -15,6 +15,15 @@ func claimRules() []mutation {
 			caught: by("broker/shard", "TestTimeoutCountsOnlyForMessagesThatMayHaveBegun"),
 		},
 		{
+			name: "claims-of-a-lost-consumer-end-before-all-are-judged",
+			why:  "Q2: a prefetched message would take the place of the job before it, and fail an attempt untried.",
+			file: "broker/group/members.go",
+			old:  "		started = append(started, h)\n",
+			new:  "		claims.failUnsettled(h.offset, h.claim, r, consumerLost)\n",
+
+			caught: by("cluster/explore/queues", "TestDeathAfterATimeoutSparesPrefetchedMessages"),
+		},
+		{
 			name: "claims-take-the-last-attempt-on-a-guess",
 			why:  "Q2: a message that was sent to a stopped worker would become a dead letter untried.",
 			file: "broker/group/unsettled.go",

@@ -84,6 +84,7 @@ func (w *World) forget() {
 func (w *World) join(i int) error {
 	c := w.consumers[i]
 	c.joined = len(w.file) + len(w.unwritten)
+	c.stalled = stall{}
 	c.member = &group.Consumer{Name: c.name, Concurrency: 1, Credit: c.credit}
 	return w.step(&shard.JoinGroup{Group: groupName, Consumer: c.member, To: w.addRequest(request{what: doJoin})}, permits{})
 }
@@ -101,8 +102,8 @@ func (w *World) leave(i int) error {
 }
 
 // die breaks a consumer's connection. Of the messages sent to it, an attempt is counted for each
-// that it may have been processing: those that it reported as begun, and others up to its
-// concurrency.
+// that it may have been processing: those that it reported as begun, and its first ones up to its
+// concurrency. A message that waited behind a job which has timed out is not among the first.
 func (w *World) die(i int, how uint8) error {
 	c := w.consumers[i]
 	member := c.member
@@ -114,15 +115,19 @@ func (w *World) die(i int, how uint8) error {
 		begun = w.highest
 	}
 	may := permits{}
-	working := 0
+	position := 0
 	for j := range w.deliveries {
 		h := &w.deliveries[j]
 		if !h.live || int(h.to) != i {
 			continue
 		}
 		w.ended(h)
-		if h.deliveryID <= delivered && (h.deliveryID <= begun || working < member.Concurrency) {
-			working++
+		first := position < member.Concurrency
+		position++
+		if h.deliveryID <= c.stalled.highest {
+			first = h.deliveryID <= c.stalled.running
+		}
+		if h.deliveryID <= delivered && (h.deliveryID <= begun || first) {
 			may.ends = append(may.ends, ending{offset: h.offset, attempt: h.attempt})
 			h.entry = true
 		}
@@ -218,12 +223,32 @@ func (w *World) until(at int64) error {
 func (w *World) timedOut() (ends []ending) {
 	for i := range w.deliveries {
 		if h := &w.deliveries[i]; h.live && h.deadline <= w.now {
+			w.noteStall(h)
 			ends = append(ends, ending{offset: h.offset, attempt: h.attempt, due: w.now})
 			w.ended(h)
 			h.entry, h.returns = true, true
 		}
 	}
 	return ends
+}
+
+// noteStall records which messages a consumer was running when the claim h timed out. The timeout of a
+// message that was already waiting at the previous stall belongs to that stall.
+func (w *World) noteStall(h *delivery) {
+	c := w.consumers[h.to]
+	if h.deliveryID <= c.stalled.highest {
+		return
+	}
+	c.stalled = stall{highest: w.highest, running: w.highest}
+	var held []uint64
+	for _, x := range w.deliveries {
+		if x.live && x.to == h.to {
+			held = append(held, x.deliveryID)
+		}
+	}
+	if handlers := c.member.Concurrency; len(held) > handlers {
+		c.stalled.running = held[handlers-1]
+	}
 }
 
 // trim deletes the log's first message.

@@ -51,10 +51,17 @@ type World struct {
 
 // consumer is one lane.
 type consumer struct {
-	name   string
-	credit *credit
-	joined int             // length of the log when it joined
-	member *group.Consumer // nil if not joined
+	name    string
+	credit  *credit
+	joined  int             // length of the log when it joined
+	member  *group.Consumer // nil if not joined
+	stalled stall           // the last time that one of its claims timed out
+}
+
+// stall divides a consumer's messages at the time of a timeout, by delivery number.
+type stall struct {
+	running uint64 // those up to this one had a handler
+	highest uint64 // the others up to this one waited behind them
 }
 
 // credit is a consumer's credit for this shard.
