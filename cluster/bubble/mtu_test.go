@@ -60,7 +60,7 @@ func TestClientStallsBrieflyWhenTheMTUFalls(t *testing.T) {
 	delays, sizes := []time.Duration{ms / 10, 75 * ms, 10 * ms, 40 * ms, 60 * ms}, []int{1300, 200_000, 4000}
 	chatters := []time.Duration{700 * ms, 20 * ms, 300 * ms, time.Hour}
 	if testing.Short() {
-		delays, sizes, chatters = delays[:2], sizes[:2], chatters[:1]
+		delays, sizes, chatters = delays[:2], sizes[:2], chatters[:2]
 	}
 	for _, delay := range delays {
 		for _, size := range sizes {

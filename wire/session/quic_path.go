@@ -98,14 +98,15 @@ func (m *pathMonitor) sample() traffic {
 	return traffic{
 		bytesWritten: m.written.Swap(0),
 		bytesSent:    now.BytesSent - was.BytesSent, packetsSent: now.PacketsSent - was.PacketsSent,
-		bytesLost: now.BytesLost - was.BytesLost, packetsReceived: now.PacketsReceived - was.PacketsReceived,
-		rtt: (now.LatestRTT - was.LatestRTT).Abs() + (now.SmoothedRTT - was.SmoothedRTT).Abs(),
+		bytesLost: now.BytesLost - was.BytesLost, packetsLost: now.PacketsLost - was.PacketsLost,
+		packetsReceived: now.PacketsReceived - was.PacketsReceived,
+		rtt:             (now.LatestRTT - was.LatestRTT).Abs() + (now.SmoothedRTT - was.SmoothedRTT).Abs(),
 	}
 }
 
 // traffic is the change in a connection's statistics over one interval.
 type traffic struct {
-	bytesWritten, bytesSent, packetsSent, packetsReceived, bytesLost uint64
+	bytesWritten, bytesSent, packetsSent, packetsReceived, bytesLost, packetsLost uint64
 	// rtt is nonzero if an acknowledgement arrived, because each one moves the RTT estimate.
 	rtt time.Duration
 }
@@ -115,10 +116,24 @@ func (t traffic) largePackets() uint64 {
 	return (t.bytesSent - min(t.bytesSent, smallPacket*t.packetsSent)) / (minPacketSize - smallPacket)
 }
 
-// mostlyLost reports whether a large packet was lost and most of the bytes sent were resends. The
-// loss count alone is too low, because quic-go omits packets that it resends after a timeout.
+// mostlyLost reports whether most large packets were lost. The loss count alone is too low, because quic-go
+// omits packets that it resends after a timeout, so it is enough if most of the bytes sent were resends.
 func (t traffic) mostlyLost() bool {
-	return t.bytesLost > minPacketSize && t.mostlyResent()
+	return t.bytesLost > minPacketSize && t.mostlyResent() || t.lostBySize()
+}
+
+// lostBySize reports whether several large packets were lost, while more small ones arrived. Steady small
+// writes can outweigh the resends, because the losses keep the congestion window small. Random loss does not
+// look like this for long: it hits the small packets too.
+func (t traffic) lostBySize() bool {
+	if t.packetsLost < 2 || t.bytesLost <= t.packetsLost*minPacketSize {
+		return false
+	}
+	if t.packetsSent <= 2*t.packetsLost || t.bytesSent < t.bytesLost {
+		return false
+	}
+	meanArrived := (t.bytesSent - t.bytesLost) / (t.packetsSent - t.packetsLost)
+	return meanArrived < minPacketSize/3
 }
 
 func (t traffic) mostlyResent() bool { return t.largePackets()*minPacketSize >= 3*t.bytesWritten }

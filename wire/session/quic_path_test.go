@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -144,21 +145,28 @@ func TestBlackHoleDetector(t *testing.T) {
 		lost      = traffic{bytesSent: 3000, packetsSent: 4, packetsReceived: 2, bytesLost: 2900, rtt: 1}
 		burst     = traffic{bytesWritten: 6000, bytesSent: 6300, packetsSent: 5}
 		acked     = traffic{bytesSent: 40, packetsSent: 1, packetsReceived: 3, rtt: 1}
-		congested = traffic{bytesWritten: 12e6, bytesSent: 14e6, packetsSent: 1e4, packetsReceived: 500, bytesLost: 1e6, rtt: 1}
+		chatty    = traffic{bytesWritten: 3675, bytesSent: 11805, packetsSent: 30, packetsReceived: 30, bytesLost: 7180, packetsLost: 5, rtt: 1}
+		// The same writes on a path that loses a sixth of all packets, and a transfer that loses as many.
+		chattyLossy = traffic{bytesWritten: 10855, bytesSent: 13400, packetsSent: 32, packetsReceived: 30, bytesLost: 2176, packetsLost: 5, rtt: 1}
+		bulkLossy   = traffic{bytesWritten: 35000, bytesSent: 43080, packetsSent: 30, packetsReceived: 15, bytesLost: 7180, packetsLost: 5, rtt: 1}
+		congested   = traffic{bytesWritten: 12e6, bytesSent: 14e6, packetsSent: 1e4, packetsReceived: 500, bytesLost: 1e6, rtt: 1}
 	)
 	for name, tc := range map[string]struct {
 		intervals []traffic
 		want      bool
 	}{
-		"only keepalives arrive":         {[]traffic{resent, resent, quiet, resent, quiet, keepalive, quiet}, true},
-		"small packets are acknowledged": {[]traffic{lost, lost, lost, lost, lost, lost, lost}, true},
-		"dead path":                      {[]traffic{resent, resent, quiet, resent, quiet, quiet, resent}, false},
-		"outage ends":                    {[]traffic{resent, resent, quiet, resent, quiet, quiet, lost, quiet}, false},
-		"lost MTU probe":                 {[]traffic{probe, quiet, quiet, quiet, quiet, keepalive, quiet}, false},
-		"bursts before each sample":      {[]traffic{burst, acked, burst, acked, burst, acked, burst}, false},
-		"bursts with one loss":           {[]traffic{burst, lost, burst, acked, burst, acked, burst}, false},
-		"bursts with two losses":         {[]traffic{burst, lost, burst, acked, burst, lost, burst}, false},
-		"congestion":                     {[]traffic{congested, congested, congested, congested, congested, congested, congested}, false},
+		"only keepalives arrive":            {[]traffic{resent, resent, quiet, resent, quiet, keepalive, quiet}, true},
+		"small packets are acknowledged":    {[]traffic{lost, lost, lost, lost, lost, lost, lost}, true},
+		"small writes outweigh the resends": {slices.Repeat([]traffic{chatty}, 7), true},
+		"small writes and random loss":      {slices.Repeat([]traffic{chattyLossy}, 7), false},
+		"a transfer and random loss":        {slices.Repeat([]traffic{bulkLossy}, 7), false},
+		"dead path":                         {[]traffic{resent, resent, quiet, resent, quiet, quiet, resent}, false},
+		"outage ends":                       {[]traffic{resent, resent, quiet, resent, quiet, quiet, lost, quiet}, false},
+		"lost MTU probe":                    {[]traffic{probe, quiet, quiet, quiet, quiet, keepalive, quiet}, false},
+		"bursts before each sample":         {[]traffic{burst, acked, burst, acked, burst, acked, burst}, false},
+		"bursts with one loss":              {[]traffic{burst, lost, burst, acked, burst, acked, burst}, false},
+		"bursts with two losses":            {[]traffic{burst, lost, burst, acked, burst, lost, burst}, false},
+		"congestion":                        {[]traffic{congested, congested, congested, congested, congested, congested, congested}, false},
 	} {
 		for _, rtt := range []time.Duration{time.Millisecond, 100 * time.Millisecond} {
 			var d blackHoleDetector
