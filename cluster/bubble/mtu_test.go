@@ -25,6 +25,17 @@ type tunnel struct {
 	delay                     time.Duration
 	loss                      float64
 	mtu, sent, dropped, dials atomic.Int64
+	// dropEvery, if it is positive, also drops one in so many of the large packets that fit.
+	dropEvery, large atomic.Int64
+}
+
+// drops reports whether a packet is lost because of its size.
+func (n *tunnel) drops(size int) bool {
+	if int64(size+packetHeaders) > n.mtu.Load() {
+		return true
+	}
+	every := n.dropEvery.Load()
+	return every > 0 && size > 1200 && n.large.Add(1)%every == 0
 }
 
 type tunnelSocket struct {
@@ -44,7 +55,7 @@ func (n *tunnel) clientSocket(context.Context, string) (net.PacketConn, error) {
 }
 
 func (s tunnelSocket) WriteTo(p []byte, to net.Addr) (int, error) {
-	if int64(len(p)+packetHeaders) > s.tunnel.mtu.Load() {
+	if s.tunnel.drops(len(p)) {
 		s.tunnel.dropped.Add(1)
 		return len(p), nil
 	}
@@ -58,7 +69,7 @@ func TestClientStallsBrieflyWhenTheMTUFalls(t *testing.T) {
 	defer kernel.Close()
 	const ms = time.Millisecond
 	delays, sizes := []time.Duration{ms / 10, 75 * ms, 10 * ms, 40 * ms, 60 * ms}, []int{1300, 200_000, 4000}
-	chatters := []time.Duration{700 * ms, 20 * ms, 300 * ms, time.Hour}
+	chatters := []time.Duration{700 * ms, 20 * ms, 300 * ms, time.Hour, 4 * ms}
 	if testing.Short() {
 		delays, sizes, chatters = delays[:2], sizes[:2], chatters[:2]
 	}
@@ -155,5 +166,43 @@ func sendBursts(t *testing.T, b *Bubble, path *tunnel, size int) {
 	must(0, p.Flush(timeout(t, time.Minute)))(t)
 	if redials := path.dials.Load() - dials; redials != 0 {
 		t.Errorf("the client dialed %d more times", redials)
+	}
+}
+
+// A policer or a noisy radio link loses some large packets and no small ones. Most large ones still arrive.
+func TestSomeLostLargePacketsAreNotTakenForAFallenMTU(t *testing.T) {
+	kernel := must(net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
+	defer kernel.Close()
+	for _, every := range []int64{5, 10} {
+		t.Run(fmt.Sprint("one in ", every), func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				loseSomeLargePackets(t, b, &tunnel{Network: b.Network, kernel: kernel, delay: time.Millisecond}, every)
+			})
+		})
+	}
+}
+
+// loseSomeLargePackets publishes many small records and a few large ones, and wants no new connection.
+func loseSomeLargePackets(t *testing.T, b *Bubble, path *tunnel, every int64) {
+	path.mtu.Store(1500)
+	n := b.Start(func(c *node.Config) { c.Sockets = path })
+	n.Create(control.StreamSpec{Name: "s"})
+	p := n.Connect(client.WithPacketConn(path.clientSocket)).Publisher("s")
+	large := client.Record{Value: make([]byte, 6000)}
+	for range 50 { // the connection discovers the MTU
+		publish(t, p, large)
+	}
+	dials := path.dials.Load()
+	path.dropEvery.Store(every)
+	for range 80 {
+		p.PublishAsync(t.Context(), large)
+		for range 50 {
+			time.Sleep(2 * time.Millisecond)
+			p.PublishAsync(t.Context(), client.Record{})
+		}
+	}
+	must(0, p.Flush(timeout(t, time.Minute)))(t)
+	if redials := path.dials.Load() - dials; redials != 0 || path.dropped.Load() < 30 {
+		t.Errorf("after %d dropped packets, the client dialed %d more times", path.dropped.Load(), redials)
 	}
 }

@@ -123,10 +123,14 @@ func (t traffic) mostlyLost() bool {
 }
 
 // lostBySize reports whether several large packets were lost, while more small ones arrived. Steady small
-// writes can outweigh the resends, because the losses keep the congestion window small. Random loss does not
-// look like this for long: it hits the small packets too.
+// writes can outweigh the resends, because the losses keep the congestion window small.
 func (t traffic) lostBySize() bool {
 	if t.packetsLost < 2 || t.bytesLost <= t.packetsLost*minPacketSize {
+		return false
+	}
+	// Enough small packets would hide the large ones that arrive in the mean below. quic-go also never counts
+	// an acknowledgement as lost, so even random loss can seem to hit only large packets.
+	if 2*t.bytesLost < t.bytesWritten {
 		return false
 	}
 	if t.packetsSent <= 2*t.packetsLost || t.bytesSent < t.bytesLost {

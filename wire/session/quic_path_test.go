@@ -149,6 +149,8 @@ func TestBlackHoleDetector(t *testing.T) {
 		// The same writes on a path that loses a sixth of all packets, and a transfer that loses as many.
 		chattyLossy = traffic{bytesWritten: 10855, bytesSent: 13400, packetsSent: 32, packetsReceived: 30, bytesLost: 2176, packetsLost: 5, rtt: 1}
 		bulkLossy   = traffic{bytesWritten: 35000, bytesSent: 43080, packetsSent: 30, packetsReceived: 15, bytesLost: 7180, packetsLost: 5, rtt: 1}
+		// An upload that loses 3% of its packets, among the acknowledgements of a download.
+		duplexLossy = traffic{bytesWritten: 140_000, bytesSent: 159_000, packetsSent: 500, packetsReceived: 800, bytesLost: 4350, packetsLost: 3, rtt: 1}
 		congested   = traffic{bytesWritten: 12e6, bytesSent: 14e6, packetsSent: 1e4, packetsReceived: 500, bytesLost: 1e6, rtt: 1}
 	)
 	for name, tc := range map[string]struct {
@@ -160,6 +162,7 @@ func TestBlackHoleDetector(t *testing.T) {
 		"small writes outweigh the resends": {slices.Repeat([]traffic{chatty}, 7), true},
 		"small writes and random loss":      {slices.Repeat([]traffic{chattyLossy}, 7), false},
 		"a transfer and random loss":        {slices.Repeat([]traffic{bulkLossy}, 7), false},
+		"two transfers and random loss":     {slices.Repeat([]traffic{duplexLossy}, 7), false},
 		"dead path":                         {[]traffic{resent, resent, quiet, resent, quiet, quiet, resent}, false},
 		"outage ends":                       {[]traffic{resent, resent, quiet, resent, quiet, quiet, lost, quiet}, false},
 		"lost MTU probe":                    {[]traffic{probe, quiet, quiet, quiet, quiet, keepalive, quiet}, false},
