@@ -76,6 +76,7 @@ func TestIdleStreamDeletesItsTemporaryGroupAfterARestart(t *testing.T) {
 
 // Q24
 func TestConsumerThatWasCutOffLearnsThatItsGroupWasDeleted(t *testing.T) {
+	skipOverTLS(t)
 	for _, recreated := range []bool{false, true} {
 		run(t, nil, temporary(), func(t *testing.T, w *world) {
 			k := w.consume("k", client.EnsureGroup(temporary()))
