@@ -94,7 +94,7 @@ func copyDeletionRules() []mutation {
 			old:  "[]Range{newest, older}",
 			new:  "[]Range{newest}",
 
-			caught: byPowerCut("TestPromotionCanBeRepeated"),
+			caught: byPowerCut("TestStandbyKeepsItsCopyUntilTheNextIsWhole"),
 		},
 		{
 			name: "copy-trim-damaged-files",

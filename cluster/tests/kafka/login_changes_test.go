@@ -208,6 +208,7 @@ func TestIdleClientRenewsAnExpiredToken(t *testing.T) {
 	withIssuer(t, func(t *testing.T, s *loginSite) {
 		key := s.enroll(bySCRAM256, "key", time.Hour, useOfT()).secret
 		s.enroll(byProvider, "sso", time.Hour, useOfT())
+		grace := map[string]time.Duration{byToken: 5 * time.Second} // the broker's time to re-authenticate
 		for way, next := range map[string]func() credential{
 			byProvider: func() credential { return s.idToken("sso", time.Minute) },
 			byToken: func() credential {
@@ -222,7 +223,13 @@ func TestIdleClientRenewsAnExpiredToken(t *testing.T) {
 			renews, forgets, repeats := s.loggedIn(first), s.loggedIn(first), s.loggedIn(first)
 			expectCode(t, way, renews.produce("t", batchOf(noProducer, "x")).ErrorCode, nil)
 			expectCode(t, way, renews.fetch("t", 0, 0).ErrorCode, nil)
-			time.Sleep(2 * time.Minute)
+			// Requests that were queued in time get a few more seconds. A new one must not.
+			justLate := s.loggedIn(first)
+			time.Sleep(time.Minute + grace[way] + time.Second)
+			if _, err := justLate.tryCall(&kmsg.MetadataRequest{Version: 1}); err == nil {
+				t.Errorf("%s: a request is served a second after its token has run out", way)
+			}
+			time.Sleep(time.Minute)
 
 			if _, err := renews.authenticate(next()); err != nil {
 				t.Fatalf("%s: renew: %v", way, err)

@@ -169,6 +169,37 @@ func testStandbyKeepsWhatItHasShown(t *testing.T) {
 	wantServed(t, left, standbyDir, served(t, p.client))
 }
 
+func TestStandbyKeepsItsCopyUntilTheNextIsWhole(t *testing.T) {
+	inVirtualTime(t, testStandbyKeepsItsCopyUntilTheNextIsWhole)
+}
+
+func testStandbyKeepsItsCopyUntilTheNextIsWhole(t *testing.T) {
+	p := startPrimary(t)
+	p.write(2, tiered)
+	d := p.copyOnce()
+	shown, err := standby.Read(d, standbyDir)
+	must(t, err)
+	kept, segments := piecesOf(d, standbyDir), newestSegments(d, standbyDir)
+	p.write(10, tiered)
+	time.Sleep(upkeepTime) // the primary evicts the segments that would continue the copy
+
+	faults := faultfs.Wrap(d)
+	inStore := func(name string) bool { return strings.Contains(name, "/tier/") }
+	faults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Path: inStore, Err: errors.New("the store is down")})
+	stop := p.follow(faults, time.Hour)
+	time.Sleep(2 * time.Second)
+	must(t, stop())
+	if maps.Equal(segments, newestSegments(d, standbyDir)) {
+		t.Fatal("the standby has begun no new copy")
+	}
+
+	must(t, p.startAndStop(d))
+	left := d.Crash(nil)
+	must(t, checkKept(left, standbyDir, kept))
+	must(t, checkCopy(left.Clone(), standbyDir, &shown, false))
+	p.wantResumed("an outage of its store", left)
+}
+
 // wantRemoved requires that a standby has deleted segments or objects of each log. Otherwise its cuts would
 // prove nothing about that.
 func wantRemoved(t *testing.T, m *machine, parent string, logs ...string) {
