@@ -60,6 +60,23 @@ func TestRowOfALostLeaderStaysTrue(t *testing.T) {
 	x.want(x.storedNames()[0] == left, "the objects are %q", x.storedNames())
 }
 
+// A prune of release 0.10 deletes an earlier leader's object even if its segment has no other.
+func TestLateDeletionByAnOlderReleaseLosesNothing(t *testing.T) {
+	x := newUploadingTrio(t)
+	left := x.cutOffDuringUpload()
+	x.storeFaults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Rename}, Err: syscall.EIO})
+	x.failOver() // b stands for that release, and sends the deletion now
+	x.reconnect(x.a)
+	x.b.cutOff = true
+	x.storeFaults.Clear()
+	x.elect(x.c, 3)
+	x.run(2 * time.Second)
+	x.fillSegments(x.c)
+
+	x.removeObject(left) // the deletion arrives
+	x.wantReadFromTheStore(x.c, x.shard(x.c).View().Manifest.Rows[0].ToSequence)
+}
+
 func TestUnusableObjectOfAnEarlierLeaderStopsNoUpload(t *testing.T) {
 	const flushedField = segment.HeaderSize + 40 // in the first batch
 	for fault, spoil := range map[string]func(x *trio, name string){

@@ -21,6 +21,11 @@ func secondCopyRules() []mutation {
 			caught: by(host, "TestUnusableObjectOfAnEarlierLeaderStopsNoUpload"),
 		},
 		{
+			name: "store-repeat-an-older-upload", why: "T4: a leader in between may have sent the object's deletion.",
+			file: write + "/inherited.go", old: "o.Generation+1 == wanted.Generation", new: "o.Generation < wanted.Generation",
+			caught: by(host, "TestLateDeletionByAnOlderReleaseLosesNothing"),
+		},
+		{
 			name: "store-row-of-another-history", why: "S3: its object may have other batches.",
 			file: core + "/tier.go", old: "return history.Covers(row.Generation, row.ToSequence)", new: "return row.Generation < history.Generation()",
 			caught: by(core, "TestRowOfAnEarlierLeaderMustBeOfThisHistory"),

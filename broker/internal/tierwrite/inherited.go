@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// This file repeats an upload that an earlier leader has left without a row. The object keeps its name and
+// This file repeats an upload that the previous leader has left without a row. The object keeps its name and
 // its bytes, so the store gets no second copy, and no replica's row can become wrong. It must be stored
 // again, because an upload that has failed may be visible without being durable.
 
@@ -97,12 +97,15 @@ func (s *Shard) listInherited(from uint64) error {
 	})
 }
 
-// planRepeat returns the latest object that an earlier leader of this history has stored for a segment. The
+// planRepeat returns the object that the previous generation of this history has stored for a segment. The
 // objects are those of one shard, sorted by name.
+//
+// An older object must not get a row. A leader in between may have run release 0.10, whose prune deletes an
+// earlier generation's object even if it is the segment's only one. That deletion can arrive at any time.
 func planRepeat(history shard.Lineage, wanted tier.Name, objects []tier.Name) (tier.Name, bool) {
 	for _, o := range slices.Backward(objects) {
 		sameSegment := o.From == wanted.From && o.To == wanted.To
-		if sameSegment && o.Generation < wanted.Generation && history.Covers(o.Generation, o.To) {
+		if sameSegment && o.Generation+1 == wanted.Generation && history.Covers(o.Generation, o.To) {
 			return o, true
 		}
 	}

@@ -123,21 +123,24 @@ func TestPruneSparesRowsUploadsAndBackups(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEarlierUploadOfTheSameSegmentIsRepeated(t *testing.T) {
-	wanted := tier.Name{From: 20, To: 30, Generation: 5}
+func TestOnlyThePreviousUploadOfTheSameSegmentIsRepeated(t *testing.T) {
+	name := func(from, to, generation uint64) tier.Name {
+		return tier.Name{From: from, To: to, Generation: generation}
+	}
 	for why, c := range map[string]struct {
-		name     tier.Name
-		repeated bool
+		wanted, stored tier.Name
+		repeated       bool
 	}{
-		"an earlier leader's":  {tier.Name{From: 20, To: 30, Generation: 4}, true},
-		"of another history":   {tier.Name{From: 20, To: 30, Generation: 3}, false},
-		"a forgotten leader's": {tier.Name{From: 20, To: 30, Generation: 1}, false},
-		"this leader's":        {wanted, false},
-		"a later leader's":     {tier.Name{From: 20, To: 30, Generation: 6}, false},
-		"with another end":     {tier.Name{From: 20, To: 29, Generation: 4}, false},
-		"with another start":   {tier.Name{From: 21, To: 30, Generation: 4}, false},
+		"the previous leader's": {name(20, 30, 5), name(20, 30, 4), true},
+		"an older leader's":     {name(0, 4, 5), name(0, 4, 3), false},
+		"of another history":    {name(40, 60, 5), name(40, 60, 4), false},
+		"a forgotten leader's":  {name(20, 30, 3), name(20, 30, 2), false},
+		"this leader's":         {name(20, 30, 5), name(20, 30, 5), false},
+		"a later leader's":      {name(20, 30, 4), name(20, 30, 5), false},
+		"with another end":      {name(20, 30, 5), name(20, 29, 4), false},
+		"with another start":    {name(20, 30, 5), name(21, 30, 4), false},
 	} {
-		if _, repeated := planRepeat(history, wanted, []tier.Name{c.name}); repeated != c.repeated {
+		if _, repeated := planRepeat(history, c.wanted, []tier.Name{c.stored}); repeated != c.repeated {
 			t.Errorf("%s: repeated is %v", why, repeated)
 		}
 	}

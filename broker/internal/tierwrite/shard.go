@@ -34,7 +34,7 @@ const (
 //
 // The shard's loop calls [Shard.Step], which starts one task at a time. An upload takes these steps:
 //
-//  1. The task stores the oldest sealed segment without a row, and posts [shard.Upload]. If an earlier
+//  1. The task stores the oldest sealed segment without a row, and posts [shard.Upload]. If the previous
 //     leader has left an object of it, the task stores that one again.
 //  2. The core responds once the row has committed. That ends the task.
 //
