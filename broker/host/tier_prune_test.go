@@ -76,6 +76,14 @@ func TestObjectOfAKilledLeaderIsReportedAndPruned(t *testing.T) {
 	x.wantOnlyRowsStored(x.b)
 }
 
+func TestPruneEndsTheWarningOfAnObjectThatIsGone(t *testing.T) {
+	x := newUploadingTrio(t)
+	x.removeObject(x.leaveDuplicate())
+	x.want(len(x.b.Host().TierStats().Warnings) == 1, "the warnings are %v", x.b.Host().TierStats().Warnings)
+	x.want(x.prune(x.b, brokerapi.PruneOrder{}) == nil, "objects remain")
+	x.wantOnlyRowsStored(x.b)
+}
+
 func TestPruneKeepsTheDuplicateOfADamagedObject(t *testing.T) {
 	x := newUploadingTrio(t)
 	left := x.leaveDuplicate()

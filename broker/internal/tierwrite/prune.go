@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/broker/shard"
@@ -62,6 +63,11 @@ func (p *Prune) Run(ctx context.Context) (result brokerapi.PruneResult, err erro
 	}
 	if p.onDisk, err = p.OnDisk(); err != nil {
 		return result, err
+	}
+	for _, ref := range p.onDisk {
+		if led := p.Leader(ref); led != nil && (len(logs) == 0 || logs[ref.Log]) {
+			led.sweepIfGone(found[ref.Log][ref.Shard])
+		}
 	}
 	reported := 0
 	for _, id := range sortedIDs(found) {
@@ -205,6 +211,21 @@ func (s *Shard) unused(objects []tier.Object) (duplicates, strays []tier.Object)
 		}
 	}
 	return duplicates, strays
+}
+
+// sweepIfGone ends the warnings of unused objects that something else has removed. objects are all that the
+// shard has in the store, sorted by name. Any goroutine may call it.
+func (s *Shard) sweepIfGone(objects []tier.Object) {
+	s.mu.Lock()
+	unused := slices.Concat(s.swept.duplicates, s.swept.strays)
+	s.mu.Unlock()
+	isGone := func(name string) bool {
+		_, found := slices.BinarySearchFunc(objects, name, func(o tier.Object, name string) int { return strings.Compare(o.Name, name) })
+		return !found
+	}
+	if slices.ContainsFunc(unused, isGone) {
+		s.SweepSoon()
+	}
 }
 
 // SetFollowersFlushed notes the length of the log that every other replica has flushed in this generation.
