@@ -13,6 +13,7 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier/tiertest"
 	"margay.dev/storage/vfs/faultfs"
+	"margay.dev/wire/control/brokerapi"
 )
 
 // failUploadsAfterStoring has the store keep an object although its upload fails, and returns its name. The
@@ -49,6 +50,23 @@ func TestStoreOutageDuringAnUploadLeavesNoSecondCopy(t *testing.T) {
 			x.wantReadFromTheStore(x.b, x.shard(x.b).View().Manifest.Rows[0].ToSequence)
 		})
 	}
+}
+
+// A sweep never reports the leader's own objects, so the earlier one must be the second copy.
+func TestLeaderThatHasFallenBackKeepsToItsOwnObject(t *testing.T) {
+	x := newUploadingTrio(t)
+	left := x.failUploadsAfterStoring()
+	x.failOver()
+	x.run(retried)
+	x.want(len(x.storedNames()) == 2, "the objects are %q", x.storedNames())
+
+	x.storeFaults.Clear()
+	x.run(retried)
+	warnings := x.b.Host().TierStats().Warnings
+	x.want(len(warnings) == 1 && strings.Contains(warnings[0].Message, left), "the warnings are %v", warnings)
+	x.reconnect(x.a)
+	x.prune(x.b, brokerapi.PruneOrder{Logs: []string{x.catalog.Logs[0].ID.String()}, Duplicates: true})
+	x.wantOnlyRowsStored(x.b)
 }
 
 func TestRowOfALostLeaderStaysTrue(t *testing.T) {

@@ -26,6 +26,11 @@ func secondCopyRules() []mutation {
 			caught: by(host, "TestLateDeletionByAnOlderReleaseLosesNothing"),
 		},
 		{
+			name: "store-repeat-after-a-fallback", why: "T4: the leader's own object would stay, and nothing would report it.",
+			file: write + "/inherited.go", old: "case o.Generation == wanted.Generation:", new: "case false:",
+			caught: by(host, "TestLeaderThatHasFallenBackKeepsToItsOwnObject"),
+		},
+		{
 			name: "store-row-of-another-history", why: "S3: its object may have other batches.",
 			file: core + "/tier.go", old: "return history.Covers(row.Generation, row.ToSequence)", new: "return row.Generation < history.Generation()",
 			caught: by(core, "TestRowOfAnEarlierLeaderMustBeOfThisHistory"),

@@ -56,6 +56,8 @@ func (s *Shard) uploadOrRepeat(v *shard.View, name tier.Name) (batch.TierRow, er
 		if s.inherited.failures < maxRepeatFailures {
 			return row, err
 		}
+		// Even a failed upload may store the leader's own object, and [planRepeat] must then see it.
+		s.inherited.listed, s.inherited.objects = false, nil
 	}
 	return s.Writer.upload(s.ctx, s.sourceOf(name), s.needsMarker())
 }
@@ -75,7 +77,7 @@ func (s *Shard) repeatUpload(v *shard.View, name tier.Name) (batch.TierRow, erro
 	return s.Writer.upload(s.ctx, from, s.needsMarker())
 }
 
-// listInherited finds the objects from a sequence on, once in a generation. It cannot use the first sweep's
+// listInherited finds the objects from a sequence on, unless they are known. It cannot use the first sweep's
 // listing, because uploads do not wait for a sweep that fails.
 func (s *Shard) listInherited(from uint64) error {
 	if s.inherited.listed {
@@ -102,10 +104,15 @@ func (s *Shard) listInherited(from uint64) error {
 //
 // An older object must not get a row. A leader in between may have run release 0.10, whose prune deletes an
 // earlier generation's object even if it is the segment's only one. That deletion can arrive at any time.
+//
+// If the leader has stored an object of its own, that must get the row, because no sweep would report it.
 func planRepeat(history shard.Lineage, wanted tier.Name, objects []tier.Name) (tier.Name, bool) {
 	for _, o := range slices.Backward(objects) {
-		sameSegment := o.From == wanted.From && o.To == wanted.To
-		if sameSegment && o.Generation+1 == wanted.Generation && history.Covers(o.Generation, o.To) {
+		switch {
+		case o.From != wanted.From || o.To != wanted.To:
+		case o.Generation == wanted.Generation: // it sorts after the earlier ones
+			return tier.Name{}, false
+		case o.Generation+1 == wanted.Generation && history.Covers(o.Generation, o.To):
 			return o, true
 		}
 	}
