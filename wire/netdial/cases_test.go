@@ -170,6 +170,7 @@ func (table caseTable) run(t *testing.T, dials []caseDial) {
 				t.Errorf("dial %d: got %s at %d ms after trying %q, want %s", i, got, at, tried, want)
 			}
 			time.Sleep(time.Minute)
+			synctest.Wait() // a lookup can outlive its dial, and a sleep orders nothing for the race detector
 		}
 	})
 }
