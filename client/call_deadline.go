@@ -9,8 +9,9 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// A caller's deadline travels as its record's TTL, which a shard counts from the append. The clocks of the two
-// may differ, so the client subtracts the time that the record has waited, in each attempt anew.
+// A caller's deadline travels as its record's TTL, which a shard counts from the append. The clocks
+// of the client and the broker may differ, so the client subtracts the time that the record has
+// waited. It computes that time again for each attempt.
 
 // startDeadline notes when the publish of a record began, if its TTL is a caller's deadline and no earlier step
 // has done so. It must not be applied to the application's own record, which may be published again.

@@ -43,8 +43,10 @@ func (g *Consumer) HandleCalls(ctx context.Context, n int, fn func(ctx context.C
 	return g.Handle(ctx, n, func(ctx context.Context, m *Message) error {
 		value, err := fn(ctx, m)
 		switch {
-		case err != nil || m.Settled():
+		case err != nil:
 			return err
+		case m.Settled():
+			return nil // fn has settled the call itself
 		case len(value) > MaxReply:
 			return RejectMessage(replyTooLarge(len(value)))
 		}

@@ -74,8 +74,11 @@ func (l *Disk) skipTo(batches []batch.Batch) error {
 	if err == nil {
 		err = admit(end, true, false, batches) // among themselves
 	}
-	if err != nil || empty { // an empty log begins wherever its first batch does
+	if err != nil {
 		return err
+	}
+	if empty {
+		return nil // an empty log begins wherever its first batch does
 	}
 	first := batches[0]
 	switch {

@@ -50,11 +50,11 @@ func (j *Journal) salvage(file []byte) (whole map[journal.Key]bool) {
 // journalRemains returns what the bytes of a damaged journal show of each shard.
 func (d *Dir) journalRemains(file []byte) map[journal.Key]*journal.Remains {
 	id := d.features().Journal
-	survey, err := journal.Examine(file, id)
+	readable, err := journal.Examine(file, id)
 	if err != nil {
 		return nil // nothing is salvaged, so every shard is marked
 	}
-	remains := survey.Remains()
+	remains := readable.Remains()
 	// If a later run continued the journal, that may have been an earlier release, which does not
 	// maintain the filter.
 	if id != journalID(d.Disk(), d.journal.lastRun) {

@@ -46,7 +46,7 @@ func Fetch(ctx context.Context, fsys vfs.FS, dir string, store tier.Store, now t
 }
 
 type fetcher struct {
-	*survey
+	*findings
 	store   tier.Store
 	objects map[uint64]tier.Name // by the sequence after their last batch
 	aside   string
@@ -65,7 +65,7 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 			return err
 		}
 	}
-	if f.survey, err = lookEvenIfEmpty(fsys, dir, Options{}); err != nil {
+	if f.findings, err = lookEvenIfEmpty(fsys, dir, Options{}); err != nil {
 		return err
 	}
 	if _, err := f.plan(); err != nil { // the files may be a newer release's
@@ -84,7 +84,7 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 		return fmt.Errorf("%s has objects, but %s does not say how long the log was: restore a backup", f.store, storage.MarkerOf(dir))
 	}
 	if len(f.result.Files) > 0 {
-		if f.survey, err = look(fsys, dir, Options{}); err != nil {
+		if f.findings, err = look(fsys, dir, Options{}); err != nil {
 			return err
 		}
 	}
@@ -92,7 +92,7 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 }
 
 // listObjects returns the shard's objects by the sequence after their last batch.
-func (s *survey) listObjects(ctx context.Context, store tier.Store) (map[uint64]tier.Name, error) {
+func (s *findings) listObjects(ctx context.Context, store tier.Store) (map[uint64]tier.Name, error) {
 	ctx, cancel := wait.WithStallTimeout(ctx, fetchTimeout)
 	defer cancel()
 	// An unmounted directory must not pass for a store without these objects.
@@ -196,8 +196,11 @@ func (f *fetcher) objectBefore(next *file, from, generation uint64) (newest tier
 // fetchOlder copies the segments that were files at the last intact batch, and no longer are.
 func (f *fetcher) fetchOlder(ctx context.Context) error {
 	p, err := f.plan()
-	if err != nil || !p.needsOlder {
+	if err != nil {
 		return err
+	}
+	if !p.needsOlder {
+		return nil // the files begin early enough
 	}
 	// Newest first, so that the files are consecutive at any time.
 	next, resume := f.found[0], p.resume

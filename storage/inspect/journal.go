@@ -39,16 +39,16 @@ func ReadJournal(fsys vfs.FS, name string) (*JournalReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	survey, err := journal.Examine(file, journal.AnyID)
+	readable, err := journal.Examine(file, journal.AnyID)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w; use a newer release", name, storage.ErrNewerFormat)
 	}
-	if !survey.Recognized {
+	if !readable.Recognized {
 		return nil, fmt.Errorf("read %s: %w journal: it has no readable header or frame", name, storage.ErrInvalid)
 	}
 	r := &JournalReport{}
 	live := map[journal.Key][]int{} // indexes of the batches that no void has cancelled
-	for _, f := range survey.Frames {
+	for _, f := range readable.Frames {
 		if f.IsHole() {
 			r.Unreadable = append(r.Unreadable, f.Byte)
 		}
@@ -73,7 +73,7 @@ func ReadJournal(fsys vfs.FS, name string) (*JournalReport, error) {
 
 // keptFromJournal returns the entries of the data directory's lost/ that hold batches of the shard which
 // a replay could not write to its segment.
-func (s *survey) keptFromJournal() (kept []string) {
+func (s *findings) keptFromJournal() (kept []string) {
 	lost := path.Join(s.dir, "../../..", storage.LostName)
 	names, _ := s.fs.List(lost) // there is usually no such directory
 	prefix := fmt.Sprintf("%s-%d-", s.id, s.shard)

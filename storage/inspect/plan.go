@@ -54,19 +54,19 @@ type change struct {
 // save is a run of intact batches after damage, to be copied into a new segment.
 type save struct {
 	f *file
-	r run
+	r intactRange
 }
 
 // piece is a run that the repair keeps.
 type piece struct {
-	run
+	intactRange
 	f *file
 }
 
 // plan keeps each segment's batches up to the damage and, in sealed segments, the intact runs after
 // it. Missing ranges become gaps. The log can resume only from a readable checkpoint, so trailing
 // pieces without one are deleted.
-func (s *survey) plan() (*plan, error) {
+func (s *findings) plan() (*plan, error) {
 	if !s.known {
 		return nil, errors.New("cannot identify the log from a segment header or the directory name")
 	}
@@ -95,7 +95,7 @@ func (s *survey) plan() (*plan, error) {
 }
 
 // needsOlder reports whether the files begin too late for a log that resumes from a segment, or from none.
-func (s *survey) needsOlder(resume *file) bool {
+func (s *findings) needsOlder(resume *file) bool {
 	if len(s.found) == 0 || s.report().Sound {
 		return false
 	}
@@ -110,7 +110,7 @@ func startOf(resume *file) uint64 {
 	return resume.start.Start.Sequence
 }
 
-func (s *survey) pieces(last *file) []piece {
+func (s *findings) pieces(last *file) []piece {
 	var out []piece
 	for _, f := range s.found {
 		if f.incomplete {
@@ -118,14 +118,14 @@ func (s *survey) pieces(last *file) []piece {
 		}
 		x := f.scan.Summary
 		if f.scan.Cursor.Sequence > f.base {
-			out = append(out, piece{f: f, run: run{
+			out = append(out, piece{f: f, intactRange: intactRange{
 				from: x.Base, to: x.Next, fromOff: x.BaseOffset, toOff: x.NextOffset, pos: segment.HeaderSize, end: x.Size,
 				generation: x.Generation, time: x.LastTime, checkpoint: f.scan.Checkpoint != 0 || !f.whole, main: true,
 			}})
 		}
 		for _, r := range f.runs {
 			if f != last && !s.covered(f, r) {
-				out = append(out, piece{f: f, run: r})
+				out = append(out, piece{f: f, intactRange: r})
 			}
 		}
 	}
@@ -134,20 +134,20 @@ func (s *survey) pieces(last *file) []piece {
 }
 
 // covered reports whether an earlier repair already copied part of the run to another file.
-func (s *survey) covered(f *file, r run) bool {
+func (s *findings) covered(f *file, r intactRange) bool {
 	return slices.ContainsFunc(s.found, func(g *file) bool {
 		return g != f && g.base < r.to && r.from < g.scan.Cursor.Sequence
 	})
 }
 
 // fill turns pieces into changes of files and gaps between them.
-func (p *plan) fill(s *survey, pieces []piece, lost bool) {
+func (p *plan) fill(s *findings, pieces []piece, lost bool) {
 	kept := map[*file]int64{}
 	for _, x := range pieces {
 		if x.main {
 			kept[x.f] = x.end
 		} else {
-			p.saves = append(p.saves, save{x.f, x.run})
+			p.saves = append(p.saves, save{x.f, x.intactRange})
 		}
 	}
 	for _, f := range s.found {
@@ -184,13 +184,13 @@ func (p *plan) fill(s *survey, pieces []piece, lost bool) {
 		p.gap(s, g, true)
 	}
 	if p.resume != nil {
-		p.leadingGap(s, pieces[0].run, p.resume.start.Start)
+		p.leadingGap(s, pieces[0].intactRange, p.resume.start.Start)
 		p.noteUndoneStart(s)
 	}
 }
 
 // noteUndoneStart points out a trim or retention whose entry the repair deletes.
-func (p *plan) noteUndoneStart(s *survey) {
+func (p *plan) noteUndoneStart(s *findings) {
 	latest := uint64(0)
 	for _, f := range s.found {
 		latest = max(latest, f.startOffset)
@@ -203,7 +203,7 @@ func (p *plan) noteUndoneStart(s *survey) {
 }
 
 // needsFetch reports whether the log's store should have some of what the plan would lose.
-func (p *plan) needsFetch(s *survey) bool {
+func (p *plan) needsFetch(s *findings) bool {
 	if p.needsOlder {
 		return s.tiered
 	}
@@ -219,7 +219,7 @@ func (p *plan) needsFetch(s *survey) bool {
 
 // leadingGap records the loss of everything between the first batch that the files must hold, and the
 // first that stays. The archive of a tiered log is before both.
-func (p *plan) leadingGap(s *survey, first run, start batch.LogStart) {
+func (p *plan) leadingGap(s *findings, first intactRange, start batch.LogStart) {
 	if p.gaps == nil && storage.MissingStart(s.fs, s.dir, s.gaps, start, first.from) == nil {
 		return
 	}
@@ -243,7 +243,7 @@ func (p *plan) leadingGap(s *survey, first run, start batch.LogStart) {
 }
 
 // gap records a gap, unless an earlier repair did. atMost marks the gap at the end of the log.
-func (p *plan) gap(s *survey, g storage.Gap, atMost bool) {
+func (p *plan) gap(s *findings, g storage.Gap, atMost bool) {
 	if p.gaps == nil {
 		p.gaps = append([]storage.Gap{}, s.gaps...)
 	}
@@ -283,7 +283,7 @@ const maxSegmentBytes = 4 << 30
 // end returns a gap that ends after every sequence and offset that this log can have used. It
 // counts the readable batches, plus the most that could fit in the unreadable bytes of segments
 // whose base is at least from.
-func (s *survey) end(from uint64) storage.Gap {
+func (s *findings) end(from uint64) storage.Gap {
 	var g storage.Gap
 	for _, old := range s.gaps {
 		g.ToSequence, g.ToOffset = max(g.ToSequence, old.ToSequence), max(g.ToOffset, old.ToOffset)
@@ -321,4 +321,4 @@ func (s *survey) end(from uint64) storage.Gap {
 	return g
 }
 
-func (s *survey) path(base uint64) string { return path.Join(s.dir, segment.Name(base)) }
+func (s *findings) path(base uint64) string { return path.Join(s.dir, segment.Name(base)) }

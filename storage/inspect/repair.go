@@ -170,7 +170,7 @@ func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaire
 }
 
 // flushCuts flushes any truncation that an interrupted repair left unflushed.
-func (s *survey) flushCuts() error {
+func (s *findings) flushCuts() error {
 	for _, f := range s.found {
 		for _, g := range s.gaps {
 			if g.FromSequence == f.scan.Cursor.Sequence && f.scan.Summary.Size == f.size {
@@ -198,7 +198,7 @@ func (p *plan) result(aside string) *Repaired {
 }
 
 // setAside copies every file that is going to change.
-func (s *survey) setAside(p *plan, aside string) error {
+func (s *findings) setAside(p *plan, aside string) error {
 	to := path.Join(s.dir, aside)
 	if err := vfs.MakeDir(s.fs, s.dir, to); err != nil {
 		return err
@@ -221,7 +221,7 @@ func (s *survey) setAside(p *plan, aside string) error {
 }
 
 // write creates a segment from a new header and the bytes of f from pos to end.
-func (s *survey) write(base uint64, f *file, pos, end int64) error {
+func (s *findings) write(base uint64, f *file, pos, end int64) error {
 	head := segment.Header{ID: s.id, Shard: s.shard, Base: base}.Append(nil)
 	temp := s.path(base) + vfs.TempSuffix
 	if err := s.copyFile(s.path(f.base), temp, head, pos, end); err != nil {
@@ -234,7 +234,7 @@ func (s *survey) write(base uint64, f *file, pos, end int64) error {
 }
 
 // copyFile writes head and the bytes of one file from pos to end to another, and flushes them.
-func (s *survey) copyFile(from, to string, head []byte, pos, end int64) (err error) {
+func (s *findings) copyFile(from, to string, head []byte, pos, end int64) (err error) {
 	src, err := s.fs.OpenRead(from)
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func (s *survey) copyFile(from, to string, head []byte, pos, end int64) (err err
 	return dst.Sync()
 }
 
-func (s *survey) apply(c change) error {
+func (s *findings) apply(c change) error {
 	name := s.path(c.f.base)
 	if err := s.fs.Remove(path.Join(s.dir, segment.IndexName(c.f.base))); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return err

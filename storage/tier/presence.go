@@ -43,8 +43,11 @@ var ErrOwnerRunning = errors.New("its owner is still running")
 // that owner has claimed.
 func ShowPresence(ctx context.Context, s Store, owner Owner, broker string) error {
 	running, err := showsRunning(ctx, s, PresencePrefix+broker)
-	if err != nil || running {
+	if err != nil {
 		return err
+	}
+	if running {
+		return nil // the object needs no change
 	}
 	if err := CheckOwner(ctx, s, owner); err != nil {
 		return err

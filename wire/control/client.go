@@ -211,8 +211,11 @@ func (c *Client) once(ctx context.Context, method, path, token, match string, in
 		}
 	}
 	b, err := c.route(ctx, r)
-	if err != nil || out == nil {
+	if err != nil {
 		return err
+	}
+	if out == nil {
+		return nil // the caller wants no body
 	}
 	if raw, ok := out.(*[]byte); ok { // a profile is not JSON
 		*raw = b

@@ -145,13 +145,40 @@ func (t traffic) mostlyResent() bool { return t.largePackets()*minPacketSize >= 
 // blackHoleDetector recognizes a path that delivers small packets and drops large ones. quic-go
 // raises its packet size but never lowers it, so it would resend the large packets forever while
 // keepalives prevent the idle timeout. A path that delivers nothing is left to that timeout.
+//
+// quic-go reports only totals, so the detector classifies the [traffic] of each interval:
+//
+//   - It is clean if an acknowledgement arrived and the large packets were not mostly lost. It is
+//     also clean if no large packet was sent and none is known to be missing.
+//   - It is inconclusive if it looks clean, but may have fallen between a resend and the news of
+//     its loss; see [blackHoleDetector.inconclusive].
+//   - Otherwise it is failing: large packets were mostly lost, or nothing was acknowledged.
+//
+// The detector is in one of four states. A clean interval returns it to the first from any other.
+//
+//  1. Healthy, the zero value. A failing interval leads to Silent.
+//  2. Silent (failing > 0, !heard). Large packets fail, but nothing has arrived since the first
+//     failing interval, so this may be an outage. A failing interval in which a packet arrives
+//     leads to Suspect, and so does an inconclusive one.
+//  3. Suspect (heard). Small packets arrive and large ones do not. A failing interval leads to
+//     Black hole if the failure has lasted for [verdictAfter], and if more large packets were sent
+//     than MTU discovery loses on a healthy path. An inconclusive interval adds to the time and to
+//     the packets, but never gives the verdict.
+//  4. Black hole. observe returns true, and the monitor closes the connection.
+//
+// Each interval in which large packets were mostly lost allows one inconclusive interval. A failing
+// interval with a burst of new data cancels that allowance. Two consecutive intervals without a
+// large packet are never both inconclusive.
+//
+// The thresholds depend on each other, and each one trades a missed black hole against a healthy
+// connection that is closed. Do not tune them for a single trace.
 type blackHoleDetector struct {
-	failing time.Duration // how long no large packet has been seen to arrive
-	large   uint64        // large packets sent in that time
-	heard   bool          // a packet arrived in that time
-	acked   bool          // the previous interval had an acknowledgement
-	paused  bool          // the previous interval was inconclusive, and had no large packet
-	excuses int           // how many more intervals may be inconclusive
+	failing          time.Duration // how long no large packet has been seen to arrive
+	large            uint64        // large packets sent during failing
+	heard            bool          // a packet arrived during failing
+	acked            bool          // the previous interval had an acknowledgement
+	paused           bool          // the previous interval was inconclusive, and had no large packet
+	inconclusiveLeft int           // how many more intervals may be inconclusive
 }
 
 // observe takes the next interval and reports whether the path is a black hole.
@@ -164,7 +191,7 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 			*d = blackHoleDetector{}
 			return false
 		}
-		d.excuses--
+		d.inconclusiveLeft--
 		d.failing += sampleEvery
 		d.large += t.largePackets()
 		d.heard, d.acked, d.paused = true, true, t.largePackets() == 0
@@ -173,9 +200,9 @@ func (d *blackHoleDetector) observe(t traffic, rtt time.Duration) bool {
 	d.paused = false
 	switch {
 	case t.mostlyLost():
-		d.excuses++
+		d.inconclusiveLeft++
 	case t.largePackets() > 0 && !t.mostlyResent(): // an earlier loss is no evidence against a new burst
-		d.excuses = 0
+		d.inconclusiveLeft = 0
 	}
 	// A packet heard in this interval may be the end of an outage. It counts from the next one.
 	heard := d.heard
@@ -195,9 +222,9 @@ func verdictAfter(rtt time.Duration) time.Duration { return max(blackHoleAfter, 
 func (d *blackHoleDetector) inconclusive(t traffic, rtt time.Duration) bool {
 	const tripsPerProbe = 5 // MTU discovery's probes look like resends too
 	switch {
-	case d.excuses == 0:
+	case d.inconclusiveLeft == 0:
 		// A healthy path looks the same if bursts are sent in one interval and acknowledged in the
-		// next. Only a black hole keeps losing packets, so each loss excuses one interval.
+		// next. Only a black hole keeps losing packets, so each loss allows one such interval.
 		return false
 	case d.large <= 1+uint64(d.failing/max(tripsPerProbe*rtt, 1)):
 		return false

@@ -38,7 +38,7 @@ type Remains struct {
 func Spared() *Remains { return &Remains{current: true} }
 
 // Remains returns what the readable frames show of each shard that they name.
-func (s *Survey) Remains() map[Key]*Remains {
+func (s *ReadableFrames) Remains() map[Key]*Remains {
 	lastHole, lastVoidHole := -1, -1
 	for i, f := range s.Frames {
 		if f.IsHole() {

@@ -19,8 +19,8 @@ type Frame struct {
 // IsHole reports whether the frame stands for unreadable frames.
 func (f Frame) IsHole() bool { return f.Entries == nil }
 
-// Survey is what can be read of a journal that may be damaged.
-type Survey struct {
+// ReadableFrames is what can be read of a journal that may be damaged.
+type ReadableFrames struct {
 	// Frames are in the order of writing. If the end of the journal is unknown, the last is a hole.
 	Frames []Frame
 	// Recognized means that the file has a readable header or frame.
@@ -34,7 +34,7 @@ const AnyID = 0
 
 // Examine returns the frames of a journal file, including those after damage. The entries may alias
 // file. It fails only with [ErrNewer].
-func Examine(file []byte, id uint64) (*Survey, error) {
+func Examine(file []byte, id uint64) (*ReadableFrames, error) {
 	h, _, err := parseHeader(file)
 	if errors.Is(err, ErrNewer) {
 		return nil, err
@@ -50,7 +50,7 @@ func Examine(file []byte, id uint64) (*Survey, error) {
 	ring = ring[:h.Size]
 
 	positions := h.positions(ring)
-	s := &Survey{Recognized: !headerLost || len(positions) > 0, proven: h.Proven}
+	s := &ReadableFrames{Recognized: !headerLost || len(positions) > 0, proven: h.Proven}
 	end := h.Start
 	for _, position := range positions {
 		if position < end { // an earlier lap's frame
@@ -72,7 +72,7 @@ func Examine(file []byte, id uint64) (*Survey, error) {
 	return s, nil
 }
 
-func (s *Survey) addHole(h Header, position uint64) {
+func (s *ReadableFrames) addHole(h Header, position uint64) {
 	if n := len(s.Frames); n == 0 || !s.Frames[n-1].IsHole() {
 		s.Frames = append(s.Frames, Frame{Position: position, Byte: h.byteOf(position)})
 	}

@@ -29,8 +29,8 @@ func Read(fsys vfs.FS, dir string, o Options) (*Report, error) {
 	return s.report(), nil
 }
 
-// survey holds the findings about a directory, including everything that a repair needs.
-type survey struct {
+// findings is the result of reading a directory, including everything that a repair needs.
+type findings struct {
 	fs      vfs.FS
 	dir     string
 	o       Options
@@ -58,7 +58,7 @@ type file struct {
 	scan       segment.Scan
 	whole      bool // it was read as a whole
 	index      string
-	runs       []run // intact batches after damage
+	runs       []intactRange // intact batches after damage
 	verdict    recovery.Verdict
 	foreign    bool
 	unknown    []Problem // control entries that this release does not know
@@ -73,8 +73,8 @@ type file struct {
 // counts are the records of a file; see Segment.
 type counts struct{ records, expired, relocated uint64 }
 
-// run is a series of consecutive intact batches.
-type run struct {
+// intactRange is a run of consecutive intact batches.
+type intactRange struct {
 	from, to         uint64 // sequences
 	fromOff, toOff   uint64
 	pos, end         int64
@@ -83,7 +83,7 @@ type run struct {
 	checkpoint, main bool
 }
 
-func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
+func look(fsys vfs.FS, dir string, o Options) (*findings, error) {
 	s, err := lookEvenIfEmpty(fsys, dir, o)
 	if err == nil && len(s.found) == 0 && len(s.gaps) == 0 && s.note == nil {
 		return nil, fmt.Errorf("the directory contains no segment files: %w", storage.ErrNotExist)
@@ -91,12 +91,12 @@ func look(fsys vfs.FS, dir string, o Options) (*survey, error) {
 	return s, err
 }
 
-func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*survey, error) {
+func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*findings, error) {
 	fsys, err := storage.ReplayedView(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &survey{fs: fsys, dir: path.Clean(dir), o: o, rows: map[uint64]batch.TierRow{}}
+	s := &findings{fs: fsys, dir: path.Clean(dir), o: o, rows: map[uint64]batch.TierRow{}}
 	names, err := fsys.List(s.dir)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*survey, error) {
 	return s, nil
 }
 
-func (s *survey) read(f *file, newest bool) error {
+func (s *findings) read(f *file, newest bool) error {
 	r, err := s.fs.OpenRead(path.Join(s.dir, segment.Name(f.base)))
 	if err != nil {
 		return err
@@ -199,7 +199,7 @@ func indexMatches(r vfs.File, x *segment.Index) bool {
 }
 
 // index reads a segment's index and validates it as far as possible without the segment.
-func (s *survey) index(f *file, newest bool) *segment.Index {
+func (s *findings) index(f *file, newest bool) *segment.Index {
 	f.index = "none"
 	if newest {
 		return nil
@@ -218,7 +218,7 @@ func (s *survey) index(f *file, newest bool) *segment.Index {
 	return x
 }
 
-func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
+func (s *findings) visit(f *file, b batch.Batch, pos int64) error {
 	if b.IsControl() {
 		entries, err := b.Entries()
 		s.noteEntries(f, entries)
@@ -241,7 +241,7 @@ func (s *survey) visit(f *file, b batch.Batch, pos int64) error {
 	return nil
 }
 
-func (s *survey) noteEntries(f *file, entries []batch.Entry) {
+func (s *findings) noteEntries(f *file, entries []batch.Entry) {
 	var start batch.LogStart
 	for _, e := range entries {
 		switch e := e.(type) {
@@ -273,7 +273,7 @@ func (c *counts) add(b batch.Batch) {
 
 const tickBytes = 16 << 20
 
-func (s *survey) tick(n int64) {
+func (s *findings) tick(n int64) {
 	before := s.done
 	s.done += n
 	if s.o.Progress != nil && (s.done/tickBytes != before/tickBytes || s.done == s.total) {
@@ -290,14 +290,14 @@ func (f *file) extend(b batch.Batch, pos int64) {
 			return
 		}
 	}
-	f.runs = append(f.runs, run{
+	f.runs = append(f.runs, intactRange{
 		from: b.Sequence(), to: b.Sequence() + 1, fromOff: b.BaseOffset(), toOff: b.NextOffset(), pos: pos, end: end,
 		generation: b.Generation(), time: b.AppendTime(),
 	})
 }
 
 // identify takes the log's id and shard from the first sound header, else from the directory's name.
-func (s *survey) identify() {
+func (s *findings) identify() {
 	for _, f := range s.found {
 		if f.scan.HeaderErr == nil && !s.known {
 			s.id, s.shard, s.known = f.scan.Header.ID, f.scan.Header.Shard, true
@@ -317,7 +317,7 @@ func (s *survey) identify() {
 }
 
 // judge classifies every segment as recovery does, but continues after the first damaged one.
-func (s *survey) judge() {
+func (s *findings) judge() {
 	floor, newest := s.flushed.Floor(s.gaps), true
 	if s.cut != nil {
 		floor = 0
@@ -359,10 +359,10 @@ func (s *survey) judge() {
 }
 
 // isTail reports whether the directory holds batches that were truncated from a log, and no log.
-func (s *survey) isTail() bool { return strings.HasSuffix(s.dir, storage.TailSuffix) }
+func (s *findings) isTail() bool { return strings.HasSuffix(s.dir, storage.TailSuffix) }
 
 // missingStart returns the damage if the oldest segments are missing, and otherwise nil.
-func (s *survey) missingStart() *storage.CorruptError {
+func (s *findings) missingStart() *storage.CorruptError {
 	// Without the newest batches, the entry that moved the start may be what is missing.
 	last := s.last()
 	if last == nil || !last.whole || last.verdict.Action > recovery.Cut || s.isTail() {
@@ -372,7 +372,7 @@ func (s *survey) missingStart() *storage.CorruptError {
 }
 
 // missingEnd returns the damage if only the gaps of earlier repairs are left of a longer log.
-func (s *survey) missingEnd() *storage.CorruptError {
+func (s *findings) missingEnd() *storage.CorruptError {
 	floor := s.flushed.Floor(s.gaps)
 	if len(s.found) > 0 || len(s.gaps) == 0 || s.cut != nil || floor == 0 {
 		return nil
@@ -381,7 +381,7 @@ func (s *survey) missingEnd() *storage.CorruptError {
 }
 
 // beforeGaps returns the sequence at which the batches before a segment end, if nothing more is lost.
-func (s *survey) beforeGaps(base uint64) uint64 {
+func (s *findings) beforeGaps(base uint64) uint64 {
 	for _, g := range slices.Backward(s.gaps) {
 		if g.ToSequence == base {
 			base = g.FromSequence
@@ -390,7 +390,7 @@ func (s *survey) beforeGaps(base uint64) uint64 {
 	return base
 }
 
-func (s *survey) gapBefore(base uint64) (storage.Gap, bool) {
+func (s *findings) gapBefore(base uint64) (storage.Gap, bool) {
 	for _, g := range s.gaps {
 		if g.ToSequence == base {
 			return g, true
@@ -399,7 +399,7 @@ func (s *survey) gapBefore(base uint64) (storage.Gap, bool) {
 	return storage.Gap{}, false
 }
 
-func (s *survey) report() *Report {
+func (s *findings) report() *Report {
 	r := &Report{Dir: s.dir, ID: s.id, Shard: s.shard, Gaps: s.gaps, Sound: s.note == nil}
 	if s.note != nil {
 		r.Problems = append(r.Problems, Problem{
@@ -436,7 +436,7 @@ func (s *survey) report() *Report {
 	return r
 }
 
-func (s *survey) problems(f *file) []Problem {
+func (s *findings) problems(f *file) []Problem {
 	var out []Problem
 	name := path.Join(s.dir, segment.Name(f.base))
 	v := f.verdict
@@ -471,7 +471,7 @@ func (s *survey) problems(f *file) []Problem {
 }
 
 // remedy describes what a repair would delete from a segment.
-func (s *survey) remedy(f *file) string {
+func (s *findings) remedy(f *file) string {
 	saved := int64(0)
 	if f != s.last() {
 		for _, r := range f.runs {
@@ -489,7 +489,7 @@ func (s *survey) remedy(f *file) string {
 }
 
 // last returns the newest segment that the next start does not remove.
-func (s *survey) last() *file {
+func (s *findings) last() *file {
 	for _, f := range slices.Backward(s.found) {
 		if !f.incomplete {
 			return f
