@@ -53,9 +53,6 @@ func inBubble(t *testing.T, loseEvery int, run func(t *testing.T, n *network, se
 		n := &network{loseEvery: loseEvery}
 		n.sim = &simnet.Simnet{Router: n}
 		client, server := n.host("10.0.0.1", 4000), n.host("10.0.0.2", 7420)
-		if err := n.sim.Start(); err != nil {
-			t.Fatal(err)
-		}
 		defer func() {
 			_ = client.Close()
 			_ = server.Close()
@@ -156,9 +153,6 @@ func TestRestartOnTheSamePort(t *testing.T) {
 		again := &network{}
 		again.sim = &simnet.Simnet{Router: n}
 		pc := again.host("10.0.0.2", 7420)
-		if err := again.sim.Start(); err != nil {
-			t.Fatal(err)
-		}
 		defer func() { _ = pc.Close(); _ = again.sim.Close() }()
 		b2 := listenOn(t, pc, Config{ResetKey: &key}, echo)
 		defer b2.Close()
