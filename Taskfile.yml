@@ -10,7 +10,7 @@ env:
 
 vars:
   # `test` runs the packages of these modules, and `test-scenarios` the rest.
-  QUICK: "^margay.dev/(wire|router|storage|client|broker|controlplane|kafka|schemas|node|otelmargay)(/|$)"
+  QUICK: "^margay.dev/(wire|router|internal|storage|client|broker|controlplane|kafka|schemas|node|otelmargay)(/|$)"
   # The benchmarks' own tests run weekly. The report's tests stay, because they check the README's figures.
   BENCH: "^margay.dev/bench/"
   # Nearly all tests of these packages start processes or run on the real clock, so `test-system` runs them.
@@ -69,7 +69,7 @@ tasks:
       - GOWORK=off {{.FRESH}} -parallel 3 . {{.CLI_ARGS}}
 
   test:
-    desc: run the tests of the product's modules, with Postgres and an S3 server; needs Go, and micromamba for S3
+    desc: run the tests of the client, the servers and their libraries, with Postgres and an S3 server; needs Go, and micromamba for S3 (`test-scenarios` covers cmd and gateway)
     vars:
       # Many of these tests wait, so more packages run at once than there are cores.
       JOBS: { sh: "echo $(($(getconf _NPROCESSORS_ONLN) + 2))" }
@@ -145,7 +145,7 @@ tasks:
       - tools/postgres.sh run bin/tools/compat {{.CLI_ARGS}}
 
   compat-api:
-    desc: compare every importable package with each release
+    desc: compare every importable package with each release, and refuse new names that applications do not need
     cmds:
       - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
       - GOGC=400 bin/tools/compat -api

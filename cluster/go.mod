@@ -86,6 +86,7 @@ require (
 	golang.org/x/text v0.45.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 )
@@ -107,3 +108,5 @@ replace margay.dev/node => ../node
 replace margay.dev/kafka => ../kafka
 
 replace margay.dev/schemas => ../schemas
+
+replace margay.dev/internal => ../internal

@@ -108,6 +108,7 @@ require (
 	golang.org/x/net v0.65.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 	margay.dev/gateway v0.0.0
+	margay.dev/internal v0.0.0
 	margay.dev/kafka v0.0.0
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0 // indirect
@@ -139,3 +140,5 @@ replace margay.dev/gateway => ../gateway
 replace margay.dev/kafka => ../kafka
 
 replace margay.dev/schemas => ../schemas
+
+replace margay.dev/internal => ../internal

@@ -50,8 +50,11 @@ require (
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/oauth2 v0.38.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/internal v0.0.0
 )
 
 replace margay.dev/wire => ../wire
 
 replace margay.dev/router => ../router
+
+replace margay.dev/internal => ../internal

@@ -20,6 +20,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/raftdb"
+	"margay.dev/internal/durable"
 )
 
 const (
@@ -119,27 +120,7 @@ func (m *Member) saveJSON(name string, v any) error {
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(m.dir, name)
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return renameDurably(f.Name(), path)
-}
-
-func renameDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(to))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return durable.WriteFileAlone(filepath.Join(m.dir, name), b, nil)
 }
 
 // installMember creates a member's directory, whole or not at all.
@@ -169,7 +150,7 @@ func installMember(dir, cluster string, state memberState, authority []byte, fil
 	if err := m.save(); err != nil {
 		return err
 	}
-	return renameDurably(m.dir, dir)
+	return durable.Rename(m.dir, dir)
 }
 
 func newMemberID() string {

@@ -88,6 +88,7 @@ require (
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
@@ -116,3 +117,5 @@ replace margay.dev/node => ../node
 replace margay.dev/kafka => ../kafka
 
 replace margay.dev/schemas => ../schemas
+
+replace margay.dev/internal => ../internal

@@ -55,6 +55,7 @@ func mutations() []mutation {
 	for _, part := range [][]mutation{storageRules(), journalRules(), damageRules(), backupRules(), tierRules(), tierStoreRules(), storeRecoveryRules(), forkRules(), skipRules(), tierCheckRules(), secondCopyRules(), lifecycleRules(), identityRules(), manifestRules(), keyIndexRules(), cacheRules(), replayRules(), logReplayRules(), historyRules(), cleanupRules(), logRules(), lateRequestRules(), memoryRules(), deliveryRules(), leaderRules(), groupRules(), filterRules(), queueRules(), callRules(), scheduleRules(), limitRules(), consumeRules(), clientRules(), replicationRules(), hostElectionRules(), controlPlaneRules(), providerRules(), clockRules(), catalogRules(), joinRules(), kafkaRules(), simulatorRules()} {
 		all = append(all, part...)
 	}
+	all = append(all, fileReplacementRules()...)
 	all = append(all, importerRules()...)
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -44,7 +45,7 @@ func StoredAPIKey(plain, name, tenant string, grants []token.Grant, now time.Tim
 }
 
 // SaveKey atomically writes an API key to a file that only its owner can read.
-func SaveKey(path, plain string) error { return writeFile(path, []byte(plain+"\n")) }
+func SaveKey(path, plain string) error { return durable.WriteFile(path, []byte(plain+"\n")) }
 
 // KeyID returns the id in an API key, and whether the key is well formed.
 func KeyID(plain string) (string, bool) {

@@ -22,7 +22,7 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/controlplane/internal/durable"
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 )
 
@@ -63,7 +63,7 @@ func CreateCA(dir, cluster string) (created bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if err := writeFile(filepath.Join(dir, SecretFile), []byte(randomHex(secretBytes)+"\n")); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, SecretFile), []byte(randomHex(secretBytes)+"\n")); err != nil {
 		return false, err
 	}
 	return true, ca.write(dir, caName)

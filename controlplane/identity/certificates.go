@@ -19,7 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/controlplane/internal/durable"
+	"margay.dev/internal/durable"
 )
 
 // The files in the certificates' directory, all readable only by their owner. A certificate and its
@@ -86,7 +86,7 @@ func (c *Certificates) openCA() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if ca, err = newCA(c.o.Cluster, now); err == nil {
-			err = writeFile(path, ca.pem())
+			err = durable.WriteFile(path, ca.pem())
 		}
 		if err != nil {
 			return fmt.Errorf("create CA: %w", err)
@@ -104,7 +104,7 @@ func (c *Certificates) openCA() error {
 	if have, err := os.ReadFile(public); err == nil && bytes.Equal(have, c.CA()) {
 		return nil
 	}
-	if err := writeFile(public, c.CA()); err != nil {
+	if err := durable.WriteFile(public, c.CA()); err != nil {
 		return fmt.Errorf("write CA certificate: %w", err)
 	}
 	return nil
@@ -168,7 +168,7 @@ func (c *Certificates) issue() error {
 		return fmt.Errorf("create server certificate: %w", err)
 	}
 	// The file is only a cache, and a full disk must not stop the node.
-	if err := writeFile(filepath.Join(c.o.Dir, serverFile), server.pem()); err != nil {
+	if err := durable.WriteFile(filepath.Join(c.o.Dir, serverFile), server.pem()); err != nil {
 		c.o.Logger.Warn("cannot save the server certificate; using it from memory", "error", err)
 	}
 	c.current.Store(server.tls())

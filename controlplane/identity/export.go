@@ -5,7 +5,7 @@ package identity
 import (
 	"path/filepath"
 
-	"margay.dev/controlplane/internal/durable"
+	"margay.dev/internal/durable"
 )
 
 // ExportCA returns the CA's certificate and private key in PEM format, for a backup.
@@ -16,7 +16,7 @@ func ImportCA(dir string, pem []byte) error {
 	if err := durable.MakeDir(dir); err != nil {
 		return err
 	}
-	return writeFile(filepath.Join(dir, caFile), pem)
+	return durable.WriteFile(filepath.Join(dir, caFile), pem)
 }
 
 // ClusterName returns the name of the cluster whose ca.crt is in dir.

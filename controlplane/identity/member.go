@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"margay.dev/internal/durable"
 )
 
 // memberUnit precedes a member's id in the organizational unit of its certificate.
@@ -89,7 +91,7 @@ func RenewMember(dir, name, id string, hosts []string, now time.Time) (bool, err
 		}
 	}
 	if err == nil {
-		err = writeFile(certPath(dir, name), append(certificatePEM(own.cert), certificatePEM(ca.cert)...))
+		err = durable.WriteFile(certPath(dir, name), append(certificatePEM(own.cert), certificatePEM(ca.cert)...))
 	}
 	if err != nil {
 		return false, fmt.Errorf("issue certificate for %s: %w", name, err)

@@ -13,6 +13,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+
+	"margay.dev/internal/durable"
 )
 
 // PublicKey returns a certificate's public key as the catalog stores it: PKIX in standard base64.
@@ -51,7 +53,7 @@ func (k MemberKey) Save(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	return writeFile(keyPath(dir, name), pair{der: der}.keyPEM())
+	return durable.WriteFile(keyPath(dir, name), pair{der: der}.keyPEM())
 }
 
 // Public returns the public half, in the form of [PublicKey].

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"margay.dev/internal/durable"
 )
 
 func TestNodeCertificates(t *testing.T) {
@@ -39,7 +41,7 @@ func TestNodeCertificates(t *testing.T) {
 	for _, name := range []string{"ca.crt", "b1.crt", "b1.key", SecretFile} {
 		b, err := os.ReadFile(filepath.Join(dir, name))
 		check(err)
-		check(writeFile(filepath.Join(dir, name), append([]byte("\ufeff"), bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n"))...)))
+		check(durable.WriteFile(filepath.Join(dir, name), append([]byte("\ufeff"), bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n"))...)))
 	}
 	n, err := LoadNode(dir, "b1")
 	check(err)

@@ -15,6 +15,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"margay.dev/internal/durable"
 )
 
 // pair is a certificate and its key. The key is ECDSA P-256: the one modern kind that every TLS library accepts.
@@ -32,10 +34,10 @@ func (p pair) keyPEM() []byte {
 
 // write stores the pair as NAME.key and NAME.crt.
 func (p pair) write(dir, name string) error {
-	if err := writeFile(keyPath(dir, name), p.keyPEM()); err != nil {
+	if err := durable.WriteFile(keyPath(dir, name), p.keyPEM()); err != nil {
 		return err
 	}
-	return writeFile(certPath(dir, name), certificatePEM(p.cert))
+	return durable.WriteFile(certPath(dir, name), certificatePEM(p.cert))
 }
 
 func (p pair) tls() *tls.Certificate {

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"margay.dev/controlplane/internal/durable"
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 )
 
@@ -72,7 +72,7 @@ func copyFromCA(dir, out string, files []string) error {
 		if err != nil {
 			return err
 		}
-		if err := writeFile(filepath.Join(out, name), text); err != nil {
+		if err := durable.WriteFile(filepath.Join(out, name), text); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 )
 
@@ -93,7 +94,7 @@ func updateFile(path string, b []byte) error {
 	if have, err := os.ReadFile(path); err == nil && bytes.Equal(have, b) {
 		return nil
 	}
-	return writeFile(path, b)
+	return durable.WriteFile(path, b)
 }
 
 // RotateCA replaces the CA that [CreateCA] has put in dir. ca.key becomes the new CA's key, and ca.crt
@@ -114,10 +115,10 @@ func RotateCA(dir string) error {
 	if !current.Equal(next.cert) {
 		text = append(certificatePEM(next.cert), text...)
 	}
-	if err := writeFile(keyPath(dir, caName), next.keyPEM()); err != nil {
+	if err := durable.WriteFile(keyPath(dir, caName), next.keyPEM()); err != nil {
 		return err
 	}
-	if err := writeFile(certPath(dir, caName), text); err != nil {
+	if err := durable.WriteFile(certPath(dir, caName), text); err != nil {
 		return err
 	}
 	return os.Remove(pending)
@@ -136,7 +137,7 @@ func beginRotation(dir string, text []byte, current *x509.Certificate) (pair, er
 	if err != nil {
 		return pair{}, fmt.Errorf("create CA: %w", err)
 	}
-	return next, writeFile(filepath.Join(dir, nextCAFile), next.pem())
+	return next, durable.WriteFile(filepath.Join(dir, nextCAFile), next.pem())
 }
 
 // isRotating reports whether ca.crt, whose first certificate is given, still lists a replaced CA.
@@ -153,5 +154,5 @@ func FinishCARotation(dir string) error {
 	if !isRotating(text, current) {
 		return fmt.Errorf("%s lists no replaced CA, so no rotation is in progress", certPath(dir, caName))
 	}
-	return writeFile(certPath(dir, caName), certificatePEM(current))
+	return durable.WriteFile(certPath(dir, caName), certificatePEM(current))
 }

@@ -25,21 +25,22 @@ var arrows = []arrow{
 	{"wire", nil},
 	{"router", nil},
 	{"storage", []string{"wire/batch", "wire/wait"}},
+	{"internal", []string{"wire", "router"}},
 	// level 1: never each other
 	{"client", []string{"wire", "router"}},
-	{"broker", []string{"wire", "router", "storage"}},
+	{"broker", []string{"internal", "wire", "router", "storage"}},
 	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group", "broker/internal/timetable"}},
 	{"broker/replica", []string{"wire/batch", "wire/control"}},
 	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
-	{"controlplane", []string{"wire", "router"}},
-	{"kafka", []string{"wire", "router"}},
+	{"controlplane", []string{"internal", "wire", "router"}},
+	{"kafka", []string{"internal", "wire", "router"}},
 	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/explore"}}, // tests of both sides' cores
-	{"schemas", []string{"wire", "client"}},
+	{"schemas", []string{"internal", "wire", "client"}},
 	{"schemas/internal/format", nil},
 	// level 2
-	{"gateway", []string{"client", "wire", "controlplane/api", "schemas"}},
-	{"node", []string{"wire", "router", "storage", "client", "broker", "controlplane", "kafka", "schemas"}},
-	{"cluster", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node", "schemas"}},
+	{"gateway", []string{"internal", "client", "wire", "controlplane/api", "schemas"}},
+	{"node", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "kafka", "schemas"}},
+	{"cluster", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "schemas"}},
 	{"cluster/history", nil},
 	{"cluster/load", nil}, // the same for all systems; adapters meet it, it meets none
 	{"cluster/load/margay", []string{"wire", "router", "client", "cluster"}},
@@ -48,9 +49,9 @@ var arrows = []arrow{
 	// level 3
 	{"cmd", []string{
 		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data", "kafka/reconcile",
-		"kafka/importapi", "schemas",
+		"kafka/importapi", "schemas", "internal",
 	}},
-	{"bench", []string{"wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
+	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
 }
@@ -90,7 +91,26 @@ var bans = []ban{
 
 const ours = "margay.dev/"
 
-// checkArrows holds every import of every Go file to the two tables above.
+// linkedByApplications lists the modules that an application downloads with the client. They must
+// not depend on the module internal, not even in their tests.
+var linkedByApplications = []string{"client", "wire", "router", "otelmargay"}
+
+const noSharedInternal = "applications link this module, so it must not depend on " + ours + "internal"
+
+// checkRequirements finds the go.mod files of [linkedByApplications] that name the module internal.
+// It also finds a dependency through another module, which go.mod lists as indirect.
+func checkRequirements(t *tree) []finding {
+	var found []finding
+	for _, module := range linkedByApplications {
+		name := module + "/go.mod"
+		if slices.Contains(strings.Fields(t.files[name]), ours+"internal") {
+			found = append(found, finding{path: name, message: noSharedInternal})
+		}
+	}
+	return found
+}
+
+// checkArrows holds every import of every Go file to the tables above.
 func checkArrows(t *tree) []finding {
 	var found []finding
 	for _, name := range t.named(".go") {
@@ -136,6 +156,10 @@ func checkImport(file, imported string) string {
 }
 
 func checkArrow(from, to string) string {
+	module, _, _ := strings.Cut(from, "/")
+	if inside(to, "internal") && slices.Contains(linkedByApplications, module) {
+		return fmt.Sprintf("imports %s: %s", ours+to, noSharedInternal)
+	}
 	var a arrow
 	for _, other := range arrows {
 		if inside(from, other.folder) && len(other.folder) > len(a.folder) {

@@ -111,6 +111,21 @@ func TestChecks(t *testing.T) {
 			"broker/b.go:2", "broker/b_test.go:2", "broker/q.go:2", "broker/shard/s.go:3", "broker/shard/s.go:4",
 			"broker/shard/s.go:5", "client/c.go:2", "cmd/x.go:2", "newdir/n.go:2", "router/r.go:2", "storage/s.go:2", "wire/w.go:2",
 		}},
+		"imports of the shared internal module": {checkArrows, map[string]string{
+			"node/n.go":         "package node\nimport \"margay.dev/internal/durable\"\n",
+			"client/c.go":       "package client\nimport \"margay.dev/internal/durable\"\n",
+			"wire/control/c.go": "package control\nimport \"margay.dev/internal/durable\"\n",
+			"router/r_test.go":  "package router\nimport \"margay.dev/internal/durable\"\n",
+			"internal/a/a.go":   "package a\nimport \"margay.dev/node\"\n",
+		}, []string{
+			"client/c.go:2: imports margay.dev/internal/durable: applications link", "wire/control/c.go:2", "router/r_test.go:2",
+			"internal/a/a.go:2",
+		}},
+		"requirements of the shared internal module": {checkRequirements, map[string]string{
+			"node/go.mod":   "require margay.dev/internal v0.0.0\n",
+			"wire/go.mod":   "module margay.dev/wire\n",
+			"client/go.mod": "require (\n\tmargay.dev/internal v0.0.0 // indirect\n)\n",
+		}, []string{"client/go.mod: applications link"}},
 		"machine-specific paths": {checkWords, map[string]string{
 			"a.md": "see /" + "work/notes\nthe network/" + "work/x\nhttps://example.org/" + "work/x\n",
 		}, []string{"a.md:1: names"}},

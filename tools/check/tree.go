@@ -49,7 +49,8 @@ func (f finding) String() string {
 func (t *tree) check() []finding {
 	var all []finding
 	for _, check := range []func(*tree) []finding{
-		checkLinks, checkSnippets, checkPromises, checkCaching, checkArrows, checkWords, checkSource, checkComments,
+		checkLinks, checkSnippets, checkPromises, checkCaching, checkArrows, checkRequirements, checkWords, checkSource,
+		checkComments,
 	} {
 		all = append(all, check(t)...)
 	}

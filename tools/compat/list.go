@@ -32,7 +32,8 @@ func checkList(dir string, packages api) error {
 		delete(found, path)
 	}
 	for _, path := range slices.Sorted(maps.Keys(found)) {
-		errs = append(errs, fmt.Errorf("%s is importable, and a release would freeze it: move it under internal/, or add it to %s", path, listName))
+		errs = append(errs, fmt.Errorf("%s is importable, and a release would freeze it: move it under its module's internal/, "+
+			"or to the module margay.dev/internal; if it cannot move, add it to %s and its names to %s", path, listName, exceptionsName))
 	}
 	return errors.Join(errs...)
 }

@@ -2,8 +2,9 @@
 
 // Command compat checks that programs and scripts written against the releases still work with
 // this tree, and that api.txt lists the importable packages. It compares the API of every importable
-// package with each release. For each live release, it then builds the released binary and runs the
-// tests that use it. Arguments after "--" go to `go test`. Run it from the root of the repository.
+// package with each release, and refuses new names that applications do not need. For each live
+// release, it then builds the released binary and runs the tests that use it. Arguments after "--"
+// go to `go test`. Run it from the root of the repository.
 package main
 
 import (
@@ -115,7 +116,8 @@ func run(ctx context.Context, o options) error {
 	return errors.Join(errs...)
 }
 
-// checkAPIs compares this tree's importable packages with api.txt and with each release.
+// checkAPIs compares this tree's importable packages with api.txt, with each release and
+// with the exceptions.
 func checkAPIs(ctx context.Context, releases []release) error {
 	current, err := importable(ctx, ".")
 	if err != nil {
@@ -123,7 +125,17 @@ func checkAPIs(ctx context.Context, releases []release) error {
 	}
 	errs := []error{checkList(".", current)}
 	for _, r := range releases {
-		errs = append(errs, r.checkAPI(ctx, current))
+		released, err := importable(ctx, r.dir)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		errs = append(errs, r.checkAPI(released, current))
+		// The latest release has the names of all others. Compared with an earlier one, its own names
+		// would seem new.
+		if r.isLatest() {
+			errs = append(errs, checkGrowth(".", released, current))
+		}
 	}
 	return errors.Join(append(errs, ctx.Err())...)
 }

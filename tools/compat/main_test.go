@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -69,6 +70,36 @@ func TestListMustNameExactlyTheImportablePackages(t *testing.T) {
 		}
 		if err := checkList(dir, packages); (err == nil) != ok {
 			t.Errorf("list %q: %v", list, err)
+		}
+	}
+}
+
+func TestNewNamesNeedAnException(t *testing.T) {
+	forApplications = append(forApplications, "m/app")
+	defer func() { forApplications = forApplications[:len(forApplications)-1] }()
+	released := load(t, module(t, map[string]string{"a": "type T struct{}", "app": "func F() {}"}))
+	dir := module(t, map[string]string{
+		"a":          "type T struct{ Field int }\nfunc (T) Method() {}\nconst C = 1\ntype U = T\nfunc private() {}",
+		"app":        "func F() {}\nfunc G() {}",
+		"app/sub":    "var V int",
+		"internal/x": "func F() {}",
+	})
+	current := load(t, dir)
+	const complete = "# comment\n\nm/a C U # why\nm/app/sub V # why\n"
+	for _, c := range []struct{ exceptions, wantErr string }{
+		{complete, ""},
+		{"", "names:\n  m/a C\n  m/a U\n  m/app/sub V\n" + wayOut},
+		{"m/a C V # why\n", "names:\n  m/a U\n  m/app/sub V\n" + wayOut},
+		{complete + "m/a T Gone # why\nm/app G # why\n", "do not exist:\n  m/a T\n  m/a Gone\n  m/app G\n"},
+		{"m/app/sub V # why\nm/a C U #\n", exceptionsName + ":2: want"},
+		{"m/a C U # why\nm/app/sub # all of it\n", exceptionsName + ":2: want"},
+	} {
+		if err := os.WriteFile(filepath.Join(dir, exceptionsName), []byte(c.exceptions), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		err := checkGrowth(dir, released, current)
+		if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("exceptions %q: got %v, want %q", c.exceptions, err, c.wantErr)
 		}
 	}
 }

@@ -55,11 +55,9 @@ func unpack(ctx context.Context, commit string) (r release, err error) {
 	return r, errors.Join(os.Remove(archive), os.Rename(partial, r.dir))
 }
 
-func (r release) checkAPI(ctx context.Context, current api) error {
-	released, err := importable(ctx, r.dir)
-	if err != nil {
-		return err
-	}
+func (r release) isLatest() bool { return strings.HasSuffix(allReleases, ","+r.commit) }
+
+func (r release) checkAPI(released, current api) error {
 	if broken := compare(released, current); len(broken) > 0 {
 		return fmt.Errorf("incompatible with %s:\n  %s", r.commit, strings.Join(broken, "\n  "))
 	}

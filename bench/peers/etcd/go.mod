@@ -90,3 +90,5 @@ replace margay.dev/node => ../../../node
 replace margay.dev/kafka => ../../../kafka
 
 replace margay.dev/schemas => ../../../schemas
+
+replace margay.dev/internal => ../../../internal

@@ -49,3 +49,5 @@ replace margay.dev/kafka => ../../../kafka
 replace margay.dev/bench => ../..
 
 replace margay.dev/schemas => ../../../schemas
+
+replace margay.dev/internal => ../../../internal

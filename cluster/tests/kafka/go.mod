@@ -91,6 +91,7 @@ require (
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect
 )
@@ -114,3 +115,5 @@ replace margay.dev/node => ../../../node
 replace margay.dev/cluster => ../../../cluster
 
 replace margay.dev/schemas => ../../../schemas
+
+replace margay.dev/internal => ../../../internal

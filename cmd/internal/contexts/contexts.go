@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"margay.dev/cmd/internal/arg"
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 )
 
@@ -105,24 +106,17 @@ func (s Store) Use(name string) error {
 	return nil
 }
 
-// replaceFile renames the new file into place, so that a concurrent command reads the old text or the new.
+// replaceFile writes a file so that a concurrent command, or one after a power cut, reads the old
+// text or the new.
 func replaceFile(path string, text []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
+	err := durable.WriteFile(path, text)
+	if errors.Is(err, durable.ErrDirNotFlushed) {
+		return nil // the file is in place, and commands must work where no directory can be flushed
 	}
-	_, err = f.Write(text)
-	err = errors.Join(err, f.Sync(), f.Close()) // flushed, or a power cut could leave the new name empty
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return err
 }
 
 // Delete removes a context. The cluster it names knows nothing of it.

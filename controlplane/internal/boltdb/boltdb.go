@@ -25,6 +25,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/durable"
 )
 
 // Schema is the version of the layout that this package writes.
@@ -203,11 +204,7 @@ func create(path string) (err error) {
 	if err := os.Link(f.Name(), path); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return durable.FlushDir(filepath.Dir(path))
 }
 
 func initialize(tx *bolt.Tx) error {

@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/durable"
 )
 
 const (
@@ -144,7 +145,7 @@ func Create(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.bolt.Close(), syncDir(dir))
+	return errors.Join(f.bolt.Close(), durable.FlushDir(dir))
 }
 
 // Found prepares a new dir for the first member, with the given catalog.
@@ -157,7 +158,7 @@ func Found(dir string, self Member, head store.Head, rows []store.Row) error {
 	for _, r := range rows {
 		s.Rows = append(s.Rows, snapshotRow{r, head.Version})
 	}
-	return errors.Join(f.restart(s, self), f.bolt.Close(), syncDir(dir))
+	return errors.Join(f.restart(s, self), f.bolt.Close(), durable.FlushDir(dir))
 }
 
 // Recover makes the stopped member in dir the only voter, and returns the head of its catalog.
@@ -189,12 +190,4 @@ func (f *files) recover(self Member, now time.Time) (store.Head, error) {
 	s.Index = max(last+eraGap, uint64(max(now.UnixMicro(), 0)))
 	s.Era, s.RecoveredBy = s.Index, self.ID
 	return s.Head, f.restart(s, self)
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

@@ -34,3 +34,5 @@ replace margay.dev/kafka => ../..
 replace margay.dev/node => ../../../node
 
 replace margay.dev/cluster => ../../../cluster
+
+replace margay.dev/internal => ../../../internal

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
@@ -136,21 +137,5 @@ func writeChecked(path, format string, v any, stamp func(path string)) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(f, "%s\n%s", header(format, body), body)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	stamp(f.Name())
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return durable.WriteFileAlone(path, fmt.Appendf(nil, "%s\n%s", header(format, body), body), stamp)
 }

@@ -1,0 +1,3 @@
+module margay.dev/internal
+
+go 1.26.0
