@@ -4,6 +4,7 @@ package fanout_test
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -96,6 +97,12 @@ func (w *watcher) step(h *fanout.Hub, log []batch.Batch) (more bool) {
 	return true
 }
 
+// catchUp steps until the watcher is live and its queue is empty.
+func (w *watcher) catchUp(h *fanout.Hub, log []batch.Batch) {
+	for w.step(h, log) {
+	}
+}
+
 // delivered returns the offsets of a frame's records.
 func delivered(frame []byte) (out []uint64) {
 	h, err := wire.ParseHeader([wire.HeaderSize]byte(frame))
@@ -135,8 +142,9 @@ func delivered(frame []byte) (out []uint64) {
 }
 
 // settled checks a watcher that has caught up. Each record that matched an active filter arrived
-// once and in order, and no record arrived that matched none.
-func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) {
+// once and in order, and no record arrived that matched none. It returns how many records had to
+// arrive.
+func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) (required int) {
 	for i := 1; i < len(w.got); i++ {
 		if w.got[i] <= w.got[i-1] {
 			t.Fatalf("offset %d arrived after %d", w.got[i], w.got[i-1])
@@ -151,7 +159,11 @@ func (w *watcher) settled(t interface{ Fatalf(string, ...any) }, keys [][]byte) 
 		if due && !came || came && !may {
 			t.Fatalf("record %d with key %q: delivered %v, matches an active filter %v, matches any filter %v; watches %+v", offset, key, came, due, may, all)
 		}
+		if due {
+			required++
+		}
 	}
+	return required
 }
 
 // In any order of publishes, joins and filter changes, and at any lag, a watcher gets each record
@@ -194,8 +206,7 @@ func TestReselect(t *testing.T) {
 			}
 		}
 		for _, w := range watchers {
-			for w.step(h, log) {
-			}
+			w.catchUp(h, log)
 			w.settled(t, keys)
 			h.Leave(w.q)
 		}
@@ -205,9 +216,12 @@ func TestReselect(t *testing.T) {
 	})
 }
 
-// The same with a concurrent publisher. Keys and filters repeat in cycles.
+// The same with a concurrent publisher. The test runs in rounds, so that the publisher cannot finish
+// before the watchers have filters. In each round, the publisher publishes every key once, while
+// each watcher catches up and then replaces half of its filters. A filter is thus active for the
+// whole of the round after its first, and one record of that round must arrive under any schedule.
 func TestReselectWhilePublishing(t *testing.T) {
-	const batches, watchers, names = 3000, 8, 16
+	const rounds, names, changesPerRound = 100, 16, 4
 	filter := func(i int) wire.Filter {
 		return wire.Filter{Kind: wire.FilterExact, Value: fmt.Sprintf("k/%d", i%names)}
 	}
@@ -215,30 +229,40 @@ func TestReselectWhilePublishing(t *testing.T) {
 	var log []batch.Batch
 	var keys [][]byte
 	var envs []*fanout.Envelope
-	for n := range uint64(batches) {
+	for n := range uint64(rounds * names) {
 		key := []byte(filter(int(n)).Value)
 		e := envelope(n, batch.Record{Key: key, Timestamp: 1})
 		keys, log, envs = append(keys, key), append(log, e.Batch), append(envs, e)
 	}
-	var wg sync.WaitGroup
-	for i := range watchers {
-		wg.Go(func() {
-			w := newWatcher(h, 50)
-			for n := i; h.Sequence() < batches; n++ {
-				w.step(h, log)
-				if len(w.had) < 300 {
-					w.reselect(h, []wire.Filter{filter(n)}, n%3)
+	var watchers []*watcher
+	for _, queue := range []int{1, 2, 3, 4, 8, 50, 50, 50} { // the short ones overflow, and read the log
+		watchers = append(watchers, newWatcher(h, queue))
+	}
+	for round := range rounds {
+		var wg sync.WaitGroup
+		for i, w := range watchers {
+			wg.Go(func() {
+				w.catchUp(h, log)
+				for n := range changesPerRound {
+					runtime.Gosched() // interleave with the publisher, also on one core
+					w.step(h, log)
+					fewer := len(w.has) / (2 * changesPerRound) // 1 from the third round on
+					w.reselect(h, []wire.Filter{filter(i + round*changesPerRound + n)}, fewer)
 				}
-			}
-			for w.step(h, log) {
-			}
-			w.settled(t, keys)
-		})
+			})
+		}
+		for n := round * names; n < (round+1)*names; n++ {
+			h.Publish(envs[n:n+1], fanout.Position{Sequence: uint64(n + 1), Offset: uint64(n + 1)}, 0)
+			runtime.Gosched()
+		}
+		wg.Wait()
 	}
-	for n := range envs {
-		h.Publish(envs[n:n+1], fanout.Position{Sequence: uint64(n + 1), Offset: uint64(n + 1)}, 0)
+	for i, w := range watchers {
+		w.catchUp(h, log)
+		if required, least := w.settled(t, keys), (rounds-1)*changesPerRound; required < least {
+			t.Errorf("watcher %d was checked for %d records, want at least %d", i, required, least)
+		}
 	}
-	wg.Wait()
 }
 
 // Selections that become equal share their slices. Changing one of them again does not affect the
