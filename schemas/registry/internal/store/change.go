@@ -47,9 +47,12 @@ func (m *Mirror) Change(ctx context.Context, decide Decide) error {
 		conflicts++
 		wait.Sleep(ctx, rand.N(min(time.Duration(conflicts)*2*time.Millisecond, maxPause))) // the next call checks ctx
 		base, err = m.awaitWritable(ctx)
-		// The conflict may be with the change's own earlier attempt. A delete must not then fail as a repetition.
-		if err != nil || len(rest) == 0 && base.Has(c) {
+		if err != nil {
 			return err
+		}
+		if len(rest) == 0 && base.Has(c) {
+			// An earlier attempt was stored. Deciding again would fail a delete as a repetition.
+			return nil
 		}
 		entries, err = decide(base.State)
 	}
