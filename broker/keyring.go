@@ -89,7 +89,8 @@ func (k *keyring) VerifyAt(tok string, at time.Time) (*token.Claims, error) {
 		}
 	}
 	v := token.Verifier{Issuer: t.issuer, Wall: func() time.Time { return at }, Keys: func(id string) ed25519.PublicKey { return t.keys[id] }}
-	claims, err := v.Verify(tok)
+	// A token that was read from a file may end with a line break, which the JWT library refuses.
+	claims, err := v.Verify(strings.TrimRight(tok, "\r\n"))
 	if err != nil {
 		return nil, err
 	}
