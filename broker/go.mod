@@ -8,7 +8,7 @@ require margay.dev/router v0.0.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/netresearch/go-cron v0.19.0
+	github.com/netresearch/go-cron v0.15.1
 	github.com/prometheus/client_golang v1.25.0
 	github.com/tidwall/btree v1.8.2
 	go.uber.org/goleak v1.3.0

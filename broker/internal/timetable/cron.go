@@ -29,6 +29,8 @@ const (
 // calendar is the timetable of a cron expression. The library only matches *readings*: what a clock
 // shows, held as a time in UTC. Its own rules for daylight saving time repeat a tick, so this file maps
 // readings to instants.
+//
+// The library must stay at version 0.15.1. Later ones read some stored expressions otherwise, or refuse them.
 type calendar struct {
 	readings *cron.SpecSchedule
 	zone     *time.Location

@@ -89,6 +89,27 @@ func TestStoredExpressionsKeepTheirTicksAndGetAWarning(t *testing.T) {
 	}
 }
 
+// Later versions of the cron library read these otherwise: they count Sunday once in a range that wraps, and
+// refuse a range that ends below its field's minimum.
+func TestStoredExpressionsKeepTheirMeaningInEveryVersionOfTheLibrary(t *testing.T) {
+	for stored, want := range map[string]string{
+		"0 0 * * 5-1/2": "2027-01-03 2027-01-04 2027-01-08",
+		"0 0 30-0 * *":  "2027-01-30 2027-01-31 2027-03-30",
+		"0 0 1 11-0 *":  "2027-11-01 2027-12-01 2028-11-01",
+	} {
+		table := parse(t, Spec{Cron: stored})
+		tick := at(t, "2027-01-02T00:00:00Z")
+		var days []string
+		for range 3 {
+			tick, _ = table.Next(tick)
+			days = append(days, tick.Format(time.DateOnly))
+		}
+		if got := strings.Join(days, " "); got != want {
+			t.Errorf("%q ticks on %s, want %s", stored, got, want)
+		}
+	}
+}
+
 func FuzzRespellingTwiceChangesNothing(f *testing.F) {
 	for _, seed := range []string{"0 0 1-7 * */7", "30/30 * * * fri-tue/2", "0 0 */31,L * 6-1/9223372036854775807", "0 0 */31 * */1"} {
 		f.Add(seed)

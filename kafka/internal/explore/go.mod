@@ -12,7 +12,7 @@ require (
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/klauspost/compress v1.21.0 // indirect
-	github.com/netresearch/go-cron v0.19.0 // indirect
+	github.com/netresearch/go-cron v0.15.1 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
 	margay.dev/storage v0.0.0 // indirect
 )
