@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -184,8 +185,13 @@ func (c *conn) send(correlation int32, r kmsg.Response) error {
 	if r.IsFlexible() && r.Key() != kmsg.ApiVersions.Int16() {
 		*buf = append(*buf, 0) // no tags
 	}
-	parts := c.fetcher.Encode(buf, r)
+	parts, ok := c.fetcher.Encode(buf, r)
 	defer c.fetcher.Recycle()
+	if !ok {
+		c.skipped = true
+		return protocol.Refuse("the response to %s would have a string of more than %d bytes; shorten the request's names",
+			kmsg.NameForKey(r.Key()), math.MaxInt16)
+	}
 	size := 0
 	for _, part := range parts {
 		size += len(part)

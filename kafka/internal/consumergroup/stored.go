@@ -50,6 +50,9 @@ func storedSize(c group.Consumer) int {
 }
 
 // ClassicAssignment returns a member's partitions as the classic protocol encodes them.
+//
+// kmsg would return nil for a string above 32,767 bytes. That cannot happen here or in a member's
+// subscription, because both hold only valid names of topics.
 func ClassicAssignment(c group.Consumer) []byte {
 	var assignment kmsg.ConsumerMemberAssignment
 	for _, t := range c.Held {

@@ -32,19 +32,39 @@ func (fr *Fetcher) ResponseSize() int {
 // Encode appends any response to buf, and returns the parts to send, of which the first begins buf. The
 // large records of a fetch are not copied. They are parts of their own, which the fetcher owns until
 // [Fetcher.Recycle].
-func (fr *Fetcher) Encode(buf *[]byte, r kmsg.Response) [][]byte {
+//
+// If a field is too long for the protocol, such as a string above 32,767 bytes, ok is false and nothing may be
+// sent. A flexible request can hold such a name, which its response repeats.
+func (fr *Fetcher) Encode(buf *[]byte, r kmsg.Response) (parts [][]byte, ok bool) {
 	response, isFetch := r.(*kmsg.FetchResponse)
 	if !isFetch || fr.last == nil {
-		*buf = r.AppendTo(*buf)
-		return [][]byte{*buf}
+		return encodeWhole(buf, r)
 	}
-	parts := encodeInParts(buf, response)
+	parts, ok = encodeInParts(buf, response)
 	for _, p := range fr.last.parts {
 		if p.records.Size() < minUncopied { // buf has a copy, and the write may take long
 			p.records.Release()
 		}
 	}
-	return parts
+	return parts, ok
+}
+
+// encodeWhole appends r to buf, which is then the only part.
+func encodeWhole(buf *[]byte, r kmsg.Response) (parts [][]byte, ok bool) {
+	if !appendResponse(buf, r) {
+		return nil, false
+	}
+	return [][]byte{*buf}, true
+}
+
+// appendResponse leaves buf's length unchanged if kmsg refuses a field of r.
+func appendResponse(buf *[]byte, r kmsg.Response) (ok bool) {
+	encoded := r.AppendTo(*buf) // every response has a field, so nil always means a refusal
+	if encoded == nil {
+		return false
+	}
+	*buf = encoded
+	return true
 }
 
 // Recycle frees the buffers of a response that has been sent.
@@ -58,15 +78,16 @@ func (fr *Fetcher) Recycle() {
 
 // encodeInParts lets kmsg encode r without its large records, and then puts their lengths in. It removes
 // those records from r.
-func encodeInParts(buf *[]byte, r *kmsg.FetchResponse) [][]byte {
+func encodeInParts(buf *[]byte, r *kmsg.FetchResponse) (parts [][]byte, ok bool) {
 	large, copied := detachLarge(r)
 	if len(large) == 0 {
-		*buf = r.AppendTo(*buf)
-		return [][]byte{*buf}
+		return encodeWhole(buf, r)
 	}
 	outline := memory.GetBuffer(copied)
 	defer memory.PutBuffer(outline)
-	*outline = r.AppendTo(*outline)
+	if !appendResponse(outline, r) {
+		return nil, false
+	}
 	fields := recordFields(*outline, r)
 	ends := make([]int, len(large)) // where each interrupts buf
 	from := 0
@@ -81,13 +102,13 @@ func encodeInParts(buf *[]byte, r *kmsg.FetchResponse) [][]byte {
 		from = fields[l.index].end
 	}
 	*buf = append(*buf, (*outline)[from:]...)
-	parts := make([][]byte, 0, 2*len(large)+1)
+	parts = make([][]byte, 0, 2*len(large)+1)
 	from = 0
 	for i, l := range large { // only now, because an append may have moved buf
 		parts = append(parts, (*buf)[from:ends[i]], l.records)
 		from = ends[i]
 	}
-	return append(parts, (*buf)[from:])
+	return append(parts, (*buf)[from:]), true
 }
 
 // detached holds the records of one partition of a response.

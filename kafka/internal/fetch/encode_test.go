@@ -4,6 +4,8 @@ package fetch
 
 import (
 	"bytes"
+	"math"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,12 +31,30 @@ func TestPartsAddUpToTheWholeResponse(t *testing.T) {
 		}
 		want := r.AppendTo([]byte("head"))
 		buf := []byte("head")
-		parts := encodeInParts(&buf, r)
-		if !bytes.Equal(bytes.Join(parts, nil), want) {
+		parts, ok := encodeInParts(&buf, r)
+		if !ok || !bytes.Equal(bytes.Join(parts, nil), want) {
 			t.Errorf("version %d: the parts differ from kmsg's encoding", version)
 		}
 		if len(parts) != 7 || len(buf) > 2*minUncopied {
 			t.Errorf("version %d: got %d parts and %d copied bytes, want three partitions uncopied", version, len(parts), len(buf))
+		}
+	}
+}
+
+func TestResponseWithAnOverlongStringIsNotEncoded(t *testing.T) {
+	name := strings.Repeat("x", math.MaxInt16+1)
+	fetched := func(size int) kmsg.Response {
+		partitions := []kmsg.FetchResponseTopicPartition{{RecordBatches: make([]byte, size)}}
+		return &kmsg.FetchResponse{Version: 12, Topics: []kmsg.FetchResponseTopic{{Topic: name, Partitions: partitions}}}
+	}
+	for kind, r := range map[string]kmsg.Response{
+		"small records": fetched(1),
+		"large records": fetched(minUncopied),
+		"no fetch":      &kmsg.MetadataResponse{Version: 9, Topics: []kmsg.MetadataResponseTopic{{Topic: &name}}},
+	} {
+		buf := []byte("head")
+		if parts, ok := (&Fetcher{last: new(fetching)}).Encode(&buf, r); ok {
+			t.Errorf("%s: got %d parts", kind, len(parts))
 		}
 	}
 }
