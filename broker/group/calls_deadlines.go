@@ -19,8 +19,9 @@ const (
 )
 
 // callDeadlines keeps the deadlines that records were stored without, because another group selects
-// them too. A call's row has its deadline only until the call ends. After a seek, a reset or a new
-// start of the group, only this list keeps the call from running late.
+// them too. A call's row has its deadline only until the call ends. After a seek or a reset, the
+// loader reads the row from the log again; see [Group.announcedCalls]. This list covers the rest: the
+// log names the group only by its id, and compaction relocates a record without its row.
 //
 //   - A deadline belongs to a group's name, so it also binds a group that is created again.
 //   - A run has the earliest deadline of its calls. That can only spare the replay of a call that has
@@ -163,4 +164,30 @@ func (s *Groups) KeepDeadlines(b batch.Batch, rows []batch.Call) {
 			s.env.calls.deadlines.add(deadlineRun{span{c.Offset, c.Offset + 1}, xxhash.Sum64String(g.name), c.Expires}, s.env.asOf)
 		}
 	}
+}
+
+// mayRepeatCalls reports whether a call that has ended may be outstanding in the group that it
+// belongs to. Only a seek or a reset can cause that.
+func (g *Group) mayRepeatCalls() bool { return g.resets > 0 }
+
+// boundBy reports whether a call has a deadline, and belongs to the group.
+func (g *Group) boundBy(c batch.Call) bool { return c.Group == g.id && c.Expires != 0 }
+
+// announcedCalls returns the row of each record of scanned[i], from the control batch before it. It
+// returns nil if the group needs none of their deadlines.
+func (g *Group) announcedCalls(scanned []batch.Batch, i int) []batch.Call {
+	if !g.mayRepeatCalls() || i == 0 || scanned[i-1].IsCheckpoint() {
+		return nil
+	}
+	b := scanned[i]
+	entries, _ := scanned[i-1].Entries() // the batch was validated on arrival
+	for _, entry := range entries {
+		e, ok := entry.(batch.Calls)
+		// A crash may have kept an announcement without its records, whose offsets others then took.
+		matches := ok && len(e.Rows) == int(b.Count()) && e.Rows[0].Offset == b.BaseOffset() && e.Checksum == b.ProducedChecksum()
+		if matches && slices.ContainsFunc(e.Rows, g.boundBy) {
+			return e.Rows
+		}
+	}
+	return nil
 }

@@ -155,11 +155,12 @@ type Scan struct {
 	Group *Group // nil if only batches with TTLs or delays are needed, unless Keys is set
 	From  uint64
 	Keys  bool // every batch is needed for its keys
+	Calls bool // the control batch before the first batch is needed too, since it may announce calls
 	id    uint64
 }
 
-// Scanned is the result of a [Scan]: consecutive batches, of which the first contains From unless
-// that offset was deleted.
+// Scanned is the result of a [Scan]: consecutive batches. The first one with offsets contains
+// From, unless that offset was deleted.
 type Scanned struct {
 	Scan    Scan
 	Batches []batch.Batch

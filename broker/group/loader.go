@@ -53,8 +53,9 @@ func timesOf(m *batch.Meta, appendTime int64) (due, expires int64) {
 	return due, expires
 }
 
-// loadBatch loads a batch's messages from the given offset, as far as the limits allow.
-func (l *loader) loadBatch(b batch.Batch, from uint64) {
+// loadBatch loads a batch's messages from the given offset, as far as the limits allow. calls is the
+// result of [Group.announcedCalls], or nil for a new batch.
+func (l *loader) loadBatch(b batch.Batch, from uint64, calls []batch.Call) {
 	to := min(b.NextOffset(), l.loadEnd())
 	from = max(from, b.BaseOffset())
 	quota := l.quota()
@@ -62,7 +63,7 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 		return
 	}
 	l.scan = to
-	if !l.g.keyed() && !b.Scheduled() && !l.g.filtered() {
+	if !l.g.keyed() && !b.Scheduled() && !l.g.filtered() && calls == nil {
 		l.loadRange(from, to, b.AppendTime())
 		return
 	}
@@ -80,7 +81,11 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 			continue
 		}
 		if l.g.selects(o, m.Key) {
-			l.loadMessage(MessageOf(&m, o, b.AppendTime()))
+			message := MessageOf(&m, o, b.AppendTime())
+			if calls != nil && l.g.boundBy(calls[o-b.BaseOffset()]) {
+				message.Expires = calls[o-b.BaseOffset()].Expires
+			}
+			l.loadMessage(message)
 			quota--
 		} else { // the router could not read it, and it has been recovered since
 			l.g.passed.add(o, o+1)
@@ -91,10 +96,10 @@ func (l *loader) loadBatch(b batch.Batch, from uint64) {
 
 // loadRouted loads a filtered group's messages from a batch that has just been routed, unless earlier ones
 // remain to be loaded.
-func (l *loader) loadRouted(b batch.Batch) {
+func (l *loader) loadRouted(b batch.Batch, calls []batch.Call) {
 	l.g.env.dirty = true
 	if l.loaded && l.g.passed.gap(l.scan) >= b.BaseOffset() {
-		l.loadBatch(b, l.scan)
+		l.loadBatch(b, l.scan, calls)
 	}
 }
 
@@ -163,7 +168,7 @@ func (l *loader) wantScan() {
 		return
 	}
 	g.env.scanning++
-	g.scanner.request(g.env, Scan{Group: g, From: l.scan})
+	g.scanner.request(g.env, Scan{Group: g, From: l.scan, Calls: g.mayRepeatCalls()})
 }
 
 // followStart advances the scan position if the log's start has overtaken it, and loads the
@@ -205,7 +210,8 @@ func (l *loader) scanned(x *Scanned) {
 	l.followStart()
 	for i, b := range x.Batches {
 		if b.HasOffsets() && b.NextOffset() > l.scan {
-			if l.loadBatch(b, l.scan); l.scan < b.NextOffset() {
+			l.loadBatch(b, l.scan, g.announcedCalls(x.Batches, i))
+			if l.scan < b.NextOffset() {
 				next = l.scan        // a limit was reached
 				read = x.Batches[:i] // each later skip would add a range
 				break

@@ -197,7 +197,7 @@ func (r *router) committed(b batch.Batch) {
 		g.passed.remove(g.routes.selected.from, g.routes.selected.to)
 		g.routes.selected = span{}
 		if g.work != nil {
-			g.work.loader.loadRouted(b)
+			g.work.loader.loadRouted(b, nil)
 		}
 		g.routed()
 		if g.scattered() {

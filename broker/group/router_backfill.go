@@ -19,10 +19,12 @@ func (r *router) requestScan() {
 			ahead = min(ahead, offset)
 		}
 	}
+	calls := false // for [Group.loadAhead]
 	for _, g := range r.waiting {
 		if g.wantsRouting() {
 			want(g.unrouted.from)
 		}
+		calls = calls || g.mayRepeatCalls()
 	}
 	if unknown := r.unmatched.unknown; r.keepsUnmatched() && !unknown.empty() && unknown.from >= r.env.log.start {
 		want(unknown.from)
@@ -32,7 +34,7 @@ func (r *router) requestScan() {
 		from = lowest
 	}
 	if from != endless {
-		r.scanner.request(r.env, Scan{From: from, Keys: true})
+		r.scanner.request(r.env, Scan{From: from, Keys: true, Calls: calls})
 	}
 }
 
@@ -81,9 +83,9 @@ func (g *Group) loadAhead(batches []batch.Batch) {
 	if !g.attended() || !g.overRoutingLimit() {
 		return
 	}
-	for _, b := range batches {
+	for i, b := range batches {
 		if b.HasOffsets() {
-			g.work.loader.loadRouted(b)
+			g.work.loader.loadRouted(b, g.announcedCalls(batches, i))
 		}
 	}
 }

@@ -315,7 +315,7 @@ func (s *Groups) Committed(b batch.Batch) {
 	s.env.router.committed(b)
 	for _, g := range s.groups.active {
 		if !g.filtered() && g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {
-			g.work.loader.loadBatch(b, b.BaseOffset())
+			g.work.loader.loadBatch(b, b.BaseOffset(), nil)
 			s.env.dirty = true
 		}
 	}

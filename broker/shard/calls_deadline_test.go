@@ -73,14 +73,23 @@ func TestDeadlineOutlivesItsCall(t *testing.T) {
 			r.t.Fatal("the calls were not relocated")
 		}
 	}
+	fillSegments := func(r *groupRig) {
+		for range 20 {
+			r.push(large("pending"))
+		}
+	}
 	meanwhile := map[string][]func(*groupRig){
 		"nothing":                 nil,
 		"failover":                {(*groupRig).open},
 		"compaction":              {relocate},
 		"failover and compaction": {(*groupRig).open, relocate},
+		"a later failover":        {fillSegments, (*groupRig).open},
 	}
 	for replay, commands := range replays {
 		for name, events := range meanwhile {
+			if replay == "new group" && name == "a later failover" { // the log does not have the name of the call's group
+				continue
+			}
 			t.Run(replay+" after "+name, func(t *testing.T) {
 				r := newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 2 << 10})
 				r.create(nil)

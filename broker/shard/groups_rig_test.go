@@ -119,8 +119,11 @@ func (r *groupRig) perform() {
 func (r *groupRig) scan(scans []group.Scan) {
 	for _, x := range scans {
 		ev := &GroupsScanned{group.Scanned{Scan: x, Next: x.From}}
-		for _, b := range r.log {
+		for i, b := range r.log {
 			if b.TakesOffsets() && b.NextOffset() > x.From && b.Sequence() < r.c.log.mark {
+				if x.Calls && i > 0 && !r.log[i-1].TakesOffsets() {
+					ev.Batches = append(ev.Batches, r.log[i-1])
+				}
 				ev.Batches = append(ev.Batches, b)
 				ev.Next = b.NextOffset()
 			}

@@ -101,6 +101,15 @@ func callRules() []mutation {
 			caught: by("broker/shard", "TestDeadlineOutlivesItsCall"),
 		},
 		{
+			name: "seek-ignores-stored-call-deadlines",
+			why:  "Q3: after a restart, a seek would run the calls of older segments whose callers have left.",
+			file: "broker/group/loader.go",
+			old:  "Scan{Group: g, From: l.scan, Calls: g.mayRepeatCalls()}",
+			new:  "Scan{Group: g, From: l.scan}",
+
+			caught: by("cluster/tests/queues", "TestSeekAfterARestartRunsNoCallPastItsDeadline"),
+		},
+		{
 			name: "call-deadline-outlives-a-rollback",
 			why:  "Q1: the message that takes the offset of a lost call would expire.",
 			file: table,

@@ -69,6 +69,11 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 	if g.Log.Load() == nil {
 		return storage.ErrDropped
 	}
+	if into.Scan.Calls {
+		if into.Batches, err = controlBatchBefore(ctx, log, seq, mark); err != nil {
+			return err
+		}
+	}
 	it := logread.New(logread.Source{
 		Read: func(seq, until uint64) ([]byte, error) { return log.Read(ctx, seq, until, scanBytes) },
 		OnGap: func(gap *storage.GapError) bool {
@@ -87,6 +92,26 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 		}
 	}
 	return it.Err()
+}
+
+// controlBatchBefore returns the batch before a sequence if that is a control batch without offsets.
+func controlBatchBefore(ctx context.Context, log shardlog.Reader, seq, mark uint64) ([]batch.Batch, error) {
+	if seq == 0 || seq >= mark {
+		return nil, nil
+	}
+	data, err := log.Read(ctx, seq-1, seq, scanBytes)
+	_, removed := errors.AsType[*storage.GapError](err)
+	_, damaged := errors.AsType[*storage.CorruptError](err)
+	if removed || damaged || errors.Is(err, storage.ErrDropped) { // no retry helps, and the records are intact
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if b := batch.Batch(data); len(b) > 0 && b.IsControl() && !b.IsSkip() {
+		return []batch.Batch{b}, nil
+	}
+	return nil, nil
 }
 
 // loseUntil notes that the log has no record between a scan's position and an offset. Offsets are

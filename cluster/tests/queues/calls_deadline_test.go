@@ -4,6 +4,7 @@ package queues_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )
 
@@ -57,6 +59,37 @@ func TestLaggingGroupSeesCallsAfterTheirDeadlines(t *testing.T) {
 			t.Errorf("the other group got %q", seen)
 		}
 	})
+}
+
+// Q3: the new leader replays only the newest segment, which has neither call.
+func TestSeekAfterARestartRunsNoCallPastItsDeadline(t *testing.T) {
+	for name, cfg := range map[string]client.GroupConfig{"all keys": {}, "a filter": {Filter: client.MatchKeys("job")}} {
+		t.Run(name, func(t *testing.T) {
+			run(t, &control.QueueSpec{SegmentBytes: new(int64(64 << 10))}, cfg, func(t *testing.T, w *world) {
+				w.must(w.q.Group("audit").Ensure(t.Context(), client.GroupConfig{}))
+				push := func(value string, opts ...client.RecordOption) {
+					w.pushRecord(client.Record{Key: []byte("job"), Value: []byte(value)}, opts...)
+				}
+				push("late", client.ReplyFrom("g"), client.ReplyWithin(time.Second))
+				push("in time", client.ReplyFrom("g"), client.ReplyWithin(24*time.Hour))
+				push("late too", client.ReplyFrom("g"), client.ReplyWithin(time.Second))
+				const fillers = 4
+				for range fillers {
+					filler := make([]byte, 50<<10)
+					_, _ = rand.Read(filler) // it must not compress
+					push(string(filler))
+				}
+				w.must(w.g.Seek(t.Context(), client.PlaceLatest())) // this ends the calls
+				w.restart()
+				time.Sleep(time.Minute)
+				w.must(w.g.Seek(t.Context(), client.PlaceEarliest()))
+				got := w.consume("again").rest(soon + slack(10*time.Second))
+				if len(got) != 1+fillers || got[0] != "in time" {
+					t.Errorf("got %.10q, want only the call that is in time, and %d other jobs", got, fillers)
+				}
+			})
+		})
+	}
 }
 
 // Q18
