@@ -100,6 +100,38 @@ func TestShareConsumerLosesOnlyItsBadRecord(t *testing.T) {
 	}
 }
 
+// Each broker isolates its own last attempts, so a consumer may hold one of each.
+func TestShareConsumerOfSeveralBrokersLosesAtMostOneRecordOfEach(t *testing.T) {
+	for _, name := range []string{"releases the poll", "closes", "crashes"} {
+		fail := shareFailures()[name]
+		t.Run(name, func(t *testing.T) {
+			simulateShareCluster(t, client.GroupConfig{MaxAttempts: 3}, func(t *testing.T, c shareCluster) {
+				cfg := javaConfig{group: "g", topics: []string{"q"}, maxRecords: 500, dial: c.bubble.Network.Dial}
+				c.fill(20, 0, 1, 2)
+				for m, failures := c.javaMember(cfg), 0; failures <= 20; {
+					poll := m.poll(30 * time.Second)
+					if len(poll) == 0 {
+						break
+					}
+					bad := slices.IndexFunc(poll, func(r *javaRecord) bool { return r.index == 0 && r.value == "3" })
+					if bad < 0 {
+						continue
+					}
+					failures++
+					if fail(m, poll, bad) {
+						m = c.javaMember(cfg)
+					}
+				}
+				info, err := c.jobs.Group("g").Info(within(t))
+				must(t, err)
+				if info.Dead < 1 || info.Dead > 3 || info.Totals.Acked+info.Dead != 60 {
+					t.Errorf("%d of 60 records are accepted and %d are dead, want 1 to 3 dead and the rest accepted", info.Totals.Acked, info.Dead)
+				}
+			})
+		})
+	}
+}
+
 func TestSharePollsShrinkAsAttemptsRunOut(t *testing.T) {
 	for _, name := range []string{"releases the poll", "crashes"} {
 		t.Run(name, func(t *testing.T) {
