@@ -130,7 +130,7 @@ func (h *Host) assembleShards(on meter.Set) {
 	if h.stepped != nil {
 		writer.Simulate()
 	}
-	h.tierSurvey = tierwrite.NewSurvey(writer)
+	h.orphanScan = tierwrite.NewOrphanScan(writer)
 	h.shards = &leader.Factory{
 		Node: cfg.Node, Limits: cfg.ShardLimits, SaveKeys: cfg.SaveKeys, Charge: cfg.ChargeSchedule, Zones: cfg.Zones,
 		GroupMemory: group.NewBudget(cfg.GroupBytes), KeyMemory: hot.NewKeyMemory(cfg.KeyBytes),

@@ -140,7 +140,7 @@ type Host struct {
 	format      atomic.Int64  // format version that the host may write
 	connections atomic.Uint64 // number of the latest Kafka connection
 
-	tierSurvey *tierwrite.Survey
+	orphanScan *tierwrite.OrphanScan
 	tierOwner  atomic.Pointer[tier.Owner] // owner of the store; nil before the first catalog
 	loop
 }

@@ -26,7 +26,7 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 	h.noteReadOnly(change.ReadOnly)
 	owner := tier.Owner{Cluster: change.Cluster, RestoredVersion: change.RestoredVersion}
 	if was := h.tierOwner.Swap(&owner); was == nil || *was != owner {
-		defer h.tierSurvey.Repeat() // after apply has passed it the logs
+		defer h.orphanScan.Repeat() // after apply has passed it the logs
 	}
 	if c := h.cluster; c != nil {
 		defer c.SetCatalogVersion(change.Version) // once the shards have been sent their settings
@@ -68,7 +68,7 @@ func (h *Host) apply(ctx context.Context) {
 		if l == nil {
 			continue
 		}
-		h.tierSurvey.NoteLog(l.log, !l.absent)
+		h.orphanScan.NoteLog(l.log, !l.absent)
 		inUse := false
 		for i := range l.assignments {
 			ref := Ref{Log: id, Shard: uint32(i)}

@@ -35,7 +35,7 @@ type (
 // neither the store nor a shard's loop.
 func (h *Host) TierStats() (stats TierStats) {
 	stats = leader.TierStatsOf(h.Shards())
-	stats.Warnings = append(stats.Warnings, h.surveyWarnings()...)
+	stats.Warnings = append(stats.Warnings, h.orphanWarnings()...)
 	stats.Failure = cmp.Or(stats.Failure, h.purgeFailure())
 	return stats
 }

@@ -12,12 +12,12 @@ import (
 
 // SurveyTier searches the store for objects that belong to no shard, until ctx ends. [Host.TierStats]
 // reports them. The host must have a store.
-func (h *Host) SurveyTier(ctx context.Context) { h.tierSurvey.Run(ctx, h.log) }
+func (h *Host) SurveyTier(ctx context.Context) { h.orphanScan.Run(ctx, h.log) }
 
 // ReviewTier has the store compared with the catalog and the manifests soon, because it may have been
 // replaced. It is safe for concurrent use, and does not block.
 func (h *Host) ReviewTier() {
-	h.tierSurvey.Repeat()
+	h.orphanScan.Repeat()
 	for _, s := range h.Shards() {
 		leader.ReviewTier(s)
 	}
@@ -27,7 +27,7 @@ func (h *Host) ReviewTier() {
 func (h *Host) PruneTier(ctx context.Context, order brokerapi.PruneOrder) (brokerapi.PruneResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, brokerapi.PruneTimeout)
 	defer cancel()
-	p := tierwrite.Prune{Order: order, Survey: h.tierSurvey, Node: h.cfg.Node, Leader: h.uploadsOf, OnDisk: h.shardsOnDisk}
+	p := tierwrite.Prune{Order: order, Orphans: h.orphanScan, Node: h.cfg.Node, Leader: h.uploadsOf, OnDisk: h.shardsOnDisk}
 	return p.Run(ctx)
 }
 
@@ -50,15 +50,14 @@ func (h *Host) shardsOnDisk() (refs []Ref, err error) {
 	return refs, err
 }
 
-// surveyWarnings describes the objects that no sweep reports.
-func (h *Host) surveyWarnings() (all []TierWarning) {
-	survey := h.tierSurvey
+// orphanWarnings describes the objects that no sweep reports.
+func (h *Host) orphanWarnings() (all []TierWarning) {
 	for _, s := range h.Shards() {
-		if message := survey.Unswept(leader.Uploads(s)); message != "" {
+		if message := h.orphanScan.Unswept(leader.Uploads(s)); message != "" {
 			all = append(all, TierWarning{Shard: s.Ref, Log: leader.Uploads(s).Name, Message: message})
 		}
 	}
-	for _, message := range survey.Warnings() {
+	for _, message := range h.orphanScan.Warnings() {
 		all = append(all, TierWarning{Message: message})
 	}
 	return all

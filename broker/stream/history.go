@@ -135,7 +135,7 @@ func (p *part) failure(err *code.Error) error {
 // deliverStored sends an examined chunk: runs of batches as stored, and slices of batches that the
 // subscriber receives only in part.
 func (s *Subscription) deliverStored(p *part, c *chunk) error {
-	r := run{s: s, p: p, chunk: c.examined, mark: c.mark, joined: &c.joined}
+	r := batchRun{s: s, p: p, chunk: c.examined, mark: c.mark, joined: &c.joined}
 	partial := c.partial
 	for b := range logread.Batches(c.examined) {
 		if p.skips(b) && !b.IsSkip() {
@@ -188,8 +188,8 @@ func (s *Subscription) sendSlice(p *part, b batch.Batch, x selected) error {
 	return nil
 }
 
-// run is a stretch of a chunk that goes out as it is stored: joined, and then chunk[from:at].
-type run struct {
+// batchRun is a run of batches that are sent as they are stored: joined, and then chunk[from:at].
+type batchRun struct {
 	s        *Subscription
 	p        *part
 	chunk    []byte
@@ -200,14 +200,14 @@ type run struct {
 }
 
 // pass adds a batch to the run.
-func (r *run) pass(b batch.Batch) {
+func (r *batchRun) pass(b batch.Batch) {
 	r.at += len(b)
 	r.records += b.Count()
 	r.p.seq, r.p.next = b.Sequence()+1, max(r.p.next, b.NextOffset())
 }
 
 // skip ends the run before a batch and starts the next run after it.
-func (r *run) skip(b batch.Batch) error {
+func (r *batchRun) skip(b batch.Batch) error {
 	if err := r.send(); err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (r *run) skip(b batch.Batch) error {
 
 // bridge moves the position past a skip. The run of a Kafka listener continues after it, because an imported
 // topic may have a skip every few records.
-func (r *run) bridge(b batch.Batch) error {
+func (r *batchRun) bridge(b batch.Batch) error {
 	r.p.skipped = true
 	if !r.p.kafka {
 		return r.skip(b)
@@ -234,7 +234,7 @@ func (r *run) bridge(b batch.Batch) error {
 }
 
 // send sends the run.
-func (r *run) send() error {
+func (r *batchRun) send() error {
 	stored := r.chunk[r.from:r.at]
 	r.from = r.at
 	if len(*r.joined) > 0 {

@@ -82,7 +82,7 @@ func (p *process) allPorts() []int {
 }
 
 // startRelays serves the ports until the run exits, so that a stopped process refuses connections.
-func (p *process) startRelays(r *run) (err error) {
+func (p *process) startRelays(r *execution) (err error) {
 	if p.network == nil {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (p *process) startRelays(r *run) (err error) {
 }
 
 // stopRelays returns once the ports of an ended run are free.
-func (r *run) stopRelays() {
+func (r *execution) stopRelays() {
 	if r != nil && r.relays != nil {
 		r.relays()
 	}

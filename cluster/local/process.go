@@ -32,17 +32,17 @@ type process struct {
 	invitation func(context.Context) (string, error)
 
 	mu  sync.Mutex // serializes starting and wiping
-	run atomic.Pointer[run]
+	run atomic.Pointer[execution]
 }
 
-// run is one execution of a process.
-type run struct {
+// execution is a process from one start to its exit.
+type execution struct {
 	*child.Process
 	frozen, ending atomic.Bool
 	relays         func() // stops the relays of its ports; nil without Config.Links
 }
 
-func (r *run) alive() bool { return r != nil && r.Alive() }
+func (r *execution) alive() bool { return r != nil && r.Alive() }
 
 func (p *process) logFile() string { return p.data + ".log" }
 
@@ -51,7 +51,7 @@ func (p *process) logTail() []byte {
 	return b[max(0, len(b)-1000):]
 }
 
-func (p *process) spawn(ctx context.Context) (*run, error) {
+func (p *process) spawn(ctx context.Context) (*execution, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r := p.run.Load(); r.alive() {
@@ -73,7 +73,7 @@ func (p *process) spawn(ctx context.Context) (*run, error) {
 	defer log.Close()                             //nolint:errcheck // the child has its own descriptor
 	cmd := exec.Command(p.argv[0], p.argv[1:]...) //nolint:noctx // runs until it is signalled
 	cmd.Env, cmd.Stderr = env, log
-	r := &run{}
+	r := &execution{}
 	if r.Process, err = child.Start(cmd); err != nil {
 		return nil, err
 	}

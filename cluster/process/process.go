@@ -47,7 +47,7 @@ type Process struct {
 	home         string
 	listen, http string
 	log          *log
-	run          *run            // the newest; nil before the first
+	run          *execution      // the newest; nil before the first
 	control      *control.Client // created on first use
 }
 

@@ -18,7 +18,7 @@ import (
 const LargeValue = 7 << 20
 
 // gets measures small gets while the same client gets a large value, whose size it does not know.
-func (r *run) gets(ctx context.Context) (string, error) {
+func (r *measurement) gets(ctx context.Context) (string, error) {
 	const interval = 100 * time.Millisecond
 	values := map[string][]byte{"small": make([]byte, 128), "large": make([]byte, LargeValue)}
 	for key, value := range values {

@@ -54,8 +54,8 @@ type Client interface {
 // Connect returns a new client. If far is set, its traffic crosses the link.
 type Connect func(ctx context.Context, far bool) (Client, error)
 
-// run is one measurement of a new log.
-type run struct {
+// measurement holds the clients and the new log with which one row is measured.
+type measurement struct {
 	connect Connect
 	near    Client
 	log     string
@@ -64,7 +64,7 @@ type run struct {
 
 // Measure runs the row "worker", "gets", "import", "mirror", "first" or "steady", and describes the result.
 func Measure(ctx context.Context, name string, connect Connect) (_ string, err error) {
-	r := &run{connect: connect, log: fmt.Sprint(name, time.Now().UnixMicro())}
+	r := &measurement{connect: connect, log: fmt.Sprint(name, time.Now().UnixMicro())}
 	row, known := map[string]struct {
 		kind    Kind
 		measure func(context.Context) (string, error)
@@ -97,7 +97,7 @@ func percentOf(rate, bytes int, took time.Duration) float64 {
 }
 
 // fill writes n incompressible values.
-func (r *run) fill(ctx context.Context, n, size int, keyed bool) error {
+func (r *measurement) fill(ctx context.Context, n, size int, keyed bool) error {
 	var g errgroup.Group
 	g.SetLimit(128)
 	for i := range n {
@@ -111,7 +111,7 @@ func (r *run) fill(ctx context.Context, n, size int, keyed bool) error {
 	return g.Wait()
 }
 
-func (r *run) worker(ctx context.Context) (string, error) {
+func (r *measurement) worker(ctx context.Context) (string, error) {
 	const jobs, size = 50, 200 << 10 // they outlast the default ack wait
 	const repeatsWithin = 3 * time.Second
 	if err := r.fill(ctx, jobs, size, false); err != nil {
@@ -144,7 +144,7 @@ func (r *run) worker(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%.0f%%, %d repeated", percentOf(WorkerRate, jobs*size, took), repeats), nil
 }
 
-func (r *run) mirror(ctx context.Context) (string, error) {
+func (r *measurement) mirror(ctx context.Context) (string, error) {
 	const keys = 20_000
 	if err := r.fill(ctx, keys, 100, true); err != nil {
 		return "", err
@@ -162,7 +162,7 @@ func (r *run) mirror(ctx context.Context) (string, error) {
 	return trips(time.Since(start)), err
 }
 
-func (r *run) first(ctx context.Context) (string, error) {
+func (r *measurement) first(ctx context.Context) (string, error) {
 	var all []time.Duration
 	for range 3 {
 		start := time.Now()
@@ -180,7 +180,7 @@ func (r *run) first(ctx context.Context) (string, error) {
 	return trips(Median(all)), nil
 }
 
-func (r *run) steady(ctx context.Context) (string, error) {
+func (r *measurement) steady(ctx context.Context) (string, error) {
 	far, err := r.connect(ctx, true)
 	if err != nil {
 		return "", err
@@ -217,7 +217,7 @@ func Steady(ctx context.Context, c Client, log string, interval time.Duration, e
 }
 
 // neighbor creates a stream with the same leader, whose writes therefore share the import's links.
-func (r *run) neighbor(ctx context.Context) (string, error) {
+func (r *measurement) neighbor(ctx context.Context) (string, error) {
 	for i := 0; ; i++ {
 		log := fmt.Sprint(r.log, "-", i)
 		if leader, err := r.near.Create(ctx, Replicated, log); err != nil || leader == r.leader {
@@ -226,7 +226,7 @@ func (r *run) neighbor(ctx context.Context) (string, error) {
 	}
 }
 
-func (r *run) importing(ctx context.Context) (string, error) {
+func (r *measurement) importing(ctx context.Context) (string, error) {
 	const records, size, interval = 200, 60_000, 100 * time.Millisecond
 	small, err := r.neighbor(ctx)
 	if err != nil {

@@ -58,8 +58,8 @@ func (h *history) hasName(o *object) bool {
 	return listed || h.Covers(o.name.Generation, o.name.To)
 }
 
-// survey is what a store has of one shard.
-type survey struct {
+// storedShard is what a store has of one shard.
+type storedShard struct {
 	objects   []*object  // the highest end first
 	current   *history   // nil unless the shard is open
 	histories []*history // including current; none is the beginning of another in the store
@@ -68,7 +68,7 @@ type survey struct {
 	parts map[tier.Part]int64 // with their sizes
 }
 
-func (s *survey) listObjects(ctx context.Context, store tier.Store, ref control.ShardRef) error {
+func (s *storedShard) listObjects(ctx context.Context, store tier.Store, ref control.ShardRef) error {
 	s.parts = map[tier.Part]int64{}
 	listed, err := list(ctx, store, tier.ShardPrefix(ref.Log, ref.Shard))
 	for _, o := range listed {
@@ -89,7 +89,7 @@ func sortObjects(objects []*object) {
 }
 
 // findHistories assigns each object to a history. The first one that fits none is the end of another.
-func (s *survey) findHistories(ctx context.Context, newCore func() *shard.Core) error {
+func (s *storedShard) findHistories(ctx context.Context, newCore func() *shard.Core) error {
 	for _, o := range s.objects {
 		err := s.place(ctx, o, newCore)
 		if isGone(err) {
@@ -101,7 +101,7 @@ func (s *survey) findHistories(ctx context.Context, newCore func() *shard.Core) 
 	return nil
 }
 
-func (s *survey) place(ctx context.Context, o *object, newCore func() *shard.Core) error {
+func (s *storedShard) place(ctx context.Context, o *object, newCore func() *shard.Core) error {
 	if slices.ContainsFunc(s.histories, func(h *history) bool { return h.hasName(o) }) {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (s *survey) place(ctx context.Context, o *object, newCore func() *shard.Cor
 }
 
 // rows returns a row for each of a history's segments between two sequences that the store has, in order.
-func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []batch.TierRow, _ error) {
+func (s *storedShard) rows(ctx context.Context, h *history, from, to uint64) (rows []batch.TierRow, _ error) {
 	if err := s.readTails(ctx, h, from, to); err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (s *survey) rows(ctx context.Context, h *history, from, to uint64) (rows []
 
 // oldest returns the start of a history's oldest object, given its first intact one. A damaged one counts,
 // because retention has not deleted it.
-func (s *survey) oldest(h *history, first batch.TierRow) shard.LogStart {
+func (s *storedShard) oldest(h *history, first batch.TierRow) shard.LogStart {
 	for _, o := range s.objects {
 		if row, listed := h.rowOf(o); listed && row.FromSequence < first.FromSequence {
 			first = row
@@ -161,7 +161,7 @@ func (s *survey) oldest(h *history, first batch.TierRow) shard.LogStart {
 
 // readTails reads the indexes of the objects between two sequences that a history has no row for. Those are
 // many if uploads lagged, because an object lists only what was uploaded when its segment was written.
-func (s *survey) readTails(ctx context.Context, h *history, from, to uint64) error {
+func (s *storedShard) readTails(ctx context.Context, h *history, from, to uint64) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
 	for _, o := range s.objects {

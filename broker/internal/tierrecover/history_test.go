@@ -78,7 +78,7 @@ func TestDescriptionsAreReadConcurrently(t *testing.T) {
 func TestTailsAreReadConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const objects = 64
-		var found survey
+		var found storedShard
 		for to := uint64(objects); to > 0; to-- {
 			found.objects = append(found.objects, &object{store: distantStore{}, name: tier.Name{From: to - 1, To: to}, size: 1})
 		}

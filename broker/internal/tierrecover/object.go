@@ -32,8 +32,8 @@ type object struct {
 	size  int64
 
 	joined   []byte // its bytes, if it was joined from parts and is not in the store
-	admitted bool   // [survey.rows] has returned its row
-	gone     error  // why [survey.readTails] has found it unusable
+	admitted bool   // [storedShard.rows] has returned its row
+	gone     error  // why [storedShard.readTails] has found it unusable
 
 	// [object.readTail] sets these.
 	row  batch.TierRow

@@ -31,12 +31,12 @@ func (h *history) holds(p tier.Part) bool {
 	return h.Holds(p.Name.Generation, shard.LogStart{Sequence: p.Name.To, Offset: p.ToOffset})
 }
 
-func (s *survey) inSomeHistory(p tier.Part) bool {
+func (s *storedShard) inSomeHistory(p tier.Part) bool {
 	return slices.ContainsFunc(s.histories, func(h *history) bool { return h.holds(p) })
 }
 
 // needs reports whether a part has batches that neither the open shard nor an object has.
-func (s *survey) needs(p tier.Part) bool {
+func (s *storedShard) needs(p tier.Part) bool {
 	if s.current != nil && s.current.holds(p) {
 		_, inHole := s.current.manifest.Hole(p.Name.To - 1)
 		return inHole
@@ -45,8 +45,8 @@ func (s *survey) needs(p tier.Part) bool {
 	return !s.inSomeHistory(p) || !slices.ContainsFunc(s.objects, covers)
 }
 
-// joinParts adds the objects and histories of the chains. It must follow [survey.findHistories].
-func (p *preparation) joinParts(ctx context.Context, found *survey) error {
+// joinParts adds the objects and histories of the chains. It must follow [storedShard.findHistories].
+func (p *preparation) joinParts(ctx context.Context, found *storedShard) error {
 	parts := slices.SortedFunc(maps.Keys(found.parts), func(a, b tier.Part) int { return strings.Compare(a.String(), b.String()) })
 	for _, chain := range slices.Backward(tier.Chains(parts)) { // the longest first, which may contain the others
 		if !found.needs(chain[len(chain)-1]) {
@@ -63,7 +63,7 @@ func (p *preparation) joinParts(ctx context.Context, found *survey) error {
 	return nil
 }
 
-func (p *preparation) joinChain(ctx context.Context, found *survey, chain []tier.Part) error {
+func (p *preparation) joinChain(ctx context.Context, found *storedShard, chain []tier.Part) error {
 	contents, err := downloadParts(ctx, p.service.cfg.Store, chain, found.parts)
 	if err != nil || len(contents) == 0 {
 		return err
@@ -109,7 +109,7 @@ func downloadParts(ctx context.Context, store tier.Store, chain []tier.Part, siz
 }
 
 // storeJoined uploads the joined objects for which the seed has rows. The next leader deletes their parts.
-func (p *preparation) storeJoined(ctx context.Context, found *survey) error {
+func (p *preparation) storeJoined(ctx context.Context, found *storedShard) error {
 	if p.plan.State != control.RecoveryReady || p.order.Request.DryRun {
 		return nil
 	}

@@ -71,7 +71,7 @@ func TestRowsComeFromOneHistory(t *testing.T) {
 		return &object{name: tier.NameOf(batch.LogID{}, 0, row), row: row, last: generation}
 	}
 	h := line("", 30, 1, 0)
-	found := survey{objects: []*object{uploaded(20, 30, 1), uploaded(10, 20, 9), uploaded(0, 10, 1), uploaded(0, 10, 1)}}
+	found := storedShard{objects: []*object{uploaded(20, 30, 1), uploaded(10, 20, 9), uploaded(0, 10, 1), uploaded(0, 10, 1)}}
 	rows, err := found.rows(t.Context(), h, 0, 30)
 	if losses := h.missing(rows); err != nil || len(rows) != 2 || len(losses) != 1 {
 		t.Errorf("got %+v, %q, %v", rows, losses, err)

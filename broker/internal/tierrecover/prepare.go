@@ -73,7 +73,7 @@ func (p *preparation) newCore() *shard.Core { return p.service.cfg.NewCore(&p.or
 
 func (p *preparation) run(ctx context.Context) (err error) {
 	// The objects first: one that the leader uploads after the view was taken would look like another history.
-	var found survey
+	var found storedShard
 	if err := found.listObjects(ctx, p.service.cfg.Store, p.ref); err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (p *preparation) awaitCopy(ctx context.Context) (Copy, error) {
 	}
 }
 
-func (p *preparation) decide(ctx context.Context, found *survey) (err error) {
+func (p *preparation) decide(ctx context.Context, found *storedShard) (err error) {
 	among := contenders(found.histories)
 	if len(among) == 0 { // the shard has neither files nor objects
 		among = []*history{{core: p.newCore()}}
@@ -159,7 +159,7 @@ func (p *preparation) decide(ctx context.Context, found *survey) (err error) {
 }
 
 // wanted returns the operator's choices. The id of a history that was recovered earlier means the current one.
-func (p *preparation) wanted(found *survey) []string {
+func (p *preparation) wanted(found *storedShard) []string {
 	ids := p.order.Request.Histories
 	for _, o := range found.objects {
 		if found.current != nil && slices.Contains(ids, idOf(o.name)) && found.current.hasName(o) {
@@ -170,7 +170,7 @@ func (p *preparation) wanted(found *survey) []string {
 }
 
 // newSeed returns a seed whose generation is above known, the catalog's and every uploader's.
-func (p *preparation) newSeed(found *survey, known uint64) *Seed {
+func (p *preparation) newSeed(found *storedShard, known uint64) *Seed {
 	known = max(known, p.target.Generation)
 	for _, o := range found.objects {
 		known = max(known, o.name.Generation)
@@ -179,7 +179,7 @@ func (p *preparation) newSeed(found *survey, known uint64) *Seed {
 }
 
 // fillHoles plans to keep the current log, and to add the objects of its holes.
-func (p *preparation) fillHoles(ctx context.Context, found *survey) error {
+func (p *preparation) fillHoles(ctx context.Context, found *storedShard) error {
 	h := found.current
 	p.plan.FromOffset, p.plan.ToOffset = h.start.Offset, h.End.Offset
 	seed := p.newSeed(found, h.Generation())
@@ -198,7 +198,7 @@ func (p *preparation) fillHoles(ctx context.Context, found *survey) error {
 }
 
 // replace plans to continue a history in the store, in place of any files.
-func (p *preparation) replace(ctx context.Context, found *survey, h *history) error {
+func (p *preparation) replace(ctx context.Context, found *storedShard, h *history) error {
 	if err := p.checkFormat(h); err != nil {
 		return err
 	}

@@ -26,9 +26,9 @@ const (
 
 // Prune is one order to list or remove the objects that no stream uses (T4).
 type Prune struct {
-	Order  brokerapi.PruneOrder
-	Survey *Survey
-	Node   string
+	Order   brokerapi.PruneOrder
+	Orphans *OrphanScan
+	Node    string
 	// Leader returns a shard if this broker leads it now, or nil.
 	Leader func(control.ShardRef) *Shard
 	// OnDisk returns the shards that have a directory on this broker.
@@ -57,7 +57,7 @@ func (p *Prune) Run(ctx context.Context) (result brokerapi.PruneResult, err erro
 			}
 		}
 	}
-	found, err := p.Survey.list(ctx, sortedIDs(logs))
+	found, err := p.Orphans.list(ctx, sortedIDs(logs))
 	if err != nil {
 		return result, err
 	}
@@ -87,7 +87,7 @@ func (p *Prune) Run(ctx context.Context) (result brokerapi.PruneResult, err erro
 
 // describe returns a log's leftovers, one for each kind that it has.
 func (p *Prune) describe(id batch.LogID, stored map[uint32][]tier.Object) (all []control.TierLeftover) {
-	name, shards := p.Survey.listed(id)
+	name, shards := p.Orphans.listed(id)
 	var duplicates, strays, unlisted []tier.Object
 	for number, objects := range stored {
 		if led := p.Leader(control.ShardRef{Log: id, Shard: number}); led != nil {
@@ -122,7 +122,7 @@ func (p *Prune) removeFromLog(ctx context.Context, id batch.LogID) error {
 	if p.late() {
 		return nil
 	}
-	found, err := p.Survey.list(ctx, []batch.LogID{id})
+	found, err := p.Orphans.list(ctx, []batch.LogID{id})
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (p *Prune) removeFromLog(ctx context.Context, id batch.LogID) error {
 func (p *Prune) removeUnlisted(ctx context.Context, ref control.ShardRef, objects []tier.Object) error {
 	slices.Reverse(objects) // the description sorts last, and must not outlast the objects
 	return p.removeWhile(ctx, objects, func() bool {
-		_, shards := p.Survey.listed(ref.Log) // an operator may recover the log meanwhile
+		_, shards := p.Orphans.listed(ref.Log) // an operator may recover the log meanwhile
 		return int(ref.Shard) >= shards
 	})
 }
@@ -184,7 +184,7 @@ func (p *Prune) removeWhile(ctx context.Context, objects []tier.Object, permitte
 		for _, o := range chunk {
 			names = append(names, o.Name)
 		}
-		if err := p.Survey.writer.deleteAll(ctx, names); err != nil {
+		if err := p.Orphans.writer.deleteAll(ctx, names); err != nil {
 			return err
 		}
 	}

@@ -4,8 +4,8 @@
 //
 //   - A [Shard] uploads the sealed segments of a shard that the broker leads, and sweeps the objects
 //     that the log's start has passed. [planSweep] decides which those are.
-//   - The [Survey] finds the objects that belong to no such shard, and a [Prune] removes unused objects
-//     for an operator.
+//   - The [OrphanScan] finds the objects that belong to no such shard, and a [Prune] removes
+//     unused objects for an operator.
 //   - The [Writer] holds what the shards share, and deletes the objects of deleted logs.
 //
 // Every change follows a read of the store's owner. A store that is unclaimed, unmounted or another

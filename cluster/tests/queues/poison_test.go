@@ -18,15 +18,15 @@ const (
 	poison     = "21"
 )
 
-// runs counts how often the workers have started each job.
-type runs struct {
+// startCounts counts how often the workers have started each job.
+type startCounts struct {
 	mu      sync.Mutex
 	started map[string]int
 }
 
 // crashingWorker runs jobs until the poison cuts it off, as the end of its process would. It reports whether that
 // happened before the group had finished.
-func (w *world) crashingWorker(r *runs, handlers int, took time.Duration) (crashed bool) {
+func (w *world) crashingWorker(r *startCounts, handlers int, took time.Duration) (crashed bool) {
 	k := w.consume("worker", client.Concurrency(handlers))
 	ctx, stop := context.WithCancel(w.t.Context())
 	var handling sync.WaitGroup
@@ -82,7 +82,7 @@ func TestCrashingJobUsesOnlyItsOwnAttempts(t *testing.T) {
 			cfg := client.GroupConfig{MaxAttempts: x.attempts, AckWait: 5 * time.Second}
 			run(t, &control.QueueSpec{Shards: &x.shards}, cfg, func(t *testing.T, w *world) {
 				w.pushN(poisonJobs)
-				r := &runs{started: map[string]int{}}
+				r := &startCounts{started: map[string]int{}}
 				for crashes := 1; w.crashingWorker(r, x.handlers, x.took); crashes++ {
 					if crashes > x.attempts {
 						t.Fatalf("the poison has crashed %d workers", crashes)

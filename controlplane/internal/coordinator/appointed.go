@@ -43,7 +43,7 @@ func appointedEvent(old, next control.Assignment) (kind, node string) {
 }
 
 // blocksElection reports whether a shard's election must wait until the catalog is writable.
-func (s *survey) blocksElection(a store.Shard) bool { return s.blocked && !a.Elects() }
+func (s *clusterState) blocksElection(a store.Shard) bool { return s.blocked && !a.Elects() }
 
 // electsInOlderSet reports whether stored looks as recent as seen only because the restored catalog
 // opened an election, among members that have since changed.

@@ -13,7 +13,7 @@ import (
 // confirmationCheck warns from the merge of a broker's catalog until [Coordinator.ConfirmCatalog].
 // Brokers restore only logs, so only an operator can know what else is missing. It returns no check
 // at other times.
-func (s *survey) confirmationCheck() []control.StatusCheck {
+func (s *clusterState) confirmationCheck() []control.StatusCheck {
 	if s.Meta.Unconfirmed.IsZero() {
 		return nil
 	}

@@ -15,7 +15,7 @@ func (c *Coordinator) lagging(ctx context.Context, from caller, _ struct{}) (n i
 	all := c.fleet()
 	// View fails while the database is down. No broker should stop then, because its copies cannot be rebuilt.
 	err = c.store.View(ctx, func(st *store.State) error {
-		s := c.newSurvey(st, all)
+		s := c.newClusterState(st, all)
 		for _, shard := range st.Shards {
 			if s.waitsFor(shard, from.node) {
 				n++
@@ -26,7 +26,7 @@ func (c *Coordinator) lagging(ctx context.Context, from caller, _ struct{}) (n i
 	return n, err
 }
 
-func (s *survey) waitsFor(a store.Shard, node string) bool {
+func (s *clusterState) waitsFor(a store.Shard, node string) bool {
 	r := s.view.Latest(a.Assignment).Replication // the catalog may still list a member that has left
 	if r == nil {
 		return false
@@ -46,7 +46,7 @@ func (s *survey) waitsFor(a store.Shard, node string) bool {
 }
 
 // lacksMajority reports whether a set has no majority because brokers other than node are dead.
-func (s *survey) lacksMajority(r *control.Replication, node string) bool {
+func (s *clusterState) lacksMajority(r *control.Replication, node string) bool {
 	alive := 0
 	for _, m := range r.Members {
 		if m == node || !s.witnessedDown(m, node) {
@@ -58,7 +58,7 @@ func (s *survey) lacksMajority(r *control.Replication, node string) bool {
 
 // witnessedDown reports whether a broker sends no heartbeats, and one other than node cannot reach it.
 // Silence proves nothing, because this instance and node may both have just started.
-func (s *survey) witnessedDown(broker, node string) bool {
+func (s *clusterState) witnessedDown(broker, node string) bool {
 	if s.view.Live(broker) {
 		return false
 	}

@@ -17,9 +17,9 @@ import (
 	"margay.dev/wire/control/brokerapi"
 )
 
-// usageSurvey is a survey with the result of one round of measurements.
-type usageSurvey struct {
-	*survey
+// measuredCluster is a [clusterState] with the result of one round of measurements.
+type measuredCluster struct {
+	*clusterState
 	known measured
 	round uint64
 }
@@ -38,7 +38,7 @@ type usageSum struct {
 }
 
 // addLog adds a log to t. It calls each, which may be nil, for the shards that have figures.
-func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.ShardUsage)) {
+func (s *measuredCluster) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.ShardUsage)) {
 	for shard := range s.ShardsOf(id) {
 		t.shards++
 		u, ok := s.known.shards[shard.Ref()]
@@ -82,7 +82,7 @@ func (s *usageSurvey) addLog(t *usageSum, id batch.LogID, each func(*brokerapi.S
 	}
 }
 
-func (s *usageSurvey) whyUnmeasured(shard store.Shard) string {
+func (s *measuredCluster) whyUnmeasured(shard store.Shard) string {
 	d := s.shard(shard)
 	leader, up := s.live[d.Leader]
 	switch {
@@ -140,7 +140,7 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 
 // MeasureLogs is like [Coordinator.FindLogs], and adds each log's usage.
 func (c *Coordinator) MeasureLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
-	c.measure(ctx, func(s *usageSurvey) {
+	c.measure(ctx, func(s *measuredCluster) {
 		logs = s.findLogs(match, func(id batch.LogID, d *control.LogSummary) {
 			var t usageSum
 			s.addLog(&t, id, nil)
@@ -153,7 +153,7 @@ func (c *Coordinator) MeasureLogs(ctx context.Context, match func(name, preset s
 // MeasureConsumers returns the groups and durable subscriptions of the logs that match accepts, in
 // no particular order. Incomplete names the logs that may have more, in order.
 func (c *Coordinator) MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string) {
-	c.measure(ctx, func(s *usageSurvey) {
+	c.measure(ctx, func(s *measuredCluster) {
 		for _, id := range s.Names {
 			l := s.Logs[id]
 			if !match(l.FullName()) {
@@ -170,7 +170,7 @@ func (c *Coordinator) MeasureConsumers(ctx context.Context, match func(log strin
 }
 
 // consumers sums each consumer over the shards of a log, starting from a copy of blank.
-func (s *usageSurvey) consumers(id batch.LogID, blank control.ConsumerLag) (all []control.ConsumerLag, complete bool) {
+func (s *measuredCluster) consumers(id batch.LogID, blank control.ConsumerLag) (all []control.ConsumerLag, complete bool) {
 	var t usageSum
 	index, truncated := map[[2]string]int{}, false
 	s.addLog(&t, id, func(u *brokerapi.ShardUsage) {
@@ -205,7 +205,7 @@ func (s *usageSurvey) consumers(id batch.LogID, blank control.ConsumerLag) (all 
 // MeasureQuota returns the usage of a log, or of a tenant if target has no name. It does not set the
 // limits.
 func (c *Coordinator) MeasureQuota(ctx context.Context, target catalog.Name) (out control.QuotaUsage) {
-	c.measure(ctx, func(s *usageSurvey) {
+	c.measure(ctx, func(s *measuredCluster) {
 		var t usageSum
 		var logs int64
 		for name, id := range s.Names {
@@ -229,7 +229,7 @@ func (c *Coordinator) MeasureQuota(ctx context.Context, target catalog.Name) (ou
 }
 
 // connections counts a tenant's connections. It returns nil if a broker that is up did not report.
-func (s *usageSurvey) connections(tenant string) *int64 {
+func (s *measuredCluster) connections(tenant string) *int64 {
 	if len(s.live) == 0 {
 		return nil
 	}

@@ -126,7 +126,7 @@ func (c *Coordinator) measurePoll(ctx context.Context, from caller, poll brokera
 }
 
 // measure has the brokers measure their shards, and then calls f with the result.
-func (c *Coordinator) measure(ctx context.Context, f func(*usageSurvey)) {
+func (c *Coordinator) measure(ctx context.Context, f func(*measuredCluster)) {
 	round := c.measurements.startRound()
 	waiting, cancel := context.WithTimeout(ctx, measureWait)
 	defer cancel()
@@ -136,7 +136,7 @@ func (c *Coordinator) measure(ctx context.Context, f func(*usageSurvey)) {
 		c.measureLocally(waiting, round)
 	}
 	known, _ := c.measurements.snapshot()
-	c.survey(ctx, func(s *survey) { f(&usageSurvey{s, known, round}) })
+	c.withClusterState(ctx, func(s *clusterState) { f(&measuredCluster{s, known, round}) })
 }
 
 // awaitReports waits for the brokers that are up and whose release reports usage.

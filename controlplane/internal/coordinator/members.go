@@ -21,10 +21,10 @@ func (c *Coordinator) Silent(st *store.State, node string) bool {
 }
 
 // votes reports whether a node is one of the catalog's voters.
-func (s *survey) votes(node string) bool { return slices.Contains(s.voters, s.Member(node).ID) }
+func (s *clusterState) votes(node string) bool { return slices.Contains(s.voters, s.Member(node).ID) }
 
 // checkVoteCanMove refuses to drain the last member that could vote.
-func (s *survey) checkVoteCanMove(node string) error {
+func (s *clusterState) checkVoteCanMove(node string) error {
 	stays := func(m store.NamedMember) bool { return m.Name != node && s.HasRun(m.Name) && !s.Nodes[m.Name].Draining }
 	if s.votes(node) && !slices.ContainsFunc(s.Members(), stays) {
 		return code.New(code.Conflict, "cannot drain %s: no other node could take over the catalog; invite one first", node)
@@ -34,7 +34,7 @@ func (s *survey) checkVoteCanMove(node string) error {
 
 // checkVoteHasMoved refuses to remove a running member that votes, or could be about to. It exits as
 // soon as it is removed, and might take the catalog's majority with it.
-func (s *survey) checkVoteHasMoved(node string) error {
+func (s *clusterState) checkVoteHasMoved(node string) error {
 	if s.Member(node).ID == "" || s.brokers[node].Down || s.Nodes[node].Draining && !s.votes(node) {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (c *Coordinator) behind(ctx context.Context) []string {
 
 // memberChecks reports members that have not started or are behind, and what would not survive the loss
 // of a node.
-func (s *survey) memberChecks(behind []string) []control.StatusCheck {
+func (s *clusterState) memberChecks(behind []string) []control.StatusCheck {
 	if !s.Joined() {
 		return nil
 	}

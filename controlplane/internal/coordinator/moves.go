@@ -19,12 +19,12 @@ import (
 )
 
 // operate runs an operator's request in one transaction.
-func (c *Coordinator) operate(ctx context.Context, f func(*store.Tx, *survey) ([]election.Decision, error)) error {
+func (c *Coordinator) operate(ctx context.Context, f func(*store.Tx, *clusterState) ([]election.Decision, error)) error {
 	if c.local != nil {
 		return code.New(code.BadRequest, "a single node holds every shard; this operation needs a cluster")
 	}
 	return c.reassign(ctx, func(tx *store.Tx) ([]election.Decision, error) {
-		return f(tx, c.newSurvey(tx.State, c.fleet()))
+		return f(tx, c.newClusterState(tx.State, c.fleet()))
 	})
 }
 
@@ -38,7 +38,7 @@ func (c *Coordinator) Moves(ctx context.Context) []control.MoveDocument {
 func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool) (moves []control.MoveDocument, shards int) {
 	var cluster placement.Cluster
 	names, idle := map[batch.LogID]string{}, map[control.ShardRef]bool{}
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		cluster = s.cluster()
 		for id, l := range s.Logs {
 			names[id] = l.FullName()
@@ -70,7 +70,7 @@ func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool)
 	return moves, running + len(idle)
 }
 
-func (s *survey) runningMove(a control.Assignment) control.MoveDocument {
+func (s *clusterState) runningMove(a control.Assignment) control.MoveDocument {
 	l, m, progress := s.Logs[a.Log], a.Replication.Move, s.view.Progress(a)
 	return control.MoveDocument{
 		Log: l.FullName(), Shard: a.Shard, Reason: publicReason(m), State: control.MoveRunning, From: m.From, To: m.To, Leader: m.Leader,
@@ -81,7 +81,7 @@ func (s *survey) runningMove(a control.Assignment) control.MoveDocument {
 // MoveShard starts the move that an operator asks for.
 func (c *Coordinator) MoveShard(ctx context.Context, log catalog.Name, shard uint32, r control.MoveRequest) (out control.MoveDocument, err error) {
 	c.awaitStoreCheck(ctx, log, shard, cmp.Or(r.Leader, r.To))
-	err = c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
+	err = c.operate(ctx, func(tx *store.Tx, s *clusterState) ([]election.Decision, error) {
 		a, err := s.findShard(log, shard)
 		if err != nil {
 			return nil, err
@@ -112,7 +112,7 @@ func (c *Coordinator) MoveShard(ctx context.Context, log catalog.Name, shard uin
 }
 
 // goal checks a request against the shard and the brokers.
-func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, error) {
+func (s *clusterState) goal(a store.Shard, r control.MoveRequest) (placement.Goal, error) {
 	g := placement.Goal{Shard: a.Assignment, To: slices.Clone(a.Members()), Leader: r.Leader, Reason: control.MoveOperator}
 	refuse := func(c code.Code, format string, args ...any) (placement.Goal, error) {
 		return g, code.New(c, "cannot move %s, which is on %s: %s", s.name(a), strings.Join(a.Members(), ","), fmt.Sprintf(format, args...))
@@ -161,7 +161,7 @@ func (s *survey) goal(a store.Shard, r control.MoveRequest) (placement.Goal, err
 // CancelMove returns a shard to the replicas that it had before its move. If the move is part of a
 // rebalance, that rebalance starts no further moves.
 func (c *Coordinator) CancelMove(ctx context.Context, log catalog.Name, shard uint32) error {
-	return c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
+	return c.operate(ctx, func(tx *store.Tx, s *clusterState) ([]election.Decision, error) {
 		a, err := s.findShard(log, shard)
 		if err != nil {
 			return nil, err
@@ -200,7 +200,7 @@ func undo(a store.Shard) election.Decision {
 
 // Rebalance starts a rebalance without the settling delay.
 func (c *Coordinator) Rebalance(ctx context.Context) error {
-	return c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
+	return c.operate(ctx, func(tx *store.Tx, s *clusterState) ([]election.Decision, error) {
 		for _, n := range s.NodeList() {
 			if b := s.brokers[n.ID]; b.Down && !b.Draining && !s.policy.Absent(b) {
 				return nil, code.New(code.Conflict, "cannot rebalance while %s is down: start, drain or remove it", b.ID)
@@ -211,7 +211,7 @@ func (c *Coordinator) Rebalance(ctx context.Context) error {
 	})
 }
 
-func (s *survey) findShard(log catalog.Name, shard uint32) (store.Shard, error) {
+func (s *clusterState) findShard(log catalog.Name, shard uint32) (store.Shard, error) {
 	l, err := s.Named(log)
 	if err != nil {
 		return store.Shard{}, fmt.Errorf("log %s: %w", log, err)
@@ -223,7 +223,7 @@ func (s *survey) findShard(log catalog.Name, shard uint32) (store.Shard, error) 
 	return a, nil
 }
 
-func (s *survey) name(a store.Shard) string {
+func (s *clusterState) name(a store.Shard) string {
 	l := s.Logs[a.Log]
 	return fmt.Sprintf("%s shard %d", l.FullName(), a.Shard)
 }

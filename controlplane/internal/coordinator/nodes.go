@@ -42,7 +42,7 @@ func dependsOn(a store.Shard, node string) bool {
 }
 
 // shardsWhere names the shards that satisfy f, or returns "".
-func (s *survey) shardsWhere(f func(store.Shard) bool) string {
+func (s *clusterState) shardsWhere(f func(store.Shard) bool) string {
 	var names []string
 	for _, a := range s.Shards {
 		if f(a) {
@@ -58,7 +58,7 @@ func (s *survey) shardsWhere(f func(store.Shard) bool) string {
 
 // DrainNode marks a broker as draining. The planner then moves its copies away.
 func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
-	return c.operate(ctx, func(tx *store.Tx, s *survey) ([]election.Decision, error) {
+	return c.operate(ctx, func(tx *store.Tx, s *clusterState) ([]election.Decision, error) {
 		n, ok := s.Nodes[node]
 		if !ok {
 			return nil, unknownNode(node)
@@ -92,7 +92,7 @@ func (c *Coordinator) DrainNode(ctx context.Context, node string) error {
 // CancelDrain lets a broker hold copies again. It keeps those that it has not given up yet, unless
 // their move also adds replicas.
 func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
-	return c.operate(ctx, func(tx *store.Tx, s *survey) (undone []election.Decision, _ error) {
+	return c.operate(ctx, func(tx *store.Tx, s *clusterState) (undone []election.Decision, _ error) {
 		n, ok := s.Nodes[node]
 		if !ok {
 			return nil, unknownNode(node)
@@ -124,7 +124,7 @@ func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.D
 	moves, remaining := c.moves(ctx, func(a store.Shard) bool { return dependsOn(a, node) })
 	var n store.Node
 	var votes bool
-	if c.survey(ctx, func(s *survey) { n, votes = s.Nodes[node], s.votes(node) }); n.ID == "" {
+	if c.withClusterState(ctx, func(s *clusterState) { n, votes = s.Nodes[node], s.votes(node) }); n.ID == "" {
 		return control.Drain{}, unknownNode(node)
 	}
 	if votes { // the drain is not complete until the vote has moved too
@@ -142,7 +142,7 @@ func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
 // RemoveNodeWith is [Coordinator.RemoveNode], and lets also add to its transaction. It may call also
 // more than once, and for a removal that it then refuses. Its result is appended to the removal's event.
 func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error {
-	return c.operate(ctx, func(tx *store.Tx, s *survey) (losses []election.Decision, _ error) {
+	return c.operate(ctx, func(tx *store.Tx, s *clusterState) (losses []election.Decision, _ error) {
 		note := also(tx)
 		tx.RemoveMember(node)
 		if _, registered := s.Nodes[node]; !registered && s.Member(node).ID != "" {
@@ -169,7 +169,7 @@ func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func
 	})
 }
 
-func (s *survey) checkRemoval(node string) error {
+func (s *clusterState) checkRemoval(node string) error {
 	switch b, ok := s.brokers[node]; {
 	case !ok:
 		return unknownNode(node)
@@ -185,7 +185,7 @@ func (s *survey) checkRemoval(node string) error {
 }
 
 // needs reports whether a shard has a copy on node, and too few intact copies on running brokers.
-func (s *survey) needs(a store.Shard, node string) bool {
+func (s *clusterState) needs(a store.Shard, node string) bool {
 	r := placement.Set(a.Assignment)
 	return r.Counts(node) && len(s.intact(a, isUp)) < r.Majority()
 }
@@ -193,7 +193,7 @@ func (s *survey) needs(a store.Shard, node string) bool {
 // Needing names the shards that would lose their majority or last copy with the data directory of a
 // node that is down. It returns "" if there are none.
 func (c *Coordinator) Needing(st *store.State, node string) string {
-	s := c.newSurvey(st, c.fleet())
+	s := c.newClusterState(st, c.fleet())
 	return s.shardsWhere(func(a store.Shard) bool {
 		// A memory log has nothing in that directory.
 		return s.Logs[a.Log].Storage != control.StorageMemory && s.needs(a, node)

@@ -15,7 +15,7 @@ import (
 
 // Orphans returns the logs that are on a live broker's disk but not in the catalog.
 func (c *Coordinator) Orphans(ctx context.Context) (orphans []control.Orphan) {
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		for node, r := range s.live {
 			for _, o := range r.Orphans {
 				id, err := batch.ParseLogID(o.ID)

@@ -19,7 +19,7 @@ const reportDelay = 2 * time.Second
 // Traffic returns the load during the latest span.
 func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.Traffic {
 	nodes := []control.NodeLoad{}
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		for _, name := range slices.Sorted(maps.Keys(s.live)) {
 			if st := s.live[name].Status; st != nil {
 				nodes = append(nodes, control.NodeLoad{
@@ -40,7 +40,7 @@ func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.T
 
 // AllShards describes the shards of every log, worst state first and then by name.
 func (c *Coordinator) AllShards(ctx context.Context) (shards []control.ShardDocument) {
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		for _, id := range s.Names {
 			for shard := range s.ShardsOf(id) {
 				shards = append(shards, s.shard(shard))
@@ -55,12 +55,12 @@ func (c *Coordinator) AllShards(ctx context.Context) (shards []control.ShardDocu
 
 // FindLogs describes the logs that match accepts, in order of full name.
 func (c *Coordinator) FindLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
-	c.survey(ctx, func(s *survey) { logs = s.findLogs(match, nil) })
+	c.withClusterState(ctx, func(s *clusterState) { logs = s.findLogs(match, nil) })
 	return logs
 }
 
 // findLogs lets extend, which may be nil, add to the description of each log.
-func (s *survey) findLogs(match func(name, preset string) bool, extend func(batch.LogID, *control.LogSummary)) (logs []control.LogSummary) {
+func (s *clusterState) findLogs(match func(name, preset string) bool, extend func(batch.LogID, *control.LogSummary)) (logs []control.LogSummary) {
 	for _, id := range s.Names {
 		l := s.Logs[id]
 		d := control.LogSummary{

@@ -64,7 +64,7 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 	var cluster placement.Cluster
 	c.store.Cached(func(st *store.State) {
-		s := c.newSurvey(st, c.fleet())
+		s := c.newClusterState(st, c.fleet())
 		p, cluster = plan{head: st.Head, epoch: st.Meta.PlanEpoch, changes: s.upkeep()}, s.cluster()
 	})
 	for _, b := range cluster.Brokers {
@@ -144,8 +144,8 @@ func start(g placement.Goal) election.Decision {
 	return election.Decision{Assignment: a, Reason: reason}
 }
 
-// cluster returns the planner's input. It stays valid after the survey.
-func (s *survey) cluster() placement.Cluster {
+// cluster returns the planner's input. It stays valid after s has been discarded.
+func (s *clusterState) cluster() placement.Cluster {
 	c := placement.Cluster{Policy: s.policy, Shards: make([]placement.Shard, 0, len(s.Shards))}
 	exempt := map[control.ShardRef]bool{}
 	if r := s.Meta.Rebalance; r != nil {
@@ -170,7 +170,7 @@ func (s *survey) cluster() placement.Cluster {
 
 // upkeep returns the changes that are not moves: it restarts memory shards that have lost their
 // majority, and stops waiting for removed brokers.
-func (s *survey) upkeep() (changes []election.Decision) {
+func (s *clusterState) upkeep() (changes []election.Decision) {
 	for _, shard := range s.Shards {
 		a, r := shard.Assignment, shard.Replication
 		if a.Elects() && a.Leader == "" {

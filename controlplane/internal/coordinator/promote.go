@@ -26,7 +26,7 @@ const voteWait = 3 * time.Second
 // PromoteShard describes a forced promotion, and applies it if r.Force is set.
 func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard uint32, r control.PromoteRequest) (out control.Promotion, err error) {
 	for began := time.Now(); ; wait.Sleep(ctx, retryPause) {
-		err = c.operate(ctx, func(_ *store.Tx, s *survey) ([]election.Decision, error) {
+		err = c.operate(ctx, func(_ *store.Tx, s *clusterState) ([]election.Decision, error) {
 			out = control.Promotion{}
 			a, err := s.findShard(log, shard)
 			if err == nil {
@@ -55,7 +55,7 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 	}
 }
 
-func (s *survey) checkPromotion(a store.Shard, node string) error {
+func (s *clusterState) checkPromotion(a store.Shard, node string) error {
 	running := s.intact(a, mayRun)
 	if a.Elects() { // a majority that any broker reaches may elect a leader without the control plane
 		running = s.intact(a, func(b placement.Broker) bool { return mayRun(b) || s.reached(b.ID) })
@@ -75,7 +75,7 @@ func (s *survey) checkPromotion(a store.Shard, node string) error {
 }
 
 // reached reports whether any live broker has a link to node.
-func (s *survey) reached(node string) bool {
+func (s *clusterState) reached(node string) bool {
 	for _, r := range s.live {
 		if !slices.Contains(r.Unreachable, node) {
 			return true
@@ -88,7 +88,7 @@ func isUp(b placement.Broker) bool   { return b.Up }
 func mayRun(b placement.Broker) bool { return !b.Down }
 
 // intact returns the members that have their copy and whose brokers satisfy f.
-func (s *survey) intact(a store.Shard, f func(placement.Broker) bool) []string {
+func (s *clusterState) intact(a store.Shard, f func(placement.Broker) bool) []string {
 	return slices.DeleteFunc(slices.Clone(a.Members()), func(m string) bool {
 		return slices.Contains(a.Lost(), m) || !f(s.brokers[m])
 	})
@@ -97,7 +97,7 @@ func (s *survey) intact(a store.Shard, f func(placement.Broker) bool) []string {
 // survivor returns the live broker with the most recent copy of a shard, or "" if that is not known
 // yet. A lost member is chosen if its files are ahead of every intact copy. If no copy is left, any
 // live broker will do.
-func (s *survey) survivor(a store.Shard) (best string) {
+func (s *clusterState) survivor(a store.Shard) (best string) {
 	up := s.intact(a, isUp)
 	lost, lostEnd, known := s.bestRemnant(a)
 	switch {
@@ -137,14 +137,14 @@ func (s *survey) survivor(a store.Shard) (best string) {
 
 // revive restarts a memory shard whose majority is lost. No operator could do better: the other
 // copies ended with their processes.
-func (s *survey) revive(a store.Shard) []election.Decision {
+func (s *clusterState) revive(a store.Shard) []election.Decision {
 	if node := s.survivor(a); node != "" {
 		return []election.Decision{s.force(a, s.promotion(a, node))}
 	}
 	return callVotes(a)
 }
 
-func (s *survey) promotion(a store.Shard, node string) control.Promotion {
+func (s *clusterState) promotion(a store.Shard, node string) control.Promotion {
 	l, r := s.Logs[a.Log], placement.Set(a.Assignment)
 	others := slices.DeleteFunc(slices.Clone(a.Members()), func(m string) bool { return m == node })
 	p := control.Promotion{Log: l.FullName(), Shard: a.Shard, Node: node, Abandoned: others}
@@ -164,7 +164,7 @@ func (s *survey) promotion(a store.Shard, node string) control.Promotion {
 	return p
 }
 
-func (s *survey) force(a store.Shard, p control.Promotion) election.Decision {
+func (s *clusterState) force(a store.Shard, p control.Promotion) election.Decision {
 	d := election.Decision{Reason: p.Node + " was promoted by force, which loses " + p.Loses}
 	if a.Replication == nil && len(a.Members()) > 0 {
 		a.Leader = a.Members()[0] // the broker that lost the only copy may return with it, and must keep it

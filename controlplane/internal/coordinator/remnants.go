@@ -11,7 +11,7 @@ import (
 
 // remnant returns the end of the lost copy of a shard that node has on disk, or zero if it has none.
 // It reports false if node has yet to tell. A broker of an earlier release reports no copies.
-func (s *survey) remnant(a store.Shard, node string) (end control.Position, known bool) {
+func (s *clusterState) remnant(a store.Shard, node string) (end control.Position, known bool) {
 	r, up := s.live[node]
 	if !up || r.Applied < a.Version {
 		return end, false
@@ -22,14 +22,14 @@ func (s *survey) remnant(a store.Shard, node string) (end control.Position, know
 	return end, true
 }
 
-func (s *survey) hasRemnant(a store.Shard, node string) bool {
+func (s *clusterState) hasRemnant(a store.Shard, node string) bool {
 	end, _ := s.remnant(a, node)
 	return end.Length > 0
 }
 
 // bestRemnant returns the lost member with the most recent copy on disk, or "" if none has a copy.
 // It reports false if a broker that may be running has yet to tell.
-func (s *survey) bestRemnant(a store.Shard) (best string, furthest control.Position, known bool) {
+func (s *clusterState) bestRemnant(a store.Shard) (best string, furthest control.Position, known bool) {
 	if a.Replication == nil || s.Logs[a.Log].Storage == control.StorageMemory {
 		return "", furthest, true
 	}

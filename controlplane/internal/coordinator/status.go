@@ -27,7 +27,7 @@ func ShardStates() []string {
 func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck) control.Status {
 	out := control.Status{StartedAt: c.started.UTC(), Time: time.Now().UTC(), Verdict: control.Healthy}
 	behind := c.behind(ctx)
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		checks = slices.Concat(checks, s.confirmationCheck())
 		out.Cluster, out.Nodes, out.Shards = s.Meta.Cluster, s.nodes(), s.shardSummary()
 		out.Format = formatView{st: s.State, live: s.live, own: c.Formats}.status()
@@ -105,7 +105,7 @@ func check(name string, advisory bool, prefix string, faults []string) control.S
 	return c
 }
 
-func (s *survey) shardSummary() control.StatusShards {
+func (s *clusterState) shardSummary() control.StatusShards {
 	out := control.StatusShards{States: map[string]int{control.ShardOnline: 0}}
 	for _, shard := range s.Shards {
 		d := s.shard(shard)
@@ -123,7 +123,7 @@ func (s *survey) shardSummary() control.StatusShards {
 }
 
 // missesTieredShard reports whether the brokers' figures for the store leave out a shard.
-func (s *survey) missesTieredShard() bool {
+func (s *clusterState) missesTieredShard() bool {
 	for _, shard := range s.Shards {
 		if !s.Logs[shard.Log].Tiered {
 			continue

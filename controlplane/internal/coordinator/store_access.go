@@ -88,7 +88,7 @@ func (c *Coordinator) awaitStoreCheck(ctx context.Context, log catalog.Name, sha
 	ctx, cancel := context.WithTimeout(ctx, storeCheckWait)
 	defer cancel()
 	var tiered bool
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		a, err := s.findShard(log, shard)
 		tiered = err == nil && s.Logs[a.Log].Tiered
 	})

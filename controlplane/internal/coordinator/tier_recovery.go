@@ -101,7 +101,7 @@ func (c *Coordinator) prepareRecovery(ctx context.Context, r *streamRecovery) er
 			r.log, err = recoveredLog(st, &stored, &r.req)
 		}
 		if err == nil {
-			r.targets, err = c.recoveryTargets(c.newSurvey(st, c.fleet()), r)
+			r.targets, err = c.recoveryTargets(c.newClusterState(st, c.fleet()), r)
 		}
 		return err
 	})
@@ -130,7 +130,7 @@ func (r *streamRecovery) jobs() map[string]brokerapi.StoreJob {
 }
 
 // recoveryTargets chooses the broker that recovers each shard.
-func (c *Coordinator) recoveryTargets(s *survey, r *streamRecovery) (targets []brokerapi.ShardTarget, err error) {
+func (c *Coordinator) recoveryTargets(s *clusterState, r *streamRecovery) (targets []brokerapi.ShardTarget, err error) {
 	if !r.exists {
 		return s.newTargets(&r.log)
 	}
@@ -158,7 +158,7 @@ func (c *Coordinator) recoveryTargets(s *survey, r *streamRecovery) (targets []b
 
 // newTargets spreads the shards of a new log over the brokers. It ignores their load, which could change
 // between two requests of one attempt.
-func (s *survey) newTargets(l *control.Log) (targets []brokerapi.ShardTarget, _ error) {
+func (s *clusterState) newTargets(l *control.Log) (targets []brokerapi.ShardTarget, _ error) {
 	var nodes []string
 	orphaned := map[uint32]string{}
 	for _, node := range slices.Sorted(maps.Keys(s.live)) {
@@ -251,7 +251,7 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 // recoveredShards returns the assignments that make the brokers install what they have prepared. For a
 // shard that still has followers, it starts the move that removes them.
 func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decisions []election.Decision, _ error) {
-	s := c.newSurvey(tx.State, c.fleet())
+	s := c.newClusterState(tx.State, c.fleet())
 	now, err := c.recoveryTargets(s, r)
 	if err != nil {
 		return nil, err

@@ -19,13 +19,13 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// surveyAgain is the delay after a failed listing.
-const surveyAgain = time.Minute
+// relistDelay is the delay after a failed listing.
+const relistDelay = time.Minute
 
-// Survey finds the objects that no sweep sees, because the catalog lacks their shard or that is not tiered.
-// It lists the whole store when the broker starts and daily, and a log's objects when it leaves the catalog.
-// It is safe for concurrent use.
-type Survey struct {
+// OrphanScan finds the objects that no sweep sees, because the catalog lacks their shard or the
+// shard is not tiered. It lists the whole store when the broker starts and daily, and a log's objects
+// when the log leaves the catalog. It is safe for concurrent use.
+type OrphanScan struct {
 	writer *Writer
 	wake   chan struct{}
 
@@ -56,16 +56,16 @@ func tallyOf(objects []tier.Object) (t tally) {
 // listing holds the objects that brokers have written, by log and shard.
 type listing map[batch.LogID]map[uint32][]tier.Object
 
-// NewSurvey returns a survey of a writer's store. It lists nothing until [Survey.Repeat] is called.
-func NewSurvey(w *Writer) *Survey {
-	return &Survey{
+// NewOrphanScan returns a scan of a writer's store. It lists nothing until [OrphanScan.Repeat] is called.
+func NewOrphanScan(w *Writer) *OrphanScan {
+	return &OrphanScan{
 		writer: w, wake: make(chan struct{}, 1),
 		catalog: map[batch.LogID]*control.Log{}, stored: map[batch.LogID]map[uint32]tally{}, gone: map[batch.LogID]bool{},
 	}
 }
 
 // NoteLog records whether the broker's catalog lists a log.
-func (s *Survey) NoteLog(l *control.Log, listed bool) {
+func (s *OrphanScan) NoteLog(l *control.Log, listed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if listed {
@@ -81,7 +81,7 @@ func (s *Survey) NoteLog(l *control.Log, listed bool) {
 }
 
 // Repeat has the whole store listed soon.
-func (s *Survey) Repeat() {
+func (s *OrphanScan) Repeat() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.whole = true
@@ -89,7 +89,7 @@ func (s *Survey) Repeat() {
 }
 
 // Run makes the listings that are due, until ctx ends.
-func (s *Survey) Run(ctx context.Context, logger *slog.Logger) {
+func (s *OrphanScan) Run(ctx context.Context, logger *slog.Logger) {
 	daily := time.NewTicker(sweepEvery)
 	defer daily.Stop()
 	failed := false
@@ -111,12 +111,12 @@ func (s *Survey) Run(ctx context.Context, logger *slog.Logger) {
 			logger.Warn("searching the store for unused objects failed; retrying", "error", err)
 		}
 		failed = true
-		wait.Sleep(ctx, surveyAgain)
+		wait.Sleep(ctx, relistDelay)
 		s.Repeat()
 	}
 }
 
-func (s *Survey) listDue(ctx context.Context) (err error) {
+func (s *OrphanScan) listDue(ctx context.Context) (err error) {
 	s.mu.Lock()
 	whole, logs := s.whole, sortedIDs(s.gone)
 	s.whole = false
@@ -137,7 +137,7 @@ func notOwned(err error) bool {
 }
 
 // list returns the objects of some logs, or of all if none is given, and remembers their sums.
-func (s *Survey) list(ctx context.Context, logs []batch.LogID) (listing, error) {
+func (s *OrphanScan) list(ctx context.Context, logs []batch.LogID) (listing, error) {
 	var prefixes []string
 	for _, id := range logs {
 		prefixes = append(prefixes, tier.LogPrefix(id))
@@ -193,7 +193,7 @@ func shardOf(listed string) (log batch.LogID, shard uint32, ok bool) {
 }
 
 // listed returns a log's name and its number of shards. They are zero if the catalog lacks it.
-func (s *Survey) listed(id batch.LogID) (name string, shards int) {
+func (s *OrphanScan) listed(id batch.LogID) (name string, shards int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if l := s.catalog[id]; l != nil {
@@ -203,7 +203,7 @@ func (s *Survey) listed(id batch.LogID) (name string, shards int) {
 }
 
 // Warnings describes the objects of the shards that the catalog lacks.
-func (s *Survey) Warnings() (all []string) {
+func (s *OrphanScan) Warnings() (all []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range sortedIDs(s.stored) {
@@ -224,7 +224,7 @@ func (s *Survey) Warnings() (all []string) {
 
 // Unswept describes the objects of a shard that does not sweep, as after the restore of a backup from
 // before its tiering or its first record. It returns "" if there are none.
-func (s *Survey) Unswept(led *Shard) string {
+func (s *OrphanScan) Unswept(led *Shard) string {
 	if led.View.Load().Tiered() && led.Log.Load() != nil {
 		return ""
 	}

@@ -14,30 +14,30 @@ import (
 	"margay.dev/cluster/child"
 )
 
-// run is one execution of a node.
-type run struct {
+// execution is a node's process from one start to its exit.
+type execution struct {
 	*child.Process
 	stderr   log
 	expected bool // the test knows of the end, or asked for it
 }
 
-func spawn(argv, env []string, all *log) (r *run, err error) {
+func spawn(argv, env []string, all *log) (r *execution, err error) {
 	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // ended by signals, at the latest in the cleanup
-	r = &run{}
+	r = &execution{}
 	cmd.Env = env
 	cmd.Stderr = io.MultiWriter(&r.stderr, all) // a pipe, so that a limit on file sizes does not silence the node
 	r.Process, err = child.Start(cmd)
 	return r, err
 }
 
-func (r *run) signal(s syscall.Signal) {
+func (r *execution) signal(s syscall.Signal) {
 	if err := r.Signal(s); err != nil {
 		panic(fmt.Sprintf("signal our own child: %v", err)) // signalling a child process cannot be denied
 	}
 }
 
 // exit describes a run that has ended.
-func (r *run) exit() Exit {
+func (r *execution) exit() Exit {
 	e := Exit{Code: r.Wait().ExitCode(), Stderr: r.stderr.String()}
 	if status, ok := r.Wait().Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		e.Signal = status.Signal()

@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// survey combines the catalog with the brokers' reports, to describe nodes and shards.
-type survey struct {
+// clusterState combines the catalog with the brokers' reports, to describe nodes and shards.
+type clusterState struct {
 	*store.State
 	policy    placement.Policy
 	brokers   map[string]placement.Broker
@@ -39,18 +39,18 @@ type replica struct {
 // refreshWait bounds the wait for the database before a description falls back to the cached state.
 const refreshWait = 250 * time.Millisecond
 
-// survey calls f with the best available state. It works while the database is down, which is when
-// operators need it most.
-func (c *Coordinator) survey(ctx context.Context, f func(*survey)) {
+// withClusterState calls f with the best available state. It works while the database is down,
+// which is when operators need it most.
+func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState)) {
 	ctx, cancel := context.WithTimeout(ctx, refreshWait)
 	defer cancel()
 	_ = c.store.Refresh(ctx)
 	all := c.fleet()
-	c.store.Cached(func(st *store.State) { f(c.newSurvey(st, all)) })
+	c.store.Cached(func(st *store.State) { f(c.newClusterState(st, all)) })
 }
 
-func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
-	s := &survey{
+func (c *Coordinator) newClusterState(st *store.State, all fleet) *clusterState {
+	s := &clusterState{
 		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(), denials: c.latestDenials(),
 		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
@@ -75,13 +75,13 @@ func (c *Coordinator) newSurvey(st *store.State, all fleet) *survey {
 
 // Nodes describes the brokers, in order of name.
 func (c *Coordinator) Nodes(ctx context.Context) (nodes []control.NodeDocument) {
-	c.survey(ctx, func(s *survey) { nodes = s.nodes() })
+	c.withClusterState(ctx, func(s *clusterState) { nodes = s.nodes() })
 	return nodes
 }
 
 // Shards describes the shards of a log.
 func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []control.ShardDocument, err error) {
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		for shard := range s.ShardsOf(s.Names[name]) {
 			shards = append(shards, s.shard(shard))
 		}
@@ -94,7 +94,7 @@ func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []c
 
 // LogState returns a text that changes if the log is created again, updated or given more shards.
 func (c *Coordinator) LogState(ctx context.Context, name catalog.Name) (state string, err error) {
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		if l, ok := s.Logs[s.Names[name]]; ok {
 			state = fmt.Sprint(l.ID, l.Version, l.Shards)
 		}
@@ -107,13 +107,13 @@ func (c *Coordinator) LogState(ctx context.Context, name catalog.Name) (state st
 
 // Events returns the retained events whose ID is above after, oldest first.
 func (c *Coordinator) Events(ctx context.Context, after uint64) (events []control.Event) {
-	c.survey(ctx, func(s *survey) {
+	c.withClusterState(ctx, func(s *clusterState) {
 		events = slices.DeleteFunc(slices.Clone(s.Events), func(e control.Event) bool { return e.ID <= after })
 	})
 	return events
 }
 
-func (s *survey) nodes() (nodes []control.NodeDocument) {
+func (s *clusterState) nodes() (nodes []control.NodeDocument) {
 	for _, n := range s.NodeList() {
 		d := control.NodeDocument{
 			Name: n.ID, State: control.NodeDown, Reason: "no recent heartbeat",
@@ -154,7 +154,7 @@ func (r *report) faults() (faults []string) {
 	return faults
 }
 
-func (s *survey) shard(a store.Shard) control.ShardDocument {
+func (s *clusterState) shard(a store.Shard) control.ShardDocument {
 	l := s.Logs[a.Log]
 	// While the database is down, only the brokers know the result of an election.
 	if a.Assignment = s.view.Latest(a.Assignment); a.Elects() && a.Replication != nil {
@@ -202,7 +202,7 @@ func (s *survey) shard(a store.Shard) control.ShardDocument {
 }
 
 // whyLagging names the broker that makes a follower lag.
-func (s *survey) whyLagging(leader, follower string) string {
+func (s *clusterState) whyLagging(leader, follower string) string {
 	for _, node := range []string{leader, follower} {
 		if strings.HasPrefix(s.live[node].Unfit, "its links are slow") {
 			return node + " has slow links"
@@ -212,7 +212,7 @@ func (s *survey) whyLagging(leader, follower string) string {
 }
 
 // onlyCopyDamaged reports whether a shard has one copy, which is known to be damaged.
-func (s *survey) onlyCopyDamaged(a store.Shard) bool {
+func (s *clusterState) onlyCopyDamaged(a store.Shard) bool {
 	if a.Replication != nil || len(s.closed) == 0 {
 		return s.view.OnlyCopyDamaged(a.Assignment)
 	}
@@ -232,7 +232,7 @@ func behind(d control.DegradedShard) map[string]uint64 {
 }
 
 // condition returns whether a shard is served, and if not, why.
-func (s *survey) condition(a store.Shard, log string, available int) (state, reason string) {
+func (s *clusterState) condition(a store.Shard, log string, available int) (state, reason string) {
 	r := a.Replication
 	closed, isClosed := s.closed[replica{a.Leader, log, a.Shard}]
 	degraded, isDegraded := s.degraded[a.Ref()]
