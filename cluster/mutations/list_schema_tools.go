@@ -9,7 +9,7 @@ func schemaToolRules() []mutation {
 			name: "registry-trust-any-challenge",
 			why:  "A copied context would give its API key to whichever registry has the port.",
 			file: "schemas/rest/client.go",
-			old:  ` && strings.Contains(strings.ToLower(res.challenge), "margay")`,
+			old:  " && res.challenge == margayChallenge",
 			new:  "",
 
 			caught: by("schemas/rest", "TestOnlyMargaysRegistryGetsMargaysCredential"),
@@ -18,8 +18,8 @@ func schemaToolRules() []mutation {
 			name: "registry-cache-shared-by-namespaces",
 			why:  "A record would be decoded with another tenant's schema of the same id.",
 			file: "schemas/rest/cache.go",
-			old:  "cacheKey{registry.scope, frame.ID}",
-			new:  `cacheKey{"", frame.ID}`,
+			old:  "cacheKey{registry.scope, frame.ID, subject}",
+			new:  `cacheKey{"", frame.ID, subject}`,
 
 			caught: by("schemas/rest", "TestCacheIsBoundedAndKeepsNamespacesApart"),
 		},

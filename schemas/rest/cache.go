@@ -39,8 +39,9 @@ type Cache struct {
 }
 
 type cacheKey struct {
-	scope string
-	id    schemas.ID
+	scope   string
+	id      schemas.ID
+	subject string // selects the context of an external registry; may be empty
 }
 
 // entry is the result of a lookup. It never changes.
@@ -61,11 +62,20 @@ func NewCache(bytes int) *Cache {
 // record's [schemas.KeyHeader] or [schemas.ValueHeader], or nil. If the data names no schema, the error is
 // [schemas.ErrNoID].
 func (c *Cache) Decode(ctx context.Context, registry *Client, dst, data, header []byte) ([]byte, schemas.ID, error) {
+	return c.DecodeFor(ctx, registry, "", dst, data, header)
+}
+
+// DecodeFor is like [Cache.Decode] for a record whose subject is probably the given one, such as TOPIC-value. A
+// registry with contexts needs that to find the right schema.
+func (c *Cache) DecodeFor(ctx context.Context, registry *Client, subject string, dst, data, header []byte) ([]byte, schemas.ID, error) {
 	frame, err := schemas.Unframe(data, header)
 	if err != nil {
 		return dst, schemas.ID{}, err
 	}
-	key := cacheKey{registry.scope, frame.ID}
+	if registry.cfg.Builtin || frame.ID.IsGUID() { // the id has one meaning, so all subjects share its entry
+		subject = ""
+	}
+	key := cacheKey{registry.scope, frame.ID, subject}
 	e := c.find(key)
 	if e == nil {
 		e = c.fetch(ctx, registry, key)
@@ -116,7 +126,7 @@ func (c *Cache) fetch(ctx context.Context, registry *Client, key cacheKey) *entr
 		return e
 	}
 	e := &entry{key: key}
-	v, err := registry.ByID(ctx, key.id)
+	v, err := registry.byID(ctx, key.id, key.subject)
 	if err == nil {
 		e.schema, err = registry.Parse(ctx, v)
 	}
@@ -142,7 +152,7 @@ func (c *Cache) fetch(ctx context.Context, registry *Client, key cacheKey) *entr
 	default:
 		e.size, e.expires = len(err.Error()), time.Now().Add(failureLife)
 	}
-	e.size += entryOverhead
+	e.size += entryOverhead + len(key.subject)
 	c.add(e)
 	return e
 }

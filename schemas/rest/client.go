@@ -25,7 +25,6 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/netdial"
-	"margay.dev/wire/wait"
 )
 
 const (
@@ -33,8 +32,10 @@ const (
 	defaultTimeout = 5 * time.Second
 	// maxResponse bounds a response. The largest are lists of subjects, and schemas with escapes.
 	maxResponse = 16 << 20
-	// retryPause precedes another round of attempts if a registry is busy or has no leader.
-	retryPause = 200 * time.Millisecond
+	// margayChallenge is the WWW-Authenticate header of Margay's registry, in every release.
+	margayChallenge = `Basic realm="Margay schema registry"`
+	// trustLife is how long a challenge vouches for a plain port, which another program may take over.
+	trustLife = time.Second
 )
 
 // Config configures a [Client].
@@ -44,6 +45,9 @@ type Config struct {
 	URL string
 	// Builtin marks Margay's registry. Only such a one gets the credential given to [Client.As].
 	Builtin bool
+	// Nodes lists the HTTPS URLs of the cluster's control plane. If no server of a built-in registry can be
+	// reached, the client asks these nodes for their registries.
+	Nodes []string
 	// CA holds PEM certificates. If it is empty, the system's roots apply.
 	CA []byte
 	// ServerName is expected in the certificate. The default is the URL's host.
@@ -60,22 +64,32 @@ type Client struct {
 	*servers
 	scope, credential string                // for a built-in registry
 	refusal           atomic.Pointer[entry] // the last time that a [Cache] found the credential refused
+	patience          time.Duration         // how long Retry-After headers may extend a call's timeout
 }
 
 // servers is the state that the results of [Client.As] share.
 type servers struct {
 	cfg       Config
-	all       []*server
-	preferred atomic.Int32
+	named     []*server                 // from the configuration
+	located   atomic.Pointer[[]*server] // from the cluster's nodes; nil until they are asked
+	preferred atomic.Pointer[server]    // the last that has responded
 	http      *http.Client
 }
 
 type server struct {
 	base string        // without credentials or a final slash
 	user *url.Userinfo // from the URL; may be nil
-	// trusted reports that the server may get Margay's credential. Over TLS, the cluster's CA vouches for
-	// it. A plain port may belong to another registry, so it must first ask as Margay's does.
-	trusted atomic.Bool
+	// challenged is when the server last asked for a login as Margay's registry does; nil if it never has.
+	challenged atomic.Pointer[time.Time]
+}
+
+func (s *server) usesTLS() bool { return strings.HasPrefix(s.base, "https://") }
+
+// trusted reports whether a server of a built-in registry may get Margay's credential. Over TLS, the cluster's
+// CA vouches for it. A plain port may belong to another program, so it must first ask as Margay's registry does.
+func (s *server) trusted() bool {
+	at := s.challenged.Load()
+	return s.usesTLS() || at != nil && time.Since(*at) < trustLife
 }
 
 // New returns a client. It connects to nothing until the first call.
@@ -87,7 +101,7 @@ func New(cfg Config) (*Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.all = append(s.all, one)
+		s.named = append(s.named, one)
 	}
 	transport := cfg.Transport
 	if transport == nil {
@@ -116,7 +130,6 @@ func parseServer(address string, builtin bool) (*server, error) {
 	s := &server{user: u.User}
 	u.User = nil
 	s.base = strings.TrimRight(u.String(), "/")
-	s.trusted.Store(builtin && u.Scheme == "https")
 	return s, nil
 }
 
@@ -155,8 +168,8 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // String returns the URLs without their credentials.
 func (c *Client) String() string {
-	bases := make([]string, len(c.all))
-	for i, s := range c.all {
+	bases := make([]string, len(c.named))
+	for i, s := range c.named {
 		bases[i] = s.base
 	}
 	return strings.Join(bases, ",")
@@ -176,8 +189,6 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) (er
 			return code.New(code.BadRequest, "encode the request: %w", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
-	defer cancel()
 	body, err := c.retry(ctx, r)
 	if err == nil && out != nil && json.Unmarshal(body, out) != nil {
 		return code.New(code.Unavailable, "%s does not respond like a schema registry", c)
@@ -185,51 +196,19 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) (er
 	return err
 }
 
-// retry tries each server in turn. It repeats that until ctx ends if any of them was only busy.
-func (c *Client) retry(ctx context.Context, r request) ([]byte, error) {
-	var last error
-	sent := false // an attempt may have been applied
-	for busy := true; busy; {
-		busy = false
-		first := int(c.preferred.Load())
-		for n := range c.all {
-			i := (first + n) % len(c.all)
-			body, err := c.attempt(ctx, c.all[i], r)
-			failure, temporary := errors.AsType[*outage](err)
-			if !temporary {
-				c.preferred.Store(int32(i))
-				return body, err
-			}
-			sent = sent || failure.sent
-			busy = busy || failure.busy
-			if last == nil || ctx.Err() == nil { // the deadline would hide the cause
-				last = failure
-			}
-			// A repeated deletion would report that there is nothing to delete.
-			if ctx.Err() != nil || sent && r.method == http.MethodDelete {
-				return nil, r.abandoned(last, sent)
-			}
-		}
-		busy = busy && wait.Sleep(ctx, retryPause)
-	}
-	return nil, r.abandoned(last, sent)
+// attemptTimeout leaves time for other servers after a silent one.
+func (c *Client) attemptTimeout() time.Duration {
+	return c.cfg.Timeout / time.Duration(min(max(len(c.named), len(c.cfg.Nodes)), 3))
 }
 
-func (r request) abandoned(cause error, sent bool) error {
-	if sent && r.method != http.MethodGet {
-		return code.New(code.OutcomeUnknown, "%w", cause)
-	}
-	return code.New(code.Unavailable, "%w", cause)
-}
-
-// attempt calls one server. A silent one leaves time for the others.
+// attempt calls one server.
 func (c *Client) attempt(ctx context.Context, s *server, r request) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout/time.Duration(min(len(c.all), 3)))
+	ctx, cancel := context.WithTimeout(ctx, c.attemptTimeout())
 	defer cancel()
-	trusted := s.trusted.Load()
+	trusted := c.cfg.Builtin && s.trusted()
 	res, body, err := c.exchange(ctx, s, r, trusted)
 	if err == nil && c.cfg.Builtin && !trusted && asksAsMargay(res) {
-		s.trusted.Store(true)
+		s.challenged.Store(new(time.Now()))
 		res, body, err = c.exchange(ctx, s, r, true)
 	}
 	if err != nil {
@@ -239,18 +218,19 @@ func (c *Client) attempt(ctx context.Context, s *server, r request) ([]byte, err
 		return nil, code.New(code.TooLarge, "the schema registry's response is larger than %d bytes", maxResponse)
 	}
 	if res.status/100 != 2 {
-		return nil, refusal(s, res.status, body)
+		return nil, refusal(s, res, body)
 	}
 	return body, nil
 }
 
 type response struct {
-	status    int
-	challenge string // the WWW-Authenticate header
+	status     int
+	challenge  string        // the WWW-Authenticate header
+	retryAfter time.Duration // zero without that header
 }
 
 func asksAsMargay(res response) bool {
-	return res.status == http.StatusUnauthorized && strings.Contains(strings.ToLower(res.challenge), "margay")
+	return res.status == http.StatusUnauthorized && res.challenge == margayChallenge
 }
 
 func (c *Client) exchange(ctx context.Context, s *server, r request, trusted bool) (response, []byte, error) {
@@ -275,7 +255,7 @@ func (c *Client) exchange(ctx context.Context, s *server, r request, trusted boo
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse+1))
-	return response{res.StatusCode, res.Header.Get("WWW-Authenticate")}, body, err
+	return response{res.StatusCode, res.Header.Get("WWW-Authenticate"), parseRetryAfter(res.Header.Get("Retry-After"))}, body, err
 }
 
 // outage is a failure that another attempt may not have.
@@ -283,6 +263,8 @@ type outage struct {
 	error
 	sent bool // the request may have been applied
 	busy bool // the server has responded, so waiting can help
+	// retryAfter is the pause that the server has asked for, or zero.
+	retryAfter time.Duration
 }
 
 func (o *outage) Unwrap() error { return o.error }
@@ -298,7 +280,8 @@ func unreachable(s *server, err error) error {
 }
 
 // refusal converts an error response.
-func refusal(s *server, status int, body []byte) error {
+func refusal(s *server, res response, body []byte) error {
+	status := res.status
 	var doc struct {
 		Code    int    `json:"error_code"`
 		Message string `json:"message"`
@@ -308,7 +291,7 @@ func refusal(s *server, status int, body []byte) error {
 	switch {
 	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
 		err := fmt.Errorf("the schema registry at %s returned status %d: %s", s.base, status, message)
-		return &outage{error: err, sent: status != http.StatusTooManyRequests, busy: true}
+		return &outage{error: err, sent: status != http.StatusTooManyRequests, busy: true, retryAfter: res.retryAfter}
 	case status == http.StatusUnauthorized:
 		return code.New(code.Unauthenticated, "the schema registry at %s refuses the login: %s", s.base, message)
 	case status == http.StatusForbidden:

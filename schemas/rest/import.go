@@ -11,11 +11,16 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"margay.dev/wire/code"
 )
 
-const modeImport = "IMPORT"
+const (
+	modeImport = "IMPORT"
+	// importPatience is how long an external registry may delay one request of an import with Retry-After.
+	importPatience = 5 * time.Minute
+)
 
 // Imported reports what [Import] has done.
 type Imported struct {
@@ -25,15 +30,21 @@ type Imported struct {
 	Deleted   int `json:"deleted"`   // versions that were soft-deleted, as in the source
 	// Failed gives the reason for each subject that is incomplete. The registry's own settings are under "".
 	Failed map[string]string `json:"failed,omitempty"`
+	// Unlisted, if not empty, is why the source may have subjects that it does not list.
+	Unlisted string `json:"unlisted,omitempty"`
 }
 
 // Import copies a registry into another, with its ids, versions, GUIDs, soft deletes and settings. It only
 // reads from, and can be repeated. It removes nothing that the source lacks, and changes no subject that is
 // read-only in the target.
 //
+// At the end, Import lists the source's subjects and versions again, and reports those that the target lacks. If an
+// external registry sends Retry-After, Import waits for up to five minutes for each request.
+//
 // If a registry refuses a subject, Import continues with the others. It returns an error only if it has to
 // stop. Subjects may then be left in IMPORT mode, which the next run ends.
 func Import(ctx context.Context, from, to *Client) (Imported, error) {
+	from, to = from.patient(), to.patient()
 	im := &importer{from: from, to: to, subjects: map[string]*subjectCopy{}}
 	im.result.Failed = map[string]string{}
 	names, err := from.Subjects(ctx, true)
@@ -67,7 +78,18 @@ func Import(ctx context.Context, from, to *Client) (Imported, error) {
 	if im.stopped == nil {
 		im.note("", im.copyConfig(ctx, &subjectCopy{}))
 	}
+	if im.stopped == nil {
+		im.note("", im.compare(ctx))
+	}
 	return im.result, im.stopped
+}
+
+// patient returns a client that waits out a rate limit. Margay's registry has none, and sends Retry-After in an outage.
+func (c *Client) patient() *Client {
+	if c.cfg.Builtin {
+		return c
+	}
+	return &Client{servers: c.servers, patience: importPatience}
 }
 
 type importer struct {
@@ -121,17 +143,12 @@ func (im *importer) note(name string, err error) {
 }
 
 func (im *importer) list(ctx context.Context, s *subjectCopy) error {
-	// The order matters: a version that is registered between the two listings must not look deleted.
-	for _, l := range []struct {
-		c       *Client
-		deleted bool
-		into    *[]int
-	}{{im.from, true, &s.versions}, {im.from, false, &s.live}, {im.to, true, &s.had}, {im.to, false, &s.hadLive}} {
-		versions, err := l.c.Versions(ctx, s.name, l.deleted)
-		if unlessMissing(err) != nil {
-			return err
-		}
-		*l.into = versions
+	var err error
+	if s.versions, s.live, err = im.from.history(ctx, s.name); err != nil {
+		return err
+	}
+	if s.had, s.hadLive, err = im.to.history(ctx, s.name); err != nil {
+		return err
 	}
 	mode, own, err := im.to.Setting(ctx, Mode, s.name)
 	if own {
@@ -164,6 +181,9 @@ func (im *importer) copyVersion(ctx context.Context, s *subjectCopy, number int)
 	v, err := im.from.Version(ctx, s.name, number, true)
 	if err != nil {
 		return err
+	}
+	if v.Subject != s.name && im.subjects[v.Subject] != nil {
+		return code.New(code.Conflict, "the source returns a version of subject %q instead: register this subject by hand", v.Subject)
 	}
 	if err := im.copyReferences(ctx, v); err != nil {
 		return err
@@ -268,6 +288,15 @@ func (im *importer) copyConfig(ctx context.Context, s *subjectCopy) error {
 	if err := im.to.call(ctx, http.MethodGet, Compatibility.path(s.name), nil, &have); unlessMissing(err) != nil {
 		return err
 	}
+	inherited, err := im.from.inheritedLevel(ctx, s.name, levelOf(want))
+	switch {
+	case err != nil:
+		return err
+	case inherited != "" && levelOf(have) == levelNone: // release 0.11 has copied the wrong level
+		want[levelField], _ = json.Marshal(inherited) // a string always encodes
+	case inherited != "":
+		delete(want, levelField)
+	}
 	maps.DeleteFunc(want, func(field string, value json.RawMessage) bool {
 		unset := string(value) == "null" || string(value) == "false"
 		return unset || string(value) == string(have[field])
@@ -275,14 +304,22 @@ func (im *importer) copyConfig(ctx context.Context, s *subjectCopy) error {
 	if len(want) == 0 {
 		return nil
 	}
-	if level, ok := want["compatibilityLevel"]; ok {
+	if level, ok := want[levelField]; ok {
 		want["compatibility"] = level
-		delete(want, "compatibilityLevel")
+		delete(want, levelField)
 	}
 	if err := im.enterImport(ctx, s); err != nil {
 		return err
 	}
 	return im.to.call(ctx, http.MethodPut, Compatibility.path(s.name), want, nil)
+}
+
+// levelField holds the level in a configuration that has been read.
+const levelField = "compatibilityLevel"
+
+func levelOf(config map[string]json.RawMessage) (level string) {
+	_ = json.Unmarshal(config[levelField], &level) // it stays empty if there is none
+	return level
 }
 
 // restoreMode ends IMPORT mode, also that of an interrupted run. It copies a subject's own read-only mode,

@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,7 +27,8 @@ import (
 // network serves each host with a handler, in the caller's goroutine. Other hosts refuse the connection.
 type network struct {
 	hosts map[string]http.HandlerFunc
-	seen  []string // "HOST PATH USER:PASSWORD"
+	mu    sync.Mutex // guards seen during requests
+	seen  []string   // "HOST PATH USER:PASSWORD"
 }
 
 func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -35,7 +37,9 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("refused")}
 	}
 	user, password, _ := r.BasicAuth()
+	n.mu.Lock()
 	n.seen = append(n.seen, fmt.Sprintf("%s %s %s:%s", r.URL.Host, r.URL.EscapedPath(), user, password))
+	n.mu.Unlock()
 	w := httptest.NewRecorder()
 	handler(w, r)
 	if err := r.Context().Err(); err != nil {
@@ -76,7 +80,7 @@ func asksFor(realm string) http.HandlerFunc {
 
 func TestOnlyMargaysRegistryGetsMargaysCredential(t *testing.T) {
 	hosts := map[string]http.HandlerFunc{
-		"margay": asksFor("margay"), "other": asksFor("SchemaRegistry"),
+		"margay": asksFor("Margay schema registry"), "other": asksFor("SchemaRegistry"), "wiki": asksFor("margay-team wiki"),
 		"moved": func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "https://other", http.StatusFound) },
 	}
 	for _, test := range []struct {
@@ -87,6 +91,7 @@ func TestOnlyMargaysRegistryGetsMargaysCredential(t *testing.T) {
 		{"https://margay", true, "margay /subjects t/n:key"},
 		{"http://margay", true, "margay /subjects t/n:,margay /subjects t/n:key"},
 		{"http://other", true, "other /subjects t/n:"},
+		{"http://wiki", true, "wiki /subjects t/n:"},
 		{"https://moved", true, "moved /subjects t/n:key"},
 		{"https://margay", false, "margay /subjects :"},
 		{"https://ada:p%2Fw@other/base/", false, "other /base/subjects ada:p/w"},
@@ -144,7 +149,7 @@ func TestCallsPassDeadSilentAndLeaderlessServers(t *testing.T) {
 			t.Fatalf("got %v, %v", got, err)
 		}
 		n.seen = nil
-		if _, _ = c.Versions(t.Context(), "a/b c", false); !slices.Equal(n.seen, []string{"electing /subjects/a%2Fb%20c/versions :"}) {
+		if _, _ = c.Versions(t.Context(), "a/b c", false); !slices.Equal(slices.Compact(n.seen), []string{"electing /subjects/a%2Fb%20c/versions :"}) {
 			t.Errorf("the next call went to %q", n.seen)
 		}
 	})

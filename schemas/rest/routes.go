@@ -3,13 +3,14 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
+	"strings"
 
 	"margay.dev/schemas"
 	"margay.dev/wire/code"
@@ -32,10 +33,30 @@ type Version struct {
 }
 
 func (v *Version) source() schemas.Source {
-	return schemas.Source{Format: v.Format, Text: v.Schema, References: v.References, Metadata: v.Metadata}
+	source := schemas.Source{Format: v.Format, Text: v.Schema, Metadata: v.Metadata}
+	for _, r := range v.References {
+		if contextOf(r.Subject) == "" {
+			r.Subject = contextOf(v.Subject) + r.Subject
+		}
+		source.References = append(source.References, r)
+	}
+	return source
 }
 
-func subjectPath(subject string) string { return "/subjects/" + url.PathEscape(subject) }
+// contextOf returns the ":.CONTEXT:" that begins a subject, or "".
+func contextOf(subject string) string {
+	rest, qualified := strings.CutPrefix(subject, ":.")
+	name, _, closed := strings.Cut(rest, ":")
+	if !qualified || !closed {
+		return ""
+	}
+	return ":." + name + ":"
+}
+
+// escape also escapes a plus sign, which some registries would read as a space.
+func escape(subject string) string { return strings.ReplaceAll(url.PathEscape(subject), "+", "%2B") }
+
+func subjectPath(subject string) string { return "/subjects/" + escape(subject) }
 
 func versionPath(subject string, version int) string {
 	if version == Latest {
@@ -54,15 +75,13 @@ func when(set bool, parameter string) string {
 
 // Subjects lists the subjects in order. With deleted, it includes the soft-deleted ones.
 func (c *Client) Subjects(ctx context.Context, deleted bool) (subjects []string, err error) {
-	err = c.call(ctx, http.MethodGet, "/subjects"+when(deleted, "deleted"), nil, &subjects)
-	slices.Sort(subjects)
+	subjects, _, err = listAll[string](ctx, c, "/subjects", deleted)
 	return subjects, err
 }
 
 // Versions lists a subject's versions in order. With deleted, it includes the soft-deleted ones.
 func (c *Client) Versions(ctx context.Context, subject string, deleted bool) (versions []int, err error) {
-	err = c.call(ctx, http.MethodGet, subjectPath(subject)+"/versions"+when(deleted, "deleted"), nil, &versions)
-	slices.Sort(versions)
+	versions, _, err = listAll[int](ctx, c, subjectPath(subject)+"/versions", deleted)
 	return versions, err
 }
 
@@ -85,10 +104,32 @@ func ParseID(text string) (schemas.ID, error) {
 
 // ByID returns the schema that records name by an id or a GUID.
 func (c *Client) ByID(ctx context.Context, id schemas.ID) (*Version, error) {
+	return c.byID(ctx, id, "")
+}
+
+// byID sends a subject unless it is empty. The same id names another schema in each of a registry's contexts, and
+// the registry finds the context by the subject.
+func (c *Client) byID(ctx context.Context, id schemas.ID, subject string) (*Version, error) {
 	if id.IsGUID() {
 		return c.schema(ctx, "/schemas/guids/"+id.String())
 	}
-	v, err := c.schema(ctx, "/schemas/ids/"+id.String())
+	path, query := "/schemas/ids/"+id.String(), ""
+	if subject != "" {
+		query = "?subject=" + url.QueryEscape(subject)
+	}
+	v, err := c.schema(ctx, path+query)
+	if subject != "" && (errors.Is(err, code.NotFound) || errors.Is(err, code.PermissionDenied)) {
+		// The producer may name its subjects after its records, and not after the topic.
+		return c.byID(ctx, id, "")
+	}
+	if err == nil && subject != "" && v.Subject == "" && len(v.References) > 0 {
+		// The references are relative to the schema's context. Without this route, there are no contexts.
+		var subjects []string
+		if err := c.call(ctx, http.MethodGet, path+"/subjects"+query, nil, &subjects); isFatal(err) {
+			return nil, err
+		}
+		v.Subject = cmp.Or(subjects...)
+	}
 	if err == nil {
 		v.ID = id.Number // not every registry repeats it
 	}
@@ -122,7 +163,7 @@ func (c *Client) Parse(ctx context.Context, v *Version) (*schemas.Schema, error)
 }
 
 func (c *Client) parse(ctx context.Context, source schemas.Source) (*schemas.Schema, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout+c.patience)
 	defer cancel()
 	s, err := schemas.Parse(source, func(r schemas.Reference) (schemas.Source, error) {
 		referenced, err := c.Version(ctx, r.Subject, r.Version, r.Version != Latest)
@@ -150,30 +191,6 @@ func (c *Client) Register(ctx context.Context, subject string, v *Version) (*Ver
 	return stored, nil
 }
 
-// Check reports whether a subject's compatibility level admits a schema, and if not, why. It changes nothing.
-func (c *Client) Check(ctx context.Context, subject string, v *Version) (compatible bool, reasons []string, err error) {
-	var verdict struct {
-		Compatible *bool    `json:"is_compatible"`
-		Messages   []string `json:"messages"`
-	}
-	err = c.call(ctx, http.MethodPost, "/compatibility"+subjectPath(subject)+"/versions?verbose=true", v, &verdict)
-	switch {
-	case errors.Is(err, code.OutcomeUnknown):
-		return false, nil, code.New(code.Unavailable, "%s", code.From(err).Message)
-	case errors.Is(err, code.NotFound):
-		// A subject's first schema only has to be valid. If the subject exists, the route is missing.
-		if _, missing := c.Versions(ctx, subject, false); errors.Is(missing, code.NotFound) {
-			_, err = c.parse(ctx, v.source())
-		}
-		return err == nil, nil, err
-	case err != nil:
-		return false, nil, err
-	case verdict.Compatible == nil:
-		return false, nil, code.New(code.Unavailable, "%s does not respond like a schema registry", c)
-	}
-	return *verdict.Compatible, verdict.Messages, nil
-}
-
 // DeleteSubject soft-deletes a subject and returns its versions. With permanent, it instead removes a
 // subject that is soft-deleted.
 func (c *Client) DeleteSubject(ctx context.Context, subject string, permanent bool) (versions []int, err error) {
@@ -199,12 +216,12 @@ func (s Setting) path(subject string) string {
 	if subject == "" {
 		return "/" + string(s)
 	}
-	return "/" + string(s) + "/" + url.PathEscape(subject)
+	return "/" + string(s) + "/" + escape(subject)
 }
 
 // Setting returns the value that applies to a subject, and whether that is the subject's own.
 func (c *Client) Setting(ctx context.Context, s Setting, subject string) (value string, own bool, err error) {
-	var doc struct{ CompatibilityLevel, Mode string }
+	var doc settingDocument
 	err = c.call(ctx, http.MethodGet, s.path(subject), nil, &doc)
 	if errors.Is(err, code.NotFound) && subject != "" {
 		value, _, err = c.Setting(ctx, s, "")
@@ -213,7 +230,30 @@ func (c *Client) Setting(ctx context.Context, s Setting, subject string) (value 
 	if s == Mode {
 		return doc.Mode, true, err
 	}
-	return doc.CompatibilityLevel, true, err
+	if err != nil {
+		return "", true, err
+	}
+	inherited, err := c.inheritedLevel(ctx, subject, doc.CompatibilityLevel)
+	return cmp.Or(inherited, doc.CompatibilityLevel), inherited == "", err
+}
+
+type settingDocument struct{ CompatibilityLevel, Mode string }
+
+// levelNone turns the checks of compatibility off.
+const levelNone = "NONE"
+
+// inheritedLevel returns the registry's level if a subject follows that despite the level that is reported as its
+// own, and otherwise "". Apicurio reports NONE for a subject without a level.
+func (c *Client) inheritedLevel(ctx context.Context, subject, reported string) (string, error) {
+	if subject == "" || reported != levelNone || c.cfg.Builtin {
+		return "", nil
+	}
+	var applied settingDocument
+	err := c.call(ctx, http.MethodGet, Compatibility.path(subject)+"?defaultToGlobal=true", nil, &applied)
+	if err != nil || applied.CompatibilityLevel == levelNone {
+		return "", err
+	}
+	return applied.CompatibilityLevel, nil
 }
 
 // Set changes a setting.

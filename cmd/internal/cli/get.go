@@ -5,7 +5,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -41,8 +40,12 @@ shard. On a single node, neither changes the result.`,
 			if f.atLeast > 0 && len(args) > 2 {
 				return exit.Misuse("--at-least requires exactly one key: versions from different shards are not comparable")
 			}
+			stored, err := a.storedKeys(cmd.Context(), args[0], args[1:], f.stale)
+			if err != nil {
+				return err
+			}
 			return a.readCache(cmd.Context(), args[0], func(ctx context.Context, k *keyed) error {
-				return a.get(ctx, k, args[1:], &f)
+				return a.get(ctx, k, args[1:], stored, &f)
 			})
 		},
 	}
@@ -51,11 +54,8 @@ shard. On a single node, neither changes the result.`,
 	return cmd
 }
 
-func (a *app) get(ctx context.Context, k *keyed, keys []string, f *getFlags) error {
-	stored := slices.Clone(keys)
-	if err := a.keys.replaceKeys(stored); err != nil {
-		return err
-	}
+// get prints keys. stored has each of them as the cache does, which differs with --key-schema.
+func (a *app) get(ctx context.Context, k *keyed, keys, stored []string, f *getFlags) error {
 	found, err := k.lookUp(ctx, stored, f)
 	if err != nil {
 		return err

@@ -138,6 +138,7 @@ func (a *app) put(cmd *cobra.Command, args []string, options []client.PutOption)
 		defer cancel()
 		return k.aboutKey(ctx, err, key)
 	}
+	a.warnOfEarlierForms(ctx, args[0], key, string(stored))
 	if a.Format() == output.Text {
 		return a.Line("%s %s version %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), ack.Version(), a.Dim(reachedByAck(ack)))
 	}

@@ -201,14 +201,16 @@ func (a *app) schemaImportCommand() *cobra.Command {
 levels, so that existing records stay readable. The source is only read. Repeat the command until the
 clients have switched; it removes nothing that the source lacks.
 
-A subject that is refused, or is read-only here, does not stop the others. The command then names it,
-and exits with code 4.
+At the end, the command compares the subjects and versions of both registries. It names whatever is
+missing here, and exits with code 4 unless --accept-missing is given. A subject that is refused, or is
+read-only here, does not stop the others.
 
 ` + registryLoginHelp,
 		Example: exampleLines("schema import", "http://registry:8081", "https://reader@registry.example.com --password-file ./password"),
 		Args:    cobra.ExactArgs(1), Annotations: command.Writes(),
 	}
 	cmd.Flags().StringVar(&source.CAFile, "source-ca", "", "file of the source's CA certificates (default: the system's)")
+	acceptMissing := cmd.Flags().Bool("accept-missing", false, "only warn of the subjects, versions and settings that were not copied")
 	passwordFile := addPasswordFileFlag(cmd)
 	return a.onRegistry(cmd, func(ctx context.Context, to *rest.Client, args []string) error {
 		source.URL = args[0]
@@ -224,25 +226,39 @@ and exits with code 4.
 		result, err := rest.Import(ctx, from, to)
 		summary := fmt.Sprintf("%s: %s copied, %d unchanged, %d soft-deleted",
 			command.Count(result.Subjects, "subject"), command.Count(result.Copied, "version"), result.Unchanged, result.Deleted)
-		if err == nil && len(result.Failed) > 0 {
-			err = importFailure(result.Failed)
-		}
 		if err != nil {
 			return &exit.Error{Err: err, Data: summary, Do: "correct that, and run the command again", Details: result}
+		}
+		gaps := importGaps(result)
+		if len(gaps) > 0 && !*acceptMissing {
+			return &exit.Error{
+				Err: importFailure(gaps), Data: summary, Details: result,
+				Do: "correct that, and run the command again; or add --accept-missing",
+			}
+		}
+		for _, gap := range gaps {
+			a.Warn("warning: %s", gap)
 		}
 		return a.PrintOutcome(result, fmt.Sprint(result.Copied), summary)
 	})
 }
 
-func importFailure(failed map[string]string) error {
+// importGaps describes what the source has and the target lacks.
+func importGaps(result rest.Imported) (gaps []string) {
+	if result.Unlisted != "" {
+		gaps = append(gaps, result.Unlisted)
+	}
+	for _, subject := range slices.Sorted(maps.Keys(result.Failed)) {
+		gaps = append(gaps, cmp.Or(subject, "the default settings")+": "+result.Failed[subject])
+	}
+	return gaps
+}
+
+func importFailure(gaps []string) error {
 	const most = 10 // JSON output has all
-	subjects := slices.Sorted(maps.Keys(failed))
-	var reasons []string
-	for _, subject := range subjects[:min(len(subjects), most)] {
-		reasons = append(reasons, cmp.Or(subject, "the default settings")+": "+failed[subject])
+	text := strings.Join(gaps[:min(len(gaps), most)], "; ")
+	if len(gaps) > most {
+		text += fmt.Sprintf("; and %d more", len(gaps)-most)
 	}
-	if len(subjects) > most {
-		reasons = append(reasons, fmt.Sprintf("and %d more", len(subjects)-most))
-	}
-	return code.New(code.BadRequest, "the import is incomplete: %s", strings.Join(reasons, "; "))
+	return code.New(code.BadRequest, "the import is incomplete: %s", text)
 }

@@ -5,10 +5,10 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/schemas"
@@ -24,6 +24,8 @@ type encoder struct {
 	schema  *schemas.Schema
 	version *rest.Version
 	message string // message type of a Protobuf schema; "" for the first
+	// earlier fetches the subject's other versions, newest first. Only an encoder of keys has it.
+	earlier func() ([]*encoder, error)
 }
 
 // encodable gives --schema and --key-schema to a command whose first argument is a log. It returns cmd.
@@ -55,7 +57,7 @@ func (a *app) encodable(cmd *cobra.Command) *cobra.Command {
 
 // keysEncodable is like [app.encodable] for --key-schema alone.
 func (a *app) keysEncodable(cmd *cobra.Command) *cobra.Command {
-	subject := cmd.Flags().String("key-schema", "", "encode each key with the newest schema of this subject; a string needs no quotes")
+	subject := cmd.Flags().String("key-schema", "", "encode each key with this subject: a new key with its newest schema, a stored key with any; a string needs no quotes")
 	a.registryFlags(cmd)
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -63,66 +65,11 @@ func (a *app) keysEncodable(cmd *cobra.Command) *cobra.Command {
 			if a.keys, err = a.newEncoder(cmd.Context(), args[0], *subject, rest.Latest); err != nil {
 				return err
 			}
+			a.keys.earlier = sync.OnceValues(func() ([]*encoder, error) { return a.earlierEncoders(cmd.Context(), args[0], *subject) })
 		}
 		return run(cmd, args)
 	}
 	return cmd
-}
-
-// namingKeys gives --key-schema to a command that selects stored keys, because an encoded key begins with a
-// zero byte, which no argument can hold. The keys are the values of --key, and up to count arguments after
-// the log. It returns cmd.
-func (a *app) namingKeys(cmd *cobra.Command, count int) *cobra.Command {
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if a.keys == nil {
-			return run(cmd, args)
-		}
-		keys := args[1:][:min(count, len(args)-1)]
-		flag := cmd.Flags().Lookup("key")
-		var err error
-		switch {
-		case len(keys) > 0:
-			err = a.keys.replaceKeys(keys)
-		case flag != nil && flag.Changed:
-			err = a.keys.replaceFlag(flag.Value)
-		default:
-			err = exit.Misuse("--key-schema requires a whole key")
-		}
-		if err != nil {
-			return err
-		}
-		return run(cmd, args)
-	}
-	return a.keysEncodable(cmd)
-}
-
-// replaceKeys encodes keys in place.
-func (e *encoder) replaceKeys(keys []string) error {
-	for i, key := range keys {
-		encoded, err := e.key([]byte(key))
-		if err != nil {
-			return err
-		}
-		keys[i] = string(encoded)
-	}
-	return nil
-}
-
-// replaceFlag encodes the keys that a flag holds.
-func (e *encoder) replaceFlag(value pflag.Value) error {
-	list, repeated := value.(pflag.SliceValue)
-	keys := []string{value.String()}
-	if repeated {
-		keys = list.GetSlice()
-	}
-	if err := e.replaceKeys(keys); err != nil {
-		return err
-	}
-	if repeated {
-		return list.Replace(keys)
-	}
-	return value.Set(keys[0])
 }
 
 func (a *app) newEncoder(ctx context.Context, log, subject string, version int) (*encoder, error) {
@@ -134,8 +81,13 @@ func (a *app) newEncoder(ctx context.Context, log, subject string, version int) 
 		return nil, err
 	}
 	defer registry.Close()
+	return loadEncoder(ctx, registry, subject, version, false)
+}
+
+// loadEncoder fetches a version. With deleted, that may be a soft-deleted one.
+func loadEncoder(ctx context.Context, registry *rest.Client, subject string, version int, deleted bool) (_ *encoder, err error) {
 	e := &encoder{}
-	if e.version, err = registry.Version(ctx, subject, version, false); err != nil {
+	if e.version, err = registry.Version(ctx, subject, version, deleted); err != nil {
 		return nil, aboutSubject(subject, err)
 	}
 	// An external registry's rules may demand that a field is encrypted.

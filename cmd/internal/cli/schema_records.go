@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -28,9 +29,10 @@ const (
 
 // decoder decodes the records of one command.
 type decoder struct {
-	decode     func(dst, data, header []byte) ([]byte, schemas.ID, error)
-	key, value []byte // reused for each record
-	warned     string // the last failure that raw output has reported
+	decode                   func(subject string, dst, data, header []byte) ([]byte, schemas.ID, error)
+	keySubject, valueSubject string // as serializers name them by default
+	key, value               []byte // reused for each record
+	warned                   string // the last failure that raw output has reported
 }
 
 // decodable gives --decode to a command whose first argument is a log. It returns cmd.
@@ -50,9 +52,11 @@ func (a *app) decodable(cmd *cobra.Command) *cobra.Command {
 		// An interrupt must not turn a record into bytes, because it may still be acknowledged.
 		ctx := context.WithoutCancel(cmd.Context())
 		cache := rest.NewCache(schemaMemory)
-		a.decoder = &decoder{decode: func(dst, data, header []byte) ([]byte, schemas.ID, error) {
-			return cache.Decode(ctx, registry, dst, data, header)
+		a.decoder = &decoder{decode: func(subject string, dst, data, header []byte) ([]byte, schemas.ID, error) {
+			return cache.DecodeFor(ctx, registry, subject, dst, data, header)
 		}}
+		topic := path.Base(args[0])
+		a.decoder.keySubject, a.decoder.valueSubject = topic+"-key", topic+"-value"
 		return run(cmd, args)
 	}
 	return cmd
@@ -77,9 +81,9 @@ type decodedRecord struct{ key, value decodedPart }
 func (a *app) decodeRecord(key, value []byte, headers []client.Header) (r decodedRecord) {
 	if d := a.decoder; d != nil {
 		if a.Format() != output.Raw {
-			r.key = d.part(&d.key, key, lastHeader(headers, schemas.KeyHeader))
+			r.key = d.part(&d.key, d.keySubject, key, lastHeader(headers, schemas.KeyHeader))
 		}
-		r.value = d.part(&d.value, value, lastHeader(headers, schemas.ValueHeader))
+		r.value = d.part(&d.value, d.valueSubject, value, lastHeader(headers, schemas.ValueHeader))
 	}
 	return r
 }
@@ -100,11 +104,11 @@ func lastHeader(headers []client.Header, name string) []byte {
 	return nil
 }
 
-func (d *decoder) part(buffer *[]byte, data, header []byte) decodedPart {
+func (d *decoder) part(buffer *[]byte, subject string, data, header []byte) decodedPart {
 	if data == nil { // a tombstone, or no key
 		return decodedPart{}
 	}
-	text, id, err := d.decode((*buffer)[:0], data, header)
+	text, id, err := d.decode(subject, (*buffer)[:0], data, header)
 	switch {
 	case errors.Is(err, schemas.ErrNoID):
 		return decodedPart{}

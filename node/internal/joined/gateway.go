@@ -3,13 +3,16 @@
 package joined
 
 import (
+	"encoding/json"
 	"net"
 	"net/http"
 	"strings"
 
 	"margay.dev/node/internal/frontend"
 	"margay.dev/node/internal/hostport"
+	"margay.dev/node/internal/server"
 	"margay.dev/node/internal/web"
+	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -51,6 +54,8 @@ func (j *Role) withGateway(instance http.Handler) http.Handler {
 			j.probe.ServeHTTP(w, r)
 		case path == "/readyz/replicas":
 			web.WriteProblem(w, code.New(code.Unavailable, "the node is starting"), "")
+		case path == rest.LocationPath && j.serving.Load():
+			j.locateRegistry(w)
 		case j.node.Config.Frontend == nil, !isData && !isFrontendPage(path):
 			instance.ServeHTTP(w, r)
 		case j.serving.Load():
@@ -62,6 +67,21 @@ func (j *Role) withGateway(instance http.Handler) http.Handler {
 			instance.ServeHTTP(w, r)
 		}
 	})
+}
+
+// locateRegistry serves clients whose context names only the registry of a dead node. It needs no credential,
+// because the registry's port is no secret and checks its own.
+func (j *Role) locateRegistry(w http.ResponseWriter) {
+	var info server.Info
+	for _, l := range j.node.Listeners {
+		l.Describe(&info)
+	}
+	if info.SchemaRegistry == "" {
+		web.WriteProblem(w, code.New(code.NotFound, "the node serves no schema registry"), "")
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(rest.Location{URL: info.SchemaRegistry}) // only the connection can fail
 }
 
 func fromThisHost(r *http.Request) bool {

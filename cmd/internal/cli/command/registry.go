@@ -47,11 +47,12 @@ func (f *RegistryFlags) Registry(home string, fallback *control.SchemaRegistry) 
 	return r, nil
 }
 
-// OpenRegistry returns a client of r. clusterCA applies if r is built in. The caller closes the client.
-func (a *App) OpenRegistry(r *control.SchemaRegistry, clusterCA string) (*rest.Client, error) {
+// OpenRegistry returns a client of r. clusterCA and the URLs of the cluster's nodes apply if r is built in. The
+// caller closes the client.
+func (a *App) OpenRegistry(r *control.SchemaRegistry, clusterCA string, nodes ...string) (*rest.Client, error) {
 	cfg := rest.Config{URL: r.URL, Builtin: r.Builtin, CA: []byte(r.CA), Timeout: a.Global.Timeout}
 	if r.Builtin {
-		cfg.CA = []byte(clusterCA)
+		cfg.CA, cfg.Nodes = []byte(clusterCA), nodes
 	}
 	c, err := rest.New(cfg)
 	if err != nil {
@@ -84,7 +85,7 @@ func (a *App) Registry(f *RegistryFlags, log string) (*rest.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := a.OpenRegistry(t.SchemaRegistry, t.CA)
+	c, err := a.OpenRegistry(t.SchemaRegistry, t.CA, splitURLs(t.HTTP)...)
 	if err != nil {
 		return nil, err
 	}
