@@ -74,13 +74,14 @@ type Config struct {
 
 // API is the HTTP handler.
 type API struct {
-	cfg    Config
-	logins *limiter
-	router *chi.Mux
-	huma   huma.API
-	served http.Handler
-	data   dataRoutes // zero without a data plane
-	kafka  kafkaRoutes
+	cfg     Config
+	logins  *limiter
+	router  *chi.Mux
+	huma    huma.API
+	served  http.Handler
+	data    dataRoutes // zero without a data plane
+	kafka   kafkaRoutes
+	schemas schemaSurvey
 
 	refusals  *limiter        // limits the refusals that were confirmed with the database
 	refreshes *pacedRefreshes // for the addresses that refusals limits

@@ -5,6 +5,9 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
+	"path"
+	"slices"
 	"strings"
 
 	"margay.dev/controlplane/catalog"
@@ -20,8 +23,23 @@ type SchemaPlane interface {
 	NamespacesWithSubjects(ctx context.Context, b Brokers, tenant string) ([]string, error)
 }
 
-// guardedScopes refuses to delete a tenant or a namespace that has subjects. The next owner of the name could
-// read them.
+// SchemaAdmin is a [SchemaPlane] that also names the registry's subjects, and removes its settings.
+type SchemaAdmin interface {
+	SchemaPlane
+	// AllNamespacesWithSubjects is like NamespacesWithSubjects for all tenants. Each result is "TENANT/NAMESPACE".
+	AllNamespacesWithSubjects(ctx context.Context, b Brokers) ([]string, error)
+	// Subjects returns a namespace's subjects in order, including the soft-deleted ones.
+	Subjects(ctx context.Context, b Brokers, tenant, namespace string) ([]string, error)
+	// EndSchemaSettings removes the levels and modes of a deleted namespace, or of all of a tenant's if namespace is
+	// empty. It skips a namespace that has subjects.
+	EndSchemaSettings(ctx context.Context, b Brokers, tenant, namespace string) error
+}
+
+// maxNamed bounds the subjects or namespaces that a message names.
+const maxNamed = 10
+
+// guardedScopes keeps the schema registry's state of a tenant or a namespace from the next owner of its name. It
+// refuses to delete one that has subjects, and removes the settings of one that is deleted.
 type guardedScopes struct {
 	tenancy.Scopes
 	api *API
@@ -32,37 +50,86 @@ func (g guardedScopes) Delete(ctx context.Context, tenant, name string, cond ten
 	if _, err := g.Get(ctx, tenant, name); err != nil {
 		return err
 	}
-	owner := tenant
-	if tenant == "" {
-		owner = name
+	plane, ok := g.api.cfg.DataPlane.(SchemaPlane)
+	if !ok || !g.api.hasRegistry(ctx) {
+		return g.Scopes.Delete(ctx, tenant, name, cond)
 	}
-	used, err := g.api.namespacesWithSubjects(ctx, owner)
-	if err != nil {
+	owner, namespace := tenant, name
+	if tenant == "" {
+		owner, namespace = name, ""
+	}
+	if err := g.api.requireNoSubjects(ctx, plane, owner, namespace); err != nil {
 		return err
 	}
-	for _, namespace := range used {
-		// Grants admit clients to a namespace that the catalog lacks, so a tenant needs its own check.
-		if tenant == "" || namespace == name {
-			return code.New(code.Conflict, "namespace %s/%s is in use: first delete its subjects in the schema registry permanently", owner, namespace)
-		}
+	if err := g.Scopes.Delete(ctx, tenant, name, cond); err != nil {
+		return err
 	}
-	return g.Scopes.Delete(ctx, tenant, name, cond)
+	// Only a committed deletion may end the settings. The caller's departure must not leave them behind.
+	return g.api.endSchemaSettings(context.WithoutCancel(ctx), owner, namespace)
 }
 
-func (a *API) namespacesWithSubjects(ctx context.Context, tenant string) (used []string, err error) {
-	plane, ok := a.cfg.DataPlane.(SchemaPlane)
-	if !ok || a.cfg.Cluster == nil {
-		return nil, nil
+// hasRegistry reports whether the registry has ever been on.
+func (a *API) hasRegistry(ctx context.Context) bool {
+	if a.cfg.Cluster == nil {
+		return false
 	}
 	levels := strings.Split(control.SchemasLog, "/")
-	_, err = a.cfg.Cluster.Shards(ctx, catalog.Name{Tenant: levels[0], Namespace: levels[1], Name: levels[2]})
-	if errors.Is(err, catalog.ErrNotFound) { // the registry has never been on
-		return nil, nil
-	}
-	grant := token.Grant{Actions: []token.Action{token.Read}, Resource: control.SchemasLog}
-	err = a.data.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) (err error) {
+	_, err := a.cfg.Cluster.Shards(ctx, catalog.Name{Tenant: levels[0], Namespace: levels[1], Name: levels[2]})
+	return !errors.Is(err, catalog.ErrNotFound)
+}
+
+func schemasGrant(actions ...token.Action) token.Grant {
+	return token.Grant{Actions: actions, Resource: control.SchemasLog}
+}
+
+// requireNoSubjects checks a namespace, or all of a tenant's if namespace is empty. Grants admit clients to a
+// namespace that the catalog lacks, so a tenant needs its own check.
+func (a *API) requireNoSubjects(ctx context.Context, plane SchemaPlane, tenant, namespace string) error {
+	var used, subjects []string
+	err := a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) (err error) {
 		used, err = plane.NamespacesWithSubjects(ctx, b, tenant)
+		used = slices.DeleteFunc(used, func(n string) bool { return namespace != "" && n != namespace })
+		if admin, ok := plane.(SchemaAdmin); ok && err == nil && len(used) > 0 {
+			subjects, err = admin.Subjects(ctx, b, tenant, used[0])
+		}
 		return err
 	})
-	return used, err
+	if err != nil || len(used) == 0 {
+		return err
+	}
+	message := fmt.Sprintf("namespace %s/%s is in use: first delete its subjects in the schema registry permanently", tenant, used[0])
+	if len(subjects) > 0 {
+		message += fmt.Sprintf(", with `margay schema delete SUBJECT --permanent --namespace %s/%s`: %s", tenant, used[0], nameSome(subjects))
+	}
+	if len(used) > 1 {
+		message += "; other namespaces with subjects: " + nameSome(used[1:])
+	}
+	return code.New(code.Conflict, "%s", message)
+}
+
+func nameSome(names []string) string {
+	var quoted []string
+	for _, name := range names[:min(len(names), maxNamed)] {
+		quoted = append(quoted, fmt.Sprintf("%.100q", name))
+	}
+	if len(names) > maxNamed {
+		quoted = append(quoted, fmt.Sprintf("and %d more", len(names)-maxNamed))
+	}
+	return strings.Join(quoted, ", ")
+}
+
+func (a *API) endSchemaSettings(ctx context.Context, tenant, namespace string) error {
+	admin, ok := a.cfg.DataPlane.(SchemaAdmin)
+	if !ok {
+		return nil
+	}
+	err := a.data.withBrokers(ctx, schemasGrant(token.Read, token.Write), func(ctx context.Context, b Brokers) error {
+		return admin.EndSchemaSettings(ctx, b, tenant, namespace)
+	})
+	if err == nil {
+		return nil
+	}
+	// A client would repeat the request after a temporary error, and then learn only that the name does not exist.
+	return code.New(code.Conflict, "%s was deleted, but its settings in the schema registry remain (%s): create it, and delete it again",
+		path.Join(tenant, namespace), err.Error())
 }

@@ -26,10 +26,10 @@ func (a *API) registerStatus() {
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
 		Summary: "Get the health of the node or cluster", Description: "Returns a verdict with its reasons, resource usage and cumulative counters.",
-	}), func(context.Context, *struct{}) (*statusOutput, error) {
+	}), func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
 		status := a.cfg.Status()
 		if a.cfg.Tenancy != nil {
-			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings())
+			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
 			status.Warnings = warnings[:min(len(warnings), maxWarnings)]
 		}
 		if p, ok := a.cfg.Cluster.(primary); ok {

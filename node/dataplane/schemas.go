@@ -4,6 +4,9 @@ package dataplane
 
 import (
 	"context"
+	"errors"
+	"iter"
+	"strings"
 
 	"margay.dev/client"
 	"margay.dev/controlplane/api"
@@ -11,26 +14,110 @@ import (
 	"margay.dev/wire/control"
 )
 
-var _ api.SchemaPlane = (*Dialer)(nil)
+var (
+	_ api.SchemaPlane = (*Dialer)(nil)
+	_ api.SchemaAdmin = (*Dialer)(nil)
+)
 
 // NamespacesWithSubjects implements [api.SchemaPlane].
-func (d *Dialer) NamespacesWithSubjects(ctx context.Context, b api.Brokers, tenant string) (used []string, _ error) {
+func (d *Dialer) NamespacesWithSubjects(ctx context.Context, b api.Brokers, tenant string) ([]string, error) {
+	return d.headsWithSubjects(ctx, b, registry.TenantPrefix(tenant))
+}
+
+// AllNamespacesWithSubjects implements [api.SchemaAdmin].
+func (d *Dialer) AllNamespacesWithSubjects(ctx context.Context, b api.Brokers) ([]string, error) {
+	return d.headsWithSubjects(ctx, b, registry.HeadPrefix)
+}
+
+// headsWithSubjects returns what follows the prefix in the keys of those heads.
+func (d *Dialer) headsWithSubjects(ctx context.Context, b api.Brokers, prefix string) (used []string, _ error) {
 	c, err := d.connect(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	for e, err := range c.Cache(control.SchemasLog).List(ctx, client.Prefix(registry.TenantPrefix(tenant))) {
+	for head, err := range listSchemas(ctx, c)(prefix) {
 		if err != nil {
 			return nil, err
 		}
-		namespace, has, err := registry.HasSubjects(e.Key, e.Value)
+		_, has, err := registry.HasSubjects(head.Key, head.Value)
 		if err != nil {
 			return nil, err
 		}
 		if has {
-			used = append(used, namespace)
+			used = append(used, strings.TrimPrefix(head.Key, prefix))
 		}
 	}
 	return used, nil
+}
+
+func listSchemas(ctx context.Context, c *client.Client) registry.Lister {
+	return func(prefix string) iter.Seq2[registry.Pair, error] {
+		return func(yield func(registry.Pair, error) bool) {
+			for e, err := range c.Cache(control.SchemasLog).List(ctx, client.Prefix(prefix)) {
+				if !yield(registry.Pair{Key: e.Key, Value: e.Value}, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Subjects implements [api.SchemaAdmin].
+func (d *Dialer) Subjects(ctx context.Context, b api.Brokers, tenant, namespace string) ([]string, error) {
+	c, err := d.connect(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	head, err := c.Cache(control.SchemasLog).Get(ctx, registry.TenantPrefix(tenant)+namespace)
+	if err != nil {
+		return nil, err
+	}
+	return registry.Subjects(registry.Pair{Key: head.Key, Value: head.Value}, listSchemas(ctx, c))
+}
+
+// EndSchemaSettings implements [api.SchemaAdmin].
+func (d *Dialer) EndSchemaSettings(ctx context.Context, b api.Brokers, tenant, namespace string) error {
+	c, err := d.connect(ctx, b)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	prefix := registry.TenantPrefix(tenant)
+	for head, err := range listSchemas(ctx, c)(prefix) {
+		if err != nil {
+			return err
+		}
+		if namespace != "" && head.Key != prefix+namespace {
+			continue
+		}
+		if err := endSettings(ctx, c, head.Key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endSettings changes a namespace as the registry does, on the condition of its head. ctx bounds the attempts.
+func endSettings(ctx context.Context, c *client.Client, headKey string) error {
+	for {
+		head, err := c.Cache(control.SchemasLog).Get(ctx, headKey)
+		if err != nil {
+			return err
+		}
+		batch, err := registry.EndSettings(registry.Pair{Key: headKey, Value: head.Value}, listSchemas(ctx, c))
+		if err != nil || batch == nil {
+			return err
+		}
+		var records []client.Record
+		for _, p := range batch {
+			records = append(records, client.Record{Key: []byte(p.Key), Value: p.Value})
+		}
+		records[0] = records[0].With(client.IfVersionOf(head.Version, head.Generation))
+		_, err = c.Publisher(control.SchemasLog).PublishBatch(ctx, records...)
+		if err != nil && !errors.Is(err, client.ErrConflict) {
+			return err
+		}
+	}
 }

@@ -115,6 +115,18 @@ func (s *State) ResetMode(subject string) ([]Entry, error) {
 	return s.replaceSettings(next)
 }
 
+// EndSettings decides the removal of all settings, once the namespace has been deleted. If a subject has been
+// registered since, the settings are in use and stay.
+func (s *State) EndSettings() (entries []Entry) {
+	if s.head.Versions > 0 {
+		return nil
+	}
+	for e := range s.index.ascend(bySettings) {
+		entries = append(entries, Entry{Settings: &Settings{Subject: e.Settings.Subject}})
+	}
+	return entries
+}
+
 func (s *State) replaceSettings(next Settings) ([]Entry, error) {
 	if reflect.DeepEqual(next, s.Settings(next.Subject)) {
 		return nil, nil
