@@ -12,6 +12,7 @@ require (
 	golang.org/x/sync v0.25.0
 	golang.org/x/text v0.45.0
 	google.golang.org/protobuf v1.36.12
+	margay.dev/internal v0.0.0
 	margay.dev/wire v0.0.0
 )
 
@@ -36,3 +37,5 @@ replace margay.dev/wire => ../wire
 replace margay.dev/router => ../router
 
 replace margay.dev/client => ../client
+
+replace margay.dev/internal => ../internal

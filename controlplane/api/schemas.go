@@ -23,8 +23,8 @@ type SchemaPlane interface {
 	NamespacesWithSubjects(ctx context.Context, b Brokers, tenant string) ([]string, error)
 }
 
-// SchemaAdmin is a [SchemaPlane] that also names the registry's subjects, and removes its settings.
-type SchemaAdmin interface {
+// schemaAdmin is a [SchemaPlane] that also names the registry's subjects, and removes its settings.
+type schemaAdmin interface {
 	SchemaPlane
 	// AllNamespacesWithSubjects is like NamespacesWithSubjects for all tenants. Each result is "TENANT/NAMESPACE".
 	AllNamespacesWithSubjects(ctx context.Context, b Brokers) ([]string, error)
@@ -89,7 +89,7 @@ func (a *API) requireNoSubjects(ctx context.Context, plane SchemaPlane, tenant, 
 	err := a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) (err error) {
 		used, err = plane.NamespacesWithSubjects(ctx, b, tenant)
 		used = slices.DeleteFunc(used, func(n string) bool { return namespace != "" && n != namespace })
-		if admin, ok := plane.(SchemaAdmin); ok && err == nil && len(used) > 0 {
+		if admin, ok := plane.(schemaAdmin); ok && err == nil && len(used) > 0 {
 			subjects, err = admin.Subjects(ctx, b, tenant, used[0])
 		}
 		return err
@@ -119,7 +119,7 @@ func nameSome(names []string) string {
 }
 
 func (a *API) endSchemaSettings(ctx context.Context, tenant, namespace string) error {
-	admin, ok := a.cfg.DataPlane.(SchemaAdmin)
+	admin, ok := a.cfg.DataPlane.(schemaAdmin)
 	if !ok {
 		return nil
 	}

@@ -50,7 +50,7 @@ func (a *API) schemaWarnings(ctx context.Context) []control.StatusWarning {
 
 // surveySchemas returns the namespaces with subjects. If the brokers do not respond, it returns the earlier result.
 func (a *API) surveySchemas(ctx context.Context) []string {
-	admin, ok := a.cfg.DataPlane.(SchemaAdmin)
+	admin, ok := a.cfg.DataPlane.(schemaAdmin)
 	last := a.schemas.began.Load()
 	due := last == nil || time.Since(*last) >= schemaSurveyLife
 	if ok && due && a.schemas.began.CompareAndSwap(last, new(time.Now())) {
@@ -62,7 +62,7 @@ func (a *API) surveySchemas(ctx context.Context) []string {
 	return nil
 }
 
-func (a *API) readSchemaSurvey(ctx context.Context, admin SchemaAdmin) {
+func (a *API) readSchemaSurvey(ctx context.Context, admin schemaAdmin) {
 	ctx, cancel := context.WithTimeout(ctx, schemaSurveyTimeout)
 	defer cancel()
 	if !a.hasRegistry(ctx) {

@@ -14,17 +14,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-var (
-	_ api.SchemaPlane = (*Dialer)(nil)
-	_ api.SchemaAdmin = (*Dialer)(nil)
-)
+var _ api.SchemaPlane = (*Dialer)(nil)
 
 // NamespacesWithSubjects implements [api.SchemaPlane].
 func (d *Dialer) NamespacesWithSubjects(ctx context.Context, b api.Brokers, tenant string) ([]string, error) {
 	return d.headsWithSubjects(ctx, b, registry.TenantPrefix(tenant))
 }
 
-// AllNamespacesWithSubjects implements [api.SchemaAdmin].
+// AllNamespacesWithSubjects is like [Dialer.NamespacesWithSubjects] for all tenants. Each result is
+// "TENANT/NAMESPACE".
 func (d *Dialer) AllNamespacesWithSubjects(ctx context.Context, b api.Brokers) ([]string, error) {
 	return d.headsWithSubjects(ctx, b, registry.HeadPrefix)
 }
@@ -63,7 +61,7 @@ func listSchemas(ctx context.Context, c *client.Client) registry.Lister {
 	}
 }
 
-// Subjects implements [api.SchemaAdmin].
+// Subjects returns a namespace's subjects in order, including the soft-deleted ones.
 func (d *Dialer) Subjects(ctx context.Context, b api.Brokers, tenant, namespace string) ([]string, error) {
 	c, err := d.connect(ctx, b)
 	if err != nil {
@@ -77,7 +75,8 @@ func (d *Dialer) Subjects(ctx context.Context, b api.Brokers, tenant, namespace 
 	return registry.Subjects(registry.Pair{Key: head.Key, Value: head.Value}, listSchemas(ctx, c))
 }
 
-// EndSchemaSettings implements [api.SchemaAdmin].
+// EndSchemaSettings removes the levels and modes of a deleted namespace, or of all of a tenant's if namespace is
+// empty. It skips a namespace that has subjects.
 func (d *Dialer) EndSchemaSettings(ctx context.Context, b api.Brokers, tenant, namespace string) error {
 	c, err := d.connect(ctx, b)
 	if err != nil {

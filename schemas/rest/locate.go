@@ -10,18 +10,12 @@ import (
 	"net/url"
 	"slices"
 	"time"
-)
 
-// LocationPath is the route at which a node's control plane port returns its [Location].
-const LocationPath = "/v1/schema-registry"
+	"margay.dev/internal/registryroute"
+)
 
 // locateGrace is how long the other nodes may take once one has named a registry. One of them may be dead.
 const locateGrace = 200 * time.Millisecond
-
-// Location names the registry that a node serves.
-type Location struct {
-	URL string `json:"url"`
-}
 
 // all returns the known servers, beginning with the last that has responded.
 func (c *Client) all() []*server {
@@ -67,8 +61,8 @@ func (c *Client) registryOf(ctx context.Context, nodeURL string) *server {
 	if err != nil || !node.usesTLS() { // only the cluster's CA can vouch for a URL
 		return nil
 	}
-	res, body, err := c.exchange(ctx, node, request{method: http.MethodGet, path: LocationPath}, false)
-	var at Location
+	res, body, err := c.exchange(ctx, node, request{method: http.MethodGet, path: registryroute.Path}, false)
+	var at registryroute.Location
 	if err != nil || res.status != http.StatusOK || json.Unmarshal(body, &at) != nil {
 		return nil
 	}
