@@ -33,6 +33,15 @@ func lifecycleRules() []mutation {
 			caught: by("node/internal/s3", "TestRulesAreReadAgain"),
 		},
 		{
+			name: "s3-forget-a-removed-rule-at-a-restart",
+			why:  "The status would have no warning, while SeaweedFS still deletes the objects (T1).",
+			file: "node/internal/s3/past_rule.go",
+			old:  "s.past.rule.Store(&stored)",
+			new:  "s.past.rule.Store(nil)",
+
+			caught: by("node/internal/s3", "TestWarningOutlastsADeletingRuleUntilTheOperatorVouches"),
+		},
+		{
 			name: "s3-refute-the-header-of-an-unknown-rule",
 			why:  "A rule that is newer than the last reading would pass (T1).",
 			file: "node/internal/s3/rules.go",

@@ -63,6 +63,7 @@ func (s *Store) checkExpiry(ctx context.Context, o tier.Object, header http.Head
 	if err != nil {
 		return err
 	}
+	s.rememberRule(r.rules, header)
 	if err := r.expiry(o, header); err != nil {
 		r.refused.Store(true)
 		return err
@@ -138,6 +139,7 @@ func (s *Store) readRules(ctx context.Context) (rules, error) {
 // noteOwner records the result of [Store.Expiry]. Brokers reread the owner while streams are tiered, so
 // this also finds a rule that is added while nothing is uploaded.
 func (s *Store) noteOwner(ctx context.Context, size int, header http.Header) {
+	s.past.claimed.Store(true)
 	err := s.checkExpiry(ctx, tier.Object{Name: tier.OwnerName, Size: int64(size)}, header)
 	if err == nil || errors.Is(err, tier.ErrExpiring) {
 		s.ownerExpiry.Store(&err)

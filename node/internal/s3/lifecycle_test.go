@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 
 	"margay.dev/node/s3test"
 	"margay.dev/storage/tier"
+	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/await"
 )
 
@@ -38,6 +40,7 @@ type bucket struct {
 	rules          string // the document; if empty, the bucket has none
 	status         int    // if set, requests for the rules fail with it
 	header         string // X-Amz-Expiration
+	server         string // the header Server
 	reads, uploads int
 }
 
@@ -48,6 +51,7 @@ func (b *bucket) open(t *testing.T, cfg Config) *Store {
 				b.uploads++
 			}
 			w.Header().Set("X-Amz-Expiration", b.header)
+			w.Header().Set("Server", b.server)
 			sound(w, r)
 			return
 		}
@@ -204,6 +208,57 @@ func TestRulesAreReadAgain(t *testing.T) {
 	})
 }
 
+func TestWarningOutlastsADeletingRuleUntilTheOperatorVouches(t *testing.T) {
+	disabled := strings.Replace(configuration(afterADay), "Enabled", "Disabled", 1)
+	for _, afterwards := range []string{"", disabled} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := memfs.New(rand.New(rand.NewPCG(1, 0)))
+			b := &bucket{rules: configuration(afterADay)}
+			start := func(cfg Config) *Store {
+				s := b.open(t, cfg)
+				if err := s.RememberRulesIn(disk, "/lifecycle.json"); err != nil {
+					t.Fatal(err)
+				}
+				return s
+			}
+			expect := func(when string, s *Store, warned bool) {
+				t.Helper()
+				got := outcome(t, s)
+				if warning := s.PastRuleWarning(); got != "passed" || strings.Contains(warning, `"tidy up"`) != warned {
+					t.Errorf("%s: %s, with the warning %q", when, got, warning)
+				}
+			}
+			s := start(Config{})
+			outcome(t, s)
+			b.rules = afterwards
+			time.Sleep(rulesLife)
+			expect("without the rule", s, true)
+			expect("after a restart", start(Config{}), true)
+			expect("in a new bucket", start(Config{Bucket: "saved"}), false)
+			expect("back in the old bucket", start(Config{}), true)
+			expect("while the operator vouches", start(Config{Lifecycle: IgnoreLifecycle}), false)
+			expect("afterwards", start(Config{}), false)
+		})
+	}
+}
+
+func TestDisabledRuleWarnsOnlyOnSeaweedFS(t *testing.T) {
+	for server, warned := range map[string]bool{"SeaweedFS 30GB 4.18": true, "AmazonS3": false} {
+		b := &bucket{rules: strings.Replace(configuration(afterADay), "Enabled", "Disabled", 1), server: server}
+		s := b.open(t, Config{})
+		if got := outcome(t, s); got != "passed" || (s.PastRuleWarning() != "") != warned {
+			t.Errorf("%s: %s, with the warning %q", server, got, s.PastRuleWarning())
+		}
+	}
+}
+
+func TestRuleThatPreventsTheFirstClaimLeavesNoWarning(t *testing.T) {
+	s := (&bucket{rules: configuration(afterADay)}).open(t, Config{})
+	if err := tier.Claim(t.Context(), s, tier.Owner{Cluster: "c"}); !errors.Is(err, tier.ErrExpiring) || s.PastRuleWarning() != "" {
+		t.Errorf("got %v, with the warning %q", err, s.PastRuleWarning())
+	}
+}
+
 // SeaweedFS announces no expiry in its responses.
 func testRuleOnSeaweedFS(t *testing.T, server s3test.Server) {
 	openAt := func(prefix string) *Store {
@@ -215,15 +270,27 @@ func testRuleOnSeaweedFS(t *testing.T, server s3test.Server) {
 	if err := admin.keys.await(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	err := admin.core.SetBucketLifecycle(t.Context(), admin.cfg.Bucket, &lifecycle.Configuration{Rules: []lifecycle.Rule{{
-		ID: "tidy", Status: "Enabled", RuleFilter: lifecycle.Filter{Prefix: folder + "/"}, Expiration: lifecycle.Expiration{Days: 1},
-	}}})
-	if err != nil {
+	if err := tier.Claim(t.Context(), openAt(folder), tier.Owner{Cluster: "c"}); err != nil {
 		t.Fatal(err)
 	}
+	setRule := func(status string) {
+		err := admin.core.SetBucketLifecycle(t.Context(), admin.cfg.Bucket, &lifecycle.Configuration{Rules: []lifecycle.Rule{{
+			ID: "tidy", Status: status, RuleFilter: lifecycle.Filter{Prefix: folder + "/"}, Expiration: lifecycle.Expiration{Days: 1},
+		}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	setRule("Enabled")
 	await.True(t, "the refusal of an upload", func() bool { return errors.Is(put(t, openAt(folder)), tier.ErrExpiring) })
 	s := openAt("lasting")
 	if err := put(t, s); err != nil || s.Warning() != "" {
 		t.Errorf("in another folder: %v; %s", err, s.Warning())
 	}
+	setRule("Disabled")
+	await.True(t, "the warning of a disabled rule", func() bool {
+		s := openAt(folder)
+		_, err := tier.ReadOwner(t.Context(), s)
+		return err == nil && s.Expiry() == nil && s.PastRuleWarning() != ""
+	})
 }

@@ -54,9 +54,10 @@ func (e expiration) deletes() bool {
 
 func (r *rule) enabled() bool { return !strings.EqualFold(r.Status, "Disabled") }
 
-func (r *rule) deletes() bool {
-	return r.enabled() && (r.Expiration.deletes() || r.AllVersionsExpiration.deletes())
-}
+// expires reports whether the rule deletes objects if it is enabled.
+func (r *rule) expires() bool { return r.Expiration.deletes() || r.AllVersionsExpiration.deletes() }
+
+func (r *rule) deletes() bool { return r.enabled() && r.expires() }
 
 // archives reports whether the rule moves objects to a class in which they cannot be read at once.
 func (r *rule) archives() bool {

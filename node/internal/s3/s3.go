@@ -56,6 +56,7 @@ type Store struct {
 	reading     atomic.Pointer[reading] // the latest attempt to read the lifecycle rules; never nil
 	readingTurn chan struct{}           // capacity 1; held during an attempt
 	ownerExpiry atomic.Pointer[error]   // the result of [Store.Expiry]
+	past        ruleMemory
 }
 
 // Open returns a store. It sends no request.

@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/broker/host"
+	"margay.dev/node/internal/s3"
 	"margay.dev/node/internal/tiercheck"
 	"margay.dev/router"
 	"margay.dev/storage/tier"
@@ -64,7 +65,7 @@ func Open(cfg Config, h Host) (_ *Tier, err error) {
 	}))
 	switch {
 	case cfg.URL != "":
-		t.store, err = cfg.Open(h.FS)
+		err = t.openConfigured(h)
 	case h.Single:
 		err = t.openPrivate(h)
 	default:
@@ -98,6 +99,16 @@ func defaultStore(h Host) (*tier.Dir, error) {
 		return nil, err
 	}
 	return tier.NewDir(h.FS, filepath.ToSlash(dir)), nil
+}
+
+func (t *Tier) openConfigured(h Host) (err error) {
+	if t.store, err = t.cfg.Open(h.FS); err != nil {
+		return err
+	}
+	if bucket, ok := t.store.(*s3.Store); ok {
+		return bucket.RememberRulesIn(h.FS, filepath.ToSlash(filepath.Join(h.DataDir, "lifecycle.json")))
+	}
+	return nil
 }
 
 func (t *Tier) openPrivate(h Host) (err error) {
@@ -212,9 +223,11 @@ func (t *Tier) AddStatus(s *control.Status, maxWarnings int) {
 		check.Reason = err.Error()
 	}
 	s.Checks = append(s.Checks, check)
-	if store, ok := t.store.(interface{ Warning() string }); ok && len(s.Warnings) < maxWarnings {
-		if reason := store.Warning(); reason != "" {
-			s.Warnings = append(s.Warnings, control.StatusWarning{Name: control.WarningTier, Reason: reason})
+	if bucket, ok := t.store.(*s3.Store); ok {
+		for _, reason := range []string{bucket.PastRuleWarning(), bucket.Warning()} {
+			if reason != "" && len(s.Warnings) < maxWarnings {
+				s.Warnings = append(s.Warnings, control.StatusWarning{Name: control.WarningTier, Reason: reason})
+			}
 		}
 	}
 	for _, w := range stats.Warnings[:min(len(stats.Warnings), maxWarnings-len(s.Warnings))] {
