@@ -50,7 +50,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {
-	login, err := kafkalogin.Load(arg.Path(path, k.Getenv("HOME")), brokers, k.Getenv)
+	login, err := kafkalogin.Load(arg.Path(path, k.Getenv("HOME")), brokers, k.Getenv, k.Warn)
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("%s: %w", flag, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/jcmturner/gokrb5/v8/client"
@@ -34,8 +35,8 @@ func (s *settings) kerberos(j jaas) (sasl.Mechanism, error) {
 	for option := range strings.FieldsSeq("useTicketCache storeKey doNotPrompt refreshKrb5Config renewTGT renewTicket debug client") {
 		j.take(option) // these steer Java's module, and do not change who logs in
 	}
-	realms, err := config.Load(cmp.Or(s.getenv("KRB5_CONFIG"), "/etc/krb5.conf"))
-	if _, partial := errors.AsType[config.UnsupportedDirective](err); err != nil && !partial {
+	realms, err := readRealms(cmp.Or(s.getenv("KRB5_CONFIG"), "/etc/krb5.conf"))
+	if err != nil {
 		return nil, fmt.Errorf("GSSAPI needs Kerberos's configuration, whose path KRB5_CONFIG can give: %w", err)
 	}
 	if keys == "" {
@@ -51,6 +52,22 @@ func (s *settings) kerberos(j jaas) (sasl.Mechanism, error) {
 	}
 	c := client.NewWithKeytab(user, cmp.Or(realm, realms.LibDefaults.DefaultRealm), table, realms, client.DisablePAFXFAST(true))
 	return kerberos.Auth{Client: c, Service: service}.AsMechanism(), nil
+}
+
+// canonicalization matches a setting whose value "fallback", the default of RHEL 9, the library refuses.
+var canonicalization = regexp.MustCompile(`(?im)^[ \t]*dns_canonicalize_hostname[ \t]*=.*$`)
+
+func readRealms(path string) (*config.Config, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	// The setting has no effect here: the service's principal always has the host that the broker advertises.
+	realms, err := config.NewFromString(canonicalization.ReplaceAllString(string(text), ""))
+	if _, partial := errors.AsType[config.UnsupportedDirective](err); partial {
+		return realms, nil
+	}
+	return realms, err
 }
 
 func withTickets(service, path string, realms *config.Config) (sasl.Mechanism, error) {

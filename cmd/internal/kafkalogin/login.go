@@ -31,13 +31,14 @@ type Login struct {
 	Unused   []string       // the names of the settings that have no effect, sorted
 }
 
-// Load reads a file. If brokers is not empty, it replaces the file's bootstrap.servers.
-func Load(path, brokers string, getenv func(string) string) (*Login, error) {
+// Load reads a file. If brokers is not empty, it replaces the file's bootstrap.servers. A later login
+// calls warn, on any goroutine, if it uses another identity than the user may have meant.
+func Load(path, brokers string, getenv func(string) string, warn func(format string, args ...any)) (*Login, error) {
 	text, err := arg.ReadText(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &settings{values: map[string]string{}, used: map[string]bool{}, dir: filepath.Dir(path), getenv: getenv}
+	s := &settings{values: map[string]string{}, used: map[string]bool{}, dir: filepath.Dir(path), getenv: getenv, warn: warn}
 	if err := s.parse(string(text), filepath.Ext(path)); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

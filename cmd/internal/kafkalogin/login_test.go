@@ -45,7 +45,7 @@ func (d directory) write(name string, data []byte) string {
 func (d directory) load(name, text string) (*Login, error) {
 	return Load(d.write(name, []byte(text)), "", func(name string) string {
 		return map[string]string{"KRB5_CONFIG": filepath.Join(string(d), "krb5.conf"), "KRB5CCNAME": filepath.Join(string(d), "tickets")}[name]
-	})
+	}, func(string, ...any) {})
 }
 
 // greeting returns the mechanism and its first message.
@@ -139,7 +139,13 @@ func TestMechanisms(t *testing.T) {
 		}
 	}
 
-	d.write("krb5.conf", []byte("[libdefaults]\ndefault_realm = EXAMPLE.TEST\n"))
+	d.write("krb5.conf", []byte(`includedir /etc/krb5.conf.d/
+[libdefaults]
+    dns_canonicalize_hostname = fallback
+    qualify_shortname = ""
+    default_realm = EXAMPLE.TEST
+    default_ccache_name = KEYRING:persistent:%{uid}
+`))
 	keys := keytab.New()
 	must(0, keys.AddEntry("shop", "EXAMPLE.TEST", "p", time.Now(), 1, 18))
 	d.write("shop.keytab", must(keys.Marshal()))
@@ -197,6 +203,10 @@ func TestStores(t *testing.T) {
 	var file bytes.Buffer
 	must(0, jks.Store(&file, []byte("store")))
 	d.write("all.jks", file.Bytes())
+	jks.DeleteEntry("ca")
+	file.Reset()
+	must(0, jks.Store(&file, []byte("store")))
+	d.write("key.jks", file.Bytes())
 	continued := func(text []byte) string { return strings.ReplaceAll(strings.TrimSpace(string(text)), "\n", " \\\n  ") }
 
 	const files = "ssl.truststore.type=PEM\nssl.truststore.location=ca.pem\nssl.keystore.type=PEM\nssl.keystore.location=both.pem\n"
@@ -206,6 +216,7 @@ func TestStores(t *testing.T) {
 		"ssl.ca.location=ca.pem\nssl.certificate.location=ca.pem\nssl.key.location=locked.key\nssl.key.password=key",
 		"ssl.truststore.location=trust.p12\nssl.truststore.password=store\nssl.keystore.location=key.p12\nssl.keystore.password=store",
 		"ssl.truststore.location=all.jks\nssl.keystore.location=all.jks\nssl.keystore.password=store\nssl.key.password=key",
+		"ssl.truststore.location=key.jks\nssl.keystore.location=key.jks\nssl.keystore.password=store\nssl.key.password=key",
 	} {
 		l, err := d.load("client.properties", secure+text)
 		if err == nil {

@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
+	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"golang.org/x/oauth2"
@@ -83,7 +85,7 @@ func (s *settings) tokenSource(j jaas) (func() (string, error), error) {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
 	ctx := context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: httpTimeout})
 	config := clientcredentials.Config{ClientID: id, ClientSecret: secret, TokenURL: endpoint.String(), Scopes: strings.Fields(scope)}
-	source := config.TokenSource(ctx)
+	source := oauth2.ReuseTokenSource(nil, expiringTokens(func() (*oauth2.Token, error) { return config.Token(ctx) }))
 	return func() (string, error) {
 		token, err := source.Token()
 		if err != nil {
@@ -91,4 +93,24 @@ func (s *settings) tokenSource(j jaas) (func() (string, error), error) {
 		}
 		return token.AccessToken, nil
 	}, nil
+}
+
+// expiringTokens requests tokens, and gives each an expiry. The field expires_in of a response is optional, and
+// the library would reuse a token without it for ever.
+type expiringTokens func() (*oauth2.Token, error)
+
+func (request expiringTokens) Token() (*oauth2.Token, error) {
+	token, err := request()
+	if err != nil {
+		return nil, err
+	}
+	var claims jwt.RegisteredClaims
+	_, _, _ = jwt.NewParser().ParseUnverified(token.AccessToken, &claims) // an opaque token has no claims
+	if exp := claims.ExpiresAt; exp != nil && (token.Expiry.IsZero() || exp.Before(token.Expiry)) {
+		token.Expiry = exp.Time
+	}
+	if token.Expiry.IsZero() { // its life is unknown, so each login gets a new one
+		token.Expiry = time.Now()
+	}
+	return token, nil
 }

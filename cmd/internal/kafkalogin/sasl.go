@@ -4,18 +4,14 @@ package kafkalogin
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/aws"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
@@ -106,20 +102,4 @@ func withScram(as func(scram.Auth) sasl.Mechanism) func(*settings, jaas) (sasl.M
 		user, password, err := s.userAndPassword(j)
 		return as(scram.Auth{User: user, Pass: password, IsToken: strings.EqualFold(j.take("tokenauth"), "true")}), err
 	}
-}
-
-// aws takes credentials from where AWS's own tools do: the environment, a profile, or the machine's role.
-func (s *settings) aws(j jaas) (sasl.Mechanism, error) {
-	providers := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{}}
-	if profile := j.take("awsProfileName"); profile != "" { // no other identity may stand in for it
-		providers = []credentials.Provider{&credentials.FileAWSCredentials{Profile: profile}}
-	}
-	chain := credentials.NewChainCredentials(providers)
-	return aws.ManagedStreamingIAM(func(context.Context) (aws.Auth, error) {
-		v, err := chain.GetWithContext(&credentials.CredContext{Client: &http.Client{Timeout: httpTimeout}})
-		if err == nil && v.AccessKeyID == "" {
-			err = errors.New("found no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE")
-		}
-		return aws.Auth{AccessKey: v.AccessKeyID, SecretKey: v.SecretAccessKey, SessionToken: v.SessionToken}, err
-	}), nil
 }

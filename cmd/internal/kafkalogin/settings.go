@@ -21,6 +21,7 @@ type settings struct {
 	used   map[string]bool
 	dir    string // the file's directory
 	getenv func(string) string
+	warn   func(format string, args ...any)
 }
 
 // aliases maps a setting's other name to the one that the code reads.
@@ -35,7 +36,7 @@ var aliases = map[string]string{
 var (
 	common = strings.Fields(`bootstrap.servers client.id security.protocol sasl.mechanism sasl.kerberos.service.name
 		sasl.oauthbearer.token.endpoint.url sasl.oauthbearer.scope ssl.endpoint.identification.algorithm
-		ssl.keystore.location ssl.keystore.password ssl.key.password`)
+		ssl.keystore.location ssl.keystore.password ssl.key.password ssl.cipher.suites`)
 	javaOnly = strings.Fields(`sasl.jaas.config sasl.login.callback.handler.class sasl.client.callback.handler.class
 		ssl.truststore.location ssl.truststore.password ssl.truststore.type ssl.truststore.certificates
 		ssl.keystore.type ssl.keystore.key ssl.keystore.certificate.chain ssl.protocol ssl.enabled.protocols`)

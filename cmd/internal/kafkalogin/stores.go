@@ -8,6 +8,8 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -82,6 +84,9 @@ func openJKS(data []byte, p passwords) (s store, _ error) {
 		case p.skipKey && jks.IsTrustedCertificateEntry(alias):
 			entry, _ := jks.GetTrustedCertificateEntry(alias) // it exists
 			chain = append(chain, entry.Certificate)
+		case p.skipKey && jks.IsPrivateKeyEntry(alias): // Java trusts the key's own certificate, but not its issuers
+			chain, _ = jks.GetPrivateKeyEntryCertificateChain(alias) // it exists
+			chain = chain[:min(len(chain), 1)]
 		}
 		for _, c := range chain {
 			// Java's list of CAs has some that Go cannot parse. A missing leaf is reported later.
@@ -145,6 +150,10 @@ func parseKey(block *pem.Block, password string) (key crypto.PrivateKey, err err
 	}
 	switch block.Type {
 	case "ENCRYPTED PRIVATE KEY":
+		if !usesPBES2(der) {
+			return nil, errors.New("the private key has an old encryption, such as PBE-SHA1-3DES, which is not supported: " +
+				"convert it with `openssl pkcs8 -topk8 -v2 aes256 -in OLD -out NEW`")
+		}
 		if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(password)); err != nil {
 			return nil, fmt.Errorf("%w, and that the key is encrypted with AES (openssl pkcs8 -topk8 -v2 aes256)", errKeyPassword)
 		}
@@ -155,6 +164,14 @@ func parseKey(block *pem.Block, password string) (key crypto.PrivateKey, err err
 		return x509.ParseECPrivateKey(der)
 	}
 	return x509.ParsePKCS8PrivateKey(der)
+}
+
+// usesPBES2 reports whether an encrypted PKCS8 key has the only scheme that the library decrypts. A malformed key
+// is left to the library.
+func usesPBES2(der []byte) bool {
+	var info struct{ Scheme pkix.AlgorithmIdentifier }
+	_, err := asn1.Unmarshal(der, &info)
+	return err != nil || info.Scheme.Algorithm.Equal(asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 5, 13})
 }
 
 // certificate returns the key with its certificate first, wherever the store has that.

@@ -33,7 +33,7 @@ func (s *settings) tlsConfig() (*tls.Config, error) {
 	if c.Certificates, err = s.clientCertificates(); err != nil {
 		return nil, err
 	}
-	return c, cmp.Or(s.setVersions(c), s.setVerification(c))
+	return c, cmp.Or(s.setVersions(c), s.setVerification(c), s.setCiphers(c))
 }
 
 // roots returns the CAs that a setting has or names, or nil for those of the system.
@@ -143,4 +143,14 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates})
 	return err
+}
+
+// ExplainHandshake adds the remedy to the error of a TLS handshake that Java's clients would have completed.
+func ExplainHandshake(err error) error {
+	mismatch, ok := errors.AsType[x509.HostnameError](err)
+	if !ok || len(mismatch.Certificate.DNSNames) > 0 || !strings.EqualFold(mismatch.Certificate.Subject.CommonName, mismatch.Host) {
+		return err
+	}
+	return fmt.Errorf("%w: give the broker a certificate with the host as a subject alternative name, or set "+
+		"ssl.endpoint.identification.algorithm to an empty value, which accepts any certificate of the trusted CAs", err)
 }

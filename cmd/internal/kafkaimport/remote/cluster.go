@@ -132,7 +132,7 @@ func (e Endpoint) dial(ctx context.Context, network, address string) (net.Conn, 
 	secure := tls.Client(conn, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = conn.Close() // the handshake's error is the one to report
-		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+		return nil, fmt.Errorf("TLS with %s: %w", address, kafkalogin.ExplainHandshake(err))
 	}
 	return secure, nil
 }

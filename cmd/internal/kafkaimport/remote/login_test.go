@@ -61,7 +61,7 @@ func logIn(t *testing.T, mechanism, settings string, judge func(message string) 
 	if err := os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism="+mechanism+"\n"+settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	login, err := kafkalogin.Load(file, broker.ListenAddrs()[0], os.Getenv)
+	login, err := kafkalogin.Load(file, broker.ListenAddrs()[0], os.Getenv, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}
