@@ -149,6 +149,7 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 	}
 	b.claimStore(ctx, &to, ownerOf(plan, &to))
 	WarnOfImports(logs, to.SkipOffsets, to.warn)
+	warnOfRepeats(to.SkipOffsets, to.warn)
 	return nil
 }
 

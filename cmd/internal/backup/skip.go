@@ -51,6 +51,15 @@ func WarnOfImports(logs []control.Log, n uint64, warn func(format string, args .
 	}
 }
 
+// warnOfRepeats tells how to restore a second time. The skip depends only on the backup and n, and a backup
+// cannot record that it has been restored: it may be read-only, or have copies.
+func warnOfRepeats(n uint64, warn func(format string, args ...any)) {
+	if n > 0 {
+		warn("Take a new backup before the next restore. This backup, or an older one, would repeat the new offsets and versions, "+
+			"unless you add %d to the --skip-offsets that you would otherwise choose.", n)
+	}
+}
+
 // logsSkipping returns the backup's logs as [SkipOffsets] does. The result is valid only if [Backup.Check] succeeds.
 func (b *Backup) logsSkipping(n uint64) ([]control.Log, error) {
 	if n == 0 {

@@ -51,7 +51,8 @@ and key. For --brokers, first create new certificates with "margay cert" in an e
 
 New records get the offsets of those that the backup lacks, so versions of keys repeat. If they serve
 as fencing tokens, give --skip-offsets a number above the records that a shard can have received
-since the backup. That raises the format version to 8.
+since the backup. That raises the format version to 8. Two restores of one backup with the same number
+continue at the same offset, so add the numbers of all restores and promotions since the backup.
 
 The objects of tiered streams go to the store that tier.url names, with the single node or the catalog.
 That store is changed only with --claim-store. A single node without tier.url gets them in its data
