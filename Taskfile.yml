@@ -372,8 +372,9 @@ tasks:
       - task: peers
 
   weekly:
-    desc: run what is too slow for each change (`test-bench`, `compat-all`, `test-kafka-clients`, `test-serializers`, `test-containers`, `test-slow-link`, `mutations` and `long`); takes hours and needs root
+    desc: run what is too slow for each change (`vulnerabilities`, `test-bench`, `compat-all`, `test-kafka-clients`, `test-serializers`, `test-containers`, `test-slow-link`, `mutations` and `long`); takes hours and needs root
     cmds:
+      - task: vulnerabilities
       - task: test-bench
       - task: compat-all
       - task: test-kafka-clients
@@ -487,6 +488,13 @@ tasks:
       LINT: { sh: tools/path.sh lint golangci-lint }
     cmds:
       - '{{.LINT}} fmt'
+
+  vulnerabilities:
+    desc: run the pinned govulncheck on the workspace; needs the network, for Go's database of vulnerabilities
+    vars:
+      VULN: { sh: tools/path.sh vuln govulncheck }
+    cmds:
+      - '{{.VULN}} {{.CLI_ARGS}} {{.MODULES | catLines}}'
 
   modules:
     desc: check that each module resolves its imports alone, go.mod files are tidy, and each dependency has one version
