@@ -1,5 +1,5 @@
 import type { PushedBatch } from "./records.js";
-import type { Query } from "./session.js";
+import type { Query } from "./request.js";
 import type { CallOptions } from "./signals.js";
 /** A message's state in a group. */
 export interface MessageState {

@@ -1,7 +1,8 @@
 import { type Calling, type Countdown } from "./calls.js";
 import { type Names } from "./options.js";
 import { type Ack, type Data, type RecordOptions, type Value } from "./records.js";
-import { type Call, type Query, type Session } from "./session.js";
+import type { Call, Query } from "./request.js";
+import { type Session } from "./session.js";
 import { type LogSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 export interface WriteOptions extends CallOptions {

@@ -1,5 +1,5 @@
 import type { Reply } from "./reply.js";
-import type { Call, Query, Session } from "./session.js";
+import type { Call, Query, Sender } from "./request.js";
 /** In a call's `doubts`, it stands for a gateway whose address is not known. */
 export declare const someGateway = "?";
 export interface Producer {
@@ -30,7 +30,7 @@ export declare class Producers {
     #private;
     private readonly session;
     private readonly deduplicate;
-    constructor(session: Session, deduplicate: boolean);
+    constructor(session: Sender, deduplicate: boolean);
     /** Whether writes without an idempotency key get a sequence. */
     get inUse(): boolean;
     /** Returns a producer for one request. Release it, unless one of its writes stays in doubt. */

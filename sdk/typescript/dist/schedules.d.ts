@@ -1,5 +1,6 @@
 import { type RecordOptions, StreamRecord, type Value } from "./records.js";
-import { type Call, type Session } from "./session.js";
+import type { Call } from "./request.js";
+import { type Session } from "./session.js";
 import type { CallOptions } from "./signals.js";
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
 export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "ttlMs" | "priority">, CallOptions {

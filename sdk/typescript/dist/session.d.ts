@@ -1,14 +1,13 @@
 import { Awaiter } from "./awaiter.js";
-import type { Countdown } from "./calls.js";
 import { Combiner } from "./combiner.js";
 import { MargayError } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
-import { type Feature, Features } from "./features.js";
+import { Features } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { type Names } from "./options.js";
 import { Producers } from "./producers.js";
-import { type Data } from "./records.js";
 import type { Reply } from "./reply.js";
+import type { Call, Sender } from "./request.js";
 export interface ClientOptions {
     /** The gateway, or several separated by commas. */
     url: string;
@@ -45,50 +44,10 @@ export interface ClientOptions {
     openTelemetry?: object | false;
 }
 export declare const clientNames: Names<ClientOptions>;
-/** Parameters that are undefined are left out. */
-export type Query = [name: string, value: Data | number | bigint | undefined][];
-export interface Call {
-    method: "GET" | "POST" | "PUT" | "DELETE";
-    path: string;
-    query?: Query;
-    /** Returns the query of each attempt instead, given whether an earlier one may have been applied. */
-    queryOf?: (inDoubt: boolean) => Query;
-    /** Is added to the query of each attempt, or to its line in a shared request. */
-    replyWithin?: Countdown;
-    body?: Uint8Array<ArrayBuffer> | string;
-    /** Returns the body of each attempt instead, once that has stopped waiting for a slot. */
-    bodyOf?: () => string;
-    headers?: Record<string, string>;
-    /** Whether the call must not be repeated after an unknown outcome. */
-    once?: boolean;
-    /** Set by {@link Session.command}. `once` then applies only to gateways that ignore the key. */
-    command?: boolean;
-    /** The gateways at which an attempt may have been applied. The attempts update it. */
-    doubts?: Set<string>;
-    /** Whether the first attempt is a retry already. */
-    retry?: boolean;
-    /** The feature without which the call is "unsupported". */
-    needs?: Feature;
-    /** Asks for the ids of a batch. */
-    ids?: boolean;
-    /** Instead of the client's. */
-    retryForMs?: number;
-    /** If it is shorter than the client's. */
-    timeoutMs?: number;
-    /** Instead of the client's. */
-    token?: string;
-    /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
-    gateway?: string;
-    /** Whether the caller bounds its requests itself, so that they need not wait for a slot. */
-    bounded?: boolean;
-    signal?: AbortSignal;
-    /** Selects the error responses that are results. */
-    accepts?: (reply: Reply, inDoubt: boolean) => boolean;
-}
 /** Returns a name as one segment of a path. */
 export declare function segment(name: string): string;
 /** What a client's requests share. */
-export declare class Session {
+export declare class Session implements Sender {
     #private;
     readonly gateways: Gateways;
     readonly producers: Producers;

@@ -7,7 +7,7 @@ import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
 import { blameOf, blameRoute, ConfigError, fromNetwork, MargayError, networkFailure, problemOf, } from "./errors.js";
 import { Exchange } from "./exchange.js";
-import { echoHeader, Features, mayLackRoute, orUnsupported, supports, } from "./features.js";
+import { echoHeader, Features, mayLackRoute, orUnsupported, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";

@@ -1,7 +1,13 @@
 import { MargayError } from "./errors.js";
-import { type Identity } from "./producers.js";
+import type { Gateways } from "./gateways.js";
+import { type Identity, type Producers } from "./producers.js";
 import type { Ack } from "./records.js";
-import type { Call, Session } from "./session.js";
+import type { Call, Sender } from "./request.js";
+/** What shared requests need of their session. */
+export interface FlightContext extends Sender {
+    readonly gateways: Gateways;
+    readonly producers: Producers;
+}
 /** One call's record. */
 export declare class Write {
     #private;
@@ -41,7 +47,7 @@ export declare class Flight {
     sending: boolean;
     /** Whether no write needs its sequence any more, so that the producer may number others. */
     settled: boolean;
-    constructor(session: Session, target: Target, identity: Identity, writes: Write[], failures?: number);
+    constructor(session: FlightContext, target: Target, identity: Identity, writes: Write[], failures?: number);
     identityOf({ sequence }: Write): Identity;
     endIfUnwanted(): void;
     /** Makes the attempt. It never throws. */

@@ -1,4 +1,5 @@
-import type { Call, Session } from "./session.js";
+import type { Call } from "./request.js";
+import type { Session } from "./session.js";
 import { type CallOptions } from "./signals.js";
 /**
  * An iterator over records or changes, which reconnects by itself. Leaving a `for await` loop closes

@@ -8,10 +8,18 @@ import {
   problemOf,
   refusesSequences,
 } from "./errors.js";
-import type { Call, Session } from "./session.js";
+import type { Features } from "./features.js";
+import type { Gateways } from "./gateways.js";
+import type { Call, Sender } from "./request.js";
 
 export const backoffMs = (failures: number) =>
   Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
+
+/** What attempts need of their session. */
+export interface AttemptContext extends Pick<Sender, "renewsToken"> {
+  readonly gateways: Gateways;
+  readonly features: Features;
+}
 
 /** The attempts of one call, or of one connection of a subscription. */
 export class Attempts {
@@ -28,7 +36,7 @@ export class Attempts {
   #distrust?: string; // the latest refusal of a certificate
 
   constructor(
-    private readonly session: Session,
+    private readonly session: AttemptContext,
     private readonly call: Call,
     deadline: number,
     connectedTo = "",

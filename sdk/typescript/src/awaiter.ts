@@ -12,7 +12,7 @@
 import { inBrowser } from "./browser.js";
 import type { CallOutcome } from "./calls.js";
 import { copyOf, MargayError } from "./errors.js";
-import type { Session } from "./session.js";
+import type { Sender } from "./request.js";
 import { after, cancelled, checkSignal, onAbort } from "./signals.js";
 
 const maxTickets = 10_000; // the gateway's limit for a poll
@@ -40,7 +40,7 @@ class Polls {
   #probes = Promise.resolve();
 
   constructor(
-    private readonly session: Session,
+    private readonly session: Sender,
     private readonly log: string,
     private readonly token: string | undefined,
     private readonly onEnd: () => void,
@@ -141,7 +141,7 @@ class Polls {
 export class Awaiter {
   readonly #polls = new Map<string, Polls>();
 
-  constructor(private readonly session: Session) {}
+  constructor(private readonly session: Sender) {}
 
   /** Returns a call's outcome, which is "pending" if the deadline, by `performance.now`, comes first. */
   async wait(log: string, ticket: string, deadline: number, signal?: AbortSignal) {

@@ -12,7 +12,7 @@ import {
 import { checkOptions, type Names, signalOf } from "./options.js";
 import { Change, type Data, Entry, toBytes, toData, toText, type Value } from "./records.js";
 import type { Reply } from "./reply.js";
-import type { Call, Query } from "./session.js";
+import type { Call, Query } from "./request.js";
 import type { CallOptions } from "./signals.js";
 import { Subscription } from "./subscription.js";
 

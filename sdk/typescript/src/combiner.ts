@@ -4,8 +4,8 @@
 // file decides which records share one, and when it starts; shared.ts sends and repeats it.
 
 import type { Ack } from "./records.js";
-import type { Call, Session } from "./session.js";
-import { Flight, type Target, Write } from "./shared.js";
+import type { Call } from "./request.js";
+import { Flight, type FlightContext, type Target, Write } from "./shared.js";
 import { checkSignal } from "./signals.js";
 
 /** The largest value that shares a request. A larger one would gain less than its encoding costs. */
@@ -37,7 +37,7 @@ function take(waiting: Write[]): Write[] {
 export class Combiner {
   readonly #backlogs = new Map<string, Backlog>();
 
-  constructor(private readonly session: Session) {}
+  constructor(private readonly session: FlightContext) {}
 
   /** Stores a record, which is given both as a line of NDJSON and as a call of its own. */
   publish(log: string, line: string, alone: Call): Promise<Ack> {

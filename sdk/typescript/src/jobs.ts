@@ -5,7 +5,7 @@
 import { duration, MargayError } from "./errors.js";
 import { checkStrictly } from "./options.js";
 import type { PushedBatch } from "./records.js";
-import type { Query } from "./session.js";
+import type { Query } from "./request.js";
 import type { CallOptions } from "./signals.js";
 
 /** A message's state in a group. */

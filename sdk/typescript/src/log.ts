@@ -17,7 +17,8 @@ import {
   type Value,
 } from "./records.js";
 import { concatenate } from "./reply.js";
-import { type Call, type Query, type Session, segment } from "./session.js";
+import type { Call, Query } from "./request.js";
+import { type Session, segment } from "./session.js";
 import {
   encodeSettings,
   type LogSettings,

@@ -5,7 +5,7 @@
 
 import { MargayError, refusesSequences } from "./errors.js";
 import type { Reply } from "./reply.js";
-import type { Call, Query, Session } from "./session.js";
+import type { Call, Query, Sender } from "./request.js";
 
 // Copies of a machine's snapshot would number different writes alike, so an idle producer is dropped.
 const maxIdleMs = 30_000;
@@ -78,7 +78,7 @@ export class Producers {
   #keysAloneUntil = 0; // a write with the user's key then gets no sequence
 
   constructor(
-    private readonly session: Session,
+    private readonly session: Sender,
     private readonly deduplicate: boolean,
   ) {}
 

@@ -44,6 +44,7 @@ import {
   type Value,
 } from "./records.js";
 import type { Reply } from "./reply.js";
+import type { Call, Query } from "./request.js";
 import {
   type Schedule,
   type ScheduleOptions,
@@ -51,7 +52,7 @@ import {
   schedulePath,
   storeSchedule,
 } from "./schedules.js";
-import { type Call, type Query, type Session, segment } from "./session.js";
+import { type Session, segment } from "./session.js";
 import {
   encodeSettings,
   type GroupSettings,

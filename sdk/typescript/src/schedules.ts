@@ -3,7 +3,8 @@
 import { duration, MargayError } from "./errors.js";
 import { checkStrictly, type Names } from "./options.js";
 import { encodeLine, type RecordOptions, StreamRecord, toData, type Value } from "./records.js";
-import { type Call, type Session, segment } from "./session.js";
+import type { Call } from "./request.js";
+import { type Session, segment } from "./session.js";
 import type { CallOptions } from "./signals.js";
 
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */

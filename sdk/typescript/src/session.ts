@@ -4,7 +4,6 @@ import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
 import { Awaiter } from "./awaiter.js";
 import { inBrowser } from "./browser.js";
-import type { Countdown } from "./calls.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
 import {
@@ -17,19 +16,13 @@ import {
   problemOf,
 } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
-import {
-  echoHeader,
-  type Feature,
-  Features,
-  mayLackRoute,
-  orUnsupported,
-  supports,
-} from "./features.js";
+import { echoHeader, Features, mayLackRoute, orUnsupported, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";
 import { type Data, toBytes } from "./records.js";
 import type { Reply } from "./reply.js";
+import type { Call, Query, Sender } from "./request.js";
 import { checkSignal, sleep, unlessAborted } from "./signals.js";
 import { type Line, Slots } from "./slots.js";
 
@@ -88,48 +81,6 @@ const largeBody = 64 << 10;
 const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
 const maxCommandMs = 60_000; // the least time for which a shard remembers a command
 
-/** Parameters that are undefined are left out. */
-export type Query = [name: string, value: Data | number | bigint | undefined][];
-
-export interface Call {
-  method: "GET" | "POST" | "PUT" | "DELETE";
-  path: string;
-  query?: Query;
-  /** Returns the query of each attempt instead, given whether an earlier one may have been applied. */
-  queryOf?: (inDoubt: boolean) => Query;
-  /** Is added to the query of each attempt, or to its line in a shared request. */
-  replyWithin?: Countdown;
-  body?: Uint8Array<ArrayBuffer> | string;
-  /** Returns the body of each attempt instead, once that has stopped waiting for a slot. */
-  bodyOf?: () => string;
-  headers?: Record<string, string>;
-  /** Whether the call must not be repeated after an unknown outcome. */
-  once?: boolean;
-  /** Set by {@link Session.command}. `once` then applies only to gateways that ignore the key. */
-  command?: boolean;
-  /** The gateways at which an attempt may have been applied. The attempts update it. */
-  doubts?: Set<string>;
-  /** Whether the first attempt is a retry already. */
-  retry?: boolean;
-  /** The feature without which the call is "unsupported". */
-  needs?: Feature;
-  /** Asks for the ids of a batch. */
-  ids?: boolean;
-  /** Instead of the client's. */
-  retryForMs?: number;
-  /** If it is shorter than the client's. */
-  timeoutMs?: number;
-  /** Instead of the client's. */
-  token?: string;
-  /** The gateway that issued the receipts or the holder in the call. It is used while it is up. */
-  gateway?: string;
-  /** Whether the caller bounds its requests itself, so that they need not wait for a slot. */
-  bounded?: boolean;
-  signal?: AbortSignal;
-  /** Selects the error responses that are results. */
-  accepts?: (reply: Reply, inDoubt: boolean) => boolean;
-}
-
 /** Returns a name as one segment of a path. */
 export function segment(name: string): string {
   // fetch would resolve these to another route.
@@ -171,7 +122,7 @@ function checkToken(token: string): string {
 }
 
 /** What a client's requests share. */
-export class Session {
+export class Session implements Sender {
   readonly gateways: Gateways;
   readonly producers: Producers;
   readonly combiner: Combiner;

@@ -10,10 +10,17 @@
 
 import { backoffMs } from "./attempts.js";
 import { copyOf, fromProblem, isFenced, MargayError, type Problem } from "./errors.js";
-import { type Identity, keyOf, randomHex, someGateway } from "./producers.js";
+import type { Gateways } from "./gateways.js";
+import { type Identity, keyOf, type Producers, randomHex, someGateway } from "./producers.js";
 import type { Ack } from "./records.js";
-import type { Call, Session } from "./session.js";
+import type { Call, Sender } from "./request.js";
 import { cancelled, onAbort, sleep } from "./signals.js";
+
+/** What shared requests need of their session. */
+export interface FlightContext extends Sender {
+  readonly gateways: Gateways;
+  readonly producers: Producers;
+}
 
 /** One call's record. */
 export class Write {
@@ -83,7 +90,7 @@ export class Flight {
   #nextPauseMs = 0;
 
   constructor(
-    private readonly session: Session,
+    private readonly session: FlightContext,
     private readonly target: Target,
     private readonly identity: Identity,
     private readonly writes: Write[],

@@ -19,7 +19,8 @@ import {
   StreamRecord,
   type Value,
 } from "./records.js";
-import { type Call, type Query, segment } from "./session.js";
+import type { Call, Query } from "./request.js";
+import { segment } from "./session.js";
 import { Subscription } from "./subscription.js";
 
 export interface SubscribeOptions extends Selector {

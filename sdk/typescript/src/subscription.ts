@@ -4,7 +4,8 @@ import { Attempts } from "./attempts.js";
 import { fromProblem, MargayError } from "./errors.js";
 import type { Exchange } from "./exchange.js";
 import { signalOf } from "./options.js";
-import type { Call, Session } from "./session.js";
+import type { Call } from "./request.js";
+import type { Session } from "./session.js";
 import { type CallOptions, checkSignal, onAbort, sleep, unlessAborted } from "./signals.js";
 
 const commitEveryMs = 1000; // each commit waits for a flush in every shard
