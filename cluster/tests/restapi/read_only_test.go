@@ -65,6 +65,7 @@ const (
 		set-key-placement HOME keyed {"keys":"scattered"}
 		create-group HOME q {"name":"new"}
 		set-group-settings HOME q g {"ack_wait":"7m"}
+		update-group-settings HOME q g {"ack_wait":"7m"}
 		pause-group HOME q g
 		resume-group HOME q g
 		seek-group HOME q g {"to":"latest"}
@@ -89,6 +90,7 @@ const (
 		touch-value HOME c ?key=k&ttl=1h
 		create-schedule HOME q {"name":"new","every":"1h"}
 		set-schedule HOME q tick {"every":"2h"}
+		update-schedule HOME q tick {"every":"2h"}
 		pause-schedule HOME q tick
 		resume-schedule HOME q tick
 		run-schedule HOME q tick

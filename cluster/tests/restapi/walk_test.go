@@ -124,8 +124,10 @@ func (s *site) walkGateway(forged, neighbor string) {
 			url += "?ticket=0/0@any"
 		case "create-schedule":
 			body = `{"name":"present","every":"1h"}`
-		case "set-schedule":
+		case "set-schedule", "update-schedule":
 			body = `{"every":"1h"}`
+		case "update-group-settings":
+			body = `{"ack_wait":"1m"}`
 		}
 		s.expectProblem(op.ID+" with no token", http.StatusUnauthorized, s.send(op.method, url, "", ""))
 		s.expectProblem(op.ID+" with a wrong signature", http.StatusUnauthorized, s.send(op.method, url, forged, ""))

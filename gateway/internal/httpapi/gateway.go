@@ -143,6 +143,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.registerKeys()
 	g.registerSchedules()
 	g.registerQueues()
+	g.registerPatches()
 	g.registerKeepAlive()
 	g.registerJobs()
 	g.registerReplies()

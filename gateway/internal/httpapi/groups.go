@@ -21,6 +21,15 @@ const (
 
 func isQueueGroupPath(path string) bool { return isGroupPath(path, "queues") }
 
+// isForwardedSettings reports whether a request for a group's settings is the control plane's. The
+// gateway has a route with the same path, but serves only PATCH and its preflight.
+func isForwardedSettings(method, path string) bool {
+	if method == http.MethodPatch || method == http.MethodOptions {
+		return false
+	}
+	return strings.HasSuffix(path, "/settings") && isQueueGroupPath(path)
+}
+
 func isGroupPath(path, kind string) bool {
 	parts := strings.SplitN(path, "/", kindAt+4)
 	return len(parts) > kindAt+2 && strings.HasPrefix(path, "/v1/tenants/") && parts[kindAt-2] == "namespaces" &&

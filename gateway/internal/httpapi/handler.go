@@ -46,7 +46,7 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			return
 		}
 		path := routePath(r.URL.EscapedPath())
-		if methods := g.methods(r.Method, path); len(methods) > 0 {
+		if methods := g.methods(r.Method, path); len(methods) > 0 && !isForwardedSettings(r.Method, path) {
 			g.serve(w, r, path, methods)
 			return
 		}
@@ -87,7 +87,7 @@ func routePath(path string) string {
 
 // methods returns the request's method if the path takes it, and otherwise all those that the path takes.
 func (g *Gateway) methods(requested, path string) []string {
-	all := []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete}
+	all := []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
 	route := chi.NewRouteContext()
 	if slices.Contains(all, requested) && g.router.Match(route, requested, path) {
 		return []string{requested}

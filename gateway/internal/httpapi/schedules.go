@@ -131,14 +131,23 @@ func registerUnconditional[I any](g *Gateway, op operation, handle func(context.
 }
 
 func setSchedule(ctx context.Context, c *call, in *SchedulePath) error {
-	name, cfg, err := parseSchedule(c.body)
+	cfg, err := parseNamedSchedule(c.body, in.Schedule)
 	if err != nil {
 		return err
 	}
-	if name != "" && name != in.Schedule {
-		return badRequest("the body names the schedule %.80q, and the path %.80q", name, in.Schedule)
-	}
 	return c.scheduleChanged(c.schedule(in.Schedule).Set(ctx, cfg))
+}
+
+// parseNamedSchedule parses the body of a request whose path names the schedule.
+func parseNamedSchedule(body []byte, inPath string) (client.ScheduleConfig, error) {
+	name, cfg, err := parseSchedule(body)
+	if err != nil {
+		return cfg, err
+	}
+	if name != "" && name != inPath {
+		return cfg, badRequest("the body names the schedule %.80q, and the path %.80q", name, inPath)
+	}
+	return cfg, nil
 }
 
 func parseSchedule(body []byte) (name string, cfg client.ScheduleConfig, _ error) {
