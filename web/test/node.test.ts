@@ -73,8 +73,24 @@ test("manages a queue's schedules", async () => {
   const row = ui.rows("Schedules").first();
   await ui.cell(row, markup);
   await ui.audit("schedules");
-  await ui.act("Edit", { "Cron expression": "", Interval: "2h" });
+
+  // The dialog still shows the first value, which it must not write back.
+  const nightly = `${prod}/queues/reports/schedules/nightly`;
+  await ui.button("Edit").click();
+  await margay.api("PUT", nightly, '{"cron":"0 3 * * *","value":"theirs","priority":4}');
+  await ui.submit({ "Cron expression": "", Interval: "2h" });
   await ui.cell(row, "every 2h");
+  const saved = async () => {
+    const { every, value, priority } = JSON.parse(String(await margay.api("GET", nightly)));
+    return [every, value, priority];
+  };
+  assert.deepEqual(await saved(), ["2h", "theirs", 4]);
+  await ui.button("Edit").click();
+  await margay.api("PATCH", nightly, '{"every":"3h"}');
+  await ui.submit({ Value: "mine" });
+  await ui.cell(row, "mine");
+  assert.deepEqual(await saved(), ["3h", "mine", 4]);
+
   await ui.act("Pause");
   await ui.cell(row, "paused");
   await ui.act("Run now");
@@ -177,10 +193,21 @@ test("shows, keeps, changes and removes a group's filter", async () => {
   await card.getByText("uk/").waitFor();
   await ui.button("Edit").click();
   await ui.submit({ Patterns: "eu/#\nch/+" });
+  await ui.see("will skip all other messages");
+  filter.prefixes = ["ie/"]; // changed during the review
+  await margay.api("PUT", `${groups}/eu/settings`, JSON.stringify({ filter }));
   await ui.confirm("will skip all other messages");
   assert.deepEqual((await settings()).filter, { ...filter, patterns: ["ch/+", "eu/#"] });
 
   await card.getByText("eu/#").waitFor();
+  await ui.button("Edit").click();
+  filter.prefixes = ["ie/", "no/"];
+  await margay.api("PUT", `${groups}/eu/settings`, JSON.stringify({ filter }));
+  await ui.submit({ Prefixes: "ie/\nse/" });
+  await ui.see(/filter's prefixes have changed/);
+  await ui.button("Close").click();
+
+  await card.getByText("no/").waitFor();
   await ui.button("Edit").click();
   await ui.submit({ Keys: "", Prefixes: "", Patterns: "" });
   await ui.confirm("every message");

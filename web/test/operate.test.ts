@@ -7,6 +7,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
+import type { Route } from "playwright-core";
 import { Browser } from "./browser";
 import { Margay } from "./margay";
 
@@ -178,10 +179,18 @@ test("seeks, edits and deletes a group", async () => {
   await ui.shoot("edit-group");
   // The dialog still shows 10 attempts, which it must not write back.
   await margay.api("PUT", `${base}/logs/emails/groups/${mailers}/settings`, '{"max_attempts":3}');
+  // Nor may it undo a change that overtakes its request.
+  const overtake = async (route: Route) => {
+    await margay.run(`group update emails ${mailers} --max-dead-letters 77`);
+    await route.continue();
+  };
+  await ui.page.route("**/groups/*/settings", overtake, { times: 1 });
   await ui.submit({ "Ack wait": "2m" });
   await ui.page.locator("dialog").waitFor({ state: "detached" });
-  const { settings } = await read(`/logs/emails/groups/${mailers}`);
-  assert.deepEqual([settings.ack_wait, settings.max_attempts], ["2m", 3]);
+  const { ack_wait, max_attempts, max_dead_letters } = (
+    await read(`/logs/emails/groups/${mailers}`)
+  ).settings;
+  assert.deepEqual([ack_wait, max_attempts, max_dead_letters], ["2m", 3, 77]);
 
   await press("Delete");
   await ui.see("15 waiting messages and 2 dead letters");

@@ -63,6 +63,34 @@ test("decodes records, and shows the others as bytes with the reason", async () 
   ui.expectClean();
 });
 
+test("marks decoded records, and says that it neither encodes nor searches their JSON", async () => {
+  await ui.go("streams/default/default/orders/browse");
+  await ui.button("Publish").click();
+  await ui.see("margay pub default/default/orders VALUE --schema orders-value");
+  await ui.audit("publish-with-schema");
+  await ui.submit({ Value: '{"item":"typed"}' });
+  const row = (text: string) => ui.rows("Stored records").filter({ hasText: text });
+  await ui.cell(row('"item":"pen"'), "decoded");
+  await row('"item":"typed"').waitFor();
+  assert.equal(await row('"item":"typed"').getByText("decoded").count(), 0);
+  await ui.shoot("decoded-and-plain");
+
+  await ui.submit({ "Value contains": '"item":"pen"' });
+  await ui.see("No records match");
+  await ui.see("The search reads the stored bytes");
+  await ui.audit("search-note");
+
+  await margay.run("stream create notes");
+  await ui.go("streams/default/default/notes/browse");
+  await ui.see("No records yet");
+  await Promise.all([ui.page.waitForResponse("**/subjects"), ui.button("Publish").click()]);
+  await ui.see("Not encoded with a schema");
+  await ui.audit("publish-without-schema");
+  assert.equal(await ui.page.locator("dialog .alert.warn").count(), 0);
+  await ui.button("Close").click();
+  ui.expectClean();
+});
+
 test("lists subjects, and shows how versions differ", async () => {
   await ui.go("");
   await ui.follow("Schemas");

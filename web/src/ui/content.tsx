@@ -70,11 +70,19 @@ interface PartProps {
   find?: string;
 }
 
-/** A key or a value on one line: as JSON if it has a schema, or else as it is stored. */
+/** A key or a value on one line: as JSON with a mark if it has a schema, or else as it is stored. */
 export function Part({ content, part, ...rest }: PartProps) {
   const decoded = useDecoded(useContext(Namespace), content, part);
   if (decoded === "pending") return <span class="muted">decoding…</span>;
-  if (decoded?.json) return <Data text={decoded.json} {...rest} />;
+  if (decoded?.json)
+    return (
+      <>
+        <span class="chip" title={`Decoded with schema ${decoded.id}`}>
+          decoded
+        </span>{" "}
+        <Data text={decoded.json} {...rest} />
+      </>
+    );
   const encoding = part === "key" ? content.key_encoding : content.encoding;
   return (
     <>
@@ -219,7 +227,13 @@ export function contentColumns<T extends Content>(
 export function ValueFields({ initial, binary }: { initial?: string; binary?: boolean }) {
   return (
     <>
-      <Field label="Value" name="value" rows={6} initial={initial} />
+      <Field
+        label="Value"
+        name="value"
+        rows={6}
+        initial={initial}
+        hint="Not encoded with a schema"
+      />
       <Field
         label="Encoding"
         name="encoding"

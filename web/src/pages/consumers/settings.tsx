@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { get, send } from "../../api/client";
+import { get, logPath, send } from "../../api/client";
 import type { Group, KeyFilter } from "../../api/types";
-import { hasParts } from "../../text/filters";
+import { filterLists, formatParts, hasParts } from "../../text/filters";
 import { splitList } from "../../text/grants";
 import { parseCount, seconds } from "../../text/units";
 import { wildcardWarnings } from "../../text/wildcards";
@@ -84,6 +84,19 @@ function deletionWarning(before: string, after: string): string | false {
   );
 }
 
+/**
+ * Returns a group's current filter with the edited lists. The brokers replace a filter as a whole,
+ * so this fails if somebody else has changed one of those lists since it was shown.
+ */
+async function mergedFilter(path: string, shown: KeyFilter | undefined, edited: KeyFilter) {
+  const current = (await get<Group>(path)).settings.filter;
+  for (const list of filterLists) {
+    if (edited[list] && formatParts(current?.[list]) !== formatParts(shown?.[list]))
+      throw new Error(`the filter's ${list} have changed since you opened this dialog`);
+  }
+  return { ...current, ...edited };
+}
+
 export function EditGroup({ log, group: { name, settings } }: { log: string; group: Group }) {
   const path = groupPath({ log }, name);
   const initial = {
@@ -92,16 +105,17 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
     backoff: settings.backoff?.join(", ") ?? "",
     delete_after: settings.delete_after ?? "",
   };
-  const save = async (fields: Fields, filter?: KeyFilter) => {
+  const save = async (fields: Fields, lists?: KeyFilter) => {
     const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
-    // The request replaces all settings, so those that were not edited get their current values.
-    await send("PUT", `${path}/settings`, {
-      ...(await get<Group>(path)).settings,
+    // The gateway serves this route below "queues", whatever the log's kind.
+    const route = `${logPath({ log }, "queues")}/groups/${encodeURIComponent(name)}/settings`;
+    await send("PATCH", route, {
       ...(edited("wait") && { ack_wait: fields("wait").trim() }),
       ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
       ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),
       ...(edited("delete_after") && { delete_after: fields("delete_after").trim() || "0s" }),
-      filter, // the exception: if it is omitted, the group keeps its own
+      // The filter is read again, because the user may have taken long over the review.
+      ...(lists && { filter: await mergedFilter(path, settings.filter, lists) }),
     });
     return `Saved the settings of ${name}`;
   };
@@ -113,9 +127,8 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
       const summary = <p>{name} will be a temporary group.</p>;
       return { summary, warnings: [deletion], confirm: "Save", run: () => save(fields) };
     }
-    const filter = { ...(await get<Group>(path)).settings.filter, ...lists };
-    const review = reviewFilter(name, filter, lists);
-    return { ...review, warnings: [...review.warnings, deletion], run: () => save(fields, filter) };
+    const review = reviewFilter(name, await mergedFilter(path, settings.filter, lists), lists);
+    return { ...review, warnings: [...review.warnings, deletion], run: () => save(fields, lists) };
   };
   return (
     <Action label="Edit" title={`Edit group ${name}`} confirm="Save" run={run}>

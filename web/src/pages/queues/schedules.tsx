@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { logPath, may, send } from "../../api/client";
-import type { Content, Encoding, Log } from "../../api/types";
+import type { Encoding, Log } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
 import { count } from "../../text/format";
@@ -19,9 +19,6 @@ interface Schedule {
   every?: string;
   value: string;
   encoding?: Encoding;
-  headers?: Content["headers"];
-  ttl?: string;
-  priority?: number;
   paused: boolean;
   next?: string;
   last?: string;
@@ -68,20 +65,28 @@ function Settings({ of }: { of?: Schedule }) {
   );
 }
 
-/** A change keeps the settings that the form lacks. */
-function settingsOf(field: Fields, was?: Schedule) {
-  const text = field("value");
-  // A text area changes line endings, which must not count as an edit.
-  const unedited = was && text.replace(/\r\n?/g, "\n") === was.value.replace(/\r\n?/g, "\n");
+function settingsOf(field: Fields) {
   return {
     cron: field("cron").trim(),
     zone: field("zone").trim(),
     every: field("every").trim() || undefined,
-    value: unedited ? was.value : text,
+    value: field("value"),
     encoding: field("encoding"),
-    headers: was?.headers,
-    ttl: was?.ttl,
-    priority: was?.priority,
+  };
+}
+
+/** Returns only the settings that the user has edited, so that saving undoes no other change. */
+function editedSettings(field: Fields, shown: Schedule) {
+  const { cron, zone, every, value, encoding } = settingsOf(field);
+  const timetableEdited = cron !== (shown.cron ?? "") || every !== shown.every;
+  // A text area changes line endings, which must not count as an edit.
+  const lines = (text: string) => text.replace(/\r\n?/g, "\n");
+  const valueEdited =
+    lines(value) !== lines(shown.value) || encoding !== (shown.encoding ?? "text");
+  return {
+    ...(timetableEdited && { cron, every: every ?? null }),
+    ...(zone !== (shown.zone ?? "") && { zone }),
+    ...(valueEdited && { value, encoding }),
   };
 }
 
@@ -106,7 +111,7 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
     return `Schedule ${name} ${done}`;
   };
   const edit = async (field: Fields) => {
-    await send("PUT", path, settingsOf(field, schedule));
+    await send("PATCH", path, editedSettings(field, schedule));
     return `Schedule ${name} changed`;
   };
   return (
@@ -123,7 +128,7 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
           <p>{name} will skip its ticks until it is resumed.</p>
         </Action>
       )}
-      {/* An edit would erase a value and headers that were withheld. */}
+      {/* The gateway refuses the edit of a schedule whose value is withheld. */}
       {!schedule.withheld && (
         <Action label="Edit" title={`Edit ${name}`} confirm="Save" run={edit}>
           <Settings of={schedule} />

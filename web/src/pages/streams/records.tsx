@@ -157,6 +157,12 @@ export function Browse({ log }: { log: Log }) {
         />
         <button type="submit">Show</button>
       </form>
+      {(text || filter) && (
+        <p class="query-note muted">
+          The search reads the stored bytes, not decoded JSON. In a record with a schema, it can
+          miss field names and numbers.
+        </p>
+      )}
       {data?.missing && (
         <Warning>
           Records may be missing, because some shards are unavailable:{" "}
