@@ -70,7 +70,7 @@ func (t *claimTable) next() int64 {
 }
 
 // live trims settled and extended claims from the front of r and reports whether any remain.
-func (t *claimTable) live(r *run) bool {
+func (t *claimTable) live(r *claimRun) bool {
 	for r.count > 0 {
 		if c := t.byOffset.find(r.offset); c != nil && c.deliveryID == r.deliveryID && c.deadline == r.deadline {
 			return true
@@ -88,7 +88,7 @@ func (t *claimTable) pruneDeadlines() {
 		return
 	}
 	runs := d.runs[d.head:]
-	rest := make([]run, 0, t.byOffset.len())
+	rest := make([]claimRun, 0, t.byOffset.len())
 	for _, r := range runs {
 		if t.live(&r) {
 			rest = append(rest, r)
@@ -107,7 +107,7 @@ func (t *claimTable) pruneDeadlines() {
 // set stores a claim and schedules its expiry.
 func (t *claimTable) set(offset uint64, c claim) {
 	*t.byOffset.insert(offset) = c
-	t.deadlines.add(run{c.deadline, c.deliveryID, offset, 1})
+	t.deadlines.add(claimRun{c.deadline, c.deliveryID, offset, 1})
 }
 
 // add leases a message to a consumer, and appends the delivery to out.

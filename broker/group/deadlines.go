@@ -6,36 +6,36 @@ import "container/heap"
 
 // deadlines orders claims by expiry. Most expire in delivery order and need only a queue.
 type deadlines struct {
-	runs  []run
+	runs  []claimRun
 	head  int
-	other runHeap // runs that expire out of order
+	other claimRunHeap // runs that expire out of order
 }
 
-// run is a series of claims with consecutive delivery numbers and offsets and the same deadline.
-type run struct {
+// claimRun is a run of claims with consecutive delivery numbers and offsets and the same deadline.
+type claimRun struct {
 	deadline           int64
 	deliveryID, offset uint64
 	count              uint32
 }
 
-type runHeap []run
+type claimRunHeap []claimRun
 
-func (h runHeap) Len() int           { return len(h) }
-func (h runHeap) Less(i, j int) bool { return h[i].deadline < h[j].deadline }
-func (h runHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h claimRunHeap) Len() int           { return len(h) }
+func (h claimRunHeap) Less(i, j int) bool { return h[i].deadline < h[j].deadline }
+func (h claimRunHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 
 // Push is for container/heap.
-func (h *runHeap) Push(x any) { *h = append(*h, x.(run)) }
+func (h *claimRunHeap) Push(x any) { *h = append(*h, x.(claimRun)) }
 
 // Pop is for container/heap.
-func (h *runHeap) Pop() any {
+func (h *claimRunHeap) Pop() any {
 	old := *h
 	x := old[len(old)-1]
 	*h = old[:len(old)-1]
 	return x
 }
 
-func (d *deadlines) add(r run) {
+func (d *deadlines) add(r claimRun) {
 	if n := len(d.runs); n > d.head {
 		last := &d.runs[n-1]
 		if r.deadline < last.deadline {
@@ -51,7 +51,7 @@ func (d *deadlines) add(r run) {
 }
 
 // first returns the run that expires first, and whether it is in the heap.
-func (d *deadlines) first() (r *run, other bool) {
+func (d *deadlines) first() (r *claimRun, other bool) {
 	if d.head < len(d.runs) {
 		r = &d.runs[d.head]
 	}

@@ -7,13 +7,16 @@ import "margay.dev/wire/batch"
 // delayIndex knows which messages of the log are not yet due, so that a group is counted without loading its
 // messages. All groups share it. It affects only figures, never a delivery.
 //
-//  1. Each message in covered whose own delay is still running is in a run.
-//  2. While covered reaches the end of the log, the delay index follows the commits and reads nothing.
+// c.covered is the range of offsets examined so far. c.runs lists delayed messages, as runs of
+// consecutive offsets that are due at the same time.
+//
+//  1. c.runs lists every message in c.covered whose own delay has not ended.
+//  2. While c.covered reaches the end of the log, the delay index follows the commits and reads nothing.
 //  3. Otherwise it reads the rest once, from the first offset that a group has not passed. Relocated messages
 //     come from their index, and those in the object store from the tier index, so it downloads nothing.
 //  4. If the runs fill their memory, it pauses until some are due.
 //
-// A message outside covered counts as ready, and its group's figures are marked.
+// A message outside c.covered counts as ready, and its group's figures are marked as inexact.
 type delayIndex struct {
 	env    *env
 	groups *registry

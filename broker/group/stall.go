@@ -52,15 +52,15 @@ func (s *Groups) SkipStall(stalled int64) {
 // skip moves the deadlines past a stall.
 func (t *claimTable) skip(stalled int64) {
 	g := t.g
-	runs := make([]run, 0, t.byOffset.len())
+	runs := make([]claimRun, 0, t.byOffset.len())
 	for offset, c := range t.byOffset.all() {
 		c.deadline += stalled
 		if !c.extended && !c.offered { // the commit that ended the stall may have delivered it
 			c.deadline = min(c.deadline, max(c.deadline-stalled, g.env.asOf+g.ackWaitFor(c.to)))
 		}
-		runs = append(runs, run{c.deadline, c.deliveryID, offset, 1})
+		runs = append(runs, claimRun{c.deadline, c.deliveryID, offset, 1})
 	}
-	slices.SortFunc(runs, func(a, b run) int {
+	slices.SortFunc(runs, func(a, b claimRun) int {
 		return cmp.Or(cmp.Compare(a.deadline, b.deadline), cmp.Compare(a.deliveryID, b.deliveryID))
 	})
 	t.deadlines = deadlines{}

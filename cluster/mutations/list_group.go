@@ -224,7 +224,7 @@ func groupRules() []mutation {
 			name: "never-expire-a-claim",
 			why:  "A consumer that hangs would keep its message.",
 			file: claims,
-			old:  "	t.deadlines.add(run{c.deadline, c.deliveryID, offset, 1})\n",
+			old:  "	t.deadlines.add(claimRun{c.deadline, c.deliveryID, offset, 1})\n",
 			new:  "",
 
 			caught: by(groups, walks),

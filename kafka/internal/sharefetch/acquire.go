@@ -29,9 +29,9 @@ type selection struct {
 	compressed bool           // some are stored compressed
 }
 
-// acquire puts as much of a harvest into the response as fits, and returns the rest to its groups. It reports
+// acquire puts as many deliveries into the response as fit, and returns the rest to their groups. It reports
 // whether the response is empty because a last attempt waits for the member to finish other records.
-func (h *Handler) acquire(ctx context.Context, x *exchange, got *harvest) (blocked bool) {
+func (h *Handler) acquire(ctx context.Context, x *exchange, got *deliveries) (blocked bool) {
 	h.noteEnds(x)
 	left := allowance{maxRecords: got.maxRecords, bytes: got.maxBytes, ahead: h.session.HasRecordsAhead(), limit: sharesession.Unthrottled}
 	unthrottled := h.throttle.order(got)

@@ -37,8 +37,8 @@ const (
 	maxRegrants = 3
 )
 
-// harvest is the deliveries of one fetch. They may exceed its limits.
-type harvest struct {
+// deliveries holds what the lanes have delivered for one fetch. It may exceed the fetch's limits.
+type deliveries struct {
 	arrivals             []arrival
 	maxRecords, maxBytes int
 	records, bytes       int // totals of the arrivals
@@ -74,16 +74,18 @@ func (a *arrival) responseLimit(index, maxRecords int) int {
 	return sharesession.ResponseLimit(a.Attempt(index), a.lane.maxAttempts, maxRecords)
 }
 
-func (got *harvest) reached() bool { return got.records >= got.maxRecords || got.bytes >= got.maxBytes }
+func (got *deliveries) reached() bool {
+	return got.records >= got.maxRecords || got.bytes >= got.maxBytes
+}
 
 // full reports whether a wait cannot improve the response. It can until the first lane has delivered, or a
 // topic that always responds sooner would starve the others. A throttled record may come from any shard.
-func (got *harvest) full() bool {
+func (got *deliveries) full() bool {
 	return got.reached() && !got.throttled && slices.ContainsFunc(got.arrivals, func(a arrival) bool { return a.rank == 0 })
 }
 
 // take adds the lanes' new deliveries, and reports whether there were any.
-func (got *harvest) take() bool {
+func (got *deliveries) take() bool {
 	before := len(got.arrivals)
 	for rank := range got.grants {
 		g := &got.grants[rank]
@@ -103,7 +105,7 @@ func (got *harvest) take() bool {
 
 // regrant divides what the response still lacks among the lanes that have used their credit, and reports whether
 // there are any. The other lanes have paused, so their topics have no more.
-func (got *harvest) regrant() bool {
+func (got *deliveries) regrant() bool {
 	if got.reached() || got.throttled {
 		return false
 	}
@@ -119,12 +121,12 @@ func (got *harvest) regrant() bool {
 	return len(busy) > 0
 }
 
-func (got *harvest) free() { got.memory.Add(-got.bytes) }
+func (got *deliveries) free() { got.memory.Add(-got.bytes) }
 
 // collect gives the lanes credit until the fetch is full or due.
-func (h *Handler) collect(ctx context.Context, x *exchange) *harvest {
+func (h *Handler) collect(ctx context.Context, x *exchange) *deliveries {
 	held, total := h.session.Held()
-	got := &harvest{
+	got := &deliveries{
 		maxRecords: min(x.maxRecords, sharesession.MaxClaims-total), maxBytes: min(max(x.maxBytes, 1), maxFetchBytes),
 		memory: h.FetchBytes, throttled: h.throttle.perShard > 0,
 	}
@@ -173,7 +175,7 @@ func (h *Handler) rotateLanes() []*lane {
 	return slices.DeleteFunc(slices.Clone(h.lanes), func(l *lane) bool { return l.retired })
 }
 
-func (h *Handler) await(ctx context.Context, x *exchange, got *harvest, deadline time.Time) {
+func (h *Handler) await(ctx context.Context, x *exchange, got *deliveries, deadline time.Time) {
 	due := time.NewTimer(time.Until(deadline))
 	defer due.Stop()
 	for regrants := 0; ; {

@@ -103,7 +103,7 @@ func (h *Handler) serve(ctx context.Context, x *exchange) *errcode.Error {
 	pending := h.acknowledge(patience, x)
 	// After the acknowledgements, so that the shard judges a late one. Its claims outlast a stall.
 	h.expire()
-	var got *harvest
+	var got *deliveries
 	if x.fetches() {
 		h.arrangeLanes(patience, x)
 		h.checkLanes(patience, x)

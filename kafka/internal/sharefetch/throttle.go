@@ -31,7 +31,7 @@ func (t *throttle) credit(l *lane, share int) int {
 
 // order sorts the deliveries by the limit of their shard's first record, and keeps their order otherwise. It
 // reports whether some shard's first record is unthrottled.
-func (t *throttle) order(got *harvest) (unthrottled bool) {
+func (t *throttle) order(got *deliveries) (unthrottled bool) {
 	limits := map[sharesession.Partition]int{}
 	for i := range got.arrivals {
 		a := &got.arrivals[i]
