@@ -59,38 +59,38 @@ func identityRules() []mutation {
 		{
 			name: "cli-give-a-copy-the-originals-members",
 			why:  "A command for a restored copy could delete a stream of the original.",
-			file: "cmd/internal/cli/command/recall.go",
+			file: "cmd/internal/cli/connect/recall.go",
 			old:  "return own, own != unknown && slices.Contains(members, own)",
 			new:  "return unknown, true",
 
-			caught: by("cmd/internal/cli/command", "TestContextOfACopyGetsNoMembersOfTheOriginal"),
+			caught: by("cmd/internal/cli/connect", "TestContextOfACopyGetsNoMembersOfTheOriginal"),
 		},
 		{
 			name: "cli-keep-a-copy-among-the-members",
 			why:  "A command for the original could change a copy that has a member's address.",
-			file: "cmd/internal/cli/command/recall.go",
+			file: "cmd/internal/cli/connect/recall.go",
 			old:  "case differ(r.replies[url], id):",
 			new:  "case false:",
 
-			caught: by("cmd/internal/cli/command", "TestRecallChoosesByTheReplies"),
+			caught: by("cmd/internal/cli/connect", "TestRecallChoosesByTheReplies"),
 		},
 		{
 			name: "cli-merge-two-histories",
 			why:  "A stored context would lead to a cluster or its copy at random.",
-			file: "cmd/internal/cli/command/learn.go",
+			file: "cmd/internal/cli/connect/learn.go",
 			old:  "return id, all, ok && (id != unknown || recorded == unknown)",
 			new:  "return id, all, true",
 
-			caught: by("cmd/internal/cli/command", "TestStoredContextMergesNoTwoHistories"),
+			caught: by("cmd/internal/cli/connect", "TestStoredContextMergesNoTwoHistories"),
 		},
 		{
 			name: "cli-take-a-running-originals-context",
 			why:  "Later commands would change the copy.",
-			file: "cmd/internal/cli/command/save.go",
+			file: "cmd/internal/cli/connect/save.go",
 			old:  "if reply == unknown || reply != id {",
 			new:  "if reply == unknown {",
 
-			caught: by("cmd/internal/cli/command", "TestCopyTakesTheLocalContextOnlyFromAStoppedOriginal"),
+			caught: by("cmd/internal/cli/connect", "TestCopyTakesTheLocalContextOnlyFromAStoppedOriginal"),
 		},
 		{
 			name: "client-believe-a-stray-packet",

@@ -84,11 +84,11 @@ func (a *app) warnIfFormatRose(ctx context.Context) {
 
 // currentFormat returns 0 if the version is unknown. The command itself reports a target that does not work.
 func (a *app) currentFormat(ctx context.Context) control.Format {
-	t, err := a.Target()
+	t, err := a.conn.Target()
 	if err != nil || t.Token != "" {
 		return 0
 	}
-	c, err := a.REST(t)
+	c, err := a.conn.REST(t)
 	if err != nil {
 		return 0
 	}

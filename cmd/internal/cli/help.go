@@ -83,18 +83,6 @@ func suggestFlag(cmd *cobra.Command, err error) error {
 	return &exit.Error{Err: err, Do: fmt.Sprintf("did you mean --%s? See `%s --help`", near, cmd.CommandPath())}
 }
 
-// quotedCron explains the surplus arguments that a shell makes of a cron expression without quotes.
-func quotedCron(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		err := check(cmd, args)
-		cron := cmd.Flag("cron")
-		if err == nil || !cron.Changed || strings.ContainsAny(cron.Value.String(), " @") {
-			return err
-		}
-		return &exit.Error{Err: err, Do: "put the cron expression in quotes, as in --cron '0 3 * * *'"}
-	}
-}
-
 func addSynonyms(cmd *cobra.Command) {
 	cmd.SuggestFor = append(cmd.SuggestFor, strings.Fields(synonyms[cmd.Name()])...)
 	for _, sub := range cmd.Commands() {

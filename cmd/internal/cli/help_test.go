@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/output"
 )
 
 func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
@@ -31,11 +30,7 @@ func examples(cmd *cobra.Command) []string {
 }
 
 func newRoot() *cobra.Command {
-	a := &app{App: &command.App{
-		Process: command.Process{Getenv: func(string) string { return "" }},
-		Printer: output.NewPrinter(output.Text, output.Streams{}), Global: command.Globals{Output: output.Text},
-	}}
-	return a.root()
+	return newApp(&command.Process{Getenv: func(string) string { return "" }}).root()
 }
 
 // Each command's help has a one-line summary and two examples, and the examples parse.

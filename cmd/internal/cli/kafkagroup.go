@@ -4,16 +4,15 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -36,14 +35,14 @@ func (k *kafkaScope) parent(name, short string, children ...*cobra.Command) *cob
 	for _, cmd := range children {
 		cmd.Flags().StringVar(&k.scope, "namespace", "", "NAMESPACE or TENANT/NAMESPACE that the Kafka clients log in to (default: the context's)")
 	}
-	return parentCommand(name, short, children...)
+	return command.Parent(name, short, children...)
 }
 
 func (k *kafkaScope) run(cmd *cobra.Command, do func(c *control.Client, tenant, namespace string) error) error {
 	if cmd.Flags().Changed("namespace") && k.scope == "" {
 		return exit.Misuse("--namespace is empty: omit it to use the context's")
 	}
-	t, err := k.Target()
+	t, err := k.conn.Target()
 	if err != nil {
 		return err
 	}
@@ -56,22 +55,7 @@ func (k *kafkaScope) run(cmd *cobra.Command, do func(c *control.Client, tenant, 
 	if !control.ValidName(tenant) || !control.ValidName(namespace) {
 		return exit.Misuse("--namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", k.scope, control.NameRule)
 	}
-	return k.withREST(func(c *control.Client) error { return do(c, tenant, namespace) })
-}
-
-// printable quotes a text from a Kafka client if it could disturb a terminal or a table.
-func printable(s string) string {
-	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return strconv.Quote(s)
-	}
-	return s
-}
-
-func kafkaLag(g *control.KafkaGroup) string {
-	if g.Incomplete || g.LagIsLowerBound { // an earlier control plane sets only the first
-		return fmt.Sprint(">=", g.Lag)
-	}
-	return fmt.Sprint(g.Lag)
+	return k.conn.WithREST(func(c *control.Client) error { return do(c, tenant, namespace) })
 }
 
 // logsWithoutQueueGroup returns the logs in which a share group's queue group has been deleted.
@@ -103,14 +87,14 @@ func (k *kafkaScope) listCommand() *cobra.Command {
 			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				all, incomplete, err := c.KafkaGroups(cmd.Context(), tenant, namespace)
 				if err == nil {
-					err = printItems(k.app, all, "GROUP STATE MEMBERS LAG", func(g control.KafkaGroup) []any {
+					err = terminal.PrintItems(k.Terminal, all, "GROUP STATE MEMBERS LAG", func(g control.KafkaGroup) []any {
 						if k.Format() == output.Raw { // it stays a number unless a shard did not respond
 							g.LagIsLowerBound = false
 						}
 						if k.Format() == output.Text && g.Protocol == control.KafkaProtocolShare {
 							g.State = kafkaState(&g) + " (share)"
 						}
-						return []any{printable(g.Name), g.State, len(g.Members), kafkaLag(&g)}
+						return []any{human.Printable(g.Name), g.State, len(g.Members), human.KafkaLag(&g)}
 					})
 				}
 				if err == nil && incomplete {
@@ -155,7 +139,7 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 		return k.JSON(g)
 	}
 	if k.Format() == output.Text {
-		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(printable(g.Name)), kafkaState(g), command.Count(len(g.Members), "member"), kafkaLag(g))
+		err := k.Line("Kafka group %s is %s, with %s and a lag of %s", k.Bold(human.Printable(g.Name)), kafkaState(g), human.Count(len(g.Members), "member"), human.KafkaLag(g))
 		if err == nil && g.Protocol == control.KafkaProtocolConsumer {
 			err = k.Line("It uses group.protocol=consumer, so the brokers assign its partitions")
 		}
@@ -163,11 +147,11 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 			err = k.printShare(g)
 		}
 		if err == nil && g.Uncommitted > 0 {
-			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", command.Count(int(g.Uncommitted), "record"))
+			err = k.Line("Shards without a commit hold %s more, which it may have yet to read", human.Count(int(g.Uncommitted), "record"))
 		}
 		if err == nil && len(g.Members) > 0 {
-			err = printItems(k.app, g.Members, "MEMBER INSTANCE CLIENT HOST", func(m control.KafkaMember) []any {
-				return []any{printable(m.ID), printable(m.InstanceID), printable(m.ClientID), m.Host}
+			err = terminal.PrintItems(k.Terminal, g.Members, "MEMBER INSTANCE CLIENT HOST", func(m control.KafkaMember) []any {
+				return []any{human.Printable(m.ID), human.Printable(m.InstanceID), human.Printable(m.ClientID), m.Host}
 			})
 		}
 		if err != nil || len(g.Offsets) == 0 {
@@ -184,18 +168,18 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 	if k.Format() == output.Text {
 		rows = slices.Concat(rows, g.Unassigned)
 	}
-	return printItems(k.app, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
-		return []any{k.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), printable(o.Member)}
+	return terminal.PrintItems(k.Terminal, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
+		return []any{k.conn.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), human.Printable(o.Member)}
 	})
 }
 
 func (k *kafkaScope) printShare(g *control.KafkaGroup) error {
 	for _, log := range logsWithoutQueueGroup(g) {
-		if err := k.Line("It gets no records from %s, which has no queue group %s: restart a consumer to create that", k.Shown(log), printable(g.QueueGroup)); err != nil {
+		if err := k.Line("It gets no records from %s, which has no queue group %s: restart a consumer to create that", k.conn.Shown(log), human.Printable(g.QueueGroup)); err != nil {
 			return err
 		}
 	}
-	return k.Line("It is a share group: `margay group info LOG %s` shows its settings and dead letters", printable(g.QueueGroup))
+	return k.Line("It is a share group: `margay group info LOG %s` shows its settings and dead letters", human.Printable(g.QueueGroup))
 }
 
 func (k *kafkaScope) resetCommand() *cobra.Command {
@@ -217,7 +201,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 			if err != nil {
 				return exit.Misuse("%v", err)
 			}
-			if r.To, r.Shard = args[1], given(cmd.Flags(), "shard", shard); to.Kind == control.StartAtTime {
+			if r.To, r.Shard = args[1], command.Given(cmd.Flags(), "shard", shard); to.Kind == control.StartAtTime {
 				r.To = to.Time.Format(time.RFC3339Nano)
 			}
 			if cmd.Flags().Changed("log") && r.Log == "" {
@@ -238,7 +222,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 	cmd.Flags().StringVar(&r.Log, "log", "", "reset only this log of the namespace, also if the group has not read it yet")
 	cmd.Flags().Uint32Var(&shard, "shard", 0, "with --log: reset only this shard")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "show the result, and change nothing")
-	cmd.SetFlagErrorFunc(dashed("a relative time", "margay kafka-group reset GROUP -- -15m"))
+	cmd.SetFlagErrorFunc(command.Dashed("a relative time", "margay kafka-group reset GROUP -- -15m"))
 	return cmd
 }
 
@@ -255,9 +239,11 @@ func (k *kafkaScope) deleteCommand() *cobra.Command {
 				if err := c.DeleteKafkaGroup(cmd.Context(), tenant, namespace, args[0]); err != nil {
 					return err
 				}
-				return k.PrintOutcome(map[string]any{"deleted": args[0]}, args[0], "Kafka group "+k.Bold(printable(args[0]))+" and its offsets were deleted")
+				return k.PrintOutcome(map[string]any{"deleted": args[0]}, args[0], "Kafka group "+k.Bold(human.Printable(args[0]))+" and its offsets were deleted")
 			})
 		},
 	}
-	return k.irreversible(cmd, func(args []string) string { return "deletes the offsets of the Kafka group " + printable(args[0]) })
+	return k.Irreversible(cmd, func(args []string) string {
+		return "deletes the offsets of the Kafka group " + human.Printable(args[0])
+	})
 }

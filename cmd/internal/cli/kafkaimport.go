@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/cmd/internal/output"
@@ -32,7 +34,7 @@ type kafkaImport struct {
 
 func (a *app) kafkaImportCommand() *cobra.Command {
 	k := &kafkaImport{app: a, wait: command.Duration(time.Minute)}
-	cmd := parentCommand("kafka-import", "Move topics and consumer groups in from Kafka, with their offsets",
+	cmd := command.Parent("kafka-import", "Move topics and consumer groups in from Kafka, with their offsets",
 		k.runCommand(), k.statusCommand(), k.verifyCommand(), k.moveCommand(), k.finishCommand())
 	cmd.Long = `Move topics and consumer groups in from a Kafka cluster, the source. Every record keeps its offset, so
 consumers change only their address. Nothing is written to the source.
@@ -98,7 +100,7 @@ func (k *kafkaImport) with(cmd *cobra.Command, effect string, step func(*kafkaim
 		return err
 	}
 	if cmd.Flags().Changed("timeout") { // its default is too short for a busy Kafka cluster
-		cfg.Source.Timeout, cfg.Target.Timeout = k.Global.Timeout, k.Global.Timeout
+		cfg.Source.Timeout, cfg.Target.Timeout = k.global.Timeout, k.global.Timeout
 	}
 	im, err := kafkaimport.Open(cfg)
 	if err != nil {
@@ -146,12 +148,12 @@ func problems[T any](k *kafkaImport, items []T, summary, effect string, of func(
 		if problem == "" {
 			continue
 		}
-		names = append(names, printable(name))
+		names = append(names, human.Printable(name))
 		if k.Format() != output.JSON {
 			if err := k.Flush(); err != nil {
 				return err
 			}
-			k.Warn("%s: %s", printable(name), problem)
+			k.Warn("%s: %s", human.Printable(name), problem)
 		}
 	}
 	if len(names) == 0 {
@@ -169,7 +171,7 @@ func (k *kafkaImport) statusCommand() *cobra.Command {
 		Long: `Show the lag of the topics that are being imported, in offsets, and the groups that read them. UNCOPIED
 counts the partitions in which a group's offset is behind the source's. The exit code is 4 if a topic
 cannot follow its source.`,
-		Example: exampleLines("kafka-import status", "--from client.properties", "--from kafka.yaml 'orders*' --output json"),
+		Example: command.Examples("kafka-import status", "--from client.properties", "--from kafka.yaml 'orders*' --output json"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error {
@@ -195,7 +197,7 @@ func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
 	case len(s.Topics) == 0 && k.Format() == output.Text:
 		return k.Line("No topic is being imported from this source")
 	}
-	err := printItems(k.app, s.Topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
+	err := terminal.PrintItems(k.Terminal, s.Topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
 		switch {
 		case t.Problem != "":
 			return []any{t.Topic, t.Partitions, t.Lag, "stopped"}
@@ -210,8 +212,8 @@ func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
 	if err := k.Line(""); err != nil {
 		return err
 	}
-	return printItems(k.app, s.Groups, "GROUP SOURCE-MEMBERS MARGAY-MEMBERS UNCOPIED TOPICS", func(g kafkaimport.GroupStatus) []any {
-		return []any{printable(g.Group), g.SourceMembers, g.MargayMembers, g.Uncopied, strings.Join(g.Topics, ",")}
+	return terminal.PrintItems(k.Terminal, s.Groups, "GROUP SOURCE-MEMBERS MARGAY-MEMBERS UNCOPIED TOPICS", func(g kafkaimport.GroupStatus) []any {
+		return []any{human.Printable(g.Group), g.SourceMembers, g.MargayMembers, g.Uncopied, strings.Join(g.Topics, ",")}
 	})
 }
 
@@ -223,7 +225,7 @@ func (k *kafkaImport) verifyCommand() *cobra.Command {
 headers. In a compacted topic, a record that only one side has is a difference if it is its key's last.
 LAG counts the offsets that had not been copied yet. The exit code is 4 if there is a difference, or
 if a topic has stopped.`,
-		Example: exampleLines("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
+		Example: command.Examples("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error {
@@ -235,7 +237,7 @@ if a topic has stopped.`,
 					err = &kafkaimport.StopError{Cause: "no topic is being imported from this source", Remedy: "verify a topic before you finish it", Absent: true}
 				}
 				if err == nil {
-					err = printItems(k.app, all, "TOPIC EQUAL DIFFERENCES LAG", func(v kafkaimport.Verified) []any { return []any{v.Topic, v.Records, v.Differences, v.Lag} })
+					err = terminal.PrintItems(k.Terminal, all, "TOPIC EQUAL DIFFERENCES LAG", func(v kafkaimport.Verified) []any { return []any{v.Topic, v.Records, v.Differences, v.Lag} })
 				}
 				if err != nil {
 					return err
@@ -256,7 +258,7 @@ func (k *kafkaImport) moveCommand() *cobra.Command {
 		Long: `Wait until a group has no members in the source, its offsets have rested for 5 s, and the records before
 them have been imported. Then copy the offsets, and read them back. Start the consumers with Margay's
 address only after that. GROUP may be a pattern, such as '*'.`,
-		Example:     exampleLines("kafka-import move", "--from client.properties billing", "--from kafka.yaml '*' --wait 5m"),
+		Example:     command.Examples("kafka-import move", "--from client.properties billing", "--from kafka.yaml '*' --wait 5m"),
 		Args:        namesArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -264,9 +266,9 @@ address only after that. GROUP may be a pattern, such as '*'.`,
 			return k.with(cmd, effect, func(im *kafkaimport.Importer) error {
 				all, err := im.Move(cmd.Context(), k.selection(args, false), force)
 				for _, m := range all {
-					text := fmt.Sprintf("group %s has moved, with %s: start its consumers in Margay", k.Bold(printable(m.Group)), command.Count(m.Offsets, "offset"))
+					text := fmt.Sprintf("group %s has moved, with %s: start its consumers in Margay", k.Bold(human.Printable(m.Group)), human.Count(m.Offsets, "offset"))
 					if m.Already {
-						text = fmt.Sprintf("group %s has members in Margay already, and keeps its offsets", k.Bold(printable(m.Group)))
+						text = fmt.Sprintf("group %s has members in Margay already, and keeps its offsets", k.Bold(human.Printable(m.Group)))
 					}
 					if m.Problem == "" || k.Format() == output.JSON {
 						err = errors.Join(err, k.PrintOutcome(m, m.Group, text))
@@ -292,7 +294,7 @@ The import cannot be resumed, and nothing copies Margay's records back to the so
 
 --force skips all checks, for a source that is lost. Consumers may then repeat records, the last records
 may be missing, and transactions may be partial.`,
-		Example:     exampleLines("kafka-import finish", "--from client.properties orders", "--from kafka.yaml 'orders*' --force --yes"),
+		Example:     command.Examples("kafka-import finish", "--from client.properties orders", "--from kafka.yaml 'orders*' --force --yes"),
 		Args:        namesArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -301,7 +303,7 @@ may be missing, and transactions may be partial.`,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "finish without any check, also if the source does not respond")
 	k.addAcceptLossFlag(cmd)
-	addYesFlag(cmd)
+	terminal.AddYesFlag(cmd)
 	return cmd
 }
 
@@ -309,14 +311,14 @@ may be missing, and transactions may be partial.`,
 func (k *kafkaImport) finish(cmd *cobra.Command, args []string, force bool) error {
 	const effect = "only the topics that are reported as finished are sure to accept producers"
 	step := (*kafkaimport.Importer).Finish
-	loss := "ends the import of " + printable(strings.Join(args, ", "))
+	loss := "ends the import of " + human.Printable(strings.Join(args, ", "))
 	if force {
 		step = (*kafkaimport.Importer).Force
 		loss += " unchecked: consumers may repeat records, the last records may be missing, and transactions may be partial"
 	}
 	var all []kafkaimport.Finished
 	incomplete := errors.New("a topic is not finished") // a failure has no warning
-	err := k.withConsent(cmd, loss, func() error {
+	err := k.WithConsent(cmd, loss, func() error {
 		err := k.with(cmd, effect, func(im *kafkaimport.Importer) (err error) {
 			all, err = step(im, cmd.Context(), k.selection(args, true))
 			return err

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"margay.dev/cmd/internal/arg"
-	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/cmd/internal/kafkalogin"
@@ -50,7 +50,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {
-	login, err := kafkalogin.Load(arg.Path(path, k.Getenv("HOME")), brokers, k.Getenv, k.Warn)
+	login, err := kafkalogin.Load(arg.Path(path, k.process.Getenv("HOME")), brokers, k.process.Getenv, k.Warn)
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("%s: %w", flag, err)
 	}
@@ -65,7 +65,7 @@ func (k *kafkaImport) target(ctx context.Context) (remote.Endpoint, error) {
 	if k.to != "" && !isAddress(k.to) {
 		return k.loadLogin("--to", k.to, "")
 	}
-	t, noContext := k.Target()
+	t, noContext := k.conn.Target()
 	addresses := k.to
 	if addresses == "" {
 		if noContext != nil {
@@ -105,10 +105,10 @@ func (k *kafkaImport) target(ctx context.Context) (remote.Endpoint, error) {
 }
 
 // defaultListeners returns the usual address of the Kafka listener on each of a target's brokers.
-func defaultListeners(t *command.Target) (hosts []string) {
+func defaultListeners(t *connect.Target) (hosts []string) {
 	for _, address := range t.Addresses {
-		address, _ = command.BrokerAddress(address) // a bad one is left out
-		if host, _, err := net.SplitHostPort(strings.TrimPrefix(address, command.SchemeTLS)); err == nil {
+		address, _ = connect.BrokerAddress(address) // a bad one is left out
+		if host, _, err := net.SplitHostPort(strings.TrimPrefix(address, connect.SchemeTLS)); err == nil {
 			hosts = append(hosts, net.JoinHostPort(host, "9092"))
 		}
 	}
@@ -124,7 +124,7 @@ func (k *kafkaImport) isDeveloperMode(ctx context.Context, brokers []string) boo
 			return false
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, k.Global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, k.global.Timeout)
 	defer cancel()
 	for _, broker := range brokers {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", broker)

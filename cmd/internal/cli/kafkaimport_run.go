@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/cmd/internal/output"
@@ -36,7 +38,7 @@ text; put such a pattern in quotes. After a kill, the same command resumes where
 A topic can be read at once, but refuses producers and has no retention until "kafka-import finish".
 A topic stops if the source truncates it, creates it again, or deletes records that were not copied.
 The other topics continue, and the exit code is 4.`,
-		Example: exampleLines("kafka-import run", "--from client.properties 'orders*' --dry-run",
+		Example: command.Examples("kafka-import run", "--from client.properties 'orders*' --dry-run",
 			"--from client.properties 'orders*' payments --rate 50MB", "--from 10.0.0.7:9092 --to 127.0.0.1:9192 '*' --once"),
 		Args:        namesArgs(1),
 		Annotations: command.Writes(),
@@ -91,7 +93,7 @@ func (k *kafkaImport) copy(ctx context.Context, run *kafkaimport.Run) error {
 			perSecond = int64(float64(p.Bytes-last.Bytes) / elapsed.Seconds())
 			last, measured = p, time.Now()
 		}
-		return fmt.Sprintf("%s; %s/s", describeProgress(p), about(perSecond))
+		return fmt.Sprintf("%s; %s/s", describeProgress(p), human.RoundSize(perSecond))
 	})
 	err := run.Copy(ctx)
 	stop()
@@ -102,9 +104,9 @@ func (k *kafkaImport) copy(ctx context.Context, run *kafkaimport.Run) error {
 }
 
 func describeProgress(p kafkaimport.Progress) string {
-	text := fmt.Sprintf("copied %s (%s); importing %s with a lag of %d", command.Count(int(p.Records), "record"), about(p.Bytes), command.Count(p.Topics, "topic"), p.Lag)
+	text := fmt.Sprintf("copied %s (%s); importing %s with a lag of %d", human.Count(int(p.Records), "record"), human.RoundSize(p.Bytes), human.Count(p.Topics, "topic"), p.Lag)
 	if p.Stopped > 0 {
-		text += fmt.Sprintf("; %s stopped", command.Count(p.Stopped, "topic"))
+		text += fmt.Sprintf("; %s stopped", human.Count(p.Stopped, "topic"))
 	}
 	return text
 }
@@ -114,12 +116,12 @@ func (k *kafkaImport) plan(ctx context.Context, im *kafkaimport.Importer, o kafk
 	if err != nil {
 		return err
 	}
-	err = printItems(k.app, plans, "TOPIC ACTION PARTITIONS OFFSETS SIZE REPLICAS GROUPS", func(p kafkaimport.Planned) []any {
+	err = terminal.PrintItems(k.Terminal, plans, "TOPIC ACTION PARTITIONS OFFSETS SIZE REPLICAS GROUPS", func(p kafkaimport.Planned) []any {
 		var size any = p.Bytes
 		if k.Format() == output.Text {
-			size = about(p.Bytes)
+			size = human.RoundSize(p.Bytes)
 		}
-		return []any{p.Topic, p.Action, p.Partitions, p.Offsets, size, p.Replicas, printable(strings.Join(p.Groups, ","))}
+		return []any{p.Topic, p.Action, p.Partitions, p.Offsets, size, p.Replicas, human.Printable(strings.Join(p.Groups, ","))}
 	})
 	if err == nil && k.Format() == output.Text {
 		err = k.summarize(plans)
@@ -142,7 +144,7 @@ func (k *kafkaImport) summarize(plans []kafkaimport.Planned) error {
 			topics[line] = append(topics[line], p.Topic)
 		}
 	}
-	err := k.Line("Margay needs about %s of disk space for all replicas, judged by %s", about(disk), basis)
+	err := k.Line("Margay needs about %s of disk space for all replicas, judged by %s", human.RoundSize(disk), basis)
 	for _, line := range slices.Sorted(maps.Keys(topics)) {
 		err = cmp.Or(err, k.Line("Margay refuses %s (%s)", line, strings.Join(topics[line], ", ")))
 	}

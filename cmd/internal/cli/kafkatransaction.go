@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
@@ -30,7 +32,7 @@ func (k *kafkaScope) listTransactionsCommand() *cobra.Command {
 			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				all, incomplete, err := c.KafkaTransactions(cmd.Context(), tenant, namespace)
 				if err == nil {
-					err = printItems(k.app, all, "ID STATE AGE TIMEOUT TOPICS GROUPS", transactionRow)
+					err = terminal.PrintItems(k.Terminal, all, "ID STATE AGE TIMEOUT TOPICS GROUPS", transactionRow)
 				}
 				if err == nil && incomplete {
 					return &exit.Error{
@@ -50,10 +52,10 @@ func transactionRow(t control.KafkaTransaction) []any {
 		topics = append(topics, topic.Topic)
 	}
 	for _, g := range t.Groups {
-		groups = append(groups, printable(g))
+		groups = append(groups, human.Printable(g))
 	}
 	seconds := func(n float64) string { return (time.Duration(n) * time.Second).String() }
-	return []any{printable(t.ID), t.State, seconds(t.AgeSeconds), seconds(t.TimeoutSeconds), strings.Join(topics, ","), strings.Join(groups, ",")}
+	return []any{human.Printable(t.ID), t.State, seconds(t.AgeSeconds), seconds(t.TimeoutSeconds), strings.Join(topics, ","), strings.Join(groups, ",")}
 }
 
 func (k *kafkaScope) abortCommand() *cobra.Command {
@@ -76,7 +78,7 @@ A transaction that is already committing cannot be aborted.`,
 				if err := c.AbortKafkaTransaction(cmd.Context(), tenant, namespace, id); err != nil {
 					return err
 				}
-				return k.PrintOutcome(map[string]any{"aborted": id}, id, "The transaction of "+k.Bold(printable(id))+" was aborted, and its producer is fenced")
+				return k.PrintOutcome(map[string]any{"aborted": id}, id, "The transaction of "+k.Bold(human.Printable(id))+" was aborted, and its producer is fenced")
 			})
 		},
 	}

@@ -5,12 +5,10 @@ package cli
 import (
 	"strings"
 	"testing"
-
-	"margay.dev/cmd/internal/cli/command"
 )
 
 func TestClientPlatformsRefuseServerCommands(t *testing.T) {
-	root := (&app{App: &command.App{Process: command.Process{Getenv: func(string) string { return "" }}}}).root()
+	root := newRoot()
 	refused := map[string]bool{"margay cluster up": true, "margay pub": false, "margay log dump": false}
 	for _, path := range serverCommands {
 		refused[path] = true

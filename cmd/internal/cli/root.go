@@ -8,16 +8,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"runtime"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/broker"
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/rig"
-	"margay.dev/cmd/internal/cli/server"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/registries"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -25,23 +24,27 @@ import (
 
 // app is one run of the command line.
 type app struct {
-	*command.App
-	started   bool // the command line was parsed, so later failures are not usage errors
-	schedules broker.ScheduleRules
+	*terminal.Terminal
+	conn       *connect.Connector
+	global     *command.Globals
+	process    *command.Process
+	registries *registries.Opener
 
+	started      bool           // the command line was parsed, so later failures are not usage errors
 	formatBefore control.Format // the format version at the start, if the command may raise it
+}
 
-	registry     command.RegistryFlags
-	decoder      *decoder // nil without --decode
-	keys, values *encoder // nil without --key-schema and --schema
+func newApp(p *command.Process) *app {
+	// Errors before the flags are read are reported as text, like everything a person mistyped.
+	term := terminal.New(p.Streams)
+	global := &command.Globals{Output: output.Text}
+	conn := connect.New(term, global, p)
+	return &app{Terminal: term, conn: conn, global: global, process: p, registries: registries.NewOpener(conn, global, p.Getenv)}
 }
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.
 func Main(ctx context.Context, p command.Process) int {
-	a := &app{App: &command.App{Process: p, Global: command.Globals{Output: output.Text}}}
-	// Errors before the flags are read are reported as text, like everything a person mistyped.
-	a.Printer = output.NewPrinter(output.Text, p.Streams)
-
+	a := newApp(&p)
 	root := a.root()
 	root.SetArgs(p.Args)
 	root.SetIn(p.Streams.In)
@@ -49,11 +52,11 @@ func Main(ctx context.Context, p command.Process) int {
 	root.SetErr(p.Streams.Err)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		err = a.Partial.Incomplete()
+		err = a.conn.Partial.Incomplete()
 	}
 	if err != nil && !a.started {
 		err = misuse(cmd, err)
-		a.Printer = output.NewPrinter(a.Global.Output, p.Streams) // as far as the flags were understood
+		a.SetFormat(a.global.Output) // as far as the flags were understood
 	}
 	if closed := a.Close(); err == nil && closed != nil {
 		err = fmt.Errorf("write standard output: %w", closed)
@@ -68,7 +71,7 @@ func Main(ctx context.Context, p command.Process) int {
 	}
 	r := exit.Describe(err, effect)
 	adviseGrant(cmd, &r)
-	r.What, r.Coded, r.Do = a.WithRealNames(r.What), a.WithRealNames(r.Coded), a.WithRealNames(r.Do)
+	r.What, r.Coded, r.Do = a.conn.WithRealNames(r.What), a.conn.WithRealNames(r.Coded), a.conn.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit
 }
@@ -114,75 +117,27 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 	}
-	a.AddGlobals(root)
+	a.global.Define(root)
 	a.addVersionFlag(root)
-	root.AddCommand(
-		a.consoleCommand(),
-		a.shardCommand(),
-		a.nodeCommand(),
-		a.moveCommand(),
-		a.eventCommand(),
-		a.catalogCommand(),
-		a.formatCommand(),
-		a.readOnlyCommand(),
-		a.tierCommand(),
-		a.connectionCommand(),
-		a.caCommand(),
-		a.kafkaGroupCommand(),
-		a.kafkaTransactionCommand(),
-		a.kafkaImportCommand(),
-		a.keyPlacementCommand(),
-		a.streamCommand(),
-		a.cacheCommand(),
-		a.queueCommand(),
-		a.encodable(a.pubCommand()),
-		a.decodable(a.namingKeys(a.subCommand(), 0)),
-		a.encodable(a.putCommand()),
-		a.decodable(a.keysEncodable(a.getCommand())),
-		a.namingKeys(a.delCommand(), math.MaxInt),
-		a.namingKeys(a.incrCommand(), 1),
-		a.namingKeys(a.touchCommand(), 1),
-		a.decodable(a.namingKeys(a.watchCommand(), 0)),
-		a.encodable(a.pushCommand()),
-		a.encodable(a.callCommand()),
-		a.replyCommand(),
-		a.decodable(a.consumeCommand()),
-		a.workCommand(),
-		a.groupCommand(),
-		a.deadLetterCommand(),
-		a.scheduleCommand(),
-		a.schemaCommand(),
-		a.trimCommand(),
-		a.statusCommand(),
-		a.topCommand(),
-		a.usageCommand(),
-		a.lagCommand(),
-		a.logCommand(),
-		a.debugCommand(),
-		a.contextCommand(),
-		a.versionCommand(),
-	)
-	root.AddCommand(server.Commands(a.App)...)
-	root.AddCommand(rig.Commands(a.App)...)
-	root.AddCommand(a.tenancyCommands()...)
-	a.addStandbyReports(root)
+	root.AddCommand(a.versionCommand())
+	a.addFamilies(root)
 	organizeHelp(root)
 	return root
 }
 
 // start runs once the command line was parsed, before the command.
 func (a *app) start(cmd *cobra.Command, _ []string) error {
-	if err := a.ReadEnvironment(cmd); err != nil {
+	if err := a.process.ReadEnvironment(cmd); err != nil {
 		return err
 	}
-	a.ExpandPaths(cmd.Flags())
+	a.process.ExpandPaths(cmd.Flags())
 	if cmd.Flags().Changed("tiered") { // the brokers first test their store
-		a.AllowMoreTime(cmd)
+		a.global.AllowMoreTime(cmd)
 	}
-	if a.Global.Timeout <= 0 {
-		return exit.Misuse("--timeout %v: must be above zero", a.Global.Timeout)
+	if a.global.Timeout <= 0 {
+		return exit.Misuse("--timeout %v: must be above zero", a.global.Timeout)
 	}
-	a.Printer = output.NewPrinter(a.Global.Output, a.Streams)
+	a.SetFormat(a.global.Output)
 	// A command with subcommands may also act by itself, as `node invite` does.
 	if cmd.HasSubCommands() && cmd.Annotations[command.EffectAnnotation] == "" {
 		return nil // only help or a misspelled command is left

@@ -16,6 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/registries"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/schemas"
@@ -28,7 +32,7 @@ import (
 const scopeWait = 3 * time.Second
 
 func (a *app) schemaCommand() *cobra.Command {
-	cmd := parentCommand("schema", "Register, check and show the schemas of records",
+	cmd := command.Parent("schema", "Register, check and show the schemas of records",
 		a.schemaListCommand(), a.schemaShowCommand(), a.schemaRegisterCommand(), a.schemaCheckCommand(),
 		a.schemaConfigCommand(), a.schemaDeleteCommand(), a.schemaImportCommand())
 	cmd.Long = `Manage the Avro, Protobuf and JSON schemas in a registry: the cluster's own ('margay serve
@@ -42,13 +46,13 @@ A subject holds the versions of one schema. Serializers name it TOPIC-value or T
 // the usage line calls it something else.
 func (a *app) onRegistry(cmd *cobra.Command, run func(ctx context.Context, c *rest.Client, args []string) error) *cobra.Command {
 	namespace := cmd.Flags().String("namespace", "", "[TENANT/]NAMESPACE in the cluster's own registry (default: the context's)")
-	a.registryFlags(cmd)
+	a.registries.AddFlags(cmd)
 	hasSubject := strings.Contains(cmd.Use, "SUBJECT")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		subject := ""
 		if hasSubject && len(args) > 0 {
 			subject = args[0]
-			if err := checkSubject(subject); err != nil {
+			if err := registries.CheckSubject(subject); err != nil {
 				return err
 			}
 		}
@@ -60,7 +64,7 @@ func (a *app) onRegistry(cmd *cobra.Command, run func(ctx context.Context, c *re
 		if *namespace != "" {
 			a.warnOfMistypedNamespace(cmd.Context(), *namespace)
 		}
-		return aboutSubject(subject, run(cmd.Context(), c, args))
+		return registries.AboutSubject(subject, run(cmd.Context(), c, args))
 	}
 	if hasSubject {
 		cmd.ValidArgsFunction = a.completeSubjects(namespace)
@@ -70,23 +74,23 @@ func (a *app) onRegistry(cmd *cobra.Command, run func(ctx context.Context, c *re
 
 // warnOfMistypedNamespace asks the control plane, because the registry serves any namespace that a grant covers.
 func (a *app) warnOfMistypedNamespace(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.Global.Timeout, scopeWait))
+	ctx, cancel := context.WithTimeout(ctx, min(a.global.Timeout, scopeWait))
 	defer cancel()
-	_ = a.WithLog(name+"/any", func(c *control.Client, tenant, namespace, _ string) error { // the command works without it
-		a.warnOfMissingScope(ctx, c, tenant, namespace)
+	_ = a.conn.WithLog(name+"/any", func(c *control.Client, tenant, namespace, _ string) error { // the command works without it
+		warn.OfMissingScope(ctx, a.Terminal, c, tenant, namespace)
 		return nil
 	})
 }
 
 func (a *app) registryOf(namespace string, given bool) (*rest.Client, error) {
 	if !given {
-		return a.Registry(&a.registry, "any")
+		return a.registries.ForLog("any")
 	}
 	levels := strings.Split(namespace, "/")
 	if len(levels) > 2 || slices.ContainsFunc(levels, func(l string) bool { return !control.ValidName(l) }) {
 		return nil, exit.Misuse("--namespace %.100q: want [TENANT/]NAMESPACE, each of %s", namespace, control.NameRule)
 	}
-	c, err := a.Registry(&a.registry, namespace+"/any")
+	c, err := a.registries.ForLog(namespace + "/any")
 	if err == nil && !c.Builtin() {
 		c.Close()
 		return nil, exit.Misuse("--namespace: an external registry has no namespaces")
@@ -96,59 +100,24 @@ func (a *app) registryOf(namespace string, given bool) (*rest.Client, error) {
 
 func (a *app) completeSubjects(namespace *string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || a.ReadEnvironment(cmd) != nil {
+		if len(args) > 0 || a.process.ReadEnvironment(cmd) != nil {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		a.Global.Timeout = min(a.Global.Timeout, time.Second)
+		a.global.Timeout = min(a.global.Timeout, time.Second)
 		c, err := a.registryOf(*namespace, *namespace != "")
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer c.Close()
 		subjects, _ := c.Subjects(cmd.Context(), false) // a shell has no place for an error
-		return slices.DeleteFunc(subjects, func(s string) bool { return pasted(s) != s }), cobra.ShellCompDirectiveNoFileComp
+		return slices.DeleteFunc(subjects, func(s string) bool { return human.Pasted(s) != s }), cobra.ShellCompDirectiveNoFileComp
 	}
-}
-
-// checkSubject refuses the names that would lead to another route. An empty one, as from an unset variable,
-// would change the settings of all subjects.
-func checkSubject(subject string) error {
-	if strings.TrimSpace(subject) == "" || subject == "." || subject == ".." {
-		return exit.Misuse("subject %q: want a name such as orders-value", subject)
-	}
-	return nil
-}
-
-// aboutSubject adds the subject, if any, and advice to a registry's error. It passes nil through.
-func aboutSubject(subject string, err error) error {
-	if _, advised := errors.AsType[*exit.Error](err); err == nil || advised {
-		return err
-	}
-	f := &exit.Error{Err: err}
-	if subject != "" {
-		f.Err = fmt.Errorf("subject %s: %w", subject, err)
-	}
-	switch code.From(err).Code {
-	case code.NotFound:
-		f.Do = "`margay schema list` lists the subjects, and `margay schema register` adds a schema"
-	case code.Conflict:
-		f.Do = "change the schema, or the subject's level with `margay schema config`"
-	case code.Unavailable, code.Unsupported:
-		f.Do = "check that the registry runs at that URL with a trusted certificate; `margay context show` has the context's, " +
-			"and `margay context registry` can name several"
-	case code.Unauthenticated:
-		f.Do = "check the API key and the namespace, or an external registry's user and password"
-	case code.BadRequest:
-		f.Do = "correct that, and run the command again"
-	default: // the code's own remedy applies
-	}
-	return f
 }
 
 func (a *app) schemaListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [SUBJECT]", Aliases: []string{"ls"}, Short: "List the subjects, or the versions of one", Args: cobra.MaximumNArgs(1),
-		Example: exampleLines("schema list", "", "orders-value --deleted"),
+		Example: command.Examples("schema list", "", "orders-value --deleted"),
 	}
 	deleted := cmd.Flags().Bool("deleted", false, "also list what is soft-deleted")
 	return a.onRegistry(cmd, func(ctx context.Context, c *rest.Client, args []string) error {
@@ -182,9 +151,9 @@ func (a *app) listSubjects(ctx context.Context, c *rest.Client, deleted bool) er
 		views[i] = subjectView{subject, !isLive}
 	}
 	if deleted {
-		return printItems(a, views, "SUBJECT STATE", func(v subjectView) []any { return []any{v.Subject, stateOf(v.Deleted)} })
+		return terminal.PrintItems(a.Terminal, views, "SUBJECT STATE", func(v subjectView) []any { return []any{v.Subject, stateOf(v.Deleted)} })
 	}
-	return printItems(a, views, "SUBJECT", func(v subjectView) []any { return []any{v.Subject} })
+	return terminal.PrintItems(a.Terminal, views, "SUBJECT", func(v subjectView) []any { return []any{v.Subject} })
 }
 
 func stateOf(deleted bool) string {
@@ -233,7 +202,7 @@ func (a *app) listVersions(ctx context.Context, c *rest.Client, subject string, 
 		view.Deleted = !slices.Contains(live, number)
 		views = append(views, view)
 	}
-	return printItems(a, views, "VERSION ID FORMAT STATE", func(v versionView) []any {
+	return terminal.PrintItems(a.Terminal, views, "VERSION ID FORMAT STATE", func(v versionView) []any {
 		return []any{v.Version, v.ID, v.Format, stateOf(v.Deleted)}
 	})
 }
@@ -242,7 +211,7 @@ func (a *app) schemaShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show SUBJECT|--id ID", Short: "Print a schema", Args: cobra.MaximumNArgs(1),
 		Long:    "Print a subject's newest schema, another version of it, or the schema that records name by an id.\nRaw output is the schema as it was registered.",
-		Example: exampleLines("schema show", "orders-value", "orders-value --version 1 --output raw", "--id 17"),
+		Example: command.Examples("schema show", "orders-value", "orders-value --version 1 --output raw", "--id 17"),
 	}
 	version := cmd.Flags().Int("version", 0, "the version, which may be soft-deleted (default: the newest)")
 	id := cmd.Flags().String("id", "", "the schema's id or GUID, instead of a subject")

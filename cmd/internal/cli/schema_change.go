@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/registries"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/schemas/rest"
@@ -49,7 +52,7 @@ first. "inherit" makes a subject follow the default again.
   full      both
 
 A transitive level applies that to all earlier versions.`,
-		Example: exampleLines("schema config", "orders-value", "orders-value --compatibility full-transitive", "--mode readonly"),
+		Example: command.Examples("schema config", "orders-value", "orders-value --compatibility full-transitive", "--mode readonly"),
 		Args:    cobra.MaximumNArgs(1), Annotations: command.Writes(),
 	}
 	for _, s := range schemaSettings {
@@ -136,12 +139,12 @@ func (a *app) schemaDeleteCommand() *cobra.Command {
 be decoded. After --permanent they cannot, unless another subject has the same schema.
 
 A version that another schema references cannot be deleted.`,
-		Example: exampleLines("schema delete", "orders-value --version 2", "orders-value --permanent"),
+		Example: command.Examples("schema delete", "orders-value --version 2", "orders-value --permanent"),
 		Args:    cobra.ExactArgs(1), Annotations: command.Writes(),
 	}
 	version := cmd.Flags().Int("version", 0, "delete only this version")
 	permanent := cmd.Flags().Bool("permanent", false, "also remove the schemas, which records need")
-	addYesFlag(cmd)
+	terminal.AddYesFlag(cmd)
 	return a.onRegistry(cmd, func(ctx context.Context, c *rest.Client, args []string) error {
 		d := schemaDeletion{c: c, subject: args[0], version: *version}
 		what := "subject " + d.subject
@@ -155,7 +158,7 @@ A version that another schema references cannot be deleted.`,
 		if *permanent {
 			loss, outcome = "deletes "+what+", whose records may then not be decoded", " was deleted permanently"
 		}
-		return a.withConsent(cmd, loss, func() error {
+		return a.WithConsent(cmd, loss, func() error {
 			versions, err := d.run(ctx, *permanent)
 			if err != nil {
 				return err
@@ -194,7 +197,7 @@ func (d schemaDeletion) send(ctx context.Context, permanent bool) ([]int, error)
 }
 
 func (a *app) schemaImportCommand() *cobra.Command {
-	var source command.RegistryFlags
+	var source registries.Flags
 	cmd := &cobra.Command{
 		Use: "import URL", Short: "Copy another registry's schemas, with their ids",
 		Long: `Copy all subjects of the registry at URL, with their ids, versions, GUIDs, soft deletes and compatibility
@@ -205,27 +208,27 @@ At the end, the command compares the subjects and versions of both registries. I
 missing here, and exits with code 4 unless --accept-missing is given. A subject that is refused, or is
 read-only here, does not stop the others.
 
-` + registryLoginHelp,
-		Example: exampleLines("schema import", "http://registry:8081", "https://reader@registry.example.com --password-file ./password"),
+` + registries.LoginHelp,
+		Example: command.Examples("schema import", "http://registry:8081", "https://reader@registry.example.com --password-file ./password"),
 		Args:    cobra.ExactArgs(1), Annotations: command.Writes(),
 	}
 	cmd.Flags().StringVar(&source.CAFile, "source-ca", "", "file of the source's CA certificates (default: the system's)")
 	acceptMissing := cmd.Flags().Bool("accept-missing", false, "only warn of the subjects, versions and settings that were not copied")
-	passwordFile := addPasswordFileFlag(cmd)
+	passwordFile := registries.AddPasswordFileFlag(cmd)
 	return a.onRegistry(cmd, func(ctx context.Context, to *rest.Client, args []string) error {
 		source.URL = args[0]
-		r, err := a.externalRegistry(source, *passwordFile)
+		r, err := a.registries.External(source, *passwordFile)
 		if err != nil {
 			return err
 		}
-		from, err := a.OpenRegistry(r, "")
+		from, err := a.registries.Open(r, "")
 		if err != nil {
 			return err
 		}
 		defer from.Close()
 		result, err := rest.Import(ctx, from, to)
 		summary := fmt.Sprintf("%s: %s copied, %d unchanged, %d soft-deleted",
-			command.Count(result.Subjects, "subject"), command.Count(result.Copied, "version"), result.Unchanged, result.Deleted)
+			human.Count(result.Subjects, "subject"), human.Count(result.Copied, "version"), result.Unchanged, result.Deleted)
 		if err != nil {
 			return &exit.Error{Err: err, Data: summary, Do: "correct that, and run the command again", Details: result}
 		}

@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/schemas"
 	"margay.dev/schemas/rest"
@@ -51,7 +52,7 @@ func (a *app) schemaRegisterCommand() *cobra.Command {
 changes. An invalid or incompatible schema is refused with exit code 4. Raw output is the id.
 
 ` + schemaFileHelp,
-		Example: exampleLines("schema register", "orders-value order.avsc", "orders-value order.proto --reference money.proto=money:1"),
+		Example: command.Examples("schema register", "orders-value order.avsc", "orders-value order.proto --reference money.proto=money:1"),
 		Args:    cobra.ExactArgs(2), Annotations: command.Writes(),
 	}
 	f.define(cmd)
@@ -76,7 +77,7 @@ func (a *app) schemaCheckCommand() *cobra.Command {
 invalid or incompatible, the command gives the reasons and exits with code 4.
 
 ` + schemaFileHelp,
-		Example: exampleLines("schema check", "orders-value order.avsc", "orders-value - --format json < order.json"),
+		Example: command.Examples("schema check", "orders-value order.avsc", "orders-value - --format json < order.json"),
 		Args:    cobra.ExactArgs(2),
 	}
 	f.define(cmd)
@@ -122,7 +123,7 @@ func (a *app) readSchema(ctx context.Context, c *rest.Client, file string, f *sc
 		if r.Version == rest.Latest { // a stored reference must not move
 			newest, err := c.Version(ctx, r.Subject, rest.Latest, false)
 			if err != nil {
-				return nil, aboutSubject(r.Subject, err)
+				return nil, registries.AboutSubject(r.Subject, err)
 			}
 			r.Version = newest.Version
 		}
@@ -135,7 +136,7 @@ func (a *app) readSchema(ctx context.Context, c *rest.Client, file string, f *sc
 func (a *app) readSchemaFile(file string) (string, error) {
 	in := a.Streams.In
 	if file != "-" {
-		f, err := os.Open(arg.Path(file, a.Getenv("HOME")))
+		f, err := os.Open(arg.Path(file, a.process.Getenv("HOME")))
 		if err != nil {
 			return "", err
 		}
@@ -207,5 +208,5 @@ func parseReference(flag string) (schemas.Reference, error) {
 			r.Subject, r.Version = r.Subject[:colon], version
 		}
 	}
-	return r, checkSubject(r.Subject)
+	return r, registries.CheckSubject(r.Subject)
 }

@@ -20,8 +20,8 @@ type BuildVersion struct {
 }
 
 // Build describes this binary.
-func (a *App) Build() BuildVersion {
-	v := BuildVersion{Version: a.Version, Commit: a.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+func (p *Process) Build() BuildVersion {
+	v := BuildVersion{Version: p.Version, Commit: p.Commit, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if v.Version == "" {
 		v.Version = "0.0.0-dev"
 	}

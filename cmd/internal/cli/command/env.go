@@ -18,24 +18,24 @@ const (
 	defaultTimeout = 5 * time.Second
 )
 
-// AddGlobals defines the flags that every command has.
-func (a *App) AddGlobals(root *cobra.Command) {
+// Define defines the flags that every command has.
+func (g *Globals) Define(root *cobra.Command) {
 	flags := root.PersistentFlags()
-	flags.VarP(&a.Global.Output, "output", "o", "output format")
-	flags.StringVar(&a.Global.Context, "context", "", "context to use: a name, or the path of a context file")
-	flags.StringVar(&a.Global.address, "address", "", "broker to use instead of the context's, such as margay://127.0.0.1:7420, or margay+tls://127.0.0.1:7420 over TCP")
-	flags.StringVar(&a.Global.token, "token", "", "token to use instead of the context's API key")
-	flags.StringVar(&a.Global.Ca, "ca", "", "file of the CA certificates to trust instead of the context's")
-	a.Global.Timeout = defaultTimeout
-	flags.Var((*Duration)(&a.Global.Timeout), "timeout", "time allowed for connecting, and for each response")
+	flags.VarP(&g.Output, "output", "o", "output format")
+	flags.StringVar(&g.Context, "context", "", "context to use: a name, or the path of a context file")
+	flags.StringVar(&g.Address, "address", "", "broker to use instead of the context's, such as margay://127.0.0.1:7420, or margay+tls://127.0.0.1:7420 over TCP")
+	flags.StringVar(&g.Token, "token", "", "token to use instead of the context's API key")
+	flags.StringVar(&g.Ca, "ca", "", "file of the CA certificates to trust instead of the context's")
+	g.Timeout = defaultTimeout
+	flags.Var((*Duration)(&g.Timeout), "timeout", "time allowed for connecting, and for each response")
 	FromEnvironment(flags, "output", "context", "address", "token", "ca", "timeout")
 	Complete(root, "output", "text", "json", "raw")
 }
 
 // AllowMoreTime raises the default of --timeout, for a request whose server waits for many others.
-func (a *App) AllowMoreTime(cmd *cobra.Command) {
+func (g *Globals) AllowMoreTime(cmd *cobra.Command) {
 	if !cmd.Flags().Changed("timeout") {
-		a.Global.Timeout = time.Minute
+		g.Timeout = time.Minute
 	}
 }
 
@@ -56,14 +56,14 @@ func EnvName(flag string) string {
 
 // ReadEnvironment sets the flags that were not given from the environment. An empty variable counts as
 // not set, as shells cannot easily unset one for a single command.
-func (a *App) ReadEnvironment(cmd *cobra.Command) error {
+func (p *Process) ReadEnvironment(cmd *cobra.Command) error {
 	var bad error
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		names := f.Annotations[EnvAnnotation]
 		if bad != nil || f.Changed || len(names) == 0 {
 			return
 		}
-		value := a.Getenv(names[0])
+		value := p.Getenv(names[0])
 		if value == "" {
 			return
 		}

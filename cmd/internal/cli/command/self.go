@@ -10,8 +10,8 @@ import (
 
 // Self is how a user can call this binary again: by its bare name when that finds this very file, by its
 // path otherwise (`go run` and fresh builds are not on the PATH).
-func (a *App) Self() string {
-	path := a.Executable
+func (p *Process) Self() string {
+	path := p.Executable
 	if path == "" {
 		return "margay"
 	}

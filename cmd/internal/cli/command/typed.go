@@ -3,9 +3,7 @@
 package command
 
 import (
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -35,38 +33,12 @@ func (k keyword) Set(s string) error {
 var pathFlags = []string{"ca", "config", "context", "context-out", "key-out", "issuer-ca", "dir", "out", "profile"}
 
 // ExpandPaths expands a leading ~ in pathFlags.
-func (a *App) ExpandPaths(flags *pflag.FlagSet) {
+func (p *Process) ExpandPaths(flags *pflag.FlagSet) {
 	for _, name := range pathFlags {
 		if f := flags.Lookup(name); f != nil && f.Value.Type() == "string" {
-			_ = f.Value.Set(arg.Path(f.Value.String(), a.Getenv("HOME"))) // a string flag accepts any value
+			_ = f.Value.Set(arg.Path(f.Value.String(), p.Getenv("HOME"))) // a string flag accepts any value
 		}
 	}
-}
-
-// ParseStart parses a position in a log, and reports a time zone that had to be assumed.
-func (a *App) ParseStart(s string) (control.Start, error) {
-	start, err := control.ParseStart(s, time.Now())
-	if start.ZoneAssumed {
-		a.WarnZone(s, start.Time)
-	}
-	return start, err
-}
-
-// WarnZone reports the time zone that was assumed for a typed time.
-func (a *App) WarnZone(typed string, t time.Time) {
-	a.Warn("%q has no time zone; assuming %s (%s)", typed, t.Format("MST"), t.Format(time.RFC3339))
-}
-
-// FormatSize formats a size exactly, in the binary or decimal unit that is shortest to write.
-func FormatSize(n int64) string {
-	best := control.FormatBytes(n)
-	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
-		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
-		if n >= unit && n%(unit/100) == 0 && len(s) < len(best) {
-			best = s
-		}
-	}
-	return best
 }
 
 // ByteSize is a size as a flag.

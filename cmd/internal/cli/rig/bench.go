@@ -116,7 +116,7 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 		Example:           example,
 		Args:              cobra.MaximumNArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.CompleteLogs(preset),
+		ValidArgsFunction: a.conn.CompleteLogs(preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.useJSON(f.json)
 			if err := f.check(args, cmd.Flags().Changed); err != nil {
@@ -169,7 +169,7 @@ func benchPreset(w load.Workload) string {
 // useJSON switches to JSON for a command that has a flag of its own for it.
 func (a *app) useJSON(yes bool) {
 	if yes && a.Format() != output.JSON {
-		a.Printer = output.NewPrinter(output.JSON, a.Streams) // nothing was written to the one before
+		a.SetFormat(output.JSON) // nothing was written to the one before
 	}
 }
 

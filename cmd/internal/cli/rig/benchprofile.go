@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/cluster/load"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/wire/control"
 )
 
@@ -43,7 +44,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	if err := os.MkdirAll(f.profile, 0o700); err != nil {
 		return nil, fmt.Errorf("--profile: %w", err)
 	}
-	c, err := a.REST(&command.Target{Context: t.cfg.Context, Token: t.cfg.Token})
+	c, err := a.conn.REST(&connect.Target{Context: t.cfg.Context, Token: t.cfg.Token})
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/load"
 	"margay.dev/cluster/load/margay"
-	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/tempnode"
@@ -129,13 +129,13 @@ func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, 
 // benchStream creates or opens the stream, cache or queue, runs the workload, and deletes what it
 // created. If that cleanup fails, it returns both a result and an error.
 func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, t *benchTarget, p *benchProfiles) (res *load.Result, err error) {
-	open, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	open, cancel := context.WithTimeout(ctx, a.global.Timeout)
 	defer cancel()
 	made, sys, err := openBench(open, &cfg, s)
 	if err != nil {
 		err = exit.NoAnswer(err, t.where)
 		if cfg.Stream != "" {
-			err = command.AboutPreset(benchPreset(s.Workload), err, cfg.Stream)
+			err = connect.AboutPreset(benchPreset(s.Workload), err, cfg.Stream)
 		}
 		return nil, err
 	}
@@ -162,8 +162,8 @@ func (a *app) benchRun(ctx context.Context, sys load.System, s load.Spec, pid in
 
 // benchName describes the configuration that distinguishes this run from others.
 func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
-	parts := []string{"margay " + a.Build().Version, t.where, "QUIC"}
-	if strings.HasPrefix(t.cfg.Address, command.SchemeTLS) {
+	parts := []string{"margay " + a.process.Build().Version, t.where, "QUIC"}
+	if strings.HasPrefix(t.cfg.Address, connect.SchemeTLS) {
 		parts[2] = "TLS over TCP"
 	}
 	switch {
@@ -226,7 +226,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, stream string) (*b
 
 // benchContext returns the node that other commands would use.
 func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
-	t, err := a.Target()
+	t, err := a.conn.Target()
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +234,7 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 		return nil, exit.Misuse("no broker address: add one to --address, as in margay://HOST:7420,http://HOST:7421")
 	}
 	if stream == "" { // the control plane must create one
-		c, err := a.REST(t)
+		c, err := a.conn.REST(t)
 		if err != nil {
 			return nil, err
 		}
@@ -248,15 +248,15 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 func over(transport string, addresses []string) string {
 	all := make([]string, len(addresses))
 	for i, a := range addresses {
-		own, hostPort := command.Scheme, a
+		own, hostPort := connect.Scheme, a
 		if before, after, ok := strings.Cut(a, "://"); ok {
 			own, hostPort = before+"://", after
 		}
 		switch transport {
 		case transportQUIC:
-			own = command.Scheme
+			own = connect.Scheme
 		case transportTLS:
-			own = command.SchemeTLS
+			own = connect.SchemeTLS
 		}
 		all[i] = own + hostPort
 	}
@@ -265,7 +265,7 @@ func over(transport string, addresses []string) string {
 
 // benchNode starts a node for the run.
 func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err error) {
-	if a.Executable == "" {
+	if a.process.Executable == "" {
 		return nil, errors.New("bench: cannot start a node because the path of this binary is unknown; use --server context")
 	}
 	dir, err := os.MkdirTemp(parent, "margay-bench-")
@@ -279,7 +279,7 @@ func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err
 		}
 	}()
 	a.warnVolatile(dir)
-	if t.node, err = tempnode.Start(ctx, a.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
+	if t.node, err = tempnode.Start(ctx, a.process.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
 		return nil, err
 	}
 	k, err := control.LoadContext(t.place.Context())

@@ -46,7 +46,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 			if !cmd.Flag("seed").Changed {
 				cfg.Seed = rand.Uint64N(1e6)
 			}
-			cfg.Binary, cfg.Program, cfg.Duration = child.Self(a.Executable), args, time.Duration(minutes*float64(time.Minute))
+			cfg.Binary, cfg.Program, cfg.Duration = child.Self(a.process.Executable), args, time.Duration(minutes*float64(time.Minute))
 			if err := cfg.Resolve(); err != nil {
 				return exit.Misuse("%w", err)
 			}
@@ -109,7 +109,7 @@ func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path string) error
 	if err != nil {
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/chaos.md"}
 	}
-	words := []string{a.Self()}
+	words := []string{a.process.Self()}
 	for _, arg := range r.Arguments {
 		words = append(words, cmp.Or(command.QuoteForShell(arg), "''"))
 	}

@@ -13,6 +13,8 @@ import (
 
 	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
@@ -48,7 +50,7 @@ that of a single node includes the CA's private key.`,
 					return backupFailure(fmt.Errorf("--base: %w", err), "no backup was written")
 				}
 			}
-			return a.WithCopies(wait, func(t *command.Target, c *copies.Client) error {
+			return a.conn.WithCopies(wait, func(t *connect.Target, c *copies.Client) error {
 				for i, log := range o.Exclude {
 					tenant, namespace, name, err := t.FullName(strings.TrimSpace(log))
 					if err != nil {
@@ -67,7 +69,7 @@ that of a single node includes the CA's private key.`,
 					}
 					return a.printBackup("backed up", b, args[0])
 				case p.TotalShards.Load() == 0 && errors.Is(err, code.Unavailable):
-					return command.Reached(err, t.HTTP)
+					return connect.Reached(err, t.HTTP)
 				}
 				return backupFailure(err, "no backup was written")
 			})
@@ -97,7 +99,7 @@ func (a *app) printBackup(outcome string, b *backup.Backup, dir string) error {
 		a.Warn("the backup depends on the store for the old records of these tiered streams: %s", strings.Join(s.InStore, ", "))
 	}
 	return a.PrintOutcome(s, dir, fmt.Sprintf("%s %s (%s, %.1f MB) as of %s", outcome,
-		command.Count(s.Logs, "log"), command.Count(s.Shards, "shard"), float64(s.Bytes)/1e6, s.Time.Format(time.RFC3339)))
+		human.Count(s.Logs, "log"), human.Count(s.Shards, "shard"), float64(s.Bytes)/1e6, s.Time.Format(time.RFC3339)))
 }
 
 func backupFailure(err error, data string) error {

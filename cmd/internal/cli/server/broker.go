@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -91,7 +92,7 @@ func checkPeerTransport(cfg *config.Config) error {
 }
 
 func (a *app) printBroker(name string, info node.Info, data string) error {
-	address := command.Scheme + info.Address
+	address := connect.Scheme + info.Address
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(map[string]any{"name": name, "address": address, "http": info.HTTP, "data": data, "pid": os.Getpid()})

@@ -99,8 +99,8 @@ func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config
 
 // environ is the environment that configuration is read from.
 func (a *app) environ() []string {
-	if a.Environ != nil {
-		return a.Environ()
+	if a.process.Environ != nil {
+		return a.process.Environ()
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
@@ -63,7 +64,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.StringVar(&f.instance.Dir, "data", "", "directory of the embedded catalog")
 	flags.StringVar(&f.instance.Postgres, "postgres", "", "connection URL of the PostgreSQL database")
 	flags.StringVar(&f.instance.PostgresFile, "postgres-file", "", "file with that URL, read again for each new connection")
-	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+command.DefaultHTTPPort, "address to listen on")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:"+connect.DefaultHTTPPort, "address to listen on")
 	flags.StringSliceVar(&f.advertise, "advertise", nil, "URLs of all instances, for --write-context (default: this instance)")
 	flags.StringSliceVar(&f.instance.Gateways, "gateways", nil, "HTTPS URLs of the gateways, to which the Python and TypeScript clients are directed")
 	flags.StringVar(&f.contextFile, "write-context", "", "file to write the admin context to")
@@ -106,7 +107,7 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 	if cfg.MaxMoves < 1 {
 		return cfg, errors.New("--max-moves: want at least 1")
 	}
-	cfg.Version, cfg.Level = a.Build().Version, new(slog.LevelVar)
+	cfg.Version, cfg.Level = a.process.Build().Version, new(slog.LevelVar)
 	var err error
 	if cfg.Logger, err = a.serverLogger(cfg.Level, f.level, f.format); err != nil {
 		return cfg, err

@@ -20,6 +20,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
@@ -57,7 +59,7 @@ func builtinRegistry(url string) *control.SchemaRegistry {
 }
 
 type gatewayFlags struct {
-	registry          command.RegistryFlags
+	registry          registries.Flags
 	builtinRegistry   bool
 	cfg               gateway.Config
 	listen            string
@@ -156,9 +158,9 @@ func (f *gatewayFlags) check(a *app) (err error) {
 }
 
 func (f *gatewayFlags) locateCluster(a *app) (err error) {
-	t := &command.Target{}
+	t := &connect.Target{}
 	if len(f.cfg.Brokers) == 0 {
-		t, err = a.Target()
+		t, err = a.conn.Target()
 	} else {
 		err = t.Redirect(strings.ReplaceAll(strings.Join(f.cfg.Brokers, ","), " ", ""))
 		t.HTTP = strings.ReplaceAll(strings.Join(f.cfg.ControlPlanes, ","), " ", "")
@@ -169,18 +171,18 @@ func (f *gatewayFlags) locateCluster(a *app) (err error) {
 	if len(t.Addresses) == 0 || t.HTTP == "" {
 		return errors.New("a gateway needs --brokers and --controlplane, or a context with both")
 	}
-	f.cfg.Brokers, f.cfg.ControlPlanes, f.cfg.CA = command.WithSchemes(t.Addresses), strings.Split(t.HTTP, ","), []byte(t.CA)
+	f.cfg.Brokers, f.cfg.ControlPlanes, f.cfg.CA = connect.WithSchemes(t.Addresses), strings.Split(t.HTTP, ","), []byte(t.CA)
 	if _, err := control.NewClient(t.Client()); err != nil {
 		return fmt.Errorf("--controlplane: %w", err)
 	}
-	if f.cfg.SchemaRegistry, err = f.registry.Registry(a.Getenv("HOME"), t.SchemaRegistry); err != nil {
+	if f.cfg.SchemaRegistry, err = f.registry.Registry(a.process.Getenv("HOME"), t.SchemaRegistry); err != nil {
 		return err
 	}
 	if f.builtinRegistry {
 		f.cfg.SchemaRegistry.Builtin = true
 	}
-	if a.Global.Ca != "" {
-		f.cfg.CA, err = identity.ReadPEM(a.Global.Ca)
+	if a.global.Ca != "" {
+		f.cfg.CA, err = identity.ReadPEM(a.global.Ca)
 	}
 	return err
 }
@@ -210,7 +212,7 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 	if err := f.check(a); err != nil {
 		return nil, err
 	}
-	registry := node.NewRegistry(a.Build().Version)
+	registry := node.NewRegistry(a.process.Build().Version)
 	s, f.cfg.Registerer = &gateway.Server{Metrics: registry, ShutdownDelay: f.shutdownDelay}, registry
 	if f.certFile != "" {
 		s.Ready = func() error {

@@ -90,16 +90,15 @@ func (a *app) membership(r *config.Result, f *joinFlags) (m *node.Membership, er
 	}
 	m.DefaultListen = slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "listen" && s.From == config.Default })
 	m.NoCreate = f.noCreate
-	m.Invitation, err = f.invitation(r.Config.Data, a.Getenv("HOME"))
+	m.Invitation, err = f.invitation(r.Config.Data, a.process.Getenv("HOME"))
 	if err == nil && len(m.Peers) > 0 {
 		err = checkPeers(r.Config, m)
 	}
 	return m, err
 }
 
-// RecoverCommand returns `margay node recover`.
-func RecoverCommand(run *command.App) *cobra.Command {
-	a := &app{run}
+// recoverCommand returns `margay node recover`.
+func (a *app) recoverCommand() *cobra.Command {
 	var f configFlags
 	var force bool
 	cmd := &cobra.Command{

@@ -34,10 +34,10 @@ func newServing(a *app, r *config.Result, load func() (*config.Result, error)) *
 
 // hangups returns the signals that request a reload.
 func (a *app) hangups() (<-chan os.Signal, func()) {
-	if a.Hangups == nil {
+	if a.process.Hangups == nil {
 		return nil, func() {}
 	}
-	return a.Hangups()
+	return a.process.Hangups()
 }
 
 // reload rereads the configuration and certificates. Invalid input changes nothing, so a typo

@@ -68,7 +68,7 @@ directory.`,
 			if cmd.Flags().Changed("replicas") && f.to.Replicas < 1 {
 				return exit.Misuse("--replicas must be at least 1")
 			}
-			if err := f.resolve(a.Getenv); err != nil {
+			if err := f.resolve(a.process.Getenv); err != nil {
 				return exit.Misuse("%w", err)
 			}
 			if f.to.Dir == "" && !f.catalog && !f.check {
@@ -191,14 +191,14 @@ func (a *app) openRestoreStore(cmd *cobra.Command, b *backup.Backup, f *restoreF
 	if f.check || f.to.Broker != "" || !b.Tiered() && !f.to.ClaimStore {
 		return nil
 	}
-	f.to.Store, err = OpenStore(a.App, cmd, f.config.file)
+	f.to.Store, err = a.openStore(cmd, f.config.file)
 	return err
 }
 
-// OpenStore returns the store that tier.url names in a node's configuration file or the environment. If
-// it is not set, OpenStore returns nil.
-func OpenStore(run *command.App, cmd *cobra.Command, configFile string) (tier.Store, error) {
-	r, err := (&app{run}).loadOnce(cmd, &configFlags{file: configFile})
+// openStore returns the store that tier.url names in a node's configuration file or the environment. If
+// it is not set, openStore returns nil.
+func (a *app) openStore(cmd *cobra.Command, configFile string) (tier.Store, error) {
+	r, err := a.loadOnce(cmd, &configFlags{file: configFile})
 	if err != nil || r.Config.Tier.URL == "" {
 		return nil, err
 	}

@@ -23,6 +23,8 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
@@ -126,7 +128,7 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 	defer cancel(nil)
 	openShards := make(chan int, 1)
 	cfg := node.Config{
-		Logger: s.log, Level: &s.level, Version: a.Build().Version,
+		Logger: s.log, Level: &s.level, Version: a.process.Build().Version,
 		Stopping: func(shards int) { openShards <- shards },
 		Ready: func(info node.Info) {
 			s.ready.Store(&info)
@@ -136,8 +138,8 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 		},
 	}
 	r.Config.Apply(&cfg)
-	registry := command.RegistryFlags{URL: r.Config.Gateway.Registry, CAFile: r.Config.Gateway.RegistryCA}
-	external, err := registry.Registry(a.Getenv("HOME"), nil)
+	registry := registries.Flags{URL: r.Config.Gateway.Registry, CAFile: r.Config.Gateway.RegistryCA}
+	external, err := registry.Registry(a.process.Getenv("HOME"), nil)
 	if err != nil {
 		return err
 	}
@@ -203,7 +205,7 @@ func warnOfUnused(log *slog.Logger, r *config.Result) {
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
 func (a *app) fitRuntime(limit int64) (undo func()) {
 	before := debug.SetMemoryLimit(-1)
-	if limit > 0 && a.Getenv("GOMEMLIMIT") == "" {
+	if limit > 0 && a.process.Getenv("GOMEMLIMIT") == "" {
 		// The rest is for the executable, the kernel's buffers and allocation during a collection.
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
@@ -226,7 +228,7 @@ const ballastBytes = 32 << 20
 // it uses no physical memory, but it lets garbage, and so a busy node's memory, grow by its size.
 // Setting GOGC or GOMEMLIMIT disables it.
 func (a *app) ballast() []byte {
-	if a.Getenv("GOGC") != "" || a.Getenv("GOMEMLIMIT") != "" {
+	if a.process.Getenv("GOGC") != "" || a.process.Getenv("GOMEMLIMIT") != "" {
 		return nil
 	}
 	return make([]byte, ballastBytes)
@@ -358,7 +360,7 @@ func (a *app) announce(info node.Info, data string) error {
 	return a.Flush()
 }
 
-// saveContexts returns the context's file in data, and the results of [command.App.SaveLocal].
+// saveContexts returns the context's file in data, and the results of [connect.Connector.SaveLocal].
 func (a *app) saveContexts(info node.Info, data string) (file, where, use string, err error) {
 	c := info.Context
 	c.Name = localContext
@@ -366,7 +368,7 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 	c.SchemaRegistry = builtinRegistry(info.SchemaRegistry)
 	old, err := control.LoadContext(file)
 	if err == nil {
-		command.KeepRegistry(&c, old)
+		connect.KeepRegistry(&c, old)
 	}
 	if err != nil || !reflect.DeepEqual(*old, c) {
 		// A node on a full disk must still start: deleting data is how space is freed.
@@ -378,19 +380,19 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 	}
 	// Unlike other copies, a drill must not get the commands for a primary that has stopped.
 	if promote.IsDrill(disk.OS(), data) {
-		a.RecordIdentity(&c, info.Identity)
+		a.conn.RecordIdentity(&c, info.Identity)
 		use = " --context " + command.QuoteForShell(file)
 		a.Warn("this node is a drill, so commands reach it only with%s", use)
 		return file, file, use, nil
 	}
-	where, use = a.SaveLocal(&c, info.Identity, file)
+	where, use = a.conn.SaveLocal(&c, info.Identity, file)
 	return file, where, use, nil
 }
 
 func (a *app) printServing(info node.Info, data, file, where, use string) error {
-	address, tls, both := command.Scheme+info.Address, "", a.Bold(command.Scheme+info.Address)
+	address, tls, both := connect.Scheme+info.Address, "", a.Bold(connect.Scheme+info.Address)
 	if info.TCP {
-		tls = command.SchemeTLS + info.Address
+		tls = connect.SchemeTLS + info.Address
 		both += " and " + a.Bold(tls)
 	}
 	switch a.Format() {
@@ -400,7 +402,7 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 		return a.Raw([]byte(address))
 	case output.Text: // handled below
 	}
-	margay := a.Self()
+	margay := a.process.Self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
 	if err == nil && info.Kafka != "" {
 		err = a.Line("Kafka clients connect to %s", a.Bold(info.Kafka))

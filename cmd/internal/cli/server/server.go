@@ -7,13 +7,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/storage/tier"
 )
 
-type app struct{ *command.App }
+// app holds what the package's commands use.
+type app struct {
+	*terminal.Terminal
+	conn    *connect.Connector
+	global  *command.Globals
+	process *command.Process
+}
 
 // Commands returns the package's top-level commands.
-func Commands(run *command.App) []*cobra.Command {
-	a := &app{run}
+func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) []*cobra.Command {
+	a := &app{Terminal: term, conn: conn, global: global, process: process}
 	return []*cobra.Command{
 		a.serveCommand(),
 		a.brokerCommand(),
@@ -26,4 +35,16 @@ func Commands(run *command.App) []*cobra.Command {
 		a.restoreCommand(),
 		a.standbyCommand(),
 	}
+}
+
+// RecoverCommand returns `margay node recover`.
+func RecoverCommand(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) *cobra.Command {
+	a := &app{Terminal: term, conn: conn, global: global, process: process}
+	return a.recoverCommand()
+}
+
+// StoreOpener returns a function that opens the object store of a node's configuration, for `margay log`.
+func StoreOpener(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) func(cmd *cobra.Command, configFile string) (tier.Store, error) {
+	a := &app{Terminal: term, conn: conn, global: global, process: process}
+	return a.openStore
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
@@ -95,9 +96,9 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	}
 	f.Trust = &standby.Trust{Given: t.CA}
 	t.OnCA = f.Trust.Learn
-	return a.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
+	return a.conn.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
 		if f.metrics != "" {
-			stop, err := standby.ServeMetrics(ctx, f.metrics, disk.OS(), f.dir, node.NewRegistry(a.Build().Version), f.Logger)
+			stop, err := standby.ServeMetrics(ctx, f.metrics, disk.OS(), f.dir, node.NewRegistry(a.process.Build().Version), f.Logger)
 			if err != nil {
 				return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --metrics"}
 			}
@@ -110,15 +111,15 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 		}
 		err := standby.Run(ctx, disk.OS(), f.dir, f.Options)
 		if errors.Is(err, code.Unavailable) {
-			return command.Reached(err, t.HTTP)
+			return connect.Reached(err, t.HTTP)
 		}
 		return standbyFailure(err)
 	})
 }
 
 // primaryOf resolves the target, with the CAs that the standby in dir has learned in rotations.
-func (a *app) primaryOf(dir string) (*command.Target, error) {
-	t, err := a.Target()
+func (a *app) primaryOf(dir string) (*connect.Target, error) {
+	t, err := a.conn.Target()
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/standby"
 	"margay.dev/wire/batch"
 )
@@ -46,12 +46,12 @@ func (a *app) printDeletedLogs(all []deletedLog) error {
 	for _, d := range slices.Backward(all[max(0, len(all)-maxStandbyRows):]) {
 		kind, until := "unknown kind", "-"
 		if d.Preset != "" {
-			kind = d.Preset + " of " + command.Count(d.Shards, "shard")
+			kind = d.Preset + " of " + human.Count(d.Shards, "shard")
 		}
 		if !d.KeptUntil.IsZero() {
 			until = "kept until " + d.KeptUntil.Format(time.RFC3339)
 		}
 		rows = append(rows, []string{d.Name, d.ID.String(), kind, "deleted " + d.At.Format(time.RFC3339), until})
 	}
-	return errors.Join(a.Line("keeping the files of %s", command.Count(len(all), "deleted log")), a.Table(nil, rows))
+	return errors.Join(a.Line("keeping the files of %s", human.Count(len(all), "deleted log")), a.Table(nil, rows))
 }

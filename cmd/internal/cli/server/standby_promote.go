@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
@@ -64,10 +65,10 @@ deleted logs that the standby still keeps.`,
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.resolve(cmd.Flags().Changed, a.Getenv); err != nil {
+			if err := f.resolve(cmd.Flags().Changed, a.process.Getenv); err != nil {
 				return exit.Misuse("%w", err)
 			}
-			f.unused = f.unusedFlags(cmd.Flags(), a.Getenv)
+			f.unused = f.unusedFlags(cmd.Flags(), a.process.Getenv)
 			if !f.planned {
 				return a.promote(cmd.Context(), &f)
 			}
@@ -75,7 +76,7 @@ deleted logs that the standby still keeps.`,
 			if err != nil {
 				return err
 			}
-			return a.WithCopiesOf(t, f.wait, func(c *copies.Client) error {
+			return a.conn.WithCopiesOf(t, f.wait, func(c *copies.Client) error {
 				f.Switch = &promote.Switch{
 					Follow:  standby.Options{Source: c},
 					NewSite: f.newSite, Step: func(what string) { a.Note("%s", what) },
@@ -176,7 +177,7 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	if r.Drill {
 		addresses = "--listen 127.0.0.1:8420 --http 127.0.0.1:8421"
 	}
-	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s %s", a.Self(), command.QuoteForShell(dir), addresses))
+	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s %s", a.process.Self(), command.QuoteForShell(dir), addresses))
 }
 
 func isStandby(dir string) bool {
@@ -225,7 +226,7 @@ func (f *promoteFlags) failure(err error) error {
 }
 
 func (a *app) printPromotion(r *promote.Report, dir string) error {
-	err := a.Line("promoted %s: %s, %s", dir, command.Count(r.Logs, "log"), command.Count(len(r.Shards), "shard"))
+	err := a.Line("promoted %s: %s, %s", dir, human.Count(r.Logs, "log"), human.Count(len(r.Shards), "shard"))
 	var lines []string
 	switch {
 	case r.Planned && r.Repeated:

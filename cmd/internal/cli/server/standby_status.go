@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -145,7 +145,7 @@ func (a *app) printStandbyStatus(state *standby.State) error {
 	if s.AsOf.IsZero() {
 		age = fmt.Sprintf("%d without a complete copy", s.Copying+s.Stopped)
 	}
-	err := a.Line("%s: %s of cluster %s, %s", s.State, command.Count(len(s.Shards), "shard"), s.Cluster, age)
+	err := a.Line("%s: %s of cluster %s, %s", s.State, human.Count(len(s.Shards), "shard"), s.Cluster, age)
 	if s.Problem != "" {
 		err = errors.Join(err, a.Line("%s", s.Problem))
 	}
@@ -185,7 +185,7 @@ A standby that is not running does so at its next start.`,
 		Example: "  margay standby resync --data standby\n  margay standby resync --data standby --output json",
 	}, standby.Resync, func(s *standby.State) error {
 		shards := s.Report(time.Now()).Stopped
-		text := fmt.Sprintf("move %s to lost/ and copy the primary's", command.Count(shards, "shard"))
+		text := fmt.Sprintf("move %s to lost/ and copy the primary's", human.Count(shards, "shard"))
 		switch {
 		case s.CatalogDiverged:
 			text = "the standby will accept the primary's catalog, and move the shards that differ to lost/"

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package caches implements the commands that read, write and watch a cache's keys. Package logs
+// has those that create, change and delete a cache.
+package caches
+
+import (
+	"math"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/publish"
+	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/terminal"
+)
+
+// app holds what the package's commands use.
+type app struct {
+	*terminal.Terminal
+	conn     *connect.Connector
+	global   *command.Globals
+	process  *command.Process
+	records  *records.Printer
+	encoders *encode.Schemas
+	source   *publish.Source
+}
+
+// Commands returns the package's top-level commands.
+func Commands(
+	term *terminal.Terminal,
+	conn *connect.Connector,
+	global *command.Globals,
+	process *command.Process,
+	records *records.Printer,
+	encoders *encode.Schemas,
+	source *publish.Source,
+) []*cobra.Command {
+	a := &app{Terminal: term, conn: conn, global: global, process: process, records: records, encoders: encoders, source: source}
+	return []*cobra.Command{
+		a.cacheCommand(),
+		encoders.Encodable(a.putCommand()),
+		records.Decodable(encoders.KeysEncodable(a.getCommand())),
+		a.namingKeys(a.delCommand(), math.MaxInt),
+		a.namingKeys(a.incrCommand(), 1),
+		a.namingKeys(a.touchCommand(), 1),
+		records.Decodable(a.namingKeys(a.watchCommand(), 0)),
+	}
+}

@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package caches
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/publish"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+)
+
+// deletesInFlight bounds one command's pending deletions.
+const deletesInFlight = 64
+
+type delFlags struct {
+	ifVersion publish.ExpectedVersion
+	prefix    string
+	all       bool
+}
+
+func (a *app) delCommand() *cobra.Command {
+	var f delFlags
+	cmd := &cobra.Command{
+		Use:   "del CACHE KEY...",
+		Short: "Delete keys from a cache, by name or by prefix",
+		Long: `Delete each KEY and notify its watchers. Deleting a key that does not exist succeeds. To detect that
+case, use --if-version with the version that 'margay get' shows.
+
+--prefix deletes the keys with a prefix, and --all deletes every key. Both print a count. They are
+not atomic: a key that is written concurrently may or may not be deleted.`,
+		Example: `  margay del sessions user/1 user/2
+  margay del locks cleaner --if-version 12
+  margay del sessions --prefix user/1/`,
+		Args:              cobra.MinimumNArgs(1),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.completeKeys,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			given := cmd.Flags().Changed
+			if err := f.check(args[1:], given); err != nil {
+				return err
+			}
+			if given("prefix") || f.all {
+				return a.WithConsent(cmd, f.loss(args[0]), func() error { return a.delPrefix(cmd, args[0], f.prefix) })
+			}
+			var options []client.DeleteOption
+			if given("if-version") {
+				options = append(options, f.ifVersion.Condition())
+			}
+			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
+				return a.del(ctx, k, args[1:], options)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.Var(&f.ifVersion, "if-version", "delete only if the key has this version"+publish.GenerationHelp)
+	flags.StringVar(&f.prefix, "prefix", "", "delete the keys with this prefix")
+	flags.BoolVar(&f.all, "all", false, "delete every key")
+	terminal.AddYesFlag(cmd)
+	return cmd
+}
+
+// loss describes what --prefix or --all deletes.
+func (f *delFlags) loss(cache string) string {
+	if f.all {
+		return "deletes every key of " + cache
+	}
+	return fmt.Sprintf("deletes the keys of %s that begin with %q", cache, f.prefix)
+}
+
+func (f *delFlags) check(keys []string, given func(flag string) bool) error {
+	many := given("prefix") || f.all
+	switch {
+	case given("prefix") && f.all:
+		return exit.Misuse("--prefix and --all cannot be used together")
+	case many && len(keys) > 0:
+		return exit.Misuse("KEY cannot be used with --prefix or --all")
+	case !many && len(keys) == 0:
+		return exit.Misuse("no key: give KEY, --prefix or --all")
+	case given("prefix") && f.prefix == "": // probably an unset variable
+		return exit.Misuse("--prefix is empty: to delete every key, use --all")
+	case given("if-version") && (many || len(keys) > 1):
+		return exit.Misuse("--if-version requires exactly one key")
+	}
+	return nil
+}
+
+// del deletes keys concurrently, so that many share a flush, and prints them in order.
+func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client.DeleteOption) error {
+	versions, errs := make([]uint64, len(keys)), make([]error, len(keys))
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, deletesInFlight)
+	for i, key := range keys {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			versions[i], errs[i] = k.Delete(ctx, key, options...)
+		})
+	}
+	wg.Wait()
+	done := 0
+	var first error
+	for i, key := range keys {
+		if errs[i] != nil {
+			if first == nil {
+				first = k.aboutKey(ctx, errs[i], key)
+			}
+			continue
+		}
+		done++
+		if err := a.printDeleted(k, key, versions[i]); err != nil {
+			return err
+		}
+	}
+	if f, ok := errors.AsType[*exit.Error](first); ok && len(keys) > 1 {
+		f.Data = fmt.Sprintf("%d of %s were deleted", done, human.Count(len(keys), "key"))
+	}
+	return first
+}
+
+func (a *app) printDeleted(k *keyed, key string, version uint64) error {
+	switch a.Format() {
+	case output.JSON:
+		v := viewWritten(key, version)
+		v.Deleted = true
+		return a.JSON(v)
+	case output.Raw:
+		return a.Line("%d", version)
+	case output.Text: // handled below
+	}
+	return a.Line("%s %s deleted%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), a.Dim(fmt.Sprintf(" (version %d)", version)))
+}
+
+// delPrefix has no overall timeout, only the client's per deletion: a cache can be large.
+func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
+	k, err := a.openCache(cmd.Context(), cache)
+	if err != nil {
+		return err
+	}
+	defer k.c.Close()
+	n, err := k.DeletePrefix(cmd.Context(), prefix)
+	if err != nil {
+		f := &exit.Error{Err: k.about(err), Data: human.Count(n, "key") + " deleted; the others may still exist"}
+		if inner, ok := errors.AsType[*exit.Error](f.Err); ok {
+			f.Do = inner.Do
+		}
+		return f
+	}
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(struct {
+			Deleted int `json:"deleted"`
+		}{n})
+	case output.Raw:
+		return a.Line("%d", n)
+	case output.Text: // handled below
+	}
+	return a.Line("%s: %s deleted", a.Bold(k.name), human.Count(n, "key"))
+}
+
+func (a *app) incrCommand() *cobra.Command {
+	var ttl command.Duration
+	cmd := &cobra.Command{
+		Use:   "incr CACHE KEY [DELTA]",
+		Short: "Increment a number in a cache and print the result",
+		Long: `Add DELTA (default 1) to the number at KEY. A missing key counts as 0. Increments are atomic, and
+one that is resent after a lost response is applied only once.
+
+Write -- before a negative DELTA. If neither --ttl nor the cache sets a TTL, the key keeps its
+current expiry time.`,
+		Example: `  margay incr limits calls/user-1 --ttl 1m
+  margay incr stock lamps -- -2`,
+		Args:              cobra.RangeArgs(2, 3),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.completeKeys,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			delta := int64(1)
+			if len(args) == 3 {
+				var err error
+				if delta, err = strconv.ParseInt(args[2], 10, 64); err != nil {
+					return exit.Misuse("DELTA %q: want a signed 64-bit whole number", args[2])
+				}
+			}
+			var options []client.AddOption
+			if cmd.Flags().Changed("ttl") {
+				options = append(options, life(ttl))
+			}
+			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
+				return a.incr(ctx, k, args[1], delta, options)
+			})
+		},
+	}
+	cmd.Flags().Var(&ttl, "ttl", "new time to live, from now; 0s keeps the current expiry time")
+	cmd.SetFlagErrorFunc(command.Dashed("a negative number", "margay incr CACHE KEY -- -2"))
+	return cmd
+}
+
+func (a *app) incr(ctx context.Context, k *keyed, key string, delta int64, options []client.AddOption) error {
+	sum, version, err := k.Add(ctx, key, delta, options...)
+	if err != nil {
+		return k.aboutKey(ctx, err, key)
+	}
+	switch a.Format() {
+	case output.JSON:
+		v := viewWritten(key, version)
+		v.Sum = &sum
+		return a.JSON(v)
+	case output.Raw:
+		return a.Line("%d", sum)
+	case output.Text: // handled below
+	}
+	return a.Line("%s %s is %d%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), sum, a.Dim(fmt.Sprintf(" (version %d)", version)))
+}
+
+func (a *app) touchCommand() *cobra.Command {
+	var ttl command.Duration
+	cmd := &cobra.Command{
+		Use:   "touch CACHE KEY",
+		Short: "Change the time to live of a key",
+		Long:  `Make KEY expire --ttl from now, or never with --ttl 0s. The value is unchanged and gets a new version. If the key does not exist, the command exits with code 5.`,
+		Example: `  margay touch sessions user/1 --ttl 30m
+  margay touch sessions user/1 --ttl 0s`,
+		Args:              cobra.ExactArgs(2),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.completeKeys,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("ttl") {
+				return exit.Misuse("--ttl is required; use 0s for no expiry")
+			}
+			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
+				return a.touch(ctx, k, args[1], ttl)
+			})
+		},
+	}
+	cmd.Flags().Var(&ttl, "ttl", "new time to live, from now; 0s means no expiry")
+	return cmd
+}
+
+func (a *app) touch(ctx context.Context, k *keyed, key string, ttl command.Duration) error {
+	var version uint64
+	var err error
+	words := "never expires"
+	if ttl == 0 {
+		version, err = k.Persist(ctx, key)
+	} else {
+		version, err = k.Touch(ctx, key, time.Duration(ttl))
+		words = "expires in " + ttl.String()
+	}
+	if err != nil {
+		return k.aboutKey(ctx, err, key)
+	}
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(viewWritten(key, version))
+	case output.Raw:
+		return a.Line("%d", version)
+	case output.Text: // handled below
+	}
+	return a.Line("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), words, a.Dim(fmt.Sprintf(" (version %d)", version)))
+}

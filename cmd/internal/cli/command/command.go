@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package command holds the pieces from which every family of commands is built: the view of the
+// process, the global flags, flag types, and helpers for the tree of commands. It neither prints
+// nor connects.
+package command
+
+import (
+	"errors"
+	"os"
+	"time"
+
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+)
+
+// Process is a command's view of its process.
+type Process struct {
+	Args    []string // without the program's name
+	Getenv  func(string) string
+	Environ func() []string // all of the environment, as os.Environ; nil: none
+	Version string          // empty: not a release build
+	Commit  string          // empty: the revision that Go recorded, if any
+	// Executable is the path of this binary, for the demo's child process and for printed commands.
+	Executable string
+	Streams    output.Streams
+	// Hangups starts delivering reload signals while a node runs. If nil, there are none.
+	Hangups func() (signals <-chan os.Signal, stop func())
+}
+
+// Globals are the flags that every command has.
+type Globals struct {
+	Output  output.Format
+	Context string
+	Address string
+	Token   string
+	Ca      string
+	Timeout time.Duration
+}
+
+// MaxProfile is the longest profile, in seconds. A node must respond within five minutes.
+const MaxProfile = 240
+
+// Message returns an error's text without the code and remedy, which reports show separately.
+func Message(err error) string {
+	if e, ok := errors.AsType[*code.Error](err); ok && e.Message != "" {
+		return e.Message
+	}
+	return err.Error()
+}

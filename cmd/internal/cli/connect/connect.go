@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package connect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/client"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// Connect opens the data plane within the timeout. The caller closes the client.
+func (conn *Connector) Connect(ctx context.Context, t *Target, options ...client.Option) (*client.Client, error) {
+	if len(t.Addresses) == 0 {
+		return nil, &exit.Error{
+			Err: errors.New("this command needs a broker address, and the context has none"), Code: exit.Usage,
+			Do: "add it to --address, as in margay://HOST:7420," + cmp.Or(t.HTTP, "http://HOST:7421"),
+		}
+	}
+	if t.HTTP == "" && t.APIKey == "" && t.Token == "" {
+		return nil, &exit.Error{
+			Err: errors.New("cannot authenticate to that broker without a token or a control plane address"), Code: exit.Usage,
+			Do: "give both addresses, as in --address margay://HOST:7420,http://HOST:7421, or use that node's context: --context DATA/context.yaml",
+		}
+	}
+	address := strings.Join(WithSchemes(t.Addresses), ",")
+	where := t.Context
+	if t.Token != "" {
+		where.APIKey = "" // with both, the identity would be ambiguous
+		options = append(options, client.WithToken(t.Token))
+	} else if t.HTTP != t.ControlPlanes() && t.APIKey != "" { // the user has named a plain port
+		options = append([]client.Option{client.WithAPIKey(t.HTTP, t.APIKey)}, options...)
+	}
+	if conn.global.Address == "" { // the brokers may have been replaced since the context was written
+		options = append(options, client.WithSeedSource(conn.currentBrokers(t)))
+	}
+	options = append(options, client.WithMemberObserver(func(instances, brokers []string) { conn.rememberMembers(t, instances, brokers) }))
+	options = append(options, client.WithCAObserver(conn.caSaver(t)))
+	if conn.Partial != nil {
+		options = append(options, conn.partialReads())
+	}
+	options = append([]client.Option{client.WithContext(where)}, options...)
+	ctx, cancel := context.WithTimeout(ctx, conn.global.Timeout)
+	defer cancel()
+	c, err := client.Connect(ctx, address, options...)
+	if plane, ok := errors.AsType[controlPlaneError](err); ok {
+		do := controlPlaneAdvice(plane.ControlPlane()) + "; a new client needs it for a token"
+		return nil, exit.NoAnswerWithAdvice(err, "the control plane at "+plane.ControlPlane(), do)
+	}
+	return c, exit.NoAnswerWithAdvice(err, address, "check that a broker is running there (see `margay status`) and can be reached from here"+orAnother)
+}
+
+// currentBrokers asks the target's control plane for its brokers.
+func (conn *Connector) currentBrokers(t *Target) client.SeedSource {
+	return func(ctx context.Context) ([]string, error) {
+		plane, err := conn.REST(t)
+		if err != nil {
+			return nil, err
+		}
+		defer plane.Close()
+		return plane.BrokerAddresses(ctx)
+	}
+}
+
+// controlPlaneError is in the chain of a client's error if it got no token and so dialed no broker.
+type controlPlaneError interface {
+	error
+	ControlPlane() string
+}
+
+// WithSchemes returns the addresses, each with an explicit scheme.
+func WithSchemes(addresses []string) []string {
+	out := make([]string, len(addresses))
+	for i, a := range addresses {
+		if out[i] = a; !strings.Contains(a, "://") {
+			out[i] = Scheme + a
+		}
+	}
+	return out
+}
+
+// ConnectTo connects for a stream as the user typed it. full is its name for the broker, and name
+// is for display.
+func (conn *Connector) ConnectTo(ctx context.Context, stream string, options ...client.Option) (c *client.Client, full, name string, err error) {
+	t, err := conn.Target()
+	if err != nil {
+		return nil, "", "", err
+	}
+	tenant, namespace, name, err := t.FullName(stream)
+	if err != nil {
+		return nil, "", "", err
+	}
+	conn.names.add(stream)
+	if conn.term.Format() == output.Text && control.StoredName(stream) != stream {
+		name = conn.Shown(name) // the client accepts both
+	}
+	c, err = conn.Connect(ctx, t, options...)
+	return c, control.FullName(tenant, namespace, name), name, err
+}
+
+// AboutStream adds the stream's name to an error and, if it is missing, how to create it.
+func AboutStream(err error, name string) error { return AboutPreset(control.PresetStream, err, name) }
+
+// AboutPreset is like [AboutStream] for a log of any preset.
+func AboutPreset(preset string, err error, name string) *exit.Error {
+	f := &exit.Error{Err: fmt.Errorf("%s %s: %w", preset, name, err)}
+	switch {
+	case client.IsUnmatched(err) && preset != control.PresetCache: // a missing key of a cache looks the same
+		f.Do = "check the key, or create a group that selects it; `margay group list " + name + "` shows the filters"
+	case errors.Is(err, code.NotFound):
+		f.Do = createFirst(preset, name)
+	}
+	return f
+}
+
+// createFirst returns the advice for a log that does not exist.
+func createFirst(preset, name string) string {
+	if control.StoredName(name) != name || control.MayBeStoredName(name) {
+		name += " --kafka-topic"
+	}
+	return "check the name with `margay " + preset + " list`, or create it: `margay " + preset + " create " + name + "`"
+}
+
+// DeliveryOptions bound how long a publish is retried. A user waits for a single record, but a
+// pipeline should ride out a restart.
+func (conn *Connector) DeliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
+	var options []client.Option
+	if lines {
+		options = append(options, client.WithLogger(slog.New(&spaceWarner{printer: conn.term.Printer})))
+	}
+	if !lines || cmd.Flags().Changed("timeout") {
+		options = append(options, client.WithStallTimeout(min(conn.global.Timeout, client.MaxDeliveryTimeout)))
+	}
+	return options
+}

@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package connect
+
+import (
+	"cmp"
+	"context"
+	"path"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/control"
+)
+
+// WithREST runs a command that needs only the REST API.
+func (conn *Connector) WithREST(do func(*control.Client) error) error {
+	t, err := conn.Target()
+	if err != nil {
+		return err
+	}
+	c, err := conn.REST(t)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return Reached(do(c), t.HTTP)
+}
+
+// WithLog runs a command that needs the REST API and one log's name.
+func (conn *Connector) WithLog(name string, do func(c *control.Client, tenant, namespace, log string) error) error {
+	t, err := conn.Target()
+	if err != nil {
+		return err
+	}
+	conn.names.add(name)
+	tenant, namespace, log, err := t.FullName(name)
+	if err != nil {
+		return err
+	}
+	c, err := conn.REST(t)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return Reached(do(c, tenant, namespace, log), t.HTTP)
+}
+
+// WithNamespace runs do on the [TENANT/]NAMESPACE in scope, or on the context's if scope is empty.
+func (conn *Connector) WithNamespace(scope []string, do func(c *control.Client, tenant, namespace string) error) error {
+	t, err := conn.Target()
+	if err != nil {
+		return err
+	}
+	tenant, namespace := t.Tenant, t.Namespace
+	if len(scope) == 1 {
+		namespace = scope[0]
+		if before, after, ok := strings.Cut(scope[0], "/"); ok {
+			tenant, namespace = before, after
+		}
+		if !control.ValidName(tenant) || !control.ValidName(namespace) {
+			return exit.Misuse("namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", scope[0], control.NameRule)
+		}
+	}
+	c, err := conn.REST(t)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return Reached(do(c, tenant, namespace), t.HTTP)
+}
+
+// Call is one run of a command on a tenant's resources.
+type Call struct {
+	control.Tenancy
+	Client       *control.Client
+	Target       *Target
+	Tenant, Name string // from the argument, --tenant and the context
+}
+
+// FullName returns TENANT/NAME, or the name alone if there is no tenant.
+func (c Call) FullName() string { return path.Join(c.Tenant, c.Name) }
+
+// OnCluster makes cmd call run with its argument, if any, as the name.
+func (conn *Connector) OnCluster(cmd *cobra.Command, run func(context.Context, Call) error) *cobra.Command {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := conn.Target()
+		if err != nil {
+			return err
+		}
+		c, err := conn.REST(t)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return Reached(run(cmd.Context(), Call{Tenancy: c.Tenancy(), Client: c, Target: t, Name: cmp.Or(args...)}), t.HTTP)
+	}
+	return cmd
+}
+
+// ScopeFlag defines --tenant for a command that covers the whole cluster when operators run it. The
+// result returns the tenant, or "" for all.
+func ScopeFlag(cmd *cobra.Command) func(Call) string {
+	tenant := cmd.Flags().String("tenant", "", "only this tenant (default: the context's, or all if that is the default tenant)")
+	return func(c Call) string {
+		if c.Target.Tenant == control.DefaultTenant {
+			return *tenant
+		}
+		return cmp.Or(*tenant, c.Target.Tenant)
+	}
+}

@@ -1,0 +1,293 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package contextcmd
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/registries"
+	"margay.dev/cmd/internal/contexts"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/control"
+)
+
+func (a *app) contextCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "context",
+		Short: "Choose the cluster that commands connect to",
+		Long: `A context holds a cluster's addresses and your credentials for it. It is stored in
+$XDG_CONFIG_HOME/margay/contexts/NAME.yaml, readable only by its owner.
+Running ` + "`margay serve`" + ` writes one named local.`,
+		Example: `  margay context list
+  margay context use local`,
+		Args: cobra.ArbitraryArgs,
+		RunE: command.Group,
+	}
+	cmd.AddCommand(a.contextListCommand(), a.contextUseCommand(), a.contextShowCommand(),
+		a.contextAddCommand(), a.contextExportCommand(), a.contextRegistryCommand(), a.contextDeleteCommand())
+	return cmd
+}
+
+// contextView is a context without its secret.
+type contextView struct {
+	Name      string   `json:"name"`
+	Current   bool     `json:"current"`
+	Path      string   `json:"path,omitempty"`
+	Addresses []string `json:"addresses"`
+	HTTP      string   `json:"http,omitempty"`
+	Tenant    string   `json:"tenant"`
+	Namespace string   `json:"namespace"`
+	CA        bool     `json:"ca"`
+	APIKey    bool     `json:"api_key"`
+
+	SchemaRegistry string `json:"schema_registry,omitempty"` // its URLs, without a login
+}
+
+func viewContext(c *control.Context, path string, current bool) contextView {
+	v := contextView{
+		Name: c.Name, Current: current, Path: path, Addresses: c.Addresses, HTTP: c.HTTP,
+		Tenant: c.Tenant, Namespace: c.Namespace, CA: c.CA != "", APIKey: c.APIKey != "",
+	}
+	if r := registries.WithoutLogin(c.SchemaRegistry); r != nil {
+		v.SchemaRegistry = r.URL
+	}
+	return v
+}
+
+func (a *app) contextStore() (contexts.Store, error) {
+	store, err := contexts.Locate(a.getenv)
+	if err != nil {
+		return store, exit.Misuse("%w", err)
+	}
+	return store, nil
+}
+
+func (a *app) contextListCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List contexts; * marks the current one",
+		Example: `  margay context list
+  margay context list --output json`,
+		Args: cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			store, err := a.contextStore()
+			if err != nil {
+				return err
+			}
+			names, err := store.List()
+			if err != nil {
+				return err
+			}
+			current, err := store.Current()
+			if err != nil {
+				return err
+			}
+			var rows [][]string
+			for _, name := range names {
+				c, err := store.Load(name)
+				if err != nil {
+					a.Warn("context %s: %v", name, err) // one broken file must not hide the others
+					continue
+				}
+				switch a.Format() {
+				case output.JSON:
+					err = a.JSON(viewContext(c, store.Path(name), name == current))
+				case output.Raw:
+					err = a.Raw([]byte(name))
+				default:
+					mark := " "
+					if name == current {
+						mark = "*"
+					}
+					rows = append(rows, []string{mark, name, strings.Join(c.Addresses, ","), c.HTTP})
+				}
+				if err != nil {
+					return err
+				}
+			}
+			if len(names) == 0 {
+				a.Note("no contexts yet: `margay serve` writes one")
+			}
+			if len(rows) == 0 {
+				return nil
+			}
+			return a.Table([]string{"", "NAME", "BROKERS", "CONTROL PLANE"}, rows)
+		},
+	}
+}
+
+func (a *app) contextUseCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "use NAME",
+		Short: "Make a context the current one",
+		Example: `  margay context use local
+  margay context use staging`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.completeContexts,
+		Annotations:       command.Writes(),
+		RunE: func(_ *cobra.Command, args []string) error {
+			store, err := a.contextStore()
+			if err != nil {
+				return err
+			}
+			if err := store.Use(args[0]); err != nil {
+				return a.conn.ContextError(args[0], err)
+			}
+			a.Note("the current context is now %s", args[0])
+			return nil
+		},
+	}
+}
+
+func (a *app) contextShowCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "show [NAME]",
+		Short: "Show a context (default: the one in use) without its secret",
+		Example: `  margay context show
+  margay context show local --output json`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: a.completeContexts,
+		RunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				a.global.Context = args[0]
+			}
+			c, err := a.conn.ChosenContext()
+			if err != nil {
+				return err
+			}
+			if c == nil {
+				return &exit.Error{
+					Err: errors.New("no context is current"), Code: exit.NotThere,
+					Do: "start a node with `margay serve`, or choose one with `margay context use NAME`",
+				}
+			}
+			path, current := a.global.Context, false
+			if store, err := contexts.Locate(a.getenv); err == nil && !strings.HasSuffix(path, ".yaml") {
+				name, err := store.Current()
+				path, current = store.Path(c.Name), err == nil && name == c.Name
+			}
+			return a.printContext(viewContext(c, path, current))
+		},
+	}
+}
+
+func (a *app) printContext(v contextView) error {
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(v)
+	case output.Raw:
+		return a.Raw([]byte(v.Name))
+	case output.Text: // handled below
+	}
+	set := func(b bool, yes string) string {
+		if b {
+			return yes
+		}
+		return "none"
+	}
+	rows := [][]string{
+		{"name", v.Name},
+		{"file", v.Path},
+		{"brokers", strings.Join(v.Addresses, ", ")},
+		{"control plane", v.HTTP},
+		{"tenant", v.Tenant},
+		{"namespace", v.Namespace},
+		{"CA", set(v.CA, "its own")},
+		{"API key", set(v.APIKey, "set (not shown)")},
+	}
+	if v.SchemaRegistry != "" {
+		rows = append(rows, []string{"schema registry", v.SchemaRegistry})
+	}
+	return a.Table(nil, rows)
+}
+
+func (a *app) contextAddCommand() *cobra.Command {
+	var use bool
+	cmd := &cobra.Command{
+		Use:   "add NAME FILE",
+		Short: "Add a context from a file, such as another node's DATA/context.yaml",
+		Long:  "Add a context from a file, or from standard input if FILE is -. It replaces a context of that name.",
+		Example: `  margay context add dev ./dev.yaml
+  margay context add local /var/lib/margay/context.yaml
+  margay context add dev - --use < dev.yaml`,
+		Args:        cobra.ExactArgs(2),
+		Annotations: command.Writes(),
+		RunE: func(_ *cobra.Command, args []string) error {
+			store, err := a.contextStore()
+			if err != nil {
+				return err
+			}
+			c, err := a.readContext(args[1])
+			if err != nil {
+				return err
+			}
+			if !control.ValidName(args[0]) {
+				return exit.Misuse("context %q: want a name of %s", args[0], control.NameRule)
+			}
+			c.Name = args[0]
+			if err := store.Save(c); err != nil {
+				return err
+			}
+			if !use {
+				a.Note("added; use it with --context %s or `margay context use %s`", args[0], args[0])
+				return nil
+			}
+			if err := store.Use(c.Name); err != nil {
+				return err
+			}
+			a.Note("added; the current context is now %s", c.Name)
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&use, "use", false, "also make it the current context")
+	return cmd
+}
+
+func (a *app) readContext(file string) (*control.Context, error) {
+	if file != "-" {
+		return control.LoadContext(file)
+	}
+	c, err := control.ReadContext(a.Streams.In, "from standard input")
+	if err != nil {
+		return nil, &exit.Error{Err: err, Code: exit.Usage, Data: "no context was changed", Do: "check the command that was to print the context"}
+	}
+	return c, nil
+}
+
+func (a *app) contextDeleteCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "delete NAME",
+		Aliases: []string{"rm"},
+		Short:   "Delete a context; its cluster is not affected",
+		Example: `  margay context delete old
+  margay context rm old`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.completeContexts,
+		Annotations:       command.Writes(),
+		RunE: func(_ *cobra.Command, args []string) error {
+			store, err := a.contextStore()
+			if err != nil {
+				return err
+			}
+			return a.conn.ContextError(args[0], store.Delete(args[0]))
+		},
+	}
+}
+
+func (a *app) completeContexts(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	store, err := contexts.Locate(a.getenv)
+	if err != nil || len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	names, err := store.List()
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveError
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
+}

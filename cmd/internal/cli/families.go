@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/access"
+	"margay.dev/cmd/internal/cli/caches"
+	"margay.dev/cmd/internal/cli/contextcmd"
+	"margay.dev/cmd/internal/cli/debug"
+	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/files"
+	"margay.dev/cmd/internal/cli/logs"
+	"margay.dev/cmd/internal/cli/manifests"
+	"margay.dev/cmd/internal/cli/operate"
+	"margay.dev/cmd/internal/cli/publish"
+	"margay.dev/cmd/internal/cli/queues"
+	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/rig"
+	"margay.dev/cmd/internal/cli/server"
+	"margay.dev/cmd/internal/cli/streams"
+	"margay.dev/cmd/internal/cli/tier"
+)
+
+// addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
+func (a *app) addFamilies(root *cobra.Command) {
+	term, conn, global, process := a.Terminal, a.conn, a.global, a.process
+	printer := records.NewPrinter(term, a.registries)
+	encoders := encode.NewSchemas(term, a.registries)
+	source := publish.NewSource(term, encoders)
+
+	root.AddCommand(logs.Commands(term, conn, global)...)
+	root.AddCommand(streams.Commands(term, conn, global, printer, encoders, source)...)
+	root.AddCommand(caches.Commands(term, conn, global, process, printer, encoders, source)...)
+	root.AddCommand(queues.Commands(term, conn, global, process, printer, encoders, source)...)
+	root.AddCommand(a.schemaCommand())
+	root.AddCommand(a.kafkaGroupCommand(), a.kafkaTransactionCommand(), a.kafkaImportCommand())
+	root.AddCommand(access.Commands(term, conn)...)
+	root.AddCommand(manifests.Commands(term, conn, global, process.Getenv)...)
+	root.AddCommand(contextcmd.Commands(term, conn, global, process.Getenv, a.registries)...)
+	root.AddCommand(operate.Commands(term, conn, global, process.Getenv)...)
+	root.AddCommand(tier.Commands(term, conn, global)...)
+	root.AddCommand(debug.Commands(term, conn, process.Getenv)...)
+	root.AddCommand(files.Commands(term, conn, printer, server.StoreOpener(term, conn, global, process))...)
+	root.AddCommand(server.Commands(term, conn, global, process)...)
+	root.AddCommand(rig.Commands(term, conn, global, process)...)
+
+	// These subcommands belong to another family than their parents, and families do not import each other.
+	for preset, subcommands := range logs.Subcommands(term, conn, global) {
+		child(root, preset).AddCommand(subcommands...)
+	}
+	child(root, "node").AddCommand(server.RecoverCommand(term, conn, global, process))
+	child(root, "standby").AddCommand(operate.StandbyCommands(term, conn, global, process.Getenv)...)
+}
+
+// child returns the subcommand of that name. It panics if there is none, which any test would show.
+func child(parent *cobra.Command, name string) *cobra.Command {
+	all := parent.Commands()
+	return all[slices.IndexFunc(all, func(cmd *cobra.Command) bool { return cmd.Name() == name })]
+}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package human
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// Count formats a number with its noun.
+func Count(n int, thing string) string {
+	if n == 1 {
+		return "1 " + thing
+	}
+	return strconv.Itoa(n) + " " + thing + "s"
+}
+
+// Rate formats a rate for display, without decimals if it is large.
+func Rate(v float64) string {
+	if v == 0 || v >= 10 {
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(v, 'f', 1, 64)
+}
+
+// Figure formats a measured number, or returns [Unknown] if n is nil.
+func Figure(n *int64) string {
+	if n == nil {
+		return Unknown
+	}
+	return strconv.FormatInt(*n, 10)
+}
+
+// Unknown stands for a figure that could not be measured.
+const Unknown = "?"
+
+// Estimate formats a number, after a tilde unless it is exact.
+func Estimate(n uint64, exact bool) string {
+	if exact {
+		return Digits(n)
+	}
+	return "~" + Digits(n)
+}
+
+// RoundSize formats a size for display.
+func RoundSize(n int64) string {
+	v, unit := float64(n), 0
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
+	for ; v >= 1024 && unit+1 < len(units); unit++ {
+		v /= 1024
+	}
+	if unit == 0 {
+		return strconv.FormatInt(n, 10) + " B"
+	}
+	return strconv.FormatFloat(v, 'f', 1, 64) + " " + units[unit]
+}
+
+// ExactSize formats a size exactly, in the binary or decimal unit that is shortest to write.
+func ExactSize(n int64) string {
+	best := control.FormatBytes(n)
+	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
+		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
+		if n >= unit && n%(unit/100) == 0 && len(s) < len(best) {
+			best = s
+		}
+	}
+	return best
+}
+
+// Measurement explains why the usage of subject is not current.
+func Measurement(subject string, m control.Measurement) string {
+	state := m.State
+	if m.State == control.UsageStale {
+		state += " (as of " + m.MeasuredAt.Local().Format(time.DateTime) + ")"
+	}
+	return fmt.Sprintf("the usage of %s is %s: %s", subject, state, m.Reason)
+}
+
+// KafkaLag formats a Kafka group's lag, and marks a lower bound.
+func KafkaLag(g *control.KafkaGroup) string {
+	if g.Incomplete || g.LagIsLowerBound { // an earlier control plane sets only the first
+		return fmt.Sprint(">=", g.Lag)
+	}
+	return fmt.Sprint(g.Lag)
+}
+
+// Digits formats a number in decimal.
+func Digits(n uint64) string { return strconv.FormatUint(n, 10) }

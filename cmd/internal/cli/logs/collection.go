@@ -1,0 +1,250 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package logs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/warn"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// collection describes the logs of one preset, for building their commands and help.
+type collection struct {
+	preset string // the noun, and the parent command
+	name   string // a log's name in examples
+	// What the examples create and change.
+	created [2]string
+	changed string
+	// The limits shown in a text listing: names and values.
+	boundNames []string
+	bounds     func(*control.LogDocument) []string
+}
+
+// collectionCommands returns the commands that every collection has.
+func (a *app) collectionCommands(k collection) []*cobra.Command {
+	return []*cobra.Command{
+		a.logCreateCommand(k), a.logListCommand(k), a.logInfoCommand(k), a.logUpdateCommand(k), a.logDeleteCommand(k),
+	}
+}
+
+func (k collection) examples(lines ...string) string {
+	return "  margay " + k.preset + " " + strings.Join(lines, "\n  margay "+k.preset+" ")
+}
+
+func (a *app) logCreateCommand(k collection) *cobra.Command {
+	var set logFlags
+	var topic bool
+	cmd := &cobra.Command{
+		Use:         "create NAME",
+		Aliases:     []string{"add"},
+		Short:       "Create a " + k.preset + ", unless it exists with the given settings",
+		Example:     k.examples("create "+k.created[0], "create "+k.created[1]),
+		Args:        cobra.ExactArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			renamed := control.StoredName(args[0]) != args[0]
+			if renamed && !topic {
+				return refuseTopicName(args[0])
+			}
+			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+				noTenant, noNamespace := warn.MissingScope(cmd.Context(), c, tenant, namespace)
+				spec := set.spec(cmd.Flags(), name)
+				if renamed {
+					spec.KafkaName = new(path.Base(args[0]))
+				}
+				s, err := c.Logs(k.preset).Create(cmd.Context(), tenant, namespace, spec)
+				if err != nil {
+					return err
+				}
+				a.warnOfCreatedScope(tenant, namespace, noTenant, noNamespace)
+				replicas := a.replicaNote(cmd.Context(), c, &s, cmd.Flags().Changed("replicas"))
+				if a.Format() == output.Text {
+					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.RealName(control.FullName(s.Tenant, s.Namespace, s.Name), s.KafkaName)), summary(&s)+replicas)
+				}
+				return a.printLog(k, &s)
+			})
+		},
+	}
+	set.define(cmd, k, true)
+	cmd.Flags().BoolVar(&topic, "kafka-topic", false, "allow any name that a Kafka topic can have, such as Payments.EU")
+	return cmd
+}
+
+// refuseTopicName explains a name that only a Kafka topic may have.
+func refuseTopicName(name string) error {
+	base := path.Base(name)
+	f := &exit.Error{
+		Err:  fmt.Errorf("name %.200q: %.100q is not %s; add --kafka-topic if it is a Kafka topic's", name, base, control.NameRule),
+		Code: exit.Usage,
+	}
+	if lower := strings.ToLower(base); control.ValidName(lower) {
+		f.Do = "use lower case, as in " + lower
+	}
+	return f
+}
+
+func (a *app) logListCommand(k collection) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list [[TENANT/]NAMESPACE]",
+		Aliases: []string{"ls"},
+		Short:   "List the " + k.preset + "s of a namespace (default: the context's)",
+		Example: k.examples("list", "list shop --output json"),
+		Args:    cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.conn.WithNamespace(args, func(c *control.Client, tenant, namespace string) error {
+				return a.listLogs(cmd, k, c, tenant, namespace)
+			})
+		},
+	}
+}
+
+func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tenant, namespace string) error {
+	const pageSize = 1000
+	var rows [][]string
+	var usage map[string]*control.LogUsage
+	for cursor := ""; ; {
+		page, err := c.Logs(k.preset).List(cmd.Context(), tenant, namespace, cursor, pageSize)
+		if err != nil {
+			return err
+		}
+		if cursor == "" && len(page.Items) == 0 && warn.OfMissingScope(cmd.Context(), a.Terminal, c, tenant, namespace) {
+			return nil
+		}
+		if cursor == "" && len(page.Items) > 0 {
+			usage = a.usageByName(cmd.Context(), c, control.UsageQuery{Prefix: control.FullName(tenant, namespace, "")}, k.preset)
+		}
+		for i := range page.Items {
+			d := &page.Items[i]
+			switch u := usage[control.FullName(tenant, namespace, d.Name)]; a.Format() {
+			case output.JSON:
+				err = a.JSON(viewUsage(d, u))
+			case output.Raw:
+				err = a.Raw([]byte(d.Name))
+			case output.Text:
+				size, count := k.contents(u)
+				row := append([]string{control.RealName(d.Name, d.KafkaName), strconv.Itoa(d.Shards), d.Ack, d.Fsync, d.Storage, d.Keep}, k.bounds(d)...)
+				rows = append(rows, append(row, size, count, d.CreatedAt.Local().Format(time.DateTime)))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if cursor = page.Next; cursor == "" {
+			break
+		}
+	}
+	if len(rows) == 0 {
+		if a.Format() == output.Text {
+			a.Note("no %ss in %s/%s; create one with `margay %s create NAME`", k.preset, tenant, namespace, k.preset)
+		}
+		return nil
+	}
+	header := append([]string{"NAME", "SHARDS", "ACK", "FSYNC", "STORAGE", "KEEP"}, k.boundNames...)
+	return a.Table(append(header, "SIZE", strings.ToUpper(k.countName()), "CREATED"), rows)
+}
+
+func (a *app) logUpdateCommand(k collection) *cobra.Command {
+	var set logFlags
+	var version uint64
+	cmd := &cobra.Command{
+		Use:               "update NAME",
+		Short:             "Change a " + k.preset + "'s settings; others keep their values",
+		Example:           k.examples("update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
+		Args:              cobra.ExactArgs(1),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.conn.CompleteLogs(k.preset),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !set.any(cmd.Flags()) {
+				return exit.Misuse("nothing to change: name at least one setting")
+			}
+			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, set.patch(cmd.Flags()))
+			})
+		},
+	}
+	set.define(cmd, k, false)
+	cmd.Flags().Uint64Var(&version, "if-version", 0, "update only if the settings have this version")
+	terminal.AddYesFlag(cmd)
+	return cmd
+}
+
+func (a *app) updateLog(cmd *cobra.Command, l *logChange, patch control.LogPatch) error {
+	loss, err := a.lossOfUpdate(cmd, l, &patch)
+	if err != nil {
+		return err
+	}
+	return a.WithConsent(cmd, loss, func() error {
+		d, err := l.client.Logs(l.kind.preset).Update(cmd.Context(), l.tenant, l.namespace, l.name, l.version, patch)
+		if err != nil {
+			return l.about(cmd.Context(), err)
+		}
+		return a.printLog(l.kind, &d)
+	})
+}
+
+func (a *app) logDeleteCommand(k collection) *cobra.Command {
+	var version uint64
+	cmd := &cobra.Command{
+		Use:               "delete NAME",
+		Aliases:           []string{"rm"},
+		Short:             "Delete a " + k.preset + " and all of its records",
+		Example:           k.examples("delete "+k.name, "rm shop/"+k.name+" --if-version 7"),
+		Args:              cobra.ExactArgs(1),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.conn.CompleteLogs(k.preset),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+				return a.deleteLog(cmd, &logChange{c, k, tenant, namespace, name, version})
+			})
+		},
+	}
+	cmd.Flags().Uint64Var(&version, "if-version", 0, "delete only if the settings have this version")
+	terminal.AddYesFlag(cmd)
+	return cmd
+}
+
+func (a *app) deleteLog(cmd *cobra.Command, l *logChange) error {
+	loss, err := a.lossOfDeletion(cmd, l)
+	if err != nil {
+		return err
+	}
+	return a.WithConsent(cmd, loss, func() error {
+		if err := l.client.Logs(l.kind.preset).Delete(cmd.Context(), l.tenant, l.namespace, l.name, l.version); err != nil {
+			return l.about(cmd.Context(), err)
+		}
+		text := l.kind.preset + " " + a.Bold(a.conn.Shown(l.fullName())) + " and all of its records were deleted"
+		return a.PrintOutcome(map[string]string{"deleted": l.fullName()}, l.name, text)
+	})
+}
+
+// aboutLog adds the log's name to an error. A name missing in this preset may exist in another.
+func aboutLog(ctx context.Context, k collection, c *control.Client, err error, tenant, namespace, name string) error {
+	f := connect.AboutPreset(k.preset, err, name)
+	if !errors.Is(err, code.NotFound) {
+		return f
+	}
+	for _, other := range collections() {
+		if other.preset == k.preset {
+			continue
+		}
+		if _, err := c.Logs(other.preset).Get(ctx, tenant, namespace, name); err == nil {
+			f.Do = fmt.Sprintf("%s is a %s: use the commands of `margay %s`", name, other.preset, other.preset)
+		}
+	}
+	return f
+}

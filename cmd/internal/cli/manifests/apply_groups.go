@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package manifests
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"margay.dev/cmd/internal/cli/warn"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/manifest"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// groupRequests is the number of logs whose groups are read at once.
+const groupRequests = 16
+
+// logGroups is the result of listing a log's groups.
+type logGroups struct {
+	groups []control.GroupDocument
+	err    error
+}
+
+// listGroups lists the groups of each log. It stops asking once many requests have timed out.
+func listGroups(ctx context.Context, c *control.Client, logs []manifest.PlacedLog) []logGroups {
+	var (
+		results      = make([]logGroups, len(logs))
+		next, failed atomic.Int64
+		workers      sync.WaitGroup
+	)
+	for range min(groupRequests, len(logs)) {
+		workers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(logs); i = int(next.Add(1)) - 1 {
+				l, r := logs[i], &results[i]
+				if failed.Load() >= groupRequests {
+					r.err = code.New(code.Unavailable, "too many brokers did not respond")
+				} else if r.groups, r.err = c.Groups(l.Tenant, l.Namespace, l.Name).List(ctx); exit.CodeOf(r.err, exit.Reads) == exit.Unreachable {
+					failed.Add(1)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	return results
+}
+
+// exportGroups adds the groups to the file's logs. The catalog can be exported without brokers, so
+// failures are only warnings.
+func (a *app) exportGroups(ctx context.Context, c *control.Client, f manifest.File) {
+	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool {
+		return l.Storage != nil && *l.Storage == control.StorageMemory
+	})
+	missing, first := 0, ""
+	for i, r := range listGroups(ctx, c, logs) {
+		if r.err != nil {
+			missing, first = missing+1, cmp.Or(first, logs[i].FullName()+": "+exit.Describe(r.err, exit.Reads).What)
+		}
+		for _, g := range r.groups {
+			logs[i].Groups = append(logs[i].Groups, manifest.Group{Name: g.Name, GroupSettings: g.Settings})
+		}
+	}
+	if missing > 0 {
+		a.Warn("warning: the manifest lacks the consumer groups of %d of %d logs; %s", missing, len(logs), first)
+	}
+}
+
+// groupChange is the creation or update of a group.
+type groupChange struct {
+	control.DiffEntry
+	log   manifest.PlacedLog
+	group manifest.Group
+	// newFilter is set if the change sets, replaces or removes a filter.
+	newFilter bool
+}
+
+// diffGroups returns the changes that the file's groups need, in addition to those of its catalog.
+func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (changes []groupChange, err error) {
+	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool { return len(l.Groups) == 0 })
+	for i, r := range listGroups(ctx, c, logs) {
+		l := logs[i]
+		if r.err != nil && !errors.Is(r.err, code.NotFound) { // the log may be new too
+			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), r.err)
+		}
+		for _, g := range l.Groups {
+			if x := diffGroup(l, r.groups, g); x.Action != "" {
+				changes = append(changes, x)
+			}
+		}
+	}
+	return changes, nil
+}
+
+// diffGroup compares a group with the stored ones. Without a difference, the result has no action.
+func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.Group) groupChange {
+	x := groupChange{DiffEntry: control.DiffEntry{Kind: "group", Name: l.FullName() + "/" + g.Name}, log: l, group: g}
+	want := g.Effective()
+	x.group.DeleteAfter = want.DeleteAfter
+	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })
+	if at < 0 {
+		x.Action, x.newFilter = "create", want.Filter != nil
+		x.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter, DeleteAfter: want.DeleteAfter})
+		return x
+	}
+	have := stored[at].Settings
+	if x.Fields = changedSettings(have, want); len(x.Fields) > 0 {
+		x.Action = "update"
+	}
+	x.newFilter = !(*batch.KeyFilter)(have.Filter).Equal((*batch.KeyFilter)(want.Filter))
+	// An update keeps these two settings if it omits them, whereas a manifest removes them.
+	if want.Filter == nil && have.Filter != nil {
+		x.group.Filter = &control.KeyFilter{}
+	}
+	if want.DeleteAfter == nil && have.DeleteAfter != nil {
+		x.group.DeleteAfter = new(control.Duration)
+	}
+	return x
+}
+
+// warnOfFilters gives the warnings of `group create` and `group update` for the new filters.
+func (a *app) warnOfFilters(changes []groupChange) {
+	for i := range changes {
+		x := &changes[i]
+		if !x.newFilter {
+			continue
+		}
+		warn.OfWildcards(a.Terminal, x.Name, x.group.Filter)
+		if x.Action == "update" {
+			warn.OfNewFilter(a.Terminal, x.log.FullName(), x.group.Name)
+		}
+	}
+}
+
+// changedSettings describes each setting that differs, as the catalog's diff does.
+func changedSettings[S any](have, want S) (changes []string) {
+	fields := func(s S) (m map[string]json.RawMessage) {
+		text, _ := json.Marshal(s) // plain data
+		_ = json.Unmarshal(text, &m)
+		return m
+	}
+	before, after := fields(have), fields(want)
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if was, is := cmp.Or(string(before[name]), "none"), cmp.Or(string(after[name]), "none"); was != is {
+			changes = append(changes, fmt.Sprintf("%s: %s -> %s", name, was, is))
+		}
+	}
+	return changes
+}
+
+func applyGroups(ctx context.Context, c *control.Client, changes []groupChange) error {
+	for _, x := range changes {
+		var err error
+		if groups := c.Groups(x.log.Tenant, x.log.Namespace, x.log.Name); x.Action == "create" {
+			_, err = groups.Create(ctx, control.GroupSpec{Name: x.group.Name, From: x.group.From, Settings: x.group.GroupSettings})
+		} else {
+			err = groups.Update(ctx, x.group.Name, x.group.GroupSettings)
+		}
+		if err != nil {
+			return appliedInPart(fmt.Errorf("%s group %s: %w", x.Action, x.Name, err))
+		}
+	}
+	return nil
+}
+
+func appliedInPart(err error) error {
+	return &exit.Error{Err: err, Code: exit.Unknown, Data: "the manifest was applied in part", Do: "remove the cause, and apply the manifest again"}
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func (a *app) formatCommand() *cobra.Command {
+	var yes bool
+	raise := &cobra.Command{
+		Use:   "raise VERSION",
+		Short: "Raise the format version, which closes the way back to earlier releases",
+		Long: `The format version limits what a node or cluster stores. Above 6, it rises only by this command, or
+if a request needs a feature of a later version. It never falls, and releases without the new version
+refuse the data, so take a backup first.
+
+Every process must be up and support the version. Otherwise the command names those that hold it back.
+It can be repeated. "margay status" shows the version.`,
+		Example:     command.Examples("format raise", "7 --yes", "7 --yes --output json"),
+		Args:        cobra.ExactArgs(1),
+		Annotations: command.Writes(),
+	}
+	raise.Flags().BoolVar(&yes, "yes", false, "confirm that earlier releases will refuse the data")
+	return command.Parent("format", "Raise the format version",
+		a.conn.OnCluster(raise, func(ctx context.Context, c connect.Call) error {
+			version, err := strconv.Atoi(c.Name)
+			if err != nil || version < int(control.FormatBase) {
+				return exit.Misuse("%.40q is not a format version: want a number such as %d", c.Name, control.NewestFormat())
+			}
+			if !yes {
+				return exit.Misuse("releases without format version %d will permanently refuse the data: take a backup, and add --yes", version)
+			}
+			status, err := c.Client.RaiseFormat(ctx, control.Format(version))
+			if errors.Is(err, code.NotFound) { // the route is unknown
+				return code.New(code.Unsupported, "raise the format version: the control plane runs an earlier release; upgrade it")
+			}
+			if err != nil {
+				return err
+			}
+			text := fmt.Sprintf("the format version is %d; the way back to releases without it is closed", status.Version)
+			return a.PrintOutcome(status, strconv.Itoa(int(status.Version)), text)
+		}))
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package operate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/control"
+)
+
+func (a *app) orphansCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "orphans",
+		Short: "List shards that are on disk but not in the catalog",
+		Long: `List shards that are on disk but not in the catalog, typically because the catalog was restored
+from an older backup. They are kept but not served until you attach or drop them. Their files are
+in DATA/shards/ID.`,
+		Example: "  margay shard orphans\n  margay shard orphans --output json",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.conn.WithREST(func(c *control.Client) error {
+				orphans, err := c.Orphans(cmd.Context())
+				if err != nil {
+					return err
+				}
+				return terminal.PrintItems(a.Terminal, orphans, "ID NODE SHARDS", func(o control.Orphan) []any {
+					return []any{o.ID, o.Node, strings.Trim(fmt.Sprint(o.Shards), "[]")}
+				})
+			})
+		},
+	}
+}
+
+func (a *app) attachCommand() *cobra.Command {
+	var preset string
+	var shards, firstShards int
+	presets := []string{control.PresetStream, control.PresetCache, control.PresetQueue}
+	cmd := &cobra.Command{
+		Use:   "attach ID NAME",
+		Short: "Add orphaned shards to the catalog under a name",
+		Long: `Serve orphaned shards again, as a log with one copy and default settings.
+
+Give the log's original kind and number of shards. A shard that never held a record has no
+directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If
+shards were added to the stream, also give --first-shards, or reads by key miss older records.`,
+		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4\n" +
+			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
+		Args:        cobra.ExactArgs(2),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if preset = strings.ToLower(preset); !slices.Contains(presets, preset) || shards < 1 {
+				return exit.Misuse("--as stream|cache|queue and --shards are required")
+			}
+			return a.conn.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
+				d, err := c.AttachOrphan(cmd.Context(), args[0], control.Attachment{
+					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: control.LogSpec{Name: name, Shards: &shards},
+					FirstShards: firstShards,
+				})
+				if err != nil {
+					return err
+				}
+				return a.PrintOutcome(d, name, fmt.Sprintf("attached %s as %s %s", d.ID, preset, name))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&preset, "as", "", "original kind of the log: stream, cache or queue")
+	cmd.Flags().IntVar(&shards, "shards", 0, "number of shards that the log had")
+	cmd.Flags().IntVar(&firstShards, "first-shards", 0, "for a stream that had shards added: the number that it was created with")
+	command.Complete(cmd, "as", presets...)
+	return cmd
+}
+
+func (a *app) dropCommand() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "drop ID",
+		Short: "Permanently delete orphaned shards",
+		Example: "  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes\n" +
+			"  margay shard drop 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 --yes --output json",
+		Args:        cobra.ExactArgs(1),
+		Annotations: command.Writes(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id := args[0]
+			if !yes {
+				return exit.Misuse("dropping %s deletes its records permanently: confirm with --yes", id)
+			}
+			return a.conn.WithREST(func(c *control.Client) error {
+				if err := c.DropOrphan(cmd.Context(), id); err != nil {
+					return err
+				}
+				return a.PrintOutcome(map[string]any{"id": id, "dropped": true}, id, "dropped "+id)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
+	return cmd
+}

@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package queues implements the commands for a queue's messages, calls, consumer groups, dead
+// letters and schedules. Package logs has those that create, change and delete a queue.
+package queues
+
+import (
+	"github.com/spf13/cobra"
+
+	"margay.dev/broker"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/publish"
+	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/terminal"
+)
+
+// app holds what the package's commands use.
+type app struct {
+	*terminal.Terminal
+	conn    *connect.Connector
+	global  *command.Globals
+	process *command.Process
+	records *records.Printer
+	source  *publish.Source
+
+	schedules broker.ScheduleRules
+}
+
+// Commands returns the package's top-level commands.
+func Commands(
+	term *terminal.Terminal,
+	conn *connect.Connector,
+	global *command.Globals,
+	process *command.Process,
+	records *records.Printer,
+	encoders *encode.Schemas,
+	source *publish.Source,
+) []*cobra.Command {
+	a := &app{Terminal: term, conn: conn, global: global, process: process, records: records, source: source}
+	return []*cobra.Command{
+		a.queueCommand(),
+		encoders.Encodable(a.pushCommand()),
+		encoders.Encodable(a.callCommand()),
+		a.replyCommand(),
+		records.Decodable(a.consumeCommand()),
+		a.workCommand(),
+		a.groupCommand(),
+		a.deadLetterCommand(),
+		a.scheduleCommand(),
+	}
+}

@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package streams
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/code"
+)
+
+func (a *app) streamCursorsCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "cursors NAME",
+		Short: "List a stream's durable subscriptions and their positions",
+		Long: `List a stream's cursors. For each durable subscription and shard, show the next offset to read, the
+number of unread records, and whether a reader is attached. A cursor that is unused for 30 days is
+deleted.`,
+		Example: `  margay stream cursors orders
+  margay stream cursors shop/orders --output json`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.conn.CompleteStreams,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			a.conn.ReportUnavailable(args[0])
+			return a.withCursors(cmd.Context(), args[0], a.listCursors)
+		},
+	}
+}
+
+func (a *app) streamCursorDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cursor-delete NAME CURSOR",
+		Short: "Delete a durable subscription and stop its reader",
+		Example: `  margay stream cursor-delete orders reports
+  margay stream cursor-delete shop/orders reports`,
+		Args:              cobra.ExactArgs(2),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.conn.CompleteStreams,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withCursors(cmd.Context(), args[0], func(ctx context.Context, c *client.Client, full string) error {
+				return a.deleteCursor(ctx, c, full, args[1])
+			})
+		},
+	}
+	return a.Irreversible(cmd, func(args []string) string { return "deletes the position of the subscription " + args[1] })
+}
+
+// withCursors connects to the brokers of an existing stream.
+func (a *app) withCursors(ctx context.Context, stream string, do func(ctx context.Context, c *client.Client, full string) error) error {
+	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	defer cancel()
+	if _, err := c.Info(ctx, full); err != nil {
+		return connect.AboutStream(err, name)
+	}
+	return do(ctx, c, full)
+}
+
+// cursorView is a cursor in JSON.
+type cursorView struct {
+	Name       string    `json:"name"`
+	Shard      uint32    `json:"shard"`
+	Offset     uint64    `json:"offset"` // offset of the next record to read
+	Generation uint64    `json:"generation"`
+	Behind     uint64    `json:"behind"` // records that it has not read
+	Held       bool      `json:"held"`
+	Updated    time.Time `json:"updated"`
+}
+
+func (a *app) listCursors(ctx context.Context, c *client.Client, full string) error {
+	all, err := c.Cursors(ctx, full)
+	if err != nil {
+		return fmt.Errorf("cursors of %s: %w", full, err)
+	}
+	shards, err := c.Offsets(ctx, full)
+	if err != nil {
+		return fmt.Errorf("offsets of %s: %w", full, err)
+	}
+	holes, err := c.Holes(ctx, full, shards)
+	if err != nil {
+		return fmt.Errorf("holes of %s: %w", full, err)
+	}
+	var rows [][]string
+	for _, x := range all {
+		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, 0, x.Held, human.UTC(x.Updated)}
+		if i := slices.IndexFunc(shards, func(o client.Offsets) bool { return o.Shard == x.Shard }); i >= 0 {
+			o := shards[i]
+			v.Behind = holes.Records(o, x.Offset, o.Latest)
+		}
+		switch a.Format() {
+		case output.JSON:
+			err = a.JSON(v)
+		case output.Raw:
+			err = a.Raw([]byte(v.Name))
+		case output.Text:
+			held := "-"
+			if v.Held {
+				held = "open"
+			}
+			updated := x.Updated.Local().Format(time.DateTime)
+			if x.Updated.IsZero() { // the shard was added since
+				updated = "-"
+			}
+			rows = append(rows, []string{
+				v.Name, strconv.FormatUint(uint64(v.Shard), 10), strconv.FormatUint(v.Offset, 10),
+				strconv.FormatUint(v.Behind, 10), held, updated,
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(all) == 0 && a.Format() == output.Text {
+		a.Note("%s has no durable subscriptions; create one with `margay sub STREAM --durable NAME`", full)
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	return a.Table([]string{"CURSOR", "SHARD", "OFFSET", "BEHIND", "HELD", "UPDATED"}, rows)
+}
+
+func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor string) error {
+	if err := c.DeleteCursor(ctx, full, cursor); err != nil {
+		f := &exit.Error{Err: fmt.Errorf("cursor %s of %s: %w", cursor, full, err)}
+		if errors.Is(err, code.NotFound) {
+			f.Do = "list the cursors with `margay stream cursors`"
+		}
+		return f
+	}
+	switch a.Format() {
+	case output.JSON:
+		return a.JSON(map[string]string{"stream": full, "deleted": cursor})
+	case output.Raw:
+		return a.Raw([]byte(cursor))
+	case output.Text: // handled below
+	}
+	return a.Line("cursor %s of %s was deleted", a.Bold(cursor), full)
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package streams
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"margay.dev/client"
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+type subFlags struct {
+	from  string
+	end   bool
+	shard uint32
+	count uint64
+
+	durable string
+
+	keys, prefixes, patterns []string
+}
+
+func (a *app) subCommand() *cobra.Command {
+	var f subFlags
+	cmd := &cobra.Command{
+		Use:   "sub STREAM",
+		Short: "Print a stream's records, live or from an earlier position",
+		Long: `Print a stream's records as they arrive, until interrupted or until --end or --count is reached.
+
+--from accepts earliest, latest, an offset (with --shard if the stream has several), a time such as
+'2026-01-31 12:00', or a time relative to now such as -15m. The default is latest, or earliest with
+--end.
+
+--key, --prefix and --pattern filter by key on the broker. They may be repeated and combined; a
+record that matches any of them is printed once. In a pattern, "/" separates levels, "+" matches one
+level, and a final "#" matches all remaining levels.
+
+--durable stores the position in the cluster under a name. The next reader with that name resumes
+there, so --from applies only to a new name. A name has one reader at a time, and a new reader
+replaces the old one. After a crash, the last records may be printed again.
+
+Text output shows SHARD/OFFSET, the key and the value. Raw output is the value and a newline. JSON
+output is one object per record. If the broker restarts, the command resumes after the last printed
+record and reports it on standard error. Records that are no longer available are always reported as
+a gap.`,
+		Example: `  margay sub orders --from earliest --end --output raw
+  margay sub orders --from -15m --output json
+  margay sub orders --from earliest --decode
+  margay sub devices --pattern 'device/+/telemetry'
+  margay sub orders --durable reports --from earliest --end`,
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.conn.CompleteStreams,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if f.count == 0 && cmd.Flags().Changed("count") {
+				return exit.Misuse("--count 0: want at least one record")
+			}
+			if cmd.Flags().Changed("durable") && !control.ValidName(f.durable) {
+				return exit.Misuse("--durable %q: want %s", f.durable, control.NameRule)
+			}
+			return a.sub(cmd.Context(), args[0], &f, cmd.Flags().Changed("shard"))
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.from, "from", "", "where to start: earliest, latest, OFFSET or TIME")
+	flags.BoolVar(&f.end, "end", false, "stop at the current end of the stream")
+	flags.Uint32Var(&f.shard, "shard", 0, "read this shard only")
+	flags.Uint64Var(&f.count, "count", 0, "stop after this many records")
+	flags.StringVar(&f.durable, "durable", "", "store the position under this name, and resume from it")
+	flags.StringArrayVar(&f.keys, "key", nil, "only records of this key; may be repeated")
+	flags.StringArrayVar(&f.prefixes, "prefix", nil, "only records whose key begins with this; may be repeated")
+	flags.StringArrayVar(&f.patterns, "pattern", nil, "only records whose key matches this topic pattern; may be repeated")
+	command.Complete(cmd, "from", "earliest", "latest")
+	return cmd
+}
+
+func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool) error {
+	if f.from == "" {
+		f.from = "latest"
+		if f.end {
+			f.from = "earliest" // starting at the latest would read nothing
+		}
+	}
+	start, err := a.ParseStart(f.from)
+	if err != nil {
+		return exit.Misuse("--from: %w", err)
+	}
+	// A reader that keeps running must not start without a shard, because it would never read it.
+	mayLeaveOut := f.end && f.durable == ""
+	if mayLeaveOut {
+		a.conn.ReportUnavailable(stream)
+	} else {
+		a.conn.SkipUnavailable(stream)
+	}
+	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	setup, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	defer cancel()
+	info, err := c.Info(setup, full)
+	if err != nil {
+		return connect.AboutStream(err, name)
+	}
+	options, err := f.options(start, oneShard, info.Shards)
+	if err != nil {
+		return err
+	}
+	options = append(options, client.OnStatus(a.records.ReportStatus(full, " after the last record")))
+	stop := func() {}
+	switch {
+	case oneShard || info.Shards == 1:
+	case mayLeaveOut:
+		options = append(options, connect.ServedShards(setup, c, full, info.Shards)...)
+	default:
+		stop = connect.NameUnavailable(setup, c, full)
+	}
+	sub, err := c.Subscribe(setup, full, options...)
+	stop()
+	if err != nil {
+		return subFailure(err, name)
+	}
+	defer sub.Close()
+	if f.durable == "" {
+		return a.printRecords(ctx, sub, name, f.count, func() error { return nil })
+	}
+	if sub.Resumed() {
+		a.Note("%s: resuming durable subscription %s", full, f.durable)
+	} else {
+		a.Note("%s: created durable subscription %s", full, f.durable)
+	}
+	// Write the output before marking it as read.
+	if err := a.printRecords(ctx, sub, name, f.count, a.Flush); err != nil || ctx.Err() != nil {
+		return err
+	}
+	ctx, cancel = context.WithTimeout(ctx, a.global.Timeout)
+	defer cancel()
+	if err := sub.Commit(ctx); err != nil {
+		return subFailure(err, name)
+	}
+	return nil
+}
+
+// options returns options that lose no stored record. A slow reader catches up from the log, and
+// one whose position was deleted resumes after an explicit gap.
+func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
+	options := []client.SubscribeOption{client.Overflow(client.PolicyCatchUp), client.SkipLost()}
+	for _, filter := range []struct {
+		values []string
+		option func(...string) client.SubscribeOption
+	}{{f.keys, client.KeyExact}, {f.prefixes, client.KeyPrefix}, {f.patterns, client.Keys}} {
+		if len(filter.values) > 0 {
+			options = append(options, filter.option(filter.values...))
+		}
+	}
+	if oneShard {
+		if int64(f.shard) >= int64(shards) {
+			return nil, connect.NoShard(f.shard, shards)
+		}
+		options = append(options, client.Shards(f.shard))
+	}
+	if f.end {
+		options = append(options, client.UntilMark())
+	}
+	if f.durable != "" {
+		options = append(options, client.Durable(f.durable))
+	}
+	switch start.Kind {
+	case control.StartEarliest:
+		options = append(options, client.FromEarliest())
+	case control.StartLatest:
+		options = append(options, client.FromLatest())
+	case control.StartAtTime:
+		options = append(options, client.FromTime(start.Time))
+	case control.StartAtOffset:
+		if !oneShard && shards > 1 {
+			return nil, exit.Misuse("--from %d: each of the %d shards has its own offsets; choose one with --shard", start.Offset, shards)
+		}
+		options = append(options, client.FromOffset(f.shard, start.Offset))
+		if !oneShard { // the offset would otherwise choose the shard
+			options = append(options, client.WithAddedShards())
+		}
+	}
+	return options, nil
+}
+
+// printRecords prints records as they arrive, and calls after following each one.
+func (a *app) printRecords(ctx context.Context, sub *client.Subscription, name string, most uint64, after func() error) error {
+	var n uint64
+	for rec, err := range sub.Records(ctx) {
+		if err != nil {
+			if ctx.Err() != nil {
+				return nil // interrupting a tail is how it ends
+			}
+			return subFailure(err, name)
+		}
+		if err := a.records.PrintRecord(&rec); err != nil {
+			return err
+		}
+		if err := after(); err != nil {
+			return err
+		}
+		if n++; n == most {
+			return nil
+		}
+	}
+	for shard, g := range sub.PendingGaps() {
+		if err := a.records.ReportGap(shard, g); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func subFailure(err error, name string) error {
+	if e := client.AsError(err); e != nil && e.Code == code.OutOfRange {
+		if latest, ok := e.Details.Get(code.DetailLatest); ok {
+			earliest, _ := e.Details.Get(code.DetailEarliest)
+			return &exit.Error{
+				Err: fmt.Errorf("stream %s: %w", name, err),
+				Do:  fmt.Sprintf("the earliest retained offset is %d; the next record will be at %d", earliest, latest),
+			}
+		}
+	}
+	return connect.AboutStream(err, name)
+}

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package terminal
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"strings"
+	"sync"
+	"time"
+
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/output"
+)
+
+// PrintOutcome prints the form of a result that --output selects.
+func (term *Terminal) PrintOutcome(document any, raw, text string) error {
+	switch term.Format() {
+	case output.JSON:
+		return term.JSON(document)
+	case output.Raw:
+		return term.Raw([]byte(raw))
+	default:
+		return term.Line("%s", text)
+	}
+}
+
+// PrintItems prints a table, one JSON object a line, or the table's rows separated by tabs.
+func PrintItems[T any](term *Terminal, items []T, header string, row func(T) []any) (err error) {
+	var rows [][]string
+	for _, item := range items {
+		var cells []string
+		for _, v := range row(item) {
+			cells = append(cells, cmp.Or(fmt.Sprint(v), "-"))
+		}
+		switch term.Format() {
+		case output.JSON:
+			err = term.JSON(item)
+		case output.Raw:
+			err = term.Raw([]byte(strings.Join(cells, "\t")))
+		case output.Text:
+			rows = append(rows, cells)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if term.Format() != output.Text {
+		return nil
+	}
+	return term.Table(strings.Fields(header), rows)
+}
+
+// PrintSequence is like [PrintItems] for a listing. If the listing fails, it prints nothing.
+func PrintSequence[T any](term *Terminal, seq iter.Seq2[T, error], header string, row func(T) []any) error {
+	var all []T
+	for item, err := range seq {
+		if err != nil {
+			return err
+		}
+		all = append(all, item)
+	}
+	return PrintItems(term, all, header, row)
+}
+
+// Size rounds a number of bytes for text output only.
+func (term *Terminal) Size(n *int64) string {
+	if n == nil || term.Format() != output.Text {
+		return human.Figure(n)
+	}
+	return human.RoundSize(*n)
+}
+
+// LongProgress is like Progress, but without a terminal it prints a line every ten seconds.
+func (term *Terminal) LongProgress(state func() string) (stop func()) {
+	if term.Streams.ErrTerminal {
+		return term.Progress(state)
+	}
+	quit := make(chan struct{})
+	var printing sync.WaitGroup
+	printing.Go(func() {
+		for {
+			select {
+			case <-quit:
+				return
+			case <-time.After(10 * time.Second):
+				term.Warn("%s", state())
+			}
+		}
+	})
+	return func() {
+		close(quit)
+		printing.Wait()
+	}
+}

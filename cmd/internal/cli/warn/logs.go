@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package warn
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// ClusterSize returns the number of brokers that accept new shards, or 0 for a single node. Only
+// operators may list brokers, so for others it counts the target's addresses.
+func ClusterSize(ctx context.Context, c *control.Client, t *connect.Target) int {
+	nodes, err := c.Nodes(ctx)
+	if err != nil && len(t.Addresses) > 1 {
+		return len(t.Addresses)
+	}
+	return len(slices.DeleteFunc(nodes, func(n control.NodeDocument) bool { return n.PeerAddress == "" || n.Draining }))
+}
+
+// OfSingleCopy warns that logs in a cluster got one replica by default.
+func OfSingleCopy(term *terminal.Terminal, subject string, brokers int) {
+	term.Warn("warning: %s has 1 replica, so losing its broker's disk loses its records. The default of %d needs as many brokers, "+
+		"and the cluster has %d. Add brokers and raise `replicas`, or ask for 1 replica to silence this.", subject, control.DefaultReplicas, brokers)
+}
+
+// MissingScope reports whether a namespace, and also its tenant, is known not to exist. Only a
+// tenant's administrators may ask.
+func MissingScope(ctx context.Context, c *control.Client, tenant, namespace string) (noTenant, noNamespace bool) {
+	if tenant == control.DefaultTenant && namespace == control.DefaultNamespace {
+		return false, false
+	}
+	if _, err := c.Tenancy().Namespaces(tenant).Get(ctx, namespace); !errors.Is(err, code.NotFound) {
+		return false, false
+	}
+	_, err := c.Tenancy().Tenants().Get(ctx, tenant)
+	return errors.Is(err, code.NotFound), true
+}
+
+// OfMissingScope explains an empty listing if its namespace does not exist, and reports whether
+// it did.
+func OfMissingScope(ctx context.Context, term *terminal.Terminal, c *control.Client, tenant, namespace string) bool {
+	noTenant, noNamespace := MissingScope(ctx, c, tenant, namespace)
+	switch {
+	case noTenant:
+		term.Warn("warning: tenant %s does not exist; see `margay tenant list`", tenant)
+	case noNamespace:
+		term.Warn("warning: namespace %s/%s does not exist; see `margay namespace list --tenant %[1]s`", tenant, namespace)
+	}
+	return noNamespace
+}
