@@ -36,7 +36,7 @@ func lifecycleRules() []mutation {
 			name: "s3-forget-a-removed-rule-at-a-restart",
 			why:  "The status would have no warning, while SeaweedFS still deletes the objects (T1).",
 			file: "node/internal/s3/past_rule.go",
-			old:  "s.past.rule.Store(&stored)",
+			old:  "s.past.rule.Store(stored)",
 			new:  "s.past.rule.Store(nil)",
 
 			caught: by("node/internal/s3", "TestWarningOutlastsADeletingRuleUntilTheOperatorVouches"),

@@ -47,20 +47,26 @@ func (s *Store) RememberRulesIn(fsys vfs.FS, file string) error {
 		return nil
 	}
 	s.past.fsys, s.past.file = fsys, file
-	data, err := vfs.ReadFile(fsys, file, maxPastRuleBytes)
-	if errors.Is(err, vfs.ErrNotExist) {
-		return nil
+	if stored := s.readPastRule(); stored != nil {
+		s.past.rule.Store(stored)
+		s.past.saved.Store(true)
 	}
+	return nil
+}
+
+// readPastRule returns the rule that an earlier process has seen in this store, or nil.
+func (s *Store) readPastRule() *pastRule {
+	data, err := vfs.ReadFile(s.past.fsys, s.past.file, maxPastRuleBytes)
 	var stored pastRule
 	switch {
+	case errors.Is(err, vfs.ErrNotExist):
+		return nil
 	case err != nil || json.Unmarshal(data, &stored) != nil:
-		// A damaged file still shows that there was a rule, and is no reason to stop a broker.
+		return new(pastRule) // a damaged file still shows that there was a rule, and is no reason to stop a broker
 	case stored.Endpoint != s.Endpoint() || stored.Store != s.String():
 		return nil // the objects have been moved, which is how to save them
 	}
-	s.past.rule.Store(&stored)
-	s.past.saved.Store(true)
-	return nil
+	return &stored
 }
 
 // rememberRule notes a rule that may have given objects a lifetime. header is that of any response, or nil.
