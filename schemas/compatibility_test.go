@@ -163,6 +163,9 @@ func TestJSONSchemaChanges(t *testing.T) {
 		{`{"type":"array"}`, `{"type":"array","contains":` + text + `}`, "#/contains: "},
 		{`{"oneOf":[` + text + `,` + number + `]}`, `{"anyOf":[` + number + `,` + text + `]}`, ""},
 		{`{"anyOf":[` + text + `,` + number + `]}`, `{"oneOf":[` + number + `,` + text + `]}`, "#/oneOf: "},
+		{`{"oneOf":[{"type":["string","integer"]},{"type":"array"}]}`, `{"description":"x","oneOf":[{"type":["string","integer"]},{"type":"array"}]}`, ""},
+		{`{"oneOf":[{"type":["string","integer"]},{"type":"array"}]}`, `{"oneOf":[{"type":"null"},{"type":"array"},{"type":["string","number"]}]}`, ""},
+		{`{"oneOf":[{"type":["string","number"]},{"type":"array"}]}`, `{"oneOf":[{"type":["string","integer"]},{"type":"array"}]}`, "#/oneOf: "},
 		{`{"not":` + number + `}`, `{"not":{"type":"integer"}}`, ""},
 		{`{"not":{"type":"integer"}}`, `{"not":` + number + `}`, "#/not: "},
 		{`{"if":` + text + `,"then":{"maxLength":2}}`, `{"if":` + text + `,"then":{"maxLength":1}}`, "#/then/maxLength: "},
@@ -180,13 +183,25 @@ func TestJSONSchemaChanges(t *testing.T) {
 	})
 }
 
+// The rules would need a step for each pair of conjuncts.
+func TestEqualPartOfAJSONSchemaTakesFewSteps(t *testing.T) {
+	part := `{"allOf":[` + repeat(2000, `{"not":{"const":{i}}}`, ",") + `]}`
+	with := func(other string) string {
+		return `{"properties":{"same":` + part + `,"other":{"type":"` + other + `"}}}`
+	}
+	checkChanges(t, schemas.JSON, []change{
+		{with("integer"), with("number"), ""},
+		{with("number"), with("integer"), "#/properties/other: "},
+	})
+}
+
 // Two cycles whose lengths share no factor meet in the product of those lengths.
 func TestComparisonHasABudget(t *testing.T) {
-	ring := func(n int) string {
-		return `{"$ref":"#/definitions/d0","definitions":{` + repeat(n, `"d{i}":{"items":{"$ref":"#/definitions/d{next}"}}`, ",") +
+	ring := func(n int, bound string) string {
+		return `{"$ref":"#/definitions/d0","definitions":{` + repeat(n, `"d{i}":{`+bound+`"items":{"$ref":"#/definitions/d{next}"}}`, ",") +
 			fmt.Sprintf(`,"d%d":{"$ref":"#/definitions/d0"}}}`, n)
 	}
-	checkChanges(t, schemas.JSON, []change{{ring(101), ring(100), "the schemas are too complex"}})
+	checkChanges(t, schemas.JSON, []change{{ring(101, `"maxItems":1,`), ring(100, ""), "the schemas are too complex"}})
 
 	// Each of the writer's records matches only the reader's last branch.
 	writer := "[" + repeat(2000, record("w{i}.A"), ",") + "]"

@@ -30,6 +30,10 @@ func Compare(reader, writer *Schema) []format.Problem {
 	c := comparison{
 		reader: reader, writer: writer,
 		verdicts: map[pair]*problem{}, cursors: map[*term]int{}, steps: format.ComparisonSteps,
+		equality: equality{
+			reader: reader, writer: writer,
+			shapes: map[*term]shape{}, verdicts: map[pair]bool{}, steps: format.ComparisonSteps,
+		},
 	}
 	found := c.reads(reader.root, writer.root)
 	if c.steps.Exhausted() {
@@ -64,6 +68,7 @@ type comparison struct {
 	verdicts       map[pair]*problem // nil for a pair that matches, or is assumed to
 	matches        []pair            // keys of the nil verdicts, oldest first
 	cursors        map[*term]int     // last candidate that matched; in long lists, the next is usually near
+	equality       equality
 	depth          int
 	steps          format.Budget
 }
@@ -81,7 +86,7 @@ func (c *comparison) reads(r, w *term) *problem {
 	if !c.steps.Spend(2) {
 		return outOfSteps
 	}
-	if r.op == anything || w.op == nothing {
+	if r.op == anything || w.op == nothing || c.equality.equal(r, w) {
 		return nil
 	}
 	key := pair{r, w}
@@ -109,6 +114,10 @@ func (c *comparison) compare(r, w *term) *problem {
 	case r.op == allOf:
 		return every(r.parts, func(part *term) *problem { return c.reads(part, w) })
 	case r.op == oneOf && w.op == anyOf:
+		// The writer may be one of the alternatives as a whole, such as a list of types.
+		if c.anyCandidate(r, w) == nil {
+			return nil
+		}
 		return refuse(r.schema, "/oneOf", "the reader needs exactly one alternative to match, and the writer does not")
 	case w.isUnion():
 		return every(w.parts, func(part *term) *problem { return c.reads(r, part) })
@@ -210,10 +219,12 @@ func (c *comparison) conditions(r, w *library.Schema) *problem {
 	return cmp.Or(c.below(r, "/then", r.Then, w.Then), c.below(r, "/else", r.Else, w.Else))
 }
 
+func (c *comparison) termOf(value any) *term { return termOf(c.reader, c.writer, value) }
+
 // termOf returns the term for a keyword's value: a schema of either side, a boolean, or nil.
-func (c *comparison) termOf(value any) *term {
+func termOf(reader, writer *Schema, value any) *term {
 	if s, _ := value.(*library.Schema); s != nil {
-		return cmp.Or(c.reader.terms[s], c.writer.terms[s])
+		return cmp.Or(reader.terms[s], writer.terms[s])
 	}
 	if allowed, ok := value.(bool); ok && !allowed {
 		return noValue

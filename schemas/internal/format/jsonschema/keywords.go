@@ -348,11 +348,16 @@ func (c *comparison) dependencies(r, w *library.Schema) *problem {
 	}
 	return every(sortedKeys(c, rSchemas), func(name string) *problem {
 		return every(rSchemas[name], func(reader any) *problem {
-			var writer any
-			if len(wSchemas[name]) > 0 {
-				writer = wSchemas[name][0]
+			if len(wSchemas[name]) == 0 {
+				return c.below(r, "/dependencies", reader, nil)
 			}
-			return c.below(r, "/dependencies", reader, writer)
+			var found *problem
+			for _, writer := range wSchemas[name] { // one for each keyword, and all of them apply
+				if found = c.below(r, "/dependencies", reader, writer); found == nil {
+					break
+				}
+			}
+			return found
 		})
 	})
 }
