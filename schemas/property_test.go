@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -63,11 +64,6 @@ func forVersions(t *testing.T, format schemas.Format, generate func(dice) genera
 		if v.reader.Normal() != v.writer.Normal() {
 			verdicts[v.compatible]++
 			check(v)
-		}
-		// Metadata makes it another schema, so that the rules run.
-		relabelled, err := schemas.Parse(schemas.Source{Format: format, Text: written.text, Metadata: []byte(`{"a":1}`)}, nil)
-		if err != nil || schemas.Full.Check(relabelled, v.writer) != nil {
-			t.Errorf("a schema is incompatible with itself: %v", err)
 		}
 		if t.Failed() {
 			t.Logf("seed %d\nreader: %s\nwriter: %s", seed, v.reader.Text(), v.writer.Text())
@@ -317,4 +313,171 @@ func TestCompatibleJSONSchemaReadsAllValues(t *testing.T) {
 	if read < 300 {
 		t.Errorf("the writers accepted only %d values", read)
 	}
+}
+
+// forSchemas calls check with schemas of one format.
+func forSchemas(t *testing.T, generate func(dice) generated, check func(d dice, text string)) {
+	t.Helper()
+	seeds := 100
+	if testing.Short() {
+		seeds = 40
+	}
+	for seed := 0; seed < seeds && !t.Failed(); seed++ {
+		d := dice{seed: seed}
+		text := generate(d).text
+		check(d, text)
+		if t.Failed() {
+			t.Logf("seed %d: %s", seed, text)
+		}
+	}
+}
+
+func anyAvro(d dice) generated { return avroRecord(d, "", 2) }
+
+// anyJSONSchema nests all combinations, also those that no validator could judge.
+func anyJSONSchema(d dice) generated {
+	var combination func(path string, depth int) string
+	combination = func(path string, depth int) string {
+		if depth == 0 {
+			return d.pick(path+"leaf", jsonSchema(d, path, 1).text, `{"type":["string","integer"]}`)
+		}
+		a, b := combination(path+"0", depth-1), combination(path+"1", depth-1)
+		return d.pick(path+"join", `{"oneOf":[`+a+`,`+b+`]}`, `{"anyOf":[`+a+`,`+b+`]}`, `{"allOf":[`+a+`,`+b+`]}`,
+			`{"properties":{"p":`+a+`},"patternProperties":{"(?=p)":`+b+`}}`,
+			`{"dependencies":{"p":`+a+`},"dependentSchemas":{"p":`+b+`}}`)
+	}
+	return generated{text: `{"$schema":"https://json-schema.org/draft/2020-12/schema","properties":{"part":` + combination("", 2) + `}}`}
+}
+
+func TestSchemaIsCompatibleWithItself(t *testing.T) {
+	// Each edit changes no record. It gives the schema another normal form, so that the rules run.
+	for _, c := range []struct {
+		format   schemas.Format
+		generate func(dice) generated
+		old, new string
+	}{
+		{schemas.Avro, anyAvro, `"type":"record"`, `"type":"record","doc":"x"`},
+		{schemas.Protobuf, protobufFile, `message A {`, `message A { option deprecated = true;`},
+		{schemas.JSON, anyJSONSchema, `"type":`, `"description":"x","type":`},
+		{schemas.JSON, anyJSONSchema, `{"part":`, `{"any":true,"part":`},
+	} {
+		forSchemas(t, c.generate, func(_ dice, text string) {
+			edited := parse(t, c.format, strings.ReplaceAll(text, c.old, c.new))
+			if problems := schemas.Full.Check(edited, parse(t, c.format, text)); problems != nil {
+				t.Errorf("with %s: %v", c.new, problems)
+			}
+		})
+	}
+}
+
+// wantFound fails unless a registry that has stored finds it by each text, and can return it as that.
+func wantFound(t *testing.T, stored *schemas.Schema, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		sent := parse(t, stored.Format(), text)
+		if sent.Fingerprint() != stored.Fingerprint() && !sent.Inlines(stored) {
+			t.Errorf("%s\nis not found as\n%s", stored.Text(), text)
+		}
+		if again := parse(t, stored.Format(), sent.Text()); again.Normal() != sent.Normal() {
+			t.Errorf("%s\nis returned as\n%s", text, sent.Text())
+		}
+	}
+}
+
+// reprinted returns a document as a client prints it after parsing: sorted, and indented.
+func reprinted(value any) string {
+	text, _ := json.MarshalIndent(value, "", "\t")
+	return string(text)
+}
+
+func jsonValue(text string) (value any) {
+	json.Unmarshal([]byte(text), &value)
+	return value
+}
+
+// extract moves some named types of an Avro type into r, and returns what remains with the references that it needs.
+func (r registry) extract(d dice, typ any) (rest any, subjects []string) {
+	inner := func(typ any) any {
+		rest, more := r.extract(d, typ)
+		subjects = append(subjects, more...)
+		return rest
+	}
+	switch v := typ.(type) {
+	case []any:
+		for i := range v {
+			v[i] = inner(v[i])
+		}
+	case map[string]any:
+		for _, key := range []string{"type", "fields", "items", "values"} {
+			if v[key] != nil {
+				v[key] = inner(v[key])
+			}
+		}
+		isNamed := v["fields"] != nil || v["symbols"] != nil || v["size"] != nil
+		if name, _ := v["name"].(string); isNamed && d.roll(name+"moved", 3) > 0 {
+			v["namespace"] = "shop"
+			r[name] = source(schemas.Avro, reprinted(v), subjects...)
+			return "shop." + name, []string{name}
+		}
+	}
+	return typ, subjects
+}
+
+func TestAvroIsFoundInEachSpelling(t *testing.T) {
+	forSchemas(t, anyAvro, func(d dice, text string) {
+		// The second field uses a type again.
+		text = `{"type":"record","name":"Top","namespace":"shop","fields":[` + field("a", text) + `,` + field("b", `["null","R"]`) + `]}`
+		spellings := []string{
+			text, // Java's generated classes
+			reprinted(jsonValue(text)),
+			"/* A file\r\n with \"comments\" */" + strings.ReplaceAll(text, ",", ", // é\n"),
+			strings.ReplaceAll(text, `"type":"long"}`, `"type":{"type":"long"}}`),
+			strings.NewReplacer(`"R`, `"shop.R`, `"E`, `"shop.E`).Replace(text), // Python, Go and Node.js
+		}
+		wantFound(t, parse(t, schemas.Avro, text), spellings...)
+
+		r := registry{}
+		rest, subjects := r.extract(d, jsonValue(text))
+		stored, err := schemas.Parse(source(schemas.Avro, reprinted(rest), subjects...), r.resolve)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantFound(t, stored, append(spellings, stored.Resolved())...)
+	})
+}
+
+var mapField = regexp.MustCompile(`map<string, (\w+)> f(\d) = (\d);`)
+
+func TestProtobufIsFoundInEachSpelling(t *testing.T) {
+	forSchemas(t, protobufFile, func(d dice, text string) {
+		text += ` import "google/protobuf/descriptor.proto"; extend google.protobuf.MessageOptions { repeated string labels = 5000; }`
+		with := func(text, options string) string {
+			return strings.Replace(text, "message A {", "message A { "+options, 1)
+		}
+		const meta = `option (confluent.message_meta) = { params: [{ value: "2", key: "scale" }] };`
+		file := with(text, `option (labels) = "a"; option (labels) = "b"; `+meta) + ` import "confluent/meta.proto";`
+		stored := parse(t, schemas.Protobuf, file)
+
+		// Java writes lists, full names and the entries of maps, and omits the import.
+		label := ""
+		if strings.Contains(text, "proto2") {
+			label = "optional"
+		}
+		java := mapField.ReplaceAllString(text, "repeated .A.F${2}Entry f$2 = $3; message F${2}Entry { option map_entry = true; "+
+			label+" string key = 1; "+label+" $1 value = 2; }")
+		java = with(strings.ReplaceAll(java, " B f", " .B f"), meta+` option (labels) = ["a", "b"];`)
+
+		wantFound(t, stored,
+			"// A file\r\n"+strings.ReplaceAll(file, ";", "; /* é */\r\n"),
+			stored.Descriptor(), // Python, .NET and Node.js
+			parse(t, schemas.Protobuf, stored.Descriptor()).Text(), // Go
+			java, parse(t, schemas.Protobuf, java).Descriptor())
+	})
+}
+
+func TestJSONSchemaIsFoundInEachSpelling(t *testing.T) {
+	forSchemas(t, anyJSONSchema, func(_ dice, text string) {
+		wantFound(t, parse(t, schemas.JSON, text), reprinted(jsonValue(text)), "\ufeff"+text+"\r\n",
+			strings.NewReplacer(`imum":4`, `imum":4.0`, "/", `\/`, `"a"`, `"\u0061"`).Replace(text))
+	})
 }

@@ -111,7 +111,8 @@ func readNumber(data []byte) int32 {
 // escaped. On an error it returns dst.
 //
 // The JSON may take 256 KiB plus 256 times the record's size, and at most [MaxDecoded] bytes. A
-// record of a JSON Schema is not validated.
+// record of a JSON Schema is not validated. A Protobuf Any whose type the schema lacks keeps its
+// content in base64, in the member undecoded_bytes.
 func (s *Schema) Decode(dst []byte, frame Frame) ([]byte, error) {
 	limit := min(256<<10+256*min(len(frame.data), MaxDecoded/256), MaxDecoded)
 	out, err := s.decode(dst, frame, limit)
@@ -131,14 +132,7 @@ func (s *Schema) decode(dst []byte, frame Frame, limit int) ([]byte, error) {
 	case s.avro != nil:
 		return s.avro.Decode(dst, frame.data, limit)
 	case s.protobuf != nil:
-		candidates, payload, err := s.protobuf.ReadIndexes(frame.afterID)
-		if err != nil {
-			return nil, err
-		}
-		if frame.inHeader {
-			payload = frame.data
-		}
-		return s.protobuf.Decode(dst, candidates, payload, limit)
+		return s.protobuf.Decode(dst, frame.afterID, frame.data, frame.inHeader, limit)
 	}
 	if err := jsontext.Check(frame.data, format.MaxValueDepth); err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -62,7 +63,7 @@ type Source struct {
 
 	// Registered marks a schema that a registry has already accepted. Its records must stay
 	// readable, so [Parse] tolerates Avro names and defaults that the specification forbids, and a
-	// JSON Schema that does not compile. It does not affect the normal form.
+	// custom Protobuf option or a JSON Schema that does not compile. It does not affect the normal form.
 	Registered bool
 
 	// Normalize is the parameter of that name in Confluent's API. It only affects Protobuf text that
@@ -85,8 +86,9 @@ type Schema struct {
 	text        string
 	normal      string
 	fingerprint [sha256.Size]byte
-	context     string // normal form of the references and the metadata; only for Protobuf
-	textBytes   int    // including the references
+	context     string // the start of normal: the format, the metadata and the references
+	references  []Reference
+	textBytes   int // including the references
 
 	// The field for the format is set.
 	avro     *avro.Schema
@@ -109,13 +111,14 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{format: f, text: file.Text, textBytes: g.textBytes}
+	s := &Schema{format: f, text: file.Text, references: slices.Clone(source.References), textBytes: g.textBytes}
 	var normal any
 	switch f {
 	case Avro:
 		s.avro, normal, err = avro.Parse(file, source.Registered)
+		s.text = avro.WithoutComments(s.text) // only Java's clients could read them
 	case Protobuf:
-		s.protobuf, normal, err = protobuf.Parse(file, source.Normalize)
+		s.protobuf, normal, err = protobuf.Parse(file, source.Normalize, source.Registered)
 	case JSON:
 		s.json, normal, err = jsonschema.Parse(file, source.Registered)
 	}
@@ -124,33 +127,57 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	}
 	if s.protobuf != nil {
 		s.text = s.protobuf.Text()
-		s.context, _ = normalForm(f, nil, source) // the next call reports an error
 	}
-	if s.normal, err = normalForm(f, normal, source); err != nil {
+	if err := s.setNormal(source.Metadata, jsontext.Canonical(normal)); err != nil {
 		return nil, invalid(err)
 	}
-	s.fingerprint = sha256.Sum256([]byte(s.normal))
 	return s, nil
 }
 
-// normalForm must never change its result: registries store its hash, and derive ids from it.
-func normalForm(f Format, schema any, source Source) (string, error) {
-	form := map[string]any{"format": string(f), "schema": schema}
-	if len(source.References) > 0 {
-		references := map[string]any{}
-		for _, r := range source.References {
-			references[r.Name] = []any{r.Subject, json.Number(strconv.Itoa(r.Version))}
-		}
-		form["references"] = references
+// WithMetadata returns the schema with other metadata, as in [Source.Metadata]. It does not parse the
+// text again. An error wraps [ErrInvalid].
+func (s *Schema) WithMetadata(metadata json.RawMessage) (*Schema, error) {
+	relabelled := *s
+	if err := relabelled.setNormal(metadata, s.definition()); err != nil {
+		return nil, invalid(err)
 	}
-	metadata, err := parseMetadata(source.Metadata)
+	return &relabelled, nil
+}
+
+// setNormal must never change the form: registries store its hash, and derive ids from it. The form is
+// a canonical JSON object, whose last member is the definition.
+func (s *Schema) setNormal(metadata json.RawMessage, definition string) error {
+	context, err := normalContext(s.format, s.references, metadata)
+	if err != nil {
+		return err
+	}
+	s.normal = context + definition + "}"
+	s.context = s.normal[:len(context)]
+	s.fingerprint = sha256.Sum256([]byte(s.normal))
+	return nil
+}
+
+// definition returns the normal form of the schema's text alone.
+func (s *Schema) definition() string { return s.normal[len(s.context) : len(s.normal)-len("}")] }
+
+// normalContext returns a normal form up to the value of its member "schema".
+func normalContext(f Format, references []Reference, rawMetadata json.RawMessage) (string, error) {
+	form := map[string]any{"format": string(f)}
+	if len(references) > 0 {
+		targets := map[string]any{}
+		for _, r := range references {
+			targets[r.Name] = []any{r.Subject, json.Number(strconv.Itoa(r.Version))}
+		}
+		form["references"] = targets
+	}
+	metadata, err := parseMetadata(rawMetadata)
 	if err != nil {
 		return "", fmt.Errorf("metadata: %w", err)
 	}
 	if len(metadata) > 0 {
 		form["metadata"] = metadata
 	}
-	return jsontext.Canonical(form), nil
+	return strings.TrimSuffix(jsontext.Canonical(form), "}") + `,"schema":`, nil
 }
 
 // parseMetadata drops the empty members, which some clients send and others omit.
@@ -179,9 +206,29 @@ func parseMetadata(text []byte) (map[string]any, error) {
 // Format returns the schema's format.
 func (s *Schema) Format() Format { return s.format }
 
-// Text returns the schema as it was given, without a byte order mark. For a Protobuf descriptor, and
-// in the case of [Source.Normalize], it returns source text with the same normal form.
+// Text returns the schema as it was given, without a byte order mark, and with spaces in place of
+// Avro's comments. For a Protobuf descriptor, and in the case of [Source.Normalize], it returns source
+// text with the same normal form.
 func (s *Schema) Text() string { return s.text }
+
+// Resolved returns an Avro schema as one text, in which each referenced type is defined at its first
+// use. It returns [Schema.Text] for the other formats, for a schema without references, and for one
+// that uses two different types of one name or would be nested more than [MaxDepth] levels deep.
+func (s *Schema) Resolved() string {
+	if s.avro == nil || s.avro.Inlined.Text == "" {
+		return s.text
+	}
+	return s.avro.Inlined.Text
+}
+
+// Inlines reports whether an Avro schema without references equals the [Schema.Resolved] text of one
+// with references. Generated classes send their schema in that form. It ignores metadata.
+func (s *Schema) Inlines(stored *Schema) bool {
+	if s.avro == nil || stored.avro == nil || len(s.references) > 0 {
+		return false
+	}
+	return stored.avro.Inlined.Normal == sha256.Sum256([]byte(s.definition()))
+}
 
 // Descriptor returns a Protobuf schema as a FileDescriptorProto in base64. For the other formats, it
 // returns "".
@@ -211,9 +258,8 @@ func (s *Schema) IsVariantOf(stored *Schema) bool {
 // Size estimates the bytes of memory that the schema holds.
 func (s *Schema) Size() int {
 	const overhead = 4 << 10
-	perTextByte := 48
 	if s.avro != nil {
-		perTextByte = 128
+		return overhead + 128*s.textBytes + len(s.normal) + len(s.avro.Inlined.Text)
 	}
-	return overhead + perTextByte*s.textBytes + len(s.normal) + len(s.context)
+	return overhead + 48*s.textBytes + len(s.normal)
 }

@@ -78,6 +78,8 @@ func TestInvalidSchemaIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, "{\n \"doc\": \"caf\xe9\"}", "line 2, column 13: the text is not UTF-8"},
 		{schemas.Avro, "{\n \"type\": \"int\",\n}", "line 3, column 1: not JSON"},
 		{schemas.Avro, `"int" "int"`, "not JSON"},
+		{schemas.Avro, "/* é\n é */ }", "line 2, column 7: not JSON"},
+		{schemas.Avro, `"int" /*/`, "not JSON"},
 		{schemas.Avro, inner(field("y", `"strng"`)), `x.y: unknown type "strng"`},
 		{schemas.Avro, inner(`{"name":"y"}`), `x.y: "type" is missing`},
 		{schemas.Avro, inner(`5`), `x.fields[0]: "name" is missing`},
@@ -115,6 +117,9 @@ func TestInvalidSchemaIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Protobuf, proto3 + "message A { reserved " + repeat(20_000, `"r{i}"`, ",") + "; }", "lines are too long"},
 		{schemas.Protobuf, proto3 + "package google.protobuf; message BoolValue { BoolValue value = 1; }", "differs from the well-known type"},
 		{schemas.Protobuf, proto3 + "package google; message protobuf { message Timestamp {} }", "differs from the well-known type"},
+		{schemas.Protobuf, proto3 + "message A { int32 a = 1 [(confluent.field_meta) = {dok: 1}]; }", "field dok not found"},
+		{schemas.Protobuf, proto3 + "option (" + strings.Repeat("a", 250) + ") = [" + strings.Repeat("1,", 10_000) + "1];", "lists in the options expand"},
+		{schemas.Protobuf, proto3 + "option (a) = [1, ", "syntax error"},
 		{schemas.Protobuf, "////", "neither Protobuf source nor a file descriptor"},
 
 		{schemas.JSON, `{"properties":{"a":{"type":"strng"}}}`, "#/properties/a/type"},

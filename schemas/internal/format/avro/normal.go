@@ -179,6 +179,7 @@ func (z *normalizer) define(object, bare map[string]any, namespace string) (*nod
 	}
 	n := &node{SchemaNode: &library.SchemaNode{Name: unique}, name: name}
 	z.own[name], z.named[unique] = n, n
+	z.definitions[n] = definition{object, z}
 	object["name"] = name
 	delete(object, "namespace")
 	bare["name"], bare["namespace"] = unique, ""

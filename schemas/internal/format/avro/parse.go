@@ -33,7 +33,8 @@ const (
 func Parse(file *format.File, lenient bool) (*Schema, any, error) {
 	l := &loader{
 		defined: map[*format.File]map[string]*node{}, nameBytes: maxNameBytes,
-		named: map[string]*node{envelopeName: {}, referencesName: {}},
+		named:       map[string]*node{envelopeName: {}, referencesName: {}},
+		definitions: map[*node]definition{},
 	}
 	if lenient {
 		l.options = append(l.options, library.WithLaxNames(nil))
@@ -53,6 +54,9 @@ func Parse(file *format.File, lenient bool) (*Schema, any, error) {
 		s.link(&references[i].Type, l.named)
 	}
 	s.root = s.link(&parts[1].Type, l.named)
+	if len(file.Imports) > 0 {
+		s.Inlined = l.inline(normal, l.last)
+	}
 	if lenient {
 		return s, normal, nil
 	}
@@ -66,6 +70,9 @@ type loader struct {
 	named      map[string]*node                  // named types of all files, by the library's name
 	references []part                            // in the order of their loading
 	nameBytes  format.Budget
+
+	definitions map[*node]definition
+	last        *normalizer // normalizer of the last file, which is the schema's own
 }
 
 // part is a bare type, with the words that name it in an error.
@@ -86,7 +93,7 @@ func (l *loader) load(file *format.File, lenient bool) (normal, bare any, err er
 		}
 		l.references = append(l.references, part{label, bare})
 	}
-	value, err := jsontext.Parse([]byte(file.Text), maxJSONDepth)
+	value, err := jsontext.Parse([]byte(WithoutComments(file.Text)), maxJSONDepth)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -99,6 +106,7 @@ func (l *loader) load(file *format.File, lenient bool) (normal, bare any, err er
 		}
 	}
 	l.defined[file] = n.own
+	l.last = n
 	return n.rewrite(value, "", 1)
 }
 

@@ -19,6 +19,8 @@ import (
 
 // Schema is a parsed Avro schema.
 type Schema struct {
+	Inlined Inlined
+
 	codec *library.Schema // codec of the envelope around root
 	root  *node
 	// tagged is set if some union has several branches besides null. Otherwise the library need not

@@ -42,8 +42,8 @@ func (s *Schema) recordTypes() protoreflect.MessageDescriptors {
 	return file.Messages()
 }
 
-// ReadIndexes returns the messages that the start of data can mean, and the remaining bytes.
-func (s *Schema) ReadIndexes(data []byte) ([]protoreflect.MessageDescriptor, []byte, error) {
+// readIndexes returns the messages that the start of data can mean, and the remaining bytes.
+func (s *Schema) readIndexes(data []byte) ([]protoreflect.MessageDescriptor, []byte, error) {
 	count, size := binary.Varint(data)
 	if size <= 0 || count < 0 || count > format.MaxDepth {
 		return nil, nil, errIndexes

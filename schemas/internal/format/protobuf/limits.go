@@ -37,7 +37,7 @@ func checkText(text []byte) error {
 	columns := format.Budget(maxColumns)
 	for i := 0; i < len(text); i++ {
 		c := text[i]
-		if c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' {
+		if isWordByte(c) {
 			word++
 		} else {
 			word = 0
@@ -78,6 +78,10 @@ func checkText(text []byte) error {
 		}
 	}
 	return nil
+}
+
+func isWordByte(c byte) bool {
+	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 
 // commentEnd returns the offset of the last byte of a comment that starts at i, or else i.

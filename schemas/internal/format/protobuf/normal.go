@@ -47,6 +47,9 @@ func (s *Schema) normalForm() (any, error) {
 	}
 	sortScope(file.MessageType, file.EnumType, file.Extension)
 	form := messageValue(file.ProtoReflect())
+	if len(s.uncompiled) > 0 {
+		form["uncompiled_options"] = s.uncompiled
+	}
 	s.unplaced = sha256.Sum256([]byte(jsontext.Canonical(form)))
 	// Producers number messages by their own file, and consumers by the registry's text.
 	if len(s.indexes) > 0 {

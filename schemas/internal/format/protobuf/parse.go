@@ -8,7 +8,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/options"
@@ -33,6 +35,10 @@ type Schema struct {
 	text  string
 	file  protoreflect.FileDescriptor
 	types *dynamicpb.Types
+	// unshadowed returns the result of withoutShadows, which only encoding needs.
+	unshadowed func() (*dynamicpb.Types, error)
+	// uncompiled holds the options that were set aside, by the name of their declaration.
+	uncompiled map[string]any
 
 	// These are the results of shiftedIndexes if all map entries count, and if only those do that
 	// the text spells out.
@@ -46,11 +52,15 @@ func (s *Schema) Text() string { return s.text }
 
 // Parse returns a schema and its normal form. Each file may be source text, or a descriptor in
 // base64. If normalize is set, the sender does not count the map entries that it has spelled out, so
-// the schema's text must not have them either.
-func Parse(file *format.File, normalize bool) (schema *Schema, normal any, err error) {
-	schema, err = parse(file)
+// the schema's text must not have them either. If lenient, a custom option need not compile.
+func Parse(file *format.File, normalize, lenient bool) (schema *Schema, normal any, err error) {
+	schema, err = parseStrictest(file, lenient)
 	if err == nil && normalize && len(schema.javaIndexes) > 0 {
-		schema, err = parse(&format.File{Text: schema.Descriptor(), Imports: file.Imports})
+		uncompiled := schema.uncompiled // a descriptor lacks them
+		schema, err = parseStrictest(&format.File{Text: schema.Descriptor(), Imports: file.Imports}, lenient)
+		if err == nil {
+			schema.uncompiled = uncompiled
+		}
 	}
 	if err != nil {
 		return nil, nil, err
@@ -61,7 +71,20 @@ func Parse(file *format.File, normalize bool) (schema *Schema, normal any, err e
 	return schema, normal, err
 }
 
-func parse(file *format.File) (schema *Schema, err error) {
+// parseStrictest applies the first rule that accepts the schema. The rule affects the normal form, so
+// a later one must never replace an earlier one that succeeds.
+func parseStrictest(file *format.File, lenient bool) (*Schema, error) {
+	schema, err := parse(file, asProtoc)
+	if err != nil {
+		schema, err = parse(file, asJava)
+	}
+	if err != nil && lenient {
+		schema, err = parse(file, setAside)
+	}
+	return schema, err
+}
+
+func parse(file *format.File, rule optionRule) (schema *Schema, err error) {
 	defer func() {
 		// The compiler's own entry point recovers too. This package calls its stages directly, to
 		// apply limits between them.
@@ -70,7 +93,7 @@ func parse(file *format.File) (schema *Schema, err error) {
 		}
 	}()
 	l := &loader{
-		texts: map[string]string{}, linked: map[string]linker.File{},
+		rule: rule, texts: map[string]string{}, linked: map[string]linker.File{},
 		files: new(protoregistry.Files), declarations: maxDeclarations, mapFields: map[protoreflect.FullName]bool{},
 	}
 	for _, imported := range file.Reachable() {
@@ -93,8 +116,10 @@ func parse(file *format.File) (schema *Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
+	files := l.files // the schema must not keep the loader alive
 	return &Schema{
-		text: text, file: root, types: dynamicpb.NewTypes(l.files),
+		text: text, file: root, types: dynamicpb.NewTypes(files), uncompiled: l.uncompiled,
+		unshadowed:  sync.OnceValues(func() (*dynamicpb.Types, error) { return withoutShadows(files) }),
 		indexes:     shiftedIndexes(root.Messages(), nil),
 		javaIndexes: shiftedIndexes(root.Messages(), l.mapFields),
 	}, nil
@@ -102,6 +127,7 @@ func parse(file *format.File) (schema *Schema, err error) {
 
 // loader compiles each file once, after its imports.
 type loader struct {
+	rule    optionRule             // rule for the schema's own file
 	texts   map[string]string      // references, by import path
 	linked  map[string]linker.File // nil while the file is being compiled
 	symbols linker.Symbols
@@ -110,6 +136,7 @@ type loader struct {
 	files        *protoregistry.Files
 	declarations format.Budget
 	mapFields    map[protoreflect.FullName]bool // entries that the texts declare with a map field
+	uncompiled   map[string]any                 // the options of the schema's own file that were set aside
 }
 
 func (l *loader) loadAll(paths []string) (linker.Files, error) {
@@ -167,7 +194,11 @@ func (l *loader) adopt(file protoreflect.FileDescriptor) (linker.File, error) {
 }
 
 func (l *loader) compile(path, text string) (linker.File, error) {
-	parsed, err := parseText(path, text)
+	rule := l.rule
+	if rule != asProtoc && path != rootName {
+		rule = setAside // a registry has accepted the import, and its options are not in the normal form
+	}
+	parsed, err := parseText(path, text, rule)
 	if err != nil {
 		return nil, libraryError(err)
 	}
@@ -185,6 +216,17 @@ func (l *loader) compile(path, text string) (linker.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	switch file := parsed.FileDescriptorProto(); {
+	case rule == setAside && path == rootName:
+		l.uncompiled = removeCustomOptions(file)
+	case rule == setAside:
+		removeCustomOptions(file)
+	case rule == asJava && qualifyMetaOptions(file) && l.lacksMetaImport(file):
+		file.Dependency = append(file.Dependency, metaFile)
+		if imports, err = l.loadAll(file.GetDependency()); err != nil {
+			return nil, err
+		}
+	}
 	linked, err := l.link(parsed, imports)
 	if err != nil {
 		return nil, libraryError(err)
@@ -192,7 +234,21 @@ func (l *loader) compile(path, text string) (linker.File, error) {
 	return linked, nil
 }
 
-func parseText(path, text string) (parser.Result, error) {
+// lacksMetaImport reports whether a file, whose imports are loaded, must import metaFile to use its
+// options. An import of another name may declare them too.
+func (l *loader) lacksMetaImport(file *descriptorpb.FileDescriptorProto) bool {
+	if declared, err := l.files.FindDescriptorByName(protoreflect.FullName(metaOptions[0])); err == nil && declared.ParentFile().Path() != metaFile {
+		return false
+	}
+	return !slices.Contains(file.GetDependency(), metaFile)
+}
+
+func parseText(path, text string, rule optionRule) (_ parser.Result, err error) {
+	if rule != asProtoc {
+		if text, err = expandLists(text); err != nil {
+			return nil, err
+		}
+	}
 	if err := checkText([]byte(text)); err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@
 package protobuf
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -16,9 +17,52 @@ import (
 	"margay.dev/schemas/internal/format/jsontext"
 )
 
-// Decode appends a record to dst as JSON. Its type is one of the candidates. It refuses a record that
-// would take more than about limit bytes. Fields that the schema lacks are omitted.
-func (s *Schema) Decode(dst []byte, candidates []protoreflect.MessageDescriptor, payload []byte, limit int) ([]byte, error) {
+// Decode appends a record to dst as JSON. afterID is what follows the schema's id: the message indexes,
+// and then the record. If the id is in a header, the record is in data instead.
+//
+// It refuses a record that would take more than about limit bytes. Fields that the schema lacks are
+// omitted.
+func (s *Schema) Decode(dst, afterID, data []byte, inHeader bool, limit int) ([]byte, error) {
+	candidates, payload, err := s.readIndexes(afterID)
+	if inHeader {
+		payload = data
+	}
+	if err == nil {
+		var out []byte
+		if out, err = s.decode(dst, candidates, payload, limit); err == nil {
+			return out, nil
+		}
+	}
+	// Some serializers, such as that of kafkajs, write no indexes and mean the first message. Indexes
+	// of fewer than four levels cannot start a message, because they read as the field number 0.
+	if inHeader && len(afterID) > 0 || !s.fitsFirstMessage(data) {
+		return nil, err
+	}
+	return s.decode(dst, []protoreflect.MessageDescriptor{s.recordTypes().Get(0)}, data, limit)
+}
+
+// fitsFirstMessage reports whether the first message declares each field of a record, with its wire
+// type. Without indexes, nothing else shows that the record has this type.
+func (s *Schema) fitsFirstMessage(data []byte) bool {
+	if s.recordTypes().Len() == 0 {
+		return false
+	}
+	m := meter{types: s.types}
+	for len(data) > 0 {
+		number, wireType, _, rest := nextField(data)
+		if rest == nil {
+			return false
+		}
+		if field := m.fieldOf(s.recordTypes().Get(0), number); field == nil || !hasWireType(field, wireType) {
+			return false
+		}
+		data = rest
+	}
+	return true
+}
+
+// decode reads a record whose type is one of the candidates.
+func (s *Schema) decode(dst []byte, candidates []protoreflect.MessageDescriptor, payload []byte, limit int) ([]byte, error) {
 	m := meter{types: s.types, bytes: format.Budget(limit)}
 	message, err := m.onlyFit(candidates, payload)
 	if err != nil {
@@ -28,7 +72,7 @@ func (s *Schema) Decode(dst []byte, candidates []protoreflect.MessageDescriptor,
 	if err := (proto.UnmarshalOptions{Resolver: s.types, AllowPartial: true}).Unmarshal(payload, record); err != nil {
 		return nil, libraryError(err)
 	}
-	text, err := protojson.MarshalOptions{Resolver: s.types, AllowPartial: true, UseProtoNames: true}.Marshal(record)
+	text, err := protojson.MarshalOptions{Resolver: anyTypes{s.types}, AllowPartial: true, UseProtoNames: true}.Marshal(record)
 	if err != nil {
 		return nil, libraryError(err)
 	}
@@ -47,8 +91,8 @@ func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error
 	if err := jsontext.Check(document, format.MaxValueDepth); err != nil {
 		return nil, err
 	}
-	record := dynamicpb.NewMessage(message)
-	if err := (protojson.UnmarshalOptions{Resolver: s.types}).Unmarshal(document, record); err != nil {
+	record, err := s.fromJSON(message, document)
+	if err != nil {
 		return nil, libraryError(err)
 	}
 	// Equal keys must reach the same shard, so the bytes must not vary.
@@ -57,6 +101,40 @@ func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error
 		return nil, libraryError(err)
 	}
 	return dst, nil
+}
+
+// fromJSON prefers a field's own name to another field's JSON name. A document that is not valid in
+// that reading gets the standard one.
+func (s *Schema) fromJSON(message protoreflect.MessageDescriptor, document []byte) (proto.Message, error) {
+	unshadowed, err := s.unshadowed()
+	if err != nil {
+		return nil, err
+	}
+	if unshadowed == nil {
+		return unmarshalJSON(s.types, message.FullName(), document)
+	}
+	record, err := unmarshalJSON(unshadowed, message.FullName(), document)
+	if err == nil {
+		return record, nil
+	}
+	if record, standardErr := unmarshalJSON(s.types, message.FullName(), document); standardErr == nil {
+		return record, nil
+	}
+	return nil, err
+}
+
+func unmarshalJSON(types *dynamicpb.Types, message protoreflect.FullName, document []byte) (proto.Message, error) {
+	typ, err := types.FindMessageByName(message)
+	if err != nil {
+		return nil, err
+	}
+	options := protojson.UnmarshalOptions{Resolver: types}
+	// In any other document, an error should name the unknown type of an Any, and not its members.
+	if bytes.Contains(document, []byte(`"`+bytesMember+`"`)) {
+		options.Resolver = anyTypes{types}
+	}
+	record := typ.New().Interface()
+	return record, options.Unmarshal(document, record)
 }
 
 // An empty message takes two bytes of a record, and hundreds in memory.
@@ -133,9 +211,12 @@ func (m *meter) message(message protoreflect.MessageDescriptor, data []byte, dep
 		}
 	}
 	if isAny {
-		// The JSON holds the packed message. The library reports a type that the schema lacks.
+		// The JSON holds the packed message. If the schema lacks its type, it holds the cause.
 		if inner, err := m.types.FindMessageByURL(string(typeURL)); err == nil {
 			return m.message(inner.Descriptor(), packed, depth+1)
+		}
+		if len(typeURL) > 0 && !m.bytes.Spend(messageCost+len(unknownTypeCause)) {
+			return format.ErrTooLarge
 		}
 	}
 	return nil
