@@ -449,7 +449,7 @@ func TestAvroIsFoundInEachSpelling(t *testing.T) {
 var mapField = regexp.MustCompile(`map<string, (\w+)> f(\d) = (\d);`)
 
 func TestProtobufIsFoundInEachSpelling(t *testing.T) {
-	forSchemas(t, protobufFile, func(d dice, text string) {
+	forSchemas(t, protobufFile, func(_ dice, text string) {
 		text += ` import "google/protobuf/descriptor.proto"; extend google.protobuf.MessageOptions { repeated string labels = 5000; }`
 		with := func(text, options string) string {
 			return strings.Replace(text, "message A {", "message A { "+options, 1)

@@ -82,6 +82,8 @@ type draft struct {
 	// flaw is why the parsed schema is not valid as a new one. Other registries accept more, and such a schema must
 	// work once it is imported.
 	flaw error
+	// unlike holds the stored schemas that are known not to be a spelling of the parsed one.
+	unlike map[*state.Schema]bool
 }
 
 // draft checks all that needs neither the state nor a parser.
@@ -154,6 +156,7 @@ func (d *draft) resolve(ctx context.Context, st *state.State) (state.Schema, err
 
 func (d *draft) parse(ctx context.Context, st *state.State) {
 	d.flaw = nil
+	d.unlike = map[*state.Schema]bool{}
 	d.parsed, d.failure = d.server.parse(ctx, st, d.source)
 	if !errors.Is(d.failure, schemas.ErrInvalid) {
 		return

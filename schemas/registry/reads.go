@@ -16,12 +16,18 @@ import (
 // describe returns a schema in the form that the query asks for.
 func (c *call) describe(ctx context.Context, st *state.State, s *state.Schema) (document, error) {
 	d := documentOf(s)
-	if s.Format != schemas.Protobuf || c.query.Get("format") != "serialized" {
+	var spell func(*schemas.Schema) string
+	switch form := c.query.Get("format"); {
+	case form == "serialized" && s.Format == schemas.Protobuf:
+		spell = (*schemas.Schema).Descriptor
+	case form == "resolved" && s.Format == schemas.Avro && len(s.References) > 0:
+		spell = (*schemas.Schema).Resolved
+	default:
 		return d, nil
 	}
 	parsed, err := c.server.parseStored(ctx, st, s)
 	if err == nil {
-		d.Schema = parsed.Descriptor()
+		d.Schema = spell(parsed)
 	}
 	return d, err
 }

@@ -3,6 +3,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -57,10 +58,11 @@ func (c *call) register(ctx context.Context) (any, error) {
 		if err != nil {
 			return registered{}, err
 		}
-		if v := st.Registered(p); v != nil {
-			return resultOf(st, v, nil), nil
+		v, err := c.repeated(ctx, d, st, p)
+		if v == nil {
+			return registered{}, cmp.Or(err, errNew)
 		}
-		return registered{}, errNew
+		return resultOf(st, v, nil), nil
 	})
 	if !errors.Is(err, errNew) {
 		return out, err
@@ -74,12 +76,21 @@ func (c *call) register(ctx context.Context) (any, error) {
 
 func (c *call) decideRegistration(ctx context.Context, d *draft, st *state.State) (registered, []state.Entry, error) {
 	p, err := c.propose(ctx, d, st)
-	// An import chooses ids and skips the check of compatibility, so the mode alone must not permit it.
-	if err == nil && p.ID != state.NoID && st.Registered(p) == nil {
-		err = c.user.mayManage(c.subject)
-	}
 	if err != nil {
 		return registered{}, nil, err
+	}
+	known, err := c.repeated(ctx, d, st, p)
+	if err != nil {
+		return registered{}, nil, err
+	}
+	if known != nil {
+		return resultOf(st, known, nil), nil, nil
+	}
+	// An import chooses ids and skips the check of compatibility, so the mode alone must not permit it.
+	if p.ID != state.NoID {
+		if err := c.user.mayManage(c.subject); err != nil {
+			return registered{}, nil, err
+		}
 	}
 	v, entries, err := st.Register(p, func(level schemas.Level, earlier []*state.Version) error {
 		if d.flaw != nil {
@@ -125,11 +136,7 @@ func (c *call) lookUp(ctx context.Context) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		v, err := st.Find(c.subject, schema.Hash, c.filter())
-		if err != nil && d.parsed.HasVariants() {
-			return c.findVariant(ctx, st, d.parsed, err)
-		}
-		return v, err
+		return c.find(ctx, d, st, &schema)
 	})
 	if err != nil {
 		return nil, err
@@ -137,20 +144,19 @@ func (c *call) lookUp(ctx context.Context) (any, error) {
 	return c.describeVersion(ctx, st, v)
 }
 
-// findVariant returns the newest version that differs from a schema only in the places of its Protobuf
-// maps, or else notFound. Go's serializer moves maps, and so do the registries that versions are imported from.
-func (c *call) findVariant(ctx context.Context, st *state.State, schema *schemas.Schema, notFound error) (*state.Version, error) {
-	for v := range st.NewestFirst(c.subject, c.filter()) {
-		stored, err := st.Schema(v.ID)
-		if err != nil {
-			return nil, err
-		}
-		parsed, err := c.server.parseStored(ctx, st, stored)
-		if err != nil {
-			return nil, err
-		}
-		if schema.IsVariantOf(parsed) {
-			return v, nil
+// find tries the ways to find a version from the oldest to the newest, so that a new way changes no earlier result.
+func (c *call) find(ctx context.Context, d *draft, st *state.State, schema *state.Schema) (*state.Version, error) {
+	v, notFound := st.Find(c.subject, schema, c.filter())
+	if notFound == nil {
+		return v, nil
+	}
+	ways := []matcher{d.isSpellingOf}
+	if d.parsed.HasVariants() {
+		ways = []matcher{d.isVariantOf, d.isSpellingOf, d.isRelabelledVariantOf}
+	}
+	for _, matches := range ways {
+		if v, err := c.findEquivalent(ctx, d, st, c.filter(), matches); v != nil || err != nil {
+			return v, err
 		}
 	}
 	return nil, notFound
@@ -176,9 +182,15 @@ func (c *call) checkCompatibility(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	var known *state.Version
+	if c.number == 0 {
+		if known, err = c.repeated(ctx, d, st, &state.Proposal{Subject: c.subject, Schema: schema}); err != nil {
+			return nil, err
+		}
+	}
 	level, earlier := st.Rivals(c.subject)
 	switch v, err := st.Version(c.subject, c.number, state.Live); {
-	case c.number == 0 && st.Registered(&state.Proposal{Subject: c.subject, Schema: schema}) != nil:
+	case known != nil:
 		earlier = nil // a repetition always succeeds
 	case d.flaw != nil:
 		return nil, d.flaw

@@ -42,6 +42,9 @@ type Schema struct {
 	Text       string              `json:"text,omitempty"`
 	References []schemas.Reference `json:"references,omitempty"`
 	Metadata   json.RawMessage     `json:"metadata,omitempty"`
+	// Imported is set if an import has chosen the id. Release 0.11 did not record that, so the texts that it has
+	// imported keep the ids that it gave them.
+	Imported bool `json:"imported,omitempty"`
 }
 
 func (s *Schema) retired() bool { return s.Text == "" }

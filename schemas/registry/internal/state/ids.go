@@ -53,8 +53,19 @@ func (h Hash) candidate(attempt uint32) int32 {
 	return int32(MinID + binary.BigEndian.Uint64(sum[:])%(MaxID-MinID))
 }
 
-// idFor returns the lowest id that the hash has or once had, or else its first free candidate.
-func (s *State) idFor(h Hash) int32 {
+// idFor returns the lowest id that a schema's hash has or once had, or else its first free candidate. An id that was
+// imported with the schema's text comes first.
+func (s *State) idFor(schema *Schema) int32 {
+	h := schema.Hash
+	for e := range s.index.ascend(byHash + string(h)) {
+		if !sameText(e.Schema.Text, schema.Text) {
+			continue
+		}
+		if e.Schema.Imported {
+			return e.Schema.ID
+		}
+		break // the text had an id before any such import, and keeps it
+	}
 	for e := range s.index.ascend(byHash + string(h)) {
 		return e.Schema.ID
 	}

@@ -129,18 +129,14 @@ func (s *State) Version(subject string, number int, f Filter) (*Version, error) 
 	return nil, errNoVersion(number)
 }
 
-// Find returns a subject's newest version with a hash. It prefers one that is not soft-deleted.
-func (s *State) Find(subject string, h Hash, f Filter) (*Version, error) {
-	var best *Version
-	for e := range s.index.ascend(byHash + string(h)) {
-		for v := range f.of(s.index.ascend(byUse + idPart(e.Schema.ID) + subjectPart(subject))) {
-			if best == nil || best.Deleted && !v.Deleted || best.Deleted == v.Deleted && v.Number > best.Number {
-				best = v
-			}
-		}
+// Find returns a subject's version with a schema's hash. It prefers one that is not soft-deleted.
+func (s *State) Find(subject string, schema *Schema, f Filter) (*Version, error) {
+	versions := s.withHash(subject, schema.Hash, f)
+	if slices.ContainsFunc(versions, Live.selects) {
+		versions = slices.DeleteFunc(versions, OnlyDeleted.selects)
 	}
-	if best != nil {
-		return best, nil
+	if v := s.choose(versions, schema.Text); v != nil {
+		return v, nil
 	}
 	if err := s.RequireSubject(subject, f); err != nil {
 		return nil, err

@@ -24,18 +24,10 @@ type Compare func(level schemas.Level, earlier []*Version) error
 
 // Registered returns the version of which a proposal is a repetition, or nil.
 func (s *State) Registered(p *Proposal) *Version {
-	var found *Version
-	for e := range s.index.ascend(byHash + string(p.Hash)) {
-		if p.ID != NoID && p.ID != e.Schema.ID || p.GUID != "" && p.GUID != e.Schema.GUID {
-			continue
-		}
-		for v := range Live.of(s.index.ascend(byUse + idPart(e.Schema.ID) + subjectPart(p.Subject))) {
-			if p.Number == v.Number || p.Number == 0 && (found == nil || v.Number > found.Number) {
-				found = v
-			}
-		}
-	}
-	return found
+	versions := slices.DeleteFunc(s.withHash(p.Subject, p.Hash, Live), func(v *Version) bool {
+		return p.ID != NoID && p.ID != v.ID || p.GUID != "" && p.GUID != s.schemaOf(v).GUID || p.Number != 0 && p.Number != v.Number
+	})
+	return s.choose(versions, p.Text)
 }
 
 // Register decides a proposal. A repetition has no entries, and succeeds in every mode.
@@ -54,7 +46,7 @@ func (s *State) Register(p *Proposal, compare Compare) (*Version, []Entry, error
 	if s.Mode(p.Subject) == Import {
 		err = s.checkImport(p, v)
 	} else {
-		v.ID = s.idFor(p.Hash)
+		v.ID = s.idFor(&p.Schema)
 		err = s.checkNew(p, compare)
 	}
 	if err != nil {
@@ -120,6 +112,7 @@ func (s *State) Rivals(subject string) (schemas.Level, []*Version) {
 func (s *State) bind(id int32, p *Proposal) ([]Entry, error) {
 	schema := p.Schema
 	schema.ID = id
+	schema.Imported = p.ID != NoID
 	if e := s.index.get(byID + idPart(id)); e != nil {
 		switch old := e.Schema; {
 		case old.Hash != p.Hash: // even if it is retired, because records may still have the id
