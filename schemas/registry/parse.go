@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"margay.dev/schemas"
@@ -16,6 +17,8 @@ import (
 const (
 	// parsedBudget bounds the memory of the stored schemas that are kept in parsed form.
 	parsedBudget = 32 << 20
+	// maxReferencedText is the parser's limit on a schema with its references.
+	maxReferencedText = 4 * schemas.MaxText
 	// maxProblems ends a comparison with further versions.
 	maxProblems = 20
 )
@@ -34,13 +37,34 @@ func (s *Server) compute(ctx context.Context, work func()) error {
 	return nil
 }
 
-func (s *Server) parse(ctx context.Context, st *state.State, source schemas.Source) (parsed *schemas.Schema, err error) {
+// parse parses a request's own schema.
+func (s *Server) parse(ctx context.Context, st *state.State, source schemas.Source) (*schemas.Schema, error) {
+	return s.parseWithin(ctx, st, source, reservationOf(ctx).forDraft)
+}
+
+// parseWithin first reads the references, because they count towards the memory that it reserves.
+func (s *Server) parseWithin(ctx context.Context, st *state.State, source schemas.Source, reserve func(context.Context, int64) error) (parsed *schemas.Schema, err error) {
+	texts, err := s.referencedTexts(ctx, st, source.References)
+	if err != nil {
+		return nil, err
+	}
+	cost := parseCost(source.Format, source.Text)
+	for _, text := range texts {
+		cost += parseCost(source.Format, text)
+	}
+	if err := reserve(ctx, cost); err != nil {
+		return nil, err
+	}
 	resolve := func(r schemas.Reference) (schemas.Source, error) {
 		target, err := st.Referenced(r)
 		if err != nil {
 			return schemas.Source{}, err
 		}
-		return target.Source(), nil
+		referenced := target.Source()
+		if referenced.Text = texts[target]; referenced.Text == "" {
+			return schemas.Source{}, errReferencesTooLarge()
+		}
+		return referenced, nil
 	}
 	if busy := s.compute(ctx, func() { parsed, err = schemas.Parse(source, resolve) }); busy != nil {
 		return nil, busy
@@ -48,11 +72,41 @@ func (s *Server) parse(ctx context.Context, st *state.State, source schemas.Sour
 	return parsed, err
 }
 
+// referencedTexts returns the texts that references name, directly or not. It stops once they exceed what the parser
+// accepts, and leaves a missing version for the parser to report.
+func (s *Server) referencedTexts(ctx context.Context, st *state.State, references []schemas.Reference) (map[*state.Schema]string, error) {
+	texts, size := map[*state.Schema]string{}, 0
+	for pending := slices.Clone(references); len(pending) > 0 && len(texts) <= schemas.MaxReferences && size <= maxReferencedText; {
+		target, err := st.Referenced(pending[0])
+		pending = pending[1:]
+		if err != nil || texts[target] != "" {
+			continue
+		}
+		whole, err := s.store.WithText(ctx, target)
+		if err != nil {
+			return nil, err
+		}
+		texts[target] = whole.Text
+		size += len(whole.Text)
+		pending = append(pending, target.References...)
+	}
+	return texts, nil
+}
+
+func errReferencesTooLarge() error {
+	return state.Errorf(state.InvalidSchema, "the schema has more than %d references or %d MiB of them, directly or not", schemas.MaxReferences, maxReferencedText>>20)
+}
+
+// parseStored returns a schema that the caller must drop before its next call.
 func (s *Server) parseStored(ctx context.Context, st *state.State, stored *state.Schema) (*schemas.Schema, error) {
 	if parsed := s.parsed.get(stored); parsed != nil {
 		return parsed, nil
 	}
-	parsed, err := s.parse(ctx, st, stored.Source())
+	whole, err := s.store.WithText(ctx, stored)
+	if err != nil {
+		return nil, err
+	}
+	parsed, err := s.parseWithin(ctx, st, whole.Source(), reservationOf(ctx).forStored)
 	if errors.Is(err, schemas.ErrInvalid) { // the caller's schema is not at fault
 		return nil, state.Errorf(state.StoreFailed, "parse the stored schema %d: %v", stored.ID, err)
 	} else if err != nil {
@@ -89,8 +143,11 @@ func (s *Server) problems(ctx context.Context, st *state.State, next *schemas.Sc
 }
 
 // parsedSchemas caches parsed schemas. Its key is the stored entry and not the hash, so that nothing of one
-// namespace's text can reach another. Its zero value is empty, and it is safe for concurrent use.
+// namespace's text can reach another. It is safe for concurrent use.
 type parsedSchemas struct {
+	budget int
+	strict bool // keep no schema that alone exceeds the budget
+
 	mu    sync.Mutex
 	all   map[*state.Schema]*schemas.Schema
 	bytes int
@@ -106,11 +163,11 @@ func (p *parsedSchemas) get(stored *state.Schema) *schemas.Schema {
 func (p *parsedSchemas) put(stored *state.Schema, parsed *schemas.Schema) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.all[stored] != nil {
+	if p.all[stored] != nil || p.strict && parsed.Size() > p.budget {
 		return
 	}
 	for victim, old := range p.all {
-		if p.bytes+parsed.Size() <= parsedBudget {
+		if p.bytes+parsed.Size() <= p.budget {
 			break
 		}
 		p.bytes -= old.Size()

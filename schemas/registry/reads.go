@@ -15,7 +15,11 @@ import (
 
 // describe returns a schema in the form that the query asks for.
 func (c *call) describe(ctx context.Context, st *state.State, s *state.Schema) (document, error) {
-	d := documentOf(s)
+	whole, err := c.server.store.WithText(ctx, s)
+	if err != nil {
+		return document{}, err
+	}
+	d := documentOf(whole)
 	var spell func(*schemas.Schema) string
 	switch form := c.query.Get("format"); {
 	case form == "serialized" && s.Format == schemas.Protobuf:
@@ -159,13 +163,27 @@ func (c *call) listSchemas(ctx context.Context) (any, error) {
 	if versions, err = page(c, versions); err != nil {
 		return nil, err
 	}
+	return c.describeVersions(ctx, st, versions)
+}
+
+// describeVersions reads the omitted texts together, because they may be those of the whole namespace.
+func (c *call) describeVersions(ctx context.Context, st *state.State, versions []*state.Version) (_ []document, err error) {
+	stored := make([]*state.Schema, len(versions))
+	for i, v := range versions {
+		if stored[i], err = st.Schema(v.ID); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.server.store.WithTexts(ctx, stored); err != nil {
+		return nil, err
+	}
 	all := make([]document, 0, len(versions))
-	for _, v := range versions {
-		d, err := c.describeVersion(ctx, st, v)
+	for i, v := range versions {
+		d, err := c.describe(ctx, st, stored[i])
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, d)
+		all = append(all, d.at(v))
 	}
 	return all, nil
 }

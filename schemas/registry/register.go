@@ -67,6 +67,7 @@ func (c *call) register(ctx context.Context) (any, error) {
 	if !errors.Is(err, errNew) {
 		return out, err
 	}
+	reservationOf(ctx).releaseStored() // the namespace's present writer may need it
 	err = c.mirror.Change(ctx, func(st *state.State) (entries []state.Entry, err error) {
 		out, entries, err = c.decideRegistration(ctx, d, st)
 		return entries, err

@@ -37,6 +37,8 @@ const (
 	requestTimeout = 10 * time.Second
 	// bodyBudget bounds the memory of the bodies that are not small.
 	bodyBudget = 64 << 20
+	// bufferShare is the divisor of [Config.ProcessMemory] that lowers bodyBudget and parsedBudget.
+	bufferShare = 32
 	// The pause between attempts to create the cache doubles from minCreateRetry to maxCreateRetry.
 	minCreateRetry, maxCreateRetry = 100 * time.Millisecond, 5 * time.Second
 	createTimeout                  = 30 * time.Second
@@ -74,9 +76,12 @@ type Config struct {
 	// Limits are the brokers' limits on batches.
 	Limits batch.Limits
 	// Memory bounds the mirrors of namespaces, in bytes of stored schemas. The default is [DefaultMemory].
-	Memory     int64
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
+	Memory int64
+	// ProcessMemory is the process's limit in bytes, of which parsed schemas and requests' bodies each get a share. A
+	// schema whose parse may take more than a quarter is refused. If it is zero, there is no limit.
+	ProcessMemory int64
+	Logger        *slog.Logger
+	Registerer    prometheus.Registerer
 }
 
 // Server is the [http.Handler] of a registry. It serves only while [Server.Run] runs.
@@ -89,7 +94,8 @@ type Server struct {
 	parsed  parsedSchemas
 
 	bodies  *semaphore.Weighted // bytes of the requests in flight
-	parsing chan struct{}       // a semaphore, so that schemas leave CPU for records
+	memory  parseMemory
+	parsing chan struct{} // a semaphore, so that schemas leave CPU for records
 
 	createFailure atomic.Pointer[code.Error] // why the last attempt to create the cache failed
 }
@@ -97,7 +103,14 @@ type Server struct {
 // New returns a server. The caller must call [Server.Run].
 func New(cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{cfg: cfg, bodies: semaphore.NewWeighted(bodyBudget), parsing: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2))}
+	s := &Server{cfg: cfg, memory: newParseMemory(cfg.ProcessMemory), parsing: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2))}
+	bodies := int64(bodyBudget)
+	s.parsed.budget = parsedBudget
+	if limit := cfg.ProcessMemory; limit > 0 {
+		bodies = max(min(bodies, limit/bufferShare), maxBody)
+		s.parsed.budget, s.parsed.strict = int(min(parsedBudget, limit/bufferShare)), true
+	}
+	s.bodies = semaphore.NewWeighted(bodies)
 	s.link = store.NewLink(s.locate, cfg.Broker.Connect, cfg.Limits)
 	s.store = store.New(s.link, cmp.Or(s.cfg.Memory, DefaultMemory))
 	s.metrics = newMetrics(s.cfg.Registerer, s.store)

@@ -134,6 +134,13 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, h handler) int {
 	defer release()
 	ctx, cancel = context.WithTimeout(r.Context(), requestTimeout) // a slow upload must not use up the time
 	defer cancel()
-	body, err := h(c, ctx)
+	body, err := s.handle(ctx, c, h)
 	return respond(w, body, err)
+}
+
+// handle releases the memory of parsed schemas before the response, which a client may be slow to read.
+func (s *Server) handle(ctx context.Context, c *call, h handler) (any, error) {
+	ctx, reserved := s.memory.withReservation(ctx)
+	defer reserved.release()
+	return h(c, ctx)
 }

@@ -109,12 +109,13 @@ func (l *listener) Open(context.Context) (session.Listener, error) {
 			logins: kafkalistener.NewAuthenticator(n, "margay-schema-registry"),
 			token:  sync.OnceValue(func() string { return n.Broker.LocalToken("", server.SchemasGrant()) }),
 		},
-		Dev:        l.cfg.Dev && l.plain,
-		Cluster:    n.ID.Cluster,
-		Limits:     n.Config.Broker.Limits.WithDefaults().Records,
-		Memory:     min(n.Config.Broker.MemoryLimit/16, registry.DefaultMemory),
-		Logger:     n.Config.Logger,
-		Registerer: n.Registry,
+		Dev:           l.cfg.Dev && l.plain,
+		Cluster:       n.ID.Cluster,
+		Limits:        n.Config.Broker.Limits.WithDefaults().Records,
+		Memory:        min(n.Config.Broker.MemoryLimit/16, registry.DefaultMemory),
+		ProcessMemory: n.Config.Broker.MemoryLimit,
+		Logger:        n.Config.Logger,
+		Registerer:    n.Registry,
 	})
 	return memory, nil
 }

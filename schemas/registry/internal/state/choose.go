@@ -5,7 +5,6 @@ package state
 import (
 	"cmp"
 	"slices"
-	"strings"
 )
 
 // withHash returns the versions of a subject whose schemas have a hash.
@@ -26,23 +25,9 @@ func (s *State) choose(versions []*Version, text string) *Version {
 	if len(versions) == 0 {
 		return nil
 	}
-	hasText := func(v *Version) bool { return sameText(s.schemaOf(v).Text, text) }
+	hasText := func(v *Version) bool { return s.schemaOf(v).hasText(text) }
 	if len(versions) > 1 && slices.ContainsFunc(versions, hasText) {
 		versions = slices.DeleteFunc(versions, func(v *Version) bool { return s.schemaOf(v).Imported && !hasText(v) })
 	}
 	return slices.MaxFunc(versions, func(a, b *Version) int { return cmp.Compare(a.Number, b.Number) })
-}
-
-// sameText ignores white space, which other registries do not keep. The normal forms are equal, so white space inside
-// a string cannot differ.
-func sameText(a, b string) bool {
-	const space = " \t\r\n"
-	for {
-		a = strings.TrimLeft(a, space)
-		b = strings.TrimLeft(b, space)
-		if a == "" || b == "" || a[0] != b[0] {
-			return a == b
-		}
-		a, b = a[1:], b[1:]
-	}
 }

@@ -45,11 +45,13 @@ type Schema struct {
 	// Imported is set if an import has chosen the id. Release 0.11 did not record that, so the texts that it has
 	// imported keep the ids that it gave them.
 	Imported bool `json:"imported,omitempty"`
+	// Omitted is set in place of Text by [State.WithoutTexts].
+	Omitted *Omitted `json:"-"`
 }
 
-func (s *Schema) retired() bool { return s.Text == "" }
+func (s *Schema) retired() bool { return s.Text == "" && s.Omitted == nil }
 
-// Source returns the input for parsing the schema.
+// Source returns the input for parsing the schema, which must have its text.
 func (s *Schema) Source() schemas.Source {
 	return schemas.Source{Format: s.Format, Text: s.Text, References: s.References, Metadata: s.Metadata, Registered: true}
 }
@@ -105,7 +107,7 @@ func (e *Entry) size() int64 {
 	case e.Schema.retired():
 		return retiredOverhead
 	}
-	size := schemaOverhead + len(e.Schema.Text) + len(e.Schema.Metadata)
+	size := schemaOverhead + len(e.Schema.Text) + e.Schema.omittedBytes() + len(e.Schema.Metadata)
 	for _, r := range e.Schema.References {
 		size += rowOverhead + len(r.Name) + len(r.Subject)
 	}

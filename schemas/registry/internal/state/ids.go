@@ -58,7 +58,7 @@ func (h Hash) candidate(attempt uint32) int32 {
 func (s *State) idFor(schema *Schema) int32 {
 	h := schema.Hash
 	for e := range s.index.ascend(byHash + string(h)) {
-		if !sameText(e.Schema.Text, schema.Text) {
+		if !e.Schema.hasText(schema.Text) {
 			continue
 		}
 		if e.Schema.Imported {

@@ -29,6 +29,8 @@ type State struct {
 	head       Head
 	bytes      int64
 	tombstones int
+
+	textBytes, omittedBytes int64 // the parts of bytes that are texts in memory, and omitted ones
 }
 
 // Head returns the state's summary.
@@ -148,6 +150,9 @@ func (s *State) count(e *Entry, sign int) {
 		s.tombstones += sign
 	case e.Version != nil:
 		s.head.Versions += sign
+	case e.Schema != nil:
+		s.textBytes += int64(sign * len(e.Schema.Text))
+		s.omittedBytes += int64(sign * e.Schema.omittedBytes())
 	}
 }
 

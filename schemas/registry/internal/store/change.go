@@ -78,6 +78,7 @@ func (m *Mirror) write(ctx context.Context, base *snapshot, c state.Change, next
 		return nil, err
 	}
 	written := &snapshot{State: next, term: Term{base.term.Log, fence.Generation}, fence: fence}
+	defer m.store.trim()
 	m.store.mu.Lock()
 	defer m.store.mu.Unlock()
 	if m.current.Head().Seq < next.Head().Seq { // otherwise a round has already fetched the change

@@ -124,6 +124,7 @@ func (m *Mirror) runRounds() {
 		r.result, r.err = fetch(ctx, m.store.cache, m.namespace, base)
 		cancel()
 		m.endRound(r, base)
+		m.store.trim()
 		close(r.done)
 	}
 }
@@ -145,14 +146,29 @@ func (m *Mirror) endRound(r *round, base *snapshot) {
 	if r.err != nil {
 		return
 	}
-	// A concurrent change of this mirror may have installed a later state.
-	if overtaken := m.current != base && m.current.Head().Seq > r.result.Head().Seq; !overtaken {
+	switch now := m.current; {
+	case now != base && now.Head().Seq > r.result.Head().Seq: // a concurrent change has installed a later state
+	case now != base && now.Head().Seq == r.result.Head().Seq && now.fence == r.result.fence: // trim has replaced it
+	default:
 		m.install(r.result)
 	}
+}
+
+// replaceState installs an equal state, unless the mirror has moved on.
+func (m *Mirror) replaceState(old, next *state.State) (replaced bool) {
+	m.store.mu.Lock()
+	defer m.store.mu.Unlock()
+	if m.current.State != old {
+		return false
+	}
+	s := *m.current
+	s.State = next
+	m.install(&s)
+	return true
 }
 
 // install is called with the store's mu held.
 func (m *Mirror) install(s *snapshot) {
 	m.current = s
-	m.store.resize(m, mirrorOverhead+s.Bytes())
+	m.store.resize(m, mirrorOverhead+s.MemoryBytes())
 }

@@ -10,12 +10,17 @@
 //  3. A read first compares the head with the mirror's, and lists those keys if they differ.
 //  4. If the head has changed and so has the leader's term, the log may have been rolled back. The mirror then loads
 //     the namespace again, as it does if it has missed a tombstone.
+//
+// If the mirrors exceed their budget, the least recently used omit their schemas' texts, which are then read one by
+// one. A mirror is dropped only if that is not enough, because its next request must load the whole namespace.
 package store
 
 import (
 	"container/list"
 	"context"
 	"sync"
+
+	"margay.dev/schemas/registry/internal/state"
 )
 
 // mirrorOverhead is counted for each mirror, so that empty ones are bounded too.
@@ -30,16 +35,19 @@ type Store struct {
 	end     context.CancelFunc
 	running sync.WaitGroup
 
+	trimming sync.Mutex // held by the goroutine that runs trim
+
 	mu      sync.Mutex // also guards the mirrors' fields; it is never held during I/O or a decision
 	mirrors map[string]*Mirror
 	recent  list.List // of *Mirror, most recently used first
-	bytes   int64
+	bytes   int64     // size of all mirrors
+	texts   recentTexts
 }
 
-// New returns a store that drops the least recently used mirrors while all exceed a budget in bytes. The caller
-// must close it.
+// New returns a store with a budget in bytes. The caller must close it.
 func New(cache Cache, budget int64) *Store {
 	s := &Store{cache: cache, budget: budget, mirrors: map[string]*Mirror{}}
+	s.texts = recentTexts{budget: budget / 4, byText: map[*state.Omitted]*list.Element{}}
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -52,15 +60,16 @@ func (s *Store) Close() {
 	s.running.Wait()
 }
 
-// Bytes returns the size of all mirrors.
+// Bytes returns the size of all mirrors, and of the omitted texts that have been read again.
 func (s *Store) Bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bytes
+	return s.bytes + s.texts.bytes
 }
 
 // Mirror returns the mirror of "TENANT/NAMESPACE", for the duration of one request.
 func (s *Store) Mirror(namespace string) *Mirror {
+	defer s.trim()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m := s.mirrors[namespace]
@@ -82,9 +91,36 @@ func (s *Store) resize(m *Mirror, size int64) {
 	}
 	s.bytes += size - m.size
 	m.size = size
-	for s.bytes > s.budget && s.recent.Len() > 1 {
+}
+
+// trim brings the store within its budget. The caller does not hold mu.
+func (s *Store) trim() {
+	if !s.trimming.TryLock() { // the next request repeats the check
+		return
+	}
+	defer s.trimming.Unlock()
+	for m, whole := s.nextToShrink(); m != nil; m, whole = s.nextToShrink() {
+		if !m.replaceState(whole, whole.WithoutTexts(m.namespace)) {
+			return // a busy writer could keep this loop running
+		}
+	}
+}
+
+// nextToShrink returns the mirror that should omit its texts, and its state. If none can, it drops mirrors instead.
+func (s *Store) nextToShrink() (*Mirror, *state.State) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	excess := func() bool { return s.bytes+s.texts.bytes > s.budget }
+	for at := s.recent.Back(); at != nil && excess(); at = at.Prev() {
+		// Omitting visits every schema, so it must not be repeated for each new text.
+		if m := at.Value.(*Mirror); m.current != nil && m.current.TextBytes() > m.size/8 {
+			return m, m.current.State
+		}
+	}
+	for excess() && s.recent.Len() > 1 {
 		oldest := s.recent.Remove(s.recent.Back()).(*Mirror)
 		delete(s.mirrors, oldest.namespace)
 		s.bytes -= oldest.size
 	}
+	return nil, nil
 }
