@@ -43,6 +43,15 @@ func schemaRegistryRules() []mutation {
 			caught: by(store, "TestMirrorThatMissesTombstonesLoadsAgain"),
 		},
 		{
+			name: "schemas-take-an-omitted-text-from-any-entry",
+			why:  "After a rollback, an id would be served with another schema's text.",
+			file: store + "/texts.go",
+			old:  " || e.Schema.ID != schema.ID || e.Schema.Hash != schema.Hash",
+			new:  "",
+
+			caught: by(store, "TestOmittedTextIsNotTakenFromAnotherSchema"),
+		},
+		{
 			name: "schemas-back-up-before-the-records",
 			why:  "Restored records would lack their schemas.",
 			file: "cmd/internal/backup/take.go",
