@@ -5,6 +5,7 @@ package shard
 import (
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -58,6 +59,8 @@ func (c *Core) importBatch(now int64, p *Publish, eff *Effects) {
 
 // checkImport returns why an import must append nothing, or nil.
 func (c *Core) checkImport(p *Publish) *code.Error {
+	// A batch for a later end is no retry, so its refusal needs no end. An importer's probe is such a batch.
+	probes := p.Import.End > c.log.nextOffset && p.Batch.HasOffsets()
 	switch {
 	case !c.cfg.Importing:
 		return code.New(code.Unsupported, "import records: the log is not being imported")
@@ -65,9 +68,10 @@ func (c *Core) checkImport(p *Publish) *code.Error {
 		// The detail distinguishes this from the case above.
 		return code.New(code.Unsupported, "import records: a repair has deleted or reserved offsets of the shard: delete the log, and import it again").
 			With(code.DetailLatest, c.log.nextOffset)
-	case p.Import.End > c.log.nextOffset && c.log.full && p.Batch.HasOffsets():
-		// It is no retry, so it needs no end. An importer's probe learns of the full disk this way.
+	case probes && c.log.full:
 		return errImportFull()
+	case probes && c.keys.exceededBy(p.Batch):
+		return c.keys.admit(p.Batch)
 	case p.Import.End != c.log.nextOffset:
 		return code.New(code.Conflict, "import records: the shard ends at offset %d, not at %d", c.log.nextOffset, p.Import.End).
 			With(code.DetailLatest, c.log.nextOffset)
@@ -82,6 +86,12 @@ func (c *Core) checkImport(p *Publish) *code.Error {
 		return err
 	}
 	return c.keys.admit(p.Batch)
+}
+
+// exceededBy reports whether a batch has more new keys than the shard may hold.
+func (k *keys) exceededBy(b batch.Batch) bool {
+	refusal := k.admit(b)
+	return refusal != nil && refusal.Code == code.TooMany
 }
 
 func errImportFull() *code.Error {

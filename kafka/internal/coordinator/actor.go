@@ -215,7 +215,8 @@ func (a *actor) write(ctx context.Context, c groupstore.Change) (err error) {
 
 // setOffset commits an offset, or deletes it if o is nil.
 func (a *actor) setOffset(p groupstore.Partition, o *groupstore.Offset) {
-	if old, ok := a.offsets[p]; ok {
+	old, replaces := a.offsets[p]
+	if replaces {
 		a.offsetBytes -= old.Size()
 	}
 	a.changed[p] = o
@@ -223,6 +224,7 @@ func (a *actor) setOffset(p groupstore.Partition, o *groupstore.Offset) {
 		delete(a.offsets, p)
 		return
 	}
+	o.Succeed(old)
 	a.offsets[p] = *o
 	a.offsetBytes += o.Size()
 }

@@ -51,3 +51,17 @@ func TestConditionalCommit(t *testing.T) {
 		r.expectOffset(4)
 	})
 }
+
+func TestCommitKeepsTheRecordOfAMove(t *testing.T) {
+	withRig(t, func(r *rig) {
+		ctx := r.t.Context()
+		r.code("the move", r.Commit(ctx, readers, outside, Offsets{first: {Topic: "t", Offset: 1, MovedAt: new(int64(1))}}), errcode.None)
+		r.code("a later commit", r.commit(outside, 2), errcode.None)
+		r.failOver()
+		offsets, _, failure := r.Offsets(ctx, readers)
+		r.code("read the offsets", failure, errcode.None)
+		if o := offsets[first]; o.Offset != 2 || o.MovedAt == nil || *o.MovedAt != 1 {
+			r.t.Errorf("got %+v", o)
+		}
+	})
+}

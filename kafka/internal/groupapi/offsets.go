@@ -96,6 +96,7 @@ func (h *Handler) OffsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest)
 			code := cmp.Or(groupCode, topicCode)
 			if code == errcode.None {
 				o := groupstore.Offset{Offset: p.Offset, Metadata: protocol.OrEmpty(p.Metadata), Retention: offsetRetention(r.RetentionTimeMillis)}
+				o.MovedAt = importapi.MovedIn(&p.UnknownTags)
 				code = offsets.Add(t, p.Partition, o, p.LeaderEpoch)
 			}
 			results.Partitions = append(results.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
@@ -159,27 +160,20 @@ func (h *Handler) OffsetFetch(ctx context.Context, r *kmsg.OffsetFetchRequest) k
 		for _, t := range g.Topics {
 			asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 		}
-		if _, wanted := importapi.VersionIn(&g.UnknownTags); wanted {
+		_, importer := importapi.VersionIn(&g.UnknownTags)
+		if importer {
 			// The version comes first, so that a change between the two reads fails the commit.
 			if result.ErrorCode = h.addVersion(ctx, &result); result.ErrorCode != errcode.None {
 				return result
 			}
 		}
 		result.Topics, result.ErrorCode = h.committed(ctx, g.Group, asked, g.Topics == nil, r.RequireStable)
+		if importer && result.ErrorCode == errcode.None {
+			result.ErrorCode = h.addMoves(ctx, &result)
+		}
 		return result
 	})
 	return out
-}
-
-// addVersion adds the field [importapi.VersionKey] to a group's response.
-func (h *Handler) addVersion(ctx context.Context, result *kmsg.OffsetFetchResponseGroup) int16 {
-	shard, name, code := h.Coordinator(ctx, result.Group, token.Subscribe, token.Manage)
-	if code != errcode.None {
-		return code
-	}
-	version, code := shard.Version(ctx, name)
-	result.UnknownTags.Set(importapi.VersionKey, []byte(version))
-	return code
 }
 
 // committed returns a group's offsets in the asked partitions, or in all. Offset -1 without an error

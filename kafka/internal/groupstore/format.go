@@ -113,6 +113,16 @@ type Offset struct {
 	LeaderEpoch *int32 `json:"leader_epoch,omitempty"`
 	// Retention is the idle time of the group after which the offset expires; zero for the default.
 	Retention time.Duration `json:"retention,omitempty"`
+	// MovedAt is the offset that the group had in the source of an import when it moved, or nil. Release 0.11
+	// drops it at the next commit, and the importer then treats the group as it did in that release.
+	MovedAt *int64 `json:"moved_at,omitempty"`
+}
+
+// Succeed keeps the record of a move from the offset that o replaces, unless o has its own.
+func (o *Offset) Succeed(old Offset) {
+	if o.MovedAt == nil {
+		o.MovedAt = old.MovedAt
+	}
 }
 
 // Size estimates the bytes that an offset takes.

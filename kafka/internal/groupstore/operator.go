@@ -56,6 +56,7 @@ func (s Store) SetOffsets(ctx context.Context, n Name, offsets map[Partition]Off
 			if old, ok := g.Offsets[p]; ok {
 				c.Summary.Offsets--
 				c.Summary.Bytes -= old.Size()
+				o.Succeed(old)
 			}
 			c.Offsets[p] = &o
 			c.Summary.Offsets++

@@ -3,6 +3,7 @@
 package records
 
 import (
+	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
@@ -16,9 +17,6 @@ const (
 	maxRuns = 16_384
 	// runMemory is about the memory for a run apart from its records, including its request.
 	runMemory = 512
-	// minCompressedRun is the size below which a run is stored uncompressed. A decoder's setup for each run
-	// would take longer than the rest of a replay.
-	minCompressedRun = 2 << 10
 )
 
 // Run is a batch of records with consecutive offsets.
@@ -153,7 +151,7 @@ func (x *splitter) endRun() *errcode.Error {
 		return nil
 	}
 	compression := batch.None
-	if x.to.Compress && builder.Size() >= minCompressedRun {
+	if x.to.Compress && builder.Size() >= importapi.MinCompressedRun {
 		compression = batch.Zstd
 	}
 	b, err := builder.BuildTo(x.spare, 0, 0, compression)

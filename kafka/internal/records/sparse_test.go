@@ -63,7 +63,7 @@ func TestSparseBatchIsSplitAtGapsAndLimits(t *testing.T) {
 }
 
 func TestOnlyLargeRunsAreCompressed(t *testing.T) {
-	size := func(offset int32) int { return int(offset) * 1000 }
+	size := func(offset int32) int { return int(offset) * 100 }
 	for _, c := range codecs() {
 		runs, _, refusal := NewTranscoder(batch.Limits{}).Split(nil, sparse(c, size, 1, 5), Span{End: 6}, Target{})
 		if refusal != nil || runs[0].Batch.Compressed() || runs[1].Batch.Compressed() != (c.attribute != codec.None) {

@@ -3,6 +3,7 @@
 package topicconfig
 
 import (
+	"math"
 	"slices"
 
 	"margay.dev/kafka/importapi"
@@ -14,6 +15,12 @@ func importRows(others []row) []row {
 	rows := []row{{
 		name: importapi.StartingConfig, kind: boolean(), refuse: refuseWithoutImport,
 		doc: "Set by margay kafka-import until every partition has skipped to the source's start.",
+	}, {
+		name: importapi.FinishedSourceConfig, kind: source(), refuse: refuseDuringImport,
+		doc: "Set by margay kafka-import finish: the Kafka topic that was imported into this one.",
+	}, {
+		name: importapi.FinishedOffsetsConfig, kind: long(math.MinInt64), refuse: refuseDuringImport,
+		doc: "Set by margay kafka-import finish: the sum of the partitions' end offsets at that time.",
 	}}
 	for _, r := range others {
 		if slices.Contains(importapi.CutOverConfigs(), r.name) {
@@ -29,6 +36,13 @@ func importRows(others []row) []row {
 func refuseWithoutImport(_ string, l *control.Log, _ Policy) string {
 	if !l.Importing() {
 		return "it applies only with " + importSource + ", so delete them together, as `margay kafka-import finish` does"
+	}
+	return ""
+}
+
+func refuseDuringImport(_ string, l *control.Log, _ Policy) string {
+	if l.Importing() {
+		return "it records the end of an import, so it applies only without " + importSource
 	}
 	return ""
 }
