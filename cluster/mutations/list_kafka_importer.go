@@ -76,6 +76,36 @@ func importerRules() []mutation {
 			caught: by(rules, "TestFollow"),
 		},
 		{
+			name: "importer-applies-a-size-limit-that-the-copy-exceeds",
+			why:  "The cut-over would delete records that the source has.",
+			file: rules + "/retention.go", old: "largest <= limit {", new: "largest <= limit || limit >= 0 {",
+			caught: by(rules, "TestSizeLimit"),
+		},
+		{
+			name: "importer-overlooks-a-trimmed-copy",
+			why:  "The cut-over would succeed without records that the source has.",
+			file: partition, old: "min(copied.Start, source.Stable)", new: "min(source.Start, source.Stable)",
+			caught: by(rules, "TestTrimmed"),
+		},
+		{
+			name: "importer-overlooks-writes-after-the-cut-over",
+			why:  "Nobody would learn of the records that only the source has.",
+			file: partition, old: "return max(now-atCutOver, 0)", new: "return 0",
+			caught: by(rules, "TestLateOffsets"),
+		},
+		{
+			name: "importer-moves-a-group-again-at-the-same-offsets",
+			why:  "A repeated `move --force` would take the group back.",
+			file: commits, old: " && source.Offset != m.Source", new: "",
+			caught: by(rules, "TestOutdatedMove"),
+		},
+		{
+			name: "commit-drops-the-record-of-a-move",
+			why:  "An importer would overwrite the offsets of a group that has moved.",
+			file: "kafka/internal/coordinator/actor.go", old: "\to.Succeed(old)\n", new: "",
+			caught: by("kafka/internal/coordinator", "TestCommitKeepsTheRecordOfAMove"),
+		},
+		{
 			name: "importer-trusts-any-broker-without-the-check-of-its-name",
 			why:  "Anyone on the path would get the source's password.",
 			file: "cmd/internal/kafkalogin/tls.go", old: "{ return verifyChain(state.PeerCertificates, c.RootCAs) }", new: "{ return nil }",

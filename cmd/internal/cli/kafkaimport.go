@@ -28,6 +28,7 @@ type kafkaImport struct {
 	from, brokers, to string
 	exclude           []string
 	acceptLoss        []string
+	ignoreGroups      []string
 	rate              command.ByteSize
 	wait              command.Duration
 }
@@ -63,7 +64,12 @@ func (k *kafkaImport) addRateFlag(cmd *cobra.Command) {
 }
 
 func (k *kafkaImport) addAcceptLossFlag(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&k.acceptLoss, "accept-loss", nil, "let the topics that match this pattern lack records that the source has deleted or that Margay refuses; repeatable")
+	cmd.Flags().StringSliceVar(&k.acceptLoss, "accept-loss", nil, "let the topics that match this pattern lack records that the source has or had, or keep keys that it has deleted; repeatable")
+}
+
+// addIgnoreGroupFlag does not split at commas, so that it accepts an empty name.
+func (k *kafkaImport) addIgnoreGroupFlag(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&k.ignoreGroups, "ignore-group", nil, "do not check the source's groups that match this pattern, which may lose their positions; repeatable")
 }
 
 // selection also splits at commas, which a topic's name cannot have, if the names are those of topics.
@@ -88,7 +94,7 @@ func namesArgs(n int) cobra.PositionalArgs {
 
 // with runs a step, and gives its error an exit code. effect is what a failure leaves behind.
 func (k *kafkaImport) with(cmd *cobra.Command, effect string, step func(*kafkaimport.Importer) error) error {
-	cfg := kafkaimport.Config{BytesPerSecond: int64(k.rate), Patience: time.Duration(k.wait), AcceptLoss: k.acceptLoss, Report: k.report}
+	cfg := kafkaimport.Config{BytesPerSecond: int64(k.rate), Patience: time.Duration(k.wait), AcceptLoss: k.acceptLoss, IgnoreGroups: k.ignoreGroups, Report: k.report}
 	if cfg.Patience < 0 || cfg.BytesPerSecond < 0 {
 		return exit.Misuse("--wait and --rate must not be negative")
 	}
@@ -170,7 +176,7 @@ func (k *kafkaImport) statusCommand() *cobra.Command {
 		Short: "Show how far topics and their groups are behind the source",
 		Long: `Show the lag of the topics that are being imported, in offsets, and the groups that read them. UNCOPIED
 counts the partitions in which a group's offset is behind the source's. The exit code is 4 if a topic
-cannot follow its source.`,
+cannot follow its source or be finished, or if the source of a finished topic has later records.`,
 		Example: command.Examples("kafka-import status", "--from client.properties", "--from kafka.yaml 'orders*' --output json"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -182,23 +188,35 @@ cannot follow its source.`,
 				if err != nil {
 					return err
 				}
-				return problems(k, status.Topics, "cannot follow the source", unchanged, func(t kafkaimport.TopicStatus) (string, string) { return t.Topic, t.Problem })
+				for _, g := range status.Groups {
+					if g.Problem != "" {
+						k.report(kafkaimport.Event{Problem: true, Message: "group " + human.Printable(g.Group) + ": " + g.Problem})
+					}
+				}
+				return problems(k, slices.Concat(status.Topics, status.Finished), "cannot follow the source", unchanged, func(t kafkaimport.TopicStatus) (string, string) { return t.Topic, t.Problem })
 			})
 		},
 	}
 	k.addAcceptLossFlag(cmd)
+	k.addIgnoreGroupFlag(cmd)
 	return cmd
 }
 
 func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
+	topics := s.Topics
+	if k.Format() == output.Text { // a script takes each raw line for a topic that is being imported
+		topics = slices.Concat(s.Topics, s.Finished)
+	}
 	switch {
 	case k.Format() == output.JSON:
 		return k.JSON(s)
-	case len(s.Topics) == 0 && k.Format() == output.Text:
+	case len(topics) == 0 && k.Format() == output.Text:
 		return k.Line("No topic is being imported from this source")
 	}
-	err := terminal.PrintItems(k.Terminal, s.Topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
+	err := terminal.PrintItems(k.Terminal, topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
 		switch {
+		case slices.Contains(s.Finished, t):
+			return []any{t.Topic, t.Partitions, t.Lag, "finished"}
 		case t.Problem != "":
 			return []any{t.Topic, t.Partitions, t.Lag, "stopped"}
 		case t.Lag > 0:
@@ -212,8 +230,8 @@ func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
 	if err := k.Line(""); err != nil {
 		return err
 	}
-	return terminal.PrintItems(k.Terminal, s.Groups, "GROUP SOURCE-MEMBERS MARGAY-MEMBERS UNCOPIED TOPICS", func(g kafkaimport.GroupStatus) []any {
-		return []any{human.Printable(g.Group), g.SourceMembers, g.MargayMembers, g.Uncopied, strings.Join(g.Topics, ",")}
+	return terminal.PrintItems(k.Terminal, s.Groups, "GROUP SOURCE-MEMBERS MARGAY-MEMBERS UNCOPIED TOPICS MOVED", func(g kafkaimport.GroupStatus) []any {
+		return []any{human.Printable(g.Group), g.SourceMembers, g.MargayMembers, g.Uncopied, strings.Join(g.Topics, ","), g.Moved}
 	})
 }
 
@@ -224,7 +242,7 @@ func (k *kafkaImport) verifyCommand() *cobra.Command {
 		Long: `Read both sides of the topics that are being imported, and compare offsets, timestamps, keys, values and
 headers. In a compacted topic, a record that only one side has is a difference if it is its key's last.
 LAG counts the offsets that had not been copied yet. The exit code is 4 if there is a difference, or
-if a topic has stopped.`,
+if a topic has stopped. For a finished topic, it checks only that the source has no later records.`,
 		Example: command.Examples("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -233,6 +251,11 @@ if a topic has stopped.`,
 				stop := k.LongProgress(func() string { return fmt.Sprintf("compared %d records", read.Load()) })
 				all, err := im.Verify(cmd.Context(), k.selection(args, true), &read)
 				stop()
+				for _, v := range all {
+					if v.Finished {
+						k.report(kafkaimport.Event{Topic: v.Topic, Message: "finished, so only the source's end offsets are checked"})
+					}
+				}
 				if err == nil && len(all) == 0 { // a script must not take that for a match
 					err = &kafkaimport.StopError{Cause: "no topic is being imported from this source", Remedy: "verify a topic before you finish it", Absent: true}
 				}
@@ -257,7 +280,10 @@ func (k *kafkaImport) moveCommand() *cobra.Command {
 		Short: "Copy the final offsets of groups whose consumers have stopped",
 		Long: `Wait until a group has no members in the source, its offsets have rested for 5 s, and the records before
 them have been imported. Then copy the offsets, and read them back. Start the consumers with Margay's
-address only after that. GROUP may be a pattern, such as '*'.`,
+address only after that. GROUP may be a pattern, such as '*'.
+
+Margay records the move, and then ignores the group's offsets in the source. A repeated move changes
+nothing. To move a group again that has gone back to the source, name it in full and add --force.`,
 		Example:     command.Examples("kafka-import move", "--from client.properties billing", "--from kafka.yaml '*' --wait 5m"),
 		Args:        namesArgs(1),
 		Annotations: command.Writes(),
@@ -268,7 +294,7 @@ address only after that. GROUP may be a pattern, such as '*'.`,
 				for _, m := range all {
 					text := fmt.Sprintf("group %s has moved, with %s: start its consumers in Margay", k.Bold(human.Printable(m.Group)), human.Count(m.Offsets, "offset"))
 					if m.Already {
-						text = fmt.Sprintf("group %s has members in Margay already, and keeps its offsets", k.Bold(human.Printable(m.Group)))
+						text = fmt.Sprintf("group %s has moved already, and keeps its offsets in Margay", k.Bold(human.Printable(m.Group)))
 					}
 					if m.Problem == "" || k.Format() == output.JSON {
 						err = errors.Join(err, k.PrintOutcome(m, m.Group, text))
@@ -278,7 +304,7 @@ address only after that. GROUP may be a pattern, such as '*'.`,
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "also overwrite offsets that are ahead in Margay or absent in the source, and leave out those in topics that are not being imported")
+	cmd.Flags().BoolVar(&force, "force", false, "also overwrite offsets that are ahead in Margay or absent in the source, leave out those in topics that are not being imported, and accept those outside the copy's records")
 	return cmd
 }
 
@@ -289,7 +315,9 @@ func (k *kafkaImport) finishCommand() *cobra.Command {
 		Short: "End the import of topics, and open them to producers",
 		Long: `Wait until a topic's groups have no members in the source, and their offsets have been copied. The
 source must have no open transaction in the topic, and both sides must have had the same end offsets
-for 10 s. Then give the topic its retention, and let producers in.
+for 10 s. The keys of a compacted topic are compared, which reads it on both sides. Then give the topic
+its retention, and let producers in. The source's retention.bytes is raised if it would delete records.
+A repeated finish changes nothing.
 The import cannot be resumed, and nothing copies Margay's records back to the source.
 
 --force skips all checks, for a source that is lost. Consumers may then repeat records, the last records
@@ -303,6 +331,7 @@ may be missing, and transactions may be partial.`,
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "finish without any check, also if the source does not respond")
 	k.addAcceptLossFlag(cmd)
+	k.addIgnoreGroupFlag(cmd)
 	terminal.AddYesFlag(cmd)
 	return cmd
 }
@@ -336,5 +365,9 @@ func (k *kafkaImport) finish(cmd *cobra.Command, args []string, force bool) erro
 			err = cmp.Or(err, k.PrintOutcome(f, f.Topic, "topic "+k.Bold(f.Topic)+" is finished: start its producers in Margay"))
 		}
 	}
-	return cmp.Or(err, problems(k, all, "not finished", effect, func(f kafkaimport.Finished) (string, string) { return f.Topic, f.Problem }))
+	summary := "not finished"
+	if slices.ContainsFunc(all, func(f kafkaimport.Finished) bool { return f.Already && f.Problem != "" }) {
+		summary = "not finished, or incomplete since the cut-over"
+	}
+	return cmp.Or(err, problems(k, all, summary, effect, func(f kafkaimport.Finished) (string, string) { return f.Topic, f.Problem }))
 }

@@ -132,10 +132,10 @@ func (k *kafkaImport) plan(ctx context.Context, im *kafkaimport.Importer, o kafk
 // summarize prints the disk space, and each refused config once with its topics.
 func (k *kafkaImport) summarize(plans []kafkaimport.Planned) error {
 	var disk int64
-	basis := "the source's sizes"
+	basis := "the source's sizes and converted samples"
 	topics := map[string][]string{}
 	for _, p := range plans {
-		disk += p.Bytes * int64(p.Replicas)
+		disk += p.DiskBytes * int64(p.Replicas)
 		if p.Estimated {
 			basis = "samples, because the source does not report its sizes"
 		}

@@ -67,7 +67,10 @@ func TestKafkaImport(t *testing.T) {
 		{"verify -o json", 0, []string{`{"topic":"orders","records":2,"differences":0,"lag":0}`}},
 		{"move billing", 0, []string{"group billing has moved, with 1 offset"}},
 		{"finish orders --force", 0, []string{"topic orders is finished", "transactions may be partial"}},
-		{"finish orders", 4, []string{"not being imported"}},
+		{"finish orders --ignore-group=", 0, []string{"topic orders is finished"}},
+		{"move billing", 0, []string{"group billing has moved already"}},
+		{"status", 0, []string{"orders 1 0 finished"}},
+		{"verify -o json", 0, []string{`"finished":true`, "only the source's end offsets are checked"}},
 	} {
 		got := sh.run(t.Context(), append(strings.Fields("kafka-import "+step.args), "--from", file, "--to", free.Addr().String())...)
 		text := strings.Join(strings.Fields(got.out+got.err), " ")

@@ -70,12 +70,23 @@ func (c *commitCopier) copyGroup(ctx context.Context, group string, before seenC
 	defer cancel()
 	im := c.run.im
 	source, err := im.source.Commits(ctx, group)
+	if remote.HasCode(err, kerr.InvalidGroupID.Code) { // no consumer can read its offsets
+		return before, nil
+	}
 	if err != nil || len(c.run.ends(source)) == 0 {
 		return before, err
 	}
 	copied, err := im.target.Commits(ctx, group)
-	if err != nil {
+	switch {
+	case remote.HasCode(err, kerr.InvalidGroupID.Code):
+		if before == nil { // the first look
+			im.warn("", "%v", refusedName(group))
+		}
+		return seenCommits{}, nil
+	case err != nil:
 		return before, err
+	case copied.Moved(): // the source no longer counts
+		return before, nil
 	}
 	after, writes := c.decide(before, source, copied)
 	if len(writes) > 0 {

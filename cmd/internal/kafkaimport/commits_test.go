@@ -98,7 +98,9 @@ func (c lateCommit) arrive(t *testing.T) int16 {
 
 func TestDelayedCommitOverwritesNothing(t *testing.T) {
 	simulate(t, 1, 1, func(r *rig) {
-		move := func() { same(r.t, got(r.importer().Move(r.t.Context(), only("g"), false))(r.t), "[{g 1 false }]") }
+		move := func(force bool) {
+			same(r.t, got(r.importer().Move(r.t.Context(), only("g"), force))(r.t), "[{g 1 false }]")
+		}
 		r.source.produce("t", "a", "b", "c", "d")
 		r.source.commit("g", "t", 1)
 		noError(r.t, r.copyOnce("t"))
@@ -114,13 +116,13 @@ func TestDelayedCommitOverwritesNothing(t *testing.T) {
 			im.NewRun(kafkaimport.RunOptions{Topics: only("t")}).Copy(ctx)
 		})
 		r.source.commit("g", "t", 1)
-		move()
+		move(false)
 		same(r.t, background.arrive(r.t), importapi.CodeOtherVersion)
 		same(r.t, r.target.committed("g", "t"), "at 1")
 
 		r.source.commit("g", "t", 2)
-		killedMove := r.delayCommit(func(ctx context.Context, im *kafkaimport.Importer) { im.Move(ctx, only("g"), false) })
-		move()
+		killedMove := r.delayCommit(func(ctx context.Context, im *kafkaimport.Importer) { im.Move(ctx, only("g"), true) })
+		move(true)
 		r.target.commit("g", "t", 4)
 		same(r.t, killedMove.arrive(r.t), importapi.CodeOtherVersion)
 		same(r.t, r.target.committed("g", "t"), "at 4")

@@ -43,7 +43,7 @@ func TestCompactedTopicWithNullKeysIsImportedUncompacted(t *testing.T) {
 		r.source.grow("t", 2)
 		noError(r.t, r.copyOnce("t"))
 		same(r.t, r.verify("t").Problem, "")
-		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t }]")
+		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t false }]")
 		same(r.t, []string{r.target.config("t", "cleanup.policy"), r.target.config("t", "retention.ms")}, "[delete -1]")
 		same(r.t, brief(r.target.read("t", 0, 2)), "[0:keyless 1:a 2:a]")
 	}, kfake.SeedTopics(1, "t"))
@@ -63,9 +63,9 @@ func TestChosenRetentionAppliesAtTheCutOver(t *testing.T) {
 		r.awaitReport("t: --topic-config retention.ms=5000 is not applied")
 		r.awaitReport("t: 1 replica instead of 3")
 
-		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t }]")
+		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t false }]")
 		r.fake.Close()
-		same(r.t, got(r.importer().Force(ctx, only("lost")))(r.t), "[{lost }]")
+		same(r.t, got(r.importer().Force(ctx, only("lost")))(r.t), "[{lost false }]")
 		for _, topic := range []string{"t", "lost"} {
 			same(r.t, r.target.config(topic, "retention.ms"), "7200000")
 			same(r.t, r.target.config(topic, importapi.ChosenPrefix+"retention.ms"), "")

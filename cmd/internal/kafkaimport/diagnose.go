@@ -53,6 +53,8 @@ func (im *Importer) probe(ctx context.Context, p pair, index int) error {
 		return nil
 	case remote.HasCode(err, kerr.KafkaStorageError.Code):
 		return stopf("`margay status` has the details, and a running import resumes by itself", "Margay cannot store records in %s: %s", s.copy, remote.Reason(err))
+	case next != nil && refusesKey(err):
+		return stopf("a running import resumes once you change that setting of the topic", "Margay cannot store offset %d of %s: %s", next.Offset, s.copy, remote.Reason(err))
 	case next != nil && refusesRecord(err) && im.acceptsLoss(p.name):
 		return nil
 	case next != nil && refusesRecord(err):
@@ -65,6 +67,9 @@ func (im *Importer) probe(ctx context.Context, p pair, index int) error {
 func refusesRecord(err error) bool {
 	return remote.HasCode(err, kerr.InvalidRecord.Code, kerr.MessageTooLarge.Code)
 }
+
+// refusesKey reports whether a setting of the copy, such as max_keys, refuses a record until it is changed.
+func refusesKey(err error) bool { return remote.HasCode(err, kerr.PolicyViolation.Code) }
 
 // refusedRecord returns the loss of a record that Margay has refused.
 func refusedRecord(p pair, at remote.Route, r records.Record, refusal error) *StopError {

@@ -6,11 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/cmd/internal/kafkaimport/rules"
@@ -21,7 +22,9 @@ import (
 // Finished is the outcome of a topic's cut-over.
 type Finished struct {
 	Topic string `json:"topic"`
-	// Problem is why the topic is still being imported. It is empty if the topic accepts producers now.
+	// Already is set if the topic had been cut over before, and nothing was changed.
+	Already bool `json:"already,omitempty"`
+	// Problem is why the topic is still being imported, or else what the source has got since its cut-over.
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -45,7 +48,7 @@ func (im *Importer) Finish(ctx context.Context, s Selection) (results []Finished
 	}
 	for len(states) > 0 {
 		names := slices.Sorted(maps.Keys(states))
-		groups, err := im.groupsOf(ctx, everything, names)
+		groups, err := im.groupsOf(ctx, im.unignored(), names)
 		if err == nil {
 			pairs, err = im.surveyFully(ctx, Selection{Patterns: names})
 		}
@@ -74,9 +77,16 @@ func (im *Importer) Finish(ctx context.Context, s Selection) (results []Finished
 }
 
 func (im *Importer) advanceCutOver(ctx context.Context, p pair, c *cutOver, groups []group) {
+	if p.hasCutOver() {
+		c.result = &Finished{Topic: p.name, Already: true}
+		if _, err := im.examine(ctx, p); err != nil {
+			c.result.Problem = err.Error()
+		}
+		return
+	}
 	ends, obstacle := im.drainedEnds(ctx, p)
 	if obstacle == nil {
-		obstacle = groupObstacle(p.name, groups)
+		obstacle = groupObstacle(p.name, ends, groups)
 	} else if c.reported == "" || time.Now().After(c.giveUp) { // it costs too much for every look
 		_, cause := im.diagnose(ctx, p)
 		if stop, ok := errors.AsType[*StopError](cause); ok { // no wait would help
@@ -134,8 +144,12 @@ func endsIfDrained(p pair, all []sides) (ends []int64, _ error) {
 	return ends, nil
 }
 
-func groupObstacle(topic string, groups []group) error {
+// groupObstacle returns why a group delays the cut-over of a topic whose source has the given ends.
+func groupObstacle(topic string, ends []int64, groups []group) error {
 	for _, g := range groups {
+		if g.refused && g.concerns([]string{topic}) {
+			return refusedName(g.name)
+		}
 		if g.reads(topic) {
 			return obstaclef("group %s has members in the source; stop them, and run `margay kafka-import move`", g.name)
 		}
@@ -143,9 +157,13 @@ func groupObstacle(topic string, groups []group) error {
 			return obstaclef("a transaction with an offset of group %s is open in the source", g.name)
 		}
 		for _, at := range g.partitions() {
-			if at.Topic == topic && rules.BlocksCutOver(g.at(at), g.copyMembers.Count > 0) {
-				return obstaclef("the offset of group %s in %s has not been copied; run `margay kafka-import move`", g.name, at)
+			if at.Topic != topic || !g.blocksCutOver(at) {
+				continue
 			}
+			if i := int(at.Index); i >= 0 && i < len(ends) && g.source.At(at).Offset > ends[i] {
+				return obstaclef("group %s: %v", g.name, afterEnd(g, at, ends[i]))
+			}
+			return obstaclef("the offset of group %s in %s has not been copied; run `margay kafka-import move`", g.name, at)
 		}
 	}
 	return nil
@@ -153,15 +171,15 @@ func groupObstacle(topic string, groups []group) error {
 
 // cutOver makes the last checks of a topic that has rested at the given ends, and lets producers in.
 func (im *Importer) cutOver(ctx context.Context, p pair, rested []int64) error {
-	var configs remote.Configs
-	err := im.retry(ctx, func() error {
-		source, err := configsOf(ctx, im.source, p.name)
-		if err == nil {
-			configs, err = im.finalConfigs(ctx, p.name, source)
-		}
-		return err
-	})
+	configs, err := im.checkedConfigs(ctx, p.name)
 	if err != nil {
+		return err
+	}
+	// This may take long, so the checks of the ends come after it.
+	if err := im.compareKeys(ctx, p); err != nil {
+		return err
+	}
+	if err := im.excuse(p.name, im.findTrimmed(ctx, p)); err != nil {
 		return err
 	}
 	all, err := im.inspectAll(ctx, p)
@@ -180,115 +198,33 @@ func (im *Importer) cutOver(ctx context.Context, p pair, rested []int64) error {
 	if err != nil {
 		return err
 	}
-	return im.retry(ctx, func() error { return im.target.EndImport(ctx, p.name, configs, false) })
+	im.reportConfigs(p.name, configs)
+	return im.endImport(ctx, p.name, configs.changes, cutOverRecord(p.importedFrom, rested))
 }
 
-// finalConfigs returns the changes of the cleanup policy and the retention, as far as Margay accepts them. It
-// reports the other configs that differ from the source's, which are nil if it is lost.
-func (im *Importer) finalConfigs(ctx context.Context, topic string, source remote.Configs) (remote.Configs, error) {
-	copied, err := configsOf(ctx, im.target.Cluster, topic)
-	if err != nil {
-		return nil, err
-	}
-	configs, retention := remote.Configs{}, remote.Configs{}
-	wanted := remote.Configs{}
-	maps.Copy(wanted, source)
-	maps.Copy(wanted, rules.AtCutOver(source, chosenIn(copied)))
-	var others []string
-	for _, name := range slices.Sorted(maps.Keys(wanted)) {
-		switch value, known := copied[name]; {
-		case !known || value == wanted[name]:
-		case name == cleanupPolicy:
-			configs[name] = wanted[name]
-		case slices.Contains(retentionConfigs, name):
-			retention[name] = wanted[name]
-		default:
-			others = append(others, fmt.Sprintf("%s=%s (source: %s)", name, value, source[name]))
-		}
-	}
-	validate := func(configs remote.Configs) error { return im.target.EndImport(ctx, topic, configs, true) }
-	// The source's retention under another policy could delete what the source keeps.
-	if err := validate(configs); err != nil {
-		return nil, err
-	}
-	refused, err := addAccepted(configs, retention, validate)
-	if err != nil {
-		return nil, err
-	}
-	im.reportRefused(topic, refused)
-	if len(others) > 0 {
-		im.note(topic, "keeps %s", strings.Join(others, ", "))
-	}
-	return configs, nil
+// cutOverRecord returns the configs that record a cut-over at the given ends.
+func cutOverRecord(source string, ends []int64) remote.Configs {
+	return remote.Configs{importapi.FinishedSourceConfig: source, importapi.FinishedOffsetsConfig: strconv.FormatInt(sum(ends), 10)}
 }
 
-// Force ends the import of the selected topics without any check. If the source responds, they get its retention.
-func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) {
-	target, err := im.target.Catalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	names := selected(target, s)
-	described, err := im.target.Configs(ctx, names, importapi.SourceConfig)
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range described {
-		if d.Err != nil {
-			return nil, d.Err
+// endImport lets producers in. The record is part of the same change, so a crash cannot separate the two.
+func (im *Importer) endImport(ctx context.Context, topic string, changes, record remote.Configs) error {
+	all := maps.Clone(changes)
+	maps.Copy(all, record)
+	return im.retry(ctx, func() error {
+		refusal := im.target.EndImport(ctx, topic, all, false)
+		if !remote.HasCode(refusal, kerr.InvalidConfig.Code) {
+			return refusal
 		}
-	}
-	source, unreachable := im.source.Catalog(ctx)
-	origin := func(name string) rules.Origin {
-		id := cmp.Or(source.Topics[name], &remote.Topic{}).ID
-		return rules.OriginOf(described[name].Configs[importapi.SourceConfig], importapi.Source(source.ClusterID, id))
-	}
-	names = slices.DeleteFunc(names, func(name string) bool {
-		// A pattern must not reach the import from another cluster. A source that was rebuilt is one, too.
-		return origin(name) == rules.NotImported || origin(name) == rules.OtherCluster && unreachable == nil && !s.names(name)
-	})
-	if err := s.require(names, "topic that is being imported", "list them with `margay kafka-import status`"); err != nil {
-		return nil, err
-	}
-	slices.Sort(names)
-	results := make([]Finished, len(names))
-	return results, each(len(names), topicsAtOnce, func(i int) error {
-		name := names[i]
-		var unknown error
-		if source.Topics[name] == nil || origin(name) != rules.SameTopic {
-			unknown = cmp.Or(unreachable, errors.New("the source no longer has this topic"))
+		// A broker of release 0.11 does not know the record's configs.
+		err := im.target.EndImport(ctx, topic, changes, false)
+		if err == nil {
+			im.warnOfNoRecord(topic, refusal)
 		}
-		results[i].Topic = name
-		if err := im.forceOne(ctx, name, unknown); err != nil {
-			results[i].Problem = err.Error()
-		}
-		return nil
+		return err
 	})
 }
 
-// forceOne ends a topic's import. unknown is why the source's configs cannot be read, or nil.
-func (im *Importer) forceOne(ctx context.Context, topic string, unknown error) error {
-	var source, configs remote.Configs
-	if unknown == nil {
-		source, unknown = configsOf(ctx, im.source, topic)
-	}
-	if unknown == nil {
-		configs, unknown = im.finalConfigs(ctx, topic, source)
-	}
-	err := im.retry(ctx, func() (err error) {
-		if configs == nil { // the operator's choices hold without the source
-			if configs, err = im.finalConfigs(ctx, topic, nil); err != nil {
-				return err
-			}
-		}
-		return im.target.EndImport(ctx, topic, configs, false)
-	})
-	switch {
-	case err != nil || unknown == nil:
-	case len(configs) == 0:
-		im.warn(topic, "it has no retention, so set retention.ms or retention.bytes yourself: %v", unknown)
-	default:
-		im.warn(topic, "it has only the retention of --topic-config: %v", unknown)
-	}
-	return err
+func (im *Importer) warnOfNoRecord(topic string, cause error) {
+	im.warn(topic, "the cut-over is not recorded, so `status` and `verify` will not report writes to the source: %v", cause)
 }

@@ -4,7 +4,8 @@
 // Every record keeps its offset. A topic in Margay is called a copy until its import has finished.
 //
 // The importer has no files. A copy's configs name its source and the operator's choices, and the end of
-// each partition is the checkpoint. The steps of a migration can therefore run in separate processes:
+// each partition is the checkpoint. A move is recorded with the group's offsets, and a cut-over in the topic's
+// configs. The steps of a migration can therefore run in separate processes, and can be repeated:
 //
 //  1. [Run.Copy] creates the copies, and follows the source's records and commits.
 //  2. [Importer.Status] and [Importer.Verify] compare the two sides.
@@ -23,6 +24,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/wire/wait"
@@ -44,6 +46,8 @@ type Config struct {
 	Patience time.Duration
 	// AcceptLoss has patterns of the topics that may lack records which the source has or had.
 	AcceptLoss []string
+	// IgnoreGroups has patterns of the source's groups that delay no cut-over.
+	IgnoreGroups []string
 	// Report receives the events. It is called concurrently.
 	Report func(Event)
 }
@@ -64,6 +68,11 @@ type Importer struct {
 
 // Open returns an importer, which connects on use.
 func Open(cfg Config) (*Importer, error) {
+	quotaReports := &rate.Sometimes{Interval: repeatAfter}
+	cfg.Source.Throttled = func(quota error) {
+		quotaReports.Do(func() { cfg.Report(Event{Message: fmt.Sprintf("%v; waiting", quota)}) })
+	}
+	cfg.Target.Throttled = cfg.Source.Throttled
 	source, err := remote.OpenSource(cfg.Source, cfg.BytesPerSecond)
 	if err != nil {
 		return nil, err
@@ -113,6 +122,14 @@ func lost(topic, format string, args ...any) *StopError {
 	e := stopf("to continue with that loss, add --accept-loss "+topic, format, args...)
 	e.Loss = true
 	return e
+}
+
+// problemIn returns the text of a [StopError], and any other error as it is.
+func problemIn(err error) (problem string, _ error) {
+	if stop, ok := errors.AsType[*StopError](err); ok {
+		return stop.Error(), nil
+	}
+	return "", err
 }
 
 // Refused reports whether a cluster or the importer has refused something, as opposed to not responding.

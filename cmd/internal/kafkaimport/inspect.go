@@ -160,9 +160,14 @@ func (im *Importer) inspectAll(ctx context.Context, p pair) (all []sides, err er
 	return all, err
 }
 
-func isLoss(err error) bool {
-	stop, ok := errors.AsType[*StopError](err)
-	return ok && stop.Loss
+func isLoss(err error) bool { return lossIn(err) != nil }
+
+// lossIn returns nil unless an error is a loss.
+func lossIn(err error) *StopError {
+	if stop, ok := errors.AsType[*StopError](err); ok && stop.Loss {
+		return stop
+	}
+	return nil
 }
 
 func (im *Importer) acceptsLoss(topic string) bool { return matchesAny(im.cfg.AcceptLoss, topic) }

@@ -32,6 +32,7 @@ type application struct {
 	state       map[string]string // the live keys of the compacted topic
 	lastInState int64
 	importer    process
+	operator    *operator
 }
 
 func describe(r *kgo.Record) string {
@@ -167,7 +168,8 @@ func (a *application) underKills(command func(context.Context, *kafkaimport.Impo
 }
 
 // An application moves in while the importer and the brokers of both sides are killed. Its group reads every
-// committed record exactly once, at the source's offset.
+// committed record exactly once, at the source's offset. Meanwhile the source throttles fetches, and an [operator]
+// moves other topics in with commands in any order.
 func TestMigrationUnderKills(t *testing.T) {
 	for seed := range uint64(*seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { simulate(t, seed, 3, testMigrationUnderKills) })
@@ -188,8 +190,10 @@ func testMigrationUnderKills(r *rig) {
 	for range 4 {
 		a.work()
 	}
+	a.operator = newOperator(a)
 	a.importer = r.start("*")
 	r.awaitEnd("orders", r.source.end("orders", 0))
+	a.operator.awaitCopies()
 	for round, kind := range a.rng.Perm(6) {
 		a.work()
 		end := a.fault(kind % 3)
@@ -201,6 +205,7 @@ func testMigrationUnderKills(r *rig) {
 		a.work()
 		a.consume(r.source, a.backlog()/2)
 		end()
+		a.operator.act(4)
 	}
 	a.work()
 
@@ -210,14 +215,17 @@ func testMigrationUnderKills(r *rig) {
 	})
 	a.work() // the producers have not moved yet
 	a.consume(r.target, a.backlog()/2)
+	a.operator.groups = append(a.operator.groups, "billing", "*") // repeating its move must not take it back
+	a.operator.act(6)
+	topics := only("orders", "payments", "state")
 	end := a.fault(0)
 	a.work()
 	end()
 	eventually(t, "the copies to catch up", func() bool {
-		status := got(r.importer().Status(t.Context(), only()))(t)
+		status := got(r.importer().Status(t.Context(), topics))(t)
 		return !slices.ContainsFunc(status.Topics, func(s kafkaimport.TopicStatus) bool { return s.Lag > 0 || s.Problem != "" })
 	})
-	for _, v := range got(r.importer().Verify(t.Context(), only(), new(atomic.Int64)))(t) {
+	for _, v := range got(r.importer().Verify(t.Context(), topics, new(atomic.Int64)))(t) {
 		if v.Problem != "" || v.Records == 0 {
 			t.Errorf("verify: %+v", v)
 		}
@@ -226,12 +234,13 @@ func testMigrationUnderKills(r *rig) {
 
 	time.Sleep(5 * time.Second) // the new importer reports a cut-over only of a topic that it has followed
 	a.underKills(func(ctx context.Context, im *kafkaimport.Importer) (any, bool) {
-		finished, err := im.Finish(ctx, only("*"))
-		status, unknown := im.Status(ctx, only())
-		return fmt.Sprint(finished, err), unknown == nil && len(status.Topics) == 0
+		finished, err := im.Finish(ctx, topics)
+		return fmt.Sprint(finished, err), err == nil && !slices.ContainsFunc(finished, func(f kafkaimport.Finished) bool { return f.Problem != "" })
 	})
 	same(t, r.target.config("orders", "retention.ms"), "300000000000")
 	same(t, r.target.start("orders", 0), 3)
+	a.operator.act(6)
+	a.operator.checkPromise()
 	a.checkCutOver()
 }
 
@@ -255,8 +264,10 @@ func (a *application) checkCutOver() {
 		}
 	}
 	same(a.t, state, a.state)
-	if a.reported(": stopped:") || a.reported("still writes") {
-		a.t.Error("a topic was reported as stopped, or as written to")
+	for _, topic := range []string{"orders", "payments", "state"} {
+		if a.reported(topic+": stopped:") || a.reported(topic+": a producer still writes") {
+			a.t.Errorf("%s was reported as stopped, or as written to", topic)
+		}
 	}
 	a.awaitReport("orders: cut over")
 	a.source.produce("orders", "late")

@@ -203,6 +203,8 @@ func (p *partition) write(ctx context.Context, all []records.Record, next int64,
 		p.copied.Store(next)
 		p.run.records.Add(int64(len(all)))
 		return nil
+	case len(all) > 1 && refusesKey(err): // a probe finds the cause only if the refused record is the next one
+		return p.writeHalves(ctx, all, len(all)/2, next, compress)
 	case len(all) == 0 || !refusesRecord(err):
 		return repaired(p.route, err)
 	case len(all) > 1: // nothing is stored, so the records before the refused one can still be

@@ -64,7 +64,7 @@ func TestTruncationStopsATopic(t *testing.T) {
 		r.awaitReport("truncated or replaced t/0")
 		contains(r.t, got(r.importer(impatient).Finish(r.t.Context(), only("t")))(r.t), "truncated or replaced t/0")
 		same(r.t, brief(r.target.read("t", 0, 2)), "[0:a 1:b 2:c]")
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 0 3 1 offset 0 of t/0 has different records}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 0 3 1 false offset 0 of t/0 has different records}]")
 	}, kfake.SeedTopics(1, "t"), kfake.MaxVersions(kversion.V2_7_0()))
 }
 
@@ -116,7 +116,7 @@ func TestEmptyPartitionsAreOwedAllRecords(t *testing.T) {
 		r.source.grow("t", 2)
 		noError(r.t, r.source.client().ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Partition: 1}).FirstErr())
 		same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 3 }]")
-		same(r.t, r.verify("t"), "{t 0 0 3 }")
+		same(r.t, r.verify("t"), "{t 0 0 3 false }")
 
 		noError(r.t, r.fake.DeleteRecords("t", 0, 1))
 		contains(r.t, r.copyOnce("t"), "has stopped")
@@ -142,7 +142,7 @@ func TestRefusedRecordStopsATopicUntilTheLossIsAccepted(t *testing.T) {
 
 		noError(r.t, r.copyOnce("t", accepting))
 		same(r.t, brief(r.target.read("t", 0, 3)), "[0:a 1:b 3:c]")
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 offset 2 of t/0 has a record only in the source}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false offset 2 of t/0 has a record only in the source}]")
 	})
 }
 
@@ -190,7 +190,7 @@ func TestCompactedTopics(t *testing.T) {
 			r.fake.Compact()
 		}
 		noError(r.t, r.copyOnce("t"))
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 offset 1 of t/0 has a record only in Margay}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false offset 1 of t/0 has a record only in Margay}]")
 
 		r.source.grow("t", 2)
 		contains(r.t, r.copyOnce("t"), "has stopped")
@@ -211,7 +211,7 @@ func TestLostSource(t *testing.T) {
 
 		r.fake.Close()
 		r.awaitReport("retrying")
-		same(r.t, got(r.importer().Force(r.t.Context(), only("*")))(r.t), "[{deleted } {lost }]")
+		same(r.t, got(r.importer().Force(r.t.Context(), only("*")))(r.t), "[{deleted false } {lost false }]")
 		r.awaitReport("lost: it has no retention")
 		r.target.produce("lost", "c")
 		same(r.t, brief(r.target.read("lost", 0, 2)), "[0:a 1:b 2:c]")
@@ -279,7 +279,7 @@ func TestCutOverWaitsForMembersProducersAndTransactions(t *testing.T) {
 			r.t.Errorf("a write during the rest: %s", problem)
 		}
 		writing.Wait()
-		same(r.t, finish(), "[{t }]")
+		same(r.t, finish(), "[{t false }]")
 		same(r.t, brief(r.target.read("t", 0, 3)), "[0:a 3:b]")
 	}, kfake.SeedTopics(1, "t"))
 }
@@ -310,9 +310,9 @@ func TestSourceIsOnlyRead(t *testing.T) {
 		noError(r.t, r.copyOnce("t"))
 		r.awaitReport("t: unclean.leader.election.enable=true is not copied")
 		same(r.t, r.target.config("t", "max.message.bytes"), "5000")
-		same(r.t, got(r.importer().Status(ctx, only()))(r.t), "{[{t 1 0 }] [{g [t] 0 0 0}]}")
+		same(r.t, got(r.importer().Status(ctx, only()))(r.t), "{[{t 1 0 }] [{g [t] 0 0 0 false }] []}")
 		same(r.t, got(r.importer().Move(ctx, only("*"), false))(r.t), "[{g 1 false }]")
-		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t }]")
+		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t false }]")
 
 		swapped := func(c *kafkaimport.Config) { c.Target = c.Source }
 		contains(r.t, r.copyOnce("t", swapped), "the same cluster")
@@ -341,6 +341,6 @@ func TestRateLimitAndTwoImporters(t *testing.T) {
 			both.Go(func() { same(r.t, run.Copy(r.t.Context()), nil) })
 		}
 		both.Wait()
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 40 0 0 }]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 40 0 0 false }]")
 	}, kfake.SeedTopics(2, "t"))
 }

@@ -2,18 +2,14 @@
 
 package kafkaimport
 
-import (
-	"context"
-	"errors"
-	"slices"
-
-	"margay.dev/cmd/internal/kafkaimport/rules"
-)
+import "context"
 
 // Status compares the copies and their groups with the source.
 type Status struct {
 	Topics []TopicStatus `json:"topics"`
 	Groups []GroupStatus `json:"groups"`
+	// Finished has the topics with the record of a cut-over. Their lag counts the offsets that Margay lacks.
+	Finished []TopicStatus `json:"finished,omitempty"`
 }
 
 // TopicStatus is the state of one copy.
@@ -21,7 +17,7 @@ type TopicStatus struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
 	Lag        int64  `json:"lag"` // in offsets
-	// Problem is why the copy cannot follow its source. It is empty if it can.
+	// Problem is why the copy cannot follow its source or be cut over, or what a finished topic lacks.
 	Problem string `json:"problem,omitempty"`
 }
 
@@ -33,6 +29,10 @@ type GroupStatus struct {
 	MargayMembers int      `json:"margay_members"`
 	// Uncopied counts the partitions of the copies in which the group's offset is behind the source's.
 	Uncopied int `json:"uncopied"`
+	// Moved is set if the group's move is recorded.
+	Moved bool `json:"moved,omitempty"`
+	// Problem is why the group cannot move without a decision of the operator.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Status needs no running importer. It finds a stopped topic by the checks that have stopped it.
@@ -41,37 +41,75 @@ func (im *Importer) Status(ctx context.Context, s Selection) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
-	status := Status{Topics: make([]TopicStatus, len(pairs)), Groups: []GroupStatus{}}
-	err = each(len(pairs), topicsAtOnce, func(i int) error {
-		all, err := im.diagnose(ctx, pairs[i])
-		t := TopicStatus{Topic: pairs[i].name, Partitions: pairs[i].copy.Partitions()}
-		for _, partition := range all {
-			t.Lag += partition.lag()
-		}
-		if err == nil {
-			var unadded int64
-			unadded, err = im.unaddedLag(ctx, pairs[i])
-			t.Lag += unadded
-		}
-		if stop, ok := errors.AsType[*StopError](err); ok {
-			t.Problem, err = stop.Error(), nil
-		}
-		status.Topics[i] = t
+	topics := make([]TopicStatus, len(pairs))
+	err = each(len(pairs), topicsAtOnce, func(i int) (err error) {
+		t := &topics[i]
+		t.Topic, t.Partitions = pairs[i].name, pairs[i].copy.Partitions()
+		t.Lag, err = im.examine(ctx, pairs[i])
+		t.Problem, err = problemIn(err)
 		return err
 	})
 	if err != nil {
 		return Status{}, err
 	}
-	names := namesOf(pairs)
-	groups, err := im.groupsOf(ctx, everything, names)
-	for _, g := range groups {
-		one := GroupStatus{Group: g.name, Topics: append([]string{}, g.topics()...), SourceMembers: g.sourceMembers.Count, MargayMembers: g.copyMembers.Count}
-		for _, at := range g.partitions() {
-			if slices.Contains(names, at.Topic) && rules.BlocksCutOver(g.at(at), g.copyMembers.Count > 0) {
-				one.Uncopied++
-			}
+	status := Status{Topics: []TopicStatus{}, Groups: []GroupStatus{}}
+	for i, p := range pairs {
+		if p.hasCutOver() {
+			status.Finished = append(status.Finished, topics[i])
+		} else {
+			status.Topics = append(status.Topics, topics[i])
 		}
-		status.Groups = append(status.Groups, one)
+	}
+	v := im.newView(pairs)
+	groups, err := im.groupsOf(ctx, im.unignored(), v.importing)
+	for _, g := range groups {
+		status.Groups = append(status.Groups, v.statusOf(ctx, g))
 	}
 	return status, err
+}
+
+// examine returns a topic's lag, and what will stop its cut-over as far as that shows without reading all records.
+func (im *Importer) examine(ctx context.Context, p pair) (lag int64, _ error) {
+	if p.hasCutOver() {
+		late, err := im.findLate(ctx, p)
+		return late, im.excuse(p.name, err)
+	}
+	all, err := im.diagnose(ctx, p)
+	for _, partition := range all {
+		lag += partition.lag()
+	}
+	if err != nil {
+		return lag, err
+	}
+	unadded, err := im.unaddedLag(ctx, p)
+	lag += unadded
+	if err != nil {
+		return lag, err
+	}
+	if err := im.excuse(p.name, im.findTrimmed(ctx, p)); err != nil {
+		return lag, err
+	}
+	_, err = im.checkedConfigs(ctx, p.name)
+	return lag, err
+}
+
+func (v *view) statusOf(ctx context.Context, g group) GroupStatus {
+	s := GroupStatus{
+		Group: g.name, Topics: append([]string{}, g.topics()...), Moved: g.copy.Moved(),
+		SourceMembers: g.sourceMembers.Count, MargayMembers: g.copyMembers.Count,
+	}
+	for _, at := range g.partitions() {
+		if !v.pairs[at.Topic].importing() || !g.blocksCutOver(at) {
+			continue
+		}
+		s.Uncopied++
+		// The topic's own row has the cause of a failure.
+		if both, err := v.locate(ctx, at); err == nil && both != nil && g.source.At(at).Offset > both.sourceBounds.End {
+			s.Problem = afterEnd(g, at, both.sourceBounds.End).Error()
+		}
+	}
+	if g.refused {
+		s.Problem = refusedName(g.name).Error()
+	}
+	return s
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -56,6 +57,8 @@ type pair struct {
 	source, copy  *remote.Topic // nil if that side lacks the topic
 	identity      string        // the margay.import.source that a new copy would get
 	importedFrom  string        // the copy's margay.import.source; empty if it has none
+	finishedFrom  string        // the source in the record of the topic's cut-over; empty if it has none
+	finishedAt    int64         // the sum of the ends in that record
 	compacted     bool          // on either side
 	copyCompacted bool
 	excuses       rules.Excuses
@@ -67,8 +70,15 @@ const cleanupPolicy = rules.CleanupPolicy
 func (p pair) origin() rules.Origin { return rules.OriginOf(p.importedFrom, p.identity) }
 
 // importing reports whether Margay has a copy from this source.
-func (p pair) importing() bool {
-	return p.origin() == rules.SameTopic || p.origin() == rules.Recreated
+func (p pair) importing() bool { return isFrom(p.importedFrom, p.identity) }
+
+// hasCutOver reports whether Margay has the record of the topic's cut-over from this source.
+func (p pair) hasCutOver() bool { return isFrom(p.finishedFrom, p.identity) }
+
+// isFrom reports whether a value like that of margay.import.source names the cluster of a topic's identity.
+func isFrom(stored, identity string) bool {
+	origin := rules.OriginOf(stored, identity)
+	return origin == rules.SameTopic || origin == rules.Recreated
 }
 
 // check returns why a copy cannot follow its source.
@@ -116,7 +126,8 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	targetConfigs, err := im.target.Configs(ctx, inTarget, cleanupPolicy, importapi.SourceConfig, importapi.StartingConfig)
+	targetConfigs, err := im.target.Configs(ctx, inTarget, cleanupPolicy, importapi.SourceConfig, importapi.StartingConfig,
+		importapi.FinishedSourceConfig, importapi.FinishedOffsetsConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -130,13 +141,16 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 			copyCompacted: strings.Contains(here.Configs[cleanupPolicy], "compact"),
 			excuses:       rules.Excuses{Starting: here.Configs[importapi.StartingConfig] == "true", KeepsKeys: there.Configs[cleanupPolicy] == "compact"},
 		}
+		if sum, err := strconv.ParseInt(here.Configs[importapi.FinishedOffsetsConfig], 10, 64); err == nil {
+			p.finishedFrom, p.finishedAt = here.Configs[importapi.FinishedSourceConfig], sum
+		}
 		if p.source != nil {
 			p.identity, p.err = importapi.Source(source.ClusterID, p.source.ID), cmp.Or(p.err, p.source.Err)
 		}
 		if p.copy != nil {
 			p.err = cmp.Or(p.err, p.copy.Err)
 		}
-		if p.source != nil || p.importing() {
+		if p.source != nil || p.importing() || p.hasCutOver() {
 			pairs = append(pairs, p)
 		}
 	}
@@ -163,7 +177,8 @@ func (im *Importer) surveyFully(ctx context.Context, s Selection) (pairs []pair,
 	return pairs, err
 }
 
-// copies returns the selected topics that are being imported from the source. No patterns select all.
+// copies returns the selected topics that are being imported from the source, or have the record of a cut-over
+// from it. No patterns select all.
 func (im *Importer) copies(ctx context.Context, s Selection) ([]pair, error) {
 	named := s
 	if len(s.Patterns) == 0 {
@@ -174,11 +189,11 @@ func (im *Importer) copies(ctx context.Context, s Selection) ([]pair, error) {
 		return nil, err
 	}
 	for _, p := range pairs {
-		if s.names(p.name) && p.copy != nil && !p.importing() {
+		if s.names(p.name) && p.copy != nil && !p.importing() && !p.hasCutOver() {
 			return nil, fmt.Errorf("%s: %w", p.name, p.check())
 		}
 	}
-	pairs = slices.DeleteFunc(pairs, func(p pair) bool { return !p.importing() })
+	pairs = slices.DeleteFunc(pairs, func(p pair) bool { return !p.importing() && !p.hasCutOver() })
 	return pairs, named.require(namesOf(pairs), "topic that is being imported", "start its import with `margay kafka-import run`")
 }
 

@@ -247,7 +247,7 @@ func (r *Run) upkeep(ctx context.Context, t *topic, p pair) error {
 func (r *Run) watchFinished(ctx context.Context, t *topic, p pair) error {
 	if !t.announced {
 		t.announced = true
-		if t.cutOver {
+		if t.cutOver || p.hasCutOver() {
 			r.im.note(p.name, "cut over")
 		} else {
 			r.im.warn(p.name, "not copied: it exists in Margay, and is not being imported; its import has finished, or it has had none")
@@ -256,14 +256,17 @@ func (r *Run) watchFinished(ctx context.Context, t *topic, p pair) error {
 	if p.source == nil || time.Since(t.warned) < repeatAfter {
 		return nil
 	}
-	ends := make([]int64, p.source.Partitions())
-	err := each(len(ends), partitionsAtOnce, func(i int) error {
-		bounds, err := r.im.sourceBounds(ctx, p, i)
-		ends[i] = bounds.End
-		return err
-	})
+	ends, err := endsOf(ctx, r.im.source, p.source)
 	if err != nil {
 		return err
+	}
+	if t.sourceEnds == nil && p.hasCutOver() { // this run has not seen the cut-over
+		_, err := r.im.findLate(ctx, p)
+		if isLoss(err) {
+			r.im.warn(p.name, "%v", err)
+		} else if err != nil {
+			return err
+		}
 	}
 	for i, end := range ends[:min(len(ends), len(t.sourceEnds))] {
 		if before := t.sourceEnds[i]; before >= 0 && end > before {

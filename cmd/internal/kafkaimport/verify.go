@@ -27,6 +27,9 @@ type Verified struct {
 	Differences int64  `json:"differences"`
 	// Lag counts the offsets that had not been copied, and so were not compared.
 	Lag int64 `json:"lag"`
+	// Finished is set if the topic has been cut over. Only the source's ends are then compared, and Lag counts the
+	// offsets that Margay lacks.
+	Finished bool `json:"finished,omitempty"`
 	// Problem describes one difference, or why the topic cannot follow its source.
 	Problem string `json:"problem,omitempty"`
 }
@@ -43,6 +46,10 @@ func (im *Importer) Verify(ctx context.Context, s Selection, progress *atomic.In
 	var jobs []job
 	for i, p := range pairs {
 		results[i].Topic = p.name
+		if p.hasCutOver() {
+			results[i].Finished = true
+			continue
+		}
 		if err := p.check(); err != nil {
 			results[i].Problem = err.Error()
 			continue
@@ -70,10 +77,17 @@ func (im *Importer) Verify(ctx context.Context, s Selection, progress *atomic.In
 	return results, each(len(pairs), topicsAtOnce, func(i int) error { return im.verifyRest(ctx, pairs[i], &results[i]) })
 }
 
-// verifyRest checks that the records which were not compared can still be copied.
+// verifyRest checks that the records which were not compared can still be copied, or have been deleted in the
+// source too.
 func (im *Importer) verifyRest(ctx context.Context, p pair, v *Verified) error {
 	if v.Problem != "" {
 		return nil
+	}
+	if v.Finished {
+		var err error
+		v.Lag, err = im.findLate(ctx, p)
+		v.Problem, err = problemIn(err)
+		return err
 	}
 	_, err := im.diagnose(ctx, p)
 	if stop, ok := errors.AsType[*StopError](err); ok {
@@ -85,6 +99,9 @@ func (im *Importer) verifyRest(ctx context.Context, p pair, v *Verified) error {
 	}
 	unadded, err := im.unaddedLag(ctx, p)
 	v.Lag += unadded
+	if err == nil {
+		v.Problem, err = problemIn(im.findTrimmed(ctx, p))
+	}
 	return err
 }
 

@@ -123,7 +123,8 @@ func Encode(all []Record, compress bool) []byte {
 		}
 	}
 	header.Length = int32(len(out) - lengthEnd)
-	header.AppendTo(out[:0]) // it has no records, so it fills exactly the space that was left
+	// The header has no field of variable length, so it cannot be refused, and fills exactly the space that was left.
+	header.AppendTo(out[:0])
 	binary.BigEndian.PutUint32(out[checksumAt:], crc32.Checksum(out[attributesAt:], castagnoli))
 	return out
 }

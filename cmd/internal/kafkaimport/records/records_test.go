@@ -20,8 +20,8 @@ func record(offset int64, key string) Record {
 	return Record{offset, 1000 - offset, append(kbin.AppendVarintBytes(kbin.AppendVarintString(nil, key), nil), 0), false}
 }
 
-// batch returns a batch of a producer with the given attributes.
-func batch(producer int64, attributes int16, all ...Record) []byte {
+// encoded returns a batch of a producer with the given attributes.
+func encoded(producer int64, attributes int16, all ...Record) []byte {
 	var b kmsg.RecordBatch
 	b.ReadFrom(Encode(all, false))
 	b.ProducerID, b.Attributes, b.PartitionLeaderEpoch = producer, attributes, 7
@@ -31,7 +31,7 @@ func batch(producer int64, attributes int16, all ...Record) []byte {
 }
 
 func marker(producer, offset int64, kind string) []byte {
-	return batch(producer, transactional|controlBatch, record(offset, "\x00\x00\x00"+kind))
+	return encoded(producer, transactional|controlBatch, record(offset, "\x00\x00\x00"+kind))
 }
 
 const abort, commit = "\x00", "\x01"
@@ -59,10 +59,10 @@ func offsets(t *testing.T, data []byte, from int64, aborted ...Aborted) string {
 
 func TestOnlyCommittedRecordsAreRead(t *testing.T) {
 	data := slices.Concat(
-		batch(1, transactional, record(0, "committed"), record(1, "committed")), marker(1, 2, commit),
-		batch(1, transactional, record(3, "aborted")), batch(2, transactional, record(4, "committed")), batch(1, 0, record(5, "plain")),
-		marker(2, 6, commit), batch(1, transactional, record(7, "aborted")), marker(1, 8, abort),
-		batch(1, transactional, record(9, "committed")), marker(1, 10, commit), batch(1, transactional, record(11, "aborted")), marker(1, 12, abort),
+		encoded(1, transactional, record(0, "committed"), record(1, "committed")), marker(1, 2, commit),
+		encoded(1, transactional, record(3, "aborted")), encoded(2, transactional, record(4, "committed")), encoded(1, 0, record(5, "plain")),
+		marker(2, 6, commit), encoded(1, transactional, record(7, "aborted")), marker(1, 8, abort),
+		encoded(1, transactional, record(9, "committed")), marker(1, 10, commit), encoded(1, transactional, record(11, "aborted")), marker(1, 12, abort),
 	)
 	aborted := []Aborted{{ProducerID: 1, FirstOffset: 11}, {ProducerID: 1, FirstOffset: 3}} // as Redpanda may order them
 	for _, c := range []struct {
@@ -82,7 +82,7 @@ func TestOnlyCommittedRecordsAreRead(t *testing.T) {
 }
 
 func TestDamagedBatchIsNotPassed(t *testing.T) {
-	data := slices.Concat(batch(-1, 0, record(0, "a")), batch(-1, 0, record(1, "b")))
+	data := slices.Concat(encoded(-1, 0, record(0, "a")), encoded(-1, 0, record(1, "b")))
 	data[len(data)-3] ^= 1
 	if got, want := offsets(t, data, 0), "[0] 1 the batch that ends at offset 1 is damaged: its checksum is wrong"; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -109,7 +109,7 @@ func TestEncodedBatchKeepsOffsetsAndTimestamps(t *testing.T) {
 }
 
 func TestAppendTimeReplacesTimestamps(t *testing.T) {
-	run, err := NewDecoder(batch(-1, logAppendTime, record(0, "a"), record(1, "b")), 0, nil).Read(1)
+	run, err := NewDecoder(encoded(-1, logAppendTime, record(0, "a"), record(1, "b")), 0, nil).Read(1)
 	if err != nil || run.Records[1].Timestamp != 1000 || run.Epoch != 7 {
 		t.Errorf("got %+v, %v", run, err)
 	}

@@ -42,6 +42,8 @@ type Endpoint struct {
 	Timeout time.Duration
 	// Dial replaces TCP, if it is set.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Throttled is called concurrently whenever a quota makes a fetch wait, if it is set.
+	Throttled func(quota error)
 }
 
 // Cluster reads from a cluster. It is safe for concurrent use.
@@ -52,6 +54,8 @@ type Cluster struct {
 	client, waiting *kgo.Client
 	// checksEpochs makes a request fail once the partition has had another leader.
 	checksEpochs bool
+	errQuota     error // names the quota that may throttle fetches
+	throttled    func(quota error)
 
 	senders    *senders
 	refreshing singleflight.Group
@@ -81,6 +85,7 @@ func OpenSource(e Endpoint, bytesPerSecond int64) (*Cluster, error) {
 
 func open(name string, e Endpoint) (*Cluster, error) {
 	e.Timeout = cmp.Or(e.Timeout, defaultTimeout)
+	e.ClientID = cmp.Or(e.ClientID, "margay-import")
 	// Before Metadata version 4, a question about a topic could create it. Kafka 0.11 has these versions.
 	var oldest kversion.Versions
 	oldest.SetMaxKeyVersion(kmsg.Metadata.Int16(), 4)
@@ -91,14 +96,15 @@ func open(name string, e Endpoint) (*Cluster, error) {
 	newest.SetMaxKeyVersion(kmsg.OffsetCommit.Int16(), 9)
 	options := []kgo.Opt{
 		kgo.SeedBrokers(e.Brokers...), kgo.Dialer(e.dial), kgo.MinVersions(&oldest), kgo.MaxVersions(newest),
-		kgo.ClientID(cmp.Or(e.ClientID, "margay-import")), kgo.SoftwareNameAndVersion("margay-import", "1"),
+		kgo.ClientID(e.ClientID), kgo.SoftwareNameAndVersion("margay-import", "1"),
 		kgo.DisableClientMetrics(), kgo.RequestTimeoutOverhead(e.Timeout), kgo.BrokerMaxReadBytes(maxResponse),
 		kgo.RequestRetries(3), kgo.MetadataMinAge(routeAge),
 	}
 	if e.SASL != nil {
 		options = append(options, kgo.SASL(e.SASL))
 	}
-	c := &Cluster{name: name, topics: map[string]*Topic{}, senders: newSenders(), held: NewBudget(maxHeld)}
+	c := &Cluster{name: name, topics: map[string]*Topic{}, senders: newSenders(), held: NewBudget(maxHeld), throttled: e.Throttled}
+	c.errQuota = fmt.Errorf("a quota throttles fetches, such as consumer_byte_rate of the login's user or of the client id %q", e.ClientID)
 	var err error
 	if c.client, err = kgo.NewClient(options...); err != nil {
 		return nil, c.failed("connect", err)

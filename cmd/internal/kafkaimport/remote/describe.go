@@ -61,16 +61,7 @@ func (c *Cluster) Size(ctx context.Context, t *Topic) (total int64, err error) {
 	if err != nil {
 		return 0, c.failed("describe log directories", err)
 	}
-	largest := map[int32]int64{}
-	for _, dir := range response.Dirs {
-		for _, topic := range dir.Topics {
-			for _, p := range topic.Partitions {
-				if topic.Topic == t.Name {
-					largest[p.Partition] = max(largest[p.Partition], p.Size)
-				}
-			}
-		}
-	}
+	largest := sizesIn(response, t.Name)
 	for _, size := range largest {
 		total += size
 	}
@@ -78,4 +69,53 @@ func (c *Cluster) Size(ctx context.Context, t *Topic) (total int64, err error) {
 		err = cmp.Or(kerr.ErrorForCode(response.ErrorCode), errOmitted)
 	}
 	return total, c.failed("describe log directories", err)
+}
+
+// LargestPartition returns the most bytes that a partition of a topic has on its leader's disk. It asks only the
+// leaders, so a follower may be down.
+func (c *Cluster) LargestPartition(ctx context.Context, topic string) (largest int64, _ error) {
+	operation := "measure " + topic
+	catalog, err := c.load(ctx, []kmsg.MetadataRequestTopic{{Topic: &topic}})
+	t := catalog.Topics[topic]
+	if err != nil || t == nil {
+		return 0, c.failed(operation, cmp.Or(err, errOmitted))
+	}
+	if t.Err != nil {
+		return 0, c.failed(operation, t.Err)
+	}
+	led := map[int32][]int32{}
+	for i, l := range t.leaders {
+		led[l.broker] = append(led[l.broker], int32(i))
+	}
+	for broker, partitions := range led {
+		request := &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: partitions}}}
+		response, err := ask(ctx, c.client, broker, request)
+		if err != nil {
+			return 0, c.failed(operation, err)
+		}
+		sizes := sizesIn(response.(*kmsg.DescribeLogDirsResponse), topic)
+		for _, partition := range partitions {
+			size, found := sizes[partition]
+			if !found {
+				return 0, c.failed(operation, errOmitted)
+			}
+			largest = max(largest, size)
+		}
+	}
+	return largest, nil
+}
+
+// sizesIn returns the size of the largest replica of each partition of a topic.
+func sizesIn(response *kmsg.DescribeLogDirsResponse, topic string) map[int32]int64 {
+	largest := map[int32]int64{}
+	for _, dir := range response.Dirs {
+		for _, t := range dir.Topics {
+			for _, p := range t.Partitions {
+				if t.Topic == topic {
+					largest[p.Partition] = max(largest[p.Partition], p.Size)
+				}
+			}
+		}
+	}
+	return largest
 }

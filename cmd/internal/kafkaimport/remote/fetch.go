@@ -28,6 +28,8 @@ const (
 	tailWait = 200 * time.Millisecond
 	// tailPause is the least time between two such fetches, which lets records gather into batches.
 	tailPause = 20 * time.Millisecond
+	// throttleLimit is how long a fetch waits for a quota to let any of its records through.
+	throttleLimit = 10 * time.Minute
 )
 
 // FetchRequest asks for a partition's committed batches.
@@ -40,6 +42,8 @@ type FetchRequest struct {
 
 	// hold charges the result to the cluster's budget; nil for no charge.
 	hold func(bytes int) (release func())
+	// throttledSince is when a quota first withheld the result; zero if the latest response was not throttled.
+	throttledSince time.Time
 }
 
 // Fetched is the result of a fetch.
@@ -94,9 +98,12 @@ func (c *Cluster) startFetch(ctx context.Context, r Route, request FetchRequest)
 func (c *Cluster) sendBacklog(ctx context.Context, broker int32, calls []*Fetching) (again []*Fetching, _ error) {
 	empty, received, err := c.fetch(ctx, c.client, broker, calls, 0)
 	for _, call := range empty {
-		if received > 0 && call.result.Stable > call.request.Offset { // other partitions have filled the response
+		switch {
+		case !call.request.throttledSince.IsZero():
 			again = append(again, call)
-		} else {
+		case received > 0 && call.result.Stable > call.request.Offset: // other partitions have filled the response
+			again = append(again, call)
+		default:
 			call.finish(call.result, nil)
 		}
 	}
@@ -127,8 +134,8 @@ type fetchByName struct{ *kmsg.FetchRequest }
 
 func (fetchByName) MaxVersion() int16 { return 12 }
 
-// fetch finishes the calls that get batches or an error. It returns the others with their result set, and
-// the bytes of new batches.
+// fetch finishes the calls that get batches or an error. It returns the others, and the bytes of new batches.
+// Each of the others has its result set, or else is throttled.
 func (c *Cluster) fetch(ctx context.Context, client *kgo.Client, broker int32, calls []*Fetching, maxWait time.Duration) (empty []*Fetching, received int, _ error) {
 	if err := c.held.Wait(ctx); err != nil {
 		return nil, 0, err
@@ -160,11 +167,37 @@ func (c *Cluster) fetch(ctx context.Context, client *kgo.Client, broker int32, c
 			case deliver(call, &topic.Partitions[i], size):
 				received += len(topic.Partitions[i].RecordBatches)
 			default:
+				call.request.throttledSince = time.Time{}
 				empty = append(empty, call)
 			}
 		}
 	}
+	if response.ThrottleMillis > 0 && response.ErrorCode == 0 {
+		empty = append(empty, c.awaitQuota(calls, index)...)
+	}
 	return empty, received, kerr.ErrorForCode(response.ErrorCode)
+}
+
+// awaitQuota returns the omitted calls that are to be sent again, and fails those that have waited too long.
+// Kafka omits all partitions from a throttled response. franz-go delays the connection's next request.
+func (c *Cluster) awaitQuota(calls []*Fetching, omitted map[Partition]*Fetching) (again []*Fetching) {
+	if c.throttled != nil {
+		c.throttled(c.failed("fetch", c.errQuota))
+	}
+	for _, call := range calls {
+		if omitted[call.route.Partition] == nil {
+			continue
+		}
+		if call.request.throttledSince.IsZero() {
+			call.request.throttledSince = time.Now()
+		}
+		if time.Since(call.request.throttledSince) >= throttleLimit {
+			call.fail(c.errQuota)
+			continue
+		}
+		again = append(again, call)
+	}
+	return again
 }
 
 func (c *Cluster) fetchRequest(topics [][]*Fetching, partitions int, maxWait time.Duration) (_ kmsg.Request, names map[[16]byte]string) {

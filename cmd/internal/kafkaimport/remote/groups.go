@@ -54,6 +54,8 @@ type Commits struct {
 	// Pending has the partitions in which an open transaction has committed. Stable lacks them.
 	Pending []Partition
 
+	// moved has the source's offsets at the group's move, by topic and partition. It is empty in the source.
+	moved   map[string]map[int32]int64
 	version string // the condition for [Target.Commit]; empty in the source
 }
 
@@ -65,6 +67,35 @@ func (c Commits) At(p Partition) rules.Commit {
 	return rules.NoCommit
 }
 
+// HasTopic reports whether the group has a stable or a pending commit in a topic.
+func (c Commits) HasTopic(topic string) bool {
+	for p := range c.Stable {
+		if p.Topic == topic {
+			return true
+		}
+	}
+	return slices.ContainsFunc(c.Pending, func(p Partition) bool { return p.Topic == topic })
+}
+
+// Moved reports whether the group's move is recorded in any topic.
+func (c Commits) Moved() bool { return len(c.moved) > 0 }
+
+// MoveIn returns the record of the group's move in a partition.
+func (c Commits) MoveIn(p Partition) rules.Move {
+	source, found := c.moved[p.Topic][p.Index]
+	if !found {
+		source = rules.NoCommit.Offset
+	}
+	return rules.Move{Recorded: c.moved[p.Topic] != nil, Source: source}
+}
+
+// WithoutMoves returns the commits without the records of moves in the topics that void selects.
+func (c Commits) WithoutMoves(void func(topic string) bool) Commits {
+	c.moved = maps.Clone(c.moved)
+	maps.DeleteFunc(c.moved, func(topic string, _ map[int32]int64) bool { return void(topic) })
+	return c
+}
+
 // Commits returns a group's positions in all topics that the login may describe.
 func (c *Cluster) Commits(ctx context.Context, group string) (Commits, error) {
 	return c.commits(ctx, kmsg.OffsetFetchRequestGroup{Group: group, MemberEpoch: -1})
@@ -74,7 +105,7 @@ func (c *Cluster) commits(ctx context.Context, asked kmsg.OffsetFetchRequestGrou
 	request := kmsg.NewPtrOffsetFetchRequest()
 	request.RequireStable = true
 	request.Groups = []kmsg.OffsetFetchRequestGroup{asked}
-	commits := Commits{Stable: map[Partition]rules.Commit{}}
+	commits := Commits{Stable: map[Partition]rules.Commit{}, moved: map[string]map[int32]int64{}}
 	response, err := request.RequestWith(ctx, c.client)
 	if err == nil && len(response.Groups) != 1 {
 		err = errOmitted
@@ -93,6 +124,12 @@ func (c *Commits) add(g *kmsg.OffsetFetchResponseGroup) error {
 	for _, topic := range g.Topics {
 		for _, p := range topic.Partitions {
 			at := Partition{topic.Topic, p.Partition}
+			if source := importapi.MovedIn(&p.UnknownTags); source != nil {
+				if c.moved[at.Topic] == nil {
+					c.moved[at.Topic] = map[int32]int64{}
+				}
+				c.moved[at.Topic][at.Index] = *source
+			}
 			switch {
 			case p.ErrorCode == kerr.UnstableOffsetCommit.Code:
 				c.Pending = append(c.Pending, at)
@@ -155,7 +192,10 @@ func (c *Cluster) consumerMembers(ctx context.Context, group string) (m Members,
 		return m, cmp.Or(err, errOmitted)
 	}
 	g := response.Groups[0]
-	if g.ErrorCode == kerr.GroupIDNotFound.Code || g.ErrorCode == kerr.UnsupportedVersion.Code { // the protocol can be turned off
+	switch g.ErrorCode {
+	case kerr.GroupIDNotFound.Code,
+		kerr.UnsupportedVersion.Code, // the protocol can be turned off
+		kerr.InvalidGroupID.Code:     // only the classic protocol has groups with an empty name
 		return m, nil
 	}
 	m.Count = len(g.Members)

@@ -192,9 +192,22 @@ var errChanged = errors.New("the group has changed since it was read")
 // Commit stores a group's positions, unless the group has members or has changed since read. The commits have
 // no leader epoch, because the source's epochs mean nothing in Margay.
 func (t *Target) Commit(ctx context.Context, group string, read Commits, commits map[Partition]rules.Commit) error {
+	return t.commit(ctx, group, read, commits, nil)
+}
+
+// RecordMove is like [Target.Commit], and also records that the group has moved when the source had the given commits.
+func (t *Target) RecordMove(ctx context.Context, group string, read Commits, commits map[Partition]rules.Commit, source Commits) error {
+	return t.commit(ctx, group, read, commits, &source)
+}
+
+func (t *Target) commit(ctx context.Context, group string, read Commits, commits map[Partition]rules.Commit, movedFrom *Commits) error {
 	byName := map[string][]kmsg.OffsetCommitRequestTopicPartition{}
 	for p, c := range commits {
-		byName[p.Topic] = append(byName[p.Topic], kmsg.OffsetCommitRequestTopicPartition{Partition: p.Index, Offset: c.Offset, LeaderEpoch: -1, Metadata: &c.Metadata})
+		one := kmsg.OffsetCommitRequestTopicPartition{Partition: p.Index, Offset: c.Offset, LeaderEpoch: -1, Metadata: &c.Metadata}
+		if movedFrom != nil {
+			importapi.SetMoved(&one.UnknownTags, movedFrom.At(p).Offset)
+		}
+		byName[p.Topic] = append(byName[p.Topic], one)
 	}
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group = group

@@ -69,5 +69,19 @@ func StandingOf(now Seen, end int64) Standing {
 }
 
 // BlocksCutOver reports whether a group would repeat or skip records if it began to read the copy now.
-// inUse means that the group has members in Margay, whose commits are their own.
-func BlocksCutOver(now Seen, inUse bool) bool { return !inUse && now.Copy.Offset < now.Source.Offset }
+// own means that Margay's commit is the group's own: it has members there, or its move is recorded.
+func BlocksCutOver(now Seen, own bool) bool { return !own && now.Copy.Offset < now.Source.Offset }
+
+// Move is the record of a group's move in a partition.
+type Move struct {
+	// Recorded is set if the group has moved in the partition's topic. Its commits there are then Margay's own.
+	Recorded bool
+	// Source is the offset that the source had then, or -1.
+	Source int64
+}
+
+// Outdated reports whether the source has another commit than at the move. One that has gone does not count,
+// because the offsets of an unused group expire.
+func (m Move) Outdated(source Commit) bool {
+	return m.Recorded && source != NoCommit && source.Offset != m.Source
+}

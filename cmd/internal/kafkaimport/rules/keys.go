@@ -88,7 +88,7 @@ func (k *Keys) EndPass(s Scope, end int64, differs func(offset int64, d Differen
 		switch {
 		case l.source == l.copy || l.newest >= end: // a newer record is yet to be copied
 		case l.source > l.copy && !s.CopyCompacted: // [Scope.Compare] has found it
-		case l.source > l.copy && l.source >= s.CopyStart:
+		case l.source > l.copy: // the copy's start is no excuse, because only compaction moves it
 			differs(l.source, Missing)
 		case l.copy > l.source && l.copy >= s.SourceStart: // as after a tombstone that expired unread
 			differs(l.copy, Extra)

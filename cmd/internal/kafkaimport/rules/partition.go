@@ -94,6 +94,24 @@ func TrimTo(source, copied Bounds, compacted bool) (offset int64, trim bool) {
 	return source.Start, !compacted && source.Start > copied.Start && source.Start <= copied.End
 }
 
+// Trimmed returns the range of offsets that a copy has deleted, and the source has not. The copy's bounds must
+// have been read first, because a run deletes what the source has deleted.
+func Trimmed(source, copied Bounds, copyCompacted bool) (from, until int64) {
+	if copyCompacted { // only compaction moves its start during an import
+		return source.Start, source.Start
+	}
+	return source.Start, max(source.Start, min(copied.Start, source.Stable))
+}
+
+// LateOffsets returns how many offsets the source has taken since a cut-over, given the sums of its ends then and
+// now. The sums may have wrapped around.
+func LateOffsets(atCutOver, now int64, origin Origin) int64 {
+	if origin == Recreated {
+		return now
+	}
+	return max(now-atCutOver, 0)
+}
+
 // Difference is how the two sides differ at an offset or in a key.
 type Difference string
 

@@ -2,7 +2,10 @@
 
 package rules
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // The topic configs that decide which records a topic keeps.
 const (
@@ -35,3 +38,19 @@ func AtCutOver(source, chosen map[string]string) map[string]string {
 }
 
 func deletes(policy string) bool { return strings.Contains(policy, "delete") }
+
+// LimitsSize reports whether the given values of cleanup.policy and retention.bytes delete records by size.
+func LimitsSize(policy, retentionBytes string) bool {
+	limit, err := strconv.ParseInt(retentionBytes, 10, 64)
+	return err == nil && limit >= 0 && deletes(policy) && !strings.Contains(policy, "compact")
+}
+
+// KeepingAll returns a value of retention.bytes that deletes nothing from partitions of up to largest bytes. That is
+// the wanted one if it suffices. Margay may need several times the source's space for the same records.
+func KeepingAll(wanted string, largest int64) string {
+	const unit = 1 << 20
+	if limit, _ := strconv.ParseInt(wanted, 10, 64); largest <= limit { // [LimitsSize] has parsed it
+		return wanted
+	}
+	return strconv.FormatInt((largest+unit-1)/unit*unit, 10)
+}

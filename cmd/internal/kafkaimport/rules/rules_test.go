@@ -4,6 +4,7 @@ package rules
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -48,6 +49,32 @@ func TestTrim(t *testing.T) {
 		same(t, fmt.Sprint("start ", start), pair(TrimTo(Bounds{Start: start}, copied, false)), pair(start, want))
 	}
 	same(t, "compacted", pair(TrimTo(Bounds{Start: 6}, copied, true)), pair(6, false))
+}
+
+func TestTrimmed(t *testing.T) {
+	source := Bounds{Start: 5, Stable: 9, End: 12}
+	for start, want := range map[int64]string{3: "[5 5]", 5: "[5 5]", 7: "[5 7]", 11: "[5 9]"} {
+		same(t, fmt.Sprint("start ", start), pair(Trimmed(source, Bounds{Start: start}, false)), want)
+	}
+	same(t, "compacted", pair(Trimmed(source, Bounds{Start: 7}, true)), "[5 5]")
+}
+
+func TestLateOffsets(t *testing.T) {
+	same(t, "the same topic", []int64{LateOffsets(5, 5, SameTopic), LateOffsets(5, 7, SameTopic), LateOffsets(5, 3, SameTopic)}, "[0 2 0]")
+	same(t, "created again", LateOffsets(5, 3, Recreated), 3)
+	same(t, "wrapped", LateOffsets(math.MaxInt64, math.MinInt64, SameTopic), 1)
+}
+
+func TestSizeLimit(t *testing.T) {
+	limits := []bool{LimitsSize("delete", "0"), LimitsSize("delete", NoLimit), LimitsSize("delete", ""), LimitsSize("compact,delete", "5")}
+	same(t, "limits", limits, "[true false false false]")
+	same(t, "kept", []string{KeepingAll("5", 5), KeepingAll("5", 6), KeepingAll("5", 1<<20+1)}, "[5 1048576 2097152]")
+}
+
+func TestOutdatedMove(t *testing.T) {
+	at5 := Move{Recorded: true, Source: 5}
+	outdated := []bool{at5.Outdated(Commit{Offset: 5}), at5.Outdated(Commit{Offset: 4}), at5.Outdated(NoCommit), Move{}.Outdated(Commit{Offset: 4})}
+	same(t, "outdated", outdated, "[false true false false]")
 }
 
 func seen(source, copied int64) Seen { return Seen{Commit{Offset: source}, Commit{Offset: copied}} }
