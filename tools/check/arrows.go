@@ -89,6 +89,12 @@ var bans = []ban{
 	},
 }
 
+const cliFolder = "cmd/internal/cli"
+
+// cliParts are the packages below cliFolder that its other packages may import. The rest are families of
+// commands, which only cliFolder itself imports.
+var cliParts = []string{"command", "connect", "encode", "human", "publish", "records", "registries", "terminal", "warn"}
+
 const ours = "margay.dev/"
 
 // linkedByApplications lists the modules that an application downloads with the client. They must
@@ -142,6 +148,9 @@ func checkImport(file, imported string) string {
 		if strings.HasSuffix(file, "_test.go") && inside(from, "gateway") && (inside(to, "cluster") || to == "node" || to == "controlplane") {
 			return "" // the gateway's tests need servers
 		}
+		if !strings.HasSuffix(file, "_test.go") && reachesIntoCLI(from, to) {
+			return fmt.Sprintf("imports %s: families of commands share only %s", imported, strings.Join(cliParts, ", "))
+		}
 		return checkArrow(from, to)
 	}
 	if strings.HasSuffix(file, "_test.go") {
@@ -153,6 +162,12 @@ func checkImport(file, imported string) string {
 		}
 	}
 	return ""
+}
+
+// reachesIntoCLI reports whether a package below cliFolder imports a family of commands.
+func reachesIntoCLI(from, to string) bool {
+	name, below := strings.CutPrefix(to, cliFolder+"/")
+	return below && strings.HasPrefix(from, cliFolder+"/") && !slices.Contains(cliParts, name)
 }
 
 func checkArrow(from, to string) string {

@@ -96,6 +96,11 @@ func TestChecks(t *testing.T) {
 			"examples/a/main.go":  "package main\nimport \"margay.dev/client\"\n",
 			"cluster/bubble/b.go": "package bubble\nimport \"github.com/quic-go/quic-go/testutils/simnet\"\n",
 		}, nil},
+		"families of commands": {checkArrows, map[string]string{
+			"cmd/internal/cli/root.go":      "package cli\nimport \"margay.dev/cmd/internal/cli/queues\"\n",
+			"cmd/internal/cli/queues/a.go":  "package queues\nimport \"margay.dev/cmd/internal/cli/connect\"\n",
+			"cmd/internal/cli/streams/a.go": "package streams\nimport \"margay.dev/cmd/internal/cli/queues\"\n",
+		}, []string{"streams/a.go:2: imports margay.dev/cmd/internal/cli/queues"}},
 		"forbidden imports": {checkArrows, map[string]string{
 			"broker/b.go":       "package broker\nimport \"margay.dev/client\"\n",
 			"broker/b_test.go":  "package broker\nimport \"margay.dev/cluster/margaytest\"\n",

@@ -41,6 +41,12 @@ func DataDir(getenv func(string) string) (string, error) {
 	return "", errors.New("neither XDG_DATA_HOME nor HOME is an absolute path")
 }
 
+// ClusterDir returns the directory of a local cluster without --dir.
+func ClusterDir(getenv func(string) string) (string, error) {
+	dir, err := DataDir(getenv)
+	return dir + "-cluster", err
+}
+
 // Path returns the file of a context.
 func (s Store) Path(name string) string { return filepath.Join(s.dir, "contexts", name+".yaml") }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/rig"
+	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/supervisor"
 	"margay.dev/wire/control"
@@ -61,7 +61,7 @@ func (a *app) debugTarget(ctx context.Context, node string, profile bool) (*conn
 
 // localBrokerURL returns the HTTP port of a broker that `margay cluster up` runs in its default directory, or "".
 func (a *app) localBrokerURL(ctx context.Context, n *control.NodeDocument) string {
-	dir, err := rig.DefaultClusterDir(a.getenv)
+	dir, err := contexts.ClusterDir(a.getenv)
 	if err != nil {
 		return ""
 	}

@@ -78,12 +78,6 @@ needs root.`,
 	return cmd
 }
 
-// DefaultClusterDir returns the directory of a local cluster without --dir.
-func DefaultClusterDir(getenv func(string) string) (string, error) {
-	dir, err := contexts.DataDir(getenv)
-	return dir + "-cluster", err
-}
-
 // command returns a subcommand that resolves --dir and calls run with its own name and arguments.
 func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run func(context.Context, string, []string) error, examples ...string) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Args: args}
@@ -93,7 +87,7 @@ func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run
 	cmd.Example = strings.Join(examples, "\n")
 	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
 		if c.dir == "" {
-			if c.dir, err = DefaultClusterDir(c.process.Getenv); err != nil {
+			if c.dir, err = contexts.ClusterDir(c.process.Getenv); err != nil {
 				return exit.Misuse("%w: use --dir", err)
 			}
 		}
