@@ -13,13 +13,16 @@ import (
 	"margay.dev/cmd/internal/cli/debug"
 	"margay.dev/cmd/internal/cli/encode"
 	"margay.dev/cmd/internal/cli/files"
+	"margay.dev/cmd/internal/cli/kafka"
 	"margay.dev/cmd/internal/cli/logs"
 	"margay.dev/cmd/internal/cli/manifests"
 	"margay.dev/cmd/internal/cli/operate"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/queues"
 	"margay.dev/cmd/internal/cli/records"
+	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/rig"
+	"margay.dev/cmd/internal/cli/schema"
 	"margay.dev/cmd/internal/cli/server"
 	"margay.dev/cmd/internal/cli/streams"
 	"margay.dev/cmd/internal/cli/tier"
@@ -28,19 +31,20 @@ import (
 // addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
 func (a *app) addFamilies(root *cobra.Command) {
 	term, conn, global, process := a.Terminal, a.conn, a.global, a.process
-	printer := records.NewPrinter(term, a.registries)
-	encoders := encode.NewSchemas(term, a.registries)
+	opener := registries.NewOpener(conn, global, process.Getenv)
+	printer := records.NewPrinter(term, opener)
+	encoders := encode.NewSchemas(term, opener)
 	source := publish.NewSource(term, encoders)
 
 	root.AddCommand(logs.Commands(term, conn, global)...)
 	root.AddCommand(streams.Commands(term, conn, global, printer, encoders, source)...)
 	root.AddCommand(caches.Commands(term, conn, global, process, printer, encoders, source)...)
 	root.AddCommand(queues.Commands(term, conn, global, process, printer, encoders, source)...)
-	root.AddCommand(a.schemaCommand())
-	root.AddCommand(a.kafkaGroupCommand(), a.kafkaTransactionCommand(), a.kafkaImportCommand())
+	root.AddCommand(schema.Commands(term, conn, global, process, opener)...)
+	root.AddCommand(kafka.Commands(term, conn, global, process.Getenv)...)
 	root.AddCommand(access.Commands(term, conn)...)
 	root.AddCommand(manifests.Commands(term, conn, global, process.Getenv)...)
-	root.AddCommand(contextcmd.Commands(term, conn, global, process.Getenv, a.registries)...)
+	root.AddCommand(contextcmd.Commands(term, conn, global, process.Getenv, opener)...)
 	root.AddCommand(operate.Commands(term, conn, global, process.Getenv)...)
 	root.AddCommand(tier.Commands(term, conn, global)...)
 	root.AddCommand(debug.Commands(term, conn, process.Getenv)...)

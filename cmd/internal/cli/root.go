@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli is the margay command line. It implements the client and operator commands, which
-// call the public Go and REST clients, and adds those of the packages server and rig.
+// Package cli is the margay command line. It assembles the tree of commands from the families in
+// the packages below it, runs one command, and reports its error. docs/design/cli.md lists the
+// families and the parts that they share.
 package cli
 
 import (
@@ -15,7 +16,6 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -25,10 +25,9 @@ import (
 // app is one run of the command line.
 type app struct {
 	*terminal.Terminal
-	conn       *connect.Connector
-	global     *command.Globals
-	process    *command.Process
-	registries *registries.Opener
+	conn    *connect.Connector
+	global  *command.Globals
+	process *command.Process
 
 	started      bool           // the command line was parsed, so later failures are not usage errors
 	formatBefore control.Format // the format version at the start, if the command may raise it
@@ -39,7 +38,7 @@ func newApp(p *command.Process) *app {
 	term := terminal.New(p.Streams)
 	global := &command.Globals{Output: output.Text}
 	conn := connect.New(term, global, p)
-	return &app{Terminal: term, conn: conn, global: global, process: p, registries: registries.NewOpener(conn, global, p.Getenv)}
+	return &app{Terminal: term, conn: conn, global: global, process: p}
 }
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli
+package kafka
 
 import (
 	"context"
@@ -50,7 +50,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {
-	login, err := kafkalogin.Load(arg.Path(path, k.process.Getenv("HOME")), brokers, k.process.Getenv, k.Warn)
+	login, err := kafkalogin.Load(arg.Path(path, k.getenv("HOME")), brokers, k.getenv, k.Warn)
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("%s: %w", flag, err)
 	}
