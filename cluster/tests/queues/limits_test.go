@@ -91,7 +91,7 @@ var limitsTestedElsewhere = map[string]string{
 	"cmd/margay TestSlowReadersStayWithinTheMemoryLimit":                 "shedPercent refusePercent",
 	"cluster/tests/node TestLeakedClientsAreRefusedBeforePublishes":      "connectionPercent",
 	"cluster/tests/queues TestLaneSurvivesFrameLimits":                   "maxAsync maxSettleFrame",
-	"cmd/internal/cli TestMisuseOfQueues":                                "maxWorkers",
+	"cmd/internal/cli/queues TestMisuseOfQueues":                         "maxWorkers",
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":              "maxElements maxMembers",
 
 	"broker/group TestDeadlinesAreBoundedAndNeverLate":         "maxDeadlineRuns",

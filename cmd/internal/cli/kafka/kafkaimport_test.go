@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"margay.dev/cluster/margaytest"
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/node"
 )
 
@@ -52,7 +53,7 @@ func TestKafkaImport(t *testing.T) {
 	check(err)
 	check(free.Close())
 	n := margaytest.Start(t, func(c *node.Config) { c.Kafka = &node.Kafka{Listen: free.Addr().String()} })
-	sh := shell{env: map[string]string{"MARGAY_CONTEXT": n.ContextFile(), "HOME": t.TempDir()}}
+	sh := clitest.Shell{Env: map[string]string{"MARGAY_CONTEXT": n.ContextFile(), "HOME": t.TempDir()}}
 	for _, step := range []struct {
 		args string
 		code int
@@ -72,15 +73,15 @@ func TestKafkaImport(t *testing.T) {
 		{"status", 0, []string{"orders 1 0 finished"}},
 		{"verify -o json", 0, []string{`"finished":true`, "only the source's end offsets are checked"}},
 	} {
-		got := sh.run(t.Context(), append(strings.Fields("kafka-import "+step.args), "--from", file, "--to", free.Addr().String())...)
-		text := strings.Join(strings.Fields(got.out+got.err), " ")
+		got := sh.Run(t.Context(), append(strings.Fields("kafka-import "+step.args), "--from", file, "--to", free.Addr().String())...)
+		text := strings.Join(strings.Fields(got.Out+got.Err), " ")
 		for _, want := range step.want {
-			if got.code != step.code || !strings.Contains(text, want) {
+			if got.Code != step.code || !strings.Contains(text, want) {
 				t.Fatalf("%s: got %+v, want the exit code %d and %q", step.args, got, step.code, want)
 			}
 		}
 	}
-	if got := sh.run(t.Context(), "pub", "orders", "third", "-o", "json"); !strings.Contains(got.out, `"offset":3`) {
+	if got := sh.Run(t.Context(), "pub", "orders", "third", "-o", "json"); !strings.Contains(got.Out, `"offset":3`) {
 		t.Errorf("the first publish: %+v", got)
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package operate_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"margay.dev/cmd/internal/cli"
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -42,11 +43,11 @@ func TestReadOnlyAsksAPersonAndLetsAScriptPass(t *testing.T) {
 			}
 			_ = json.NewEncoder(w).Encode(body)
 		}))
-		s := shell{env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
+		s := clitest.Shell{Env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
 		var out, errs bytes.Buffer
 		person := c.typed != ""
 		code := cli.Main(t.Context(), command.Process{
-			Args: strings.Fields("read-only " + c.args), Getenv: func(name string) string { return s.env[name] }, Environ: s.environ,
+			Args: strings.Fields("read-only " + c.args), Getenv: func(name string) string { return s.Env[name] }, Environ: s.Environ,
 			Streams: output.Streams{In: strings.NewReader(c.typed), Out: &out, Err: &errs, Typed: person, ErrTerminal: person},
 		})
 		server.Close()

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package server_test
 
 import (
 	"encoding/json"
@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"margay.dev/cmd/internal/cli/clitest"
 )
 
 func configFile(t *testing.T, text string) string {
@@ -21,13 +23,13 @@ func configFile(t *testing.T, text string) string {
 
 func TestConfigPrintShowsEachValuesOrigin(t *testing.T) {
 	name := configFile(t, "log:\n  level: warn\nlimits: {connections: 7}\n")
-	sh := shell{env: map[string]string{"HOME": "/srv/user", "MARGAY_HTTP": "127.0.0.1:1", "MARGAY_OUTPUT": "text"}}
-	got := sh.run(t.Context(), "config", "print", "--config", name, "--listen", "127.0.0.1:2", "--set", "session.idle=1m")
-	if got.code != 0 || got.err != "" {
+	sh := clitest.Shell{Env: map[string]string{"HOME": "/srv/user", "MARGAY_HTTP": "127.0.0.1:1", "MARGAY_OUTPUT": "text"}}
+	got := sh.Run(t.Context(), "config", "print", "--config", name, "--listen", "127.0.0.1:2", "--set", "session.idle=1m")
+	if got.Code != 0 || got.Err != "" {
 		t.Fatalf("%+v", got)
 	}
 	lines := map[string][]string{}
-	for line := range strings.Lines(got.out) {
+	for line := range strings.Lines(got.Out) {
 		if f := strings.Fields(line); len(f) == 3 {
 			lines[f[0]] = f[1:]
 		}
@@ -40,9 +42,9 @@ func TestConfigPrintShowsEachValuesOrigin(t *testing.T) {
 			t.Errorf("%s: %q, want %q", path, l, want)
 		}
 	}
-	object := sh.run(t.Context(), "config", "print", "--config", name, "-o", "json")
+	object := sh.Run(t.Context(), "config", "print", "--config", name, "-o", "json")
 	var first, level map[string]any
-	for line := range strings.Lines(object.out) {
+	for line := range strings.Lines(object.Out) {
 		var v map[string]any
 		if err := json.Unmarshal([]byte(line), &v); err != nil {
 			t.Fatal(err)
@@ -62,21 +64,21 @@ func TestConfigPrintShowsEachValuesOrigin(t *testing.T) {
 func TestConfigCheck(t *testing.T) {
 	bad := configFile(t, "log: {level: loud}\nlimits:\n  conections: 7\n")
 	good := configFile(t, "log: {level: warn}\n")
-	sh := shell{env: map[string]string{"HOME": "/srv/user", "MARGAY_CONFIG": bad, "MARGAY_LISTEN": "nowhere", "MARGAY_TOKEN": "t", "MARGAY_PORT": "tcp://10.0.0.1"}}
-	got := sh.run(t.Context(), "config", "check")
-	if got.code != 2 || got.out != "" {
+	sh := clitest.Shell{Env: map[string]string{"HOME": "/srv/user", "MARGAY_CONFIG": bad, "MARGAY_LISTEN": "nowhere", "MARGAY_TOKEN": "t", "MARGAY_PORT": "tcp://10.0.0.1"}}
+	got := sh.Run(t.Context(), "config", "check")
+	if got.Code != 2 || got.Out != "" {
 		t.Fatalf("%+v", got)
 	}
 	faults := []string{bad + ":1: log.level: ", bad + ":3: limits.conections: no such key; did you mean connections?", "MARGAY_LISTEN: listen: "}
 	for _, want := range faults {
-		if !strings.Contains(got.err, want) {
-			t.Errorf("stderr lacks %q:\n%s", want, got.err)
+		if !strings.Contains(got.Err, want) {
+			t.Errorf("stderr lacks %q:\n%s", want, got.Err)
 		}
 	}
-	if got := sh.run(t.Context(), "serve"); got.code != 2 || !strings.Contains(got.err, faults[0]) || !strings.Contains(got.err, "no request was made") {
+	if got := sh.Run(t.Context(), "serve"); got.Code != 2 || !strings.Contains(got.Err, faults[0]) || !strings.Contains(got.Err, "no request was made") {
 		t.Errorf("serve: %+v", got)
 	}
-	object := sh.run(t.Context(), "config", "check", "-o", "json")
+	object := sh.Run(t.Context(), "config", "check", "-o", "json")
 	var report struct {
 		Exit    int
 		Details []struct {
@@ -84,12 +86,12 @@ func TestConfigCheck(t *testing.T) {
 			Line                int
 		}
 	}
-	if err := json.Unmarshal([]byte(object.err), &report); err != nil || report.Exit != 2 || len(report.Details) != 3 || report.Details[1].Line != 3 {
+	if err := json.Unmarshal([]byte(object.Err), &report); err != nil || report.Exit != 2 || len(report.Details) != 3 || report.Details[1].Line != 3 {
 		t.Errorf("json: %+v, %v", object, err)
 	}
-	delete(sh.env, "MARGAY_LISTEN")
-	got = sh.run(t.Context(), "config", "check", "--config", good) // the flag overrides the variable
-	if got.code != 0 || !strings.Contains(got.out, "is valid: 1 settings") || got.err != "ignoring unknown environment variables: MARGAY_PORT\n" {
+	delete(sh.Env, "MARGAY_LISTEN")
+	got = sh.Run(t.Context(), "config", "check", "--config", good) // the flag overrides the variable
+	if got.Code != 0 || !strings.Contains(got.Out, "is valid: 1 settings") || got.Err != "ignoring unknown environment variables: MARGAY_PORT\n" {
 		t.Errorf("good: %+v", got)
 	}
 }

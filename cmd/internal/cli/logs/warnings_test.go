@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package logs_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/wire/control"
 )
 
@@ -37,10 +38,10 @@ func TestCreateReportsReplicasInACluster(t *testing.T) {
 			l, _ := spec.LogFor(control.PresetStream, "default", "default", c.brokers)
 			_ = json.NewEncoder(w).Encode(control.NewLogDocument(&l))
 		}))
-		s := shell{env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
-		got := s.run(t.Context(), strings.Fields("stream create orders "+c.args)...)
+		s := clitest.Shell{Env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
+		got := s.Run(t.Context(), strings.Fields("stream create orders "+c.args)...)
 		server.Close()
-		if got.code != 0 || !strings.HasSuffix(got.out, c.ending+"\n") || strings.Contains(got.err, "has 1 replica") != c.warns {
+		if got.Code != 0 || !strings.HasSuffix(got.Out, c.ending+"\n") || strings.Contains(got.Err, "has 1 replica") != c.warns {
 			t.Errorf("with %d brokers and %q: got %+v", c.brokers, c.args, got)
 		}
 	}

@@ -1,35 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package logs_test
 
 import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/wire/control"
 )
-
-// measuredLogs is the usage of the stub's logs, or of the named one: the stream is current, the
-// cache partial and the queue unknown.
-func measuredLogs(name string) []control.LogSummary {
-	return slices.DeleteFunc([]control.LogSummary{
-		{Log: "default/default/emails", Preset: control.PresetQueue, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsageUnknown, Reason: "shard 0 is unavailable"},
-		}},
-		{Log: "default/default/orders", Preset: control.PresetStream, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsageCurrent}, Bytes: new(int64(3 << 20)), Records: new(int64(70)),
-			Rates: &control.LogRates{RecordsIn: 2.5, BytesIn: 2048},
-		}},
-		{Log: "default/default/sessions", Preset: control.PresetCache, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsagePartial, Reason: "shard 1 is opening"},
-			Bytes:       new(int64(100)), Records: new(int64(9)), Keys: new(int64(4)),
-		}},
-	}, func(l control.LogSummary) bool { return name != "" && l.Log != name })
-}
 
 func TestUnknownUsageIsNotShownAsZero(t *testing.T) {
 	for _, tc := range []struct{ args, out, err string }{
@@ -43,13 +25,13 @@ func TestUnknownUsageIsNotShownAsZero(t *testing.T) {
 		{"cache list", "100 B (partial) 4", "shard 1 is opening"},
 		{"queue info emails", "size ? depth ? traffic ?", "shard 0 is unavailable"},
 	} {
-		got := planeShell(t, &planeStub{}).run(t.Context(), strings.Fields(tc.args)...)
-		if got.code != 0 || !strings.Contains(strings.Join(strings.Fields(got.out), " "), tc.out) || !strings.Contains(got.err, tc.err) || tc.err == "" && got.err != "" {
+		got := clitest.PlaneShell(t, &clitest.Plane{}).Run(t.Context(), strings.Fields(tc.args)...)
+		if got.Code != 0 || !strings.Contains(strings.Join(strings.Fields(got.Out), " "), tc.out) || !strings.Contains(got.Err, tc.err) || tc.err == "" && got.Err != "" {
 			t.Errorf("%s: %+v\nwant %q and %q", tc.args, got, tc.out, tc.err)
 		}
 	}
 	for args, want := range map[string]int{"usage absent": 5, "lag absent": 5, "usage --sort size": 2, "lag orders --prefix acme/": 2} {
-		if got := planeShell(t, &planeStub{}).run(t.Context(), strings.Fields(args)...); got.code != want {
+		if got := clitest.PlaneShell(t, &clitest.Plane{}).Run(t.Context(), strings.Fields(args)...); got.Code != want {
 			t.Errorf("%s: %+v, want exit code %d", args, got, want)
 		}
 	}
@@ -66,8 +48,8 @@ func TestLagWarnsOfIncompleteLogsOnEveryPage(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(pages[r.URL.Query().Get("cursor")])
 	}))
 	defer server.Close()
-	got := shell{}.run(t.Context(), "lag", "--address", server.URL, "--token", "x")
-	if want := "out of date: t/n/a; t/n/b\n"; got.code != 0 || !strings.Contains(got.err, want) {
+	got := clitest.Shell{}.Run(t.Context(), "lag", "--address", server.URL, "--token", "x")
+	if want := "out of date: t/n/a; t/n/b\n"; got.Code != 0 || !strings.Contains(got.Err, want) {
 		t.Errorf("%+v, want the warning %q", got, want)
 	}
 }
@@ -88,8 +70,8 @@ func TestUpperBoundsAndUnmatchedMessagesAreReportedInAPipe(t *testing.T) {
 		{"usage -o text", "<=70", "keeps 3 messages"},
 		{"usage -o raw", "70", "upper bound"},
 	} {
-		got := shell{}.run(t.Context(), append(strings.Fields(tc.args), "--address", server.URL, "--token", "x")...)
-		if !strings.Contains(got.out, tc.out) || strings.Contains(got.out, "<="+tc.out) || !strings.Contains(got.err, tc.err) {
+		got := clitest.Shell{}.Run(t.Context(), append(strings.Fields(tc.args), "--address", server.URL, "--token", "x")...)
+		if !strings.Contains(got.Out, tc.out) || strings.Contains(got.Out, "<="+tc.out) || !strings.Contains(got.Err, tc.err) {
 			t.Errorf("%s: %+v\nwant %q and %q", tc.args, got, tc.out, tc.err)
 		}
 	}

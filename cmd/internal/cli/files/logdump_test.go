@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package files_test
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/storage"
 	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
@@ -55,21 +56,21 @@ func cacheLog(t *testing.T) string {
 
 func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 	dir := cacheLog(t)
-	got := shell{}.run(t.Context(), "log", "dump", dir)
-	if want := "0/0\tk\tv\n0/1\tgone\t(tombstone)\t(expired)\n0/0\tk\tv\t(carried to sequence 3)\n"; got.code != 0 || got.out != want {
+	got := clitest.Shell{}.Run(t.Context(), "log", "dump", dir)
+	if want := "0/0\tk\tv\n0/1\tgone\t(tombstone)\t(expired)\n0/0\tk\tv\t(carried to sequence 3)\n"; got.Code != 0 || got.Out != want {
 		t.Errorf("%+v, want %q", got, want)
 	}
-	if got = (shell{}).run(t.Context(), "log", "dump", dir, "-o", "raw"); got.code != 0 || got.out != "v\n\nv\n" {
+	if got = (clitest.Shell{}).Run(t.Context(), "log", "dump", dir, "-o", "raw"); got.Code != 0 || got.Out != "v\n\nv\n" {
 		t.Errorf("raw: %+v", got)
 	}
-	got = shell{}.run(t.Context(), "log", "dump", dir, "-o", "json")
+	got = clitest.Shell{}.Run(t.Context(), "log", "dump", dir, "-o", "json")
 	type record struct {
 		Offset, Sequence, Generation uint64
 		Carried, Expired             bool
 		Origin                       string
 	}
 	var records []record
-	for line := range strings.Lines(got.out) {
+	for line := range strings.Lines(got.Out) {
 		var r record
 		if err := json.Unmarshal([]byte(line), &r); err != nil {
 			t.Fatalf("%q: %v", line, err)
@@ -80,14 +81,14 @@ func TestLogToolsShowRelocatedAndExpiredRecords(t *testing.T) {
 	if len(records) != len(want) || records[0] != want[0] || records[1] != want[1] || records[2] != want[2] {
 		t.Errorf("%+v, want %+v", records, want)
 	}
-	if got = (shell{}).run(t.Context(), "log", "verify", dir); got.code != 0 || !strings.Contains(got.out, "1 expired and 1 relocated records") {
+	if got = (clitest.Shell{}).Run(t.Context(), "log", "verify", dir); got.Code != 0 || !strings.Contains(got.Out, "1 expired and 1 relocated records") {
 		t.Errorf("verify: %+v", got)
 	}
-	got = shell{}.run(t.Context(), "log", "verify", dir, "-o", "json")
+	got = clitest.Shell{}.Run(t.Context(), "log", "verify", dir, "-o", "json")
 	var shard struct {
 		Segments []struct{ Offset, NextOffset, Records, Expired, Carried uint64 }
 	}
-	if err := json.Unmarshal([]byte(got.out), &shard); err != nil || len(shard.Segments) != 1 {
+	if err := json.Unmarshal([]byte(got.Out), &shard); err != nil || len(shard.Segments) != 1 {
 		t.Fatalf("verify: %+v, %v", got, err)
 	}
 	if s := shard.Segments[0]; s.Records != 2 || s.Expired != 1 || s.Carried != 1 {
@@ -126,14 +127,14 @@ func TestLogDumpShowsGroupState(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	got := shell{}.run(t.Context(), "log", "dump", dir, "--control")
+	got := clitest.Shell{}.Run(t.Context(), "log", "dump", dir, "--control")
 	for _, want := range []string{" group {", "Name:workers", " settled {", " attempt {", " dead {", " command {", "0/0\tk\tv\t(settles 2 of group 0000000000000abc)\n"} {
-		if got.code != 0 || !strings.Contains(got.out, want) {
+		if got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("%q is not in %+v", want, got)
 		}
 	}
-	got = shell{}.run(t.Context(), "log", "dump", dir, "-o", "json")
-	if !strings.Contains(got.out, `"settlement":{"Group":2748,`) {
+	got = clitest.Shell{}.Run(t.Context(), "log", "dump", dir, "-o", "json")
+	if !strings.Contains(got.Out, `"settlement":{"Group":2748,`) {
 		t.Errorf("%+v", got)
 	}
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package logs_test
 
 import (
 	"encoding/json"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -30,13 +31,13 @@ func TestCacheCommands(t *testing.T) {
 		{"delete sessions --yes", "DELETE " + path + "/sessions ", "cache default/default/sessions and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
-		var plane planeStub
-		got := planeShell(t, &plane).run(t.Context(), append([]string{"cache"}, strings.Fields(test.args)...)...)
-		if got.code != 0 || got.out != test.out || got.err != "" {
+		var plane clitest.Plane
+		got := clitest.PlaneShell(t, &plane).Run(t.Context(), append([]string{"cache"}, strings.Fields(test.args)...)...)
+		if got.Code != 0 || got.Out != test.out || got.Err != "" {
 			t.Errorf("%s: %+v", test.args, got)
 		}
-		if !plane.beganWith(test.sent) {
-			t.Errorf("%s: sent %q, want %q", test.args, plane.bodies, test.sent)
+		if !plane.BeganWith(test.sent) {
+			t.Errorf("%s: sent %q, want %q", test.args, plane.Bodies, test.sent)
 		}
 	}
 }
@@ -46,16 +47,16 @@ func TestCacheTextOutput(t *testing.T) {
 		"info sessions": {"cache default/default/sessions", "keep newest", "max keys 10000000 a shard", "ttl 30m"},
 		"list":          {"sessions 1 quorum always disk newest 10000000 30m"},
 	} {
-		got := planeShell(t, &planeStub{}).run(t.Context(), append([]string{"cache"}, strings.Fields(args)...)...)
-		words := strings.Join(strings.Fields(got.out), " ")
+		got := clitest.PlaneShell(t, &clitest.Plane{}).Run(t.Context(), append([]string{"cache"}, strings.Fields(args)...)...)
+		words := strings.Join(strings.Fields(got.Out), " ")
 		for _, w := range want {
-			if got.code != 0 || !strings.Contains(words, w) {
+			if got.Code != 0 || !strings.Contains(words, w) {
 				t.Errorf("%s: %+v, want %q", args, got, w)
 			}
 		}
 		for _, no := range []string{"max age", "max bytes", "no limit", "on full"} {
-			if strings.Contains(got.out, no) {
-				t.Errorf("%s shows %q, which does not apply to a cache: %s", args, no, got.out)
+			if strings.Contains(got.Out, no) {
+				t.Errorf("%s shows %q, which does not apply to a cache: %s", args, no, got.Out)
 			}
 		}
 	}
@@ -78,8 +79,8 @@ func TestCacheFailures(t *testing.T) {
 		{"list a/b/c", nil, 2, "NAMESPACE"},
 	}
 	for _, test := range tests {
-		got := planeShell(t, &planeStub{problem: test.problem}).run(t.Context(), append([]string{"cache"}, strings.Fields(test.args)...)...)
-		if got.code != test.exit || got.out != "" || !strings.Contains(got.err, test.says) {
+		got := clitest.PlaneShell(t, &clitest.Plane{Problem: test.problem}).Run(t.Context(), append([]string{"cache"}, strings.Fields(test.args)...)...)
+		if got.Code != test.exit || got.Out != "" || !strings.Contains(got.Err, test.says) {
 			t.Errorf("%s: %+v, want exit %d and %q", test.args, got, test.exit, test.says)
 		}
 	}
@@ -99,8 +100,8 @@ func TestWrongPresetIsNamed(t *testing.T) {
 			_ = json.NewEncoder(w).Encode(control.NewProblem(code.New(code.NotFound, "none"), "r1"))
 		}))
 		for _, args := range []string{"info it", "update it --fsync never", "delete it"} {
-			got := shell{}.run(t.Context(), append([]string{preset, "--address", server.URL, "--token", "x"}, strings.Fields(args)...)...)
-			if got.code != 5 || !strings.Contains(got.err, "`margay "+other+"`") || strings.Contains(got.err, "create") {
+			got := clitest.Shell{}.Run(t.Context(), append([]string{preset, "--address", server.URL, "--token", "x"}, strings.Fields(args)...)...)
+			if got.Code != 5 || !strings.Contains(got.Err, "`margay "+other+"`") || strings.Contains(got.Err, "create") {
 				t.Errorf("%s %s: %+v", preset, args, got)
 			}
 		}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package files_test
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/storage"
 	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
@@ -61,36 +62,36 @@ func afterPowerCut(t *testing.T, damage func(journal []byte, firstFrame int)) st
 
 func TestLogRepairLosesNothingToAFlippedBitInTheJournal(t *testing.T) {
 	dir := afterPowerCut(t, func(journal []byte, firstFrame int) { journal[firstFrame+100] ^= 1 })
-	got := shell{}.run(t.Context(), "log", "repair", dir, "--accept-loss")
-	if got.code != 0 || strings.Count(got.out, "nothing to repair") != 2 {
+	got := clitest.Shell{}.Run(t.Context(), "log", "repair", dir, "--accept-loss")
+	if got.Code != 0 || strings.Count(got.Out, "nothing to repair") != 2 {
 		t.Errorf("repair: %+v", got)
 	}
-	got = shell{}.run(t.Context(), "log", "dump", dir, "-o", "json")
-	if got.code != 0 || strings.Count(got.out, "\n") != 6 {
+	got = clitest.Shell{}.Run(t.Context(), "log", "dump", dir, "-o", "json")
+	if got.Code != 0 || strings.Count(got.Out, "\n") != 6 {
 		t.Errorf("dump: %+v", got)
 	}
 }
 
 func TestLogDumpReadsADamagedJournal(t *testing.T) {
 	dir := afterPowerCut(t, func(journal []byte, firstFrame int) { clear(journal[firstFrame:][:512]) })
-	got := shell{}.run(t.Context(), "log", "repair", dir, "--accept-loss")
-	if got.code != 0 || strings.Count(got.out, "nothing to repair") != 1 || !strings.Contains(got.out, "deleted at most offsets 0 to") {
+	got := clitest.Shell{}.Run(t.Context(), "log", "repair", dir, "--accept-loss")
+	if got.Code != 0 || strings.Count(got.Out, "nothing to repair") != 1 || !strings.Contains(got.Out, "deleted at most offsets 0 to") {
 		t.Errorf("repair: %+v", got)
 	}
-	if !strings.Contains(got.out, "-0-1-2-4-journal.tail") {
-		t.Errorf("the repair does not name the records after the hole: %s", got.out)
+	if !strings.Contains(got.Out, "-0-1-2-4-journal.tail") {
+		t.Errorf("the repair does not name the records after the hole: %s", got.Out)
 	}
 	kept, err := filepath.Glob(filepath.Join(dir, "lost", "journal-*"))
 	if err != nil || len(kept) != 1 {
 		t.Fatalf("lost/ has the journals %v (%v)", kept, err)
 	}
-	got = shell{}.run(t.Context(), "log", "dump", kept[0], "-o", "json")
+	got = clitest.Shell{}.Run(t.Context(), "log", "dump", kept[0], "-o", "json")
 	for log, want := range map[batch.LogID]int{{15: 1}: 2, {15: 2}: 3} {
-		if n := strings.Count(got.out, `"log_id":"`+log.String()+`"`); got.code != 4 || n != want {
+		if n := strings.Count(got.Out, `"log_id":"`+log.String()+`"`); got.Code != 4 || n != want {
 			t.Errorf("the dump has %d records of log %s, want %d: %+v", n, log, want, got)
 		}
 	}
-	if got = (shell{}).run(t.Context(), "log", "dump", filepath.Join(dir, "identity.json")); got.code == 0 || got.out != "" {
+	if got = (clitest.Shell{}).Run(t.Context(), "log", "dump", filepath.Join(dir, "identity.json")); got.Code == 0 || got.Out != "" {
 		t.Errorf("dump of another file: %+v", got)
 	}
 }

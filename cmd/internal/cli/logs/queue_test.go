@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package logs_test
 
 import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -26,13 +27,13 @@ func TestQueueCommands(t *testing.T) {
 		{"delete emails --yes", "DELETE " + path + "/emails ", "queue default/default/emails and all of its records were deleted\n"},
 	}
 	for _, test := range tests {
-		var plane planeStub
-		got := planeShell(t, &plane).run(t.Context(), append([]string{"queue"}, strings.Fields(test.args)...)...)
-		if got.code != 0 || got.out != test.out || got.err != "" {
+		var plane clitest.Plane
+		got := clitest.PlaneShell(t, &plane).Run(t.Context(), append([]string{"queue"}, strings.Fields(test.args)...)...)
+		if got.Code != 0 || got.Out != test.out || got.Err != "" {
 			t.Errorf("%s: %+v", test.args, got)
 		}
-		if !plane.beganWith(test.sent) {
-			t.Errorf("%s: sent %q, want %q", test.args, plane.bodies, test.sent)
+		if !plane.BeganWith(test.sent) {
+			t.Errorf("%s: sent %q, want %q", test.args, plane.Bodies, test.sent)
 		}
 	}
 }
@@ -42,15 +43,15 @@ func TestQueueTextOutput(t *testing.T) {
 		"info emails": {"queue default/default/emails", "keep unsettled", "max age 7d", "max bytes no limit", "on full refuse"},
 		"list":        {"emails 1 quorum always disk unsettled 7d no limit"},
 	} {
-		got := planeShell(t, &planeStub{}).run(t.Context(), append([]string{"queue"}, strings.Fields(args)...)...)
-		words := strings.Join(strings.Fields(got.out), " ")
+		got := clitest.PlaneShell(t, &clitest.Plane{}).Run(t.Context(), append([]string{"queue"}, strings.Fields(args)...)...)
+		words := strings.Join(strings.Fields(got.Out), " ")
 		for _, w := range want {
-			if got.code != 0 || !strings.Contains(words, w) {
+			if got.Code != 0 || !strings.Contains(words, w) {
 				t.Errorf("%s: %+v, want %q", args, got, w)
 			}
 		}
 		if strings.Contains(words, " ttl ") || strings.Contains(words, "max keys") {
-			t.Errorf("%s shows settings that do not apply to a queue: %s", args, got.out)
+			t.Errorf("%s shows settings that do not apply to a queue: %s", args, got.Out)
 		}
 	}
 }
@@ -71,8 +72,8 @@ func TestQueueFailures(t *testing.T) {
 		{"list a/b/c", nil, 2, "NAMESPACE"},
 	}
 	for _, test := range tests {
-		got := planeShell(t, &planeStub{problem: test.problem}).run(t.Context(), append([]string{"queue"}, strings.Fields(test.args)...)...)
-		if got.code != test.exit || got.out != "" || !strings.Contains(got.err, test.says) {
+		got := clitest.PlaneShell(t, &clitest.Plane{Problem: test.problem}).Run(t.Context(), append([]string{"queue"}, strings.Fields(test.args)...)...)
+		if got.Code != test.exit || got.Out != "" || !strings.Contains(got.Err, test.says) {
 			t.Errorf("%s: %+v, want exit %d and %q", test.args, got, test.exit, test.says)
 		}
 	}

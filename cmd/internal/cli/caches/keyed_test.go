@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package caches_test
 
 import (
 	"strings"
 	"testing"
+
+	"margay.dev/cmd/internal/cli/clitest"
 )
 
 // Invalid arguments are reported before any connection, so no cluster is needed.
@@ -39,8 +41,8 @@ func TestMisuseOfKeys(t *testing.T) {
 		{"put stock lamps -2", "put CACHE KEY -- -2"},
 	}
 	for _, test := range tests {
-		got := shell{}.run(t.Context(), strings.Fields(test.args)...)
-		if got.code != 2 || got.out != "" || !strings.Contains(got.err, test.says) || !strings.Contains(got.err, "no request was made") {
+		got := clitest.Shell{}.Run(t.Context(), strings.Fields(test.args)...)
+		if got.Code != 2 || got.Out != "" || !strings.Contains(got.Err, test.says) || !strings.Contains(got.Err, "no request was made") {
 			t.Errorf("margay %s: %+v, want %q", test.args, got, test.says)
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package files_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cmd/internal/cli/clitest"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/storagetest"
@@ -52,16 +53,16 @@ func TestRepairOfAnUnreadableShardAsksForAFetchIfItHasObjects(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(objects, 0o700), os.WriteFile(filepath.Join(objects, "object"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	got := shell{}.run(t.Context(), "log", "repair", data, "--accept-loss")
-	if got.code != 4 || !strings.Contains(got.err, "margay log fetch") {
+	got := clitest.Shell{}.Run(t.Context(), "log", "repair", data, "--accept-loss")
+	if got.Code != 4 || !strings.Contains(got.Err, "margay log fetch") {
 		t.Fatalf("repair: %+v", got)
 	}
-	got = shell{env: map[string]string{"HOME": t.TempDir()}}.run(t.Context(), "log", "fetch", shard)
-	if got.code != 4 || !strings.Contains(got.err, "--config") {
+	got = clitest.Shell{Env: map[string]string{"HOME": t.TempDir()}}.Run(t.Context(), "log", "fetch", shard)
+	if got.Code != 4 || !strings.Contains(got.Err, "--config") {
 		t.Errorf("fetch from a store without an owner: %+v", got)
 	}
-	got = shell{}.run(t.Context(), "log", "repair", data, "--accept-loss", "--skip-remote")
-	if got.code != 0 || !strings.Contains(got.out, "deleted at most") {
+	got = clitest.Shell{}.Run(t.Context(), "log", "repair", data, "--accept-loss", "--skip-remote")
+	if got.Code != 0 || !strings.Contains(got.Out, "deleted at most") {
 		t.Errorf("repair with --skip-remote: %+v", got)
 	}
 }

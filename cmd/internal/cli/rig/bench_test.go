@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cli_test
+package rig_test
 
 import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"margay.dev/cmd/internal/cli/clitest"
 )
 
 func TestBenchMisuse(t *testing.T) {
@@ -61,8 +63,8 @@ func TestBenchMisuse(t *testing.T) {
 		"storage --rounds 0":                        "--rounds 0",
 		"storage --dir /there/is/nothing/like/this": "--dir",
 	} {
-		got := shell{}.run(t.Context(), append([]string{"bench"}, strings.Fields(args)...)...)
-		if got.code != 2 || got.out != "" || !strings.Contains(got.err, want) {
+		got := clitest.Shell{}.Run(t.Context(), append([]string{"bench"}, strings.Fields(args)...)...)
+		if got.Code != 2 || got.Out != "" || !strings.Contains(got.Err, want) {
 			t.Errorf("margay bench %s: %+v: want misuse, and %q", args, got, want)
 		}
 	}
@@ -71,16 +73,16 @@ func TestBenchMisuse(t *testing.T) {
 // The storage engine needs no node.
 func TestBenchStorage(t *testing.T) {
 	args := []string{"bench", "storage", "--dir", t.TempDir(), "--writers", "2", "--batch", "4KiB", "--rounds", "2", "--duration", "10ms"}
-	got := shell{}.run(t.Context(), append(args, "--json")...)
+	got := clitest.Shell{}.Run(t.Context(), append(args, "--json")...)
 	var r struct {
 		System string
 		Ratios []float64
 	}
-	if err := json.Unmarshal([]byte(got.out), &r); err != nil || got.code != 0 || len(r.Ratios) != 2 || !strings.Contains(r.System, "1.2.3") {
+	if err := json.Unmarshal([]byte(got.Out), &r); err != nil || got.Code != 0 || len(r.Ratios) != 2 || !strings.Contains(r.System, "1.2.3") {
 		t.Errorf("%+v, %v", got, err)
 	}
 	for format, want := range map[string]string{"text": "of bare", "raw": "."} {
-		if got := (shell{}).run(t.Context(), append(args, "-o", format)...); got.code != 0 || !strings.Contains(got.out, want) {
+		if got := (clitest.Shell{}).Run(t.Context(), append(args, "-o", format)...); got.Code != 0 || !strings.Contains(got.Out, want) {
 			t.Errorf("%s: %+v", format, got)
 		}
 	}
