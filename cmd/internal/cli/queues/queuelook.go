@@ -40,7 +40,7 @@ type lookFlags struct {
 }
 
 func (f *lookFlags) define(cmd *cobra.Command) {
-	f.SelectFlags.Define(cmd, true)
+	f.Define(cmd, true) // the flags that select keys
 	cmd.Flags().StringVar(&f.header, "header", "", "only messages that have this header, as NAME=VALUE")
 	cmd.Flags().IntVar(&f.count, "count", f.count, "stop after this many messages")
 }
