@@ -16,7 +16,7 @@ import "margay.dev/wire/batch"
 //     come from their index, and those in the object store from the tier index, so it downloads nothing.
 //  4. If the runs fill their memory, it pauses until some are due.
 //
-// A message outside c.covered counts as ready, and its group's figures are marked as inexact.
+// A message outside c.covered counts as ready, and its group reports [Info.Uncounted].
 type delayIndex struct {
 	env    *env
 	groups *registry

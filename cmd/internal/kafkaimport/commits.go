@@ -30,13 +30,13 @@ type seenCommits map[remote.Partition]rules.Seen
 
 func (c *commitCopier) follow(ctx context.Context) {
 	failures := 0
-	for wait.Sleep(ctx, surveyEvery) {
+	for wait.Sleep(ctx, listEvery) {
 		err := c.copyAll(ctx)
 		if err == nil || ctx.Err() != nil {
 			failures = 0
 			continue
 		}
-		if failures++; Refused(err) || time.Duration(failures)*surveyEvery > quietFailures {
+		if failures++; Refused(err) || time.Duration(failures)*listEvery > quietFailures {
 			c.run.reportLasting("/commits", "", err) // no topic has that name
 		}
 	}

@@ -122,7 +122,7 @@ func (im *Importer) create(ctx context.Context, p pair, shape Shape) error {
 		topic.Configs[importapi.StartingConfig] = "true"
 		_, err = im.target.Create(ctx, topic, false)
 	}
-	if remote.HasCode(err, kerr.TopicAlreadyExists.Code) { // no refusal: the next survey shows what it is
+	if remote.HasCode(err, kerr.TopicAlreadyExists.Code) { // no refusal: the next listing shows what it is
 		return errors.New("the topic exists in Margay, but is not listed there")
 	}
 	if err != nil {
@@ -169,7 +169,7 @@ func (im *Importer) reportRefused(topic string, refused []RefusedConfig) {
 // grow gives a copy the source's number of partitions.
 func (im *Importer) grow(ctx context.Context, p pair) error {
 	err := im.target.Grow(ctx, p.name, p.source.Partitions())
-	if remote.HasCode(err, kerr.InvalidPartitions.Code) { // no refusal: it may have grown since the survey
+	if remote.HasCode(err, kerr.InvalidPartitions.Code) { // no refusal: it may have grown since the listing
 		return errors.New(err.Error())
 	}
 	if err == nil {

@@ -18,7 +18,7 @@ import (
 // This file finds out why a run stops a topic, for the commands that run in another process.
 
 // diagnose is [Importer.inspectAll], and also finds what only a write reveals. It stores nothing.
-func (im *Importer) diagnose(ctx context.Context, p pair) ([]sides, error) {
+func (im *Importer) diagnose(ctx context.Context, p pair) ([]partitionPair, error) {
 	all, err := im.inspectAll(ctx, p)
 	if err != nil {
 		return all, err

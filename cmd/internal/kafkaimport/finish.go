@@ -50,7 +50,7 @@ func (im *Importer) Finish(ctx context.Context, s Selection) (results []Finished
 		names := slices.Sorted(maps.Keys(states))
 		groups, err := im.groupsOf(ctx, im.unignored(), names)
 		if err == nil {
-			pairs, err = im.surveyFully(ctx, Selection{Patterns: names})
+			pairs, err = im.listPairsFully(ctx, Selection{Patterns: names})
 		}
 		if err != nil {
 			return results, err
@@ -112,7 +112,7 @@ func (im *Importer) drainedEnds(ctx context.Context, p pair) (ends []int64, err 
 	if err := p.check(); err != nil {
 		return nil, err
 	}
-	var all []sides
+	var all []partitionPair
 	err = im.retry(ctx, func() error {
 		all, err = im.locateAll(ctx, p)
 		return err
@@ -123,7 +123,7 @@ func (im *Importer) drainedEnds(ctx context.Context, p pair) (ends []int64, err 
 	return endsIfDrained(p, all)
 }
 
-func endsIfDrained(p pair, all []sides) (ends []int64, _ error) {
+func endsIfDrained(p pair, all []partitionPair) (ends []int64, _ error) {
 	const behind = "stop the topic's producers, and keep `kafka-import run` running"
 	if len(all) < p.source.Partitions() {
 		return nil, obstacleError("the source has more partitions than the copy; " + behind)
@@ -133,7 +133,7 @@ func endsIfDrained(p pair, all []sides) (ends []int64, _ error) {
 		case rules.InTransaction:
 			return nil, obstaclef("a transaction is open in %s of the source", s.source)
 		case rules.Behind:
-			if _, continuity := rules.Resume(s.copyBounds.End, s.sourceBounds, p.excuses); continuity == rules.Truncated {
+			if _, continuity := rules.Resume(s.copyBounds.End, s.sourceBounds, p.harmlessGaps); continuity == rules.Truncated {
 				return nil, truncated(s)
 			}
 			return nil, obstaclef("the copy of %s is behind the source; %s", s.source, behind)

@@ -18,19 +18,19 @@ const (
 	tailFetch   = 64 << 10
 )
 
-// sides is a partition in both clusters at one time.
-type sides struct {
+// partitionPair is a partition in both clusters at one time.
+type partitionPair struct {
 	source, copy             remote.Route
 	sourceBounds, copyBounds rules.Bounds
 }
 
 // lag counts offsets, also those of markers and of open transactions.
-func (s sides) lag() int64 {
+func (s partitionPair) lag() int64 {
 	return max(s.sourceBounds.End-max(s.copyBounds.End, s.sourceBounds.Start), 0)
 }
 
 // locate reads the copy's offsets first. Its end can then be after the source's only if that has lost records.
-func (im *Importer) locate(ctx context.Context, p pair, index int) (s sides, err error) {
+func (im *Importer) locate(ctx context.Context, p pair, index int) (s partitionPair, err error) {
 	if s.copy, err = im.target.Locate(ctx, p.partition(index)); err != nil {
 		return s, err
 	}
@@ -48,8 +48,8 @@ func (im *Importer) locate(ctx context.Context, p pair, index int) (s sides, err
 }
 
 // locateAll locates the partitions that both sides have.
-func (im *Importer) locateAll(ctx context.Context, p pair) ([]sides, error) {
-	all := make([]sides, min(p.source.Partitions(), p.copy.Partitions()))
+func (im *Importer) locateAll(ctx context.Context, p pair) ([]partitionPair, error) {
+	all := make([]partitionPair, min(p.source.Partitions(), p.copy.Partitions()))
 	return all, each(len(all), partitionsAtOnce, func(i int) (err error) {
 		all[i], err = im.locate(ctx, p, i)
 		return err
@@ -58,9 +58,9 @@ func (im *Importer) locateAll(ctx context.Context, p pair) ([]sides, error) {
 
 // inspect returns where the source continues a partition's copy. If it does so only after a loss, from is
 // valid together with the error.
-func (im *Importer) inspect(ctx context.Context, p pair, s sides) (from int64, _ error) {
+func (im *Importer) inspect(ctx context.Context, p pair, s partitionPair) (from int64, _ error) {
 	end := s.copyBounds.End
-	from, continuity := rules.Resume(end, s.sourceBounds, p.excuses)
+	from, continuity := rules.Resume(end, s.sourceBounds, p.harmlessGaps)
 	switch continuity {
 	case rules.Truncated:
 		return 0, truncated(s)
@@ -71,12 +71,12 @@ func (im *Importer) inspect(ctx context.Context, p pair, s sides) (from int64, _
 	return from, im.compareTails(ctx, p, s)
 }
 
-func truncated(s sides) error {
+func truncated(s partitionPair) error {
 	return diverged("the source has truncated %s: it ends at offset %d, and the copy at %d", s.source, s.sourceBounds.Stable, s.copyBounds.End)
 }
 
 // compareTails reveals a source that was truncated or replaced, and has since grown past the copy's end.
-func (im *Importer) compareTails(ctx context.Context, p pair, s sides) (finding error) {
+func (im *Importer) compareTails(ctx context.Context, p pair, s partitionPair) (finding error) {
 	from, err := im.findTail(ctx, s)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (im *Importer) compareTails(ctx context.Context, p pair, s sides) (finding 
 }
 
 // findTail returns the offset of one of a copy's last records. Skips of any length may follow them.
-func (im *Importer) findTail(ctx context.Context, s sides) (int64, error) {
+func (im *Importer) findTail(ctx context.Context, s partitionPair) (int64, error) {
 	floor := max(s.copyBounds.Start, s.sourceBounds.Start)
 	for until, span := s.copyBounds.End, int64(tailRecords); until > floor; until, span = until-span, span*4 {
 		_, copied := im.readers(s, max(until-span, floor), until)
@@ -125,7 +125,7 @@ func (im *Importer) findTail(ctx context.Context, s sides) (int64, error) {
 	return floor, nil
 }
 
-func (im *Importer) readers(s sides, from, until int64) (source, copied *reader) {
+func (im *Importer) readers(s partitionPair, from, until int64) (source, copied *reader) {
 	open := func(c *remote.Cluster, route remote.Route, b rules.Bounds) *reader {
 		return &reader{cluster: c, route: route, start: b.Start, next: max(min(from, b.Stable), b.Start), until: until}
 	}
@@ -137,7 +137,7 @@ func scopeOf(source, copied *reader, p pair) rules.Scope {
 }
 
 // inspectAll returns why a copy cannot follow its source, except for an accepted loss.
-func (im *Importer) inspectAll(ctx context.Context, p pair) (all []sides, err error) {
+func (im *Importer) inspectAll(ctx context.Context, p pair) (all []partitionPair, err error) {
 	if err := p.check(); err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func lossIn(err error) *StopError {
 func (im *Importer) acceptsLoss(topic string) bool { return matchesAny(im.cfg.AcceptLoss, topic) }
 
 // trim deletes what the source has deleted from the start of a partition.
-func (im *Importer) trim(ctx context.Context, p pair, all []sides) error {
+func (im *Importer) trim(ctx context.Context, p pair, all []partitionPair) error {
 	return each(len(all), topicsAtOnce, func(i int) error {
 		if offset, trim := rules.TrimTo(all[i].sourceBounds, all[i].copyBounds, p.compacted); trim {
 			return im.target.Trim(ctx, all[i].copy, offset)

@@ -35,7 +35,7 @@ func (im *Importer) findTrimmed(ctx context.Context, p pair) error {
 }
 
 // findTrimmedFrom is [Importer.findTrimmed] for the records of one partition from an offset on.
-func (im *Importer) findTrimmedFrom(ctx context.Context, p pair, s sides, offset int64) error {
+func (im *Importer) findTrimmedFrom(ctx context.Context, p pair, s partitionPair, offset int64) error {
 	from, until := rules.Trimmed(s.sourceBounds, s.copyBounds, p.copyCompacted)
 	source, _ := im.readers(s, max(from, offset), until)
 	source.maxBytes = tailFetch

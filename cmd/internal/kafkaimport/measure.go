@@ -29,9 +29,9 @@ func compressesAll(configs remote.Configs) bool {
 }
 
 // measure sets the offsets and bytes that remain to be copied.
-func (im *Importer) measure(ctx context.Context, p pair, copied []sides, compress bool, plan *Planned) error {
+func (im *Importer) measure(ctx context.Context, p pair, copied []partitionPair, compress bool, plan *Planned) error {
 	size, unknown := im.source.Size(ctx, p.source) // it needs a permission on the cluster
-	all := make([]sides, plan.Partitions)
+	all := make([]partitionPair, plan.Partitions)
 	copy(all, copied)
 	err := each(len(all), topicsAtOnce, func(i int) (err error) {
 		if all[i].source, err = im.source.Locate(ctx, p.partition(i)); err == nil {
@@ -47,7 +47,7 @@ func (im *Importer) measure(ctx context.Context, p pair, copied []sides, compres
 		total += s.sourceBounds.End - s.sourceBounds.Start
 		plan.Offsets += s.lag()
 	}
-	all = slices.DeleteFunc(all, func(s sides) bool { return s.sourceBounds.Stable <= s.sourceBounds.Start })
+	all = slices.DeleteFunc(all, func(s partitionPair) bool { return s.sourceBounds.Stable <= s.sourceBounds.Start })
 	if unknown == nil {
 		all = all[:min(len(all), sampledPartitions)]
 	}
@@ -67,7 +67,7 @@ func (im *Importer) measure(ctx context.Context, p pair, copied []sides, compres
 }
 
 // sampleAll estimates the bytes of all offsets of the partitions.
-func (im *Importer) sampleAll(ctx context.Context, all []sides, compress bool) (total estimate, _ error) {
+func (im *Importer) sampleAll(ctx context.Context, all []partitionPair, compress bool) (total estimate, _ error) {
 	var mu sync.Mutex
 	err := each(len(all)*samplesPerPartition, topicsAtOnce, func(i int) error {
 		s := all[i/samplesPerPartition]

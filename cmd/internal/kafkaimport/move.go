@@ -74,7 +74,7 @@ type mover struct {
 }
 
 func (im *Importer) lookAtGroups(ctx context.Context, s Selection, force bool) (mover, []group, error) {
-	pairs, err := im.surveyFully(ctx, everything)
+	pairs, err := im.listPairsFully(ctx, everything)
 	if err != nil {
 		return mover{}, nil, err
 	}
@@ -237,7 +237,7 @@ func (v mover) checkOtherTopics(g group) error {
 }
 
 // finalCommit is [mover.finalCommits] for one partition. s is nil if that has not been added to the copy yet.
-func (v mover) finalCommit(m *move, g group, at remote.Partition, s *sides) (rules.Commit, error) {
+func (v mover) finalCommit(m *move, g group, at remote.Partition, s *partitionPair) (rules.Commit, error) {
 	now, inUse, end := g.at(at), g.copyMembers.Count > 0, int64(-1)
 	if s != nil {
 		end = s.copyBounds.End

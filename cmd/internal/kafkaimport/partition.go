@@ -70,7 +70,7 @@ func (p *partition) follow(ctx context.Context) {
 			p.failingSince = time.Now()
 		}
 		p.failures++
-		// The next survey deals with a topic that has been cut over or deleted.
+		// The next listing deals with a topic that has been cut over or deleted.
 		if !remote.HasCode(err, importapi.CodeNotImporting) {
 			p.run.failed(p.topic, p.failingSince, err)
 		}
@@ -110,14 +110,14 @@ func (p *partition) attempt(ctx context.Context) error {
 func (p *partition) interrupt() { (*p.cancel.Load())() }
 
 // attach returns the offset at which the source continues the copy.
-func (p *partition) attach(ctx context.Context) (s sides, from int64, err error) {
+func (p *partition) attach(ctx context.Context) (s partitionPair, from int64, err error) {
 	if err := p.run.attaching.Acquire(ctx, 1); err != nil {
 		return s, 0, err
 	}
 	defer p.run.attaching.Release(1)
 	im, pair := p.run.im, p.topic.pair
 	if p.started.Load() || p.index >= pair.copy.Partitions() { // an added partition is owed all its records
-		pair.excuses.Starting = false
+		pair.harmlessGaps.Starting = false
 	}
 	if s, err = im.locate(ctx, pair, p.index); err != nil {
 		return s, 0, err
@@ -150,7 +150,7 @@ func (p *partition) attach(ctx context.Context) (s sides, from int64, err error)
 	return s, from, nil
 }
 
-func (p *partition) observe(s sides) {
+func (p *partition) observe(s partitionPair) {
 	p.sourceStart.Store(s.sourceBounds.Start)
 	p.sourceEnd.Store(s.sourceBounds.Stable)
 }
@@ -224,7 +224,7 @@ func (p *partition) writeHalves(ctx context.Context, all []records.Record, n int
 }
 
 // checkEnd fails unless a copy still has the end in s, and has reached that end by imports alone.
-func (im *Importer) checkEnd(ctx context.Context, p pair, s sides) error {
+func (im *Importer) checkEnd(ctx context.Context, p pair, s partitionPair) error {
 	tag := importapi.Tag{Expected: s.copyBounds.End, Next: s.copyBounds.End, Source: p.importedFrom}
 	return repaired(s.copy, im.target.Write(ctx, s.copy, tag, nil))
 }

@@ -33,7 +33,7 @@ type Planned struct {
 
 // Plan returns what a run would copy. It changes nothing.
 func (im *Importer) Plan(ctx context.Context, o RunOptions) ([]Planned, error) {
-	pairs, err := im.survey(ctx, o.Topics)
+	pairs, err := im.listPairs(ctx, o.Topics)
 	if err == nil {
 		err = requireInSource(o.Topics, pairs)
 	}
@@ -75,7 +75,7 @@ func (im *Importer) plan(ctx context.Context, p pair, shape Shape) (Planned, err
 		return Planned{Topic: p.name, Action: "none", Partitions: p.copy.Partitions(), Replicas: p.copy.Replicas}, nil
 	}
 	plan := Planned{Topic: p.name, Action: "create"}
-	var copied []sides
+	var copied []partitionPair
 	var configs remote.Configs
 	if p.copy == nil {
 		topic, refused, err := im.design(ctx, p, shape)

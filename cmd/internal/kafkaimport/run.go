@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// surveyEvery is how often a run looks for new topics and partitions, and copies commits.
-	surveyEvery = 3 * time.Second
+	// listEvery is how often a run looks for new topics and partitions, and copies commits.
+	listEvery = 3 * time.Second
 	// repeatAfter is the least time between two reports of a failure that lasts.
 	repeatAfter = time.Minute
 	// oncePoll is how often a run with [RunOptions.Once] looks whether it has caught up.
@@ -48,7 +48,7 @@ type Run struct {
 	attaching *semaphore.Weighted
 	decoding  *semaphore.Weighted // bounds how far decoded exceeds its limit
 	decoded   *remote.Budget
-	resurvey  chan struct{}
+	relist    chan struct{}
 	following sync.WaitGroup // the goroutines of the partitions and of the commits
 
 	records, bytes atomic.Int64
@@ -61,7 +61,7 @@ type Run struct {
 // NewRun returns a run that has not begun.
 func (im *Importer) NewRun(o RunOptions) *Run {
 	return &Run{
-		im: im, o: o, topics: map[string]*topic{}, reports: map[string]time.Time{}, resurvey: make(chan struct{}, 1),
+		im: im, o: o, topics: map[string]*topic{}, reports: map[string]time.Time{}, relist: make(chan struct{}, 1),
 		attaching: semaphore.NewWeighted(partitionsAtOnce), decoding: semaphore.NewWeighted(int64(min(runtime.GOMAXPROCS(0), 8))),
 		decoded: remote.NewBudget(maxDecoded),
 	}
@@ -70,7 +70,7 @@ func (im *Importer) NewRun(o RunOptions) *Run {
 // Copy copies until ctx ends. It fails at once if either cluster is unusable at the start. Later failures are
 // reported and retried. At the end it fails if a topic has stopped.
 func (r *Run) Copy(ctx context.Context) error {
-	pairs, err := r.im.survey(ctx, r.o.Topics)
+	pairs, err := r.im.listPairs(ctx, r.o.Topics)
 	if err == nil {
 		err = requireInSource(r.o.Topics, pairs)
 	}
@@ -87,8 +87,8 @@ func (r *Run) Copy(ctx context.Context) error {
 	r.following.Go(func() { commits.follow(running) })
 	for ctx.Err() == nil {
 		r.tendAll(running, pairs)
-		wait.SleepOrWake(ctx, surveyEvery, r.resurvey)
-		if pairs, err = r.im.survey(ctx, r.o.Topics); err != nil && ctx.Err() == nil {
+		wait.SleepOrWake(ctx, listEvery, r.relist)
+		if pairs, err = r.im.listPairs(ctx, r.o.Topics); err != nil && ctx.Err() == nil {
 			r.reportLasting("", "", err)
 		}
 	}
@@ -103,7 +103,7 @@ func (r *Run) copyOnce(ctx context.Context, pairs []pair, commits *commitCopier)
 			return fmt.Errorf("the copy was interrupted: %w", ctx.Err())
 		}
 		err := r.im.retry(ctx, func() (err error) {
-			pairs, err = r.im.survey(ctx, r.o.Topics)
+			pairs, err = r.im.listPairs(ctx, r.o.Topics)
 			return err
 		})
 		if err != nil {
@@ -116,11 +116,11 @@ func (r *Run) copyOnce(ctx context.Context, pairs []pair, commits *commitCopier)
 	}
 }
 
-// awaitGoals reports whether all topics reach their goals or stop before the next survey is due.
+// awaitGoals reports whether all topics reach their goals or stop before the next listing is due.
 func (r *Run) awaitGoals(ctx context.Context) bool {
-	for due := time.Now().Add(surveyEvery); time.Now().Before(due); {
+	for due := time.Now().Add(listEvery); time.Now().Before(due); {
 		select {
-		case <-r.resurvey:
+		case <-r.relist:
 			return false
 		default:
 		}

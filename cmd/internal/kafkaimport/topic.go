@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// topic is a run's state for one name. It is replaced if a survey shows that its pair is outdated.
+// topic is a run's state for one name. It is replaced if a listing shows that its pair is outdated.
 type topic struct {
 	pair
 	finished bool        // the topic exists in Margay, and is not being imported
@@ -36,11 +36,11 @@ type topic struct {
 	goals      []int64 // the source's stable ends when they were first known
 }
 
-// outdatedBy reports whether a later survey has found another topic or another state on either side.
+// outdatedBy reports whether a later listing has found another topic or another state on either side.
 func (t *topic) outdatedBy(p pair) bool {
 	differ := func(a, b *remote.Topic) bool { return (a == nil) != (b == nil) || a != nil && a.ID != b.ID }
 	return differ(t.source, p.source) || differ(t.copy, p.copy) || t.importedFrom != p.importedFrom ||
-		t.compacted != p.compacted || t.copyCompacted != p.copyCompacted || t.excuses.KeepsKeys != p.excuses.KeepsKeys ||
+		t.compacted != p.compacted || t.copyCompacted != p.copyCompacted || t.harmlessGaps.KeepsKeys != p.harmlessGaps.KeepsKeys ||
 		(t.err == nil) != (p.err == nil)
 }
 
@@ -78,7 +78,7 @@ func (t *topic) pending() bool {
 	})
 }
 
-// tendAll brings each topic in line with a survey.
+// tendAll brings each topic in line with a listing.
 func (r *Run) tendAll(ctx context.Context, pairs []pair) {
 	_ = each(len(pairs), topicsAtOnce, func(i int) error { // never fails
 		t := r.topicFor(pairs[i])
@@ -100,7 +100,7 @@ func (r *Run) tendAll(ctx context.Context, pairs []pair) {
 	r.forgetAllBut(pairs)
 }
 
-// forgetAllBut drops the topics that have gone from both sides. A failed survey has no pairs, and drops none.
+// forgetAllBut drops the topics that have gone from both sides. A failed listing has no pairs, and drops none.
 func (r *Run) forgetAllBut(pairs []pair) {
 	names := namesOf(pairs)
 	r.mu.Lock()
@@ -158,7 +158,7 @@ func (r *Run) tend(ctx context.Context, t *topic, p pair) error {
 	case t.finished:
 		return r.watchFinished(ctx, t, p)
 	case p.copy == nil:
-		return r.surveyAfter(r.im.create(ctx, p, r.o.Shape))
+		return r.relistAfter(r.im.create(ctx, p, r.o.Shape))
 	}
 	if err := p.check(); err != nil {
 		return err
@@ -170,13 +170,13 @@ func (r *Run) tend(ctx context.Context, t *topic, p pair) error {
 		}
 		t.shapeChecked = true
 	}
-	if p.excuses.Starting && t.hasStarted() {
+	if p.harmlessGaps.Starting && t.hasStarted() {
 		if err := r.im.target.EndStart(ctx, p.name); err != nil {
 			return err
 		}
 	}
 	if p.source.Partitions() > p.copy.Partitions() {
-		return r.surveyAfter(r.im.grow(ctx, p))
+		return r.relistAfter(r.im.grow(ctx, p))
 	}
 	return r.upkeep(ctx, t, p)
 }
@@ -187,10 +187,10 @@ func (t *topic) hasStarted() bool {
 	return len(active) > 0 && !slices.ContainsFunc(active, func(p *partition) bool { return !p.started.Load() })
 }
 
-// surveyAfter lets a change take effect at once, if it has succeeded.
-func (r *Run) surveyAfter(err error) error {
+// relistAfter lets a change take effect at once, if it has succeeded.
+func (r *Run) relistAfter(err error) error {
 	if err == nil {
-		wait.Signal(r.resurvey)
+		wait.Signal(r.relist)
 	}
 	return err
 }
@@ -223,7 +223,7 @@ func (r *Run) upkeep(ctx context.Context, t *topic, p pair) error {
 		return err
 	}
 	var goals []int64
-	var checked []sides
+	var checked []partitionPair
 	for i, s := range all {
 		partitions[i].observe(s)
 		goals = append(goals, s.sourceBounds.Stable)

@@ -131,7 +131,7 @@ func (v *verifier) verify(ctx context.Context) error {
 		if err != nil && !Refused(err) && v.next > before && ctx.Err() == nil {
 			continue
 		}
-		if v.pair.excuses.KeepsKeys { // the start excuses no absent key
+		if v.pair.harmlessGaps.KeepsKeys { // the start excuses no absent key
 			v.scope.SourceStart = 0
 		}
 		if err != nil || v.keys == nil || !v.keys.EndPass(v.scope, v.end, v.differs) {

@@ -14,12 +14,12 @@ type view struct {
 	im        *Importer
 	pairs     map[string]pair
 	importing []string // the names of the pairs that are being imported
-	located   map[string][]sides
+	located   map[string][]partitionPair
 	inspected map[string]error
 }
 
 func (im *Importer) newView(pairs []pair) *view {
-	v := &view{im: im, pairs: map[string]pair{}, located: map[string][]sides{}, inspected: map[string]error{}}
+	v := &view{im: im, pairs: map[string]pair{}, located: map[string][]partitionPair{}, inspected: map[string]error{}}
 	for _, p := range pairs {
 		v.pairs[p.name] = p
 		if p.importing() {
@@ -31,10 +31,10 @@ func (im *Importer) newView(pairs []pair) *view {
 
 // locate returns nil for a partition that has not been added to the copy yet. In a finished topic, it fails with
 // a loss if the source has later offsets, because those stand for other records in Margay.
-func (v *view) locate(ctx context.Context, at remote.Partition) (*sides, error) {
+func (v *view) locate(ctx context.Context, at remote.Partition) (*partitionPair, error) {
 	p := v.pairs[at.Topic]
 	if _, known := v.located[p.name]; !known {
-		var all []sides
+		var all []partitionPair
 		var err error
 		if p.hasCutOver() {
 			_, err = v.im.findLate(ctx, p)

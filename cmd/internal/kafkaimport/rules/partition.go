@@ -62,14 +62,14 @@ const (
 	Deleted              // the source has deleted offsets that the copy has not reached
 )
 
-// Excuses are the reasons why the source may start after a copy's end without a loss.
-type Excuses struct {
+// HarmlessGaps lists the reasons why the source may start after a copy's end without a loss.
+type HarmlessGaps struct {
 	Starting  bool // the copy may not have skipped to the source's start yet
 	KeepsKeys bool // the source's cleanup policy is compaction alone
 }
 
 // Resume returns where to read the source, for a copy that ends at copied.
-func Resume(copied int64, source Bounds, e Excuses) (from int64, _ Continuity) {
+func Resume(copied int64, source Bounds, e HarmlessGaps) (from int64, _ Continuity) {
 	switch {
 	case source.Stable < copied: // only stable offsets are copied, and the stable end never falls
 		return copied, Truncated

@@ -35,10 +35,10 @@ func TestResume(t *testing.T) {
 	for copied, want := range map[int64][]any{
 		0: {10, Continues}, 9: {10, Deleted}, 10: {10, Continues}, 20: {20, Continues}, 21: {21, Truncated},
 	} {
-		same(t, fmt.Sprint("copied ", copied), pair(Resume(copied, source, Excuses{Starting: true})), want)
+		same(t, fmt.Sprint("copied ", copied), pair(Resume(copied, source, HarmlessGaps{Starting: true})), want)
 	}
-	same(t, "compaction", pair(Resume(9, source, Excuses{KeepsKeys: true})), pair(10, Continues))
-	same(t, "empty when the import began", pair(Resume(0, source, Excuses{})), pair(10, Deleted))
+	same(t, "compaction", pair(Resume(9, source, HarmlessGaps{KeepsKeys: true})), pair(10, Continues))
+	same(t, "empty when the import began", pair(Resume(0, source, HarmlessGaps{})), pair(10, Deleted))
 	same(t, "epochs", []bool{EpochEndedEarly(5, 4), EpochEndedEarly(5, 5), EpochEndedEarly(5, -1)}, "[true false false]")
 	same(t, "drained", []Drained{DrainOf(20, source), DrainOf(24, Bounds{0, 25, 25}), DrainOf(25, Bounds{0, 25, 25})}, []Drained{InTransaction, Behind, IsDrained})
 }

@@ -61,7 +61,7 @@ type pair struct {
 	finishedAt    int64         // the sum of the ends in that record
 	compacted     bool          // on either side
 	copyCompacted bool
-	excuses       rules.Excuses
+	harmlessGaps  rules.HarmlessGaps
 	err           error // why the other fields are incomplete
 }
 
@@ -104,8 +104,8 @@ func (p pair) partition(i int) remote.Partition {
 	return remote.Partition{Topic: p.name, Index: int32(i)}
 }
 
-// survey returns the selected topics of the source, and the selected copies, in order of name.
-func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
+// listPairs returns the selected topics of the source, and the selected copies, in order of name.
+func (im *Importer) listPairs(ctx context.Context, s Selection) ([]pair, error) {
 	source, err := im.source.Catalog(ctx)
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (im *Importer) survey(ctx context.Context, s Selection) ([]pair, error) {
 			identity: importapi.Source(source.ClusterID, [16]byte{}), importedFrom: here.Configs[importapi.SourceConfig],
 			compacted:     strings.Contains(there.Configs[cleanupPolicy]+here.Configs[cleanupPolicy], "compact"),
 			copyCompacted: strings.Contains(here.Configs[cleanupPolicy], "compact"),
-			excuses:       rules.Excuses{Starting: here.Configs[importapi.StartingConfig] == "true", KeepsKeys: there.Configs[cleanupPolicy] == "compact"},
+			harmlessGaps:  rules.HarmlessGaps{Starting: here.Configs[importapi.StartingConfig] == "true", KeepsKeys: there.Configs[cleanupPolicy] == "compact"},
 		}
 		if sum, err := strconv.ParseInt(here.Configs[importapi.FinishedOffsetsConfig], 10, 64); err == nil {
 			p.finishedFrom, p.finishedAt = here.Configs[importapi.FinishedSourceConfig], sum
@@ -162,10 +162,10 @@ func selected(c remote.Catalog, s Selection) []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(c.Topics)), func(name string) bool { return !s.has(name) || c.Topics[name].Internal })
 }
 
-// surveyFully is [Importer.survey] for a step that must not mistake an unknown topic for an absent one.
-func (im *Importer) surveyFully(ctx context.Context, s Selection) (pairs []pair, err error) {
+// listPairsFully is [Importer.listPairs] for a step that must not mistake an unknown topic for an absent one.
+func (im *Importer) listPairsFully(ctx context.Context, s Selection) (pairs []pair, err error) {
 	err = im.retry(ctx, func() error {
-		pairs, err = im.survey(ctx, s)
+		pairs, err = im.listPairs(ctx, s)
 		for _, p := range pairs {
 			// A login may see topics whose configs it may not read. It cannot have imported those.
 			if p.copy != nil || !remote.HasCode(p.err, kerr.TopicAuthorizationFailed.Code) {
@@ -184,7 +184,7 @@ func (im *Importer) copies(ctx context.Context, s Selection) ([]pair, error) {
 	if len(s.Patterns) == 0 {
 		s.Patterns = everything.Patterns
 	}
-	pairs, err := im.surveyFully(ctx, s)
+	pairs, err := im.listPairsFully(ctx, s)
 	if err != nil {
 		return nil, err
 	}
