@@ -24,7 +24,7 @@ type finalConfigs struct {
 	others  []string        // descriptions of the other configs that differ from the source's
 
 	limitsSize bool   // the changes make the topic delete records by size
-	sizeChosen bool   // that limit is the operator's choice
+	sizeChosen bool   // the operator has chosen the size limit
 	tiered     bool   // the topic has remote storage
 	sizeNote   string // why the limit is not the source's; empty if it is
 }

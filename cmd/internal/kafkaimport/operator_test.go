@@ -171,7 +171,7 @@ func (s side) position(name string) int64 {
 // checkPromise runs all commands in the guide's order, and compares the two sides of each topic for which they
 // succeed.
 func (o *operator) checkPromise() {
-	o.im = o.rig.importer()
+	o.im = o.importer()
 	var complete []string
 	for _, topic := range []string{sized, keyed} {
 		o.mayThrottle()
@@ -231,7 +231,7 @@ func (s side) contents(topic string) map[string]string {
 			case r.Value == nil:
 				delete(all, string(r.Key))
 			default:
-				all[string(r.Key)] = fmt.Sprint(r.Offset, r.Value)
+				all[string(r.Key)] = fmt.Sprintf("%d:%s", r.Offset, r.Value)
 			}
 		}
 	}
