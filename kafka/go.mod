@@ -11,6 +11,7 @@ require (
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	github.com/xdg-go/scram v1.4.1
 	golang.org/x/sync v0.25.0
+	margay.dev/internal v0.0.0
 	margay.dev/router v0.0.0
 	margay.dev/wire v0.0.0
 )
@@ -34,3 +35,5 @@ require (
 replace margay.dev/wire => ../wire
 
 replace margay.dev/router => ../router
+
+replace margay.dev/internal => ../internal

@@ -86,9 +86,9 @@ type Schema struct {
 	text        string
 	normal      string
 	fingerprint [sha256.Size]byte
-	context     string // the start of normal: the format, the metadata and the references
-	references  []Reference
-	textBytes   int // including the references
+	context     string       // the start of normal: the format, the metadata and the references
+	references  *[]Reference // a pointer, because a released program may compare two Schemas
+	textBytes   int          // including the references
 
 	// The field for the format is set.
 	avro     *avro.Schema
@@ -111,7 +111,7 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schema{format: f, text: file.Text, references: slices.Clone(source.References), textBytes: g.textBytes}
+	s := &Schema{format: f, text: file.Text, references: new(slices.Clone(source.References)), textBytes: g.textBytes}
 	var normal any
 	switch f {
 	case Avro:
@@ -147,7 +147,7 @@ func (s *Schema) WithMetadata(metadata json.RawMessage) (*Schema, error) {
 // setNormal must never change the form: registries store its hash, and derive ids from it. The form is
 // a canonical JSON object, whose last member is the definition.
 func (s *Schema) setNormal(metadata json.RawMessage, definition string) error {
-	context, err := normalContext(s.format, s.references, metadata)
+	context, err := normalContext(s.format, *s.references, metadata)
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (s *Schema) Resolved() string {
 // Inlines reports whether an Avro schema without references equals the [Schema.Resolved] text of one
 // with references. Generated classes send their schema in that form. It ignores metadata.
 func (s *Schema) Inlines(stored *Schema) bool {
-	if s.avro == nil || stored.avro == nil || len(s.references) > 0 {
+	if s.avro == nil || stored.avro == nil || len(*s.references) > 0 {
 		return false
 	}
 	return stored.avro.Inlined.Normal == sha256.Sum256([]byte(s.definition()))

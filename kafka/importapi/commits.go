@@ -3,8 +3,6 @@
 package importapi
 
 import (
-	"encoding/binary"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
@@ -33,27 +31,4 @@ func VersionIn(tags *kmsg.Tags) (version string, found bool) {
 		}
 	})
 	return version, found
-}
-
-// MovedKey is the number of the tagged field that records a group's move. Its value is the offset that the group
-// had in the source, or -1, as 8 bytes in big-endian order.
-//
-// The importer adds the field to the partitions of an OffsetCommit request. Later commits keep the record, and
-// deleting the offset deletes it. The response to an OffsetFetch request with [VersionKey] has the field in each
-// partition with a record. A broker of release 0.11 ignores the field, and drops the record at the next commit.
-const MovedKey = 0x4d49
-
-// SetMoved sets the field [MovedKey].
-func SetMoved(tags *kmsg.Tags, sourceOffset int64) {
-	tags.Set(MovedKey, binary.BigEndian.AppendUint64(nil, uint64(sourceOffset)))
-}
-
-// MovedIn returns the value of the field [MovedKey]. It is nil if the field is absent or malformed.
-func MovedIn(tags *kmsg.Tags) (sourceOffset *int64) {
-	tags.Each(func(key uint32, value []byte) {
-		if key == MovedKey && len(value) == 8 {
-			sourceOffset = new(int64(binary.BigEndian.Uint64(value)))
-		}
-	})
-	return sourceOffset
 }

@@ -11,7 +11,7 @@
 // importer's only checkpoint. A request succeeds if that end is within its tag's range, and stores only what is
 // missing, so a retry is safe. Deleting the config ends the import permanently.
 //
-// An importer's commits are conditional; see [VersionKey]. They can record a group's move; see [MovedKey].
+// An importer's commits are conditional; see [VersionKey].
 package importapi
 
 import (
@@ -37,19 +37,6 @@ const (
 	// ChosenPrefix precedes each of [CutOverConfigs] whose value the operator has chosen.
 	ChosenPrefix = "margay.import."
 )
-
-// The topic configs that record a cut-over. An importer sets them in the request that deletes [SourceConfig].
-// A broker of release 0.11 refuses them, and drops them at the topic's next change, so they may be absent.
-const (
-	// FinishedSourceConfig is the value that [SourceConfig] had.
-	FinishedSourceConfig = "margay.import.finished.source"
-	// FinishedOffsetsConfig is the sum of the end offsets of all partitions at the cut-over, which may wrap around.
-	FinishedOffsetsConfig = "margay.import.finished.offsets"
-)
-
-// MinCompressedRun is the size in bytes, as a native batch, below which the imported records between two skips
-// are stored uncompressed. Less would hardly shrink, and a reader sets up a decoder for each run.
-const MinCompressedRun = 256
 
 // CutOverConfigs returns the names of the topic configs that an importer sets when it ends the import.
 func CutOverConfigs() []string { return []string{"cleanup.policy", "retention.bytes", "retention.ms"} }

@@ -15,7 +15,7 @@ import (
 
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/cmd/internal/kafkaimport/rules"
-	"margay.dev/kafka/importapi"
+	"margay.dev/internal/importwire"
 	"margay.dev/wire/wait"
 )
 
@@ -204,7 +204,7 @@ func (im *Importer) cutOver(ctx context.Context, p pair, rested []int64) error {
 
 // cutOverRecord returns the configs that record a cut-over at the given ends.
 func cutOverRecord(source string, ends []int64) remote.Configs {
-	return remote.Configs{importapi.FinishedSourceConfig: source, importapi.FinishedOffsetsConfig: strconv.FormatInt(sum(ends), 10)}
+	return remote.Configs{importwire.FinishedSourceConfig: source, importwire.FinishedOffsetsConfig: strconv.FormatInt(sum(ends), 10)}
 }
 
 // endImport lets producers in. The record is part of the same change, so a crash cannot separate the two.

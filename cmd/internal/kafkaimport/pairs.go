@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/cmd/internal/kafkaimport/rules"
+	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 )
 
@@ -127,7 +128,7 @@ func (im *Importer) listPairs(ctx context.Context, s Selection) ([]pair, error) 
 		return nil, err
 	}
 	targetConfigs, err := im.target.Configs(ctx, inTarget, cleanupPolicy, importapi.SourceConfig, importapi.StartingConfig,
-		importapi.FinishedSourceConfig, importapi.FinishedOffsetsConfig)
+		importwire.FinishedSourceConfig, importwire.FinishedOffsetsConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -141,8 +142,8 @@ func (im *Importer) listPairs(ctx context.Context, s Selection) ([]pair, error) 
 			copyCompacted: strings.Contains(here.Configs[cleanupPolicy], "compact"),
 			harmlessGaps:  rules.HarmlessGaps{Starting: here.Configs[importapi.StartingConfig] == "true", KeepsKeys: there.Configs[cleanupPolicy] == "compact"},
 		}
-		if sum, err := strconv.ParseInt(here.Configs[importapi.FinishedOffsetsConfig], 10, 64); err == nil {
-			p.finishedFrom, p.finishedAt = here.Configs[importapi.FinishedSourceConfig], sum
+		if sum, err := strconv.ParseInt(here.Configs[importwire.FinishedOffsetsConfig], 10, 64); err == nil {
+			p.finishedFrom, p.finishedAt = here.Configs[importwire.FinishedSourceConfig], sum
 		}
 		if p.source != nil {
 			p.identity, p.err = importapi.Source(source.ClusterID, p.source.ID), cmp.Or(p.err, p.source.Err)

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"margay.dev/cmd/internal/kafkaimport"
-	"margay.dev/kafka/importapi"
+	"margay.dev/internal/importwire"
 )
 
 func (r *rig) move(group string) kafkaimport.Moved {
@@ -116,7 +116,7 @@ func TestWritesAfterTheCutOverAreReported(t *testing.T) {
 type oldBrokerConn struct{ net.Conn }
 
 func (c oldBrokerConn) Write(request []byte) (int, error) {
-	request = bytes.ReplaceAll(request, binary.AppendUvarint(nil, importapi.MovedKey), binary.AppendUvarint(nil, importapi.MovedKey+1))
+	request = bytes.ReplaceAll(request, binary.AppendUvarint(nil, importwire.MovedKey), binary.AppendUvarint(nil, importwire.MovedKey+1))
 	return c.Conn.Write(bytes.ReplaceAll(request, []byte("import.finished"), []byte("import.unheard0")))
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cmd/internal/kafkaimport/rules"
+	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 )
 
@@ -124,7 +125,7 @@ func (c *Commits) add(g *kmsg.OffsetFetchResponseGroup) error {
 	for _, topic := range g.Topics {
 		for _, p := range topic.Partitions {
 			at := Partition{topic.Topic, p.Partition}
-			if source := importapi.MovedIn(&p.UnknownTags); source != nil {
+			if source := importwire.MovedIn(&p.UnknownTags); source != nil {
 				if c.moved[at.Topic] == nil {
 					c.moved[at.Topic] = map[int32]int64{}
 				}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cmd/internal/kafkaimport/rules"
+	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 )
 
@@ -205,7 +206,7 @@ func (t *Target) commit(ctx context.Context, group string, read Commits, commits
 	for p, c := range commits {
 		one := kmsg.OffsetCommitRequestTopicPartition{Partition: p.Index, Offset: c.Offset, LeaderEpoch: -1, Metadata: &c.Metadata}
 		if movedFrom != nil {
-			importapi.SetMoved(&one.UnknownTags, movedFrom.At(p).Offset)
+			importwire.SetMoved(&one.UnknownTags, movedFrom.At(p).Offset)
 		}
 		byName[p.Topic] = append(byName[p.Topic], one)
 	}
