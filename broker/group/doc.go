@@ -29,7 +29,8 @@
 //
 // A [Group] has durable state and, while it is active, four parts: a loader reads messages into a
 // backlog, a dispatcher assigns them to consumers, and a claim table tracks them until they are
-// settled. A group knows its shard only through an env.
+// settled. A group knows its shard only through an env. A step visits only the active groups that are
+// awake; see awake.go.
 //
 // The loaders, the router, the expiry scan and the two indexes each read the log through a scanner,
 // which requests one [Scan] at a time and backs off after a failure.

@@ -22,6 +22,7 @@ type env struct {
 	router     *router
 	calls      *calls
 	dropped    dropped
+	awake      awakeGroups
 
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // asOf is unconfirmed; see [Groups.HoldTime]

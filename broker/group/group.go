@@ -40,7 +40,9 @@ type work struct {
 	backlog    backlog
 	claims     claimTable
 	dispatcher dispatcher
-	lookedAt   int64 // time of the last View.Look
+	lookedAt   int64  // time of the last View.Look
+	activation uint64 // position in the order in which the groups were activated
+	awake      bool   // the group is in env.awake
 }
 
 // freed is a key to unlock when the batch at sequence commits.
@@ -54,6 +56,7 @@ func newWork(g *Group) *work {
 // apply applies an entry that is being appended or replayed. Checkpoint entries do not change the
 // totals, which already include them.
 func (g *Group) apply(e batch.Entry, checkpoint bool) {
+	g.wake()
 	switch e := e.(type) {
 	case batch.Group:
 		g.applyChange(e)
@@ -294,6 +297,7 @@ func (g *Group) reload() {
 	if w == nil {
 		return
 	}
+	g.wake()
 	w.backlog = backlog{g: g, keys: map[uint64]*keyed{}}
 	w.loader.restart()
 	w.claims.revalidate()

@@ -41,7 +41,10 @@ func (s *Groups) Known() { s.env.log.damage, s.env.dirty = nil, true }
 
 // Unreadable reports that the search for relocated messages failed. If the log is damaged, consumers
 // are removed with err.
-func (s *Groups) Unreadable(err *code.Error) { s.env.log.damage, s.env.dirty = damageOf(err), true }
+func (s *Groups) Unreadable(err *code.Error) {
+	s.env.log.damage, s.env.dirty = damageOf(err), true
+	s.groups.wakeAll()
+}
 
 // Replay applies an entry read from the log. The entries of calls need [Groups.At] first.
 func (s *Groups) Replay(e batch.Entry, checkpoint bool) {

@@ -12,7 +12,7 @@ func (s *Groups) SetReadOnly(readOnly bool) {
 		return
 	}
 	s.reaper.interrupt()
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		g.work.claims.renew()
 	}
 }

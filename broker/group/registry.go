@@ -24,7 +24,7 @@ func (r *registry) applyGroup(e batch.Group) {
 	case g != nil && e.Removed:
 		r.remove(g)
 	case g != nil:
-		g.applyChange(e)
+		g.apply(e, false)
 	case !e.Removed:
 		g = &Group{env: r.env}
 		g.state = state{undo: groupUndo{g}, id: e.ID, name: e.Name, created: e.Created}
@@ -91,13 +91,15 @@ func (r *registry) named(name string) (*Group, *code.Error) {
 	return nil, code.New(code.NotFound, "the log has no group %q: create it first", name)
 }
 
-// activate creates a group's delivery state if it has none.
+// activate wakes a group, and creates its delivery state if it has none.
 func (r *registry) activate(g *Group) {
 	if g.work != nil {
+		g.wake()
 		return
 	}
 	g.work = newWork(g)
-	g.work.dispatcher.deliveredAt = r.env.asOf
+	r.env.awake.activations++
+	g.work.activation = r.env.awake.activations
 	r.active = append(r.active, g)
 	g.reload()
 }
@@ -107,6 +109,7 @@ func (r *registry) deactivate(g *Group) {
 	if w := g.work; w == nil || len(w.dispatcher.consumers) > 0 || w.lookedAt != 0 && r.env.asOf < w.lookedAt+LookKept {
 		return
 	}
+	r.env.awake.remove(g)
 	g.work = nil
 	g.charge(g.usage())
 	r.active = slices.DeleteFunc(r.active, func(x *Group) bool { return x == g })
@@ -120,6 +123,7 @@ func (r *registry) dropUncreated() {
 			return false
 		}
 		g.work.dispatcher.removeConsumers()
+		r.env.awake.remove(g)
 		g.work = nil
 		return true
 	})

@@ -105,6 +105,7 @@ func (r *router) matchNew(offset uint64, key []byte, selected func(*Group)) {
 func (r *router) enqueue(g *Group) {
 	if g.routes.counted && !g.routes.queued {
 		g.routes.queued = true
+		g.wake()
 		r.waiting = append(r.waiting, g)
 		r.env.dirty = true
 	}
@@ -197,6 +198,7 @@ func (r *router) committed(b batch.Batch) {
 		g.passed.remove(g.routes.selected.from, g.routes.selected.to)
 		g.routes.selected = span{}
 		if g.work != nil {
+			g.wake()
 			g.work.loader.loadRouted(b, nil)
 		}
 		g.routed()

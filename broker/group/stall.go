@@ -28,7 +28,7 @@ func pulseFor(wait int64) int64 { return max(wait/pulsesPerWait, minPulse) }
 
 func (s *Groups) nextPulse() (pulse int64) {
 	pulse = s.reaper.pulse()
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		if g.work.claims.byOffset.len() == 0 {
 			continue
 		}
@@ -44,7 +44,7 @@ func (s *Groups) nextPulse() (pulse int64) {
 func (s *Groups) SkipStall(stalled int64) {
 	s.env.dirty = true
 	s.reaper.skip(stalled)
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		g.work.claims.skip(stalled)
 	}
 }

@@ -51,6 +51,7 @@ func (s *Groups) Extend(x *Extension) ([]Failed, *code.Error) {
 // delivered and begun are the highest delivery numbers that it was sent and had started.
 func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
 	if g := c.group; g != nil && g.work != nil {
+		g.wake()
 		g.work.dispatcher.leave(c, orderly, delivered, begun)
 		s.groups.deactivate(g)
 	}
@@ -90,7 +91,7 @@ func (s *Groups) Due(at int64) bool {
 	if len(s.env.expired) > 0 || s.reaper.mayDelete(at) {
 		return true
 	}
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		if next := g.work.claims.next(); next != 0 && next <= at {
 			return true
 		}
@@ -105,7 +106,7 @@ func (s *Groups) Wants(at int64) bool { return s.env.dirty || s.wake != 0 && s.w
 // entries only if mayAppend is true.
 func (s *Groups) Turn(mayAppend bool) {
 	if mayAppend {
-		for _, g := range s.groups.active {
+		for _, g := range s.env.awake.list {
 			g.work.claims.timeOut()
 		}
 		s.env.expiryScan.settleExpired()
@@ -118,13 +119,13 @@ func (s *Groups) Turn(mayAppend bool) {
 	s.env.delayIndex.turn()
 	s.groups.finishDeletions()
 	s.env.scanning = 0
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		if g.scanner.running() {
 			s.env.scanning++
 		}
 	}
-	for i := 0; i < len(s.groups.active); i++ {
-		g := s.groups.active[i]
+	for i := 0; i < len(s.env.awake.list); i++ {
+		g := s.env.awake.list[i]
 		if g.suspended() {
 			continue
 		}
@@ -133,6 +134,7 @@ func (s *Groups) Turn(mayAppend bool) {
 			i--
 		}
 	}
+	s.env.awake.dropIdle()
 	if s.Filtered() { // a loader may have reached the end of what is routed
 		s.env.router.requestScan()
 	}
@@ -169,7 +171,7 @@ func (s *Groups) next() int64 {
 	if len(s.env.expired) > 0 && !s.env.readOnly {
 		soonest(1)
 	}
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		if g.suspended() {
 			continue
 		}
@@ -211,6 +213,7 @@ func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	s.env.expired = nil
 	touched := s.env.undo.cut(at)
 	s.groups.dropUncreated()
+	s.groups.wakeAll()
 	s.env.router.changes++ // it may have undone settlements
 	s.reaper.restart()
 	for _, g := range s.groups.inOrder() {
@@ -313,7 +316,7 @@ func (s *Groups) Committed(b batch.Batch) {
 		return
 	}
 	s.env.router.committed(b)
-	for _, g := range s.groups.active {
+	for _, g := range s.env.awake.list {
 		if !g.filtered() && g.work.loader.loaded && g.work.loader.scan == b.BaseOffset() {
 			g.work.loader.loadBatch(b, b.BaseOffset(), nil)
 			s.env.dirty = true
