@@ -64,9 +64,10 @@ func (l *lane) follow(ctx context.Context, h wire.Header, body []byte) error {
 func (r *routeFeed) apply(f *wire.Follow) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	followed := &r.lane.conn.followed
+	followed, followers := &r.lane.conn.followed, r.lane.conn.srv.followers
 	if _, ok := r.logs[f.Log]; ok {
 		delete(r.logs, f.Log)
+		followers.unfollow(r, f.Log)
 		followed.Add(-1)
 	}
 	if f.Stop || f.Log == (batch.LogID{}) || r.logs == nil {
@@ -79,22 +80,23 @@ func (r *routeFeed) apply(f *wire.Follow) error {
 			With(code.DetailLimit, maxFollowed)
 	}
 	r.logs[f.Log] = nil
+	followers.follow(r, f.Log)
 	wait.Signal(r.wake)
 	return nil
 }
 
 func (r *routeFeed) run(ctx context.Context) {
-	defer func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.lane.conn.followed.Add(-int64(len(r.logs)))
-		r.logs = nil
-	}()
-	table := r.lane.conn.srv.cfg.Table
+	srv := r.lane.conn.srv
+	srv.followers.join(r)
+	defer r.end()
 	for {
-		changed := table.Changed()
-		if r.lane.lane.Write(r.changes(table.Load())) != nil {
+		changed := srv.cfg.Table.Changed()
+		out, withheld := r.changes()
+		if r.lane.lane.Write(out) != nil {
 			return
+		}
+		if !withheld {
+			changed = nil // followers wakes the feed if its routes change
 		}
 		pause := time.After(followPause)
 		select {
@@ -109,15 +111,26 @@ func (r *routeFeed) run(ctx context.Context) {
 	}
 }
 
-// changes encodes whatever differs from the frames sent so far.
-func (r *routeFeed) changes(m *router.Map) (out []byte) {
+// end stops following all logs.
+func (r *routeFeed) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	followers := r.lane.conn.srv.followers
+	followers.leave(r)
+	for id := range r.logs {
+		followers.unfollow(r, id)
+	}
+	r.lane.conn.followed.Add(-int64(len(r.logs)))
+	r.logs = nil
+}
+
+// changes encodes whatever differs from the frames sent so far. withheld reports that a frame waits for
+// a grant or for a current catalog. Neither changes a route, so the caller must try again with every map.
+func (r *routeFeed) changes() (out []byte, withheld bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	srv := r.lane.conn.srv
-	var addresses []string
-	if known := srv.brokers.Load(); known != nil {
-		addresses = *known
-	}
+	m, addresses := srv.followers.current()
 	if r.brokers == nil || !slices.Equal(r.brokers.Addresses, addresses) {
 		r.brokers = &wire.Brokers{Addresses: addresses}
 		out = wire.AppendFrame(out, 0, r.brokers)
@@ -128,15 +141,21 @@ func (r *routeFeed) changes(m *router.Map) (out []byte) {
 			continue
 		}
 		next := &wire.Routes{Log: id, MapVersion: m.Version()}
-		if r.lane.mayLookup(rl, found) == nil {
+		granted := r.lane.mayLookup(rl, found) == nil
+		withheld = withheld || found && !granted
+		switch {
+		case granted:
 			next.Shards = routesOf(rl)
-		} else if sent != nil && len(sent.Shards) == 0 || !srv.catalogCurrent() {
+		case sent != nil && len(sent.Shards) == 0: // the client knows that it has no routes
+			continue
+		case !srv.catalogCurrent(): // the log may be newer than the catalog
+			withheld = true
 			continue
 		}
 		r.logs[id] = next
 		out = wire.AppendFrame(out, 0, next)
 	}
-	return out
+	return out, withheld
 }
 
 func sameRoute(r wire.Route, s router.Shard) bool {

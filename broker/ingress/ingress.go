@@ -104,6 +104,7 @@ type Server struct {
 	readAhead cache.Lists
 	surveys   surveys
 	growth    growthWaiters
+	followers *followers
 	listener  atomic.Pointer[ListenerHandler]
 
 	lastOutage atomic.Pointer[time.Time] // when the control plane was last found unreachable
@@ -168,6 +169,7 @@ func New(cfg Config) *Server {
 		ids: newConnIDs(), lists: make(chan struct{}, allLists),
 	}
 	s.metrics = newMetrics(s)
+	s.followers = newFollowers(s)
 	return s
 }
 
@@ -175,6 +177,12 @@ func New(cfg Config) *Server {
 // their resume positions, waiting up to grace, and calls settle to complete the accepted requests.
 // Finally it sends their responses, closes the connections and waits for its goroutines.
 func (s *Server) Serve(ctx context.Context, ls []session.Listener, grace time.Duration, settle func()) error {
+	// Shards move to other brokers during the drain, so routes are pushed until it has ended.
+	pushing, stopPushing := context.WithCancel(context.WithoutCancel(ctx))
+	var pusher sync.WaitGroup
+	pusher.Go(func() { s.followers.run(pushing) })
+	defer pusher.Wait()
+	defer stopPushing()
 	accepting, stop := context.WithCancel(ctx)
 	if s.cfg.Peers != nil {
 		s.wg.Go(func() { s.readers.run(accepting) })
