@@ -126,7 +126,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		h.cluster.ReportDeleted(ref)
 	}
 	if !assigned && !s.inUse() && s.leftover.Memory != nil {
-		// Free the records now, because an idle lane's routing map may still refer to the shard.
+		// Free the records now, because a stalled request may still refer to the shard.
 		_ = s.leftover.Memory.Close() // closing a memory log cannot fail
 		s.leftover.Memory = nil
 	}

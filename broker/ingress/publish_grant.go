@@ -3,6 +3,8 @@
 package ingress
 
 import (
+	"weak"
+
 	"margay.dev/broker/internal/quota"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -13,7 +15,7 @@ import (
 
 // granted caches the last authorization result for a routing table, token and log.
 type granted struct {
-	table   *router.Map
+	table   weak.Pointer[router.Map] // weak, or an idle lane would keep the shards of deleted logs
 	claims  *token.Claims
 	id      batch.LogID
 	err     error
@@ -26,11 +28,11 @@ type granted struct {
 // mayPublish checks the publish grant, usually from the cache.
 func (l *lane) mayPublish(m *router.Map, id batch.LogID) error {
 	x, c := &l.publishes, l.conn
-	if x.table == m && x.claims == c.claims.Load() && x.id == id && x.err == nil {
+	if x.table.Value() == m && x.claims == c.claims.Load() && x.id == id && x.err == nil {
 		return nil
 	}
 	c.mu.Lock()
-	*x = granted{table: m, claims: c.claims.Load(), id: id, rules: c.publishRules}
+	*x = granted{table: weak.Make(m), claims: c.claims.Load(), id: id, rules: c.publishRules}
 	c.mu.Unlock()
 	rl, found := m.ByID(router.LogID(id))
 	var some, all bool

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"weak"
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/host"
@@ -233,11 +234,11 @@ func (l *lane) releaseReadPermit() {
 // mayReadLog checks that the caller may read at least some keys of a log, usually from the cache.
 func (l *lane) mayReadLog(m *router.Map, id batch.LogID) (*granted, error) {
 	x, claims := &l.reads, l.conn.claims.Load()
-	if x.table == m && x.claims == claims && x.id == id && x.err == nil {
+	if x.table.Value() == m && x.claims == claims && x.id == id && x.err == nil {
 		return x, nil
 	}
 	rl, found := m.ByID(router.LogID(id))
-	*x = granted{table: m, claims: claims, id: id}
+	*x = granted{table: weak.Make(m), claims: claims, id: id}
 	x.limited, x.err = l.mayReadOf(claims, rl, found)
 	return x, x.err
 }

@@ -20,12 +20,13 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
-	m := l.conn.srv.cfg.Table.Load()
-	parts, err := l.parts(m, &f)
+	table := l.conn.srv.cfg.Table
+	parts, err := l.parts(table.Load(), &f)
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.maySubscribe(m, &f, c) })
+	// The check must not keep a routing map, which would keep the shards of logs that are deleted later.
+	ctx, release, refused := l.conn.subscription(ctx, l.lane, func(c *token.Claims) error { return l.maySubscribe(table.Load(), &f, c) })
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"sync"
 	"time"
+	"weak"
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
@@ -44,7 +45,7 @@ type surveys struct {
 }
 
 type survey struct {
-	routes  *router.Log // the log's routes when the survey began
+	routes  weak.Pointer[router.Log] // the log's routes when the survey began; weak, because they hold its shards
 	running bool
 	repeat  bool // an incomplete survey had the same routes, so requests do not wait for this one
 	ended   time.Time
@@ -96,7 +97,7 @@ func (all *surveys) current(m *router.Map, rl *router.Log) (state survey, start 
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	last := all.byLog[batch.LogID(rl.ID)]
-	sameRoutes := last != nil && last.routes == rl
+	sameRoutes := last != nil && last.routes.Value() == rl
 	switch {
 	case all.byLog == nil:
 		all.byLog = map[batch.LogID]*survey{}
@@ -108,7 +109,7 @@ func (all *surveys) current(m *router.Map, rl *router.Log) (state survey, start 
 	case last.running, last.found != shard.PlacementUnknown, sameRoutes && time.Since(last.ended) < surveyAgain:
 		return *last, nil
 	}
-	start = &survey{routes: rl, running: true, repeat: sameRoutes}
+	start = &survey{routes: weak.Make(rl), running: true, repeat: sameRoutes}
 	all.byLog[batch.LogID(rl.ID)] = start
 	return *start, start
 }
@@ -119,7 +120,7 @@ func (all *surveys) finish(s *survey, found shard.Placement, abandoned bool) {
 	defer all.mu.Unlock()
 	s.running, s.ended, s.found = false, time.Now(), found
 	if abandoned {
-		s.routes = nil
+		s.routes = weak.Pointer[router.Log]{}
 	}
 }
 

@@ -5,6 +5,7 @@ package queue
 import (
 	"maps"
 	"time"
+	"weak"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -34,7 +35,7 @@ type counterKind struct {
 type groupKey struct{ log, group string }
 
 type shardGroup struct {
-	shard *host.Shard
+	shard weak.Pointer[host.Shard] // weak, because no scrape may follow the shard's deletion
 	id    uint64
 }
 
@@ -53,11 +54,12 @@ func (c *groupCounters) update(shards map[*host.Shard][]groupStats, table *route
 		l, ok := table.ByID(router.LogID(shard.Ref.Log))
 		for i := 0; ok && i < len(groups); i++ {
 			g := &groups[i]
-			s, before := c.seriesOf(groupKey{l.Name, g.Name}, shard.Ref.Log), c.seen[shardGroup{shard, g.ID}]
+			key := shardGroup{weak.Make(shard), g.ID}
+			s, before := c.seriesOf(groupKey{l.Name, g.Name}, shard.Ref.Log), c.seen[key]
 			for j, k := range c.kinds {
 				s.values[j] += k.of(&g.Recent) - min(k.of(&before), k.of(&g.Recent))
 			}
-			s.ledAt, seen[shardGroup{shard, g.ID}] = now, g.Recent
+			s.ledAt, seen[key] = now, g.Recent
 		}
 	}
 	c.seen = seen

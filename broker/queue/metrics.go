@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -38,7 +39,7 @@ type GroupMetrics struct {
 	counters groupCounters
 
 	mu     sync.Mutex
-	latest map[*host.Shard][]groupStats // latest values of each shard
+	latest map[weak.Pointer[host.Shard]][]groupStats // latest values of each shard; weak, as in [shardGroup]
 }
 
 // groupStats is the state of a group in one or more shards.
@@ -59,7 +60,7 @@ type kind struct {
 // NewGroupMetrics returns a collector for the groups of the given shards.
 func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func() time.Time) *GroupMetrics {
 	m := &GroupMetrics{
-		shards: shards, table: table, wall: wall, latest: map[*host.Shard][]groupStats{},
+		shards: shards, table: table, wall: wall, latest: map[weak.Pointer[host.Shard]][]groupStats{},
 		count: prometheus.NewDesc("margay_groups", "Consumer groups of the logs with a shard led by this broker.", nil, nil),
 	}
 	add := func(name, help string, of func(s *groupStats, now int64) float64) {
@@ -170,21 +171,22 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 			list, err := shardStats(ctx, s)
 			m.mu.Lock()
 			defer m.mu.Unlock()
+			key := weak.Make(s)
 			if err == nil {
-				m.latest[s] = list
-			} else if list, ok := m.latest[s]; ok {
-				m.latest[s] = outdated(list)
+				m.latest[key] = list
+			} else if list, ok := m.latest[key]; ok {
+				m.latest[key] = outdated(list)
 			}
 		})
 	}
 	wg.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for s, list := range m.latest {
-		if open[s] {
+	for key, list := range m.latest {
+		if s := key.Value(); open[s] {
 			out[s] = list
 		} else {
-			delete(m.latest, s)
+			delete(m.latest, key)
 		}
 	}
 	return out

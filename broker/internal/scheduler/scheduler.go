@@ -198,6 +198,7 @@ func (s *Scheduler) step(t *Task) (inPool bool) {
 	switch {
 	case ended:
 		t.state = over
+		t.step = nil // the runtime may keep a stopped timer until it is due, and with it the task
 		close(t.done)
 	case t.state == wokenAgain || pause <= 0:
 		s.enqueue(t)

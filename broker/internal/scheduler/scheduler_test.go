@@ -3,11 +3,13 @@
 package scheduler_test
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"margay.dev/broker/internal/scheduler"
 )
@@ -240,4 +242,22 @@ func TestTasksThatAreWokenInFinishAreStepped(t *testing.T) {
 			s.Close()
 		})
 	}
+}
+
+func TestEndedTaskReleasesWhatItsStepRefersTo(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		state := new([64]byte)
+		freed := weak.Make(state)
+		task := r.Add(func() (time.Duration, bool) {
+			state[0]++
+			return 0, true
+		})
+		task.Wake()
+		synctest.Wait()
+		runtime.GC()
+		if freed.Value() != nil {
+			t.Error("the ended task keeps its step's state")
+		}
+		task.Wake() // a late timer does this
+	})
 }
