@@ -184,7 +184,7 @@ func (g *Group) announcedCalls(scanned []batch.Batch, i int) []batch.Call {
 	for _, entry := range entries {
 		e, ok := entry.(batch.Calls)
 		// A crash may have kept an announcement without its records, whose offsets others then took.
-		matches := ok && len(e.Rows) == int(b.Count()) && e.Rows[0].Offset == b.BaseOffset() && e.Checksum == b.ProducedChecksum()
+		matches := ok && len(e.Rows) == b.Count() && e.Rows[0].Offset == b.BaseOffset() && e.Checksum == b.ProducedChecksum()
 		if matches && slices.ContainsFunc(e.Rows, g.boundBy) {
 			return e.Rows
 		}
