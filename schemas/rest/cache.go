@@ -126,7 +126,7 @@ func (c *Cache) fetch(ctx context.Context, registry *Client, key cacheKey) *entr
 		return e
 	}
 	e := &entry{key: key}
-	v, err := registry.byID(ctx, key.id, key.subject)
+	v, err := registry.ByIDFor(ctx, key.id, key.subject)
 	if err == nil {
 		e.schema, err = registry.Parse(ctx, v)
 	}

@@ -104,12 +104,12 @@ func ParseID(text string) (schemas.ID, error) {
 
 // ByID returns the schema that records name by an id or a GUID.
 func (c *Client) ByID(ctx context.Context, id schemas.ID) (*Version, error) {
-	return c.byID(ctx, id, "")
+	return c.ByIDFor(ctx, id, "")
 }
 
-// byID sends a subject unless it is empty. The same id names another schema in each of a registry's contexts, and
-// the registry finds the context by the subject.
-func (c *Client) byID(ctx context.Context, id schemas.ID, subject string) (*Version, error) {
+// ByIDFor is like [Client.ByID] for a record whose subject is probably the given one, which may be empty. The same id
+// names another schema in each of a registry's contexts, and the registry finds the context by the subject.
+func (c *Client) ByIDFor(ctx context.Context, id schemas.ID, subject string) (*Version, error) {
 	if id.IsGUID() {
 		return c.schema(ctx, "/schemas/guids/"+id.String())
 	}
@@ -120,7 +120,7 @@ func (c *Client) byID(ctx context.Context, id schemas.ID, subject string) (*Vers
 	v, err := c.schema(ctx, path+query)
 	if subject != "" && (errors.Is(err, code.NotFound) || errors.Is(err, code.PermissionDenied)) {
 		// The producer may name its subjects after its records, and not after the topic.
-		return c.byID(ctx, id, "")
+		return c.ByIDFor(ctx, id, "")
 	}
 	if err == nil && subject != "" && v.Subject == "" && len(v.References) > 0 {
 		// The references are relative to the schema's context. Without this route, there are no contexts.

@@ -59,6 +59,7 @@ test("decodes records, and shows the others as bytes with the reason", async () 
   await ui.shoot("decoded-details");
   await ui.follow(secondID);
   await ui.see('"name": "serial"');
+  assert.match(ui.page.url(), /subject=orders-value/); // it selects the context of another registry
   assert.equal(await ui.page.locator("main img").count(), 0);
   ui.expectClean();
 });

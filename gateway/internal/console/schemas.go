@@ -31,6 +31,8 @@ const (
 	// A page sends at most this much in one request. web/src/api/schemas.ts has the same limits.
 	maxDecodeBody  = 2 << 20
 	maxDecodeItems = 100
+	// maxSubject bounds the subject of an item, which is a topic's name and a suffix.
+	maxSubject = 512
 	// maxShown is the length at which decoded text is truncated, in bytes.
 	maxShown = 64_000
 	// maxDecoding is the number of requests that decode concurrently. Each needs up to [schemas.MaxDecoded].
@@ -132,7 +134,7 @@ func listVersions(r *http.Request, registry *rest.Client) (any, error) {
 	return map[string]any{"items": versions, "compatibility": level}, nil
 }
 
-// showSchema returns the schema with an id, or else a subject's version.
+// showSchema returns the schema with an id, or else a subject's version. With an id, a subject selects the context.
 func showSchema(r *http.Request, registry *rest.Client) (any, error) {
 	query := r.URL.Query()
 	if query.Has("id") {
@@ -140,7 +142,7 @@ func showSchema(r *http.Request, registry *rest.Client) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return registry.ByID(r.Context(), id)
+		return registry.ByIDFor(r.Context(), id, query.Get("subject"))
 	}
 	subject, err := subjectOf(r)
 	if err != nil {
@@ -157,6 +159,8 @@ func showSchema(r *http.Request, registry *rest.Client) (any, error) {
 type encodedItem struct {
 	Data   []byte `json:"data"`
 	Header []byte `json:"header"`
+	// Subject is TOPIC-key or TOPIC-value. Without it, a registry with contexts would return another schema.
+	Subject string `json:"subject"`
 }
 
 // decodedItem is empty if the data names no schema. JSON is a string, because a page would round large numbers.
@@ -174,9 +178,12 @@ func (s *schemaRoutes) decode(r *http.Request, registry *rest.Client) (any, erro
 	}
 	var in []encodedItem
 	// Counting first keeps a body of empty objects from becoming a large slice.
-	if err != nil || bytes.Count(body, []byte("{")) > maxDecodeItems || bytes.Count(body, []byte(",")) > 2*maxDecodeItems ||
+	if err != nil || bytes.Count(body, []byte("{")) > maxDecodeItems || bytes.Count(body, []byte(",")) > 3*maxDecodeItems ||
 		json.Unmarshal(body, &in) != nil {
 		return nil, code.New(code.BadRequest, "send a JSON array of at most %d objects, with data and header in base64", maxDecodeItems)
+	}
+	if slices.ContainsFunc(in, func(item encodedItem) bool { return len(item.Subject) > maxSubject }) {
+		return nil, code.New(code.BadRequest, "a subject has at most %d bytes", maxSubject)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decodeTimeout)
 	defer cancel()
@@ -194,7 +201,7 @@ func (s *schemaRoutes) decode(r *http.Request, registry *rest.Client) (any, erro
 			continue
 		}
 		var id schemas.ID
-		text, id, err = s.cache.Decode(ctx, registry, text[:0], item.Data, item.Header)
+		text, id, err = s.cache.DecodeFor(ctx, registry, item.Subject, text[:0], item.Data, item.Header)
 		out[i] = describeDecoded(text, id, err)
 	}
 	return map[string]any{"items": out}, nil

@@ -16,13 +16,18 @@ import (
 	"margay.dev/wire/control"
 )
 
-// stringRegistry has the Avro schema "string" under id 1, and notes each login.
+// stringRegistry has the Avro schema "string" under id 1, and notes each login. In the context of the subject
+// Other-key, that id is "long".
 type stringRegistry struct{ logins []string }
 
 func (s *stringRegistry) RoundTrip(r *http.Request) (*http.Response, error) {
 	user, password, _ := r.BasicAuth()
 	s.logins = append(s.logins, user+":"+password)
 	w := httptest.NewRecorder()
+	if r.URL.RequestURI() == "/schemas/ids/1?subject=Other-key" {
+		fmt.Fprint(w, `{"schema": "\"long\""}`)
+		return w.Result(), nil
+	}
 	if r.URL.Path != "/schemas/ids/1" {
 		w.WriteHeader(http.StatusNotFound)
 	}
@@ -131,5 +136,26 @@ func TestEachItemIsDecodedOrHasItsReason(t *testing.T) {
 		if status, _ := send("*:*", "POST t/n/decode", body); status != want {
 			t.Errorf("a body of %d bytes: status %d, want %d", len(body), status, want)
 		}
+	}
+}
+
+func TestSubjectSelectsTheContextOfAnID(t *testing.T) {
+	send, _ := withRegistry(t, rest.Config{URL: "https://r"}, "*")
+	item := func(subject string) string {
+		return fmt.Sprintf(`{"data": "AAAAAAEA", "header": null, "subject": %q}`, subject)
+	}
+	_, body := send("*:*", "POST t/n/decode", "["+strings.Repeat(item("Other-value")+",", maxDecodeItems-1)+item("Other-key")+"]")
+	var out struct{ Items []decodedItem }
+	if err := json.Unmarshal([]byte(body), &out); err != nil || len(out.Items) != maxDecodeItems {
+		t.Fatalf("got %.200s", body)
+	}
+	if value, key := out.Items[0], out.Items[maxDecodeItems-1]; value.JSON != `""` || key.JSON != "0" {
+		t.Errorf("got the value %+v and the key %+v", value, key)
+	}
+	if _, body := send("*:*", "GET t/n/schema?id=1&subject=Other-key", ""); !strings.Contains(body, "long") {
+		t.Errorf("the link from the key shows %s", body)
+	}
+	if status, _ := send("*:*", "POST t/n/decode", "["+item(strings.Repeat("x", 1000))+"]"); status != 400 {
+		t.Errorf("a long subject: status %d", status)
 	}
 }

@@ -32,6 +32,9 @@ export interface Encoded {
   header?: string;
 }
 
+/** The subject selects the context, in a registry that gives one id several meanings. */
+type Item = Encoded & { subject: string };
+
 /** The result of decoding. It has neither json nor error if the data is plain after all. */
 export interface Decoded extends NoRegistry {
   id?: string;
@@ -65,11 +68,12 @@ export function encodedPart(content: Content, part: "key" | "value"): Encoded | 
 
 interface Waiting {
   namespace: string;
-  item: Encoded;
+  item: Item;
   resolve(result: Decoded): void;
 }
 
-const sizeOf = ({ data, header }: Encoded) => data.length + (header?.length ?? 0);
+const sizeOf = ({ data, header, subject }: Item) =>
+  data.length + (header?.length ?? 0) + subject.length;
 
 let waiting: Waiting[] = [];
 let sending = false;
@@ -105,7 +109,7 @@ async function sendAll() {
 }
 
 /** Decodes an item, together with the others of the page. The returned function withdraws it. */
-export function decode(namespace: string, item: Encoded, resolve: (result: Decoded) => void) {
+export function decode(namespace: string, item: Item, resolve: (result: Decoded) => void) {
   const entry = { namespace, item, resolve };
   if (sizeOf(item) > maxCharacters) {
     resolve({ error: "too large for the console; use the CLI with --decode" });

@@ -5,8 +5,14 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Decoded, decode, encodedPart } from "../api/schemas";
 import type { Content } from "../api/types";
 
-/** The "TENANT/NAMESPACE" whose schemas decode the records of a page. */
-export const Namespace = createContext("");
+/** The "TENANT/NAMESPACE/TOPIC" of a page's records. TOPIC is the name that Kafka clients use. */
+export const Topic = createContext("");
+
+/** Returns where serializers register the schema of a topic's keys or values by default. */
+export function subjectOf(topic: string, part: "key" | "value") {
+  const slash = topic.lastIndexOf("/");
+  return { namespace: topic.slice(0, slash), subject: `${topic.slice(slash + 1)}-${part}` };
+}
 
 const retryMs = 10_000;
 
@@ -15,10 +21,11 @@ const retryMs = 10_000;
  * gateway has responded. A failure is retried, because a registry may be back soon.
  */
 export function useDecoded(
-  namespace: string,
+  topic: string,
   content: Content,
   part: "key" | "value",
 ): Decoded | "pending" | undefined {
+  const { namespace, subject } = subjectOf(topic, part);
   const encoded = useMemo(() => encodedPart(content, part), [content, part]);
   const { data, header } = encoded ?? {};
   const [state, setState] = useState<{ data: string; header?: string; result: Decoded }>();
@@ -27,7 +34,7 @@ export function useDecoded(
     let timer = 0;
     let withdraw: () => void;
     const ask = () => {
-      withdraw = decode(namespace, { data, header }, (result) => {
+      withdraw = decode(namespace, { data, header, subject }, (result) => {
         setState({ data, header, result });
         if (result.error) timer = window.setTimeout(ask, retryMs);
       });
@@ -37,7 +44,7 @@ export function useDecoded(
       withdraw();
       clearTimeout(timer);
     };
-  }, [namespace, data, header]);
+  }, [namespace, subject, data, header]);
   if (data === undefined || !namespace) return undefined;
   return state?.data === data && state.header === header ? state.result : "pending";
 }

@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useContext, useMemo } from "preact/hooks";
 import { type Decoded, schemaAddress } from "../api/schemas";
 import type { Content, Encoding } from "../api/types";
-import { Namespace, useDecoded } from "../hooks/decoded";
+import { subjectOf, Topic, useDecoded } from "../hooks/decoded";
 import { escapeControls, indentJSON, toBase64, toBytes, toHex, toText } from "../text/bytes";
 import { bytes } from "../text/format";
 import { openDialog } from "./dialog";
@@ -72,7 +72,7 @@ interface PartProps {
 
 /** A key or a value on one line: as JSON with a mark if it has a schema, or else as it is stored. */
 export function Part({ content, part, ...rest }: PartProps) {
-  const decoded = useDecoded(useContext(Namespace), content, part);
+  const decoded = useDecoded(useContext(Topic), content, part);
   if (decoded === "pending") return <span class="muted">decoding…</span>;
   if (decoded?.json)
     return (
@@ -101,17 +101,18 @@ function download(data: Uint8Array<ArrayBuffer>) {
 type Details = Record<string, ComponentChildren>;
 
 /** Returns the facts about a value's schema. */
-function schemaFacts(namespace: string, { id, error, no_registry }: Decoded): Details {
+function schemaFacts(topic: string, { id, error, no_registry }: Decoded): Details {
+  const { namespace, subject } = subjectOf(topic, "value");
   const reason = no_registry ? "the gateway has no schema registry for this namespace" : error;
   return {
-    Schema: id && <a href={schemaAddress(namespace, { id })}>{id}</a>,
+    Schema: id && <a href={schemaAddress(namespace, { id, subject })}>{id}</a>,
     "Not decoded": reason && escapeControls(reason),
   };
 }
 
 function Inspector({ content, details }: { content: Content; details: Details }) {
-  const namespace = useContext(Namespace);
-  const result = useDecoded(namespace, content, "value");
+  const topic = useContext(Topic);
+  const result = useDecoded(topic, content, "value");
   const decoded = result === "pending" ? undefined : result;
   const headers = content.headers?.map((h, i) => (
     <div key={i}>
@@ -123,7 +124,7 @@ function Inspector({ content, details }: { content: Content; details: Details })
     Key: key,
     ...details,
     Headers: headers,
-    ...schemaFacts(namespace, decoded ?? {}),
+    ...schemaFacts(topic, decoded ?? {}),
   };
   const { value, encoding } = content;
   return <ValueDetails value={value ?? ""} encoding={encoding} facts={facts} decoded={decoded} />;
@@ -185,13 +186,13 @@ export function Value({
   content: Content;
   details: Details;
 }) {
-  const namespace = useContext(Namespace); // the dialog is outside the page
+  const topic = useContext(Topic); // the dialog is outside the page
   const inspect = () =>
     openDialog(
       title,
-      <Namespace.Provider value={namespace}>
+      <Topic.Provider value={topic}>
         <Inspector content={content} details={details} />
-      </Namespace.Provider>,
+      </Topic.Provider>,
     );
   return (
     <button type="button" class="clip" title="Show details" onClick={inspect}>

@@ -3,7 +3,7 @@
 import { useLayoutEffect } from "preact/hooks";
 import { logAddress, may, mayReadAll, withQuery } from "../../api/client";
 import type { Caller, Log, Page } from "../../api/types";
-import { Namespace } from "../../hooks/decoded";
+import { Topic } from "../../hooks/decoded";
 import { realName } from "../../hooks/names";
 import { useQuery } from "../../hooks/query";
 import { plural } from "../../text/format";
@@ -99,9 +99,9 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
         />
       )}
       {Object.values(tabs).some(Boolean) ? (
-        <Namespace.Provider value={`${tenant}/${namespace}`}>
+        <Topic.Provider value={`${tenant}/${namespace}/${title}`}>
           <Tabs base={base} current={tab} tabs={tabs} />
-        </Namespace.Provider>
+        </Topic.Provider>
       ) : (
         <Empty title={`Your key cannot read this ${log.preset}`}>
           It grants only {log.actions.join(" and ")}.

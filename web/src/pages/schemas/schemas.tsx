@@ -86,7 +86,7 @@ function SubjectList({ caller }: { caller: Caller }) {
 export function SchemasPage({ caller }: { caller: Caller }) {
   const param = useParams();
   const [namespace, subject, id] = [param("namespace"), param("subject"), param("id")];
+  if (namespace && id) return <SchemaByID namespace={namespace} id={id} subject={subject} />;
   if (namespace && subject) return <Subject namespace={namespace} subject={subject} />;
-  if (namespace && id) return <SchemaByID namespace={namespace} id={id} />;
   return <SubjectList caller={caller} />;
 }

@@ -146,8 +146,17 @@ export function Subject({ namespace, subject }: { namespace: string; subject: st
   );
 }
 
-export function SchemaByID({ namespace, id }: { namespace: string; id: string }) {
-  const query = useSchema(namespace, { id });
+/** The schema that an id means in the context of a subject, which may be empty. */
+export function SchemaByID({
+  namespace,
+  id,
+  subject,
+}: {
+  namespace: string;
+  id: string;
+  subject: string;
+}) {
+  const query = useSchema(namespace, { id, subject });
   return (
     <>
       <PageHeader title={`Schema ${escapeControls(id)}`} parent="schemas" subtitle={namespace} />
