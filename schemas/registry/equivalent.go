@@ -21,6 +21,9 @@ const versionProperty = "confluent:version"
 // repeated returns the version of which a registration is a repetition, or nil.
 func (c *call) repeated(ctx context.Context, d *draft, st *state.State, p *state.Proposal) (*state.Version, error) {
 	v := st.Registered(p)
+	if v == nil && d.failure != nil { // the draft was identified without a parse, which a new version needs
+		return nil, d.failure
+	}
 	// A request that names an id, a GUID or a number asks for exactly its own schema.
 	if v != nil || p.ID != state.NoID || p.GUID != "" || p.Number != 0 {
 		return v, nil

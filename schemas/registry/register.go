@@ -24,7 +24,7 @@ type registered struct {
 
 // propose returns the draft's registration in a state.
 func (c *call) propose(ctx context.Context, d *draft, st *state.State) (*state.Proposal, error) {
-	schema, err := d.resolve(ctx, st)
+	schema, err := d.identify(ctx, st, c.subject)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (c *call) lookUp(ctx context.Context) (any, error) {
 		if err := st.RequireSubject(c.subject, c.filter()); err != nil {
 			return nil, err
 		}
-		schema, err := d.resolve(ctx, st)
+		schema, err := d.identify(ctx, st, c.subject)
 		if err != nil {
 			return nil, err
 		}
@@ -150,6 +150,9 @@ func (c *call) find(ctx context.Context, d *draft, st *state.State, schema *stat
 	v, notFound := st.Find(c.subject, schema, c.filter())
 	if notFound == nil {
 		return v, nil
+	}
+	if d.failure != nil { // the draft was identified without a parse, which the other ways need
+		return nil, d.failure
 	}
 	ways := []matcher{d.isSpellingOf}
 	if d.parsed.HasVariants() {

@@ -3,8 +3,12 @@
 package state
 
 import (
+	"bytes"
 	"crypto/sha256"
+	"iter"
 	"slices"
+
+	"margay.dev/schemas"
 )
 
 // Omitted stands for a text that a state has left out to save memory. Decisions do not need it.
@@ -49,10 +53,30 @@ func (s *Schema) omittedBytes() int {
 // hasText compares with the text of a schema that has the same normal form. It ignores white space, which other
 // registries do not keep. White space inside a string cannot differ.
 func (s *Schema) hasText(text string) bool {
-	if s.Omitted != nil {
-		return s.Omitted.digest == digestOf(text)
+	return s.Omitted == nil && s.Text == text || s.digest() == digestOf(text)
+}
+
+// Resembling returns the schemas of a subject's versions, also the soft-deleted ones, that equal a source but for white
+// space. That includes white space inside strings and comments, so the caller must still compare the texts.
+func (s *State) Resembling(subject string, source schemas.Source) iter.Seq[*Schema] {
+	return func(yield func(*Schema) bool) {
+		digest := digestOf(source.Text)
+		for v := range s.NewestFirst(subject, WithDeleted) {
+			stored := s.schemaOf(v)
+			sameContext := stored.Format == source.Format && slices.Equal(stored.References, source.References) &&
+				bytes.Equal(stored.Metadata, source.Metadata)
+			if sameContext && stored.digest() == digest && !yield(stored) {
+				return
+			}
+		}
 	}
-	return s.Text == text || digestOf(s.Text) == digestOf(text)
+}
+
+func (s *Schema) digest() [sha256.Size]byte {
+	if s.Omitted != nil {
+		return s.Omitted.digest
+	}
+	return digestOf(s.Text)
 }
 
 func digestOf(text string) [sha256.Size]byte {
