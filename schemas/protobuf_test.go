@@ -118,9 +118,13 @@ func TestValueKeepsItsFieldIfThatIsAnothersJSONName(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"b":2}`:                       `{"b":2}`,
 		`{"a":1,"b":2}`:                 `{"a":1,"b":2}`,
-		`{"inA":{"b":2}}`:               `{"in_a":{"b":2}}`,
+		`{"in_a":{"b":2}}`:              `{"in_a":{"b":2}}`,
 		`{"any":{"@type":"x/A","b":2}}`: `{"any":{"@type":"x/A","b":2}}`,
-		`{"b":1,"c":2}`:                 `{"a":1,"b":2}`, // only the JSON names fit
+		// Decoding writes none of these, and other libraries do.
+		`{"b":1,"c":2}`:                          `{"a":1,"b":2}`,
+		`{"inA":{"b":2}}`:                        `{"in_a":{"a":2}}`,
+		`{"b":1,"any":{"@type":"x/A","c":2}}`:    `{"a":1,"any":{"@type":"x/A","b":2}}`,
+		`{"b":1,"any":{"@type":"x/A","inA":{}}}`: `{"a":1,"any":{"@type":"x/A","in_a":{}}}`,
 	} {
 		if got := roundTrip(t, s, "", text); got != want {
 			t.Errorf("%s becomes %s, want %s", text, got, want)

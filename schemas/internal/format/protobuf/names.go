@@ -12,33 +12,35 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// withoutShadows returns the types of files, without the JSON names that are the name of another
-// field. If there is no such name, it returns nil.
+// withOwnNamesOnly returns the types of files, in which each field's JSON name is its own name. If no
+// JSON name shadows another field's own name, it returns nil.
 //
 // Decoding writes the fields' own names, and the library tries the JSON names first. It would put a
 // decoded value into the other field.
-func withoutShadows(files *protoregistry.Files) (*dynamicpb.Types, error) {
-	shadowing := map[protoreflect.FullName]string{} // each such field's own name
+func withOwnNamesOnly(files *protoregistry.Files) (*dynamicpb.Types, error) {
+	ownNames := map[protoreflect.FullName]string{}
+	shadowed := false
 	for file := range files.RangeFiles {
 		for _, message := range appendMessages(nil, file.Messages()) {
 			fields := message.Fields()
 			for i := range fields.Len() {
 				field := fields.Get(i)
+				ownNames[field.FullName()] = field.TextName()
 				if other := fields.ByTextName(field.JSONName()); other != nil && other != field {
-					shadowing[field.FullName()] = field.TextName()
+					shadowed = true
 				}
 			}
 		}
 	}
-	if len(shadowing) == 0 {
+	if !shadowed {
 		return nil, nil //nolint:nilnil // the schema's own types apply
 	}
 	set := new(descriptorpb.FileDescriptorSet)
 	for file := range files.RangeFiles {
 		described := protodesc.ToFileDescriptorProto(file)
 		_ = walk.DescriptorProtos(described, func(name protoreflect.FullName, declared proto.Message) error {
-			if field, ok := declared.(*descriptorpb.FieldDescriptorProto); ok && shadowing[name] != "" {
-				field.JsonName = new(shadowing[name])
+			if field, ok := declared.(*descriptorpb.FieldDescriptorProto); ok && ownNames[name] != "" {
+				field.JsonName = new(ownNames[name])
 			}
 			return nil
 		})

@@ -35,8 +35,8 @@ type Schema struct {
 	text  string
 	file  protoreflect.FileDescriptor
 	types *dynamicpb.Types
-	// unshadowed returns the result of withoutShadows, which only encoding needs.
-	unshadowed func() (*dynamicpb.Types, error)
+	// ownNames returns the result of withOwnNamesOnly, which only encoding needs.
+	ownNames func() (*dynamicpb.Types, error)
 	// uncompiled holds the options that were set aside, by the name of their declaration.
 	uncompiled map[string]any
 
@@ -119,7 +119,7 @@ func parse(file *format.File, rule optionRule) (schema *Schema, err error) {
 	files := l.files // the schema must not keep the loader alive
 	return &Schema{
 		text: text, file: root, types: dynamicpb.NewTypes(files), uncompiled: l.uncompiled,
-		unshadowed:  sync.OnceValues(func() (*dynamicpb.Types, error) { return withoutShadows(files) }),
+		ownNames:    sync.OnceValues(func() (*dynamicpb.Types, error) { return withOwnNamesOnly(files) }),
 		indexes:     shiftedIndexes(root.Messages(), nil),
 		javaIndexes: shiftedIndexes(root.Messages(), l.mapFields),
 	}, nil

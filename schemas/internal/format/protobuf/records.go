@@ -103,24 +103,25 @@ func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error
 	return dst, nil
 }
 
-// fromJSON prefers a field's own name to another field's JSON name. A document that is not valid in
-// that reading gets the standard one.
+// fromJSON reads a document by the fields' own names if it has no others, because Decode writes those.
+// Any other document gets the standard reading, in which a JSON name wins over another field's own name.
 func (s *Schema) fromJSON(message protoreflect.MessageDescriptor, document []byte) (proto.Message, error) {
-	unshadowed, err := s.unshadowed()
+	ownNames, err := s.ownNames()
 	if err != nil {
 		return nil, err
 	}
-	if unshadowed == nil {
+	if ownNames == nil {
 		return unmarshalJSON(s.types, message.FullName(), document)
 	}
-	record, err := unmarshalJSON(unshadowed, message.FullName(), document)
-	if err == nil {
+	record, ownErr := unmarshalJSON(ownNames, message.FullName(), document)
+	if ownErr == nil {
 		return record, nil
 	}
-	if record, standardErr := unmarshalJSON(s.types, message.FullName(), document); standardErr == nil {
-		return record, nil
+	record, err = unmarshalJSON(s.types, message.FullName(), document)
+	if err == nil || err.Error() == ownErr.Error() {
+		return record, err
 	}
-	return nil, err
+	return nil, fmt.Errorf("by the fields' own names: %w; by their JSON names: %w", ownErr, err)
 }
 
 func unmarshalJSON(types *dynamicpb.Types, message protoreflect.FullName, document []byte) (proto.Message, error) {
