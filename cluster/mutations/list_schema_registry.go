@@ -52,6 +52,28 @@ func schemaRegistryRules() []mutation {
 			caught: by(store, "TestOmittedTextIsNotTakenFromAnotherSchema"),
 		},
 		{
+			name: "schemas-register-by-a-spelling-before-the-hash",
+			why:  "A producer whose text has its own id would get that of a newer version, and its keys would change.",
+			file: "schemas/registry/equivalent.go",
+			old:  "v := st.Registered(p)\n",
+			new: "v := st.Registered(p)\n" +
+				"if spelled, _ := c.findEquivalent(ctx, d, st, state.Live, d.isSpellingOf); spelled != nil && p.ID == state.NoID {\n" +
+				"v = spelled\n}\n",
+
+			caught: by(nodes, "TestUnchangedProducerKeepsItsID"),
+		},
+		{
+			name: "schemas-look-up-a-spelling-before-the-hash",
+			why:  "The same would happen to a producer that only looks its schema up.",
+			file: "schemas/registry/register.go",
+			old:  "v, notFound := st.Find(c.subject, schema, c.filter())\n",
+			new: "v, notFound := st.Find(c.subject, schema, c.filter())\n" +
+				"if spelled, _ := c.findEquivalent(ctx, d, st, c.filter(), d.isSpellingOf); spelled != nil {\n" +
+				"v = spelled\n}\n",
+
+			caught: by(nodes, "TestUnchangedProducerKeepsItsID"),
+		},
+		{
 			name: "schemas-back-up-before-the-records",
 			why:  "Restored records would lack their schemas.",
 			file: "cmd/internal/backup/take.go",
