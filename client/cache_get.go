@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
@@ -50,7 +51,11 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 			return e, orNil(err)
 		}
 	}
-	return Entry{}, gaveUp(ctx, err)
+	err = gaveUp(ctx, err)
+	if r := k.pub.route.Load(); r != nil {
+		err = k.c.explain(err, routing.Requests, r.info.Log, r.shardOf(key))
+	}
+	return Entry{}, err
 }
 
 // applyGetOptions allocates, so a get without options skips it.

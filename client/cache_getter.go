@@ -75,7 +75,7 @@ type getGroup struct {
 // get makes one attempt to read a key.
 func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err *Error) {
 	if ctx.Err() != nil {
-		return e, false, ended(ctx, Refused, "get")
+		return e, false, g.ended(ctx)
 	}
 	g.mu.Lock()
 	grp, i := g.join(key)
@@ -94,11 +94,11 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 	case <-grp.done:
 	case <-ctx.Done():
 		g.leave(grp)
-		return e, false, ended(ctx, Refused, "get")
+		return e, false, g.ended(ctx)
 	}
 	switch {
 	case grp.err != nil && ctx.Err() != nil: // ctx may be the only cause
-		return e, false, ended(ctx, Refused, "get")
+		return e, false, g.ended(ctx)
 	case grp.err != nil:
 		return e, false, grp.err
 	}
@@ -113,6 +113,11 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 		return g.getLarge(ctx, key)
 	}
 	return e, found, err
+}
+
+// ended returns the error of a get whose context has ended.
+func (g *getter) ended(ctx context.Context) *Error {
+	return g.c.explain(ended(ctx, Refused, "get"), routing.Requests, g.r.info.Log, g.shard)
 }
 
 // getLarge reads a key whose value the broker has withheld from the shared lane. It holds no place in the

@@ -73,7 +73,7 @@ func (k *Cache) Mirror(ctx context.Context, opts ...WatchOption) (*Mirror, error
 		close(m.done) // and the client has closed the watch's lane
 		return nil, errClosed("the client")
 	}
-	k.c.mirrors.Go(func() { m.run(run) })
+	k.c.background.Go(func() { m.run(run) })
 	return m, nil
 }
 
@@ -236,7 +236,7 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 		select {
 		case <-moved:
 		case <-ctx.Done():
-			return ended(ctx, Refused, "mirror %s: wait for version %d of key %.200q", m.w.k.name, version, key)
+			return m.w.explain(ended(ctx, Refused, "mirror %s: wait for version %d of key %.200q", m.w.k.name, version, key))
 		}
 	}
 }

@@ -161,9 +161,10 @@ func (w *Watch) begun(ctx context.Context) *Error {
 		case trouble != nil && stillAtLimit(trouble, start):
 			return trouble
 		case ctx.Err() != nil && trouble != nil:
-			return code.New(trouble.Code, "watch %s: %s (gave up: %w)", w.k.name, trouble.Message, ctx.Err()).WithClass(Refused)
+			err = code.New(trouble.Code, "watch %s: %s (gave up: %w)", w.k.name, trouble.Message, ctx.Err())
+			return w.explain(err.WithClass(Refused))
 		case ctx.Err() != nil:
-			return ended(ctx, Refused, "watch %s", w.k.name)
+			return w.explain(ended(ctx, Refused, "watch %s", w.k.name))
 		}
 		select {
 		case <-w.ready:
@@ -199,7 +200,7 @@ func (w *Watch) next(ctx context.Context, ch *Change, idle func()) *Error {
 	retry := w.k.c.backoff()
 	for {
 		if ctx.Err() != nil {
-			return ended(ctx, Refused, "watch %s", w.k.name)
+			return w.explain(ended(ctx, Refused, "watch %s", w.k.name))
 		}
 		told, list, err := w.pull(ch)
 		if told || err != nil {
@@ -344,7 +345,9 @@ func (w *Watch) Close() {
 	w.mu.Unlock()
 	if !again {
 		wait.Signal(w.ready)
-		w.k.c.leaveWatchLane(w)
+		if stopped := w.k.c.leaveWatchLane(w); stopped && !w.lane.callbacks.inside() {
+			w.lane.wg.Wait()
+		}
 	}
 }
 

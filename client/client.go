@@ -60,6 +60,7 @@ type Client struct {
 	caller, gets, awaits *caller
 	budget               publishBuffer
 	sweeper              sweeper
+	callbacks            callbacks
 
 	ctx    context.Context //nolint:containedctx // the lifetime of the client, ended by Close
 	cancel context.CancelFunc
@@ -75,7 +76,7 @@ type Client struct {
 	watchLanes    map[batch.LogID]*watchLane
 
 	willsCleared sync.Once
-	mirrors      sync.WaitGroup
+	background   sync.WaitGroup // mirrors, and watch lanes that are ending; joined under mu, unless closed is set
 }
 
 // Connect connects to a node or cluster. The address lists one or more seed brokers as
@@ -108,7 +109,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	ctx, cancel := withDefaultTimeout(ctx, DefaultConnectTimeout)
 	defer cancel()
 	c.router, err = routing.Connect(ctx, link.Config{
-		Addresses: cfg.addresses, More: c.moreSeeds, Dial: c.dial, Credential: c.cfg.credential,
+		Addresses: cfg.addresses, More: c.moreSeeds, Dial: c.dial, Credential: c.linkCredential(),
 		Client: clientName, Pacer: link.NewPacer(cfg.dialTimeout, c.rng), Rand: c.rng, Logger: cfg.logger,
 	})
 	if err != nil {
@@ -280,11 +281,21 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 //
 // Close spends up to 2 s and eight round trips cancelling last wills. If a will's leader cannot
 // be reached in that time, the will may be published.
+//
+// Inside a callback that runs on the client's goroutines, such as [OnStatus] or a [TokenSource], Close
+// only starts closing. Call it again from another goroutine to wait.
 func (c *Client) Close() {
-	noteUnwinding(c.liveConsumers()...)
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
+	if c.callbacks.inside() {
+		for _, p := range c.livePublishers() {
+			p.refuse()
+		}
+		c.callbacks.closeLater(c.Close)
+		return
+	}
+	noteUnwinding(c.liveConsumers()...)
 	// A will's silent leader must not delay the commits and releases, for which Drain has little time.
 	var clearing sync.WaitGroup
 	clearing.Go(func() { c.willsCleared.Do(c.clearWills) })
@@ -299,7 +310,7 @@ func (c *Client) Close() {
 	for _, l := range c.liveWatchLanes() {
 		l.wg.Wait()
 	}
-	c.mirrors.Wait()
+	c.background.Wait()
 	c.router.Close()
 	c.caller.wait()
 	c.gets.wait()

@@ -253,7 +253,7 @@ func (g *Consumer) enqueue(d *delivery) {
 		return
 	case d.offer && g.cfg.onDeclined != nil:
 		g.release([]*delivery{d})
-		g.cfg.onDeclined()
+		g.callbacks.notify(g.cfg.onDeclined)
 		return
 	case d.offer:
 		g.beginIsolation(d)

@@ -46,7 +46,12 @@ func (g *Consumer) fail(err *Error) {
 // when they ask for another message. If ctx ends first, Drain closes the consumer and returns the
 // context's error. It spends up to a quarter of a second on releasing messages then, unless no broker
 // responds.
+//
+// Inside [OnStatus], Drain only starts draining, and returns an error of class [Unknown].
 func (g *Consumer) Drain(ctx context.Context) error {
+	if g.callbacks.inside() {
+		return g.callbacks.drainLater(ctx, "the consumer of "+g.q.name, g.Drain)
+	}
 	defer g.c.abortAfter(ctx, g.cancel)()
 	noteUnwinding(g)
 	g.mu.Lock()
@@ -67,7 +72,7 @@ func (g *Consumer) Drain(ctx context.Context) error {
 		case <-g.over:
 		case <-ctx.Done():
 			g.close(closeWait)
-			return ended(ctx, Refused, "drain the consumer of %s: %d messages were not settled in time", g.q.name, left)
+			return g.explain(ended(ctx, Refused, "drain the consumer of %s: %d messages were not settled in time", g.q.name, left))
 		}
 	}
 	err := g.Flush(ctx)
@@ -93,7 +98,13 @@ func (g *Consumer) isOver() bool {
 //
 // A panic counts as a failed attempt, as a crash does. Close nacks the messages in progress if it runs while its
 // goroutine is panicking, or if one of them has made the body of a loop over [Consumer.Messages] panic.
+//
+// Inside [OnStatus], Close only starts closing. Call it again from another goroutine to wait.
 func (g *Consumer) Close() {
+	if g.callbacks.inside() {
+		g.callbacks.closeLater(g.Close)
+		return
+	}
 	noteUnwinding(g)
 	g.close(closeWait)
 }

@@ -43,7 +43,7 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 		m.g.mu.Lock()
 		m.from.shard.extensions = slices.DeleteFunc(m.from.shard.extensions, func(o *extension) bool { return o == x })
 		m.g.mu.Unlock()
-		return ended(ctx, Unknown, "extend the claim of %s", m.ID())
+		return m.g.explain(ended(ctx, Unknown, "extend the claim of %s", m.ID()), m.from.shard.id)
 	}
 }
 

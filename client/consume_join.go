@@ -33,8 +33,8 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	g := &Consumer{
 		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(), concurrency: 1,
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
-		resweep: make(chan struct{}, 1),
-		lanes:   map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
+		resweep: make(chan struct{}, 1), callbacks: callbacks{client: &q.c.callbacks},
+		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
 	}
 	for _, o := range opts {
 		o.applyConsume(&g.cfg)
@@ -81,7 +81,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 		shards := g.claimDetached(time.Now())
 		if len(shards) == 0 {
 			if !wait.Sleep(ctx, time.Until(g.nextJoin())) {
-				return gaveUp(ctx, cmp.Or(last, ended(ctx, Refused, "consume %s", g.q.name)))
+				return g.explain(gaveUp(ctx, cmp.Or(last, ended(ctx, Refused, "consume %s", g.q.name))))
 			}
 			continue
 		}
@@ -97,7 +97,7 @@ func (g *Consumer) establish(ctx context.Context) *Error {
 			if last != nil {
 				err = last // the cause is more useful than the timeout
 			}
-			return code.New(err.Code, "consume %s: %s (gave up: %w)", g.q.name, err.Message, ctx.Err()).WithClass(Refused)
+			return g.explain(code.New(err.Code, "consume %s: %s (gave up: %w)", g.q.name, err.Message, ctx.Err()).WithClass(Refused))
 		case err.Code == code.NotFound && !made && !g.cfg.mustExist:
 			made = true
 			if err := g.createGroup(ctx, err); err != nil {

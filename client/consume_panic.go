@@ -3,7 +3,6 @@
 package client
 
 import (
-	"runtime"
 	"slices"
 
 	"margay.dev/client/internal/settle"
@@ -42,17 +41,7 @@ func noteUnwinding(consumers ...*Consumer) {
 // panicking reports whether a panic has called the caller as a deferred function. It reads the stack, because
 // recover would end the panic, and works only in the deferred function itself.
 func panicking() bool {
-	var callers [64]uintptr
-	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
-	for {
-		frame, more := frames.Next()
-		if frame.Function == "runtime.gopanic" {
-			return true
-		}
-		if !more {
-			return false
-		}
-	}
+	return onStack(func(function string) bool { return function == "runtime.gopanic" })
 }
 
 // nackFailed nacks the unsettled messages that made a loop panic. If closing is set and the consumer is

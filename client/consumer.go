@@ -50,6 +50,8 @@ type Consumer struct {
 	log   batch.LogID
 	cfg   consumeConfig
 
+	callbacks callbacks
+
 	ctx    context.Context //nolint:containedctx // the lifetime of the consumer, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -162,7 +164,7 @@ func (g *Consumer) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 func (g *Consumer) next(ctx context.Context) (*Message, *Error) {
 	for {
 		if ctx.Err() != nil {
-			return nil, ended(ctx, Refused, "consume %s", g.q.name)
+			return nil, g.explain(ended(ctx, Refused, "consume %s", g.q.name))
 		}
 		now := time.Now()
 		m, err := g.pull(now)
@@ -226,7 +228,7 @@ func (g *Consumer) Flush(ctx context.Context) error {
 		select {
 		case <-f.Done:
 		case <-ctx.Done():
-			return ended(ctx, Unknown, "flush the settlements of %s", g.q.name)
+			return g.explain(ended(ctx, Unknown, "flush the settlements of %s", g.q.name))
 		}
 		if e := f.First(); first == nil && e != nil {
 			first = e
@@ -237,6 +239,6 @@ func (g *Consumer) Flush(ctx context.Context) error {
 
 func (g *Consumer) status(st Status) {
 	if g.cfg.onStatus != nil {
-		g.cfg.onStatus(st)
+		g.callbacks.notify(func() { g.cfg.onStatus(st) })
 	}
 }

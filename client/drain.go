@@ -15,7 +15,12 @@ import (
 // then closes the client. If ctx ends first, the remaining work fails as in [Client.Close]. Drain
 // then spends up to a quarter of a second on releasing messages and committing cursors. If no broker
 // responds, it returns at ctx's deadline. A later Close does not wait for silent brokers either.
+//
+// Inside a callback, Drain only starts draining, and returns an error of class [Unknown].
 func (c *Client) Drain(ctx context.Context) error {
+	if c.callbacks.inside() {
+		return c.callbacks.drainLater(ctx, "the client", c.Drain)
+	}
 	noteUnwinding(c.liveConsumers()...)
 	var (
 		mu   sync.Mutex
@@ -38,6 +43,7 @@ func (c *Client) Drain(ctx context.Context) error {
 		c.Close()
 	}()
 	c.awaitDrain(ctx, running)
+	pending := c.errUndrained(ctx) // before the publishers and their connections end
 	c.mu.Lock()
 	c.closed = true
 	c.mu.Unlock()
@@ -46,11 +52,22 @@ func (c *Client) Drain(ctx context.Context) error {
 	select {
 	case <-drained:
 	default:
-		report(ended(ctx, Unknown, "drain the client: work was still pending"))
+		report(pending)
 	}
 	mu.Lock()
 	defer mu.Unlock()
 	return errors.Join(errs...)
+}
+
+// errUndrained returns the error for the work that is pending when ctx has ended.
+func (c *Client) errUndrained(ctx context.Context) *Error {
+	err := ended(ctx, Unknown, "drain the client: work was still pending")
+	for _, p := range c.livePublishers() {
+		if len(p.flights()) > 0 {
+			return p.explain(err)
+		}
+	}
+	return err
 }
 
 // abortAfter calls abort when the time that ctx allows for draining is over, or at the latest during stop.

@@ -352,7 +352,7 @@ func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 			case <-s.ctx.Done():
 				return errClosed("the subscription")
 			case <-ctx.Done():
-				return ended(ctx, Unknown, "commit %s", s.name)
+				return s.explain(ended(ctx, Unknown, "commit %s", s.name))
 			}
 		}
 	}

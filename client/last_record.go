@@ -27,6 +27,8 @@ type LastRecord struct {
 	request  wire.SetLast
 	onReturn func()
 
+	callbacks callbacks
+
 	ctx    context.Context //nolint:containedctx // the lifetime of the record, ended by Clear or with the client
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -73,7 +75,7 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if err := c.requireFeature(wire.FeaturePresence, "last wills of "+info.Name); err != nil {
 		return nil, err
 	}
-	l := &LastRecord{c: c, stream: info.Name, request: wire.SetLast{Log: info.Log, GraceMs: uint32(grace.Milliseconds())}}
+	l := &LastRecord{c: c, callbacks: callbacks{client: &c.callbacks}, stream: info.Name, request: wire.SetLast{Log: info.Log, GraceMs: uint32(grace.Milliseconds())}}
 	for _, o := range opts {
 		o.applyLast(l)
 	}
@@ -150,7 +152,7 @@ func (l *LastRecord) keep(leader *leaderLane) {
 			return
 		}
 		if l.onReturn != nil {
-			l.onReturn()
+			l.callbacks.notify(l.onReturn)
 		}
 	}
 }
@@ -174,7 +176,8 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 		switch {
 		case ctx.Err() != nil:
 			e = cmp.Or(last, e) // the cause is more useful than the timeout
-			return nil, code.New(e.Code, "last will of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err()).WithClass(Unknown)
+			e = code.New(e.Code, "last will of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err())
+			return nil, l.c.explain(e.WithClass(Unknown), routing.Requests, l.request.Log, l.request.Shard)
 		case e.Code == code.Unauthenticated && l.c.renews():
 		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol, first && atLimit(e):
 			return nil, e
@@ -187,7 +190,9 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 // Clear cancels the will, so that it is never published.
 func (l *LastRecord) Clear(ctx context.Context) error {
 	l.cancel()
-	l.wg.Wait() // so that keep cannot register it again
+	if !l.callbacks.inside() { // otherwise keep is in OnReturn, and ends after it
+		l.wg.Wait() // so that keep cannot register it again
+	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	request := &wire.ClearLast{Log: l.request.Log, Shard: l.request.Shard, ID: l.request.ID}

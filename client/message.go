@@ -292,7 +292,8 @@ func (s *Settlement) Wait(ctx context.Context) error {
 	case <-s.f.Done:
 		return s.result()
 	case <-ctx.Done():
-		return ended(ctx, Unknown, "settle message %s: the settlement is still in flight%s", s.m.ID(), s.f.Delay())
+		err := ended(ctx, Unknown, "settle message %s: the settlement is still in flight%s", s.m.ID(), s.f.Delay())
+		return s.m.g.explain(err, s.m.from.shard.id)
 	}
 }
 

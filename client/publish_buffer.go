@@ -44,7 +44,7 @@ func (p *Publisher) charge(ctx context.Context, size int64) *Error {
 		if p.ctx.Err() != nil {
 			return errClosed("publisher of " + p.name)
 		}
-		return ended(ctx, Refused, "publish to %s: waiting for buffer space", p.name)
+		return p.explain(ended(ctx, Refused, "publish to %s: waiting for buffer space", p.name))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/order"
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -138,7 +139,7 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 			cause := fmt.Errorf("%w; last error: %w", ctx.Err(), last)
 			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", l.shard, cause)
 		}
-		return Ack{}, err
+		return Ack{}, l.p.c.explain(err, routing.Publishing, l.r.info.Log, l.shard)
 	}
 }
 
@@ -164,7 +165,8 @@ type Future struct {
 }
 
 // Wait returns the acknowledgement. If ctx ends first, the error has class [Unknown] and wraps the
-// broker's last refusal, if any. The publish continues, and Wait may be called again.
+// broker's last refusal, if any. If the client cannot connect, its text gives the cause. The publish
+// continues, and Wait may be called again.
 func (f Future) Wait(ctx context.Context) (Ack, error) {
 	switch {
 	case f.err != nil:

@@ -73,7 +73,7 @@ func (p *Publisher) awaitOutgrown(ctx context.Context, info *wire.LogInfo) *Erro
 		select {
 		case <-f.done:
 		case <-ctx.Done():
-			return ended(ctx, Refused, "publish to %s: waiting for the records sent before shards were added", p.name)
+			return p.explain(ended(ctx, Refused, "publish to %s: waiting for the records sent before shards were added", p.name))
 		}
 	}
 	return nil

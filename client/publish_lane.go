@@ -75,6 +75,9 @@ type lane struct {
 	awake   bool    // run has been woken and has not looked yet
 	held    bool    // the open batch waits for the broker's window, which wakes run
 	paced   bool    // the next batch waits for its pace; run has set a timer, or a response wakes it
+	// unlisted is set if the node has reported the log as gone. run then ends once the lane is idle. The lane
+	// itself stays, so that only the response to a record decides what happens to that record.
+	unlisted bool
 	// fatal is an error that makes further attempts useless and ends the lane.
 	fatal *Error
 	// fullSince is when a memory cache first refused a batch since one was stored.
@@ -306,10 +309,19 @@ func (l *lane) flights(into []*flight) []*flight {
 	return into
 }
 
-// run writes the lane's batches until the lane has ended and nothing is left, or the publisher is
-// stopped.
+// unlist makes run release the stream of a deleted log, which the broker would otherwise keep.
+func (l *lane) unlist() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unlisted = true
+	l.signal()
+}
+
+// run writes the lane's batches until nothing is left and the lane has ended or is unlisted, or until the
+// publisher is stopped.
 func (l *lane) run() {
 	defer l.r.running.Done()
+	defer l.p.c.router.WatchDeletion(l.r.info.Log, l.unlist)()
 	ctx := l.p.ctx
 	var s *publishStream
 	defer func() { s.close() }()
@@ -323,7 +335,9 @@ func (l *lane) run() {
 		step := l.next(s)
 		switch {
 		case step.over:
-			l.retire(s)
+			if step.retire {
+				l.retire(s)
+			}
 			s.close()
 			if s = nil; l.exit() {
 				return
@@ -350,12 +364,12 @@ func (l *lane) run() {
 	}
 }
 
-// exit ends run, unless batches have arrived from an unavailable shard since the lane ran empty.
+// exit ends run, unless batches have arrived since the lane ran empty.
 func (l *lane) exit() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.forgetStream()
-	if l.started = l.line.Len() > 0; !l.started {
+	if l.started = l.line.Len() > 0 || l.open != nil; !l.started {
 		l.stopMonitor()
 	}
 	return !l.started
@@ -364,6 +378,7 @@ func (l *lane) exit() bool {
 // step is what run does next.
 type step struct {
 	over    bool
+	retire  bool // with over: the lane will not use its producer id again
 	connect bool
 	leave   *Error // why the stream must be replaced
 	items   []*item
@@ -398,6 +413,9 @@ func (l *lane) next(s *publishStream) step {
 	idle := l.line.Len() == 0 && l.open == nil
 	switch {
 	case idle && l.ended:
+		return step{over: true, retire: true}
+	case idle && l.unlisted:
+		l.unlisted = false
 		return step{over: true}
 	case l.line.Overdue(now):
 		s.leaveShared() // the shared lane may be what is stuck

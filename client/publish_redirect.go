@@ -68,7 +68,7 @@ func (p *Publisher) awaitRedirect(ctx context.Context, log batch.LogID) *Error {
 	case <-old.redirect.queued:
 		return nil
 	case <-ctx.Done():
-		return ended(ctx, Refused, "publish to %s: waiting for the records sent to the deleted log", p.name)
+		return p.explain(ended(ctx, Refused, "publish to %s: waiting for the records sent to the deleted log", p.name))
 	}
 }
 

@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -209,7 +211,8 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 		return nil, errClosed("publisher of " + p.name)
 	}
 	if ctx.Err() != nil {
-		return nil, ended(ctx, Refused, "publish to %s: waiting for the broker to look up the log", p.name)
+		err := ended(ctx, Refused, "publish to %s: waiting for the broker to look up the log", p.name)
+		return nil, p.c.explain(err, routing.Requests, batch.LogID{})
 	}
 	if r := p.route.Load(); r != nil {
 		return r, nil

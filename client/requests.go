@@ -174,7 +174,8 @@ func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, 
 			last = err
 		}
 		if !wait.Sleep(ctx, change.pause(c.client, err, max(retry.Next(), err.RetryAfter))) {
-			return gaveUp(ctx, last)
+			log, shard, _ := shardOfRequest(request)
+			return c.client.explain(gaveUp(ctx, last), routing.Requests, log, shard)
 		}
 	}
 }

@@ -37,7 +37,9 @@ func (c *Client) moreSeeds(ctx context.Context) (seeds []string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, seedSourceTimeout)
 	defer cancel()
-	addresses, err := source(ctx)
+	var addresses []string
+	var err error
+	c.callbacks.run(func() { addresses, err = source(ctx) })
 	if err != nil {
 		c.cfg.logger.Debug("cannot find further seeds", "error", err)
 		return nil

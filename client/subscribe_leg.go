@@ -119,7 +119,7 @@ func (s *Subscription) report(delta int, st Status) {
 	defer s.legs.mu.Unlock()
 	s.legs.disconnected += delta
 	if s.cfg.onStatus != nil && (!st.Connected || s.legs.disconnected == 0) {
-		s.cfg.onStatus(st)
+		s.callbacks.notify(func() { s.cfg.onStatus(st) })
 	}
 }
 
@@ -226,7 +226,8 @@ func (s *subscribeLeg) establish(ctx context.Context, first bool, split func(*su
 		e := code.From(err)
 		if ctx.Err() != nil {
 			e = cmp.Or(last, e) // the cause is more useful than the timeout
-			return nil, code.New(e.Code, "subscribe %s: %s (gave up: %w)", s.name, e.Message, ctx.Err()).WithClass(Refused)
+			e = code.New(e.Code, "subscribe %s: %s (gave up: %w)", s.name, e.Message, ctx.Err())
+			return nil, s.explain(e.WithClass(Refused))
 		}
 		last = e
 		if !first {

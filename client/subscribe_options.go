@@ -191,7 +191,8 @@ func ReceiveBuffer(bytes int64) SubscribeOption {
 }
 
 // OnStatus calls f when a subscription, watch or consumer loses a broker, fails to reconnect, or
-// has resumed. f runs on the client's goroutines and must not block.
+// has resumed. f runs on the client's goroutines and must not block. It may call Close, of the object
+// or of the client, which then returns without waiting. The object's status is not reported again.
 func OnStatus(f func(Status)) StatusOption { return statusOption(f) }
 
 func (s *subscribeConfig) check(name string, shards int) *Error {

@@ -23,6 +23,8 @@ type Subscription struct {
 	log   batch.LogID
 	inbox *inbox
 
+	callbacks callbacks
+
 	ctx    context.Context //nolint:containedctx // the lifetime of the subscription, ended by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -74,7 +76,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	}
 	s := &Subscription{
 		c: c, name: info.Name, cfg: cfg, log: info.Log, inbox: newInbox(cfg.receiveBuffer), over: make(chan struct{}),
-		gone: make(chan struct{}),
+		gone: make(chan struct{}), callbacks: callbacks{client: &c.callbacks},
 	}
 	chosen := cfg.chosen(len(info.Shards))
 	s.cfg.partial = leavesOutAdded(info, chosen)
@@ -147,9 +149,9 @@ func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 func (s *Subscription) read(ctx context.Context, rec *Record, given *holding) (ok bool, err *Error) {
 	for {
 		if ctx.Err() != nil {
-			return false, ended(ctx, Refused, "read %s", s.name)
+			return false, s.explain(ended(ctx, Refused, "read %s", s.name))
 		}
-		if s.ctx.Err() != nil {
+		if s.ctx.Err() != nil || s.callbacks.closing.Load() {
 			return false, errClosed("the subscription")
 		}
 		if ok, err := s.pull(rec, given); ok || err != nil {
@@ -307,7 +309,13 @@ func (s *Subscription) Lag() uint64 {
 // Close ends the subscription and waits for its goroutines. A durable subscription first spends up
 // to 2 s committing its position. Unread records can still be read by resuming from
 // [Subscription.Position].
+//
+// Inside [OnStatus], Close only starts closing. Call it again from another goroutine to wait.
 func (s *Subscription) Close() {
+	if s.callbacks.inside() {
+		s.callbacks.closeLater(s.Close)
+		return
+	}
 	s.commitOnClose()
 	s.cancel()
 	s.wg.Wait()

@@ -24,6 +24,8 @@ type watchLane struct {
 	log    batch.LogID
 	clocks shardClocks
 
+	callbacks callbacks // those of all its watches
+
 	ctx    context.Context //nolint:containedctx // ends with the last watch
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -51,7 +53,7 @@ type watchLane struct {
 	// Scratch space, guarded by reading.
 	touched  []*Watch
 	crowded  []*Watch
-	statuses []func() // OnStatus calls to make once mu is released
+	deferred []func() // calls to make once mu is released
 	records  batch.Reader
 	sliced   batch.SliceReader
 }
@@ -74,7 +76,7 @@ func (c *Client) joinWatchLane(w *Watch) *Error {
 	if l == nil {
 		l = &watchLane{
 			c: c, log: log, reading: make(chan struct{}, 1), watches: map[*Watch]struct{}{}, ids: map[uint64]watchRef{},
-			at: map[uint32]fold.Start{}, eased: make(chan struct{}, 1),
+			at: map[uint32]fold.Start{}, eased: make(chan struct{}, 1), callbacks: callbacks{client: &c.callbacks},
 		}
 		l.ctx, l.cancel = context.WithCancel(c.ctx)
 		c.watchLanes[log] = l
@@ -93,24 +95,40 @@ func (c *Client) joinWatchLane(w *Watch) *Error {
 	return nil
 }
 
-// leaveWatchLane removes a watch from its lane, and stops the lane if it was the last.
-func (c *Client) leaveWatchLane(w *Watch) {
+// leaveWatchLane removes a watch from its lane, and stops the lane if it was the last. It reports
+// whether it has stopped the lane. It does not wait, so the lane's goroutines may call it. It is idempotent.
+func (c *Client) leaveWatchLane(w *Watch) (stopped bool) {
 	l := w.lane
 	l.mu.Lock()
+	if _, member := l.watches[w]; !member {
+		l.mu.Unlock()
+		return false
+	}
 	delete(l.watches, w)
 	l.index.Remove(w.cfg.filter, w)
 	l.quit(w)
 	l.mu.Unlock()
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	l.users--
-	last := l.users == 0
-	if last && c.watchLanes[l.log] == l {
-		delete(c.watchLanes, l.log)
+	if l.users > 0 {
+		return false
 	}
-	c.mu.Unlock()
-	if last {
-		l.cancel()
-		l.wg.Wait()
+	l.cancel()
+	if !c.closed { // otherwise Close finds the lane in the map
+		delete(c.watchLanes, l.log)
+		c.background.Go(l.wg.Wait)
+	}
+	return true
+}
+
+// report passes a status to the application, unless it has closed the watch.
+func (w *Watch) report(st Status) {
+	w.mu.Lock()
+	closed := w.closed
+	w.mu.Unlock()
+	if !closed {
+		w.lane.callbacks.notify(func() { w.cfg.onStatus(st) })
 	}
 }
 
@@ -260,6 +278,9 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 	switch {
 	case err.Code == code.Cut || err.Code == code.OutOfRange:
 		l.applyOutcome(ref.w, ref.ordinal, fold.MustReset)
+	case logGone(err): // the lane must not outlast its log, even if the watch is never closed
+		ref.w.fail(err)
+		l.deferred = append(l.deferred, func() { l.c.leaveWatchLane(ref.w) })
 	case err.Class == Fatal && !connectionFault(err):
 		ref.w.fail(err)
 	default:
@@ -270,7 +291,7 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 		w.mu.Unlock()
 		l.askLater(w, err.RetryAfter)
 		if w.cfg.onStatus != nil && l.connected(w) {
-			l.statuses = append(l.statuses, func() { w.cfg.onStatus(Status{Err: err}) })
+			l.deferred = append(l.deferred, func() { w.report(Status{Err: err}) })
 		}
 		if w.lost == nil {
 			w.lost = map[int]struct{}{}

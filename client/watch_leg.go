@@ -157,7 +157,7 @@ func (l *watchLeg) lost(why *Error) (statuses []func(Status)) {
 		w.mu.Unlock()
 		l.ask(w)
 		if w.cfg.onStatus != nil && l.up && len(w.lost) == 0 {
-			statuses = append(statuses, w.cfg.onStatus)
+			statuses = append(statuses, w.report)
 		}
 	}
 	l.up = false

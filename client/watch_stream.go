@@ -76,10 +76,10 @@ func (l *watchLeg) take(h wire.Header, body []byte) error {
 	l.reading <- struct{}{}
 	defer func() { <-l.reading }()
 	defer func() {
-		for _, report := range l.statuses {
-			report()
+		for _, call := range l.deferred {
+			call()
 		}
-		l.statuses = nil
+		l.deferred = nil
 	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,7 +202,7 @@ func (l *watchLeg) takeWatched(f *wire.Watched) {
 // reportConnected queues an OnStatus call if all shards serve the watch. The caller holds mu.
 func (l *watchLane) reportConnected(w *Watch) {
 	if w.cfg.onStatus != nil && l.connected(w) {
-		l.statuses = append(l.statuses, func() { w.cfg.onStatus(Status{Connected: true}) })
+		l.deferred = append(l.deferred, func() { w.report(Status{Connected: true}) })
 	}
 }
 

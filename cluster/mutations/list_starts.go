@@ -45,8 +45,8 @@ func startRules() []mutation {
 			name: "go-start-is-released-by-a-panic",
 			why:  "Q2: a job would crash a worker with a deferred Close for ever.",
 			file: "client/consume_panic.go",
-			old:  `frame.Function == "runtime.gopanic"`,
-			new:  `frame.Function == "none"`,
+			old:  `function == "runtime.gopanic"`,
+			new:  `function == "none"`,
 
 			caught: by("cluster/tests/queues", "TestPanicThatUnwindsThroughCloseCounts"),
 		},

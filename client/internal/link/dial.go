@@ -121,6 +121,7 @@ func (l *Link) endDial(c candidate, d *dial, conn *Conn, err *code.Error) (spare
 		return false
 	}
 	l.current = conn
+	l.failure = nil
 	l.established.Store(true)
 	for _, other := range l.dials {
 		other.cancel()

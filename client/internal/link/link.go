@@ -66,6 +66,7 @@ type Link struct {
 	open    map[*Conn]struct{}  // current, and earlier connections that have not ended
 	search  *search             // nil unless a caller waits
 	dials   map[candidate]*dial // those in flight; empty while the link has a connection
+	failure *code.Error         // why the last attempt to connect failed; nil once one has succeeded
 	closed  bool
 }
 
@@ -113,6 +114,21 @@ func (l *Link) Current() *Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.use()
+}
+
+// Unreachable returns why the link has no connection. It returns nil if there is one, or if no caller has
+// asked for one since the last.
+func (l *Link) Unreachable() *code.Error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failure == nil && l.search != nil {
+		return l.errSilent()
+	}
+	return l.failure
+}
+
+func (l *Link) errSilent() *code.Error {
+	return code.New(code.Unavailable, "no response from %v", l.cfg.Addresses)
 }
 
 // use returns the live connection, or nil. The connection stops being a spare. The caller holds mu.

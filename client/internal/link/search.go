@@ -67,7 +67,7 @@ func (l *Link) leave(ctx context.Context, s *search) error {
 	if s.err != nil {
 		return code.New(code.Unavailable, "%s (gave up: %w)", s.err.Message, &gaveUpError{ctx.Err(), s.err})
 	}
-	return code.New(code.Unavailable, "no response from %v (gave up: %w)", l.cfg.Addresses, ctx.Err())
+	return code.New(code.Unavailable, "%s (gave up: %w)", l.errSilent().Message, ctx.Err())
 }
 
 // gaveUpError wraps both the context's error and that of the last attempt.
@@ -120,6 +120,7 @@ func (l *Link) report(ctx context.Context, s *search, err *code.Error) bool {
 		return false
 	}
 	s.err = err
+	l.failure = new(*err) // a copy, because callers may add to err
 	return true
 }
 

@@ -8,18 +8,32 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// shardWatch is one call of [Router.WatchShards]. Router.mu guards it.
+// shardWatch is one call of [Router.WatchShards] or [Router.WatchDeletion]. Router.mu guards it.
 type shardWatch struct {
-	known int
-	grown func(shards int)
+	known   int
+	grown   func(shards int) // nil for a deletion
+	deleted func()           // nil for growth
 }
 
 // WatchShards calls grown in a new goroutine whenever the log is found to have more shards than
 // before, starting from known. Calls may overlap. The caller must call stop.
 func (r *Router) WatchShards(log batch.LogID, known int, grown func(shards int)) (stop func()) {
+	return r.watch(log, &shardWatch{known: known, grown: grown})
+}
+
+// WatchDeletion calls deleted in a new goroutine if a single node reports that the log is gone, or that the
+// client may no longer look it up. In a cluster, a deletion moves the log's targets instead. The caller must
+// call stop.
+func (r *Router) WatchDeletion(log batch.LogID, deleted func()) (stop func()) {
+	if r.Clustered() {
+		return func() {}
+	}
+	return r.watch(log, &shardWatch{deleted: deleted})
+}
+
+func (r *Router) watch(log batch.LogID, w *shardWatch) (stop func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	w := &shardWatch{known, grown}
 	if r.watches[log] == nil {
 		r.watches[log] = map[*shardWatch]struct{}{}
 	}
@@ -48,7 +62,7 @@ func (r *Router) noteCount(log batch.LogID, l *logRoutes, version uint64, shards
 }
 
 func (r *Router) notifyWatch(w *shardWatch, shards int) {
-	if shards > w.known && r.ctx.Err() == nil {
+	if w.grown != nil && shards > w.known && r.ctx.Err() == nil {
 		w.known = shards
 		r.wg.Go(func() { w.grown(shards) })
 	}
@@ -94,4 +108,9 @@ func (r *Router) updateSingle(l *logRoutes, f *wire.Routes) {
 	}
 	delete(r.logs, f.Log)
 	r.announce(wire.Follow{Log: f.Log, Stop: true})
+	for w := range r.watches[f.Log] {
+		if w.deleted != nil && r.ctx.Err() == nil {
+			r.wg.Go(w.deleted)
+		}
+	}
 }

@@ -6,7 +6,7 @@
 // A killed or frozen leader cannot report that it was replaced. The router therefore follows the
 // routes through several brokers at once, and interrupts work on a [Target] as soon as any of them
 // reports a change. With a single node there is no routing: all traffic goes to the seed addresses,
-// and routes are followed only to learn of added shards.
+// and routes are followed only to learn of added shards and deleted logs.
 package routing
 
 import (
