@@ -78,7 +78,13 @@ func importerRules() []mutation {
 		{
 			name: "importer-applies-a-size-limit-that-the-copy-exceeds",
 			why:  "The cut-over would delete records that the source has.",
-			file: rules + "/retention.go", old: "largest <= limit {", new: "largest <= limit || limit >= 0 {",
+			file: rules + "/retention.go", old: "needed <= limit {", new: "needed <= limit || limit >= 0 {",
+			caught: by(rules, "TestSizeLimit"),
+		},
+		{
+			name: "importer-leaves-no-space-under-a-size-limit",
+			why:  "The first writes after the cut-over would delete records that the source would keep.",
+			file: rules + "/retention.go", old: "needed = max(needed, limit+growth)", new: "needed = max(needed, limit)",
 			caught: by(rules, "TestSizeLimit"),
 		},
 		{

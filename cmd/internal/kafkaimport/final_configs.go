@@ -26,10 +26,12 @@ type finalConfigs struct {
 	limitsSize bool   // the changes make the topic delete records by size
 	sizeChosen bool   // the operator has chosen the size limit
 	tiered     bool   // the topic has remote storage
+	compresses bool   // see [compressesAll]
 	sizeNote   string // why the limit is not the source's; empty if it is
 }
 
-// checkedConfigs returns a topic's final configs, or why they stop its cut-over. It changes nothing.
+// checkedConfigs returns a topic's final configs, or why they stop its cut-over. It changes nothing. The
+// source's size limit stops none, and is left to [Importer.fitSize].
 func (im *Importer) checkedConfigs(ctx context.Context, topic string) (configs finalConfigs, _ error) {
 	err := im.retry(ctx, func() error {
 		source, err := configsOf(ctx, im.source, topic)
@@ -39,7 +41,7 @@ func (im *Importer) checkedConfigs(ctx context.Context, topic string) (configs f
 		if configs, err = im.planConfigs(ctx, topic, source); err != nil {
 			return err
 		}
-		return im.fitSize(ctx, topic, &configs)
+		return im.checkChosenSize(ctx, topic, configs)
 	})
 	return configs, im.excuse(topic, err)
 }
@@ -50,7 +52,7 @@ func (im *Importer) planConfigs(ctx context.Context, topic string, source remote
 	if err != nil {
 		return finalConfigs{}, err
 	}
-	final := finalConfigs{changes: remote.Configs{}, tiered: copied["remote.storage.enable"] == "true"}
+	final := finalConfigs{changes: remote.Configs{}, tiered: copied["remote.storage.enable"] == "true", compresses: compressesAll(copied)}
 	chosen, retention, wanted := chosenIn(copied), remote.Configs{}, remote.Configs{}
 	maps.Copy(wanted, source)
 	maps.Copy(wanted, rules.AtCutOver(source, chosen))
@@ -82,33 +84,53 @@ func (im *Importer) planConfigs(ctx context.Context, topic string, source remote
 	return final, err
 }
 
-// fitSize raises the source's size limit so that it deletes nothing at the cut-over. If the operator's own limit
-// would delete records, that is a loss.
-func (im *Importer) fitSize(ctx context.Context, topic string, final *finalConfigs) error {
-	if !final.limitsSize {
-		return nil
-	}
-	wanted := final.changes[rules.RetentionBytes]
-	if final.tiered && !final.sizeChosen {
-		delete(final.changes, rules.RetentionBytes)
-		final.sizeNote = fmt.Sprintf("gets no retention.bytes instead of %s, because its size in remote storage is unknown; set a limit yourself", wanted)
+// checkChosenSize fails with a loss if the operator's own size limit would delete records at the cut-over.
+func (im *Importer) checkChosenSize(ctx context.Context, topic string, final finalConfigs) error {
+	if !final.limitsSize || !final.sizeChosen {
 		return nil
 	}
 	largest, err := im.target.LargestPartition(ctx, topic)
 	if err != nil {
 		return err
 	}
-	needed := rules.KeepingAll(wanted, largest)
-	if needed == wanted {
+	chosen := final.changes[rules.RetentionBytes]
+	needed := rules.KeepingAll(chosen, largest, largest) // the operator's limit counts Margay's bytes
+	if needed == chosen {
 		return nil
 	}
-	if final.sizeChosen {
-		stop := lost(topic, "the chosen retention.bytes=%s would delete records that the source has: a partition takes %d bytes in Margay", wanted, largest)
-		stop.Remedy = fmt.Sprintf("to keep them, set the copy's config %s%s=%s; %s", importapi.ChosenPrefix, rules.RetentionBytes, needed, stop.Remedy)
-		return stop
+	stop := lost(topic, "the chosen retention.bytes=%s would delete records that the source has: a partition takes %d bytes in Margay", chosen, largest)
+	stop.Remedy = fmt.Sprintf("to keep them, set the copy's config %s%s=%s; %s", importapi.ChosenPrefix, rules.RetentionBytes, needed, stop.Remedy)
+	return stop
+}
+
+// fitSize raises the source's size limit by the additional space that the source's records take in Margay.
+func (im *Importer) fitSize(ctx context.Context, source *remote.Topic, final *finalConfigs) error {
+	if !final.limitsSize || final.sizeChosen {
+		return nil
 	}
-	final.changes[rules.RetentionBytes] = needed
-	final.sizeNote = fmt.Sprintf("gets retention.bytes=%s instead of %s, which would delete records that the source has; lower it once they have been read", needed, wanted)
+	wanted := final.changes[rules.RetentionBytes]
+	if final.tiered {
+		delete(final.changes, rules.RetentionBytes)
+		final.sizeNote = fmt.Sprintf("gets no retention.bytes instead of %s, because its size in remote storage is unknown; set a limit yourself", wanted)
+		return nil
+	}
+	largest, err := im.target.LargestPartition(ctx, source.Name)
+	if err != nil {
+		return err
+	}
+	// Samples give the ratio of the sizes, because the login may lack the permission to ask for the source's.
+	sizes := Planned{Partitions: source.Partitions()}
+	if err := im.measure(ctx, pair{name: source.Name, source: source}, nil, final.compresses, &sizes); err != nil {
+		return err
+	}
+	inSource := largest
+	if sizes.DiskBytes > sizes.Bytes {
+		inSource = int64(float64(largest) * float64(sizes.Bytes) / float64(sizes.DiskBytes))
+	}
+	if needed := rules.KeepingAll(wanted, largest, inSource); needed != wanted {
+		final.changes[rules.RetentionBytes] = needed
+		final.sizeNote = fmt.Sprintf("gets retention.bytes=%s instead of %s, which would delete records sooner than the source; lower it once the imported ones have been read", needed, wanted)
+	}
 	return nil
 }
 

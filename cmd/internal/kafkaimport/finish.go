@@ -175,6 +175,9 @@ func (im *Importer) cutOver(ctx context.Context, p pair, rested []int64) error {
 	if err != nil {
 		return err
 	}
+	if err := im.retry(ctx, func() error { return im.fitSize(ctx, p.source, &configs) }); err != nil {
+		return err
+	}
 	// This may take long, so the checks of the ends come after it.
 	if err := im.compareKeys(ctx, p); err != nil {
 		return err

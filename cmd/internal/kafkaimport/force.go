@@ -56,7 +56,7 @@ func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) 
 		if source.Topics[name] == nil || origin(name) != rules.SameTopic {
 			unknown = cmp.Or(unreachable, errors.New("the source no longer has this topic"))
 		}
-		if err := im.forceOne(ctx, target.Topics[name], importedFrom, unknown); err != nil {
+		if err := im.forceOne(ctx, source.Topics[name], target.Topics[name], importedFrom, unknown); err != nil {
 			results[i].Problem = err.Error()
 		}
 		return nil
@@ -64,7 +64,7 @@ func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) 
 }
 
 // forceOne ends the import of a copy. unknown is why the source's configs cannot be read, or nil.
-func (im *Importer) forceOne(ctx context.Context, copied *remote.Topic, importedFrom string, unknown error) error {
+func (im *Importer) forceOne(ctx context.Context, original, copied *remote.Topic, importedFrom string, unknown error) error {
 	topic := copied.Name
 	var source remote.Configs
 	var configs finalConfigs
@@ -74,8 +74,8 @@ func (im *Importer) forceOne(ctx context.Context, copied *remote.Topic, imported
 	if unknown == nil {
 		configs, unknown = im.planConfigs(ctx, topic, source)
 	}
-	if unknown == nil && !configs.sizeChosen {
-		unknown = im.fitSize(ctx, topic, &configs)
+	if unknown == nil {
+		unknown = im.fitSize(ctx, original, &configs)
 	}
 	if unknown != nil { // the operator's choices hold without the source
 		err := im.retry(ctx, func() (err error) {

@@ -82,11 +82,31 @@ func TestSizeLimitDeletesNothingAtTheCutOver(t *testing.T) {
 		contains(r.t, r.finish("chosen"), "--accept-loss chosen")
 		time.Sleep(2 * time.Minute)
 		same(r.t, []int64{r.target.start("large", 0), r.target.start("forced", 0), r.target.start("chosen", 0)}, "[0 0 0]")
-		same(r.t, r.reported("large: gets retention.bytes=3145728 instead of 1048576"), true)
+		same(r.t, r.reported("large: gets retention.bytes=4194304 instead of 1048576"), true)
 		same(r.t, r.target.config("small", "retention.bytes"), "1048576")
 
 		same(r.t, r.finish("chosen", accepting), "")
 		eventually(r.t, "the chosen limit to apply", func() bool { return r.target.start("chosen", 0) > 0 })
+	})
+}
+
+func TestSizeLimitLeavesSpaceForNewRecords(t *testing.T) {
+	simulate(t, 1, 1, func(r *rig) {
+		configs := sizeLimited()
+		configs["retention.bytes"] = "3145728" // the copy just fits
+		noError(r.t, r.fake.CreateTopic("t", 1, configs))
+		r.source.produceBulky("t")
+		noError(r.t, r.copyOnce("t"))
+		same(r.t, r.finish("t"), "")
+		for _, s := range []side{r.source, r.target} {
+			producer := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+			for range 20 {
+				noError(r.t, producer.ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 100_000)}).FirstErr())
+			}
+		}
+		r.fake.ApplyRetention()
+		time.Sleep(2 * time.Minute)
+		same(r.t, []int64{r.source.start("t", 0), r.target.start("t", 0)}, "[0 0]")
 	})
 }
 

@@ -3,6 +3,7 @@
 package rules
 
 import (
+	"math"
 	"strconv"
 	"strings"
 )
@@ -45,12 +46,19 @@ func LimitsSize(policy, retentionBytes string) bool {
 	return err == nil && limit >= 0 && deletes(policy) && !strings.Contains(policy, "compact")
 }
 
-// KeepingAll returns a value of retention.bytes that deletes nothing from partitions of up to largest bytes. That is
-// the wanted one if it suffices. Margay may need several times the source's space for the same records.
-func KeepingAll(wanted string, largest int64) string {
+// KeepingAll returns the value of retention.bytes for a partition whose records take inMargay bytes, and inSource
+// bytes in the source. That value deletes none of them, and leaves new records the space that the wanted one leaves
+// in the source, to within a MiB. Margay may need several times the source's space for the same records.
+func KeepingAll(wanted string, inMargay, inSource int64) string {
 	const unit = 1 << 20
-	if limit, _ := strconv.ParseInt(wanted, 10, 64); largest <= limit { // [LimitsSize] has parsed it
+	limit, _ := strconv.ParseInt(wanted, 10, 64) // [LimitsSize] has parsed it
+	needed := inMargay
+	// Nearly every copy is a little larger, which is no reason to change its config.
+	if growth := inMargay - inSource; growth >= unit && limit < math.MaxInt64/2 {
+		needed = max(needed, limit+growth)
+	}
+	if needed <= limit {
 		return wanted
 	}
-	return strconv.FormatInt((largest+unit-1)/unit*unit, 10)
+	return strconv.FormatInt((needed+unit-1)/unit*unit, 10)
 }

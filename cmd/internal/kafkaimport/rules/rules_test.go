@@ -68,7 +68,13 @@ func TestLateOffsets(t *testing.T) {
 func TestSizeLimit(t *testing.T) {
 	limits := []bool{LimitsSize("delete", "0"), LimitsSize("delete", NoLimit), LimitsSize("delete", ""), LimitsSize("compact,delete", "5")}
 	same(t, "limits", limits, "[true false false false]")
-	same(t, "kept", []string{KeepingAll("5", 5), KeepingAll("5", 6), KeepingAll("5", 1<<20+1)}, "[5 1048576 2097152]")
+	same(t, "kept", []string{KeepingAll("5", 5, 5), KeepingAll("5", 6, 6), KeepingAll("5", 1<<20+1, 5)}, "[5 1048576 2097152]")
+	const tenMiB, largest = "10485760", "9223372036854775807"
+	same(t, "a copy that just fits", KeepingAll(tenMiB, 9<<20, 2<<20), 17<<20)
+	same(t, "a source over its limit", KeepingAll(tenMiB, 30<<20, 12<<20), 30<<20)
+	same(t, "about the same size", KeepingAll(tenMiB, 2<<20+5, 2<<20), tenMiB)
+	same(t, "a smaller copy", KeepingAll(tenMiB, 2<<20, 9<<20), tenMiB)
+	same(t, "no overflow", KeepingAll(largest, 9<<20, 2<<20), largest)
 }
 
 func TestOutdatedMove(t *testing.T) {
