@@ -72,15 +72,24 @@ func (im *Importer) findLate(ctx context.Context, p pair) (late int64, _ error) 
 	if p.source == nil {
 		return 0, nil
 	}
-	var ends []int64
+	var ends, copied []int64
 	err := im.retry(ctx, func() (err error) {
-		ends, err = endsOf(ctx, im.source, p.source)
+		if ends, err = endsOf(ctx, im.source, p.source); err != nil {
+			return err
+		}
+		copied, err = endsOf(ctx, im.target.Cluster, p.copy)
 		return err
 	})
 	if err != nil {
 		return 0, err
 	}
 	late = rules.LateOffsets(p.finishedAt, sum(ends), rules.OriginOf(p.finishedFrom, p.identity))
+	// The record is a config, so a manifest or a promotion can bring it without the records.
+	if missing := p.finishedAt - sum(copied); missing > 0 {
+		stop := lost(p.name, "Margay lacks %s of the recorded cut-over, which may be that of another cluster", count(int(missing), "offset"))
+		stop.Remedy = "delete the topic in Margay, and import it again; " + stop.Remedy
+		return late + missing, stop
+	}
 	if late == 0 {
 		return 0, nil
 	}

@@ -157,6 +157,22 @@ func TestTrimmedCopyIsALoss(t *testing.T) {
 	}, kfake.SeedTopics(1, "t"))
 }
 
+func TestUnreadableGroupsHideNoProblemOfATopic(t *testing.T) {
+	simulate(t, 1, 1, func(r *rig) {
+		r.source.produce("t", "a", "b")
+		noError(r.t, r.copyOnce("t"))
+		r.fake.ControlKey(kmsg.ListGroups.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			r.fake.KeepControl()
+			return nil, kerr.CoordinatorNotAvailable, true
+		})
+		_, err := r.importer(impatient).Status(r.t.Context(), only())
+		contains(r.t, err, "groups")
+		r.target.trim("t", 1)
+		contains(r.t, r.problem("t"), "Margay has deleted offsets")
+		same(r.t, r.reported("the groups are left out"), true)
+	}, kfake.SeedTopics(1, "t"))
+}
+
 func TestCutOverRevivesNoKey(t *testing.T) {
 	simulate(t, 1, 1, func(r *rig) {
 		noError(r.t, r.fake.CreateTopic("t", 1, map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "1"}))

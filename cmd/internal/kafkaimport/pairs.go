@@ -101,6 +101,9 @@ func (p pair) check() error {
 	return nil
 }
 
+// comparable reports whether the source's ends can be compared with those of the copy, or of its cut-over.
+func (p pair) comparable() bool { return p.source != nil && (p.hasCutOver() || p.check() == nil) }
+
 func (p pair) partition(i int) remote.Partition {
 	return remote.Partition{Topic: p.name, Index: int32(i)}
 }

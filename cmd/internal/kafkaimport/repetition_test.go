@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/internal/importwire"
@@ -110,6 +111,28 @@ func TestWritesAfterTheCutOverAreReported(t *testing.T) {
 		r.recreate("t", "x") // as a forgotten producer does
 		contains(r.t, r.verify("t").Problem, "the source has 1 offset that")
 	}, kfake.SeedTopics(2, "t"))
+}
+
+// A manifest that was exported after a rehearsal has the record, and no records.
+func TestRecordOfACutOverElsewhereIsNoCutOver(t *testing.T) {
+	simulate(t, 1, 1, func(r *rig) {
+		r.source.produce("t", "a", "b")
+		noError(r.t, r.copyOnce("t"))
+		same(r.t, r.finish("t"), "")
+		topic := kmsg.CreateTopicsRequestTopic{Topic: "t", NumPartitions: 1, ReplicationFactor: -1}
+		for _, name := range []string{importwire.FinishedSourceConfig, importwire.FinishedOffsetsConfig} {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(r.target.config("t", name))})
+		}
+		r.target.deleteTopic("t")
+		request := &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
+		same(r.t, got(request.RequestWith(r.t.Context(), r.target.admin))(r.t).Topics[0].ErrorCode, 0)
+
+		const missing = "Margay lacks 2 offsets of the recorded cut-over"
+		contains(r.t, r.finish("t"), missing)
+		contains(r.t, r.verify("t").Problem, missing)
+		noError(r.t, r.copyOnce("t"))
+		same(r.t, r.reported(missing), true)
+	}, kfake.SeedTopics(1, "t"))
 }
 
 // oldBrokerConn renames the fields and configs of the records, so that Margay knows them as little as release 0.11.

@@ -52,6 +52,7 @@ type Run struct {
 	following sync.WaitGroup // the goroutines of the partitions and of the commits
 
 	records, bytes atomic.Int64
+	listed         atomic.Bool // the latest listing of the pairs has succeeded
 
 	mu      sync.Mutex
 	topics  map[string]*topic
@@ -70,7 +71,7 @@ func (im *Importer) NewRun(o RunOptions) *Run {
 // Copy copies until ctx ends. It fails at once if either cluster is unusable at the start. Later failures are
 // reported and retried. At the end it fails if a topic has stopped.
 func (r *Run) Copy(ctx context.Context) error {
-	pairs, err := r.im.listPairs(ctx, r.o.Topics)
+	pairs, err := r.listPairs(ctx)
 	if err == nil {
 		err = requireInSource(r.o.Topics, pairs)
 	}
@@ -88,11 +89,20 @@ func (r *Run) Copy(ctx context.Context) error {
 	for ctx.Err() == nil {
 		r.tendAll(running, pairs)
 		wait.SleepOrWake(ctx, listEvery, r.relist)
-		if pairs, err = r.im.listPairs(ctx, r.o.Topics); err != nil && ctx.Err() == nil {
+		if pairs, err = r.listPairs(ctx); err != nil && ctx.Err() == nil {
 			r.reportLasting("", "", err)
 		}
 	}
 	return r.stopped()
+}
+
+// listPairs is [Importer.listPairs], and notes for [Run.Progress] whether both sides have responded.
+func (r *Run) listPairs(ctx context.Context) ([]pair, error) {
+	pairs, err := r.im.listPairs(ctx, r.o.Topics)
+	if ctx.Err() == nil { // the run's own end is no failure of either side
+		r.listed.Store(err == nil)
+	}
+	return pairs, err
 }
 
 func (r *Run) copyOnce(ctx context.Context, pairs []pair, commits *commitCopier) error {
@@ -103,7 +113,7 @@ func (r *Run) copyOnce(ctx context.Context, pairs []pair, commits *commitCopier)
 			return fmt.Errorf("the copy was interrupted: %w", ctx.Err())
 		}
 		err := r.im.retry(ctx, func() (err error) {
-			pairs, err = r.im.listPairs(ctx, r.o.Topics)
+			pairs, err = r.listPairs(ctx)
 			return err
 		})
 		if err != nil {
@@ -208,12 +218,15 @@ type Progress struct {
 	Records int64 `json:"records"` // copied by this run
 	Bytes   int64 `json:"bytes"`   // likewise, as the source stores them
 	Lag     int64 `json:"lag"`     // the offsets that remain, in the topics that are being copied
+	// LagUnknown is set if more may remain: a topic has stopped, or its source has not reported its ends lately.
+	LagUnknown bool `json:"lag_unknown,omitempty"`
 }
 
 // Progress may be called at any time.
 func (r *Run) Progress() Progress {
-	p := Progress{Records: r.records.Load(), Bytes: r.bytes.Load()}
+	p := Progress{Records: r.records.Load(), Bytes: r.bytes.Load(), LagUnknown: !r.listed.Load()}
 	for _, t := range r.allTopics() {
+		p.LagUnknown = p.LagUnknown || t.lagUnknown()
 		for _, part := range t.active() {
 			p.Lag += max(part.sourceEnd.Load()-max(part.copied.Load(), part.sourceStart.Load()), 0)
 		}

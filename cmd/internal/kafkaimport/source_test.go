@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -64,7 +65,7 @@ func TestTruncationStopsATopic(t *testing.T) {
 		r.awaitReport("truncated or replaced t/0")
 		contains(r.t, got(r.importer(impatient).Finish(r.t.Context(), only("t")))(r.t), "truncated or replaced t/0")
 		same(r.t, brief(r.target.read("t", 0, 2)), "[0:a 1:b 2:c]")
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 0 3 1 false offset 0 of t/0 has different records}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 0 3 1 false false offset 0 of t/0 has different records}]")
 	}, kfake.SeedTopics(1, "t"), kfake.MaxVersions(kversion.V2_7_0()))
 }
 
@@ -110,13 +111,13 @@ func TestEmptyPartitionsAreOwedAllRecords(t *testing.T) {
 	simulate(t, 1, 1, func(r *rig) {
 		noError(r.t, r.copyOnce("t"))
 		r.source.produce("t", "a", "b")
-		same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 2 }]")
+		same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 2 false }]")
 		same(r.t, r.target.end("t", 0), 0) // the probe has stored nothing
 
 		r.source.grow("t", 2)
 		noError(r.t, r.source.client().ProduceSync(r.t.Context(), &kgo.Record{Topic: "t", Partition: 1}).FirstErr())
-		same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 3 }]")
-		same(r.t, r.verify("t"), "{t 0 0 3 false }")
+		same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 3 false }]")
+		same(r.t, r.verify("t"), "{t 0 0 3 false false }")
 
 		noError(r.t, r.fake.DeleteRecords("t", 0, 1))
 		contains(r.t, r.copyOnce("t"), "has stopped")
@@ -137,12 +138,12 @@ func TestRefusedRecordStopsATopicUntilTheLossIsAccepted(t *testing.T) {
 		contains(r.t, r.problem("t"), refused)
 		contains(r.t, r.verify("t").Problem, refused)
 		contains(r.t, got(r.importer().Finish(r.t.Context(), only("t")))(r.t), refused)
-		same(r.t, got(r.importer(accepting).Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 2 }]")
+		same(r.t, got(r.importer(accepting).Status(r.t.Context(), only()))(r.t).Topics, "[{t 1 2 false }]")
 		same(r.t, r.target.end("t", 0), 2)
 
 		noError(r.t, r.copyOnce("t", accepting))
 		same(r.t, brief(r.target.read("t", 0, 3)), "[0:a 1:b 3:c]")
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false offset 2 of t/0 has a record only in the source}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false false offset 2 of t/0 has a record only in the source}]")
 	})
 }
 
@@ -190,7 +191,7 @@ func TestCompactedTopics(t *testing.T) {
 			r.fake.Compact()
 		}
 		noError(r.t, r.copyOnce("t"))
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false offset 1 of t/0 has a record only in Margay}]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 3 1 0 false false offset 1 of t/0 has a record only in Margay}]")
 
 		r.source.grow("t", 2)
 		contains(r.t, r.copyOnce("t"), "has stopped")
@@ -218,6 +219,47 @@ func TestLostSource(t *testing.T) {
 		same(r.t, brief(r.target.read("deleted", 0, 0)), "[0:a]")
 		contains(r.t, run.kill(), "the import of deleted has stopped")
 	}, kfake.SeedTopics(1, "deleted", "lost"))
+}
+
+func TestLagIsUnknownWithoutTheSource(t *testing.T) {
+	for name, lose := range map[string]func(*rig){
+		"down":    func(r *rig) { r.fake.Close() },
+		"refuses": func(r *rig) { r.failRequests(kerr.SaslAuthenticationFailed) },
+		"hangs":   func(r *rig) { r.failRequests(nil) },
+		"hides the topic": func(r *rig) {
+			noError(r.t, r.fake.DeleteTopic("t"))
+			same(r.t, got(r.importer().Status(r.t.Context(), only()))(r.t).Topics[0].LagUnknown, true)
+			same(r.t, r.verify("t").LagUnknown, true)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, 1, func(r *rig) {
+				run := r.importer().NewRun(kafkaimport.RunOptions{Topics: only("t")})
+				same(r.t, run.Progress().LagUnknown, true)
+				ctx, cancel := context.WithCancel(r.t.Context())
+				var running sync.WaitGroup
+				defer running.Wait()
+				defer cancel()
+				running.Go(func() { run.Copy(ctx) })
+				time.Sleep(30 * time.Second)
+				same(r.t, run.Progress().LagUnknown, false)
+				lose(r)
+				time.Sleep(11 * time.Second)
+				same(r.t, run.Progress().LagUnknown, true)
+				if status, err := r.importer(impatient).Status(ctx, only()); err == nil && !status.Topics[0].LagUnknown {
+					r.t.Errorf("the status has a lag: %+v", status)
+				}
+			}, kfake.SeedTopics(1, "t"))
+		})
+	}
+}
+
+// failRequests makes the source close the connection of each request, or never respond if cause is nil.
+func (r *rig) failRequests(cause error) {
+	r.fake.Control(func(kmsg.Request) (kmsg.Response, error, bool) {
+		r.fake.KeepControl()
+		return nil, cause, true
+	})
 }
 
 func TestCommitsAreNeverOverwrittenAfterAMove(t *testing.T) {
@@ -310,7 +352,7 @@ func TestSourceIsOnlyRead(t *testing.T) {
 		noError(r.t, r.copyOnce("t"))
 		r.awaitReport("t: unclean.leader.election.enable=true is not copied")
 		same(r.t, r.target.config("t", "max.message.bytes"), "5000")
-		same(r.t, got(r.importer().Status(ctx, only()))(r.t), "{[{t 1 0 }] [{g [t] 0 0 0 false }] []}")
+		same(r.t, got(r.importer().Status(ctx, only()))(r.t), "{[{t 1 0 false }] [{g [t] 0 0 0 false }] []}")
 		same(r.t, got(r.importer().Move(ctx, only("*"), false))(r.t), "[{g 1 false }]")
 		same(r.t, got(r.importer().Finish(ctx, only("t")))(r.t), "[{t false }]")
 
@@ -341,6 +383,6 @@ func TestRateLimitAndTwoImporters(t *testing.T) {
 			both.Go(func() { same(r.t, run.Copy(r.t.Context()), nil) })
 		}
 		both.Wait()
-		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 40 0 0 false }]")
+		same(r.t, got(r.importer().Verify(r.t.Context(), only(), new(atomic.Int64)))(r.t), "[{t 40 0 0 false false }]")
 	}, kfake.SeedTopics(2, "t"))
 }

@@ -2,7 +2,10 @@
 
 package kafkaimport
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
 // Status compares the copies and their groups with the source.
 type Status struct {
@@ -17,6 +20,8 @@ type TopicStatus struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
 	Lag        int64  `json:"lag"` // in offsets
+	// LagUnknown is set if the source's ends could not be compared, so that Lag counts nothing.
+	LagUnknown bool `json:"lag_unknown,omitempty"`
 	// Problem is why the copy cannot follow its source or be cut over, or what a finished topic lacks.
 	Problem string `json:"problem,omitempty"`
 }
@@ -45,6 +50,7 @@ func (im *Importer) Status(ctx context.Context, s Selection) (Status, error) {
 	err = each(len(pairs), topicsAtOnce, func(i int) (err error) {
 		t := &topics[i]
 		t.Topic, t.Partitions = pairs[i].name, pairs[i].copy.Partitions()
+		t.LagUnknown = !pairs[i].comparable()
 		t.Lag, err = im.examine(ctx, pairs[i])
 		t.Problem, err = problemIn(err)
 		return err
@@ -62,6 +68,11 @@ func (im *Importer) Status(ctx context.Context, s Selection) (Status, error) {
 	}
 	v := im.newView(pairs)
 	groups, err := im.groupsOf(ctx, im.unignored(), v.importing)
+	// A full disk can make the groups unreadable too. Their error must not hide the cause that a topic has shown.
+	if err != nil && ctx.Err() == nil && slices.ContainsFunc(topics, func(t TopicStatus) bool { return t.Problem != "" }) {
+		im.warn("", "the groups are left out: %v", err)
+		return status, nil
+	}
 	for _, g := range groups {
 		status.Groups = append(status.Groups, v.statusOf(ctx, g))
 	}

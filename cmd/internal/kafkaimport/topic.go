@@ -33,7 +33,8 @@ type topic struct {
 	partitions []*partition
 	cancels    []context.CancelFunc // one for each set of partitions that was started
 	halted     bool
-	goals      []int64 // the source's stable ends when they were first known
+	goals      []int64   // the source's stable ends when they were first known
+	measured   time.Time // when the ends of all partitions were last read; zero before
 }
 
 // outdatedBy reports whether a later listing has found another topic or another state on either side.
@@ -61,6 +62,14 @@ func (t *topic) active() []*partition {
 		return nil
 	}
 	return t.partitions
+}
+
+// lagUnknown reports whether the source may have records that the partitions' ends do not count. It goes by the age
+// of those ends, because a source that hangs causes no error for a long time.
+func (t *topic) lagUnknown() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.stopped.Load() || !t.finished && time.Since(t.measured) > quietFailures
 }
 
 // pending reports whether the topic has yet to copy what the source had when it was first seen.
@@ -236,6 +245,7 @@ func (r *Run) upkeep(ctx context.Context, t *topic, p pair) error {
 		}
 	}
 	t.mu.Lock()
+	t.measured = time.Now()
 	if t.goals == nil {
 		t.goals = goals
 	}

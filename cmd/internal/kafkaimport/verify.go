@@ -27,6 +27,8 @@ type Verified struct {
 	Differences int64  `json:"differences"`
 	// Lag counts the offsets that had not been copied, and so were not compared.
 	Lag int64 `json:"lag"`
+	// LagUnknown is as in [TopicStatus].
+	LagUnknown bool `json:"lag_unknown,omitempty"`
 	// Finished is set if the topic has been cut over. Only the source's ends are then compared, and Lag counts the
 	// offsets that Margay lacks.
 	Finished bool `json:"finished,omitempty"`
@@ -46,6 +48,7 @@ func (im *Importer) Verify(ctx context.Context, s Selection, progress *atomic.In
 	var jobs []job
 	for i, p := range pairs {
 		results[i].Topic = p.name
+		results[i].LagUnknown = !p.comparable()
 		if p.hasCutOver() {
 			results[i].Finished = true
 			continue

@@ -80,6 +80,12 @@ func (k *kafkaImport) selection(args []string, topics bool) kafkaimport.Selectio
 	return kafkaimport.Selection{Patterns: args, Exclude: k.exclude}
 }
 
+// omitsFinished reports whether a topic that had been cut over before the command is left out of its results. Scripts
+// take each result for a topic that was being imported, and success of `verify` for a comparison of records.
+func (k *kafkaImport) omitsFinished(args []string, topic, problem string) bool {
+	return problem == "" && !slices.Contains(k.selection(args, true).Patterns, topic)
+}
+
 // namesArgs requires at least n names, of which none is empty.
 func namesArgs(n int) cobra.PositionalArgs {
 	return cobra.MatchAll(cobra.MinimumNArgs(n), func(_ *cobra.Command, args []string) error {
@@ -182,6 +188,9 @@ cannot follow its source or be finished, or if the source of a finished topic ha
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return k.with(cmd, unchanged, func(im *kafkaimport.Importer) error {
 				status, err := im.Status(cmd.Context(), k.selection(args, true))
+				status.Finished = slices.DeleteFunc(status.Finished, func(t kafkaimport.TopicStatus) bool {
+					return k.Format() != output.Text && k.omitsFinished(args, t.Topic, t.Problem)
+				})
 				if err == nil {
 					err = k.printStatus(status)
 				}
@@ -202,6 +211,14 @@ cannot follow its source or be finished, or if the source of a finished topic ha
 	return cmd
 }
 
+// lagCell returns a lag for a table. Scripts expect a number in raw output.
+func (k *kafkaImport) lagCell(lag int64, unknown bool) any {
+	if unknown && k.Format() == output.Text {
+		return "unknown"
+	}
+	return lag
+}
+
 func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
 	topics := s.Topics
 	if k.Format() == output.Text { // a script takes each raw line for a topic that is being imported
@@ -214,15 +231,16 @@ func (k *kafkaImport) printStatus(s kafkaimport.Status) error {
 		return k.Line("No topic is being imported from this source")
 	}
 	err := terminal.PrintItems(k.Terminal, topics, "TOPIC PARTITIONS LAG STATE", func(t kafkaimport.TopicStatus) []any {
+		lag := k.lagCell(t.Lag, t.LagUnknown)
 		switch {
 		case slices.Contains(s.Finished, t):
-			return []any{t.Topic, t.Partitions, t.Lag, "finished"}
+			return []any{t.Topic, t.Partitions, lag, "finished"}
 		case t.Problem != "":
-			return []any{t.Topic, t.Partitions, t.Lag, "stopped"}
+			return []any{t.Topic, t.Partitions, lag, "stopped"}
 		case t.Lag > 0:
-			return []any{t.Topic, t.Partitions, t.Lag, "behind"}
+			return []any{t.Topic, t.Partitions, lag, "behind"}
 		}
-		return []any{t.Topic, t.Partitions, t.Lag, "current"}
+		return []any{t.Topic, t.Partitions, lag, "current"}
 	})
 	if err != nil || len(s.Groups) == 0 || k.Format() == output.Raw {
 		return err
@@ -242,7 +260,8 @@ func (k *kafkaImport) verifyCommand() *cobra.Command {
 		Long: `Read both sides of the topics that are being imported, and compare offsets, timestamps, keys, values and
 headers. In a compacted topic, a record that only one side has is a difference if it is its key's last.
 LAG counts the offsets that had not been copied yet. The exit code is 4 if there is a difference, or
-if a topic has stopped. For a finished topic, it checks only that the source has no later records.`,
+if a topic has stopped. For a finished topic, it checks only that the source has no later records,
+and lists the topic only if it has, or if you name the topic in full.`,
 		Example: command.Examples("kafka-import verify", "--from client.properties", "--from kafka.yaml orders --rate 50MB"),
 		Args:    namesArgs(0),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -251,6 +270,7 @@ if a topic has stopped. For a finished topic, it checks only that the source has
 				stop := k.LongProgress(func() string { return fmt.Sprintf("compared %d records", read.Load()) })
 				all, err := im.Verify(cmd.Context(), k.selection(args, true), &read)
 				stop()
+				all = slices.DeleteFunc(all, func(v kafkaimport.Verified) bool { return v.Finished && k.omitsFinished(args, v.Topic, v.Problem) })
 				for _, v := range all {
 					if v.Finished {
 						k.report(kafkaimport.Event{Topic: v.Topic, Message: "finished, so only the source's end offsets are checked"})
@@ -260,7 +280,9 @@ if a topic has stopped. For a finished topic, it checks only that the source has
 					err = &kafkaimport.StopError{Cause: "no topic is being imported from this source", Remedy: "verify a topic before you finish it", Absent: true}
 				}
 				if err == nil {
-					err = terminal.PrintItems(k.Terminal, all, "TOPIC EQUAL DIFFERENCES LAG", func(v kafkaimport.Verified) []any { return []any{v.Topic, v.Records, v.Differences, v.Lag} })
+					err = terminal.PrintItems(k.Terminal, all, "TOPIC EQUAL DIFFERENCES LAG", func(v kafkaimport.Verified) []any {
+						return []any{v.Topic, v.Records, v.Differences, k.lagCell(v.Lag, v.LagUnknown)}
+					})
 				}
 				if err != nil {
 					return err
@@ -361,6 +383,9 @@ func (k *kafkaImport) finish(cmd *cobra.Command, args []string, force bool) erro
 		err = nil
 	}
 	for _, f := range all {
+		if f.Already && k.Format() != output.Text && k.omitsFinished(args, f.Topic, f.Problem) {
+			continue
+		}
 		if f.Problem == "" || k.Format() == output.JSON {
 			err = cmp.Or(err, k.PrintOutcome(f, f.Topic, "topic "+k.Bold(f.Topic)+" is finished: start its producers in Margay"))
 		}

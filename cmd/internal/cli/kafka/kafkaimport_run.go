@@ -104,7 +104,14 @@ func (k *kafkaImport) copy(ctx context.Context, run *kafkaimport.Run) error {
 }
 
 func describeProgress(p kafkaimport.Progress) string {
-	text := fmt.Sprintf("copied %s (%s); importing %s with a lag of %d", human.Count(int(p.Records), "record"), human.RoundSize(p.Bytes), human.Count(p.Topics, "topic"), p.Lag)
+	lag := fmt.Sprint("a lag of ", p.Lag)
+	switch {
+	case p.LagUnknown && p.Lag > 0:
+		lag = fmt.Sprint("a lag of at least ", p.Lag)
+	case p.LagUnknown:
+		lag = "an unknown lag"
+	}
+	text := fmt.Sprintf("copied %s (%s); importing %s with %s", human.Count(int(p.Records), "record"), human.RoundSize(p.Bytes), human.Count(p.Topics, "topic"), lag)
 	if p.Stopped > 0 {
 		text += fmt.Sprintf("; %s stopped", human.Count(p.Stopped, "topic"))
 	}

@@ -54,6 +54,9 @@ func TestKafkaImport(t *testing.T) {
 	check(free.Close())
 	n := margaytest.Start(t, func(c *node.Config) { c.Kafka = &node.Kafka{Listen: free.Addr().String()} })
 	sh := clitest.Shell{Env: map[string]string{"MARGAY_CONTEXT": n.ContextFile(), "HOME": t.TempDir()}}
+	run := func(args string) clitest.Result {
+		return sh.Run(t.Context(), append(strings.Fields("kafka-import "+args), "--from", file, "--to", free.Addr().String())...)
+	}
 	for _, step := range []struct {
 		args string
 		code int
@@ -71,15 +74,24 @@ func TestKafkaImport(t *testing.T) {
 		{"finish orders --ignore-group=", 0, []string{"topic orders is finished"}},
 		{"move billing", 0, []string{"group billing has moved already"}},
 		{"status", 0, []string{"orders 1 0 finished"}},
-		{"verify -o json", 0, []string{`"finished":true`, "only the source's end offsets are checked"}},
+		{"status -o json", 0, []string{`{"topics":[],"groups":[]}`}},
+		{"verify", 5, []string{"no topic is being imported"}},
+		{"verify orders -o json", 0, []string{`"finished":true`, "only the source's end offsets are checked"}},
 	} {
-		got := sh.Run(t.Context(), append(strings.Fields("kafka-import "+step.args), "--from", file, "--to", free.Addr().String())...)
+		got := run(step.args)
 		text := strings.Join(strings.Fields(got.Out+got.Err), " ")
 		for _, want := range step.want {
 			if got.Code != step.code || !strings.Contains(text, want) {
 				t.Fatalf("%s: got %+v, want the exit code %d and %q", step.args, got, step.code, want)
 			}
 		}
+	}
+	if got := run("finish ord* -o raw"); got.Code != 0 || got.Out != "" {
+		t.Errorf("a script is told to start the producers again: %+v", got)
+	}
+	check(source.DeleteTopic("orders"))
+	if got := run("status"); !strings.Contains(got.Out, "unknown") {
+		t.Errorf("the lag without a source: %+v", got)
 	}
 	if got := sh.Run(t.Context(), "pub", "orders", "third", "-o", "json"); !strings.Contains(got.Out, `"offset":3`) {
 		t.Errorf("the first publish: %+v", got)
