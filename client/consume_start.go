@@ -186,7 +186,9 @@ func (g *Consumer) requestStart(i, n int, now time.Time) *delivery {
 		d = d.split(n)
 		b.insert(i, d)
 	}
-	b.unrequested--
+	if d.start == startUnrequested { // otherwise the request only extends the claims
+		b.unrequested--
+	}
 	d.start = startRequested
 	d.at, d.neededAt = now, now // the extension restarts the ack wait
 	d.lane.starts.unsent = append(d.lane.starts.unsent, d)
@@ -262,12 +264,24 @@ func (l *consumeLane) appendAllSettlements(buf []byte, now time.Time) []byte {
 }
 
 // repeatStarts requests starts again whose responses wait behind messages on a slow link. Their claims would
-// otherwise expire as started. The caller holds mu.
+// otherwise expire as started. It also requests the starts of the messages that such a response holds up. Otherwise
+// sweep would release them although a reader waits, and they would be downloaded again. The caller holds mu.
 func (l *consumeLane) repeatStarts(now time.Time) {
-	for _, d := range l.g.buffer.queue {
-		if d.lane == l && d.start == startRequested && now.Sub(d.at) >= d.wait/4 {
-			d.at = now
-			l.starts.unsent = append(l.starts.unsent, d)
+	g := l.g
+	heldUp := false // a reader waits for the response for an earlier delivery
+	for i, d := range g.buffer.queue {
+		age := now.Sub(d.at)
+		switch {
+		case d.lane != l:
+		case d.start == startRequested:
+			heldUp = g.starts.readers > 0
+			if age >= d.wait/4 {
+				d.at = now
+				l.starts.unsent = append(l.starts.unsent, d)
+			}
+		case d.onDemand: // a neighbor's crash could take its last attempt
+		case heldUp && d.left() > 0 && age >= d.wait/2:
+			g.requestStart(i, d.left(), now) // all of it, because a split would move the later deliveries
 		}
 	}
 }

@@ -179,8 +179,8 @@ func TestThinLinkRunsEachJobOnce(t *testing.T) {
 				x.startWorker(x.far)
 				used := float64(8*x.jobs*x.size) / x.wantEachOnce(1).Seconds() / thinRate
 				t.Logf("%.0f%% of the link", 100*used)
-				if used < 0.8 {
-					t.Error("want at least 80% of the link")
+				if used < 0.9 {
+					t.Error("want at least 90% of the link")
 				}
 			})
 		})
