@@ -11,7 +11,13 @@ type DeriveOp uint8
 const (
 	OpAdd   DeriveOp = 1 // the record's value is a decimal number to add to that of the key
 	OpTouch DeriveOp = 2 // the record, a tombstone as sent, gets the key's value and keeps its own time to live
+	// OpAddInitialTTL is OpAdd, except that the record's time to live applies only if the key is absent. An
+	// existing key keeps its expiry time, or its lack of one. It requires [FeatureInitialTTL].
+	OpAddInitialTTL DeriveOp = 3
 )
+
+// Adds reports whether the operation is an increment, which has an entry in [Published.Sums].
+func (op DeriveOp) Adds() bool { return op == OpAdd || op == OpAddInitialTTL }
 
 // Derive names a record that the leader computes. The leader stores its own batch under the
 // producer's id and sequence, so a resent batch is applied once.
@@ -38,7 +44,7 @@ func (c *cursor) derives(into []Derive) []Derive {
 		c.fail(ErrValue)
 	}
 	for ; n > 0 && c.err == nil; n-- {
-		x := Derive{Record: c.u32(), Op: DeriveOp(c.enum(uint8(OpTouch)))}
+		x := Derive{Record: c.u32(), Op: DeriveOp(c.enum(uint8(OpAddInitialTTL)))}
 		if last := len(into) - 1; x.Op == 0 || last >= 0 && x.Record <= into[last].Record {
 			c.fail(ErrValue)
 		}

@@ -99,6 +99,11 @@ const (
 	FeatureBatchConsumer Features = 1 << 47
 	// FeaturePartialUpdates: [GroupCommand.Keep] and [ScheduleCommand.Keep].
 	FeaturePartialUpdates Features = 1 << 48
+	// FeatureQuietLanes: the broker omits a [Progress] that repeats the previous one of its lane and shard,
+	// and sends that of a consumer without messages only once a minute.
+	FeatureQuietLanes Features = 1 << 49
+	// FeatureInitialTTL: [OpAddInitialTTL].
+	FeatureInitialTTL Features = 1 << 50
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -33,7 +33,7 @@ type Published struct {
 	// Replicas that hold it, the leader included.
 	Replicas uint8
 	Reached  Reached
-	// Sums holds the result of each OpAdd of the publish, in order. Flag FlagSums.
+	// Sums holds the result of each increment of the publish, in order. Flag FlagSums.
 	Sums []int64
 	// If HasEarliest is set, Earliest is the shard's earliest offset when it took the batch. Flag
 	// FlagEarliest.

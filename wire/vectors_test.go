@@ -169,6 +169,7 @@ func samples() []sample {
 		{"publish_derive", 6, &Publish{
 			Log: log, Shard: 2, Derives: []Derive{{0, OpAdd}, {3, OpTouch}}, Batch: batch.Batch("\x01\x02\x03"),
 		}},
+		{"publish_initial_ttl", 6, &Publish{Log: log, Derives: []Derive{{0, OpAddInitialTTL}}, Batch: batch.Batch("\x01")}},
 		{"publish_conditions_derive", 6, &Publish{
 			Log: log, Shard: 2, Conditions: []Condition{{Record: 1, Version: 500}}, Derives: []Derive{{1, OpAdd}}, Batch: batch.Batch("\x01"),
 		}},

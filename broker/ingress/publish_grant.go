@@ -84,7 +84,7 @@ func (l *lane) mayAdd(m *router.Map, f *wire.Publish, b batch.Batch) error {
 				return code.New(code.BadRequest, "derived record %d is not in the batch of %d", d.Record, b.Count())
 			}
 		}
-		if d.Op == wire.OpAdd && !claims.AllowsKey(token.Subscribe, rl.Name, meta.Key) {
+		if d.Op.Adds() && !claims.AllowsKey(token.Subscribe, rl.Name, meta.Key) {
 			denied := code.New(code.PermissionDenied, "an increment returns the value, and the token does not grant reading the key %.100q of %s", meta.Key, rl.Name)
 			return l.blame(denied, uint64(d.Record), b.Count() > 1)
 		}

@@ -22,7 +22,12 @@ type Op uint8
 const (
 	OpAdd   Op = iota + 1 // add the record's decimal value to the key's, which is 0 if absent
 	OpTouch               // keep the key's value and headers, with the record's TTL
+	// OpAddInitialTTL is OpAdd, except that the record's TTL applies only if the key is absent.
+	OpAddInitialTTL
 )
+
+// adds reports whether the operation is an increment, which has a sum.
+func (op Op) adds() bool { return op == OpAdd || op == OpAddInitialTTL }
 
 // Derive asks for a record of a batch to be computed from its key's current value.
 type Derive struct {
@@ -144,6 +149,11 @@ func (d *derivation) record(r *batch.Record, op Op, offset uint64) *code.Error {
 	switch op {
 	case OpAdd:
 		return d.add(r, is, until, found, offset)
+	case OpAddInitialTTL:
+		if found {
+			r.TTL = 0 // add then keeps the key's expiry time
+		}
+		return d.add(r, is, until, found, offset)
 	case OpTouch:
 		if !found {
 			return code.New(code.NotFound, "the key %.100q does not exist, so its TTL was not changed", r.Key)
@@ -183,7 +193,7 @@ func (d *derivation) add(r *batch.Record, is batch.Record, until int64, found bo
 	return nil
 }
 
-// current returns the key's record and expiry time. For OpAdd the headers may be missing.
+// current returns the key's record and expiry time. For an increment the headers may be missing.
 func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, found bool, refusal *code.Error) {
 	if own, ok := d.own[string(key)]; ok {
 		if own.TTL > 0 {
@@ -198,7 +208,7 @@ func (d *derivation) current(key []byte, op Op) (r batch.Record, until int64, fo
 	if !known || n.version(d.keys.log.start, d.at) == 0 {
 		return batch.Record{}, 0, false, nil
 	}
-	if s, ok := d.keys.sums.byKey[string(key)]; ok && op == OpAdd && s.offset == n.Offset {
+	if s, ok := d.keys.sums.byKey[string(key)]; ok && op.adds() && s.offset == n.Offset {
 		return batch.Record{Value: strconv.AppendInt(nil, s.value, 10)}, n.Until, true, nil
 	}
 	r, err := d.keys.log.read(n)
@@ -258,11 +268,11 @@ func (s *sums) cut(at uint64) {
 	maps.DeleteFunc(s.byKey, func(_ string, x sum) bool { return x.offset >= at })
 }
 
-// SumsOf reads the results of the OpAdd operations from stored records, to respond to a retry.
+// SumsOf reads the results of the increments from stored records, to respond to a retry.
 func SumsOf(records []batch.Record, derives []Derive) ([]int64, bool) {
 	var out []int64
 	for _, x := range derives {
-		if x.Op != OpAdd {
+		if !x.Op.adds() {
 			continue
 		}
 		if x.Record >= len(records) {

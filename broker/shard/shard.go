@@ -114,7 +114,7 @@ type Ack struct {
 	Flushed    bool
 	Committed  bool
 	Duplicate  bool
-	Sums       []int64 // results of OpAdd, in order; nil for a duplicate
+	Sums       []int64 // results of increments, in order; nil for a duplicate
 }
 
 // Answer is the single response to a request. Err is nil on success.
