@@ -451,6 +451,13 @@ tasks:
       - GOWORK=off go build -C bench/peers/nats -o ../../../bin/herd/nats .
       - bin/herd/herd -binaries bin/herd {{.CLI_ARGS}}
 
+  fleet:
+    desc: measure what a client costs the servers, compared with JetStream's (`-- -clients 5000 -servers 1` for a large fleet)
+    cmds:
+      - go build -o bin/fleet/ ./cmd/margay ./bench/fleet
+      - GOWORK=off go build -C bench/peers/nats -o ../../../bin/fleet/nats .
+      - bin/fleet/fleet -binaries bin/fleet {{.CLI_ARGS}}
+
   grid:
     desc: run the fan-out and watch rows of `versus` (`./task grid -- -quick` to try it out)
     cmds:

@@ -12,10 +12,10 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"margay.dev/bench/internal/program"
+	"margay.dev/bench/internal/servers"
 	"margay.dev/cluster/load"
 )
 
@@ -32,7 +32,7 @@ type options struct {
 
 func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	if len(args) > 0 && args[0] == "crowd" {
-		return serveCrowd(ctx, args[1:], os.Stdin, out)
+		return servers.ServeCrowd(ctx, args[1:], os.Stdin, out)
 	}
 	o, err := parse(args, errOut)
 	if err != nil {
@@ -41,19 +41,19 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	say := program.Progress(out)
 	say("| Servers | Clients | %s |", strings.Join(o.systems, " | "))
 	say("| --- | ---: |%s", strings.Repeat(" --- |", len(o.systems)))
-	for _, servers := range o.servers {
+	for _, size := range o.servers {
 		cells := make([][]string, len(o.clients))
 		for _, system := range o.systems {
-			results, err := o.measure(ctx, system, servers)
+			results, err := o.measure(ctx, system, size)
 			if err != nil {
-				return fmt.Errorf("%s on %d servers: %w", system, servers, err)
+				return fmt.Errorf("%s on %d servers: %w", system, size, err)
 			}
 			for i, r := range results {
 				cells[i] = append(cells[i], r.String())
 			}
 		}
 		for i, clients := range o.clients {
-			say("| %d | %s | %s |", servers, load.Thousands(int64(clients)), strings.Join(cells[i], " | "))
+			say("| %d | %s | %s |", size, load.Thousands(int64(clients)), strings.Join(cells[i], " | "))
 		}
 	}
 	return nil
@@ -68,17 +68,16 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 	fs.Float64Var(&o.share, "share", 1, "share of the time for which the servers may run, as under a CPU limit")
 	systems := fs.String("systems", "quic,tls,jetstream", "columns to measure")
 	clients := fs.String("clients", "1500,5000", "sizes of the crowd")
-	servers := fs.String("servers", "1,3", "sizes of the cluster")
+	sizes := fs.String("servers", "1,3", "sizes of the cluster")
 	if err := fs.Parse(args); err != nil {
 		return nil, err
 	}
 	o.systems = strings.Split(*systems, ",")
-	o.clients, o.servers = numbers(*clients), numbers(*servers)
-	unknown := func(system string) bool { return system != "quic" && system != "tls" && system != "jetstream" }
+	o.clients, o.servers = program.Numbers(*clients), program.Numbers(*sizes)
 	switch {
 	case fs.NArg() > 0 || o.binaries == "":
 		return nil, errors.New("want -binaries DIR, and only flags (-h lists them)")
-	case slices.ContainsFunc(o.systems, unknown):
+	case slices.ContainsFunc(o.systems, servers.Unknown):
 		return nil, fmt.Errorf("-systems %q: want some of quic, tls and jetstream", *systems)
 	case slices.Min(o.clients) < processes || slices.Min(o.servers) < 1:
 		return nil, fmt.Errorf("want at least %d clients and one server", processes)
@@ -86,13 +85,4 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 		return nil, errors.New("-share: want 0.01 to 1")
 	}
 	return o, nil
-}
-
-// numbers reads a list with commas. An item that is no number becomes 0.
-func numbers(list string) (all []int) {
-	for item := range strings.SplitSeq(list, ",") {
-		n, _ := strconv.Atoi(item)
-		all = append(all, n)
-	}
-	return all
 }

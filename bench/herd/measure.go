@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/bench/internal/crowd"
 	"margay.dev/bench/internal/program"
+	"margay.dev/bench/internal/servers"
 	"margay.dev/cluster/load"
 	"margay.dev/wire/wait"
 )
@@ -27,17 +28,6 @@ const (
 	// patience limits the steps that should be quick.
 	patience = 5 * time.Minute
 )
-
-// system is a node or a cluster that keeps its addresses and data across restarts.
-type system interface {
-	start(context.Context) error
-	kill(context.Context) error
-	close() error
-	// pids may be called concurrently with the other methods.
-	pids() []int
-	// crowd returns the command line of a process that runs [crowd.Serve].
-	crowd() []string
-}
 
 // result is one cell.
 type result struct {
@@ -57,21 +47,19 @@ func (r result) String() string {
 }
 
 // measure returns a result for each size of the crowd.
-func (o *options) measure(ctx context.Context, name string, servers int) (results []result, err error) {
+func (o *options) measure(ctx context.Context, name string, size int) (results []result, err error) {
 	dir, err := os.MkdirTemp(o.data, "herd-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	open := o.openMargay
-	if name == "jetstream" {
-		open = o.openJetStream
-	}
-	s, err := open(ctx, name, dir, servers)
+	s, err := servers.Open(ctx, servers.Config{
+		System: name, Binaries: o.binaries, Dir: dir, Servers: size, Shards: size, Role: crowd.Publisher, SharedToken: true,
+	})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, s.close()) }()
+	defer func() { err = errors.Join(err, s.Close()) }()
 	defer throttle(ctx, s, o.share)()
 	idle, err := idleRestart(ctx, s)
 	if err != nil {
@@ -82,71 +70,71 @@ func (o *options) measure(ctx context.Context, name string, servers int) (result
 		if err != nil {
 			return nil, err
 		}
-		o.progress("%s, %d servers, %d clients: %v; a restart without them takes %.1f s", name, servers, r.clients, r, idle.Seconds())
+		o.progress("%s, %d servers, %d clients: %v; a restart without them takes %.1f s", name, size, r.clients, r, idle.Seconds())
 		results = append(results, r)
 	}
 	return results, nil
 }
 
 // idleRestart returns the time from the start of the servers until a new client's record is acknowledged.
-func idleRestart(ctx context.Context, s system) (time.Duration, error) {
+func idleRestart(ctx context.Context, s servers.System) (time.Duration, error) {
 	if err := publishOnce(ctx, s); err != nil { // the stream must have a leader and data
 		return 0, err
 	}
-	if err := s.kill(ctx); err != nil {
+	if err := s.Kill(ctx); err != nil {
 		return 0, err
 	}
 	if err := program.Sleep(ctx, outage); err != nil {
 		return 0, err
 	}
 	began := time.Now()
-	if err := s.start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return 0, err
 	}
 	err := publishOnce(ctx, s)
 	return time.Since(began), err
 }
 
-func publishOnce(ctx context.Context, s system) error {
-	c, err := startCrowd(ctx, s.crowd(), 1)
+func publishOnce(ctx context.Context, s servers.System) error {
+	c, err := crowd.Start(ctx, s.Crowd(), 1)
 	if err != nil {
 		return err
 	}
-	defer c.close()
-	return c.complete(crowd.Order{Clients: 1, AtOnce: 1, Within: patience})
+	defer c.Close()
+	return c.Complete(crowd.Order{Clients: 1, AtOnce: 1, Within: patience})
 }
 
 // herdRestart connects a crowd at the base pace, and then lets it return all at once. Each client publishes
 // during the outage, and is back when that record is acknowledged.
-func (o *options) herdRestart(ctx context.Context, s system, each int, idle time.Duration) (result, error) {
+func (o *options) herdRestart(ctx context.Context, s servers.System, each int, idle time.Duration) (result, error) {
 	r := result{clients: each * processes}
-	c, err := startCrowd(ctx, s.crowd(), processes)
+	c, err := crowd.Start(ctx, s.Crowd(), processes)
 	if err != nil {
 		return r, err
 	}
-	defer c.close()
+	defer c.Close()
 	began := time.Now()
-	if err := c.complete(crowd.Order{Clients: each, AtOnce: paced / processes, Within: patience}); err != nil {
+	if err := c.Complete(crowd.Order{Clients: each, AtOnce: paced / processes, Within: patience}); err != nil {
 		return r, fmt.Errorf("connect %d clients: %w", r.clients, err)
 	}
 	r.paced = time.Since(began)
 	o.progress("%d clients have connected in %.1f s", r.clients, r.paced.Seconds())
 
-	if err := s.kill(ctx); err != nil {
+	if err := s.Kill(ctx); err != nil {
 		return r, err
 	}
 	limit := 10*time.Second + 3*r.paced
-	if err := c.order(crowd.Order{Clients: each, AtOnce: each, Within: outage + idle + limit}); err != nil {
+	if err := c.Order(crowd.Order{Clients: each, AtOnce: each, Within: outage + idle + limit}); err != nil {
 		return r, err
 	}
 	if err := program.Sleep(ctx, outage); err != nil {
 		return r, err
 	}
 	began = time.Now()
-	if err := s.start(ctx); err != nil {
+	if err := s.Start(ctx); err != nil {
 		return r, err
 	}
-	returned, err := c.result()
+	returned, err := c.Result()
 	if err != nil {
 		return r, err
 	}
@@ -160,27 +148,21 @@ func (o *options) herdRestart(ctx context.Context, s system, each int, idle time
 }
 
 // throttle suspends the servers for a part of every 100 ms, as a cgroup's CPU limit does.
-func throttle(ctx context.Context, s system, share float64) (stop func()) {
+func throttle(ctx context.Context, s servers.System, share float64) (stop func()) {
 	const period = 100 * time.Millisecond
 	running := time.Duration(share * float64(period))
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
 		for share < 1 && wait.Sleep(ctx, running) {
-			pids := s.pids()
-			signal(pids, syscall.SIGSTOP)
+			pids := s.PIDs()
+			servers.Signal(pids, syscall.SIGSTOP)
 			wait.Sleep(ctx, period-running)
-			signal(pids, syscall.SIGCONT)
+			servers.Signal(pids, syscall.SIGCONT)
 		}
 	})
 	return func() {
 		cancel()
 		done.Wait()
-	}
-}
-
-func signal(pids []int, sig syscall.Signal) {
-	for _, pid := range pids {
-		_ = syscall.Kill(pid, sig) // it may just have been killed
 	}
 }

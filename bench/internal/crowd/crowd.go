@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package crowd runs many clients of any system in one process, for `herd`. The process reads each
-// [Order] from its input as JSON, and responds with a [Result].
+// Package crowd runs many clients of any system in one process, for `herd` and `fleet`. The
+// process reads each [Order] from its input as JSON, and responds with a [Result].
 package crowd
 
 import (
@@ -17,6 +17,14 @@ import (
 
 // retryPause follows a call that has failed. The client libraries do most retries themselves.
 const retryPause = 100 * time.Millisecond
+
+// The roles of a crowd's clients.
+const (
+	// Publisher clients only publish.
+	Publisher = "publisher"
+	// Ordinary clients also get a key, subscribe to a stream, watch a cache and consume a queue.
+	Ordinary = "ordinary"
+)
 
 // Publish publishes one record with one client, and waits for the acknowledgement.
 type Publish func(context.Context) error

@@ -106,13 +106,16 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 }
 
 // Held returns the node's live heap and stacks after a collection, in bytes.
-func (n *Node) Held(ctx context.Context) (int64, error) {
+func (n *Node) Held(ctx context.Context) (int64, error) { return n.HeldAt(ctx, n.context.HTTP) }
+
+// HeldAt is like [Node.Held], for the broker of a cluster that has the given base URL.
+func (n *Node) HeldAt(ctx context.Context, base string) (int64, error) {
 	for range 2 { // the second collection frees what finalizers and pools released
-		if err := n.get(ctx, n.context.HTTP, "/debug/pprof/heap?gc=1", io.Discard); err != nil {
+		if err := n.get(ctx, base, "/debug/pprof/heap?gc=1", io.Discard); err != nil {
 			return 0, err
 		}
 	}
-	m, err := n.Metrics(ctx)
+	m, err := n.MetricsAt(ctx, base)
 	if err != nil {
 		return 0, err
 	}

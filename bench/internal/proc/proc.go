@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proc reads a process's CPU time and resident memory from /proc. Without /proc it returns
-// zeros.
+// Package proc reads a process's CPU time, resident memory and sockets from /proc. Without /proc it
+// returns zeros.
 package proc
 
 import (
@@ -70,6 +70,18 @@ func Written(pid int) int64 {
 	_, rest, _ := strings.Cut(string(b), "\nwrite_bytes:")
 	_, _ = fmt.Sscan(rest, &n) // zero if the field is missing
 	return n
+}
+
+// Sockets returns the names of a process's open sockets. A new socket has a new name.
+func Sockets(pid int) (names []string) {
+	files, _ := os.ReadDir(path(pid, "fd")) // none if the directory is missing
+	for _, f := range files {
+		name, _ := os.Readlink(path(pid, "fd/"+f.Name())) // empty if the file has been closed
+		if strings.HasPrefix(name, "socket:") {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func path(pid int, name string) string {

@@ -11,6 +11,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -47,4 +49,13 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 	return nil
+}
+
+// Numbers reads a list with commas. An item that is no number becomes 0.
+func Numbers(list string) (all []int) {
+	for item := range strings.SplitSeq(list, ",") {
+		n, _ := strconv.Atoi(item)
+		all = append(all, n)
+	}
+	return all
 }

@@ -24,22 +24,25 @@ import (
 	"margay.dev/bench/peers/peer"
 )
 
-// herdCluster is the servers of bench/herd. They have one stream each, as Margay has one shard each.
+// herdCluster is the servers of bench/herd and bench/fleet. Clients publish to one stream on each.
 type herdCluster struct {
 	dir       string
 	addresses []string // for clients
+	role      string   // crowd.Publisher or crowd.Ordinary
 }
 
-// herd runs one of the processes of bench/herd.
+// herd runs one of the processes of bench/herd or bench/fleet.
 func herd(args []string) error {
 	if len(args) < 3 {
 		return errors.New("want serve, create or crowd, and then DIR ADDRESSES")
 	}
-	c := herdCluster{args[1], strings.Split(args[2], ",")}
+	c := herdCluster{dir: args[1], addresses: strings.Split(args[2], ",")}
 	switch {
-	case args[0] == "create":
+	case args[0] == "create" && len(args) == 4:
+		c.role = args[3]
 		return c.create(context.Background())
-	case args[0] == "crowd":
+	case args[0] == "crowd" && len(args) == 4:
+		c.role = args[3]
 		return crowd.Serve(context.Background(), os.Stdin, os.Stdout, c.client)
 	case args[0] == "serve" && len(args) == 5:
 		index, err := strconv.Atoi(args[4])
@@ -48,7 +51,7 @@ func herd(args []string) error {
 		}
 		return c.serve(strings.Split(args[3], ","), index)
 	}
-	return errors.New("want create, crowd, or serve DIR ADDRESSES ROUTES INDEX")
+	return errors.New("want create or crowd with DIR ADDRESSES ROLE, or serve DIR ADDRESSES ROUTES INDEX")
 }
 
 func (c herdCluster) certificate() string { return filepath.Join(c.dir, "certificate.pem") }
@@ -94,7 +97,11 @@ func (c herdCluster) serve(routes []string, index int) error {
 		return fmt.Errorf("configure: %w", err)
 	}
 	s.Start()
-	fmt.Printf("{\"addr\":%q}\n", c.addresses[index])
+	held, err := serveHeld()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("{\"addr\":%q,\"http\":%q}\n", c.addresses[index], held)
 	s.WaitForShutdown()
 	return nil
 }
@@ -127,14 +134,23 @@ func (c herdCluster) create(ctx context.Context) error {
 				return err
 			}
 		}
+		if c.role == crowd.Ordinary {
+			return createRead(ctx, js, min(len(c.addresses), replicas))
+		}
 		return nil
 	})
 }
 
-func (c herdCluster) client(_ context.Context, number int) (crowd.Publish, error) {
+func (c herdCluster) client(ctx context.Context, number int) (crowd.Publish, error) {
 	js, err := c.connect()
 	if err != nil {
 		return nil, err
+	}
+	if c.role == crowd.Ordinary {
+		if err := startReading(ctx, js, strconv.Itoa(number)); err != nil {
+			js.Conn().Close()
+			return nil, err
+		}
 	}
 	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, js.Options().DefaultTimeout) // it applies only without a deadline

@@ -2,7 +2,7 @@
 
 // Command nats serves or drives an embedded NATS server with JetStream for comparison with Margay.
 // `nats failover` measures leader changes in a cluster of three, and `nats link` a row of `lossy table`.
-// `nats herd` runs the servers and clients of bench/herd.
+// `nats herd` runs the servers and clients of bench/herd and bench/fleet.
 package main
 
 import (

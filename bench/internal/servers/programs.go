@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package servers
 
 import (
 	"context"
@@ -32,8 +32,8 @@ func freeAddresses(ctx context.Context, n int) (addresses []string, _ error) {
 	return addresses, nil
 }
 
-// start starts one server after the other, because JetStream's first one creates the certificate.
-func (p *programs) start(ctx context.Context) error {
+// Start starts one server after the other, because JetStream's first one creates the certificate.
+func (p *programs) Start(ctx context.Context) error {
 	for _, member := range p.members {
 		s, err := launch.Start(ctx, member)
 		if err != nil {
@@ -46,11 +46,11 @@ func (p *programs) start(ctx context.Context) error {
 	return nil
 }
 
-func (p *programs) kill(context.Context) error { return p.close() }
-func (p *programs) crowd() []string            { return p.command }
+func (p *programs) Kill(context.Context) error { return p.Close() }
+func (p *programs) Crowd() []string            { return p.command }
 
-func (p *programs) close() error {
-	signal(p.pids(), syscall.SIGKILL)
+func (p *programs) Close() error {
+	Signal(p.PIDs(), syscall.SIGKILL)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.running {
@@ -60,11 +60,21 @@ func (p *programs) close() error {
 	return nil
 }
 
-func (p *programs) pids() (pids []int) {
+func (p *programs) PIDs() (pids []int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, s := range p.running {
 		pids = append(pids, s.PID)
 	}
 	return pids
+}
+
+// urls returns the base URLs of the running servers' HTTP listeners.
+func (p *programs) urls() (urls []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range p.running {
+		urls = append(urls, s.HTTP)
+	}
+	return urls
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package crowd
 
 import (
 	"context"
@@ -9,23 +9,24 @@ import (
 	"os"
 	"os/exec"
 
-	"margay.dev/bench/internal/crowd"
+	"margay.dev/bench/internal/proc"
 )
 
-// crowdProcesses run the clients. Each gets the same orders.
-type crowdProcesses []crowdProcess
+// Processes run the clients. Each gets the same orders.
+type Processes []process
 
-type crowdProcess struct {
+type process struct {
 	cmd     *exec.Cmd
 	orders  *json.Encoder
 	results *json.Decoder
 }
 
-func startCrowd(ctx context.Context, argv []string, n int) (c crowdProcesses, err error) {
+// Start runs n processes of a program that calls [Serve].
+func Start(ctx context.Context, argv []string, n int) (c Processes, err error) {
 	for range n {
-		p, err := startCrowdProcess(ctx, argv)
+		p, err := startProcess(ctx, argv)
 		if err != nil {
-			c.close()
+			c.Close()
 			return nil, err
 		}
 		c = append(c, p)
@@ -33,7 +34,7 @@ func startCrowd(ctx context.Context, argv []string, n int) (c crowdProcesses, er
 	return c, nil
 }
 
-func startCrowdProcess(ctx context.Context, argv []string) (p crowdProcess, _ error) {
+func startProcess(ctx context.Context, argv []string) (p process, _ error) {
 	p.cmd = exec.CommandContext(ctx, argv[0], argv[1:]...)
 	p.cmd.Stderr = os.Stderr
 	in, err := p.cmd.StdinPipe()
@@ -48,14 +49,27 @@ func startCrowdProcess(ctx context.Context, argv []string) (p crowdProcess, _ er
 	return p, p.cmd.Start()
 }
 
-func (c crowdProcesses) close() {
+// Close kills the processes.
+func (c Processes) Close() {
 	for _, p := range c {
 		_ = p.cmd.Process.Kill() // it may have ended
 		_ = p.cmd.Wait()         // reports the kill
 	}
 }
 
-func (c crowdProcesses) order(o crowd.Order) error {
+// Sockets returns the names of the processes' open sockets. A new socket has a new name.
+func (c Processes) Sockets() map[string]bool {
+	all := map[string]bool{}
+	for _, p := range c {
+		for _, name := range proc.Sockets(p.cmd.Process.Pid) {
+			all[name] = true
+		}
+	}
+	return all
+}
+
+// Order gives an order to each process, and does not wait for the outcome.
+func (c Processes) Order(o Order) error {
 	for _, p := range c {
 		if err := p.orders.Encode(o); err != nil {
 			return err
@@ -64,10 +78,10 @@ func (c crowdProcesses) order(o crowd.Order) error {
 	return nil
 }
 
-// result waits for the outcome of an order in all processes.
-func (c crowdProcesses) result() (sum crowd.Result, _ error) {
+// Result waits for the outcome of an order in all processes.
+func (c Processes) Result() (sum Result, _ error) {
 	for _, p := range c {
-		var r crowd.Result
+		var r Result
 		if err := p.results.Decode(&r); err != nil {
 			return sum, fmt.Errorf("read the clients' result: %w", err)
 		}
@@ -82,12 +96,12 @@ func (c crowdProcesses) result() (sum crowd.Result, _ error) {
 	return sum, nil
 }
 
-// complete gives an order, and returns an error unless every client has carried it out.
-func (c crowdProcesses) complete(o crowd.Order) error {
-	if err := c.order(o); err != nil {
+// Complete gives an order, and returns an error unless every client has carried it out.
+func (c Processes) Complete(o Order) error {
+	if err := c.Order(o); err != nil {
 		return err
 	}
-	r, err := c.result()
+	r, err := c.Result()
 	if err == nil && r.Done < o.Clients*len(c) {
 		return fmt.Errorf("only %d clients have published: %s", r.Done, r.Error)
 	}
