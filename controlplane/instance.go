@@ -335,7 +335,9 @@ func (in *instance) openStore(ctx context.Context) (_ *store.Store, err error) {
 		}
 		return boltdb.Open(filepath.Join(in.cfg.Dir, CatalogName), 0, in.options)
 	}
-	if in.db, err = postgres.Open(ctx, in.cfg.source()); err != nil {
+	source := in.cfg.source()
+	source.Cluster = in.info.Cluster
+	if in.db, err = postgres.Open(ctx, source); err != nil {
 		return nil, err
 	}
 	return store.Open(ctx, in.db, in.options)

@@ -135,6 +135,47 @@ func TestPromotedStandbyReplacesFrozenPrimary(t *testing.T) {
 	}
 }
 
+func TestLaggingStandbyIsNotFollowedUntilPromoted(t *testing.T) {
+	t.Parallel()
+	ctx, p, primary := t.Context(), newPlanes(t), postgrestest.New(t)
+	standby, file := postgrestest.NewStandby(t, primary), filepath.Join(t.TempDir(), "url")
+	p.check(os.WriteFile(file, []byte(primary.URL()), 0o600))
+	in := p.start(InstanceConfig{PostgresFile: file})
+	keys := p.client("", in).Tenancy().Keys("default")
+	create := func(name string) string {
+		return value(keys.Create(ctx, control.APIKeySpec{Name: name, Grants: grants("subscribe:default/*")})).Secret
+	}
+	revoked := create("revoked")
+	awaitOnStandby := func(what, condition string) {
+		p.await(in, what, func() bool { return standby.Execute(ctx, "SELECT 1 / ("+condition+")::int") == nil })
+	}
+	awaitOnStandby("the key", `EXISTS (SELECT FROM margay_rows WHERE kind = 'api_key' AND value->>'name' = 'revoked')`)
+	p.check(standby.Execute(ctx, "SELECT pg_wal_replay_pause()"))
+	awaitOnStandby("the pause", `pg_get_wal_replay_pause_state() = 'paused'`)
+	p.check(keys.Delete(ctx, "revoked", 0))
+	created := create("created")
+
+	p.check(primary.Kill(ctx))
+	// The parameter accepts the connection, as a pooler does that later changes its server.
+	for _, parameter := range []string{"", "&target_session_attrs=standby"} {
+		p.check(os.WriteFile(file, []byte(standby.URL()+parameter), 0o600))
+		if _, err := p.client(revoked, in).Exchange(ctx); !errors.Is(err, code.Unavailable) {
+			t.Errorf("the revoked key, with %q: %v", parameter, err)
+		}
+		if _, err := p.client(created, in).Exchange(ctx); err != nil {
+			t.Errorf("the new key, with %q: %v", parameter, err)
+		}
+	}
+	p.check(os.WriteFile(file, []byte(standby.URL()), 0o600))
+	p.awaitLog(in, "standby")
+
+	p.check(standby.Promote(ctx))
+	p.awaitReady(in, true)
+	if _, err := p.client(revoked, in).Exchange(ctx); !errors.Is(err, code.Unauthenticated) {
+		t.Errorf("the revoked key, after the promotion: %v", err)
+	}
+}
+
 func TestMissingSynchronousStandbyFailsReadiness(t *testing.T) {
 	t.Parallel()
 	p, primary := newPlanes(t), postgrestest.New(t)

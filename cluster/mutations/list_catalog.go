@@ -6,7 +6,7 @@ package main
 func catalogRules() []mutation {
 	const names, coordinator = "router/names.go", "controlplane/internal/coordinator/"
 	restored := by("cluster/bubble", "TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts")
-	return []mutation{
+	return append(currentCatalogRules(), []mutation{
 		{
 			name: "retain-by-a-stale-catalog", why: "S11: the limits may have been raised.",
 			file: "broker/shard/start.go", old: "if tick.StaleLimits {", new: "if false {",
@@ -71,5 +71,5 @@ func catalogRules() []mutation {
 			file: coordinator + "takeover.go", old: "case !mayRun:", new: "case !mayRun || true:",
 			caught: by("cluster/bubble", "TestSecondBrokerWithALiveBrokersNameIsRefused"),
 		},
-	}
+	}...)
 }

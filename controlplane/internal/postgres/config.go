@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -19,6 +20,8 @@ type Source struct {
 	URL string
 	// File holds the connection string. It is used if URL is empty.
 	File string
+	// Cluster, if set, keeps [Open] from choosing another cluster's tables later on the search path.
+	Cluster string
 }
 
 // config reads and parses the connection string. Its errors do not show the password.
@@ -76,8 +79,8 @@ func targets(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
 	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
 }
 
-// splitHosts returns one configuration for each host. If there are several, a read-only server is
-// refused by default, because a standby may respond before the primary.
+// splitHosts returns one configuration for each host. A standby is refused by default, so that the
+// host's next address is tried. If there are several hosts, so is any other read-only server.
 func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
 	for _, to := range targets(c) {
 		if n := len(hosts); n > 0 && hosts[n-1].Host == to.Host && hosts[n-1].Port == to.Port {
@@ -88,10 +91,22 @@ func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
 		h.Host, h.Port, h.TLSConfig, h.Fallbacks = to.Host, to.Port, to.TLSConfig, nil
 		hosts = append(hosts, h)
 	}
-	if len(hosts) > 1 && c.ValidateConnect == nil {
-		for _, h := range hosts {
-			h.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	validate := pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	if len(hosts) == 1 {
+		validate = refuseStandby
+	}
+	for _, h := range hosts {
+		if h.ValidateConnect == nil {
+			h.ValidateConnect = validate
 		}
 	}
 	return hosts
+}
+
+func refuseStandby(ctx context.Context, conn *pgconn.PgConn) error {
+	results, err := conn.Exec(ctx, `SELECT 1 WHERE pg_is_in_recovery()`).ReadAll()
+	if err == nil && len(results[0].Rows) > 0 {
+		return errStandby
+	}
+	return err
 }

@@ -25,7 +25,7 @@ func (db *DB) Follow(ctx context.Context, s *store.Store) {
 		if !wait.Sleep(ctx, reconnectPause) {
 			return
 		}
-		_ = s.Refresh(ctx) // a standby refuses LISTEN
+		_ = s.Refresh(ctx) // LISTEN may fail although queries work
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
 )
 
 // migrations holds one file for each version of the schema, in the order of their names.
@@ -35,7 +36,7 @@ INSERT INTO margay_migrations (version_id, is_applied) VALUES (0, true)`
 
 // migrate brings the schema up to date and refuses a newer one. It is one transaction, so that its
 // lock cannot stay behind in a pooler's session. After an error, the caller must close conn.
-func migrate(ctx context.Context, conn *connection) error {
+func migrate(ctx context.Context, conn *connection, cluster string) error {
 	files, err := fs.Glob(migrations, "migrations/*.sql")
 	if err != nil {
 		return err
@@ -48,10 +49,10 @@ func migrate(ctx context.Context, conn *connection) error {
 	if _, err := conn.Exec(ctx, settingsSQL, conn.searchPath); err != nil {
 		return err
 	}
-	current, err := schemaVersion(ctx, conn)
+	current, err := schemaVersion(ctx, conn, cluster)
 	if err == nil && current < len(files) {
 		if _, err = conn.Exec(ctx, `SELECT pg_advisory_xact_lock($1::bigint)`, int64(migrateLock)); err == nil {
-			current, err = schemaVersion(ctx, conn)
+			current, err = schemaVersion(ctx, conn, cluster)
 		}
 	}
 	switch encoding := conn.PgConn().ParameterStatus("server_encoding"); {
@@ -77,11 +78,52 @@ func migrate(ctx context.Context, conn *connection) error {
 	return err
 }
 
-// schemaVersion returns the version of the tables, or -1 if there are none.
-func schemaVersion(ctx context.Context, conn *connection) (version int, err error) {
-	const find = `SELECT -1 WHERE NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = current_schema() AND tablename = 'margay_migrations')`
-	if err = conn.QueryRow(ctx, find).Scan(&version); errors.Is(err, pgx.ErrNoRows) {
-		err = conn.QueryRow(ctx, `SELECT coalesce(max(version_id), 0) FROM margay_migrations`).Scan(&version)
+// schemaVersion returns the version of the tables, or -1 if there are none. If there are, it makes
+// their schema the transaction's only one, so that a migration adds its tables there.
+func schemaVersion(ctx context.Context, conn *connection, cluster string) (version int, err error) {
+	schema, err := findSchema(ctx, conn, cluster)
+	if err != nil || schema == "" {
+		return -1, err
 	}
+	if _, err := conn.Exec(ctx, `SELECT set_config('search_path', $1::text, true)`, schema); err != nil {
+		return -1, err
+	}
+	err = conn.QueryRow(ctx, `SELECT coalesce(max(version_id), 0) FROM margay_migrations`).Scan(&version)
 	return version, err
+}
+
+// findSchemaSQL returns the first schema on the search path that has the tables, which is where all
+// other statements find them. It also reports whether that is the current schema, and whether the
+// user may read the tables.
+const findSchemaSQL = `
+SELECT quote_ident(n.nspname), path.position = 1, has_table_privilege(c.oid, 'SELECT')
+FROM unnest(current_schemas(false)) WITH ORDINALITY AS path (name, position)
+JOIN pg_namespace n ON n.nspname = path.name
+JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = 'margay_migrations'
+ORDER BY path.position LIMIT 1`
+
+// findSchema returns the quoted name of the schema with the cluster's tables, or "" if they must be
+// created in the current schema. It looks along the search path, because a new schema with the user's
+// name becomes the current one, and an empty catalog there would hide the real one.
+func findSchema(ctx context.Context, conn *connection, cluster string) (schema string, err error) {
+	var current, readable bool
+	switch err := conn.QueryRow(ctx, findSchemaSQL).Scan(&schema, &current, &readable); {
+	case errors.Is(err, pgx.ErrNoRows):
+		return "", nil
+	case err != nil:
+		return "", err
+	case current:
+		return schema, nil
+	case !readable: // another user's catalog
+		return "", nil
+	}
+	var owner string
+	err = conn.QueryRow(ctx, `SELECT coalesce(max(value->>'cluster'), '') FROM margay_rows WHERE kind = $1`, store.KindMeta).Scan(&owner)
+	if err != nil {
+		return "", err
+	}
+	if cluster != "" && owner != "" && owner != cluster {
+		return "", nil
+	}
+	return schema, nil
 }

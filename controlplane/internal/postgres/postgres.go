@@ -48,7 +48,7 @@ func Open(ctx context.Context, source Source) (*DB, error) {
 	}
 	db := &DB{connector: connector{source: source}}
 	err := db.with(ctx, forStore, func(conn *connection) error {
-		return conn.within(ctx, bulkTimeout, func(ctx context.Context) error { return migrate(ctx, conn) })
+		return conn.within(ctx, bulkTimeout, func(ctx context.Context) error { return migrate(ctx, conn, source.Cluster) })
 	})
 	switch {
 	case err == nil:
@@ -144,42 +144,6 @@ func (db *DB) Load(ctx context.Context, since store.Head) (rows []store.Row, ful
 	}
 	return rows, full, nil
 }
-
-// loadSQL returns the rows after a commit, or all rows if that commit is unknown. The first column
-// is the version that the result starts after.
-const loadSQL = `
-WITH since AS (
-    SELECT coalesce(max(version), 0) AS version FROM (
-        SELECT version, value FROM margay_rows WHERE kind = $1 AND key = $2 LIMIT 1
-    ) c WHERE value->>'tag' = $3
-)
-SELECT (TABLE since), kind, key, value::text FROM margay_rows
-WHERE version > (TABLE since) AND version <= (SELECT version FROM margay_head)`
-
-func load(ctx context.Context, conn *connection, since store.Head) (rows []store.Row, full bool, err error) {
-	var tag *string
-	switch err := conn.query(ctx, queryTimeout, into(&tag), `SELECT tag FROM margay_head`); {
-	case err != nil:
-		return nil, false, err
-	case tag == nil:
-		return nil, false, errInconsistent
-	case *tag == since.Tag:
-		return nil, false, nil
-	}
-	var after int64
-	err = conn.query(ctx, bulkTimeout, func(result pgx.Rows) error {
-		var r store.Row
-		err := result.Scan(&after, &r.Kind, &r.Key, &r.Value)
-		rows = append(rows, r)
-		return err
-	}, loadSQL, store.KindCommit, store.NumberKey(since.Version), since.Tag)
-	if err == nil && len(rows) == 0 && *tag != "" {
-		err = errInconsistent
-	}
-	return rows, after == 0, err
-}
-
-var errInconsistent = errors.New("the tables margay_rows and margay_head are inconsistent; a restore may be in progress")
 
 // commitSQL writes rows only if it can move the head, and returns one row if it did.
 const commitSQL = `

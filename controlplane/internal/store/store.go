@@ -289,9 +289,19 @@ func (s *Store) apply(rows []Row, full bool) error {
 	if err != nil {
 		return err
 	}
+	if full { // no reader has the new state yet
+		update()
+		if cluster := s.state.Meta.Cluster; cluster != "" {
+			if err := st.CheckCluster(cluster); err != nil {
+				return err // its keys must not get this cluster's tokens
+			}
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	update()
+	if !full {
+		update()
+	}
 	s.state = st
 	s.realNames.Store(st.realNames)
 	close(s.changed)
