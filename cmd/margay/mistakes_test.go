@@ -61,7 +61,7 @@ func TestExportAndApplyIncludeGroups(t *testing.T) {
 	}
 }
 
-func TestApplyShowsAFilterAndRefusesAnAmbiguousOne(t *testing.T) {
+func TestApplyShowsAFilterAndWarnsOfAnAmbiguousOne(t *testing.T) {
 	h := servedHome(t)
 	const manifest = `tenants:
 - name: default
@@ -76,7 +76,7 @@ func TestApplyShowsAFilterAndRefusesAnAmbiguousOne(t *testing.T) {
 	for value, want := range map[string]string{
 		`[eu/, us/]`: `filter: none -> {"prefixes":["eu/","us/"]}`,
 		`"eu/, us/"`: `filter: none -> {"prefixes":["eu/, us/"]}`,
-		`eu/, us/`:   "line 10: prefixes: the comma is ambiguous",
+		`eu/, us/`:   "warning: -f -: line 10: prefixes: the comma is part of a single value",
 	} {
 		if got := h.run(manifest+value, "apply", "--dry-run", "-f", "-"); !strings.Contains(got.out+got.err, want) {
 			t.Errorf("%s: got %+v, want %s", value, got, want)

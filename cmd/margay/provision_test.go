@@ -5,6 +5,7 @@ package main
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
@@ -71,6 +72,24 @@ func TestProbeExitCodes(t *testing.T) {
 	for url, want := range map[string]int{plain.URL + "/readyz": 0, plain.URL + "/missing": 4, untrusted.URL + "/readyz": 3, "readyz": 2} {
 		if r := h.run("", "probe", "--timeout", "1m", url); r.code != want {
 			t.Errorf("%s: %+v, want exit code %d", url, r, want)
+		}
+	}
+}
+
+func TestAdviceDoesNotPrecedeAJSONError(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	create := []string{"key", "create", "shop", "--subject", "CN=a, O=b", "-o", "json"}
+	if r := h.run("", create...); r.code != 0 || !strings.Contains(r.err, "RFC 2253") {
+		t.Errorf("a success must have the advice: %+v", r)
+	}
+	for _, args := range [][]string{
+		create,
+		{"key", "update", "missing", "--subject", "CN=a, O=b", "-o", "json"},
+		{"key", "create", "unsaved", "--key-out", h.path(""), "-o", "json"},
+	} {
+		if r := h.run("", args...); r.code == 0 || !json.Valid([]byte(r.err)) {
+			t.Errorf("%v: want one JSON object, got %+v", args, r)
 		}
 	}
 }

@@ -62,6 +62,7 @@ func Main(ctx context.Context, p command.Process) int {
 	}
 	a.warnIfFormatRose(ctx)
 	if err == nil {
+		a.Succeeded()
 		return exit.Done
 	}
 	effect := exit.Reads

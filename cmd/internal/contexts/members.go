@@ -63,6 +63,19 @@ func (s Store) MembersOf(ca string, id control.ClusterIdentity) (instances, brok
 	return s.loadMembers(ca, []string{identityKey(id)})
 }
 
+// HasMembersUnderEachCA reports whether a context would find members with any one of its CAs. id is zero if
+// the cluster could not be asked.
+func (s Store) HasMembersUnderEachCA(ca, listed string, id control.ClusterIdentity) bool {
+	key := listed
+	if id != (control.ClusterIdentity{}) {
+		key = identityKey(id)
+	}
+	return !slices.ContainsFunc(s.membersPaths(ca, []string{key}), func(path string) bool {
+		_, err := os.Stat(path)
+		return err != nil
+	})
+}
+
 // identityKey takes the place of a URL, and equals none.
 func identityKey(id control.ClusterIdentity) string {
 	return fmt.Sprintf("cluster %q %d", id.Cluster, id.RestoredVersion)

@@ -20,7 +20,12 @@ import (
 // store those, so they are not part of the catalog's manifest.
 type File struct {
 	Tenants []Tenant `json:"tenants,omitempty"`
+
+	warnings []string
 }
+
+// Warnings returns the first few values that [Read] accepted although they look like mistakes.
+func (f File) Warnings() []string { return f.warnings }
 
 // Tenant is one tenant of a [File].
 type Tenant struct {

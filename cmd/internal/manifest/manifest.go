@@ -64,6 +64,7 @@ func Read(r io.Reader) (m File, err error) {
 	b = yamltext.Normalize(b)
 	budget := yamltext.Budget{Nodes: 3 * maxValues, Bytes: maxFile}
 	dec := yaml.NewDecoder(bytes.NewReader(b))
+	d := decoder{text: b}
 	for {
 		var doc yaml.Node
 		err := dec.Decode(&doc)
@@ -79,10 +80,11 @@ func Read(r io.Reader) (m File, err error) {
 		if err := yamltext.CheckKeys(&doc); err != nil {
 			return m, err
 		}
-		if err := decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
+		if err := d.decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
 			return m, err
 		}
 	}
+	m.warnings = d.warnings
 	if len(m.Tenants) == 0 {
 		return m, errors.New("the manifest lists no tenants")
 	}
@@ -92,12 +94,19 @@ func Read(r io.Reader) (m File, err error) {
 	return m, m.checkSchedules()
 }
 
+// decoder fills a [File] from YAML nodes.
+type decoder struct {
+	text     []byte   // the whole file
+	lines    []string // the lines of text; nil until they are needed
+	warnings []string
+}
+
 // decode stores the value of the named key in v.
-func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
+func (d *decoder) decode(n *yaml.Node, v reflect.Value, key string) (err error) {
 	if n.Alias != nil {
-		return decode(n.Alias, v, key)
+		return d.decode(n.Alias, v, key)
 	}
-	if err := checkSelector(n, key, v.Kind() == reflect.String); err != nil {
+	if err := d.checkSelector(n, key, v.Kind() == reflect.String); err != nil {
 		return fmt.Errorf("line %d: %s: %w", n.Line, key, err)
 	}
 	switch kind := v.Kind(); {
@@ -105,11 +114,11 @@ func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
 		return nil
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		return decode(n, v.Elem(), key)
+		return d.decode(n, v.Elem(), key)
 	case kind == reflect.Slice:
-		return decodeList(n, v, key)
+		return d.decodeList(n, v, key)
 	case kind == reflect.Struct && n.Kind == yaml.MappingNode:
-		return decodeFields(n, v)
+		return d.decodeFields(n, v)
 	case kind == reflect.Struct && v.Type() != reflect.TypeFor[token.Grant]():
 		err = errors.New("want fields of the form key: value")
 	case n.Kind != yaml.ScalarNode:
@@ -124,7 +133,7 @@ func decode(n *yaml.Node, v reflect.Value, key string) (err error) {
 }
 
 // decodeList appends to v. A single value stands for a list of one.
-func decodeList(n *yaml.Node, v reflect.Value, key string) error {
+func (d *decoder) decodeList(n *yaml.Node, v reflect.Value, key string) error {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
@@ -134,14 +143,14 @@ func decodeList(n *yaml.Node, v reflect.Value, key string) error {
 	}
 	for _, item := range items {
 		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
-		if err := decode(item, v.Index(v.Len()-1), key); err != nil {
+		if err := d.decode(item, v.Index(v.Len()-1), key); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func decodeFields(n *yaml.Node, v reflect.Value) error {
+func (d *decoder) decodeFields(n *yaml.Node, v reflect.Value) error {
 	var values map[string]yaml.Node
 	if err := n.Decode(&values); err != nil { // resolves merge keys
 		return err
@@ -158,14 +167,13 @@ func decodeFields(n *yaml.Node, v reflect.Value) error {
 			return fmt.Errorf("line %d: unknown field %.100q: want one of %s",
 				value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
 		}
-		if err := checkComma(&value, v.Type(), key); err != nil {
-			return err
-		}
-		if err := decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
+		d.warnOfComma(&value, v.Type(), key)
+		if err := d.decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
 			return err
 		}
 	}
-	return checkFilterLists(n, v)
+	d.warnOfEmptyFilter(n, v)
+	return nil
 }
 
 func decodeScalar(text string, v reflect.Value, key string) (err error) {

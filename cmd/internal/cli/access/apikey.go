@@ -86,7 +86,7 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 		return err
 	}
 	if len(key.Grants)+len(key.Roles) == 0 {
-		a.Warn("the key has neither --grant nor --role, so it has no permissions")
+		a.Advise("the key has neither --grant nor --role, so it has no permissions")
 	}
 	summary := fmt.Sprintf("key %s is ready and expires %s", c.FullName(), human.TimeOr(key.ExpiresAt, "never"))
 	if file == "" {
@@ -98,11 +98,11 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 	saved.Tenant, saved.Namespace = defaultScope(ctx, c, key)
 	saved.SchemaRegistry = registries.WithoutLogin(saved.SchemaRegistry) // the key's holder must not get the operator's password
 	if contextFile != "" && strings.HasPrefix(saved.HTTP, "http://") && slices.ContainsFunc(connect.WithSchemes(saved.Addresses), connect.IsRemoteURL) {
-		a.Warn("warning: use this context only on this machine: it sends the key to %s, whatever listens there. "+
+		a.Advise("warning: use this context only on this machine: it sends the key to %s, whatever listens there. "+
 			"For other machines, restart the node with --http 0.0.0.0:PORT.", saved.HTTP)
 	}
 	if r := saved.SchemaRegistry; contextFile != "" && r != nil && r.Builtin && len(saved.Addresses) > 1 && !strings.Contains(r.URL, ",") {
-		a.Warn("warning: the context names the schema registry of only one broker. To outlast that broker, " +
+		a.Advise("warning: the context names the schema registry of only one broker. To outlast that broker, " +
 			"name the others too: `margay --context FILE context registry URL,URL --builtin`")
 	}
 	switch file {

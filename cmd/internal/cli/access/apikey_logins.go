@@ -38,7 +38,7 @@ func (a *app) subjectToSend(text string) string {
 		return text
 	}
 	if brokerapi.HasUnclearOrder(text) {
-		a.Warn("the subject is read in the order of RFC 2253 and keytool; if OpenSSL printed it, put subject= before it, or it will not match")
+		a.Advise("the subject is read in the order of RFC 2253 and keytool; if OpenSSL printed it, put subject= before it, or it will not match")
 	}
 	return subject
 }

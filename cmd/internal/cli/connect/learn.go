@@ -38,7 +38,11 @@ func (conn *Connector) rememberForFile(store contexts.Store, t *Target, instance
 	recorded, used := store.Identity(t.asListed())
 	savedInstances, savedBrokers := conn.savedMembers(store, t, recorded)
 	if used && slices.Equal(savedInstances, instances) && slices.Equal(savedBrokers, brokers) {
-		return nil
+		if store.HasMembersUnderEachCA(t.CA, t.Listed, recorded) {
+			return nil
+		}
+		// The file has gained a CA, and will soon have only that one.
+		return store.SaveMembers(t.CA, t.Listed, recorded, instances, brokers)
 	}
 	id, _, ok := conn.identifyMembers(t, recorded, instances)
 	if !ok {

@@ -198,6 +198,27 @@ func TestContextFileStaysWithItsClusterWhileThatResponds(t *testing.T) {
 	u.expect("the original returns while the copy is down", file, a)
 }
 
+func TestContextFileKeepsItsMembersThroughARotationOfTheCA(t *testing.T) {
+	for _, id := range []control.ClusterIdentity{original, unknown} {
+		u, a, b := newUser(t), newHost(t, id), newHost(t, id)
+		file := contextOf("key", a)
+		// The hosts' CA is the new one. The old one has the same organization, as in a rotation.
+		old := control.ParseCAs([]byte(a.ca))[0].Raw
+		old[len(old)-1]++
+		file.CA = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: old}))
+		instances, brokers := addressesOf(a, b)
+		target := u.target(file)
+		target.LearnedCA = a.ca
+		u.rememberMembers(target, instances, brokers)
+
+		a.serve(down)
+		file.CA += a.ca
+		u.learn(file, a, b)
+		file.CA = a.ca
+		u.expect("with only the new CA", file, a, b)
+	}
+}
+
 func TestContextFileKeepsTheMembersOfAnOlderRelease(t *testing.T) {
 	u, a, b := newUser(t), newHost(t, unknown), newHost(t, unknown)
 	file := contextOf("key", a)

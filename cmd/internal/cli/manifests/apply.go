@@ -89,6 +89,9 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 	if err != nil {
 		return exit.Misuse("-f %s: %w", f.file, err)
 	}
+	for _, warning := range file.Warnings() {
+		a.Advise("warning: -f %s: %s", f.file, warning)
+	}
 	m, err := file.Catalog()
 	if err != nil {
 		return err

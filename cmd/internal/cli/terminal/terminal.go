@@ -10,6 +10,8 @@ import "margay.dev/cmd/internal/output"
 type Terminal struct {
 	*output.Printer // replaced by SetFormat, so do not keep it while the commands are being built
 	Streams         output.Streams
+
+	advice []func() // the warnings that wait for the command to succeed
 }
 
 // New returns a Terminal that prints text. The caller closes it.
@@ -20,4 +22,23 @@ func New(streams output.Streams) *Terminal {
 // SetFormat changes the format of results. Call it before the first result, because it drops the buffer.
 func (term *Terminal) SetFormat(format output.Format) {
 	term.Printer = output.NewPrinter(format, term.Streams)
+}
+
+// Advise is Warn for advice about a command's input. A script parses the standard error of a failure as
+// one JSON object, so in that format the advice waits for [Terminal.Succeeded]. It is not safe for
+// concurrent use.
+func (term *Terminal) Advise(format string, args ...any) {
+	if term.Format() != output.JSON {
+		term.Warn(format, args...)
+		return
+	}
+	term.advice = append(term.advice, func() { term.Warn(format, args...) })
+}
+
+// Succeeded prints the advice that has waited for the command's outcome.
+func (term *Terminal) Succeeded() {
+	for _, warn := range term.advice {
+		warn()
+	}
+	term.advice = nil
 }
