@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/routing"
+	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
@@ -53,7 +53,7 @@ func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) 
 	}
 	err = gaveUp(ctx, err)
 	if r := k.pub.route.Load(); r != nil {
-		err = k.c.explain(err, routing.Requests, r.info.Log, r.shardOf(key))
+		err = k.c.explain(err, link.Requests, r.info.Log, r.shardOf(key))
 	}
 	return Entry{}, err
 }

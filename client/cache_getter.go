@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -117,7 +118,7 @@ func (g *getter) get(ctx context.Context, key string) (e Entry, found bool, err 
 
 // ended returns the error of a get whose context has ended.
 func (g *getter) ended(ctx context.Context) *Error {
-	return g.c.explain(ended(ctx, Refused, "get"), routing.Requests, g.r.info.Log, g.shard)
+	return g.c.explain(ended(ctx, Refused, "get"), link.Requests, g.r.info.Log, g.shard)
 }
 
 // getLarge reads a key whose value the broker has withheld from the shared lane. It holds no place in the

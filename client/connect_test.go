@@ -128,11 +128,11 @@ func TestTokenIsRenewedInBand(t *testing.T) {
 	if _, err := c.Publisher("orders").Publish(within(t), client.Record{}); err != nil {
 		t.Fatal(err)
 	}
-	await.True(t, "both connections to send a second token", func() bool { return len(b.Tokens()) >= 4 })
-	if got := b.Connections(); got != 2 {
-		t.Errorf("%d connections were made, want 2", got)
+	await.True(t, "the connection to send a second token", func() bool { return len(b.Tokens()) >= 2 })
+	if got := b.Connections(); got != 1 {
+		t.Errorf("%d connections were made, want 1", got)
 	}
-	if got := b.Tokens(); got[0] != "tokena" || got[1] != "tokena" || got[2] != "tokenb" {
+	if got := b.Tokens(); got[0] != "tokena" || got[1] != "tokenb" {
 		t.Errorf("tokens %v", got)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/frames"
+	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
@@ -116,7 +117,7 @@ func (g *Consumer) endIfAllDamaged(err *Error) {
 
 // open makes one attempt to join. If responded is set, the error came from the broker.
 func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*consumeShard) (_ *consumeLane, responded bool, _ error) {
-	leader, err := openLeaderLane(ctx, target, routing.Consuming)
+	leader, err := openLeaderLane(ctx, target, link.Consuming)
 	if err != nil {
 		return nil, false, err
 	}

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"strings"
 
-	"margay.dev/client/internal/routing"
+	"margay.dev/client/internal/link"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -76,7 +76,7 @@ func ended(ctx context.Context, class Class, format string, args ...any) *Error 
 // explain adds to the error of an ended wait why the client cannot reach the shards' leaders, if that is
 // so. The arguments are those of [routing.Router.Unreachable]. It adds only text, because programs
 // depend on the code, the class and what the error wraps.
-func (c *Client) explain(err *Error, class routing.Class, log batch.LogID, shards ...uint32) *Error {
+func (c *Client) explain(err *Error, class link.Class, log batch.LogID, shards ...uint32) *Error {
 	cause := c.router.Unreachable(class, log, shards...)
 	if cause == nil || strings.Contains(err.Message, cause.Message) {
 		return err
@@ -92,19 +92,19 @@ func (p *Publisher) explain(err *Error) *Error {
 	if len(routes) == 0 {
 		return err
 	}
-	return p.c.explain(err, routing.Publishing, routes[len(routes)-1].info.Log)
+	return p.c.explain(err, link.Publishing, routes[len(routes)-1].info.Log)
 }
 
 func (g *Consumer) explain(err *Error, shards ...uint32) *Error {
-	return g.c.explain(err, routing.Consuming, g.log, shards...)
+	return g.c.explain(err, link.Consuming, g.log, shards...)
 }
 
 func (s *Subscription) explain(err *Error) *Error {
-	return s.c.explain(err, routing.Subscribing, s.log)
+	return s.c.explain(err, link.Subscribing, s.log)
 }
 
 func (w *Watch) explain(err *Error) *Error {
-	return w.k.c.explain(err, routing.Watching, w.r.info.Log, w.shards...)
+	return w.k.c.explain(err, link.Watching, w.r.info.Log, w.shards...)
 }
 
 // unavailable converts a transport failure into a retryable error. It omits the cause's remedy,

@@ -32,8 +32,8 @@ func TestUnknownFramesAreIgnored(t *testing.T) {
 		}
 	}
 	wantRun(t, all(t, subscribe(t, c, client.FromEarliest(), client.UntilMark())), 0, 10)
-	if n := b.Connections(); n != 3 {
-		t.Errorf("%d connections were made, want 3", n)
+	if n := b.Connections(); n != 1 {
+		t.Errorf("%d connections were made, want 1", n)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/routing"
+	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -164,7 +164,7 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 	var last *Error
 	for {
 		target, _ := l.c.router.Resolve(ctx, l.request.Log, l.request.Shard)
-		leader, err := openLeaderLane(ctx, target, routing.Requests)
+		leader, err := openLeaderLane(ctx, target, link.Requests)
 		if err == nil {
 			err = leader.handshake(ctx, func() error { return ask(leader.lane, &l.request, &wire.Done{}) })
 		}
@@ -177,7 +177,7 @@ func (l *LastRecord) set(ctx context.Context, first bool) (*leaderLane, *Error) 
 		case ctx.Err() != nil:
 			e = cmp.Or(last, e) // the cause is more useful than the timeout
 			e = code.New(e.Code, "last will of %s: %s (gave up: %w)", l.stream, e.Message, ctx.Err())
-			return nil, l.c.explain(e.WithClass(Unknown), routing.Requests, l.request.Log, l.request.Shard)
+			return nil, l.c.explain(e.WithClass(Unknown), link.Requests, l.request.Log, l.request.Shard)
 		case e.Code == code.Unauthenticated && l.c.renews():
 		case e.Class == Fatal && e.Code != code.Closed && e.Code != code.Protocol, first && atLimit(e):
 			return nil, e

@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
@@ -16,6 +17,7 @@ import (
 type leaderLane struct {
 	target *routing.Target
 	conn   *link.Conn
+	class  link.Class
 	lane   *session.Lane // nil for a shard on a [sharedLane]
 	unbind func()        // stops watching for moves
 	// forwarded is set if conn leads to another broker, which forwards to the leader.
@@ -23,19 +25,28 @@ type leaderLane struct {
 }
 
 // openLeaderLane opens a lane to the target. ctx bounds only the opening.
-func openLeaderLane(ctx context.Context, target *routing.Target, class routing.Class) (*leaderLane, error) {
+func openLeaderLane(ctx context.Context, target *routing.Target, class link.Class) (*leaderLane, error) {
 	ctx, cancel := target.Context(ctx)
 	defer cancel()
-	conn, err := target.Conn(ctx, class)
+	l := &leaderLane{target: target, class: class, forwarded: class == link.Forwarding}
+	err := target.Open(ctx, class, func(conn *link.Conn) (err error) {
+		l.conn = conn
+		l.lane, err = conn.OpenLane(ctx, class)
+		return openError(err)
+	})
 	if err != nil {
 		return nil, err
 	}
-	lane, err := conn.OpenLane(ctx)
-	if err != nil {
-		return nil, unavailable("open lane", err)
+	l.unbind = target.OnMove(func(uint32) { l.lane.Reset(code.Cancelled) })
+	return l, nil
+}
+
+// openError makes a failure to open a lane retryable. It keeps [link.ErrCrowded] for [routing.Target.Open].
+func openError(err error) error {
+	if err == nil || errors.Is(err, link.ErrCrowded) {
+		return err
 	}
-	unbind := target.OnMove(func(uint32) { lane.Reset(code.Cancelled) })
-	return &leaderLane{target: target, conn: conn, lane: lane, unbind: unbind, forwarded: class == routing.Forwarding}, nil
+	return unavailable("open lane", err)
 }
 
 func (l *leaderLane) close() {
@@ -61,8 +72,25 @@ func (l *leaderLane) handshake(ctx context.Context, exchange func() error) error
 // classify returns the error to act on. It also follows a redirect or renews a rejected token.
 func (l *leaderLane) classify(err error) *Error {
 	e := l.target.Failed(err)
-	if e != nil && e.Code == code.Unauthenticated {
+	switch {
+	case e == nil:
+	case e.Code == code.Unauthenticated:
 		l.conn.Reauthenticate()
+	case (e.Code == code.Closed || e.Code == code.Cancelled) && l.conn.Evicted(l.class):
+		return code.New(code.Unavailable, "the lane has left a connection whose path has failed")
+	case l.yields(e):
+		return errYielded()
 	}
 	return e
+}
+
+// yields reports whether the lane has met a limit that other classes have helped to reach. Its successor then
+// opens on a further connection.
+func (l *leaderLane) yields(e *Error) bool {
+	return atSubscriptionLimit(e) && l.conn.YieldSubscriptions(l.class)
+}
+
+// errYielded is not a limit's error, so that the caller retries however long the refusal took to arrive.
+func errYielded() *Error {
+	return code.New(code.Unavailable, "the shared connection has reached its limit of subscriptions; opening another")
 }

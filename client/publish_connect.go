@@ -4,15 +4,20 @@ package client
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/session"
 )
 
 // lost closes a failed stream. A late response cannot be mistaken for a new one, because tickets are
 // never reused.
 func (l *lane) lost(s *publishStream) {
 	s.close()
+	if errors.Is(s.err, session.ErrPathNarrowed) {
+		l.p.c.router.PathNarrowed() // the link does so too, but the next stream could open on an old connection first
+	}
 	l.trouble = s.classify(s.err).Error()
 	l.mu.Lock()
 	l.forgetStream()

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/order"
-	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -139,7 +139,7 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 			cause := fmt.Errorf("%w; last error: %w", ctx.Err(), last)
 			err = code.New(err.Code, "publish to shard %d: the record is still being retried: %w", l.shard, cause)
 		}
-		return Ack{}, l.p.c.explain(err, routing.Publishing, l.r.info.Log, l.shard)
+		return Ack{}, l.p.c.explain(err, link.Publishing, l.r.info.Log, l.shard)
 	}
 }
 

@@ -27,7 +27,7 @@ type openFunc func(context.Context, *routing.Target) (*leaderLane, error)
 
 // openSolo opens a lane that no other shard uses.
 func openSolo(ctx context.Context, target *routing.Target) (*leaderLane, error) {
-	return openLeaderLane(ctx, target, routing.Publishing)
+	return openLeaderLane(ctx, target, link.Publishing)
 }
 
 // openPublishLane opens a lane to the leader of the target's only shard. If the leader does not
@@ -64,7 +64,7 @@ func openPublishLane(ctx context.Context, target *routing.Target, log batch.LogI
 func openDetour(ctx context.Context, target *routing.Target, log batch.LogID, attempts *link.Attempts) *leaderLane {
 	for _, via := range target.Detours() {
 		ctx, done := attempts.Next(ctx, target.Waits())
-		l, err := openLeaderLane(ctx, via, routing.Forwarding)
+		l, err := openLeaderLane(ctx, via, link.Forwarding)
 		if err == nil {
 			err = l.handshake(ctx, func() error {
 				err := ask(l.lane, probeOf(log, target.Shards[0]), &wire.ProducerLast{})

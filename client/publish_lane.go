@@ -438,6 +438,9 @@ func (l *lane) next(s *publishStream) step {
 		return st
 	}
 	st.items = l.take(s, now)
+	if s.move.blocked {
+		st.wakeAt = sooner(st.wakeAt, now.Add(reservePoll))
+	}
 	if due := l.pace.Due(); l.paced && due.After(now) {
 		st.wakeAt = sooner(st.wakeAt, due)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"margay.dev/client/internal/link"
-	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
@@ -24,7 +23,7 @@ const (
 	// withholdPoll is how often a lane that withholds a batch checks whether its broker has responded.
 	withholdPoll = 20 * time.Millisecond
 	// After silentShard without a response to a ping, a broker's shards count as unavailable. After
-	// silentPath, the connection is replaced if there is another path to the leader.
+	// silentPath, publishes leave the connection if there is another path to the leader.
 	silentShard = time.Second
 	silentPath  = 3 * time.Second
 	// hungShard is how long a shard may leave a batch unanswered before it counts as unavailable.
@@ -224,7 +223,7 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 		m.progress = time.Now()
 	case s.forwarded && time.Since(m.redialed) >= directInterval:
 		dialing, cancel := context.WithTimeout(ctx, s.target.Waits().Plus(directPatience))
-		_, err := s.target.Conn(dialing, routing.Publishing)
+		_, err := s.target.Conn(dialing, link.Publishing)
 		cancel()
 		if m.redialed = time.Now(); err != nil {
 			return
@@ -237,7 +236,7 @@ func (m *monitor) checkPath(ctx context.Context, s *publishStream, stalled time.
 		}
 		detour.close()
 		if s.conn.SilentFor(silentPath) {
-			s.conn.Drop(code.Unavailable, "the leader responds only through another broker")
+			s.target.AbandonPublishes(s.conn)
 		}
 		return
 	default:

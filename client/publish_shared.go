@@ -83,19 +83,22 @@ type sharedRequest struct {
 func (s *publishStream) openShared(ctx context.Context, target *routing.Target) (*leaderLane, error) {
 	ctx, cancel := target.Context(ctx)
 	defer cancel()
-	conn, err := target.Conn(ctx, routing.Publishing)
+	all := &s.l.r.brokers
+	var conn *link.Conn
+	var shared *sharedLane
+	err := target.Open(ctx, link.Publishing, func(offered *link.Conn) (err error) {
+		conn = offered
+		if shared, err = all.acquire(conn).attach(ctx, conn, s); err != nil {
+			all.release(conn)
+		}
+		return openError(err)
+	})
 	if err != nil {
 		return nil, err
 	}
-	all := &s.l.r.brokers
-	shared, err := all.acquire(conn).attach(ctx, conn, s)
-	if err != nil {
-		all.release(conn)
-		return nil, unavailable("open lane", err)
-	}
 	s.shared = shared
 	stop := target.OnMove(func(uint32) { s.fail(routing.LeaderChanged()) })
-	return &leaderLane{target: target, conn: conn, unbind: sync.OnceFunc(func() {
+	return &leaderLane{target: target, conn: conn, class: link.Publishing, unbind: sync.OnceFunc(func() {
 		stop()
 		shared.detach(s)
 		all.release(conn)
@@ -113,7 +116,7 @@ func (b *broker) attach(ctx context.Context, conn *link.Conn, s *publishStream) 
 	if b.shared != nil && b.shared.add(s) {
 		return b.shared, nil
 	}
-	lane, err := conn.OpenLane(ctx)
+	lane, err := conn.OpenLane(ctx, link.Publishing)
 	if err != nil {
 		return nil, err
 	}
@@ -240,10 +243,13 @@ func (t *sharedLane) read() error {
 	}
 }
 
-// choosePath moves the lane off or onto the shared lane, according to the size of a batch just sent.
-// The move waits for the outstanding responses, which keeps the order.
+// choosePath moves the lane off or onto the shared lane, and off the shared connection, according to the
+// size of a batch just sent. The move waits for the outstanding responses, which keeps the order.
 func (s *publishStream) choosePath(size int) {
 	l := s.l
+	if size > bulkBatch {
+		s.dialBulk()
+	}
 	switch {
 	case s.shared != nil && size > bulkBatch:
 		s.leaveShared()

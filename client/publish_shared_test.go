@@ -125,8 +125,9 @@ func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 	b := fakebroker.New(t)
 	c := connect(t, b, option, client.WithoutIdempotence())
 	s := shardedOf(t, b, c, 2)
-	before, want := sockets.Load(), []string{"first"}
-	for round := range 2 {
+	want := []string{"first"}
+	for round := range 3 {
+		before := sockets.Load()
 		for i := range 20 { // enough to fill the shared lane's queue
 			want = append(want, value(len(want))+strings.Repeat("x", i%2*600<<10))
 			s.send(t, 0, want[len(want)-1])
@@ -135,8 +136,9 @@ func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 			want = append(want, value(len(want)))
 			s.store(t, 0, want[len(want)-1])
 		}
-		if n := sockets.Load() - before; n != int64(round+1) {
-			t.Errorf("after %d bursts of large records, the shard has had %d lanes of its own", round+1, n)
+		// The first burst also opens the bulk connection. In each, the shard opens its own lane and returns.
+		if n := sockets.Load() - before; round > 0 && (n < 1 || n > 2) {
+			t.Errorf("burst %d of large records has opened %d lanes", round+1, n)
 		}
 	}
 	if !slices.Equal(s.broker.Values(s.log, 0), want) {

@@ -56,6 +56,7 @@ type publishStream struct {
 	retiring atomic.Bool
 	// superseded is set once there is a better path to the leader.
 	superseded atomic.Bool
+	move       bulkMove
 
 	// Buffers reused by the writer.
 	buf     []byte
@@ -121,6 +122,9 @@ func (s *publishStream) close() {
 	s.fail(errLaneEnded)
 	s.leaderLane.close()
 	s.wg.Wait()
+	s.l.mu.Lock()
+	s.releaseAll()
+	s.l.mu.Unlock()
 	if s.share != nil {
 		s.share.Leave(time.Now())
 		s.l.r.brokers.release(s.conn)
@@ -291,6 +295,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 		return err
 	}
 	now := time.Now()
+	s.release(ticket)
 	s.share.Answered(ticket, true, now)
 	l.adjustWindow(ticket, now)
 	l.line.Acknowledged(ticket, now)
@@ -310,6 +315,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	if err := s.checkOwed(ticket); err != nil {
 		return err
 	}
+	s.release(ticket)
 	s.share.Answered(ticket, false, time.Now())
 	err = s.explainOldBroker(ticket, err)
 	if err.Code == code.Overloaded {

@@ -13,13 +13,19 @@ import (
 // says nothing about the broker's load. The caller holds mu.
 func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 	s.notBefore = l.line.Extended(now)
+	s.move.blocked = false
 	for l.line.Ready(now) && (l.line.Unwritten() > 0 || l.open != nil) {
 		l.paced = l.mustPace(now)
 		if l.paced {
 			break
 		}
+		size := l.nextBatch().charged
+		if !s.reserve(size) {
+			break
+		}
 		counted := l.line.Unwritten() == 0 && s.share != nil && s.useful.Load()
 		if l.held = counted && !s.share.Reserve(now); l.held {
+			s.unreserve(size)
 			break
 		}
 		if l.line.Unwritten() == 0 {
@@ -27,6 +33,7 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 		}
 		it, ok := l.line.Take(now)
 		if !ok { // a named producer has stopped
+			s.unreserve(size)
 			if counted {
 				s.share.Cancel(now)
 			}
@@ -35,6 +42,7 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 		if counted {
 			s.share.Sent(it.Ticket)
 		}
+		s.assign(it.Ticket, size)
 		l.pace.Sent(it.Ticket, now)
 		items, s.taken = append(items, it), it.Ticket
 	}

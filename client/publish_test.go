@@ -334,8 +334,8 @@ func TestSilentLaneIsReplaced(t *testing.T) {
 			_, err := p.Publish(within(t), client.Record{Value: []byte("after")})
 			return err == nil
 		})
-		if n := b.Connections(); n != 2 {
-			t.Errorf("%d connections were made, want 2: only the lane should be replaced", n)
+		if n := b.Connections(); n != 1 {
+			t.Errorf("%d connections were made, want 1: only the lane should be replaced", n)
 		}
 		got := b.Values(l, 0)
 		wantValues(t, got[:4], 4)

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/client/internal/routing"
+	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -212,7 +212,7 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	}
 	if ctx.Err() != nil {
 		err := ended(ctx, Refused, "publish to %s: waiting for the broker to look up the log", p.name)
-		return nil, p.c.explain(err, routing.Requests, batch.LogID{})
+		return nil, p.c.explain(err, link.Requests, batch.LogID{})
 	}
 	if r := p.route.Load(); r != nil {
 		return r, nil

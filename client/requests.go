@@ -175,7 +175,7 @@ func (c *caller) callAndNote(ctx context.Context, request, response wire.Frame, 
 		}
 		if !wait.Sleep(ctx, change.pause(c.client, err, max(retry.Next(), err.RetryAfter))) {
 			log, shard, _ := shardOfRequest(request)
-			return c.client.explain(gaveUp(ctx, last), routing.Requests, log, shard)
+			return c.client.explain(gaveUp(ctx, last), link.Requests, log, shard)
 		}
 	}
 }
@@ -298,12 +298,12 @@ func (l *requestLane) askAsSupported(ctx context.Context, request wire.Frame, is
 }
 
 // open returns the shared lane to the target, opening one if necessary.
-func (c *caller) open(ctx context.Context, target *routing.Target) (*requestLane, error) {
-	conn, err := target.Conn(ctx, routing.Requests)
-	if err != nil {
-		return nil, err
-	}
-	return c.openOn(ctx, conn, laneKey{address: target.Address})
+func (c *caller) open(ctx context.Context, target *routing.Target) (l *requestLane, err error) {
+	err = target.Open(ctx, link.Requests, func(conn *link.Conn) (err error) {
+		l, err = c.openOn(ctx, conn, laneKey{address: target.Address})
+		return err
+	})
+	return l, err
 }
 
 func (c *caller) openOn(ctx context.Context, conn *link.Conn, key laneKey) (_ *requestLane, err error) {
@@ -328,8 +328,8 @@ func (c *caller) openOn(ctx context.Context, conn *link.Conn, key laneKey) (_ *r
 		return l, nil
 	}
 	l := &requestLane{conn: conn, pending: map[uint64]pendingRequest{}, shared: shared}
-	if l.lane, err = conn.OpenSharedLane(ctx, l.active); err != nil {
-		return nil, unavailable("open lane", err)
+	if l.lane, err = conn.OpenSharedLane(ctx, link.Requests, l.active); err != nil {
+		return nil, openError(err)
 	}
 	if key.kind == sharedRequests {
 		l.lends = c.combinesGets

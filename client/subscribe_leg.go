@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -176,8 +177,9 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 		s.use(nil)
 		st.close()
 		// A finished stream ends without a reason if its cursor is taken over. Reopening it would
-		// take the cursor back, so do that only if the broker is gone.
-		if s.finished() && !st.target.Moved() && (!s.c.router.Clustered() || st.conn.Err() == nil) {
+		// take the cursor back, so do that only if the broker is gone or the client has left its path.
+		pathEnded := st.conn.Err() != nil || st.conn.Evicted(link.Subscribing)
+		if s.finished() && !st.target.Moved() && (!s.c.router.Clustered() || !pathEnded) {
 			s.abandonCommits()
 			return nil
 		}
@@ -293,7 +295,7 @@ func (s *subscribeLeg) pick(ids []uint32) []*shardState {
 func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*subscribeStream, error) {
 	limited, cancel := context.WithTimeout(ctx, s.c.cfg.subscribeTimeout)
 	defer cancel()
-	leader, err := openLeaderLane(limited, target, routing.Subscribing)
+	leader, err := openLeaderLane(limited, target, link.Subscribing)
 	if err == nil {
 		err = leader.handshake(limited, func() error {
 			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/backoff"
+	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire/code"
 )
@@ -22,6 +23,7 @@ type watchLeg struct {
 	// Owned by run.
 	shards []uint32
 	target *routing.Target
+	leader *leaderLane // the lane that serve reads
 
 	// Guarded by watchLane.mu.
 	dirty   []*Watch        // watches that may have shards to request
@@ -115,11 +117,12 @@ func (l *watchLeg) route() bool {
 // serve opens a lane and reads it until it fails. Useful reports whether a frame arrived.
 func (l *watchLeg) serve() (useful bool, _ *Error) {
 	opening, opened := context.WithTimeout(l.ctx, l.c.cfg.subscribeTimeout)
-	leader, err := openLeaderLane(opening, l.target, routing.Watching)
+	leader, err := openLeaderLane(opening, l.target, link.Watching)
 	opened()
 	if err != nil {
 		return false, code.From(err)
 	}
+	l.leader = leader
 	ctx, cancel := context.WithCancel(l.ctx)
 	stop := context.AfterFunc(ctx, leader.close)
 	var sender sync.WaitGroup

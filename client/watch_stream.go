@@ -149,6 +149,9 @@ func (l *watchLeg) takeNote(h wire.Header, body []byte) error {
 		if h.Corr == 0 {
 			return err
 		}
+		if l.leader.yields(err) {
+			return errYielded()
+		}
 		l.ended(h.Corr, err)
 	default:
 		return frames.Unexpected(h, "watch")

@@ -75,7 +75,7 @@ func TestWatchReportsChanges(t *testing.T) {
 	wantTold(t, one, "put u/1=a", "deleted u/1")
 	wantTold(t, prefix, "put u/1=a", "put u/2=", "deleted u/1", "expired u/2")
 	wantTold(t, pattern, "put u/2=", "expired u/2")
-	if n := b.Connections(); n > 3 {
+	if n := b.Connections(); n != 1 {
 		t.Errorf("%d connections for one publisher, requests and watches", n)
 	}
 }

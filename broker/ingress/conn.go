@@ -59,6 +59,7 @@ type conn struct {
 	watches       atomic.Int64  // number of watches on all of the connection's lanes
 	followed      atomic.Int64  // logs whose routes it follows
 	published     atomic.Uint64 // bytes that the connection has published
+	consumers     sync.Map      // the lanes that hold claims, as keys
 	connected     time.Time
 	entered       bool // it has passed [Server.enter]; guarded by the server's mu
 
@@ -141,6 +142,7 @@ func (c *conn) serve(ctx context.Context) {
 		c.mu.Lock()
 		if first {
 			c.control = l
+			l.OnPathNarrowed(c.rescueNarrowed)
 		}
 		c.open[l] = struct{}{}
 		c.mu.Unlock()

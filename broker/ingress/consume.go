@@ -39,6 +39,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
+	defer l.conn.markConsumer(l.lane)()
 	defer l.endIfGrown(f.Log)()
 	features := wire.Features(l.conn.features.Load())
 	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{

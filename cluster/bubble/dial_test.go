@@ -229,10 +229,13 @@ func TestSlowHandshakeWaitsBrieflyForTheNextCaller(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "s"})
 		dials := &slowDials{delay: 5 * time.Second}
 		c := n.Connect(dials.options(b)...)
+		for err := error(nil); err == nil; { // until a subscription needs a further connection
+			_, err = c.Subscribe(timeout(t, time.Second), "s")
+		}
 		for _, step := range []struct {
 			pause     time.Duration
 			connected bool
-		}{{0, false}, {0, false}, {time.Minute, false}, {dials.delay, true}} {
+		}{{0, false}, {time.Minute, false}, {dials.delay, true}} {
 			time.Sleep(step.pause)
 			if _, err := c.Subscribe(timeout(t, time.Second), "s"); (err == nil) != step.connected {
 				t.Fatalf("after %v, Subscribe returned %v; want connected = %t", step.pause, err, step.connected)

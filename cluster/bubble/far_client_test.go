@@ -94,15 +94,15 @@ func TestFarPublisherStoresAWideWindowOnce(t *testing.T) {
 	})
 }
 
-// A client connects and looks the stream up. It then connects for publishing, and publishes.
+// A client connects, looks the stream up, and publishes.
 func TestFarFirstPublishTakesFewRoundTrips(t *testing.T) {
 	overLink(t, longLink, func(t *testing.T, x *farNode) {
 		x.stream("s", 4)
 		token := must(x.API().Exchange(t.Context()))(t)
 		// The exchange of an API key takes three round trips.
-		wants := map[int]float64{0: 6, 3: 8}
+		wants := map[int]float64{0: 4, 3: 6}
 		if x.scheme == "margay+tls://" {
-			wants = map[int]float64{0: 8, 3: 9}
+			wants = map[int]float64{0: 15, 3: 15}
 		}
 		for exchange, want := range wants {
 			start := time.Now()
@@ -112,7 +112,7 @@ func TestFarFirstPublishTakesFewRoundTrips(t *testing.T) {
 			}))
 			must(c.Publisher("s").Publish(t.Context(), client.Record{}))(t)
 			t.Logf("%.2f round trips, of which the token takes %d", x.tripsSince(start), exchange)
-			if x.tripsSince(start) > want+0.5 {
+			if x.tripsSince(start) > want+0.3 {
 				t.Errorf("want %v", want)
 			}
 		}

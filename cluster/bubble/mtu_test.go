@@ -86,7 +86,7 @@ func TestClientStallsBrieflyWhenTheMTUFalls(t *testing.T) {
 	}
 }
 
-// narrowPath times a publish and its delivery, which use two connections, after the MTU has fallen.
+// narrowPath times a publish and its delivery after the MTU has fallen.
 func narrowPath(t *testing.T, b *Bubble, path *tunnel, size int, chatter time.Duration) {
 	path.mtu.Store(1500)
 	n := b.Start(func(c *node.Config) { c.Sockets = path })

@@ -60,5 +60,5 @@ func mutations() []mutation {
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)
-	return slices.Concat(all, readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
+	return slices.Concat(all, sharingRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

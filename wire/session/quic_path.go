@@ -29,7 +29,8 @@ type pathMonitor struct {
 	// detect is false if the connection never raises its packet size.
 	detect  bool
 	armed   atomic.Bool
-	written atomic.Uint64 // bytes written since the last sample
+	written atomic.Uint64               // bytes written since the last sample
+	rescue  atomic.Pointer[func() bool] // see [Lane.OnPathNarrowed]; nil once it has been called
 
 	mu       sync.Mutex
 	timer    *time.Timer
@@ -70,11 +71,35 @@ func (m *pathMonitor) check() {
 	active := m.linger > 0 || m.detector.failing > 0
 	m.mu.Unlock()
 	switch {
+	case blackHole && m.rescued():
+		m.arm()
 	case blackHole:
 		quicLink{conn: m.conn}.abort(code.Unavailable, ErrPathNarrowed.Error())
 	case active:
 		m.arm()
 	}
+}
+
+// OnPathNarrowed sets a function that is called instead of closing the lane's connection with
+// [ErrPathNarrowed]. To keep the connection for small frames, rescue must have the lanes reset that may hold
+// large ones, and return true. It is called at most once, so the connection closes if large packets still
+// fail afterwards. Only a QUIC connection calls it.
+func (l *Lane) OnPathNarrowed(rescue func() (keep bool)) {
+	if q, ok := l.stream.(quicStream); ok {
+		q.conn.path.rescue.Store(&rescue)
+	}
+}
+
+// rescued reports whether the connection's owner keeps it despite a black hole.
+func (m *pathMonitor) rescued() bool {
+	rescue := m.rescue.Swap(nil)
+	if rescue == nil || !(*rescue)() {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.detector = blackHoleDetector{}
+	return true
 }
 
 // stop takes the final sample of a closed connection.
@@ -164,7 +189,7 @@ func (t traffic) mostlyResent() bool { return t.largePackets()*minPacketSize >= 
 //     Black hole if the failure has lasted for [verdictAfter], and if more large packets were sent
 //     than MTU discovery loses on a healthy path. An inconclusive interval adds to the time and to
 //     the packets, but never gives the verdict.
-//  4. Black hole. observe returns true, and the monitor closes the connection.
+//  4. Black hole. observe returns true, and the monitor closes the connection unless it is rescued.
 //
 // Each interval in which large packets were mostly lost allows one inconclusive interval. A failing
 // interval with a burst of new data cancels that allowance. Two consecutive intervals without a

@@ -47,8 +47,10 @@ type Conn struct {
 	dialed       time.Time
 	pinged       atomic.Int64 // when the oldest unanswered ping was sent, counted from dialed; 0 for none
 	uses         uses
+	sharing      sharing // empty unless the connection is shared
 	nudger       nudger
 	dropped      chan *code.Error // capacity 1; asks serve to close the connection
+	narrowed     chan struct{}    // capacity 1; asks serve to call leaveNarrowedPath
 
 	mu      sync.Mutex
 	token   string
@@ -96,6 +98,7 @@ func (l *Link) handshake(ctx context.Context, address, token string, expires tim
 	c := &Conn{
 		Conn: sc, Address: address, link: l, token: token, expires: expires,
 		reauth: make(chan struct{}, 1), dialed: time.Now(), dropped: make(chan *code.Error, 1),
+		narrowed: make(chan struct{}, 1),
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Waits().Timeout())
 	defer cancel()
@@ -203,11 +206,21 @@ func (c *Conn) serve(done context.Context) {
 			c.Drop(code.Unavailable, "another server has taken over the broker's address")
 		}
 	})
+	if c.Shared() {
+		c.control.OnPathNarrowed(func() (keep bool) {
+			wait.Signal(c.narrowed)
+			return true
+		})
+	}
 	why := code.New(code.Unavailable, "the client is done with the connection")
-	select {
-	case <-ctx.Done():
-	case why = <-c.dropped:
-		cancel()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-c.narrowed:
+			c.leaveNarrowedPath()
+		case why = <-c.dropped:
+			cancel()
+		}
 	}
 	if done.Err() != nil {
 		why.Code = code.Closed // a clean close, so last wills are not published
@@ -248,7 +261,7 @@ func (c *Conn) listen() error {
 			// The connection works until the old token expires, when the broker closes it.
 			c.reauthDone(frames.Error(body))
 		case wire.TypeGoodbye:
-			c.draining.Store(true)
+			c.goodbye(body)
 		case wire.TypePing:
 			c.reply(h.Corr, &wire.Pong{})
 		case wire.TypePong:
@@ -261,6 +274,16 @@ func (c *Conn) listen() error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// goodbye stops further lanes. A broker whose large packets no longer arrive has reset some lanes before. Their
+// successors may have opened here already.
+func (c *Conn) goodbye(body []byte) {
+	c.draining.Store(true)
+	var g wire.Goodbye
+	if c.Shared() && g.Parse(body) == nil && g.Message == session.ErrPathNarrowed.Error() {
+		wait.Signal(c.narrowed)
 	}
 }
 

@@ -16,8 +16,6 @@ import (
 type DialOptions struct {
 	// Timeout is [session.Config.HandshakeTimeout].
 	Timeout time.Duration
-	// EarlyLanes is [session.Config.EarlyLanes].
-	EarlyLanes int
 }
 
 // dialFunc opens a transport connection.
@@ -151,9 +149,6 @@ func (l *Link) keepSpare(conn *Conn) {
 // dialTransport opens the transport connection for a dial.
 func (l *Link) dialTransport(ctx context.Context, address string) (session.Conn, error) {
 	options := DialOptions{Timeout: l.cfg.Pacer.Waits(address).Timeout()}
-	if l.cfg.Pacer.wantsEarlyLanes(address) {
-		options.EarlyLanes = 1 + l.cfg.Lanes
-	}
 	ctx, cancel := context.WithTimeout(ctx, options.Timeout)
 	defer cancel()
 	return l.cfg.Dial(ctx, address, options)

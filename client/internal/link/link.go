@@ -33,8 +33,8 @@ type Config struct {
 	More func(ctx context.Context) []string
 	// Dial opens a transport connection.
 	Dial func(ctx context.Context, address string, options DialOptions) (session.Conn, error)
-	// Lanes is the number of lanes that a new connection is expected to need, after its control lane.
-	Lanes int
+	// Shared is set if the connections are for all classes of traffic. It requires PathNarrowed.
+	Shared bool
 	// Credential may be nil, in which case an empty token is sent.
 	Credential Credential
 	// Established is set if the client has reached the cluster before. Its settings are then known
@@ -42,7 +42,7 @@ type Config struct {
 	Established bool
 	// Forwarding makes the broker forward publishes instead of redirecting them.
 	Forwarding bool
-	// PathNarrowed, if set, is called when a connection has ended with [session.ErrPathNarrowed].
+	// PathNarrowed, if set, is called when a connection has found that the path MTU has fallen.
 	PathNarrowed func()
 	// Client names the library to the broker.
 	Client string

@@ -92,15 +92,6 @@ func (p *Pacer) measure(address string, roundTrip time.Duration) {
 	p.latest = at
 }
 
-// wantsEarlyLanes reports whether a dial should open the sockets of its lanes in advance. They may be why
-// a dial has failed. To a near broker they only add handshakes, just when it is slow.
-func (p *Pacer) wantsEarlyLanes(address string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	at := p.pathTo(address)
-	return !at.failing && (p.latest == nil || p.waitsOf(at).Far())
-}
-
 // dial calls connect once the address may be dialed. If another link's attempt fails first, dial returns
 // that error instead. If wanted returns false by then, both results are nil.
 func (p *Pacer) dial(ctx context.Context, address string, wanted func() bool, connect connectFunc) (*Conn, *code.Error) {

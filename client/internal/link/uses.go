@@ -64,17 +64,18 @@ func (c *Conn) Hold(ended <-chan struct{}, active func() bool) {
 	u.all, u.idle = append(u.all, use{ended, active}), false
 }
 
-// OpenLane opens a lane that holds the connection until it is closed or reset.
-func (c *Conn) OpenLane(ctx context.Context) (*session.Lane, error) {
-	return c.OpenSharedLane(ctx, nil)
+// OpenLane opens a lane that holds the connection until it is closed or reset. A shared connection may
+// return [ErrCrowded].
+func (c *Conn) OpenLane(ctx context.Context, class Class) (*session.Lane, error) {
+	return c.OpenSharedLane(ctx, class, nil)
 }
 
-// OpenSharedLane opens a lane that holds the connection only while active returns true.
-func (c *Conn) OpenSharedLane(ctx context.Context, active func() bool) (*session.Lane, error) {
+// OpenSharedLane is like [Conn.OpenLane], but the lane holds the connection only while active returns true.
+func (c *Conn) OpenSharedLane(ctx context.Context, class Class, active func() bool) (*session.Lane, error) {
 	opened := make(chan struct{})
 	defer close(opened)
 	c.Hold(opened, nil)
-	lane, err := c.Conn.OpenLane(ctx)
+	lane, err := c.openAdmitted(ctx, class)
 	if err == nil {
 		c.Hold(lane.Closed(), active)
 	}

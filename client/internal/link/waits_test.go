@@ -35,9 +35,6 @@ func TestWaitsFollowEachAddressAndItsLatestRoundTrip(t *testing.T) {
 	want("near", 2*time.Second, false)
 	want("far", 16*time.Second, true)
 	want("unknown", 16*time.Second, true)
-	if p.wantsEarlyLanes("near") || !p.wantsEarlyLanes("far") {
-		t.Error("only the far address should get early lanes")
-	}
 	p.measure("far", time.Millisecond) // the broker was only busy
 	want("far", 2*time.Second, false)
 }

@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/frames"
+	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
@@ -175,14 +176,14 @@ func (r *Router) discover(ctx context.Context, timeout time.Duration) *session.L
 
 func (r *Router) openFollowLane(ctx context.Context, address string) (*session.Lane, error) {
 	dialing, dialed := context.WithTimeout(ctx, r.waitsFor(address).Patience()) // then another broker is tried
-	conn, err := r.conn(dialing, address, Requests)
-	dialed()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, conn.Waits().Timeout())
-	defer cancel()
-	lane, err := conn.OpenLane(ctx)
+	defer dialed()
+	var lane *session.Lane
+	err := r.open(dialing, address, link.Requests, func(conn *link.Conn) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, conn.Waits().Timeout())
+		defer cancel()
+		lane, err = conn.OpenLane(ctx, link.Requests)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package routing connects a client to the leaders of shards. It pools connections by broker and
-// traffic class, and caches the routes of the logs in use.
+// Package routing connects a client to the leaders of shards. It keeps one shared connection to each
+// broker, and further ones on demand. It also caches the routes of the logs in use.
 //
 // A killed or frozen leader cannot report that it was replaced. The router therefore follows the
 // routes through several brokers at once, and interrupts work on a [Target] as soon as any of them
@@ -20,38 +20,13 @@ import (
 	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
-)
-
-// Class is a kind of traffic. Each class has its own connection to a broker, so that bulk
-// deliveries do not delay requests or acknowledgements.
-type Class uint8
-
-// The traffic classes.
-const (
-	Requests Class = iota
-	Publishing
-	Subscribing
-	Watching
-	Consuming
-	// Forwarding carries publishes to a broker that passes them on to the leader.
-	Forwarding
 )
 
 // seeds is the pseudo-address of whichever seed broker responds first.
 const seeds = ""
 
-// requestLanes is the number of lanes that a [Requests] connection soon needs: for discovery, routes,
-// lookups and gets.
-const requestLanes = 4
-
 // suspectAfter is how long a broker may leave a ping unanswered before new requests prefer another.
 const suspectAfter = 500 * time.Millisecond
-
-type linkKey struct {
-	address string
-	class   Class
-}
 
 // Router is safe for concurrent use.
 type Router struct {
@@ -61,7 +36,6 @@ type Router struct {
 	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
 	grown      atomic.Bool // see [Router.notice]
-	watched    atomic.Bool // a lane for watches has used a [Requests] connection
 	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
@@ -83,10 +57,10 @@ type Router struct {
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
-	r.cfg.Lanes, r.cfg.PathNarrowed = requestLanes, r.pathNarrowed
+	r.cfg.Shared, r.cfg.PathNarrowed = true, r.PathNarrowed
 	r.seed = link.New(r.cfg)
 	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
-	r.links = map[linkKey]*link.Link{{seeds, Requests}: r.seed}
+	r.links = map[linkKey]*link.Link{sharedKey(seeds): r.seed}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	conn, err := r.seed.Conn(ctx)
 	if err != nil {
@@ -174,24 +148,13 @@ func (r *Router) Any() *Target {
 func (r *Router) responsive() string {
 	first := r.preferred
 	for range len(r.brokers) + 1 {
-		if conn := r.requestConn(r.preferred); conn == nil || !conn.SilentFor(suspectAfter) {
+		if conn := r.sharedConn(r.preferred); conn == nil || !conn.SilentFor(suspectAfter) {
 			return r.preferred
 		}
 		r.preferNext()
 	}
 	r.preferred = first
 	return first
-}
-
-// requestConn returns the live [Requests] connection to a broker, or nil. The caller holds r.mu.
-func (r *Router) requestConn(address string) *link.Conn {
-	if conn := r.seedConn(address); conn != nil {
-		return conn
-	}
-	if l := r.links[linkKey{address, Requests}]; l != nil {
-		return l.Current()
-	}
-	return nil
 }
 
 // Avoid makes [Router.Any] choose the next broker, if it still chooses the one at address.
@@ -213,52 +176,4 @@ func (r *Router) preferNext() {
 	if next < len(r.brokers) {
 		r.preferred = r.brokers[next]
 	}
-}
-
-// seedConn returns the seed connection if it is connected to address.
-func (r *Router) seedConn(address string) *link.Conn {
-	if conn := r.seed.Current(); conn != nil && conn.Address == r.scheme+address {
-		return conn
-	}
-	return nil
-}
-
-// conn returns the pooled connection to a broker, dialing until ctx ends if there is none.
-func (r *Router) conn(ctx context.Context, address string, class Class) (*link.Conn, error) {
-	if class == Watching && r.scheme != "" && r.waitsFor(address).Far() {
-		// Over TLS a new connection takes three round trips, and a lane's own socket delays no request.
-		// Only the first lane goes there, so that watches cannot use up the lanes for requests.
-		if taken := r.watched.Swap(true); !taken {
-			class = Requests
-		}
-	}
-	if conn := r.seedConn(address); conn != nil && class == Requests {
-		r.notice(conn)
-		return conn, nil
-	}
-	r.mu.Lock()
-	if r.links == nil {
-		r.mu.Unlock()
-		return nil, code.New(code.Closed, "the client is closed")
-	}
-	key := linkKey{address, class}
-	l := r.links[key]
-	if l == nil {
-		cfg := r.cfg
-		cfg.Established, cfg.Forwarding = true, class == Forwarding
-		if class != Requests {
-			cfg.Lanes = 1
-		}
-		if address != seeds {
-			cfg.Addresses, cfg.More = []string{r.scheme + address}, nil
-		}
-		l = link.New(cfg)
-		r.links[key] = l
-	}
-	r.mu.Unlock()
-	conn, err := l.Conn(ctx)
-	if err == nil {
-		r.notice(conn)
-	}
-	return conn, err
 }

@@ -71,22 +71,27 @@ func (r *Router) retire(address string) {
 	r.startSweep()
 }
 
-// pathNarrowed replaces the client's other connections after one has found that the MTU has fallen. They
+// PathNarrowed replaces the client's other connections after one has found that the MTU has fallen. They
 // probably share the path, and each would stall for seconds at its next large packet.
-func (r *Router) pathNarrowed() {
+func (r *Router) PathNarrowed() {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	for key, l := range r.links {
+	links := maps.Clone(r.links)
+	r.startSweep()
+	r.mu.Unlock()
+	for key, l := range links {
 		c := l.Current()
-		if c == nil || key.class == Consuming { // its claims end with the connection
+		if c == nil || key.class == link.Consuming { // its claims end with the connection
 			continue
 		}
-		c.Retire() // requests finish, and last wills stay where they are
-		if c.Draining() && (key.class == Subscribing || key.class == Watching) {
+		c.Retire() // requests and publishes finish, and claims and last wills stay where they are
+		switch {
+		case !c.Draining(): // it is too young to have raised its packet size
+		case c.Shared():
+			c.Evict(link.Subscribing, link.Watching)
+		case key.class == link.Subscribing || key.class == link.Watching:
 			c.Drop(code.Unavailable, "the path MTU of another connection has fallen")
 		}
 	}
-	r.startSweep()
 }
 
 // Ping pings on every connection. The returned function reports whether any broker has responded.

@@ -27,20 +27,65 @@ type Target struct {
 	tenures []context.Context // parallel to Shards; nil on a single node
 }
 
-// Conn returns a connection to the broker. It dials until ctx ends or a shard moves.
-func (t *Target) Conn(ctx context.Context, class Class) (*link.Conn, error) {
+// Conn returns the connection for a class's next lane to the broker. It dials until ctx ends or a shard moves.
+func (t *Target) Conn(ctx context.Context, class link.Class) (*link.Conn, error) {
 	ctx, cancel := t.Context(ctx)
 	defer cancel()
-	if class == Forwarding {
-		return t.r.conn(ctx, t.via, class)
+	return t.r.conn(ctx, t.addressFor(class), class)
+}
+
+// Open calls openLane with the result of [Target.Conn]. If openLane returns [link.ErrCrowded], it is called
+// again with another connection.
+func (t *Target) Open(ctx context.Context, class link.Class, openLane func(*link.Conn) error) error {
+	ctx, cancel := t.Context(ctx)
+	defer cancel()
+	return t.r.open(ctx, t.addressFor(class), class, openLane)
+}
+
+func (t *Target) addressFor(class link.Class) string {
+	if class == link.Forwarding {
+		return t.via
 	}
-	return t.r.conn(ctx, t.Address, class)
+	return t.Address
+}
+
+// DialBulk connects to the target for bulk publishes, and calls done on a goroutine that [Router.Close] waits
+// for. Further lanes of the class [link.Publishing] use that connection.
+func (r *Router) DialBulk(ctx context.Context, t *Target, done func(connected bool)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.links == nil {
+		return
+	}
+	r.wg.Go(func() {
+		dialing, cancel := t.Context(ctx)
+		_, err := r.connect(dialing, furtherKey(t.Address, link.Publishing))
+		cancel()
+		done(err == nil)
+	})
+}
+
+// AbandonPublishes ends the publish lanes of a silent connection to the broker, and makes the next ones dial.
+// The shared connection stays open for its claims and last wills, because the silence may be brief.
+func (t *Target) AbandonPublishes(silent *link.Conn) {
+	shared := silent
+	if !silent.Shared() {
+		t.r.mu.Lock()
+		shared = t.r.sharedConn(t.Address) // it takes the same path, though no ping may have shown that yet
+		t.r.mu.Unlock()
+	}
+	if shared != nil {
+		shared.Evict(link.Publishing)
+	}
+	if !silent.Shared() {
+		silent.Drop(code.Unavailable, "the leader responds only through another broker")
+	}
 }
 
 // Waits returns the waits for the broker.
 func (t *Target) Waits() link.Waits { return t.r.waitsFor(t.Address) }
 
-// Detours returns copies of the target whose [Forwarding] connections lead to the other brokers that
+// Detours returns copies of the target whose [link.Forwarding] connections lead to the other brokers that
 // the client reaches, or to the seeds if it reaches none. It returns nil if no leader is known.
 func (t *Target) Detours() (detours []*Target) {
 	if !t.leads {

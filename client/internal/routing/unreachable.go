@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"margay.dev/client/internal/link"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -13,12 +14,19 @@ import (
 // Unreachable returns why a class of traffic has no connection to the leader of one of the shards, or
 // nil if no such failure is known. Without shards, it covers the whole log. If no leader is known, as for
 // the zero log, it covers the broker that [Router.Any] chooses.
-func (r *Router) Unreachable(class Class, log batch.LogID, shards ...uint32) *code.Error {
+func (r *Router) Unreachable(class link.Class, log batch.LogID, shards ...uint32) *code.Error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, address := range r.addressesOf(log, shards) {
-		l := r.links[linkKey{address, class}]
-		if l == nil || class == Requests && r.seedConn(address) != nil {
+		key := sharedKey(address)
+		if shared := r.sharedConn(address); shared != nil {
+			if r.takes(shared, class) {
+				continue
+			}
+			key = furtherKey(address, class)
+		}
+		l := r.links[key]
+		if l == nil {
 			continue
 		}
 		if err := l.Unreachable(); err != nil {

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// sharingRules covers the client's shared connection, and the move of publishes to the bulk connection.
+func sharingRules() []mutation {
+	return []mutation{
+		{
+			name: "move-with-responses-outstanding",
+			why:  "A shard that changes lanes with batches in flight loses their outcomes, and later batches may overtake them.",
+			file: "client/publish_lane.go",
+			old:  "	case s.draining() && l.line.Outstanding() == 0:\n",
+			new:  "	case s.draining():\n",
+
+			caught: by("cluster/bubble", "TestMoveToTheBulkConnectionResendsNothing"),
+		},
+		{
+			name: "publish-on-a-superseded-stream",
+			why:  "A busy shard would never be without outstanding responses, and so would never move.",
+			file: "client/publish_lane.go",
+			old:  "	if s == nil || s.draining() || l.fatal != nil {\n",
+			new:  "	if s == nil || l.fatal != nil {\n",
+
+			caught: by("cluster/bubble", "TestMoveToTheBulkConnectionResendsNothing"),
+		},
+		{
+			name: "fill-the-shared-connection-with-publishes",
+			why:  "Unread publishes would use up the broker's connection window, and stall gets.",
+			file: "client/internal/link/share.go",
+			old:  "before >= maxSharedPublishes {\n",
+			new:  "before >= 100*maxSharedPublishes {\n",
+
+			caught: by("cluster/bubble", "TestGetsContinueWhileThePublishBudgetIsExhausted"),
+		},
+		{
+			name: "keep-the-reservation-of-an-answered-batch",
+			why:  "A shard that has no bulk connection would stop permanently.",
+			file: "client/publish_bulk.go",
+			old:  "		s.conn.ReleasePublish(m.reserved[i].size)\n",
+			new:  "",
+
+			caught: by("cluster/bubble", "TestGetsContinueWhileThePublishBudgetIsExhausted"),
+		},
+		{
+			name: "drop-the-shared-connection-for-a-detour",
+			why:  "Its claims would end, and its last wills would be published.",
+			file: "client/internal/routing/target.go",
+			old:  "		shared.Evict(link.Publishing)\n",
+			new:  "		shared.Drop(code.Unavailable, \"\")\n",
+
+			caught: by("cluster/bubble", "TestClaimsAndWillsSurviveADetourOfPublishes"),
+		},
+		{
+			name: "close-a-narrowed-connection-with-claims",
+			why:  "Claims and last wills need only small packets, and must outlast a fall of the path MTU.",
+			file: "wire/session/quic_path.go",
+			old:  "	if rescue == nil || !(*rescue)() {\n",
+			new:  "	if rescue == nil || true {\n",
+
+			caught: by("cluster/bubble", "TestClaimsAndWillsSurviveAFallenMTU"),
+		},
+	}
+}
