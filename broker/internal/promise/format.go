@@ -21,6 +21,8 @@ const (
 	headerSize = 16 // magic, counter, number of entries
 	entrySize  = 28 // log, shard, generation
 	blockSize  = 4 << 10
+	// trailerSize is the size of the two checksums at the end of a file that takes appends.
+	trailerSize = 8
 )
 
 var (
@@ -45,24 +47,42 @@ func newRecord(e Entry) *record {
 	return r
 }
 
+// size returns the bytes that r takes in the second format. A nil record takes none.
+func (r *record) size() int {
+	if r == nil {
+		return 0
+	}
+	return entrySize + 4 + len(r.state)
+}
+
 // encode uses the first format as long as it can hold the records.
 func encode(counter uint64, records map[control.ShardRef]*record) []byte {
 	magic, size := magicV1, headerSize+4
 	for _, r := range records {
-		if size += entrySize + 4 + len(r.state); r.state != nil {
+		if size += r.size(); r.state != nil {
 			magic = magicV2
 		}
 	}
 	data := le.AppendUint32(le.AppendUint64(append(make([]byte, 0, paddedSize(size)), magic...), counter), uint32(len(records)))
+	return appendChecksum(appendEntries(data, records))
+}
+
+// appendEntries appends records to data, in the format of its header. A nil record becomes an empty entry,
+// which cancels an earlier one.
+func appendEntries(data []byte, records map[control.ShardRef]*record) []byte {
 	for _, shard := range slices.SortedFunc(maps.Keys(records), func(a, b control.ShardRef) int {
 		return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
 	}) {
-		r := records[shard]
+		r := cmp.Or(records[shard], &record{})
 		data = le.AppendUint64(le.AppendUint32(append(data, shard.Log[:]...), shard.Shard), r.Promised)
-		if magic == magicV2 {
+		if isPadded(data) {
 			data = append(le.AppendUint32(data, uint32(len(r.state))), r.state...)
 		}
 	}
+	return data
+}
+
+func appendChecksum(data []byte) []byte {
 	return le.AppendUint32(data, crc32.Checksum(data, castagnoli))
 }
 
@@ -71,41 +91,79 @@ func isPadded(data []byte) bool { return bytes.HasPrefix(data, []byte(magicV2)) 
 
 func paddedSize(n int) int { return (n+n/4)/blockSize*blockSize + 2*blockSize }
 
-// pad appends space into which the entries can grow on a full disk.
+// pad appends space into which the entries can grow on a full disk. A large file gets more, so that
+// appends pay for the next rewrite, and ends with a trailer.
 func pad(data []byte) []byte {
 	if !isPadded(data) {
 		return data
 	}
-	return append(data, make([]byte, paddedSize(len(data))-len(data))...)
+	padded := append(data, make([]byte, fileSize(len(data))-len(data))...)
+	if takesAppends(data) {
+		sum := data[len(data)-4:]
+		copy(padded[len(padded)-trailerSize:], slices.Concat(sum, sum))
+	}
+	return padded
 }
 
-// decode returns a nil map if data is damaged.
-func decode(data []byte) (counter uint64, records map[control.ShardRef]*record) {
+// fileSize returns the size of a new file in the second format that has n bytes of contents.
+func fileSize(n int) int {
+	if n < minAppendSize {
+		return paddedSize(n)
+	}
+	return max(paddedSize(n), min(2*n/blockSize*blockSize, maxSize))
+}
+
+// version is the contents of one file.
+type version struct {
+	counter uint64
+	records map[control.ShardRef]*record // nil if the file is damaged
+	// interrupted is set if only the trailer vouches for the records, because an append has overwritten
+	// their checksum. Earlier releases take such a file for damaged.
+	interrupted bool
+}
+
+func decode(data []byte) version {
 	padded := isPadded(data)
 	if len(data) < headerSize || !padded && string(data[:4]) != magicV1 {
-		return 0, nil
+		return version{}
 	}
-	records = map[control.ShardRef]*record{}
+	v := version{counter: le.Uint64(data[4:]), records: map[control.ShardRef]*record{}}
 	rest := data[headerSize:]
 	for range le.Uint32(data[12:]) {
 		if len(rest) < entrySize+4 { // a length or the checksum follows
-			return 0, nil
+			return version{}
 		}
+		shard := control.ShardRef{Log: batch.LogID(rest), Shard: le.Uint32(rest[16:])}
 		r := &record{Entry: Entry{Promised: le.Uint64(rest[20:])}}
-		records[control.ShardRef{Log: batch.LogID(rest), Shard: le.Uint32(rest[16:])}] = r
+		v.records[shard] = r // a later entry replaces an earlier one, in every release
 		if rest = rest[entrySize:]; !padded {
 			continue
 		}
 		n := int64(le.Uint32(rest))
 		if rest = rest[4:]; n > int64(len(rest)) || n > 0 && json.Unmarshal(rest[:n], &r.Entry) != nil {
-			return 0, nil
+			return version{}
 		}
 		if n > 0 {
 			r.state, rest = rest[:n], rest[n:]
+		} else if r.Promised == 0 {
+			delete(v.records, shard)
 		}
 	}
-	if len(rest) < 4 || !padded && len(rest) > 4 || le.Uint32(rest) != crc32.Checksum(data[:len(data)-len(rest)], castagnoli) {
-		return 0, nil
+	if len(rest) < 4 || !padded && len(rest) > 4 {
+		return version{}
 	}
-	return le.Uint64(data[4:]), records
+	sum := crc32.Checksum(data[:len(data)-len(rest)], castagnoli)
+	if v.interrupted = le.Uint32(rest) != sum; v.interrupted && !inTrailer(rest[4:], sum) {
+		return version{}
+	}
+	return v
+}
+
+// inTrailer reports whether the trailer at the end of a file's spare space has a checksum.
+func inTrailer(spare []byte, sum uint32) bool {
+	if len(spare) < trailerSize {
+		return false
+	}
+	trailer := spare[len(spare)-trailerSize:]
+	return le.Uint32(trailer) == sum || le.Uint32(trailer[4:]) == sum
 }
