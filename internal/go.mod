@@ -1,3 +1,13 @@
 module margay.dev/internal
 
 go 1.26.0
+
+require margay.dev/wire v0.0.0
+
+require (
+	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
+	github.com/klauspost/compress v1.21.0 // indirect
+	go.yaml.in/yaml/v3 v3.0.6 // indirect
+)
+
+replace margay.dev/wire => ../wire

@@ -2,11 +2,13 @@
 
 package main
 
+import "slices"
+
 // catalogRules are the rules for stale catalogs and for replaced data directories.
 func catalogRules() []mutation {
 	const names, coordinator = "router/names.go", "controlplane/internal/coordinator/"
 	restored := by("cluster/bubble", "TestRestoredDirectoryCountsAsWipedAfterAnyNumberOfStarts")
-	return append(currentCatalogRules(), []mutation{
+	return slices.Concat(currentCatalogRules(), promiseAppendRules(), savedCatalogRules(), []mutation{
 		{
 			name: "retain-by-a-stale-catalog", why: "S11: the limits may have been raised.",
 			file: "broker/shard/start.go", old: "if tick.StaleLimits {", new: "if false {",
@@ -71,5 +73,5 @@ func catalogRules() []mutation {
 			file: coordinator + "takeover.go", old: "case !mayRun:", new: "case !mayRun || true:",
 			caught: by("cluster/bubble", "TestSecondBrokerWithALiveBrokersNameIsRefused"),
 		},
-	}...)
+	})
 }

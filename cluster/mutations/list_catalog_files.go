@@ -29,3 +29,85 @@ func currentCatalogRules() []mutation {
 		},
 	}
 }
+
+// promiseAppendRules are the rules for appends to the promise files.
+func promiseAppendRules() []mutation {
+	const pkg = "broker/internal/promise"
+	const store, appends = pkg + "/promise.go", pkg + "/append.go"
+	powerLoss := by(pkg, "TestEachFileKeepsEveryPromiseThroughPowerLossInAnAppend")
+	return []mutation{
+		{
+			name: "append-promises-never", why: "A vote would cost as much as all shards' records.",
+			file: appends, old: "return isPadded(data) && len(data) >= minAppendSize", new: "return false",
+			caught: by(pkg, "TestUpdateCostsTheSameWithManyShards"),
+		},
+		{
+			name: "append-promises-header-before-the-flush", why: "S1: the header could survive without its entries.",
+			file: appends, old: "err := writeAndFlush(f, e.tail, e.tailAt)", new: "_, err := f.WriteAt(e.tail, e.tailAt)",
+			caught: powerLoss,
+		},
+		{
+			name: "append-promises-without-the-last-flush", why: "S1: a promise is durable before the vote.",
+			file: appends, old: "return writeAndFlush(f, e.header, 0)", new: "_, err = f.WriteAt(e.header, 0)\n\treturn err",
+			caught: powerLoss,
+		},
+		{
+			name: "append-promises-without-the-old-checksum", why: "S1: during an append, only the other file would have the promises.",
+			file: appends, old: "append(oldSum, ", new: "append(make([]byte, len(oldSum)), ",
+			caught: powerLoss,
+		},
+		{
+			name: "append-promises-after-a-failure", why: "S1: the file may lack the failed append.",
+			file: store, old: "s.intact[i] = false\n\t\t\treturn false", new: "s.intact[i] = false",
+			caught: by(pkg, "TestAppendsSurviveAFailureOfAnyCall"),
+		},
+		{
+			name: "append-promises-left-interrupted", why: "An earlier release would have only one copy.",
+			file: store, old: "if !v.interrupted {", new: "if true {",
+			caught: by(pkg, "TestInterruptedAppendIsRepairedForEarlierReleases"),
+		},
+		{
+			name: "append-promises-into-the-reserve", why: "A shard must be able to elect its leader on a full disk.",
+			file: appends, old: "if paddedSize(m.liveSize) > m.fileSize {", new: "if false {",
+			caught: by(pkg, "TestLargeFilesTakeElectionsAndNewShardsOnAFullDisk"),
+		},
+		{
+			name: "append-promises-drops-a-concurrent-update", why: "S1: it would be acknowledged, and never written.",
+			file: store, old: "return ok && written == r", new: "return ok && (written == r || true)",
+			caught: by(pkg, "TestUpdateDuringAWriteIsStoredByTheNext"),
+		},
+	}
+}
+
+// savedCatalogRules are the rules for the changes that a broker receives and appends to its saved catalog.
+func savedCatalogRules() []mutation {
+	const pkg = "node/internal/agent"
+	const file = pkg + "/saved_file.go"
+	return []mutation{
+		{
+			name: "append-catalog-never", why: "A new log would cost as much as the whole catalog.",
+			file: file, old: "f.copySize < minAppendSize", new: "true",
+			caught: by(pkg, "TestSavingANewLogCostsTheSameWithManyLogs"),
+		},
+		{
+			name: "append-catalog-with-a-gap", why: "A restart would forget logs and revocations.",
+			file: file, old: "if !b.complete || ", new: "if ",
+			caught: by(pkg, "TestSavedCatalogStaysBoundedAndCurrent"),
+		},
+		{
+			name: "append-catalog-until-the-stop", why: "An earlier release could not start without the control plane.",
+			file: pkg + "/saved.go", old: "if !whole && a.catalogFile.append(", new: "if a.catalogFile.append(",
+			caught: by(pkg, "TestEarlierReleaseReadsTheFilesAfterAStopAndNeverAnOutdatedCopy"),
+		},
+		{
+			name: "append-catalog-with-all-quotas", why: "One quota would cost as much as all.",
+			file: pkg + "/follow.go", old: "AccessDiffs: a.accessReceived.Load()", new: "AccessDiffs: false",
+			caught: by(pkg, "TestOneQuotaOrRevocationIsSentAndSavedAlone"),
+		},
+		{
+			name: "append-catalog-diff-for-an-earlier-release", why: "Its brokers would miss a revocation.",
+			file: "controlplane/internal/coordinator/handler.go", old: "if r.AccessDiffs && ", new: "if ",
+			caught: by(pkg, "TestOneQuotaOrRevocationIsSentAndSavedAlone"),
+		},
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
+	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -152,13 +153,18 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 	return out, err
 }
 
-func (c *Coordinator) changes(ctx context.Context, from caller, _ struct{}) (out brokerapi.Changes, err error) {
+func (c *Coordinator) changes(ctx context.Context, from caller, r catalogfeed.Request) (out catalogfeed.Changes, err error) {
 	timeout := time.After(brokerapi.PollWait)
 	for {
 		changed := c.store.Changed()
 		err := c.admit(ctx, from, func(st *store.State) {
-			if out.Head = st.Head; st.Head != from.head {
-				out.Change = new(st.Since(from.head.Version))
+			out.Head = st.Head
+			if st.Head == from.head {
+				return
+			}
+			out.Change = new(st.Since(from.head.Version))
+			if r.AccessDiffs && !out.Change.Full && out.Change.Access != nil {
+				out.Change.Access, out.AccessDiff = nil, st.AccessSince(from.head.Version)
 			}
 		})
 		if err != nil || out.Change != nil {

@@ -38,7 +38,7 @@ func (st *State) Since(after uint64) control.Change {
 			break
 		}
 		from, logs, shards = d.from, append(logs, d.logs...), append(shards, d.shards...)
-		if d.access {
+		if len(d.access) > 0 {
 			c.Access = st.access
 		}
 	}

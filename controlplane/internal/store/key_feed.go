@@ -88,7 +88,9 @@ func (st *State) ActiveProviders(yield func(string, control.ProviderSpec) bool) 
 
 // touchRow notes that a row of a table was written or removed.
 func (d *delta) touchRow(kind, key string) {
-	d.access = d.access || reachesBrokers(kind)
+	if reachesBrokers(kind) {
+		d.access = append(d.access, rowID{kind, key})
+	}
 	d.providers = d.providers || kind == kindProvider
 	if kind == kindRole {
 		d.roles = append(d.roles, key)

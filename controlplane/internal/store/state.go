@@ -56,8 +56,8 @@ type delta struct {
 	shards    []control.ShardRef
 	keys      []string // ids of API keys
 	roles     []string // as "tenant/name"
-	access    bool
-	providers bool // a provider was written or removed
+	access    []rowID  // the quotas, revocations and metrics keys
+	providers bool     // a provider was written or removed
 }
 
 const (
@@ -148,8 +148,8 @@ func (st *State) decode(rows []Row) (func(), error) {
 		for _, step := range steps {
 			step()
 		}
-		if d.access {
-			st.rebuildAccess()
+		if len(d.access) > 0 {
+			st.access = st.accessDiff(d.access).Apply(st.access)
 		}
 		if d.to = st.Head.Version; d.from > 0 {
 			st.journal = appendBounded(st.journal, *d, maxJournal)

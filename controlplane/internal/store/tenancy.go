@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"iter"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -96,9 +95,6 @@ func newScope(name string, created time.Time) Record[control.ScopeSpec] {
 	return Record[control.ScopeSpec]{Spec: control.ScopeSpec{Name: name}, Revision: control.Revision{CreatedAt: created, Version: 1}}
 }
 
-// reachesBrokers reports whether a table is part of [control.Access].
-func reachesBrokers(kind string) bool { return kind == kindQuota || kind == kindRevocation }
-
 func (st *State) dropRow(kind, key string, d *delta) {
 	if kind == KindSigningKey {
 		delete(st.signingKeys, key)
@@ -106,24 +102,6 @@ func (st *State) dropRow(kind, key string, d *delta) {
 		t.drop(key)
 		d.touchRow(kind, key)
 	}
-}
-
-func (st *State) rebuildAccess() {
-	a := &control.Access{Revoked: slices.Sorted(maps.Keys(st.revocations.Of("")))}
-	if len(st.scrapers) > 0 {
-		a.Scrapers = maps.Clone(st.scrapers)
-	}
-	for tenant, quotas := range st.Quotas.records {
-		if a.Quotas == nil {
-			a.Quotas = map[string]control.Quota{}
-		}
-		for name, q := range quotas {
-			if q.Spec != (control.Quota{}) {
-				a.Quotas[path.Join(tenant, name)] = q.Spec
-			}
-		}
-	}
-	st.access = a
 }
 
 // Access returns the revocations, quotas and metrics keys as last loaded.
@@ -216,6 +194,9 @@ func (tx *Tx) TrimRevocations(now time.Time) {
 	if len(all) <= keptRevocations {
 		return
 	}
+	if !anyExpired(all, now) { // the usual case after a burst, which must not cost a sort
+		return
+	}
 	ids := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return all[b].CreatedAt.Compare(all[a].CreatedAt) })
 	restored := map[string]bool{}
 	tx.Roles.addRevoked(tx.State, restored)
@@ -224,10 +205,23 @@ func (tx *Tx) TrimRevocations(now time.Time) {
 		restored[l.Source] = true
 	}
 	for _, id := range ids[keptRevocations:] {
-		if r := all[id]; !r.Spec.Permanent && !restored[id] && now.Sub(r.CreatedAt) > revocationLife {
+		if expired(all[id], now) && !restored[id] {
 			tx.revocations.Remove(tx, "", id)
 		}
 	}
+}
+
+func expired(r Record[revocation], now time.Time) bool {
+	return !r.Spec.Permanent && now.Sub(r.CreatedAt) > revocationLife
+}
+
+func anyExpired(all map[string]Record[revocation], now time.Time) bool {
+	for _, r := range all {
+		if expired(r, now) {
+			return true
+		}
+	}
+	return false
 }
 
 // RoleGrants returns the grants of a tenant's roles and the sources that a token with them must
@@ -274,7 +268,9 @@ func (st *State) putKey(k catalog.APIKey, d *delta) {
 	d.keys = append(d.keys, k.ID)
 	setNested(st.keyIDs, k.Tenant, k.Name, k.ID)
 	if OnlyScrapes(&k) {
-		st.scrapers[hex.EncodeToString(k.Hash)], d.access = k.ExpiresAt, true
+		hash := hex.EncodeToString(k.Hash)
+		st.scrapers[hash] = k.ExpiresAt
+		d.access = append(d.access, rowID{kindScraper, hash})
 	}
 }
 
@@ -284,8 +280,11 @@ func (st *State) dropKey(id string, d *delta) {
 		st.logins.Replace(id, brokerKey(k), brokerapi.Key{})
 		d.keys = append(d.keys, id)
 		deleteNested(st.keyIDs, k.Tenant, k.Name)
-		delete(st.scrapers, hex.EncodeToString(k.Hash))
-		d.access = true
+		hash := hex.EncodeToString(k.Hash)
+		if _, scrapes := st.scrapers[hash]; scrapes {
+			delete(st.scrapers, hash)
+			d.access = append(d.access, rowID{kindScraper, hash})
+		}
 	}
 }
 

@@ -86,6 +86,10 @@ type Agent struct {
 	known        atomic.Pointer[[]*instance]
 	knownChanged chan struct{}
 
+	accessReceived atomic.Bool // an instance has sent this process a whole Access
+
+	catalogFile, keysFile savedFile // each is used by the goroutine that saves it
+
 	saved          atomic.Uint64 // the version of the catalog on disk; 0 until this process has saved it
 	saveAttempted  atomic.Uint64 // the result of [Agent.SaveAttempted]
 	earlierContact time.Time     // last contact with the control plane before this process started

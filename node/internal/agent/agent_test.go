@@ -148,7 +148,7 @@ func TestDeletionWaitsForEveryHolder(t *testing.T) {
 	}
 	version := b.snapshot().Version
 	l.await("the deletion to be saved", func() bool { return b.SaveAttempted() >= version })
-	if logs := must(readSaved(filepath.Join(b.cfg.Dir, FileName))).Snapshot.Logs; len(logs) != 1 || !logs[0].Deleted {
+	if logs := must(Saved(b.cfg.Dir)).Logs; len(logs) != 1 || !logs[0].Deleted {
 		t.Fatalf("the saved catalog has %+v", logs)
 	}
 	must(0, b.Forget(t.Context(), id))

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -25,6 +26,8 @@ type catalog struct {
 	logs    map[batch.LogID]control.Log
 	shards  map[control.ShardRef]control.Assignment
 	changed chan struct{} // closed and replaced on every change
+	unsaved backlog
+	growing map[batch.LogID]bool // the logs that are about to get more shards
 
 	// What changed since the host took version taken. If taken is zero, the host needs everything.
 	taken       uint64
@@ -36,6 +39,7 @@ func newCatalog() *catalog {
 	c := &catalog{
 		urgent: make(chan struct{}, 1), changed: make(chan struct{}),
 		logs: map[batch.LogID]control.Log{}, shards: map[control.ShardRef]control.Assignment{},
+		growing: map[batch.LogID]bool{},
 	}
 	c.head.Store(&brokerapi.Head{})
 	return c
@@ -50,7 +54,7 @@ func (c *catalog) access() *control.Access {
 }
 
 // apply applies the changes since base, unless another instance has delivered some first.
-func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
+func (c *catalog) apply(base brokerapi.Head, changes catalogfeed.Changes) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change := changes.Change
@@ -60,6 +64,7 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	if change.Full {
 		clear(c.logs)
 		clear(c.shards)
+		clear(c.growing)
 		c.taken = 0
 	}
 	// A start without the control plane serves only the logs and shards that were saved.
@@ -87,8 +92,12 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	}
 	access := c.common.Access
 	if change.Full || change.Access != nil {
-		access, urgent = change.Access, true // a restart must not forget a revocation
+		access = change.Access
+	} else if changes.AccessDiff != nil {
+		access = changes.AccessDiff.Apply(access)
 	}
+	urgent = urgent || access != c.common.Access // a restart must not forget a revocation
+	c.unsaved.add(changes, change.Full)
 	c.common = change.Snapshot
 	c.common.Access = access
 	c.common.Logs, c.common.Assignments = nil, nil
@@ -100,7 +109,13 @@ func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	}
 }
 
+// touch notes that a log has changed or is gone.
 func (c *catalog) touch(id batch.LogID) {
+	if c.logs[id].NextShards != 0 {
+		c.growing[id] = true
+	} else {
+		delete(c.growing, id)
+	}
 	if c.taken != 0 {
 		c.dirtyLogs[id] = true
 	}
@@ -144,6 +159,33 @@ func (c *catalog) snapshot() (brokerapi.Head, control.Snapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.position(), collect(c, c.logs, c.shards).Snapshot
+}
+
+// takeUnsaved returns the changes since the last call of it or of [catalog.takeWhole], and the head after them.
+func (c *catalog) takeUnsaved() (brokerapi.Head, backlog) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.position(), c.unsaved.take()
+}
+
+// takeWhole is [catalog.snapshot] for a save. It drops the unsaved changes, which the result includes.
+func (c *catalog) takeWhole() (brokerapi.Head, control.Snapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unsaved.take()
+	return c.position(), collect(c, c.logs, c.shards).Snapshot
+}
+
+func (c *catalog) shardCount() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.shards)
+}
+
+func (c *catalog) isAddingShards() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.growing) > 0
 }
 
 // collect returns the current state of the logs and shards that are keys of the maps.

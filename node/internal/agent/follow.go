@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
@@ -18,11 +19,16 @@ const promiseInterval = 2 * time.Second
 // poll waits for one change from an instance and applies it.
 func (a *Agent) poll(ctx context.Context, in *instance) error {
 	head := a.catalog.position()
-	var changes brokerapi.Changes
-	if err := a.call(ctx, in, brokerapi.ChangesPath, head, struct{}{}, &changes); err != nil {
+	var changes catalogfeed.Changes
+	// A saved Access is no base for differences: an earlier release may have dropped fields of its quotas.
+	request := catalogfeed.Request{AccessDiffs: a.accessReceived.Load()}
+	if err := a.call(ctx, in, brokerapi.ChangesPath, head, request, &changes); err != nil {
 		return err
 	}
 	a.catalog.apply(head, changes)
+	if changes.Change != nil && changes.Change.Access != nil {
+		a.accessReceived.Store(true)
+	}
 	return nil
 }
 
@@ -60,7 +66,7 @@ func (a *Agent) recover(ctx context.Context, in *instance) error {
 	r := brokerapi.Recovery{Promises: a.promisesAhead()}
 	var head brokerapi.Head
 	head, r.Snapshot = a.catalog.snapshot()
-	var changes brokerapi.Changes
+	var changes catalogfeed.Changes
 	if err := a.call(ctx, in, brokerapi.RecoverPath, head, r, &changes); err != nil {
 		return err
 	}

@@ -30,7 +30,8 @@ type keyDirectory struct {
 	providers map[string]brokerapi.Provider // nil if unknown; replaced, and never modified
 	logins    brokerapi.LoginIndex          // index of keys
 	edits     uint64                        // counts the changes of keys, roles and providers
-	confirmed time.Time                     // when the copy was last known to be current; zero if there is none
+	unsaved   backlog
+	confirmed time.Time // when the copy was last known to be current; zero if there is none
 }
 
 func newKeyDirectory() *keyDirectory {
@@ -72,6 +73,7 @@ func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at ti
 	rolesChanged := merge(d.roles, c.Roles, c.RemovedRoles)
 	if c.Full || keysChanged || rolesChanged || providersChanged {
 		d.edits++
+		d.unsaved.add(c, c.Full)
 	}
 	d.head, d.confirmed = c.Head, at
 	wait.Signal(d.received)
@@ -98,9 +100,18 @@ func (d *keyDirectory) state() (edits uint64, confirmed time.Time) {
 	return d.edits, d.confirmed
 }
 
-func (d *keyDirectory) snapshot() brokerapi.KeyChanges {
+// takeUnsaved returns the edits since the last call of it or of [keyDirectory.takeWhole].
+func (d *keyDirectory) takeUnsaved() backlog {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.unsaved.take()
+}
+
+// takeWhole returns the directory for a save. It drops the unsaved edits, which the result includes.
+func (d *keyDirectory) takeWhole() brokerapi.KeyChanges {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.unsaved.take()
 	return brokerapi.KeyChanges{Head: d.head, Full: true, Keys: maps.Clone(d.keys), Roles: maps.Clone(d.roles), Providers: d.providers}
 }
 

@@ -78,9 +78,10 @@ func (a *Agent) loadKeys() {
 		return
 	}
 	var saved savedKeys
+	var changes []brokerapi.KeyChanges
 	info, err := os.Stat(path)
 	if err == nil {
-		err = readChecked(path, keysFormat, &saved)
+		changes, a.keysFile, err = readFile[brokerapi.KeyChanges](path, keysFormat, &saved)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -90,7 +91,9 @@ func (a *Agent) loadKeys() {
 		a.log.Warn("ignoring the saved API keys of another cluster", "file", path)
 	default:
 		age := max(a.cfg.Wall().Sub(info.ModTime()), 0)
-		a.keys.apply(brokerapi.Head{}, &saved.KeyChanges, time.Now().Add(-age))
+		for _, c := range append([]brokerapi.KeyChanges{saved.KeyChanges}, changes...) {
+			a.keys.apply(a.keys.request().Head, &c, time.Now().Add(-age))
+		}
 	}
 }
 
@@ -108,8 +111,9 @@ func (a *Agent) keepKeysSaved(ctx context.Context, saved uint64) error {
 		stamp := func(file string) {
 			_ = os.Chtimes(file, time.Time{}, a.cfg.Wall().Add(-time.Since(confirmed))) // an older time only distrusts the file sooner
 		}
-		if edits != saved {
-			err := writeChecked(path, keysFormat, savedKeys{a.cfg.Cluster, a.keys.snapshot()}, stamp)
+		compact := stopping != nil && edits > 0 && a.keysFile.hasChanges()
+		if compact || edits != saved {
+			err := a.saveKeys(path, stopping != nil, stamp)
 			if err == nil {
 				saved = edits
 			} else if !failing {
@@ -124,4 +128,12 @@ func (a *Agent) keepKeysSaved(ctx context.Context, saved uint64) error {
 		}
 		wait.Sleep(ctx, 4*time.Since(began)) // saving takes at most a fifth of a core
 	}
+}
+
+// saveKeys makes the keys durable. If whole is set, it leaves no changes in the file.
+func (a *Agent) saveKeys(path string, whole bool, stamp func(string)) error {
+	if !whole && a.keysFile.append(path, a.keys.takeUnsaved(), stamp) {
+		return nil
+	}
+	return a.keysFile.replace(path, keysFormat, savedKeys{a.cfg.Cluster, a.keys.takeWhole()}, stamp)
 }

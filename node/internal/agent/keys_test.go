@@ -66,7 +66,7 @@ func TestSavedKeysMustBeAboutAsRecentAsTheCatalog(t *testing.T) {
 			cfg: Config{Dir: t.TempDir(), Cluster: "lab", FollowKeys: true, Wall: time.Now}, log: (&lab{TB: t}).logger(name),
 			catalog: newCatalog(), keys: newKeyDirectory(), earlierContact: time.Now().Add(-c.outage),
 		}
-		must(0, writeChecked(filepath.Join(a.cfg.Dir, KeysFileName), keysFormat, savedKeys{c.cluster, changes}, func(path string) {
+		must(0, a.keysFile.replace(filepath.Join(a.cfg.Dir, KeysFileName), keysFormat, savedKeys{c.cluster, changes}, func(path string) {
 			must(0, os.Chtimes(path, time.Time{}, time.Now().Add(-c.keysAge)))
 		}))
 		a.loadKeys()
@@ -98,7 +98,7 @@ func TestProviderIsFetchedAfterAnEarlierReleaseHasReportedItsVersion(t *testing.
 	if !d.request().NeedProviders {
 		t.Fatal("the broker trusts its outdated providers")
 	}
-	must(0, writeChecked(filepath.Join(cfg.Dir, KeysFileName), keysFormat, savedKeys{"lab", d.snapshot()}, func(string) {}))
+	must(0, new(savedFile).replace(filepath.Join(cfg.Dir, KeysFileName), keysFormat, savedKeys{"lab", d.takeWhole()}, func(string) {}))
 	b = l.start(b.cfg)
 	l.await("the provider that the broker has missed", known)
 }

@@ -3,31 +3,25 @@
 package agent
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
-	"margay.dev/internal/durable"
+	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 
-// FileName is the saved catalog in the data directory: a line with the format version and the
-// SHA-256 of the rest, followed by JSON.
+// FileName is the saved catalog in the data directory.
 const FileName = "catalog.snapshot"
 
 // After a save, the next one waits for saveGap plus saveGapPerShard for each shard. Saving thus costs
-// a constant share of a core however large the catalog is. Changes to logs, brokers and access wait
-// only for as long as the last save took.
+// at most a constant share of a core, even if each save writes the whole catalog. Changes to logs, brokers
+// and access wait only for as long as the last save took.
 const (
 	saveGap         = 100 * time.Millisecond
 	saveGapPerShard = time.Millisecond
@@ -41,14 +35,11 @@ type savedCatalog struct {
 
 const catalogFormat = "margay-catalog 1"
 
-func header(format string, body []byte) string {
-	return fmt.Sprintf("%s %x", format, sha256.Sum256(body))
-}
-
 // load reads the saved catalog and reports whether there is a usable one.
 func (a *Agent) load() (bool, error) {
 	path := filepath.Join(a.cfg.Dir, FileName)
-	saved, err := readSaved(path)
+	saved, file, err := readSaved(path)
+	a.catalogFile = file
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
@@ -62,36 +53,37 @@ func (a *Agent) load() (bool, error) {
 		a.log.Warn("ignoring the saved catalog of another data directory", "file", path)
 		return false, nil
 	}
-	a.catalog.apply(brokerapi.Head{}, brokerapi.Changes{Head: saved.Head, Change: &control.Change{Snapshot: saved.Snapshot, Full: true}})
+	a.catalog.apply(brokerapi.Head{}, saved.asChanges())
 	return true, nil
+}
+
+func (s *savedCatalog) asChanges() catalogfeed.Changes {
+	return catalogfeed.Changes{Changes: brokerapi.Changes{Head: s.Head, Change: &control.Change{Snapshot: s.Snapshot, Full: true}}}
 }
 
 // Saved returns the catalog that a broker has last saved in its data directory.
 func Saved(dir string) (control.Snapshot, error) {
 	path := filepath.Join(dir, FileName)
-	saved, err := readSaved(path)
+	saved, _, err := readSaved(path)
 	if err != nil {
 		return control.Snapshot{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return saved.Snapshot, nil
 }
 
-func readSaved(path string) (saved savedCatalog, err error) {
-	err = readChecked(path, catalogFormat, &saved)
-	return saved, err
-}
-
-// readChecked decodes a file that [writeChecked] wrote.
-func readChecked(path, format string, into any) error {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return err
+// readSaved returns the file's copy with its changes applied.
+func readSaved(path string) (saved savedCatalog, _ savedFile, _ error) {
+	changes, file, err := readFile[catalogfeed.Changes](path, catalogFormat, &saved)
+	if err != nil || len(changes) == 0 {
+		return saved, file, err
 	}
-	first, body, _ := bytes.Cut(b, []byte("\n"))
-	if string(first) != header(format, body) {
-		return errors.New("wrong checksum or format")
+	c := newCatalog()
+	c.apply(brokerapi.Head{}, saved.asChanges())
+	for _, change := range changes {
+		c.apply(c.position(), change)
 	}
-	return json.Unmarshal(body, into)
+	saved.Head, saved.Snapshot = c.snapshot()
+	return saved, file, nil
 }
 
 // keepSaved saves the catalog after changes, and once more when ctx ends.
@@ -100,42 +92,41 @@ func (a *Agent) keepSaved(ctx context.Context) error {
 	for failing := false; ; {
 		stopping := a.catalog.wait(ctx, version)
 		began := time.Now()
-		head, snap := a.catalog.snapshot()
-		if head.Version != version {
-			err := a.save(savedCatalog{Head: head, Disk: a.cfg.Node.Incarnation.Disk, Snapshot: snap})
+		compact := stopping != nil && a.catalogFile.hasChanges()
+		if compact || a.catalog.position().Version != version {
+			attempted, err := a.save(stopping != nil)
 			if err == nil {
-				version = head.Version
+				version = attempted
 				a.saved.Store(version)
-				if slices.ContainsFunc(snap.Logs, func(l control.Log) bool { return l.NextShards != 0 }) {
+				if a.catalog.isAddingShards() {
 					a.wakeHeartbeats() // the control plane waits for this before it adds the shards
 				}
 			} else if !failing {
 				a.log.Warn("cannot save the catalog; retrying", "error", err)
 			}
 			failing = err != nil
-			a.saveAttempted.Store(snap.Version)
+			a.saveAttempted.Store(attempted)
 		}
 		if stopping != nil {
 			return stopping
 		}
 		wait.Sleep(ctx, min(time.Since(began), saveGap)) // wait reports the end
-		wait.SleepOrWake(ctx, saveGap+time.Duration(len(snap.Assignments))*saveGapPerShard, a.catalog.urgent)
+		wait.SleepOrWake(ctx, saveGap+time.Duration(a.catalog.shardCount())*saveGapPerShard, a.catalog.urgent)
 	}
 }
 
 // SaveAttempted implements host.CatalogSaver.
 func (a *Agent) SaveAttempted() uint64 { return a.saveAttempted.Load() }
 
-func (a *Agent) save(saved savedCatalog) error {
-	return writeChecked(filepath.Join(a.cfg.Dir, FileName), catalogFormat, saved, a.saveContact)
-}
-
-// writeChecked durably replaces a file with a header and the JSON of v. It calls stamp on the new
-// file before that takes the name.
-func writeChecked(path, format string, v any, stamp func(path string)) error {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return err
+// save makes the catalog durable, and returns the version that it has tried to save. If whole is set, it
+// leaves no changes in the file.
+func (a *Agent) save(whole bool) (version uint64, err error) {
+	path := filepath.Join(a.cfg.Dir, FileName)
+	head, unsaved := a.catalog.takeUnsaved()
+	if !whole && a.catalogFile.append(path, unsaved, a.saveContact) {
+		return head.Version, nil
 	}
-	return durable.WriteFileAlone(path, fmt.Appendf(nil, "%s\n%s", header(format, body), body), stamp)
+	saved := savedCatalog{Disk: a.cfg.Node.Incarnation.Disk}
+	saved.Head, saved.Snapshot = a.catalog.takeWhole()
+	return saved.Head.Version, a.catalogFile.replace(path, catalogFormat, saved, a.saveContact)
 }

@@ -5,9 +5,9 @@ package agent
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"testing"
 
+	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -20,8 +20,8 @@ func TestSwitchedCluster(t *testing.T) {
 	b := l.start(cfg)
 	saved := func(logs int) func() bool {
 		return func() bool {
-			s, _ := readSaved(filepath.Join(cfg.Dir, FileName))
-			return len(s.Snapshot.Logs) == logs
+			s, _ := Saved(cfg.Dir)
+			return len(s.Logs) == logs
 		}
 	}
 	l.create("first", 1, 1)
@@ -50,7 +50,7 @@ func TestNewLogIsSavedWithoutDelay(t *testing.T) {
 	c := newCatalog()
 	var change control.Change
 	change.Logs = []control.Log{{Name: "new"}}
-	c.apply(c.position(), brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change})
+	c.apply(c.position(), catalogfeed.Changes{Changes: brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change}})
 	if len(c.urgent) == 0 {
 		t.Error("the save would wait")
 	}

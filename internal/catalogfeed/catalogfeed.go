@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package catalogfeed extends the brokers' poll for changes of the catalog, so that a change of one
+// quota, revocation or metrics key does not send all of them. A broker asks for that in its [Request].
+// Releases up to 0.11 neither send nor read the request, so they exchange the whole [control.Access].
+package catalogfeed
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// Request is the body of a request to [brokerapi.ChangesPath].
+type Request struct {
+	// AccessDiffs permits [Changes.AccessDiff] in the response.
+	AccessDiffs bool `json:"access_diffs,omitempty"`
+}
+
+// Changes is the response to a [Request].
+type Changes struct {
+	brokerapi.Changes
+	// AccessDiff, if set, takes the place of the change's Access.
+	AccessDiff *AccessDiff `json:"access_diff,omitempty"`
+}
+
+// AccessDiff holds the current value of each entry of a [control.Access] that has changed. A nil value
+// removes the entry. Applying it to a state that already has some of the values is harmless.
+type AccessDiff struct {
+	// Revoked is false for an id that is no longer listed.
+	Revoked  map[string]bool           `json:"revoked,omitempty"`
+	Quotas   map[string]*control.Quota `json:"quotas,omitempty"`
+	Scrapers map[string]*time.Time     `json:"scrapers,omitempty"`
+}
+
+// Apply returns a new Access, which shares its unchanged parts with old. It does not modify old, which
+// others may be reading, and which may be nil.
+func (d *AccessDiff) Apply(old *control.Access) *control.Access {
+	if old == nil {
+		old = &control.Access{}
+	}
+	return &control.Access{
+		Revoked: patchList(old.Revoked, d.Revoked), Quotas: patchMap(old.Quotas, d.Quotas), Scrapers: patchMap(old.Scrapers, d.Scrapers),
+	}
+}
+
+// patchList merges changes into a sorted list.
+func patchList(old []string, listed map[string]bool) []string {
+	if len(listed) == 0 {
+		return old
+	}
+	next := make([]string, 0, len(old)+len(listed))
+	for _, id := range slices.Sorted(maps.Keys(listed)) {
+		i, found := slices.BinarySearch(old, id)
+		next = append(next, old[:i]...)
+		if found {
+			i++
+		}
+		old = old[i:]
+		if listed[id] {
+			next = append(next, id)
+		}
+	}
+	if len(next)+len(old) == 0 {
+		return nil
+	}
+	return append(next, old...)
+}
+
+func patchMap[V any](old map[string]V, changed map[string]*V) map[string]V {
+	if len(changed) == 0 {
+		return old
+	}
+	next := maps.Clone(old)
+	if next == nil {
+		next = map[string]V{}
+	}
+	for name, v := range changed {
+		if v == nil {
+			delete(next, name)
+		} else {
+			next[name] = *v
+		}
+	}
+	if len(next) == 0 {
+		return nil
+	}
+	return next
+}
