@@ -66,6 +66,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Expiries:    features.Has(wire.FeaturePrefetch),
 		Starts:      features.Has(wire.FeatureStarts),
 		Batches:     features.Has(wire.FeatureBatchConsumer),
+		Quiet:       features.Has(wire.FeatureQuietLanes),
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

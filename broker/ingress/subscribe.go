@@ -9,6 +9,7 @@ import (
 	"margay.dev/broker/stream"
 	"margay.dev/router"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -41,7 +42,7 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	for _, p := range parts {
 		l.readFrom(p.Shard)
 	}
-	sub.ChargeTo(l.conn.srv.account(f.Log))
+	l.configure(sub, f.Log)
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		return err
 	}
@@ -56,6 +57,14 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		}
 	}
 	return errLaneDone
+}
+
+// configure applies the log's quota and the connection's features to a subscription or a watch's feed.
+func (l *lane) configure(sub *stream.Subscription, log batch.LogID) {
+	sub.ChargeTo(l.conn.srv.account(log))
+	if wire.Features(l.conn.features.Load()).Has(wire.FeatureQuietLanes) {
+		sub.OmitRepeatedProgress()
+	}
 }
 
 // parts resolves a subscription's shards, and rejects duplicates.

@@ -55,7 +55,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			l.conn.subscriptionEnded(f.Log, &wire.End{Code: why.Code, Message: why.Message})
 		},
 		Serving: func(feed *stream.Subscription) func() {
-			feed.ChargeTo(l.conn.srv.account(x.log))
+			l.configure(feed, x.log)
 			return l.conn.srv.metrics.watch(feed)
 		},
 		State: wire.Features(l.conn.features.Load()).Has(wire.FeatureShardState),

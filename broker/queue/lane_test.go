@@ -483,7 +483,7 @@ func TestRefusedConsumerLeavesEveryShard(t *testing.T) {
 	})
 }
 
-// An idle consumer gets progress frames, which show that the lane is alive.
+// A consumer without the feature for quiet lanes may rely on its progress frames.
 func TestIdleConsumerGetsProgress(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := begin(t, 1, newFake(t, 0), newFake(t, 1))
@@ -492,6 +492,30 @@ func TestIdleConsumerGetsProgress(t *testing.T) {
 		if len(r.c.notes) != 6 {
 			t.Fatalf("got %v", r.c.notes)
 		}
+	})
+}
+
+// A consumer that holds messages needs the shard's time, which comes with each report, to see them expire.
+func TestQuietConsumerGetsFrequentProgressOnlyWhileItHoldsMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		s := newFake(t, 0)
+		r := beginLane(t, 1, true, s)
+		time.Sleep(time.Second) // off the timer's beat
+		wantInAMinute := func(want int) {
+			t.Helper()
+			synctest.Wait()
+			before := len(r.c.notes)
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			if got := len(r.c.notes) - before; got != want {
+				t.Fatalf("got %d progress frames in a minute, want %d", got, want)
+			}
+		}
+		wantInAMinute(1)
+		s.values(1)
+		wantInAMinute(12)
+		r.ack(r.c.take()...)
+		wantInAMinute(1)
 	})
 }
 

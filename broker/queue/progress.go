@@ -10,9 +10,22 @@ import (
 	"margay.dev/wire/wait"
 )
 
+// progressIfDue is called every [ProgressEvery]. That timer also runs for a quiet lane, whose steps repeat
+// refused releases.
+func (l *Lane) progressIfDue() {
+	l.quietFor += ProgressEvery
+	// A consumer judges the expiry of its buffered messages by the shard's time, which comes with each report.
+	// Its estimate would fall almost a second behind in a minute.
+	held, _ := l.pool.taken()
+	if l.cfg.Quiet && held == 0 && l.quietFor < quietProgressEvery {
+		return
+	}
+	l.quietFor = 0
+	l.Progress()
+}
+
 // Progress queries the group's position in each shard and queues a Progress frame for each
-// response. [Lane.Serve] calls it periodically, which also shows the consumer that the lane is
-// alive.
+// response. [Lane.Serve] calls it periodically.
 func (l *Lane) Progress() {
 	for _, m := range l.members {
 		l.mu.Lock()

@@ -26,6 +26,8 @@ import (
 const (
 	// ProgressEvery is the interval between Progress frames.
 	ProgressEvery = 5 * time.Second
+	// quietProgressEvery replaces it for a consumer that has [Config.Quiet] and holds no message.
+	quietProgressEvery = time.Minute
 
 	joinWithin  = 10 * time.Second      // timeout for joining the group in all shards
 	retryPost   = 20 * time.Millisecond // delay before posting again to an overloaded shard
@@ -76,6 +78,8 @@ type Config struct {
 	Starts bool
 	// Batches is [group.Consumer.Batches].
 	Batches bool
+	// Quiet is set if the consumer has [wire.FeatureQuietLanes].
+	Quiet bool
 	// Temporary is set if the consumer accepts [wire.Consumed.Created].
 	Temporary bool
 	// Quota limits the rate of deliveries. The zero value sets no limit.
@@ -99,7 +103,8 @@ type Lane struct {
 	requests *semaphore.Weighted // limits unanswered requests
 	wake     chan struct{}
 
-	startWindow atomic.Int64 // see [wire.Flow.StartWindow]
+	startWindow atomic.Int64  // see [wire.Flow.StartWindow]
+	quietFor    time.Duration // time for which Progress frames were omitted; owned by Serve
 
 	mu          sync.Mutex
 	deliveries  []*delivery       // deliveries to write, oldest first

@@ -180,6 +180,12 @@ type rig struct {
 // begin opens a lane over shards and serves it until the test ends.
 func begin(t testing.TB, inFlight uint32, shards ...*fake) *rig {
 	t.Helper()
+	return beginLane(t, inFlight, false, shards...)
+}
+
+// beginLane is like begin. quiet is [queue.Config.Quiet].
+func beginLane(t testing.TB, inFlight uint32, quiet bool, shards ...*fake) *rig {
+	t.Helper()
 	r := &rig{t: t, shards: shards, c: newConsumer(t), over: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(t.Context())
 	f := &wire.Consume{Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 3}
@@ -200,6 +206,7 @@ func begin(t testing.TB, inFlight uint32, shards ...*fake) *rig {
 		},
 		Ended: func(n uint32, _ *code.Error) { r.told = append(r.told, n) },
 		Stats: &r.stats,
+		Quiet: quiet,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 		if more {
 			select {
 			case <-progress.C:
-				l.Progress()
+				l.progressIfDue()
 			default:
 			}
 			continue
@@ -41,7 +41,7 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 		case <-later:
 		case <-ctx.Done():
 		case <-progress.C:
-			l.Progress()
+			l.progressIfDue()
 		}
 		stop()
 	}

@@ -74,8 +74,7 @@ func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error)
 	s.passHole(p, r.page.Until)
 	r.page = nil
 	// The client learns its position from this if the page ended with a hole or filtered records.
-	v := p.shard.View()
-	s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
+	s.report(p, p.shard.View())
 	return nil
 }
 

@@ -28,7 +28,7 @@ const (
 	maxAhead  = 24 * time.Hour // a start time further in the future is a mistake in its unit
 )
 
-// ProgressEvery is the time between two progress notes of an idle subscription.
+// ProgressEvery is the interval at which an idle subscription checks its position, and reports it.
 const ProgressEvery = 5 * time.Second
 
 // Lane receives a subscription's frames. A write blocks on the subscriber, at most until its
@@ -66,6 +66,9 @@ type part struct {
 	seeks bool
 	fetch tierread.Waiter
 
+	reported    wire.Progress // the latest Progress frame, if hasReported is set
+	hasReported bool
+
 	replay replay
 }
 
@@ -79,6 +82,7 @@ type Subscription struct {
 	byID  map[uint32]*part
 	ends  bool // stop at each part's until
 	feed  bool // see OpenFeed
+	quiet bool // see OmitRepeatedProgress
 	stop  fanout.Policy
 	out   []byte
 	taken fanout.Taken
@@ -347,50 +351,6 @@ func (s *Subscription) send(parts ...[]byte) error {
 	s.job.Suspend()
 	defer s.job.Release()
 	return s.lane.Write(parts...)
-}
-
-// progress sends an idle subscriber a keep-alive with its resume position, which is never ahead of
-// undelivered records.
-func (s *Subscription) progress() {
-	for _, p := range s.parts {
-		v := p.shard.View()
-		if p.live {
-			s.passUndelivered(p)
-		}
-		s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
-	}
-}
-
-// passUndelivered moves a live part to the hub's position, and reports whether it did. It does not while
-// deliveries are queued.
-func (s *Subscription) passUndelivered(p *part) bool {
-	// Offsets since the last delivery were skipped, filtered out, or dropped and reported here.
-	pos, lost, caught := p.shard.Hub().Caught(s.queue)
-	if caught {
-		s.gap(p, lost.From, lost.To, wire.GapDropped)
-		p.next = max(p.next, pos.Offset)
-	}
-	return caught
-}
-
-// reportSkips sends the position of each part that has caught up after a skip. If no record follows the skip,
-// the subscriber would otherwise seem to lag until it has been idle for [ProgressEvery].
-func (s *Subscription) reportSkips() {
-	for _, p := range s.parts {
-		if !p.skipped {
-			continue
-		}
-		caughtUp := s.ends && p.next >= p.until
-		if p.live {
-			caughtUp = s.passUndelivered(p)
-		}
-		if !caughtUp {
-			continue
-		}
-		p.skipped = false
-		v := p.shard.View()
-		s.out = wire.AppendFrame(s.out, 0, &wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation})
-	}
 }
 
 // end converts the reason why a subscription stopped into its End frame.

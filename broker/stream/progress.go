@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package stream
+
+import (
+	"margay.dev/broker/shard"
+	"margay.dev/wire"
+)
+
+// OmitRepeatedProgress makes the subscription omit a Progress frame that equals the shard's previous one; see
+// [wire.FeatureQuietLanes]. Call it before the first Step.
+func (s *Subscription) OmitRepeatedProgress() { s.quiet = true }
+
+// report queues a Progress frame with the part's position.
+func (s *Subscription) report(p *part, v shard.View) {
+	f := wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation}
+	// The whole frame counts: a filtered subscriber learns its lag only from Mark.
+	if s.quiet && p.hasReported && f == p.reported {
+		return
+	}
+	p.reported = f
+	p.hasReported = true
+	s.out = wire.AppendFrame(s.out, 0, &f)
+}
+
+// progress sends an idle subscriber its resume position, which is never ahead of undelivered records.
+func (s *Subscription) progress() {
+	for _, p := range s.parts {
+		v := p.shard.View()
+		if p.live {
+			s.passUndelivered(p)
+		}
+		s.report(p, v)
+	}
+}
+
+// passUndelivered moves a live part to the hub's position, and reports whether it did. It does not while
+// deliveries are queued.
+func (s *Subscription) passUndelivered(p *part) bool {
+	// Offsets since the last delivery were skipped, filtered out, or dropped and reported here.
+	pos, lost, caught := p.shard.Hub().Caught(s.queue)
+	if caught {
+		s.gap(p, lost.From, lost.To, wire.GapDropped)
+		p.next = max(p.next, pos.Offset)
+	}
+	return caught
+}
+
+// reportSkips sends the position of each part that has caught up after a skip. If no record follows the skip,
+// the subscriber would otherwise seem to lag until it has been idle for [ProgressEvery].
+func (s *Subscription) reportSkips() {
+	for _, p := range s.parts {
+		if !p.skipped {
+			continue
+		}
+		caughtUp := s.ends && p.next >= p.until
+		if p.live {
+			caughtUp = s.passUndelivered(p)
+		}
+		if !caughtUp {
+			continue
+		}
+		p.skipped = false
+		s.report(p, p.shard.View())
+	}
+}
