@@ -202,7 +202,7 @@ func (r *route) shardOf(key string) uint32 { return shardOfKey(r.info, []byte(ke
 // timeToLive returns the TTL to store with the record.
 func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.Duration, error) {
 	switch o.lives {
-	case livesGiven:
+	case livesGiven, livesInitial:
 		return o.ttl, orNil(checkTTL(o.ttl))
 	case livesDefault:
 		return min(micros(k.defaultTTL(ctx, r)), batch.MaxSchedule), nil

@@ -22,17 +22,21 @@ var errNoSum = errors.New("the increment was applied, but the broker did not ret
 // If the response is lost and compaction removes the record before the retry arrives, the increment
 // counts, but Add returns its version with an error of class [Unknown] instead of the sum.
 //
-//	n, _, err := calls.Add(ctx, fmt.Sprintf("%s/%d", user, time.Now().Unix()/60), 1, client.TTL(2*time.Minute))
+//	n, _, err := calls.Add(ctx, user, 1, client.InitialTTL(time.Minute))
 //	if n > 100 { ... }
 //
-// With [TTL], or if the cache has a default TTL, each increment restarts the key's lifetime.
-// Otherwise, and with [NoTTL], the key keeps its expiry time.
+// With [InitialTTL], only an increment that creates the key sets its lifetime. With [TTL], or if the
+// cache has a default TTL, each increment restarts the lifetime. Otherwise, and with [NoTTL], an existing
+// key keeps its expiry time, and a new key never expires.
 func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOption) (sum int64, version uint64, err error) {
 	var o putOptions
 	for _, opt := range opts {
 		opt.applyAdd(&o)
 	}
 	o.derive = wire.OpAdd
+	if o.lives == livesInitial {
+		o.derive = wire.OpAddInitialTTL
+	}
 	ack, sum, err := k.derive(ctx, &Record{Key: []byte(key), Value: strconv.AppendInt(nil, delta, 10), options: o.recordOptions}, &o)
 	switch {
 	case errors.Is(err, errNoSum):
@@ -75,12 +79,17 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	if _, err := k.resolve(ctx); err != nil { // an old broker would store the operand as the value
 		return Ack{}, 0, err
 	}
+	if o.derive == wire.OpAddInitialTTL {
+		if err := k.c.requireFeature(wire.FeatureInitialTTL, "increment with an initial TTL in cache "+k.name); err != nil {
+			return Ack{}, 0, err
+		}
+	}
 	var f Future
 	ack, err := byName(ctx, k.pub, func() (Ack, error) {
 		f = k.write(ctx, rec, o)
 		return f.Wait(ctx)
 	})
-	if err != nil || o.derive != wire.OpAdd {
+	if err != nil || !o.derive.Adds() {
 		return ack, 0, err
 	}
 	sum, ok := f.f.sum(f.index)

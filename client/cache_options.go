@@ -59,6 +59,7 @@ const (
 	livesDefault lives = iota // the cache's setting
 	livesGiven
 	livesForEver
+	livesInitial // given, but only for an increment that creates its key
 )
 
 type putOptions struct {
@@ -128,6 +129,17 @@ func TTL(d time.Duration) LifeOption { return lifeOption{livesGiven, d} }
 
 // NoTTL stores a value without expiry, overriding the cache's default TTL.
 func NoTTL() LifeOption { return lifeOption{lives: livesForEver} }
+
+type initialTTL time.Duration
+
+func (d initialTTL) applyAdd(o *putOptions) { o.lives, o.ttl = livesInitial, time.Duration(d) }
+
+// InitialTTL is like [TTL], but applies only if the increment creates the key. An existing key keeps its
+// expiry time, or its lack of one. The broker decides this atomically with the increment, so the first
+// [Cache.Add] of a rate limit opens a window of length d. Of InitialTTL, [TTL] and [NoTTL], the last applies.
+//
+// With a broker of release 0.11 or earlier, Add returns an error with the code unsupported and changes nothing.
+func InitialTTL(d time.Duration) AddOption { return initialTTL(d) }
 
 // WriteOption configures [Cache.Put], [Cache.Delete] and [Cache.Add]. See [DedupID].
 type WriteOption interface {

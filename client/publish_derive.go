@@ -47,7 +47,7 @@ func (f *flight) sum(index uint32) (sum int64, ok bool) {
 	if len(f.sums) < len(f.derives) { // some derived records are not increments
 		adds = 0
 		for _, d := range f.derives[:i] {
-			if d.Op == wire.OpAdd {
+			if d.Op.Adds() {
 				adds++
 			}
 		}

@@ -63,15 +63,27 @@ func errOldBroker(conn *link.Conn, feature string) *Error {
 	return code.New(code.Unsupported, "broker %s does not support %s: upgrade it", conn.Hello.Node, feature)
 }
 
-// explainOldBroker replaces the error with which an older broker refuses the frame of a call. The caller holds
-// the lane's mu.
+// explainOldBroker replaces the error with which an older broker refuses a frame that it cannot parse. The
+// caller holds the lane's mu.
 func (s *publishStream) explainOldBroker(ticket uint64, err *Error) *Error {
-	if err.Code != code.Unsupported || s.conn.Hello.Features.Has(wire.FeatureCalls) {
+	features := s.conn.Hello.Features
+	lacksCalls := err.Code == code.Unsupported && !features.Has(wire.FeatureCalls)
+	lacksInitialTTL := err.Code == code.BadRequest && !features.Has(wire.FeatureInitialTTL)
+	if !lacksCalls && !lacksInitialTTL {
 		return err
 	}
 	for _, it := range s.l.line.Items() {
-		if it.Ticket == ticket && it.Value.call.KeepMs != 0 {
+		if it.Ticket != ticket {
+			continue
+		}
+		if lacksCalls && it.Value.call.KeepMs != 0 {
 			return errOldBroker(s.conn, "calls")
+		}
+		for _, d := range it.Value.derives {
+			if lacksInitialTTL && d.Op == wire.OpAddInitialTTL {
+				// With the index, the unrelated records of the batch are resent without this one.
+				return errOldBroker(s.conn, "increments with an initial TTL").With(code.DetailIndex, uint64(d.Record))
+			}
 		}
 	}
 	return err

@@ -74,6 +74,9 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if refused != nil {
 		l.conn.noteRefusal(host.Ref{Log: f.Log, Shard: f.Shard}, refused)
 		if l.mayForward(refused) {
+			if err := l.checkLeaderSupports(ctx, &f, refused.Address); err != nil {
+				return err
+			}
 			return l.forward(ctx, host.Ref{Log: f.Log, Shard: f.Shard}, refused.Address, h, buf)
 		}
 		return refused

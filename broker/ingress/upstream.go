@@ -19,6 +19,8 @@ type upstream struct {
 	token   string
 	// features are the client's, because some of them change how the leader treats a publish.
 	features wire.Features
+	// agreed is the subset of features that the leader supports.
+	agreed wire.Features
 	// misdirected is set if the address has led to another broker. The next request dials again.
 	misdirected atomic.Bool
 }
@@ -73,7 +75,7 @@ func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = u.conn.Close(code.Timeout, "authentication timed out") })()
 	if u.control == nil {
 		// FeatureRouting keeps the other broker from forwarding a second time.
-		u.control, err = session.Greet(ctx, u.conn, "margay-broker", u.features|wire.FeatureRouting)
+		u.control, u.agreed, err = session.Negotiate(ctx, u.conn, "margay-broker", u.features|wire.FeatureRouting)
 		if err != nil {
 			return err
 		}

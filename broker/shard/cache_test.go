@@ -56,7 +56,7 @@ func (l *log) pass(to int64) {
 func (l *log) derive(op shard.Op, key, val string, producer, seq, previous uint64, edit ...func(*batch.Record)) {
 	l.t.Helper()
 	r := batch.Record{Key: []byte(key), Timestamp: 1}
-	if op == shard.OpAdd {
+	if op != shard.OpTouch {
 		r.Value = []byte(val)
 	}
 	for _, f := range edit {
@@ -294,6 +294,30 @@ func TestRefusedIncrementWaitsForPendingWrites(t *testing.T) {
 func (l *log) collectResponses() {
 	l.responses = append(l.responses, l.eff.Answers...)
 	l.eff.Answers = l.eff.Answers[:0]
+}
+
+func TestInitialTTLAppliesOnlyToAnAbsentKey(t *testing.T) {
+	l := cache(t)
+	count := func(key string) { l.derive(shard.OpAddInitialTTL, key, "1", 0, 0, 0, ttl(time.Second)) }
+	l.set("lasting", "10")
+	count("n")
+	end := l.now + time.Second.Microseconds()
+	l.now += 300_000
+	count("n") // the first is still pending
+	l.flush()
+	l.now += 300_000
+	count("n")
+	count("lasting")
+	l.flush()
+	l.wantValue("n", "3")
+	l.now = end + 10 // the key has expired, but no turn has removed it
+	count("n")
+	l.flush()
+	l.pass(end + 900_000)
+	l.wantValue("n", "1")
+	l.pass(end + 1_100_000)
+	l.wantAbsent("n")
+	l.wantValue("lasting", "11")
 }
 
 // An increment keeps the key's deadline unless it sets a new one. A touch keeps the value and

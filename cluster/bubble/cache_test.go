@@ -98,3 +98,22 @@ func list(t *testing.T, fs vfs.FS, dir string) (files []string) {
 	}
 	return files
 }
+
+// Calls arrive more often than the window lasts, so a counter that restarted its lifetime would never end.
+func TestRateLimitCounterEndsWithItsWindow(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		n := b.Start()
+		must(n.API().CreateCache(t.Context(), "default", "default", control.CacheSpec{Name: "c", TTL: new(control.Duration(time.Hour))}))(t)
+		k := n.Connect().Cache("c")
+		for call := range int64(9) {
+			sum, _, err := k.Add(t.Context(), "calls", 1, client.InitialTTL(10*time.Second))
+			if want := call%3 + 1; err != nil || sum != want {
+				t.Fatalf("call %d: got %d, %v, want %d", call, sum, err, want)
+			}
+			time.Sleep(4 * time.Second)
+		}
+		if _, err := k.Get(t.Context(), "calls"); !errors.Is(err, client.ErrNotFound) {
+			t.Errorf("after the last window: got %v, want no counter", err)
+		}
+	})
+}

@@ -128,6 +128,10 @@ func (x *change) add(o *outgoing, key string) {
 	if a.Op != historycache.Delete && w.chance(3) {
 		a.TTL, a.KeepTTL = w.lifetime(900*time.Millisecond), false
 		r.TTL = a.TTL
+		if a.Op == historycache.Add && a.Delta%2 == 0 { // no further draw, which would change the pinned seeds
+			a.KeepTTL = true
+			o.derives[len(o.derives)-1].Op = wire.OpAddInitialTTL
+		}
 	}
 	if a.Op != historycache.Touch && a.Op != historycache.Add && w.chance(3) {
 		v := c.versions[key]

@@ -6,7 +6,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log"
 	"os"
 	"sync"
@@ -66,11 +65,10 @@ func run(ctx context.Context, out *log.Logger) error {
 	return limit(ctx, counters, out)
 }
 
-// limit allows three calls per minute. Each minute's counter expires by its TTL.
+// limit allows three calls per minute. The first call creates the counter, which expires a minute later.
 func limit(ctx context.Context, counters *client.Cache, out *log.Logger) error {
-	minute := fmt.Sprintf("calls/ann/%d", time.Now().Unix()/60)
 	for call := range 4 {
-		n, _, err := counters.Add(ctx, minute, 1, client.TTL(2*time.Minute))
+		n, _, err := counters.Add(ctx, "calls/ann", 1, client.InitialTTL(time.Minute))
 		if err != nil {
 			return err
 		}

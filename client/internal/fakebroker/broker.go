@@ -17,6 +17,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,6 +50,9 @@ type Broker struct {
 	gets    []int
 	watches []wire.Watch
 	queueState
+
+	// Features holds the [wire.Features] that later connections get in addition to [wire.AllFeatures].
+	Features atomic.Uint64
 
 	run *running
 }
@@ -124,6 +128,7 @@ type Publish struct {
 	Ack                        wire.Ack
 	Values                     []string
 	Conditions                 []wire.Condition
+	Derives                    []wire.Derive
 	DedupID                    string
 }
 

@@ -52,8 +52,9 @@ func (b *Broker) control(c session.Conn, lane *session.Lane) {
 		switch h.Type {
 		case wire.TypeHello:
 			// Include an unknown feature, which the client must ignore.
+			features := wire.AllFeatures | 1<<62 | wire.Features(b.Features.Load())
 			_ = lane.SendFrame(h.Corr, &wire.HelloOk{
-				Version: 1, Features: wire.AllFeatures | 1<<62, Node: "fake", Cluster: "test", Limits: wire.Limits{
+				Version: 1, Features: features, Node: "fake", Cluster: "test", Limits: wire.Limits{
 					MaxFrame: wire.MaxFrame, MaxBatch: batch.MaxBatch, MaxRecord: batch.MaxRecord, MaxKey: batch.MaxKey,
 					MaxHeaders: batch.MaxHeaders, MaxHeaderBytes: batch.MaxHeaderBytes,
 				},
@@ -267,7 +268,7 @@ func (b *Broker) publish(responsesOf func(shard uint32) *responses, h wire.Heade
 		From:  out.conn.RemoteAddr().String(),
 		Shard: f.Shard, Producer: bt.ProducerID(), Sequence: bt.ProducerSequence(), Before: f.Previous,
 		Count: bt.Count(), Size: bt.Size(), TimeoutMs: f.TimeoutMs, Ack: f.Ack, Values: values(bt),
-		Conditions: f.Conditions, DedupID: string(bt.DedupID()),
+		Conditions: f.Conditions, Derives: f.Derives, DedupID: string(bt.DedupID()),
 	}
 	b.mu.Lock()
 	b.seen = append(b.seen, p)

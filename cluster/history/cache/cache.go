@@ -51,7 +51,8 @@ type Attempt struct {
 	If *uint64
 	// TTL is the value's time to live; 0 for no expiry.
 	TTL time.Duration
-	// KeepTTL makes the new value keep the key's deadline.
+	// KeepTTL makes the new value keep the key's deadline, or its lack of one. TTL then applies only if
+	// the key is absent.
 	KeepTTL bool
 	// Stale allows a Get to return an old value. AtLeast requires it to reflect all records below
 	// that offset.

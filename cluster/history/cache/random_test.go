@@ -97,7 +97,7 @@ func (s *shop) begin() {
 		}
 	}
 	if a.Op != cache.Delete && a.Op != cache.Get && s.rng.IntN(3) == 0 {
-		a.TTL, a.KeepTTL = time.Duration(1+s.rng.IntN(40))*time.Microsecond, false
+		a.TTL = time.Duration(1+s.rng.IntN(40)) * time.Microsecond
 	}
 	s.open = append(s.open, &order{Attempt: a, id: s.Begin(a)})
 }
@@ -165,10 +165,10 @@ func (s *shop) store(o *order) {
 	s.version++
 	next := cell{value: o.Value, version: s.version}
 	switch {
+	case o.KeepTTL && have.version != 0:
+		next.expires = have.expires
 	case o.TTL > 0:
 		next.expires = s.now + o.TTL.Microseconds()
-	case o.KeepTTL:
-		next.expires = have.expires
 	}
 	x := cache.Change{Version: s.version, Key: o.Key, Kind: cache.Value}
 	switch o.Op {

@@ -18,6 +18,8 @@ type incrementInput struct {
 	Key   string `query:"key" required:"true" doc:"The key"`
 	Delta int64  `query:"delta" default:"1" doc:"The amount to add; it may be negative"`
 	TTL   string `query:"ttl" doc:"A duration that restarts the key's lifetime, or none to keep its expiry; the default is the cache's TTL"`
+
+	InitialTTL string `query:"initial_ttl" doc:"Instead of ttl: a duration that applies only if this increment creates the key"`
 }
 
 type touchInput struct {
@@ -51,12 +53,12 @@ func increment(ctx context.Context, c *call, in *incrementInput) error {
 	if err != nil {
 		return err
 	}
-	if in.TTL != "" {
-		ttl, err := parseTTL(in.TTL)
-		if err != nil {
-			return err
-		}
-		opts = append(opts, lifeOption(ttl))
+	lifetime, err := in.lifetime()
+	if err != nil {
+		return err
+	}
+	if lifetime != nil {
+		opts = append(opts, lifetime)
 	}
 	var result counter
 	err = deriveValue(ctx, c, k, func() (_ uint64, err error) {
@@ -71,6 +73,24 @@ func increment(ctx context.Context, c *call, in *incrementInput) error {
 		return err
 	}
 	return c.ok(result)
+}
+
+// lifetime returns the option for ttl or initial_ttl, or nil if the cache's TTL applies.
+func (in *incrementInput) lifetime() (client.AddOption, error) {
+	switch {
+	case in.TTL != "" && in.InitialTTL != "":
+		return nil, badRequest("ttl restarts the key's lifetime, and initial_ttl keeps it: use only one")
+	case in.TTL != "":
+		ttl, err := parseTTL(in.TTL)
+		return lifeOption(ttl), err
+	case in.InitialTTL != "":
+		ttl, err := parseTTL(in.InitialTTL)
+		if err != nil || ttl == 0 {
+			return nil, badRequest("initial_ttl %.40q: want a positive duration, such as 1m", in.InitialTTL)
+		}
+		return client.InitialTTL(ttl), nil
+	}
+	return nil, nil
 }
 
 func touch(ctx context.Context, c *call, in *touchInput) error {

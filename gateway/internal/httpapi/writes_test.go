@@ -31,7 +31,7 @@ func testIncrement(t *testing.T) {
 		t.Errorf("response: %s", r.body)
 	}
 	for status, queries := range map[int][]string{
-		400: {"&delta=", "&ttl=0s", "&ttl=soon"},
+		400: {"&delta=", "&ttl=0s", "&ttl=soon", "&initial_ttl=0s", "&initial_ttl=none", "&initial_ttl=1m&ttl=none"},
 		409: {"&delta=-9223372036854775807"},
 		422: {"&delta=1.5", "&delta=9223372036854775808", "&by=2"},
 	} {
@@ -48,6 +48,25 @@ func testIncrement(t *testing.T) {
 	f.want(204, "PUT /caches/c/keys/a/b", "text", "If-Match", f.want(200, add, "").header.Get("ETag"))
 	if r := f.want(409, add, ""); !strings.Contains(r.body, "not_a_number") {
 		t.Errorf("incrementing text: %s", r.body)
+	}
+}
+
+func TestInitialTTLAppliesOnlyToANewKey(t *testing.T) {
+	simulate(t, testInitialTTLAppliesOnlyToANewKey)
+}
+
+func testInitialTTLAppliesOnlyToANewKey(t *testing.T) {
+	f := start(t, Config{})
+	expiryAfter := func(query string, headers ...string) string {
+		f.want(200, "POST /caches/c/increment?key=n&"+query, "", headers...)
+		return f.want(200, "GET /caches/c/keys/n", "").header.Get("Margay-Expires")
+	}
+	first := expiryAfter("initial_ttl=1h")
+	if first == "" {
+		t.Fatal("the new counter does not expire")
+	}
+	if second := expiryAfter("initial_ttl=2h", "Idempotency-Key", "a"); second != first {
+		t.Errorf("the counter expires at %s, want %s", second, first)
 	}
 }
 

@@ -75,6 +75,19 @@ def test_cache_operations(connect: Connect, name: str) -> None:
     assert [e.key for e in cache.list("many/")] == [f"many/{i:04}" for i in range(1100)]
 
 
+def test_initial_ttl_applies_only_to_a_new_key(connect: Connect, name: str) -> None:
+    cache = connect().cache(name)
+    cache.create()
+    assert cache.increment("n", initial_ttl=3600) == 1
+    first = cache.get("n")
+    assert cache.increment("n", initial_ttl=7200) == 2
+    second = cache.get("n")
+    assert first
+    assert second
+    assert first.expires is not None
+    assert second.expires == first.expires
+
+
 def test_lost_responses_store_nothing_twice(connect: Connect, proxy: Proxy, name: str) -> None:
     client = connect(url=proxy.url)
     stream, cache = client.stream(name), client.cache(name + "c")

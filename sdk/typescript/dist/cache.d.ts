@@ -6,6 +6,13 @@ export interface PutOptions extends WriteOptions {
     /** The key's lifetime. The default is the cache's; "none" overrides that. */
     ttlMs?: number | "none";
 }
+export interface IncrementOptions extends PutOptions {
+    /**
+     * Instead of `ttlMs`: a lifetime that applies only if this increment creates the key, as a rate
+     * limit needs. A server of 0.11 or earlier refuses it.
+     */
+    initialTtlMs?: number;
+}
 export interface WatchOptions extends Selector {
     /** Begins with a reset and the current entries. The default is true. */
     snapshot?: boolean;
@@ -34,8 +41,8 @@ export declare class Cache extends Log {
      * Adds to a key's number, once despite retries, and returns the sum. A missing key is 0. For sums
      * beyond 2^53, pass a bigint.
      */
-    increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
-    increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
+    increment(key: Data, by?: number, options?: IncrementOptions): Promise<number>;
+    increment(key: Data, by: bigint, options?: IncrementOptions): Promise<bigint>;
     /** Iterates over the entries in the byte order of their keys. */
     list(selector?: Selector): AsyncGenerator<Entry, void>;
     /** Returns an iterator over the changes of the selected keys, which reconnects and misses none. */

@@ -5,6 +5,7 @@ import { checkOptions, signalOf } from "./options.js";
 import { Change, Entry, toBytes, toData, toText } from "./records.js";
 import { Subscription } from "./subscription.js";
 const putNames = { ttlMs: true, ...writeNames };
+const incrementNames = { initialTtlMs: true, ...putNames };
 const compareNames = { version: true, ...putNames };
 const deleteNames = { version: true, ...writeNames };
 const watchNames = { snapshot: true, start: true, ...selectorNames };
@@ -65,8 +66,9 @@ export class Cache extends Log {
         return this.write({ ...call, ...target, accepts }, options);
     }
     async increment(key, by = 1, options = {}) {
-        checkOptions("increment", options, putNames, { version: true });
-        const query = [...keyQuery(key, options), ["delta", by]];
+        checkOptions("increment", options, incrementNames, { version: true });
+        const initialTtl = duration(options.initialTtlMs, "initialTtlMs");
+        const query = [...keyQuery(key, options), ["delta", by], ["initial_ttl", initialTtl]];
         const call = { method: "POST", path: `${this.path}/increment`, query };
         const reply = await this.write(call, options);
         const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds

@@ -1,4 +1,4 @@
-export type { Cache, PutOptions, WatchOptions } from "./cache.js";
+export type { Cache, IncrementOptions, PutOptions, WatchOptions } from "./cache.js";
 export type { KeepReplyOptions, ReplyOptions } from "./calls.js";
 export { Client } from "./client.js";
 export type { CallState } from "./errors.js";

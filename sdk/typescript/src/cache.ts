@@ -21,6 +21,14 @@ export interface PutOptions extends WriteOptions {
   ttlMs?: number | "none";
 }
 
+export interface IncrementOptions extends PutOptions {
+  /**
+   * Instead of `ttlMs`: a lifetime that applies only if this increment creates the key, as a rate
+   * limit needs. A server of 0.11 or earlier refuses it.
+   */
+  initialTtlMs?: number;
+}
+
 export interface WatchOptions extends Selector {
   /** Begins with a reset and the current entries. The default is true. */
   snapshot?: boolean;
@@ -29,6 +37,7 @@ export interface WatchOptions extends Selector {
 }
 
 const putNames: Names<PutOptions> = { ttlMs: true, ...writeNames };
+const incrementNames: Names<IncrementOptions> = { initialTtlMs: true, ...putNames };
 const compareNames = { version: true, ...putNames } as const;
 const deleteNames = { version: true, ...writeNames } as const;
 const watchNames: Names<WatchOptions> = { snapshot: true, start: true, ...selectorNames };
@@ -111,11 +120,12 @@ export class Cache extends Log {
    * Adds to a key's number, once despite retries, and returns the sum. A missing key is 0. For sums
    * beyond 2^53, pass a bigint.
    */
-  increment(key: Data, by?: number, options?: PutOptions): Promise<number>;
-  increment(key: Data, by: bigint, options?: PutOptions): Promise<bigint>;
-  async increment(key: Data, by: number | bigint = 1, options: PutOptions = {}) {
-    checkOptions("increment", options, putNames, { version: true });
-    const query: Query = [...keyQuery(key, options), ["delta", by]];
+  increment(key: Data, by?: number, options?: IncrementOptions): Promise<number>;
+  increment(key: Data, by: bigint, options?: IncrementOptions): Promise<bigint>;
+  async increment(key: Data, by: number | bigint = 1, options: IncrementOptions = {}) {
+    checkOptions("increment", options, incrementNames, { version: true });
+    const initialTtl = duration(options.initialTtlMs, "initialTtlMs");
+    const query: Query = [...keyQuery(key, options), ["delta", by], ["initial_ttl", initialTtl]];
     const call: Call = { method: "POST", path: `${this.path}/increment`, query };
     const reply = await this.write(call, options);
     const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds

@@ -80,6 +80,11 @@ test("cache operations", async () => {
   assert.equal(await cache.increment("k"), 1);
   assert.equal(await cache.increment("k", 2n ** 62n), 2n ** 62n + 1n);
   await assert.rejects(cache.increment("k"), { mayHaveHappened: true });
+  assert.equal(await cache.increment("calls", 1, { initialTtlMs: 3_600_000 }), 1);
+  const windowEnd = Number((await cache.get("calls"))?.expires);
+  assert.ok(windowEnd > Date.now());
+  assert.equal(await cache.increment("calls", 1, { initialTtlMs: 7_200_000 }), 2);
+  assert.equal(Number((await cache.get("calls"))?.expires), windowEnd);
   const keys = Array.from({ length: 1100 }, (_, i) => `many/${1000 + i}`);
   await client.stream(cache.name).publishBatch(keys.map((key) => ({ key, value: "v" })));
   const listed = (await take(cache.list({ prefix: "many/" }))).map((e) => e.key);

@@ -170,7 +170,7 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 }
 
 func (a *app) incrCommand() *cobra.Command {
-	var ttl command.Duration
+	var ttl, initialTTL command.Duration
 	cmd := &cobra.Command{
 		Use:   "incr CACHE KEY [DELTA]",
 		Short: "Increment a number in a cache and print the result",
@@ -178,8 +178,8 @@ func (a *app) incrCommand() *cobra.Command {
 one that is resent after a lost response is applied only once.
 
 Write -- before a negative DELTA. If neither --ttl nor the cache sets a TTL, the key keeps its
-current expiry time.`,
-		Example: `  margay incr limits calls/user-1 --ttl 1m
+current expiry time. --initial-ttl sets a TTL only if the increment creates the key, as a rate limit needs.`,
+		Example: `  margay incr limits calls/user-1 --initial-ttl 1m
   margay incr stock lamps -- -2`,
 		Args:              cobra.RangeArgs(2, 3),
 		Annotations:       command.Writes(),
@@ -196,12 +196,22 @@ current expiry time.`,
 			if cmd.Flags().Changed("ttl") {
 				options = append(options, life(ttl))
 			}
+			if cmd.Flags().Changed("initial-ttl") {
+				if cmd.Flags().Changed("ttl") {
+					return exit.Misuse("--ttl restarts the key's lifetime, and --initial-ttl keeps it: use only one")
+				}
+				if initialTTL <= 0 {
+					return exit.Misuse("--initial-ttl: want a positive duration, such as 1m")
+				}
+				options = append(options, client.InitialTTL(time.Duration(initialTTL)))
+			}
 			return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 				return a.incr(ctx, k, args[1], delta, options)
 			})
 		},
 	}
 	cmd.Flags().Var(&ttl, "ttl", "new time to live, from now; 0s keeps the current expiry time")
+	cmd.Flags().Var(&initialTTL, "initial-ttl", "time to live if the increment creates the key; an existing key keeps its expiry time")
 	cmd.SetFlagErrorFunc(command.Dashed("a negative number", "margay incr CACHE KEY -- -2"))
 	return cmd
 }

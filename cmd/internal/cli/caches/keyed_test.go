@@ -27,6 +27,8 @@ func TestMisuseOfKeys(t *testing.T) {
 		{"del a --prefix=", "--all"},
 		{"del a b c --if-version 1", "one key"},
 		{"incr a", "missing"},
+		{"incr a b --initial-ttl 0s", "positive duration"},
+		{"incr a b --initial-ttl 1m --ttl 1m", "only one"},
 		{"incr a b 1.5", "whole number"},
 		{"incr a b 9223372036854775808", "64-bit"},
 		{"touch a b", "--ttl"},

@@ -372,14 +372,30 @@ def delete(
 
 
 def increment(
-    log: Log, /, key: Data, by: int = 1, *, ttl: Lifetime = None, idempotency_key: str | None = None
+    log: Log,
+    /,
+    key: Data,
+    by: int = 1,
+    *,
+    ttl: Lifetime = None,
+    initial_ttl: Seconds | None = None,
+    idempotency_key: str | None = None,
 ) -> Call[int]:
-    """Adds to a key's number, once despite retries, and returns the sum. A missing key is 0."""
+    """Adds to a key's number, once despite retries, and returns the sum. A missing key is 0.
+
+    `ttl` restarts the key's lifetime. `initial_ttl` instead applies only if this increment creates
+    the key, as a rate limit needs. A server of 0.11 or earlier refuses it.
+    """
 
     def read(response: Response) -> int:
         return int(check(response).json()["value"])
 
-    query: Query = [("key", to_bytes(key)), ("delta", by), ("ttl", _lifetime(ttl))]
+    query: Query = [
+        ("key", to_bytes(key)),
+        ("delta", by),
+        ("ttl", _lifetime(ttl)),
+        ("initial_ttl", _span(initial_ttl)),
+    ]
     return log.write(Call("POST", log.path + "/increment", read, query), idempotency_key)
 
 
