@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"testing"
+	"time"
 
 	"margay.dev/wire/batch"
 )
@@ -91,9 +92,12 @@ func (f *fleet) join(id uint64) {
 }
 
 // publish commits a message for a group.
-func (f *fleet) publish(id uint64) {
+func (f *fleet) publish(id uint64) { f.publishTimed(id, 0, 0) }
+
+// publishTimed is like publish, with a delay and a TTL unless they are zero.
+func (f *fleet) publishTimed(id uint64, delay, ttl time.Duration) {
 	builder := batch.NewBuilder(batch.Limits{})
-	added := builder.Add(batch.Record{Key: []byte(deviceName(id)), Value: []byte("v"), Timestamp: 1})
+	added := builder.Add(batch.Record{Key: []byte(deviceName(id)), Value: []byte("v"), Timestamp: 1, Delay: delay, TTL: ttl})
 	b, err := builder.Build(0, 0, batch.None)
 	if added != nil || err != nil {
 		f.t.Fatal(added, err)
@@ -103,6 +107,14 @@ func (f *fleet) publish(id uint64) {
 	f.length++
 	f.s.Committed(b)
 	f.commit()
+}
+
+// trim deletes the messages below an offset.
+func (f *fleet) trim(below uint64) {
+	below = max(below, f.s.env.log.start)
+	f.step(func() { f.s.Lose(below, func(uint64) bool { return false }) })
+	f.commit()
+	f.s.Bounds(below, uint64(len(f.log)))
 }
 
 func (f *fleet) settle(h Hand, op Op) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -38,8 +39,11 @@ func fleetHistory(t *testing.T, seed uint64, restless bool) (history []string, s
 		id := 1 + rng.Uint64N(groups)
 		event := rng.IntN(24)
 		switch {
-		case event < 4:
+		case event < 3:
 			f.publish(id)
+		case event < 4:
+			delay := time.Duration(rng.IntN(2)) * 20 * time.Second
+			f.publishTimed(id, delay, time.Duration(rng.IntN(2))*30*time.Second)
 		case event < 12 && len(unsettled) > 0:
 			f.settle(unsettled[0], []Op{Ack, Ack, Ack, Ack, Nack, Reject, Release}[rng.IntN(7)])
 			unsettled = unsettled[1:]
@@ -88,7 +92,7 @@ func randomCommand(rng *rand.Rand, id, end uint64) Command {
 
 // disturb causes an event that is neither a message nor a command.
 func (f *fleet) disturb(rng *rand.Rand, id uint64) {
-	switch rng.IntN(9) {
+	switch rng.IntN(12) {
 	case 0, 1, 2:
 		f.now += rng.Int64N(40_000_000)
 	case 3:
@@ -104,5 +108,11 @@ func (f *fleet) disturb(rng *rand.Rand, id uint64) {
 		if rng.IntN(4) == 0 {
 			f.s.Unreadable(code.New(code.Quarantined, "damaged"))
 		}
+	case 9:
+		f.trim(rng.Uint64N(uint64(len(f.log)) + 1))
+	case 10:
+		f.s.SetReadOnly(rng.IntN(4) == 0)
+	case 11:
+		f.s.SkipStall(rng.Int64N(10_000_000))
 	}
 }

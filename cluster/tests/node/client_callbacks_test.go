@@ -52,6 +52,9 @@ var objectsWithCallbacks = map[string]func(context.Context, *callbackRig) opened
 		w := orPanic(r.c.Cache("c").Watch(ctx, client.FromNow(), r.onStatus()))
 		return opened{w.Close, func(ctx context.Context) error { return errorOf(firstOf(w.Changes(ctx))) }}
 	},
+	"mirror": func(ctx context.Context, r *callbackRig) opened {
+		return opened{close: orPanic(r.c.Cache("c").Mirror(ctx, r.onStatus())).Close}
+	},
 	"consumer": func(ctx context.Context, r *callbackRig) opened {
 		g := orPanic(r.c.Queue("q").Consume(ctx, "g", r.onStatus()))
 		return opened{g.Close, func(ctx context.Context) error { return errorOf(firstOf(g.Messages(ctx))) }}
