@@ -361,6 +361,7 @@ tasks:
     cmds:
       - MARGAY_TEST_SOCKETS=1 MARGAY_TEST_SKIP_PROCESSES=1 {{.FRESH}} ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/tenants ./gateway/internal/httpapi
       - CGO_ENABLED=1 MARGAY_TEST_SOCKETS=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.FRESH}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
+      - MARGAY_TEST_PEERS=quic tools/postgres.sh run {{.FRESH}} -short -timeout 60m ./cluster/bubble ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.FRESH}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.

@@ -25,6 +25,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/pgserver"
@@ -48,8 +49,8 @@ type Cluster struct {
 	t testing.TB
 }
 
-// Start starts a cluster and returns when it is ready. If MARGAY_TEST_TRANSPORT is tls, clients and
-// peers use TLS over TCP. If the cluster needs a throwaway Postgres and none is installed, Start
+// Start starts a cluster and returns when it is ready. If MARGAY_TEST_TRANSPORT is tls, clients use
+// TLS over TCP. MARGAY_TEST_PEERS sets cluster.peer_transport. If the cluster needs a throwaway Postgres and none is installed, Start
 // skips the test, or fails it under CI=true.
 //
 // The test fails if a process crashes or reports a data race. A failed test prints the logs.
@@ -61,7 +62,9 @@ func Start(t testing.TB, cfg Config) *Cluster {
 	if cfg.Dir == "" {
 		cfg.Dir = t.TempDir()
 	}
-	cfg.Settings = append([]string{"cluster.peer_transport=" + sessiontest.Transport()}, cfg.Settings...)
+	if peers := trio.PeerTransport(); peers != "" {
+		cfg.Settings = append([]string{"cluster.peer_transport=" + peers}, cfg.Settings...)
+	}
 	running, err := local.Up(await.Within(t), cfg)
 	if errors.Is(err, pgserver.ErrNotInstalled) && os.Getenv("CI") != "true" {
 		t.Skip(err)

@@ -33,7 +33,11 @@ type Cluster struct {
 	// PeerAdvertise is the HOST or HOST:PORT that other brokers dial. The default is PeerListen, with
 	// the host advertised to clients in place of a wildcard.
 	PeerAdvertise string
-	// PeerTLS selects TLS over TCP instead of QUIC for the links to brokers that also have it.
+	// By default, a link between brokers uses TLS over TCP if that connects, and otherwise QUIC. All links
+	// use QUIC with PeerQUIC or [Config.NoTCP], or if the TCP port of PeerListen is in use.
+	PeerQUIC bool
+	// PeerTLS makes the TCP port a condition of the start, and logs a warning for each link that uses
+	// QUIC. It overrides PeerQUIC.
 	PeerTLS bool
 	// TokenGrace is how long after its expiry a token is still accepted while the control
 	// plane is unreachable. Zero disables the grace.

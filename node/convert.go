@@ -19,19 +19,20 @@ import (
 
 func (c *Config) internal() server.Config {
 	cfg := server.Config{
-		Dir:         c.Dir,
-		Listen:      c.Listen,
-		HTTP:        c.HTTP,
-		Advertise:   c.Advertise,
-		NoTCP:       c.NoTCP,
-		TLS:         keypair.Config(c.TLS),
-		Tier:        tiering.Config(c.Tier),
-		Session:     c.Session,
-		LostLimit:   c.LostLimit,
-		JournalSize: c.JournalSize,
-		MaxFormat:   c.MaxFormat,
-		StopTimeout: c.StopTimeout,
-		Version:     c.Version,
+		Dir:          c.Dir,
+		Listen:       c.Listen,
+		HTTP:         c.HTTP,
+		Advertise:    c.Advertise,
+		NoTCP:        c.NoTCP,
+		TCPAddresses: c.tcpAddresses(),
+		TLS:          keypair.Config(c.TLS),
+		Tier:         tiering.Config(c.Tier),
+		Session:      c.Session,
+		LostLimit:    c.LostLimit,
+		JournalSize:  c.JournalSize,
+		MaxFormat:    c.MaxFormat,
+		StopTimeout:  c.StopTimeout,
+		Version:      c.Version,
 		Broker: broker.Config{
 			Steady:        c.Steady,
 			Grace:         c.Grace,
@@ -73,6 +74,21 @@ func (c *Config) internal() server.Config {
 	return cfg
 }
 
+// tcpAddresses returns the value of [server.Config.TCPAddresses].
+func (c *Config) tcpAddresses() []string {
+	addresses := []string{c.HTTP}
+	if c.Kafka != nil {
+		addresses = append(addresses, c.Kafka.Listen)
+	}
+	if c.SchemaRegistry != nil {
+		addresses = append(addresses, c.SchemaRegistry.Listen)
+	}
+	if c.Membership != nil {
+		addresses = append(addresses, c.Membership.ControlListen)
+	}
+	return addresses
+}
+
 func (c *Cluster) internal() member.Config {
 	return member.Config{
 		Name:          c.Name,
@@ -82,6 +98,7 @@ func (c *Cluster) internal() member.Config {
 		PeerListen:    c.PeerListen,
 		PeerAdvertise: c.PeerAdvertise,
 		PeerTLS:       c.PeerTLS,
+		PeerQUIC:      c.PeerQUIC,
 		TokenGrace:    c.TokenGrace,
 		CopyRate:      c.CopyRate,
 		Faults:        c.Faults,

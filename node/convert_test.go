@@ -14,7 +14,7 @@ import (
 
 // The compiler checks the struct conversions, but not those that copy field by field.
 func TestEverySettingIsPassedOn(t *testing.T) {
-	checkConversion(t, (*Config).internal, "Cluster", "Membership") // Run reads these two itself
+	checkConversion(t, (*Config).internal, "Cluster") // Run reads that itself
 	checkConversion(t, (*Cluster).internal)
 	checkConversion(t, (*Membership).internal)
 }

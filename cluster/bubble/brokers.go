@@ -43,7 +43,7 @@ func (b *Bubble) StartBrokers(edits ...func(*node.Config)) (entry *Node, brokers
 	}
 	for i, at := range network.Brokers {
 		n := &Node{b: b, cfg: cluster.Config(i, cfg), disk: memfs.New(b.Rand("disk")), run: run, listeners: []string{at.Client, at.Peer, at.HTTP}}
-		n.cfg.Cluster.Dialer, n.cfg.Cluster.PeerTLS = brokerDialer{b.Network, n.host()}, false
+		n.cfg.Cluster.Dialer, n.cfg.Cluster.PeerQUIC = brokerDialer{b.Network, n.host()}, b.peersOverQUIC()
 		n.Boot()
 		t.Cleanup(n.Stop)
 		brokers[n.cfg.Cluster.Name] = n
@@ -54,5 +54,9 @@ func (b *Bubble) StartBrokers(edits ...func(*node.Config)) (entry *Node, brokers
 	}
 	return &Node{b: b, scheme: "margay://", seed: strings.Join(seeds, ","), info: cluster.Info()}, brokers
 }
+
+// peersOverQUIC reports whether the brokers use QUIC among themselves. They do for even seeds, so that a test
+// with several seeds covers both transports.
+func (b *Bubble) peersOverQUIC() bool { return b.Seed%2 == 0 || trio.PeerTransport() == "quic" }
 
 func (n *Node) host() netip.Addr { return netip.MustParseAddrPort(n.cfg.Listen).Addr() }

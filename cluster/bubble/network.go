@@ -40,6 +40,9 @@ type Network struct {
 	downlinks map[netip.Addr]*downlink
 	hosts     map[netip.AddrPort]*host
 	listeners map[string]*listener
+	native    map[netip.AddrPort]bool // addresses that have had a UDP socket
+	firewall  firewall
+	changed   chan struct{} // closed and replaced when a cut or the firewall ends
 	closed    bool
 	running   sync.WaitGroup
 	life      context.Context //nolint:containedctx // ends when the network closes
@@ -57,6 +60,7 @@ func NewNetwork(t testing.TB, rng *rand.Rand) *Network {
 	n := &Network{
 		rng: rng, cuts: map[cut]bool{}, hosts: map[netip.AddrPort]*host{}, listeners: map[string]*listener{},
 		weather: Weather{Delay: 5 * time.Millisecond}, downlinks: map[netip.Addr]*downlink{},
+		native: map[netip.AddrPort]bool{}, changed: make(chan struct{}),
 	}
 	n.life, n.end = context.WithCancel(context.Background())
 	t.Cleanup(n.close)
@@ -71,7 +75,7 @@ func (n *Network) SetWeather(w Weather) {
 }
 
 // Cut drops all packets from one address to another, until Heal. The zero address matches every
-// address.
+// address. The TCP connections between brokers stall instead.
 func (n *Network) Cut(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -84,11 +88,14 @@ func (n *Network) CutOff(at netip.Addr) {
 	n.Cut(netip.Addr{}, at)
 }
 
-// Heal ends every cut.
+// Heal ends every cut, and removes the firewall.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cuts)
+	n.firewall = admitTCP
+	close(n.changed)
+	n.changed = make(chan struct{})
 }
 
 // isCut is called with mu held.
@@ -324,5 +331,8 @@ func (n *Network) ListenPacket(_ context.Context, _, address string) (net.Packet
 	if err != nil {
 		return nil, err
 	}
+	n.mu.Lock()
+	n.native[at] = true
+	n.mu.Unlock()
 	return n.Socket(at), nil
 }

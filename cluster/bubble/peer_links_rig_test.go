@@ -43,7 +43,7 @@ func onPeerLinks(t *testing.T, link netem.Link, scenario func(t *testing.T, x *l
 				x.brokers = startBrokers(t, b, func(cfg *node.Config) {
 					direct := brokerDialer{b.Network, netip.MustParseAddrPort(cfg.Listen).Addr()}
 					cfg.Cluster.Dialer = linkedDialer{direct, x, ctx}
-					cfg.Cluster.PeerTLS = transport == "tls"
+					cfg.Cluster.PeerQUIC = transport == "quic"
 				})
 				x.OverTLS() // for the clients, because it is cheaper to simulate
 				scenario(t, x)
@@ -89,7 +89,7 @@ func (d linkedDialer) pathsTo(address string) (out, back *netem.Path) {
 }
 
 func (d linkedDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	far, err := d.Dial(ctx, network, address)
+	far, err := d.brokerDialer.DialContext(ctx, network, address)
 	out, back := d.pathsTo(address)
 	if err != nil || out == nil {
 		return far, err

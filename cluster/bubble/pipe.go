@@ -31,20 +31,27 @@ type chunk struct {
 	due  time.Time
 }
 
+// course is how data travels in one direction of a connection.
+type course struct {
+	delay func(bytes int) time.Duration // called once for each chunk
+	await func()                        // blocks while nothing gets through
+}
+
 // delayedPipe returns the ends of a connection from loopback to a listener. The delay also lets
 // virtual time pass while a test repeats a request in a loop.
 func (n *Network) delayedPipe(listener net.Addr, delay time.Duration) (near, far net.Conn) {
 	near, nearSide := net.Pipe()
 	far, farSide := net.Pipe()
-	n.forward(nearSide, farSide, delay)
-	n.forward(farSide, nearSide, delay)
+	direct := course{delay: func(int) time.Duration { return delay }, await: func() {}}
+	n.forward(nearSide, farSide, direct)
+	n.forward(farSide, nearSide, direct)
 	caller := net.TCPAddrFromAddrPort(n.freePort(netip.AddrFrom4([4]byte{127, 0, 0, 1})))
 	return tcpConn{near, caller, listener}, tcpConn{far, listener, caller}
 }
 
 // forward copies one direction of a connection. Once src has ended and its data has arrived, it closes
 // dst, which ends the other direction.
-func (n *Network) forward(src, dst net.Conn, delay time.Duration) {
+func (n *Network) forward(src, dst net.Conn, way course) {
 	inFlight := make(chan chunk, maxChunks)
 	n.running.Go(func() {
 		defer close(inFlight)
@@ -54,7 +61,7 @@ func (n *Network) forward(src, dst net.Conn, delay time.Duration) {
 			if err != nil {
 				return
 			}
-			inFlight <- chunk{bytes.Clone(buf[:size]), time.Now().Add(delay)}
+			inFlight <- chunk{bytes.Clone(buf[:size]), time.Now().Add(way.delay(size))}
 		}
 	})
 	n.running.Go(func() {
@@ -63,9 +70,11 @@ func (n *Network) forward(src, dst net.Conn, delay time.Duration) {
 		defer stop()
 		for c := range inFlight {
 			time.Sleep(time.Until(c.due))
+			way.await()
 			// If the receiver has closed, the data is dropped. Closing src here would lose the
 			// receiver's last writes, which may still be in flight.
 			_, _ = dst.Write(c.data)
 		}
+		way.await() // a cut also hides the end of a connection
 	})
 }

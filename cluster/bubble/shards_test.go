@@ -130,6 +130,9 @@ type freezableDialer struct {
 }
 
 func (d freezableDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if d.isNative(address) {
+		return d.brokerDialer.DialContext(ctx, network, address)
+	}
 	conn, err := d.Dial(ctx, network, address)
 	return freezable{conn, d.frozen}, err
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -28,8 +29,8 @@ type controlLink struct {
 
 func (l *controlLink) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := l.Dialer.DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
+	if err != nil || !strings.HasSuffix(address, ":7400") { // the links to other brokers stay
+		return conn, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -30,6 +30,9 @@ func (d exclusiveDialer) excluded() bool {
 }
 
 func (d exclusiveDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if d.isNative(address) {
+		return d.brokerDialer.DialContext(ctx, network, address)
+	}
 	if d.excluded() {
 		return nil, net.ErrClosed
 	}

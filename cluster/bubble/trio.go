@@ -25,7 +25,8 @@ func (n *Node) replicate() {
 	n.run = trio.New(n.b.t, n.cfg, network).Run
 }
 
-// Dialer returns a dialer whose QUIC connections come from a host.
+// Dialer returns a dialer whose connections come from a host. Cuts, delays and rate limits apply to those
+// to the native ports of brokers, over either transport.
 func (n *Network) Dialer(from netip.Addr) node.Dialer { return brokerDialer{n, from} }
 
 // brokerDialer opens a broker's connections on the simulated network.
@@ -35,7 +36,7 @@ type brokerDialer struct {
 }
 
 func (d brokerDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	return d.Dial(ctx, network, address)
+	return d.dialFrom(ctx, d.host, network, address)
 }
 
 func (d brokerDialer) DialQUIC(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {

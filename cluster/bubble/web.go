@@ -10,7 +10,7 @@ import (
 )
 
 // listener accepts connections in memory, because a real socket would stop virtual time. The death of
-// a process ends them. Cuts and packet loss do not affect them.
+// a process ends them. Cuts affect only those of [Network.Dialer], and packet loss none.
 type listener struct {
 	addr  net.Addr
 	conns chan net.Conn
@@ -37,17 +37,26 @@ func (n *Network) Listen(_ context.Context, _, address string) (net.Listener, er
 // Dial connects to the listener at an address.
 func (n *Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	n.mu.Lock()
-	l := n.listeners[address]
 	delay := n.weather.TCPDelay
+	n.mu.Unlock()
+	return n.connect(ctx, network, address, func(listener net.Addr) (near, far net.Conn) {
+		if delay > 0 {
+			return n.delayedPipe(listener, delay)
+		}
+		return net.Pipe()
+	})
+}
+
+// connect passes one end of a new pipe to the listener at an address, and returns the other.
+func (n *Network) connect(ctx context.Context, network, address string, pipe func(listener net.Addr) (near, far net.Conn)) (net.Conn, error) {
+	n.mu.Lock()
+	l := n.listeners[address]
 	n.mu.Unlock()
 	refused := &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 	if l == nil {
 		return nil, refused
 	}
-	near, far := net.Pipe()
-	if delay > 0 {
-		near, far = n.delayedPipe(l.addr, delay)
-	}
+	near, far := pipe(l.addr)
 	select {
 	case l.conns <- far:
 		return near, nil

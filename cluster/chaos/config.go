@@ -128,6 +128,7 @@ func (c *Config) Resolve() error {
 func (c *Config) cluster(dir string) local.Config {
 	cfg := local.Config{Binary: c.Binary, Dir: dir, Brokers: 4, Store: c.Store, Standby: c.Standby, Settings: c.Settings}
 	cfg.HealAfter, cfg.RebalanceAfter = "8s", "10s" // so that the planner acts during a run
+	cfg.OverQUIC = []string{"b4"}                   // so that each run has both transports between brokers
 	cfg.Links = c.usesLinks()
 	cfg.Gateway = len(c.Program) > 0
 	if c.KafkaDev {

@@ -172,13 +172,25 @@ func (c *Cluster) LosePackets(broker string) error {
 	return c.writeCuts()
 }
 
-// Heal ends all partitions and packet loss, and opens blocked control ports. It also resets links,
+// FilterTCP drops the TCP traffic from brokers to each other's peer and client ports until
+// [Cluster.Heal], as a firewall does that admits only UDP there.
+func (c *Cluster) FilterTCP() error {
+	if c.cfg.ProcessFaultsOnly {
+		return errProcessFaultsOnly
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onlyUDP = true
+	return c.writeCuts()
+}
+
+// Heal ends all partitions and packet loss, and opens blocked and filtered ports. It also resets links,
 // silent addresses and slow lookups.
 func (c *Cluster) Heal() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.cuts)
-	c.lossy, c.blocked = nil, nil
+	c.lossy, c.blocked, c.onlyUDP = nil, nil, false
 	return errors.Join(c.writeCuts(), c.healLinks())
 }
 
@@ -200,6 +212,9 @@ func (c *Cluster) writeCuts() error {
 				fault := fault
 				if i == controlPort && other != broker && slices.Contains(c.blocked, other.name) {
 					fault |= faults.DropSent | faults.DropReceived
+				}
+				if c.onlyUDP && i < controlPort && slices.Contains(c.brokers(), other) {
+					fault |= faults.DropTCP
 				}
 				if err := faults.Set(broker.faults, port, fault); err != nil {
 					return err

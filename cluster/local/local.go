@@ -66,6 +66,8 @@ type Config struct {
 	// Settings are broker settings in the form KEY=VALUE, such as "cluster.peer_transport=tls".
 	// Those that start with "gateway." apply to the gateway.
 	Settings []string
+	// OverQUIC names brokers whose links to other brokers use QUIC, unless Settings choose a transport.
+	OverQUIC []string
 	// HealAfter and RebalanceAfter, if set, are the control plane's --heal-after and
 	// --rebalance-after: a duration such as "10s", or "off".
 	HealAfter, RebalanceAfter string
@@ -134,6 +136,7 @@ type Cluster struct {
 	cuts    map[link]bool
 	lossy   []string // brokers
 	blocked []string // joined nodes whose control port the others do not reach
+	onlyUDP bool     // set by FilterTCP
 }
 
 // Up starts a cluster and returns when every broker is ready. The context bounds only the start.
@@ -252,6 +255,9 @@ func (c *Cluster) planBroker() (string, error) {
 	p.argv = append(p.argv, "--data", p.data, "--http", c.listenAddress(free[2]))
 	if !c.cfg.ProcessFaultsOnly {
 		p.argv = append(p.argv, "--faults", p.faults)
+	}
+	if slices.Contains(c.cfg.OverQUIC, name) {
+		p.argv = append(p.argv, "--set", "cluster.peer_transport=quic") // a later setting replaces it
 	}
 	settings, _ := c.cfg.splitSettings()
 	for _, setting := range settings {

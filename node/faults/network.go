@@ -88,7 +88,7 @@ func (t Table) DialContext(ctx context.Context, network, address string) (net.Co
 	if err := t.lookUp(ctx, port); err != nil {
 		return nil, err
 	}
-	for t.has(port, DropSent|DropReceived) && ctx.Err() == nil {
+	for t.has(port, DropSent|DropReceived|DropTCP) && ctx.Err() == nil {
 		time.Sleep(pollInterval)
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -137,7 +137,7 @@ func (c *streamConn) Read(p []byte) (n int, err error) {
 }
 
 func (c *streamConn) Write(p []byte) (int, error) {
-	if err := c.wait(DropSent, &c.writeBy); err != nil {
+	if err := c.wait(DropSent|DropTCP, &c.writeBy); err != nil {
 		return 0, err
 	}
 	if c.table.loses(c.port) {

@@ -25,6 +25,7 @@ const (
 	DropSent     Fault = 1 << iota // traffic to the port is lost
 	DropReceived                   // traffic from the port is lost
 	Lossy                          // one packet in five is lost in each direction
+	DropTCP                        // a firewall drops the port's TCP traffic, and admits UDP
 )
 
 // The faults of the [Disk] entry.

@@ -94,7 +94,12 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 	var running sync.WaitGroup
 	running.Go(func() {
 		<-ctx.Done()
-		_ = conn.Close(code.Unavailable, context.Cause(ctx).Error()) // also ends the reads
+		why := context.Cause(ctx)
+		if errors.Is(why, errReplaced) || errors.Is(why, context.Canceled) {
+			// Over TLS, Close would wait for a silent peer, and so delay the next dial or the shutdown.
+			session.Abandon(conn, code.Unavailable, why.Error())
+		}
+		_ = conn.Close(code.Unavailable, why.Error()) // also ends the reads
 	})
 	timeout := time.AfterFunc(helloTimeout, func() { cancel(errors.New("the other broker sent no handshake")) })
 	s, err := m.handshake(ctx, conn, l, dialed)

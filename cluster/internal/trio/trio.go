@@ -22,7 +22,6 @@ import (
 	"margay.dev/node"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
-	"margay.dev/wire/session/sessiontest"
 )
 
 const variable = "MARGAY_TEST_BROKERS"
@@ -37,6 +36,16 @@ func Enabled() bool {
 	default:
 		panic(variable + " is " + n + ": want 1 or 3")
 	}
+}
+
+// PeerTransport returns the value of cluster.peer_transport that MARGAY_TEST_PEERS selects: quic, tls,
+// or "" for the default. Any other value causes a panic.
+func PeerTransport() string {
+	transport := os.Getenv("MARGAY_TEST_PEERS")
+	if transport != "" && transport != "quic" && transport != "tls" {
+		panic("MARGAY_TEST_PEERS is " + transport + ": want quic or tls")
+	}
+	return transport
 }
 
 // Skip skips a scenario that does not apply to three brokers.
@@ -176,7 +185,8 @@ func (c *Trio) Config(i int, cfg node.Config) node.Config {
 	}
 	own.Cluster = &node.Cluster{
 		Name: name(i), ControlPlanes: []string{c.info.HTTP}, Certs: c.certs, PeerListen: at.Peer,
-		PeerTLS: sessiontest.Transport() == "tls", Dialer: c.network.Dialer, Boot: c.network.Boot,
+		PeerTLS: PeerTransport() == "tls", PeerQUIC: PeerTransport() == "quic",
+		Dialer: c.network.Dialer, Boot: c.network.Boot,
 	}
 	return own
 }

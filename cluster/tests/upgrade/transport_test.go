@@ -38,3 +38,38 @@ func TestPeerTransportChangesOneBrokerAtATime(t *testing.T) {
 	r.replace("b2", current)
 	r.check()
 }
+
+// A released cluster is upgraded with default settings, and goes back, while clients run. Meanwhile old and
+// new brokers lead in turn, and a leader is killed.
+func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
+	format := needReleasedFormat(t, control.FormatTransactions)
+	for name, filtered := range map[string]bool{"open TCP port": false, "filtered TCP port": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			names, current := []string{"b1", "b2", "b3"}, process.Binary(t)
+			r := &rolling{installation: install(t, names...), format: format}
+			r.Cluster = cluster.Start(t, cluster.Config{Binary: r.launcher, Store: local.Joined, Settings: []string{"shutdown.grace=30s"}})
+			if filtered {
+				must(t, r.FilterTCP())
+			}
+			r.logs, r.workloads = startLoad(t, r.Cluster)
+			for _, name := range names[:2] {
+				r.replace(name, current, holdAt(format)...)
+			}
+			// b1 knew b2 as a released broker, so this also shows that a link leaves QUIC after an upgrade.
+			log := readFile(t, r.Process("b1").Log)
+			fallbacks, recoveries := bytes.Count(log, []byte("uses QUIC")), bytes.Count(log, []byte("now uses TLS"))
+			if fallbacks != 2 || (recoveries == 0) != filtered {
+				t.Errorf("b1 has reported %d links over QUIC, and %d changes to TLS", fallbacks, recoveries)
+			}
+			for _, leader := range []string{"b3", "b1"} {
+				lead(t, r.Cluster, leader, r.logs)
+				r.progress()
+			}
+			r.killAndRestart("b1")
+			r.progress()
+			r.replace("b2", *released)
+			r.check()
+		})
+	}
+}

@@ -57,7 +57,8 @@ func (c *Cluster) node() node.Cluster {
 	return node.Cluster{
 		Name: c.Name, ControlPlanes: c.ControlPlanes, Certs: c.Certs, Rack: c.Rack,
 		PeerListen: string(c.PeerListen), PeerAdvertise: string(c.PeerAdvertise),
-		PeerTLS: c.PeerTransport == "tls", TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
+		PeerTLS: c.PeerTransport == "tls", PeerQUIC: c.PeerTransport == "quic",
+		TokenGrace: time.Duration(c.TokenGrace), CopyRate: int64(c.CopyRate),
 	}
 }
 

@@ -180,8 +180,8 @@ type controlDialer struct {
 
 func (d controlDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := d.Dialer.DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
+	if err != nil || !strings.HasSuffix(address, ":7400") { // the links to other brokers stay
+		return conn, err
 	}
 	d.link.mu.Lock()
 	defer d.link.mu.Unlock()

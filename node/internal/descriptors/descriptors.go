@@ -62,6 +62,14 @@ func (d *Budget) TakeSockets() int {
 	return taken
 }
 
+// TakePeers takes the sockets of the links between brokers from the share of the logs. Over TLS, each
+// other broker needs six.
+func (d *Budget) TakePeers() {
+	if d.Limit > 0 {
+		d.Logs = max(minLogs, d.Logs-d.Limit/16)
+	}
+}
+
 // MaxHTTP returns the most HTTP connections that a frontend may ask for.
 func (d *Budget) MaxHTTP() int {
 	if d.Limit == 0 {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fallback connects over a preferred transport, or over another one if the peer lacks it.
+// Package fallback connects to another broker with TLS over TCP, or with QUIC if only that works.
+// [Dial] makes one connection, and a [Memory] chooses its [Order] from the earlier ones.
 package fallback
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -12,111 +12,248 @@ import (
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
-	"margay.dev/wire/wait"
 )
 
 const (
-	// headStart is how long the preferred transport is tried alone, unless it fails sooner. It is also how
-	// long that transport may still win once the other has connected.
+	// headStart is how long the first transport of an [Order] is tried alone, unless it fails sooner.
 	headStart = 400 * time.Millisecond
-	// retryInterval is the pause between two attempts over the preferred transport.
+	// retryInterval is the pause between two attempts over TLS.
 	retryInterval = 100 * time.Millisecond
+
+	// Once QUIC has connected, TLS may still win for a time that depends on what is known of the TCP port.
+	// The peer's kernel responds to a TCP dial even if the broker is busy, so an unknown port gets little.
+	unknownPortWait = 50 * time.Millisecond
+	openPortWait    = 400 * time.Millisecond // no firewall seems to drop the port's packets
+	handshakeWait   = time.Second            // the port has accepted a connection
 )
 
-var errSilent = errors.New("no response")
+// ErrSilent is the cause of a fallback if TLS has neither connected nor failed.
+var ErrSilent = errors.New("no response")
 
-// unused is the reason for closing the connection that has lost.
+// unused is the reason for closing a connection that has lost.
 const unused = "another transport is used"
 
-// Dialer connects over one transport.
-type Dialer func(context.Context) (session.Conn, error)
+// Order says which transport is dialed first.
+type Order int
 
-// attempt is the result of one dial.
-type attempt struct {
-	conn      session.Conn
-	err       error
-	preferred bool
+// The orders of a dial.
+const (
+	Together Order = iota
+	TLSFirst
+	QUICFirst
+)
+
+// Transports dial one address. They return once their context has ended, and a connection outlives it.
+type Transports struct {
+	// TLS calls accepted when its TCP connection is open.
+	TLS  func(ctx context.Context, accepted func()) (session.Conn, error)
+	QUIC func(ctx context.Context) (session.Conn, error)
 }
 
-// Dial returns a connection from preferred if it can, and otherwise from other. In that case it calls
-// fellBack with the cause. It fails once both have failed, or ctx has ended. A connection must outlive the
-// context of its dial.
+// Result is the outcome of a dial that has connected.
+type Result struct {
+	Conn  session.Conn
+	Cause error // why Conn uses QUIC; nil if it uses TLS
+}
+
+// Dial connects over TLS if it can, and otherwise over QUIC. It fails if neither connects.
 //
-// The preferred transport is repeated while the other is tried. A peer that restarts refuses the first
-// attempt, and the link would otherwise stay on the other transport for as long as it lasts.
-func Dial(ctx context.Context, preferred, other Dialer, fellBack func(cause error)) (session.Conn, error) {
-	var dialing sync.WaitGroup
-	defer dialing.Wait()
+// A link keeps its transport for as long as it lasts, so QUIC must not win by chance. If a peer restarts
+// or a partition ends, QUIC can connect by a retransmission while TLS is between two attempts. TLS
+// therefore gets a last attempt after QUIC has shown that the peer is up.
+func Dial(ctx context.Context, order Order, transports Transports) (Result, error) {
+	d := &dial{
+		Transports: transports, order: order, portResponds: order == TLSFirst,
+		events: make(chan event), decided: make(chan struct{}),
+	}
+	defer d.attempts.Wait()
+	defer close(d.decided)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results := make(chan attempt)
-	// try reports whether the dial has connected.
-	try := func(dial Dialer, isPreferred bool) bool {
-		conn, err := dial(ctx)
-		select {
-		case results <- attempt{conn, err, isPreferred}:
-		case <-ctx.Done():
-			if err == nil {
-				_ = conn.Close(code.Closed, unused) // it has lost
-			}
-		}
-		return err == nil
-	}
-	dialing.Go(func() {
-		for !try(preferred, true) {
-			if !wait.Sleep(ctx, retryInterval) {
-				return
-			}
-		}
-	})
-	startOther := sync.OnceFunc(func() { dialing.Go(func() { try(other, false) }) })
-
-	var spare session.Conn // the other's connection
-	var preferredErr, otherErr error
-	timer := time.NewTimer(headStart)
-	defer timer.Stop()
-	for preferredErr == nil || otherErr == nil {
-		expired := false
-		select {
-		case r := <-results:
-			switch {
-			case r.preferred && r.err == nil:
-				if spare != nil {
-					_ = spare.Close(code.Closed, unused) // nothing has been sent on it
-				}
-				return r.conn, nil
-			case r.preferred:
-				preferredErr = r.err
-				startOther()
-			case r.err == nil:
-				spare = r.conn
-				timer.Reset(headStart)
-			default:
-				otherErr = r.err
-			}
-		case <-timer.C:
-			expired = true
-			startOther()
-		case <-ctx.Done():
-			if spare == nil {
-				return nil, cmp.Or(preferredErr, ctx.Err())
-			}
-			expired = true
-		}
-		if expired && spare != nil {
-			return fallBack(spare, cmp.Or(preferredErr, errSilent), fellBack)
-		}
-	}
-	return nil, preferredErr
+	return d.run(ctx)
 }
 
-// fallBack returns the other transport's connection, unless it has ended. In TLS 1.3 a dial succeeds before
-// the peer has checked our certificate, so a peer that refuses both transports would seem to lack only one.
-func fallBack(spare session.Conn, cause error, fellBack func(cause error)) (session.Conn, error) {
-	if err := spare.Err(); err != nil {
-		_ = spare.Close(code.Closed, unused) // only waits for its goroutines
-		return nil, err
+// eventKind is what an attempt reports.
+type eventKind int
+
+const (
+	tcpAccepted eventKind = iota
+	tlsEnded
+	quicEnded
+)
+
+type event struct {
+	kind eventKind
+	conn session.Conn // nil unless the attempt has connected
+	err  error
+	last bool // the attempt began after QUIC had connected
+}
+
+// dial is the state of one call of [Dial]. Attempts only send events, so it needs no lock.
+type dial struct {
+	Transports
+	order    Order
+	attempts sync.WaitGroup
+	events   chan event
+	decided  chan struct{} // closed when run has returned
+
+	// A nil channel is a timer that is not set.
+	nextTLS, nextQUIC <-chan time.Time // start an attempt
+	expiry            <-chan time.Time // ends the wait for TLS
+
+	tlsBegan, quicBegan bool
+	lastBegan           bool // TLS has had its last attempt
+	portResponds        bool // the TCP port has accepted or refused a connection
+	handshaking         bool // an attempt over TLS has its TCP connection
+	tlsErr, quicErr     error
+	spare               session.Conn // QUIC's connection
+}
+
+func (d *dial) run(ctx context.Context) (Result, error) {
+	d.begin(ctx)
+	for d.tlsErr == nil || d.quicErr == nil {
+		select {
+		case <-d.nextTLS:
+			d.startTLS(ctx)
+		case <-d.nextQUIC:
+			d.startQUIC(ctx)
+		case <-d.expiry:
+			return d.withoutTLS()
+		case e := <-d.events:
+			switch {
+			case e.kind == tcpAccepted:
+				d.accepted()
+			case e.kind == quicEnded:
+				d.quicEnded(ctx, e)
+			case e.err == nil:
+				discard(d.spare)
+				return Result{Conn: e.conn}, nil
+			case e.last:
+				d.tlsErr = e.err
+				return d.withoutTLS()
+			default:
+				d.tlsFailed(ctx, e.err)
+			}
+		}
 	}
-	fellBack(cause)
-	return spare, nil
+	return d.withoutTLS()
+}
+
+func (d *dial) begin(ctx context.Context) {
+	if d.order == QUICFirst {
+		d.nextTLS = time.After(headStart)
+	} else {
+		d.startTLS(ctx)
+	}
+	if d.order == TLSFirst {
+		d.nextQUIC = time.After(headStart)
+	} else {
+		d.startQUIC(ctx)
+	}
+}
+
+func (d *dial) startTLS(ctx context.Context) {
+	last := d.spare != nil
+	if d.lastBegan {
+		return
+	}
+	d.tlsBegan, d.lastBegan, d.nextTLS = true, last, nil
+	d.attempts.Go(func() {
+		conn, err := d.TLS(ctx, func() { d.report(event{kind: tcpAccepted}) })
+		d.report(event{kind: tlsEnded, conn: conn, err: err, last: last})
+	})
+}
+
+func (d *dial) startQUIC(ctx context.Context) {
+	if d.quicBegan {
+		return
+	}
+	d.quicBegan, d.nextQUIC = true, nil
+	d.attempts.Go(func() {
+		conn, err := d.QUIC(ctx)
+		d.report(event{kind: quicEnded, conn: conn, err: err})
+	})
+}
+
+// report passes an event to run, or closes its connection if the dial has been decided.
+func (d *dial) report(e event) {
+	select {
+	case d.events <- e:
+	case <-d.decided:
+		if e.err == nil {
+			discard(e.conn)
+		}
+	}
+}
+
+func (d *dial) accepted() {
+	d.portResponds, d.handshaking = true, true
+	if d.expiry != nil {
+		d.expiry = time.After(handshakeWait)
+	}
+}
+
+func (d *dial) tlsFailed(ctx context.Context, err error) {
+	d.tlsErr, d.handshaking, d.portResponds = err, false, true
+	d.startQUIC(ctx)
+	if d.spare != nil {
+		d.startTLS(ctx)
+	} else {
+		d.nextTLS = time.After(retryInterval)
+	}
+}
+
+// quicEnded decides how much longer TLS is awaited.
+func (d *dial) quicEnded(ctx context.Context, e event) {
+	if d.quicErr = e.err; e.err != nil {
+		switch {
+		case !d.tlsBegan: // UDP may be blocked by now
+			d.startTLS(ctx)
+			d.expiry = time.After(openPortWait)
+		case !d.portResponds:
+			d.expiry = time.After(unknownPortWait)
+		}
+		return
+	}
+	d.spare = e.conn
+	switch {
+	case d.handshaking:
+		d.expiry = time.After(handshakeWait)
+	case d.portResponds:
+		d.startTLS(ctx)
+		d.expiry = time.After(openPortWait)
+	case d.order == QUICFirst:
+		d.expiry = time.After(0)
+	default:
+		d.startTLS(ctx)
+		d.expiry = time.After(unknownPortWait)
+	}
+}
+
+// withoutTLS returns QUIC's connection, or the error that says most.
+func (d *dial) withoutTLS() (Result, error) {
+	if d.spare == nil {
+		if d.tlsErr == nil || !errors.Is(d.quicErr, code.Unavailable) && errors.Is(d.tlsErr, code.Unavailable) {
+			return Result{}, d.quicErr
+		}
+		return Result{}, d.tlsErr
+	}
+	// In TLS 1.3 a dial succeeds before the peer has checked our certificate, so a peer that refuses both
+	// transports would seem to lack only one.
+	if err := d.spare.Err(); err != nil {
+		discard(d.spare)
+		return Result{}, err
+	}
+	if d.tlsErr == nil {
+		return Result{d.spare, ErrSilent}, nil
+	}
+	return Result{d.spare, d.tlsErr}, nil
+}
+
+// discard closes a connection on which nothing has been sent, if there is one.
+func discard(conn session.Conn) {
+	if conn != nil {
+		session.Abandon(conn, code.Closed, unused)
+		_ = conn.Close(code.Closed, unused) // only waits for its goroutines
+	}
 }

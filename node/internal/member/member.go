@@ -40,11 +40,31 @@ type Config struct {
 	PeerListen    string
 	PeerAdvertise string
 	PeerTLS       bool
+	PeerQUIC      bool
 	TokenGrace    time.Duration
 	CopyRate      int64
 	Faults        string
 	Dialer        peernet.Dialer
 	Boot          func() time.Duration
+}
+
+// PeerAddress returns the address for other brokers, given that for clients.
+func (c *Config) PeerAddress(listen string) string {
+	return cmp.Or(c.PeerListen, peernet.DefaultAddress(listen))
+}
+
+// PeerTransport returns the transport between brokers for a node with the given settings.
+func (c *Config) PeerTransport(n *server.Config) peernet.Transport {
+	switch {
+	case c.PeerTLS:
+		return peernet.TLS
+	case c.PeerQUIC || n.NoTCP:
+		return peernet.QUIC
+	case peernet.SharesPort(c.PeerAddress(n.Listen), n.TCPAddresses):
+		// Binding does not always fail: some systems let one host's socket take a wildcard's connections.
+		return peernet.QUIC
+	}
+	return peernet.Default
 }
 
 // Role is the role of a cluster's broker.
@@ -95,7 +115,7 @@ func (m *Role) Identify(storage.Identity) (id storage.Identity, err error) {
 		m.node.Config.FS = table.FS(m.node.Config.FS)
 		m.node.Config.Wall = table.Now
 	}
-	m.cluster.Peers = peernet.Network{Cert: m.Cert, TCP: m.PeerTLS, Dialer: m.Dialer, Verify: m.verifyBrokers}
+	m.cluster.Peers = peernet.Network{Cert: m.Cert, Dialer: m.Dialer, Verify: m.verifyBrokers}
 	return storage.Identity{Node: m.Name, Cluster: m.Cert.Cluster()}, nil
 }
 
@@ -156,8 +176,9 @@ func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 	if err != nil {
 		return err
 	}
+	peers.Transport = m.PeerTransport(&n.Config)
 	err = peers.Listen(ctx, peernet.ListenConfig{
-		Address:      cmp.Or(m.PeerListen, peernet.DefaultAddress(n.Config.Listen)),
+		Address:      m.PeerAddress(n.Config.Listen),
 		Sockets:      n.Config.Sockets,
 		ResetKey:     resetKey,
 		OperatorCert: n.OperatorCert,

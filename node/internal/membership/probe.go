@@ -43,7 +43,7 @@ func (a *applicant) probePorts(ctx context.Context, listen string) (string, erro
 		return "", fmt.Errorf("listen for other nodes (cluster.control_listen): %w", err)
 	}
 	defer instance.Close() //nolint:errcheck // only a probe
-	peers, err := peernet.Bind(ctx, network, cmp.Or(m.Broker.PeerListen, peernet.DefaultAddress(listen)), m.Broker.PeerTLS)
+	peers, err := peernet.Bind(ctx, network, m.Broker.PeerAddress(listen), m.Broker.PeerTransport(&a.node.Config))
 	if err != nil {
 		return "", fmt.Errorf("listen for other brokers (cluster.peer_listen): %w", err)
 	}

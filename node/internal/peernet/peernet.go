@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -21,7 +22,6 @@ import (
 	"margay.dev/node/internal/keypair"
 	"margay.dev/node/internal/metrics"
 	"margay.dev/node/internal/sockets"
-	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
@@ -35,10 +35,10 @@ type Dialer interface {
 // Network accepts and dials the connections between brokers. Set the exported fields, then call
 // [Network.Listen].
 type Network struct {
-	Cert   *identity.Node
-	TCP    bool      // use TLS over TCP with the peers that accept it
-	Dialer Dialer    // nil for the operating system's network
-	Verify *Verifier // checks a peer's key against the catalog; nil unless the node has joined
+	Cert      *identity.Node
+	Transport Transport // Listen turns Default into QUIC if it cannot bind the TCP port
+	Dialer    Dialer    // nil for the operating system's network
+	Verify    *Verifier // checks a peer's key against the catalog; nil unless the node has joined
 
 	// Listeners accept other brokers, all on the same port number. Listen sets them.
 	Listeners []session.Listener
@@ -47,6 +47,8 @@ type Network struct {
 	// clientRoots and the cluster's CA verify the certificates that brokers present to clients.
 	clientRoots *x509.CertPool
 	sockets     sockets.Pair
+	memory      fallback.Memory
+	peerPorts   sync.Map // each dialed broker's address for clients, to its address for peers
 }
 
 // ListenConfig configures [Network.Listen].
@@ -85,14 +87,18 @@ func (p *Network) Listen(ctx context.Context, cfg ListenConfig) (err error) {
 	p.session.Logger = cfg.Logger
 	p.session.Stats = &session.Stats{}
 	metrics.RegisterTransports(cfg.Registry, map[string]*session.Stats{"peer": p.session.Stats})
-	if p.sockets, err = Bind(ctx, cfg.Sockets, cfg.Address, p.TCP); err != nil {
+	if p.sockets, err = Bind(ctx, cfg.Sockets, cfg.Address, p.Transport); err != nil {
 		return err
+	}
+	if p.Transport == Default && p.sockets.TCP == nil {
+		cfg.Logger.Info("the peer port is in use for TCP, so the links to other brokers use QUIC", "address", cfg.Address)
+		p.Transport = QUIC
 	}
 	if p.sockets.TCP != nil {
 		p.Listeners = append(p.Listeners, session.ListenTLS(p.sockets.TCP, p.listenerTLS(), p.session))
 	}
 	if p.sockets.UDP == nil {
-		cfg.Logger.Warn("the peer port is in use for UDP, so only brokers with cluster.peer_transport tls can connect", "address", cfg.Address)
+		cfg.Logger.Warn("the peer port is in use for UDP, so only brokers that use TLS can connect", "address", cfg.Address)
 		return nil
 	}
 	// With a shared key, the client port would reveal the reset tokens of peer connections.
@@ -118,59 +124,6 @@ func (p *Network) listenerTLS() *tls.Config {
 		return current, nil
 	}
 	return c
-}
-
-// Bind binds the peer port. A broker that prefers TCP also accepts QUIC, for the peers that do
-// not. It starts without that if it must, as earlier releases did.
-func Bind(ctx context.Context, network sockets.Network, address string, tcp bool) (sockets.Pair, error) {
-	s, err := sockets.Listen(ctx, network, address, tcp)
-	if err != nil && tcp {
-		s = sockets.Pair{}
-		s.TCP, err = network.Listen(ctx, "tcp", address)
-	}
-	return s, err
-}
-
-// DialPeer verifies the broker's name, not its host, so one broker cannot stand in for another.
-func (p *Network) DialPeer(ctx context.Context, to control.Node) (session.Conn, error) {
-	return p.dial(ctx, to.PeerAddress, p.Verify.AddTo(p.Cert.ClientTLS(to.ID)), p.session)
-}
-
-// DialClient connects to another broker's port for clients.
-func (p *Network) DialClient(ctx context.Context, address string) (session.Conn, error) {
-	cfg := session.Config{
-		KeepAlive:        p.session.KeepAlive,
-		Idle:             p.session.Idle,
-		HandshakeTimeout: p.session.HandshakeTimeout,
-		Logger:           p.session.Logger,
-		Stats:            p.session.Stats,
-	}
-	roots := p.clientRoots.Clone()
-	roots.AppendCertsFromPEM(p.Cert.CA()) // a rotation changes it
-	return p.dial(ctx, address, &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots}, cfg)
-}
-
-func (p *Network) dial(ctx context.Context, address string, t *tls.Config, cfg session.Config) (session.Conn, error) {
-	overQUIC := func(ctx context.Context) (session.Conn, error) {
-		if p.Dialer != nil {
-			return p.Dialer.DialQUIC(ctx, address, t, cfg)
-		}
-		return session.DialQUIC(ctx, nil, address, t, cfg)
-	}
-	if !p.TCP {
-		return overQUIC(ctx)
-	}
-	var dialTCP session.NetDial
-	if p.Dialer != nil {
-		dialTCP = func(ctx context.Context, address string) (net.Conn, error) {
-			return p.Dialer.DialContext(ctx, "tcp", address)
-		}
-	}
-	overTCP := func(ctx context.Context) (session.Conn, error) { return session.DialTLS(ctx, dialTCP, address, t, cfg) }
-	return fallback.Dial(ctx, overTCP, overQUIC, func(cause error) {
-		p.session.Logger.Warn("a link to another broker uses QUIC: set cluster.peer_transport tls there too, and open its port for TCP",
-			"address", address, "cause", cause)
-	})
 }
 
 // Close closes the listeners and their sockets.

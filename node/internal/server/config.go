@@ -47,6 +47,8 @@ type Config struct {
 	Stopping  func(shards int)
 	Frontend  func(frontend.Backend) (frontend.Frontend, error)
 	Listeners []NewListener
+	// TCPAddresses are those that the settings name for HTTP, the listeners and the control plane.
+	TCPAddresses []string
 }
 
 func (c *Config) setDefaults() {

@@ -158,6 +158,9 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 			n.Config.Logger.Warn("the open file limit does not allow limits.tls_sockets; raise it with ulimit -n", "limit", d.Limit, "sockets", d.Lanes)
 		}
 	}
+	if n.Role.Cluster() != nil {
+		d.TakePeers()
+	}
 	if d.Limit > 0 && d.Limit < 1024 {
 		n.Config.Logger.Warn("the open file limit is low; further shards will share descriptors, so raise it with ulimit -n", "limit", d.Limit, "logs", d.Logs)
 	}

@@ -70,6 +70,7 @@ spec:
             - { name: tls, containerPort: 7420, protocol: TCP }
             - { name: http, containerPort: 7421, protocol: TCP }
             - { name: peer, containerPort: 7422, protocol: UDP }
+            - { name: peer-tls, containerPort: 7422, protocol: TCP }
             - { name: control, containerPort: 7423, protocol: TCP }
             {{- if (.Values.kafka).enabled }}
             - { name: kafka, containerPort: 9092, protocol: TCP }

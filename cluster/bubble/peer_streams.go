@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bubble
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	"margay.dev/wire/wait"
+)
+
+// This file holds the TCP connections from a broker to the native ports of others, which are the ports
+// that also have QUIC. They cross the same cuts, delays and downlinks as packets, so that a scenario
+// means the same over either transport.
+
+// synInterval is how soon TCP repeats a dial's lost packet.
+const synInterval = time.Second
+
+// firewall is what happens to those connections.
+type firewall int
+
+const (
+	admitTCP firewall = iota
+	dropTCP
+	refuseTCP
+)
+
+// FilterTCP drops the TCP traffic from brokers to each other's peer and client ports, until Heal.
+func (n *Network) FilterTCP() { n.setFirewall(dropTCP) }
+
+// RefuseTCP refuses new TCP connections from brokers to each other's peer and client ports, until Heal.
+func (n *Network) RefuseTCP() { n.setFirewall(refuseTCP) }
+
+func (n *Network) setFirewall(f firewall) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.firewall = f
+}
+
+func (n *Network) isNative(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return err == nil && n.native[at]
+}
+
+// dialFrom is [Network.Dial] for a broker on a host.
+func (n *Network) dialFrom(ctx context.Context, from netip.Addr, network, address string) (net.Conn, error) {
+	if !n.isNative(address) {
+		return n.Dial(ctx, network, address)
+	}
+	to := netip.MustParseAddrPort(address).Addr()
+	for {
+		n.mu.Lock()
+		lost := n.stalls(from, to) || n.stalls(to, from)
+		refused, pause := n.firewall == refuseTCP, 2*n.weather.Delay
+		n.mu.Unlock()
+		if lost {
+			pause = synInterval
+		}
+		switch {
+		case !wait.Sleep(ctx, pause):
+			return nil, &net.OpError{Op: "dial", Net: network, Err: ctx.Err()}
+		case lost:
+			continue
+		case refused:
+			return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
+		}
+		return n.connect(ctx, network, address, func(listener net.Addr) (near, far net.Conn) {
+			near, nearSide := net.Pipe()
+			far, farSide := net.Pipe()
+			n.forward(nearSide, farSide, n.between(from, to))
+			n.forward(farSide, nearSide, n.between(to, from))
+			caller := net.TCPAddrFromAddrPort(n.freePort(from))
+			return tcpConn{near, caller, listener}, tcpConn{far, listener, caller}
+		})
+	}
+}
+
+// stalls reports whether TCP's packets are lost in one direction. It is called with mu held.
+func (n *Network) stalls(from, to netip.Addr) bool { return n.isCut(from, to) || n.firewall == dropTCP }
+
+// between returns the course from one host to another.
+func (n *Network) between(from, to netip.Addr) course {
+	delay := func(bytes int) time.Duration {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if link := n.downlinks[to]; link != nil && from != to {
+			return n.weather.Delay + link.occupy(bytes)
+		}
+		return n.weather.Delay
+	}
+	await := func() {
+		for n.life.Err() == nil {
+			n.mu.Lock()
+			stalled, changed := n.stalls(from, to), n.changed
+			n.mu.Unlock()
+			if !stalled {
+				return
+			}
+			select {
+			case <-changed:
+			case <-n.life.Done():
+			}
+		}
+	}
+	return course{delay, await}
+}
