@@ -246,6 +246,7 @@ func (c *Client) dialAddress(ctx context.Context, address string, options link.D
 		HandshakeTimeout: options.Timeout, ConnectTimeout: options.Timeout / 2, // as for silence over QUIC
 	}
 	if overTLS {
+		cfg.Pipeline = true // the response to Hello reports a refusal
 		return session.DialTLS(ctx, c.cfg.tcpConn, hostPort, tc, cfg)
 	}
 	var pc net.PacketConn

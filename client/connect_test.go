@@ -319,7 +319,7 @@ func TestOwnSocketIsClosed(t *testing.T) {
 	c.Close()
 	mu.Lock()
 	defer mu.Unlock()
-	want := map[string]int{"quic": 1, "tls": 2} // over TLS, a link and a lane
+	want := map[string]int{"quic": 1, "tls": 1}
 	if len(sockets) != want[sessiontest.Transport()] {
 		t.Fatalf("%d sockets were made", len(sockets))
 	}

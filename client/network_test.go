@@ -51,15 +51,10 @@ func TestTokenIsRenewedDespiteSlowClock(t *testing.T) {
 }
 
 func TestConcurrentFirstCallsShareOneLane(t *testing.T) {
-	t.Setenv("MARGAY_TEST_TRANSPORT", "tls")
 	b := fakebroker.New(t)
 	b.AddLog(stream, 1)
-	var sockets atomic.Int64
-	c := connect(t, b, client.WithTCPConn(func(_ context.Context, address string) (net.Conn, error) {
-		sockets.Add(1)
-		return net.Dial("tcp", address)
-	}))
-	before, ctx := sockets.Load(), within(t)
+	c := connect(t, b)
+	before, ctx := b.Lanes(), within(t)
 	var wg sync.WaitGroup
 	for range 500 {
 		wg.Go(func() {
@@ -69,8 +64,8 @@ func TestConcurrentFirstCallsShareOneLane(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := sockets.Load() - before; n != 1 {
-		t.Errorf("the calls opened %d sockets, want 1", n)
+	if n := b.Lanes() - before; n != 1 {
+		t.Errorf("the calls opened %d lanes, want 1", n)
 	}
 }
 

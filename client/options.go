@@ -201,8 +201,8 @@ func WithPacketConn(dial func(ctx context.Context, address string) (net.PacketCo
 }
 
 // WithTCPConn supplies the TCP connections for margay+tls:// addresses, for example through a
-// proxy. The client dials once per connection and once per lane (frame stream) within it. All dials
-// for one address must reach the same node.
+// proxy. The client dials once per connection, and again for some of its lanes (frame streams).
+// All dials for one address must reach the same node.
 func WithTCPConn(dial func(ctx context.Context, address string) (net.Conn, error)) Option {
 	return option(func(c *config) { c.tcpConn = dial })
 }

@@ -3,9 +3,7 @@
 package client_test
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -57,22 +55,9 @@ func (s *sharded) store(t *testing.T, shard int, value string) {
 	}
 }
 
-// countSockets makes each lane a socket, and counts them.
-func countSockets(t *testing.T) (*atomic.Int64, client.Option) {
-	t.Helper()
-	t.Setenv("MARGAY_TEST_TRANSPORT", "tls")
-	sockets := new(atomic.Int64)
-	return sockets, client.WithTCPConn(func(ctx context.Context, address string) (net.Conn, error) {
-		sockets.Add(1)
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
-	})
-}
-
 func TestShardsOfOneBrokerShareALane(t *testing.T) {
-	sockets, option := countSockets(t)
-	newSharded(t, 50, option)
-	if n := sockets.Load(); n > 10 {
-		t.Errorf("publishing to 50 shards opened %d sockets", n)
+	if n := newSharded(t, 50).broker.Lanes(); n > 8 {
+		t.Errorf("publishing to 50 shards opened %d lanes", n)
 	}
 }
 
@@ -121,13 +106,12 @@ func TestStalledShardsDoNotHoldUpTheOthers(t *testing.T) {
 }
 
 func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
-	sockets, option := countSockets(t)
 	b := fakebroker.New(t)
-	c := connect(t, b, option, client.WithoutIdempotence())
+	c := connect(t, b, client.WithoutIdempotence())
 	s := shardedOf(t, b, c, 2)
 	want := []string{"first"}
 	for round := range 3 {
-		before := sockets.Load()
+		before := b.Lanes()
 		for i := range 20 { // enough to fill the shared lane's queue
 			want = append(want, value(len(want))+strings.Repeat("x", i%2*600<<10))
 			s.send(t, 0, want[len(want)-1])
@@ -137,7 +121,7 @@ func TestOrderHoldsWhenAShardLeavesAndRejoinsTheSharedLane(t *testing.T) {
 			s.store(t, 0, want[len(want)-1])
 		}
 		// The first burst also opens the bulk connection. In each, the shard opens its own lane and returns.
-		if n := sockets.Load() - before; round > 0 && (n < 1 || n > 2) {
+		if n := b.Lanes() - before; round > 0 && (n < 1 || n > 2) {
 			t.Errorf("burst %d of large records has opened %d lanes", round+1, n)
 		}
 	}

@@ -101,9 +101,8 @@ func (c queuedConn) Close() error {
 }
 
 func TestCrowdReturnsToASlowNodeWithoutRepeatingHandshakes(t *testing.T) {
-	const crowd = 20
-	// Over TLS a connection and its lanes queue one after the other, so each waits for only a part of the work.
-	for transport, work := range map[string]time.Duration{"quic": 3800 * time.Millisecond, "tls": 12 * time.Second} {
+	const crowd, work = 20, 3800 * time.Millisecond
+	for _, transport := range []string{"quic", "tls"} {
 		t.Run(transport, func(t *testing.T) {
 			Run(t, 1, func(t *testing.T, b *Bubble) {
 				b.Network.SetWeather(Weather{Delay: time.Millisecond})

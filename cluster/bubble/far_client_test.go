@@ -6,11 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -102,7 +100,7 @@ func TestFarFirstPublishTakesFewRoundTrips(t *testing.T) {
 		// The exchange of an API key takes three round trips.
 		wants := map[int]float64{0: 4, 3: 6}
 		if x.scheme == "margay+tls://" {
-			wants = map[int]float64{0: 15, 3: 15}
+			wants = map[int]float64{0: 5, 3: 6}
 		}
 		for exchange, want := range wants {
 			start := time.Now()
@@ -116,23 +114,6 @@ func TestFarFirstPublishTakesFewRoundTrips(t *testing.T) {
 				t.Errorf("want %v", want)
 			}
 		}
-	})
-}
-
-// The control lane's socket overtakes the link's, so the broker refuses it.
-func TestFarClientConnectsIfItsSocketsAreReordered(t *testing.T) {
-	overLink(t, longLink, func(t *testing.T, x *farNode) {
-		x.stream("s", 1)
-		var dials atomic.Int64
-		c := x.connect(client.WithTCPConn(func(ctx context.Context, address string) (net.Conn, error) {
-			route := *x
-			if dials.Add(1) == 1 {
-				route.up = netem.NewPath(3)
-				_ = route.up.Set(netem.Link{Delay: 2 * longLink.Delay})
-			}
-			return route.dialTCP(ctx, address)
-		}))
-		must(c.Publisher("s").Publish(t.Context(), client.Record{}))(t)
 	})
 }
 

@@ -57,6 +57,7 @@ func mutations() []mutation {
 	}
 	all = append(all, fileReplacementRules()...)
 	all = append(all, importerRules()...)
+	all = append(all, laneMoveRules()...)
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)

@@ -1427,23 +1427,23 @@ def check_hashes(path):
 
 # ---- frames.md, TLS over TCP --------------------------------------------------------------------------------
 
-MESSAGES = ["accepted", "refused", "alive", "reset", "stop", "done", "close"]
+MESSAGES = ["accepted", "refused", "alive", "reset", "stop", "done", "close", "data", "credit", "finish", "moved"]
 
 
 def read_preface(raw):
     if len(raw) != 48:
         raise Refused("size")
     magic, version, kind, reserved, session, lane = struct.unpack("<4sBBH32sQ", raw)
-    if magic != b"MMGS" or version != 1 or reserved or kind not in (1, 2) or (kind == 2) != (lane != 0) or not any(session):
+    if magic != b"MMGS" or version != 1 or reserved or kind not in (1, 2, 3) or (kind == 1) != (lane == 0) or not any(session):
         raise Refused("preface")
-    return {"kind": ["new", "join"][kind - 1], "session": session.hex(), "lane": lane}
+    return {"kind": ["new", "join", "move"][kind - 1], "session": session.hex(), "lane": lane}
 
 
 def read_message(raw):
     if len(raw) < 16:
         raise Refused("size")
     kind, reserved, code, size, lane = struct.unpack("<BBHIQ", raw[:16])
-    if reserved or not 1 <= kind <= len(MESSAGES) or size > 1024 or len(raw) != 16 + size:
+    if reserved or not 1 <= kind <= len(MESSAGES) or size > (16384 if kind == 8 else 1024) or len(raw) != 16 + size:
         raise Refused("message")
     name = MESSAGES[kind - 1]
     sound = {
@@ -1454,9 +1454,15 @@ def read_message(raw):
         "stop": lane != 0 and size == 0,
         "done": code == 0 and lane != 0 and size == 0,
         "close": lane == 0,
+        "data": code == 0 and lane != 0,
+        "credit": 1 <= code <= 32768 and lane != 0 and size == 0,
+        "finish": code == 0 and lane != 0 and size == 0,
+        "moved": code == 0 and lane != 0 and size == 0,
     }
     if not sound[name]:
         raise Refused(name)
+    if name == "data":
+        return {"kind": name, "code": code, "lane": lane, "data": raw[16:].hex()}
     try:
         text = raw[16:].decode()
     except UnicodeDecodeError as err:

@@ -16,7 +16,8 @@ import (
 	"margay.dev/wire"
 )
 
-// ALPN is the protocol that clients and brokers agree on in the TLS handshake.
+// ALPN is the protocol that clients and brokers agree on in the TLS handshake. Over TCP, both sides
+// prefer its successor "margay/2", in which lanes share a socket until they are busy.
 const ALPN = "margay/1"
 
 // Config configures a listener or a dialed connection. The zero value works. A zero field takes the
@@ -47,17 +48,18 @@ type Config struct {
 	// MaxConns limits a listener's connections (10,000), and MaxConnsPerAddress those from one
 	// address (no separate limit). Further connections are refused.
 	MaxConns, MaxConnsPerAddress int
-	// MaxSockets limits a TLS listener's TCP connections (65,536). Each [Conn] and each lane uses
-	// one. An eighth is reserved for sockets that are in their handshake or being refused.
+	// MaxSockets limits a TLS listener's TCP connections (65,536). Each [Conn] uses one, and so does each
+	// lane that does not share it. From three quarters on, busy lanes keep sharing. From seven eighths
+	// on, new connections are refused. The last sixteenth is for handshakes and refusals.
 	MaxSockets int
 	// MaxWaiting limits the handshakes that wait for a listener's CPU time (4,096). Beyond it, the
 	// oldest is dropped. Each holds about 32 KiB over TLS, and 3 KiB over QUIC.
 	MaxWaiting int
-	// EarlyLanes is the number of lanes whose sockets [DialTLS] opens concurrently with the
-	// connection's own, if the server is distant (none). These lanes then open without a round trip,
-	// and the first read reports a refusal. Reordered packets can make such a connection fail, so
-	// retry with zero.
+	// EarlyLanes is ignored.
 	EarlyLanes int
+	// Pipeline lets [DialTLS] return before the server has accepted the connection, which saves a round
+	// trip (false). The first lane's read may then report a refusal.
+	Pipeline bool
 	// OutboundBytes limits the bytes that [Lane.Send] may queue on one lane (1 MiB).
 	OutboundBytes int
 	// QUIC flow-control windows: how much a peer may send ahead of our reading. A lane's grows from
@@ -78,6 +80,9 @@ type Config struct {
 	Logger *slog.Logger
 	// Stats receives the connections' counts (none).
 	Stats *Stats
+
+	// socketLanes makes a TLS listener or dialer speak only [ALPN], as release 0.11 does. Tests set it.
+	socketLanes bool
 }
 
 // Stats holds counters that any number of connections may share. Its owner exports them as metrics.

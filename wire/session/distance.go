@@ -38,6 +38,13 @@ func (p *progress) wrote(n int, began time.Time) {
 	}
 }
 
+// resumed notes that a write, which had waited for credit since the given time, has got some.
+func (p *progress) resumed(blocked time.Time) {
+	if time.Since(blocked) >= slowWrite {
+		p.at.Store(new(time.Now()))
+	}
+}
+
 // Progress returns when a write on any lane of the connection last advanced although it had to wait, to
 // within a second. It returns the zero time if none has. This distinguishes a thin link from a dead peer.
 func (l *Lane) Progress() time.Time {

@@ -85,11 +85,20 @@ var (
 			return DialTLS(ctx, nil, addr, client, cfg)
 		},
 	}
+	// overSockets is TLS to a listener of release 0.11, which has a socket for each lane.
+	overSockets = transport{
+		name: "sockets",
+		bind: func(tb testing.TB, server *tls.Config, cfg Config) Listener {
+			cfg.socketLanes = true
+			return overTLS.bind(tb, server, cfg)
+		},
+		dial: overTLS.dial,
+	}
 )
 
 // both runs a test over each transport, because a lane's guarantees are the same on all.
 func both(t *testing.T, test func(*testing.T, transport)) {
-	for _, tr := range []transport{overQUIC, overTLS} {
+	for _, tr := range []transport{overQUIC, overTLS, overSockets} {
 		t.Run(tr.name, func(t *testing.T) { test(t, tr) })
 	}
 }

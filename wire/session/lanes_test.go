@@ -23,7 +23,7 @@ func testTenThousandLanes(t *testing.T, tr transport) {
 	lanes, window := 10_000, 500
 	if testing.Short() {
 		lanes, window = 2000, 100
-		if tr.name == overTLS.name { // each lane is a handshake
+		if tr.name == overSockets.name { // each lane is a handshake
 			lanes, window = 300, 30
 		}
 	}

@@ -349,7 +349,7 @@ func testDialErrors(t *testing.T, tr transport) {
 			pc, ln := udp(t), tcp(t) // bound, but never responding
 			defer func() { _, _ = pc.Close(), ln.Close() }()
 			addr := pc.LocalAddr()
-			if tr.name == overTLS.name {
+			if tr.name != overQUIC.name {
 				addr = ln.Addr()
 			}
 			_, err := tr.dial(ctx, addr.String(), b.Client, Config{HandshakeTimeout: 200_000_000})

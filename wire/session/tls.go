@@ -28,8 +28,8 @@ const (
 	maxOutbox = 1 << 20
 )
 
-// tlsConn is a Conn over TLS, also called a session. It has one TCP connection for control
-// messages, the link, and one for each lane.
+// tlsConn is a Conn over TLS, also called a session. Its first TCP connection, the link,
+// carries control messages. Each lane has a further one, unless it shares the link; see tls_shared.go.
 type tlsConn struct {
 	*shared
 	id  sessionID
@@ -37,14 +37,16 @@ type tlsConn struct {
 	tls *tls.Conn
 	// peer is the verified certificate of the other side, or nil.
 	peer *x509.Certificate
+	// sharesLink is set if the link has agreed on [alpnShared].
+	sharesLink bool
 	// join dials a lane's TCP connection, and is nil on the server. permits has one element for each
 	// lane that counts against the server's limit.
-	join    func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error)
+	join    func(ctx context.Context, kind prefaceKind, number uint64) (*tlsSocket, error)
 	permits chan struct{}
-	// accepted is closed once the server has announced that limit, and permits exists. first is a lane that
-	// was opened before that, until OpenLane returns it.
+	// accepted is closed once the server has announced that limit, and permits exists. Every limit
+	// allows one lane, so the first lane does not wait for it. opened is set once that lane has its permit.
 	accepted chan struct{}
-	first    atomic.Pointer[tlsStream]
+	opened   atomic.Bool
 	// roundTrip is the time that the client's TCP handshake took.
 	roundTrip time.Duration
 	// release frees the listener's or dialer's resources for the session.
@@ -52,7 +54,9 @@ type tlsConn struct {
 
 	state sync.Mutex
 	lanes map[uint64]*tlsStream
-	last  uint64 // the client's most recent lane number
+	last  uint64 // the client's most recent lane number; on the server, the last one opened on the link
+	// onLink contains the lanes that count against maxLinkLanes.
+	onLink map[uint64]struct{}
 	// On the client, held contains the lanes that the server has neither refused nor reported done.
 	// opening contains the lanes being dialed, with any link messages that arrived for them before
 	// their own connection was ready.
@@ -68,21 +72,25 @@ type tlsConn struct {
 	// outbox holds unsent link messages. sending is set while a goroutine writes them.
 	outbox  []byte
 	sending bool
+	emptied chan struct{} // closed when that goroutine takes the outbox; nil unless a lane waits for it
 	heard   time.Time
 	alive   *time.Timer
 
-	closing atomic.Bool
-	gone    chan struct{}
+	closedByPeer atomic.Bool // a msgClose has arrived
+	closing      atomic.Bool
+	gone         chan struct{}
 }
 
 func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
+	state := t.ConnectionState()
 	c := &tlsConn{
-		id: id, raw: raw, tls: t, lanes: map[uint64]*tlsStream{}, held: map[uint64]struct{}{}, opening: map[uint64][]message{}, arrival: make(chan struct{}, 1),
+		id: id, raw: raw, tls: t, peer: verifiedLeaf(state), sharesLink: state.NegotiatedProtocol == alpnShared,
+		lanes: map[uint64]*tlsStream{}, onLink: map[uint64]struct{}{}, arrival: make(chan struct{}, 1),
 		gone: make(chan struct{}), heard: time.Now(), release: func() {},
-		peer: verifiedLeaf(t.ConnectionState()),
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.shared = newShared(cfg, c)
+	raw.progress = &c.progress
 	c.state.Lock() // showLife may run before c.alive is set
 	c.alive = time.AfterFunc(cfg.KeepAlive, c.showLife)
 	c.state.Unlock()
@@ -94,13 +102,25 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	if c.join == nil {
 		return nil, code.New(code.Unsupported, "open lane: over TLS, only the client side of a connection can open lanes")
 	}
-	if s := c.first.Swap(nil); s != nil {
-		return newLane(c.shared, s), nil
+	if err := ctx.Err(); err != nil {
+		return nil, openError(err)
 	}
 	if err := c.takePermit(ctx); err != nil {
 		return nil, err
 	}
+	if s := c.openOnLink(); s != nil {
+		return newLane(c.shared, s), nil
+	}
+	return c.openOnSocket(ctx)
+}
+
+// openOnSocket opens a client's lane, which has its permit.
+func (c *tlsConn) openOnSocket(ctx context.Context) (*Lane, error) {
 	c.state.Lock()
+	if c.err != nil {
+		defer c.state.Unlock()
+		return nil, c.err
+	}
 	c.last++
 	number := c.last
 	c.held[number] = struct{}{}
@@ -110,14 +130,14 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 	defer cancel()
 	stop := context.AfterFunc(c.life, cancel)
 	defer stop()
-	raw, t, err := c.join(ctx, number)
+	socket, err := c.join(ctx, prefaceJoin, number)
 	if err != nil {
 		return nil, c.notOpened(number, err)
 	}
-	s := newTLSStream(c, number, raw, t)
+	s := newSocketStream(c, number, socket)
 	early, err := c.add(s)
 	if err != nil {
-		raw.kill()
+		socket.raw.kill()
 		return nil, err
 	}
 	for _, m := range early {
@@ -128,6 +148,9 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 
 // takePermit waits until the server's limit allows another lane.
 func (c *tlsConn) takePermit(ctx context.Context) error {
+	if taken := c.opened.Swap(true); !taken {
+		return nil
+	}
 	select {
 	case <-c.accepted:
 	case <-c.life.Done():
@@ -149,6 +172,13 @@ func (c *tlsConn) takePermit(ctx context.Context) error {
 	case <-ctx.Done():
 		return openError(atLaneLimit(ctx.Err()))
 	}
+}
+
+// setLaneLimit records the server's acceptance on the client.
+func (c *tlsConn) setLaneLimit(limit uint64) {
+	c.permits = make(chan struct{}, limit)
+	c.permits <- struct{}{} // the first lane's
+	close(c.accepted)
 }
 
 // notOpened frees the permit of a lane that failed to open. If the server may know the lane, it sends
@@ -272,7 +302,7 @@ func (c *tlsConn) finish(err error, word *message) {
 	c.end()
 	c.state.Unlock()
 	for _, s := range lanes {
-		s.abandon(err, err)
+		s.sessionEnded(err, c.closedByPeer.Load())
 	}
 }
 
@@ -311,6 +341,9 @@ func (c *tlsConn) forget(s *tlsStream) {
 	if known {
 		delete(c.lanes, s.number)
 	}
+	if known && c.join == nil { // a client counts the lane until msgDone, as the server does until now
+		delete(c.onLink, s.number)
+	}
 	c.state.Unlock()
 	if known && c.join == nil {
 		c.post(message{kind: msgDone, lane: s.number})
@@ -321,6 +354,7 @@ func (c *tlsConn) forget(s *tlsStream) {
 func (c *tlsConn) done(number uint64) {
 	if _, held := c.held[number]; held {
 		delete(c.held, number)
+		delete(c.onLink, number)
 		<-c.permits
 	}
 }

@@ -25,12 +25,14 @@ const (
 // NetDial opens a TCP connection or a substitute for one.
 type NetDial func(ctx context.Context, addr string) (net.Conn, error)
 
-// DialTLS connects to addr ("host:port") with TLS over TCP, using one TCP connection per lane. If
-// dial is nil, it uses the system's dialer and staggers the host's addresses as [DialQUIC] does.
-// If DialTLS returns an error, no request was sent.
+// DialTLS connects to addr ("host:port") with TLS over TCP. Lanes share one TCP connection
+// until they are busy, if the server allows that, and otherwise have one each. If dial is nil, it uses
+// the system's dialer and staggers the host's addresses as [DialQUIC] does. If DialTLS returns an
+// error, no request was sent.
 func DialTLS(ctx context.Context, dial NetDial, addr string, t *tls.Config, cfg Config) (Conn, error) {
 	cfg = cfg.WithDefaults()
 	d := &tlsDialer{cfg: cfg, dial: dial, tls: cfg.tls(t), dials: make(chan struct{}, maxDials)}
+	d.tls.NextProtos = cfg.protocols()
 	if d.tls.ClientSessionCache == nil {
 		// Lanes resume the link's TLS session, which saves verifying a certificate for each.
 		d.tls.ClientSessionCache = tls.NewLRUClientSessionCache(1)
@@ -82,21 +84,14 @@ func (d *tlsDialer) openAny(ctx context.Context, addr string) (Conn, error) {
 	})
 }
 
-func (d *tlsDialer) open(ctx context.Context, target string) (_ Conn, err error) {
+func (d *tlsDialer) open(ctx context.Context, target string) (Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.HandshakeTimeout)
 	defer cancel()
 	var id sessionID        // one per attempt: two addresses may lead to the same server
 	_, _ = rand.Read(id[:]) // never fails
-	spares := d.prepareSpares(ctx, target)
-	defer func() {
-		if err != nil {
-			spares.close()
-		}
-	}()
 	began := time.Now()
 	nc, err := d.dialLink(ctx, target)
 	roundTrip := time.Since(began)
-	spares.cancelIfNear()
 	if err != nil {
 		return nil, err
 	}
@@ -107,30 +102,40 @@ func (d *tlsDialer) open(ctx context.Context, target string) (_ Conn, err error)
 	if err := link.introduce(ctx, preface{kind: prefaceNew, id: id}); err != nil {
 		return nil, err
 	}
-	first := spares.firstLane(ctx, id)
+	pipelined := d.cfg.Pipeline && link.tls.ConnectionState().NegotiatedProtocol == alpnShared
 	var limit uint64
-	if first == nil {
+	if !pipelined {
 		if limit, err = link.readLaneLimit(ctx); err != nil {
 			return nil, err
 		}
 	}
 	c := newTLSConn(d.cfg, id, link.raw, link.tls)
-	c.roundTrip, c.release, c.accepted = roundTrip, spares.close, make(chan struct{})
-	c.join = func(ctx context.Context, number uint64) (*rawConn, *tls.Conn, error) {
-		s, err := d.join(ctx, target, spares, preface{kind: prefaceJoin, id: id, lane: number})
-		if err != nil {
-			return nil, nil, err
-		}
-		return s.raw, s.tls, nil
+	c.roundTrip, c.accepted = roundTrip, make(chan struct{})
+	c.held, c.opening = map[uint64]struct{}{}, map[uint64][]message{}
+	c.join = func(ctx context.Context, kind prefaceKind, number uint64) (*tlsSocket, error) {
+		return d.join(ctx, target, preface{kind: kind, id: id, lane: number})
 	}
-	if first != nil {
-		c.startEarly(link, first)
+	if pipelined {
+		c.spawn(func() { c.listenOnceAccepted(link) })
 		return c, nil
 	}
-	c.permits = make(chan struct{}, limit)
-	close(c.accepted)
+	c.setLaneLimit(limit)
 	c.spawn(c.listen)
 	return c, nil
+}
+
+// listenOnceAccepted is listen for a session whose dial has not waited for the response to its preface.
+func (c *tlsConn) listenOnceAccepted(link *tlsSocket) {
+	// Not the session's context: if that ends, the close message must still be written.
+	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.HandshakeTimeout)
+	limit, err := link.readLaneLimit(ctx)
+	cancel()
+	if err != nil {
+		c.finish(dialError(c.RemoteAddr().String(), err), nil)
+		return
+	}
+	c.setLaneLimit(limit)
+	c.listen()
 }
 
 // dialLink opens the first TCP connection of a session.
@@ -141,10 +146,7 @@ func (d *tlsDialer) dialLink(ctx context.Context, target string) (net.Conn, erro
 }
 
 // join returns the socket for a lane.
-func (d *tlsDialer) join(ctx context.Context, target string, spares *spareSockets, p preface) (*tlsSocket, error) {
-	if s := spares.take(ctx); s != nil {
-		return s, s.introduce(ctx, p)
-	}
+func (d *tlsDialer) join(ctx context.Context, target string, p preface) (*tlsSocket, error) {
 	select {
 	case d.dials <- struct{}{}:
 		defer func() { <-d.dials }()

@@ -65,7 +65,8 @@ func TestHostilePrefaces(t *testing.T) {
 		"wrong magic":      func(b []byte) { b[0]++ },
 		"reserved":         func(b []byte) { b[6] = 1 },
 		"kind 0":           func(b []byte) { b[5] = 0 },
-		"kind 3":           func(b []byte) { b[5] = 3 },
+		"kind 4":           func(b []byte) { b[5] = 4 },
+		"a move of lane 0": func(b []byte) { b[5] = byte(prefaceMove) },
 		"a link's lane":    func(b []byte) { b[40] = 1 },
 		"a join to lane 0": func(b []byte) { b[5] = byte(prefaceJoin) },
 		"no id":            func(b []byte) { clear(b[8:40]) },
@@ -179,7 +180,7 @@ func TestSlowPreface(t *testing.T) {
 
 // A lane number cannot be in use twice, and a closed session accepts no more lanes.
 func TestJoins(t *testing.T) {
-	b := overTLS.listen(t, Config{MaxLanes: 2}, echo)
+	b := overSockets.listen(t, Config{MaxLanes: 2}, echo)
 	c := b.connect(Config{}).(*tlsConn)
 	l := open(t, c)
 	join := preface{kind: prefaceJoin, id: c.id, lane: 1}
@@ -236,7 +237,7 @@ func TestHostileLink(t *testing.T) {
 // whichever side ended it. The session stays open.
 func TestTruncatedConnectionIsAnError(t *testing.T) {
 	got := make(chan error, 1)
-	b := overTLS.listen(t, Config{}, func(_ Conn, l *Lane) {
+	b := overSockets.listen(t, Config{}, func(_ Conn, l *Lane) {
 		defer func() { _ = l.Close() }()
 		for {
 			if _, err := l.ReadHeader(); err != nil {
@@ -306,7 +307,7 @@ func TestDeadPeer(t *testing.T) {
 // stops counting them.
 func TestSocketsAreBounded(t *testing.T) {
 	var stats Stats
-	b := overTLS.listen(t, Config{MaxSockets: 16, Stats: &stats}, echo)
+	b := overSockets.listen(t, Config{MaxSockets: 16, Stats: &stats}, echo)
 	c := b.connect(Config{})
 	var lanes []*Lane
 	for {
@@ -344,6 +345,7 @@ func TestSocketsAreBounded(t *testing.T) {
 func FuzzPreface(f *testing.F) {
 	f.Add((&preface{kind: prefaceNew, id: sessionID{1}}).append(nil))
 	f.Add((&preface{kind: prefaceJoin, id: sessionID{1}, lane: 7}).append(nil))
+	f.Add((&preface{kind: prefaceMove, id: sessionID{1}, lane: 7}).append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) != prefaceSize {
 			return
@@ -366,6 +368,10 @@ func FuzzMessage(f *testing.F) {
 		{kind: msgStop, lane: 4},
 		{kind: msgDone, lane: 5},
 		{kind: msgClose, text: "bye"},
+		{kind: msgData, lane: 1, data: []byte{0xff, 0}},
+		{kind: msgCredit, lane: 2, code: linkWindow},
+		{kind: msgFinish, lane: 3},
+		{kind: msgMoved, lane: 4},
 	} {
 		f.Add(m.append(nil))
 	}
@@ -374,6 +380,9 @@ func FuzzMessage(f *testing.F) {
 		m, err := readMessage(r)
 		if err == nil && !bytes.Equal(m.append(nil), b[:len(b)-r.Len()]) {
 			t.Errorf("%x is read as %+v", b, m)
+		}
+		if len(m.text) > maxText || cap(m.data) > maxData {
+			t.Errorf("%d bytes of text and %d of data", len(m.text), cap(m.data))
 		}
 	})
 }

@@ -15,10 +15,13 @@ const maxEarly = 2
 
 // post sends a message on the link without waiting. When the session has ended it is dropped.
 func (c *tlsConn) post(m message) {
+	c.queue(m)
+	c.checkOutbox()
+}
+
+// checkOutbox ends the session if the peer does not read its link.
+func (c *tlsConn) checkOutbox() {
 	c.state.Lock()
-	if c.err == nil {
-		c.put(m)
-	}
 	full := len(c.outbox) > maxOutbox
 	c.state.Unlock()
 	if full {
@@ -26,10 +29,15 @@ func (c *tlsConn) post(m message) {
 	}
 }
 
-// put is post with state held.
+// put adds a message to the outbox and starts the write. The caller holds state.
 func (c *tlsConn) put(m message) {
 	c.outbox = m.append(c.outbox)
-	if !c.sending {
+	c.flush()
+}
+
+// flush starts the write of the outbox. The caller holds state.
+func (c *tlsConn) flush() {
+	if !c.sending && len(c.outbox) > 0 {
 		c.sending = c.spawn(c.send)
 	}
 }
@@ -41,6 +49,10 @@ func (c *tlsConn) send() {
 		c.state.Lock()
 		batch := c.outbox
 		c.outbox = spare[:0]
+		if c.emptied != nil {
+			close(c.emptied)
+			c.emptied = nil
+		}
 		if len(batch) == 0 {
 			c.sending = false
 			over := c.err != nil
@@ -88,10 +100,19 @@ func (c *tlsConn) showLife() {
 	if c.err != nil {
 		return
 	}
-	if time.Since(c.heard) >= c.cfg.KeepAlive/2 {
-		c.put(message{kind: msgAlive, code: 1})
+	silence := time.Since(c.heard)
+	patience := c.cfg.KeepAlive / 2
+	if c.sharesLink {
+		// The link carries the client's Ping frames, one each KeepAlive. Only a missed one needs an Alive.
+		patience = min(c.cfg.KeepAlive*3/2, c.cfg.Idle/2)
 	}
-	c.alive.Reset(c.cfg.KeepAlive)
+	next := c.cfg.KeepAlive
+	if silence >= patience {
+		c.put(message{kind: msgAlive, code: 1})
+	} else if c.sharesLink {
+		next = patience - silence
+	}
+	c.alive.Reset(next)
 }
 
 // listen reads the link until the session has ended and the peer has hung up or timed out.
@@ -149,10 +170,18 @@ func (c *tlsConn) take(m message) error {
 		c.state.Lock()
 		c.done(m.lane)
 		c.state.Unlock()
+	case msgData, msgCredit, msgFinish, msgMoved:
+		defer c.checkOutbox()
+		return c.takeShared(m)
 	case msgClose:
+		c.closedByPeer.Store(true)
 		c.finish(closeError("connection", m.code, true, m.text), nil)
 	default:
-		return code.New(code.Protocol, "unexpected connection control message of type %d", m.kind)
+		return unexpectedMessage(m)
 	}
 	return nil
+}
+
+func unexpectedMessage(m message) error {
+	return code.New(code.Protocol, "unexpected connection control message of type %d", m.kind)
 }

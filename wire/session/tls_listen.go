@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,12 +58,33 @@ func ListenTLS(ln net.Listener, t *tls.Config, cfg Config) Listener {
 		cfg: cfg, ln: ln, ready: make(chan *tlsConn, waiting), ended: make(chan struct{}),
 		sessions: map[sessionID]*tlsConn{}, from: map[netip.Addr]int{}, greets: map[netip.Addr]int{}, unknown: map[*rawConn]struct{}{},
 	}
-	l.tls = onHello(cfg.tls(t), l.awaitTurn)
+	l.tls = l.serverTLS(t)
 	l.turns.free = handshakeTurns()
 	l.failures = newHandshakeFailures(t, cfg)
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.wg.Go(l.listen)
 	return l
+}
+
+// serverTLS returns the configuration for the listener's handshakes.
+func (l *tlsListener) serverTLS(t *tls.Config) *tls.Config {
+	whenFull := l.cfg.tls(t)
+	t = whenFull.Clone()
+	t.NextProtos = l.cfg.protocols()
+	choose := t.GetConfigForClient
+	t.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if choose != nil {
+			if chosen, err := choose(hello); chosen != nil || err != nil {
+				return chosen, err
+			}
+		}
+		// With the older protocol every dial waits for the refusal, and can try the host's next address.
+		if slices.Contains(hello.SupportedProtos, l.cfg.ALPN) && l.refuses(address(hello.Conn.RemoteAddr())) {
+			return whenFull, nil
+		}
+		return nil, nil
+	}
+	return onHello(t, l.awaitTurn)
 }
 
 func (l *tlsListener) Addr() net.Addr { return l.ln.Addr() }
@@ -203,7 +225,7 @@ func (l *tlsListener) admit(raw *rawConn) bool {
 	if isRefusal(err) && l.ctx.Err() == nil {
 		l.failures.add(raw.RemoteAddr(), err)
 	}
-	if err != nil || t.ConnectionState().NegotiatedProtocol != l.cfg.ALPN {
+	if err != nil || !slices.Contains(l.tls.NextProtos, t.ConnectionState().NegotiatedProtocol) {
 		return false // the handshake sent an alert, unless the peer offered no protocol
 	}
 	var b [prefaceSize]byte
@@ -227,6 +249,9 @@ func (l *tlsListener) admit(raw *rawConn) bool {
 	raw.finishBy(late)
 	if reply(t, message{kind: msgRefused, code: e.Code, text: e.Message}) && t.CloseWrite() == nil {
 		raw.shut()
+		if p.kind == prefaceNew && t.ConnectionState().NegotiatedProtocol == alpnShared {
+			raw.drain(heardWithin) // closing with its first frames unread could discard the refusal
+		}
 	}
 	return false
 }
@@ -276,41 +301,37 @@ func (l *tlsListener) checkLimits(id sessionID, from netip.Addr) error {
 		return code.New(code.ShuttingDown, "shutting down")
 	case l.sessions[id] != nil:
 		return code.New(code.Protocol, "connection handshake: the session id is already in use")
-	case l.crowded():
-		l.cfg.Stats.RefusedConns.Add(1)
-		return l.tooManySockets()
-	case len(l.sessions) >= l.cfg.MaxConns, l.cfg.MaxConnsPerAddress > 0 && l.from[from] >= l.cfg.MaxConnsPerAddress:
-		l.cfg.Stats.RefusedConns.Add(1)
-		return code.New(code.Unavailable, "too many connections")
 	}
-	return nil
+	err := l.sessionLimit(from)
+	if err != nil {
+		l.cfg.Stats.RefusedConns.Add(1)
+	}
+	return err
 }
 
-// crowded reports whether the socket limit is reached. An eighth of MaxSockets is reserved, so that
-// further clients can be sent a refusal.
-func (l *tlsListener) crowded() bool {
-	return l.sockets-l.greeting >= l.cfg.MaxSockets-l.cfg.MaxSockets/8
-}
-
-func (l *tlsListener) tooManySockets() error {
-	return code.New(code.TooMany, "the node has reached its limit of TCP connections; each lane uses one").With(code.DetailLimit, uint64(l.cfg.MaxSockets))
-}
-
-// join adds a lane to a session.
+// join adds a lane to a session, or gives a socket to a lane on its link.
 func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	l.mu.Lock()
-	c, crowded := l.sessions[p.id], l.crowded()
+	c, full := l.sessions[p.id], l.socketLimit(p.kind)
 	l.mu.Unlock()
 	switch {
 	case c == nil:
 		return code.New(code.Unavailable, "connection handshake: there is no such session to join; it may have closed")
 	case !c.peer.Equal(verifiedLeaf(t.ConnectionState())):
 		return code.New(code.Unauthenticated, "a lane must use the same certificate as its session")
-	case crowded:
+	case full != nil:
 		l.cfg.Stats.RefusedConns.Add(1)
-		return l.tooManySockets()
+		return full
 	}
-	s := newTLSStream(c, p.lane, raw, t)
+	socket := &tlsSocket{raw, t}
+	if p.kind == prefaceMove {
+		err := c.offerSocket(p.lane, socket)
+		if err == nil {
+			reply(t, message{kind: msgAccepted}) // if this fails, the client sends no Moved
+		}
+		return err
+	}
+	s := newSocketStream(c, p.lane, socket)
 	if _, err := c.add(s); err != nil {
 		return err
 	}

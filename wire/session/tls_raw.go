@@ -22,9 +22,6 @@ type rawConn struct {
 	// progress is the session's, once the socket belongs to a lane.
 	progress *progress
 
-	// unconfirmed is set if the response to the preface has yet to be read. The reader owns it.
-	unconfirmed bool
-
 	// endTurn is set while the server's handshake has a turn. The handshake's goroutine owns it.
 	endTurn func()
 

@@ -26,12 +26,16 @@ const (
 
 var records = sync.Pool{New: func() any { return new([recordSize]byte) }}
 
-// tlsStream is a lane's stream over TLS: its own TCP connection, plus its messages on the link.
+// tlsStream is a lane's stream over TLS. Its bytes travel on the link, on its own TCP connection, or first
+// on one and then on the other.
 type tlsStream struct {
 	conn   *tlsConn
 	number uint64
-	raw    *rawConn
-	tls    *tls.Conn
+	// link is nil if the lane has had a socket from the start.
+	link *linkFlow
+	// raw and tls are the lane's socket. A move sets them once, under mu.
+	raw *rawConn
+	tls *tls.Conn
 
 	// held buffers a partial record until the next write. It belongs to the writer.
 	held *[recordSize]byte
@@ -47,22 +51,32 @@ type tlsStream struct {
 	told, done chan struct{}
 }
 
-func newTLSStream(c *tlsConn, number uint64, raw *rawConn, t *tls.Conn) *tlsStream {
-	raw.progress = &c.progress
-	return &tlsStream{conn: c, number: number, raw: raw, tls: t, told: make(chan struct{}), done: make(chan struct{})}
+func newTLSStream(c *tlsConn, number uint64) *tlsStream {
+	return &tlsStream{conn: c, number: number, told: make(chan struct{}), done: make(chan struct{})}
 }
 
+// newSocketStream returns a lane that starts on a socket.
+func newSocketStream(c *tlsConn, number uint64, socket *tlsSocket) *tlsStream {
+	s := newTLSStream(c, number)
+	s.raw, s.tls = socket.raw, socket.tls
+	s.raw.progress = &c.progress
+	return s
+}
+
+// readsLink reports whether the reader, which alone may call it, has yet to turn to a socket.
+func (s *tlsStream) readsLink() bool { return s.link != nil && !s.link.readsSocket }
+
 func (s *tlsStream) Read(p []byte) (int, error) {
+	if s.readsLink() {
+		if n, err := s.readLink(p); n > 0 || err != nil {
+			return n, err
+		}
+	}
 	s.mu.Lock()
 	over := s.in
 	s.mu.Unlock()
 	if over != nil {
 		return 0, over
-	}
-	if s.raw.unconfirmed {
-		if err := s.confirm(); err != nil {
-			return 0, err
-		}
 	}
 	n, err := s.tls.Read(p)
 	if n > 0 || err == nil {
@@ -82,8 +96,20 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 	return 0, s.broken("lane read", err, &s.in)
 }
 
-// Write fills whole records and hands many of them to the kernel at a time.
 func (s *tlsStream) Write(p []byte, more bool) (int, error) {
+	if s.link == nil || len(p) == 0 {
+		return s.writeSocket(p, more)
+	}
+	n, err := s.writeLink(p, more)
+	if n == len(p) || err != nil {
+		return n, err
+	}
+	rest, err := s.writeSocket(p[n:], more)
+	return n + rest, err
+}
+
+// writeSocket fills whole records and hands many of them to the kernel at a time.
+func (s *tlsStream) writeSocket(p []byte, more bool) (int, error) {
 	s.mu.Lock()
 	over := s.out
 	s.mu.Unlock()
@@ -116,7 +142,9 @@ func (s *tlsStream) Write(p []byte, more bool) (int, error) {
 		return 0, err
 	}
 	if whole < len(p) {
-		return s.Write(p[whole:], more)
+		if _, err := s.writeSocket(p[whole:], more); err != nil {
+			return 0, err
+		}
 	}
 	return size, nil
 }
@@ -168,18 +196,24 @@ func (s *tlsStream) broken(op string, err error, which *error) error {
 	return *which
 }
 
-func (s *tlsStream) SetReadDeadline(t time.Time) error { return s.raw.SetReadDeadline(t) }
+func (s *tlsStream) SetReadDeadline(t time.Time) error {
+	if s.readsLink() {
+		s.link.deadline = t
+		return nil
+	}
+	return s.raw.SetReadDeadline(t)
+}
 
 func (s *tlsStream) Done() <-chan struct{} { return s.done }
 
-// Finish sends a TLS close_notify, which alone makes the peer read io.EOF.
+// Finish sends a msgFinish, or on a socket a TLS close_notify. Nothing else makes the peer read io.EOF.
 func (s *tlsStream) Finish() error {
 	s.mu.Lock()
-	over := s.out
-	s.mu.Unlock()
-	if over != nil {
+	if over := s.out; over != nil || s.finishOnLink() {
+		s.mu.Unlock()
 		return over
 	}
+	s.mu.Unlock()
 	err := s.tls.CloseWrite()
 	s.mu.Lock()
 	s.finished = err == nil
@@ -206,10 +240,15 @@ func (s *tlsStream) CancelRead(c code.Code) {
 		s.in = laneError("lane read", 0, false)
 	}
 	closeOnce(s.told)
+	s.endLinkReads(false)
+	raw := s.raw
 	s.mu.Unlock()
-	if tell {
-		s.conn.post(message{kind: msgStop, lane: s.number, code: c})
-		s.raw.stopReads()
+	if !tell {
+		return
+	}
+	s.conn.post(message{kind: msgStop, lane: s.number, code: c})
+	if raw != nil {
+		raw.stopReads()
 	}
 }
 
@@ -242,13 +281,22 @@ func (s *tlsStream) stopped(c code.Code) {
 	s.endWrites(laneError("lane write", c, true))
 	s.mu.Lock()
 	closeOnce(s.told)
+	raw := s.raw
 	s.mu.Unlock()
-	s.raw.stopWrites()
+	if raw != nil {
+		raw.stopWrites()
+	}
 }
 
 // abandon ends both directions and discards data in flight.
 func (s *tlsStream) abandon(in, out error) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.end(in, out, false)
+}
+
+// end is abandon with mu held. With keepUnread, bytes that the link has delivered can still be read.
+func (s *tlsStream) end(in, out error, keepUnread bool) {
 	s.dead = true
 	if s.in == nil {
 		s.in = in
@@ -258,15 +306,27 @@ func (s *tlsStream) abandon(in, out error) {
 	}
 	closeOnce(s.told)
 	closeOnce(s.done)
-	s.mu.Unlock()
-	s.raw.kill()
+	s.endLinkReads(keepUnread)
+	s.endMove()
+	if s.raw != nil {
+		s.raw.kill()
+	}
+}
+
+// sessionEnded ends the lane with its session. A peer's last frames often share a packet with its
+// msgClose, and stay readable.
+func (s *tlsStream) sessionEnded(err error, closedByPeer bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.end(err, err, closedByPeer)
 }
 
 // Release closes the TCP connection. If only the outbound direction has finished, it lingers until
 // the peer ends its own, as CancelRead asked it to.
 func (s *tlsStream) Release() {
 	s.mu.Lock()
-	linger := s.finished && !s.dead && !errors.Is(s.in, io.EOF)
+	s.endMove()
+	linger := s.raw != nil && s.finished && !s.dead && !errors.Is(s.in, io.EOF)
 	s.mu.Unlock()
 	if linger && s.conn.spawn(func() {
 		s.raw.shut()
@@ -279,7 +339,9 @@ func (s *tlsStream) Release() {
 }
 
 func (s *tlsStream) gone() {
-	_ = s.raw.Close() // all data has been written
+	if s.raw != nil {
+		_ = s.raw.Close() // all data has been written
+	}
 	s.conn.forget(s)
 }
 

@@ -22,6 +22,7 @@ type meaning struct {
 	Code    code.Code `json:"code"`
 	Lane    uint64    `json:"lane"`
 	Text    string    `json:"text"`
+	Data    string    `json:"data"`
 }
 
 // decodeLink decodes a vector and encodes the result again.
@@ -31,14 +32,16 @@ func decodeLink(form string, raw []byte) (m meaning, again []byte, err error) {
 			return m, nil, code.New(code.Protocol, "size")
 		}
 		p, err := parsePreface([prefaceSize]byte(raw))
-		kind := map[prefaceKind]string{prefaceNew: "new", prefaceJoin: "join"}[p.kind]
+		kind := map[prefaceKind]string{prefaceNew: "new", prefaceJoin: "join", prefaceMove: "move"}[p.kind]
 		return meaning{Form: form, Kind: kind, Session: hex.EncodeToString(p.id[:]), Lane: p.lane}, p.append(nil), err
 	}
 	msg, err := readMessage(bytes.NewReader(raw))
 	kind := map[messageKind]string{
 		msgAccepted: "accepted", msgRefused: "refused", msgAlive: "alive", msgReset: "reset", msgStop: "stop", msgDone: "done", msgClose: "close",
+		msgData: "data", msgCredit: "credit", msgFinish: "finish", msgMoved: "moved",
 	}[msg.kind]
-	return meaning{Form: form, Kind: kind, Code: msg.code, Lane: msg.lane, Text: msg.text}, msg.append(nil), err
+	m = meaning{Form: form, Kind: kind, Code: msg.code, Lane: msg.lane, Text: msg.text, Data: hex.EncodeToString(msg.data)}
+	return m, msg.append(nil), err
 }
 
 // TestLinkVectors: the bytes of prefaces and messages are frozen.

@@ -36,19 +36,20 @@ type Broker struct {
 	CA   []byte
 	addr string // host:port
 
-	mu      sync.Mutex
-	changed *sync.Cond
-	logs    map[string]*Log
-	byID    map[batch.LogID]*Log
-	script  Script
-	seen    []Publish
-	auths   []string
-	conns   map[session.Conn]*session.Lane
-	starts  []wire.Subscribe
-	opened  int
-	asker   string // connection of the last lookup
-	gets    []int
-	watches []wire.Watch
+	mu       sync.Mutex
+	changed  *sync.Cond
+	logs     map[string]*Log
+	byID     map[batch.LogID]*Log
+	script   Script
+	seen     []Publish
+	auths    []string
+	conns    map[session.Conn]*session.Lane
+	starts   []wire.Subscribe
+	opened   int
+	accepted int    // lanes accepted, except control lanes
+	asker    string // connection of the last lookup
+	gets     []int
+	watches  []wire.Watch
 	queueState
 
 	// Features holds the [wire.Features] that later connections get in addition to [wire.AllFeatures].
@@ -376,6 +377,13 @@ func (b *Broker) Connections() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.opened
+}
+
+// Lanes returns how many lanes were ever accepted, except control lanes.
+func (b *Broker) Lanes() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.accepted
 }
 
 // LastAsker returns the connection of the last lookup.

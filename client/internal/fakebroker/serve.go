@@ -23,6 +23,9 @@ func (b *Broker) serve(r *running, c session.Conn) {
 		if err != nil {
 			break
 		}
+		b.mu.Lock()
+		b.accepted++
+		b.mu.Unlock()
 		r.wg.Go(func() {
 			defer func() { _ = lane.Close() }()
 			b.lane(r, c, lane)

@@ -51,7 +51,7 @@ type Limits struct {
 	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory, in_flight and tier.cache to fit"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
 	ConnectionsPerAddress int      `yaml:"connections_per_address" default:"0" min:"0" max:"1000000" doc:"Maximum client connections from one IP address; 0 means no separate limit"`
-	TLSSockets            int      `yaml:"tls_sockets" default:"0" min:"0" max:"10000000" doc:"Maximum TCP connections of native clients over TLS, which use one for each connection and lane; 0 means an eighth of the file descriptor limit. Logs get correspondingly fewer descriptors"`
+	TLSSockets            int      `yaml:"tls_sockets" default:"0" min:"0" max:"10000000" doc:"Maximum TCP connections of native clients over TLS, which use one for each connection and busy lane; 0 means an eighth of the file descriptor limit. Logs get correspondingly fewer descriptors"`
 	Lanes                 int      `yaml:"lanes_per_connection" default:"4160" min:"8" max:"65536" doc:"Maximum lanes (frame streams) per connection: one for control, and one for each subscription and publisher"`
 	Subscriptions         int      `yaml:"subscriptions_per_connection" default:"4096" min:"1" max:"65536" doc:"Maximum subscriptions per connection"`
 	InFlight              Size     `yaml:"in_flight" default:"128MiB" min:"1MiB" doc:"Maximum total size of unacknowledged publishes; at the limit, clients wait (backpressure)"`

@@ -65,13 +65,11 @@ type Node struct {
 	Frontend frontend.Frontend
 	Broker   *broker.Broker
 
-	clients    sockets.Pair       // the ports for native clients
-	http       net.Listener       // the HTTP port
-	serving    []session.Listener // the sources from which the broker accepts connections
-	inMemory   session.Stats      // counts the frontend's connections
-	overTCP    session.Stats      // counts the connections of clients that use TLS over TCP
-	maxSockets int64              // the limit of sockets for those clients; 0 if there is none
-	files      *filepool.Pool     // wraps Config.FS for everything that touches segments
+	clients  sockets.Pair       // the ports for native clients
+	http     net.Listener       // the HTTP port
+	serving  []session.Listener // the sources from which the broker accepts connections
+	inMemory session.Stats      // counts the frontend's connections
+	files    *filepool.Pool     // wraps Config.FS for everything that touches segments
 
 	status         *status.Node
 	started        time.Time

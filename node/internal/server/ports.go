@@ -59,7 +59,7 @@ func (n *Node) PinPorts(next *Config) {
 
 // listen serves both transports with one certificate. Each counts on its own.
 func (n *Node) listen(cfg session.Config) error {
-	counted := map[string]*session.Stats{"quic": {}, "tls": &n.overTCP, "memory": &n.inMemory}
+	counted := map[string]*session.Stats{"quic": {}, "tls": {}, "memory": &n.inMemory}
 	cfg.Stats = counted["quic"]
 	quic, err := session.ListenQUIC(n.clients.UDP, n.ServerTLS(), cfg)
 	if err != nil {
@@ -68,7 +68,6 @@ func (n *Node) listen(cfg session.Config) error {
 	n.serving = append(n.serving, quic)
 	if n.clients.TCP != nil {
 		cfg.Stats = counted["tls"]
-		n.maxSockets = int64(cfg.MaxSockets)
 		n.serving = append(n.serving, session.ListenTLS(n.clients.TCP, n.ServerTLS(), cfg))
 	}
 	metrics.RegisterTransports(n.Registry, counted)
@@ -96,11 +95,14 @@ func waitingHandshakes(cfg session.Config, memoryLimit int64) int {
 	return min(wanted, max(least, int(memoryLimit/16/each)))
 }
 
-// outOfSockets reports whether the TLS listener lacks the two sockets that a new client needs, one for
-// the connection and one for its control lane. The listener reserves an eighth for handshakes.
+// outOfSockets reports whether the TLS listener refuses new clients because of limits.tls_sockets.
 func (n *Node) outOfSockets() bool {
-	open := n.overTCP.OpenConns.Load() + n.overTCP.OpenLanes.Load()
-	return n.maxSockets > 0 && open+2 > n.maxSockets-n.maxSockets/8
+	for _, l := range n.serving {
+		if overTLS, ok := l.(interface{ OutOfSockets() bool }); ok {
+			return overTLS.OutOfSockets()
+		}
+	}
+	return false
 }
 
 // BoundAddress returns the host:port that is bound for native clients.

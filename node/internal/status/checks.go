@@ -80,7 +80,7 @@ func (n *Node) connectionsCheck() control.StatusCheck {
 	if why := n.Broker.Refusal(); why != "" {
 		c.Reason = "new clients are refused: " + why
 	} else if n.OutOfSockets() {
-		c.Reason = "new clients are refused over TCP: the open file limit allows no more sockets; raise it with ulimit -n"
+		c.Reason = "new clients are refused over TCP: the node has too many sockets; raise limits.tls_sockets, whose default is an eighth of the open file limit"
 	}
 	c.OK = c.Reason == ""
 	return c
