@@ -26,6 +26,7 @@ import (
 	"margay.dev/broker/internal/usage"
 	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
+	"margay.dev/internal/audit"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
@@ -90,6 +91,8 @@ type Config struct {
 	// PeerGrant is what the token of [Broker.RelayToken] lets other brokers do with this one's logs. The
 	// zero value grants nothing.
 	PeerGrant token.Grant
+	// Audit is [ingress.Config.Audit].
+	Audit audit.Recorder
 }
 
 // Validate reports every fault of the configuration.
@@ -168,6 +171,7 @@ func New(cfg Config) (*Broker, error) {
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
 		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableRouting: cfg.EnableRouting, NeedFormat: cfg.NeedFormat,
+		Audit: cfg.Audit,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}

@@ -32,6 +32,7 @@ require (
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/internal v0.0.0
 )
 
 replace margay.dev/wire => ../wire
@@ -39,3 +40,5 @@ replace margay.dev/wire => ../wire
 replace margay.dev/router => ../router
 
 replace margay.dev/storage => ../storage
+
+replace margay.dev/internal => ../internal

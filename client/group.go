@@ -180,19 +180,26 @@ func micros(us uint64) time.Duration {
 // If they differ it returns [ErrConflict]; use [Group.Set] to change them. It also completes a group
 // that exists in only some shards.
 func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
-	if err := g.create(ctx, &cfg); err != nil {
-		return err
+	_, err := g.Declare(ctx, cfg)
+	return err
+}
+
+// Declare is like [Group.Ensure], and also reports whether this call created the group.
+func (g *Group) Declare(ctx context.Context, cfg GroupConfig) (created bool, _ error) {
+	created, refused := g.createIfMissing(ctx, &cfg)
+	if refused != nil {
+		return created, refused
 	}
 	info, err := g.Info(ctx)
 	if err != nil {
-		return err
+		return created, err
 	}
-	want, _ := cfg.settings() // validated by create
+	want, _ := cfg.settings() // validated by createIfMissing
 	if differences := info.Config.differences(configOf(&want), &cfg); len(differences) > 0 {
-		return code.New(code.Conflict, "group %s of %s already exists with different settings: %s",
+		return created, code.New(code.Conflict, "group %s of %s already exists with different settings: %s",
 			g.name, g.q.name, strings.Join(differences, "; "))
 	}
-	return nil
+	return created, nil
 }
 
 // Set is like [Group.Update], but creates a missing group, which starts at From.
@@ -203,44 +210,49 @@ func (g *Group) Set(ctx context.Context, cfg GroupConfig) error {
 	return g.Update(ctx, cfg) // even if the first shard agrees: an earlier call may have reached only that
 }
 
-// create creates the group in the first shard, which decides its id and settings, and then in the
-// others.
 func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
+	_, err := g.createIfMissing(ctx, cfg)
+	return err
+}
+
+// createIfMissing creates the group in the first shard, which decides its id and settings, and then in the
+// others.
+func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created bool, _ *Error) {
 	settings, err := cfg.settings()
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
-		return err
+		return false, err
 	}
 	cmd, err := g.begin(ctx, wire.GroupCreate, cfg.From.shards)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer cmd.cancel()
 	if len(cfg.From.shards) > 0 && (originalShards(cmd.r.info) > 1 || cfg.From.shards[0] > 0) {
-		return code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
+		return false, code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
 	}
 	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
 	if err := cmd.adoptRemainder(&f); err != nil {
-		return err
+		return false, err
 	}
 	first, err := cmd.ask(0, &f)
 	if err != nil && g.q.pub.recreated(ctx, cmd.r, err) {
-		return g.create(ctx, cfg)
+		return g.createIfMissing(ctx, cfg)
 	}
 	if err != nil {
-		return err
+		return false, err
 	}
 	f.GroupID = first.GroupID
 	if !first.Created && len(cmd.r.lanes) > 1 { // an earlier or concurrent call chose the settings
 		have, err := cmd.state(0)
 		if err != nil {
-			return err
+			return false, err
 		}
 		f.Settings = have.Settings
 	}
-	return changeShards(firstShards(len(cmd.r.lanes)), func(i int) *Error {
+	return first.Created, changeShards(firstShards(len(cmd.r.lanes)), func(i int) *Error {
 		if i == 0 {
 			return nil
 		}

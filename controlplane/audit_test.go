@@ -3,7 +3,10 @@
 package controlplane
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -81,4 +84,94 @@ func TestAuditRetention(t *testing.T) {
 	if later := collect(s.Audit(ctx, "", 0)); len(later) != 1 || later[0].ID != all[101].ID+1 {
 		t.Errorf("after the entries expired: %+v", later)
 	}
+}
+
+func brokerEntry(key, actor, action, log string, at time.Time) control.AuditEntry {
+	return control.AuditEntry{
+		Key: key, Time: at, Actor: actor, Action: action, Result: control.AuditOK, Tenant: "acme",
+		Resource: "/v1/tenants/acme/namespaces/prod/logs/" + log,
+	}
+}
+
+func TestBrokersEntriesAreStoredOnceAndDisplaceNoChange(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	s.expect(nil, s.SetAuditRetention(ctx, control.AuditRetention{MaxAge: control.Duration(time.Hour), MaxEntries: 100}))
+	changes := collect(s.Audit(ctx, "", 0))
+	if got := changes[len(changes)-1].Detail; got != "max_age=1h max_entries=100" {
+		t.Errorf("the change of the retention has the detail %q", got)
+	}
+	var entries []control.AuditEntry
+	for i := range 150 {
+		entries = append(entries, brokerEntry(fmt.Sprint(i), "acme/ann", "trim-records", "orders", s.now().AddDate(1, 0, 0)))
+	}
+	s.expect(nil, s.server.Load().RecordAudit(ctx, entries[:90]))
+	s.restart()
+	s.expect(nil, s.server.Load().RecordAudit(ctx, slices.Concat(entries, entries[149:])))
+	if all := collect(s.Audit(ctx, "", 0)); len(all) != len(changes)+150 {
+		t.Errorf("150 entries of a broker were stored as %d", len(all)-len(changes))
+	}
+	s.advance(time.Second)
+	for range 2 {
+		all := collect(s.Audit(ctx, "", 0))
+		if len(all) != len(changes)+100 || !slices.Equal(all[:len(changes)], changes) {
+			t.Fatalf("got %d entries from %+v on, want %d changes and 100 of the broker", len(all), all[0], len(changes))
+		}
+		if e := all[len(changes)]; e.Key != "50" || e.Node != "n1" || e.Time.After(s.now()) {
+			t.Errorf("the broker's oldest entry is %+v", e)
+		}
+		s.restart()
+	}
+}
+
+func TestAuditFilters(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	boss := s.key("acme", "boss", "*:*")
+	value(boss.CreateStream(ctx, "acme", "prod", control.StreamSpec{Name: "orders"}))
+	s.advance(time.Minute)
+	since := s.now()
+	patch := control.LogPatch{MaxAge: new(control.Duration(time.Second))}
+	value(boss.Logs(control.PresetStream).Update(ctx, "acme", "prod", "orders", 0, patch))
+	s.expect(nil, s.server.Load().RecordAudit(ctx, []control.AuditEntry{
+		brokerEntry("a", "acme/ann", "delete-group", "orders/groups/g", since),
+		brokerEntry("b", "default/root", "trim-records", "old-orders", since),
+	}))
+	for _, test := range []struct{ tenant, query, want string }{
+		{"", "log=orders", "create-stream; update-stream max_age=1s; delete-group"},
+		{"", "log=acme/prod/orders&actor=boss", "create-stream; update-stream max_age=1s"},
+		{"", "log=test/orders", ""},
+		{"", "log=g", ""},
+		{"", "actor=acme/ann", "delete-group"},
+		{"", "actor=root", "trim-records"},
+		{"acme", "actor=root", ""}, // a tenant must not learn the names of operators
+		{"acme", "actor=operator&action=trim-records", "trim-records"},
+		{"acme", "since=" + since.UTC().Format(time.RFC3339), "update-stream max_age=1s; delete-group; trim-records"},
+	} {
+		var got []string
+		for _, e := range s.listAudit(test.tenant, test.query) {
+			got = append(got, strings.TrimSpace(e.Action+" "+e.Detail))
+		}
+		if got := strings.Join(got, "; "); got != test.want {
+			t.Errorf("%s of tenant %q: got %q, want %q", test.query, test.tenant, got, test.want)
+		}
+	}
+}
+
+// listAudit avoids the Go client, which applies the filters again. It reads one entry per page.
+func (s *site) listAudit(tenant, query string) (all []control.AuditEntry) {
+	url := s.url + "/v1/audit"
+	if tenant != "" {
+		url = s.url + "/v1/tenants/" + tenant + "/audit"
+	}
+	for cursor := "0"; cursor != ""; {
+		req := value(http.NewRequestWithContext(s.t.Context(), http.MethodGet, url+"?limit=1&cursor="+cursor+"&"+query, nil))
+		req.Header.Set("Authorization", "Bearer "+value(s.operator.Exchange(s.t.Context())).Token)
+		res := value(http.DefaultClient.Do(req))
+		var page control.Page[control.AuditEntry]
+		s.expect(nil, errors.Join(json.NewDecoder(res.Body).Decode(&page), res.Body.Close()))
+		if res.StatusCode != http.StatusOK {
+			s.t.Fatalf("%s: %s", query, res.Status)
+		}
+		all, cursor = append(all, page.Items...), page.Next
+	}
+	return all
 }

@@ -19,6 +19,7 @@ import (
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/raftdb"
+	"margay.dev/internal/audit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
@@ -160,6 +161,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))
 	mux.Handle("POST "+brokerapi.LoginPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.FetchLogin))
 	mux.Handle("POST "+brokerapi.LoginTokenPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.LoginToken))
+	mux.Handle("POST "+audit.Path, c.AuditHandler(in.info.Cluster, in.tenancy.RecordFromBroker))
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, r *http.Request) {
 		tok, ok := control.BearerToken(r.Header.Get("Authorization"))
 		claims, err := in.issuer.Verify(tok)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/internal/audit"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/txn"
@@ -64,8 +65,10 @@ type Config struct {
 	RequestBytes int64
 	// LoginTimeout limits the time from connecting to a successful login. The default is 10 s.
 	LoginTimeout time.Duration
-	Logger       *slog.Logger
-	Registerer   prometheus.Registerer
+	// Audit, if set, records each deletion of a group or of its offsets. The broker records the other destructive requests.
+	Audit      audit.Recorder
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
 }
 
 // Topics holds a broker's settings for new topics. Give all brokers of a cluster the same.

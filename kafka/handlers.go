@@ -132,7 +132,7 @@ func (c *conn) newHandlers() handlers {
 	h.groups = &groupapi.Handler{
 		User: c.user, Budget: c.budget, Catalog: s.catalog, Groups: s.groups, Transactions: s.transactions,
 		Report: s.report, SessionTimeout: s.cfg.SessionTimeout, InitialRebalanceDelay: s.cfg.initialRebalanceDelay(),
-		DeleteShareGroups: h.shareGroups.DeleteGroups,
+		DeleteShareGroups: h.shareGroups.DeleteGroups, Audit: s.cfg.Audit,
 	}
 	if dialer, ok := s.cfg.Groups.(PeerDialer); ok {
 		h.groups.DialBroker = dialer.DialBroker

@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/broker/stream"
+	"margay.dev/internal/audit"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -132,7 +133,7 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	d := &deletion{lane: l, corr: h.Corr, of: f, left: len(shards)}
+	d := &deletion{lane: l, corr: h.Corr, of: f, finish: l.recordCursorDelete(&f), left: len(shards)}
 	for _, s := range shards {
 		to := host.Func(func(a shard.Answer) { d.shardDone(a.Err, a.Ack.Duplicate) })
 		if refused := s.Post(&shard.DeleteCursor{Name: f.Name, Request: f.ID, To: to}, to); refused != nil {
@@ -144,9 +145,10 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 
 // deletion collects the shards' results for one CursorDelete.
 type deletion struct {
-	lane *lane
-	corr uint64
-	of   wire.CursorDelete
+	lane   *lane
+	corr   uint64
+	of     wire.CursorDelete
+	finish audit.Finish
 
 	mu      sync.Mutex
 	left    int
@@ -174,8 +176,14 @@ func (d *deletion) shardDone(err *code.Error, repeat bool) {
 		d.lane.conn.srv.holders.End(d.of.Log, d.of.Name, code.New(code.Deleted, "the durable subscription %q was deleted", d.of.Name))
 	}
 	if failed == nil || deleted && errors.Is(failed, code.NotFound) {
+		d.finish(nil)
 		d.lane.send(d.corr, &wire.Done{})
 		return
+	}
+	if deleted { // some shards still have the cursor
+		d.finish(code.OutcomeUnknown)
+	} else {
+		d.finish(failed)
 	}
 	d.lane.sendError(d.corr, failed)
 }

@@ -61,7 +61,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	needsFormat := l.needsFormat(&f)
 	needsKeys := f.Op == wire.GroupCancel && s.View().Routing // if the view is stale, the shard asks for a retry
 	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat && !needsKeys {
-		l.command(h.Corr, s, l.commandOf(&f, patterns))
+		l.command(h.Corr, s, &f, l.commandOf(&f, patterns))
 		return nil
 	}
 	return l.async(h.Corr, func() {
@@ -82,7 +82,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 			l.sendError(h.Corr, code.From(err))
 			return
 		}
-		l.command(h.Corr, s, x)
+		l.command(h.Corr, s, &f, x)
 	})
 }
 
@@ -162,8 +162,10 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 const readMessagesWithin = 10 * time.Second
 
 // command posts a command to the core, and responds once it is committed.
-func (l *lane) command(corr uint64, s *host.Shard, x *shard.GroupCommand) {
+func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shard.GroupCommand) {
+	finish := l.recordGroupCommand(f) // on the lane's goroutine, so that a later command cannot overtake this one
 	to := host.Func(func(a shard.Answer) {
+		finish(asError(a.Err))
 		if a.Err != nil {
 			l.sendError(corr, a.Err)
 			return
@@ -172,6 +174,7 @@ func (l *lane) command(corr uint64, s *host.Shard, x *shard.GroupCommand) {
 	})
 	x.To = to
 	if refused := s.Post(x, to); refused != nil {
+		finish(refused)
 		l.sendError(corr, refused)
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"margay.dev/broker/internal/memory"
 	"margay.dev/broker/internal/quota"
 	"margay.dev/broker/stream"
+	"margay.dev/internal/audit"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -83,6 +84,8 @@ type Config struct {
 	EnableRouting func(context.Context) error
 	// NeedFormat is like EnableRouting for a later version. The action names the feature that needs it.
 	NeedFormat func(ctx context.Context, needed control.Format, action string) error
+	// Audit, if set, records each destructive request before it runs.
+	Audit audit.Recorder
 }
 
 // Server serves listeners.

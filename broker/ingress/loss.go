@@ -33,7 +33,10 @@ func (l *lane) acceptLoss(ctx context.Context, f *wire.AcceptLoss) (wire.Frame, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, lossWithin)
 	defer cancel()
-	return frameOrNil(&wire.Done{}, s.AcceptLoss(ctx, f.Objects))
+	finish := l.recordAcceptLoss(f)
+	err = s.AcceptLoss(ctx, f.Objects)
+	finish(err)
+	return frameOrNil(&wire.Done{}, err)
 }
 
 // managedShard returns a shard that this broker leads, if the client has the manage grant for its log.

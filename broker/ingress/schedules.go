@@ -73,10 +73,12 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 		_, _ = rand.Read(b[:]) // never fails
 		ev.Producer = binary.LittleEndian.Uint64(b[:])
 	}
+	finish := l.recordScheduleCommand(f)
 	a, err := s.Do(ctx, func(to any) shard.Event {
 		ev.To = to
 		return ev
 	})
+	finish(err)
 	if err != nil {
 		return nil, err
 	}

@@ -14,11 +14,13 @@ import (
 const trimWithin = 30 * time.Second
 
 // trim deletes a shard's oldest records. It requires the manage grant.
-func (l *lane) trim(ctx context.Context, f *wire.Trim) (wire.Frame, error) {
+func (l *lane) trim(ctx context.Context, f *wire.Trim) (_ wire.Frame, err error) {
 	s, err := l.managedShard(f.Log, f.Shard)
 	if err != nil {
 		return nil, err
 	}
+	finish := l.recordTrim(f)
+	defer func() { finish(err) }()
 	ctx, cancel := context.WithTimeout(ctx, trimWithin) // in case the disk hangs
 	defer cancel()
 	if f.Kind == wire.StartOffset && s.KeepsNewest() && l.conn.servesKafka() {

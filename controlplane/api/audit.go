@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
@@ -59,9 +60,40 @@ func (r *request) creates(name string) {
 	}
 }
 
+// createGroupID is the operation that workers send at every start.
+const createGroupID = "create-group"
+
+// mayShareConnections reports whether a request may reach the brokers with another request's token. Those
+// that may do so send no command that brokers audit.
+func (r *request) mayShareConnections() bool {
+	return r.method == http.MethodGet || r.intent.Entry.Action == createGroupID
+}
+
+// callerForBrokers returns the entry whose caller the request's token for the brokers names.
+func (r *request) callerForBrokers() *control.AuditEntry {
+	if r.mayShareConnections() {
+		return &control.AuditEntry{}
+	}
+	return &r.intent.Entry
+}
+
+// groupCreator is a [LogReaders] that can tell whether its CreateGroup has created the group.
+type groupCreator interface{ CreatedGroup() bool }
+
+// noteGroup adds a group's name to the entry of its creation. If the group existed, there is no entry.
+func (r *request) noteGroup(readers LogReaders, name string) {
+	r.creates(name)
+	creator, ok := readers.(groupCreator)
+	r.idempotent = ok && !creator.CreatedGroup()
+}
+
 type auditInput struct {
 	PageInput
-	After uint64 `query:"after" doc:"Return only entries with a greater id"`
+	After  uint64    `query:"after" doc:"Return only entries with a greater id"`
+	Since  time.Time `query:"since" doc:"Return only entries from this time or later"`
+	Actor  string    `query:"actor" doc:"Return only the entries of this caller: tenant/name, or a name in any tenant"`
+	Action string    `query:"action" doc:"Return only entries with this action" example:"trim-records"`
+	Log    string    `query:"log" doc:"Return only entries about this log, its groups, cursors and schedules: tenant/namespace/name, namespace/name, or a name in any namespace"`
 }
 
 func (a *API) registerAudit() {
@@ -72,7 +104,8 @@ func (a *API) registerAudit() {
 		if err != nil {
 			return nil, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 		}
-		return respond(t.Audit(ctx, of(ctx).param("tenant"), max(after, in.After), in.Limit))
+		filter := control.AuditFilter{After: max(after, in.After), Since: in.Since, Actor: in.Actor, Action: in.Action, Log: in.Log}
+		return respond(t.Audit(ctx, of(ctx).param("tenant"), filter, in.Limit))
 	}
 	serve(a, route{
 		id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List the audit log, oldest first",

@@ -109,7 +109,7 @@ func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func
 	case <-ctx.Done():
 		return d.fail(ctx, code.New(code.Overloaded, "too many requests are waiting for the brokers").Retry(time.Second))
 	}
-	tok, err := d.cfg.Issuer.Issue("control-plane", "", grants, d.cfg.Wall().Add(brokerTokenLife))
+	tok, err := d.cfg.Issuer.IssueOnBehalf("control-plane", of(ctx).callerForBrokers(), grants, d.cfg.Wall().Add(brokerTokenLife))
 	if err == nil {
 		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Nodes(ctx), Token: tok})
 	}
@@ -162,6 +162,9 @@ func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation,
 		state, err := d.logState(ctx, name)
 		if err != nil {
 			return nil, d.fail(ctx, err)
+		}
+		if !of(ctx).mayShareConnections() {
+			state = ""
 		}
 		log := control.FullName(name.Tenant, name.Namespace, name.Name)
 		grant := token.Grant{Actions: []token.Action{token.Manage, token.Consume}, Resource: log}

@@ -57,10 +57,12 @@ func (d dataRoutes) registerGroups() {
 			markDroppedFilters(in.UserAgent, all)
 			return items(all), err
 		})
-	create := op("create-group", http.MethodPost, "", "Create a consumer group, unless it exists with the settings in the body")
+	create := op(createGroupID, http.MethodPost, "", "Create a consumer group, unless it exists with the settings in the body")
 	create.DefaultStatus, create.Metadata = http.StatusCreated, onOwnGroups()
 	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*payload[control.GroupDocument], error) {
-		if err := r.CreateGroup(ctx, in.Body.GroupSpec); err != nil {
+		err := r.CreateGroup(ctx, in.Body.GroupSpec)
+		of(ctx).noteGroup(r, in.Body.Name)
+		if err != nil {
 			return nil, err
 		}
 		have, err := r.Group(ctx, in.Body.Name)

@@ -163,6 +163,17 @@ func (i *Issuer) Issue(subject, tenant string, grants []token.Grant, expires tim
 	return i.sign(token.Claims{Subject: subject, Tenant: tenant, Grants: grants, ExpiresAt: expires})
 }
 
+// IssueOnBehalf is like [Issuer.Issue] for a token without a tenant, which serves the request that an
+// audit entry describes. See [token.Claims.OnBehalfOf].
+func (i *Issuer) IssueOnBehalf(subject string, request *control.AuditEntry, grants []token.Grant, expires time.Time) (string, error) {
+	c := token.Claims{Subject: subject, Grants: grants, ExpiresAt: expires}
+	caller := &c.OnBehalfOf
+	caller.Actor = fmt.Sprintf("%.400s", request.Actor) // an identity provider chooses these two
+	caller.Subject = fmt.Sprintf("%.400s", request.Subject)
+	caller.Address, caller.RequestID = request.Address, request.RequestID
+	return i.sign(c)
+}
+
 func (i *Issuer) sign(c token.Claims) (string, error) {
 	if v, ok := i.keys.(versioned); ok {
 		c.LogCreated, c.LogDeleted = v.NameVersions(context.Background())

@@ -22,6 +22,7 @@ type readers struct {
 	release func() // ends this request's use of client
 
 	declared bool // CreateGroup has succeeded
+	created  bool // the group did not exist before that call
 }
 
 func (r *readers) Close() { r.release() }
@@ -47,10 +48,13 @@ func (r *readers) CreateGroup(ctx context.Context, spec control.GroupSpec) (err 
 	if cfg.From, err = parsePosition(spec.From); err != nil {
 		return err
 	}
-	err = r.queue.Group(spec.Name).Ensure(ctx, cfg)
+	r.created, err = r.queue.Group(spec.Name).Declare(ctx, cfg)
 	r.declared = err == nil
 	return err
 }
+
+// CreatedGroup lets the API leave a repeated CreateGroup out of the audit log.
+func (r *readers) CreatedGroup() bool { return r.created }
 
 func (r *readers) UpdateGroup(ctx context.Context, group string, s control.GroupSettings) error {
 	return r.queue.Group(group).Update(ctx, groupConfig(s))

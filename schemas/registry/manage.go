@@ -5,18 +5,23 @@ package registry
 import (
 	"cmp"
 	"context"
+	"fmt"
 
+	"margay.dev/internal/audit"
 	"margay.dev/schemas"
 	"margay.dev/schemas/registry/internal/state"
 	"margay.dev/schemas/registry/internal/store"
 )
 
-// manage stores a delete or a change of settings, and logs who made it.
-func (c *call) manage(ctx context.Context, decide store.Decide) error {
+// manage stores a delete or a change of settings, and records who made it.
+func (c *call) manage(ctx context.Context, action, detail string, decide store.Decide) error {
 	if err := c.user.mayManage(c.subject); err != nil {
 		return err
 	}
-	if err := c.mirror.Change(ctx, decide); err != nil {
+	finish := c.record(action, detail)
+	err := c.mirror.Change(ctx, decide)
+	finish(err)
+	if err != nil {
 		return err
 	}
 	c.server.cfg.Logger.Info("changed the schema registry", "namespace", c.user.scope(), "route", c.http.Pattern, "subject", c.subject,
@@ -26,7 +31,7 @@ func (c *call) manage(ctx context.Context, decide store.Decide) error {
 
 func (c *call) deleteSubject(ctx context.Context) (any, error) {
 	var numbers []int
-	err := c.manage(ctx, func(st *state.State) (entries []state.Entry, err error) {
+	err := c.manage(ctx, audit.DeleteSubject, c.deletionDetail(), func(st *state.State) (entries []state.Entry, err error) {
 		numbers, entries, err = st.DeleteSubject(c.subject, c.flag("permanent"))
 		return entries, err
 	})
@@ -35,7 +40,7 @@ func (c *call) deleteSubject(ctx context.Context) (any, error) {
 
 func (c *call) deleteVersion(ctx context.Context) (any, error) {
 	number := c.number
-	err := c.manage(ctx, func(st *state.State) ([]state.Entry, error) {
+	err := c.manage(ctx, audit.DeleteSchemaVersion, c.deletionDetail(), func(st *state.State) ([]state.Entry, error) {
 		// A further attempt keeps the number. The latest version may be another by then.
 		deleted, entries, err := st.DeleteVersion(c.subject, number, c.flag("permanent"))
 		number = deleted
@@ -128,13 +133,16 @@ func (c *call) setConfig(ctx context.Context) (_ any, err error) {
 	} else if r.Normalize == nil { // the field's name may be misspelled
 		return nil, state.Errorf(state.InvalidLevel, "the field compatibility is required")
 	}
-	err = c.manage(ctx, func(st *state.State) ([]state.Entry, error) { return st.Configure(c.subject, level, r.Normalize) })
-	return configUpdate{string(level), r.Normalize}, err
+	update := configUpdate{string(level), r.Normalize}
+	err = c.manage(ctx, audit.SetSchemaConfig, update.detail(), func(st *state.State) ([]state.Entry, error) {
+		return st.Configure(c.subject, level, r.Normalize)
+	})
+	return update, err
 }
 
 func (c *call) resetConfig(ctx context.Context) (any, error) {
 	var old configDocument
-	err := c.manage(ctx, func(st *state.State) ([]state.Entry, error) {
+	err := c.manage(ctx, audit.ResetSchemaConfig, "", func(st *state.State) ([]state.Entry, error) {
 		old = effectiveConfig(st, c.subject)
 		return st.ResetConfig(c.subject)
 	})
@@ -169,13 +177,15 @@ func (c *call) setMode(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = c.manage(ctx, func(st *state.State) ([]state.Entry, error) { return st.SetMode(c.subject, mode, c.flag("force")) })
+	err = c.manage(ctx, audit.SetSchemaMode, fmt.Sprint("mode=", mode, " force=", c.flag("force")), func(st *state.State) ([]state.Entry, error) {
+		return st.SetMode(c.subject, mode, c.flag("force"))
+	})
 	return modeDocument{mode}, err
 }
 
 func (c *call) resetMode(ctx context.Context) (any, error) {
 	var old modeDocument
-	err := c.manage(ctx, func(st *state.State) ([]state.Entry, error) {
+	err := c.manage(ctx, audit.ResetSchemaMode, "", func(st *state.State) ([]state.Entry, error) {
 		old.Mode = cmp.Or(st.Settings(c.subject).Mode, state.ReadWrite)
 		return st.ResetMode(c.subject)
 	})

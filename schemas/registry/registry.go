@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/internal/audit"
 	"margay.dev/schemas/registry/internal/store"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -80,8 +81,10 @@ type Config struct {
 	// ProcessMemory is the process's limit in bytes, of which parsed schemas and requests' bodies each get a share. A
 	// schema whose parse may take more than a quarter is refused. If it is zero, there is no limit.
 	ProcessMemory int64
-	Logger        *slog.Logger
-	Registerer    prometheus.Registerer
+	// Audit, if set, records each deletion and each change of settings.
+	Audit      audit.Recorder
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
 }
 
 // Server is the [http.Handler] of a registry. It serves only while [Server.Run] runs.

@@ -116,7 +116,7 @@ type Rotation struct {
 // AuditOK is the result of an audited request that succeeded.
 const AuditOK = "ok"
 
-// AuditEntry records a change or a refused request.
+// AuditEntry records a change, a refused request, or a destructive command to a broker.
 type AuditEntry struct {
 	ID        uint64    `json:"id"`
 	Time      time.Time `json:"time"`
@@ -128,13 +128,16 @@ type AuditEntry struct {
 	Result    string    `json:"result" doc:"ok or an error code"`
 	Tenant    string    `json:"tenant,omitempty" doc:"The tenant whose administrators see the entry"`
 	RequestID string    `json:"request_id,omitempty"`
-	Repeats   int       `json:"repeats,omitempty" doc:"Further identical refusals that this entry stands for"`
+	Repeats   int       `json:"repeats,omitempty" doc:"Further identical refusals, or further equal commands to a broker, that this entry stands for"`
+	Node      string    `json:"node,omitempty" doc:"The broker that ran the command; absent if the control plane made the entry"`
+	Detail    string    `json:"detail,omitempty" doc:"Positions or changed settings, in at most 400 bytes" example:"shards=0-1 before=12,9"`
+	Key       string    `json:"key,omitempty" doc:"The random id that a broker gave the entry, which its log line has too"`
 }
 
 // AuditRetention bounds the audit log.
 type AuditRetention struct {
 	MaxAge     Duration `json:"max_age" doc:"At least 1m. Initially 90d" example:"90d"`
-	MaxEntries int      `json:"max_entries" minimum:"100" maximum:"1000000" doc:"Applies separately to successes and refusals. Initially 20000" example:"20000"`
+	MaxEntries int      `json:"max_entries" minimum:"100" maximum:"1000000" doc:"Applies separately to changes, to refusals and to the entries of brokers. Initially 20000" example:"20000"`
 }
 
 // Manifest is the configuration of tenants, as exported and applied. It contains no API keys.

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 
 	"margay.dev/wire/code"
@@ -182,7 +181,7 @@ func (t Tenancy) RevokeSigningKey(ctx context.Context, id string) error {
 // Audit iterates over a tenant's audit entries whose ID is above after, oldest first. If tenant is
 // empty, it covers the whole cluster. An error is the last element.
 func (t Tenancy) Audit(ctx context.Context, tenant string, after uint64) iter.Seq2[AuditEntry, error] {
-	return allPages[AuditEntry](ctx, t.client, scopePath(tenant)+"/audit?limit=1000&after="+strconv.FormatUint(after, 10))
+	return t.FindAudit(ctx, tenant, AuditFilter{After: after})
 }
 
 // AuditRetention returns the bounds of the audit log.

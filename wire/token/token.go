@@ -50,6 +50,9 @@ type Claims struct {
 	// of a log before the token was issued. A broker uses them to check that its catalog is recent
 	// enough to resolve names for the holder. Zero accepts any catalog.
 	LogCreated, LogDeleted uint64
+	// OnBehalfOf describes the caller of a REST request, if the control plane holds the token for that
+	// request. Brokers name that caller in their audit entries. It grants nothing.
+	OnBehalfOf struct{ Actor, Subject, Address, RequestID string }
 
 	names Names // see [Claims.UseNames]
 }
@@ -171,6 +174,15 @@ type body struct {
 	Sources []string `json:"src,omitempty"`
 	Created uint64   `json:"logc,omitempty"`
 	Deleted uint64   `json:"logd,omitempty"`
+	Caller  caller   `json:"caller,omitzero"`
+}
+
+// caller is the JWT encoding of [Claims.OnBehalfOf].
+type caller struct {
+	Actor     string `json:"actor"`
+	Subject   string `json:"sub,omitempty"`
+	Address   string `json:"address,omitempty"`
+	RequestID string `json:"request,omitempty"`
 }
 
 // Sign returns a signed token with the claims. Verifiers find the public key by kid.
@@ -194,6 +206,7 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 		Sources: c.Sources,
 		Created: c.LogCreated,
 		Deleted: c.LogDeleted,
+		Caller:  caller(c.OnBehalfOf),
 	}
 	if !c.IssuedAt.IsZero() {
 		b.IssuedAt = jwt.NewNumericDate(c.IssuedAt)
@@ -267,6 +280,7 @@ func (v Verifier) Verify(token string) (*Claims, error) {
 		ExpiresAt: b.ExpiresAt.Time, KeyID: kid, Name: b.Name, Sources: b.Sources,
 		LogCreated: b.Created, LogDeleted: b.Deleted,
 	}
+	c.OnBehalfOf = struct{ Actor, Subject, Address, RequestID string }(b.Caller)
 	if b.IssuedAt != nil {
 		c.IssuedAt = b.IssuedAt.Time
 	}

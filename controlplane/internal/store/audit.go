@@ -23,22 +23,40 @@ const (
 )
 
 // auditLog holds the entries of each [AuditClass], oldest first.
-type auditLog [2][]control.AuditEntry
+type auditLog [3][]control.AuditEntry
 
-// AuditClass returns 0 for a change, and 1 for a refusal or a login. The classes are bounded
-// separately, so that callers who may change nothing cannot displace the record of changes.
+// The classes of audit entries.
+const (
+	classChange = iota
+	classRefusal
+	classBroker
+)
+
+// AuditClass returns 0 for a change, 1 for a refusal or a login, and 2 for a broker's entry. The classes
+// are bounded separately, so that callers who may not change the catalog cannot displace its changes.
 func AuditClass(e *control.AuditEntry) int {
-	if e.Result == control.AuditOK && e.Action != LoginAction {
-		return 0
+	switch {
+	case e.Node != "":
+		return classBroker
+	case e.Result == control.AuditOK && e.Action != LoginAction:
+		return classChange
 	}
-	return 1
+	return classRefusal
+}
+
+// auditTrimmed returns the field that holds the last deleted id of a class.
+func (c *commitRow) auditTrimmed(class int) *uint64 {
+	if class == classBroker {
+		return &c.BrokerAuditTrimmed
+	}
+	return &c.AuditTrimmed[class]
 }
 
 func (l *auditLog) add(e control.AuditEntry) { l[AuditClass(&e)] = append(l[AuditClass(&e)], e) }
 
-func (l *auditLog) trim(through [2]uint64) {
-	for class, id := range through {
-		l[class] = entriesAfter(l[class], id)
+func (l *auditLog) trim(c *commitRow) {
+	for class := range l {
+		l[class] = entriesAfter(l[class], *c.auditTrimmed(class))
 	}
 }
 
@@ -83,6 +101,29 @@ func (tx *Tx) Audit(e control.AuditEntry) {
 	tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = e
 }
 
+// AuditFromBroker appends those of a broker's entries that the log lacks. A broker sends an entry again
+// if it has missed the response, or has crashed.
+func (tx *Tx) AuditFromBroker(node string, entries []control.AuditEntry) {
+	missing := make(map[string]bool, len(entries))
+	for _, e := range entries {
+		missing[e.Key] = true
+	}
+	for i := range tx.audit[classBroker] {
+		delete(missing, tx.audit[classBroker][i].Key)
+	}
+	for _, e := range entries {
+		if !missing[e.Key] {
+			continue
+		}
+		delete(missing, e.Key)
+		e.Node = node
+		if e.Time.After(tx.now) { // an entry from the future would keep all later ones from expiring
+			e.Time = tx.now
+		}
+		tx.Audit(e)
+	}
+}
+
 // AuditEntries returns, oldest first, up to limit entries that match and have an ID above after.
 func (st *State) AuditEntries(after uint64, limit int, match func(*control.AuditEntry) bool) []control.AuditEntry {
 	found := []control.AuditEntry{}
@@ -118,7 +159,7 @@ func (tx *Tx) TrimAudit(now time.Time) {
 				break
 			}
 			tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = nil
-			tx.commit.AuditTrimmed[class] = e.ID
+			*tx.commit.auditTrimmed(class) = e.ID
 		}
 	}
 }

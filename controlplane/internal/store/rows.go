@@ -58,7 +58,9 @@ type commitRow struct {
 	RemovedLogs    []batch.LogID `json:"removed_logs,omitempty"`
 	RemovedAPIKeys []string      `json:"removed_api_keys,omitempty"`
 	Removed        [][2]string   `json:"removed,omitempty"`      // kinds and keys of other rows
-	AuditTrimmed   [2]uint64     `json:"audit_trimmed,omitzero"` // the last deleted id of each class
+	AuditTrimmed   [2]uint64     `json:"audit_trimmed,omitzero"` // the last deleted ids of changes and of refusals
+	// BrokerAuditTrimmed is the last deleted id of the brokers' entries.
+	BrokerAuditTrimmed uint64 `json:"broker_audit_trimmed,omitempty"`
 	// Spared lists the RemovedLogs that a merge has dropped without deleting them.
 	Spared []batch.LogID `json:"spared_logs,omitempty"`
 	// Carried has the deletions of the commit whose row this one displaces.

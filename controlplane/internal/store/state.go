@@ -221,7 +221,7 @@ func (st *State) commit(c commitRow, d *delta) {
 	for _, row := range c.Removed {
 		st.dropRow(row[0], row[1], d)
 	}
-	st.audit.trim(c.AuditTrimmed)
+	st.audit.trim(&c)
 }
 
 func (st *State) putLog(l Log, d *delta) {

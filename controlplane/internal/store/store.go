@@ -197,7 +197,7 @@ func (s *Store) Transact(ctx context.Context, f func(*Tx) error) error {
 			}
 		}
 		if intent != nil && !intent.Recorded.Load() {
-			tx.Audit(intent.Entry)
+			tx.Audit(tx.withChangedSettings(intent.Entry))
 		}
 		rows, err := tx.rows()
 		if err != nil {

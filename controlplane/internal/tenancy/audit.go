@@ -14,6 +14,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/audit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -32,7 +33,7 @@ type backlog struct {
 	flushing sync.Mutex // held throughout a flush
 
 	mu      sync.Mutex
-	entries [2][]control.AuditEntry // by class
+	entries [2][]control.AuditEntry // by class; the brokers' entries are never buffered
 	uses    map[string]time.Time    // by key id
 	waiter  chan struct{}           // the channel that notEmpty has returned, or nil
 }
@@ -62,7 +63,7 @@ func (b *backlog) add(e control.AuditEntry) {
 	b.wake()
 	entries := &b.entries[store.AuditClass(&e)]
 	if len(*entries) >= maxBacklog {
-		e = control.AuditEntry{Time: e.Time, Action: "overflow", Result: code.Overloaded.Error(), Repeats: e.Repeats}
+		e = control.AuditEntry{Time: e.Time, Action: audit.Overflow, Result: code.Overloaded.Error(), Repeats: e.Repeats}
 	}
 	for i, old := range *entries {
 		old.Time, old.RequestID, old.Repeats = e.Time, e.RequestID, e.Repeats
@@ -102,6 +103,22 @@ func (b *backlog) take() ([]control.AuditEntry, map[string]time.Time) {
 func (s *Service) Record(e control.AuditEntry) {
 	e.Time = s.Wall().UTC()
 	s.backlog.add(e)
+}
+
+// RecordFromBroker commits a broker's audit entries. It works in a read-only cluster too.
+func (s *Service) RecordFromBroker(ctx context.Context, node string, entries []control.AuditEntry) error {
+	switch {
+	case len(entries) == 0: // the broker only asks whether this release has the route
+		return nil
+	case len(entries) > audit.MaxBatch:
+		return invalid("%d audit entries exceed the limit of %d", len(entries), audit.MaxBatch)
+	case slices.ContainsFunc(entries, func(e control.AuditEntry) bool { return e.Key == "" }):
+		return invalid("a broker's audit entry requires a key")
+	}
+	return s.Store.Transact(ctx, func(tx *store.Tx) error {
+		tx.AuditFromBroker(node, entries)
+		return nil
+	})
 }
 
 // RecordUse notes that a valid API key was used.
@@ -159,9 +176,9 @@ func (s *Service) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Audit returns up to limit entries with an ID above after. If tenant is set, it returns only that
+// Audit returns up to limit entries that the filter selects. If tenant is set, it returns only that
 // tenant's, without the identity of callers from outside it.
-func (s *Service) Audit(ctx context.Context, tenant string, after uint64, limit int) (p control.Page[control.AuditEntry], err error) {
+func (s *Service) Audit(ctx context.Context, tenant string, filter control.AuditFilter, limit int) (p control.Page[control.AuditEntry], err error) {
 	if err := s.Store.Refresh(ctx); err != nil { // do not queue behind a flush to a frozen database
 		return p, err
 	}
@@ -169,20 +186,30 @@ func (s *Service) Audit(ctx context.Context, tenant string, after uint64, limit 
 	err = s.Store.View(ctx, func(st *store.State) error {
 		oldest := s.Wall().Add(-time.Duration(st.AuditRetention().MaxAge))
 		created := st.Tenants.Of("")[tenant].CreatedAt // an earlier tenant may have had the name
-		p.Items = st.AuditEntries(after, limit+1, func(e *control.AuditEntry) bool {
-			return !e.Time.Before(oldest) && (tenant == "" || e.Tenant == tenant && !e.Time.Before(created))
+		p.Items = st.AuditEntries(filter.After, limit+1, func(e *control.AuditEntry) bool {
+			if e.Time.Before(oldest) || tenant != "" && (e.Tenant != tenant || e.Time.Before(created)) {
+				return false
+			}
+			shown := shownTo(tenant, *e) // or a filter would reveal the names of operators
+			return filter.Matches(&shown)
 		})
 		return requireTenant(st, tenant)
 	})
 	if len(p.Items) > limit {
 		p.Items, p.Next = p.Items[:limit], strconv.FormatUint(p.Items[limit-1].ID, 10)
 	}
-	for i := range p.Items {
-		if e := &p.Items[i]; tenant != "" && !strings.HasPrefix(e.Actor, tenant+"/") {
-			e.Actor, e.Subject, e.Address = "operator", "", ""
-		}
+	for i, e := range p.Items {
+		p.Items[i] = shownTo(tenant, e)
 	}
 	return p, err
+}
+
+// shownTo hides a caller from outside the tenant, unless tenant is empty.
+func shownTo(tenant string, e control.AuditEntry) control.AuditEntry {
+	if tenant != "" && !strings.HasPrefix(e.Actor, tenant+"/") {
+		e.Actor, e.Subject, e.Address = "operator", "", ""
+	}
+	return e
 }
 
 // AuditRetention returns the bounds of the audit log.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/audit"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
@@ -112,15 +113,37 @@ func (h *Handler) DeleteGroups(ctx context.Context, r *kmsg.DeleteGroupsRequest)
 	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
 	defer cancel()
 	out := kmsg.NewPtrDeleteGroupsResponse()
-	out.Groups = protocol.ForEachGroup(protocol.Distinct(r.Groups), func(id string) kmsg.DeleteGroupsResponseGroup {
-		shard, name, code := h.Coordinator(ctx, id, token.Subscribe, token.Manage)
-		if code == errcode.None {
-			code = shard.Delete(ctx, name, h.User.MayUseOffsets)
-		}
-		return kmsg.DeleteGroupsResponseGroup{Group: id, ErrorCode: code}
-	})
+	deletions := protocol.ForEachGroup(protocol.Distinct(r.Groups), func(id string) deletion { return h.deleteGroup(ctx, id) })
+	for _, d := range deletions {
+		out.Groups = append(out.Groups, d.result)
+	}
 	h.deleteShareGroups(ctx, out.Groups)
+	for i, d := range deletions {
+		d.finish(resultOf(out.Groups[i].ErrorCode))
+	}
 	return out
+}
+
+// deletion is one group of a DeleteGroups. Its audit entry stays open, because it may be a share group.
+type deletion struct {
+	result kmsg.DeleteGroupsResponseGroup
+	finish audit.Finish
+}
+
+func (h *Handler) deleteGroup(ctx context.Context, id string) deletion {
+	d := deletion{result: kmsg.DeleteGroupsResponseGroup{Group: id}, finish: func(error) {}}
+	shard, name, code := h.Coordinator(ctx, id, token.Subscribe, token.Manage, token.Consume)
+	if code == errcode.None {
+		d.finish = h.record(audit.DeleteKafkaGroup, id, "")
+	}
+	if _, refusal := h.User.GroupName(id, token.Subscribe, token.Manage); refusal != nil { // consume covers only share groups
+		code = refusal.Code
+	}
+	if code == errcode.None {
+		code = shard.Delete(ctx, name, h.User.MayUseOffsets)
+	}
+	d.result.ErrorCode = code
+	return d
 }
 
 // deleteShareGroups tries again those of the groups that may be share groups, and replaces their results.

@@ -8,6 +8,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/internal/audit"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/groupshards"
@@ -20,7 +21,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// Handler serves one user. Only DialBroker may be nil.
+// Handler serves one user. Only DialBroker and Audit may be nil.
 type Handler struct {
 	User         *user.User
 	Budget       *memory.Budget
@@ -36,6 +37,7 @@ type Handler struct {
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
 	// DeleteShareGroups deletes share groups, and returns a code for each.
 	DeleteShareGroups func(ctx context.Context, ids []string) []int16
+	Audit             audit.Recorder
 }
 
 // Coordinator returns a group's coordinator if it runs here and the user has one of the actions.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/audit"
 	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/catalog"
@@ -280,6 +281,8 @@ func (h *Handler) OffsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest)
 	if code != errcode.None {
 		return out
 	}
+	finish := h.record(audit.DeleteKafkaOffsets, r.Group, partitionsText(r.Topics))
+	defer func() { finish(offsetDeleteResult(out)) }()
 	allowed := map[coordinator.TopicPartition]bool{}
 	for _, t := range r.Topics {
 		may := h.User.MayUseOffsets(t.Topic)

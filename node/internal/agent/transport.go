@@ -142,7 +142,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 		var p control.ProblemDocument
 		switch {
 		case json.Unmarshal(b, &p) != nil:
-			return fmt.Errorf("%s%s: %s", in.url, path, res.Status)
+			return fmt.Errorf("%s%s: %w", in.url, path, statusError(res.StatusCode))
 		case res.StatusCode == http.StatusForbidden:
 			return fmt.Errorf("%w: %s", ErrRejected, p.Detail)
 		}

@@ -126,6 +126,7 @@ func (k *listener) Open(context.Context) (_ session.Listener, err error) {
 		RequestBytes:          2 * limits.InFlight,
 		LoginTimeout:          limits.AuthTimeout,
 		MaxConnections:        min(limits.Connections, cmp.Or(k.sockets, limits.Connections)),
+		Audit:                 n.Audit.Begin,
 		Logger:                n.Config.Logger,
 		Registerer:            n.Registry,
 		Plaintext:             k.cfg.Plaintext,

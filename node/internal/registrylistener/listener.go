@@ -114,6 +114,7 @@ func (l *listener) Open(context.Context) (session.Listener, error) {
 		Limits:        n.Config.Broker.Limits.WithDefaults().Records,
 		Memory:        min(n.Config.Broker.MemoryLimit/16, registry.DefaultMemory),
 		ProcessMemory: n.Config.Broker.MemoryLimit,
+		Audit:         n.Audit.Begin,
 		Logger:        n.Config.Logger,
 		Registerer:    n.Registry,
 	})

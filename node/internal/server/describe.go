@@ -40,6 +40,7 @@ func (n *Node) newStatus() *status.Node {
 		Broker:            n.Broker,
 		Dir:               n.Dir,
 		Tier:              n.Tier,
+		Audit:             n.Audit,
 		Registry:          n.Registry,
 		Ready:             n.ready.Load,
 		CertificateExpiry: n.certificateExpiry,

@@ -24,6 +24,7 @@ import (
 	"margay.dev/node/internal/hostport"
 	"margay.dev/node/internal/keypair"
 	"margay.dev/node/internal/metrics"
+	"margay.dev/node/internal/outbox"
 	"margay.dev/node/internal/sockets"
 	"margay.dev/node/internal/status"
 	"margay.dev/node/internal/tiering"
@@ -60,6 +61,9 @@ type Node struct {
 	LogRegistry  *prometheus.Registry // metrics of each log, which are too costly to gather for each status
 	Guard        *web.Guard
 	Tier         *tiering.Tier
+
+	// Audit records destructive commands. It is set before [Listener.Open].
+	Audit *outbox.Outbox
 
 	// These fields are set before [Role.Run].
 	Frontend frontend.Frontend
@@ -189,6 +193,16 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 	if err := n.Role.Open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
 	}
+	n.Audit = outbox.Open(outbox.Config{
+		FS:         n.Config.FS,
+		Dir:        n.Config.Dir,
+		Node:       n.ID.Node,
+		Send:       n.Role.ControlPlane().RecordAudit,
+		Wall:       n.Config.Wall,
+		Logger:     n.Config.Logger,
+		Registerer: n.Registry,
+	})
+	cfg.Audit = n.Audit.Begin
 	if err := n.openFrontend(&d); err != nil {
 		return err
 	}
@@ -228,6 +242,9 @@ func (n *Node) brokerConfig(sealed int) broker.Config {
 // close releases everything that open acquired, the directory last.
 func (n *Node) close() error {
 	errs := []error{n.closePorts(), n.Role.Close()}
+	if n.Audit != nil {
+		n.Audit.Close()
+	}
 	if n.Tier != nil {
 		errs = append(errs, n.Tier.Close())
 	}

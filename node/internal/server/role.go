@@ -82,6 +82,8 @@ type ControlPlane struct {
 	EnableRouting func(context.Context) error
 	// NeedFormat is [broker.Config.NeedFormat].
 	NeedFormat func(ctx context.Context, needed control.Format, action string) error
+	// RecordAudit commits the entries of the node's audit outbox.
+	RecordAudit func(context.Context, []control.AuditEntry) error
 }
 
 // LocalLogins is the part of a single node's control plane that checks logins. A field of the concrete

@@ -23,8 +23,8 @@ const (
 
 // serve runs the parts. HTTP is up before recovery starts, so that probes can tell slow from dead.
 //
-// A shutdown ends three contexts in order: ctx; leading, once the shards are handed over; and
-// brokerRuns, once the broker has stopped.
+// A shutdown ends four contexts in order: ctx; leading, once the shards are handed over;
+// brokerRuns, once the broker has stopped; and audits, once its last audit entries have been forwarded.
 func (n *Node) serve(ctx context.Context) error {
 	routes := web.Routes(n.Guard, n.Readyz, prometheus.Gatherers{n.Registry, n.LogRegistry}, n.Frontend.Handler)
 	httpServer := web.NewServer(routes, n.Config.Logger)
@@ -34,7 +34,13 @@ func (n *Node) serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	brokerRuns, brokerStopped := context.WithCancel(context.WithoutCancel(ctx))
 	leading, handedOver := context.WithCancel(context.WithoutCancel(ctx))
-	g.Go(func() error { return n.Role.Run(brokerRuns) })
+	audits, audited := context.WithCancel(context.WithoutCancel(ctx))
+	g.Go(func() error { return n.Role.Run(audits) })
+	g.Go(func() error {
+		defer audited()
+		n.Audit.Run(brokerRuns)
+		return nil
+	})
 	g.Go(func() error {
 		defer brokerStopped()
 		return n.Broker.Run(leading)

@@ -289,7 +289,7 @@ func (s *Role) ControlPlane() server.ControlPlane {
 			Dial:    sockets.DialerOf(n.Config.Sockets),
 		},
 		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting, NeedFormat: s.control.NeedFormat,
-		CreateSchemas: s.control.CreateSchemas,
+		CreateSchemas: s.control.CreateSchemas, RecordAudit: s.control.RecordAudit,
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/broker/host"
+	"margay.dev/node/internal/outbox"
 	"margay.dev/node/internal/tiering"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
@@ -34,6 +35,7 @@ type Node struct {
 	Broker   *broker.Broker
 	Dir      *storage.Dir
 	Tier     *tiering.Tier
+	Audit    *outbox.Outbox
 	Registry prometheus.Gatherer
 
 	Ready             func() bool                  // reports whether the node has started and is not stopping
@@ -58,7 +60,8 @@ func (n *Node) Status() control.Status {
 	lost, _ := n.Dir.Lost() // the lost_space check reports a failure
 	s.Disk.LostEntries = lost.Entries
 	s.Disk.LostBytes = lost.Bytes
-	s.Warnings = n.transactionWarnings()
+	s.Warnings = append(n.Audit.Warnings(), n.transactionWarnings()...)
+	s.Warnings = s.Warnings[:min(len(s.Warnings), maxUnwell)]
 	s.Checks = append(s.Checks, n.retentionCheck()...)
 	n.Tier.AddStatus(&s, maxUnwell)
 	s.Verdict = verdict(s.Checks)

@@ -5,7 +5,10 @@ package access
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,24 +16,63 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
 func (a *app) auditCommand() *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List changes and refused requests, oldest first", Args: cobra.NoArgs,
-		Example: command.Examples("audit list", "--tenant acme", "--after 120 --output json"),
+	return command.Parent("audit", "Read the audit log and set its retention", a.auditListCommand(), a.auditRetentionCommand())
+}
+
+func (a *app) auditListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List changes, destructive commands and refused requests, oldest first", Args: cobra.NoArgs,
+		Example: command.Examples("audit list", "--tenant acme", "--log orders --since 2h", "--action purge-messages", "--after 120 --output json"),
 	}
-	scope, after := connect.ScopeFlag(list), list.Flags().Uint64("after", 0, "list only entries with a greater id")
-	a.conn.OnCluster(list, func(ctx context.Context, c connect.Call) error {
-		return terminal.PrintSequence(a.Terminal, c.Audit(ctx, scope(c), *after), "ID TIME ACTOR ADDRESS ACTION RESOURCE RESULT", func(e control.AuditEntry) []any {
+	var filter control.AuditFilter
+	flags := cmd.Flags()
+	scope := connect.ScopeFlag(cmd)
+	flags.Uint64Var(&filter.After, "after", 0, "list only entries with a greater id")
+	flags.StringVar(&filter.Actor, "actor", "", "list only the entries of this caller: NAME or TENANT/NAME")
+	flags.StringVar(&filter.Action, "action", "", "list only entries with this action, such as trim-records")
+	flags.StringVar(&filter.Log, "log", "", "list only entries about this log: NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME")
+	flags.Var(sinceFlag{&filter.Since}, "since", "list only entries from this time on: a duration before now, such as 2h, or a time")
+	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+		header := "ID TIME ACTOR ADDRESS ACTION RESOURCE RESULT"
+		forPeople := a.Format() == output.Text // scripts rely on the raw columns
+		if forPeople {
+			header += " NODE DETAIL"
+		}
+		return terminal.PrintSequence(a.Terminal, c.FindAudit(ctx, scope(c), filter), header, func(e control.AuditEntry) []any {
 			if e.Repeats > 0 {
 				e.Result += fmt.Sprintf(" (%d times)", 1+e.Repeats)
 			}
-			return []any{e.ID, human.TimeOr(e.Time, ""), e.Actor, e.Address, e.Action, e.Resource, e.Result}
+			row := []any{e.ID, human.TimeOr(e.Time, ""), e.Actor, e.Address, e.Action, e.Resource, e.Result}
+			if forPeople {
+				row = append(row, e.Node, e.Detail)
+			}
+			return row
 		})
 	})
-	return command.Parent("audit", "Read the audit log and set its retention", list, a.auditRetentionCommand())
+}
+
+// sinceFlag is a time, which may be given as a duration before now.
+type sinceFlag struct{ at *time.Time }
+
+func (sinceFlag) Type() string { return "time" }
+
+func (f sinceFlag) String() string { return human.TimeOr(*f.at, "") }
+
+func (f sinceFlag) Set(text string) (err error) {
+	var ago command.Duration
+	if ago.Set(strings.TrimPrefix(text, "-")) == nil {
+		*f.at = time.Now().Add(-time.Duration(ago))
+		return nil
+	}
+	if *f.at, _, err = control.ParseTime(text, time.Local); err != nil {
+		return errors.New("want a duration such as 2h, or a time such as 2026-01-31T12:00:00Z")
+	}
+	return nil
 }
 
 func (a *app) auditRetentionCommand() *cobra.Command {
@@ -41,7 +83,7 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 	var typed control.AuditRetention
 	flags := cmd.Flags()
 	flags.Var((*command.Duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
-	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, and of refusals: 100 to 1000000")
+	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, of refusals, and of brokers' entries: 100 to 1000000")
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		old, err := c.AuditRetention(ctx)
 		r := control.AuditRetention{
@@ -55,6 +97,6 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 			return err
 		}
 		return a.PrintOutcome(r, fmt.Sprintf("%v\t%d", r.MaxAge, r.MaxEntries),
-			fmt.Sprintf("the audit log keeps up to %d changes and as many refusals, for %v", r.MaxEntries, r.MaxAge))
+			fmt.Sprintf("the audit log keeps up to %d changes, and as many refusals and entries of brokers, for %v", r.MaxEntries, r.MaxAge))
 	})
 }

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package store
+
+import (
+	"fmt"
+	"strings"
+
+	"margay.dev/internal/audit"
+	"margay.dev/wire/control"
+)
+
+// setting is a name and its value, as an audit entry shows them.
+type setting struct {
+	name  string
+	value any
+}
+
+// auditedSettings lists the settings whose values an audit entry may show. It omits those that hold free text.
+// The settings that can delete records come first, so that a cut leaves them.
+func auditedSettings(l *control.Log) []setting {
+	return []setting{
+		{"max_age", control.Duration(l.MaxAge)},
+		{"max_bytes", l.MaxBytes},
+		{"max_keys", l.MaxKeys},
+		{"ttl", control.Duration(l.TTL)},
+		{"on_full", l.OnFull},
+		{"unmatched", l.Unmatched},
+		{"tombstone_retention", control.Duration(l.TombstoneRetention)},
+		{"compaction_lag", control.Duration(l.CompactionLag)},
+		{"tiered", l.Tiered},
+		{"local_max_age", control.Duration(l.LocalMaxAge)},
+		{"local_max_bytes", l.LocalMaxBytes},
+		{"shards", l.Shards},
+		{"replicas", l.Replicas},
+		{"ack", l.Ack},
+		{"min_ack", l.MinAck},
+		{"fsync", l.Fsync},
+		{"fsync_interval", control.Duration(l.FsyncInterval)},
+		{"dedup_window", control.Duration(l.DedupWindow)},
+		{"max_dedup_ids", l.MaxDedupIDs},
+		{"segment_bytes", l.SegmentBytes},
+		{"segment_age", control.Duration(l.SegmentAge)},
+	}
+}
+
+// withChangedSettings adds to a request's entry the settings that the transaction changes. It compares rows,
+// so the entry holds nothing that the catalog would not.
+func (tx *Tx) withChangedSettings(e control.AuditEntry) control.AuditEntry {
+	var changed []string
+	for _, value := range tx.writes {
+		switch row := value.(type) {
+		case logRow:
+			if old, exists := tx.Logs[row.ID]; exists && !row.Deleted {
+				next := row.log()
+				changed = append(changed, differences(auditedSettings(&old.Log), auditedSettings(&next.Log))...)
+			}
+		case Record[control.AuditRetention]:
+			changed = append(changed, differences(retentionSettings(tx.AuditRetention()), retentionSettings(row.Spec))...)
+		}
+	}
+	if len(changed) > 0 {
+		e.Detail = audit.CleanDetail(strings.Join(changed, " "))
+	}
+	return e
+}
+
+func retentionSettings(r control.AuditRetention) []setting {
+	return []setting{{"max_age", r.MaxAge}, {"max_entries", r.MaxEntries}}
+}
+
+func differences(old, next []setting) (changed []string) {
+	for i, s := range next {
+		if s != old[i] {
+			changed = append(changed, fmt.Sprintf("%s=%v", s.name, s.value))
+		}
+	}
+	return changed
+}

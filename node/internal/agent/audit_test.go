@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package agent
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"margay.dev/wire/control"
+)
+
+// releases is a transport to instances whose host names say what they run.
+type releases struct{ stored atomic.Int32 }
+
+func (p *releases) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	switch r.URL.Host {
+	case "down":
+		return nil, errors.New("connection refused")
+	case "earlier":
+		http.NotFound(w, r)
+	default:
+		p.stored.Add(int32(strings.Count(string(must(io.ReadAll(r.Body))), `"key"`)))
+		_, _ = w.WriteString("{}")
+	}
+	return w.Result(), nil
+}
+
+func TestAuditEntriesWaitForInstancesOfAnEarlierRelease(t *testing.T) {
+	l := newLab(t, "")
+	for urls, want := range map[string]int32{
+		"https://current,https://earlier": 0,
+		"https://down":                    0,
+		"https://down,https://current":    1,
+		"https://current,https://another": 1,
+	} {
+		a, plane := must(Start(t.Context(), l.config("b"+strings.NewReplacer("https://", "", ",", "").Replace(urls)))), &releases{}
+		a.http.CloseIdleConnections()
+		a.http = &http.Client{Transport: plane}
+		must(0, a.SetInstances([]string{urls}))
+		err := a.RecordAudit(t.Context(), []control.AuditEntry{{Key: "k"}})
+		if got := plane.stored.Load(); got != want || (err == nil) != (want == 1) {
+			t.Errorf("%s: stored %d entries, want %d: %v", urls, got, want, err)
+		}
+	}
+}
