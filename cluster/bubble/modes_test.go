@@ -269,7 +269,7 @@ func TestReplicatedDropOldestKeepsAcceptingRecords(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x, ctx := startBrokers(t, b), t.Context()
 		for _, n := range x.nodes {
-			n.disk.SetCapacity(24 << 20)
+			n.disk.SetCapacity(n.disk.Used() + 24<<20)
 		}
 		x.create(control.PresetStream, control.LogSpec{OnFull: new("drop-oldest"), SegmentBytes: new(int64(2 << 20))})
 		c := x.Connect()

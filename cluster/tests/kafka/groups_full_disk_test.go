@@ -30,7 +30,7 @@ func testFirstGroupDrainsABacklogOnAFullDiskAndLeavesSomeReserve(t *testing.T) {
 		c.FS, c.Reserve = disk, reserve
 	})
 	s.createTopic("t", 1)
-	disk.SetCapacity(4 * reserve)
+	disk.SetCapacity(disk.Used() + 4*reserve)
 	c, stored := s.dial(), 0
 	for c.produce("t", batchOf(noProducer, strings.Repeat("x", 32<<10))).ErrorCode == 0 {
 		stored++

@@ -187,7 +187,7 @@ func testDropOldestEndToEnd(t *testing.T) {
 		}
 		c.FS, c.Reserve = mem, 256<<10
 	}))
-	mem.SetCapacity(4 << 20)
+	mem.SetCapacity(mem.Used() + 4<<20)
 	create(t, n, control.StreamSpec{Name: "s", SegmentBytes: new(int64(256 << 10)), OnFull: new(control.OnFullDropOldest)})
 	c := n.Connect()
 	s := subscribe(t, c, "s", client.FromEarliest(), client.SkipLost(), client.ReceiveBuffer(64<<10), client.QueueLimits(16, 64<<10))
