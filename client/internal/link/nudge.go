@@ -40,7 +40,7 @@ func (c *Conn) Asked() {
 	if n.armed.Load() || n.armed.Swap(true) {
 		return
 	}
-	// Over TLS each lane has its own socket, which a ping does not touch. armed stays set.
+	// Over TLS a busy lane has its own socket, which a ping does not touch. armed stays set.
 	if c.RemoteAddr().Network() == "udp" {
 		n.mu.Lock()
 		defer n.mu.Unlock()
