@@ -125,6 +125,10 @@ func (m *monitor) check(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
+	if stalled >= shardPatience && m.p.c.router.Clustered() {
+		m.p.c.router.FollowWidely() // the brokers that would report a new leader may be silent too
+		m.p.c.router.Ping()         // so may the new leader, which then needs a detour
+	}
 	switch stuck := down && waited && len(m.r.lanes) > 1; {
 	case stuck && movable:
 		m.evacuate(ctx)

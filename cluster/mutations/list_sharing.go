@@ -51,6 +51,15 @@ func sharingRules() []mutation {
 			caught: by("cluster/bubble", "TestClaimsAndWillsSurviveADetourOfPublishes"),
 		},
 		{
+			name: "stalled-publisher-follows-two-brokers",
+			why:  "If both are silent, the publisher would learn of a new leader seconds late.",
+			file: "client/publish_monitor.go",
+			old:  "		m.p.c.router.FollowWidely() //",
+			new:  "		//",
+
+			caught: by("cluster/bubble", "TestFailoverIsAsFastThroughTwoBrokersAsThroughThree"),
+		},
+		{
 			name: "close-a-narrowed-connection-with-claims",
 			why:  "Claims and last wills need only small packets, and must outlast a fall of the path MTU.",
 			file: "wire/session/quic_path.go",

@@ -44,6 +44,8 @@ type Config struct {
 	Forwarding bool
 	// PathNarrowed, if set, is called when a connection has found that the path MTU has fallen.
 	PathNarrowed func()
+	// Silent, if set, is called for each periodic ping that follows an unanswered one.
+	Silent func()
 	// Client names the library to the broker.
 	Client string
 	// Pacer is shared by the links of a client. It is required.

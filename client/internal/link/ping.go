@@ -43,6 +43,9 @@ func (c *Conn) ping(ctx context.Context) {
 			}
 			c.markPing()
 			c.reply(corrPing, &wire.Ping{})
+			if missed > 1 && c.link.cfg.Silent != nil {
+				c.link.cfg.Silent()
+			}
 			if missed > 1 && c.relocated(ctx, min(every, c.Waits().Patience())) && c.pendingPings.Load() > 1 {
 				return
 			}

@@ -17,16 +17,13 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// maxFollowers is the number of brokers through which routes are followed. Two of them may be
-// silent at once without delaying a failover.
-const maxFollowers = 3
-
 // follower receives route changes from one broker. Router.mu guards its fields.
 type follower struct {
 	address   string
 	connected bool
 	outbox    []byte // Follow frames to write
 	wake      chan struct{}
+	stop      context.CancelFunc
 }
 
 // announce sends a request to every followed broker. The first call starts the followers. The
@@ -37,18 +34,6 @@ func (r *Router) announce(request wire.Follow) {
 		if f.connected {
 			f.send(request)
 		}
-	}
-}
-
-// startFollowers does nothing if they are running. The caller holds r.mu.
-func (r *Router) startFollowers() {
-	if r.unwatch != nil {
-		r.unwatch() // its lane would keep the seed connection from being swept
-	}
-	for len(r.followers) < r.wantedFollowers() && r.ctx.Err() == nil {
-		f := &follower{wake: make(chan struct{}, 1)}
-		r.followers = append(r.followers, f)
-		r.wg.Go(func() { r.runFollower(f) })
 	}
 }
 
@@ -77,44 +62,36 @@ func (f *follower) send(request wire.Follow) {
 	wait.Signal(f.wake)
 }
 
-func (r *Router) runFollower(f *follower) {
+func (r *Router) runFollower(ctx context.Context, f *follower) {
 	retry := backoff.New(r.cfg.Rand)
-	for r.ctx.Err() == nil {
+	for failed := ""; ctx.Err() == nil; {
 		if !r.Clustered() {
-			r.cfg.Logger.Debug("stopped following shard counts", "error", r.follow(f, seeds))
-		} else if address := r.assign(f); address != "" {
-			err := r.follow(f, address)
+			r.cfg.Logger.Debug("stopped following shard counts", "error", r.follow(ctx, f, seeds))
+		} else if address := r.assign(f, failed); address != "" {
+			err := r.follow(ctx, f, address)
+			if ctx.Err() != nil {
+				return
+			}
 			r.cfg.Logger.Debug("stopped following routes", "address", address, "error", err)
 			r.Avoid(address)
+			r.FollowWidely()
+			failed = address
 		}
 		r.mu.Lock()
 		f.address, f.connected, f.outbox = "", false, nil
 		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
 		r.mu.Unlock()
-		if wait.Sleep(r.ctx, retry.Next()) && isolated && r.Clustered() {
-			if lane := r.discover(r.ctx, r.Waits().Timeout()); lane != nil { // every address may have changed
+		if wait.Sleep(ctx, retry.Next()) && isolated && r.Clustered() {
+			if lane := r.discover(ctx, r.Waits().Timeout()); lane != nil { // every address may have changed
 				lane.Reset(code.Cancelled)
 			}
 		}
 	}
 }
 
-// assign gives f a random broker that no other follower uses. It returns "" if there is none.
-func (r *Router) assign(f *follower) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	free := slices.DeleteFunc(slices.Clone(r.brokers), func(address string) bool {
-		return slices.ContainsFunc(r.followers, func(o *follower) bool { return o.address == address })
-	})
-	if len(free) > 0 {
-		f.address = free[r.cfg.Rand.IntN(len(free))]
-	}
-	return f.address
-}
-
-// follow applies a broker's route changes until the lane fails.
-func (r *Router) follow(f *follower, address string) error {
-	lane, err := r.openFollowLane(r.ctx, address)
+// follow applies a broker's route changes until the lane fails or ctx ends.
+func (r *Router) follow(ctx context.Context, f *follower, address string) error {
+	lane, err := r.openFollowLane(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -129,6 +106,7 @@ func (r *Router) follow(f *follower, address string) error {
 	var writer sync.WaitGroup
 	defer writer.Wait()
 	defer lane.Reset(code.Cancelled)
+	defer context.AfterFunc(ctx, func() { lane.Reset(code.Cancelled) })()
 	writer.Go(func() { r.writeRequests(f, lane) })
 	for {
 		if err := r.receive(lane, address); err != nil {

@@ -88,17 +88,6 @@ func (r *Router) noticeGrowth(conn *link.Conn) {
 	}
 }
 
-// wantedFollowers returns the number of brokers to follow.
-func (r *Router) wantedFollowers() int {
-	switch {
-	case r.Clustered():
-		return maxFollowers
-	case r.addsShards.Load():
-		return 1
-	}
-	return 0
-}
-
 // updateSingle applies the routes that a single node has pushed. Only their number matters. The
 // caller holds r.mu.
 func (r *Router) updateSingle(l *logRoutes, f *wire.Routes) {

@@ -5,15 +5,10 @@ package routing
 import (
 	"context"
 	"errors"
-	"time"
 
 	"margay.dev/client/internal/link"
 	"margay.dev/wire/code"
 )
-
-// silentShared is how long a shared connection may leave a ping unanswered before new publish lanes avoid it.
-// A batch that is sent towards a dead leader has an unknown outcome, and cannot go to another shard.
-const silentShared = time.Second
 
 // linkKey identifies the shared connection to a broker, or the further connection of a class.
 type linkKey struct {
@@ -54,7 +49,8 @@ func (r *Router) seedConn(address string) *link.Conn {
 
 // takes reports whether a shared connection should get another lane of a class.
 func (r *Router) takes(shared *link.Conn, class link.Class) bool {
-	if class == link.Publishing && r.Clustered() && shared.SilentFor(silentShared) {
+	// A batch that is sent towards a dead leader has an unknown outcome, and cannot go to another shard.
+	if class == link.Publishing && r.Clustered() && shared.SilentFor(suspectAfter) {
 		return false
 	}
 	return shared.Admits(class)

@@ -36,6 +36,7 @@ type Router struct {
 	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
 	grown      atomic.Bool // see [Router.notice]
+	reads      atomic.Bool // a leader has been used for more than publishing; written under mu
 	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
@@ -51,13 +52,15 @@ type Router struct {
 	preferred string // the broker for requests that need no leader
 	followers []*follower
 	unwatch   func() // ends [Router.watchSeed]
-	sweeps    int    // remaining rounds of the search for unused connections
+	// widenedUntil is when the third follower of a client that only publishes stops; zero if there is none.
+	widenedUntil time.Time
+	sweeps       int // remaining rounds of the search for unused connections
 }
 
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
-	r.cfg.Shared, r.cfg.PathNarrowed = true, r.PathNarrowed
+	r.cfg.Shared, r.cfg.PathNarrowed, r.cfg.Silent = true, r.PathNarrowed, r.FollowWidely
 	r.seed = link.New(r.cfg)
 	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
 	r.links = map[linkKey]*link.Link{sharedKey(seeds): r.seed}
@@ -78,7 +81,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	if r.Clustered() && conn.Waits().Far() {
 		// Their connections are dialed during the first lookup, and one of them leads to its leader.
 		r.mu.Lock()
-		r.startFollowers()
+		r.widen()
 		r.mu.Unlock()
 	}
 	return r, nil

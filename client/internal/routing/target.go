@@ -39,6 +39,9 @@ func (t *Target) Conn(ctx context.Context, class link.Class) (*link.Conn, error)
 func (t *Target) Open(ctx context.Context, class link.Class, openLane func(*link.Conn) error) error {
 	ctx, cancel := t.Context(ctx)
 	defer cancel()
+	if t.tenures != nil {
+		t.r.noteUse(class)
+	}
 	return t.r.open(ctx, t.addressFor(class), class, openLane)
 }
 
@@ -98,10 +101,18 @@ func (t *Target) Detours() (detours []*Target) {
 	}
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
+	var silent []string // they come last, because each would delay the others
 	for _, f := range t.r.followers {
-		if f.connected && f.address != t.Address {
+		switch conn := t.r.sharedConn(f.address); {
+		case !f.connected || f.address == t.Address:
+		case conn != nil && conn.SilentFor(suspectAfter):
+			silent = append(silent, f.address)
+		default:
 			add(f.address)
 		}
+	}
+	for _, address := range silent {
+		add(address)
 	}
 	if detours == nil {
 		add(seeds)

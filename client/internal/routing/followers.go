@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package routing
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"margay.dev/client/internal/link"
+	"margay.dev/wire/wait"
+)
+
+// Routes are followed through maxFollowers brokers, so that two of them may be silent at once without delaying
+// a failover. A client that only publishes notices by itself when it needs a route, because its batches get no
+// response. It follows minFollowers, which saves a connection, and adds the third while something is silent.
+const (
+	minFollowers = 2
+	maxFollowers = 3
+	// widenedFor is how long the third follower outlasts the last sign of silence.
+	widenedFor = 10 * time.Second
+)
+
+// wantedFollowers returns the number of brokers to follow. The caller holds r.mu.
+func (r *Router) wantedFollowers() int {
+	switch {
+	case r.Clustered() && (r.reads.Load() || !r.widenedUntil.IsZero()):
+		return maxFollowers
+	case r.Clustered():
+		return minFollowers
+	case r.addsShards.Load():
+		return 1
+	}
+	return 0
+}
+
+// startFollowers does nothing if they are running. The caller holds r.mu.
+func (r *Router) startFollowers() {
+	if r.unwatch != nil {
+		r.unwatch() // its lane would keep the seed connection from being swept
+	}
+	for len(r.followers) < r.wantedFollowers() && r.ctx.Err() == nil {
+		ctx, stop := context.WithCancel(r.ctx)
+		f := &follower{stop: stop, wake: make(chan struct{}, 1)}
+		r.followers = append(r.followers, f)
+		r.wg.Go(func() { r.runFollower(ctx, f) })
+	}
+}
+
+// noteUse adds the third follower permanently once a leader is used for more than publishing.
+func (r *Router) noteUse(class link.Class) {
+	if class == link.Publishing || class == link.Forwarding || r.reads.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reads.Store(true)
+	r.startFollowers()
+}
+
+// FollowWidely adds the third follower for a while, because a broker is silent or a publish has stalled. It
+// does nothing if the client follows no routes.
+func (r *Router) FollowWidely() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.followers) > 0 {
+		r.widen()
+	}
+}
+
+// widen is called with r.mu held.
+func (r *Router) widen() {
+	if !r.Clustered() || r.reads.Load() || r.ctx.Err() != nil {
+		return
+	}
+	if r.widenedUntil.IsZero() {
+		r.wg.Go(func() {
+			for pause := widenedFor; pause > 0 && wait.Sleep(r.ctx, pause); {
+				pause = r.narrow()
+			}
+		})
+	}
+	r.widenedUntil = time.Now().Add(widenedFor)
+	r.startFollowers()
+}
+
+// narrow stops the third follower if that is due, and otherwise returns the time until it is.
+func (r *Router) narrow() (pause time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if pause = time.Until(r.widenedUntil); pause > 0 {
+		return pause
+	}
+	r.widenedUntil = time.Time{}
+	if len(r.followers) <= r.wantedFollowers() {
+		return 0
+	}
+	surplus := slices.MinFunc(r.followers, func(a, b *follower) int { return r.worth(a) - r.worth(b) })
+	surplus.stop()
+	r.followers = slices.DeleteFunc(r.followers, func(f *follower) bool { return f == surplus })
+	r.startSweep()
+	return 0
+}
+
+// worth ranks a follower: higher if it works, and highest if its connection is needed anyway. The caller
+// holds r.mu.
+func (r *Router) worth(f *follower) int {
+	conn := r.sharedConn(f.address)
+	switch {
+	case !f.connected || conn == nil || conn.SilentFor(suspectAfter):
+		return 0
+	case r.leads(f.address):
+		return 3
+	case r.seedConn(f.address) != nil:
+		return 2
+	}
+	return 1
+}
+
+// leads reports whether a broker leads a shard of a known log. The caller holds r.mu.
+func (r *Router) leads(address string) bool {
+	for _, l := range r.logs {
+		for _, s := range l.shards {
+			if s.Address == address {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// assign gives f a broker that no other follower uses, or returns "" if there is none. failed is the broker
+// that f has left, if any. It prefers those to which the client has or will need a connection.
+func (r *Router) assign(f *follower, failed string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	free := slices.DeleteFunc(slices.Clone(r.brokers), func(address string) bool {
+		return slices.ContainsFunc(r.followers, func(o *follower) bool { return o.address == address })
+	})
+	if len(free) == 0 {
+		return ""
+	}
+	best := slices.DeleteFunc(slices.Clone(free), func(address string) bool {
+		conn := r.sharedConn(address)
+		return address == failed || conn == nil || conn.SilentFor(suspectAfter)
+	})
+	if len(best) == 0 && failed == "" { // after a failure, the supposed leader may be dead
+		best = slices.DeleteFunc(slices.Clone(free), func(address string) bool { return !r.leads(address) })
+	}
+	if len(best) == 0 {
+		best = free
+	}
+	f.address = best[r.cfg.Rand.IntN(len(best))]
+	return f.address
+}
