@@ -49,7 +49,12 @@ func connectionLimits() []limitCase {
 			return func() { w.must(r.Close(0, "")) }, r.login()
 		})},
 		{"MaxLanes", errEnforced, "", func(c *node.Config) { c.Session.MaxLanes = 8 }, reachLanes},
-		{"DefaultSubscriptions", code.TooMany, "4096 subscriptions", nil, openMany(4096, func(w *world, _ int) (func(), error) {
+		{"DefaultSubscriptions", code.TooMany, "4096 subscriptions", nil, openMany(4096, func(w *world, i int) (func(), error) {
+			if i == 0 { // publishers fill the shared connection, so that all subscriptions use one other
+				for range 64 {
+					w.must(errOf(w.c.Publisher("q").Publish(w.promptly(), client.Record{})))
+				}
+			}
 			s, err := w.c.Subscribe(w.promptly(), "q")
 			return s.Close, err
 		})},
