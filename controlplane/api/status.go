@@ -25,7 +25,9 @@ func (a *API) registerStatus() {
 	}
 	huma.Register(a.huma, a.operation(huma.Operation{
 		OperationID: "get-status", Method: http.MethodGet, Path: control.StatusPath, Tags: []string{"node"},
-		Summary: "Get the health of the node or cluster", Description: "Returns a verdict with its reasons, resource usage and cumulative counters.",
+		Summary: "Get the health of the node or cluster",
+		Description: "Returns a verdict with its reasons, resource usage and cumulative counters. Also read warnings, which leave the " +
+			"verdict alone: a dead control plane instance has the warning instance_down, and the state down in instances.",
 	}), func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
 		status := a.cfg.Status()
 		if a.cfg.Tenancy != nil {

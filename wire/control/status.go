@@ -29,7 +29,7 @@ type Status struct {
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 
-	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, standbys and API keys, which do not affect the verdict; at most 100"`
+	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, control plane instances, standbys and API keys, which do not affect the verdict; at most 100"`
 
 	Shards StatusShards `json:"shards"`
 	Disk   StatusDisk   `json:"disk"`
@@ -50,6 +50,22 @@ type Status struct {
 	AckLatency Histogram    `json:"ack_latency,omitzero" doc:"Publish latency of one broker; absent for a cluster"`
 
 	Nodes []NodeDocument `json:"nodes,omitempty" doc:"The brokers of a cluster; usage and counters are then sums over those that are up"`
+
+	Instances []StatusInstance `json:"instances,omitempty" doc:"The control plane instances that the running brokers report to. Absent for joined nodes, each of which is an instance, and for a single node"`
+}
+
+// Values of [StatusInstance.State].
+const (
+	InstanceUp      = "up"
+	InstanceDown    = "down"    // no broker has heard from it for 10 s
+	InstanceUnknown = "unknown" // the brokers have just started, or run release 0.11 or earlier
+)
+
+// StatusInstance is a control plane instance, as the brokers see it.
+type StatusInstance struct {
+	URL      string    `json:"url" doc:"As in the brokers' --controlplane"`
+	State    string    `json:"state" enum:"up,down,unknown" doc:"down if no broker has heard from it for 10 s; unknown if the brokers have just started, or are too old to report that"`
+	LastSeen time.Time `json:"last_seen,omitzero" doc:"When it last accepted a heartbeat; absent if no running broker knows"`
 }
 
 // StatusCheck is one named condition.
@@ -75,6 +91,9 @@ const WarningKafkaTransactions = "kafka_transactions"
 
 // WarningKeyExpiry is the [StatusWarning.Name] for an API key that expires soon.
 const WarningKeyExpiry = "key_expiry"
+
+// WarningInstanceDown is the [StatusWarning.Name] for a control plane instance that is [InstanceDown].
+const WarningInstanceDown = "instance_down"
 
 // StatusShards counts the assigned shards by state and lists those that are not open.
 type StatusShards struct {

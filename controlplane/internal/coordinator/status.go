@@ -38,6 +38,10 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 				out.Warnings = append(out.Warnings, warningsOf(r.Status)...)
 			}
 		}
+		if !s.Joined() { // a joined node's instance runs in its broker's process
+			out.Instances = instanceStatuses(s.live, time.Now())
+			out.Warnings = append(out.Warnings, instanceWarnings(out.Instances)...)
+		}
 		if out.Tier != nil {
 			out.Tier.Partial = s.missesTieredShard()
 		}

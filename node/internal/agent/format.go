@@ -3,7 +3,9 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -25,7 +27,10 @@ func (a *Agent) reportFormats(r *brokerapi.Report) {
 	// An instance that is down keeps its last range, so that restarting it does not release its hold.
 	for _, in := range a.instances() {
 		last := in.contact.Load()
-		r.Instances = append(r.Instances, brokerapi.Instance{URL: in.url, Responded: !last.sent.IsZero(), Formats: last.formats})
+		r.Instances = append(r.Instances, brokerapi.Instance{
+			URL: in.url, Responded: !last.sent.IsZero(), Formats: last.formats,
+			Silence: new(time.Since(cmp.Or(last.sent, in.added))),
+		})
 	}
 }
 

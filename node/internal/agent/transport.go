@@ -41,6 +41,7 @@ const (
 // instance is one control-plane process.
 type instance struct {
 	url     string
+	added   time.Time               // when the agent learned of the instance
 	wake    chan struct{}           // triggers a heartbeat
 	contact atomic.Pointer[contact] // the latest contact with the instance; never nil
 	vouched atomic.Pointer[contact] // the latest contact that [instance.vouch] has recorded
@@ -65,7 +66,7 @@ func parseURLs(urls []string) (instances []*instance, err error) {
 		if err != nil || u.Scheme != "https" || u.Host == "" {
 			return nil, fmt.Errorf("control plane URL %q: want https://host:port", raw)
 		}
-		in := &instance{url: strings.TrimSuffix(u.String(), "/"), wake: make(chan struct{}, 1)}
+		in := &instance{url: strings.TrimSuffix(u.String(), "/"), added: time.Now(), wake: make(chan struct{}, 1)}
 		in.contact.Store(&contact{})
 		instances = append(instances, in)
 	}

@@ -134,6 +134,9 @@ type Instance struct {
 	URL string `json:"url"`
 	// Responded is set once the instance has accepted a heartbeat of this broker process.
 	Responded bool `json:"responded,omitempty"`
+	// Silence is the time since the latest such heartbeat or, if there was none, since the broker learned
+	// of the instance. Brokers up to release 0.11 leave it nil.
+	Silence *time.Duration `json:"silence,omitempty"`
 	// Formats is the latest [Receipt.Formats].
 	Formats control.FormatRange `json:"formats,omitzero"`
 }

@@ -32,8 +32,8 @@ are up, and each broker is listed. The credential must be allowed to manage the 
   degraded   a part needs attention, such as a damaged shard on a single node or a missing replica
   unhealthy  the node is not ready; in a cluster, a shard is not served or the catalog is not writable
 
-A warning concerns one log, a standby, the read-only mode or an API key that expires soon, and does not
-affect the verdict.
+A warning concerns one log, a control plane instance that the brokers do not hear from, a standby, the
+read-only mode or an API key that expires soon, and does not affect the verdict.
 
 In a cluster, the command also connects to each control plane instance in the context and, if all
 else is healthy, to each broker's advertised address. A certificate that fails verification, or a
@@ -154,6 +154,9 @@ func (a *app) printStatus(s control.Status) error {
 	}
 	for i, w := range s.Warnings {
 		rows = append(rows, []string{label(i, "warnings"), w.Reason})
+	}
+	for i, in := range s.Instances {
+		rows = append(rows, []string{label(i, "instances"), in.URL + " " + in.State})
 	}
 	rows = append(rows, standbyRows(s.Standbys)...)
 	rows = append(rows, a.formatRows(s.Format)...)
