@@ -107,6 +107,23 @@ test("lists subjects, and shows how versions differ", async () => {
   ui.expectClean();
 });
 
+test("leads from an empty namespace to those with subjects", async () => {
+  await margay.run("stream create default/empty/orders");
+  await ui.go("schemas?namespace=default/empty");
+  await ui.see("No subjects in default/empty");
+  await ui.audit("no-subjects");
+  await ui.follow("default/default");
+  await ui.see("orders-value");
+  ui.expectClean();
+});
+
+test("does not link the registry's log, which has no page", async () => {
+  await ui.go("cluster/shards");
+  await ui.see("_system/_schemas/_registry");
+  assert.equal(await ui.page.getByRole("link", { name: "_system/" }).count(), 0);
+  ui.expectClean();
+});
+
 test("compares lines", () => {
   const diff = (before: string, after: string) =>
     diffLines([...before], [...after])

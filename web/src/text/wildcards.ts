@@ -3,7 +3,7 @@
 import type { KeyFilter } from "../api/types";
 import { filterLists, formatPart } from "./filters";
 
-// The command line has the same rules, in cmd/internal/arg/wildcards.go.
+// The servers have the same rules, in wire/control/wildcards.go.
 
 const singular = { keys: "key", prefixes: "prefix", patterns: "pattern" };
 

@@ -9,6 +9,7 @@ import { Action } from "../../ui/dialog";
 import { Badge, Empty } from "../../ui/feedback";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
+import { LogName } from "./name";
 
 function CancelMove({ move }: { move: Move }) {
   const run = () =>
@@ -37,7 +38,7 @@ export function Moves() {
           </Empty>
         }
         columns={[
-          { title: "Log", cell: (m) => <a href={`#/logs/${m.log}`}>{realName(m.log)}</a> },
+          { title: "Log", cell: (m) => <LogName name={m.log} /> },
           { title: "Shard", cell: (m) => m.shard },
           { title: "State", cell: (m) => <Badge state={m.state} /> },
           { title: "Reason", cell: (m) => m.reason },

@@ -11,6 +11,7 @@ import { Badge, Empty } from "../../ui/feedback";
 import { Field, type Fields, Search } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
+import { LogName } from "./name";
 
 function Replica({ shard, name }: { shard: Shard; name: string }) {
   if (shard.lost?.includes(name)) return <span class="chip bad">{name} lost</span>;
@@ -84,11 +85,7 @@ export function AllShards() {
             {search ? "No log has that name." : "Create a stream, cache or queue."}
           </Empty>
         }
-        columns={[
-          { title: "Log", cell: (s) => <a href={`#/logs/${s.log}`}>{realName(s.log)}</a> },
-          ...columns,
-          actions,
-        ]}
+        columns={[{ title: "Log", cell: (s) => <LogName name={s.log} /> }, ...columns, actions]}
       />
     </Card>
   );
