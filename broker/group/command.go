@@ -104,6 +104,9 @@ func (c *commands) do(x *Command) (*Done, *code.Error) {
 		return c.everywhere(x)
 	}
 	g, err := c.groups.named(x.Name)
+	if err != nil && x.Op == Delete { // without the advice to create it
+		return nil, code.New(code.NotFound, "the log has no group %q", x.Name)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,16 @@ func TestExportAndApplyIncludeGroups(t *testing.T) {
 	h.ok("queue", "delete", "emails")
 	h.ok("group", "update", "orders", "billing", "--ack-wait", "1m")
 	apply(asYAML, "update group default/default/orders/billing\n  ack_wait: \"1m\" -> \"30s\"\n"+
-		"create group default/default/emails/mailers\napplied\n")
+		`create group default/default/emails/mailers
+  ack_wait: none -> "2m"
+  backoff: none -> ["100ms","1s","5s","30s","1m"]
+  fair_keys: none -> true
+  max_attempts: none -> 0
+  max_dead_letters: none -> 10000
+  order: none -> "key"
+  priority_age: none -> "1m"
+applied
+`)
 	if got := h.ok("export"); got != asYAML || !strings.Contains(got, "max_attempts: 0") {
 		t.Errorf("after applying\n%s\nthe export is\n%s", asYAML, got)
 	}
@@ -80,6 +89,31 @@ func TestApplyShowsAFilterAndWarnsOfAnAmbiguousOne(t *testing.T) {
 	} {
 		if got := h.run(manifest+value, "apply", "--dry-run", "-f", "-"); !strings.Contains(got.out+got.err, want) {
 			t.Errorf("%s: got %+v, want %s", value, got, want)
+		}
+	}
+}
+
+func TestAdviceSuitsTheCommand(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	for _, line := range []string{
+		"stream delete none", "cache delete none", "queue purge none --yes", "trim none --before latest", "del none k",
+		"group delete jobs none", "group delete none g", "schedule delete jobs none", "stream cursor-delete none c",
+	} {
+		if got := h.run("", strings.Fields(line)...); got.code != 5 || strings.Contains(got.err, "create") {
+			t.Errorf("%s: %+v", line, got)
+		}
+	}
+	for line, want := range map[string]string{
+		"pub none v":                            "or create it: `margay stream create none`",
+		"group info jobs none":                  "`margay group create jobs none`",
+		"stream delete jobs":                    "use the commands of `margay queue`\n",
+		"role create r --grant publish:prdo/*":  "the namespace default/prdo, which does not exist",
+		"key create k --grant publish:acme/*/*": "the tenant acme, which does not exist",
+	} {
+		if got := h.run("", strings.Fields(line)...); !strings.Contains(got.err, want) {
+			t.Errorf("%s: got %+v, want %q", line, got, want)
 		}
 	}
 }

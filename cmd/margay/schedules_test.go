@@ -33,7 +33,12 @@ tenants:
 	}
 	apply(strings.Replace(manifest, "3 * *", "3 30 2", 1), 2, "never comes")
 	apply(strings.Replace(manifest, "queues", "streams", 1), 2, "not a queue")
-	apply(manifest, 0, "create schedule acme/prod/reports/sweep\napplied")
+	apply(manifest, 0, `create schedule acme/prod/reports/nightly
+  cron: none -> "0 3 * * *"
+create schedule acme/prod/reports/sweep
+  every: none -> "1h"
+  ttl: none -> "5m"
+applied`)
 	apply(manifest, 0, "no changes")
 	apply(strings.Replace(manifest, "0 3 * * *", "'*/60 3 * * *'", 1), 0, "no changes")
 	apply(strings.Replace(manifest, "0 3 * * *", "'? 12 * * *'", 1), 2, "day field")

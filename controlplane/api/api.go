@@ -90,12 +90,7 @@ type API struct {
 // New makes the API.
 func New(cfg Config) (*API, error) {
 	a := &API{cfg: cfg, logins: newLimiter(), refusals: newLimiter(), refreshes: newPacedRefreshes(), router: chi.NewMux()}
-	a.router.NotFound(func(w http.ResponseWriter, r *http.Request) {
-		if len(cfg.Gateways) > 0 {
-			w.Header().Set(control.GatewaysHeader, strings.Join(cfg.Gateways, ","))
-		}
-		writeProblem(w, control.NewProblem(code.New(code.NotFound, "no such path: %.200q", r.URL.Path), requestID(r.Context())))
-	})
+	a.router.NotFound(a.notFound)
 	a.router.MethodNotAllowed(a.methodNotAllowed)
 	a.huma = humachi.New(a.router, a.config())
 	a.huma.UseMiddleware(a.audit, a.authenticate, a.prepare)
@@ -129,7 +124,7 @@ func (a *API) config() huma.Config {
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Formats = map[string]huma.Format{"application/json": strictJSON(), "json": strictJSON()}
 	cfg.Transformers = []huma.Transformer{a.problems}
-	cfg.Info.Description = "Send an API key, or a token from POST /v1/token, in the header Authorization: Bearer CREDENTIAL."
+	cfg.Info.Description = introduction
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}
 	cfg.OnAddOperation = []huma.AddOpFunc{describe}

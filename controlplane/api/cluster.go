@@ -66,6 +66,7 @@ func (a *API) registerCluster() {
 	op := func(id, method, path, summary string) huma.Operation {
 		return a.operation(huma.Operation{
 			OperationID: id, Method: method, Path: path, Summary: summary, Tags: []string{"cluster"},
+			Description: procedureOf(id),
 		})
 	}
 	nodes := op("list-nodes", http.MethodGet, "/v1/nodes", "List the brokers")
@@ -73,6 +74,9 @@ func (a *API) registerCluster() {
 	huma.Register(a.huma, nodes, func(ctx context.Context, _ *struct{}) (*itemsOutput[control.NodeDocument], error) {
 		return items(c.Nodes(ctx)), nil
 	})
+	node := op("get-node", http.MethodGet, "/v1/nodes/{node}", "Get a broker")
+	node.Metadata = orBackup(nil)
+	registerResult(a, node, a.getNode)
 	seeds := op("list-seeds", http.MethodGet, "/v1/seeds", "List the addresses at which clients connect to a cluster")
 	seeds.Metadata = anyToken() // brokers give the same list to every client
 	huma.Register(a.huma, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
@@ -123,6 +127,15 @@ func (a *API) registerCluster() {
 		}
 		return items(all), nil
 	})
+}
+
+func (a *API) getNode(ctx context.Context, in *nodeInput) (control.NodeDocument, error) {
+	for _, n := range a.cfg.Cluster.Nodes(ctx) {
+		if n.Name == in.Node {
+			return n, nil
+		}
+	}
+	return control.NodeDocument{}, code.New(code.NotFound, "no broker is named %.100q: GET /v1/nodes lists them", in.Node)
 }
 
 func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.LogDocument], error) {

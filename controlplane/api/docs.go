@@ -17,6 +17,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/internal/openapi"
 	"margay.dev/wire/control"
 )
 
@@ -71,12 +72,42 @@ func (a *API) registerDocuments() {
 			_, _ = w.Write(body) // fails only if the caller has disconnected
 		}
 	}
-	a.router.Get(OpenAPIPath, document(jsonType, a.huma.OpenAPI().MarshalJSON))
+	a.router.Get(OpenAPIPath, document(jsonType, a.renderOpenAPI))
 	a.router.Get(docsPath, document("text/html; charset=utf-8", a.renderDocs))
 }
 
-func (a *API) renderDocs() ([]byte, error) {
+func (a *API) renderOpenAPI() ([]byte, error) {
 	document, err := a.huma.OpenAPI().MarshalJSON()
+	if err != nil {
+		return nil, err
+	}
+	return openapi.Refine(document, settingEnums())
+}
+
+// settingEnums returns the values of a log's settings. They are no tags of the fields, because the library
+// would then replace the errors that list all faults with their reasons.
+func settingEnums() openapi.Enums {
+	settings := map[string][]string{
+		"ack":         {control.AckLeader, control.AckQuorum},
+		"min_ack":     {control.AckNone, control.AckLeader, control.AckQuorum},
+		"fsync":       {control.FsyncAlways, control.FsyncInterval, control.FsyncNever},
+		"storage":     {control.StorageDisk, control.StorageMemory},
+		"keep":        {control.KeepAll, control.KeepNewest, control.KeepUnsettled},
+		"on_full":     {control.OnFullRefuse, control.OnFullDropOldest},
+		"partitioner": {control.PartitionerXXH64, control.PartitionerMurmur2},
+		"unmatched":   {control.UnmatchedKeep, control.UnmatchedRefuse, control.UnmatchedDrop},
+	}
+	enums := openapi.Enums{"LogSpec": settings, "LogManifest": settings, "LogDocument": settings}
+	for _, preset := range []string{"Stream", "Cache", "Queue"} {
+		for _, suffix := range []string{"", "Spec", "Patch"} {
+			enums[preset+suffix] = settings
+		}
+	}
+	return enums
+}
+
+func (a *API) renderDocs() ([]byte, error) {
+	document, err := a.renderOpenAPI()
 	if err != nil {
 		return nil, err
 	}

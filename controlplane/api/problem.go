@@ -3,6 +3,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -101,6 +102,7 @@ func (a *API) problems(ctx huma.Context, _ string, v any) (any, error) {
 		doc = *e.doc
 	case *huma.ErrorModel:
 		doc = *fromLibrary(e)
+		doc.Remedy = cmp.Or(a.validationRemedy(ctx.Operation(), e.Errors), doc.Remedy)
 	default:
 		return v, nil
 	}

@@ -55,11 +55,17 @@ func (d dataRoutes) registerGroups() {
 		func(ctx context.Context, r LogReaders, in *listGroupsInput) (*itemsOutput[control.GroupDocument], error) {
 			all, err := r.Groups(ctx)
 			markDroppedFilters(in.UserAgent, all)
+			for i := range all {
+				all[i] = withFilterWarnings(all[i])
+			}
 			return items(all), err
 		})
 	create := op(createGroupID, http.MethodPost, "", "Create a consumer group, unless it exists with the settings in the body")
 	create.DefaultStatus, create.Metadata = http.StatusCreated, onOwnGroups()
 	registerOnLog(d, create, func(ctx context.Context, r LogReaders, in *createGroupInput) (*payload[control.GroupDocument], error) {
+		if err := checkWildcards(in.Body.Settings.Filter); err != nil {
+			return nil, err
+		}
 		err := r.CreateGroup(ctx, in.Body.GroupSpec)
 		of(ctx).noteGroup(r, in.Body.Name)
 		if err != nil {
@@ -69,15 +75,19 @@ func (d dataRoutes) registerGroups() {
 		if err != nil {
 			return nil, err
 		}
-		return brokerResult(have, in.Body.checkTurnedOff(&have.Settings))
+		return brokerResult(withFilterWarnings(have), in.Body.checkTurnedOff(&have.Settings))
 	})
 	registerOnLog(d, op("get-group", http.MethodGet, "/{group}", "Get a consumer group with its consumers"),
 		func(ctx context.Context, r LogReaders, in *GroupInput) (*payload[control.GroupDocument], error) {
-			return brokerResult(r.Group(ctx, in.Group))
+			g, err := r.Group(ctx, in.Group)
+			return brokerResult(withFilterWarnings(g), err)
 		})
 	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except filter and delete_after"),
-		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*struct{}, error) {
-			return nil, r.UpdateGroup(ctx, in.Group, in.Body)
+		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*warnedOutput, error) {
+			if err := checkWildcards(in.Body.Filter); err != nil {
+				return nil, err
+			}
+			return filterWarning(in.Body.Filter), r.UpdateGroup(ctx, in.Group, in.Body)
 		})
 	registerOnLog(d, op("seek-group", http.MethodPost, "/{group}/seek", "Move a group; earlier messages count as settled"),
 		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSeek]) (*struct{}, error) {

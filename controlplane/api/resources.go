@@ -99,6 +99,8 @@ type resources[Spec any, Doc tagged] struct {
 	onCreate, onReplace, onDelete string
 	// replace is nil if the resources are immutable.
 	replace func(ctx context.Context, tenant, name string, cond tenancy.Condition, spec Spec) (Doc, error)
+	// warn, if set, adds warnings to the document of a resource that was created or replaced.
+	warn func(context.Context, *Doc)
 }
 
 func (r resources[Spec, Doc]) register(a *API) {
@@ -143,6 +145,9 @@ func (r resources[Spec, Doc]) create(ctx context.Context, in *payload[Spec]) (*c
 	tenant, name := r.owner(ctx), r.store.NameOf(in.Body)
 	of(ctx).creates(name)
 	doc, err := r.store.Create(ctx, tenant, in.Body)
+	if err == nil && r.warn != nil {
+		r.warn(ctx, &doc)
+	}
 	location := path.Join(strings.Replace(r.parent, "{tenant}", tenant, 1), r.kind+"s", name)
 	return &createOutput[Doc]{ETag: doc.ETag(), Location: location, Body: doc}, err
 }
@@ -154,6 +159,9 @@ func (r resources[Spec, Doc]) get(ctx context.Context, _ *conditions) (*getOutpu
 
 func (r resources[Spec, Doc]) put(ctx context.Context, in *replaceInput[Spec]) (*logOutput[Doc], error) {
 	doc, err := r.replace(ctx, r.owner(ctx), of(ctx).param(r.kind), of(ctx).evaluate, in.Body)
+	if err == nil && r.warn != nil {
+		r.warn(ctx, &doc)
+	}
 	return &logOutput[Doc]{ETag: doc.ETag(), Body: doc}, err
 }
 

@@ -24,7 +24,9 @@ func (a *API) registerTenancy() {
 	const repeatable = "Repeating the request returns the same resource."
 	resources[control.ScopeSpec, control.Scope]{
 		store: guardedScopes{t.Tenants(), a}, kind: "tenant", parent: "/v1",
-		onCreate: repeatable, onDelete: "It must have no namespaces, keys, roles or providers.",
+		onCreate: repeatable + " To set it up, continue with create-namespace, set-tenant-quota, create-role and create-key; " +
+			"or send a manifest to apply-cluster, and then create the keys.",
+		onDelete: "It must have no namespaces, keys, roles or providers.",
 	}.register(a)
 	resources[control.ScopeSpec, control.Scope]{
 		store: guardedScopes{t.Namespaces(), a}, kind: "namespace", parent: tenantPath, read: onTenant(), write: onTenant(),
@@ -34,10 +36,12 @@ func (a *API) registerTenancy() {
 		store: t.Roles(), replace: t.Roles().Replace, kind: "role", parent: tenantPath, read: onTenant(), write: onTenant(),
 		onCreate: repeatable, onDelete: "No key or provider may refer to it.",
 		onReplace: "Removing or changing a grant revokes the tokens that have the role.",
+		warn:      func(ctx context.Context, r *control.Role) { r.Warnings = a.grantWarnings(ctx, r.Grants) },
 	}.register(a)
 	resources[control.APIKeySpec, control.APIKey]{
 		store: guardedKeys{t.Keys()}, kind: "key", parent: tenantPath, read: onTenant(), write: onTenant(),
 		onCreate: "Only this response contains the secret.", onDelete: "Revokes its tokens and ends their connections.",
+		warn: func(ctx context.Context, k *control.APIKey) { k.Warnings = a.grantWarnings(ctx, k.Grants) },
 	}.register(a)
 	a.registerKeyUpdate()
 	// Only operators choose the URLs that the control plane fetches.
@@ -94,10 +98,14 @@ func (a *API) registerManifest(kind, parent string, needs map[string]any) {
 		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing.",
 	}, func(ctx context.Context, in *applyInput) (*payload[control.Diff], error) {
 		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
-		return respond(a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
+		diff, err := a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
 			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
 			MoveKeys: in.MoveKeys,
-		}))
+		})
+		if err == nil {
+			diff.Warnings = a.manifestWarnings(ctx, &in.Body)
+		}
+		return respond(diff, err)
 	})
 }
 

@@ -106,7 +106,7 @@ type Attachment struct {
 
 // Items is the body of a listing that has no pages.
 type Items[T any] struct {
-	Items []T `json:"items"`
+	Items []T `json:"items" nullable:"false"`
 }
 
 func list[T any](ctx context.Context, c *Client, path string) ([]T, error) {

@@ -26,6 +26,8 @@ type GroupDocument struct {
 	Settings  GroupSettings   `json:"settings"`
 	Consumers []GroupConsumer `json:"consumers" doc:"Empty in a listing"`
 	Shards    []GroupShard    `json:"shards"`
+
+	Warnings []string `json:"warnings,omitempty" doc:"Parts of the filter that seem to use another system's wildcards"`
 }
 
 // GroupTotals counts outcomes since a group was created or reset.

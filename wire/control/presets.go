@@ -24,7 +24,7 @@ func NewStream(l *Log) Stream { return Stream(NewLogDocument(l)) }
 
 // StreamList is one page of a listing, in order of name.
 type StreamList struct {
-	Items []Stream `json:"items"`
+	Items []Stream `json:"items" nullable:"false"`
 	Next  string   `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }
 
@@ -47,7 +47,7 @@ func NewCache(l *Log) Cache { return Cache(NewLogDocument(l)) }
 
 // CacheList is one page of a listing, in order of name.
 type CacheList struct {
-	Items []Cache `json:"items"`
+	Items []Cache `json:"items" nullable:"false"`
 	Next  string  `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }
 
@@ -70,6 +70,6 @@ func NewQueue(l *Log) Queue { return Queue(NewLogDocument(l)) }
 
 // QueueList is one page of a listing, in order of name.
 type QueueList struct {
-	Items []Queue `json:"items"`
+	Items []Queue `json:"items" nullable:"false"`
 	Next  string  `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }

@@ -10,7 +10,7 @@ import (
 
 // Page is one page of a listing.
 type Page[T any] struct {
-	Items []T    `json:"items"`
+	Items []T    `json:"items" nullable:"false"`
 	Next  string `json:"next,omitempty" doc:"Cursor of the next page; absent on the last"`
 }
 
@@ -44,6 +44,7 @@ type RoleSpec struct {
 type Role struct {
 	RoleSpec
 	Revision
+	Warnings []string `json:"warnings,omitempty" doc:"Grants on tenants or namespaces that do not exist; only in the response to a change"`
 }
 
 // APIKeySpec describes an API key to create. The key has its own grants and those of its roles.
@@ -66,6 +67,7 @@ type APIKey struct {
 	LastUsedAt time.Time     `json:"last_used_at,omitzero" doc:"The latest exchange for a token, within a minute"`
 	KeyLogins
 	Revision
+	Warnings []string `json:"warnings,omitempty" doc:"Grants on tenants or namespaces that do not exist; only in the response that creates the key"`
 }
 
 // ProviderSpec describes an OpenID Connect provider whose ID tokens and access tokens a tenant accepts.
@@ -172,6 +174,8 @@ type LogManifest struct {
 type Diff struct {
 	Digest  string      `json:"digest" doc:"Identifies these changes"`
 	Changes []DiffEntry `json:"changes"`
+
+	Warnings []string `json:"warnings,omitempty" doc:"Grants on tenants or namespaces that do not exist"`
 }
 
 // DiffEntry is the creation or update of one resource.

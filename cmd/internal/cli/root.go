@@ -65,15 +65,22 @@ func Main(ctx context.Context, p command.Process) int {
 		a.Succeeded()
 		return exit.Done
 	}
-	effect := exit.Reads
-	if cmd.Annotations[command.EffectAnnotation] != "" {
-		effect = exit.Writes
-	}
-	r := exit.Describe(err, effect)
+	r := exit.Describe(err, effectOf(cmd))
 	adviseGrant(cmd, &r)
 	r.What, r.Coded, r.Do = a.conn.WithRealNames(r.What), a.conn.WithRealNames(r.Coded), a.conn.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit
+}
+
+func effectOf(cmd *cobra.Command) exit.Effect {
+	if cmd.Annotations[command.EffectAnnotation] == "" {
+		return exit.Reads
+	}
+	switch cmd.Name() {
+	case "delete", "cursor-delete", "del", "purge", "trim", "discard", "cancel":
+		return exit.Deletes
+	}
+	return exit.Writes
 }
 
 func misuse(cmd *cobra.Command, err error) error {

@@ -37,6 +37,7 @@ type Effect uint8
 const (
 	Reads Effect = iota
 	Writes
+	Deletes // like Writes, but with other advice if its object is missing
 )
 
 // Error is an error together with the parts of its report that only the place of the failure knows.
@@ -46,6 +47,8 @@ type Error struct {
 	Code int    // 0: from Err
 	Data string // the effect on the data
 	Do   string // the remedy
+	// DoIfDeleting, if set, replaces Do for a command that deletes. It does not advise creating anything.
+	DoIfDeleting string
 	// Details go into a report that is an object, for a program to act on.
 	Details any
 }
@@ -180,6 +183,9 @@ func Describe(err error, effect Effect) Report {
 	r.Code, r.Class = c.Error(), class.String()
 	if f, ok := errors.AsType[*Error](err); ok {
 		r.Data, r.Do, r.Details = f.Data, f.Do, f.Details
+		if effect == Deletes && f.DoIfDeleting != "" {
+			r.Do = f.DoIfDeleting
+		}
 	}
 	if coded, ok := errors.AsType[*code.Error](err); ok {
 		r.Coded = coded.Message

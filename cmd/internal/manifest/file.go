@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -143,7 +142,7 @@ func (g Group) check() error {
 		stored.DeleteAfter = new(max(micros(*s.DeleteAfter), 1)) // 0 would be valid
 	}
 	stored.Filter = (*batch.KeyFilter)(g.Filter)
-	if err := arg.CheckPatterns(g.Filter); err != nil {
+	if err := g.Filter.CheckWildcards(); err != nil {
 		return err
 	}
 	return stored.Validate()

@@ -12,8 +12,6 @@ import (
 	"path"
 	"strings"
 	"time"
-
-	"margay.dev/wire/code"
 )
 
 // assets is the output of `./task web`.
@@ -36,7 +34,7 @@ func serveAsset(w http.ResponseWriter, r *http.Request) {
 	name = cmp.Or(name, "index.html")
 	content, err := assets.ReadFile("dist/" + name)
 	if err != nil {
-		writeProblem(w, code.New(code.NotFound, "no such path: %.200q", r.URL.Path))
+		noSuchPath(w, r)
 		return
 	}
 	h := w.Header()

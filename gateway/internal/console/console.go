@@ -82,7 +82,16 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func writeProblem(w http.ResponseWriter, err error) {
-	doc := control.NewProblem(code.From(err), "")
+	writeDocument(w, control.NewProblem(code.From(err), ""))
+}
+
+func noSuchPath(w http.ResponseWriter, r *http.Request) {
+	doc := control.NewProblem(code.New(code.NotFound, "no such path: %.200q", r.URL.Path), "")
+	doc.Remedy = "see /docs for this server's routes; its probes are /livez and /readyz, and the console is at " + prefix
+	writeDocument(w, doc)
+}
+
+func writeDocument(w http.ResponseWriter, doc *control.ProblemDocument) {
 	if doc.Status == http.StatusRequestEntityTooLarge {
 		w.Header().Set("Connection", "close") // otherwise net/http waits for the body
 	}

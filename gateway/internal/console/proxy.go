@@ -74,7 +74,7 @@ func NewProxy(instances []string, ca []byte, log *slog.Logger) (http.Handler, er
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch clean := path.Clean(r.URL.Path); {
 	case !strings.HasPrefix(clean, "/v1/") && clean != "/openapi.json" && clean != "/.well-known/jwks.json":
-		writeProblem(w, code.New(code.NotFound, "no such path: %.200q", r.URL.Path))
+		noSuchPath(w, r)
 	case r.ContentLength > maxProxyBody:
 		writeProblem(w, code.New(code.TooLarge, "the body is larger than %d bytes", maxProxyBody))
 	default:

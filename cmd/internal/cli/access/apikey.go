@@ -18,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 	"margay.dev/wire/control"
@@ -90,6 +91,7 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 	}
 	summary := fmt.Sprintf("key %s is ready and expires %s", c.FullName(), human.TimeOr(key.ExpiresAt, "never"))
 	if file == "" {
+		warn.FromServer(a.Terminal, key.Warnings)
 		a.Note("%s; it will not be shown again", summary)
 		return a.PrintOutcome(key, key.Secret, key.Secret)
 	}
@@ -107,6 +109,7 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 	}
 	switch file {
 	case "-":
+		warn.FromServer(a.Terminal, key.Warnings)
 		a.Note("%s; it will not be shown again", summary)
 		text, err := saved.Text()
 		return errors.Join(err, a.Raw(text))
@@ -122,6 +125,7 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 		}
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "the new key could not be saved and was revoked", Do: "choose another file"}
 	}
+	warn.FromServer(a.Terminal, key.Warnings)
 	key.Secret = ""
 	return a.PrintOutcome(key, c.Name, summary+file)
 }

@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -68,6 +69,7 @@ func (a *app) roleCommand() *cobra.Command {
 	version := ifVersionFlag(update)
 	a.onTenant(create, func(ctx context.Context, c connect.Call) error {
 		doc, err := c.Roles(c.Tenant).Create(ctx, control.RoleSpec{Name: c.Name, Grants: grants})
+		warn.FromServer(a.Terminal, doc.Warnings)
 		return k.ready(c, doc, err)
 	})
 	a.onTenant(update, func(ctx context.Context, c connect.Call) error {
@@ -75,6 +77,7 @@ func (a *app) roleCommand() *cobra.Command {
 			return exit.Misuse("give every grant that the role should have with --grant")
 		}
 		doc, err := c.Roles(c.Tenant).Replace(ctx, c.Name, *version, control.RoleSpec{Name: c.Name, Grants: grants})
+		warn.FromServer(a.Terminal, doc.Warnings)
 		return k.ready(c, doc, err)
 	})
 	return command.Parent("role", "Manage named sets of grants", create, update, k.list(), k.info(), k.remove("delete", "Delete an unused role"))

@@ -119,6 +119,7 @@ func AboutPreset(preset string, err error, name string) *exit.Error {
 		f.Do = "check the key, or create a group that selects it; `margay group list " + name + "` shows the filters"
 	case errors.Is(err, code.NotFound):
 		f.Do = createFirst(preset, name)
+		f.DoIfDeleting = "check the name with `margay " + preset + " list`"
 	}
 	return f
 }

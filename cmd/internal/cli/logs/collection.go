@@ -244,6 +244,7 @@ func aboutLog(ctx context.Context, k collection, c *control.Client, err error, t
 		}
 		if _, err := c.Logs(other.preset).Get(ctx, tenant, namespace, name); err == nil {
 			f.Do = fmt.Sprintf("%s is a %s: use the commands of `margay %s`", name, other.preset, other.preset)
+			f.DoIfDeleting = f.Do
 		}
 	}
 	return f

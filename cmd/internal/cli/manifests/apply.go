@@ -126,6 +126,7 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 	// as one JSON object, so it gets them after the change.
 	warnsFirst := f.dryRun || a.Format() != output.JSON
 	if warnsFirst {
+		warn.FromServer(a.Terminal, diff.Warnings)
 		a.warnOfFilters(groups)
 	}
 	if f.dryRun || len(diff.Changes) == 0 {
@@ -144,6 +145,7 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 		return err
 	}
 	if !warnsFirst {
+		warn.FromServer(a.Terminal, diff.Warnings)
 		a.warnOfFilters(groups)
 	}
 	if a.Format() != output.Text {

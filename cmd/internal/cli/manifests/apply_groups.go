@@ -107,7 +107,12 @@ func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.
 	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })
 	if at < 0 {
 		x.Action, x.newFilter = "create", want.Filter != nil
-		x.Fields = changedSettings(control.GroupSettings{}, control.GroupSettings{Filter: g.Filter, DeleteAfter: want.DeleteAfter})
+		given := g.GroupSettings
+		given.DeleteAfter = want.DeleteAfter
+		x.Fields = newSettings(control.GroupSettings{}, given)
+		if g.From != "" {
+			x.Fields = append(x.Fields, fmt.Sprintf("from: none -> %q", g.From))
+		}
 		return x
 	}
 	have := stored[at].Settings
@@ -141,12 +146,7 @@ func (a *app) warnOfFilters(changes []groupChange) {
 
 // changedSettings describes each setting that differs, as the catalog's diff does.
 func changedSettings[S any](have, want S) (changes []string) {
-	fields := func(s S) (m map[string]json.RawMessage) {
-		text, _ := json.Marshal(s) // plain data
-		_ = json.Unmarshal(text, &m)
-		return m
-	}
-	before, after := fields(have), fields(want)
+	before, after := jsonFields(have), jsonFields(want)
 	all := maps.Clone(before)
 	maps.Copy(all, after)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -155,6 +155,23 @@ func changedSettings[S any](have, want S) (changes []string) {
 		}
 	}
 	return changes
+}
+
+// newSettings describes the settings of something new, except those that blank has too.
+func newSettings[S any](blank, want S) (changes []string) {
+	unset, fields := jsonFields(blank), jsonFields(want)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if string(fields[name]) != string(unset[name]) {
+			changes = append(changes, fmt.Sprintf("%s: none -> %s", name, fields[name]))
+		}
+	}
+	return changes
+}
+
+func jsonFields(settings any) (fields map[string]json.RawMessage) {
+	text, _ := json.Marshal(settings) // plain data
+	_ = json.Unmarshal(text, &fields)
+	return fields
 }
 
 func applyGroups(ctx context.Context, c *control.Client, changes []groupChange) error {

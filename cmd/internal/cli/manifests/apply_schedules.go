@@ -120,6 +120,8 @@ func (a *app) diffSchedule(queue string, stored []manifest.Schedule, s *manifest
 	}
 	if !exists {
 		x.Action = "create"
+		want.Bytes, want.Headers = manifest.Bytes{}, nil // they may be long or secret
+		x.Fields = append(x.Fields, newSettings(manifest.Schedule{Name: s.Name}, want)...)
 		return x, nil
 	}
 	if x.Fields = changedSettings(stored[at], want); len(x.Fields) > 0 {

@@ -260,6 +260,7 @@ func aboutGroup(q *queued, group string, err error) error {
 	f := &exit.Error{Err: fmt.Errorf("group %s of %s: %w", group, q.name, err)}
 	if errors.Is(err, code.NotFound) || errors.Is(err, code.Deleted) {
 		f.Do = "`margay group list " + q.name + "` lists the groups, and `margay group create " + q.name + " " + group + "` creates this one"
+		f.DoIfDeleting = "`margay group list " + q.name + "` lists the groups"
 	}
 	return f
 }

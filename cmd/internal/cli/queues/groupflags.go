@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
@@ -129,7 +128,7 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	if filters && f.noFilter {
 		return exit.Misuse("--no-filter cannot be combined with --key, --prefix or --pattern")
 	}
-	if err := arg.CheckPatterns((*control.KeyFilter)(&f.filter)); err != nil {
+	if err := (*control.KeyFilter)(&f.filter).CheckWildcards(); err != nil {
 		return code.New(code.BadRequest, "%w", err) // as the client refuses other invalid patterns
 	}
 	if filters || f.noFilter {

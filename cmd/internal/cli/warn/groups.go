@@ -8,7 +8,6 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/batch"
@@ -27,7 +26,7 @@ func OfNewFilter(term *terminal.Terminal, queue, group string) {
 // OfWildcards warns of the parts of a group's filter that seem to be in another system's notation.
 // Call it after the change, because scripts parse the standard error of a failure as one JSON object.
 func OfWildcards(term *terminal.Terminal, group string, filter *control.KeyFilter) {
-	for _, text := range arg.WildcardWarnings(filter) {
+	for _, text := range filter.WildcardWarnings() {
 		term.Warn("warning: group %s: %s", group, text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -53,4 +54,12 @@ func OfMissingScope(ctx context.Context, term *terminal.Terminal, c *control.Cli
 		term.Warn("warning: namespace %s/%s does not exist; see `margay namespace list --tenant %[1]s`", tenant, namespace)
 	}
 	return noNamespace
+}
+
+// FromServer prints the warnings in a response. Call it after the change, because scripts parse the
+// standard error of a failure as one JSON object.
+func FromServer(term *terminal.Terminal, warnings []string) {
+	for _, text := range warnings {
+		term.Warn("warning: %s", human.Printable(text))
+	}
 }

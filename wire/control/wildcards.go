@@ -1,27 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package arg
+package control
 
 import (
 	"fmt"
 	"strings"
 
-	"margay.dev/wire/control"
 	"margay.dev/wire/topic"
 )
+
+// WarningHeader has the first of [KeyFilter.WildcardWarnings] in the response to a change of a group's
+// settings, which has no body.
+const WarningHeader = "Margay-Warning"
 
 // The console has the same rules, in web/src/text/wildcards.ts.
 
 // WildcardWarnings describes each part of a filter that seems to use a wildcard which is none there, such
 // as * or >. Such a part is valid, because a key may contain any character. f may be nil.
-func WildcardWarnings(f *control.KeyFilter) (warnings []string) {
+func (f *KeyFilter) WildcardWarnings() (warnings []string) {
 	if f == nil {
 		return nil
 	}
 	check := func(kind string, parts []string, ordinary string) {
 		for _, text := range parts {
 			if c := falseWildcard(text, ordinary); c != "" {
-				warnings = append(warnings, fmt.Sprintf("in the %s %q, %s is an ordinary character, not a wildcard; %s", kind, text, c, rewrite(text)))
+				warnings = append(warnings, fmt.Sprintf("in the %s %q, %s is an ordinary character, not a wildcard; %s", kind, text, c, suggestSelector(text)))
 			}
 		}
 	}
@@ -31,15 +34,15 @@ func WildcardWarnings(f *control.KeyFilter) (warnings []string) {
 	return warnings
 }
 
-// CheckPatterns returns an error with advice if a pattern is invalid because it has a wildcard between
+// CheckWildcards returns an error with advice if a pattern is invalid because it has a wildcard between
 // dots, as in RabbitMQ's orders.#. It ignores other faults. f may be nil.
-func CheckPatterns(f *control.KeyFilter) error {
+func (f *KeyFilter) CheckWildcards() error {
 	if f == nil {
 		return nil
 	}
 	for _, p := range f.Patterns {
 		if err := topic.Validate(p); err != nil && strings.Contains(p, ".") && falseWildcard(p, "#+") != "" {
-			return fmt.Errorf("the filter's %w; %s", err, rewrite(p))
+			return fmt.Errorf("the filter's %w; %s", err, suggestSelector(p))
 		}
 	}
 	return nil
@@ -59,8 +62,8 @@ func falseWildcard(text, ordinary string) string {
 	return ""
 }
 
-// rewrite suggests a part that selects what another system would select by text.
-func rewrite(text string) string {
+// suggestSelector suggests a part that selects what another system would select by text.
+func suggestSelector(text string) string {
 	pattern := strings.NewReplacer("**", "#", "*", "+", ">", "#").Replace(text)
 	if topic.Validate(pattern) == nil {
 		return fmt.Sprintf("did you mean the pattern %q?", pattern)
