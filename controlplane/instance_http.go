@@ -157,7 +157,11 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	registry.MustRegister(rest.KafkaMetrics(), standbyMetrics(c, in.cfg.Wall))
 	metrics := promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 	mux := http.NewServeMux()
-	mux.Handle("/", rest)
+	public := http.Handler(rest)
+	if in.cfg.WrapAPI != nil {
+		public = in.cfg.WrapAPI(rest)
+	}
+	mux.Handle("/", public)
 	mux.Handle(brokerapi.Prefix, c.Handler(in.info.Cluster))
 	mux.Handle("POST "+brokerapi.LoginPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.FetchLogin))
 	mux.Handle("POST "+brokerapi.LoginTokenPath, coordinator.ForBrokers(c, in.info.Cluster, in.tenancy.LoginToken))

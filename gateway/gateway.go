@@ -38,6 +38,10 @@ type (
 	Gateway = httpapi.Gateway
 	// Server runs a gateway on its own listener, with probes and metrics.
 	Server = httpapi.Server
+	// ManagementConfig configures a [Management].
+	ManagementConfig = httpapi.ManagementConfig
+	// Management adds to a control plane the operations that manage a log, such as a purge.
+	Management = httpapi.Management
 )
 
 // New returns a gateway and the handler of its routes, the console's and the control plane's. If
@@ -59,6 +63,12 @@ func New(cfg Config, controlPlane http.Handler, proxies httpserver.Proxies) (*Ga
 		return nil, nil, err
 	}
 	return g, proxies.Handler(console.New(g.Handler(controlPlane), registry)), nil
+}
+
+// NewManagement returns a handler that passes all other requests to controlPlane. The caller must
+// give it the brokers' addresses, and close it.
+func NewManagement(cfg ManagementConfig, controlPlane http.Handler) *Management {
+	return httpapi.NewManagement(cfg, controlPlane)
 }
 
 // openRegistry returns the console's registry. It needs no closing, because idle connections expire.

@@ -84,7 +84,7 @@ require (
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/net v0.65.0
 	google.golang.org/protobuf v1.36.12 // indirect
-	margay.dev/internal v0.0.0 // indirect
+	margay.dev/internal v0.0.0
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0 // indirect

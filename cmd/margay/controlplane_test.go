@@ -134,3 +134,23 @@ func TestDamagedCatalogIsRestoredAndOrphansAreAttached(t *testing.T) {
 		}
 	}
 }
+
+func TestWriteContextKeepsTheRegistry(t *testing.T) {
+	h := newHome(t)
+	h.ok("cert", "cp1")
+	startAndStop := func() {
+		p := h.start("controlplane", "--listen", "127.0.0.1:0", "--data", "catalog", "--write-context", "admin.yaml")
+		p.await(p.out, "is ready")
+		p.signal(syscall.SIGTERM)
+		p.exit(patience)
+	}
+	startAndStop()
+	const registry = "https://127.0.0.1:8081"
+	h.ok("--context", h.path("admin.yaml"), "context", "registry", registry, "--builtin")
+	startAndStop()
+	k, err := control.LoadContext(h.path("admin.yaml"))
+	h.must(err)
+	if k.SchemaRegistry == nil || k.SchemaRegistry.URL != registry {
+		t.Errorf("after a restart, the registry is %+v", k.SchemaRegistry)
+	}
+}

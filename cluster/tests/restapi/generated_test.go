@@ -130,6 +130,7 @@ func (s *site) driveGeneratedClient() {
 	d := &driver{site: s, binary: s.generateClient(), bearer: s.token(s.context.APIKey), called: map[string]bool{}}
 	d.driveTenancy()
 	d.driveReaders()
+	d.driveManagement()
 	d.driveConnections()
 	d.driveCluster()
 	for id := range s.operations {
@@ -233,6 +234,22 @@ func (d *driver) driveReaders() {
 		404 delete-kafka-group default default g`)
 }
 
+// driveManagement calls operations of the gateway that a separate control plane serves too.
+func (d *driver) driveManagement() {
+	d.run(`201 create-queue default default {"name":"reports"}`)
+	call := func(operation, body string, below ...string) string {
+		return d.call(http.StatusOK, append([]string{operation, body, "default", "default", "reports"}, below...))
+	}
+	call("create-schedule", `{"name":"nightly","cron":"0 3 1 1 *"}`)
+	if paused := call("pause-schedule", "", "nightly"); !strings.Contains(paused, `"paused":true`) {
+		d.t.Errorf("pause-schedule returned %s", paused)
+	}
+	call("run-schedule", "", "nightly")
+	if purged := call("purge-messages", ""); strings.Contains(purged, `"before":"0/0"`) {
+		d.t.Errorf("purge-messages returned %s", purged)
+	}
+}
+
 func (d *driver) driveConnections() {
 	for tenant, line := range map[string]string{"one": "204 close-connection %s", "two": "204 close-tenant-connection two %s"} {
 		c := d.connect(client.WithToken(d.token(d.key(tenant, "app", "read:*"))))
@@ -246,6 +263,7 @@ func (d *driver) driveCluster() {
 	d.run(`
 		200 get-status
 		200 list-nodes
+		404 get-node none
 		200 list-seeds
 		200 list-events
 		200 list-shards default default jobs
@@ -288,7 +306,7 @@ func (d *driver) driveCluster() {
 		moves = regexp.MustCompile(`\d{3}`).ReplaceAllString(moves, "400")
 		moves = strings.Replace(moves, "400 get-drain", "404 get-drain", 1)
 	} else {
-		d.cluster.Add()
+		d.run("200 get-node %s", d.cluster.Add())
 		d.cluster.Stop(d.cluster.Add())
 	}
 	d.run("%s", moves)

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,6 +45,25 @@ func TestPostgres(t *testing.T) {
 	s.rotateSigningKeys()
 	s.driveGeneratedClient()
 	s.compareInstances()
+	s.noticeDeadInstance()
+}
+
+func (s *site) noticeDeadInstance() {
+	s.cluster.Kill("cp2")
+	dead := s.cluster.Process("cp2").HTTP
+	var status control.Status
+	await.True(s.t, "the status to show a dead instance", func() bool {
+		status = control.Status{}
+		s.must(json.Unmarshal([]byte(s.send(http.MethodGet, s.url+control.StatusPath, s.context.APIKey, "").body), &status))
+		states := map[string]string{}
+		for _, in := range status.Instances {
+			states[in.URL] = in.State
+		}
+		return states[s.url] == control.InstanceUp && states[dead] == control.InstanceDown
+	})
+	if !slices.ContainsFunc(status.Warnings, func(w control.StatusWarning) bool { return w.Name == control.WarningInstanceDown }) {
+		s.t.Errorf("the warnings are %+v", status.Warnings)
+	}
 }
 
 // site is a deployment under test. Its embedded methods act as an operator on the first instance.
@@ -58,7 +78,7 @@ type site struct {
 
 	document   string
 	operations map[string]operation // the control plane's, by id
-	gateway    []operation          // those that a single node's gateway adds
+	gateway    []operation          // the gateway's, of which a separate control plane has some
 }
 
 type operation struct {

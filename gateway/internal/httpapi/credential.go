@@ -48,13 +48,9 @@ func tokenInURL(u *url.URL) string {
 // reads leave out unavailable shards.
 func (p *pool) connect(ctx context.Context, credential string, partial bool) (*client.Client, error) {
 	cfg, trust := p.cfg, p.trust
-	auth := client.WithToken(credential)
-	if isAPIKey(credential) {
-		plane, err := controlClient(cfg, trust, credential)
-		if err != nil {
-			return nil, err
-		}
-		auth = client.WithTokenSource(exchangeAt(plane))
+	auth, err := p.authentication(credential)
+	if err != nil {
+		return nil, err
 	}
 	opts := []client.Option{auth, client.WithTLSConfig(trust), client.WithDeliveryTimeout(deliveryTimeout)}
 	if cfg.Transport != nil {
@@ -75,19 +71,42 @@ func (p *pool) connect(ctx context.Context, credential string, partial bool) (*c
 		return nil, code.New(code.TooMany, "the tenant or the broker has reached its limit of connections").
 			Retry(time.Second)
 	}
+	if cfg.management != nil { // it has authenticated the caller, but the cause can name hosts and files
+		cfg.Logger.Warn("the control plane cannot connect to the brokers", "error", err)
+		return nil, code.New(code.Unavailable, "the control plane cannot connect to the brokers; see its log").Retry(time.Second)
+	}
 	cfg.Logger.Warn("the gateway cannot connect to the cluster", "error", err)
 	return nil, code.New(code.Unavailable, "the gateway cannot connect to the cluster; see its log").Retry(time.Second)
+}
+
+// authentication returns the option with which a client presents the credential.
+func (p *pool) authentication(credential string) (client.Option, error) {
+	if !isAPIKey(credential) {
+		return client.WithToken(credential), nil
+	}
+	if m := p.cfg.management; m != nil {
+		return client.WithTokenSource(m.tokenSource(credential)), nil
+	}
+	plane, err := controlClient(p.cfg, p.trust, credential)
+	if err != nil {
+		return nil, err
+	}
+	return client.WithTokenSource(exchangeAt(plane)), nil
 }
 
 func exchangeAt(plane *control.Client) client.TokenSource {
 	return func(ctx context.Context) (string, time.Time, error) {
 		defer plane.Close() // idle connections would use up the control plane's limit
 		t, err := plane.Exchange(ctx)
-		if errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid") {
-			// The control plane throttles only invalid keys, by address. All callers share the
-			// gateway's address, and retries would keep others from being verified.
-			err = code.New(code.Unauthenticated, "the API key is not valid")
-		}
-		return t.Token, t.ExpiresAt, err
+		return t.Token, t.ExpiresAt, refusedExchange(err)
 	}
+}
+
+// refusedExchange makes the refusal of an invalid key final. The control plane throttles only invalid keys,
+// by address. All callers share the gateway's address, and retries would keep others from being verified.
+func refusedExchange(err error) error {
+	if errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid") {
+		return code.New(code.Unauthenticated, "the API key is not valid")
+	}
+	return err
 }

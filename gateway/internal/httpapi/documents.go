@@ -13,12 +13,17 @@ import (
 
 	"margay.dev/controlplane/api"
 	"margay.dev/gateway/internal/recorder"
+	"margay.dev/internal/openapi"
 )
 
 const (
 	openAPIPath = api.OpenAPIPath
 	docsPath    = "/docs"
 )
+
+func isDocumentRequest(method, path string) bool {
+	return (path == openAPIPath || path == docsPath) && (method == http.MethodGet || method == http.MethodHead)
+}
 
 // documents serves one description of the gateway's and the control plane's operations. If the
 // control plane is unreachable, it describes the gateway alone.
@@ -65,6 +70,9 @@ func (d *documents) fetch(r *http.Request) []byte {
 func (d *documents) render(source []byte) (*rendered, error) {
 	own, err := d.own.MarshalJSON()
 	if err != nil {
+		return nil, err
+	}
+	if own, err = openapi.Refine(own, nil); err != nil {
 		return nil, err
 	}
 	docs := &rendered{source: source}

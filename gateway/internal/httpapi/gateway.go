@@ -74,6 +74,9 @@ type Config struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // may be nil
 
+	// management is set if the gateway runs in a control plane, which then replaces Brokers and ControlPlanes.
+	management *Management
+
 	// Tests raise these, so that they do not depend on the machine's speed.
 	closeGrace, shardWait, holderLinger time.Duration
 	// maxWaits limits the awaited calls. Tests lower it.
@@ -108,6 +111,16 @@ type Gateway struct {
 
 // New returns a gateway. It connects to nothing until the first request.
 func New(cfg Config) (*Gateway, error) {
+	trust := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: cfg.ServerName}
+	if len(cfg.CA) > 0 {
+		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(cfg.CA) {
+			return nil, errors.New("the CA contains no PEM certificate")
+		}
+	}
+	return newGateway(cfg, trust), nil
+}
+
+func newGateway(cfg Config, trust *tls.Config) *Gateway {
 	cfg.MaxClients = cmp.Or(cfg.MaxClients, DefaultMaxClients)
 	cfg.MaxReaders = cmp.Or(cfg.MaxReaders, DefaultMaxReaders)
 	cfg.BodyMemory = max(cmp.Or(cfg.BodyMemory, min(cfg.Memory/8, DefaultBodyMemory), DefaultBodyMemory), 2*maxBody)
@@ -117,12 +130,6 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.holderLinger = cmp.Or(cfg.holderLinger, holderLinger)
 	cfg.maxWaits = cmp.Or(cfg.maxWaits, maxWaitsWithin(cfg.Memory))
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	trust := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: cfg.ServerName}
-	if len(cfg.CA) > 0 {
-		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(cfg.CA) {
-			return nil, errors.New("the CA contains no PEM certificate")
-		}
-	}
 	g := &Gateway{
 		cfg: cfg, router: chi.NewMux(), pool: newPool(cfg, trust),
 		bodies: semaphore.NewWeighted(cfg.BodyMemory), readers: make(chan struct{}, cfg.MaxReaders),
@@ -137,19 +144,22 @@ func New(cfg Config) (*Gateway, error) {
 	}
 	g.api = humachi.New(g.router, apiConfig())
 	g.api.UseMiddleware(g.admit)
-	g.registerPublish()
 	g.registerStreams()
+	g.registerSchedules()
+	g.registerPatches()
+	g.registerJobs()
+	g.registerPurge()
+	if cfg.management != nil { // the others have no operation that manages a log
+		return g
+	}
+	g.registerPublish()
 	g.registerValues()
 	g.registerKeys()
-	g.registerSchedules()
 	g.registerQueues()
-	g.registerPatches()
 	g.registerKeepAlive()
-	g.registerJobs()
 	g.registerReplies()
-	g.registerPurge()
 	g.registerFeatures()
-	return g, nil
+	return g
 }
 
 // Close refuses new requests, ends tails with their positions, releases unsettled messages and

@@ -33,16 +33,7 @@ const (
 func (g *Gateway) Handler(next http.Handler) http.Handler {
 	documents := &documents{own: g.api.OpenAPI(), next: next}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if echo := r.Header.Get(echoHeader); echo != "" && len(echo) <= maxEcho {
-			w.Header().Set(echoHeader, echo)
-			r.Header.Del(echoHeader) // next may forward the request to a node, which would echo it too
-		}
-		w.Header().Set(control.FeaturesHeader, featuresFor(r, next))
-		now := time.Now()
-		w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
-		if err := checkAge(r.Header, now); err != nil {
-			g.allowOrigin(w, r)
-			(&call{g: g, w: w, r: r, id: rand.Text()}).fail(err)
+		if !g.introduce(w, r, featuresFor(r, next)) {
 			return
 		}
 		path := routePath(r.URL.EscapedPath())
@@ -52,7 +43,7 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 		}
 		r.Header.Del(sentHeader) // a node that it is forwarded to has another clock
 		switch {
-		case (path == openAPIPath || path == docsPath) && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		case isDocumentRequest(r.Method, path):
 			documents.ServeHTTP(w, r)
 		case path == tokenPath && g.listedOrigin(r):
 			g.serveToken(w, r, next)
@@ -62,6 +53,24 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		}
 	})
+}
+
+// introduce sets the headers by which clients know a gateway. If the request is too old, it responds and
+// returns false.
+func (g *Gateway) introduce(w http.ResponseWriter, r *http.Request, features string) bool {
+	if echo := r.Header.Get(echoHeader); echo != "" && len(echo) <= maxEcho {
+		w.Header().Set(echoHeader, echo)
+		r.Header.Del(echoHeader) // the request may be forwarded to a node, which would echo it too
+	}
+	w.Header().Set(control.FeaturesHeader, features)
+	now := time.Now()
+	w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
+	if err := checkAge(r.Header, now); err != nil {
+		g.allowOrigin(w, r)
+		(&call{g: g, w: w, r: r, id: rand.Text()}).fail(err)
+		return false
+	}
+	return true
 }
 
 // serveToken lets a page exchange its user's ID token.

@@ -150,6 +150,7 @@ type fixture struct {
 	caller
 	node    *margaytest.Node
 	gateway *Gateway
+	plane   http.Handler // the control plane without the gateway
 	control *control.Client
 }
 
@@ -177,7 +178,7 @@ func start(t *testing.T, cfg Config) *fixture {
 	f.node = margaytest.Start(t, margaytest.With(func(n *node.Config) {
 		n.Frontend = func(b node.Backend) (node.Frontend, error) {
 			cfg.Brokers, cfg.ControlPlanes, cfg.CA, cfg.Registerer = []string{b.Broker}, []string{b.HTTP}, b.CA, b.Registerer
-			f.gateway = must(New(cfg))
+			f.gateway, f.plane = must(New(cfg)), b.API
 			return node.Frontend{Handler: f.gateway.Handler(b.API), Close: f.gateway.Close}, nil
 		}
 	}))

@@ -70,17 +70,17 @@ func (g *Gateway) registerJobs() {
 		summary: "Get a message's state in a group", returns: bodies{jsonType: messageState{}},
 	}, getMessageState)
 	register(g, operation{
-		id: "get-group-depth", route: group + "/depth", tag: "messages", needs: token.Consume,
+		id: "get-group-depth", route: group + "/depth", tag: "messages", needs: token.Consume, manages: true,
 		summary:     "Count a group's unsettled messages",
 		description: "Unlike the group's document, this reads the backlog if that is needed to find delayed messages.",
 		returns:     bodies{jsonType: groupDepth{}},
 	}, getGroupDepth)
 	register(g, operation{
-		id: "cancel-message", route: "POST /queues/{name}" + message + "/cancel", command: true, tag: "messages", needs: token.Consume,
+		id: "cancel-message", route: "POST /queues/{name}" + message + "/cancel", command: true, tag: "messages", needs: token.Consume, manages: true,
 		summary: "Settle a waiting message without delivering it", description: refusals, returns: bodies{jsonType: changedCount{}},
 	}, cancelMessage)
 	register(g, operation{
-		id: "reschedule-message", route: "POST /queues/{name}" + message + "/reschedule", command: true, tag: "messages", needs: token.Consume,
+		id: "reschedule-message", route: "POST /queues/{name}" + message + "/reschedule", command: true, tag: "messages", needs: token.Consume, manages: true,
 		summary: "Change when a waiting message is due", description: refusals, returns: bodies{jsonType: changedCount{}},
 	}, rescheduleMessage)
 }

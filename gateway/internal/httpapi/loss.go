@@ -20,7 +20,7 @@ type lossInput struct {
 
 type lossResult struct {
 	Accepted bool         `json:"accepted" doc:"False for a preview"`
-	Objects  []lostObject `json:"objects"`
+	Objects  []lostObject `json:"objects" nullable:"false"`
 }
 
 type lostObject struct {
@@ -33,7 +33,7 @@ type lostObject struct {
 
 func (g *Gateway) registerLoss() {
 	register(g, operation{
-		id: lossOperation, route: "POST /streams/{name}/accept-loss", tag: "records", needs: token.Manage,
+		id: lossOperation, route: "POST /streams/{name}/accept-loss", tag: "records", needs: token.Manage, manages: true,
 		summary:     "List the objects that a tiered stream's store has lost, or accept their loss",
 		description: "Readers then get a gap for their records, and groups count them as lost. It fails if the store is not usable.",
 		returns:     bodies{jsonType: lossResult{}},

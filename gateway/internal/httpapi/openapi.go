@@ -58,6 +58,7 @@ type operation struct {
 	takes, returns       bodies // without returns, the status is 204
 	command              bool   // it changes a group or a schedule, and takes an Idempotency-Key
 	pends                bool   // it may return the same body with status 202
+	manages              bool   // it carries no records, so a control plane serves it too
 }
 
 // bodies maps media types to a value of the body's type, or to a schema.
@@ -83,6 +84,9 @@ func (g *Gateway) content(b bodies) map[string]*huma.MediaType {
 // register adds an operation. The handler either responds or returns an error. Its context ends after
 // requestTimeout, so a handler that waits longer uses [call.lasting].
 func register[In any](g *Gateway, o operation, handle func(context.Context, *call, *In) error) {
+	if g.cfg.management != nil && !o.manages {
+		return
+	}
 	method, path, _ := strings.Cut(o.route, " ")
 	op := huma.Operation{
 		OperationID: o.id, Method: method, Path: "/v1/tenants/{tenant}/namespaces/{namespace}" + path,

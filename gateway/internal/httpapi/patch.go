@@ -29,12 +29,12 @@ const maxGroupPatch = 64 << 10
 func (g *Gateway) registerPatches() {
 	const keeps = "Omitted settings keep their values, also if another request changes them concurrently. null restores a default."
 	register(g, operation{
-		id: "update-group-settings", route: "PATCH /queues/{name}/groups/{group}/settings", tag: "messages", needs: token.Consume,
+		id: "update-group-settings", route: "PATCH /queues/{name}/groups/{group}/settings", tag: "messages", needs: token.Consume, manages: true,
 		summary: "Change some of a group's settings", description: keeps + " The manage grant suffices too.",
 		takes: bodies{jsonType: control.GroupSettings{}}, command: true,
 	}, patchGroup)
 	registerUnconditional(g, operation{
-		id: "update-schedule", route: "PATCH /queues/{name}/schedules/{schedule}", tag: "schedules", needs: token.Publish,
+		id: "update-schedule", route: "PATCH /queues/{name}/schedules/{schedule}", tag: "schedules", needs: token.Publish, manages: true,
 		summary: "Change some of a schedule's settings", description: keeps + " The credential must be allowed to read the value.",
 		takes: bodies{jsonType: scheduleSpec{}}, returns: bodies{jsonType: schedule{}},
 	}, patchSchedule)
@@ -69,6 +69,9 @@ func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 	if err != nil {
 		return err
 	}
+	if err := patch.Filter.CheckWildcards(); err != nil {
+		return badRequest("%w", err)
+	}
 	group := c.session.queue(c.log).Group(in.Group)
 	current, err := group.Info(ctx)
 	if err != nil {
@@ -80,6 +83,9 @@ func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 	}
 	if err := group.Change(ctx, current.Config, want); err != nil {
 		return err
+	}
+	if warnings := patch.Filter.WildcardWarnings(); len(warnings) > 0 {
+		c.w.Header().Set(control.WarningHeader, warnings[0])
 	}
 	c.writeHeader(http.StatusNoContent)
 	return nil

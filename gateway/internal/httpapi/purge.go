@@ -27,8 +27,8 @@ type purgeResult struct {
 
 func (g *Gateway) registerPurge() {
 	register(g, operation{
-		id: purgeOperation, route: "POST /queues/{name}/purge", tag: "messages", needs: token.Manage,
-		summary:     "Delete all messages",
+		id: purgeOperation, route: "POST /queues/{name}/purge", tag: "messages", needs: token.Manage, manages: true,
+		summary:     "Purge a queue: delete all its messages",
 		description: "This cannot be undone. Groups and schedules stay. If the error's class is unknown, some shards may have been purged.",
 		returns:     bodies{jsonType: purgeResult{}},
 	}, purge)

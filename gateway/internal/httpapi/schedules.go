@@ -79,7 +79,10 @@ type scheduleRun struct {
 func (g *Gateway) registerSchedules() {
 	const all, one = " /queues/{name}/schedules", " /queues/{name}/schedules/{schedule}"
 	op := func(id, route, summary string) operation {
-		return operation{id: id, route: route, tag: "schedules", needs: token.Publish, summary: summary, returns: bodies{jsonType: schedule{}}}
+		return operation{
+			id: id, route: route, tag: "schedules", needs: token.Publish, manages: true,
+			summary: summary, returns: bodies{jsonType: schedule{}},
+		}
 	}
 	list := op("list-schedules", "GET"+all, "List a queue's schedules by name")
 	list.description, list.returns = "The consume or manage grant suffices too.", bodies{jsonType: scheduleList{}}
@@ -103,7 +106,7 @@ func (g *Gateway) registerSchedules() {
 	set.takes = bodies{jsonType: scheduleSpec{}}
 	registerUnconditional(g, set, setSchedule)
 
-	registerUnconditional(g, op("pause-schedule", "POST"+one+"/pause", "Stop a schedule's ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
+	registerUnconditional(g, op("pause-schedule", "POST"+one+"/pause", "Pause a schedule: stop its ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
 		return c.scheduleChanged(c.schedule(in.Schedule).Pause(ctx))
 	})
 	registerUnconditional(g, op("resume-schedule", "POST"+one+"/resume", "Resume a schedule"), func(ctx context.Context, c *call, in *SchedulePath) error {

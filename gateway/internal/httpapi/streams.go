@@ -51,7 +51,7 @@ func (g *Gateway) registerStreams() {
 		returns:     bodies{jsonType: recordPage{}, eventsType: Record{}},
 	}, readRecords)
 	register(g, operation{
-		id: "get-offsets", route: "GET /streams/{name}/offsets", tag: "records", needs: token.Subscribe,
+		id: "get-offsets", route: "GET /streams/{name}/offsets", tag: "records", needs: token.Subscribe, manages: true,
 		summary: "Get the readable range of each shard", returns: bodies{jsonType: offsetList{}},
 	}, readOffsets)
 	register(g, operation{

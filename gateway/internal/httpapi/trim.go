@@ -41,8 +41,8 @@ type shardTrim struct {
 
 func (g *Gateway) registerTrim() {
 	register(g, operation{
-		id: trimOperation, route: "POST /streams/{name}/trim", tag: "records", needs: token.Manage,
-		summary:     "Delete the records before an offset or a time",
+		id: trimOperation, route: "POST /streams/{name}/trim", tag: "records", needs: token.Manage, manages: true,
+		summary:     "Trim a stream: delete the records before an offset or a time",
 		description: "This cannot be undone. If the error's class is unknown, some shards may have been trimmed.",
 		returns:     bodies{jsonType: trimResult{}},
 	}, trim)

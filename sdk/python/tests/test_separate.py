@@ -65,7 +65,9 @@ def test_context_alone_leads_to_the_gateway(tmp_path: Path, start: Start) -> Non
 
     eventually(lists_commands)  # the control plane must confirm it
     assert run("--context admin.yaml key create app --grant *:* --context-out app.yaml")
+    assert run("--context admin.yaml queue create q")
     with margay.connect(context=tmp_path / "app.yaml") as client, socket.socket() as closed:
+        client.queue("q").purge()  # the control plane serves this itself, but is no gateway
         with pytest.raises(margay.MargayError, match="--gateways"):
             client.cache("c").get("k")
 
@@ -74,6 +76,7 @@ def test_context_alone_leads_to_the_gateway(tmp_path: Path, start: Start) -> Non
         closed.bind(("127.0.0.1", 0))
         dead = f"https://127.0.0.1:{closed.getsockname()[1]}"
         start(f"{plane} {url.removeprefix('https://')} --gateways {dead},{gateway['http']}")
+        client.queue("q").purge()
         client.cache("c").put("k", "v")
         entry = client.cache("c").get("k")
         assert entry is not None

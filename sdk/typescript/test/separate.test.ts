@@ -32,7 +32,10 @@ test("a context alone leads to the gateway", async (t) => {
   );
   await eventually(() => run("--context admin.yaml cache create c").catch(() => false));
   await run("--context admin.yaml key create app --grant *:* --context-out app.yaml");
-  const cache = (await site.connect({ context: join(site.home, "app.yaml") })).cache("c");
+  await run("--context admin.yaml queue create q");
+  const client = await site.connect({ context: join(site.home, "app.yaml") });
+  const cache = client.cache("c");
+  await client.queue("q").purge(); // the control plane serves this itself, but is no gateway
   await assert.rejects(cache.get("k"), /--gateways/);
 
   await plane.kill("SIGTERM");

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
+	"margay.dev/gateway"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
 	"margay.dev/wire/httpserver"
@@ -41,7 +43,7 @@ func (a *app) controlPlaneCommand() *cobra.Command {
 		Use:   "controlplane",
 		Short: "Run a control-plane instance of a cluster",
 		Long: `Run the service that stores the catalog, places shards, issues tokens and serves the REST
-API. Records never pass through it.
+API, including trims, purges and schedules. Records never pass through it.
 
 With --postgres, any number of instances share one database and keep no state of their own. With
 --data, a single instance keeps the catalog in a file. If Postgres is down, the instance waits.
@@ -98,7 +100,7 @@ func (d *delayOrOff) Set(s string) error {
 	return nil
 }
 
-// config checks the flags and completes the instance's configuration, except for its listener.
+// config checks the flags and completes the instance's configuration, except for its listener and data plane.
 func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) {
 	cfg := f.instance
 	if (cfg.Dir == "") == (cfg.Postgres+cfg.PostgresFile == "") {
@@ -130,8 +132,7 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 		}
 		cfg.Gateways[i] = u.String()
 	}
-	cfg.DataPlane, err = f.dataPlane()
-	return cfg, errors.Join(err, cfg.Validate())
+	return cfg, cfg.Validate()
 }
 
 // serverLogger returns the logger that --log-level and --log-format describe, and sets current.
@@ -173,9 +174,12 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	if err != nil {
 		return exit.Misuse("%w", err)
 	}
-	if brokers, ok := cfg.DataPlane.(*dataplane.Dialer); ok {
-		defer brokers.Close()
+	brokers, err := f.dataPlane()
+	if err != nil {
+		return exit.Misuse("%w", err)
 	}
+	defer brokers.Close()
+	cfg.DataPlane = brokers
 	if cfg.Listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.listen); err != nil {
 		return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --listen"}
 	}
@@ -191,18 +195,26 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	defer cancel()
 	_, release := a.hangups() // SIGHUP needs no action, but must not end the process
 	defer release()
+	var management *gateway.Management
+	cfg.WrapAPI = func(rest http.Handler) http.Handler {
+		settings := gateway.ManagementConfig{CA: brokers.CA, NamesGateways: len(cfg.Gateways) > 0, Logger: cfg.Logger}
+		management = gateway.NewManagement(settings, rest)
+		return management
+	}
 	var ready bool
 	var failure error // error of the callbacks, which Run calls on this goroutine
-	if f.contextFile != "" {
-		cfg.BrokersChanged = func(info controlplane.InstanceInfo, addresses []string) {
-			err := control.SaveContext(f.contextFile, &control.Context{
-				Name: info.Cluster, Addresses: addresses, HTTP: urls, CA: string(info.CA), APIKey: info.APIKey,
-			})
-			if !ready {
-				failure = err
-			} else if err != nil {
-				cfg.Logger.Warn("cannot update the context file", "error", err)
-			}
+	cfg.BrokersChanged = func(info controlplane.InstanceInfo, addresses []string) {
+		management.SetBrokers(overBothTransports(addresses))
+		if f.contextFile == "" {
+			return
+		}
+		err := writeContext(f.contextFile, &control.Context{
+			Name: info.Cluster, Addresses: addresses, HTTP: urls, CA: string(info.CA), APIKey: info.APIKey,
+		})
+		if !ready {
+			failure = err
+		} else if err != nil {
+			cfg.Logger.Warn("cannot update the context file", "error", err)
 		}
 	}
 	cfg.Ready = func(info controlplane.InstanceInfo) {
@@ -214,6 +226,9 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 		}
 	}
 	err = controlplane.Run(ctx, cfg)
+	if management != nil { // nil if the catalog never opened
+		management.Close()
+	}
 	if err = errors.Join(err, failure); err != nil && !ready {
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the control plane did not start",
@@ -221,6 +236,22 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 		}
 	}
 	return err
+}
+
+// overBothTransports returns seeds that reach the brokers by QUIC or TLS, whichever connects first.
+func overBothTransports(addresses []string) (seeds []string) {
+	for _, address := range addresses {
+		seeds = append(seeds, "margay://"+address, "margay+tls://"+address)
+	}
+	return seeds
+}
+
+// writeContext replaces a context file, but keeps the registry that a user has set in it.
+func writeContext(file string, c *control.Context) error {
+	if old, err := control.LoadContext(file); err == nil { // a missing or unreadable file is replaced
+		connect.KeepRegistry(c, old)
+	}
+	return control.SaveContext(file, c)
 }
 
 // controlPlaneRemedy returns the advice for an instance that did not start.

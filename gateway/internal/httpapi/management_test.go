@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/wire/control"
+)
+
+// management serves the node's control plane as `margay controlplane` does.
+func (f *fixture) management(namesGateways bool) (*Management, caller) {
+	cfg := f.gateway.cfg
+	m := NewManagement(ManagementConfig{CA: cfg.CA, NamesGateways: namesGateways, transport: cfg.Transport}, f.plane)
+	m.SetBrokers(cfg.Brokers)
+	server := f.newServer(m)
+	server.Start()
+	f.t.Cleanup(func() { m.Close(); server.Close() })
+	return m, f.callerAt(server.URL)
+}
+
+func TestControlPlaneManagesLogs(t *testing.T) { simulate(t, testControlPlaneManagesLogs) }
+
+func testControlPlaneManagesLogs(t *testing.T) {
+	f := start(t, Config{})
+	_, plane := f.management(false)
+	f.want(200, push, "job")
+	f.want(200, post, "record")
+	for _, step := range []struct {
+		status              int
+		request, body, want string
+	}{
+		{201, "POST /queues/q/groups", `{"name":"g"}`, `"ready":1`},
+		{204, "PATCH /queues/q/groups/g/settings", `{"max_attempts":3}`, ""},
+		{200, "GET /queues/q/groups/g", "", `"max_attempts":3`},
+		{204, "PUT /queues/q/groups/g/settings", `{}`, ""},
+		{200, "POST /queues/q/purge", "", `"count":1`},
+		{200, "GET /queues/q/groups/g/depth", "", `"ready":0`},
+		{200, "POST /streams/s/trim?before=latest", "", `"deleted":1`},
+		{200, "PUT /queues/q/schedules/n", `{"every":"1h"}`, `"paused":false`},
+		{200, "POST /queues/q/schedules/n/pause", "", `"paused":true`},
+		{404, "GET /queues/q/schedules/none", "", "not_found"},
+		{404, "GET /queues/q/groups/none", "", "not_found"},
+		{405, "OPTIONS /queues/q/groups/g", "", ""},
+	} {
+		r := plane.want(step.status, step.request, step.body)
+		if !strings.Contains(r.body, step.want) || r.header.Get(control.FeaturesHeader) == "" {
+			t.Errorf("%s: got %s with %v, want %s and the features", step.request, r.body, r.header, step.want)
+		}
+	}
+	for range 20 { // the pooled client outlasts its first token
+		time.Sleep(time.Minute)
+		plane.want(200, "GET /streams/s/offsets", "")
+	}
+}
+
+func TestControlPlaneCarriesNoRecords(t *testing.T) { simulate(t, testControlPlaneCarriesNoRecords) }
+
+func testControlPlaneCarriesNoRecords(t *testing.T) {
+	f := start(t, Config{})
+	_, plane := f.management(false)
+	operations := func(c caller) map[string]string {
+		c.base = strings.TrimSuffix(c.base, namespace)
+		document := parse[struct {
+			Paths map[string]map[string]struct{ OperationID string }
+		}](c.want(200, "GET /openapi.json", "").body)
+		routes := map[string]string{}
+		for path, methods := range document.Paths {
+			for method, op := range methods {
+				routes[op.OperationID] = strings.ToUpper(method) + " " + path
+			}
+		}
+		return routes
+	}
+	mounted := strings.Fields(`trim-records accept-loss get-offsets purge-messages cancel-message reschedule-message
+		get-group-depth update-group-settings list-schedules get-schedule create-schedule set-schedule update-schedule
+		pause-schedule resume-schedule run-schedule delete-schedule`)
+	described, parameter := operations(plane), regexp.MustCompile(`\{\w+\}`)
+	// Without a control plane, a gateway describes only its own operations.
+	ofGateway := operations(f.another((*httptest.Server).Start))
+	plane.base = strings.TrimSuffix(plane.base, namespace)
+	for id, route := range ofGateway {
+		if _, has := described[id]; has != slices.Contains(mounted, id) {
+			t.Errorf("the control plane describes %s: %v", id, has)
+		}
+		if slices.Contains(mounted, id) {
+			continue
+		}
+		// Released clients leave a server only after a 404 without these headers.
+		r := plane.want(404, parameter.ReplaceAllString(route, "q"), "", echoHeader, "1")
+		if r.header.Get(control.FeaturesHeader)+r.header.Get(echoHeader) != "" || !strings.Contains(r.body, "margay gateway") {
+			t.Errorf("%s: got %s with %v", id, r.body, r.header)
+		}
+	}
+	if described["queue-pause-group"] == "" || described["get-status"] == "" || ofGateway["publish-records"] == "" {
+		t.Errorf("the control plane describes %v", described)
+	}
+}
+
+func TestControlPlaneLeavesClientsToItsGateways(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, plane := start(t, Config{}).management(true)
+		for _, request := range []string{"POST /queues/q/purge", "GET /queues/q/groups"} {
+			plane.want(200, request, "")
+			if r := plane.want(404, request, "", echoHeader, "1"); r.header.Get(control.FeaturesHeader) != "" {
+				t.Errorf("%s: the headers are %v", request, r.header)
+			}
+		}
+	})
+}
+
+func TestControlPlaneChecksManagers(t *testing.T) { simulate(t, testControlPlaneChecksManagers) }
+
+func testControlPlaneChecksManagers(t *testing.T) {
+	f := start(t, Config{})
+	m, plane := f.management(false)
+	const purge = "POST /queues/q/purge"
+	plane.as("").want(401, purge, "")
+	plane.as(f.key("worker", "consume:default/q").credential).want(403, purge, "")
+
+	manager := plane.as(f.key("manager", "manage:default/q").credential)
+	m.SetBrokers(nil)
+	manager.want(503, purge, "")
+	m.SetBrokers(f.gateway.cfg.Brokers)
+	manager.want(200, purge, "")
+
+	must(0, f.control.Tenancy().Keys("default").Delete(context.Background(), "manager", 0))
+	manager.want(401, purge, "")
+	eventually(t, "failed logins to be limited", func() bool { return manager.try(purge, "").status == http.StatusTooManyRequests })
+	plane.want(200, purge, "")
+}
+
+func TestFilterWithAForeignWildcardGetsAWarning(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := start(t, Config{})
+		const filter, advice = `{"filter":{"patterns":["orders.*"]}}`, "did you mean the prefix"
+		texts := []string{
+			f.want(201, "POST /logs/q/groups", `{"name":"g","settings":`+filter+`}`).body,
+			f.want(200, "GET /logs/q/groups/g", "").body,
+			f.want(204, "PUT /logs/q/groups/g/settings", filter).header.Get(control.WarningHeader),
+			f.want(204, "PATCH /queues/q/groups/g/settings", filter).header.Get(control.WarningHeader),
+			f.want(400, "PUT /logs/q/groups/g/settings", `{"filter":{"patterns":["orders.#"]}}`).body,
+		}
+		for i, text := range texts {
+			if !strings.Contains(text, advice) {
+				t.Errorf("request %d: got %q", i, text)
+			}
+		}
+		if r := f.want(204, "PUT /logs/q/groups/g/settings", `{"filter":{"prefixes":["orders."]}}`); r.header[control.WarningHeader] != nil {
+			t.Errorf("a plain filter got %v", r.header)
+		}
+	})
+}
