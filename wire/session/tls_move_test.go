@@ -176,7 +176,7 @@ func exchange(t *testing.T, l *Lane, frames int, lag time.Duration) received {
 type exchangeCase struct {
 	server   Config
 	up, down int           // frames
-	lag      time.Duration // of both readers
+	lag      time.Duration // delay before both readers start
 	onDial   func(*delayedConn) error
 	during   func(*pipedBroker, Conn, *Lane) // runs concurrently with the exchange
 	check    func(t *testing.T, b *pipedBroker, c Conn, atServer, atClient received)

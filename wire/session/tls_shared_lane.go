@@ -76,9 +76,8 @@ func (s *tlsStream) takeData(p []byte) error {
 		return code.New(code.Protocol, "lane %d: the peer sent %d bytes with credit for %d", s.number, len(p), f.granted)
 	}
 	f.granted -= len(p)
-	stopped := s.in != nil // the peer learns of that by a Stop or Reset
-	if len(p) == 0 || stopped {
-		return nil
+	if len(p) == 0 || s.in != nil {
+		return nil //nolint:nilerr // data that crosses our Stop or Reset breaks no rule
 	}
 	if f.unread == nil {
 		f.unread = p
