@@ -113,7 +113,7 @@ func costOf(before observation, start startup, after observation, clients float6
 // startup describes the start of a fleet.
 type startup struct {
 	took time.Duration // until the last client's record was acknowledged
-	cpu  time.Duration // of the servers, in that time and the settling after it
+	cpu  time.Duration // the servers' CPU time until then, and while they settle
 }
 
 // connect grows each process of the fleet to the given number of clients.
