@@ -93,6 +93,7 @@ func readAsReleased(data []byte) promised {
 
 func TestUpdateCostsTheSameWithManyShards(t *testing.T) {
 	const updates = 3000 // enough to include a rewrite of the larger files
+	var largest int64
 	cost := func(shards int) (bytes, flushes int64) {
 		disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 		s, p := open(t, disk), promised{}
@@ -100,7 +101,9 @@ func TestUpdateCostsTheSameWithManyShards(t *testing.T) {
 		disk.Add(&faultfs.Rule{Hook: func(c faultfs.Call) {
 			if c.Op == faultfs.WriteAt {
 				bytes += c.Size
-			} else if c.Op == faultfs.Sync || c.Op == faultfs.SyncDir {
+				largest = max(largest, c.Size)
+			}
+			if c.Op == faultfs.Sync || c.Op == faultfs.SyncDir {
 				flushes++
 			}
 		}})
@@ -114,6 +117,9 @@ func TestUpdateCostsTheSameWithManyShards(t *testing.T) {
 	many, flushes := cost(2000)
 	if many > 2*few || many > 4<<10 || flushes > 4 {
 		t.Errorf("an update writes %d bytes with 200 shards, and %d bytes in %d flushes with 2,000", few, many, flushes)
+	}
+	if largest > 16<<10 { // the kernel would charge each later append for all of it
+		t.Errorf("one write has %d bytes", largest)
 	}
 }
 

@@ -237,7 +237,11 @@ func (s *Store) replaceFiles(counter uint64, changed map[control.ShardRef]*recor
 // in that case the file is overwritten in place. That is safe while the other file is intact.
 func (s *Store) write(i int, data []byte) (inPlace bool, err error) {
 	name := path.Join(s.dir, fileNames[i])
-	err = vfs.WriteFile(s.fs, name, pad(data))
+	fs := s.fs
+	if takesAppends(data) {
+		fs = inPieces{fs}
+	}
+	err = vfs.WriteFile(fs, name, pad(data))
 	if err == nil {
 		s.intact[i] = true
 	}
