@@ -138,7 +138,7 @@ func (c *Conn) greet(ctx context.Context) error {
 	if err := lane.SendFrame(corrAuth, &wire.Auth{Token: c.token}); err != nil {
 		return err
 	}
-	defer c.pingDuringHandshake()()
+	defer c.pingDuringHandshake(ctx)()
 	if err := c.expect(&c.Hello); err != nil {
 		return err
 	}

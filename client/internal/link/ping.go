@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
 
@@ -77,21 +78,29 @@ func (c *Conn) dialAgain(ctx context.Context, timeout time.Duration) (session.Co
 
 // pingDuringHandshake pings until stop is called. A process that exits during the handshake may not
 // close the connection, and only a further packet makes its successor reset it.
-func (c *Conn) pingDuringHandshake() (stop func()) {
+//
+// The reset of a successor with another key is a stray packet. No claim or last will depends on the
+// connection yet, so silence after one is reason enough to dial again.
+func (c *Conn) pingDuringHandshake(ctx context.Context) (stop func()) {
 	var wg sync.WaitGroup
-	done := make(chan struct{})
+	ctx, cancel := context.WithCancel(ctx)
 	wg.Go(func() {
 		for n := 0; ; n++ {
 			select {
 			case <-time.After(backoff.Doubled(handshakePing, n, c.Waits().Patience())):
 				c.reply(corrPing, &wire.Ping{})
-			case <-done:
+			case <-c.control.Strays():
+				if silent := c.probe(ctx); silent() {
+					_ = c.Close(code.Unavailable, "another server has taken over the broker's address")
+					return
+				}
+			case <-ctx.Done():
 				return
 			}
 		}
 	})
 	return func() {
-		close(done)
+		cancel()
 		wg.Wait()
 	}
 }
