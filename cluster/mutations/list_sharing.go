@@ -62,9 +62,9 @@ func sharingRules() []mutation {
 		{
 			name: "close-a-narrowed-connection-with-claims",
 			why:  "Claims and last wills need only small packets, and must outlast a fall of the path MTU.",
-			file: "wire/session/quic_path.go",
-			old:  "	if rescue == nil || !(*rescue)() {\n",
-			new:  "	if rescue == nil || true {\n",
+			file: "client/internal/link/conn.go",
+			old:  "			wait.Signal(c.narrowed)\n			return true\n",
+			new:  "			return false\n",
 
 			caught: by("cluster/bubble", "TestClaimsAndWillsSurviveAFallenMTU"),
 		},

@@ -37,7 +37,7 @@ import (
 // broker spends nothing on a handshake until it responds.
 //
 // [Waits.Far] is the only test of distance. It selects the shortcuts that save round trips at the
-// price of more sockets or batches.
+// price of more connections or batches.
 
 const (
 	// timeoutTrips allows for the handshakes over TLS, with a lost packet in each.
@@ -71,7 +71,7 @@ func (w Waits) Patience() time.Duration { return w.base() / 4 }
 // Plus returns d, and the time that distance adds to a request on a new connection.
 func (w Waits) Plus(d time.Duration) time.Duration { return d + connectTrips*w.RoundTrip }
 
-// Far reports whether round trips cost more than further sockets.
+// Far reports whether round trips cost more than further connections.
 func (w Waits) Far() bool { return w.RoundTrip >= session.FarRoundTrip }
 
 // pause returns the time between a failed dial and the next.
