@@ -277,7 +277,9 @@ func publishAcrossAMove(t *testing.T, b *Bubble, shards int, at time.Duration, f
 	p := n.Connect(append(opts, sockets.option())...).Publisher("s")
 	publish(t, p, keyRecord("k", "first"))
 	futures := make(chan client.Future, records)
-	go func() {
+	var flow sync.WaitGroup
+	defer flow.Wait()
+	flow.Go(func() {
 		defer close(futures)
 		for i := range records {
 			rec := keyRecord("k", fmt.Sprint(i))
@@ -287,7 +289,7 @@ func publishAcrossAMove(t *testing.T, b *Bubble, shards int, at time.Duration, f
 			futures <- p.PublishAsync(t.Context(), rec)
 			time.Sleep(5 * time.Millisecond)
 		}
-	}()
+	})
 	select {
 	case <-dialed:
 	case <-time.After(time.Minute):
