@@ -34,8 +34,9 @@ import (
 const clientName = "margay-go/0.11.0"
 
 const (
-	// keepAlive is the keepalive interval of an idle connection.
-	keepAlive = 3 * time.Second
+	// keepAlive is the transport's keepalive interval. It is a little longer than the default interval
+	// between pings. QUIC counts it from the previous pong, and would otherwise race the next one.
+	keepAlive = 3*time.Second + 100*time.Millisecond
 	// maxIdle is the idle timeout offered to brokers. The lower offer applies, so this is the
 	// largest value of the broker's session.idle setting.
 	maxIdle = 10 * time.Minute
