@@ -68,7 +68,7 @@ func deliveryRules() []mutation {
 		{
 			name: "advance-the-position-past-an-unreported-loss",
 			why:  "R2: a subscriber that resumes there would never learn of the loss.",
-			file: "broker/stream/stream.go",
+			file: "broker/stream/progress.go",
 			old:  "		s.gap(p, lost.From, lost.To, wire.GapDropped)\n		p.next",
 			new:  "		_ = lost\n		p.next",
 
