@@ -156,7 +156,7 @@ func TestAuditFilters(t *testing.T) {
 	}
 }
 
-// listAudit avoids the Go client, which applies the filters again. It reads one entry per page.
+// listAudit reads one entry per page, so that the filters must hold across pages.
 func (s *site) listAudit(tenant, query string) (all []control.AuditEntry) {
 	url := s.url + "/v1/audit"
 	if tenant != "" {
