@@ -55,7 +55,8 @@ func (e *AuditEntry) log() string {
 	return FullName(elements[0], elements[2], elements[4])
 }
 
-// FindAudit is like [Tenancy.Audit] for the entries that a filter selects.
+// FindAudit is like [Tenancy.Audit] for the entries that a filter selects. Releases up to 0.11 refuse
+// every filter but After.
 func (t Tenancy) FindAudit(ctx context.Context, tenant string, f AuditFilter) iter.Seq2[AuditEntry, error] {
 	query := url.Values{"limit": {"1000"}, "after": {strconv.FormatUint(f.After, 10)}}
 	for name, value := range map[string]string{"actor": f.Actor, "action": f.Action, "log": f.Log} {
@@ -66,14 +67,5 @@ func (t Tenancy) FindAudit(ctx context.Context, tenant string, f AuditFilter) it
 	if !f.Since.IsZero() {
 		query.Set("since", f.Since.UTC().Format(time.RFC3339Nano))
 	}
-	return func(yield func(AuditEntry, error) bool) {
-		for e, err := range allPages[AuditEntry](ctx, t.client, scopePath(tenant)+"/audit?"+query.Encode()) {
-			if err == nil && !f.Matches(&e) { // releases up to 0.11 ignore the filters
-				continue
-			}
-			if !yield(e, err) {
-				return
-			}
-		}
-	}
+	return allPages[AuditEntry](ctx, t.client, scopePath(tenant)+"/audit?"+query.Encode())
 }

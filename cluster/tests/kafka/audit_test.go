@@ -336,6 +336,7 @@ func matches(pattern, text string) (found []string) {
 
 func repositoryFile(t *testing.T, name string) string {
 	t.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	text, err := os.ReadFile("../../../" + name)
 	must(t, err)
 	return string(text)

@@ -32,7 +32,7 @@ type entry struct {
 	changed bool // the entry is in [Outbox.changed]
 
 	written chan struct{} // closed after the first attempt to flush the entry; nil if an earlier process made it
-	durable bool          // that attempt succeeded; may be read without the lock once written is closed
+	durable bool          // the first flush succeeded; readable without the lock once written is closed
 
 	running   int // parts that have begun and not finished
 	results   results

@@ -134,7 +134,7 @@ func decodeFile(data []byte, halfSize int) (contents, error) {
 
 func replay(records []record) []control.AuditEntry {
 	type placed struct {
-		position int // of the entry's first line
+		position int // number of the entry's first line
 		entry    *control.AuditEntry
 	}
 	byKey := map[string]placed{}

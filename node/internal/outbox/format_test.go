@@ -15,6 +15,7 @@ import (
 // example returns the file that the format's page shows.
 func example(tb testing.TB) []byte {
 	tb.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	page, err := os.ReadFile("../../../docs/formats/outbox.md")
 	if err != nil {
 		tb.Fatal(err)

@@ -26,7 +26,7 @@ type history struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
 	promised map[string]bool   // by resource
-	results  map[string]string // of the commands that have ended, by resource
+	results  map[string]string // results of the commands that have ended, by resource
 }
 
 func newHistory(t *testing.T, seed uint64) *history {
