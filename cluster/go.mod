@@ -86,7 +86,7 @@ require (
 	golang.org/x/text v0.45.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
-	margay.dev/internal v0.0.0 // indirect
+	margay.dev/internal v0.0.0
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/node v0.0.0
 )

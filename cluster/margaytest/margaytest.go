@@ -16,7 +16,8 @@
 // that stop and start together, so that logs are replicated. [Node.Address] and [Node.HTTP] then
 // refer to the leader of the first log's first shard, and [Node.Dir] to the first broker.
 //
-// To kill or partition individual brokers, use [margay.dev/cluster].
+// A [Tap] stops an application at a chosen operation. To kill or partition individual brokers, use
+// [margay.dev/cluster].
 package margaytest
 
 import (
