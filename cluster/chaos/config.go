@@ -40,6 +40,9 @@ type Config struct {
 	// Program is the command line of an application that writes a history to be checked.
 	// The cluster then has an HTTP gateway.
 	Program []string
+	// Check is a shell command that judges the Program once it has ended. The history is then optional.
+	// The run takes the Program's logs from the catalog, and does not wait for its progress.
+	Check string
 	// Faults limits the run to some of [Faults]. The default is all that the system supports; see
 	// [Report.Omitted].
 	Faults []string
@@ -65,6 +68,8 @@ type Config struct {
 	Dir string
 	// OnFault, if set, is called when a fault has begun.
 	OnFault func(Fault)
+	// OnWait, if set, is told why the first fault has not begun five seconds after the Program.
+	OnWait func(reason string)
 
 	noLinks error // why the run cannot emulate links; set by Resolve
 }
@@ -113,6 +118,8 @@ func (c *Config) Resolve() error {
 		return errors.New("the faults controlplane, recreate and kafka-outage need a separate control plane")
 	case c.Store != local.Joined && slices.ContainsFunc(joinedKinds(), func(k kind) bool { return slices.Contains(c.Faults, k.name) }):
 		return errors.New("the faults catalog-stall, catalog-full, control-port, addresses and removed-node need the joined store")
+	case c.Check != "" && len(c.Program) == 0:
+		return errors.New("a check needs a program: put its command after --")
 	case len(c.Program) > 0:
 		if _, err := exec.LookPath(c.Program[0]); err != nil {
 			return err
@@ -170,6 +177,9 @@ func (c *Config) arguments() []string {
 	}
 	for _, setting := range c.Settings {
 		args = append(args, "--set", setting)
+	}
+	if c.Check != "" {
+		args = append(args, "--check", c.Check)
 	}
 	if len(c.Program) > 0 {
 		args = append(append(args, "--"), c.Program...)

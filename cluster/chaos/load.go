@@ -110,11 +110,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 	if len(cfg.Program) == 0 {
 		return nil
 	}
-	if l.program, err = startProgram(cfg, c, l.proxies.gatewayURL(c), l.client, stop); err != nil {
+	if l.program, err = startProgram(ctx, cfg, c, l.proxies.gatewayURL(c), l.client, stop); err != nil {
 		return err
 	}
 	l.workloads = append(l.workloads, namedWorkload{"program", l.program})
-	return l.program.awaitFirstOperation(ctx)
+	return l.program.awaitFirstLog(ctx, cfg.OnWait)
 }
 
 func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string, seed uint64) (workload.Workload, error) {

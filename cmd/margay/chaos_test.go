@@ -61,11 +61,26 @@ func TestChaosReportsAFaultyProgram(t *testing.T) {
 	}
 }
 
+func TestChaosJudgesAProgramWithoutAHistoryByItsCheck(t *testing.T) {
+	t.Parallel()
+	h := newHome(t)
+	margay := h.command().Path
+	args := append(strings.Fields(oneFault+"--faults clock --junit r.xml --check"), margay+" stream list -o raw; exit 7")
+	got := h.run("", append(args, "--", "sh", "-c", `"$0" stream create unrecorded --timeout 1m && exec sleep 3600`, margay)...)
+	r := objects[chaos.Report](t, got.out)[0]
+	if got.code != 1 || len(r.Faults) != 1 || len(r.Violations) != 1 || !strings.Contains(r.Violations[0], "exit status 7; its output ends with:\nunrecorded") {
+		t.Errorf("got %+v", got)
+	}
+	if text, err := os.ReadFile(h.path("r.xml")); !strings.Contains(string(text), `failures="1"`) {
+		t.Errorf("JUnit: %v\n%s", err, text)
+	}
+}
+
 func TestChaosRefusesBadInput(t *testing.T) {
 	h := newHome(t)
 	for _, args := range []string{
 		"--workload topic", "--minutes 0", "--minutes NaN", "--minutes 121", "--faults flood", "--faults postgres",
-		"--store etcd", "--dir .", "--report missing/r.html", "sh", "-- ./missing",
+		"--store etcd", "--dir .", "--report missing/r.html", "sh", "-- ./missing", "--check true", "--junit missing/r.xml",
 	} {
 		if got := h.run("", strings.Fields(oneFault+args)...); got.code != 2 {
 			t.Errorf("%s: got %+v, want exit 2", args, got)

@@ -41,6 +41,12 @@ func TestClusterCommands(t *testing.T) {
 	h.ok("stream", "create", "s")
 	h.ok("pub", "s", "before")
 	leader := objects[struct{ Leader string }](t, h.ok("shard", "list", "s", "-o", "json"))[0].Leader
+	if got := cluster("clock", "leader:s/0", "--offset", "0s"); len(got) != 1 || got[0].Name != leader {
+		t.Errorf("leader:s/0 stands for %+v, want %s", got, leader)
+	}
+	cluster("disk", "stalled", "b1", "b2", "b3")
+	h.ok("cluster", "lose-packets", "b1")
+	cluster("heal") // or the next publish would hang
 	for _, step := range [][2]string{
 		{"kill", local.Stopped}, {"start", local.Running}, {"freeze", local.Frozen}, {"resume", local.Running}, {"wipe", local.Stopped},
 	} {
@@ -64,6 +70,8 @@ func TestClusterCommands(t *testing.T) {
 		"up --dir other --set nothing=1": 4, "up --brokers 1 --dir other --set gateway.origins=bad": 4,
 		"kill b9": 5, "kill postgres": 5, "partition b1 b1": 4,
 		"link b1 b2 --delay 1ms": 4, "silence b1": 4, "slow-lookups 1s b1": 4, // without --links
+		"disk broken b1": 2, "disk full cp1": 5, "clock b1": 2, "clock b1 --offset 1h": 4, "lose-packets cp1": 5,
+		"kill leader:s": 2, "kill leader:s/9": 5, "kill leader:absent/0": 5, "partition clients b1": 5,
 		"freeze " + leader: 4, "status --dir nowhere": 5,
 	} {
 		if got := h.run("", strings.Fields("cluster "+command)...); got.code != code {

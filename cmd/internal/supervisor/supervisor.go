@@ -43,6 +43,8 @@ type Request struct {
 	Names       []string
 	Link        local.Link    // for "link"
 	LookupDelay time.Duration // for "slow-lookups"
+	Disk        local.Disk    // for "disk"
+	ClockOffset time.Duration // for "clock"
 }
 
 type response struct {
@@ -164,13 +166,23 @@ func (h *handler) perform(ctx context.Context, req Request) error {
 		return c.Silence(req.Names...)
 	case action == "slow-lookups":
 		return c.SlowLookups(req.LookupDelay, req.Names...)
+	case action == "disk":
+		return c.SetDisk(req.Disk, req.Names...)
+	case action == "clock":
+		return c.SetClock(req.ClockOffset, req.Names...)
+	case action == "lose-packets":
+		for _, name := range req.Names {
+			if err := c.LosePackets(name); err != nil {
+				return err
+			}
+		}
 	case action == "add":
 		_, err := c.Add(ctx)
 		return err
 	case action == "failover":
 		return c.FailOver(ctx)
 	case action == "heal":
-		return c.Heal()
+		return errors.Join(c.Heal(), c.SetDisk(local.DiskHealthy, c.Brokers()...), c.SetClock(0, c.Brokers()...))
 	case action == "down":
 		h.down()
 	case action != "status":

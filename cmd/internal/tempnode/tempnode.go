@@ -35,6 +35,7 @@ type Node struct {
 	*child.Process `json:"-"`
 	Address        string `json:"address"`
 	HTTP           string `json:"http"`
+	Kafka          string `json:"kafka"` // empty without a listener for Kafka clients
 }
 
 // Start starts a node with further arguments of `margay serve`, and returns once it is ready.

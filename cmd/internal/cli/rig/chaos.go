@@ -20,13 +20,14 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/cmd/internal/junit"
 	"margay.dev/cmd/internal/output"
 )
 
 func (a *app) chaosCommand() *cobra.Command {
 	var cfg chaos.Config
 	var minutes float64
-	var report string
+	var report, junitFile string
 	cmd := &cobra.Command{
 		Use:   "chaos [flags] [-- CMD...]",
 		Short: "Inject faults into a new cluster under load, and check what clients observe",
@@ -36,7 +37,8 @@ unless the run passes. Other clusters and your contexts are not touched.
 
 With CMD, run your own program and check the history that it appends to the file $CHAOS_HISTORY.
 It finds the cluster in the context file $MARGAY_CONTEXT, or over HTTP at $CHAOS_GATEWAY with the
-key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
+key $CHAOS_API_KEY. See docs/guide/chaos.md for the format. With --check, a command of yours judges
+the program instead, and the history is optional.`,
 		Example: "  margay cluster chaos --workload mixed --minutes 10 --seed 1\n  margay cluster chaos --faults kill,partition -- ./myapp",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +58,7 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 			if len(args) == 0 && slices.ContainsFunc(cfg.Settings, func(s string) bool { return strings.HasPrefix(s, "gateway.") }) {
 				a.Warn("the gateway.* settings have no effect: only a run with CMD has a gateway")
 			}
-			return a.runChaos(cmd.Context(), cfg, cmp.Or(report, fmt.Sprintf("chaos-%d.html", cfg.Seed)))
+			return a.runChaos(cmd.Context(), cfg, cmp.Or(report, fmt.Sprintf("chaos-%d.html", cfg.Seed)), junitFile)
 		},
 	}
 	flags := cmd.Flags()
@@ -73,6 +75,8 @@ key $CHAOS_API_KEY. See docs/guide/chaos.md for the format.`,
 	flags.StringArrayVar(&cfg.Settings, "set", nil, settingsUsage)
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs (default: a temporary one, deleted if the run passes)")
 	flags.StringVar(&report, "report", "", "file for the HTML report (default chaos-SEED.html)")
+	flags.StringVar(&cfg.Check, "check", "", "shell command that judges CMD once it has ended")
+	flags.StringVar(&junitFile, "junit", "", junitUsage)
 	command.Complete(cmd, "workload", chaos.Workloads()...)
 	command.Complete(cmd, "faults", chaos.Faults()...)
 	command.Complete(cmd, "store", local.Embedded, local.Postgres, local.Joined)
@@ -92,11 +96,9 @@ func checkWritable(path string) error {
 	return err
 }
 
-func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path string) error {
-	if cfg.Dir != "" { // it may be the report's directory too
-		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
-			return exit.Misuse("--dir: %w", err)
-		}
+func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path, junitFile string) error {
+	if err := prepareOutputs(cfg.Dir, junitFile); err != nil {
+		return err
 	}
 	if err := checkWritable(path); err != nil {
 		return exit.Misuse("--report: %w", err)
@@ -104,20 +106,19 @@ func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path string) error
 	if a.Format() == output.Text {
 		a.Warn("starting a cluster for %v of faults with seed %d", cfg.Duration, cfg.Seed)
 		cfg.OnFault = func(f chaos.Fault) { a.Warn("%v", f) }
+		cfg.OnWait = func(reason string) { a.Warn("%s", reason) }
 	}
 	r, err := chaos.Run(ctx, cfg)
 	if err != nil {
+		err = errors.Join(err, writeJUnit(junitFile, "chaos", notStarted(err)))
 		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/chaos.md"}
 	}
-	words := []string{a.process.Self()}
-	for _, arg := range r.Arguments {
-		words = append(words, cmp.Or(command.QuoteForShell(arg), "''"))
-	}
-	repeat := strings.Join(words, " ")
+	repeat := a.commandLine(r.Arguments)
 	page, err := os.Create(path)
 	if err == nil {
 		err = errors.Join(r.WriteHTML(page, repeat), page.Close())
 	}
+	err = errors.Join(err, writeJUnit(junitFile, "chaos", chaosCase(r, repeat)))
 	if err = errors.Join(err, a.printChaos(r, repeat, path), a.Flush()); err != nil || r.Verdict == chaos.Passed {
 		return err
 	}
@@ -153,4 +154,17 @@ func (a *app) printChaos(r *chaos.Report, repeat, path string) error {
 		lines = append(lines, paint(r.Summary()), "report: "+path, "repeat: "+repeat)
 		return a.Line("%s", a.Lines(strings.Join(lines, "\n")))
 	}
+}
+
+// chaosCase returns a run as one test, because a violation cannot be blamed on one fault.
+func chaosCase(r *chaos.Report, repeat string) junit.Case {
+	c := junit.Case{Name: "faults", Seconds: r.Seconds}
+	message := &junit.Message{Summary: r.Summary(), Details: strings.Join(append(slices.Clone(r.Violations), "repeat: "+repeat), "\n")}
+	switch r.Verdict {
+	case chaos.Failed:
+		c.Failure = message
+	case chaos.Inconclusive:
+		c.Error = message
+	}
+	return c
 }

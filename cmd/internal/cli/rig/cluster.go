@@ -36,8 +36,8 @@ func (a *app) clusterCommand() *cobra.Command {
 		Use:   "cluster",
 		Short: "Run a throwaway cluster on this machine and inject faults into it",
 		Long: `Run a cluster of real processes on free loopback ports, for development and testing. The processes are
-named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway, postgres and standby. No fault
-needs root.`,
+named b1, b2, ... for brokers, cp1, cp2, ... for control planes, gateway, postgres and standby. The name
+leader:LOG/SHARD stands for the broker that leads a shard. No fault needs root.`,
 		Example: "  margay cluster up\n  margay cluster kill b2",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    command.Group,
@@ -56,6 +56,12 @@ needs root.`,
 	var oneWay bool
 	partition := c.command("partition A B...", "Drop the traffic between A and each B; clients still reach both", cobra.MinimumNArgs(2),
 		func(ctx context.Context, action string, names []string) error {
+			if slices.Contains(names, local.Clients) {
+				return &exit.Error{
+					Err: errors.New("a partition separates only servers"), Code: exit.NotThere,
+					Do: "to cut the clients off, use `margay cluster silence` on a cluster with --links",
+				}
+			}
 			if oneWay {
 				action = "drop"
 			}
@@ -68,10 +74,11 @@ needs root.`,
 		return supervisor.Background(cmd.Context(), a.Streams.In, a.Streams.Out)
 	}
 	cmd.AddCommand(c.linkCommands()...)
-	cmd.AddCommand(c.upCommand(), a.chaosCommand(), partition, supervise,
+	cmd.AddCommand(c.faultCommands()...)
+	cmd.AddCommand(c.upCommand(), a.chaosCommand(), a.sweepCommand(), a.keepCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
 		c.command("failover", "Promote the Postgres standby; the two servers exchange their names", cobra.NoArgs, c.act, "", "--dir ./trial"),
-		c.command("heal", "Remove all partitions and other network faults", cobra.NoArgs, c.act, "", "--dir ./trial"),
+		c.command("heal", "Remove all partitions and other faults of the network, disks and clocks", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("status", "List the processes, partitions and links", cobra.NoArgs, c.act, "", "--output json"),
 		c.command("down", "Stop the cluster and delete its data and context", cobra.NoArgs, c.down, "", "--dir ./trial"),
 	)
@@ -216,8 +223,15 @@ func (c *localCluster) act(ctx context.Context, action string, names []string) e
 	return c.send(ctx, supervisor.Request{Action: action, Names: names}, names)
 }
 
-// send is act for a request with parameters.
+// send is act for a request with parameters. The names to print are the request's, or none.
 func (c *localCluster) send(ctx context.Context, req supervisor.Request, names []string) error {
+	var err error
+	if req.Names, err = c.resolveLeaders(ctx, req.Names); err != nil {
+		return err
+	}
+	if len(names) > 0 {
+		names = req.Names
+	}
 	processes, err := supervisor.Send(ctx, c.dir, req)
 	var rows [][]string
 	for _, p := range processes {

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sweep
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/internal/tap"
+)
+
+// observed returns the profile of some events, each as the text of its point and its number.
+func observed(t *testing.T, kafka bool, events ...string) *profile {
+	p := newProfile()
+	for _, text := range events {
+		point, times, err := tap.ParsePoint(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range times {
+			p.add(0, tap.Event{Point: point, Kafka: kafka})
+		}
+	}
+	return p
+}
+
+func TestFirstPassHitsEachOperationOnce(t *testing.T) {
+	events := []string{"after deliver q/0 #3", "after deliver q/1", "after deliver q/2", "after publish s #5", "before ack q", "before get c"}
+	for _, c := range []struct {
+		kafka, hasApps bool
+		want           string
+	}{
+		{false, true, "crash after publish s #2,crash before ack q #1,unknown after publish s #2," +
+			"pause after deliver q/0 #2,pause after publish s #2," +
+			"delay after deliver q/0 #2,delay after deliver q/1 #1,delay after publish s #2"},
+		{true, false, "delay after deliver q/0 #2,delay after deliver q/1 #1,delay after publish s #2"},
+	} {
+		var names []string
+		for _, f := range observed(t, c.kafka, events...).firstPass(c.hasApps) {
+			names = append(names, f.String())
+		}
+		if got := strings.Join(names, ","); got != c.want {
+			t.Errorf("got  %s\nwant %s", got, c.want)
+		}
+	}
+}
+
+func TestPassesCoverEveryOccurrenceOnceByNamesThatRepeatThem(t *testing.T) {
+	apps := []string{"a", "b"}
+	p := observed(t, false, "after put acme/prod/c #6", "after deliver acme/prod/q/3 #2")
+	p.workTime = time.Second
+	tried := map[fault]bool{}
+	for _, f := range p.firstPass(true) {
+		tried[f] = true
+	}
+	var timed int
+	for f := range p.laterPasses(rand.New(rand.NewPCG(1, 1)), []int{0, 1}, tried) {
+		if parsed, err := parseFault(f.String(), apps); parsed != f || tried[f] {
+			t.Fatalf("%v: read as %v, %v; tried before: %v", f, parsed, err, tried[f])
+		}
+		if !f.timed() {
+			tried[f] = true
+		} else if timed++; timed == 20 {
+			break
+		}
+	}
+	if want := 4*6 + 2*2; len(tried) != want {
+		t.Errorf("tried %d faults, want %d", len(tried), want)
+	}
+}
+
+func TestHoldOutlastsOnlyTheTTLsThatItCan(t *testing.T) {
+	p := newProfile()
+	p.add(0, tap.Event{Point: tap.Point{Kind: tap.Put, Log: "locks"}, TTLs: []time.Duration{3 * time.Second, 24 * time.Hour}})
+	p.add(0, tap.Event{Point: tap.Point{Kind: tap.Publish, Log: "calls"}, TTLs: []time.Duration{10 * time.Second}})
+	for log, want := range map[string]time.Duration{"audit": 4 * time.Second, "calls": 11 * time.Second} {
+		if got := p.hold(fault{action: delay, operation: operation{Point: tap.Point{Log: log}}}, false); got != want {
+			t.Errorf("%s: got %v, want %v", log, got, want)
+		}
+	}
+}
