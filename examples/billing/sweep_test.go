@@ -18,6 +18,7 @@ func TestEachFaultExposesItsBug(t *testing.T) {
 	if os.Getenv("MARGAY_TEST_SWEEP") == "" {
 		t.Skip("run ./task test-sweep")
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see the binary or the SDK
 	billing := filepath.Join(t.TempDir(), "billing")
 	if output, err := exec.CommandContext(t.Context(), "go", "build", "-o", billing, ".").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, output)
