@@ -4,6 +4,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"margay.dev/broker/host"
@@ -22,6 +23,19 @@ type Getter struct {
 // Get returns the values of as many of the keys, in order, as fit in one response. It does not wait
 // for AtLeast; see [Await].
 func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, error) {
+	return g.get(ctx, s, f, false)
+}
+
+// GetCached is like [Getter.Get], but reads nothing from the log. If the value cache lacks a value, or
+// if Get would fail, it returns nil.
+func (g *Getter) GetCached(ctx context.Context, s Shard, f *wire.Get) *wire.Got {
+	got, _ := g.get(ctx, s, f, true) // the caller's Get reports the error
+	return got
+}
+
+var errNotCached = errors.New("the value cache lacks a value")
+
+func (g *Getter) get(ctx context.Context, s Shard, f *wire.Get, onlyCached bool) (*wire.Got, error) {
 	r, err := read(ctx, s)
 	if err != nil {
 		return nil, err
@@ -31,9 +45,13 @@ func (g *Getter) Get(ctx context.Context, s Shard, f *wire.Get) (*wire.Got, erro
 	x.offerTo, _ = s.(cachingShard)
 	defer func() { x.offerTo = nil }() // an idle Getter must not keep the shard alive
 	for _, key := range f.Keys {
-		if at, ok := r.lookup(key); !ok {
+		switch at, ok := r.lookup(key); {
+		case !ok:
 			x.add(key, nil)
-		} else if !x.addHot(key, &at) {
+		case x.addHot(key, &at):
+		case onlyCached:
+			return nil, errNotCached
+		default:
 			x.add(key, &at)
 		}
 	}

@@ -36,6 +36,29 @@ func TestCachedValueFollowsWritesAndExpiry(t *testing.T) {
 	})
 }
 
+func TestGetCachedNeedsEveryValue(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, b *bench) {
+		b.put(rec("a", "1"), rec("b", "2"))
+		ask := &wire.Get{Keys: [][]byte{[]byte("a"), []byte("none"), []byte("b")}}
+		var g cache.Getter
+		for _, key := range []string{"a", "b"} {
+			if got := g.GetCached(t.Context(), b.shard, ask); got != nil {
+				t.Fatalf("got %+v before %q was cached", got, key)
+			}
+			b.get(key)
+			b.get(key)
+		}
+		got := g.GetCached(t.Context(), b.shard, ask)
+		if want := b.get("a", "none", "b"); got == nil || !bytes.Equal(got.Append(nil), want.Append(nil)) {
+			t.Fatalf("got %+v, want %+v", got, want)
+		}
+		b.put(rec("b", "3"))
+		if got := g.GetCached(t.Context(), b.shard, ask); got != nil {
+			t.Fatalf("got %+v after a put", got)
+		}
+	})
+}
+
 func TestCachedValuesCountTowardsResponseLimit(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, b *bench) {
 		b.put(rec("large", strings.Repeat("v", 3<<20)))

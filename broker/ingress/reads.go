@@ -25,6 +25,8 @@ const (
 	// fewKeys is the largest Get served on the lane's own goroutine, which is faster than waking
 	// another. Larger ones would delay the lane's later requests.
 	fewKeys = 16
+	// cachedKeys replaces fewKeys if the value cache has all the values, so that no read waits for a disk.
+	cachedKeys = 64
 	// maxAsync limits a connection's asynchronous requests.
 	maxAsync = 256
 	// laneLists and allLists limit concurrent large reads per lane and per server. Each may hold a
@@ -57,7 +59,7 @@ func (g *getState) done() {
 	}
 }
 
-// get serves a Get, inline if it has few keys and need not wait.
+// get serves a Get, inline if it need not wait, and has few keys or only cached values.
 func (l *lane) get(ctx context.Context, h wire.Header) error {
 	g := getStates.Get().(*getState)
 	body, err := l.lane.AppendBody(g.body[:0])
@@ -82,6 +84,12 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 		defer g.done()
 		return l.got(ctx, h.Corr, s, g)
 	}
+	if reached && len(g.asks.Keys) <= cachedKeys {
+		if got := g.getter.GetCached(ctx, s, &g.asks); got != nil {
+			defer g.done()
+			return l.respondToGet(h.Corr, s, func() (*wire.Got, error) { return got, nil })
+		}
+	}
 	return l.async(h.Corr, func() {
 		defer g.done()
 		if !reached {
@@ -102,8 +110,13 @@ func (l *lane) get(ctx context.Context, h wire.Header) error {
 
 // got reads the keys and sends the response.
 func (l *lane) got(ctx context.Context, corr uint64, s *host.Shard, g *getState) error {
+	return l.respondToGet(corr, s, func() (*wire.Got, error) { return g.getter.Get(ctx, s, &g.asks) })
+}
+
+// respondToGet sends the result of read, unless a quota or the shard's state refuses it.
+func (l *lane) respondToGet(corr uint64, s *host.Shard, read func() (*wire.Got, error)) error {
 	response, err := metered(l, s, func() (wire.Frame, error) {
-		got, err := g.getter.Get(ctx, s, &g.asks)
+		got, err := read()
 		if err != nil {
 			return nil, err
 		}

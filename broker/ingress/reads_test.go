@@ -5,6 +5,7 @@ package ingress_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -261,4 +262,27 @@ func TestShutdownEndsWatchesWithAPosition(t *testing.T) {
 		t.Errorf("got end %+v, want ShuttingDown for all watches, resuming at 2", end)
 	}
 	<-f.ended
+}
+
+// Only a request that the lane's own goroutine serves is certain to precede the next one.
+func TestGetOfCachedKeysIsServedInOrder(t *testing.T) {
+	f := start(t, nil)
+	c, _ := f.client()
+	l := f.lane(c)
+	f.keyed(l, "a")
+	var got wire.Got
+	for range 2 { // the second read caches the value
+		f.want(l, f.ask("a"), &got)
+	}
+	both := wire.AppendFrame(wire.AppendFrame(nil, 1, f.ask(slices.Repeat([]string{"a"}, 64)...)), 2, f.ask("a"))
+	for range 20 {
+		if err := l.Send(both); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []int{64, 1} {
+			if f.next(l, &got); len(got.Entries) != want {
+				t.Fatalf("got %d entries, want %d", len(got.Entries), want)
+			}
+		}
+	}
 }
