@@ -6,6 +6,8 @@
 //
 //	unshare -rn lossy -binaries DIR -dir DIR [flags] WORKLOAD [flags of margay bench]
 //
+// With -peers, it runs three brokers instead. The link is then between those, and the client is near.
+//
 // A second form prints the tables of docs/benchmarks/links.md, and also needs bench/peers/nats in DIR:
 //
 //	unshare -rn lossy table -binaries DIR [-only ROW,...]
@@ -55,6 +57,7 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	rtt := fs.Duration("rtt", 40*time.Millisecond, "round-trip time")
 	loss := fs.Float64("loss", 0.01, "share of packets dropped in each direction")
 	congestion := fs.String("congestion", "cubic", "TCP congestion control")
+	peers := fs.String("peers", "", "put the link between three brokers that use this transport: quic or tls")
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -71,7 +74,12 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) error {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- l.relay(ctx, file) }()
-	result, err := measure(ctx, *binaries, *dir, fs.Args())
+	var result map[string]any
+	if *peers == "" {
+		result, err = measure(ctx, *binaries, *dir, fs.Args())
+	} else {
+		result, err = measureCluster(ctx, *binaries, *dir, *peers, *congestion, fs.Args())
+	}
 	if err = errors.Join(err, file.Close(), <-ended); err != nil {
 		return err
 	}
@@ -109,7 +117,7 @@ func createDevice(ctx context.Context, congestion string) (*os.File, error) {
 	return file, nil
 }
 
-func measure(ctx context.Context, binaries, dir string, workload []string) (result map[string]any, err error) {
+func measure(ctx context.Context, binaries, dir string, workload []string) (map[string]any, error) {
 	cmd := systems.Binaries(binaries).Margay(systems.Load{}).Serve(dir)
 	cmd.Argv = append(cmd.Argv, "--listen", nearAddress+":7420", "--advertise", farAddress)
 	server, err := launch.Start(ctx, cmd)
@@ -117,8 +125,13 @@ func measure(ctx context.Context, binaries, dir string, workload []string) (resu
 		return nil, err
 	}
 	defer server.Stop()
-	target := []string{"--server", "context", "--context", filepath.Join(dir, "data", "context.yaml"), "--json"}
-	printed, err := launch.Run(ctx, launch.Command{Argv: slices.Concat([]string{cmd.Argv[0], "bench"}, workload, target)})
+	return drive(ctx, cmd.Argv[0], filepath.Join(dir, "data", "context.yaml"), workload)
+}
+
+// drive runs `margay bench` against the servers of a context.
+func drive(ctx context.Context, binary, contextFile string, workload []string) (result map[string]any, err error) {
+	target := []string{"--server", "context", "--context", contextFile, "--json"}
+	printed, err := launch.Run(ctx, launch.Command{Argv: slices.Concat([]string{binary, "bench"}, workload, target)})
 	if err == nil {
 		err = json.Unmarshal(printed, &result)
 	}

@@ -76,7 +76,7 @@ func (t *table) zoneRows(ctx context.Context) string {
 		return ""
 	}
 	var text strings.Builder
-	text.WriteString("\n" + heading("Round trip", "Transport", "Median publish", "One shard's rate", "Failover"))
+	text.WriteString("\n" + heading("Round trip", "Clients and brokers use", "Median publish", "One shard's rate", "Failover"))
 	for _, trip := range []time.Duration{2 * time.Millisecond, 30 * time.Millisecond, 80 * time.Millisecond} {
 		for _, transport := range []string{"quic", "tls"} {
 			result, err := t.onSpread(ctx, transport, netem.Link{Delay: trip / 2}, spread.zone)

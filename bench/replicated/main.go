@@ -30,11 +30,11 @@ func main() { program.Main("replicated", run) }
 // bench is a cluster and the parameters of its measurement.
 type bench struct {
 	*local.Cluster
-	transport       string
-	kills, keys, n  int
-	mebibytes, size int
-	tier            margay.Tier
-	idle            time.Duration
+	transport, peers string
+	kills, keys, n   int
+	mebibytes, size  int
+	tier             margay.Tier
+	idle             time.Duration
 }
 
 func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
@@ -44,7 +44,8 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 	fs.StringVar(&cfg.Binary, "margay", "bin/margay", "the margay binary")
 	fs.StringVar(&cfg.Dir, "dir", "", "a new directory for the cluster")
 	fs.StringVar(&cfg.Store, "store", local.Embedded, "embedded, postgres or joined")
-	fs.StringVar(&b.transport, "transport", "quic", "quic or tls, for clients and peers")
+	fs.StringVar(&b.transport, "transport", "quic", "the clients' transport: quic or tls")
+	fs.StringVar(&b.peers, "peers", "", "the transport between brokers: quic or tls (default: the binary's own)")
 	fs.IntVar(&b.kills, "kills", 20, "failover: leaders to kill")
 	fs.IntVar(&b.keys, "keys", 0, "failover: use a cache with this many keys instead of a stream")
 	fs.IntVar(&b.n, "n", 2000, "shards, create, logs: number of shards or logs")
@@ -81,7 +82,9 @@ func run(ctx context.Context, args []string, out, _ io.Writer) (err error) {
 		b.tier, cfg.Settings = tierSettings(cfg.Settings, filepath.ToSlash(cfg.Dir))
 	}
 	cfg.ProcessFaultsOnly = args[0] != "logs"
-	cfg.Settings = append(cfg.Settings, "cluster.peer_transport="+b.transport)
+	if b.peers != "" {
+		cfg.Settings = append(cfg.Settings, "cluster.peer_transport="+b.peers)
+	}
 	if b.Cluster, err = local.Up(ctx, cfg); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,7 +139,7 @@ func (b *bench) rebuild(ctx context.Context, p *client.Publisher) (any, error) {
 
 // rawRate returns the bytes per second that one stream of the peers' transport carries on loopback.
 func (b *bench) rawRate(ctx context.Context) (float64, error) {
-	kind, err := transport.Parse(b.transport)
+	kind, err := transport.Parse(cmp.Or(b.peers, "tls"))
 	if err != nil {
 		return 0, err
 	}

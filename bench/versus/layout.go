@@ -68,6 +68,7 @@ var layout = []struct {
 		{row: "replicated-put", what: "Replicated put, 64 in flight", against: "etcd", headline: "etcd"},
 		{row: "replicated-queue", what: "Consume a replicated queue", against: "js"},
 		{row: "replicated-latency"},
+		{row: "peers-transport"},
 	}},
 	{"Many shards with three replicas", []entry{
 		{row: "shards-12", what: "Replicated publish, 12 shards", against: mq + oneShard},
@@ -90,7 +91,7 @@ var layout = []struct {
 		{row: "operate-rebuild-tls"},
 	}},
 	{"Tiered streams", []entry{{row: "tier-publish"}, {row: "tier-publish-1k"}, {row: "tier-replay"}, {row: "tier-memory"}, {row: "tier-rebuild"}}},
-	{"QUIC or TLS on a lossy link", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}}},
+	{"QUIC or TLS on a lossy link", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}, {row: "peers-lossy"}}},
 }
 
 // arrange applies the layout to the plan. It returns the report's rows in order, then the others.
@@ -108,6 +109,9 @@ func arrange(plan []row) []row {
 				c := table.Comparison{
 					What: e.what, QUIC: prefix + mq + e.variant, TLS: prefix + mt + e.variant,
 					Against: prefix + against, Headline: slices.Contains(strings.Fields(e.headline), against),
+				}
+				if !r.cells[0].job.Node {
+					c.Brokers = "TLS" // the default
 				}
 				if against == mq+oneShard {
 					c.AgainstTLS = prefix + mt + oneShard

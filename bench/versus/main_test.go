@@ -125,11 +125,11 @@ func TestKafkaRowsCompareWithBaselineAndClusterInOneRun(t *testing.T) {
 	}
 	r := p.againstBaseline(rows, "old")[0]
 	want := map[string]string{
-		"kafka-linger/margay-kafka":              "-margay bin/margay -dir d/data -linger 5ms",
-		"kafka-linger/margay-kafka-baseline":     "-margay old -dir d/data -linger 5ms",
-		"kafka-linger/margay-kafka-tls":          "-margay bin/margay -dir d/data -linger 5ms -set cluster.peer_transport=tls",
-		"kafka-linger/margay-kafka-tls-baseline": "-margay old -dir d/data -linger 5ms -set cluster.peer_transport=tls",
-		"kafka-linger/kafka":                     "-brokers 127.0.0.1:9092 -linger 5ms",
+		"kafka-linger/margay-kafka":               "-margay bin/margay -dir d/data -linger 5ms",
+		"kafka-linger/margay-kafka-baseline":      "-margay old -dir d/data -linger 5ms",
+		"kafka-linger/margay-kafka-quic":          "-margay bin/margay -dir d/data -linger 5ms -set cluster.peer_transport=quic",
+		"kafka-linger/margay-kafka-quic-baseline": "-margay old -dir d/data -linger 5ms -set cluster.peer_transport=quic",
+		"kafka-linger/kafka":                      "-brokers 127.0.0.1:9092 -linger 5ms",
 	}
 	if len(r.cells) != len(want) || len(r.Claims) != 3 {
 		t.Fatalf("cells %+v, claims %+v", r.Cells, r.Claims)

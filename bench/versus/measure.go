@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
+	"margay.dev/bench/internal/proc"
 	"margay.dev/bench/internal/rounds"
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/table"
@@ -49,6 +50,8 @@ type output struct {
 	Numbers map[string]float64
 	// Metrics are the samples of a node after the run, by name; nil for others.
 	Metrics map[string]float64
+	// ClusterCPU is the CPU time of the processes that the server has started, during the driver's whole run.
+	ClusterCPU time.Duration
 }
 
 // idle is the output of the drivers that measure memory.
@@ -133,7 +136,9 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	}
 	cmd := m.command(c.job.Drive(dir, s))
 	out.Command = systems.Readable(cmd, m.root, m.binaries, dir)
+	before := clusterCPU(s)
 	printed, err := launch.Run(ctx, cmd)
+	used := clusterCPU(s) - before
 	if err != nil {
 		if s != nil && !errors.Is(err, launch.ErrUnavailable) {
 			err = fmt.Errorf("%w; the server said: %s", err, s.Log())
@@ -147,6 +152,7 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 	if o.Errors > 0 || o.Missing > 0 || o.Interrupted {
 		return out, fmt.Errorf("%d messages failed, %d got no response: %s", o.Errors, o.Missing, o.FirstError)
 	}
+	o.ClusterCPU = used
 	if c.job.Node {
 		if o.Metrics, err = metrics(ctx, filepath.Join(dir, "data", "context.yaml")); err != nil {
 			return out, err
@@ -160,6 +166,14 @@ func (m *measurer) once(ctx context.Context, id string) (out rounds.Measured, er
 		maps.Copy(out.Extra, c.extra(o))
 	}
 	return out, nil
+}
+
+// clusterCPU returns the CPU time of a server's child processes, or 0 if there is no server.
+func clusterCPU(s *launch.Server) time.Duration {
+	if s == nil {
+		return 0
+	}
+	return proc.ChildrenCPU(s.PID)
 }
 
 // missingIfUnavailable makes the report leave out a cell whose server or driver is not installed.

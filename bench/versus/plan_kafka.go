@@ -11,9 +11,9 @@ import (
 
 // The cells of the Kafka rows: Margay's listener, and the cluster that -kafka names.
 const (
-	listenerCell    = "margay-kafka"
-	listenerTLSCell = "margay-kafka-tls" // with TLS between the brokers
-	clusterCell     = "kafka"
+	listenerCell     = "margay-kafka"
+	listenerQUICCell = "margay-kafka-quic" // with QUIC between the brokers
+	clusterCell      = "kafka"
 )
 
 // kafka returns the rows that franz-go drives, with three replicas and acks=all.
@@ -46,7 +46,7 @@ func (p planner) kafka() []row {
 	}
 }
 
-func peersOverTLS() []string { return []string{"-set", "cluster.peer_transport=tls"} }
+func peersOverQUIC() []string { return []string{"-set", "cluster.peer_transport=quic"} }
 
 // kafkaBulk compares 12 partitions with one, and counts the bytes that reach the disk.
 func (p planner) kafkaBulk() row {
@@ -150,10 +150,10 @@ func (p planner) kafkaRow(id, what string, l systems.Load, args ...string) row {
 	}
 	listener := rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), "")
 	listener.hasBaseline = true
-	overTLS := rate(listenerTLSCell, "Margay, franz-go, TLS between brokers", p.MargayKafka(l, slices.Concat(args, peersOverTLS())...), "")
-	overTLS.hasBaseline = true
-	cells := []cell{listener, overTLS}
-	r.Claims = append(r.Claims, also(claim(id, listenerTLSCell, listenerCell, "TLS over QUIC between brokers", 1)))
+	overQUIC := rate(listenerQUICCell, "Margay, franz-go, QUIC between brokers", p.MargayKafka(l, slices.Concat(args, peersOverQUIC())...), "")
+	overQUIC.hasBaseline = true
+	cells := []cell{listener, overQUIC}
+	r.Claims = append(r.Claims, also(claim(id, listenerCell, listenerQUICCell, "TLS over QUIC between brokers", 1)))
 	if len(args) == 0 {
 		l.Transport = "tls"
 		cells = append(cells, rate(mt, "Margay, native client, TLS", p.MargayCluster(l), ""))

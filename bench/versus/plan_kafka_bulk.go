@@ -59,7 +59,7 @@ func (p planner) bulkRow(id, what string, target bulkTarget, l systems.Load, arg
 	}
 	cells := []cell{
 		rate(listenerCell, "Margay, franz-go", p.MargayKafka(l, args...), ""),
-		rate(listenerTLSCell, "Margay, franz-go, TLS between brokers", p.MargayKafka(l, slices.Concat(args, peersOverTLS())...), ""),
+		rate(listenerQUICCell, "Margay, franz-go, QUIC between brokers", p.MargayKafka(l, slices.Concat(args, peersOverQUIC())...), ""),
 	}
 	for i := range cells {
 		cells[i].hasBaseline = true
@@ -67,13 +67,13 @@ func (p planner) bulkRow(id, what string, target bulkTarget, l systems.Load, arg
 	if p.kafkaBrokers != "" {
 		cells = append(cells, rate(clusterCell, "Kafka cluster, franz-go", p.Kafka(p.kafkaBrokers, l, args...), ""))
 		r.Claims = []table.Claim{
-			claim(id, listenerCell, clusterCell, "relative to the Kafka cluster", target.quic),
-			claim(id, listenerTLSCell, clusterCell, "the same with TLS between brokers", target.tls),
+			claim(id, listenerCell, clusterCell, "relative to the Kafka cluster", target.tls),
+			claim(id, listenerQUICCell, clusterCell, "the same with QUIC between brokers", target.quic),
 		}
 	}
 	for i, c := range cells {
 		cells[i].extra = func(o output) map[string]float64 { return map[string]float64{storedPerByte: o.Numbers[storedPerByte]} }
-		if c.ID != listenerTLSCell { // the transport does not affect the files
+		if c.ID != listenerQUICCell { // the transport does not affect the files
 			r.Shown = append(r.Shown, table.Shown{
 				System: c.System + ": bytes stored per byte of values", Unit: "times",
 				Value: table.Operand{Cell: id + "/" + c.ID, Extra: storedPerByte},

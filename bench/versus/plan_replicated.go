@@ -51,9 +51,9 @@ func (p planner) rebuild(transport, mib, idle string) row {
 	id, ours := "operate-rebuild-"+transport, "margay-"+transport
 	number := func(name string) table.Operand { return table.Operand{Cell: id + "/" + ours, Extra: name} }
 	raw, p99, quiet := number("raw_mb_per_second"), number("p99_seconds"), number("quiet_p99_seconds")
-	job := p.Replicated("rebuild", "-transport", transport, "-mib", mib, "-idle", idle, "-set", "cluster.copy_rate=8GiB")
+	job := p.Replicated("rebuild", "-transport", transport, "-peers", transport, "-mib", mib, "-idle", idle, "-set", "cluster.copy_rate=8GiB")
 	r := named(table.Row{
-		ID: id, What: "Rebuild a replica of " + mib + " MiB under 20 MB/s of writes, " + strings.ToUpper(transport), Rounds: 1,
+		ID: id, What: "Rebuild a replica of " + mib + " MiB under 20 MB/s of writes, " + strings.ToUpper(transport) + " for clients and brokers", Rounds: 1,
 		Note: "A rebuild runs from the start of the wiped broker until it is a member again, with `cluster.copy_rate` lifted. " +
 			"The rate includes the records written meanwhile. The raw transport has the machine to itself.",
 		Shown: []table.Shown{
@@ -72,12 +72,12 @@ func (p planner) rebuild(transport, mib, idle string) row {
 	return r
 }
 
-// margayCluster returns three brokers over each transport.
+// margayCluster returns three brokers with default settings, for clients of each transport.
 func (p planner) margayCluster(l systems.Load) []cell {
 	l.Duration, l.Warmup = p.duration, p.warmup
 	var cells []cell
 	for _, l.Transport = range []string{"quic", "tls"} {
-		c := rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport), p.MargayCluster(l), "")
+		c := rate("margay-"+l.Transport, "Margay, "+strings.ToUpper(l.Transport)+" clients", p.MargayCluster(l), "")
 		c.hasBaseline = true
 		cells = append(cells, c)
 	}
@@ -120,7 +120,7 @@ func (p planner) steady() row {
 		ID: id, What: "Quorum publish of 1 KiB at 5,000/s for " + length, Rounds: 1,
 		Note:  "Latency runs from each publish's scheduled time. Segments roll at 16 MiB, and retention keeps 64 MiB.",
 		Shown: []table.Shown{{System: "records deleted by retention", Value: table.Operand{Cell: id + "/" + mq, Extra: "deleted_records"}}},
-	}, numberCell(mq, "Margay, QUIC", "rate", "/s", p.Replicated("steady", "-idle", length), ""))
+	}, numberCell(mq, "Margay, QUIC client, TLS between brokers", "rate", "/s", p.Replicated("steady", "-idle", length), ""))
 }
 
 func (p planner) jetStreamCluster(id, system, mode, via string, l systems.Load) cell {
@@ -185,7 +185,7 @@ func (p planner) failover(id, what, keys string, kills int, target float64) row 
 			{What: "relative to JetStream", Of: []table.Operand{{Cell: ours}}, Against: table.Operand{Cell: theirs}, AtMost: 1},
 		},
 	},
-		numberCell(mq, "Margay, QUIC", median, "s", p.Replicated("failover", "-kills", strconv.Itoa(kills), "-keys", keys), ""),
+		numberCell(mq, "Margay, QUIC client, TLS between brokers", median, "s", p.Replicated("failover", "-kills", strconv.Itoa(kills), "-keys", keys), ""),
 		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", strconv.Itoa(p.kills), "-keys", keys), "nats"))
 }
 

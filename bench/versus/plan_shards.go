@@ -77,10 +77,13 @@ func (p planner) scaling(id string, shards int, atLeast float64, others ...cell)
 }
 
 func (p planner) kibibyte(shards int) row {
-	id, l := fmt.Sprint("shards-1k-", shards), spread("pub", shards, 1024)
+	id, l, target := fmt.Sprint("shards-1k-", shards), spread("pub", shards, 1024), 1.0
+	if shards == 1 {
+		target = 1.4
+	}
 	return named(table.Row{
 		ID: id, What: "Replicated publish, 1 KiB, " + table.Plural(shards, "shard", "shards"), Note: shardsNote,
-		Claims: bothTransports(id, "js-async", "JetStream, unflushed", 1),
+		Claims: bothTransports(id, "js-async", "JetStream, unflushed", target),
 	}, append(p.margayCluster(l), p.shardedJetStream("js-async", l))...)
 }
 
@@ -125,5 +128,5 @@ func (p planner) manyLogs() row {
 		ID: id, What: "100 publishers with one record in flight each, flushes delayed by 2 ms",
 		Note:   "The 100 waiting publishers share one client. The brokers add the delay to each flush, as a network disk would.",
 		Claims: []table.Claim{claim(id, mq, mq+oneShard, "100 logs relative to one", 0.5)},
-	}, over(mq, "Margay, QUIC, a log each", 100), over(mq+oneShard, "Margay, QUIC, one shared log", 1))
+	}, over(mq, "Margay, QUIC clients, a log each", 100), over(mq+oneShard, "Margay, QUIC clients, one shared log", 1))
 }

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -25,14 +26,32 @@ func CPU(pid int) time.Duration {
 	return parseCPU(b)
 }
 
-func parseCPU(stat []byte) time.Duration {
+// ChildrenCPU returns the sum of [CPU] over a process's running children.
+func ChildrenCPU(pid int) (sum time.Duration) {
+	const parent = 1                               // field 4 of the line
+	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
+	for _, file := range files {
+		stat, _ := os.ReadFile(file) // the process may have exited
+		if fields := statFields(stat); len(fields) > parent && fields[parent] == strconv.Itoa(pid) {
+			sum += parseCPU(stat)
+		}
+	}
+	return sum
+}
+
+// statFields returns the fields of /proc/PID/stat from the third on.
+func statFields(stat []byte) []string {
 	// The second field is the command in parentheses, which may itself contain parentheses and
 	// spaces.
 	at := bytes.LastIndexByte(stat, ')')
 	if at < 0 {
-		return 0
+		return nil
 	}
-	fields := strings.Fields(string(stat[at+1:]))
+	return strings.Fields(string(stat[at+1:]))
+}
+
+func parseCPU(stat []byte) time.Duration {
+	fields := statFields(stat)
 	const user, kernel = 11, 12 // fields 14 and 15 of the line
 	if len(fields) <= kernel {
 		return 0

@@ -20,11 +20,23 @@ func unmetered(j Job) Job {
 	}}
 }
 
-// MargayCluster is three brokers under a load. Clients and peers use the load's transport.
-func (b Binaries) MargayCluster(l Load) Job {
+// MargayCluster is three brokers under a load. Clients use the load's transport. args are further flags of
+// bench/replicated, such as the transport between the brokers.
+func (b Binaries) MargayCluster(l Load, args ...string) Job {
 	j := unmetered(b.Margay(l))
-	j.Serve = func(dir string) launch.Command { return b.replicated("serve", dir, "-transport", l.Transport) }
+	j.Serve = func(dir string) launch.Command { return b.replicated("serve", dir, args...) }
 	return j
+}
+
+// LossyCluster is three brokers with a lossy link between them. peers is their transport, and congestion
+// is TCP's congestion control.
+func (b Binaries) LossyCluster(l Load, peers, congestion string) Job {
+	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
+		argv := []string{
+			"unshare", "-rn", b.path("lossy"), "-binaries", string(b), "-dir", dir, "-peers", peers, "-congestion", congestion, l.Workload,
+		}
+		return launch.Command{Argv: append(argv, l.flags()...)}
+	}}
 }
 
 // PeerCluster is three servers of a peer under a load, with three replicas.

@@ -96,7 +96,7 @@ type Row struct {
 	Comparisons []Comparison `json:"-"`
 }
 
-// Comparison is a line of the report: Margay's rate over each transport against another system's.
+// Comparison is a line of the report: Margay's rate for clients of each transport against another system's.
 type Comparison struct {
 	What string `json:"what"`
 	// QUIC, TLS and Against are cells of the row.
@@ -105,6 +105,8 @@ type Comparison struct {
 	Against string `json:"against"`
 	// AgainstTLS replaces Against for the TLS cell, if Margay is compared with itself on one shard.
 	AgainstTLS string `json:"against_tls,omitempty"`
+	// Brokers names the transport between Margay's brokers. It is empty for a single node.
+	Brokers string `json:"brokers,omitempty"`
 	// Headline puts the line in the project's README.
 	Headline bool `json:"headline,omitempty"`
 }
