@@ -227,13 +227,24 @@ func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 
 // Flush sends the collected responses in one write. It resets the lane if the client has stopped
 // reading.
-func (l *lane) Flush() {
+func (l *lane) Flush() { l.flush(false) }
+
+// FlushLater is like Flush, but leaves the system call to the lane's writer.
+func (l *lane) FlushLater() { l.flush(true) }
+
+func (l *lane) flush(later bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.out) == 0 {
 		return
 	}
-	if err := l.lane.Send(l.out); err != nil {
+	var err error
+	if later {
+		err = l.lane.SendLater(l.out)
+	} else {
+		err = l.lane.Send(l.out)
+	}
+	if err != nil {
 		l.conn.log.Load().Debug("failed to send responses; resetting the lane", "error", err)
 		l.lane.Reset(code.Overloaded)
 	}

@@ -36,6 +36,8 @@ type outbound struct {
 	// takes it, and the writer recycles it once the transport has copied it.
 	queued *[]byte
 	busy   int
+	// remainder is the size of what a direct write has left in the transport, until the writer drains it.
+	remainder int
 	// filled holds the buffers that precede queued, oldest first. Each has whole frames, because a
 	// [Lane.Write] may come between two. It is empty unless the writer is awake.
 	filled      []*[]byte
@@ -64,7 +66,16 @@ var outBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // Send queues whole frames, all or none, without blocking. Frames that queue up are written together.
 // It returns [ErrLaneFull] if the queue is not empty and would exceed [Config.OutboundBytes], and the
 // lane's error if it is finished or broken. The caller may reuse the frames.
-func (l *Lane) Send(frames ...[]byte) error {
+func (l *Lane) Send(frames ...[]byte) error { return l.send(frames, true) }
+
+// SendLater is like [Lane.Send], but leaves any system call to the lane's writer. Use it if the caller
+// has many more lanes to serve.
+func (l *Lane) SendLater(frames ...[]byte) error {
+	_, overTCP := l.stream.(*tlsStream) // QUIC's direct write only copies
+	return l.send(frames, !overTCP)
+}
+
+func (l *Lane) send(frames [][]byte, direct bool) error {
 	size := 0
 	for _, f := range frames {
 		size += len(f)
@@ -79,7 +90,7 @@ func (l *Lane) Send(frames ...[]byte) error {
 		*o.queued = append(*o.queued, f...)
 	}
 	l.shared.cfg.Stats.Outbound.Add(int64(size))
-	return l.dispatch()
+	return l.dispatch(direct)
 }
 
 // SendFrame is like [Lane.Send], but encodes one frame directly into the queue.
@@ -93,7 +104,7 @@ func (l *Lane) SendFrame(corr uint64, f wire.Frame) error {
 	}
 	l.shared.cfg.Stats.Outbound.Add(int64(size))
 	*o.queued = wire.AppendFrame(*o.queued, corr, f)
-	return l.dispatch()
+	return l.dispatch(true)
 }
 
 // SetGather sets whether [Lane.Send] and [Lane.SendFrame] let other runnable goroutines add their
@@ -117,10 +128,11 @@ func (l *Lane) HoldsAtMost(n int, drained func()) bool {
 
 // held returns the bytes that await a write. The caller holds mu.
 func (o *outbound) held() int {
-	if o.queued == nil {
-		return o.busy + o.filledBytes
+	n := o.remainder + o.busy + o.filledBytes
+	if o.queued != nil {
+		n += len(*o.queued)
 	}
-	return o.busy + o.filledBytes + len(*o.queued)
+	return n
 }
 
 // take removes the oldest buffer from the queue, or returns nil if it is empty. The caller holds mu.
@@ -160,11 +172,14 @@ func (l *Lane) admit(size int) error {
 }
 
 // dispatch passes the queue to the transport or to the writer, and releases out.mu.
-func (l *Lane) dispatch() error {
+func (l *Lane) dispatch(direct bool) error {
 	o := &l.out
-	if !o.awake && !o.gather.Load() && l.tryWrite(*o.queued) {
-		l.dropQueue()
-		return nil
+	if direct && !o.awake && !o.gather.Load() && l.tryWrite(*o.queued) {
+		if o.remainder == 0 {
+			l.dropQueue()
+			return nil
+		}
+		l.recycle(o.take())
 	}
 	if !o.started {
 		o.stopped = make(chan struct{})
@@ -186,7 +201,8 @@ func (l *Lane) dropQueue() {
 	l.recycle(queued)
 }
 
-// tryWrite writes p if that is possible without blocking, which saves a wake-up of the writer.
+// tryWrite writes p if that is possible without blocking, which saves a wake-up of the writer. It may
+// set out.remainder. The caller holds out.mu.
 func (l *Lane) tryWrite(p []byte) bool {
 	q, ok := l.stream.(interface{ tryWrite(p []byte) bool })
 	if !ok {
@@ -198,10 +214,16 @@ func (l *Lane) tryWrite(p []byte) bool {
 	default:
 		return false
 	}
-	if l.direct+len(p) > maxDirect || !q.tryWrite(p) {
-		return false
+	taken := false
+	if s, ok := l.stream.(*tlsStream); ok { // the kernel bounds these bytes itself
+		taken, l.out.remainder = s.writeDirect(p)
 	}
-	l.direct += len(p)
+	if !taken {
+		if l.direct+len(p) > maxDirect || !q.tryWrite(p) {
+			return false
+		}
+		l.direct += len(p)
+	}
 	l.shared.cfg.Stats.BytesOut.Add(uint64(len(p)))
 	return true
 }
@@ -231,6 +253,12 @@ func (l *Lane) writeLoop() {
 			o.drained = nil
 			o.mu.Unlock()
 			drained()
+			continue
+		}
+		if o.remainder > 0 {
+			o.busy, o.remainder = o.remainder, 0
+			o.mu.Unlock()
+			l.drainRemainder()
 			continue
 		}
 		batch := o.take()
@@ -309,15 +337,29 @@ func (l *Lane) Write(parts ...[]byte) error {
 		n, err := l.stream.Write(p, i < last)
 		l.shared.cfg.Stats.BytesOut.Add(uint64(n))
 		if err != nil {
-			l.fail(err)
-			if errors.Is(err, code.Timeout) {
-				l.stream.Cancel(code.Timeout)
-			} // otherwise the outbound direction has ended already, and the peer's last response may be in flight
+			l.writeFailed(err)
 			return err
 		}
 		l.direct = 0 // the transport now buffers at most one packet
 	}
 	return nil
+}
+
+// writeFailed records a failed write, and resets the lane if the peer has stopped reading.
+func (l *Lane) writeFailed(err error) {
+	l.fail(err)
+	if errors.Is(err, code.Timeout) {
+		l.stream.Cancel(code.Timeout)
+	} // otherwise the outbound direction has ended already, and the peer's last response may be in flight
+}
+
+// drainRemainder completes a direct write over TLS.
+func (l *Lane) drainRemainder() {
+	l.turn <- struct{}{}
+	defer func() { <-l.turn }()
+	if err := l.stream.(*tlsStream).drain(); err != nil {
+		l.writeFailed(err)
+	}
 }
 
 // finish ends the outbound direction after the queued frames, and waits for that.

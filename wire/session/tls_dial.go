@@ -260,7 +260,7 @@ func newRawConn(nc net.Conn, cfg Config) *rawConn {
 		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 4})
 		tuneTCP(c, max(2*cfg.WriteTimeout, cfg.Idle))
 	}
-	r := &rawConn{Conn: nc, standstill: cfg.WriteTimeout}
+	r := &rawConn{Conn: nc, socket: newPlainSocket(nc), standstill: cfg.WriteTimeout}
 	r.out.write = r.write
 	return r
 }

@@ -9,28 +9,33 @@ const gatherBytes = 8 * (recordSize + 32)
 
 var gatherBuffers = sync.Pool{New: func() any { return new([gatherBytes]byte) }}
 
-// gatherer joins the records of a large write. crypto/tls makes a system call for each.
+// gatherer joins the records of a large write, because crypto/tls makes a system call for each. It also
+// holds those of a direct write; see tls_direct.go.
 type gatherer struct {
 	write func([]byte) (int, error)
 
 	// The lock is needed because a TLS reader writes too: alerts and key updates.
 	mu  sync.Mutex
-	buf *[gatherBytes]byte // nil outside gather
+	buf *[gatherBytes]byte // nil unless it gathers, captures or has a remainder
 	n   int
 	err error // permanent, because records that TLS counts as sent are lost
+
+	gathering, capturing bool
 }
 
 // gather runs f and joins its calls of Write. Everything is written by the time it returns.
 func (g *gatherer) gather(f func() error) error {
 	g.mu.Lock()
-	g.buf = gatherBuffers.Get().(*[gatherBytes]byte)
+	g.flushRemainder()
+	g.buf, g.gathering = gatherBuffers.Get().(*[gatherBytes]byte), true
 	g.mu.Unlock()
 	err := f()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.flush()
-	gatherBuffers.Put(g.buf)
-	if g.buf = nil; g.err != nil {
+	g.recycle()
+	g.gathering = false
+	if g.err != nil {
 		return g.err
 	}
 	return err
@@ -39,7 +44,11 @@ func (g *gatherer) gather(f func() error) error {
 func (g *gatherer) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.flushRemainder()
 	if g.n+len(p) > gatherBytes {
+		if g.capturing { // a flush could block
+			return 0, errCaptureFull
+		}
 		g.flush()
 	}
 	switch {

@@ -37,13 +37,17 @@ func (c *tlsConn) put(m message) {
 
 // flush starts the write of the outbox. The caller holds state.
 func (c *tlsConn) flush() {
-	if !c.sending && len(c.outbox) > 0 {
+	if !c.sending && len(c.outbox) > 0 && !c.writeOutbox() {
 		c.sending = c.spawn(c.send)
 	}
 }
 
 // send writes the outbox and returns when it is empty, so an idle session has only one goroutine.
 func (c *tlsConn) send() {
+	if err := c.raw.out.drain(); err != nil {
+		c.finish(c.linkError(err), nil)
+		return
+	}
 	var spare []byte
 	for {
 		c.state.Lock()

@@ -17,6 +17,9 @@ import (
 type rawConn struct {
 	net.Conn
 	out gatherer
+	// socket is nil unless Conn is a plain TCP socket on Linux. wroteDirect is when its last direct write ended.
+	socket      *plainSocket
+	wroteDirect time.Time
 	// standstill is how long a write may make no progress.
 	standstill time.Duration
 	// progress is the session's, once the socket belongs to a lane.
@@ -50,7 +53,11 @@ func (r *rawConn) Read(p []byte) (int, error) {
 	if over {
 		return 0, errGivenUp
 	}
-	n, err := r.Conn.Read(p)
+	var source io.Reader = r.Conn
+	if r.socket != nil {
+		source = r.socket
+	}
+	n, err := source.Read(p)
 	r.progress.read(n)
 	if errors.Is(err, io.EOF) {
 		err = errCutOff
@@ -64,6 +71,9 @@ func (r *rawConn) Write(p []byte) (int, error) {
 }
 
 func (r *rawConn) write(p []byte) (written int, err error) {
+	if written = r.writeSmall(p); written == len(p) {
+		return written, nil
+	}
 	moved := time.Now()
 	for began := moved; ; began = time.Now() {
 		late, err := r.armWrite()
@@ -84,6 +94,20 @@ func (r *rawConn) write(p []byte) (written int, err error) {
 			return written, errStandstill
 		}
 	}
+}
+
+// writeSmall returns how much of a small write the socket has taken at once, which needs no deadline.
+func (r *rawConn) writeSmall(p []byte) int {
+	if r.socket == nil || len(p) > recordSize {
+		return 0
+	}
+	r.mu.Lock()
+	ending := r.noWrites || !r.hurry.IsZero()
+	r.mu.Unlock()
+	if ending {
+		return 0
+	}
+	return r.socket.tryWrite(p)
 }
 
 // armWrite sets the deadline for one step of a write. It sets late if this step is the last.

@@ -163,6 +163,11 @@ func (s *tlsStream) put(p []byte) error {
 			return err
 		})
 	}
+	return s.writeError(err)
+}
+
+// writeError ends the outbound direction after a failed write to the socket, and returns the cause.
+func (s *tlsStream) writeError(err error) error {
 	if err == nil {
 		return nil
 	}

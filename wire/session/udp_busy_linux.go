@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
-	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -16,48 +15,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A socket that is read busyReads times within busyPeriod is busy for the next busyPeriod.
-const (
-	busyReads  = 16
-	busyPeriod = 10 * time.Millisecond
-)
-
-// busySocket reads and writes a non-blocking UDP socket. While the socket is busy, its system calls
-// bypass the Go scheduler. An ordinary call after an idle moment wakes the runtime's monitor thread,
-// which then polls every 20 µs and moves the processors of slow calls to other threads. Request and
-// response traffic would pay for that on every round trip.
-//
-// The monitor also preempts goroutines, so it must not sleep for long while they run. It sleeps at
-// most until the next timer, and the timer that ends the busy period is always pending.
+// busySocket reads and writes a non-blocking UDP socket. While [allSockets] is busy, its system calls bypass
+// the Go scheduler.
 type busySocket struct {
-	raw  syscall.RawConn
-	busy atomic.Bool
+	raw syscall.RawConn
 
 	// Owned by the reader.
 	reads int
 	since time.Time
 }
 
-// countRead records a read and reports whether the socket is busy.
-func (s *busySocket) countRead() bool {
-	if s.busy.Load() {
-		return true
-	}
+// countOwnRead records a read and reports whether this socket alone would make the process busy.
+func (s *busySocket) countOwnRead() bool {
 	if now := time.Now(); now.Sub(s.since) >= busyPeriod {
 		s.reads, s.since = 0, now
 	}
-	if s.reads++; s.reads < busyReads {
-		return false
-	}
-	s.busy.Store(true)
-	time.AfterFunc(busyPeriod, func() { s.busy.Store(false) })
-	return true
+	s.reads++
+	return s.reads >= busyReads
 }
 
 // read waits for a datagram and fills d.
 func (s *busySocket) read(d *datagram) error {
 	err := s.raw.Read(func(fd uintptr) bool {
-		d.transfer(unix.SYS_RECVMSG, fd, s.busy.Load())
+		d.transfer(unix.SYS_RECVMSG, fd, allSockets.busy.Load())
 		return d.errno != unix.EAGAIN
 	})
 	if err == nil && d.errno != 0 {
@@ -66,10 +46,10 @@ func (s *busySocket) read(d *datagram) error {
 	return err
 }
 
-// tryWrite sends a datagram if the socket is busy, and reports whether it did. The caller falls back
+// tryWrite sends a datagram if the process is busy, and reports whether it did. The caller falls back
 // to an ordinary write, which waits for buffer space and reports errors.
 func (s *busySocket) tryWrite(data, control []byte, to *net.UDPAddr) bool {
-	if !s.busy.Load() || to.Zone != "" || to.IP.IsUnspecified() { // package net translates these
+	if !allSockets.busy.Load() || to.Zone != "" || to.IP.IsUnspecified() { // package net translates these
 		return false
 	}
 	d := datagram{data: data, control: control, peer: encodeSockaddr(to.AddrPort())}

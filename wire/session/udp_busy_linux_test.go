@@ -6,32 +6,55 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"margay.dev/wire/await"
+	"margay.dev/wire/wait"
 )
 
-func TestSocketIsBusyForOnePeriod(t *testing.T) {
+func TestProcessIsBusyWhileReadsAreFrequent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s busySocket
+		var b busyState
 		for range 3 * busyReads {
-			if s.countRead() {
-				t.Fatal("occasional reads made the socket busy")
+			if b.countRead(); b.busy.Load() {
+				t.Fatal("occasional reads made the process busy")
 			}
 			time.Sleep(busyPeriod / 4)
 		}
-		for range busyReads {
-			s.countRead()
-		}
-		if !s.busy.Load() {
-			t.Fatal("a burst of reads did not make the socket busy")
+		time.Sleep(busyPeriod)
+		for period := range 3 {
+			for range 2 * busyReads {
+				b.countRead()
+			}
+			time.Sleep(busyPeriod)
+			synctest.Wait()
+			if !b.busy.Load() {
+				t.Fatalf("the process is not busy after the burst of period %d", period)
+			}
 		}
 		time.Sleep(busyPeriod)
 		synctest.Wait()
-		if s.countRead() {
-			t.Fatal("the socket is still busy after its period")
+		if b.busy.Load() {
+			t.Fatal("the process is still busy after a quiet period")
 		}
 	})
+}
+
+// keepBusy makes the process busy until the test ends.
+func keepBusy(t *testing.T) {
+	var reading sync.WaitGroup
+	t.Cleanup(reading.Wait)
+	reading.Go(func() {
+		for wait.Sleep(t.Context(), time.Millisecond) {
+			for range busyReads {
+				allSockets.countRead()
+			}
+		}
+	})
+	await.True(t, "the process to be busy", allSockets.busy.Load)
 }
 
 func TestBusySocketExchangesDatagrams(t *testing.T) {
@@ -48,10 +71,8 @@ func TestBusySocketExchangesDatagrams(t *testing.T) {
 			}
 			c, peer := withOffload(listen(tc[0])).(*groConn), listen(tc[1])
 			to, buf := peer.LocalAddr().(*net.UDPAddr), make([]byte, 16)
-			c.socket.busy.Store(true)
-			if !c.socket.tryWrite([]byte("ping"), nil, to) {
-				t.Fatal("the write fell back")
-			}
+			keepBusy(t)
+			await.True(t, "a write that does not fall back", func() bool { return c.socket.tryWrite([]byte("ping"), nil, to) })
 			n, from, err := peer.ReadFrom(buf)
 			if err != nil || string(buf[:n]) != "ping" {
 				t.Fatalf("received %q, %v", buf[:n], err)

@@ -70,8 +70,9 @@ func (c *groConn) WriteMsgUDP(p, control []byte, to *net.UDPAddr) (n, controlLen
 func (c *groConn) ReadBatch(messages []ipv4.Message, flags int) (n int, err error) {
 	if c.buf == nil {
 		n, err = c.plain.ReadBatch(messages, flags)
+		allSockets.countRead()
 		burst := n == len(messages) && messages[n-1].N >= minPacketSize
-		if !c.tried && err == nil && (burst || c.socket.countRead()) {
+		if !c.tried && err == nil && (burst || c.socket.countOwnRead()) {
 			if c.tried = true; c.setGRO(1) {
 				c.buf, c.run.control = make([]byte, maxCoalesced), make([]byte, 0, 256)
 			}
@@ -100,7 +101,7 @@ func (c *groConn) readRun() error {
 		c.run.data = nil
 		return err
 	}
-	c.socket.countRead()
+	allSockets.countRead()
 	c.size = cmp.Or(segmentSize(c.run.control), len(c.run.data))
 	if c.run.peer != c.sender {
 		c.sender, c.addr = c.run.peer, net.UDPAddrFromAddrPort(c.run.peer.decode())

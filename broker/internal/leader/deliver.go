@@ -68,6 +68,10 @@ func (s *Loop) RespondWithoutAck() {
 	}
 }
 
+// maxDirectFlushes limits the lanes whose responses a round writes itself. Over TLS each is a system call,
+// which delays the shard. The writers of further lanes can use other processors.
+const maxDirectFlushes = 64
+
 // respond sends the collected responses, with one send per lane.
 func (s *Shard) respond() {
 	for _, a := range s.eff.Answers {
@@ -84,7 +88,11 @@ func (s *Shard) respond() {
 	clear(s.eff.Answers)
 	s.eff.Answers = s.eff.Answers[:0]
 	for i, l := range s.touched {
-		l.Flush()
+		if later, ok := l.(interface{ FlushLater() }); ok && i >= maxDirectFlushes {
+			later.FlushLater()
+		} else {
+			l.Flush()
+		}
 		s.touched[i] = nil
 	}
 	s.touched = s.touched[:0]
