@@ -24,6 +24,15 @@ func bulkRules() []mutation {
 			caught: by("wire/session", "TestLongQueueKeepsItsFramesInOrder"),
 		},
 		{
+			name: "later-write-leaves-a-remainder-unsent",
+			why:  "TLS would lose a part of a record that it counts as sent.",
+			file: "wire/session/tls_gather.go",
+			old:  "	g.flushRemainder()\n	if g.n+len(p) > gatherBytes {\n",
+			new:  "	if g.n+len(p) > gatherBytes {\n",
+
+			caught: by("wire/session", "TestGathererWritesTheRemainderBeforeLaterRecords"),
+		},
+		{
 			name: "large-batch-overtakes-joined-ones",
 			why:  "A segment would hold its batches out of order.",
 			file: "storage/append.go",

@@ -193,7 +193,7 @@ func TestHeadlineReplacesOnlyTheFigures(t *testing.T) {
 	}
 	text, _ := os.ReadFile(file)
 	if !strings.HasPrefix(string(text), "before\n"+headlineBegin+"\n\nMargay") ||
-		!strings.HasSuffix(string(text), "| Publish | JetStream | 2.0x | 2.2x |\n\n"+headlineEnd+"\nafter\n") {
+		!strings.HasSuffix(string(text), "| Publish | one node | JetStream | 2.0x | 2.2x |\n\n"+headlineEnd+"\nafter\n") {
 		t.Errorf("got:\n%s", text)
 	}
 	os.WriteFile(file, []byte(headlineBegin+"\nafter\n"), 0o644)
