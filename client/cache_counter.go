@@ -79,11 +79,8 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	if _, err := k.resolve(ctx); err != nil { // an old broker would store the operand as the value
 		return Ack{}, 0, err
 	}
-	if o.derive == wire.OpAddInitialTTL {
-		if err := k.c.requireFeature(wire.FeatureInitialTTL, "increment with an initial TTL in cache "+k.name); err != nil {
-			return Ack{}, 0, err
-		}
-	}
+	// An initial TTL needs no such check, because an old leader refuses it. The seed's features would mislead:
+	// they may be another broker's, or from before an upgrade.
 	var f Future
 	ack, err := byName(ctx, k.pub, func() (Ack, error) {
 		f = k.write(ctx, rec, o)

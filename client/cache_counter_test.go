@@ -12,7 +12,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire"
-	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
 
@@ -23,42 +22,41 @@ func wantUpgradeAdvice(t *testing.T, err error) {
 	}
 }
 
-func TestOldBrokerGetsNoInitialTTL(t *testing.T) {
-	b, _, k := cached(t, 1)
-	_, _, err := k.Add(within(t), "n", 1, client.InitialTTL(time.Minute))
-	wantUpgradeAdvice(t, err)
-	if sent := b.Publishes(); len(sent) > 0 {
-		t.Errorf("the broker got %+v", sent)
-	}
-}
-
-// During an upgrade, the leader may be older than the broker whose features Add has checked.
-func TestOldLeaderFailsOnlyTheIncrementWithAnInitialTTL(t *testing.T) {
-	b := fakebroker.New(t)
-	b.Features.Store(uint64(wire.FeatureInitialTTL))
-	b.AddLog(stream, 1)
-	c := connect(t, b)
-	k := c.Cache("orders")
-	put(t, k, "first", "1")
-	b.Features.Store(0)
-	b.KillConnections()
-	await.True(t, "a connection without the feature", func() bool {
-		_, err := k.Put(within(t), "first", []byte("2"))
-		return err == nil && !client.HasFeature(c, wire.FeatureInitialTTL)
-	})
+// refuseInitialTTL makes b fail to parse an initial TTL while it lacks the feature, as a broker of 0.11 does.
+func refuseInitialTTL(b *fakebroker.Broker) {
 	b.Script(func(s *fakebroker.Script) {
 		s.Publish = func(p fakebroker.Publish) (v fakebroker.Verdict) {
-			if slices.ContainsFunc(p.Derives, func(d wire.Derive) bool { return d.Op > wire.OpTouch }) {
+			isOld := !wire.Features(b.Features.Load()).Has(wire.FeatureInitialTTL)
+			if isOld && slices.ContainsFunc(p.Derives, func(d wire.Derive) bool { return d.Op > wire.OpTouch }) {
 				v.Err = code.New(code.BadRequest, "the frame cannot be read")
 			}
 			return v
 		}
 	})
+}
+
+func TestInitialTTLWorksOnceTheLeaderIsUpgraded(t *testing.T) {
+	b, _, k := cached(t, 1)
+	refuseInitialTTL(b)
+	_, _, err := k.Add(within(t), "n", 1, client.InitialTTL(time.Minute))
+	wantUpgradeAdvice(t, err)
+
+	b.Features.Store(uint64(wire.FeatureInitialTTL))
+	b.KillConnections()
+	if sum, _, err := k.Add(within(t), "n", 1, client.InitialTTL(time.Minute)); err != nil || sum != 1 {
+		t.Errorf("after the upgrade: got %d, %v, want 1", sum, err)
+	}
+}
+
+func TestOldLeaderFailsOnlyTheIncrementWithAnInitialTTL(t *testing.T) {
+	b, _, k := cached(t, 1)
+	refuseInitialTTL(b)
+	put(t, k, "first", "1")
 	// The writes are queued much faster than they are sent, so they share batches.
 	var adds, puts []client.Future
 	for range 50 {
 		puts = append(puts, k.PutAsync(within(t), "other", []byte("1")))
-		adds = append(adds, client.AddUnchecked(within(t), k, "n", time.Minute))
+		adds = append(adds, client.AddAsync(within(t), k, "n", time.Minute))
 	}
 	for i := range adds {
 		_, err := adds[i].Wait(within(t))

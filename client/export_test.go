@@ -42,11 +42,8 @@ func Remembered(c *Client) (publishers, handles int) {
 	return len(c.publishers), len(c.queues.byName) + len(c.caches.byName)
 }
 
-// HasFeature reports whether the broker that the client asks first has a feature.
-func HasFeature(c *Client, feature wire.Features) bool { return c.requireFeature(feature, "") == nil }
-
-// AddUnchecked queues an increment with an initial TTL, as if the broker's features had permitted it.
-func AddUnchecked(ctx context.Context, k *Cache, key string, ttl time.Duration) Future {
+// AddAsync queues an increment with an initial TTL.
+func AddAsync(ctx context.Context, k *Cache, key string, ttl time.Duration) Future {
 	o := &putOptions{lives: livesInitial, ttl: ttl}
 	o.derive = wire.OpAddInitialTTL
 	return k.write(ctx, &Record{Key: []byte(key), Value: []byte("1"), options: o.recordOptions}, o)
