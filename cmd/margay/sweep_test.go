@@ -60,6 +60,17 @@ func TestSweepNeedsATestThatPassesAndHasOperations(t *testing.T) {
 	}
 }
 
+// The other application works, so the sweep could pass without the misspelled one.
+func TestSweepRefusesAnApplicationThatCannotStart(t *testing.T) {
+	t.Parallel()
+	h := newSweepHome(t)
+	got := h.run("", "cluster", "sweep", "--at", "unknown before publish audit", "--setup", `"$M" stream create audit`,
+		"--app", `"$M" pub audit hello`, "--app", "./missing", "--", "true")
+	if got.code != 4 || !strings.Contains(got.err, "app2 exited with 127, and never connected") || !strings.Contains(got.err, "./missing") {
+		t.Errorf("got %+v, want exit 4 and the shell's message", got)
+	}
+}
+
 func TestSweepLeavesNoProcessBehind(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only on Linux does a keeper find a process that has left its group")

@@ -14,8 +14,14 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// restartDelay is the wait before an application that has failed by itself runs again.
-const restartDelay = 200 * time.Millisecond
+const (
+	// restartDelay is the wait before an application that has failed by itself runs again.
+	restartDelay = 200 * time.Millisecond
+
+	// The exit codes of a shell that cannot run a command.
+	codeNotExecutable = 126
+	codeNotFound      = 127
+)
 
 // app keeps one --app running, as a supervisor would.
 type app struct {
@@ -25,46 +31,73 @@ type app struct {
 	err   error // why the application could not be started; set before ended is closed
 }
 
-// startApp runs the application with the given index until it succeeds or is stopped.
-func (t *trial) startApp(index int, command string) *app {
+// startApp runs the application with the given index until it succeeds or is stopped. If the application cannot
+// be started, it calls abort, and [trial.stopApps] returns the reason.
+func (t *trial) startApp(index int, command string, abort func()) *app {
 	a := &app{name: "app" + strconv.Itoa(index+1), stop: make(chan context.Context, 1), ended: make(chan struct{})}
-	program := slices.Index(t.cfg.Apps, command)
 	// The trial must not look idle between one run and the next.
 	starting := t.injector.beBusy()
 	go func() {
 		defer close(a.ended)
-		for {
-			box, err := t.startSandbox(t.injector.ctx, a.name, program, shell(command))
-			starting()
-			if err != nil {
-				if t.injector.ctx.Err() == nil {
-					a.err = fmt.Errorf("start %s: %w", a.name, err)
-				}
-				return
-			}
-			select {
-			case ctx := <-a.stop:
-				box.close(ctx)
-				return
-			case <-box.process.Exited():
-			}
-			if box.process.Code() == 0 {
-				// What it has left in the background belongs to it, and keeps its taps.
-				box.watch.finish()
-				box.close(<-a.stop)
-				return
-			}
-			starting = t.injector.beBusy()
-			crashed := box.watch.end()
-			box.kill()
-			box.closeTaps()
-			note(t.logFile(a.name), fmt.Sprintf("exited with %d, and is restarted", box.process.Code()))
-			if !crashed {
-				wait.Sleep(t.injector.ctx, restartDelay)
-			}
+		if a.err = t.supervise(a, command, starting); a.err != nil {
+			abort()
 		}
 	}()
 	return a
+}
+
+// supervise restarts an application until it succeeds or is stopped. It calls starting after the first start.
+//
+// In the first trial, it returns an error if the application only fails and never connects. Otherwise the sweep
+// could pass without that application.
+func (t *trial) supervise(a *app, command string, starting func()) error {
+	program := slices.Index(t.cfg.Apps, command)
+	var connected bool
+	var broken error // the last failure in the first trial, if no run has connected
+	for {
+		box, err := t.startSandbox(t.injector.ctx, a.name, program, shell(command))
+		starting()
+		if err != nil && t.injector.ctx.Err() != nil {
+			return broken
+		}
+		if err != nil {
+			return fmt.Errorf("start %s: %w", a.name, err)
+		}
+		select {
+		case ctx := <-a.stop:
+			box.close(ctx)
+			if box.watch.hasConnected() {
+				return nil
+			}
+			return broken
+		case <-box.process.Exited():
+		}
+		code := box.process.Code()
+		if code == 0 {
+			// What it has left in the background belongs to it, and keeps its taps.
+			box.watch.finish()
+			box.close(<-a.stop)
+			return nil
+		}
+		starting = t.injector.beBusy()
+		crashed := box.watch.end()
+		box.kill()
+		box.closeTaps()
+		connected = connected || box.watch.hasConnected()
+		broken = nil
+		if t.known == nil && !connected {
+			f := &failure{output: tail(t.logFile(a.name))}
+			broken = fmt.Errorf("%s exited with %d, and never connected%s", a.name, code, f.quote())
+		}
+		// After other failures, the application may only be waiting for something that the test creates.
+		if broken != nil && (code == codeNotExecutable || code == codeNotFound) {
+			return broken
+		}
+		note(t.logFile(a.name), fmt.Sprintf("exited with %d, and is restarted", code))
+		if !crashed {
+			wait.Sleep(t.injector.ctx, restartDelay)
+		}
+	}
 }
 
 // note appends a line of the sweep's own to a command's log.

@@ -71,6 +71,12 @@ func (o *observer) end() (crashed bool) {
 	return o.crashed
 }
 
+func (o *observer) hasConnected() bool {
+	o.in.mu.Lock()
+	defer o.in.mu.Unlock()
+	return !o.connected.IsZero()
+}
+
 func (o *observer) crash() {
 	o.in.mu.Lock()
 	o.crashed = true

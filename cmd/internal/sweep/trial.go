@@ -3,6 +3,7 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -161,9 +162,12 @@ func (t *trial) startNode(ctx context.Context) (err error) {
 
 // exercise runs the applications and the test, and stops them once their work is done.
 func (t *trial) exercise(ctx context.Context) (err error) {
-	defer func() { err = errors.Join(t.stopApps(ctx), err) }()
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+	// An application that could not start is the cause of any other error, and is not a failed trial.
+	defer func() { err = cmp.Or(t.stopApps(ctx), err) }()
 	for i, command := range t.cfg.Apps {
-		t.apps = append(t.apps, t.startApp(i, command))
+		t.apps = append(t.apps, t.startApp(i, command, abort))
 	}
 	if err := t.awaitStart(ctx); err != nil {
 		return err
