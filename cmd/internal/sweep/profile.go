@@ -93,8 +93,8 @@ func (p *profile) faults(hasApps bool) (all []fault) {
 	return all
 }
 
-// firstPass returns a fault for each operation, at its second or only occurrence. The first often takes a
-// path of its own, and finds no earlier state to damage.
+// firstPass returns a fault for each operation, usually at its second or only occurrence. The first often
+// takes a path of its own, and finds no earlier state to damage.
 func (p *profile) firstPass(hasApps bool) (pass []fault) {
 	shards := map[fault]int{}
 	for _, f := range p.faults(hasApps) {
@@ -106,6 +106,10 @@ func (p *profile) firstPass(hasApps bool) (pass []fault) {
 			continue
 		}
 		f.occurrence = min(2, p.counts[f.operation])
+		if f.action == delay && f.Kind == tap.Deliver {
+			// The shard's later deliveries wait too, so other shards can overtake all of its records.
+			f.occurrence = 1
+		}
 		pass = append(pass, f)
 	}
 	return pass

@@ -34,8 +34,8 @@ func TestFirstPassHitsEachOperationOnce(t *testing.T) {
 	}{
 		{false, true, "crash after publish s #2,crash before ack q #1,unknown after publish s #2," +
 			"pause after deliver q/0 #2,pause after publish s #2," +
-			"delay after deliver q/0 #2,delay after deliver q/1 #1,delay after publish s #2"},
-		{true, false, "delay after deliver q/0 #2,delay after deliver q/1 #1,delay after publish s #2"},
+			"delay after deliver q/0 #1,delay after deliver q/1 #1,delay after publish s #2"},
+		{true, false, "delay after deliver q/0 #1,delay after deliver q/1 #1,delay after publish s #2"},
 	} {
 		var names []string
 		for _, f := range observed(t, c.kafka, events...).firstPass(c.hasApps) {
