@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/idletimer"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -98,7 +99,7 @@ func (f *feed) run(ctx context.Context) {
 // serve runs the feed's loop and returns the end to report. It returns nil if the lane is broken or
 // the feed has retired.
 func (f *feed) serve(ctx context.Context) *wire.End {
-	progress := time.NewTicker(stream.ProgressEvery)
+	progress := time.NewTimer(idletimer.Shorten(stream.ProgressEvery))
 	defer progress.Stop()
 	for {
 		more, over, end := f.step(ctx)
@@ -109,6 +110,7 @@ func (f *feed) serve(ctx context.Context) *wire.End {
 			select {
 			case <-progress.C:
 				f.tellProgress()
+				progress.Reset(idletimer.Shorten(stream.ProgressEvery))
 			default:
 			}
 			continue
@@ -125,6 +127,7 @@ func (f *feed) serve(ctx context.Context) *wire.End {
 		case <-ctx.Done():
 		case <-progress.C:
 			f.tellProgress()
+			progress.Reset(idletimer.Shorten(stream.ProgressEvery))
 		}
 		stop()
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/broker/internal/idletimer"
 	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -20,7 +21,7 @@ const (
 // Serve writes frames until the consumer leaves, the lane breaks or ctx is done. It returns the
 // final frame for the caller to send, or nil if the lane is broken.
 func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
-	progress := time.NewTicker(ProgressEvery)
+	progress := time.NewTimer(idletimer.Shorten(ProgressEvery))
 	defer progress.Stop()
 	for {
 		more, over, end := l.Step(ctx)
@@ -31,6 +32,7 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 			select {
 			case <-progress.C:
 				l.progressIfDue()
+				progress.Reset(idletimer.Shorten(ProgressEvery))
 			default:
 			}
 			continue
@@ -42,6 +44,7 @@ func (l *Lane) Serve(ctx context.Context) *wire.ConsumeEnd {
 		case <-ctx.Done():
 		case <-progress.C:
 			l.progressIfDue()
+			progress.Reset(idletimer.Shorten(ProgressEvery))
 		}
 		stop()
 	}

@@ -16,6 +16,7 @@ import (
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/historypool"
+	"margay.dev/broker/internal/idletimer"
 	"margay.dev/broker/internal/tierread"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -159,7 +160,7 @@ func (s *Subscription) leave() {
 func (s *Subscription) Serve(ctx context.Context) *wire.End {
 	defer s.leave()
 	defer s.count()
-	progress := time.NewTimer(ProgressEvery)
+	progress := time.NewTimer(idletimer.Shorten(ProgressEvery))
 	defer progress.Stop()
 	for {
 		more, over, end := s.Step(ctx)
@@ -170,7 +171,7 @@ func (s *Subscription) Serve(ctx context.Context) *wire.End {
 			select {
 			case <-progress.C: // a filtered reader of a long history gets little else
 				s.progress()
-				progress.Reset(ProgressEvery)
+				progress.Reset(idletimer.Shorten(ProgressEvery))
 			default:
 			}
 			continue
@@ -182,7 +183,7 @@ func (s *Subscription) Serve(ctx context.Context) *wire.End {
 		case <-progress.C:
 			s.Idle(time.Now())
 		}
-		progress.Reset(ProgressEvery)
+		progress.Reset(idletimer.Shorten(ProgressEvery))
 	}
 }
 
