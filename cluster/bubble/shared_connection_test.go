@@ -441,7 +441,7 @@ func TestClaimsAndWillsSurviveADetourOfPublishes(t *testing.T) {
 				check, p := holdClaimAndWill(t, x.Node, c), c.Publisher("s")
 				publish(t, p, client.Record{Value: make([]byte, size)})
 				time.Sleep(time.Second)
-				x.cut(host, x.leader().host())
+				b.Network.Cut(x.leader().host(), host) // the leader would still hear of a closed connection
 				must(p.Publish(soon(t), client.Record{}))(t)
 				b.Network.Heal()
 				time.Sleep(5 * time.Second)
