@@ -85,6 +85,7 @@ func (r *rig) delayCommit(command func(context.Context, *kafkaimport.Importer)) 
 func (c lateCommit) arrive(t *testing.T) int16 {
 	t.Helper()
 	defer c.conn.Close()
+	time.Sleep(time.Millisecond) // the killed client's goroutines outlive its Close, and set deadlines
 	noError(t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
 	got(c.conn.Write(c.request))(t)
 	var size uint32
