@@ -137,6 +137,16 @@ def test_redrive_is_not_repeated_at_an_old_control_plane(connect: Connect, serve
         assert sum("/redrive" in head for head in heads) == calls
 
 
+def test_initial_ttl_is_unsupported_by_an_old_gateway(connect: Connect, serve: Serve) -> None:
+    features = "Margay-Features: sequences,calls\r\n"
+    url, _ = serve(lambda _: problem(422, "bad_request", "fatal", "unknown parameter", features))
+    cache = connect(url=url).cache("c")
+    with pytest.raises(MargayError, match=r"^unsupported"):
+        cache.increment("n", initial_ttl=60)
+    with pytest.raises(MargayError, match=r"^bad_request"):
+        cache.increment("n")
+
+
 def test_missing_feature_sends_no_key_to_the_spare_port(serve: Serve) -> None:
     url, _ = serve(lambda head: problem(404, "not_found", "fatal", "any text", echo(head)))
     other, seen = serve(lambda _: response("wrong"))

@@ -69,7 +69,8 @@ export class Cache extends Log {
         checkOptions("increment", options, incrementNames, { version: true });
         const initialTtl = duration(options.initialTtlMs, "initialTtlMs");
         const query = [...keyQuery(key, options), ["delta", by], ["initial_ttl", initialTtl]];
-        const call = { method: "POST", path: `${this.path}/increment`, query };
+        const needs = initialTtl ? "initial-ttl" : undefined;
+        const call = { method: "POST", path: `${this.path}/increment`, query, needs };
         const reply = await this.write(call, options);
         const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
         if (typeof by === "bigint")

@@ -10,6 +10,7 @@ declare const refusals: {
     ensure: number[];
     at: number[];
     calls: number[];
+    "initial-ttl": number[];
 };
 export type Feature = keyof typeof refusals;
 /** Reports whether the gateway that sent a response has a feature. */

@@ -13,6 +13,7 @@ const refusals = {
     ensure: [405],
     at: [400, 422],
     calls: [400, 404, 405, 422],
+    "initial-ttl": [400, 422],
 };
 // One release echoes, but does not list its features yet. Those before it do neither.
 const ofEchoingRelease = ["sequences", "jobs", "schedules"];

@@ -18,6 +18,7 @@ const refusals = {
   ensure: [405],
   at: [400, 422],
   calls: [400, 404, 405, 422],
+  "initial-ttl": [400, 422],
 };
 export type Feature = keyof typeof refusals;
 

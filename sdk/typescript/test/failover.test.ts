@@ -178,6 +178,12 @@ test("overdue calls do not each wait for a silent gateway", async (t) => {
   assert.equal(sent.length, 64);
 });
 
+test("an initial TTL is unsupported by an old gateway", async (t) => {
+  const cache = cacheAt(await serve(t, problem(422, "bad_request", "fatal", "unknown parameter")));
+  await assert.rejects(cache.increment("n", 1, { initialTtlMs: 1000 }), { code: "unsupported" });
+  await assert.rejects(cache.increment("n"), { code: "bad_request" });
+});
+
 test("a gateway that lists no features gets the fallback, or is too old", async (t) => {
   let asked = 0;
   const url = await serve(t, (r) => {

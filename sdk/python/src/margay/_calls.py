@@ -396,7 +396,9 @@ def increment(
         ("ttl", _lifetime(ttl)),
         ("initial_ttl", _span(initial_ttl)),
     ]
-    return log.write(Call("POST", log.path + "/increment", read, query), idempotency_key)
+    needs = "" if initial_ttl is None else "initial-ttl"
+    call = Call("POST", log.path + "/increment", read, query, needs=needs)
+    return log.write(call, idempotency_key)
 
 
 def entries(
