@@ -14,6 +14,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/audit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -24,8 +25,12 @@ func (a *API) audit(ctx huma.Context, next func(huma.Context)) {
 	r, _ := humachi.Unwrap(ctx)
 	req := of(ctx.Context())
 	req.param = ctx.Param
+	op, checksAnother := audit.OperationOf(ctx.Context())
+	if !checksAnother {
+		op = audit.Operation{ID: ctx.Operation().OperationID, Path: r.URL.EscapedPath()}
+	}
 	req.intent.Entry = control.AuditEntry{
-		Address: req.address, Action: ctx.Operation().OperationID, Resource: fmt.Sprintf("%.400s", r.URL.EscapedPath()),
+		Address: req.address, Action: op.ID, Resource: fmt.Sprintf("%.400s", op.Path),
 		Result: control.AuditOK, RequestID: req.id,
 	}
 	if a.cfg.Tenancy == nil {

@@ -15,8 +15,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/go-chi/chi/v5"
+
 	"margay.dev/client"
 	"margay.dev/gateway/internal/recorder"
+	"margay.dev/internal/audit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -110,6 +114,9 @@ func (m *Management) authenticate(w http.ResponseWriter, r *http.Request) bool {
 	if r.Method == http.MethodOptions { // it only lists the methods
 		return true
 	}
+	if id := m.operationID(r); id != "" {
+		r = r.WithContext(audit.WithOperation(r.Context(), audit.Operation{ID: id, Path: r.URL.EscapedPath()}))
+	}
 	response := m.askFor(r, http.MethodGet, &url.URL{Path: callerPath})
 	if response.Status == http.StatusOK {
 		return true
@@ -120,6 +127,27 @@ func (m *Management) authenticate(w http.ResponseWriter, r *http.Request) bool {
 	w.WriteHeader(response.Status)
 	_, _ = w.Write(response.Bytes()) // fails only if the caller has disconnected
 	return false
+}
+
+// operationID returns the id of the gateway's operation that serves r, or "" if there is none.
+func (m *Management) operationID(r *http.Request) string {
+	method := r.Method
+	if method == http.MethodHead {
+		method = http.MethodGet
+	}
+	pattern := m.gateway.router.Find(chi.NewRouteContext(), method, r.URL.EscapedPath())
+	item := m.gateway.api.OpenAPI().Paths[pattern]
+	if item == nil {
+		return ""
+	}
+	op := map[string]*huma.Operation{
+		http.MethodGet: item.Get, http.MethodPost: item.Post, http.MethodPut: item.Put,
+		http.MethodPatch: item.Patch, http.MethodDelete: item.Delete,
+	}[method]
+	if op == nil {
+		return ""
+	}
+	return op.OperationID
 }
 
 // askFor sends the control plane a request without a body, with the address and the credential of r.
