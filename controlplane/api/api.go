@@ -123,7 +123,7 @@ func (a *API) config() huma.Config {
 	cfg.CreateHooks = nil                                       // no $schema in bodies
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Formats = map[string]huma.Format{"application/json": strictJSON(), "json": strictJSON()}
-	cfg.Transformers = []huma.Transformer{a.problems}
+	cfg.Transformers = []huma.Transformer{a.problems, emptyLists}
 	cfg.Info.Description = introduction
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", BearerFormat: "JWT"}}
 	cfg.Security = []map[string][]string{{"token": {}}}

@@ -39,7 +39,7 @@ type Enums map[string]map[string][]string
 //   - It names its own server.
 //   - The properties in enums list their values.
 //   - The schemas of responses allow the fields that later releases add.
-//   - An optional list is not nullable, because the servers omit an empty one.
+//   - A list is not nullable, because the servers omit an empty one or send [].
 //   - Each PATCH also takes a merge patch, in which null restores a default.
 func Refine(text []byte, enums Enums) ([]byte, error) {
 	var document object
@@ -52,7 +52,7 @@ func Refine(text []byte, enums Enums) ([]byte, error) {
 	schemas := at(document, "components", "schemas")
 	for name := range schemas {
 		addEnums(at(schemas, name), enums[name])
-		forbidNullInOptionalLists(at(schemas, name))
+		forbidNullInLists(at(schemas, name))
 	}
 	opened := map[string]bool{}
 	for route := range at(document, "paths") {
@@ -73,12 +73,11 @@ func addEnums(schema object, enums map[string][]string) {
 	}
 }
 
-func forbidNullInOptionalLists(schema object) {
-	required, _ := schema["required"].([]any)
+func forbidNullInLists(schema object) {
 	for name := range at(schema, "properties") {
 		property := at(schema, "properties", name)
 		types, _ := property["type"].([]any)
-		if slices.Contains(types, any("array")) && !slices.Contains(required, any(name)) {
+		if slices.Contains(types, any("array")) {
 			property["type"] = "array"
 		}
 	}

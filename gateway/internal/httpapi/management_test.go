@@ -4,6 +4,7 @@ package httpapi
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -135,6 +136,60 @@ func testControlPlaneChecksManagers(t *testing.T) {
 	manager.want(401, purge, "")
 	eventually(t, "failed logins to be limited", func() bool { return manager.try(purge, "").status == http.StatusTooManyRequests })
 	plane.want(200, purge, "")
+}
+
+func TestFailedLoginIsAuditedAsItsOperation(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := start(t, Config{})
+		_, plane := f.management(false)
+		var want []string
+		for action, request := range map[string]string{
+			"purge-messages":  "POST /queues/q/purge",
+			"delete-schedule": "DELETE /queues/q/schedules/n",
+			"get-schedule":    "GET /queues/q/schedules/n",
+			"get-offsets":     "HEAD /streams/s/offsets",
+		} {
+			plane.as("mgk_wrong").want(401, request, "")
+			want = append(want, action+" "+namespace+strings.Fields(request)[1])
+		}
+		time.Sleep(time.Minute) // refusals are stored in batches
+		var got []string
+		for e, err := range f.control.Tenancy().FindAudit(context.Background(), "", control.AuditFilter{}) {
+			if must(e, err).Result == "unauthenticated" {
+				got = append(got, e.Action+" "+e.Resource)
+			}
+		}
+		slices.Sort(got)
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
+			t.Errorf("the refusals are %q, want %q", got, want)
+		}
+	})
+}
+
+func TestListsAreNeverNull(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		_, plane := start(t, Config{}).management(false)
+		plane.want(201, "POST /logs/q/groups", `{"name":"g"}`)
+		plane.base = strings.TrimSuffix(plane.base, namespace)
+		document := parse[struct {
+			Components struct{ Schemas map[string]json.RawMessage }
+		}](plane.want(200, "GET /openapi.json", "").body)
+		for name, schema := range document.Components.Schemas {
+			isMergePatch := strings.HasSuffix(name, "OrNull")
+			if !isMergePatch && strings.Contains(string(schema), `["array","null"]`) {
+				t.Errorf("%s has a nullable list", name)
+			}
+		}
+		for _, path := range []string{
+			namespace + "/logs/q/groups", namespace + "/logs/q/groups/g", "/v1/consumers", "/v1/traffic", "/v1/status",
+			"/v1/connections", "/v1/logs", "/v1/shards", "/v1/catalog/history",
+		} {
+			if r := plane.try("GET "+path, ""); r.status != 200 || strings.Contains(r.body, ":null") {
+				t.Errorf("%s: got %d %.600s", path, r.status, r.body)
+			}
+		}
+	})
 }
 
 func TestFilterWithAForeignWildcardGetsAWarning(t *testing.T) {
