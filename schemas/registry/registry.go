@@ -81,8 +81,9 @@ type Config struct {
 	// ProcessMemory is the process's limit in bytes, of which parsed schemas and requests' bodies each get a share. A
 	// schema whose parse may take more than a quarter is refused. If it is zero, there is no limit.
 	ProcessMemory int64
-	// Audit, if set, records each deletion and each change of settings.
-	Audit      audit.Recorder
+	// Audit, if set, records each deletion and each change of settings. It is a pointer so that Config stays
+	// comparable.
+	Audit      *audit.Recorder
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -106,6 +107,7 @@ type Server struct {
 // New returns a server. The caller must call [Server.Run].
 func New(cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Audit = cmp.Or(cfg.Audit, new(audit.Recorder))
 	s := &Server{cfg: cfg, memory: newParseMemory(cfg.ProcessMemory), parsing: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2))}
 	bodies := int64(bodyBudget)
 	s.parsed.budget = parsedBudget

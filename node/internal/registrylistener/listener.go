@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"margay.dev/broker"
+	"margay.dev/internal/audit"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/frontend"
@@ -114,7 +115,7 @@ func (l *listener) Open(context.Context) (session.Listener, error) {
 		Limits:        n.Config.Broker.Limits.WithDefaults().Records,
 		Memory:        min(n.Config.Broker.MemoryLimit/16, registry.DefaultMemory),
 		ProcessMemory: n.Config.Broker.MemoryLimit,
-		Audit:         n.Audit.Begin,
+		Audit:         new(audit.Recorder(n.Audit.Begin)),
 		Logger:        n.Config.Logger,
 		Registerer:    n.Registry,
 	})
