@@ -165,7 +165,10 @@ func (s *site) listAudit(tenant, query string) (all []control.AuditEntry) {
 	for cursor := "0"; cursor != ""; {
 		req := value(http.NewRequestWithContext(s.t.Context(), http.MethodGet, url+"?limit=1&cursor="+cursor+"&"+query, nil))
 		req.Header.Set("Authorization", "Bearer "+value(s.operator.Exchange(s.t.Context())).Token)
-		res := value(http.DefaultClient.Do(req))
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			s.t.Fatal(err)
+		}
 		var page control.Page[control.AuditEntry]
 		s.expect(nil, errors.Join(json.NewDecoder(res.Body).Decode(&page), res.Body.Close()))
 		if res.StatusCode != http.StatusOK {

@@ -96,11 +96,11 @@ type Resource struct {
 
 // InNamespace returns the resource with the given path elements below a namespace.
 func InNamespace(tenant, namespace string, elements ...string) Resource {
-	path := "/v1/tenants/" + url.PathEscape(tenant) + "/namespaces/" + url.PathEscape(namespace)
-	for _, element := range elements {
-		path += "/" + url.PathEscape(element)
+	path := append([]string{"v1", "tenants", tenant, "namespaces", namespace}, elements...)
+	for i, element := range path {
+		path[i] = url.PathEscape(element)
 	}
-	return Resource{Tenant: tenant, Path: path}
+	return Resource{Tenant: tenant, Path: "/" + strings.Join(path, "/")}
 }
 
 // InLog returns a log, or the resource with the given path elements below it.

@@ -81,7 +81,7 @@ func (r *relay) pump(ctx context.Context, from *session.Lane, pass func(context.
 			lose(r.link.up)
 		}
 		if err != nil {
-			return nil // the other direction reads the reason
+			return nil //nolint:nilerr // the other direction reads the reason
 		}
 	}
 }

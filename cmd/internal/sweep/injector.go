@@ -32,7 +32,7 @@ type injector struct {
 	plan
 	userHold time.Duration // zero for the default
 	// ctx ends when the trial stops its applications. Operations then pass unobserved.
-	ctx       context.Context
+	ctx       context.Context //nolint:containedctx // only a signal
 	cancel    context.CancelFunc
 	injecting sync.WaitGroup
 

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"sync/atomic"
@@ -121,9 +122,7 @@ func (m *Management) authenticate(w http.ResponseWriter, r *http.Request) bool {
 	if response.Status == http.StatusOK {
 		return true
 	}
-	for name, values := range response.Header() {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), response.Header())
 	w.WriteHeader(response.Status)
 	_, _ = w.Write(response.Bytes()) // fails only if the caller has disconnected
 	return false
