@@ -13,27 +13,33 @@ import (
 
 // Publishes begin on the connection that all classes share. A broker without memory budget stops reading
 // them, and enough unread bytes would stall that connection's other lanes. A shard therefore moves to a
-// second connection after a batch above bulkBatch, or when the shared one has too many bytes unanswered:
+// second connection for a batch above bulkBatch, or when the shared one has too many bytes unanswered:
 //
-//  1. The stream dials the bulk connection, and continues to publish within the shared connection's limit.
-//     If the dial fails, for example at a quota, the shard stays.
+//  1. The stream dials the bulk connection, and briefly holds its next batch. If the dial fails or is slow,
+//     for example at a quota, the shard continues within the shared connection's limit.
 //  2. Once the dial has succeeded, the stream is superseded. It sends no further batch.
 //  3. When no response is outstanding, run closes the stream. No batch can then overtake an earlier one,
 //     and none needs a resend.
 //  4. run opens a new stream, on the bulk connection if that still exists.
 //
 // A failure at any step is an ordinary loss of the stream.
+//
+// The other shards of that broker follow with their next batch, so that one connection has all publishes.
+// Bulk keeps a thin link's queue full. A lone packet of another connection is often dropped there, and
+// may be resent only after seconds.
 
-// reservePoll is how often a lane checks whether the responses of other lanes have made space for its batch.
+// reservePoll is how often a lane checks whether its blocked batch may be sent.
 const reservePoll = 5 * time.Millisecond
 
 // bulkMove is a stream's state on the shared connection. On any other, it stays empty.
 type bulkMove struct {
 	dialing atomic.Bool // step 1 is running, or has succeeded
+	failed  atomic.Bool // a dial has failed
 
 	// Under lane.mu.
-	reserved []reservation // batches that await a response, oldest first
-	blocked  bool          // the next batch waits for space on the connection
+	reserved  []reservation // batches that await a response, oldest first
+	blocked   bool          // the next batch waits for the bulk connection, or for space on this one
+	holdUntil time.Time     // the end of the wait for the bulk connection; zero before it begins
 }
 
 // reservation is a batch's part of the connection's unanswered bytes.
@@ -44,12 +50,28 @@ type reservation struct {
 
 // reserve reports whether the connection takes a batch now. After a success, the caller must call
 // [publishStream.assign] or [publishStream.unreserve]. The caller holds the lane's mu.
-func (s *publishStream) reserve(size int64) bool {
-	s.move.blocked = s.conn.Shared() && !s.conn.ReservePublish(size)
-	if s.move.blocked {
+func (s *publishStream) reserve(size int64, now time.Time) bool {
+	if !s.conn.Shared() {
+		return true
+	}
+	wantsBulk := size > bulkBatch || s.conn.HasBulk()
+	held := wantsBulk && s.awaitsBulk(now)
+	s.move.blocked = held || !s.conn.ReservePublish(size)
+	if wantsBulk || s.move.blocked {
 		s.dialBulk()
 	}
 	return !s.move.blocked
+}
+
+// awaitsBulk reports whether the stream still holds its batches for step 1. It does so only once, so that
+// a shard without a bulk connection keeps its rate. The caller holds the lane's mu.
+func (s *publishStream) awaitsBulk(now time.Time) bool {
+	m := &s.move
+	if m.holdUntil.IsZero() {
+		waits := s.conn.Waits()
+		m.holdUntil = now.Add(waits.Plus(waits.Patience()))
+	}
+	return now.Before(m.holdUntil) && !m.failed.Load()
 }
 
 // unreserve returns the reservation of a batch that is not sent after all.
@@ -83,9 +105,9 @@ func (s *publishStream) releaseAll() {
 	s.move.reserved = nil
 }
 
-// dialBulk starts step 1, unless the stream has left the shared connection. Only run calls it.
+// dialBulk starts step 1 for a stream on the shared connection. Only run calls it.
 func (s *publishStream) dialBulk() {
-	if !s.conn.Shared() || s.move.dialing.Swap(true) {
+	if s.move.dialing.Swap(true) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.l.p.ctx, s.conn.Waits().Timeout())
@@ -93,10 +115,12 @@ func (s *publishStream) dialBulk() {
 	s.l.p.c.router.DialBulk(ctx, s.target, func(connected bool) {
 		defer cancel()
 		if !connected {
+			s.move.failed.Store(true)
 			<-ctx.Done() // a refused credential fails at once, and every batch would dial again
 			s.move.dialing.Store(false)
 			return
 		}
+		s.conn.NoteBulk()
 		s.superseded.Store(true)
 		wait.Signal(s.l.wake)
 	})

@@ -243,13 +243,10 @@ func (t *sharedLane) read() error {
 	}
 }
 
-// choosePath moves the lane off or onto the shared lane, and off the shared connection, according to the
-// size of a batch just sent. The move waits for the outstanding responses, which keeps the order.
+// choosePath moves the lane off or onto the shared lane, according to the size of a batch just sent.
+// The move waits for the outstanding responses, which keeps the order.
 func (s *publishStream) choosePath(size int) {
 	l := s.l
-	if size > bulkBatch {
-		s.dialBulk()
-	}
 	switch {
 	case s.shared != nil && size > bulkBatch:
 		s.leaveShared()

@@ -20,7 +20,7 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 			break
 		}
 		size := l.nextBatch().charged
-		if !s.reserve(size) {
+		if !s.reserve(size, now) {
 			break
 		}
 		counted := l.line.Unwritten() == 0 && s.share != nil && s.useful.Load()

@@ -146,25 +146,29 @@ func TestFarBulkTransferDelaysNoSmallPublishAndFinishes(t *testing.T) {
 				bulk, small := c.Publisher("bulk"), c.Publisher("small")
 				must(bulk.Publish(t.Context(), client.Record{}))(t)
 				must(small.Publish(t.Context(), client.Record{}))(t)
-				check := func(what string, transfer func() error) {
+				check := func(what string, longest time.Duration, transfer func() error) {
 					start := time.Now()
 					waits := timeSmallPublishes(t, small, transfer)
 					used := 8 * records * size / time.Since(start).Seconds() / rate
 					t.Logf("%s at %.0f%% of the link; small publishes: median %v, longest %v", what, 100*used, medianOf(waits), slices.Max(waits))
 					// One batch takes 40 s. The longest waits are for packets that the full queue has dropped.
-					if used < 0.8 || medianOf(waits) > 3*maxQueueing || slices.Max(waits) > 10*time.Second {
+					if used < 0.8 || medianOf(waits) > 3*maxQueueing || slices.Max(waits) > longest {
 						t.Error("want 80%, and about the wait in the link's queue")
 					}
 				}
 				ctx := timeout(t, 20*time.Minute)
-				check("import", func() error {
+				duringImport := 3 * time.Second // the import's packets on the same connection reveal a loss at once
+				if x.scheme == "margay+tls://" {
+					duringImport = 10 * time.Second
+				}
+				check("import", duringImport, func() error {
 					for i := range records {
 						bulk.PublishAsync(ctx, client.Record{Key: []byte{byte(i)}, Value: make([]byte, size)})
 					}
 					return bulk.Flush(ctx)
 				})
 				sub := must(c.Subscribe(ctx, "bulk", client.FromEarliest()))(t)
-				check("replay", func() error { return skipRecords(ctx, sub, records+1) })
+				check("replay", 10*time.Second, func() error { return skipRecords(ctx, sub, records+1) })
 			}, smallBudget)
 		})
 	}

@@ -33,6 +33,15 @@ func sharingRules() []mutation {
 			caught: by("cluster/bubble", "TestGetsContinueWhileThePublishBudgetIsExhausted"),
 		},
 		{
+			name: "start-bulk-on-the-shared-connection",
+			why:  "Two connections would compete for a thin link, and a small publish could wait for seconds.",
+			file: "client/publish_bulk.go",
+			old:  "	held := wantsBulk && s.awaitsBulk(now)\n",
+			new:  "	held := false\n",
+
+			caught: by("cluster/bubble", "TestFarBulkTransferDelaysNoSmallPublishAndFinishes"),
+		},
+		{
 			name: "keep-the-reservation-of-an-answered-batch",
 			why:  "A shard that has no bulk connection would stop permanently.",
 			file: "client/publish_bulk.go",

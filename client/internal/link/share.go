@@ -47,6 +47,7 @@ type sharing struct {
 	unanswered atomic.Int64                // bytes reserved by [Conn.ReservePublish]
 	excluded   [Forwarding + 1]atomic.Bool // classes that the connection admits no more; written under mu
 	evicted    [Forwarding + 1]atomic.Bool // excluded classes whose lanes were reset
+	bulk       atomic.Bool                 // see [Conn.NoteBulk]
 
 	mu    sync.Mutex
 	lanes []*classLane
@@ -210,6 +211,12 @@ func (c *Conn) ReservePublish(size int64) (reserved bool) {
 
 // ReleasePublish undoes [Conn.ReservePublish].
 func (c *Conn) ReleasePublish(size int64) { c.sharing.unanswered.Add(-size) }
+
+// NoteBulk records that the broker of a shared connection has a connection for bulk publishes.
+func (c *Conn) NoteBulk() { c.sharing.bulk.Store(true) }
+
+// HasBulk reports whether [Conn.NoteBulk] was called.
+func (c *Conn) HasBulk() bool { return c.sharing.bulk.Load() }
 
 // leaveNarrowedPath keeps a shared connection whose large packets no longer arrive for its claims and last
 // wills, which need only small ones. The other lanes continue on a new connection.
