@@ -117,10 +117,12 @@ func TestFailedFlush(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	// Concurrent flushes would make the shards use the journal, which the rule below does not break.
+	hosttest.Eventually(t, "the first responses", func() bool { return a.N.Load() == 10 })
 	if err := r.Shard(l.ID, 1).Submit(hosttest.Request(t, other, 0)); err != nil {
 		t.Fatal(err)
 	}
-	hosttest.Eventually(t, "the first responses", func() bool { return a.N.Load() == 10 && other.N.Load() == 1 })
+	hosttest.Eventually(t, "the other shard's response", func() bool { return other.N.Load() == 1 })
 	broken := r.Dir.ShardDir(l.ID, 0)
 	fs.Add(&faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Sync}, Path: func(p string) bool { return strings.HasPrefix(p, broken) },

@@ -501,13 +501,17 @@ func TestQuietConsumerGetsFrequentProgressOnlyWhileItHoldsMessages(t *testing.T)
 		s := newFake(t, 0)
 		r := beginLane(t, 1, true, s)
 		time.Sleep(time.Second) // off the timer's beat
+		frames := func() int {
+			synctest.Wait()
+			r.c.mu.Lock()
+			defer r.c.mu.Unlock()
+			return len(r.c.notes)
+		}
 		wantInAMinute := func(want int) {
 			t.Helper()
-			synctest.Wait()
-			before := len(r.c.notes)
+			before := frames()
 			time.Sleep(time.Minute)
-			synctest.Wait()
-			if got := len(r.c.notes) - before; got != want {
+			if got := frames() - before; got != want {
 				t.Fatalf("got %d progress frames in a minute, want %d", got, want)
 			}
 		}
