@@ -72,6 +72,8 @@ func TestDeliveryTimeoutHoldsWhileTheNodeDoesNotRead(t *testing.T) {
 		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
 			onBothTransports(t, func(t *testing.T, n *Node, c *client.Client, freeze func()) {
 				n.Create(control.StreamSpec{Name: "s", Shards: new(shards)})
+				// Without a bulk connection, the large batches below would wait for one, and block no write.
+				must(c.Publisher("s").Publish(soon(t), client.Record{Value: make([]byte, 100<<10)}))(t)
 				p, rec := c.Publisher("s"), client.Record{Value: make([]byte, 1000)}
 				for range shards {
 					must(p.Publish(soon(t), rec))(t)
