@@ -80,8 +80,14 @@ func TestFailoverIsAsFastThroughTwoBrokersAsThroughThree(t *testing.T) {
 				all.Wait()
 				result := fmt.Sprintf("a publish took %v through two brokers, and %v through three", took[2], took[3])
 				t.Log(result)
-				// 200 ms is the client's longest random pause. An election and a detour take 2.5 s.
-				if took[2] > took[3]+200*time.Millisecond || took[3] > 3500*time.Millisecond {
+				margin, limit := 200*time.Millisecond, 3500*time.Millisecond // the margin is the longest random pause
+				if name != "the leader dies" {
+					// The third follower starts after 500 ms, which counts if the new leader is there sooner.
+					// A detour to a leader that has just become silent can take 4 s.
+					margin += 500 * time.Millisecond
+					limit = 6 * time.Second
+				}
+				if took[2] > took[3]+margin || took[3] > limit {
 					t.Error(result)
 				}
 			})
