@@ -60,6 +60,15 @@ func laneMoveRules() []mutation {
 			caught: by("wire/session", "TestFaultAtEachStepOfAMove"),
 		},
 		{
+			name: "socket-limit-counts-a-late-greeting",
+			why:  "Lanes would take the sockets that are kept for refusals, and a client would see a reset without a reason.",
+			file: "wire/session/tls_limits.go",
+			old:  "	if len(l.admitted) < limit-reserved {",
+			new:  "	if l.sockets-l.greeting < limit-reserved {",
+
+			caught: by("wire/session", "TestLastSocketsAreKeptForRefusals"),
+		},
+		{
 			name: "lane-move-credit-unchecked",
 			why:  "A client could make a broker buffer any number of bytes.",
 			file: "wire/session/tls_shared_lane.go",

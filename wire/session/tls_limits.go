@@ -21,11 +21,20 @@ func (l *tlsListener) socketLimit(purpose prefaceKind) error {
 	case prefaceJoin: // a connected client needs it; the rest lets further clients be sent a refusal
 		reserved = min(limit/8, max(1, limit/16))
 	}
-	if l.sockets-l.greeting < limit-reserved {
+	if len(l.admitted) < limit-reserved {
 		return nil
 	}
 	return code.New(code.TooMany, "the node has too many TCP connections; raise its limits.tls_sockets, which is %d", limit).
 		With(code.DetailLimit, uint64(limit))
+}
+
+// countAdmitted counts a socket against socketLimit until it closes. The caller holds mu, and has not
+// released it since the check. A client can dial again as soon as it has the response, and would otherwise
+// take the sockets that are reserved for refusals.
+func (l *tlsListener) countAdmitted(raw *rawConn) {
+	if !raw.isClosed() { // its closing function may have run already
+		l.admitted[raw] = struct{}{}
+	}
 }
 
 // sessionLimit returns an error if a limit allows no new session from the address. The caller holds mu.

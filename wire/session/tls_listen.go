@@ -38,6 +38,7 @@ type tlsListener struct {
 	// for a turn.
 	sockets, greeting int
 	from, greets      map[netip.Addr]int
+	admitted          map[*rawConn]struct{} // the open ones that [tlsListener.socketLimit] has allowed
 	unknown           map[*rawConn]struct{}
 	turns             tlsTurns
 	closed            bool
@@ -57,6 +58,7 @@ func ListenTLS(ln net.Listener, t *tls.Config, cfg Config) Listener {
 	l := &tlsListener{
 		cfg: cfg, ln: ln, ready: make(chan *tlsConn, waiting), ended: make(chan struct{}),
 		sessions: map[sessionID]*tlsConn{}, from: map[netip.Addr]int{}, greets: map[netip.Addr]int{}, unknown: map[*rawConn]struct{}{},
+		admitted: map[*rawConn]struct{}{},
 	}
 	l.tls = l.serverTLS(t)
 	l.turns.free = handshakeTurns()
@@ -165,6 +167,7 @@ func (l *tlsListener) greet(nc net.Conn) {
 	raw.closing = func() {
 		l.mu.Lock()
 		l.sockets--
+		delete(l.admitted, raw)
 		l.mu.Unlock()
 	}
 	l.unknown[raw] = struct{}{} // from here on, Close can close raw
@@ -270,6 +273,7 @@ func (l *tlsListener) begin(id sessionID, raw *rawConn, t *tls.Conn) error {
 		l.mu.Unlock()
 		return err
 	}
+	l.countAdmitted(raw)
 	c := newTLSConn(l.cfg, id, raw, t)
 	c.release = func() {
 		l.mu.Lock()
@@ -313,6 +317,9 @@ func (l *tlsListener) checkLimits(id sessionID, from netip.Addr) error {
 func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	l.mu.Lock()
 	c, full := l.sessions[p.id], l.socketLimit(p.kind)
+	if c != nil && full == nil {
+		l.countAdmitted(raw)
+	}
 	l.mu.Unlock()
 	switch {
 	case c == nil:

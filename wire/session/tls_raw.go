@@ -200,6 +200,12 @@ func (r *rawConn) Close() error { return r.end(false) }
 // kill closes the connection and discards data in flight.
 func (r *rawConn) kill() { _ = r.end(true) }
 
+func (r *rawConn) isClosed() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.closed
+}
+
 func (r *rawConn) end(now bool) error {
 	r.mu.Lock()
 	if r.closed {
