@@ -97,6 +97,34 @@ func TestLossyNetwork(t *testing.T) {
 	})
 }
 
+// A timer after each ping would wake an idle broker once more.
+func TestOnlyALonePingStartsNoSampling(t *testing.T) {
+	inBubble(t, 0, func(t *testing.T, _ *network, server, client net.PacketConn) {
+		b := listenOn(t, server, Config{}, echo)
+		defer b.Close()
+		var stats Stats
+		c := dialBubble(t, b, client, Config{Stats: &stats})
+		defer func() { _ = c.Close(0, "") }()
+		l, path := open(t, c), c.(*quicConn).path
+		for _, tc := range []struct {
+			sizes   []int
+			sampled bool
+		}{{[]int{2000}, true}, {[]int{0}, false}, {[]int{0}, false}, {[]int{0, 0}, true}, {[]int{0}, false}} {
+			time.Sleep(time.Minute) // also for MTU discovery's large probes
+			before := stats.PacketsSent.Load()
+			for _, size := range tc.sizes {
+				mustAsk(t, l, size)
+			}
+			if path.armed.Load() != tc.sampled {
+				t.Errorf("after bodies of %v bytes, sampling is %v", tc.sizes, !tc.sampled)
+			}
+			if !tc.sampled && stats.PacketsSent.Load() == before {
+				t.Error("the packets before a ping were not counted")
+			}
+		}
+	})
+}
+
 // Keepalives keep an idle connection open. If the path is cut, both sides fail at the idle timeout,
 // with an error meaning that nothing new was applied.
 func TestIdleTimeout(t *testing.T) {

@@ -95,7 +95,8 @@ type Stats struct {
 	BytesIn, BytesOut atomic.Uint64
 	// RefusedConns counts connections that were over a limit.
 	RefusedConns atomic.Uint64
-	// PacketsSent and PacketsLost count QUIC packets. They are updated within a second of a write.
+	// PacketsSent and PacketsLost count QUIC packets. They are updated within a second of a write, except
+	// that a lone ping's packet is counted at the next write.
 	PacketsSent, PacketsLost atomic.Uint64
 	// FailedHandshakes counts the incoming connections that either side refused in the TLS
 	// handshake, for example because of a certificate.

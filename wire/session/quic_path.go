@@ -9,6 +9,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -19,6 +20,8 @@ const (
 	blackHoleAfter = 3 * time.Second
 	// smallPacket is an upper bound on the size of keepalives and acknowledgements.
 	smallPacket = 100
+	// pingSize is the size of a Ping or Pong frame.
+	pingSize = wire.HeaderSize
 )
 
 // pathMonitor samples a QUIC connection after writes. It adds the packet counts to [Stats] and
@@ -35,6 +38,7 @@ type pathMonitor struct {
 	mu       sync.Mutex
 	timer    *time.Timer
 	last     quic.ConnectionStats
+	sampled  time.Time // when last was taken
 	detector blackHoleDetector
 	linger   time.Duration // how much longer sampling continues without a large packet
 }
@@ -42,7 +46,22 @@ type pathMonitor struct {
 // wrote records that a stream accepted n bytes.
 func (m *pathMonitor) wrote(n int) {
 	m.written.Add(uint64(n))
+	if m.armed.Load() || n <= pingSize && m.sampleIfQuiet() {
+		return
+	}
 	m.arm()
+}
+
+// sampleIfQuiet samples a connection that has been quiet for an interval, and reports whether it is still
+// without large packets. An idle connection's pings then start no timer, which would wake the process again.
+func (m *pathMonitor) sampleIfQuiet() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// Small writes in quick succession can share a large packet.
+	if m.armed.Load() || time.Since(m.sampled) < sampleEvery || m.written.Load() > pingSize {
+		return false
+	}
+	return m.sample().largePackets() == 0
 }
 
 // arm schedules a sample unless one is scheduled already.
@@ -117,7 +136,7 @@ func (m *pathMonitor) sample() traffic {
 	was, now := m.last, m.conn.ConnectionStats()
 	// The loss counters may fall when a packet that was declared lost arrives after all.
 	now.BytesLost, now.PacketsLost = max(now.BytesLost, was.BytesLost), max(now.PacketsLost, was.PacketsLost)
-	m.last = now
+	m.last, m.sampled = now, time.Now()
 	m.stats.PacketsSent.Add(now.PacketsSent - was.PacketsSent)
 	m.stats.PacketsLost.Add(now.PacketsLost - was.PacketsLost)
 	return traffic{
