@@ -41,6 +41,7 @@ type Network struct {
 	hosts     map[netip.AddrPort]*host
 	listeners map[string]*listener
 	native    map[netip.AddrPort]bool // addresses that have had a UDP socket
+	dialers   map[netip.Addr]*dialer
 	firewall  firewall
 	changed   chan struct{} // closed and replaced when a cut or the firewall ends
 	closed    bool
@@ -60,7 +61,7 @@ func NewNetwork(t testing.TB, rng *rand.Rand) *Network {
 	n := &Network{
 		rng: rng, cuts: map[cut]bool{}, hosts: map[netip.AddrPort]*host{}, listeners: map[string]*listener{},
 		weather: Weather{Delay: 5 * time.Millisecond}, downlinks: map[netip.Addr]*downlink{},
-		native: map[netip.AddrPort]bool{}, changed: make(chan struct{}),
+		native: map[netip.AddrPort]bool{}, dialers: map[netip.Addr]*dialer{}, changed: make(chan struct{}),
 	}
 	n.life, n.end = context.WithCancel(context.Background())
 	t.Cleanup(n.close)

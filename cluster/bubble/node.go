@@ -137,6 +137,8 @@ var errDead = errors.New("the process is dead")
 // the next process.
 func (n *Node) Kill() {
 	end := n.silence() // a dead process does not close its connections
+	revive := n.b.Network.killDialer(n.host())
+	defer revive()
 	// A flush may still succeed, because the kernel writes back dirty pages at any time.
 	n.faults.Add(&faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Create, faultfs.Remove, faultfs.Rename, faultfs.MkdirAll, faultfs.WriteAt, faultfs.Truncate, faultfs.Preallocate},
@@ -152,6 +154,8 @@ func (n *Node) Kill() {
 // survive; if it is nil, none do.
 func (n *Node) PowerCut(rng *rand.Rand) {
 	end := n.silence() // first, so that every acknowledgement refers to data that is flushed by now
+	revive := n.b.Network.killDialer(n.host())
+	defer revive()
 	n.hangUp()
 	left := n.disk.Crash(rng)
 	end()

@@ -56,7 +56,7 @@ func (n *Network) dialFrom(ctx context.Context, from netip.Addr, network, addres
 	for {
 		n.mu.Lock()
 		lost := n.stalls(from, to) || n.stalls(to, from)
-		refused, pause := n.firewall == refuseTCP, 2*n.weather.Delay
+		refused, pause := n.firewall == refuseTCP || n.dialerAt(from).dead, 2*n.weather.Delay
 		n.mu.Unlock()
 		if lost {
 			pause = synInterval
@@ -72,11 +72,54 @@ func (n *Network) dialFrom(ctx context.Context, from netip.Addr, network, addres
 		return n.connect(ctx, network, address, func(listener net.Addr) (near, far net.Conn) {
 			near, nearSide := net.Pipe()
 			far, farSide := net.Pipe()
+			n.noteDialed(from, near)
 			n.forward(nearSide, farSide, n.between(from, to))
 			n.forward(farSide, nearSide, n.between(to, from))
 			caller := net.TCPAddrFromAddrPort(n.freePort(from))
 			return tcpConn{near, caller, listener}, tcpConn{far, listener, caller}
 		})
+	}
+}
+
+// dialer is the dialing side of the broker on a host. Network.mu guards it.
+type dialer struct {
+	open []net.Conn
+	dead bool
+}
+
+// dialerAt is called with mu held.
+func (n *Network) dialerAt(host netip.Addr) *dialer {
+	if n.dialers[host] == nil {
+		n.dialers[host] = &dialer{}
+	}
+	return n.dialers[host]
+}
+
+func (n *Network) noteDialed(from netip.Addr, c net.Conn) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d := n.dialerAt(from)
+	if d.dead {
+		_ = c.Close() // never fails
+		return
+	}
+	d.open = append(d.open, c)
+}
+
+// killDialer closes the connections that a host's broker has dialed, as the death of its process does. It
+// refuses further ones until revive is called. Otherwise the stopping broker would hand over its shards.
+func (n *Network) killDialer(host netip.Addr) (revive func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	d := n.dialerAt(host)
+	for _, c := range d.open {
+		_ = c.Close() // never fails
+	}
+	d.open, d.dead = nil, true
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		d.dead = false
 	}
 }
 
