@@ -34,6 +34,23 @@ func TestPublisherFollowsAThirdBrokerOnlyWhileOneIsSilent(t *testing.T) {
 	})
 }
 
+// The publisher follows its log before it knows which of the three leaders it needs.
+func TestPublisherFollowsTheLeaderThatItUses(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		x.create(control.PresetStream, control.LogSpec{Shards: new(3)})
+		x.seed = x.other().cfg.Listen
+		for key := range 24 {
+			sockets := newClientSockets(b)
+			c := x.Connect(sockets.option())
+			publish(t, c.Publisher("s"), client.Record{Key: fmt.Append(nil, key)})
+			time.Sleep(time.Second)
+			sockets.want(t, 2, 1)
+			c.Close()
+		}
+	})
+}
+
 // A client that has asked a leader for its offsets follows three brokers, and is the measure for one that
 // has only published.
 func TestFailoverIsAsFastThroughTwoBrokersAsThroughThree(t *testing.T) {
@@ -83,9 +100,7 @@ func TestFailoverIsAsFastThroughTwoBrokersAsThroughThree(t *testing.T) {
 				margin, limit := 200*time.Millisecond, 3500*time.Millisecond // the margin is the longest random pause
 				if name != "the leader dies" {
 					// The third follower starts after 500 ms, which counts if the new leader is there sooner.
-					// A detour to a leader that has just become silent can take 4 s.
 					margin += 500 * time.Millisecond
-					limit = 6 * time.Second
 				}
 				if took[2] > took[3]+margin || took[3] > limit {
 					t.Error(result)

@@ -15,6 +15,15 @@ func sharingRules() []mutation {
 			caught: by("cluster/bubble", "TestMoveToTheBulkConnectionResendsNothing"),
 		},
 		{
+			name: "follow-a-guessed-leader",
+			why:  "Every third publisher would cost the brokers a third connection.",
+			file: "client/internal/routing/followers.go",
+			old:  "		if slices.Contains(best, r.firstLeader) {",
+			new:  "		if false {",
+
+			caught: by("cluster/bubble", "TestPublisherFollowsTheLeaderThatItUses"),
+		},
+		{
 			name: "publish-on-a-superseded-stream",
 			why:  "A busy shard would never be without outstanding responses, and so would never move.",
 			file: "client/publish_lane.go",

@@ -63,6 +63,7 @@ func (f *follower) send(request wire.Follow) {
 }
 
 func (r *Router) runFollower(ctx context.Context, f *follower) {
+	r.awaitFirstLeader(ctx)
 	retry := backoff.New(r.cfg.Rand)
 	for failed := ""; ctx.Err() == nil; {
 		if !r.Clustered() {

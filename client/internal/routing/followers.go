@@ -19,6 +19,8 @@ const (
 	maxFollowers = 3
 	// widenedFor is how long the third follower outlasts the last sign of silence.
 	widenedFor = 10 * time.Second
+	// firstLeaderWait limits how long the followers wait to learn which leader the client needs.
+	firstLeaderWait = 100 * time.Millisecond
 )
 
 // wantedFollowers returns the number of brokers to follow. The caller holds r.mu.
@@ -44,6 +46,14 @@ func (r *Router) startFollowers() {
 		f := &follower{stop: stop, wake: make(chan struct{}, 1)}
 		r.followers = append(r.followers, f)
 		r.wg.Go(func() { r.runFollower(ctx, f) })
+	}
+}
+
+// awaitFirstLeader delays a new follower until the client asks for a leader. A publisher follows its log before
+// it has chosen a shard, and a follower that guessed would often cost a third connection.
+func (r *Router) awaitFirstLeader(ctx context.Context) {
+	if r.Clustered() {
+		wait.SleepOrWake(ctx, firstLeaderWait, r.followersFree)
 	}
 }
 
@@ -73,6 +83,7 @@ func (r *Router) widen() {
 	if !r.Clustered() || r.reads.Load() || r.ctx.Err() != nil {
 		return
 	}
+	r.freeFollowers()
 	if r.widenedUntil.IsZero() {
 		r.wg.Go(func() {
 			for pause := widenedFor; pause > 0 && wait.Sleep(r.ctx, pause); {
@@ -146,6 +157,9 @@ func (r *Router) assign(f *follower, failed string) string {
 	})
 	if len(best) == 0 && failed == "" { // after a failure, the supposed leader may be dead
 		best = slices.DeleteFunc(slices.Clone(free), func(address string) bool { return !r.leads(address) })
+		if slices.Contains(best, r.firstLeader) {
+			best = []string{r.firstLeader}
+		}
 	}
 	if len(best) == 0 {
 		best = free

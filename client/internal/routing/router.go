@@ -43,6 +43,9 @@ type Router struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	followersFree chan struct{} // see [Router.awaitFirstLeader]
+	freeFollowers func()        // closes followersFree once
+
 	mu        sync.Mutex
 	links     map[linkKey]*link.Link
 	closing   []*link.Link // the links that Close has taken
@@ -54,7 +57,8 @@ type Router struct {
 	unwatch   func() // ends [Router.watchSeed]
 	// widenedUntil is when the third follower of a client that only publishes stops; zero if there is none.
 	widenedUntil time.Time
-	sweeps       int // remaining rounds of the search for unused connections
+	firstLeader  string // the first that [Router.Resolve] has returned
+	sweeps       int    // remaining rounds of the search for unused connections
 }
 
 // Connect connects to one of the seeds in cfg.Addresses and discovers the other brokers.
@@ -62,6 +66,8 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
 	r.cfg.Shared, r.cfg.PathNarrowed, r.cfg.Silent = true, r.PathNarrowed, r.FollowWidely
 	r.seed = link.New(r.cfg)
+	r.followersFree = make(chan struct{})
+	r.freeFollowers = sync.OnceFunc(func() { close(r.followersFree) })
 	r.watches = map[batch.LogID]map[*shardWatch]struct{}{}
 	r.links = map[linkKey]*link.Link{sharedKey(seeds): r.seed}
 	r.ctx, r.cancel = context.WithCancel(context.Background())

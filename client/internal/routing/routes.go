@@ -3,6 +3,7 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -152,6 +153,8 @@ func (r *Router) Resolve(ctx context.Context, log batch.LogID, shards ...uint32)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.followed(log)
+	r.firstLeader = cmp.Or(r.firstLeader, l.firstLeader(shards))
+	r.freeFollowers()
 	if l.firstLeader(shards) == "" {
 		r.awaitLeader(ctx, l, shards)
 	}
