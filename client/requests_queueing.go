@@ -32,11 +32,28 @@ func mayBeLarge(request wire.Frame) bool {
 	return false
 }
 
+// listsPages reports whether a request is likely to be one of many with full responses.
+func listsPages(request wire.Frame) bool {
+	switch f := request.(type) {
+	case *wire.List:
+		return f.Limit != 1 // one key is a probe
+	case *wire.ListNewest:
+		return true
+	}
+	return false
+}
+
 // laneFor returns the lane on which to send a request.
 func (c *caller) laneFor(ctx context.Context, target *routing.Target, request wire.Frame) (*requestLane, error) {
 	l, err := c.open(ctx, target)
-	if err != nil || mayBeLarge(request) || l.largeReads.Load() == 0 && !l.inLargeBody.Load() {
-		return l, err
+	if err != nil {
+		return nil, err
+	}
+	if listsPages(request) {
+		l.lane.ExpectBulk()
+	}
+	if mayBeLarge(request) || l.largeReads.Load() == 0 && !l.inLargeBody.Load() {
+		return l, nil
 	}
 	return c.openBeside(ctx, l, laneKey{address: target.Address, kind: smallRequests}), nil
 }

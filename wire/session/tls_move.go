@@ -50,7 +50,7 @@ type moveState struct {
 // carried counts bytes on the link, and starts the move of a client's busy lane. The caller holds mu.
 func (s *tlsStream) carried(n int) {
 	f, m := s.link, &s.link.move
-	if s.conn.join == nil || f.moved || m.cancel != nil || m.over {
+	if !s.mayMove() {
 		return
 	}
 	now := time.Now()
@@ -62,7 +62,36 @@ func (s *tlsStream) carried(n int) {
 	// A lane without credit moves too. Its reader may only be pausing, which a socket's buffers allow
 	// for much longer before the write times out.
 	busy := m.bytes >= moveBytes || f.credit == 0 || f.granted == 0
-	if !busy || now.Before(m.notBefore) {
+	if busy {
+		s.startMove()
+	}
+}
+
+// ExpectBulk tells a client's lane that it is about to carry much data. Over TLS to a distant server, it
+// starts the lane's move to a socket, which takes four round trips. Otherwise it does nothing.
+func (l *Lane) ExpectBulk() {
+	s, ok := l.stream.(*tlsStream)
+	if !ok || s.link == nil || l.RoundTrip() < FarRoundTrip {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mayMove() {
+		s.startMove()
+	}
+}
+
+// mayMove reports whether the lane is a client's, and is on the link without a move in flight. The caller
+// holds mu.
+func (s *tlsStream) mayMove() bool {
+	m := &s.link.move
+	return s.conn.join != nil && !s.link.moved && m.cancel == nil && !m.over
+}
+
+// startMove does nothing during the pause after a failed move. The caller holds mu.
+func (s *tlsStream) startMove() {
+	m := &s.link.move
+	if time.Now().Before(m.notBefore) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.conn.life, s.conn.cfg.HandshakeTimeout)

@@ -60,6 +60,39 @@ func TestQuietLanesShareTheLinkIfBothSidesCan(t *testing.T) {
 	}
 }
 
+func TestExpectBulkMovesOnlyADistantLane(t *testing.T) {
+	for roundTrip, sockets := range map[time.Duration]int{FarRoundTrip - 1: 1, FarRoundTrip: 2} {
+		overPipes(t, Config{}, echo, func(t *testing.T, b *pipedBroker) {
+			c := b.connect(Config{})
+			c.(*tlsConn).roundTrip = roundTrip // the pipes' handshake takes no time
+			l := open(t, c)
+			for range 2 {
+				l.ExpectBulk()
+				mustAsk(t, l, 100)
+				if n := b.sockets(); n != sockets {
+					t.Errorf("at a round trip of %v: %d sockets, want %d", roundTrip, n, sockets)
+				}
+			}
+		})
+	}
+}
+
+// The earlier connections of a burst have had their responses, while their goroutines may not have run since.
+func TestLastSocketsAreKeptForRefusals(t *testing.T) {
+	overPipes(t, Config{MaxSockets: 16, socketLanes: true}, echo, func(t *testing.T, b *pipedBroker) {
+		c := b.connect(Config{})
+		l := b.Listener.(*tlsListener)
+		l.mu.Lock()
+		l.greeting++ // as if the link's goroutine were that late
+		l.mu.Unlock()
+		for range 14 {
+			open(t, c)
+		}
+		_, err := c.OpenLane(t.Context())
+		wantCode(t, "a lane over the limit", err, code.TooMany)
+	})
+}
+
 func TestUnreadLanesOnTheLinkStallNoOther(t *testing.T) {
 	overPipes(t, Config{}, func(c Conn, l *Lane) {
 		if l.stream.(*tlsStream).number > 1 {
