@@ -58,7 +58,7 @@ type getGroup struct {
 	keys  [][]byte
 	live  int // callers that still wait; under the getter's mu
 	sent  bool
-	held  bool // the group's first caller is yielding to other callers
+	held  bool // a goroutine is yielding, so that more callers can join
 	lane  *requestLane
 	timer *time.Timer
 
@@ -348,11 +348,25 @@ func (grp *getGroup) finish(err *Error) {
 	if err == nil {
 		g.lastKeys, g.lastBytes = len(grp.keys), len(grp.arena)
 	}
+	if g.nextCanGrow() {
+		g.gather(g.queue[0])
+	}
 	next := g.take()
 	g.mu.Unlock()
 	if next != nil {
 		next.sendIfConnected()
 	}
+}
+
+// nextCanGrow reports whether the callers of the group that has just finished should get a chance to join the
+// next one. Otherwise they would start a third, and frames would stay small. With several shards, most of them
+// go elsewhere, and the lane's reader has other responses to pass on. The caller holds mu.
+func (g *getter) nextCanGrow() bool {
+	if g.lastKeys < 2 || len(g.queue) == 0 || len(g.r.info.Shards) > 1 {
+		return false
+	}
+	next := g.queue[0]
+	return !next.held && len(next.keys) < gatherKeys
 }
 
 // sendIfConnected sends the group on the current lane. If there is none, the group fails, and its
