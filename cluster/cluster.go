@@ -25,6 +25,7 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/client/admin"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
@@ -106,6 +107,16 @@ func (c *Cluster) Connect(opts ...client.Option) *client.Client {
 	c.must(err)
 	c.t.Cleanup(conn.Close)
 	return conn
+}
+
+// Admin returns an admin client with all permissions. It is closed when the test ends.
+func (c *Cluster) Admin() *admin.Client {
+	c.t.Helper()
+	cc := c.Context()
+	a, err := admin.New(admin.Config{HTTP: cc.ControlPlanes(), APIKey: cc.APIKey, CA: []byte(cc.CA)})
+	c.must(err)
+	c.t.Cleanup(a.Close)
+	return a
 }
 
 // Create creates a log in the default namespace. The preset is [control.PresetStream],

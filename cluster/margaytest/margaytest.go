@@ -6,10 +6,11 @@
 //	n := margaytest.Start(t)
 //	c := n.Connect()
 //
-// Inside [testing/synctest.Test], the node runs in virtual time. Timeouts then pass at once, and the
-// machine's speed does not matter. Each such node has its own network in memory, which only
-// [Node.Connect], [Node.Admin], [Node.Control], [Node.ClientOptions] and [Node.Network] reach. The test
-// may not be parallel: the process shares its zstd coders, which cannot pass between bubbles.
+// Inside [testing/synctest.Test], the node runs in virtual time, so the machine's speed does not matter.
+// Waiting still costs CPU time, because the node's timers run: about 7 s for a simulated day. Each
+// such node has its own network in memory, which only [Node.Connect], [Node.Admin], [Node.Control],
+// [Node.ClientOptions] and [Node.Network] reach. The test may not be parallel: the process shares its zstd
+// coders, which cannot pass between bubbles.
 //
 // Two environment variables run the same tests in other configurations. MARGAY_TEST_TRANSPORT=tls
 // selects TLS over TCP instead of QUIC. MARGAY_TEST_BROKERS=3 replaces each node with three brokers
