@@ -279,7 +279,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
 		return ended(code.TooMany, writesAreKept, "raise the limit of open files (`ulimit -n`), and start it again")
 	case errors.Is(err, syscall.EADDRINUSE):
-		return refuse("stop the process that uses the port, or choose other ports with --listen, --http, kafka.listen or schema_registry.listen")
+		return refuse("stop the process that uses the port, or choose other ports with --listen, --http, --peer-listen, kafka.listen or schema_registry.listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return refuse("listen on an address of this machine or on 0.0.0.0, and give the public address with --advertise")
 	case errors.Is(err, node.ErrEmpty):
