@@ -261,15 +261,17 @@ func TestSmallGetsStayQuickDuringAnImportAndAReplay(t *testing.T) {
 }
 
 // publishAcrossAMove publishes a steady flow in which some records are large, and wants each stored once and
-// in order. fault runs at the given time after the dial of the bulk connection has begun.
-func publishAcrossAMove(t *testing.T, b *Bubble, shards int, at time.Duration, fault func(*Node, *clientSockets), opts ...client.Option) {
-	const records = 60
+// in order. The dial of the bulk connection begins with the given delay, and fault runs at the given time after that.
+func publishAcrossAMove(t *testing.T, b *Bubble, shards int, delay, at time.Duration, fault func(*Node, *clientSockets), opts ...client.Option) {
+	const interval = 5 * time.Millisecond
+	records := 60 + int(delay/interval)
 	b.Network.SetWeather(Weather{Delay: 10 * time.Millisecond, Jitter: time.Millisecond})
 	n := b.Start()
 	n.createLog(control.PresetStream, "s", shards)
 	sockets, dialed := newClientSockets(b), make(chan struct{})
 	sockets.onDial = func(n int) error {
 		if n == 2 {
+			time.Sleep(delay)
 			close(dialed)
 		}
 		return nil
@@ -287,7 +289,7 @@ func publishAcrossAMove(t *testing.T, b *Bubble, shards int, at time.Duration, f
 				rec.Value = append(rec.Value, make([]byte, 65<<10)...)
 			}
 			futures <- p.PublishAsync(t.Context(), rec)
-			time.Sleep(5 * time.Millisecond)
+			time.Sleep(interval)
 		}
 	})
 	select {
@@ -313,12 +315,15 @@ func publishAcrossAMove(t *testing.T, b *Bubble, shards int, at time.Duration, f
 // still on the shared connection when that breaks.
 func TestMoveToTheBulkConnectionResendsNothing(t *testing.T) {
 	for _, shards := range []int{1, 2} {
-		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
-			Run(t, 1, func(t *testing.T, b *Bubble) {
-				breakShared := func(_ *Node, s *clientSockets) { s.breakSocket(1) }
-				publishAcrossAMove(t, b, shards, 150*time.Millisecond, breakShared, client.WithoutIdempotence())
+		// A shard does not wait for a slow dial, so it has batches in flight when that ends.
+		for _, delay := range []time.Duration{0, 3 * time.Second} {
+			t.Run(fmt.Sprint(shards, " shards, delay ", delay), func(t *testing.T) {
+				Run(t, 1, func(t *testing.T, b *Bubble) {
+					breakShared := func(_ *Node, s *clientSockets) { s.breakSocket(1) }
+					publishAcrossAMove(t, b, shards, delay, 150*time.Millisecond, breakShared, client.WithoutIdempotence())
+				})
 			})
-		})
+		}
 	}
 }
 
@@ -347,7 +352,7 @@ func TestMoveToTheBulkConnectionKeepsTheOrderUnderFaults(t *testing.T) {
 		for i := range 1 + int(120*time.Millisecond/step) {
 			at := time.Duration(i) * step
 			t.Run(fmt.Sprint(name, " after ", at), func(t *testing.T) {
-				Run(t, uint64(i), func(t *testing.T, b *Bubble) { publishAcrossAMove(t, b, 1+i%2, at, fault) })
+				Run(t, uint64(i), func(t *testing.T, b *Bubble) { publishAcrossAMove(t, b, 1+i%2, 0, at, fault) })
 			})
 		}
 	}
