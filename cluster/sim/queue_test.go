@@ -14,7 +14,7 @@ func queueSeeds(short, long int) int {
 }
 
 func TestQueueFollowsItsModel(t *testing.T) {
-	counts := runSeedsOf(t, Options{Queue: true}, queueSeeds(45, 2000), anyPlan)
+	counts := runSeedsOf(t, Options{Queue: true}, queueSeeds(90, 2000), anyPlan)
 	wantCounts(t, counts, "changed filters", "listings with relocated messages", "trims of relocated messages", "purges",
 		"requests without a result", "outcomes replied", "outcomes cancelled", "refused pushes", "deleted temporary groups",
 		"claims that outlasted a stall", "attempts of lost workers", "floods of delayed messages")
