@@ -37,7 +37,7 @@ func (f *handshakeFailures) add(from net.Addr, cause error) {
 	}
 	f.mu.Unlock()
 	if due {
-		f.cfg.Logger.Warn("the TLS handshake of an incoming connection failed; check that both certificates are valid and from the same CA",
+		f.cfg.Logger.Warn("the TLS handshake of an incoming connection failed; if that continues, check that both certificates are valid and from the same CA",
 			"protocol", f.cfg.ALPN, "address", from, "cause", cause, "total", total)
 	}
 }

@@ -247,7 +247,10 @@ func shardStates(s control.StatusShards) string {
 
 func diskText(d control.StatusDisk) string {
 	text := human.RoundSize(int64(d.FreeBytes)) + " free, records are refused below " + human.RoundSize(int64(d.ReserveBytes))
-	if d.Full {
+	switch {
+	case d.Full && d.FreeBytes > d.ReserveBytes: // a cluster's figures are sums
+		text += "; at least one disk is full"
+	case d.Full:
 		text += ": full"
 	}
 	if d.LostEntries > 0 {
