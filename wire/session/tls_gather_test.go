@@ -28,7 +28,7 @@ func (c largeWrites) Write(p []byte) (int, error) {
 }
 
 func TestTLSRecordsShareSystemCalls(t *testing.T) {
-	b := overTLS.listen(t, Config{}, echo)
+	b := overSockets.listen(t, Config{}, echo) // a lane on the link may end before it has moved
 	var joined atomic.Int64
 	c, err := DialTLS(t.Context(), func(_ context.Context, address string) (net.Conn, error) {
 		c, err := net.Dial("tcp", address)
