@@ -14,7 +14,7 @@ import (
 
 // offline returns a router that starts no connections.
 func offline() *Router {
-	r := &Router{hello: &wire.HelloOk{Features: wire.FeatureRouting}, logs: map[batch.LogID]*logRoutes{}}
+	r := &Router{hello: &wire.HelloOk{Features: wire.FeatureRouting}, logs: map[batch.LogID]*logRoutes{}, freeFollowers: func() {}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.cancel()
 	return r
