@@ -21,12 +21,19 @@ type entry struct {
 	headline string
 }
 
+// The transport between the brokers in a group's comparisons. A group without comparisons has neither.
+const (
+	oneNode      = ""
+	defaultPeers = "TLS"
+)
+
 // layout is the report. A run measures only the cells named here, unless it has -all.
 var layout = []struct {
 	group   string
+	brokers string // see [table.Comparison.Brokers]
 	entries []entry
 }{
-	{"Streams on one node", []entry{
+	{"Streams on one node", oneNode, []entry{
 		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async js-fast"},
 		{row: "publish-1k", what: "Publish 1 KiB, 500 in flight", against: "js-async"},
 		{row: "publish-64", what: "Publish, 64 clients, one in flight each", against: "js-always redis-always redis-tls", headline: "redis-always"},
@@ -39,7 +46,7 @@ var layout = []struct {
 		{row: "replay-4k", what: "Replay 4 KiB records", against: "js raw-quic", headline: "js"},
 		{row: "history-live"},
 	}},
-	{"Caches on one node", []entry{
+	{"Caches on one node", oneNode, []entry{
 		{row: "cache-put-64", what: "Put, 64 in flight", against: "etcd redis-always redis-tls"},
 		{row: "cache-put-50", what: "Put, 50 clients, one in flight each", against: "redis-always"},
 		{row: "cache-put-1", what: "Put, one in flight", against: "redis-always"},
@@ -53,7 +60,7 @@ var layout = []struct {
 		{row: "cache-list"},
 		{row: "cache-shuffled"},
 	}},
-	{"Queues on one node", []entry{
+	{"Queues on one node", oneNode, []entry{
 		{row: "queue-work-128", what: "Consume a queue", against: "js", headline: "js"},
 		{row: "queue-work-1k", what: "Consume a queue of 1 KiB messages", against: "rabbitmq"},
 		{row: "queue-filtered", what: "Consume a backlog through ten groups that take a tenth each", against: "js"},
@@ -61,7 +68,7 @@ var layout = []struct {
 		{row: "queue-calls-64", what: "Calls, 64 in flight", against: "bullmq bullmq-thread"},
 		{row: "queue-many"},
 	}},
-	{"Three replicas", []entry{
+	{"Three replicas", defaultPeers, []entry{
 		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async js-fast"},
 		{row: "replicated-clients", what: "Replicated publish, 64 clients, one each", against: "js-always", headline: "js-always"},
 		{row: "replicated-single", what: "Replicated publish, one in flight", against: "js-always"},
@@ -70,7 +77,7 @@ var layout = []struct {
 		{row: "replicated-latency"},
 		{row: "peers-transport"},
 	}},
-	{"Many shards with three replicas", []entry{
+	{"Many shards with three replicas", defaultPeers, []entry{
 		{row: "shards-12", what: "Replicated publish, 12 shards", against: mq + oneShard},
 		{row: "shards-100", what: "Replicated publish, 100 shards", against: mq + oneShard + " js-async", headline: "js-async"},
 		{row: "shards-1000", what: "Replicated publish, 1,000 shards", against: mq + oneShard},
@@ -80,7 +87,7 @@ var layout = []struct {
 		{row: "shards-delivery"},
 		{row: "shards-logs"},
 	}},
-	{"Failures and operations", []entry{
+	{"Failures and operations", "", []entry{
 		{row: "replicated-failover"},
 		{row: "replicated-cache"},
 		{row: "replicated-shards"},
@@ -90,8 +97,8 @@ var layout = []struct {
 		{row: "operate-rebuild-quic"},
 		{row: "operate-rebuild-tls"},
 	}},
-	{"Tiered streams", []entry{{row: "tier-publish"}, {row: "tier-publish-1k"}, {row: "tier-replay"}, {row: "tier-memory"}, {row: "tier-rebuild"}}},
-	{"QUIC or TLS on a lossy link", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}, {row: "peers-lossy"}}},
+	{"Tiered streams", "", []entry{{row: "tier-publish"}, {row: "tier-publish-1k"}, {row: "tier-replay"}, {row: "tier-memory"}, {row: "tier-rebuild"}}},
+	{"QUIC or TLS on a lossy link", "", []entry{{row: "lossy-publish"}, {row: "lossy-latency"}, {row: "peers-lossy"}}},
 }
 
 // arrange applies the layout to the plan. It returns the report's rows in order, then the others.
@@ -108,10 +115,7 @@ func arrange(plan []row) []row {
 			for against := range strings.FieldsSeq(e.against) {
 				c := table.Comparison{
 					What: e.what, QUIC: prefix + mq + e.variant, TLS: prefix + mt + e.variant,
-					Against: prefix + against, Headline: slices.Contains(strings.Fields(e.headline), against),
-				}
-				if !r.cells[0].job.Node {
-					c.Brokers = "TLS" // the default
+					Against: prefix + against, Headline: slices.Contains(strings.Fields(e.headline), against), Brokers: g.brokers,
 				}
 				if against == mq+oneShard {
 					c.AgainstTLS = prefix + mt + oneShard

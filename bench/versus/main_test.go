@@ -117,6 +117,18 @@ func TestEveryRowIsMeasured(t *testing.T) {
 	}
 }
 
+func TestOnlyRowsWithAClusterNameTheTransportBetweenBrokers(t *testing.T) {
+	for _, r := range (planner{Binaries: "bin"}).plan() {
+		for _, c := range r.Comparisons {
+			serve := r.cells[0].job.Serve
+			clustered := serve != nil && strings.HasSuffix(serve("d").Argv[0], "replicated")
+			if clustered != (c.Brokers != "") {
+				t.Errorf("%s: between brokers %q, but clustered is %t", r.ID, c.Brokers, clustered)
+			}
+		}
+	}
+}
+
 func TestKafkaRowsCompareWithBaselineAndClusterInOneRun(t *testing.T) {
 	p := planner{Binaries: "bin", kafkaBrokers: "127.0.0.1:9092"}
 	rows, err := choose(p.plan(), "kafka-linger", false)
