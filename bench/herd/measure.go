@@ -123,7 +123,7 @@ func (o *options) herdRestart(ctx context.Context, s servers.System, each int, i
 	if err := s.Kill(ctx); err != nil {
 		return r, err
 	}
-	limit := 10*time.Second + 3*r.paced
+	limit := 10*time.Second + 10*r.paced
 	if err := c.Order(crowd.Order{Clients: each, AtOnce: each, Within: outage + idle + limit}); err != nil {
 		return r, err
 	}
