@@ -125,7 +125,7 @@ func (m *monitor) check(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	if stalled >= shardPatience && m.p.c.router.Clustered() {
+	if waited && m.p.c.router.Clustered() { // before evacuate, whose probes block until they have a live route
 		m.p.c.router.FollowWidely() // the brokers that would report a new leader may be silent too
 		m.p.c.router.Ping()         // so may the new leader, which then needs a detour
 	}
