@@ -29,10 +29,22 @@ type Consume struct {
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
+	// StrictStarts applies [Flow.StartWindow] to all the lane's shards together. It also makes a message
+	// [Messages.OnDemand] unless two more attempts would remain, and no earlier one can have ended unsettled.
+	// Flag FlagStrictStarts, which requires [FeatureStrictStarts] and [FeatureStarts].
+	StrictStarts bool
 }
 
 // Type returns TypeConsume.
 func (*Consume) Type() Type { return TypeConsume }
+
+// Flags returns FlagStrictStarts if StrictStarts is set.
+func (f *Consume) Flags() uint8 {
+	if f.StrictStarts {
+		return FlagStrictStarts
+	}
+	return 0
+}
 
 // Size returns the size of the body.
 func (f *Consume) Size() int {
@@ -52,9 +64,14 @@ func (f *Consume) Append(dst []byte) []byte {
 	return dst
 }
 
-// Parse reads the body.
-func (f *Consume) Parse(body []byte) error {
+// Parse reads a body without flags.
+func (f *Consume) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *Consume) ParseFlags(flags uint8, body []byte) error {
 	c := cursor{body: body, typ: TypeConsume}
+	c.flags(flags)
+	f.StrictStarts = flags&FlagStrictStarts != 0
 	f.Log = c.logID()
 	f.Group = c.name()
 	f.Consumer = c.text(MaxName)
@@ -196,9 +213,9 @@ type Flow struct {
 	// frame that crosses the limit is sent whole. Zero keeps the last limit, and at first there is none.
 	// Flag FlagByteLimit, which requires [FeaturePrefetch].
 	ByteLimit uint64
-	// StartWindow applies if HasStartWindow is set. While the consumer holds so many claims of a shard, further
-	// messages arrive as [Messages.Prefetched]. At first it is [Consume.Concurrency]. Flag FlagStartWindow, which
-	// requires [FeatureStarts].
+	// StartWindow applies if HasStartWindow is set. While the consumer holds so many claims of a shard, or of the
+	// lane with [Consume.StrictStarts], further messages arrive as [Messages.Prefetched]. At first it is
+	// [Consume.Concurrency]. Flag FlagStartWindow, which requires [FeatureStarts].
 	StartWindow    uint32
 	HasStartWindow bool
 }

@@ -104,6 +104,8 @@ const (
 	FeatureQuietLanes Features = 1 << 49
 	// FeatureInitialTTL: [OpAddInitialTTL].
 	FeatureInitialTTL Features = 1 << 50
+	// FeatureStrictStarts: FlagStrictStarts of Consume.
+	FeatureStrictStarts Features = 1 << 55
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

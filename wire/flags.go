@@ -47,6 +47,8 @@ const (
 	FlagShardCount uint8 = 1 << 0
 	// FlagStagedTimes of Newest: a time for each entry follows the entries.
 	FlagStagedTimes uint8 = 1 << 1
+	// FlagStrictStarts of Consume: see [Consume.StrictStarts].
+	FlagStrictStarts uint8 = 1 << 0
 	// FlagForks of Consumed: a list of forks follows the shards.
 	FlagForks uint8 = 1 << 0
 	// FlagTemporary of Consumed: a time for each shard follows the forks.
@@ -102,6 +104,8 @@ func (t Type) flags() uint8 {
 		return FlagKeys | FlagPartitioner | FlagFirstShards
 	case TypeNewest:
 		return FlagShardCount | FlagStagedTimes
+	case TypeConsume:
+		return FlagStrictStarts
 	case TypeConsumed:
 		return FlagForks | FlagTemporary
 	case TypeMessages:

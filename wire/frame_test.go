@@ -87,7 +87,8 @@ func TestFlagsFollowTheFields(t *testing.T) {
 			t.Errorf("%s: an unknown flag: %v", s.name, err)
 		}
 		if f.Flags() != 0 {
-			if err := other.Parse(f.Append(nil)); err == nil && f.Type() != TypePublish && f.Type() != TypeMessages {
+			sameLayout := f.Type() == TypePublish || f.Type() == TypeMessages || f.Type() == TypeConsume
+			if err := other.Parse(f.Append(nil)); err == nil && !sameLayout {
 				t.Errorf("%s: a body with flags is read without them", s.name)
 			}
 		}

@@ -26,6 +26,7 @@ func queueSamples(log batch.LogID) []sample {
 	id := [16]byte{0: 0xaa, 15: 0xbb}
 	return []sample{
 		{"consume", 23, &Consume{Log: log, Group: "workers", Consumer: "w-1", MaxInFlight: 64, Concurrency: 8, Shards: []uint32{0, 2}}},
+		{"consume_strict_starts", 23, &Consume{Log: log, Group: "workers", Concurrency: 8, Shards: []uint32{0}, StrictStarts: true}},
 		{"consume_widest", 23, &Consume{
 			Log: log, Group: "w", Consumer: strings.Repeat("n", MaxName), MaxInFlight: MaxInFlight, Concurrency: 1<<32 - 1, Shards: []uint32{1<<32 - 1},
 		}},

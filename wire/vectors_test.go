@@ -404,6 +404,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	}
 	for _, said := range []string{ // the flags already give these
 		"slice", "offer", "prefetched", "on_demand", "has_start_window", "has_settings", "has_header", "has_shard", "has_earliest", "counted",
+		"strict_starts",
 	} {
 		delete(body, said)
 	}

@@ -31,7 +31,8 @@ type Progress interface {
 
 // Starts is implemented by a consumer that starts no message before the group knows. See [Handed.Prefetched].
 type Starts interface {
-	// StartWindow returns the number of claims from which further deliveries are prefetched. It must not block.
+	// StartWindow returns the number of claims in this shard from which further deliveries are prefetched. It is
+	// called after [Credit.Take], and must not block.
 	StartWindow() int
 }
 
@@ -47,6 +48,9 @@ type Consumer struct {
 	Progress Progress
 	// Starts is nil for a consumer that reports its starts only afterwards, through Progress.
 	Starts Starts
+	// Strict is set if a start that never happened may cost a message only one attempt, and must leave it two.
+	// It applies only with Starts.
+	Strict bool
 	// Batches is set if the consumer takes messages in batches, and may fail a whole batch because of one.
 	// It narrows its batches down to the culprit itself, so it gets suspects like other messages.
 	Batches bool

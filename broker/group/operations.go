@@ -153,8 +153,8 @@ func (g *Group) checkWaiting(offset uint64) *code.Error {
 
 // errStarted explains why a claimed message cannot be changed.
 func (g *Group) errStarted(offset uint64) *code.Error {
-	c := g.work.claims.byOffset.find(offset)
-	if c.to.out <= c.to.Concurrency || c.suspect {
+	// Only a suspect is certain to run. Any other message may wait behind those of other shards.
+	if g.work.claims.byOffset.find(offset).suspect {
 		return code.New(code.Conflict, "a consumer of group %q is processing message %d", g.name, offset)
 	}
 	return code.New(code.Conflict, "a consumer of group %q is processing message %d, or has prefetched it and may start it at any time; "+

@@ -15,10 +15,12 @@ import (
 //  1. A claim is either started or prefetched. The consumer may start a prefetched message only after it has
 //     extended the claim, which makes it a started one.
 //  2. An attempt counts for a started claim whose message was sent. Every other message is released.
-//  3. A claim is started from its delivery if it fits in the consumer's start window. That saves a round trip,
-//     but can cost an attempt of a message that never ran.
-//  4. So step 3 never applies to a last attempt, or twice in a row. Such a message is started on demand.
+//  3. A start is presumed if the claim fits in the consumer's start window: it is started from its delivery. That
+//     saves a round trip, but can cost an attempt of a message that never ran.
+//  4. So step 3 applies only if two attempts would remain, and costs a message at most one. Any other message is
+//     started on demand.
 //
+// Consumers of release 0.12 are not [Consumer.Strict]. They spare only a last attempt, and the one after a crash.
 // Consumers of release 0.11 and earlier start any message without asking; see ranking.go.
 
 // startRule returns how a consumer may start a message that has failed so many attempts.
@@ -29,7 +31,21 @@ func (g *Group) startRule(to *Consumer, failed uint32, lastError string) (prefet
 	if g.lastAttempt(failed) || lastError == consumerLost || lastError == claimTimedOut {
 		return true, true
 	}
+	if to.Strict && !g.canSpareAttempt(failed) {
+		return true, true
+	}
 	return to.out >= to.Starts.StartWindow(), false
+}
+
+// canSpareAttempt reports whether a message may lose its next attempt without running. The last of its failed
+// attempts, if there is one, was settled.
+func (s *state) canSpareAttempt(failed uint32) bool {
+	if failed > 1 {
+		// Only the last error is stored, so an earlier attempt may have been lost that way already.
+		return false
+	}
+	// The message must still be able to fail once by itself, and then succeed.
+	return !s.lastAttempt(failed + 1)
 }
 
 // lastAttempt reports whether the next failure makes a dead letter of a message that has failed so often. An

@@ -61,6 +61,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Keys:   patterns,
 
 		Temporary: l.knowsTemporaryGroups(),
+		Stopping:  l.conn.srv.draining,
 
 		ErrorFormat: errorFormat{l.conn},
 		Expiries:    features.Has(wire.FeaturePrefetch),

@@ -403,6 +403,29 @@ func TestMemoryLogRefusesGroups(t *testing.T) {
 	}
 }
 
+// The jobs of the lanes that end first are still running, so the other lanes must not get them.
+func TestShutdownRedeliversNothing(t *testing.T) {
+	const lanes = 16
+	f, _, l := queued(t)
+	f.push(l, values(lanes)...)
+	for range lanes {
+		c, _ := f.client()
+		f.consume(c, 1).take(1)
+	}
+	var idle []*consumer
+	for range lanes {
+		c, _ := f.client()
+		idle = append(idle, f.consume(c, 1))
+	}
+	f.stop()
+	for _, x := range idle {
+		x.read(func() bool { return len(x.ends) > 0 })
+		if len(x.got) > 0 {
+			t.Errorf("the stopping broker delivered %+v", x.got)
+		}
+	}
+}
+
 // When the node stops, consumers are notified, and their messages are released without using an
 // attempt.
 func TestShutdownNotifiesConsumers(t *testing.T) {

@@ -299,7 +299,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
 	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
 	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
-	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeaturePartialUpdates |
+	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePartialUpdates |
 	wire.FeatureQuietLanes | wire.FeatureInitialTTL
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {

@@ -47,14 +47,16 @@ func TestWholeBatchIsSentUnchanged(t *testing.T) {
 				t.Fatalf("got %v, %d whole batches and %d slices", got, r.c.whole, r.c.slices)
 			}
 			for i, m := range got {
-				if want := (message{4, uint64(i + 1), uint64(i), 1, fmt.Sprintf("4/%d", i)}); m != want {
+				if want := (message{4, uint64(i + 1), uint64(i), 1, fmt.Sprintf("4/%d", i), started}); m != want {
 					t.Errorf("got %v, want %v", m, want)
 				}
 			}
 			s.do(func() { s.ready = nil }) // so that they are delivered together
 			r.settle(wire.SettleNack, got[4], got[1], got[2], got[0])
 			again := r.c.take()
-			want := []message{{4, 7, 4, 2, "4/4"}, {4, 8, 1, 2, "4/1"}, {4, 9, 2, 2, "4/2"}, {4, 10, 0, 2, "4/0"}}
+			want := []message{
+				{4, 7, 4, 2, "4/4", started}, {4, 8, 1, 2, "4/1", started}, {4, 9, 2, 2, "4/2", started}, {4, 10, 0, 2, "4/0", started},
+			}
 			if !slices.Equal(again, want) || r.c.slices != 3 {
 				t.Errorf("got %v in %d slices, want %v", again, r.c.slices, want)
 			}

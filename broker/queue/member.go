@@ -66,12 +66,19 @@ func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	}
 	if l.cfg.Starts {
 		m.consumer.Starts = m
+		m.consumer.Strict = f.StrictStarts
 	}
 	return m
 }
 
-// StartWindow implements [group.Starts].
-func (m *member) StartWindow() int { return int(m.lane.startWindow.Load()) }
+// StartWindow implements [group.Starts]. The shards of a strict lane share one window.
+func (m *member) StartWindow() int {
+	window := int(m.lane.startWindow.Load())
+	if m.consumer.Strict {
+		return window - m.credit.elsewhere
+	}
+	return window
+}
 
 // Reached implements [group.Progress].
 func (m *member) Reached() (delivered, begun uint64) {

@@ -51,6 +51,9 @@ type creditShare struct {
 	pool *pool
 	// wake tells the shard that credit is available, and calls over after it could take some.
 	wake func(over func()) *code.Error
+	// elsewhere is the credit that the other shards held at the last Take. Of two shards that deliver at once, the
+	// later thus counts the other's messages. Only the shard's loop uses it.
+	elsewhere int
 
 	// Guarded by pool.mu.
 	out      int
@@ -92,6 +95,7 @@ func (s *creditShare) Take(n int) int {
 	}
 	p.promised -= s.promised
 	s.promised = 0
+	s.elsewhere = p.out - s.out
 	got := max(0, min(n, p.free()))
 	s.out += got
 	p.out += got

@@ -82,6 +82,9 @@ type Config struct {
 	Quiet bool
 	// Temporary is set if the consumer accepts [wire.Consumed.Created].
 	Temporary bool
+	// Stopping is closed before a stopping broker ends its first lane. No message is written after that, because it
+	// may be one that such a lane has released while its job still runs. It may be nil.
+	Stopping <-chan struct{}
 	// Quota limits the rate of deliveries. The zero value sets no limit.
 	Quota quota.Account
 	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.

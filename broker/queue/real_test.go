@@ -124,20 +124,25 @@ type realLane struct {
 
 func (r *onDisk) consume(inFlight uint32) *realLane {
 	r.t.Helper()
+	return r.consumeWith(wire.Consume{MaxInFlight: inFlight, Concurrency: 1}, queue.Config{})
+}
+
+// consumeWith opens a lane to all shards. It completes f and cfg.
+func (r *onDisk) consumeWith(f wire.Consume, cfg queue.Config) *realLane {
+	r.t.Helper()
 	x := &realLane{onDisk: r, c: newConsumer(r.t), over: make(chan struct{})}
 	x.c.real = true
 	x.ctx, x.cancel = context.WithCancelCause(r.t.Context())
-	f := &wire.Consume{Log: r.log.ID, Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 1}
+	f.Log, f.Group, f.Consumer = r.log.ID, "workers", "me"
+	cfg.Resolve = func(n uint32) (queue.Shard, *code.Error) { return r.shard(n), nil }
+	cfg.Ended = func(uint32, *code.Error) {}
+	cfg.Stats = &r.stats
 	var parts []queue.Part
 	for n := range uint32(realShards) {
 		parts = append(parts, queue.Part{ID: n, Shard: r.shard(n)})
 	}
 	var err error
-	x.lane, x.ok, err = queue.Open(x.ctx, x.c, f, parts, queue.Config{
-		Resolve: func(n uint32) (queue.Shard, *code.Error) { return r.shard(n), nil },
-		Ended:   func(uint32, *code.Error) {},
-		Stats:   &r.stats,
-	})
+	x.lane, x.ok, err = queue.Open(x.ctx, x.c, &f, parts, cfg)
 	if err != nil {
 		r.t.Fatal(err)
 	}

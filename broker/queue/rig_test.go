@@ -21,6 +21,26 @@ type message struct {
 	deliveryID, offset uint64
 	attempt            uint32
 	value              string
+	start              start
+}
+
+// start is how a message may be started.
+type start uint8
+
+const (
+	started start = iota
+	prefetched
+	onDemand
+)
+
+func startOf(f *wire.Messages) start {
+	switch {
+	case f.OnDemand:
+		return onDemand
+	case f.Prefetched:
+		return prefetched
+	}
+	return started
 }
 
 // consumer is the client's end of a lane.
@@ -135,7 +155,10 @@ func (c *consumer) messages(f *wire.Messages) {
 		if !ok {
 			return
 		}
-		c.got = append(c.got, message{f.Shard, f.HandOut + uint64(i), records.Offset(), max(1, attempts[i]), string(rec.Value)})
+		c.got = append(c.got, message{
+			shard: f.Shard, deliveryID: f.HandOut + uint64(i), offset: records.Offset(), attempt: max(1, attempts[i]),
+			value: string(rec.Value), start: startOf(f),
+		})
 	}
 }
 

@@ -162,6 +162,8 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 			return false, nil
 		case ctx.Err() != nil: // h may be from after the end of the consumer's grant
 			return false, nil //nolint:nilerr // the end of the lane is no failure to write
+		case l.brokerStops():
+			return false, nil
 		case over:
 			l.fetch = tierread.Waiter{}
 			l.pool.addUnwritten(-len(h.Items))
@@ -192,6 +194,15 @@ func (l *Lane) writeDeliveries(ctx context.Context) (more bool, err error) {
 		if len(h.Items) == 0 {
 			l.popDelivery()
 		}
+	}
+}
+
+func (l *Lane) brokerStops() bool {
+	select {
+	case <-l.cfg.Stopping:
+		return true
+	default:
+		return false
 	}
 }
 

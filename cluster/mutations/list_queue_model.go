@@ -43,6 +43,26 @@ func queueModelRules() []mutation {
 			caught: simulated,
 		},
 		{
+			name: "presumed-start-leaves-one-attempt", why: "Q2: a job that fails once would become a dead letter after one start.",
+			file: "broker/group/unsettled.go", old: "return !s.lastAttempt(failed + 1)", new: "return true",
+			caught: by("broker/queue", "TestPresumedStartLeavesTwoAttempts"),
+		},
+		{
+			name: "presumed-start-follows-a-nack", why: "Q2: two crashes of neighbours would each take an attempt of a job that waits.",
+			file: "broker/group/unsettled.go", old: "if failed > 1 {", new: "if false {",
+			caught: by("broker/queue", "TestPresumedStartsCostAtMostOneAttempt"),
+		},
+		{
+			name: "start-window-counts-for-each-shard", why: "A crash would cost the attempts of a window of jobs in every shard.",
+			file: "broker/queue/member.go", old: "return window - m.credit.elsewhere", new: "return window",
+			caught: by("broker/queue", "TestShardsShareTheStartWindow"),
+		},
+		{
+			name: "stopping-broker-redelivers", why: "A job would run in two workers at once.",
+			file: "broker/queue/serve.go", old: "case l.brokerStops():", new: "case false:",
+			caught: by("broker/queue", "TestStoppingBrokerDeliversNothing"),
+		},
+		{
 			name: "simulated-cancellation-keeps-the-claim", why: "A worker would start a prefetched job that was cancelled.",
 			file: "broker/group/operations.go", old: "\t\tg.withdraw(o)\n", new: "",
 			caught: simulated,

@@ -1065,8 +1065,9 @@ FRAMES |= {
     132: ("call_outcome", [("state", 8), ("value", "bytes")]),
 }
 FRAMES[130] = ("call", [("keep_ms", "I"), ("group", "name_or_none")] + FRAMES[20][1])
-# Flags that no field follows from: of messages, that the records are a slice, offered, prefetched or on demand.
-OTHER_FLAGS = {"messages": 1 | 4 | 16 | 32}
+# Flags that no field follows from: of messages, that the records are a slice, offered, prefetched or on demand;
+# of consume, that its starts are strict.
+OTHER_FLAGS = {"messages": 1 | 4 | 16 | 32, "consume": 1}
 # Which kinds of entry a frame has, and how many at least.
 FRAMES |= {92: ("get_newest", FRAMES[50][1]), 93: ("list_newest", FRAMES[52][1])}
 ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1), "newest": ((0, 1, 2, 4), 0)}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package queue_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/broker/group"
+	"margay.dev/broker/queue"
+	"margay.dev/broker/shard"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// worker opens a lane whose start window is its concurrency. Unless it is strict, it is of release 0.12.
+func (r *onDisk) worker(concurrency uint32, strict bool) *realLane {
+	r.t.Helper()
+	return r.consumeWith(wire.Consume{MaxInFlight: 256, Concurrency: concurrency, StrictStarts: strict}, queue.Config{Starts: true})
+}
+
+func (r *onDisk) limitAttempts(limit uint32) {
+	r.t.Helper()
+	for n := range uint32(realShards) {
+		settings := batch.DefaultGroupSettings()
+		settings.MaxAttempts = limit
+		r.command(n, group.Command{Op: group.Update, Group: r.id, Settings: &settings})
+	}
+}
+
+func (r *onDisk) pushJobs(n uint32, count int) {
+	r.t.Helper()
+	if err := r.push(n, nil, slices.Repeat([]batch.Record{{Value: []byte("job")}}, count)...); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// only waits for a backoff, and returns the one message that the lane then holds.
+func (x *realLane) only() message {
+	x.t.Helper()
+	time.Sleep(time.Second)
+	held := x.poll()
+	if len(held) != 1 {
+		x.t.Fatalf("the lane holds %+v, want one message", held)
+	}
+	return held[0]
+}
+
+func TestPresumedStartLeavesTwoAttempts(t *testing.T) {
+	for _, tc := range []struct {
+		limit    uint32
+		strict   bool
+		presumed []uint32 // the attempts that arrive as started, of the first four
+	}{
+		{limit: 1, strict: true},
+		{limit: 2, strict: true},
+		{limit: 3, strict: true, presumed: []uint32{1}},
+		{limit: 4, strict: true, presumed: []uint32{1, 2}},
+		{limit: 2, presumed: []uint32{1}},
+		{limit: 4, presumed: []uint32{1, 2, 3}},
+	} {
+		t.Run(fmt.Sprintf("limit=%d,strict=%t", tc.limit, tc.strict), func(t *testing.T) {
+			onHost(t, func(t *testing.T, r *onDisk) {
+				r.limitAttempts(tc.limit)
+				r.pushJobs(0, 1)
+				x := r.worker(8, tc.strict)
+				var presumed []uint32
+				for range tc.limit {
+					m := x.only()
+					if m.start != onDemand {
+						presumed = append(presumed, m.attempt)
+					}
+					x.settle(wire.SettleNack, m)
+				}
+				if !slices.Equal(presumed, tc.presumed) {
+					t.Errorf("attempts %v were presumed, want %v", presumed, tc.presumed)
+				}
+			})
+		})
+	}
+}
+
+// The job's own failure replaces the stored error of the crash before it.
+func TestPresumedStartsCostAtMostOneAttempt(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		r.limitAttempts(10)
+		r.pushJobs(0, 1)
+		const rounds = 3
+		for range rounds {
+			crashing := r.worker(8, true)
+			crashing.only()
+			crashing.end()
+
+			failing := r.worker(8, true)
+			failing.settle(wire.SettleNack, failing.only())
+			failing.lane.Leave()
+			failing.end()
+		}
+		if lost := r.info(0).Totals.Attempts - rounds; lost != 1 {
+			t.Errorf("%d attempts were lost without a start, want 1", lost)
+		}
+	})
+}
+
+func TestShardsShareTheStartWindow(t *testing.T) {
+	const window, perShard = 8, 50
+	for strict, want := range map[bool]int{true: window, false: realShards * window} {
+		onHost(t, func(t *testing.T, r *onDisk) {
+			for n := range uint32(realShards) {
+				r.pushJobs(n, perShard)
+			}
+			held := r.worker(window, strict).poll()
+			presumed := slices.DeleteFunc(slices.Clone(held), func(m message) bool { return m.start != started })
+			if len(held) != realShards*perShard || len(presumed) != want {
+				t.Errorf("strict=%t: %d of %d messages arrived as started, want %d", strict, len(presumed), len(held), want)
+			}
+		})
+	}
+}
+
+// One shard cannot tell that the consumer's only handler is busy with the message of another.
+func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		r.pushJobs(0, 1)
+		x := r.worker(1, false)
+		x.only()
+		r.pushJobs(1, 1)
+		_, err := r.shard(1).Do(t.Context(), func(to any) shard.Event {
+			return &shard.GroupCommand{Command: group.Command{ID: [16]byte{9}, Op: group.Cancel, Name: "workers", Offsets: []uint64{0}, To: to}}
+		})
+		if err == nil || !strings.Contains(err.Error(), "may start it") {
+			t.Errorf("got %v, want a refusal that allows for a job that waits", err)
+		}
+	})
+}
+
+func TestStoppingBrokerDeliversNothing(t *testing.T) {
+	onHost(t, func(t *testing.T, r *onDisk) {
+		stopping := make(chan struct{})
+		f, cfg := wire.Consume{MaxInFlight: 1, Concurrency: 1}, queue.Config{Stopping: stopping}
+		r.pushJobs(0, 1)
+		busy := r.consumeWith(f, cfg)
+		busy.only()
+		idle := r.consumeWith(f, cfg)
+
+		close(stopping)
+		for _, x := range []*realLane{busy, idle} {
+			if got := idle.poll(); len(got) > 0 {
+				t.Errorf("the stopping broker delivered %+v", got)
+			}
+			x.cancel(code.New(code.ShuttingDown, "the node is shutting down"))
+			x.end()
+		}
+		if n := r.info(0).Totals.Attempts; n != 0 {
+			t.Errorf("%d attempts failed", n)
+		}
+	})
+}
