@@ -82,14 +82,14 @@ func targets(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
 // splitHosts returns one configuration for each host. A standby is refused by default, so that the
 // host's next address is tried. If there are several hosts, so is any other read-only server.
 func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
-	for _, to := range targets(c) {
-		if n := len(hosts); n > 0 && hosts[n-1].Host == to.Host && hosts[n-1].Port == to.Port {
-			hosts[n-1].Fallbacks = append(hosts[n-1].Fallbacks, to)
-			continue
+	all := targets(c)
+	for first := 0; first < len(all); {
+		end := first + 1
+		for end < len(all) && all[end].Host == all[first].Host && all[end].Port == all[first].Port {
+			end++
 		}
-		h := c.Copy()
-		h.Host, h.Port, h.TLSConfig, h.Fallbacks = to.Host, to.Port, to.TLSConfig, nil
-		hosts = append(hosts, h)
+		hosts = append(hosts, withTargets(c, first, end))
+		first = end
 	}
 	validate := pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	if len(hosts) == 1 {
@@ -101,6 +101,17 @@ func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
 		}
 	}
 	return hosts
+}
+
+// withTargets returns a copy of c that has only its targets from first up to end.
+func withTargets(c *pgx.ConnConfig, first, end int) *pgx.ConnConfig {
+	h := c.Copy()
+	// The targets must be the copy's own, because pgx finds the client certificate by the address
+	// of a tls.Config.
+	own := targets(h)[first:end]
+	h.Host, h.Port, h.TLSConfig = own[0].Host, own[0].Port, own[0].TLSConfig
+	h.Fallbacks = own[1:]
+	return h
 }
 
 func refuseStandby(ctx context.Context, conn *pgconn.PgConn) error {
