@@ -48,12 +48,29 @@ func organizeHelp(root *cobra.Command) {
 		}
 	}
 	addSynonyms(root)
+	showSwitchesPlainly(root)
 	// In "margay publish orders --key 1" the mistake is the command, not the flag.
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 			return command.Group(cmd, args)
 		}
 		return suggestFlag(cmd, err)
+	})
+}
+
+// plainSwitch hides the method IsBoolFlag of a flag's value.
+type plainSwitch struct{ pflag.Value }
+
+// showSwitchesPlainly makes the help print --yes, where pflag would print --yes[=true|false].
+func showSwitchesPlainly(root *cobra.Command) {
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(cmd *cobra.Command) error {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "bool" {
+				f.Value = plainSwitch{f.Value}
+			}
+		})
+		return usage(cmd)
 	})
 }
 

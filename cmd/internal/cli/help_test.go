@@ -97,3 +97,18 @@ func TestAliases(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
+	for _, args := range [][]string{{"--help"}, {"stream", "delete", "--help"}, {"help", "queue", "purge"}} {
+		var help strings.Builder
+		root := newRoot()
+		root.SetOut(&help)
+		root.SetArgs(args)
+		if err := root.Execute(); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(help.String(), "--help  ") || strings.Contains(help.String(), "[=true") {
+			t.Errorf("margay %s:\n%s", strings.Join(args, " "), &help)
+		}
+	}
+}
