@@ -509,7 +509,8 @@ tasks:
     vars:
       VULN: { sh: tools/path.sh vuln govulncheck }
     cmds:
-      - '{{.VULN}} {{.CLI_ARGS}} {{.MODULES | catLines}}'
+      # govulncheck must start in a module, and the workspace has none at its root.
+      - '{{.VULN}} -C cmd {{.CLI_ARGS}} {{.MODULES | catLines}}'
 
   modules:
     desc: check that each module resolves its imports alone, go.mod files are tidy, and each dependency has one version
