@@ -20,7 +20,7 @@ import (
 )
 
 // allReleases lists the released commits, oldest first.
-const allReleases = "e111407,161514a,c1645427,6567854b,e2901bff,2d971ed0,f98fa1d4"
+const allReleases = "e111407,161514a,c1645427,6567854b,e2901bff,2d971ed0,f98fa1d4,c68a2e51"
 
 type options struct {
 	releases []string // commits whose API is compared

@@ -44,6 +44,7 @@ func keep(t *testing.T, fixture, name, data string) {
 	t.Helper()
 	copyDir(t, filepath.Join(fixture, name), data)
 	must(t, os.RemoveAll(filepath.Join(fixture, name, "LOCK")))
+	trimOutbox(t, filepath.Join(fixture, name, outboxFile))
 }
 
 // fillSite writes everything that a format version permits to an empty node or cluster.

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:12102
+http: http://127.0.0.1:12103
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByjCCAW+gAwIBAgIQNpwUMa1Kp4CfsIj9E0zi6TAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExA3ZjUwMzkwZDgwNjk3NGE1MSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    N2Y1MDM5MGQ4MDY5NzRhNTAeFw0yNzAxMDQxNzU3MDdaFw0zNzAxMDExODU3MDda
+    MEMxGTAXBgNVBAoTEDdmNTAzOTBkODA2OTc0YTUxJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiA3ZjUwMzkwZDgwNjk3NGE1MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    zu+317ujD8kvV/zYuYICu/mbnetdQQ7nMc13S8mT3uo6QvD4GurwqMHVyByRbetH
+    DSv49s7QSaGdfMVzMf/UhqNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFM9hbpd9bxrYDfJjMfmrsnJOeE6FMAoGCCqGSM49
+    BAMCA0kAMEYCIQDEvoUVqlCH0dyggqGYbJS33fwvSwKo4iApTY9vMNmynAIhAKcA
+    mxHcCh4r6e30+Tpy2Uc9yjKrf0w8z48cZzSqrPlk
+    -----END CERTIFICATE-----
+api_key: mgk_flkkoylaobjsrygz_7vcb473w3pem4iftfuk7a2fuyom6oqlkm36o47526kfapdnnf2hq
+tenant: default
+namespace: default
