@@ -7,13 +7,10 @@ import (
 	"errors"
 	"time"
 
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
-
-// closeWait is how long Close waits for pending settlements, and then for the release of the
-// other messages.
-const closeWait = 2 * time.Second
 
 // end stops the consumer with an error and wakes all waiters. It does not wait for goroutines.
 func (g *Consumer) end(err *Error) {
@@ -30,15 +27,8 @@ func (g *Consumer) fail(err *Error) {
 		return
 	}
 	g.err = err
-	g.buffer.empty()
-	g.book.Abort(err.Code, "the consumer of "+g.q.name+" ended: "+err.Message)
+	g.buffer.Fail(err, "the consumer of "+g.q.name+" ended: "+err.Message)
 	g.finish()
-	for _, s := range g.shards {
-		for _, x := range s.extensions {
-			x.done(err)
-		}
-		s.extensions = nil
-	}
 }
 
 // Drain stops receiving, releases prefetched messages, waits until the messages in progress are
@@ -55,14 +45,12 @@ func (g *Consumer) Drain(ctx context.Context) error {
 	defer g.c.abortAfter(ctx, g.cancel)()
 	noteUnwinding(g)
 	g.mu.Lock()
-	g.draining = true
-	g.release(g.buffer.empty())
-	g.wakeWriters()
+	g.buffer.Drain()
 	g.mu.Unlock()
 	g.nackFailed(false)
 	for wait.Signal(g.ready); ; {
 		g.mu.Lock()
-		left := g.out
+		left := g.buffer.Out()
 		g.mu.Unlock()
 		if left == 0 || g.isOver() {
 			break
@@ -71,12 +59,12 @@ func (g *Consumer) Drain(ctx context.Context) error {
 		case <-g.rest:
 		case <-g.over:
 		case <-ctx.Done():
-			g.close(closeWait)
+			g.close(prefetch.CloseWait)
 			return g.explain(ended(ctx, Refused, "drain the consumer of %s: %d messages were not settled in time", g.q.name, left))
 		}
 	}
 	err := g.Flush(ctx)
-	g.close(closeWait)
+	g.close(prefetch.CloseWait)
 	if ctx.Err() == nil && errors.Is(err, code.NoLongerOwner) {
 		return nil // already reported through the Settlement
 	}
@@ -106,7 +94,7 @@ func (g *Consumer) Close() {
 		return
 	}
 	noteUnwinding(g)
-	g.close(closeWait)
+	g.close(prefetch.CloseWait)
 }
 
 func (g *Consumer) close(patience time.Duration) {
@@ -122,11 +110,11 @@ func (g *Consumer) close(patience time.Duration) {
 // leaveAll leaves every lane once its settlements are confirmed.
 func (g *Consumer) leaveAll(patience time.Duration) {
 	g.mu.Lock()
-	g.draining, g.closing = true, true
-	g.release(g.buffer.empty())
+	g.closing = true
+	g.buffer.Drain()
 	until := time.Now().Add(patience)
 	for l := range g.lanes {
-		l.leave(until)
+		l.state.Leave(until)
 	}
 	for _, s := range g.shards {
 		s.joining = true // prevents further joins

@@ -68,10 +68,10 @@ func (g *Consumer) findDamage(ctx context.Context) (damage *Error) {
 	shards := g.shards
 	g.mu.Unlock()
 	for _, s := range shards {
-		state, err := g.q.groupState(ctx, g.log, s.id, g.group)
+		state, err := g.q.groupState(ctx, g.log, s.ID(), g.group)
 		if err == nil && state.Ready > 0 { // without one, browsing would read all delayed messages
 			f := findConfig{group: g.group, states: Ready, page: 1}
-			err = g.c.caller.call(ctx, f.request(g.log, s.id), &wire.Browsed{})
+			err = g.c.caller.call(ctx, f.request(g.log, s.ID()), &wire.Browsed{})
 		}
 		if err == nil || err.Code != code.Quarantined {
 			return nil

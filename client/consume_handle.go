@@ -11,8 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // rejection is the error returned by RejectMessage.
@@ -78,6 +80,7 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Contex
 	h := &handler{g: g, ctx: work, asked: ctx, fn: fn, active: map[*Message]*call{}, recheck: make(chan struct{}, 1)}
 	g.mu.Lock()
 	g.handlers[h] = struct{}{}
+	g.buffer.SetHandled(true)
 	g.mu.Unlock()
 	var workers, extender sync.WaitGroup
 	stop := make(chan struct{})
@@ -89,6 +92,7 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Contex
 	workers.Wait()
 	g.mu.Lock()
 	delete(g.handlers, h)
+	g.buffer.SetHandled(len(g.handlers) > 0)
 	g.mu.Unlock()
 	close(stop)
 	extender.Wait()
@@ -99,17 +103,36 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Contex
 func (g *Consumer) prepare(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if n <= g.concurrency {
+	if n <= g.buffer.Concurrency() {
 		return
 	}
-	g.concurrency = n
-	if g.out > 0 {
+	g.buffer.SetConcurrency(n)
+	if g.buffer.Out() > 0 {
 		return // rejoining would release the messages in progress
 	}
 	for l := range g.lanes {
 		if l.concurrency < n {
-			l.leave(time.Now().Add(closeWait))
+			l.state.Leave(time.Now().Add(prefetch.CloseWait))
 		}
+	}
+}
+
+// handledClaims returns the claims of the messages that handlers are processing. The caller holds mu.
+func (g *Consumer) handledClaims() (claims []*prefetch.Claim) {
+	for h := range g.handlers {
+		h.mu.Lock()
+		for m := range h.active {
+			claims = append(claims, &m.claim)
+		}
+		h.mu.Unlock()
+	}
+	return claims
+}
+
+// recheckClaims reschedules the handlers' extensions after the ack wait may have changed. The caller holds mu.
+func (g *Consumer) recheckClaims() {
+	for h := range g.handlers {
+		wait.Signal(h.recheck)
 	}
 }
 
@@ -222,12 +245,12 @@ func (h *handler) extend(now time.Time) time.Duration {
 	}
 	h.mu.Unlock()
 	h.g.mu.Lock() // locked before h.mu
-	half := h.g.ackWait / 2
+	half := h.g.buffer.AckWait() / 2
 	active = slices.DeleteFunc(active, func(m *Message) bool {
-		if left := m.until().Sub(now); m.op != 0 || left > half || m.awaited(now, left) {
+		if m.claim.Op != 0 || m.claim.Deadline().Sub(now) > half || m.claim.Awaited(now) {
 			return true
 		}
-		asked[m] = m.deliveryID
+		_, asked[m] = m.claim.Token()
 		return false
 	})
 	h.g.mu.Unlock()
@@ -241,7 +264,7 @@ func (h *handler) extend(now time.Time) time.Duration {
 		if c != nil {
 			// Name the duration: the broker may have a new ack wait that has not arrived here yet.
 			m.extend(2*half, true, func(err *Error) {
-				if m.deliveryID != asked[m] {
+				if _, deliveryID := m.claim.Token(); deliveryID != asked[m] {
 					err = nil // the message has been redelivered here since
 				}
 				h.extended(m, err)
@@ -263,8 +286,6 @@ func (h *handler) extended(m *Message, err *Error) {
 	c.extending = false
 	if err != nil && err.Code == code.NoLongerOwner {
 		c.cancel(err)
-		if s := m.from.shard; s.kept[m.Offset] == m {
-			delete(s.kept, m.Offset) // under a new claim, the cancelled call would fail an attempt
-		}
+		m.claim.Abandon() // under a new claim, the cancelled call would fail an attempt
 	}
 }

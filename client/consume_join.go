@@ -7,7 +7,6 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/client/internal/settle"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
@@ -31,7 +30,7 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...ConsumeOption
 
 func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption) (*Consumer, error) {
 	g := &Consumer{
-		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(), concurrency: 1,
+		c: q.c, q: q, group: group, cfg: defaultConsumeConfig(),
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
 		resweep: make(chan struct{}, 1), callbacks: callbacks{client: &q.c.callbacks},
 		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
@@ -42,9 +41,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	if err := g.cfg.check(q.name, group); err != nil {
 		return nil, err
 	}
-	g.concurrency = max(g.cfg.concurrency, 1)
-	g.window = min(firstWindow, g.cfg.buffer)
-	g.book = settle.New(settleWindow, q.c.backoff().After)
+	g.buffer = g.newBuffer()
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	if err := g.ensureGroup(ctx); err != nil {
@@ -56,7 +53,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 	}
 	g.log = r.info.Log
 	for i := range r.info.Shards {
-		g.shards = append(g.shards, &consumeShard{id: uint32(i), wait: g.wait, mayLackGroup: isAdded(r.info, uint32(i))})
+		g.addShard(isAdded(r.info, uint32(i)))
 	}
 	g.together = len(g.shards)
 	g.ctx, g.cancel = context.WithCancel(q.c.ctx)
@@ -174,7 +171,7 @@ func (g *Consumer) claimDetached(by time.Time) []*consumeShard {
 		return nil
 	}
 	for _, s := range g.shards {
-		if len(due) < max(g.together, 1) && s.lane == nil && !s.joining && !s.joinAt.After(by) {
+		if len(due) < max(g.together, 1) && !s.HasLane() && !s.joining && !s.joinAt.After(by) {
 			s.joining = true
 			due = append(due, s)
 		}
@@ -186,11 +183,11 @@ func (g *Consumer) nextJoin() (at time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.shards {
-		if s.lane == nil && !s.joining && (at.IsZero() || s.joinAt.Before(at)) {
+		if !s.HasLane() && !s.joining && (at.IsZero() || s.joinAt.Before(at)) {
 			at = s.joinAt
 		}
 	}
-	if len(g.redundantLanes()) > 0 && !g.draining && !g.merge && (at.IsZero() || g.mergeAt.Before(at)) {
+	if len(g.redundantLanes()) > 0 && !g.buffer.Draining() && !g.merge && (at.IsZero() || g.mergeAt.Before(at)) {
 		at = g.mergeAt
 	}
 	return at

@@ -10,23 +10,12 @@ import (
 
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/client/internal/routing"
-	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
-
-const (
-	// Correlation ids of a consume lane. Settlements use ids below corrConsume, and extensions ids
-	// above corrExtend.
-	corrConsume uint64 = 1<<62 + iota
-	corrLeave
-	corrExtend
-)
-
-// notePause is the shortest interval between writes that only report started messages.
-const notePause = time.Millisecond
 
 // consumeLane connects a consumer to some of its shards. One goroutine reads it and one writes.
 // There is one lane per broker, unless a shard had to be rejoined separately.
@@ -34,8 +23,6 @@ type consumeLane struct {
 	*leaderLane
 	g           *Consumer
 	concurrency int
-	prefetch    bool // the broker has [wire.FeaturePrefetch]
-	tellsStarts bool // the broker has [wire.FeatureStarts]
 	small       []byte
 	arena       []byte
 
@@ -44,23 +31,10 @@ type consumeLane struct {
 	err  *Error
 
 	// Under Consumer.mu.
-	shards   []*consumeShard
-	limit    uint32 // the in-flight limit last sent to the broker
-	begun    bool   // a started message has not been reported yet
-	notedAt  time.Time
-	useful   bool
-	parted   bool // a shard has left, so unexpected responses are tolerated
-	leaving  bool
-	leaveBy  time.Time // when to leave even if settlements are pending
-	leaveOut bool      // Leave is written
-	extends  uint64
-	asked    map[uint64][]*extension
-	starts   laneStarts
-	transit  transit
-	bytes    laneBytes
+	state  *prefetch.Lane // nil until the broker has accepted the join
+	useful bool
 
-	wake  chan struct{} // capacity 1
-	awake bool          // the writer has been woken and has not looked yet
+	wake chan struct{} // capacity 1
 }
 
 // join opens a lane to those of the claimed shards that have the same leader, and returns them. On
@@ -84,7 +58,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 	about, one := e.Details.Get(code.DetailShard)
 	switch {
 	case len(shards) == 1:
-		about, one = uint64(shards[0].id), true
+		about, one = uint64(shards[0].ID()), true
 	case responded && !one && !g.final(e):
 		g.together = len(shards) / 2 // one shard may be the cause, so try fewer at a time
 	}
@@ -97,7 +71,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 		switch {
 		case !one:
 			s.joinAt = at
-		case uint64(s.id) == about:
+		case uint64(s.ID()) == about:
 			s.joinAt, s.damaged = at.Add(s.wait.Next()), e.Code == code.Quarantined
 		}
 	}
@@ -108,7 +82,7 @@ func (g *Consumer) join(ctx context.Context, shards []*consumeShard) (*consumeLa
 // to consume from.
 func (g *Consumer) endIfAllDamaged(err *Error) {
 	g.mu.Lock()
-	started := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.joined.IsZero() })
+	started := slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return s.WasJoined() })
 	g.mu.Unlock()
 	if err.Code == code.Quarantined && started && g.allDamaged() {
 		g.end(err)
@@ -122,13 +96,9 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 		return nil, false, err
 	}
 	defer leader.unbind() // once joined, a shard that moves leaves the lane without disturbing the others
-	l := &consumeLane{
-		leaderLane: leader, g: g, shards: shards, down: make(chan struct{}), wake: make(chan struct{}, 1),
-		asked: map[uint64][]*extension{}, prefetch: leader.conn.Hello.Features.Has(wire.FeaturePrefetch),
-		tellsStarts: leader.conn.Hello.Features.Has(wire.FeatureStarts),
-	}
+	l := &consumeLane{leaderLane: leader, g: g, down: make(chan struct{}), wake: make(chan struct{}, 1)}
 	if err := leader.handshake(ctx, func() (err error) {
-		responded, err = l.consume()
+		responded, err = l.consume(shards)
 		return err
 	}); err != nil {
 		return nil, responded, err
@@ -139,17 +109,17 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 // consume sends the first frame of the lane and reads the response. The lane joins without credit,
 // which its writer grants later. Otherwise an abandoned join would look like a consumer that crashed
 // on its first messages.
-func (l *consumeLane) consume() (responded bool, _ error) {
+func (l *consumeLane) consume(shards []*consumeShard) (responded bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
-	for _, s := range l.shards {
-		req.Shards = append(req.Shards, s.id)
+	for _, s := range shards {
+		req.Shards = append(req.Shards, s.ID())
 	}
 	g.mu.Lock()
-	l.concurrency = g.concurrency
+	l.concurrency = g.buffer.Concurrency()
 	req.Concurrency = uint32(l.concurrency)
 	g.mu.Unlock()
-	if err := l.lane.SendFrame(corrConsume, req); err != nil {
+	if err := l.lane.SendFrame(prefetch.CorrConsume, req); err != nil {
 		return false, unavailable("consume", err)
 	}
 	h, body, err := frames.Read(l.lane, nil)
@@ -165,35 +135,22 @@ func (l *consumeLane) consume() (responded bool, _ error) {
 	if err := wire.ParseFrame(h, &ok, body); err != nil {
 		return false, err
 	}
-	return false, l.place(&ok)
+	return false, l.place(req.Shards, &ok)
 }
 
-func (l *consumeLane) place(ok *wire.Consumed) error {
-	l.g.mu.Lock()
-	defer l.g.mu.Unlock()
-	wait := time.Duration(ok.AckWaitUs) * time.Microsecond
-	if wait <= 0 {
-		return code.New(code.Protocol, "consume: invalid ack wait of %d µs", ok.AckWaitUs)
-	}
-	if err := l.g.checkSameGroup(ok); err != nil {
+func (l *consumeLane) place(shards []uint32, ok *wire.Consumed) error {
+	g := l.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if err := g.checkSameGroup(ok); err != nil {
 		return err
 	}
-	for _, s := range l.shards {
-		i := slices.IndexFunc(ok.Shards, func(c wire.Consuming) bool { return c.Shard == s.id })
-		if i < 0 {
-			return code.New(code.Protocol, "consume: the response omits shard %d", s.id)
-		}
-		s.claims = settle.Claims{Shard: s.id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
-		s.begun, s.told, s.ackWait = 0, 0, wait
-		s.arrived = 0
-		s.clock = shardClock{} // another leader's time may be behind
-		s.fork = 0
-		if at := slices.IndexFunc(ok.Forks, func(f wire.ShardFork) bool { return f.Shard == s.id }); at >= 0 {
-			s.fork = ok.Forks[at].Generation
-		}
+	state, err := g.buffer.Joined(shards, ok, l.conn.Hello.Features, l, time.Now())
+	if err != nil {
+		return err
 	}
-	l.transit.receiptAt = time.Now()
-	l.g.updateAckWait()
+	l.state = state
+	g.recheckClaims()
 	return nil
 }
 
@@ -201,15 +158,14 @@ func (l *consumeLane) place(ok *wire.Consumed) error {
 func (g *Consumer) adopt(l *consumeLane) {
 	g.mu.Lock()
 	g.lanes[l] = struct{}{}
-	for _, s := range l.shards {
-		s.lane, s.joining, s.joined = l, false, time.Now()
-		g.book.Up(s.id)
+	l.state.Start(time.Now())
+	for _, s := range l.state.Shards() {
+		g.shards[s.ID()].joining = false
 	}
-	if g.closing || g.concurrency > l.concurrency && g.out == 0 {
-		l.leave(time.Now().Add(closeWait))
+	if g.closing || (g.buffer.Concurrency() > l.concurrency && g.buffer.Out() == 0) {
+		l.state.Leave(time.Now().Add(prefetch.CloseWait))
 	}
 	g.merge, g.mergeAt = false, time.Now().Add(g.cfg.mergeAfter)
-	g.wakeWriters()
 	g.mu.Unlock()
 	wait.Signal(g.rest)
 	g.wg.Go(l.run)
@@ -220,56 +176,16 @@ func (g *Consumer) adopt(l *consumeLane) {
 func (g *Consumer) mergeLanes(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.redundantLanes()) == 0 || g.draining || now.Before(g.mergeAt) {
+	if len(g.redundantLanes()) == 0 || g.buffer.Draining() || now.Before(g.mergeAt) {
 		return
 	}
-	if g.merge = g.out > 0; g.merge { // later
+	if g.merge = g.buffer.Out() > 0; g.merge { // later
 		return
 	}
-	g.mergeAt = now.Add(closeWait) // the lanes stay listed until the broker confirms
+	g.mergeAt = now.Add(prefetch.CloseWait) // the lanes stay listed until the broker confirms
 	for _, l := range g.redundantLanes() {
-		l.leave(g.mergeAt)
+		l.state.Leave(g.mergeAt)
 	}
-}
-
-// shareOf returns the part of MaxInFlight for a lane with the given shards. The caller holds g.mu.
-func (g *Consumer) shareOf(shards []*consumeShard) uint32 {
-	if g.c.router.Clustered() {
-		// Shares are fixed, because the first broker to be joined would otherwise use up the limit.
-		share, n := 0, len(g.shards)
-		for _, s := range shards {
-			share += (g.cfg.maxInFlight + n - 1 - int(s.id)) / n
-		}
-		// One broker alone must be able to keep every worker busy. sweep releases any surplus.
-		return uint32(max(share, min(g.concurrency, g.cfg.maxInFlight)))
-	}
-	all := 0
-	for l := range g.lanes {
-		all += len(l.shards)
-	}
-	return uint32(max(g.cfg.maxInFlight*len(shards)/max(all, 1), 1))
-}
-
-// limitNow returns the number of messages that the broker may have in flight on the lane. The
-// caller holds mu.
-func (l *consumeLane) limitNow() uint32 {
-	g := l.g
-	paused := g.draining || g.buffer.full || g.buffer.unread || g.isolation.suspect != nil
-	if l.leaving || paused && !slices.ContainsFunc(l.shards, (*consumeShard).expectsRedelivery) {
-		return 0
-	}
-	for _, s := range l.shards {
-		if g.book.Behind(s.id) {
-			return 0
-		}
-	}
-	return g.shareOf(l.shards)
-}
-
-// expectsRedelivery reports whether handlers are waiting to adopt new claims, for which even a
-// paused consumer must grant credit. The caller holds mu.
-func (s *consumeShard) expectsRedelivery() bool {
-	return len(s.kept) > 0 && time.Since(s.joined) < keptGrace
 }
 
 // run reads the lane until it fails, is abandoned, or has been left.
@@ -305,7 +221,7 @@ func (l *consumeLane) run() {
 func (l *consumeLane) reset() {
 	why := code.Cancelled
 	l.g.mu.Lock()
-	if l.leaving || len(l.shards) == 0 || l.g.ctx.Err() != nil {
+	if l.state.Leaving() || len(l.state.Shards()) == 0 || l.g.ctx.Err() != nil {
 		why = code.ShuttingDown
 	}
 	l.g.mu.Unlock()
@@ -320,47 +236,6 @@ func (l *consumeLane) fail(err *Error) {
 	})
 }
 
-// begin schedules a Flow, which reports the started messages. The caller holds mu.
-func (l *consumeLane) begin() {
-	if !l.begun {
-		l.begun = true
-		l.wakeWriter()
-	}
-}
-
-// settled wakes the writer if a settlement can be sent. The caller holds mu.
-func (l *consumeLane) settled() {
-	if !l.awake {
-		l.wakeWriter()
-	}
-}
-
-// wakeWriter wakes the writer. The caller holds mu.
-func (l *consumeLane) wakeWriter() {
-	if !l.awake {
-		l.awake = true
-		wait.Signal(l.wake)
-	}
-}
-
-// wakeWriters wakes every writer to update its in-flight limit. The caller holds mu.
-func (g *Consumer) wakeWriters() {
-	g.wakeIsolation()
-	for l := range g.lanes {
-		l.wakeWriter()
-	}
-}
-
-// leave ends the lane cleanly, releasing its messages, once pending settlements are confirmed or
-// refused, or until has passed. The caller holds mu.
-func (l *consumeLane) leave(until time.Time) {
-	if !l.leaving || until.Before(l.leaveBy) {
-		l.leaving, l.leaveBy = true, until
-		l.g.buffer.drop(func(d *delivery) bool { return d.lane == l })
-		l.wakeWriter()
-	}
-}
-
 // lost cleans up after a lane has ended. err is nil if it was left cleanly.
 func (g *Consumer) lost(l *consumeLane, err *Error) {
 	g.mu.Lock()
@@ -369,27 +244,13 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 	if l.useful {
 		g.wait.Reset()
 	}
-	if err != nil && !l.leaving {
+	if err != nil && !l.state.Leaving() {
 		at = at.Add(max(g.wait.Next(), err.RetryAfter))
 	}
-	for _, s := range l.shards {
-		g.detach(s, at)
-		g.book.Lost(s.id)
+	for _, s := range l.state.Shards() {
+		g.shards[s.ID()].joinAt = at
 	}
-	for _, asked := range l.asked {
-		for _, x := range asked {
-			if g.err != nil {
-				x.done(g.err)
-			} else {
-				x.shard.extensions = append(x.shard.extensions, x)
-			}
-		}
-	}
-	for _, s := range l.shards {
-		s.holdExtensions()
-	}
-	l.shards, l.asked, l.starts = nil, nil, laneStarts{}
-	g.wakeWriters()
+	l.state.Lost(g.handledClaims())
 	wait.Signal(g.rest)
 	final := err != nil && g.final(err)
 	if final {
@@ -406,35 +267,18 @@ func (g *Consumer) lost(l *consumeLane, err *Error) {
 	}
 }
 
-// detach detaches a shard from its lane and discards its prefetched messages, which the broker
-// redelivers. The caller holds mu.
-func (g *Consumer) detach(s *consumeShard, at time.Time) {
-	s.lane, s.joinAt = nil, at
-	g.keep(s)
-	g.buffer.drop(func(d *delivery) bool { return d.shard == s })
-}
-
 // shardEnded removes a shard that the lane's broker no longer serves, and reports whether others
 // remain.
 func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bool) {
 	g.mu.Lock()
-	i := slices.IndexFunc(l.shards, func(s *consumeShard) bool { return s.id == shard })
-	if i >= 0 {
-		s := l.shards[i]
-		l.shards = slices.Delete(slices.Clone(l.shards), i, i+1)
-		g.detach(s, time.Now().Add(s.pauseAfter(err)))
-		g.book.Down(s.id)
-		l.parted, s.damaged = true, err.Code == code.Quarantined
-		for corr, asked := range l.asked {
-			if asked[0].shard == s {
-				delete(l.asked, corr)
-				s.extensions = append(s.extensions, asked...)
-			}
-		}
-		s.holdExtensions()
-		g.wakeWriters()
+	served := l.state.Serves(shard)
+	if served {
+		s := g.shards[shard]
+		s.joinAt = time.Now().Add(s.pauseAfter(err))
+		s.damaged = err.Code == code.Quarantined
+		l.state.ShardEnded(shard, g.handledClaims())
 	}
-	left = len(l.shards) > 0
+	left = len(l.state.Shards()) > 0
 	// Damage ends the consumer only when no shard is left to consume from.
 	final := g.final(err) || !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.damaged })
 	if final {
@@ -442,7 +286,7 @@ func (g *Consumer) shardEnded(l *consumeLane, shard uint32, err *Error) (left bo
 	}
 	g.mu.Unlock()
 	defer wait.Signal(g.kick) // report the loss before starting to rejoin
-	if i >= 0 {
+	if served {
 		g.status(Status{Err: err})
 	}
 	if final {

@@ -2,18 +2,8 @@
 
 package client
 
-import (
-	"slices"
-
-	"margay.dev/client/internal/settle"
-	"margay.dev/wire"
-)
-
 // Closing a consumer releases its messages without counting an attempt. A deferred Close also runs if a message
 // makes the application panic, and a release would let that message crash its workers for ever.
-
-// reasonPanicked is kept with a message that made the body of a loop panic.
-const reasonPanicked = "its consumer panicked"
 
 // notePanic records that a loop's body did not return from m, unless m is nil. It must not settle m, because
 // the application may recover and do that itself.
@@ -23,7 +13,7 @@ func (g *Consumer) notePanic(m *Message) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	m.panicked = true
+	m.claim.Panicked = true
 }
 
 // noteUnwinding marks the consumers as crashing if the calling goroutine is panicking.
@@ -52,16 +42,7 @@ func (g *Consumer) nackFailed(closing bool) {
 	if g.err != nil {
 		return
 	}
-	running := slices.DeleteFunc(slices.Clone(g.started), func(m *Message) bool { return m.prefetched() && !m.panicked })
-	g.crashing = g.crashing || slices.ContainsFunc(running, func(m *Message) bool { return m.panicked })
-	// A loop that collects a batch can panic over an earlier message. This reason makes suspects of them all.
-	reason := wire.ReasonLost
-	if len(running) == 1 && running[0].panicked {
-		reason = reasonPanicked
-	}
-	for _, m := range running {
-		if m.panicked || closing && g.crashing {
-			m.queueSettlement(settle.Token{Op: wire.SettleNack, Reason: reason})
-		}
-	}
+	g.crashing = g.crashing || g.buffer.Panicked()
+	g.buffer.NackPanicked(closing && g.crashing)
+	g.returned()
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"margay.dev/wire"
@@ -34,30 +33,12 @@ func (m *Message) PostponeAsync(after time.Duration) *Settlement {
 		return &Settlement{err: code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
 	}
 	m.g.mu.Lock()
-	supported := m.from.lane.postpones()
+	supported := m.claim.Features().Has(wire.FeaturePostpone)
 	m.g.mu.Unlock()
 	if !supported {
 		return &Settlement{err: code.New(code.Unsupported, "postpone %s: the broker's release cannot postpone messages: upgrade it", m.ID())}
 	}
 	return m.settle(wire.SettlePostpone, uint64((after+time.Microsecond-1)/time.Microsecond), "")
-}
-
-func (l *consumeLane) postpones() bool { return l.conn.Hello.Features.Has(wire.FeaturePostpone) }
-
-// sendable returns runs that the lane's broker can parse. A pending postponement reaches an older
-// broker only after a change of leader, which has ended the claim. That broker refuses the release
-// that stands in for it, as a newer one would refuse the postponement.
-func (l *consumeLane) sendable(runs []wire.SettleRun) []wire.SettleRun {
-	if l.postpones() {
-		return runs
-	}
-	runs = slices.Clone(runs) // the next lane may lead to a newer broker
-	for i := range runs {
-		if runs[i].Op == wire.SettlePostpone {
-			runs[i].Op = wire.SettleRelease
-		}
-	}
-	return runs
 }
 
 // PostponeError is the error that [PostponeMessage] returns.

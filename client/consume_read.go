@@ -3,15 +3,16 @@
 package client
 
 import (
-	"slices"
 	"time"
 
 	"margay.dev/client/internal/frames"
-	"margay.dev/client/internal/settle"
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
+
+// arrivalPiece is how many bytes of a frame count as progress.
+const arrivalPiece = 32 << 10
 
 // read processes frames until the lane fails, or returns nil after a clean leave. It never waits
 // for the application, which may itself be waiting for a response on this lane.
@@ -51,40 +52,43 @@ func (l *consumeLane) takeMessages(h wire.Header) error {
 	if err := wire.ParseFrame(h, &f, body); err != nil {
 		return err
 	}
-	d := &delivery{lane: l, at: at, arrived: at, first: f.HandOut, attempts: f.Attempts, expiries: f.Expiries, bytes: int64(len(f.Batch))}
-	d.offer, d.onDemand = f.Offer, f.OnDemand
-	if f.Prefetched {
-		d.start = startUnrequested
-	}
-	if f.Slice {
-		d.slice, err = batch.CheckSlice(f.Batch)
-	} else {
-		d.batch, err = batch.CheckStored(f.Batch)
-	}
+	d, err := prefetch.CheckDelivery(&f)
 	if err != nil {
-		return code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", f.Shard, f.HandOut, err)
+		return err
 	}
-	d.end = d.count()
-	d.last = d.first + uint64(d.end) - 1
 	g := l.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l.bytes.received += d.bytes // under the same lock as enqueue, or the writer would grant them again
-	defer l.grantBytes()
-	i := slices.IndexFunc(l.shards, func(s *consumeShard) bool { return s.id == f.Shard })
-	if i < 0 {
-		return nil // it ended a moment ago
+	if l.state.Serves(f.Shard) { // else it ended a moment ago
+		l.useful = true
+		s := g.shards[f.Shard]
+		s.damaged = false
+		s.wait.Reset()
 	}
-	d.shard, d.wait = l.shards[i], l.shards[i].ackWait
-	d.shard.damaged = false
-	d.claims = d.shard.claims
-	d.claims.Resets, d.claims.Generation = f.Resets, f.Generation
-	l.useful = true
-	d.shard.wait.Reset()
-	if l.arrived(d, stall) {
-		g.enqueue(d)
-	}
+	l.state.Deliver(d, stall, at)
 	return nil
+}
+
+// readMessages reads the body of a Messages frame, which may take longer than the ack wait. It returns
+// the arrival time, and the longest time without progress.
+func (l *consumeLane) readMessages(body []byte) (at time.Time, stall time.Duration, _ error) {
+	at = time.Now()
+	for {
+		n := min(len(body), arrivalPiece)
+		if err := l.lane.ReadBody(body[:n]); err != nil {
+			return at, 0, err
+		}
+		took := time.Since(at)
+		at = at.Add(took)
+		stall = max(stall, took)
+		body = body[n:]
+		if len(body) == 0 {
+			return at, stall, nil
+		}
+		l.g.mu.Lock()
+		l.state.Progressed(at)
+		l.g.mu.Unlock()
+	}
 }
 
 // take processes a frame without messages. Over reports whether it was the last frame.
@@ -95,13 +99,13 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return false, err
 		}
-		return false, l.onResponse(h.Corr, func(b *settle.Book) (bool, *Error) { return b.Settled(h.Corr, f.Failed) })
+		return false, l.onResponse(func() *Error { return l.state.Settled(h.Corr, &f) })
 	case wire.TypeExtended:
 		var f wire.Extended
 		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return false, err
 		}
-		return false, orNil(l.extended(h.Corr, &f))
+		return false, l.onResponse(func() *Error { return l.state.Extended(h.Corr, &f, time.Now()) })
 	case wire.TypeGroupChanged:
 		var f wire.GroupChanged
 		if err := wire.ParseFrame(h, &f, body); err != nil {
@@ -113,7 +117,9 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 		if err := wire.ParseFrame(h, &f, body); err != nil {
 			return false, err
 		}
-		l.shardTime(&f)
+		l.g.mu.Lock()
+		l.state.ShardTime(&f, time.Now())
+		l.g.mu.Unlock()
 		return false, nil
 	case wire.TypeProgress:
 		var f wire.Progress
@@ -131,28 +137,23 @@ func (l *consumeLane) take(h wire.Header, body []byte) (over bool, _ error) {
 	}
 }
 
-// onResponse applies a response to the settlement book.
-func (l *consumeLane) onResponse(corr uint64, f func(b *settle.Book) (owed bool, _ *Error)) error {
+// onResponse applies the response to a settlement or an extension. An error ends the lane.
+func (l *consumeLane) onResponse(apply func() *Error) error {
 	g := l.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l.useful = true
-	owed, err := f(g.book)
-	if !owed {
-		err = l.notOwed(corr)
-	}
+	err := apply()
 	g.finish()
-	l.wakeWriter()
 	return orNil(err)
 }
 
-// notOwed returns the error for an unexpected response, or nil if it may concern a shard that has
-// left. The caller holds mu.
-func (l *consumeLane) notOwed(corr uint64) *Error {
-	if l.parted {
-		return nil
-	}
-	return code.New(code.Protocol, "consume lane: response to unknown request %d", corr)
+func (l *consumeLane) groupChanged(f *wire.GroupChanged) error {
+	l.g.mu.Lock()
+	defer l.g.mu.Unlock()
+	err := l.state.GroupChanged(f)
+	l.g.recheckClaims()
+	return orNil(err)
 }
 
 func (l *consumeLane) takeError(corr uint64, err *Error) error {
@@ -161,15 +162,12 @@ func (l *consumeLane) takeError(corr uint64, err *Error) error {
 		err.Class = Refused
 	}
 	switch {
-	case corr == 0 || corr == corrConsume || corr == corrLeave:
+	case corr == 0 || corr == prefetch.CorrConsume || corr == prefetch.CorrLeave:
 		return err
-	case corr > corrExtend:
-		return orNil(l.extensionsRefused(corr, err))
+	case corr < prefetch.CorrExtend && (err.Code == code.Protocol || err.Code == code.CorruptBatch):
+		return err // a refused settlement with such a code concerns the whole lane
 	default:
-		if err.Code == code.Protocol || err.Code == code.CorruptBatch {
-			return err // concerns the whole lane
-		}
-		return l.onResponse(corr, func(b *settle.Book) (bool, *Error) { return b.Refused(corr, err, time.Now()), nil })
+		return l.onResponse(func() *Error { return l.state.Refused(corr, err, time.Now()) })
 	}
 }
 

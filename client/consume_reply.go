@@ -4,11 +4,9 @@ package client
 
 import (
 	"context"
-	"slices"
 
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -53,23 +51,4 @@ func (g *Consumer) HandleCalls(ctx context.Context, n int, fn func(ctx context.C
 		m.ReplyAsync(value)
 		return nil
 	})
-}
-
-// withoutReplies converts the replies that the lane's broker cannot parse. If it has no calls, no shard has
-// any, and a reply becomes an ack. An error reply becomes a rejection, which takes its text to the caller.
-func (l *consumeLane) withoutReplies(runs []wire.SettleRun) []wire.SettleRun {
-	features := l.conn.Hello.Features
-	if features.Has(wire.FeatureCalls | wire.FeatureErrorReplies) {
-		return runs
-	}
-	runs = slices.Clone(runs) // the next lane may lead to a newer broker
-	for i := range runs {
-		switch r := &runs[i]; {
-		case r.Op == wire.SettleReply && !features.Has(wire.FeatureCalls):
-			r.Op = wire.SettleAck
-		case r.Op == wire.SettleErrorReply:
-			r.Op, r.Reason = wire.SettleReject, keptReason(batch.ErrorText(r.Reason, r.Reply))
-		}
-	}
-	return runs
 }

@@ -5,7 +5,6 @@ package client
 import (
 	"context"
 	"slices"
-	"time"
 
 	"margay.dev/client/internal/routing"
 	"margay.dev/wire/code"
@@ -17,7 +16,7 @@ import (
 func (g *Consumer) route(ctx context.Context, shards []*consumeShard) (*routing.Target, []*consumeShard) {
 	ids := make([]uint32, len(shards))
 	for i, s := range shards {
-		ids[i] = s.id
+		ids[i] = s.ID()
 	}
 	target, others := g.c.router.Resolve(ctx, g.log, ids...)
 	if len(others) == 0 {
@@ -72,7 +71,7 @@ func (g *Consumer) awaitLanes(ctx context.Context) {
 func (g *Consumer) allJoined() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return s.lane == nil })
+	return !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.HasLane() })
 }
 
 // rejoin makes one attempt to join shards that have no lane.
@@ -82,7 +81,7 @@ func (g *Consumer) rejoin(shards []*consumeShard) {
 	l, shards, err := g.join(g.ctx, shards)
 	if err != nil {
 		lacking = slices.DeleteFunc(lacking, func(id uint32) bool { // another broker leads it
-			return !slices.ContainsFunc(shards, func(s *consumeShard) bool { return s.id == id })
+			return !slices.ContainsFunc(shards, func(s *consumeShard) bool { return s.ID() == id })
 		})
 		if err = g.extendGroup(g.ctx, lacking, err); err == nil {
 			return
@@ -122,15 +121,6 @@ func (g *Consumer) redundantLanes() (lanes []*consumeLane) {
 	return lanes
 }
 
-// surplusWait is how long messages beyond MaxInFlight stay buffered before they are released.
-const surplusWait = 100 * time.Millisecond
-
-// hasSurplus reports whether the brokers of a cluster may together have delivered more than
-// MaxInFlight messages. The caller holds g.mu.
-func (g *Consumer) hasSurplus() bool {
-	return g.out >= g.cfg.maxInFlight && len(g.buffer.queue) > 0 && g.c.router.Clustered()
-}
-
 // createGroup creates the consumer's group. In a cluster it does not wait long for an unavailable
 // shard, where a later join creates the group.
 func (g *Consumer) createGroup(ctx context.Context, notFound *Error) *Error {
@@ -149,8 +139,8 @@ func (g *Consumer) mayCreate(shards []*consumeShard, err *Error) bool {
 	defer g.mu.Unlock()
 	about, one := err.Details.Get(code.DetailShard)
 	deleted := slices.ContainsFunc(shards, func(s *consumeShard) bool {
-		other := err.Generation != 0 && one && uint64(s.id) != about
-		return !other && !s.joined.IsZero() && s.claims.Generation >= err.Generation
+		other := err.Generation != 0 && one && uint64(s.ID()) != about
+		return !other && s.WasJoined() && s.Claims().Generation >= err.Generation
 	})
 	return err.Code == code.NotFound && !deleted && !g.cfg.mustExist
 }

@@ -103,7 +103,7 @@ func (g *Consumer) checkSameGroup(ok *wire.Consumed) *Error {
 	if len(ok.Created) == 0 && !g.isTemporary() {
 		return nil
 	}
-	if slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return s.claims.Group != 0 && s.claims.Group != ok.GroupID }) {
+	if slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return s.Claims().Group != 0 && s.Claims().Group != ok.GroupID }) {
 		return g.errGroupDeleted()
 	}
 	for i, joined := range ok.Shards {
@@ -128,7 +128,7 @@ func (g *Consumer) checkSameGroup(ok *wire.Consumed) *Error {
 func (g *Consumer) finishSetUp(ctx context.Context) *Error {
 	for {
 		g.mu.Lock()
-		missing := slices.IndexFunc(g.shards, func(s *consumeShard) bool { return s.joined.IsZero() })
+		missing := slices.IndexFunc(g.shards, func(s *consumeShard) bool { return !s.WasJoined() })
 		g.setUp = missing < 0 || !g.isTemporary()
 		done, err := g.setUp, g.err
 		g.mu.Unlock()

@@ -10,22 +10,13 @@ import (
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/link"
-	"margay.dev/client/internal/settle"
-	"margay.dev/wire"
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/wait"
 )
 
-const (
-	// settleWindow is the number of Settle frames that may be in flight per shard. While the window
-	// is full, settlements are collected into the next frame.
-	settleWindow = 4
-	// maxSettling is the number of unconfirmed settlements at which the application stops receiving
-	// messages.
-	maxSettling = 4 * wire.MaxSettleTokens
-	// mergeAfter is how long several lanes to one broker are kept before they are merged.
-	mergeAfter = 5 * time.Second
-)
+// mergeAfter is how long several lanes to one broker are kept before they are merged.
+const mergeAfter = 5 * time.Second
 
 // Consumer receives the messages of a group. It rejoins automatically after a lost connection,
 // restart or failover, and always reports why it ended. It is safe for concurrent use.
@@ -65,52 +56,30 @@ type Consumer struct {
 	firstJoin link.Attempts
 	creation  link.Attempts // bounds attempts to create the group in any shard
 
-	mu          sync.Mutex
-	err         *Error
-	setUp       bool // [Queue.Consume] has returned
-	draining    bool // accepts no more messages
-	closing     bool // releasing all messages
-	together    int  // how many shards are joined at a time
-	merge       bool // merge the lanes after mergeAt, once no message is in progress
-	mergeAt     time.Time
-	concurrency int           // reported to brokers when joining
-	out         int           // messages that the application has and did not settle
-	ackWait     time.Duration // the shortest of the shards
-	shards      []*consumeShard
-	lanes       map[*consumeLane]struct{}
-	wait        backoff.Backoff // delays rejoining after a connection failure
-	book        *settle.Book
-	buffer      messageBuffer
-	window      int64 // bytes that may be prefetched at present; see consume_window.go
-	started     startedMessages
-	starts      consumerStarts
-	isolation   isolation
-	crashing    bool // it is being closed because of a panic
-	handlers    map[*handler]struct{}
+	mu       sync.Mutex
+	err      *Error
+	setUp    bool // [Queue.Consume] has returned
+	closing  bool // releasing all messages
+	together int  // how many shards are joined at a time
+	merge    bool // merge the lanes after mergeAt, once no message is in progress
+	mergeAt  time.Time
+	shards   []*consumeShard
+	lanes    map[*consumeLane]struct{}
+	wait     backoff.Backoff // delays rejoining after a connection failure
+	buffer   *prefetch.Buffer
+	crashing bool     // it is being closed because of a panic
+	spare    *Message // the next message, if a pull has found nothing to put in it
+	handlers map[*handler]struct{}
 }
 
 // consumeShard is a consumer's state in one shard. Consumer.mu guards it.
 type consumeShard struct {
-	id      uint32
-	lane    *consumeLane // nil while there is none
-	claims  settle.Claims
-	fork    uint64        // first generation whose messages may reuse offsets, or 0
-	ackWait time.Duration // 0 until the shard is first joined
-	damaged bool          // the shard last ended as quarantined and has delivered nothing since
-	// begun is the highest delivery number that the application has received on this lane, and told
-	// the highest reported to the broker. Only a broker without [wire.FeatureStarts] gets such reports.
-	begun, told uint64
-	arrived     uint64 // the highest delivery number that this lane has read
-	clock       shardClock
+	*prefetch.Shard
+	damaged bool // the shard last ended as quarantined and has delivered nothing since
 	// joinAt is when to join, while there is no lane.
 	joinAt  time.Time
 	joining bool
 	wait    backoff.Backoff
-	// extensions to be sent.
-	extensions []*extension
-	// kept holds, by offset, the messages in progress whose claims were lost with a lane. See keep.
-	kept   map[uint64]*Message
-	joined time.Time
 	// mayLackGroup is set for a shard that was added to the stream; see [Group.extend].
 	mayLackGroup bool
 	created      int64 // when a temporary group was created in the shard (us), or 0
@@ -118,16 +87,19 @@ type consumeShard struct {
 	interruptedAt time.Time // time of the latest [ErrInterrupted]
 }
 
+// addShard adds the shard with the next id. The caller holds mu, unless the consumer has not started.
+func (g *Consumer) addShard(mayLackGroup bool) {
+	g.shards = append(g.shards, &consumeShard{Shard: g.buffer.AddShard(), wait: g.wait, joining: g.closing, mayLackGroup: mayLackGroup})
+}
+
 // finish wakes the waiters of completed settlements. The caller holds mu.
 func (g *Consumer) finish() {
-	done := g.book.Finished()
+	done := g.buffer.Finished()
 	for _, f := range done {
 		close(f.Done)
 	}
 	if len(done) > 0 {
 		wait.Signal(g.rest)
-		wait.Signal(g.ready)
-		g.wakeIsolation()
 	}
 }
 
@@ -175,12 +147,35 @@ func (g *Consumer) next(ctx context.Context) (*Message, *Error) {
 	}
 }
 
+// pull removes and returns the next buffered message, or nil if there is none.
+func (g *Consumer) pull(now time.Time) (*Message, *Error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.err != nil {
+		return nil, g.err
+	}
+	if g.buffer.Draining() {
+		wait.Signal(g.ready) // wake other readers
+		return nil, errClosed("the consumer of " + g.q.name)
+	}
+	if g.spare == nil {
+		g.spare = &Message{g: g}
+	}
+	m := g.spare
+	var rec prefetch.Record
+	if !g.buffer.Pull(now, &m.claim, &rec) {
+		return nil, nil
+	}
+	g.spare = nil
+	m.fill(&rec)
+	return m, nil
+}
+
 // awaitMessage requests a start if one is needed, and waits until a message may be available. now must
 // be the time of the failed pull, or a broker could become late in between, and nothing would wake the reader.
 func (g *Consumer) awaitMessage(ctx context.Context, now time.Time) {
 	g.mu.Lock()
-	g.starts.readers++
-	recheck := g.requestStarts(now)
+	recheck := g.buffer.BeginWait(now)
 	g.mu.Unlock()
 	var due <-chan time.Time
 	if !recheck.IsZero() {
@@ -195,7 +190,7 @@ func (g *Consumer) awaitMessage(ctx context.Context, now time.Time) {
 	case <-ctx.Done():
 	}
 	g.mu.Lock()
-	g.starts.readers--
+	g.buffer.EndWait()
 	g.mu.Unlock()
 }
 
@@ -207,21 +202,21 @@ func (g *Consumer) Group() string { return g.group }
 func (g *Consumer) AckWait() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.ackWait
+	return g.buffer.AckWait()
 }
 
 // InFlight returns the number of messages that the application has received and not settled.
 func (g *Consumer) InFlight() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.out
+	return g.buffer.Out()
 }
 
 // Flush waits until all earlier settlements are confirmed. It returns the first of their errors, or
 // the context's error.
 func (g *Consumer) Flush(ctx context.Context) error {
 	g.mu.Lock()
-	flights := g.book.Flights(nil)
+	flights := g.buffer.Flights()
 	g.mu.Unlock()
 	var first *Error
 	for _, f := range flights {

@@ -23,5 +23,6 @@ func (f Fence) Compare(other Fence) int {
 func (m *Message) Fence() Fence {
 	m.g.mu.Lock() // a redelivery can replace the claim
 	defer m.g.mu.Unlock()
-	return Fence{Resets: m.from.claims.Resets, Generation: m.from.claims.Generation, HandOut: m.deliveryID}
+	claims, deliveryID := m.claim.Token()
+	return Fence{Resets: claims.Resets, Generation: claims.Generation, HandOut: deliveryID}
 }

@@ -88,11 +88,10 @@ func (q *Queue) extendGroups(ctx context.Context, group string) *Error {
 func (g *Consumer) addShards(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for id := len(g.shards); id < n; id++ {
-		g.shards = append(g.shards, &consumeShard{id: uint32(id), wait: g.wait, joining: g.closing, mayLackGroup: true})
+	for len(g.shards) < n {
+		g.addShard(true)
 	}
 	g.together = len(g.shards)
-	g.wakeWriters() // each lane's share of MaxInFlight has changed
 	wait.Signal(g.kick)
 }
 
@@ -103,8 +102,8 @@ func (g *Consumer) lackingGroup(shards []*consumeShard) (lacking []uint32) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range shards {
-		if s.mayLackGroup && s.joined.IsZero() {
-			lacking = append(lacking, s.id)
+		if s.mayLackGroup && !s.WasJoined() {
+			lacking = append(lacking, s.ID())
 		}
 	}
 	return lacking

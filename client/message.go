@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/client/internal/prefetch"
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -57,39 +58,23 @@ type Message struct {
 	Attempt int
 
 	g          *Consumer
-	from       *delivery
-	deliveryID uint64
-	afterFork  bool  // a lost message may have had the same offset
-	expires    int64 // by the shard's time (us); 0 for never
-
-	// Under Consumer.mu.
-	op         wire.SettleOp // 0 until it is settled
-	startedPos int           // position in Consumer.started, from 1; 0 if absent
-	period     uint32        // the period of the consumer's pace in which it was started
-	panicked   bool          // the body of a loop over [Consumer.Messages] panicked with it
+	afterFork  bool // a lost message may have had the same offset
 	settlement Settlement
-	extended   time.Time // when the extended claim ends; zero if it was not extended
+	claim      prefetch.Claim // guarded by Consumer.mu
 }
 
-func newMessage(g *Consumer, d *delivery, b *batch.Record, offset uint64) *Message {
-	if b.Headers != nil {
-		b.Headers = append([]Header(nil), b.Headers...) // the reader reuses the slice
+// fill completes a message whose claim is set.
+func (m *Message) fill(r *prefetch.Record) {
+	claims, _ := m.claim.Token()
+	m.Record = Record{
+		Key: r.Key, Value: r.Value, Timestamp: time.UnixMicro(r.Timestamp), Delay: r.Delay, TTL: r.TTL, Priority: r.Priority,
+		Shard: claims.Shard, Offset: r.Offset, Generation: r.Generation, AppendTime: time.UnixMicro(r.AppendTime),
 	}
-	m := &Message{
-		Record: Record{
-			Key: b.Key, Value: b.Value, Headers: b.Headers, Timestamp: time.UnixMicro(b.Timestamp), Delay: b.Delay, TTL: b.TTL,
-			Priority: b.Priority, Shard: d.shard.id, Offset: offset,
-		},
-		Attempt: d.attempt(d.taken), g: g, from: d, deliveryID: d.first + uint64(d.taken), expires: d.expires,
+	if r.Headers != nil {
+		m.Headers = append([]Header(nil), r.Headers...) // the buffer reuses the slice
 	}
-	if d.slice != nil {
-		m.Generation, m.AppendTime = d.slice.Generation(), time.UnixMicro(d.slice.AppendTime())
-	} else {
-		m.Generation, m.AppendTime = g.buffer.records.Generation(), time.UnixMicro(g.buffer.records.AppendTime())
-	}
-	m.afterFork = d.shard.fork != 0 && m.Generation >= d.shard.fork
+	m.Attempt, m.afterFork, m.settlement.m = r.Attempt, r.AfterFork, m
 	m.restore()
-	return m
 }
 
 // ID returns the message's shard and offset.
@@ -100,7 +85,7 @@ func (m *Message) ID() MessageID { return MessageID{m.Shard, m.Offset} }
 func (m *Message) Suspect() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
-	return m.from.suspect
+	return m.claim.Suspect()
 }
 
 // Prefetched reports whether the application must call [Message.Extend] before it starts the message, and drop
@@ -108,12 +93,7 @@ func (m *Message) Suspect() bool {
 func (m *Message) Prefetched() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
-	return m.prefetched()
-}
-
-// prefetched is Prefetched. The caller holds mu.
-func (m *Message) prefetched() bool {
-	return m.g.cfg.deferStarts && m.from.start == startUnrequested && m.extended.IsZero()
+	return m.claim.Prefetched()
 }
 
 // OnDemand reports whether a [Message.Prefetched] message should be extended only when a worker is ready to
@@ -121,7 +101,7 @@ func (m *Message) prefetched() bool {
 func (m *Message) OnDemand() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
-	return m.from.onDemand
+	return m.claim.OnDemand()
 }
 
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
@@ -132,10 +112,10 @@ func (m *Message) OnDemand() bool {
 // a forced promotion. That needs brokers of release 0.11 or later. The id has at most 85 bytes.
 func (m *Message) DedupID() string {
 	m.g.mu.Lock()
-	group := m.from.claims.Group
+	claims, _ := m.claim.Token()
 	m.g.mu.Unlock()
 	// Applications have stored these ids, so neither form may change.
-	id := fmt.Sprintf("q%016x.%d.%d", group, m.Shard, m.Offset)
+	id := fmt.Sprintf("q%016x.%d.%d", claims.Group, m.Shard, m.Offset)
 	if !m.afterFork {
 		return id
 	}
@@ -148,15 +128,16 @@ func (m *Message) DedupID() string {
 func (m *Message) Deadline() time.Time {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
-	return m.until()
+	return m.claim.Deadline()
 }
 
-// until is Deadline. Called with the consumer's mu held.
-func (m *Message) until() time.Time {
-	if !m.extended.IsZero() {
-		return m.extended
-	}
-	return m.from.at.Add(m.from.wait)
+// Expires returns when the message's TTL or its call's deadline ends, by this machine's clock. An application
+// that queues messages should release one instead of starting it later. The result is zero if neither applies
+// to this delivery, or if the broker is of release 0.10 or earlier.
+func (m *Message) Expires() time.Time {
+	m.g.mu.Lock()
+	defer m.g.mu.Unlock()
+	return m.claim.Expires(time.Now())
 }
 
 // Ack marks the message as processed, so that it is not redelivered, and returns when that is
@@ -203,11 +184,11 @@ func (m *Message) Release(ctx context.Context) error {
 func (m *Message) Settled() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
-	return m.op != 0
+	return m.claim.Op != 0
 }
 
 func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlement {
-	return m.settleWith(settle.Token{Op: op, After: after, Reason: keptReason(reason)})
+	return m.settleWith(settle.Token{Op: op, After: after, Reason: prefetch.KeptReason(reason)})
 }
 
 // settleWith completes t with the message's claim, and queues it.
@@ -216,89 +197,62 @@ func (m *Message) settleWith(t settle.Token) *Settlement {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case m.op == op, m.op.Replies() && op == wire.SettleAck:
+	case m.claim.Op == op, m.claim.Op.Replies() && op == wire.SettleAck:
 		return &m.settlement
-	case m.op == opPublished && op == wire.SettleAck:
-		return &Settlement{m: m} // it is done
-	case m.op != 0:
-		return &Settlement{m: m, err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())}
+	case m.claim.Op == opPublished && op == wire.SettleAck:
+		return &Settlement{} // it is done
+	case m.claim.Op != 0:
+		return &Settlement{err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())}
 	case g.err != nil:
-		return &Settlement{m: m, err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message)}
+		return &Settlement{err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message)}
 	}
-	m.queueSettlement(t)
+	g.buffer.Settle(&m.claim, t)
+	g.returned()
 	return &m.settlement
 }
 
-// queueSettlement settles an unsettled message. The caller holds mu.
-func (m *Message) queueSettlement(t settle.Token) {
-	g := m.g
-	m.op = t.Op
-	t.HandOut, t.Offset = m.deliveryID, m.Offset
-	m.settlement.m = m
-	m.settlement.f, m.settlement.index = g.book.Add(m.from.claims, t)
-	g.returned(m)
-	if l := m.from.shard.lane; l != nil {
-		l.settled()
-	}
-}
-
-// returned records that the application has settled a message. The caller holds mu.
-func (g *Consumer) returned(m *Message) {
-	g.started.remove(m)
-	g.starts.pace.settle(m.period)
-	g.widen(m)
-	g.wakeIsolation()
-	if g.out--; g.out > 0 {
+// returned wakes those that wait until no message is in progress. The caller holds mu.
+func (g *Consumer) returned() {
+	if g.buffer.Out() > 0 {
 		return
 	}
-	g.isolation.patience = 0
 	wait.Signal(g.rest)
 	if g.merge {
 		wait.Signal(g.kick)
 	}
 }
 
-// keptReason truncates a reason to the length that the broker keeps, so that it cannot overflow a
-// shared frame.
-func keptReason(s string) string {
-	s = strings.ToValidUTF8(s, "\ufffd")
-	if len(s) <= batch.MaxGroupReason {
-		return s
-	}
-	return strings.ToValidUTF8(s[:batch.MaxGroupReason], "")
-}
-
 // Settlement is the pending result of AckAsync, NackAsync, RejectAsync or PostponeAsync. Call
 // [Settlement.Wait] for the outcome.
 type Settlement struct {
-	m     *Message
-	f     *settle.Flight
-	index uint32
-	err   *Error // why the settlement was not accepted, or nil
+	m   *Message // nil if no frame carries the settlement
+	err *Error   // why the settlement was not accepted, or nil
 }
 
 // Wait returns nil once the settlement is durable. If ctx ends first, the error has class
 // [Unknown]. The settlement continues, and Wait may be called again.
 func (s *Settlement) Wait(ctx context.Context) error {
-	if s.f == nil {
+	if s.m == nil {
 		return orNil(s.err)
 	}
+	f, _ := s.m.claim.Settlement()
 	select {
-	case <-s.f.Done:
+	case <-f.Done:
 		return s.result()
 	default:
 	}
 	select {
-	case <-s.f.Done:
+	case <-f.Done:
 		return s.result()
 	case <-ctx.Done():
-		err := ended(ctx, Unknown, "settle message %s: the settlement is still in flight%s", s.m.ID(), s.f.Delay())
-		return s.m.g.explain(err, s.m.from.shard.id)
+		err := ended(ctx, Unknown, "settle message %s: the settlement is still in flight%s", s.m.ID(), f.Delay())
+		return s.m.g.explain(err, s.m.Shard)
 	}
 }
 
 func (s *Settlement) result() error {
-	err := s.f.Result(s.index)
+	f, index := s.m.claim.Settlement()
+	err := f.Result(index)
 	if err == nil {
 		return nil
 	}
@@ -309,10 +263,11 @@ func (s *Settlement) result() error {
 
 // Done returns a channel that is closed when the result is available.
 func (s *Settlement) Done() <-chan struct{} {
-	if s.f == nil {
+	if s.m == nil {
 		done := make(chan struct{})
 		close(done)
 		return done
 	}
-	return s.f.Done
+	f, _ := s.m.claim.Settlement()
+	return f.Done
 }

@@ -124,7 +124,7 @@ func (q *Queue) gone(r *route, err *Error) {
 	}
 }
 
-// Values of Message.op during and after AckAndPublish.
+// Values of Claim.Op during and after AckAndPublish.
 const (
 	opPublishing wire.SettleOp = 254
 	opPublished  wire.SettleOp = 255
@@ -144,28 +144,28 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	g := m.g
 	g.mu.Lock()
 	switch {
-	case m.op != 0:
+	case m.claim.Op != 0:
 		g.mu.Unlock()
 		return nil, code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())
 	case g.err != nil:
 		g.mu.Unlock()
 		return nil, g.err
 	}
-	m.op = opPublishing
+	m.claim.Op = opPublishing
+	c, deliveryID := m.claim.Token()
 	g.mu.Unlock()
-	c := m.from.claims
 	acks, err := g.q.pub.publishSettling(ctx, g.log, m.Shard, recs, &batch.Settlement{
 		Group: c.Group, Resets: c.Resets, Generation: c.Generation,
-		Tokens: []batch.SettledToken{{HandOut: m.deliveryID, Offset: m.Offset}},
+		Tokens: []batch.SettledToken{{HandOut: deliveryID, Offset: m.Offset}},
 	})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err != nil {
-		m.op = 0
+		m.claim.Op = 0
 		return nil, err
 	}
-	m.op = opPublished
-	g.returned(m)
+	g.buffer.Settled(&m.claim, opPublished)
+	g.returned()
 	return acks, nil
 }
 

@@ -35,7 +35,7 @@ func claimRules() []mutation {
 		{
 			name: "claims-trust-a-delayed-reading-of-the-time",
 			why:  "Q3: a message that expired on its way would be started.",
-			file: "client/consume_expiry.go",
+			file: "client/internal/prefetch/expiry.go",
 			old:  "	if reading >= c.time(now) {",
 			new:  "	if true {",
 

@@ -133,8 +133,8 @@ func forkRules() []mutation {
 		{
 			name: "fork-changes-older-ids",
 			why:  "Q20: the messages that survive a loss would run twice.",
-			file: "client/message.go",
-			old:  "d.shard.fork != 0 && m.Generation >= d.shard.fork",
+			file: "client/internal/prefetch/prefetch.go",
+			old:  "d.shard.fork != 0 && rec.Generation >= d.shard.fork",
 			new:  "d.shard.fork != 0",
 
 			caught: by("cluster/bubble", "TestDedupIDsAfterARestore"),

@@ -8,25 +8,25 @@ func startRules() []mutation {
 		{
 			name: "go-start-before-the-response",
 			why:  "Q2: a job that crashes its worker at once would use no attempt.",
-			file: "client/consume_start.go",
-			old:  "	return d.start == startRecorded || g.cfg.deferStarts",
-			new:  "	return d.start != startUnrequested || g.cfg.deferStarts",
+			file: "client/internal/prefetch/start.go",
+			old:  "	return d.start == startRecorded || b.cfg.DeferStarts",
+			new:  "	return d.start != startUnrequested || b.cfg.DeferStarts",
 
 			caught: by("cluster/tests/queues", "TestCrashingJobUsesOnlyItsOwnAttempts"),
 		},
 		{
 			name: "go-start-before-the-acks-of-other-lanes",
 			why:  "Q2: a crash would take the last attempt of a job that had finished.",
-			file: "client/consume_start.go",
-			old:  "	if !d.onDemand || len(g.lanes) == 1",
-			new:  "	if true || len(g.lanes) == 1",
+			file: "client/internal/prefetch/start.go",
+			old:  "	if !d.onDemand || len(b.lanes) == 1",
+			new:  "	if true || len(b.lanes) == 1",
 
 			caught: by("cluster/bubble", "TestCrashSparesTheFinishedJobOfAnotherBroker"),
 		},
 		{
 			name: "go-start-expires-on-a-thin-link",
 			why:  "A job would be released and downloaded again while the response waits behind other messages.",
-			file: "client/consume_transit.go",
+			file: "client/internal/prefetch/transit.go",
 			old:  "	l.repeatStarts(now)\n",
 			new:  "",
 
@@ -35,9 +35,9 @@ func startRules() []mutation {
 		{
 			name: "go-start-waits-for-a-silent-broker",
 			why:  "One broker would stop the jobs of all shards.",
-			file: "client/consume_start.go",
-			old:  "return max(g.periodLength(), minLateStart)",
-			new:  "return max(g.periodLength(), time.Hour)",
+			file: "client/internal/prefetch/start.go",
+			old:  "return max(b.periodLength(), minLateStart)",
+			new:  "return max(b.periodLength(), time.Hour)",
 
 			caught: by("cluster/bubble", "TestSilentBrokerDoesNotHoldUpTheJobsOfOthers"),
 		},

@@ -65,7 +65,7 @@ type ban struct {
 
 var bans = []ban{
 	{
-		folders: []string{"router", "broker/shard", "broker/replica", "broker/group"},
+		folders: []string{"router", "broker/shard", "broker/replica", "broker/group", "client/internal/prefetch"},
 		imports: []string{"net", "net/", "os", "os/", "sync", "context"},
 		because: "a core is stepped by one goroutine and does no I/O",
 	},

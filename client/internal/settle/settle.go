@@ -76,6 +76,9 @@ type fault struct {
 // Len is the number of its tokens.
 func (f *Flight) Len() int { return len(f.tokens) }
 
+// Ended reports whether the flight has its results.
+func (f *Flight) Ended() bool { return f.tokens == nil }
+
 // frameReplies is the size of replies at which a frame takes no more tokens. On a slow link, a larger frame
 // would delay the confirmation of its first ones.
 const frameReplies = 256 << 10

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package client
+package prefetch
 
 import (
 	"slices"
@@ -11,11 +11,14 @@ import (
 	"margay.dev/wire/batch"
 )
 
+// deliveryCost is the overhead charged per delivery, so that small ones are bounded too.
+const deliveryCost = 128
+
 // delivery is a frame of messages, or a part of one. Its messages are decoded one at a time, as the
 // application asks for them.
 type delivery struct {
-	lane   *consumeLane
-	shard  *consumeShard
+	lane   *Lane
+	shard  *Shard
 	claims settle.Claims
 	// at is the arrival time, or when the start was requested. wait is the longest that the claims last from then.
 	at      time.Time
@@ -42,6 +45,11 @@ type delivery struct {
 	neededAt time.Time // when the start was first due; zero before that
 	offsets  []uint64  // offsets of the frame's records; nil until a start is requested
 }
+
+func (d *delivery) cost() int64 { return d.bytes + deliveryCost }
+
+// unreadable ends the lane, which has delivered records that cannot be decoded.
+func (d *delivery) unreadable(err error) { d.lane.shell.Unreadable(d.shard.id, d.first, err) }
 
 // count returns the number of records in the frame.
 func (d *delivery) count() int {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package client
+package prefetch
 
 import (
 	"math/bits"
@@ -49,46 +49,45 @@ func (p *pace) advance(now time.Time, length time.Duration) {
 	p.began, p.settled = now, 0
 }
 
-// periodLength returns the length of a period of the pace. The caller holds mu.
-func (g *Consumer) periodLength() time.Duration {
-	return max(min(roundTripsPerPeriod*g.starts.roundTrip, g.ackWait/4), minPeriod)
+// periodLength returns the length of a period of the pace.
+func (b *Buffer) periodLength() time.Duration {
+	return max(min(roundTripsPerPeriod*b.starts.roundTrip, b.ackWait/4), minPeriod)
 }
 
-// startWindow returns how many unsettled messages may count as started. The caller holds mu.
-func (g *Consumer) startWindow() int {
-	if g.cfg.deferStarts {
-		return min(g.cfg.startWindow, g.cfg.maxInFlight)
+// startWindow returns how many unsettled messages may count as started.
+func (b *Buffer) startWindow() int {
+	if b.cfg.DeferStarts {
+		return min(b.cfg.StartWindow, b.cfg.MaxInFlight)
 	}
-	window := min(g.concurrency, g.cfg.maxInFlight)
-	if most := g.starts.mostHeld; most > window {
+	window := min(b.cfg.Concurrency, b.cfg.MaxInFlight)
+	if most := b.starts.mostHeld; most > window {
 		// The application collects batches, and would otherwise wait a round trip for each message.
 		window = 2 * most
 	}
-	return min(window+2*g.starts.pace.quick, g.cfg.maxInFlight)
+	return min(window+2*b.starts.pace.quick, b.cfg.MaxInFlight)
 }
 
 // startWindowDue reports whether the broker should learn of the start window without waiting for another Flow.
-// The caller holds mu.
-func (l *consumeLane) startWindowDue() bool {
-	if !l.tellsStarts {
+func (l *Lane) startWindowDue() bool {
+	if !l.knowsStarts() {
 		return false
 	}
-	told, window := l.starts.window, l.g.startWindow()
+	told, window := l.starts.window, l.b.startWindow()
 	if window == told {
 		return false
 	}
 	// The pace varies, so only large changes and the two ends of the range are worth a frame.
-	return window >= 2*told || 4*window <= told || window == l.g.cfg.maxInFlight || l.g.starts.pace.quick == 0
+	return window >= 2*told || 4*window <= told || window == l.b.cfg.MaxInFlight || l.b.starts.pace.quick == 0
 }
 
-// tellStartWindow wakes the writers that have a new start window to send. The caller holds mu.
-func (g *Consumer) tellStartWindow() {
-	window := g.startWindow()
-	if window == g.starts.window {
+// tellStartWindow wakes the writers that have a new start window to send.
+func (b *Buffer) tellStartWindow() {
+	window := b.startWindow()
+	if window == b.starts.window {
 		return
 	}
-	g.starts.window = window
-	for l := range g.lanes {
+	b.starts.window = window
+	for _, l := range b.lanes {
 		if l.startWindowDue() {
 			l.wakeWriter()
 		}
@@ -96,11 +95,11 @@ func (g *Consumer) tellStartWindow() {
 }
 
 // decayStartWindow narrows the window while the application takes no messages, because its next ones may be slow
-// jobs. It returns when to call it again, or zero. The caller holds mu.
-func (g *Consumer) decayStartWindow(now time.Time) time.Time {
-	s := &g.starts
-	s.pace.advance(now, g.periodLength())
-	g.tellStartWindow()
+// jobs. It returns when to call it again, or zero.
+func (b *Buffer) decayStartWindow(now time.Time) time.Time {
+	s := &b.starts
+	s.pace.advance(now, b.periodLength())
+	b.tellStartWindow()
 	s.decaying = s.pace.quick > 0
 	if !s.decaying {
 		return time.Time{}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package client
+package prefetch
 
 import (
 	"time"
@@ -38,18 +38,9 @@ func (c *shardClock) time(now time.Time) int64 {
 	return c.reading + elapsed - elapsed/clockLag
 }
 
-func (l *consumeLane) shardTime(f *wire.ShardTime) {
-	g := l.g
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if int(f.Shard) < len(g.shards) && g.shards[f.Shard].lane == l {
-		g.shards[f.Shard].clock.observe(f.Now, time.Now())
-	}
-}
-
-// expired reports whether rec, the next record of d, must no longer be started. The caller holds mu.
+// expired reports whether rec, the next record of d, must no longer be started.
 func (d *delivery) expired(rec *batch.Record, now time.Time) bool {
-	if !d.lane.prefetch {
+	if !d.lane.knowsByteLimits() {
 		// An older broker does not say how much of the TTL is left, or whether it still applies.
 		return rec.TTL > 0 && now.Sub(d.at) >= max(rec.TTL, surplusWait)
 	}
@@ -65,19 +56,18 @@ func (d *delivery) nextExpired(now time.Time) bool {
 	return d.expires != 0 && d.expires <= d.shard.clock.time(now)
 }
 
-// Expires returns when the message's TTL or its call's deadline ends, by this machine's clock. An application
-// that queues messages should release one instead of starting it later. The result is zero if neither applies
-// to this delivery, or if the broker is of release 0.10 or earlier.
-func (m *Message) Expires() time.Time {
-	if m.expires == 0 {
+// ShardTime takes a broker's reading of a shard's time.
+func (l *Lane) ShardTime(f *wire.ShardTime, now time.Time) {
+	if s := l.shard(f.Shard); s != nil {
+		s.clock.observe(f.Now, now)
+	}
+}
+
+// Expires returns when the message's TTL or its call's deadline ends, or zero if that is unknown or never.
+func (c *Claim) Expires(now time.Time) time.Time {
+	shardNow := c.from.shard.clock.time(now)
+	if c.expires == 0 || shardNow == 0 {
 		return time.Time{}
 	}
-	m.g.mu.Lock()
-	defer m.g.mu.Unlock()
-	now := time.Now()
-	shardNow := m.from.shard.clock.time(now)
-	if shardNow == 0 {
-		return time.Time{}
-	}
-	return now.Add(time.Duration(m.expires-shardNow) * time.Microsecond)
+	return now.Add(time.Duration(c.expires-shardNow) * time.Microsecond)
 }
