@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -48,6 +49,10 @@ func isRefusal(err error) bool {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op == "remote error" || op.Op == "local error" // crypto/tls reports alerts this way
 	}
-	_, network := errors.AsType[net.Error](err)
-	return err != nil && !network && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
+	if _, network := errors.AsType[net.Error](err); network || err == nil {
+		return false
+	}
+	// crypto/tls passes on the errors of a [rawConn], which has its own for the end of a connection.
+	ends := []error{errCutOff, errStandstill, errGivenUp, io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe}
+	return !slices.ContainsFunc(ends, func(end error) bool { return errors.Is(err, end) })
 }

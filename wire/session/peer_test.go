@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
@@ -92,6 +93,37 @@ func TestFailedHandshakesAreCountedAndLoggedOnce(t *testing.T) {
 		}
 	})
 }
+
+// Load balancers probe a port in this way, and a client abandons the dial for a lane that it has closed.
+func TestHangUpIsNoFailedHandshake(t *testing.T) {
+	server, client := identity(t)
+	server.ClientAuth, client.ServerName, client.NextProtos = tls.RequireAndVerifyClientCert, "localhost", []string{peerALPN}
+	for name, begin := range map[string]func(net.Conn){
+		"at once":         func(net.Conn) {},
+		"within a record": func(c net.Conn) { _, _ = c.Write([]byte{22, 3, 1, 1, 0, 1}) },
+		"after its hello": func(c net.Conn) { _ = tls.Client(writeOnly{c}, client).Handshake() },
+	} {
+		lines := make(lineWriter, 8)
+		cfg := Config{ALPN: peerALPN, Stats: &Stats{}, Logger: slog.New(slog.NewTextHandler(lines, nil))}
+		l := ListenTLS(tcp(t), server, cfg)
+		c, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		begin(c)
+		_ = c.(*net.TCPConn).CloseWrite()
+		_, _ = io.Copy(io.Discard, c) // the listener closes the socket after it has judged the handshake
+		_, _ = c.Close(), l.Close()
+		if n := cfg.Stats.FailedHandshakes.Load(); n > 0 || len(lines) > 0 {
+			t.Errorf("%s: %d failures were counted and %d logged", name, n, len(lines))
+		}
+	}
+}
+
+// writeOnly is a connection whose reads fail.
+type writeOnly struct{ net.Conn }
+
+func (writeOnly) Read([]byte) (int, error) { return 0, io.EOF }
 
 // lineWriter receives the log lines about handshakes.
 type lineWriter chan string
