@@ -19,7 +19,7 @@ import (
 )
 
 // Weather sets how a network treats packets. With the zero value, each arrives immediately, once
-// and in order.
+// and in order. Loss and jitter delay the data of TCP connections to native ports, which stays in order.
 type Weather struct {
 	Delay     time.Duration // delay of each packet
 	Jitter    time.Duration // up to which more is added; packets overtake each other with it
@@ -43,7 +43,8 @@ type Network struct {
 	native    map[netip.AddrPort]bool // addresses that have had a UDP socket
 	dialers   map[netip.Addr]*dialer
 	firewall  firewall
-	changed   chan struct{} // closed and replaced when a cut or the firewall ends
+	mtu       int           // size of the largest IP packet; zero for no limit
+	changed   chan struct{} // closed and replaced by Heal
 	closed    bool
 	running   sync.WaitGroup
 	life      context.Context //nolint:containedctx // ends when the network closes
@@ -89,12 +90,24 @@ func (n *Network) CutOff(at netip.Addr) {
 	n.Cut(netip.Addr{}, at)
 }
 
-// Heal ends every cut, and removes the firewall.
+// SetMTU drops the IP packets above a size without notice, until Heal. TCP does not learn of the limit, so
+// a connection stalls at its first large write.
+func (n *Network) SetMTU(mtu int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mtu = mtu
+}
+
+// exceedsMTU is called with mu held.
+func (n *Network) exceedsMTU(packet int) bool { return n.mtu > 0 && packet > n.mtu }
+
+// Heal ends every cut, and removes the firewall and the MTU.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cuts)
 	n.firewall = admitTCP
+	n.mtu = 0
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
@@ -213,6 +226,9 @@ func (r router) SendPacket(p simnet.Packet) error {
 	w := &n.weather
 	target := n.hosts[to]
 	if n.hosts[from] != r.host || target == nil || n.isCut(from.Addr(), to.Addr()) || n.rng.Float64() < w.Loss {
+		return nil
+	}
+	if n.exceedsMTU(len(p.Data) + packetHeaders) {
 		return nil
 	}
 	now := time.Now()

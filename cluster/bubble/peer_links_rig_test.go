@@ -5,12 +5,15 @@ package bubble
 import (
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"margay.dev/cluster/netem"
 	"margay.dev/node"
@@ -24,32 +27,45 @@ type linkedBrokers struct {
 	dials atomic.Int64 // number of peer connections
 	// The QUIC packets that have entered a link, and those that have left it.
 	packetsIn, packetsOut atomic.Int64
+	// socketLife, if it is positive, is the age at which a TCP connection's data stops arriving.
+	socketLife atomic.Int64
+
+	mu sync.Mutex
+	// lastSocket stops the data of the latest TCP connection between two hosts, which is a data lane's.
+	lastSocket map[cut]*atomic.Bool
 }
 
 // onPeerLinks runs a scenario over each peer transport, with the given link between all brokers.
 func onPeerLinks(t *testing.T, link netem.Link, scenario func(t *testing.T, x *linkedBrokers)) {
 	t.Helper()
 	for _, transport := range []string{"quic", "tls"} {
-		t.Run(transport, func(t *testing.T) {
-			Run(t, 1, func(t *testing.T, b *Bubble) {
-				ctx, cancel := context.WithCancel(context.Background())
-				t.Cleanup(cancel) // after the brokers have stopped
-				x := &linkedBrokers{paths: map[cut]*netem.Path{}}
-				for i := range byte(9) {
-					path := netem.NewPath(uint64(i))
-					must(0, path.Set(link))(t)
-					x.paths[cut{netip.AddrFrom4([4]byte{10, 0, 0, 2 + i/3}), netip.AddrFrom4([4]byte{10, 0, 0, 2 + i%3})}] = path
-				}
-				x.brokers = startBrokers(t, b, func(cfg *node.Config) {
-					direct := brokerDialer{b.Network, netip.MustParseAddrPort(cfg.Listen).Addr()}
-					cfg.Cluster.Dialer = linkedDialer{direct, x, ctx}
-					cfg.Cluster.PeerQUIC = transport == "quic"
-				})
-				x.OverTLS() // for the clients, because it is cheaper to simulate
-				scenario(t, x)
-			})
-		})
+		t.Run(transport, func(t *testing.T) { onPeerLinksOver(t, transport, link, scenario) })
 	}
+}
+
+// onPeerLinksOver runs a scenario over one peer transport. It applies the edits at each start of a broker.
+func onPeerLinksOver(t *testing.T, transport string, link netem.Link, scenario func(t *testing.T, x *linkedBrokers), edits ...func(*node.Config)) {
+	t.Helper()
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		ctx, cancel := context.WithCancel(context.Background())
+		t.Cleanup(cancel) // after the brokers have stopped
+		x := &linkedBrokers{paths: map[cut]*netem.Path{}, lastSocket: map[cut]*atomic.Bool{}}
+		for i := range byte(9) {
+			path := netem.NewPath(uint64(i))
+			must(0, path.Set(link))(t)
+			x.paths[cut{netip.AddrFrom4([4]byte{10, 0, 0, 2 + i/3}), netip.AddrFrom4([4]byte{10, 0, 0, 2 + i%3})}] = path
+		}
+		x.brokers = startBrokers(t, b, func(cfg *node.Config) {
+			direct := brokerDialer{b.Network, netip.MustParseAddrPort(cfg.Listen).Addr()}
+			cfg.Cluster.Dialer = linkedDialer{direct, x, ctx}
+			cfg.Cluster.PeerQUIC = transport == "quic"
+			for _, edit := range edits {
+				edit(cfg)
+			}
+		})
+		x.OverTLS() // for the clients, because it is cheaper to simulate
+		scenario(t, x)
+	})
 }
 
 // setLinks changes the links of one broker, or all links if n is nil.
@@ -69,6 +85,30 @@ func (x *linkedBrokers) countDrops() func() int64 {
 		x.t.Logf("%d packets dropped", missing()-before)
 		return missing() - before
 	}
+}
+
+// dropDataLanes loses all further data on the TCP connections that now carry a broker's batches.
+func (x *linkedBrokers) dropDataLanes(n *Node) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for ends, dropped := range x.lastSocket {
+		if ends.from == n.host() {
+			dropped.Store(true)
+		}
+	}
+}
+
+// leakyWriter discards its data while lost returns true.
+type leakyWriter struct {
+	io.Writer
+	lost func() bool
+}
+
+func (w leakyWriter) Write(p []byte) (int, error) {
+	if w.lost() {
+		return len(p), nil
+	}
+	return w.Writer.Write(p)
 }
 
 // linkedDialer relays a broker's connections to peer ports.
@@ -95,8 +135,16 @@ func (d linkedDialer) DialContext(ctx context.Context, network, address string) 
 		return far, err
 	}
 	conn, near := net.Pipe()
+	opened, dropped := time.Now(), new(atomic.Bool)
+	d.cluster.mu.Lock()
+	d.cluster.lastSocket[cut{d.host, netip.MustParseAddrPort(address).Addr()}] = dropped
+	d.cluster.mu.Unlock()
+	lost := func() bool {
+		life := time.Duration(d.cluster.socketLife.Load())
+		return dropped.Load() || life > 0 && time.Since(opened) > life
+	}
 	relay := func(path *netem.Path, dst, src net.Conn) {
-		_ = path.Stream(d.life, dst, src)
+		_ = path.UnclampedStream(d.life, leakyWriter{dst, lost}, src)
 		_, _ = dst.Close(), src.Close()
 	}
 	d.running.Go(func() { relay(out, far, near) })

@@ -16,8 +16,14 @@ import (
 // that also have QUIC. They cross the same cuts, delays and downlinks as packets, so that a scenario
 // means the same over either transport.
 
-// synInterval is how soon TCP repeats a dial's lost packet.
-const synInterval = time.Second
+const (
+	// synInterval is how soon TCP repeats a dial's lost packet.
+	synInterval = time.Second
+	// minRecovery is the time to detect and repeat a lost segment on a path with little delay.
+	minRecovery = 10 * time.Millisecond
+	maxRetries  = 15 // as in Linux
+	tcpHeaders  = 52 // bytes of IPv4, and of TCP with timestamps
+)
 
 // firewall is what happens to those connections.
 type firewall int
@@ -126,20 +132,34 @@ func (n *Network) killDialer(host netip.Addr) (revive func()) {
 // stalls reports whether TCP's packets are lost in one direction. It is called with mu held.
 func (n *Network) stalls(from, to netip.Addr) bool { return n.isCut(from, to) || n.firewall == dropTCP }
 
+// drawDelay returns the time that the weather gives a chunk of a TCP connection. Each loss costs a round
+// trip. It is called with mu held.
+func (n *Network) drawDelay() time.Duration {
+	w := n.weather
+	delay := w.Delay
+	if w.Jitter > 0 {
+		delay += time.Duration(n.rng.Int64N(int64(w.Jitter)))
+	}
+	for retries := 0; w.Loss > 0 && retries < maxRetries && n.rng.Float64() < w.Loss; retries++ {
+		delay += max(minRecovery, 2*w.Delay)
+	}
+	return delay
+}
+
 // between returns the course from one host to another.
 func (n *Network) between(from, to netip.Addr) course {
 	delay := func(bytes int) time.Duration {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if link := n.downlinks[to]; link != nil && from != to {
-			return n.weather.Delay + link.occupy(bytes)
+			return n.drawDelay() + link.occupy(bytes)
 		}
-		return n.weather.Delay
+		return n.drawDelay()
 	}
-	await := func() {
+	await := func(bytes int) {
 		for n.life.Err() == nil {
 			n.mu.Lock()
-			stalled, changed := n.stalls(from, to), n.changed
+			stalled, changed := n.stalls(from, to) || n.exceedsMTU(bytes+tcpHeaders), n.changed
 			n.mu.Unlock()
 			if !stalled {
 				return

@@ -34,7 +34,7 @@ type chunk struct {
 // course is how data travels in one direction of a connection.
 type course struct {
 	delay func(bytes int) time.Duration // called once for each chunk
-	await func()                        // blocks while nothing gets through
+	await func(bytes int)               // blocks while a chunk of that size does not get through
 }
 
 // delayedPipe returns the ends of a connection from loopback to a listener. The delay also lets
@@ -42,7 +42,7 @@ type course struct {
 func (n *Network) delayedPipe(listener net.Addr, delay time.Duration) (near, far net.Conn) {
 	near, nearSide := net.Pipe()
 	far, farSide := net.Pipe()
-	direct := course{delay: func(int) time.Duration { return delay }, await: func() {}}
+	direct := course{delay: func(int) time.Duration { return delay }, await: func(int) {}}
 	n.forward(nearSide, farSide, direct)
 	n.forward(farSide, nearSide, direct)
 	caller := net.TCPAddrFromAddrPort(n.freePort(netip.AddrFrom4([4]byte{127, 0, 0, 1})))
@@ -70,11 +70,11 @@ func (n *Network) forward(src, dst net.Conn, way course) {
 		defer stop()
 		for c := range inFlight {
 			time.Sleep(time.Until(c.due))
-			way.await()
+			way.await(len(c.data))
 			// If the receiver has closed, the data is dropped. Closing src here would lose the
 			// receiver's last writes, which may still be in flight.
 			_, _ = dst.Write(c.data)
 		}
-		way.await() // a cut also hides the end of a connection
+		way.await(0) // a cut also hides the end of a connection
 	})
 }

@@ -158,7 +158,7 @@ func (c *Cluster) cut(from string, others []string, both bool) error {
 }
 
 // LosePackets drops a fifth of the packets between a broker and the other servers until
-// [Cluster.Heal]. Over TCP, a fifth of the writes wait as for a retransmission.
+// [Cluster.Heal]. Over TCP, a fifth of the reads and writes wait as for a retransmission.
 func (c *Cluster) LosePackets(broker string) error {
 	if c.cfg.ProcessFaultsOnly {
 		return errProcessFaultsOnly

@@ -86,6 +86,9 @@ func (p *process) startRelays(r *execution) (err error) {
 	if p.network == nil {
 		return nil
 	}
+	if len(p.ports) >= controlPort { // only a broker has ports for both clients and peers
+		p.network.AddBroker(p.name, p.ports[:controlPort])
+	}
 	if r.relays, err = p.network.Serve(p.name, r.PID(), p.allPorts()); err != nil {
 		return errors.Join(err, r.Signal(os.Kill))
 	}
@@ -106,6 +109,7 @@ func (r *execution) stopRelays() {
 // SetLink replaces the link between a and each of the others, in both directions. Each name is a broker,
 // a control plane, [Postgres], [Standby], [Gateway] or [Clients]. The link applies to open connections
 // too, and lasts across restarts until [Cluster.Heal].
+// An MTU also drops the larger TCP segments between two brokers. Other TCP connections adapt to it.
 // It needs [Config.Links]. After an error, no link has changed.
 func (c *Cluster) SetLink(l Link, a string, others ...string) error {
 	if c.network == nil {

@@ -108,8 +108,27 @@ func (p *Path) sendPacket(size int) (due time.Time, arrives bool) {
 // its data, and returned as [io.EOF]. Stream does not interrupt a read or write.
 //
 // A lost segment is sent again a round trip later, and holds up the data after it. The sender does not
-// slow down for it: congestion control is not emulated.
+// slow down for it: congestion control is not emulated. Its segments fit the MTU, as if a router clamped
+// their size.
 func (p *Path) Stream(ctx context.Context, dst io.Writer, src io.Reader) error {
+	return p.stream(ctx, dst, src, clamped)
+}
+
+// UnclampedStream is [Path.Stream] for a sender that never learns the MTU, as behind a router that filters
+// ICMP. Each read of src counts as one segment. One that exceeds the MTU stops the stream until it fits.
+func (p *Path) UnclampedStream(ctx context.Context, dst io.Writer, src io.Reader) error {
+	return p.stream(ctx, dst, src, unclamped)
+}
+
+// segmenting says whether a stream's sender knows the MTU.
+type segmenting int
+
+const (
+	clamped segmenting = iota
+	unclamped
+)
+
+func (p *Path) stream(ctx context.Context, dst io.Writer, src io.Reader, segments segmenting) error {
 	inFlight := make(chan *parcel, maxChunks)
 	credit := semaphore.NewWeighted(window)
 	g, ctx := errgroup.WithContext(ctx)
@@ -122,15 +141,25 @@ func (p *Path) Stream(ctx context.Context, dst io.Writer, src io.Reader) error {
 			return err
 		})
 	})
-	err := p.readChunks(ctx, src, credit, inFlight)
+	err := p.readChunks(ctx, src, segments, credit, inFlight)
 	close(inFlight)
 	return cmp.Or(g.Wait(), err)
 }
 
-func (p *Path) readChunks(ctx context.Context, src io.Reader, credit *semaphore.Weighted, inFlight chan<- *parcel) error {
+func (p *Path) readChunks(ctx context.Context, src io.Reader, segments segmenting, credit *semaphore.Weighted, inFlight chan<- *parcel) error {
 	buf := make([]byte, maxChunk)
 	for {
-		n, readErr := src.Read(buf[:p.Link().chunkSize()])
+		link := p.Link()
+		size := link.chunkSize()
+		if segments == unclamped && link.MTU != 0 { // a low rate must not slice the data to fit
+			size = min(maxChunk, max(size, link.segmentSize()+1))
+		}
+		n, readErr := src.Read(buf[:size])
+		if segments == unclamped {
+			if err := p.awaitFit(ctx, n); err != nil {
+				return err
+			}
+		}
 		if err := credit.Acquire(ctx, int64(n)); err != nil {
 			return err
 		}
@@ -144,6 +173,27 @@ func (p *Path) readChunks(ctx context.Context, src io.Reader, credit *semaphore.
 		}
 		if err := sleepUntil(ctx, sent.Add(-readAhead)); err != nil {
 			return err
+		}
+	}
+}
+
+// awaitFit blocks while a segment of the given size exceeds the MTU.
+func (p *Path) awaitFit(ctx context.Context, size int) error {
+	for {
+		p.mu.Lock()
+		if p.link.MTU == 0 || size <= p.link.segmentSize() {
+			p.mu.Unlock()
+			return nil
+		}
+		if p.changed == nil {
+			p.changed = make(chan struct{})
+		}
+		changed := p.changed
+		p.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

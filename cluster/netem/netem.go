@@ -21,7 +21,8 @@ type Link struct {
 	// Loss is the share of packets that are lost at random, from 0 to below 1.
 	Loss float64 `json:"loss,omitempty"`
 	// MTU is the size of the largest IP packet, from 576 to 65,535. Larger datagrams are lost without
-	// notice. If it is zero, all datagrams pass, and streams use packets of 1,500 bytes.
+	// notice, and so are the larger segments of a [Path.UnclampedStream]. If it is zero, all packets pass,
+	// and streams use packets of 1,500 bytes.
 	MTU int `json:"mtu,omitempty"`
 	// Late is the share of packets that arrive 30 ms, 300 ms or 3 s late, from 0 to below 1. Others overtake
 	// a late datagram, and half of those also arrive on time. A late segment holds up its stream for 30 ms.
@@ -73,7 +74,8 @@ type Path struct {
 	mu        sync.Mutex
 	link      Link
 	random    *rand.Rand
-	busyUntil time.Time // when the last queued packet will have been sent
+	busyUntil time.Time     // when the last queued packet will have been sent
+	changed   chan struct{} // closed by the next Set; nil unless a stream waits for that
 }
 
 // NewPath returns a path with the zero [Link]. The seed determines its losses.
@@ -87,6 +89,10 @@ func (p *Path) Set(l Link) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.link = l
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
 	return nil
 }
 

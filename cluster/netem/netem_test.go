@@ -124,6 +124,26 @@ func TestStreams(t *testing.T) {
 	}
 }
 
+func TestUnclampedStreamStopsAtALargeSegmentUntilItFits(t *testing.T) {
+	for _, link := range []Link{{MTU: 1400}, {MTU: 1400, Rate: 1e6}} {
+		synctest.Test(t, func(t *testing.T) {
+			const fits = 1400 - tcpHeaders
+			p := pathWith(t, link)
+			receiver, dst := io.Pipe()
+			src := io.MultiReader(bytes.NewReader(make([]byte, fits)), bytes.NewReader(make([]byte, fits+1)))
+			go func() { _ = p.UnclampedStream(t.Context(), dst, src) }()
+			time.AfterFunc(time.Minute, func() { _ = p.Set(Link{MTU: 1401}) })
+			start := time.Now()
+			for i, want := range []time.Duration{0, time.Minute} {
+				_, err := io.ReadFull(receiver, make([]byte, fits+i))
+				if took := time.Since(start).Round(time.Second); err != nil || took != want {
+					t.Errorf("%v: segment %d arrived after %v: %v", link, i, took, err)
+				}
+			}
+		})
+	}
+}
+
 func TestStreamStopsReadingForAStalledReceiver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src := bytes.NewReader(make([]byte, 2*window))

@@ -123,12 +123,16 @@ func (c *streamConn) wait(fault Fault, deadline *atomic.Pointer[time.Time]) erro
 
 func (c *streamConn) Read(p []byte) (n int, err error) {
 	if len(c.held) == 0 {
-		if n, err = c.Conn.Read(p); !c.table.has(c.port, DropReceived) {
+		n, err = c.Conn.Read(p)
+		if n > 0 && c.table.loses(c.port) {
+			time.Sleep(retransmitDelay)
+		}
+		if !c.table.has(c.port, DropReceived|DropTCP) {
 			return n, err
 		}
 		c.held = append(c.held, p[:n]...)
 	}
-	if err := c.wait(DropReceived, &c.readBy); err != nil {
+	if err := c.wait(DropReceived|DropTCP, &c.readBy); err != nil {
 		return 0, err
 	}
 	n = copy(p, c.held)

@@ -47,6 +47,11 @@ func TestOneWayFaultDelaysOnlyThatDirection(t *testing.T) {
 		t.Fatalf("read during the fault: %v", err)
 	}
 
+	must(Set(path, port, DropTCP))
+	if err := receive(near, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("read behind a firewall: %v", err)
+	}
+
 	must(Set(path, port, DropSent))
 	must(receive(near, time.Minute))
 	near.SetWriteDeadline(time.Now().Add(50 * time.Millisecond))

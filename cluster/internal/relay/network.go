@@ -13,6 +13,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -40,6 +41,7 @@ type Network struct {
 	names  map[int]string        // running servers by process id
 	silent map[int]bool          // by port
 	cut    map[string]bool       // by sender
+	native map[string][]int      // each broker's ports that have both QUIC and TLS
 	// held has the time of [Network.Hold], by port.
 	held      map[int]time.Time
 	listeners map[int]*net.TCPListener // the latest of each port, which may be closed
@@ -52,7 +54,7 @@ func New() (*Network, error) {
 	}
 	return &Network{
 		paths: map[route]*netem.Path{}, names: map[int]string{}, silent: map[int]bool{}, cut: map[string]bool{},
-		held: map[int]time.Time{}, listeners: map[int]*net.TCPListener{},
+		held: map[int]time.Time{}, listeners: map[int]*net.TCPListener{}, native: map[string][]int{},
 	}, nil
 }
 
@@ -65,6 +67,21 @@ func (n *Network) Path(from, to string) *netem.Path {
 		n.paths[r] = netem.NewPath(uint64(len(n.paths)))
 	}
 	return n.paths[r]
+}
+
+// AddBroker names a broker and its ports that have both QUIC and TLS. Other brokers' TCP connections to
+// those never learn a link's MTU. All other TCP connections do, because they have no transport to fall back on.
+func (n *Network) AddBroker(name string, ports []int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.native[name] = ports
+}
+
+// betweenBrokers reports whether a flow leads from a broker to a port of [Network.AddBroker].
+func (n *Network) betweenBrokers(sender, server string, port int) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.native[sender] != nil && slices.Contains(n.native[server], port)
 }
 
 // Links returns the links that are set for a sender, by receiver.

@@ -133,23 +133,27 @@ func (r *relay) relayTCP(ctx context.Context, near *net.TCPConn) {
 		return
 	}
 	r.closeAtEnd(ctx, far)
+	forward, back := in.Stream, out.Stream
+	if r.network.betweenBrokers(sender, r.server(), r.port) {
+		forward, back = in.UnclampedStream, out.UnclampedStream
+	}
 	var both sync.WaitGroup
 	both.Go(func() {
-		r.stream(ctx, in, far, near, func() {
+		r.stream(ctx, forward, far, near, func() {
 			r.awaitRelease(ctx, opened)
 			r.awaitHeal(ctx, sender)
 		})
 	})
-	both.Go(func() { r.stream(ctx, out, near, far, func() { r.awaitHeal(ctx, sender) }) })
+	both.Go(func() { r.stream(ctx, back, near, far, func() { r.awaitHeal(ctx, sender) }) })
 	both.Wait()
 }
 
 // stream relays one direction of a connection. A failure leaves the other direction to end by itself,
 // because it may still hold the last response. gate blocks while no data may pass.
-func (r *relay) stream(ctx context.Context, path *netem.Path, dst, src *net.TCPConn, gate func()) {
+func (r *relay) stream(ctx context.Context, pass func(context.Context, io.Writer, io.Reader) error, dst, src *net.TCPConn, gate func()) {
 	_ = src.SetReadBuffer(tcpBuffer) // fails only if it is closed
 	var writeErr error
-	err := path.Stream(ctx, writerFunc(func(data []byte) (n int, _ error) {
+	err := pass(ctx, writerFunc(func(data []byte) (n int, _ error) {
 		gate()
 		n, writeErr = dst.Write(data)
 		return n, writeErr
