@@ -53,7 +53,7 @@ func TestPublisherFollowsTheLeaderThatItUses(t *testing.T) {
 
 // A client that has asked a leader for its offsets follows three brokers, and is the measure for one that
 // has only published.
-func TestFailoverIsAsFastThroughTwoBrokersAsThroughThree(t *testing.T) {
+func TestFollowingTwoBrokersDelaysAFailoverOnlyIfBothAreSilent(t *testing.T) {
 	for name, fault := range map[string]func(x *brokers, leader, seed *Node, clients []netip.Addr){
 		"the leader dies": func(_ *brokers, leader, _ *Node, _ []netip.Addr) { leader.Kill() },
 		"both followed brokers are silent": func(x *brokers, leader, seed *Node, clients []netip.Addr) {

@@ -75,7 +75,7 @@ func sharingRules() []mutation {
 			old:  "		m.p.c.router.FollowWidely() //",
 			new:  "		//",
 
-			caught: by("cluster/bubble", "TestFailoverIsAsFastThroughTwoBrokersAsThroughThree"),
+			caught: by("cluster/bubble", "TestFollowingTwoBrokersDelaysAFailoverOnlyIfBothAreSilent"),
 		},
 		{
 			name: "close-a-narrowed-connection-with-claims",
