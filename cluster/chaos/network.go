@@ -31,6 +31,7 @@ func networkKinds() []kind {
 		{name: "slow-link", inject: target.slowPeers, await: serves, links: true, offline: true, overlaps: true},
 		{name: thinLink, inject: target.thinLink, links: true, alone: true},
 		{name: "mtu", inject: target.lowerMTU, await: serves, links: true, offline: true, overlaps: true},
+		{name: largeTCP, inject: target.dropLargeTCP, await: serves, links: true, alone: true},
 		{name: "slow-lookups", inject: target.slowLookups, await: target.awaitReplicas, links: true},
 		{name: "silence", inject: target.silence, links: true, offline: true, overlaps: true, blocksClients: true},
 		{name: "late-packets", inject: target.delayPackets, await: serves, links: true, offline: true, overlaps: true},
