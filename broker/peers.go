@@ -32,6 +32,9 @@ type Peers struct {
 	Dial func(ctx context.Context, node control.Node) (session.Conn, error)
 	// DialClient connects to a broker's client address, to forward publishes.
 	DialClient func(ctx context.Context, address string) (session.Conn, error)
+	// Stalled, if set, is called with a broker's name if a link over TLS between the two cannot carry
+	// batches. Dial and DialClient should then prefer QUIC. It must not block.
+	Stalled func(node string)
 	// CatalogCurrent reports whether the broker is in contact with the control plane. It must not block.
 	CatalogCurrent func() bool
 	// CatalogVouched is [host.ClusterConfig.CatalogVouched].
@@ -70,13 +73,17 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 		Dir: b.cfg.Dir, Incarnation: p.Incarnation, Boot: boot, CopyRate: p.CopyRate, CatalogCurrent: p.CatalogCurrent,
 		CatalogVouched: p.CatalogVouched,
 	})
+	stalled := p.Stalled
+	if stalled == nil {
+		stalled = func(string) {}
+	}
 	b.mesh = &peer.Mesh{
 		Self: peer.Hello{
 			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true,
-			Pieces: true, Relay: b.LocalToken("", b.cfg.PeerGrant),
+			Pieces: true, Stalls: true, Relay: b.LocalToken("", b.cfg.PeerGrant),
 		},
 		Cluster: cluster, Listeners: append([]session.Listener{p.Listener}, p.MoreListeners...),
-		Dial: p.Dial, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
+		Dial: p.Dial, Stalled: stalled, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
 		Refused: meter.On(b.cfg.Registerer).Counter("margay_peers_refused_total",
 			"Connections on the peer port that had a valid certificate but came from no registered broker of this cluster."),
 	}

@@ -20,6 +20,21 @@ func PeerCertificate(c Conn) *x509.Certificate {
 	return nil
 }
 
+// SocketReads returns a count that rises whenever bytes are read from the lane's own TCP connection, even
+// if they complete no TLS record. It is zero while the lane has no such connection.
+func (l *Lane) SocketReads() uint64 {
+	s, overTLS := l.stream.(*tlsStream)
+	if !overTLS {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.raw == nil {
+		return 0
+	}
+	return s.raw.reads.Load()
+}
+
 func verifiedLeaf(s tls.ConnectionState) *x509.Certificate {
 	if len(s.VerifiedChains) == 0 {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type rawConn struct {
 	standstill time.Duration
 	// progress is the session's, once the socket belongs to a lane.
 	progress *progress
+	// reads counts the reads that have returned data; see [Lane.SocketReads].
+	reads atomic.Uint64
 
 	// endTurn is set while the server's handshake has a turn. The handshake's goroutine owns it.
 	endTurn func()
@@ -59,6 +62,9 @@ func (r *rawConn) Read(p []byte) (int, error) {
 	}
 	n, err := source.Read(p)
 	r.progress.read(n)
+	if n > 0 {
+		r.reads.Add(1)
+	}
 	if errors.Is(err, io.EOF) {
 		err = errCutOff
 	}

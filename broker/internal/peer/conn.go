@@ -26,6 +26,7 @@ const (
 	OutboundBytes = lowWater + wire.MaxFrame + 1<<20
 )
 
+// The text of errReplaced is sent to the peer, and [timedOut] looks for it, so it must not change.
 var errReplaced = errors.New("the connection to the other broker timed out or was replaced")
 
 // link implements [host.Link]. Requests travel on the data lane. Pings and all responses travel on
@@ -33,6 +34,8 @@ var errReplaced = errors.New("the connection to the other broker timed out or wa
 type link struct {
 	control, data *session.Lane
 	cancel        context.CancelCauseFunc
+	peer          string // the other broker's name
+	watched       bool   // the session uses TLS, and the peer has announced [Hello.Stalls]
 	canFetch      bool
 	canElect      bool
 	shards        shardChanges
@@ -51,6 +54,11 @@ func (l *link) Send(m *replica.Message) bool {
 	lane.SetGather(l.shards.note(m))
 	if lane == l.data && l.outbox != nil {
 		return l.outbox.send(m)
+	}
+	if m.Kind == replica.Ping && l.watched && l.outbox != nil {
+		if notice := l.outbox.watchReceipts(); notice != nil {
+			l.writerTo(l.control)(notice)
+		}
 	}
 	err := lane.SendFrame(0, frameOf(m))
 	if err != nil && !errors.Is(err, session.ErrLaneFull) {
@@ -95,13 +103,13 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 	running.Go(func() {
 		<-ctx.Done()
 		why := context.Cause(ctx)
-		if errors.Is(why, errReplaced) || errors.Is(why, context.Canceled) {
+		if errors.Is(why, errReplaced) || errors.Is(why, errStalled) || errors.Is(why, context.Canceled) {
 			// Over TLS, Close would wait for a silent peer, and so delay the next dial or the shutdown.
 			session.Abandon(conn, code.Unavailable, why.Error())
 		}
 		_ = conn.Close(code.Unavailable, why.Error()) // also ends the reads
 	})
-	timeout := time.AfterFunc(helloTimeout, func() { cancel(errors.New("the other broker sent no handshake")) })
+	timeout := time.AfterFunc(helloTimeout, func() { cancel(errNoHello) })
 	s, err := m.handshake(ctx, conn, l, dialed)
 	timeout.Stop()
 	if err == nil {
@@ -109,7 +117,7 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 			m.sending.Store(l.outbox, true)
 			defer m.sending.Delete(l.outbox)
 		}
-		ofControl, ofData := l.readers(s)
+		ofControl, ofData := l.readers(s, m.Stalled)
 		running.Go(func() { cancel(ofData.run(ctx)) })
 		err = ofControl.run(ctx)
 		cancel(err)
@@ -158,6 +166,8 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
 	l.canFetch, l.canElect = peer.Fetch, peer.Elections
+	l.peer = peer.Node
+	l.watched = peer.Stalls && !usesQUIC(conn)
 	if peer.Pieces && dialed != "" {
 		l.outbox = newOutbox(l.writerTo(l.data), func(wake func()) bool { return l.data.HoldsAtMost(0, wake) })
 	}
@@ -189,13 +199,24 @@ func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {
 	return peer, err
 }
 
-// readers returns the readers of the control lane and the data lane.
-func (l *link) readers(s *host.PeerSession) (ofControl, ofData *reader) {
+// readers returns the readers of the control lane and the data lane. They call onStall if the peer's
+// batches do not arrive.
+func (l *link) readers(s *host.PeerSession, onStall func(node string)) (ofControl, ofData *reader) {
 	ofControl = &reader{lane: l.control, deliver: s.Receive}
-	if l.outbox != nil {
+	ofData = &reader{lane: l.data, deliver: s.Receive, respond: l.writerTo(l.control), supplies: &l.supplies}
+	switch {
+	case l.outbox != nil:
 		ofControl.confirm = l.outbox.confirm
+	case l.watched:
+		var judge stallJudge
+		ofControl.notice = func(notice overdue) {
+			if judge.hear(notice, l.data.SocketReads(), ofData.waiting.Load()) {
+				ofData.respond(&stalled{})
+				onStall(l.peer)
+			}
+		}
 	}
-	return ofControl, &reader{lane: l.data, deliver: s.Receive, respond: l.writerTo(l.control), supplies: &l.supplies}
+	return ofControl, ofData
 }
 
 // writerTo returns a function that queues a frame, or else ends the session.

@@ -50,6 +50,7 @@ type outbox struct {
 	lastID    uint32
 	drained   func() // to be called once held is down to lowWater
 	test      speedTest
+	notices   uint32 // number of [overdue] notices since the last receipt
 }
 
 // flowKey separates a shard's repair from its replication, which must not wait for it.
@@ -217,6 +218,7 @@ func (o *outbox) confirm(r receipt) error {
 		return errors.New("the other broker sent a receipt for no piece")
 	}
 	now := o.now()
+	o.notices = 0
 	o.test.note(o.window.confirm(now), r)
 	o.fill(now)
 	var wake func()

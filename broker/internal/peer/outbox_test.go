@@ -133,6 +133,22 @@ func TestPieceLayout(t *testing.T) {
 	}
 }
 
+func TestStallFrames(t *testing.T) {
+	if got := hex.EncodeToString(new(stalled).Append((&overdue{number: 258}).Append(nil))); got != "02010000" {
+		t.Errorf("encoded as %s", got)
+	}
+	if new(overdue).Parse(make([]byte, 3)) == nil || new(overdue).Parse(make([]byte, 5)) == nil || new(stalled).Parse([]byte{0}) == nil {
+		t.Error("a malformed frame was accepted")
+	}
+	for _, f := range []wire.Frame{&overdue{number: 1}, &stalled{}} {
+		lane := new(tape)
+		lane.write(f)
+		if err := lane.reader(nil, nil).run(t.Context()); errors.Is(err, io.EOF) || errors.Is(err, errStalled) {
+			t.Errorf("a data lane accepted frame type %d", f.Type())
+		}
+	}
+}
+
 func TestBadPiecesAreRefused(t *testing.T) {
 	data := make([]byte, fixedSize)
 	for name, pieces := range map[string][]piece{

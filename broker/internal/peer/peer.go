@@ -38,6 +38,8 @@ type Hello struct {
 	Elections bool `json:"elections,omitempty"`
 	// Pieces announces that the broker accepts messages in pieces, and sends receipts for them.
 	Pieces bool `json:"pieces,omitempty"`
+	// Stalls announces that the broker accepts the frames that find a stalled data lane.
+	Stalls bool `json:"stalls,omitempty"`
 	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot and ListenerCall to
 	// the broker's client port. It grants nothing else but the broker's PeerGrant.
 	Relay string `json:"relay,omitempty"`
@@ -49,13 +51,15 @@ type Mesh struct {
 	Cluster   *host.Cluster
 	Listeners []session.Listener
 	Dial      func(context.Context, control.Node) (session.Conn, error)
+	Stalled   func(node string) // reports that a link over TLS, in either direction, cannot carry batches
 	Logger    *slog.Logger
 	Refused   prometheus.Counter // accepted connections whose hello was refused
 
-	dialing sync.Map // nodes with a connection or an attempt in progress
-	logged  sync.Map // node name, or "" for all refusals, to the time of its last log line
-	relays  sync.Map // node name to the Relay of its latest hello
-	sending sync.Map // the *outbox of each open session that has one
+	dialing  sync.Map // nodes with a connection or an attempt in progress
+	logged   sync.Map // node name, or "" for all refusals, to the time of its last log line
+	timeouts sync.Map // node name to the number of its latest sessions that have timed out early
+	relays   sync.Map // node name to the Relay of its latest hello
+	sending  sync.Map // the *outbox of each open session that has one
 }
 
 // InTransit reports whether a shard's batches may be waiting for a link that makes progress. It is safe for
@@ -132,10 +136,23 @@ func (m *Mesh) dial(ctx context.Context, node control.Node) {
 	attempt, cancel := context.WithTimeout(ctx, dialTimeout)
 	conn, err := m.Dial(attempt, node)
 	cancel()
+	began, overTLS := time.Now(), err == nil && !usesQUIC(conn)
 	if err == nil {
 		err = m.serve(ctx, conn, node.ID)
 	}
-	if ctx.Err() == nil && m.mayLog(node.ID) {
+	if ctx.Err() != nil {
+		return
+	}
+	if !overTLS {
+		m.timeouts.Delete(node.ID) // a failed dial shows that the whole link or the peer was down
+	} else if stall := m.judgeSession(node.ID, err, time.Since(began)); stall != nil {
+		m.Stalled(node.ID)
+		// It bypasses mayLog, which an ordinary failure may have used. A stall takes seconds to repeat.
+		m.Logger.Warn("the link to another broker stalls over TCP, so QUIC is dialed first; check the path's MTU and its firewalls",
+			"peer", node.ID, "address", node.PeerAddress, "cause", stall)
+		return
+	}
+	if m.mayLog(node.ID) {
 		m.Logger.Warn("connection to peer failed; retrying", "peer", node.ID, "address", node.PeerAddress, "error", err)
 	}
 }

@@ -3,9 +3,11 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -35,11 +37,13 @@ type reader struct {
 	deliver func(m *replica.Message, done func())
 	confirm func(receipt) error // nil unless receipts may arrive
 	respond func(wire.Frame)    // nil unless pieces may arrive
+	notice  func(overdue)       // nil unless [overdue] notices may arrive
 	// supplies maps each shard with an incomplete [replica.Supply] to the time of its last piece.
 	supplies *sync.Map
 
 	queued       *semaphore.Weighted
-	held         bool // see [receipt]
+	held         bool        // see [receipt]
+	waiting      atomic.Bool // set while it waits for the replicas, and so reads nothing
 	partial      map[uint32]*parcel
 	partialBytes int
 }
@@ -68,15 +72,26 @@ func (r *reader) readWhole(ctx context.Context, h wire.Header) error {
 	if err := r.lane.ReadBody(*body); err != nil {
 		return err
 	}
-	if h.Type != typeReceipt || r.confirm == nil {
-		return r.decode(ctx, replica.Kind(h.Type-typeHello), body)
+	switch {
+	case h.Type == typeReceipt && r.confirm != nil:
+		defer freeBuffer(body)
+		var got receipt
+		if err := got.Parse(*body); err != nil {
+			return err
+		}
+		return r.confirm(got)
+	case h.Type == typeStalled && r.confirm != nil:
+		return cmp.Or(new(stalled).Parse(*body), errStalled)
+	case h.Type == typeOverdue && r.notice != nil:
+		defer freeBuffer(body)
+		var got overdue
+		if err := got.Parse(*body); err != nil {
+			return err
+		}
+		r.notice(got)
+		return nil
 	}
-	defer freeBuffer(body)
-	var got receipt
-	if err := got.Parse(*body); err != nil {
-		return err
-	}
-	return r.confirm(got)
+	return r.decode(ctx, replica.Kind(h.Type-typeHello), body)
 }
 
 func (r *reader) readPiece(ctx context.Context, size int) error {
@@ -165,7 +180,10 @@ func (r *reader) decode(ctx context.Context, kind replica.Kind, body *[]byte) er
 	acquired := r.queued.TryAcquire(size)
 	if !acquired {
 		r.held = true
-		if err := r.queued.Acquire(ctx, size); err != nil {
+		r.waiting.Store(true)
+		err := r.queued.Acquire(ctx, size)
+		r.waiting.Store(false)
+		if err != nil {
 			return err
 		}
 	}

@@ -30,6 +30,9 @@ const (
 // ErrSilent is the cause of a fallback if TLS has neither connected nor failed.
 var ErrSilent = errors.New("no response")
 
+// ErrStalled is the cause of a fallback in the order [AvoidTLS].
+var ErrStalled = errors.New("an earlier connection over TCP has stalled")
+
 // unused is the reason for closing a connection that has lost.
 const unused = "another transport is used"
 
@@ -41,7 +44,11 @@ const (
 	Together Order = iota
 	TLSFirst
 	QUICFirst
+	// AvoidTLS is like QUICFirst, but QUIC wins as soon as it connects.
+	AvoidTLS
 )
+
+func (o Order) beginsWithQUIC() bool { return o == QUICFirst || o == AvoidTLS }
 
 // Transports dial one address. They return once their context has ended, and a connection outlives it.
 type Transports struct {
@@ -123,6 +130,8 @@ func (d *dial) run(ctx context.Context) (Result, error) {
 			switch {
 			case e.kind == tcpAccepted:
 				d.accepted()
+			case e.kind == quicEnded && e.err == nil && d.order == AvoidTLS:
+				return Result{e.conn, ErrStalled}, nil
 			case e.kind == quicEnded:
 				d.quicEnded(ctx, e)
 			case e.err == nil:
@@ -140,7 +149,7 @@ func (d *dial) run(ctx context.Context) (Result, error) {
 }
 
 func (d *dial) begin(ctx context.Context) {
-	if d.order == QUICFirst {
+	if d.order.beginsWithQUIC() {
 		d.nextTLS = time.After(headStart)
 	} else {
 		d.startTLS(ctx)

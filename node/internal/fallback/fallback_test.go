@@ -81,27 +81,31 @@ func TestDial(t *testing.T) {
 		want     string // the transport or the error
 		within   time.Duration
 	}{
-		"the peer has both":          {Together, &port{}, &port{}, "tls", 0},
-		"TLS is slower":              {Together, &port{handshake: slow}, &port{}, "tls", slow},
-		"TCP is refused":             {Together, refusing(never), &port{}, "quic", 0},
-		"TCP is refused by now":      {TLSFirst, refusing(never), &port{}, "quic", 0},
-		"TCP is filtered":            {Together, silent(never), &port{}, "quic", unknownPortWait},
-		"TCP is filtered by now":     {TLSFirst, silent(never), &port{}, "quic", headStart + openPortWait},
-		"TCP is still filtered":      {QUICFirst, silent(never), &port{}, "quic", 0},
-		"TCP accepts and stalls":     {Together, &port{handshake: never}, &port{}, "quic", handshakeWait},
-		"UDP is filtered":            {Together, &port{}, silent(never), "tls", 0},
-		"UDP is filtered by now":     {QUICFirst, &port{}, silent(never), "tls", headStart},
-		"UDP is refused by now":      {QUICFirst, &port{}, refusing(never), "tls", 0},
-		"the peer restarts":          {Together, refusing(restart), silent(restart), "tls", restart},
-		"it restarts with TLS":       {QUICFirst, refusing(restart), silent(restart), "tls", restart},
-		"it restarts without UDP":    {Together, refusing(restart), silent(never), "tls", restart + retryInterval},
-		"a partition ends":           {Together, silent(restart), silent(restart), "tls", restart},
-		"QUIC is just in time":       {TLSFirst, silent(never), silent(deadline - retryInterval), "quic", deadline},
-		"it refuses after the dial":  {Together, refusing(never), &port{ended: errCertificate}, errCertificate.Error(), 0},
-		"it refuses the certificate": {Together, refusing(never), &port{opensAfter: never, refusal: errCertificate}, errCertificate.Error(), 0},
-		"it does behind a firewall":  {Together, silent(never), &port{opensAfter: never, refusal: errCertificate}, errCertificate.Error(), unknownPortWait},
-		"it is down":                 {Together, refusing(never), refusing(never), errRefused.Error(), 0},
-		"its cable is broken":        {QUICFirst, silent(never), silent(never), errTimeout.Error(), deadline},
+		"the peer has both":           {Together, &port{}, &port{}, "tls", 0},
+		"TLS is slower":               {Together, &port{handshake: slow}, &port{}, "tls", slow},
+		"TCP is refused":              {Together, refusing(never), &port{}, "quic", 0},
+		"TCP is refused by now":       {TLSFirst, refusing(never), &port{}, "quic", 0},
+		"TCP is filtered":             {Together, silent(never), &port{}, "quic", unknownPortWait},
+		"TCP is filtered by now":      {TLSFirst, silent(never), &port{}, "quic", headStart + openPortWait},
+		"TCP is still filtered":       {QUICFirst, silent(never), &port{}, "quic", 0},
+		"TCP accepts and stalls":      {Together, &port{handshake: never}, &port{}, "quic", handshakeWait},
+		"UDP is filtered":             {Together, &port{}, silent(never), "tls", 0},
+		"UDP is filtered by now":      {QUICFirst, &port{}, silent(never), "tls", headStart},
+		"UDP is refused by now":       {QUICFirst, &port{}, refusing(never), "tls", 0},
+		"TLS has stalled":             {AvoidTLS, &port{}, &port{}, "quic", 0},
+		"it has, and QUIC is slow":    {AvoidTLS, &port{handshake: slow}, &port{handshake: slow}, "quic", slow},
+		"it has, and UDP is filtered": {AvoidTLS, &port{}, silent(never), "tls", headStart},
+		"it has, and UDP is refused":  {AvoidTLS, &port{}, refusing(never), "tls", 0},
+		"the peer restarts":           {Together, refusing(restart), silent(restart), "tls", restart},
+		"it restarts with TLS":        {QUICFirst, refusing(restart), silent(restart), "tls", restart},
+		"it restarts without UDP":     {Together, refusing(restart), silent(never), "tls", restart + retryInterval},
+		"a partition ends":            {Together, silent(restart), silent(restart), "tls", restart},
+		"QUIC is just in time":        {TLSFirst, silent(never), silent(deadline - retryInterval), "quic", deadline},
+		"it refuses after the dial":   {Together, refusing(never), &port{ended: errCertificate}, errCertificate.Error(), 0},
+		"it refuses the certificate":  {Together, refusing(never), &port{opensAfter: never, refusal: errCertificate}, errCertificate.Error(), 0},
+		"it does behind a firewall":   {Together, silent(never), &port{opensAfter: never, refusal: errCertificate}, errCertificate.Error(), unknownPortWait},
+		"it is down":                  {Together, refusing(never), refusing(never), errRefused.Error(), 0},
+		"its cable is broken":         {QUICFirst, silent(never), silent(never), errTimeout.Error(), deadline},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -151,6 +155,29 @@ func TestOnlyOneDialInAMinuteWaitsForAFilteredPort(t *testing.T) {
 		}
 		if waits != 2 || changes != 2 || memory.UsesQUIC("a") || overTLS > opened+time.Minute {
 			t.Errorf("%d dials waited, and the transport changed %d times, last after %v", waits, changes, overTLS)
+		}
+	})
+}
+
+func TestStalledAddressUsesQUICForAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var memory Memory
+		redial := func() (overQUIC bool) {
+			order := memory.Order("a")
+			r, err := Dial(t.Context(), order, transports(&port{}, &port{}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			memory.Note("a", order, r)
+			return r.Cause != nil
+		}
+		redial()
+		memory.NoteStall("a")
+		for minutes := 0; minutes < 90; minutes += 10 {
+			if got, want := redial(), minutes < 60; got != want || memory.HasStalled("a") != want {
+				t.Errorf("after %d minutes, QUIC is used: %v", minutes, got)
+			}
+			time.Sleep(10 * time.Minute)
 		}
 	})
 }

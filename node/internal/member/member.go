@@ -213,6 +213,7 @@ func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 		MoreListeners:  peers.Listeners[1:],
 		Dial:           peers.DialPeer,
 		DialClient:     peers.DialClient,
+		Stalled:        peers.AvoidTLS,
 		CatalogCurrent: a.CatalogCurrent,
 		CatalogVouched: a.CatalogVouched,
 		Outage:         a.Outage,

@@ -5,6 +5,7 @@ package peernet
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http/httptrace"
 	"strings"
@@ -21,9 +22,12 @@ func (p *Network) DialPeer(ctx context.Context, to control.Node) (session.Conn, 
 		return p.dialQUIC(ctx, to.PeerAddress, t, p.session)
 	}
 	p.peerPorts.Store(to.Address, to.PeerAddress)
+	p.dialed.Store(to.ID, to)
 	r, changed, err := p.dial(ctx, to.PeerAddress, p.memory.Order(to.PeerAddress), t, p.session)
 	switch {
 	case !changed || p.Transport == TLS: // dial has warned
+	case errors.Is(r.Cause, fallback.ErrStalled):
+		p.session.Logger.Info("the link to another broker uses QUIC, because TLS over TCP has stalled", "peer", to.ID, "address", to.PeerAddress)
 	case r.Cause != nil:
 		p.session.Logger.Info("the link to another broker uses QUIC, because TLS over TCP does not connect",
 			"peer", to.ID, "address", to.PeerAddress, "cause", r.Cause)
@@ -51,16 +55,28 @@ func (p *Network) DialClient(ctx context.Context, address string) (session.Conn,
 	order := p.memory.Order(address)
 	// The link has already tried that broker. A request that is forwarded to a new leader must not wait
 	// for the same firewall again.
-	if peerPort, ok := p.peerPorts.Load(address); ok && p.memory.UsesQUIC(peerPort.(string)) {
+	stored, _ := p.peerPorts.Load(address)
+	peerPort, _ := stored.(string)
+	switch {
+	case p.memory.HasStalled(peerPort):
+		order = fallback.AvoidTLS
+	case p.memory.UsesQUIC(peerPort):
 		order = fallback.QUICFirst
 	}
 	r, _, err := p.dial(ctx, address, order, t, cfg)
-	return r.Conn, err
+	if err != nil || r.Cause != nil {
+		return r.Conn, err
+	}
+	if order == fallback.AvoidTLS { // QUIC does not connect, so later dials must not wait for it
+		p.memory.ForgetStall(peerPort)
+	}
+	p.forwarding.add(address, r.Conn)
+	return r.Conn, nil
 }
 
 // dial connects over either transport, and reports whether that differs from the address's previous one.
 func (p *Network) dial(ctx context.Context, address string, order fallback.Order, t *tls.Config, cfg session.Config) (r fallback.Result, changed bool, err error) {
-	if p.Transport == TLS {
+	if p.Transport == TLS && order != fallback.AvoidTLS {
 		order = fallback.TLSFirst
 	}
 	r, err = fallback.Dial(ctx, order, fallback.Transports{
@@ -72,7 +88,7 @@ func (p *Network) dial(ctx context.Context, address string, order fallback.Order
 	if err != nil {
 		return r, false, err
 	}
-	if r.Cause != nil && p.Transport == TLS {
+	if r.Cause != nil && p.Transport == TLS && order != fallback.AvoidTLS { // a stall has its own warning
 		p.session.Logger.Warn("a link to another broker uses QUIC: set cluster.peer_transport tls there too, and open its port for TCP",
 			"address", address, "cause", r.Cause)
 	}

@@ -49,6 +49,8 @@ type Network struct {
 	sockets     sockets.Pair
 	memory      fallback.Memory
 	peerPorts   sync.Map // each dialed broker's address for clients, to its address for peers
+	dialed      sync.Map // each dialed broker's name, to its [control.Node]
+	forwarding  tlsConns
 }
 
 // ListenConfig configures [Network.Listen].
