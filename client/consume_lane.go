@@ -112,6 +112,9 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 func (l *consumeLane) consume(shards []*consumeShard) (responded bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
+	if l.conn.Hello.Features.Has(wire.FeatureStrictStarts) {
+		req.StrictStarts = g.cfg.strict || !g.cfg.deferStarts // a relay may serve workers of release 0.12
+	}
 	for _, s := range shards {
 		req.Shards = append(req.Shards, s.ID())
 	}

@@ -31,6 +31,7 @@ type consumeConfig struct {
 	timeLimit   time.Duration // time limit of a call in Handle; zero for none
 	deferStarts bool          // see [DeferStarts]
 	startWindow int           // the argument of [DeferStarts]
+	strict      bool          // see [StrictStarts]
 	onStatus    func(Status)
 	onDeclined  func() // set if suspects are declined
 }
@@ -98,6 +99,12 @@ func DeclineSuspects(offered func()) ConsumeOption {
 func DeferStarts(window int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.deferStarts, c.startWindow = true, window })
 }
+
+// StrictStarts makes a consumer with [DeferStarts] follow the rule of all other consumers. A message is then
+// [Message.OnDemand] unless it could lose an attempt without running, and still have two. At most one attempt of a
+// message is lost that way. The window counts the messages of each broker, not of each shard. Brokers of release 0.12
+// or earlier ignore the option.
+func StrictStarts() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.strict = true }) }
 
 func (o statusOption) applyConsume(c *consumeConfig) { c.onStatus = o }
 

@@ -97,7 +97,8 @@ func (m *Message) Prefetched() bool {
 }
 
 // OnDemand reports whether a [Message.Prefetched] message should be extended only when a worker is ready to
-// start it, and has sent its earlier settlements. It is on its last attempt, or its previous consumer was lost.
+// start it, and has sent its earlier settlements. It cannot spare an attempt: for example, it is on its last
+// one, or its previous consumer was lost.
 func (m *Message) OnDemand() bool {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
