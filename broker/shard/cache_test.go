@@ -201,16 +201,17 @@ func TestExpiryIsDecidedInAppendOrder(t *testing.T) {
 // If many keys expire at once, each step expires a limited number and the next step continues.
 func TestManyKeysExpire(t *testing.T) {
 	l := cache(t)
-	const n = 350
-	for i := range n {
-		l.set(fmt.Sprintf("k%d", i), "1", ttl(time.Second))
-	}
+	const n = 10_000
+	l.setExpiring("k", n, time.Second)
 	l.flush()
 	l.now += 2 * time.Second.Microseconds()
 	for range 4 {
 		l.step(shard.Time{})
 		if len(l.eff.Append) > 1 {
 			t.Fatalf("one step appended %d batches, want at most 1", len(l.eff.Append))
+		}
+		if l.eff.Expired > n/2 {
+			t.Fatalf("one step expired %d keys", l.eff.Expired)
 		}
 		l.flush()
 	}
@@ -220,6 +221,56 @@ func TestManyKeysExpire(t *testing.T) {
 	if at := l.core.Next(); at != 0 {
 		t.Fatalf("Next() = %d, want 0", at)
 	}
+}
+
+// setExpiring publishes n new keys in one batch.
+func (l *log) setExpiring(prefix string, n int, after time.Duration) {
+	l.t.Helper()
+	recs := make([]batch.Record, n)
+	for i := range recs {
+		recs[i] = batch.Record{Key: fmt.Append(nil, prefix, i), Value: []byte("1"), Timestamp: 1, TTL: after}
+	}
+	l.step(&shard.Publish{Batch: build(l.t, 0, 0, recs...), To: prefix})
+}
+
+// Each commit brings more keys than a step expires without load.
+func TestExpiryKeepsUpWithWrites(t *testing.T) {
+	l := cache(t)
+	const perCommit = 10_000
+	for round := range 10 {
+		l.now += time.Second.Microseconds()
+		l.step(shard.Time{})
+		l.setExpiring(fmt.Sprint(round, "/"), perCommit, time.Millisecond)
+		l.flush()
+		if n := l.core.View().Keys.Len(); n > 2*perCommit {
+			t.Fatalf("after %d commits, the index has %d keys", round+1, n)
+		}
+	}
+}
+
+// Only live keys make the refusal of a new key final.
+func TestExpiredKeysOnlyDelayANewKey(t *testing.T) {
+	l := cache(t, func(c *shard.Config) { c.MaxKeys = 10 })
+	want := func(keys int, refusal code.Code) {
+		t.Helper()
+		l.setExpiring("new", keys, time.Hour)
+		l.write()
+		if err := l.lastResponse().Err; err == nil || err.Code != refusal {
+			t.Fatalf("%d new keys: got %v, want %v", keys, err, refusal)
+		}
+	}
+	l.setExpiring("brief", 4, time.Second)
+	l.setExpiring("lasting", 6, time.Hour)
+	l.flush()
+	want(1, code.TooMany)
+	l.now += 2 * time.Second.Microseconds()
+	want(5, code.TooMany)
+	l.step(shard.Time{})
+	want(4, code.Overloaded)
+	l.flush()
+	l.setExpiring("new", 4, time.Hour)
+	l.flush()
+	l.wantValue("new3", "1")
 }
 
 // An increment returns the new sum, in append order. A retry counts once, and a value that is not a

@@ -40,7 +40,7 @@ func (c *Core) importBatch(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
-	if err := c.checkImport(p); err != nil {
+	if err := c.checkImport(now, p); err != nil {
 		// The importer continues at the end that a conflict names, so a rollback must not take that back.
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
 		return
@@ -58,7 +58,7 @@ func (c *Core) importBatch(now int64, p *Publish, eff *Effects) {
 }
 
 // checkImport returns why an import must append nothing, or nil.
-func (c *Core) checkImport(p *Publish) *code.Error {
+func (c *Core) checkImport(now int64, p *Publish) *code.Error {
 	// A batch for a later end is no retry, so its refusal needs no end. An importer's probe is such a batch.
 	probes := p.Import.End > c.log.nextOffset && p.Batch.HasOffsets()
 	switch {
@@ -70,8 +70,8 @@ func (c *Core) checkImport(p *Publish) *code.Error {
 			With(code.DetailLatest, c.log.nextOffset)
 	case probes && c.log.full:
 		return errImportFull()
-	case probes && c.keys.exceededBy(p.Batch):
-		return c.keys.admit(p.Batch)
+	case probes && c.keys.exceededBy(now, p.Batch):
+		return c.keys.admit(now, p.Batch)
 	case p.Import.End != c.log.nextOffset:
 		return code.New(code.Conflict, "import records: the shard ends at offset %d, not at %d", c.log.nextOffset, p.Import.End).
 			With(code.DetailLatest, c.log.nextOffset)
@@ -85,12 +85,12 @@ func (c *Core) checkImport(p *Publish) *code.Error {
 	if err := c.queue.checkUnmatched(p.Batch); err != nil {
 		return err
 	}
-	return c.keys.admit(p.Batch)
+	return c.keys.admit(now, p.Batch)
 }
 
 // exceededBy reports whether a batch has more new keys than the shard may hold.
-func (k *keys) exceededBy(b batch.Batch) bool {
-	refusal := k.admit(b)
+func (k *keys) exceededBy(now int64, b batch.Batch) bool {
+	refusal := k.admit(now, b)
 	return refusal != nil && refusal.Code == code.TooMany
 }
 

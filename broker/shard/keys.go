@@ -124,6 +124,8 @@ type keys struct {
 
 	sums       sums
 	sweepAgain uint64 // key expiry waits until the high-water mark reaches this
+	// writtenSinceSweep counts the records that were appended while expired keys awaited the next sweep.
+	writtenSinceSweep int
 }
 
 func (k *keys) ready() bool { return k.index != nil }
@@ -250,6 +252,7 @@ func (k *keys) appended(now int64, b batch.Batch) {
 		return
 	}
 	k.pending.add(b)
+	k.noteWritten(now, b)
 	k.enforceLimits(now)
 }
 
@@ -296,8 +299,8 @@ func (k *keys) setMemory(now int64, ev KeyRoom) {
 }
 
 // admit refuses a publish that would add more keys than a cache may hold. Overwrites and
-// deletions are accepted.
-func (k *keys) admit(b batch.Batch) *code.Error {
+// deletions are accepted. If expired keys are in the way, the refusal is retryable.
+func (k *keys) admit(now int64, b batch.Batch) *code.Error {
 	switch {
 	case !k.cfg.KeepNewest:
 		return nil
@@ -306,17 +309,34 @@ func (k *keys) admit(b batch.Batch) *code.Error {
 	case !k.ready():
 		return code.New(code.Opening, "the shard is still building its key index, and %d new keys are waiting", len(k.since)).Retry(keysSoon)
 	}
-	freeKeys := k.cfg.MaxKeys - k.index.Len() - k.pending.len()
+	freeKeys := k.cfg.MaxKeys - k.index.Len() - (k.pending.len() - k.pending.tombstones)
 	if k.errFull != nil {
 		freeKeys = 0
 	}
 	if b.Count() <= freeKeys {
 		return nil
 	}
+	excess, first := k.excess(b, freeKeys)
+	switch {
+	case excess == 0:
+		return nil
+	case k.errFull != nil:
+		refusal := *k.errFull
+		return refusal.With(code.DetailIndex, first)
+	case k.sweepFrees(now, excess):
+		return errStillSweeping()
+	}
+	return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
+		With(code.DetailLimit, uint64(k.cfg.MaxKeys)).With(code.DetailIndex, first).WithClass(code.ClassFatal) // retrying does not help
+}
+
+// excess returns the number of keys that must go before a batch's new keys fit, and the index of the first
+// record that does not fit. freeKeys may be negative.
+func (k *keys) excess(b batch.Batch, freeKeys int) (excess int, first uint64) {
 	var m batch.Meta
 	for metas, i := b.Metas(), uint64(0); ; i++ {
 		if ok, _ := metas.Next(&m); !ok { // the batch was validated on arrival
-			return nil
+			return excess, first
 		}
 		if m.Key == nil || m.Null {
 			continue
@@ -327,12 +347,10 @@ func (k *keys) admit(b batch.Batch) *code.Error {
 		if freeKeys--; freeKeys >= 0 {
 			continue
 		}
-		if k.errFull != nil {
-			refusal := *k.errFull
-			return refusal.With(code.DetailIndex, i)
+		if excess == 0 {
+			first = i
 		}
-		return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
-			With(code.DetailLimit, uint64(k.cfg.MaxKeys)).With(code.DetailIndex, i).WithClass(code.ClassFatal) // retrying does not help
+		excess = -freeKeys
 	}
 }
 

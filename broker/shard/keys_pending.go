@@ -29,6 +29,8 @@ type pendingKeys struct {
 	list   []pendingKey // by sequence
 	first  int          // number of list[0]
 	newest map[string]int
+	// tombstones counts those in list. They add no key, so they do not count against a cache's limit.
+	tombstones int
 }
 
 func (t *pendingKeys) len() int { return len(t.list) }
@@ -47,6 +49,9 @@ func (t *pendingKeys) add(b batch.Batch) {
 				p.prev = was
 			}
 			t.newest[p.key] = t.first + len(t.list)
+		}
+		if p.gone {
+			t.tombstones++
 		}
 		t.list = append(t.list, p)
 	})
@@ -69,6 +74,9 @@ func (t *pendingKeys) commit(mark uint64) []pendingKey {
 		if t.newest[p.key] == t.first+n && !p.moved {
 			delete(t.newest, p.key)
 		}
+		if p.gone {
+			t.tombstones--
+		}
 		n++
 	}
 	done := t.list[:n]
@@ -88,6 +96,9 @@ func (t *pendingKeys) cut(at uint64) {
 			t.newest[p.key] = p.prev
 		} else { // no earlier change is pending, which is always so for a relocated key
 			delete(t.newest, p.key)
+		}
+		if p.gone {
+			t.tombstones--
 		}
 		t.list[n] = pendingKey{}
 		t.list = t.list[:n]

@@ -107,7 +107,7 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return
 	}
-	if err := c.keys.admit(p.Batch); err != nil {
+	if err := c.keys.admit(now, p.Batch); err != nil {
 		dependsOn := c.log.ceiling
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {
 			dependsOn = c.log.nextOffset // the keys that fill the shard may be rolled back

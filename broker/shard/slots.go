@@ -233,7 +233,7 @@ func (t *slots) stage(now int64, p *Publish, eff *Effects) {
 		err = t.cfg.markOrigin(p) // now, because the release cannot refuse a batch that has grown
 	}
 	if err == nil {
-		err = t.admitBatch(p)
+		err = t.admitBatch(now, p)
 	}
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
@@ -277,7 +277,7 @@ func (t *slots) check(p *Publish, s *batch.Slot, known bool) (*batch.Stored, *co
 }
 
 // admitBatch applies the shard's limits, because the release cannot refuse a batch.
-func (t *slots) admitBatch(p *Publish) *code.Error {
+func (t *slots) admitBatch(now int64, p *Publish) *code.Error {
 	switch {
 	case len(p.Conditions)+len(p.Derives) > 0 || p.Batch.HasSettlement() || p.Batch.DedupID() != nil:
 		return code.New(code.BadRequest, "a batch of a transaction cannot have conditions, derived records, a settlement or a dedup id")
@@ -295,7 +295,7 @@ func (t *slots) admitBatch(p *Publish) *code.Error {
 		return code.New(code.TooMany, "the shard's open transactions have reached the limit of %d batches: commit more often", MaxStaged).
 			With(code.DetailLimit, MaxStaged).WithClass(code.ClassFatal)
 	}
-	return t.newKeys.admit(t.keys, p.Batch)
+	return t.newKeys.admit(now, t.keys, p.Batch)
 }
 
 // staged adds an appended control batch to the slot of the batch inside it, and returns what its producer

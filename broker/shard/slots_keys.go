@@ -16,18 +16,21 @@ type stagedKeys struct {
 }
 
 // admit counts the new keys of a batch that is about to be staged, unless they exceed the cache's limit.
-func (s *stagedKeys) admit(k *keys, b batch.Batch) *code.Error {
+func (s *stagedKeys) admit(now int64, k *keys, b batch.Batch) *code.Error {
 	if !k.cfg.KeepNewest {
 		return nil
 	}
-	if err := k.admit(b); err != nil {
+	if err := k.admit(now, b); err != nil {
 		return err
 	}
 	added, stored := b.Count(), 0 // while the index is being built
 	if k.ready() {
 		added, stored = k.countNew(b), k.index.Len()
 	}
-	if added > 0 && stored+s.total+added > k.cfg.MaxKeys {
+	if excess := stored + s.total + added - k.cfg.MaxKeys; added > 0 && excess > 0 {
+		if k.sweepFrees(now, excess) {
+			return errStillSweeping()
+		}
 		return code.New(code.TooMany, "the shard has %d keys, and its open transactions would exceed max_keys: delete keys, "+
 			"commit more often or raise the limit", stored).With(code.DetailLimit, uint64(k.cfg.MaxKeys)).WithClass(code.ClassFatal)
 	}

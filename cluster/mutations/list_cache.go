@@ -34,6 +34,15 @@ func cacheRules() []mutation {
 			caught: by("broker/shard", "TestExpiryIsDecidedInAppendOrder"),
 		},
 		{
+			name: "expire-a-fixed-number-of-keys",
+			why:  "Expired keys would fill a busy cache.",
+			file: "broker/shard/sweep.go",
+			old:  "sweepKeys + k.writtenSinceSweep",
+			new:  "sweepKeys",
+
+			caught: by("broker/shard", "TestExpiryKeepsUpWithWrites"),
+		},
+		{
 			name: "increment-the-committed-value",
 			why:  "One of two concurrent increments would be lost.",
 			file: "broker/shard/derive.go",

@@ -85,7 +85,7 @@ func skipRules() []mutation {
 		},
 		{
 			name: "importing-cache-expires-keys", why: "A tombstone would take the offset of a source's record.",
-			file: "broker/shard/sweep.go", old: "if k.cfg.Importing {", new: "if false {",
+			file: "broker/shard/sweep.go", old: "case k.cfg.Importing:", new: "case false:",
 			caught: tombstones,
 		},
 		{
