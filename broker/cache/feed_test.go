@@ -68,3 +68,36 @@ func TestWatchesOfALaneAreBounded(t *testing.T) {
 		}
 	})
 }
+
+// A watch of several shards counts once. Beyond the connection's limit, its further shards need memory.
+func TestWatchOfSeveralShardsCountsOnce(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, b *bench) {
+		l := b.watcher()
+		l.deaf = true
+		wantHeld := func(want int64) {
+			t.Helper()
+			synctest.Wait()
+			if got := b.held.Load(); got != want {
+				t.Fatalf("%d watches count, want %d", got, want)
+			}
+		}
+		for id, shard := range []uint32{0, 1, 2, 0, 1, 2} {
+			if err := l.w.Watch(1, &wire.Watch{ID: uint64(id + 1), Shard: shard}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantHeld(2)
+		for id, want := range []int64{2, 2, 1, 1} {
+			if err := l.w.Unwatch(1, &wire.Unwatch{ID: uint64(id + 1)}); err != nil {
+				t.Fatal(err)
+			}
+			wantHeld(want)
+		}
+		b.registered.Add(cache.MaxHeld)
+		if err := l.w.Watch(1, &wire.Watch{ID: 7, Shard: 3}); !errors.Is(err, code.Overloaded) {
+			t.Errorf("a further shard without memory: got %v, want Overloaded", err)
+		}
+		l.end(nil)
+		wantHeld(0)
+	})
+}

@@ -29,8 +29,8 @@ type bench struct {
 	next  uint64 // offset
 	is    map[string]value
 
-	held  atomic.Int64 // watches
-	stats cache.Stats
+	held, registered atomic.Int64 // watches
+	stats            cache.Stats
 }
 
 // value is the model's state of a key.

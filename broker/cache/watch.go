@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// MaxWatches is how many watches a lane may have.
+	// MaxWatches is how many watches a lane may have. A watch of several shards counts once.
 	MaxWatches = 10_000
 	// MaxHeld is how many watches the lanes of a connection may have.
 	MaxHeld = 100_000
@@ -38,7 +38,12 @@ type Config struct {
 	// subscription ends.
 	Serving func(*stream.Subscription) (over func())
 	// Held counts the watches of all lanes of the connection.
-	Held  *atomic.Int64
+	Held *atomic.Int64
+	// Registered counts them once for each shard. Beyond [MaxHeld], each further registration needs the
+	// consent of Admit, which bounds their memory. Both are optional.
+	Registered *atomic.Int64
+	Admit      func() *code.Error
+
 	Stats *Stats
 	// State is set if the client accepts [wire.FlagState].
 	State bool
@@ -56,6 +61,7 @@ type Watcher struct {
 
 	mu      sync.Mutex
 	watches map[uint64]*watch // by id
+	count   watchCount
 	feeds   map[uint32]*feed
 	closed  bool
 	running sync.WaitGroup
@@ -89,6 +95,9 @@ type request struct {
 // NewWatcher creates the watcher of a lane. The watcher ends when ctx does, and reports the
 // context's cause to the client.
 func NewWatcher(ctx context.Context, lane stream.Lane, cfg Config) *Watcher {
+	if cfg.Registered == nil {
+		cfg.Registered = new(atomic.Int64)
+	}
 	w := &Watcher{lane: lane, cfg: cfg, stats: cfg.Stats, watches: map[uint64]*watch{}, feeds: map[uint32]*feed{}}
 	ctx, w.fail = context.WithCancelCause(ctx)
 	w.over = ctx.Done()
@@ -140,17 +149,21 @@ func (w *Watcher) Watch(corr uint64, f *wire.Watch) error {
 func (w *Watcher) register(x *watch, shard uint32) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.mayAdd(x); err != nil {
+	if err := w.mayAdd(x, shard); err != nil {
 		return err
 	}
 	fd, err := w.feedOf(shard)
 	if err != nil {
 		return err
 	}
-	if held := w.cfg.Held.Add(1); held > MaxHeld {
-		w.cfg.Held.Add(-1)
-		return code.New(code.TooMany, "the connection has reached its limit of %d watches", MaxHeld).With(code.DetailLimit, MaxHeld)
+	if w.count.raises(shard, x.filter) {
+		if held := w.cfg.Held.Add(1); held > MaxHeld {
+			w.cfg.Held.Add(-1)
+			return code.New(code.TooMany, "the connection has reached its limit of %d watches", MaxHeld).With(code.DetailLimit, MaxHeld)
+		}
 	}
+	w.count.add(shard, x.filter)
+	w.cfg.Registered.Add(1)
 	x.feed = fd
 	w.watches[x.id] = x
 	w.stats.Watches.Add(1)
@@ -167,14 +180,18 @@ func (w *Watcher) without(f *feed) {
 }
 
 // mayAdd returns an error if the lane cannot accept the watch. Called with mu held.
-func (w *Watcher) mayAdd(x *watch) error {
+func (w *Watcher) mayAdd(x *watch, shard uint32) error {
 	switch {
 	case w.closed:
 		return errLaneClosed()
 	case w.watches[x.id] != nil:
 		return code.New(code.BadRequest, "watch id %d is already in use on this lane", x.id)
-	case len(w.watches) >= MaxWatches:
-		return code.New(code.TooMany, "the lane has reached its limit of %d watches", len(w.watches)).With(code.DetailLimit, MaxWatches)
+	case w.count.total() >= MaxWatches && w.count.raises(shard, x.filter):
+		return code.New(code.TooMany, "the lane has reached its limit of %d watches", MaxWatches).With(code.DetailLimit, MaxWatches)
+	case w.cfg.Registered.Load() >= MaxHeld && w.cfg.Admit != nil:
+		if refused := w.cfg.Admit(); refused != nil {
+			return refused
+		}
 	}
 	return nil
 }
@@ -230,6 +247,9 @@ func (w *Watcher) forget(x *watch) {
 	if w.watches[x.id] == x {
 		delete(w.watches, x.id)
 		w.stats.Watches.Add(-1)
-		w.cfg.Held.Add(-1)
+		w.cfg.Registered.Add(-1)
+		before := w.count.total()
+		w.count.remove(x.feed.id, x.filter)
+		w.cfg.Held.Add(int64(w.count.total() - before))
 	}
 }

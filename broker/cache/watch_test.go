@@ -42,6 +42,7 @@ func (b *bench) watcher() *lane {
 			return nil, code.New(code.Opening, "not open")
 		},
 		Refuse: c.refuse, Ended: func(*code.Error) {}, Serving: func(*stream.Subscription) func() { return func() {} }, Held: &b.held, Stats: &b.stats,
+		Registered: &b.registered, Admit: func() *code.Error { return code.New(code.Overloaded, "no memory") },
 	})
 	b.t.Cleanup(func() { l.end(nil) })
 	return l

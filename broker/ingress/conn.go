@@ -57,6 +57,7 @@ type conn struct {
 	async         atomic.Int64  // requests being served on their own goroutines
 	awaited       atomic.Int32  // requests for the outcomes of calls that have no response yet
 	watches       atomic.Int64  // number of watches on all of the connection's lanes
+	shardWatches  atomic.Int64  // the same, counted once for each shard
 	followed      atomic.Int64  // logs whose routes it follows
 	published     atomic.Uint64 // bytes that the connection has published
 	consumers     sync.Map      // the lanes that hold claims, as keys

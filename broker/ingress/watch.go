@@ -58,9 +58,11 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			l.configure(feed, x.log)
 			return l.conn.srv.metrics.watch(feed)
 		},
-		State: wire.Features(l.conn.features.Load()).Has(wire.FeatureShardState),
-		Held:  &l.conn.watches,
-		Stats: &l.conn.srv.metrics.watches,
+		State:      wire.Features(l.conn.features.Load()).Has(wire.FeatureShardState),
+		Held:       &l.conn.watches,
+		Registered: &l.conn.shardWatches,
+		Admit:      l.conn.srv.cfg.Memory.AdmitSubscription,
+		Stats:      &l.conn.srv.metrics.watches,
 	})
 	x.w.Store(w)
 	l.conn.lanes.Go(func() {
