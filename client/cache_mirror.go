@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"iter"
 	"strings"
@@ -103,8 +104,20 @@ func (m *Mirror) fill(ctx context.Context) *Error {
 	}
 }
 
+// run follows the cache, and reports an error that the watch's lane has not, such as a failed snapshot.
 func (m *Mirror) run(ctx context.Context) {
-	defer close(m.done)
+	err := m.follow(ctx)
+	close(m.done) // before OnStatus, which may call Close
+	if ctx.Err() != nil || !m.w.fail(err) {
+		return
+	}
+	m.w.lane.reading <- struct{}{} // serializes OnStatus calls
+	m.w.report(Status{Err: err})
+	<-m.w.lane.reading
+}
+
+// follow applies changes, and returns the error that has stopped the mirror.
+func (m *Mirror) follow(ctx context.Context) *Error {
 	for {
 		var ch Change
 		err := m.w.next(ctx, &ch, m.caughtUp)
@@ -119,7 +132,7 @@ func (m *Mirror) run(ctx context.Context) {
 		m.err = err
 		m.wake()
 		m.mu.Unlock()
-		return
+		return err
 	}
 }
 
@@ -242,11 +255,13 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 }
 
 // Err returns the error that stopped the mirror, or nil while it is running. A stopped mirror can
-// still be read. A lost connection does not stop it; see [OnStatus].
+// still be read. A lost connection does not stop it, but the deletion of its cache does. [OnStatus]
+// reports both, and may call Err to tell them apart.
 func (m *Mirror) Err() error {
+	failed := m.w.failure() // known before the mirror's goroutine has stopped
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return orNil(m.err)
+	return orNil(cmp.Or(m.err, failed))
 }
 
 // Close stops following the cache and waits for the mirror's goroutine.

@@ -82,6 +82,7 @@ type Watch struct {
 	reset   bool // a Reset is pending
 	listing bool // a snapshot is pending or being read from list
 	list    *lister
+	started bool // every shard has accepted the watch once
 	closed  bool
 	err     *Error // why the watch ended
 	trouble *Error // the last retryable error
@@ -154,6 +155,7 @@ func (w *Watch) begun(ctx context.Context) *Error {
 			s := w.fold.State(i)
 			waits = waits || s == fold.Idle || s == fold.Asked
 		}
+		w.started = err == nil && !waits
 		w.mu.Unlock()
 		switch {
 		case err != nil || !waits:
@@ -359,12 +361,22 @@ func (w *Watch) ordinal(shard uint32) (int, bool) {
 	return int(shard), shard < uint32(len(w.shards))
 }
 
-// fail ends the watch.
-func (w *Watch) fail(err *Error) {
+// fail ends the watch, and returns whether the caller must pass err to [Watch.report]. That is so for the
+// first error after [Cache.Watch] has succeeded, if the watch has an [OnStatus] function.
+func (w *Watch) fail(err *Error) (mustReport bool) {
 	w.mu.Lock()
 	if w.err == nil {
+		mustReport = w.started && w.cfg.onStatus != nil
 		w.err = err
 	}
 	w.mu.Unlock()
 	wait.Signal(w.ready)
+	return mustReport
+}
+
+// failure returns the error that has ended the watch, or nil.
+func (w *Watch) failure() *Error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
 }

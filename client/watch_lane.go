@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -122,12 +123,14 @@ func (c *Client) leaveWatchLane(w *Watch) (stopped bool) {
 	return true
 }
 
-// report passes a status to the application, unless it has closed the watch.
+// report passes a status to the application, unless it has closed the watch. A watch that has ended
+// reports only that error.
 func (w *Watch) report(st Status) {
 	w.mu.Lock()
+	stale := w.err != nil && !errors.Is(st.Err, w.err)
 	closed := w.closed
 	w.mu.Unlock()
-	if !closed {
+	if !closed && !stale {
 		w.lane.callbacks.notify(func() { w.cfg.onStatus(st) })
 	}
 }
@@ -279,10 +282,10 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 	case err.Code == code.Cut || err.Code == code.OutOfRange:
 		l.applyOutcome(ref.w, ref.ordinal, fold.MustReset)
 	case logGone(err): // the lane must not outlast its log, even if the watch is never closed
-		ref.w.fail(err)
+		l.failWatch(ref.w, err)
 		l.deferred = append(l.deferred, func() { l.c.leaveWatchLane(ref.w) })
 	case err.Class == Fatal && !connectionFault(err):
-		ref.w.fail(err)
+		l.failWatch(ref.w, err)
 	default:
 		w := ref.w
 		w.mu.Lock()
@@ -297,6 +300,14 @@ func (l *watchLeg) ended(id uint64, err *Error) {
 			w.lost = map[int]struct{}{}
 		}
 		w.lost[ref.ordinal] = struct{}{}
+	}
+}
+
+// failWatch ends a watch and queues its OnStatus call. Nothing else tells a mirror's owner, who reads no
+// error. The caller holds mu and reading.
+func (l *watchLane) failWatch(w *Watch, err *Error) {
+	if w.fail(err) {
+		l.deferred = append(l.deferred, func() { w.report(Status{Err: err}) })
 	}
 }
 

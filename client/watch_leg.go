@@ -75,18 +75,19 @@ func (l *watchLeg) run() {
 			strikes, attempt = 0, 0
 			wait.Reset()
 		}
-		l.reading <- struct{}{} // serializes OnStatus calls
-		for _, f := range l.lost(err) {
-			f(Status{Err: err, Attempt: attempt})
-		}
-		<-l.reading
+		var statuses []func(Status)
 		renewable := err.Code == code.Unauthenticated && l.c.renews()
 		if err.Class == Fatal && !renewable {
 			// A failing connection can cause some fatal errors, so those must repeat to count.
 			if strikes++; strikes >= maxStrikes || !connectionFault(err) && err.Code != code.Unauthenticated {
-				l.end(err)
+				statuses = l.end(err)
 			}
 		}
+		l.reading <- struct{}{} // serializes OnStatus calls
+		for _, f := range append(statuses, l.lost(err)...) {
+			f(Status{Err: err, Attempt: attempt})
+		}
+		<-l.reading
 		l.target.Pause(l.ctx, max(wait.Next(), err.RetryAfter))
 	}
 }
@@ -157,9 +158,10 @@ func (l *watchLeg) lost(why *Error) (statuses []func(Status)) {
 			}
 		}
 		w.trouble = why
+		running := w.err == nil
 		w.mu.Unlock()
 		l.ask(w)
-		if w.cfg.onStatus != nil && l.up && len(w.lost) == 0 {
+		if running && w.cfg.onStatus != nil && l.up && len(w.lost) == 0 {
 			statuses = append(statuses, w.report)
 		}
 	}
@@ -170,13 +172,17 @@ func (l *watchLeg) lost(why *Error) (statuses []func(Status)) {
 	return statuses
 }
 
-// end fails every watch that depends on the leg.
-func (l *watchLeg) end(err *Error) {
+// end fails every watch that depends on the leg. It returns the OnStatus functions to call.
+func (l *watchLeg) end(err *Error) (statuses []func(Status)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for w := range l.watches {
-		if l.serves(w) {
-			w.fail(err)
+		if !l.serves(w) {
+			continue
+		}
+		if w.fail(err) {
+			statuses = append(statuses, w.report)
 		}
 	}
+	return statuses
 }
