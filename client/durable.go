@@ -34,8 +34,8 @@ const (
 // cursor exists yet. A shard that was added to the stream after the name is read from its start.
 //
 // One subscription holds a name at a time. A newer one takes over and the older ends with
-// [ErrTakenOver], unless it was disconnected at the time: then it may take the name back on
-// reconnecting. A cursor expires after 30 days without use, measured by the stream's append times.
+// [ErrTakenOver], before its buffered records. If the older was disconnected at the time, it may take
+// the name back on reconnecting. A cursor expires after 30 days without use, measured by the stream's append times.
 //
 // A record counts as read when the next one is requested. The position is committed every second
 // and on Close, so the last records may be redelivered after a crash. Retention does not wait for
@@ -59,8 +59,10 @@ func ManualCommit() SubscribeOption {
 func (s *Subscription) Resumed() bool { return s.resumed }
 
 // Commit durably stores the position after the last record returned by [Subscription.Records]. Call
-// it from the reading goroutine, after processing that record. While it waits, the receive buffer
-// may exceed its limit.
+// it from the reading goroutine, after processing that record. It takes a round trip and a flush.
+//
+// A broker of 0.12 or earlier responds only after the records that it has sent. The receive buffer then
+// grows by up to 32 MiB, and Commit may wait until ctx ends if the reader is further behind.
 func (s *Subscription) Commit(ctx context.Context) error {
 	if s.cfg.durable == "" {
 		return code.New(code.BadRequest, "commit %s: the subscription is not durable", s.name)
@@ -321,7 +323,7 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 
 // store commits positions, retrying across reconnections.
 func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
-	s.inbox.lift(true) // the response may be queued after unread deliveries
+	s.inbox.lift(true) // on a lane without credit, the response may follow unread deliveries
 	defer s.inbox.lift(false)
 	retry := s.c.backoff()
 	for {
@@ -348,7 +350,7 @@ func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 				}
 			case <-changed:
 			case <-s.gone:
-				return cmp.Or(s.err, errClosed("the subscription"))
+				return cmp.Or(s.failure(), errClosed("the subscription"))
 			case <-s.ctx.Done():
 				return errClosed("the subscription")
 			case <-ctx.Done():

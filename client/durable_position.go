@@ -47,7 +47,7 @@ func (s *Subscription) CommitPosition(ctx context.Context, token string) error {
 	if failure != nil && failure.Code == code.Closed {
 		select {
 		case <-s.over:
-			failure = cmp.Or(s.err, failure) // why the subscription ended
+			failure = cmp.Or(s.failure(), failure) // why the subscription ended
 		case <-ctx.Done():
 		}
 	}

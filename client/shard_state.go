@@ -18,6 +18,9 @@ type shardState struct {
 	start    wire.Start    // requested until the broker has resolved it to an offset
 	placed   bool
 	skipLost bool // as with [SkipLost], but for this shard only
+	// notBefore is the append time (us) below which records are skipped. The broker does that only for a
+	// request that starts at a time, and a resumed one starts at an offset.
+	notBefore int64
 	// receive is the offset of the next expected record, and received the generation of the
 	// previous one.
 	receive, received uint64
@@ -70,6 +73,9 @@ func (s *shardState) deliver(b batch.Batch, size int) (e entry, ok bool) {
 	if !b.HasOffsets() {
 		return entry{}, false
 	}
+	if s.precedesStart(b.AppendTime()) {
+		return s.progress(b.NextOffset(), b.Generation())
+	}
 	e, ok = s.take(b.BaseOffset(), b.NextOffset(), b.Generation(), size)
 	e.batch = b
 	return e, ok
@@ -77,9 +83,16 @@ func (s *shardState) deliver(b batch.Batch, size int) (e entry, ok bool) {
 
 // deliverSlice is deliver for a slice, which covers all offsets of its source batch.
 func (s *shardState) deliverSlice(b batch.Slice, size int) (e entry, ok bool) {
+	if s.precedesStart(b.AppendTime()) {
+		return s.progress(b.NextOffset(), b.Generation())
+	}
 	e, ok = s.take(b.BaseOffset(), b.NextOffset(), b.Generation(), size)
 	e.slice = b
 	return e, ok
+}
+
+func (s *shardState) precedesStart(appendTime int64) bool {
+	return s.notBefore != 0 && appendTime < s.notBefore
 }
 
 func (s *shardState) take(base, next, generation uint64, size int) (e entry, ok bool) {

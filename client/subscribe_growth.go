@@ -11,7 +11,8 @@ import (
 )
 
 // A subscription to all shards also reads those that are added to its stream. It reads them from
-// offset 0, whatever its own start: all their records are newer than the position that it had.
+// offset 0, whatever its own start: all their records are newer than the position that it had. Only a start
+// time that is still ahead applies to them too.
 
 // WithAddedShards makes a subscription with [FromOffsets] also read the shards that are added to the
 // stream, from their first record. It applies only if the offsets cover all shards that the stream
@@ -85,6 +86,9 @@ func (s *Subscription) addShards(n int) {
 	for id := len(s.shards); id < n; id++ {
 		sh := &shardState{id: uint32(id)}
 		s.startAtZero(sh)
+		if !s.resumed {
+			sh.notBefore = s.cfg.startTime()
+		}
 		sh.placeAtStart() // now, because the reader's side belongs to turn
 		added = append(added, sh)
 	}

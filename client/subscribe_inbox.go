@@ -44,12 +44,15 @@ func (e *entry) appendTime() int64 {
 	return e.batch.AppendTime()
 }
 
-// inbox is the bounded queue between a subscription's connection and its reader. When it is full,
-// the connection is not read, and the broker's queue begins to fill.
+// inbox is the bounded queue between a subscription's lanes and its reader. If it is full, a lane gets no
+// more [laneCredit], or is not read if it has none. The broker's queue then begins to fill.
 type inbox struct {
 	limit int64
 	ready chan struct{} // capacity 1: there may be an entry
 	space chan struct{} // capacity 1; signals that space may be free
+	// eased is like space, but for waitBelowLimit. During an upgrade, a subscription has both kinds of
+	// waiter, and neither passes on a signal that it cannot use.
+	eased chan struct{}
 
 	mu      sync.Mutex
 	entries []entry
@@ -59,11 +62,12 @@ type inbox struct {
 	closed  bool
 }
 
-// liftBy is the extra capacity while a commit waits. It exceeds a lane's flow-control window.
+// liftBy is the extra capacity while a commit waits for a broker without [wire.FeatureCredit], whose
+// response follows its deliveries. If the reader is further behind than this, the response may never fit.
 const liftBy = 32 << 20
 
 func newInbox(limit int64) *inbox {
-	return &inbox{limit: limit, ready: make(chan struct{}, 1), space: make(chan struct{}, 1)}
+	return &inbox{limit: limit, ready: make(chan struct{}, 1), space: make(chan struct{}, 1), eased: make(chan struct{}, 1)}
 }
 
 // waitForSpace waits until size bytes fit. Anything fits an empty inbox.
@@ -88,6 +92,26 @@ func (q *inbox) waitForSpace(ctx context.Context, size int64) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// belowLimit reports whether the reader needs more entries.
+func (q *inbox) belowLimit() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.held < q.limit && !q.closed
+}
+
+// waitBelowLimit waits until [inbox.belowLimit] holds. It returns false if ctx ends first.
+func (q *inbox) waitBelowLimit(ctx context.Context) bool {
+	for !q.belowLimit() {
+		select {
+		case <-q.eased:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	wait.Signal(q.eased) // another leg may be waiting too
+	return true
 }
 
 // lift raises the limit by liftBy, or undoes that.
@@ -133,6 +157,7 @@ func (q *inbox) take() (entry, bool) {
 	q.entries[q.head] = entry{}
 	q.head++
 	q.held -= e.cost
+	eased := q.held < q.limit && q.held+e.cost >= q.limit
 	more := q.head < len(q.entries)
 	switch {
 	case !more:
@@ -144,6 +169,9 @@ func (q *inbox) take() (entry, bool) {
 	}
 	q.mu.Unlock()
 	wait.Signal(q.space)
+	if eased {
+		wait.Signal(q.eased)
+	}
 	if more {
 		wait.Signal(q.ready) // for another reader of the same subscription
 	}

@@ -33,8 +33,9 @@ type subscribeLeg struct {
 // subscribeStream is a leg's current lane.
 type subscribeStream struct {
 	*leaderLane
-	useful  bool // a frame has arrived
-	missing int  // consecutive commits that found no cursor; guarded by commits.mu
+	credit  *laneCredit // nil unless the subscription is durable and the broker takes credit
+	useful  bool        // a frame has arrived
+	missing int         // consecutive commits that found no cursor; guarded by commits.mu
 }
 
 // legCounts combines the states of a subscription's legs.
@@ -113,6 +114,23 @@ func (s *Subscription) endReading(err *Error) {
 	})
 }
 
+// dropUnread makes the reader's next read fail with err, before any buffered record. After a takeover, those
+// records are the new holder's.
+func (s *Subscription) dropUnread(err *Error) {
+	s.turn.Lock()
+	s.broken = cmp.Or(s.broken, err)
+	s.turn.Unlock()
+	s.inbox.discard()
+}
+
+// failure returns the error that has ended the subscription, if any. s.over must be closed. A takeover may
+// follow the end that UntilMark has requested, so s.err alone does not tell.
+func (s *Subscription) failure() *Error {
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	return cmp.Or(s.err, s.broken)
+}
+
 // report passes a leg's status to the application. Delta is the change in the number of
 // disconnected legs. The subscription counts as connected when all legs are.
 func (s *Subscription) report(delta int, st Status) {
@@ -136,6 +154,9 @@ func (s *subscribeLeg) run(st *subscribeStream) {
 	if err != nil {
 		if s.ctx.Err() != nil {
 			err = errClosed("the subscription")
+		}
+		if err.Code == code.TakenOver {
+			s.dropUnread(err)
 		}
 		s.endReading(err)
 		s.stopReceiving()
@@ -176,8 +197,11 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 		}
 		s.use(nil)
 		st.close()
-		// A finished stream ends without a reason if its cursor is taken over. Reopening it would
-		// take the cursor back, so do that only if the broker is gone or the client has left its path.
+		if s.finished() && errors.Is(err, code.TakenOver) {
+			return code.From(err)
+		}
+		// A broker without credit ends a finished stream without a reason if its cursor is taken over. Reopening
+		// it would take the cursor back, so do that only if the broker is gone or the client has left its path.
 		pathEnded := st.conn.Err() != nil || st.conn.Evicted(link.Subscribing)
 		if s.finished() && !st.target.Moved() && (!s.c.router.Clustered() || !pathEnded) {
 			s.abandonCommits()
@@ -296,17 +320,18 @@ func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*su
 	limited, cancel := context.WithTimeout(ctx, s.c.cfg.subscribeTimeout)
 	defer cancel()
 	leader, err := openLeaderLane(limited, target, link.Subscribing)
+	st := &subscribeStream{leaderLane: leader}
 	if err == nil {
 		err = leader.handshake(limited, func() error {
 			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {
 				return code.New(code.Unsupported, "the broker does not support durable subscriptions: upgrade it")
 			}
-			return s.subscribe(leader)
+			return s.subscribe(st)
 		})
 	}
 	if err == nil {
 		s.learnHoles(limited)
-		return &subscribeStream{leaderLane: leader}, nil
+		return st, nil
 	}
 	if e := code.From(err); e.Class != Fatal && limited.Err() != nil && ctx.Err() == nil {
 		return nil, ended(limited, Refused, "%s", e.Message)

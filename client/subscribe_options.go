@@ -107,7 +107,11 @@ func FromOffsets(offsets map[uint32]uint64) SubscribeOption {
 	})
 }
 
-// FromTime starts at the first record that was appended at t or later.
+// FromTime starts at the first record that was appended at t or later. If t is in the future, the
+// subscription skips the records until then, also after a reconnect.
+//
+// A cursor and a [Subscription.Position] store only offsets. A subscription that resumes from either
+// before t receives the records since that position, whatever their time.
 func FromTime(t time.Time) SubscribeOption {
 	return start(func(s *subscribeConfig) {
 		if t.Before(time.UnixMicro(0)) {
@@ -181,6 +185,9 @@ func SkipLost() SubscribeOption {
 
 // ReceiveBuffer limits the bytes buffered for the reader. Beyond it, records queue at the broker.
 // The default is [DefaultReceiveBuffer].
+//
+// A [Durable] subscription also lets each broker send that much ahead, but at least 32 KiB and at most
+// 16 MiB. It receives no more than that amount per round trip.
 func ReceiveBuffer(bytes int64) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) {
 		if bytes < 1 {
@@ -191,7 +198,8 @@ func ReceiveBuffer(bytes int64) SubscribeOption {
 }
 
 // OnStatus calls f when a subscription, watch or consumer loses a broker, fails to reconnect, or
-// has resumed. f runs on the client's goroutines and must not block. It may call Close, of the object
+// has resumed. It also reports the error that ends a watch or mirror.
+// f runs on the client's goroutines and must not block. It may call Close, of the object
 // or of the client, which then returns without waiting. The object's status is not reported again.
 func OnStatus(f func(Status)) StatusOption { return statusOption(f) }
 
@@ -257,6 +265,14 @@ func (s *subscribeConfig) chosen(shards int) []uint32 {
 	}
 	slices.Sort(out)
 	return out
+}
+
+// startTime returns the argument of [FromTime] in Unix microseconds, or 0 for any other start.
+func (s *subscribeConfig) startTime() int64 {
+	if s.kind != wire.StartTime {
+		return 0
+	}
+	return int64(s.at)
 }
 
 // start is where to ask the broker to begin in a shard.

@@ -104,8 +104,8 @@ func (s *subscribeLeg) enqueue(e entry, ok bool) {
 	s.inbox.put(e)
 }
 
-func (s *subscribeLeg) subscribe(leader *leaderLane) error {
-	lane := leader.lane
+func (s *subscribeLeg) subscribe(st *subscribeStream) error {
+	lane := st.lane
 	req := &wire.Subscribe{
 		Log: s.log, Policy: s.policy(), QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
 		Filters: s.cfg.filters, Durable: s.cfg.durable,
@@ -119,8 +119,13 @@ func (s *subscribeLeg) subscribe(leader *leaderLane) error {
 	// holder, which would then end without this subscription having the other shards.
 	holder := s.holder.Load()
 	opens := holder == nil || len(s.shards) == len(s.currentShards())
-	if !opens && leader.conn.Hello.Features.Has(wire.FeatureHolders) {
+	if !opens && st.conn.Hello.Features.Has(wire.FeatureHolders) {
 		req.Holder = *holder
+	}
+	// Other subscriptions await no response, so the transport's flow control suffices for them.
+	if s.cfg.durable != "" && st.conn.Hello.Features.Has(wire.FeatureCredit) {
+		req.HasCredit = true
+		st.credit, req.Credit = newLaneCredit(lane, s.inbox)
 	}
 	if err := lane.SendFrame(corrSubscribe, req); err != nil {
 		return unavailable("subscribe", err)
@@ -157,6 +162,9 @@ func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 		if at.Resumed && !sh.placed {
 			s.resumed = true
 		}
+		if !at.Resumed && !sh.placed {
+			sh.notBefore = s.cfg.startTime()
+		}
 		sh.place(at, s.cfg.untilMark)
 		s.placed(at)
 		sh.mark.Store(at.Latest)
@@ -182,6 +190,9 @@ func (s *subscribeLeg) policy() Policy {
 func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
 	stop := context.AfterFunc(s.receiving, st.close)
 	defer stop()
+	granting, stopGranting := context.WithCancel(s.receiving)
+	defer stopGranting()
+	s.returnCredit(granting, st, 0) // the Subscribe may have granted none
 	var small []byte
 	for !enough() {
 		h, err := st.lane.ReadSupported()
@@ -196,20 +207,21 @@ func (s *subscribeLeg) receive(st *subscribeStream, enough func() bool) error {
 				return code.New(code.Protocol, "frame %s: body of %d bytes is too large", h.Type, h.Size)
 			}
 			if small, err = st.lane.AppendBody(small[:0]); err == nil {
-				err = s.receiveNote(h, small)
+				err = s.receiveNote(st, h, small)
 			}
 		}
 		if err != nil {
 			return err
 		}
 		st.useful = true
+		s.returnCredit(granting, st, wire.HeaderSize+int64(h.Size))
 	}
 	return nil
 }
 
 func (s *subscribeLeg) receiveBatches(st *subscribeStream, h wire.Header) error {
 	// Wait before reading, so that a slow reader causes backpressure instead of using memory.
-	if err := s.inbox.waitForSpace(s.receiving, int64(h.Size)); err != nil {
+	if err := s.awaitSpace(st, int64(h.Size)); err != nil {
 		return err
 	}
 	body := s.allocate(int(h.Size))
@@ -277,8 +289,8 @@ func (s *subscribeLeg) allocate(n int) []byte {
 }
 
 // receiveNote takes a frame without records.
-func (s *subscribeLeg) receiveNote(h wire.Header, body []byte) error {
-	if err := s.inbox.waitForSpace(s.receiving, 0); err != nil {
+func (s *subscribeLeg) receiveNote(st *subscribeStream, h wire.Header, body []byte) error {
+	if err := s.awaitSpace(st, 0); err != nil {
 		return err
 	}
 	switch h.Type {

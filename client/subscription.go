@@ -51,7 +51,7 @@ type Subscription struct {
 	records batch.Reader
 	sliced  batch.SliceReader // replaces records while current is a slice
 	reading bool
-	broken  *Error // a decoding error, which ends the subscription
+	broken  *Error // a decoding error or a takeover, either of which ends the reading at once
 	// holdings are the returned records of a durable subscription that do not count as read yet.
 	holdings map[*holding]struct{}
 }
@@ -160,7 +160,7 @@ func (s *Subscription) read(ctx context.Context, rec *Record, given *holding) (o
 		select {
 		case <-s.inbox.ready:
 		case <-s.over:
-			// Deliver buffered records before the error.
+			// Deliver buffered records before the error, unless dropUnread has preceded it.
 			if ok, err := s.pull(rec, given); ok || err != nil {
 				return ok, err
 			}

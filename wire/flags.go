@@ -13,8 +13,10 @@ const (
 	// FlagDurable of Subscribe: a cursor name follows the filters, if any. Of Subscribed: the
 	// cursor's state in each shard follows the list.
 	FlagDurable uint8 = 1 << 1
-	// FlagHolder of Subscribe: a [Holder] ends the body.
+	// FlagHolder of Subscribe: a [Holder] follows the name.
 	FlagHolder uint8 = 1 << 2
+	// FlagCredit of Subscribe: the lane's first credit ends the body.
+	FlagCredit uint8 = 1 << 3
 	// FlagConditions of Publish: conditions precede the batch.
 	FlagConditions uint8 = 1 << 0
 	// FlagDerive of Publish: the records to derive are listed between the conditions and the batch.
@@ -91,7 +93,7 @@ const (
 func (t Type) flags() uint8 {
 	switch t {
 	case TypeSubscribe:
-		return FlagFilters | FlagDurable | FlagHolder
+		return FlagFilters | FlagDurable | FlagHolder | FlagCredit
 	case TypeSubscribed:
 		return FlagDurable
 	case TypePublish, TypeCall:

@@ -152,6 +152,8 @@ const (
 	TypeGotSmall      Type = 162
 
 	TypeImport Type = 170
+
+	TypeCredit Type = 180
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -195,6 +197,8 @@ var typeNames = [...]string{
 	TypeResponseLimit: "response_limit", TypeOversized: "oversized", TypeGotSmall: "got_small",
 
 	TypeImport: "import",
+
+	TypeCredit: "credit",
 }
 
 // Known reports whether this build knows the type.

@@ -61,6 +61,10 @@ type Subscribe struct {
 	// Holder is set if the request covers only a part of a durable subscription that has already
 	// opened its name. Flag FlagHolder, if its epoch is not zero.
 	Holder Holder
+	// HasCredit makes deliveries wait while the lane has no credit left. Credit is its first amount in
+	// bytes, to which [Credit] frames add. Flag FlagCredit.
+	HasCredit bool
+	Credit    uint32
 }
 
 // Holder identifies a durable subscription by the lowest shard of its first request, and by the
@@ -98,6 +102,9 @@ func (f *Subscribe) Flags() (flags uint8) {
 	if f.Holder.Epoch != 0 {
 		flags |= FlagHolder
 	}
+	if f.HasCredit {
+		flags |= FlagCredit
+	}
 	return flags
 }
 
@@ -112,6 +119,9 @@ func (f *Subscribe) Size() int {
 	}
 	if f.Holder.Epoch != 0 {
 		n += holderSize
+	}
+	if f.HasCredit {
+		n += 4
 	}
 	return n
 }
@@ -141,6 +151,9 @@ func (f *Subscribe) Append(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint32(dst, h.Shard)
 		dst = binary.LittleEndian.AppendUint64(dst, h.Generation)
 		dst = binary.LittleEndian.AppendUint64(dst, h.Epoch)
+	}
+	if f.HasCredit {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Credit)
 	}
 	return dst
 }
@@ -180,6 +193,10 @@ func (f *Subscribe) ParseFlags(flags uint8, body []byte) error {
 		if f.Holder = (Holder{Shard: c.u32(), Generation: c.u64(), Epoch: c.u64()}); f.Holder.Epoch == 0 {
 			c.fail(ErrValue)
 		}
+	}
+	f.HasCredit, f.Credit = flags&FlagCredit != 0, 0
+	if f.HasCredit {
+		f.Credit = c.u32()
 	}
 	return c.done()
 }

@@ -211,6 +211,8 @@ func samples() []sample {
 		{"progress", 0, &Progress{Shard: 1, Next: 160, Mark: 900, Generation: 7}},
 		{"end", 7, &End{Shard: AllShards, Code: code.SlowConsumer, Message: "queue is full", Resume: []Resume{{0, 2000, 7}, {1, 160, 7}}}},
 		{"end_reached", 7, &End{Shard: 1}},
+		{"subscribe_credit", 9, &Subscribe{Log: log, Shards: []Start{{Shard: 1}}, Durable: "meter-7", HasCredit: true, Credit: 4 << 20}},
+		{"credit", 0, &Credit{Bytes: 1 << 20}},
 		{"unsubscribe", 7, &Unsubscribe{}},
 		{"deliver_slice", 0, &DeliverSlice{Shard: 1, Mark: 900, Slices: []byte{0x0a, 0x0b}}},
 		{"commit", 11, &Commit{Shards: []Committing{{0, 2001}, {1, 160}}}},
@@ -364,6 +366,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeSubscribe, FlagFilters, "filters"},
 		{TypeSubscribe, FlagDurable, "durable"},
 		{TypeSubscribe, FlagHolder, "holder"},
+		{TypeSubscribe, FlagCredit, "credit"},
 		{TypeSubscribed, FlagDurable, "durable"},
 		{TypePublish, FlagConditions, "conditions"},
 		{TypePublish, FlagDerive, "derives"},
@@ -404,6 +407,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	}
 	for _, said := range []string{ // the flags already give these
 		"slice", "offer", "prefetched", "on_demand", "has_start_window", "has_settings", "has_header", "has_shard", "has_earliest", "counted",
+		"has_credit",
 		"strict_starts",
 	} {
 		delete(body, said)

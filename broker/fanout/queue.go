@@ -242,6 +242,15 @@ func (q *Queue) end(shard uint32, err error) {
 	wait.Signal(q.ready)
 }
 
+// Clear drops the queued batches and the reports of overflow. The queue must have left its hubs.
+func (q *Queue) Clear() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.items, q.head = nil, 0
+	q.records, q.bytes = 0, 0
+	q.left = nil
+}
+
 // Depth returns the number of queued records and bytes.
 func (q *Queue) Depth() (records, bytes int) {
 	q.mu.Lock()

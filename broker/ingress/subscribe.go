@@ -142,7 +142,7 @@ func mayFilter(claims *token.Claims, name string, filters []wire.Filter) error {
 	return nil
 }
 
-// watch reads the subscriber's commits until it unsubscribes or the lane ends.
+// watch reads the subscriber's commits and credit until it unsubscribes or the lane ends.
 func (l *lane) watch(ctx context.Context, sub *stream.Subscription) {
 	defer l.conn.cancelSubscription(l.lane, nil)
 	for {
@@ -151,16 +151,38 @@ func (l *lane) watch(ctx context.Context, sub *stream.Subscription) {
 			l.broken(err)
 			return
 		}
-		if h.Type == wire.TypeCommit {
+		switch h.Type {
+		case wire.TypeCommit:
 			err = l.commit(ctx, sub, h)
-		} else {
+		case wire.TypeCredit:
+			err = l.credit(sub, h)
+		default:
 			err = l.lane.Skip(h.Size)
 		}
 		if err != nil {
+			l.broken(err)
 			return
 		}
 		if h.Type == wire.TypeUnsubscribe {
 			return
 		}
 	}
+}
+
+// credit passes a Credit frame to the subscription. A malformed one is a protocol error, because the frame
+// has no response, and the subscription would stall without it.
+func (l *lane) credit(sub *stream.Subscription, h wire.Header) error {
+	var f wire.Credit
+	if int(h.Size) != f.Size() || h.Flags != 0 {
+		return code.New(code.Protocol, "frame %s: unexpected size %d or flags %#02x", h.Type, h.Size, h.Flags)
+	}
+	body, err := l.lane.AppendBody(nil)
+	if err != nil {
+		return err
+	}
+	if err := f.Parse(body); err != nil {
+		return err
+	}
+	sub.Grant(f.Bytes)
+	return nil
 }

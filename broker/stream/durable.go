@@ -249,8 +249,17 @@ func (s *Subscription) Settle(ctx context.Context) {
 		select {
 		case <-s.queue.Ready():
 		case <-ctx.Done():
+			s.reportLateTakeover(context.Cause(ctx))
 			return
 		}
+	}
+}
+
+// reportLateTakeover sends a second End if the cause is a takeover, because the subscriber may still hold
+// unread records. Clients without credit expect only one End.
+func (s *Subscription) reportLateTakeover(cause error) {
+	if s.credit.limited && errors.Is(cause, code.TakenOver) {
+		_ = s.send(wire.AppendFrame(nil, 0, s.end(cause))) // fails only if the lane is broken
 	}
 }
 

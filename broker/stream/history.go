@@ -51,6 +51,13 @@ func (s *Subscription) histories(ctx context.Context) (more bool, err error) {
 		default:
 			more = more || busy
 		}
+		// This follows the read, or live batches could take all credit from the parts that are behind.
+		if busy && s.outOfCredit() {
+			if !refused { // or this part would take all credit, until it has caught up
+				s.first = (i + 1) % len(s.parts)
+			}
+			break
+		}
 	}
 	return more, nil
 }
@@ -97,7 +104,7 @@ func (s *Subscription) history(ctx context.Context, p *part) (busy bool, err err
 	var gap *storage.GapError
 	c := chunks.Get().(*chunk)
 	defer c.recycle() // the lane copies what is written to it
-	stored, err := p.shard.Read(c.buf[:], p.seq, min(s.throttle.bytes, cmp.Or(p.readBytes, readChunk)))
+	stored, err := p.shard.Read(c.buf[:], p.seq, min(s.stepBytes(), cmp.Or(p.readBytes, readChunk)))
 	switch {
 	case errors.As(err, &gap):
 		s.gap(p, p.next, gap.ToOffset, wire.GapAcceptedLoss)

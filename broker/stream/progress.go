@@ -27,7 +27,8 @@ func (s *Subscription) report(p *part, v shard.View) {
 func (s *Subscription) progress() {
 	for _, p := range s.parts {
 		v := p.shard.View()
-		if p.live {
+		// The subscriber queues each new position, so those need credit. A new mark takes no memory.
+		if p.live && !s.outOfCredit() {
 			s.passUndelivered(p)
 		}
 		s.report(p, v)

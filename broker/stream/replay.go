@@ -44,7 +44,7 @@ func (s *Subscription) replayRelocated(ctx context.Context, p *part) (err error)
 	c := chunks.Get().(*chunk)
 	defer c.recycle()
 	for read := 0; len(r.page.Records) > 0; {
-		if read >= s.throttle.bytes {
+		if read >= s.stepBytes() {
 			return nil
 		}
 		if !s.MayReadHistory() {

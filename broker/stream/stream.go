@@ -94,6 +94,7 @@ type Subscription struct {
 	stats   *Stats
 
 	throttle throttle
+	credit   credit
 
 	job   *historypool.Job // nil before the first read of history
 	first int              // index of the part that reads history first in the next step
@@ -115,6 +116,8 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 		lane: lane, ends: req.UntilMark, stop: policy, byID: make(map[uint32]*part, len(parts)),
 		notes: notes{permits: make(chan struct{}, maxCommits)},
 	}
+	s.credit.limited = req.HasCredit
+	s.credit.bytes.Store(int64(req.Credit))
 	s.sel = fanout.NewSelection(req.Filters)
 	s.queue = fanout.NewQueue(fanout.Limits{Records: int(req.QueueRecords), Bytes: int(req.QueueBytes)}, policy, s.sel)
 	if req.Durable != "" {
@@ -221,16 +224,20 @@ func (s *Subscription) Waits() bool {
 
 // Idle queues a progress report, as Serve does periodically. The next Step sends it.
 func (s *Subscription) Idle(now time.Time) {
+	s.releaseQueue()
 	s.progress()
 	s.touch(now)
 }
 
 // turn delivers some of the available data and reports whether more may be ready.
 func (s *Subscription) turn(ctx context.Context) (more bool, err error) {
+	if s.outOfCredit() {
+		return false, s.shardEnded()
+	}
 	if s.checkQuota(); s.Throttled() {
 		return false, nil
 	}
-	s.queue.Take(&s.taken, min(liveChunk, s.throttle.bytes))
+	s.queue.Take(&s.taken, min(liveChunk, s.stepBytes()))
 	// This follows Take, so that nothing that was published after the end of a grant is delivered.
 	if err := ctx.Err(); err != nil {
 		return false, err
@@ -351,6 +358,9 @@ func (s *Subscription) flush() error {
 func (s *Subscription) send(parts ...[]byte) error {
 	s.job.Suspend()
 	defer s.job.Release()
+	for _, p := range parts {
+		s.credit.bytes.Add(-int64(len(p)))
+	}
 	return s.lane.Write(parts...)
 }
 

@@ -28,6 +28,7 @@ func TestCrashes(t *testing.T) {
 		tr := newTraffic(t, "s")
 		tr.read(n.Connect(), "live", 0)
 		tr.read(n.Connect(), "durable", 0, client.Durable("d"))
+		tr.readBehind(n.Connect(), "behind", 50*time.Millisecond, 2*time.Minute)
 		tr.readPrefix(n.Connect(), "filtered", "p1-")
 		for i := range 4 {
 			tr.publish(n.Connect().Publisher("s"), fmt.Sprintf("p%d", i), 400, 37*time.Millisecond)
@@ -63,6 +64,7 @@ func TestFailingFlushes(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "s", SegmentBytes: new(int64(16 << 10))})
 		tr := newTraffic(t, "s")
 		tr.read(n.Connect(), "live", 0)
+		tr.readBehind(n.Connect(), "behind", 100*time.Millisecond, 2*time.Minute)
 		for i := range 3 {
 			tr.publish(n.Connect().Publisher("s"), fmt.Sprintf("p%d", i), 300, 50*time.Millisecond)
 		}

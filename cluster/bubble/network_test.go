@@ -23,8 +23,9 @@ func TestBadNetwork(t *testing.T) {
 		tr := newTraffic(t, "s")
 		tr.read(n.Connect(), "live", 0)
 		tr.read(n.Connect(), "durable", 0, client.Durable("d"))
+		tr.readBehind(n.Connect(), "behind", 700*time.Millisecond, 5*time.Minute)
 		for i := range 3 {
-			tr.publish(n.Connect().Publisher("s"), fmt.Sprintf("p%d", i), 150, 400*time.Millisecond)
+			tr.publish(n.Connect().Publisher("s"), fmt.Sprintf("p%d", i), 250, 240*time.Millisecond)
 		}
 		rng := b.Rand("scenario")
 		for range 10 {
@@ -46,7 +47,7 @@ func TestBadNetwork(t *testing.T) {
 		}
 		b.Network.SetWeather(Weather{})
 		got := tr.settle()
-		if got[history.Acked] != 450 {
+		if got[history.Acked] != 750 {
 			t.Errorf("publish outcomes = %v, want all acknowledged", got)
 		}
 		tr.judge(n.Connect())

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +57,11 @@ type reader struct {
 	name   string
 	prefix string // its key filter; empty for all records
 	err    error
+	// afterRecord, if set, is called with the number of records read so far. Its error ends the reader.
+	afterRecord func(s *client.Subscription, n int) error
+
+	minLag uint64 // the lag that the reader must reach at some time
+	maxLag atomic.Uint64
 
 	mu   sync.Mutex
 	next map[uint32]uint64
@@ -135,6 +141,27 @@ func (tr *traffic) read(c *client.Client, name string, pause time.Duration, opts
 	return tr.start(c, &reader{name: name, next: map[uint32]uint64{}}, pause, opts...)
 }
 
+// readBehind runs a durable reader with the smallest buffers, which falls far behind them. It takes pause for
+// each record, and commits every 50. A commit must return within limit.
+func (tr *traffic) readBehind(c *client.Client, name string, pause, limit time.Duration) *reader {
+	tr.t.Helper()
+	r := &reader{name: name, next: map[uint32]uint64{}}
+	r.afterRecord = func(s *client.Subscription, n int) error {
+		r.maxLag.Store(max(r.maxLag.Load(), s.Lag()))
+		if n%50 != 0 {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(tr.ctx, limit)
+		defer cancel()
+		return s.Commit(ctx)
+	}
+	r.minLag = farBehind
+	return tr.start(c, r, pause, client.Durable(name), client.ManualCommit(), client.ReceiveBuffer(1), client.QueueLimits(16, 4<<10))
+}
+
+// farBehind is a number of records that is several times what readBehind's buffers hold.
+const farBehind = 400
+
 // readPrefix reads the records whose keys have the prefix.
 func (tr *traffic) readPrefix(c *client.Client, name, prefix string) *reader {
 	tr.t.Helper()
@@ -164,7 +191,12 @@ func (tr *traffic) follow(r *reader, s *client.Subscription, pause time.Duration
 		if err != nil {
 			return err
 		}
-		tr.got(r, &rec)
+		n := tr.got(r, &rec)
+		if r.afterRecord != nil {
+			if err := r.afterRecord(s, n); err != nil {
+				return err
+			}
+		}
 		if pause > 0 {
 			time.Sleep(pause)
 		}
@@ -172,7 +204,8 @@ func (tr *traffic) follow(r *reader, s *client.Subscription, pause time.Duration
 	return nil
 }
 
-func (tr *traffic) got(r *reader, rec *client.Record) {
+// got notes a record, and returns the number that the reader has read.
+func (tr *traffic) got(r *reader, rec *client.Record) int {
 	shard := tr.shard(rec.Shard)
 	if rec.Gap != nil {
 		tr.history.Gap(r.name, shard, rec.Gap.From, rec.Gap.To)
@@ -184,6 +217,7 @@ func (tr *traffic) got(r *reader, rec *client.Record) {
 	defer r.mu.Unlock()
 	r.next[rec.Shard] = rec.Offset + 1
 	r.keys = append(r.keys, string(rec.Key))
+	return len(r.keys)
 }
 
 // matching counts the records read whose keys have the prefix.
@@ -235,6 +269,9 @@ func (tr *traffic) judge(c *client.Client) {
 	}
 	for _, r := range tr.readers {
 		eventually(tr.t, "reader "+r.name+" to reach the end", func() bool { return r.caughtUp(audit, ends) })
+		if lag := r.maxLag.Load(); lag < r.minLag {
+			tr.t.Errorf("reader %s was at most %d records behind, want %d", r.name, lag, r.minLag)
+		}
 	}
 	violations := tr.history.Check()
 	for i, v := range violations {

@@ -88,6 +88,33 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestOpenersOfADurableNameHaveOneWinner"),
 		},
 		{
+			name: "read-buffered-records-after-a-takeover",
+			why:  "R14: the replaced reader would process the new holder's records.",
+			file: "client/subscribe_leg.go",
+			old:  "\t\t\ts.dropUnread(err)\n",
+			new:  "\t\t\t_ = s.dropUnread\n",
+
+			caught: by("cluster/bubble", "TestTakeoverIsReportedBeforeBufferedRecords"),
+		},
+		{
+			name: "hold-responses-without-credit",
+			why:  "A reader that is behind would wait in Commit forever.",
+			file: "broker/stream/stream.go",
+			old:  "\ts.takeNotes()\n",
+			new:  "\tif !s.outOfCredit() {\n\t\ts.takeNotes()\n\t}\n",
+
+			caught: by("cluster/bubble", "TestCommitDoesNotWaitForTheBacklog"),
+		},
+		{
+			name: "grant-credit-at-each-reconnect",
+			why:  "Each reconnect would add a window to a full buffer.",
+			file: "client/subscribe_credit.go",
+			old:  "\tif q.belowLimit() {\n",
+			new:  "\tif q.belowLimit() || true {\n",
+
+			caught: by("cluster/bubble", "TestCommitsAndReconnectsDoNotGrowTheBuffer"),
+		},
+		{
 			name: "name-an-abandoned-predecessor",
 			why:  "S5: the shard would wait for it forever.",
 			file: "client/internal/order/order.go",

@@ -917,7 +917,8 @@ FRAMES = {
     30: (
         "subscribe",
         [("log", "log"), ("shards", START), ("policy", 4), ("queue_records", "I"), ("queue_bytes", "I")]
-        + [("until_mark", "bool"), ("filters", "filters", 1), ("durable", "name", 2), ("holder", "holder", 4)],
+        + [("until_mark", "bool"), ("filters", "filters", 1), ("durable", "name", 2), ("holder", "holder", 4)]
+        + [("credit", "I", 8)],
     ),
     31: ("subscribed", [("shards", STARTED), ("durable", "durable", 2)]),
     32: ("deliver", [("shard", "I"), ("mark", "Q"), ("batch", "rest")]),
@@ -928,6 +929,7 @@ FRAMES = {
     37: ("deliver_slice", [("shard", "I"), ("mark", "Q"), ("slices", "rest")]),
     38: ("commit", [("shards", [("shard", "I"), ("offset", "Q")])]),
     39: ("committed", []),
+    180: ("credit", [("bytes", "I")]),
     40: ("cursor_list", [("log", "log"), ("shard", "I", 1)]),
     41: ("cursors", [("cursors", CURSOR)]),
     42: ("cursor_delete", [("log", "log"), ("name", "name"), ("shard", "I", 1), ("id", "log", 2)]),

@@ -365,4 +365,4 @@ const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClo
 	wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
 	wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch | wire.FeatureResponseLimits |
 	wire.FeatureStrictStarts |
-	wire.FeatureStarts | wire.FeaturePartialUpdates | wire.FeatureQuietLanes | wire.FeatureInitialTTL
+	wire.FeatureStarts | wire.FeaturePartialUpdates | wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit

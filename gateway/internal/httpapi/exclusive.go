@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"iter"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +39,13 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 		start = client.ResumeAt(in.LastEventID)
 	}
 	opts := append(in.readerOptions(start), client.Durable(in.Durable), client.ManualCommit(), client.SkipLost())
+	// A tail whose caller has stalled may end without having read the subscription's error.
+	var takenOver, wasEvicted atomic.Bool
+	opts = append(opts, client.OnStatus(func(st client.Status) {
+		if errors.Is(st.Err, code.TakenOver) {
+			takenOver.Store(true)
+		}
+	}))
 	sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
 	if err != nil {
 		return err
@@ -48,7 +54,6 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 	g, text := c.g, rand.Text()
 	ended := holder{credential: c.session.key, log: c.log, cursor: in.Durable}
 	g.holders.Store(text, &holder{ended.credential, ended.log, ended.cursor, sub})
-	var takenOver, wasEvicted atomic.Bool
 	c.onFinish(func() {
 		defer sub.Close()
 		if takenOver.Load() {
@@ -64,18 +69,6 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 	f := recordFeed(sub)
 	f.ready.Holder = text
 	f.onEvict = func() { wasEvicted.Store(true) }
-	f.items = func(ctx context.Context) iter.Seq2[client.Record, error] {
-		return func(yield func(client.Record, error) bool) {
-			for rec, err := range sub.Records(ctx) {
-				if errors.Is(err, code.TakenOver) {
-					takenOver.Store(true)
-				}
-				if !yield(rec, err) {
-					return
-				}
-			}
-		}
-	}
 	f.tail(c)
 	return nil
 }

@@ -66,6 +66,31 @@ func testExclusiveTailsExcludeEachOther(t *testing.T) {
 	}
 }
 
+// The caller reads nothing after its first record, so the tail is blocked in a write.
+func TestTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
+	simulate(t, testTailThatIsFarBehindCommitsAndHearsOfATakeover)
+}
+
+func testTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
+	f := start(t, Config{StallTimeout: 2 * time.Second, holderLinger: time.Millisecond})
+	records := 72 // more than the 32 MiB that the client buffers for a broker of 0.12
+	if testing.Short() {
+		records = 4
+	}
+	value := strings.Repeat("v", 512<<10)
+	for range records {
+		f.want(200, post+"?key=k", value)
+	}
+	first, commit := f.hold()
+	first.wantValue(value)
+	f.want(204, commit(), "")
+	f.hold()
+	eventually(t, "the tails to stall", func() bool { return len(f.gateway.readers) == 0 })
+	if r := f.want(409, commit(), ""); !strings.Contains(r.body, "taken_over") {
+		t.Errorf("the first reader's late commit: %s", r.body)
+	}
+}
+
 func TestExclusiveTailResumesWithoutCommitting(t *testing.T) {
 	simulate(t, testExclusiveTailResumesWithoutCommitting)
 }
