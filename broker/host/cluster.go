@@ -52,6 +52,9 @@ func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound
 // is unrelated to the tick of a schedule.
 func (c *Cluster) Tick() { c.state.Review() }
 
+// SetCopyRate replaces [ClusterConfig.CopyRate].
+func (c *Cluster) SetCopyRate(bytesPerSecond int64) { c.state.SetCopyRate(bytesPerSecond) }
+
 // HandOver moves the lead of every shard away from this broker. It returns when that is done, when
 // the remaining shards have no replica that could take over, or when ctx ends.
 func (c *Cluster) HandOver(ctx context.Context) { c.state.HandOver(ctx) }

@@ -284,7 +284,10 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 		// A backlog must not starve clients, unless their writes wait for this follower.
 		paced := !f.inSync && f.credit <= 0 && c.commitsWithout(f)
 		if paced && now < f.pacedUntil {
-			return f.pacedUntil
+			f.pacedUntil = min(f.pacedUntil, env.Pace(0)) // earlier only if the copy rate has changed
+			if now < f.pacedUntil {
+				return f.pacedUntil
+			}
 		}
 		if gate, ok := env.(Gate); ok && f.next < log.End.Length {
 			granted := gate.MaySend(f.session)

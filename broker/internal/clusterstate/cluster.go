@@ -64,7 +64,8 @@ type ClusterConfig struct {
 // Cluster is one broker's part of a cluster. A transport connects it to its peers.
 //
 // It is safe for concurrent use. Nothing waits for a disk or a shard while it holds the cluster's
-// lock, so a stalled disk does not delay leases.
+// lock, so a stalled disk does not delay leases. A batch and its ack pass without that lock, unless a
+// link is congested or a follower lags.
 type Cluster struct {
 	cfg       ClusterConfig
 	Resources               // the broker's resources; set by [Cluster.Attach]
@@ -76,9 +77,10 @@ type Cluster struct {
 
 	catalogVersion atomic.Uint64 // latest catalog version that the host has received
 	switched       atomic.Bool   // some shard elects its leader
+	receivers      sync.Map      // the same as entries, for readers without mu
 	liveUntil      atomic.Int64  // time on the lease clock until which the broker counts as having live traffic
 
-	mu         sync.Mutex
+	mu         peersession.Mutex
 	peers      *peersession.Table
 	entries    map[Ref]*Entry
 	reports    heartbeat.Reports
@@ -89,6 +91,7 @@ type Cluster struct {
 	unfit      string                  // the last disk fault
 	unfitUntil int                     // the review at which that fault stops counting
 	stopping   bool                    // the broker is handing over its shards
+	copyRate   int64                   // current value of [ClusterConfig.CopyRate]
 	copiedTill time.Duration           // time on the lease clock until which the copy rate is used up
 	self       fitness                 // this broker's fitness to lead
 	needsTime  bool                    // a replica waits for the broker's first time
@@ -130,6 +133,7 @@ func Open(cfg ClusterConfig) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
+		copyRate: cfg.CopyRate,
 		entries:  map[Ref]*Entry{},
 		remnants: map[Ref]control.Remnant{},
 	}
@@ -166,9 +170,10 @@ func (c *Cluster) Review() {
 	c.Time.Review(c.peers.Len())
 	c.reviewDisk()
 	c.reviewLinks()
-	c.Roles.WriteIfDue(c.Log, c.reviews)
 	c.reviewFitness() // after the time, the disk and the links, on which it depends
 	c.peers.Tick(c.ping)
+	reviews := c.reviews
+	c.mu.AfterUnlock(func() { c.Roles.WriteIfDue(c.Log, reviews) })
 }
 
 // DiskFailed makes elections avoid this broker for a while.
@@ -198,8 +203,6 @@ func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *control.Replication)
 
 // FollowerSpace counts the connected followers with and without free disk space.
 func (c *Cluster) FollowerSpace(set *control.Replication) (free, full int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	return c.peers.FollowerSpace(set)
 }
 

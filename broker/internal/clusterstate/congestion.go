@@ -20,6 +20,9 @@ func (s sender) Grant() {
 // leader with little to send may overtake the others.
 func (e *Entry) MaySend(to replica.Session, little bool) bool {
 	c := e.cluster
+	if s := c.outbound(to); s == nil || !s.Congested() {
+		return true
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.outbound(to)
@@ -34,7 +37,7 @@ func (e *Entry) Send(to replica.Session, message *replica.Message) bool {
 	c := e.cluster
 	sent := c.Network().Send(to, message)
 	if len(message.Batches) == 0 || sent && !e.granted.Load() {
-		return sent // without congestion, the lock is not taken again
+		return sent // without congestion, the lock is not needed
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

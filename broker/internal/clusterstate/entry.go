@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"margay.dev/broker/internal/heartbeat"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
@@ -23,6 +24,10 @@ type Entry struct {
 	active    atomic.Bool   // the replica leads, or is preparing to
 	granted   atomic.Bool   // a congested session may be waiting for the replica to send
 	watch     leaderWatch   // what is known of the shard's leader; guarded by Cluster.mu
+
+	// Only the replica uses these. They spare it the cluster's lock in most turns.
+	quietRole *Role // the last report, if it had nothing for the heartbeat
+	described describedBroker
 
 	mu    sync.Mutex
 	inbox []Received // messages for the next turn; the transport bounds them
@@ -56,6 +61,7 @@ func (e *Entry) Join() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.entries[e.ref] = e
+	c.receivers.Store(e.ref, e)
 }
 
 // Leave removes the entry and its part of the heartbeat, and releases the queued messages.
@@ -63,6 +69,7 @@ func (e *Entry) Leave() {
 	c := e.cluster
 	c.mu.Lock()
 	delete(c.entries, e.ref)
+	c.receivers.Delete(e.ref)
 	c.reports.Delete(e.ref)
 	c.mu.Unlock()
 	e.mu.Lock()
@@ -112,8 +119,16 @@ type Role struct {
 	Serving    bool            // the replica leads, and its opening has committed
 }
 
-// Report publishes the replica's role, and replaces its part of the heartbeat.
+// Report publishes the replica's role, and replaces its part of the heartbeat. Only the replica calls it.
 func (e *Entry) Report(role Role, hb *control.Heartbeat) {
+	quiet := heartbeat.IsEmpty(hb)
+	if quiet && e.quietRole != nil && *e.quietRole == role {
+		return // most turns change nothing
+	}
+	e.quietRole = nil
+	if quiet {
+		e.quietRole = new(role)
+	}
 	c := e.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,11 +24,32 @@ type fitness struct {
 	storeLost bool // the broker has lacked the store for long; with hasStore unset too, the store is in doubt
 }
 
-// Broker describes a broker for an election of the member's shard. set is the shard's replica set.
+// describedBroker is a result of [Entry.Broker], with its arguments.
+type describedBroker struct {
+	node    string
+	tiered  bool
+	version uint64 // version of Cluster.mu at which the result was read
+	result  replica.Broker
+}
+
+// Broker describes a broker for an election of the member's shard. set is the shard's replica set. Only the
+// replica calls it, and asks about its leader in every turn.
 func (e *Entry) Broker(node string, set *control.Replication, tiered bool) replica.Broker {
-	c := e.cluster
-	c.mu.Lock()
+	c, last := e.cluster, &e.described
+	if last.node == node && last.tiered == tiered && c.mu.Unchanged(last.version) {
+		return last.result
+	}
+	version := c.mu.LockToRead() // mayCampaign sets needsTime, on which no remembered result depends
 	defer c.mu.Unlock()
+	result := c.describe(node, set, tiered)
+	if c.self.hasTime { // otherwise the result also depends on set and on the clocks
+		*last = describedBroker{node: node, tiered: tiered, version: version, result: result}
+	}
+	return result
+}
+
+// describe computes the result of [Entry.Broker]. The caller holds mu.
+func (c *Cluster) describe(node string, set *control.Replication, tiered bool) replica.Broker {
 	if node == c.Node {
 		return replica.Broker{
 			Unfit: c.self.unfit, Leaving: c.self.leaving, NotReady: !c.mayCampaign(set),
@@ -120,7 +141,7 @@ func (c *Cluster) resignAbandoned() {
 func (c *Cluster) sendResign(a control.Assignment) {
 	for _, node := range a.Replication.Members {
 		if s := c.peers.Outbound(node); s != nil {
-			s.Send(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})
+			s.SendAfterUnlock(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})
 		}
 	}
 }

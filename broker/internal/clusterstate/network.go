@@ -18,15 +18,13 @@ func (c *Cluster) Network() Network { return Network{c} }
 
 // Outbound implements [replica.Network].
 func (n Network) Outbound(node string) replica.Session {
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
 	if s := n.c.peers.Outbound(node); s != nil {
 		return s.ID()
 	}
 	return replica.Session{}
 }
 
-// outbound returns the session with the given id, or nil if it has ended. The caller holds mu.
+// outbound returns the session with the given id, or nil if it has ended.
 func (c *Cluster) outbound(id replica.Session) *peersession.Session {
 	if s := c.peers.Outbound(id.Peer); s != nil && s.ID() == id {
 		return s
@@ -39,9 +37,7 @@ func (n Network) Send(to replica.Session, m *replica.Message) bool {
 	if m.Kind.IsResponse() {
 		return n.respond(to, m)
 	}
-	n.c.mu.Lock()
 	s := n.c.outbound(to)
-	n.c.mu.Unlock() // copying batches must not delay other shards
 	if s == nil {
 		return false
 	}
@@ -54,13 +50,15 @@ func (n Network) Send(to replica.Session, m *replica.Message) bool {
 
 // respond sends a response on the session of its request, and on no later one.
 func (n Network) respond(to replica.Session, m *replica.Message) bool {
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
 	p := n.c.peers.Peer(to.Peer)
-	if p == nil || p.Inbound() == nil || p.Inbound().ID() != to {
+	if p == nil {
 		return false
 	}
-	return p.Inbound().Respond(m)
+	s := p.Inbound()
+	if s == nil || s.ID() != to {
+		return false
+	}
+	return s.Respond(m)
 }
 
 // LastPing implements [replica.Network].
@@ -75,12 +73,24 @@ const (
 	copyBurst       = 20 * time.Millisecond // how much unused time at the copy rate a later burst may use
 )
 
+// SetCopyRate replaces [ClusterConfig.CopyRate]. The time that earlier copies owe at the old rate is
+// forgiven.
+func (c *Cluster) SetCopyRate(bytesPerSecond int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if bytesPerSecond != c.copyRate {
+		c.copyRate = bytesPerSecond
+		c.copiedTill = 0
+		c.wakeLeaders()
+	}
+}
+
 // Pace implements [replica.Network].
 func (n Network) Pace(bytes int) time.Duration {
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cost := time.Duration(int64(bytes) * int64(time.Second) / cmp.Or(c.cfg.CopyRate, defaultCopyRate))
+	cost := time.Duration(int64(bytes) * int64(time.Second) / cmp.Or(c.copyRate, defaultCopyRate))
 	c.copiedTill = max(c.copiedTill, c.cfg.Boot()-copyBurst) + cost
 	return c.copiedTill
 }

@@ -53,7 +53,7 @@ func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound
 	}
 	s := p.Connect(incarnation, outbound, link)
 	if outbound {
-		s.Send(c.ping().Message()) // the pong wakes the leaders
+		s.SendAfterUnlock(c.ping().Message()) // the pong wakes the leaders
 		s.Greet(c.toAnnounce())
 	}
 	return &PeerSession{cluster: c, session: s}, nil
@@ -91,6 +91,25 @@ func (s *PeerSession) reportRollback(m *replica.Message) {
 // dispatch handles pings and leases, and returns the member that the message is for, if any. It runs
 // on the transport's goroutine, so a replica that waits for its disk delays no lease.
 func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Entry {
+	if !s.Accepts(m.Kind) {
+		return nil
+	}
+	if m.Election != nil {
+		return c.dispatchLocked(s, m)
+	}
+	if m.Kind != replica.Append {
+		heard := s.HearAck(m)
+		if !heard {
+			return c.dispatchLocked(s, m)
+		}
+	}
+	receiver, _ := c.receivers.Load(m.Shard)
+	entry, _ := receiver.(*Entry) // nil if the shard has no replica here
+	return entry
+}
+
+// dispatchLocked is dispatch for a message that concerns more than one replica.
+func (c *Cluster) dispatchLocked(s *peersession.Session, m *replica.Message) *Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entry := c.entries[m.Shard]
@@ -111,9 +130,9 @@ func (c *Cluster) dispatch(s *peersession.Session, m *replica.Message) *Entry {
 		s.HearResponse(m)
 	// No replica can respond, and silence would make the sender wait for a timeout.
 	case entry == nil && m.Kind == replica.Probe:
-		s.Respond(m.Refusal(replica.NotMember, 0))
+		s.RespondAfterUnlock(m.Refusal(replica.NotMember, 0))
 	case entry == nil && (m.Kind == replica.Poll || m.Kind == replica.Vote):
-		s.Respond(m.Absence(c.known[m.Shard]))
+		s.RespondAfterUnlock(m.Absence(c.known[m.Shard]))
 	}
 	c.receiveAssignment(s.Peer(), m)
 	return entry
@@ -142,7 +161,7 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 		LinkRate: uint64(c.links.judge.BestExcept(s.Peer().Name())),
 	}
 	pong.Wall, pong.Agreed = c.Time.ForPeer()
-	s.Respond(pong.Message())
+	s.RespondAfterUnlock(pong.Message())
 }
 
 func (c *Cluster) receivePong(s *peersession.Session, pong peersession.Pong) {
@@ -169,9 +188,11 @@ func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
 
 func (b localBroker) ReachabilityChanged(node string, unreachable bool) {
 	wait.Signal(b.c.changed)
-	if unreachable {
-		b.c.Log.Warn("peer is unreachable", "peer", node)
-	} else {
-		b.c.Log.Info("peer is reachable", "peer", node)
-	}
+	b.c.mu.AfterUnlock(func() {
+		if unreachable {
+			b.c.Log.Warn("peer is unreachable", "peer", node)
+		} else {
+			b.c.Log.Info("peer is reachable", "peer", node)
+		}
+	})
 }

@@ -34,11 +34,14 @@ func (c *Cluster) reviewLinks() {
 	l.slow.Store(slow)
 	c.wakeLeaders()
 	wait.Signal(c.changed)
-	if slow {
-		c.Log.Warn("links to the other brokers are slow; handing over the lead", "bits_per_second", int64(8*l.judge.BestExcept("")))
-	} else {
-		c.Log.Info("links to the other brokers are no longer slow")
-	}
+	bitsPerSecond := int64(8 * l.judge.BestExcept(""))
+	c.mu.AfterUnlock(func() {
+		if slow {
+			c.Log.Warn("links to the other brokers are slow; handing over the lead", "bits_per_second", bitsPerSecond)
+		} else {
+			c.Log.Info("links to the other brokers are no longer slow")
+		}
+	})
 }
 
 // SlowLinks reports whether this broker's links are much slower than those between the others.

@@ -20,7 +20,7 @@ type Reports struct {
 
 // Set replaces a shard's report, and reports whether a heartbeat should be sent without delay.
 func (x *Reports) Set(ref control.ShardRef, r *control.Heartbeat) (urgent bool) {
-	if isEmpty(r) {
+	if IsEmpty(r) {
 		x.Delete(ref) // thousands of healthy shards cost a heartbeat nothing
 		return false
 	}
@@ -49,7 +49,8 @@ func (x *Reports) AppendTo(hb *control.Heartbeat) {
 	}
 }
 
-func isEmpty(r *control.Heartbeat) bool {
+// IsEmpty reports whether a shard's report adds nothing to a heartbeat.
+func IsEmpty(r *control.Heartbeat) bool {
 	return len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0
 }
 

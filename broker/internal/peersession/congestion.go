@@ -2,7 +2,10 @@
 
 package peersession
 
-import "slices"
+import (
+	"slices"
+	"sync/atomic"
+)
 
 // grantTicks is how long a leader may hold up the others after it was woken, for example while its
 // disk hangs.
@@ -27,9 +30,18 @@ type Sender interface {
 // first may read its log, and only once the link has capacity, so no read is wasted.
 type sendQueue struct {
 	waiting   []Sender
-	granted   bool // the first may send
-	grantedAt int  // in ticks
+	granted   bool        // the first may send
+	grantedAt int         // in ticks
+	congested atomic.Bool // waiting is not empty
 }
+
+func (q *sendQueue) setWaiting(waiting []Sender) {
+	q.waiting = waiting
+	q.congested.Store(len(waiting) > 0)
+}
+
+// Congested reports whether any leader waits to send. It needs no lock.
+func (s *Session) Congested() bool { return s.queue.congested.Load() }
 
 // MaySend reports whether a leader may send batches. If it may not, it is woken when it may.
 func (s *Session) MaySend(leader Sender) bool {
@@ -55,7 +67,7 @@ func (s *Session) Shipped(leader Sender, sent bool) {
 // to be used, the leader has been woken and queues again.
 func (t *Table) ReturnGrants(leader Sender) {
 	for _, p := range t.peers {
-		if s := p.outbound; s != nil && s.isGranted(leader) {
+		if s := p.Outbound(); s != nil && s.isGranted(leader) {
 			s.grantNext()
 		}
 	}
@@ -67,14 +79,14 @@ func (s *Session) isGranted(leader Sender) bool {
 
 func (s *Session) enqueue(leader Sender) {
 	if !slices.Contains(s.queue.waiting, leader) {
-		s.queue.waiting = append(s.queue.waiting, leader)
+		s.queue.setWaiting(append(s.queue.waiting, leader))
 		s.grant()
 	}
 }
 
 // grantNext ends the first leader's grant.
 func (s *Session) grantNext() {
-	s.queue.waiting = slices.Delete(s.queue.waiting, 0, 1)
+	s.queue.setWaiting(slices.Delete(s.queue.waiting, 0, 1))
 	s.queue.granted = false
 	s.grant()
 }
@@ -86,7 +98,7 @@ func (s *Session) grant() {
 		return
 	}
 	// A replica that no longer leads would not return its grant.
-	q.waiting = slices.DeleteFunc(q.waiting, func(leader Sender) bool { return !leader.Leading() })
+	q.setWaiting(slices.DeleteFunc(q.waiting, func(leader Sender) bool { return !leader.Leading() }))
 	link, drains := s.link.(drainer)
 	if !drains || len(q.waiting) == 0 {
 		return
@@ -101,9 +113,8 @@ func (s *Session) grant() {
 
 // drained runs on the link's goroutine.
 func (s *Session) drained() {
-	lock := s.peer.table.cfg.Lock
-	lock.Lock()
-	defer lock.Unlock()
+	s.lock().Lock()
+	defer s.lock().Unlock()
 	s.grant()
 }
 

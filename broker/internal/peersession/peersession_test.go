@@ -5,7 +5,6 @@ package peersession
 import (
 	"reflect"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -23,7 +22,7 @@ type rig struct {
 
 func newRig() *rig {
 	r := &rig{now: time.Second}
-	r.Table = New(Config{Broker: r, Lock: new(sync.Mutex), Boot: func() time.Duration { return r.now }})
+	r.Table = New(Config{Broker: r, Lock: new(Mutex), Boot: func() time.Duration { return r.now }})
 	r.SetNodes("a", []control.Node{{ID: "a"}, {ID: "b", Incarnation: firstRun}})
 	return r
 }
@@ -44,7 +43,9 @@ func (r *rig) connect(outbound bool) (*Session, *fakeLink) {
 
 func (r *rig) tick(n int) {
 	for range n {
+		r.cfg.Lock.Lock()
 		r.Tick(func() Ping { return Ping{} })
+		r.cfg.Lock.Unlock()
 	}
 }
 
@@ -124,7 +125,7 @@ func TestRefusedAnnouncementIsSentOnce(t *testing.T) {
 	out.Announce(control.ShardRef{})
 	link.full = false
 	r.tick(2)
-	if want := []replica.Kind{replica.Ping, replica.Announce, replica.Ping}; !slices.Equal(link.sent, want) {
+	if want := []replica.Kind{replica.Announce, replica.Ping, replica.Ping}; !slices.Equal(link.sent, want) {
 		t.Errorf("sent %v, want %v", link.sent, want)
 	}
 }
@@ -168,5 +169,47 @@ func TestPingAndPongKeepTheirFields(t *testing.T) {
 	}
 	if !reflect.DeepEqual(pong.Message(), want) || PongOf(want) != pong {
 		t.Errorf("pong: %+v", pong.Message())
+	}
+}
+
+// lockProbe is a link that counts the messages that are sent while a lock is held.
+type lockProbe struct {
+	fakeLink
+	lock   *Mutex
+	locked int
+}
+
+func (l *lockProbe) Send(m *replica.Message) bool {
+	if l.lock.mu.TryLock() {
+		l.lock.mu.Unlock()
+	} else {
+		l.locked++
+	}
+	return l.fakeLink.Send(m)
+}
+
+func TestPingsAndPongsAreSentWithoutTheLock(t *testing.T) {
+	r := newRig()
+	link := &lockProbe{lock: r.cfg.Lock}
+	r.Peer("b").Connect(firstRun, true, link)
+	inbound := r.Peer("b").Connect(firstRun, false, link)
+	r.tick(1)
+	r.cfg.Lock.Lock()
+	inbound.RespondAfterUnlock(Pong{}.Message())
+	r.cfg.Lock.Unlock()
+	if want := []replica.Kind{replica.Ping, replica.Pong}; !slices.Equal(link.sent, want) || link.locked > 0 {
+		t.Errorf("sent %v, of which %d under the lock; want %v", link.sent, link.locked, want)
+	}
+}
+
+func TestAckThatReportsAFullDiskNeedsTheLock(t *testing.T) {
+	s, _ := newRig().connect(true)
+	ack := &replica.Message{Kind: replica.Ack, Generation: 2, Position: control.Position{Generation: 2}, DiskFull: true}
+	if s.HearAck(ack) {
+		t.Error("the ack was recorded without waking the other leaders")
+	}
+	s.HearResponse(ack)
+	if !s.HearAck(ack) {
+		t.Error("a second such ack still needs the lock")
 	}
 }

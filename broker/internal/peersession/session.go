@@ -4,6 +4,8 @@ package peersession
 
 import (
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/replica"
@@ -32,8 +34,9 @@ type Session struct {
 	lastPing time.Duration // time of an inbound session's last ping, on the lease clock
 
 	// Of an outbound session. They end with it, because its last responses may have been lost.
+	leasesMu    sync.Mutex // guards leases, so that an ack does not need the table's lock
 	leases      replica.Leases
-	diskFull    bool // the peer's disk, in its last response
+	diskFull    atomic.Bool // the peer's disk, in its last response
 	queue       sendQueue
 	unannounced []control.ShardRef // shards whose assignment is yet to be sent
 }
@@ -53,6 +56,8 @@ func (s *Session) CanFetch() bool {
 	return ok && f.CanFetch()
 }
 
+func (s *Session) lock() *Mutex { return s.peer.table.cfg.Lock }
+
 func (s *Session) broker() Broker { return s.peer.table.cfg.Broker }
 
 // Close ends the session. s may be nil, or closed already.
@@ -61,11 +66,11 @@ func (s *Session) Close() {
 		return
 	}
 	switch p := s.peer; s {
-	case p.outbound:
-		p.outbound = nil
+	case p.Outbound():
+		p.outbound.Store(nil)
 		s.broker().WakeLeaders()
-	case p.inbound:
-		p.inbound = nil
+	case p.Inbound():
+		p.inbound.Store(nil)
 		p.earlierPing = max(p.earlierPing, s.lastPing) // the peer may still count on that lease
 	default:
 		return
@@ -88,22 +93,38 @@ func (s *Session) countSilence() {
 // Send queues a request on an outbound session, and reports whether it did. It needs no lock.
 func (s *Session) Send(m *replica.Message) bool { return s.link.Send(m) }
 
-// Respond queues a response on an inbound session, and reports whether it did.
-func (s *Session) Respond(m *replica.Message) bool {
-	m.DiskFull = s.broker().DiskFull()
-	sent := s.link.Send(m)
-	if !sent {
-		s.Close() // after a dropped refusal, later pongs would renew a revoked lease
-	}
-	return sent
+// SendAfterUnlock is [Session.Send] for a caller that holds the lock, and ignores a refusal.
+func (s *Session) SendAfterUnlock(m *replica.Message) {
+	s.lock().AfterUnlock(func() { s.Send(m) })
 }
 
-// Accepts reports whether the session is open, and a message of this kind may arrive on it.
+// Respond queues a response on an inbound session, and reports whether it did. The caller must not
+// hold the lock.
+func (s *Session) Respond(m *replica.Message) bool {
+	m.DiskFull = s.broker().DiskFull()
+	if s.link.Send(m) {
+		return true
+	}
+	// After a dropped refusal, later pongs would renew a revoked lease. A pong may still pass until
+	// the session is closed. The follower reads [Table.LastPing] after that, so it counts that ping.
+	s.lock().Lock()
+	defer s.lock().Unlock()
+	s.Close()
+	return false
+}
+
+// RespondAfterUnlock is [Session.Respond] for a caller that holds the lock.
+func (s *Session) RespondAfterUnlock(m *replica.Message) {
+	s.lock().AfterUnlock(func() { s.Respond(m) })
+}
+
+// Accepts reports whether the session is open, and a message of this kind may arrive on it. It needs
+// no lock.
 func (s *Session) Accepts(kind replica.Kind) bool {
 	if kind.IsResponse() {
-		return s == s.peer.outbound
+		return s == s.peer.Outbound()
 	}
-	return s == s.peer.inbound
+	return s == s.peer.Inbound()
 }
 
 // HearPing records a ping. Call it before responding, because the pong renews the peer's leases.
@@ -146,13 +167,37 @@ func (s *Session) HearPong(pong Pong) {
 
 // HearResponse records the leases and the disk space that a response reports.
 func (s *Session) HearResponse(m *replica.Message) {
+	renewed := s.observe(m)
+	wasFull := s.diskFull.Swap(m.DiskFull)
 	// Leaders hold requests while they lack a lease or space, and nothing else would wake them.
-	renewed := m.Kind == replica.Pong && s.leases.Expired(s.peer.table.cfg.Boot())
-	if renewed || m.DiskFull != s.diskFull {
+	if renewed || m.DiskFull != wasFull {
 		s.broker().WakeLeaders()
 	}
-	s.diskFull = m.DiskFull
+}
+
+// HearAck is [Session.HearResponse] for an ack that concerns only its own shard. It needs no lock. If it
+// returns false, it has recorded nothing.
+func (s *Session) HearAck(m *replica.Message) (heard bool) {
+	if m.Kind != replica.Ack || m.DiskFull != s.diskFull.Load() {
+		return false
+	}
+	s.observe(m)
+	return true
+}
+
+// observe passes a response to the leases. It reports whether a pong has renewed expired ones.
+func (s *Session) observe(m *replica.Message) (renewed bool) {
+	s.leasesMu.Lock()
+	defer s.leasesMu.Unlock()
+	renewed = m.Kind == replica.Pong && s.leases.Expired(s.peer.table.cfg.Boot())
 	s.leases.Observe(m)
+	return renewed
+}
+
+func (s *Session) leaseEnd(ref control.ShardRef, generation uint64) time.Duration {
+	s.leasesMu.Lock()
+	defer s.leasesMu.Unlock()
+	return s.leases.Until(ref, generation)
 }
 
 // Greet sends the assignments of the given shards on a new outbound session.

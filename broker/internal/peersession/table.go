@@ -12,6 +12,8 @@
 //
 // The caller holds [Config.Lock] for every call, unless a method says otherwise. That lock also guards
 // the caller's replicas, so no wake-up is lost between reading a peer's state and waiting for a change.
+// The methods that each batch calls need no lock. They read atomic fields, which change only under the
+// lock. Store such a field before waking the replicas, or one may read the old value and keep waiting.
 package peersession
 
 import (
@@ -19,7 +21,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/broker/internal/diskhealth"
@@ -41,7 +43,7 @@ type Broker interface {
 	WakeElectors()
 	// ReachabilityChanged reports a change of [Peer.Unreachable].
 	ReachabilityChanged(node string, unreachable bool)
-	// DiskFull reports whether the broker's disk is down to its reserve.
+	// DiskFull reports whether the broker's disk is down to its reserve. It is called without the lock.
 	DiskFull() bool
 	// Assignment returns the newest known assignment of a shard, for an announcement.
 	Assignment(control.ShardRef) (control.Assignment, bool)
@@ -50,7 +52,7 @@ type Broker interface {
 // Config configures a [Table]. All fields are required.
 type Config struct {
 	Broker Broker
-	Lock   sync.Locker          // the table takes it only when a link reports capacity
+	Lock   *Mutex               // the table takes it only in methods that are called without it
 	Boot   func() time.Duration // the lease clock
 }
 
@@ -58,19 +60,26 @@ type Config struct {
 type Table struct {
 	cfg      Config
 	peers    map[string]*Peer
-	sessions uint64 // number of sessions so far
-	ticks    int    // number of ticks so far
+	byName   atomic.Pointer[map[string]*Peer] // a copy of peers that is never modified
+	sessions uint64                           // number of sessions so far
+	ticks    int                              // number of ticks so far
 }
 
 // New returns a table without peers.
-func New(cfg Config) *Table { return &Table{cfg: cfg, peers: map[string]*Peer{}} }
+func New(cfg Config) *Table {
+	t := &Table{cfg: cfg, peers: map[string]*Peer{}}
+	t.publishPeers()
+	return t
+}
+
+func (t *Table) publishPeers() { t.byName.Store(new(maps.Clone(t.peers))) }
 
 // Peer is the state of one other broker.
 type Peer struct {
 	table             *Table
 	node              control.Node
 	incarnation       control.Incarnation // the latest accepted
-	outbound, inbound *Session
+	outbound, inbound atomic.Pointer[Session]
 	earlierPing       time.Duration // last ping on any closed inbound session
 
 	sincePing, sincePong int // in ticks
@@ -89,11 +98,11 @@ type Peer struct {
 // Name returns the peer's node name.
 func (p *Peer) Name() string { return p.node.ID }
 
-// Outbound returns the session that this broker dialed, or nil.
-func (p *Peer) Outbound() *Session { return p.outbound }
+// Outbound returns the session that this broker dialed, or nil. It needs no lock.
+func (p *Peer) Outbound() *Session { return p.outbound.Load() }
 
-// Inbound returns the session that the peer dialed, or nil.
-func (p *Peer) Inbound() *Session { return p.inbound }
+// Inbound returns the session that the peer dialed, or nil. It needs no lock.
+func (p *Peer) Inbound() *Session { return p.inbound.Load() }
 
 // Unreachable reports whether either direction has been silent for a second.
 func (p *Peer) Unreachable() bool { return p.unreachable }
@@ -109,15 +118,15 @@ func (p *Peer) LacksStore() bool { return !p.hasStore }
 
 // Disk returns what the peer has reported about its disk.
 func (p *Peer) Disk() diskhealth.PeerDisk {
-	current := p.outbound != nil && !p.unreachable
+	current := p.Outbound() != nil && !p.unreachable
 	return diskhealth.PeerDisk{Known: p.reportsDelay && current, Delay: p.delay, Unfit: p.unfit}
 }
 
 // Status returns the peer as an election sees it.
 func (p *Peer) Status() replica.Broker {
 	b := replica.Broker{StartID: p.incarnation.StartID, Alive: p.alive, Unfit: p.unfit, Hung: p.Disk().Hangs()}
-	if p.inbound != nil {
-		b.Inbound = p.inbound.id
+	if p.Inbound() != nil {
+		b.Inbound = p.Inbound().id
 	}
 	return b
 }
@@ -125,8 +134,8 @@ func (p *Peer) Status() replica.Broker {
 // Len returns the number of peers, connected or not.
 func (t *Table) Len() int { return len(t.peers) }
 
-// Peer returns the peer with the given name, or nil.
-func (t *Table) Peer(node string) *Peer { return t.peers[node] }
+// Peer returns the peer with the given name, or nil. It needs no lock.
+func (t *Table) Peer(node string) *Peer { return (*t.byName.Load())[node] }
 
 // All returns the peers in no fixed order. Use [Table.Sorted] to send or log.
 func (t *Table) All() iter.Seq[*Peer] { return maps.Values(t.peers) }
@@ -140,10 +149,10 @@ func (t *Table) Sorted() []*Peer {
 	return peers
 }
 
-// Outbound returns the session that this broker dialed to node, or nil.
+// Outbound returns the session that this broker dialed to node, or nil. It needs no lock.
 func (t *Table) Outbound(node string) *Session {
-	if p := t.peers[node]; p != nil {
-		return p.outbound
+	if p := t.Peer(node); p != nil {
+		return p.Outbound()
 	}
 	return nil
 }
@@ -151,7 +160,7 @@ func (t *Table) Outbound(node string) *Session {
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
 func (t *Table) Undialed() (nodes []control.Node) {
 	for _, p := range t.Sorted() {
-		if p.outbound == nil {
+		if p.Outbound() == nil {
 			nodes = append(nodes, p.node)
 		}
 	}
@@ -160,6 +169,7 @@ func (t *Table) Undialed() (nodes []control.Node) {
 
 // SetNodes updates the peers from the catalog. self is the name of this broker.
 func (t *Table) SetNodes(self string, nodes []control.Node) {
+	defer t.publishPeers() // a new peer has no session yet, and a removed one no longer
 	for _, n := range nodes {
 		if n.ID == self {
 			continue
@@ -203,16 +213,16 @@ func (t *Table) Admit(node string, incarnation control.Incarnation) (*Peer, erro
 func (p *Peer) Connect(incarnation control.Incarnation, outbound bool, link Link) *Session {
 	t := p.table
 	p.meet(incarnation)
-	t.cfg.Broker.WakeElectors()
 	t.sessions++ // an id is never reused, so nothing meant for an old session reaches this one
 	s := &Session{peer: p, id: replica.Session{Peer: p.node.ID, ID: t.sessions}, link: link}
 	if outbound {
-		p.outbound.Close()
-		p.outbound = s
+		p.Outbound().Close()
+		p.outbound.Store(s)
 	} else {
-		p.inbound.Close()
-		p.inbound = s
+		p.Inbound().Close()
+		p.inbound.Store(s)
 	}
+	t.cfg.Broker.WakeElectors()
 	return s
 }
 
@@ -226,15 +236,15 @@ func (p *Peer) meet(incarnation control.Incarnation) {
 	p.unfit = false
 	p.hasStore = false
 	p.table.cfg.Broker.WakeElectors()
-	p.outbound.Close()
-	p.inbound.Close()
+	p.Outbound().Close()
+	p.Inbound().Close()
 }
 
 // CloseAll ends every session.
 func (t *Table) CloseAll() {
 	for _, p := range t.Sorted() {
-		p.outbound.Close()
-		p.inbound.Close()
+		p.Outbound().Close()
+		p.Inbound().Close()
 	}
 }
 
@@ -248,10 +258,10 @@ func (t *Table) Tick(ping func() Ping) {
 		if p.sincePing >= unreachableTicks {
 			p.setAlive(false)
 		}
-		p.outbound.countSilence()
-		p.inbound.countSilence()
-		if s := p.outbound; s != nil {
-			s.Send(ping().Message())
+		p.Outbound().countSilence()
+		p.Inbound().countSilence()
+		if s := p.Outbound(); s != nil {
+			s.SendAfterUnlock(ping().Message())
 			s.expireGrant()
 			s.flushAnnouncements()
 		}
@@ -281,8 +291,8 @@ func (t *Table) LastPing(id replica.Session) time.Duration {
 	switch {
 	case p == nil: // it was removed from the cluster, and its record with it
 		return t.cfg.Boot()
-	case p.inbound != nil && p.inbound.id == id:
-		return p.inbound.lastPing
+	case p.Inbound() != nil && p.Inbound().id == id:
+		return p.Inbound().lastPing
 	}
 	return p.earlierPing
 }
@@ -290,14 +300,14 @@ func (t *Table) LastPing(id replica.Session) time.Duration {
 // LeaseEnd returns the time until which a majority will not replace the leader of a generation.
 func (t *Table) LeaseEnd(ref control.ShardRef, generation uint64, set *control.Replication) time.Duration {
 	ends := make([]time.Duration, 0, 8)
-	t.eachFollower(set, func(s *Session) { ends = append(ends, s.leases.Until(ref, generation)) })
+	t.eachFollower(set, func(s *Session) { ends = append(ends, s.leaseEnd(ref, generation)) })
 	return replica.Quorum(ends, set.Majority())
 }
 
-// FollowerSpace counts the connected followers with and without free disk space.
+// FollowerSpace counts the connected followers with and without free disk space. It needs no lock.
 func (t *Table) FollowerSpace(set *control.Replication) (free, full int) {
 	t.eachFollower(set, func(s *Session) {
-		if s.diskFull {
+		if s.diskFull.Load() {
 			full++
 		} else {
 			free++
@@ -309,7 +319,7 @@ func (t *Table) FollowerSpace(set *control.Replication) (free, full int) {
 // AnyDiskFull reports whether a connected peer's disk is full.
 func (t *Table) AnyDiskFull() bool {
 	for _, p := range t.peers {
-		if p.outbound != nil && p.outbound.diskFull {
+		if p.Outbound() != nil && p.Outbound().diskFull.Load() {
 			return true
 		}
 	}

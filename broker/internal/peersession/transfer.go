@@ -41,10 +41,10 @@ func (s *Session) Outbox() Outbox {
 
 // Supplying reports whether the peer's batches for a shard's repair are arriving. p may be nil.
 func (p *Peer) Supplying(ref control.ShardRef) bool {
-	if p == nil || p.inbound == nil {
+	if p == nil || p.Inbound() == nil {
 		return false
 	}
-	link, ok := p.inbound.link.(interleaver)
+	link, ok := p.Inbound().link.(interleaver)
 	return ok && link.Supplying(ref)
 }
 
@@ -71,8 +71,8 @@ func (s *Session) MayOvertake(leader Sender, ref control.ShardRef) bool {
 // Links returns the peers to which this broker has a session, in no fixed order.
 func (t *Table) Links() (peers []linkhealth.Peer) {
 	for name, p := range t.peers {
-		if p.outbound != nil {
-			peers = append(peers, linkhealth.Peer{Name: name, Link: p.outbound.Outbox(), Reported: float64(p.linkRate)})
+		if p.Outbound() != nil {
+			peers = append(peers, linkhealth.Peer{Name: name, Link: p.Outbound().Outbox(), Reported: float64(p.linkRate)})
 		}
 	}
 	return peers
