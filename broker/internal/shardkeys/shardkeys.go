@@ -49,7 +49,8 @@ type State struct {
 
 // TooMany returns the error for a key index that does not fit in the node's memory limit.
 func TooMany(memory *hot.KeyMemory) *code.Error {
-	return code.New(code.TooMany, "key indexes have reached the node's limit of %d bytes (storage.key_memory)", memory.Limit()).
+	return code.New(code.TooMany, "key indexes have reached the node's limit of %d bytes (storage.key_memory); raise that, or "+
+		"limits.memory if it has its default", memory.Limit()).
 		With(code.DetailLimit, uint64(memory.Limit())).Retry(time.Second)
 }
 

@@ -48,7 +48,7 @@ type Shutdown struct {
 
 // Limits bound the resources that clients can use.
 type Limits struct {
-	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory, in_flight and tier.cache to fit"`
+	Memory                Size     `yaml:"memory" default:"0" doc:"Memory that the process may use; 0 uses the limit of its cgroup, if any. The node refuses work before reaching it, and lowers the defaults of key_memory, group_memory, in_flight and tier.cache to fit. If you set it, it also raises those of key_memory and group_memory"`
 	Connections           int      `yaml:"connections" default:"10000" min:"1" max:"1000000" doc:"Maximum number of client connections"`
 	ConnectionsPerAddress int      `yaml:"connections_per_address" default:"0" min:"0" max:"1000000" doc:"Maximum client connections from one IP address; 0 means no separate limit"`
 	TLSSockets            int      `yaml:"tls_sockets" default:"0" min:"0" max:"10000000" doc:"Maximum TCP connections of native clients over TLS, which use one for each connection and busy lane; 0 means an eighth of the file descriptor limit. Logs get correspondingly fewer descriptors"`

@@ -17,28 +17,47 @@ func CgroupMemory() int64 {
 	return int64(limit)
 }
 
-// fitMemory lowers the default memory budgets to fit the process's limit. Values that were set
-// explicitly are kept.
-func (l *loader) fitMemory(c *Config) {
-	if c.Limits.Memory == 0 && l.in.Memory > 0 {
+// fitMemory fits the default memory budgets to the process's limit. Values that were set explicitly
+// are kept. It returns the settings that it has raised.
+func (l *loader) fitMemory(c *Config) (raised []string) {
+	// A cgroup's limit raises nothing, because other programs may share it.
+	explicit := c.Limits.Memory > 0
+	if !explicit && l.in.Memory > 0 {
 		c.Limits.Memory = max(Size(l.in.Memory), minMemory)
 	}
 	mib := c.Limits.Memory >> 20
 	if mib <= 0 {
-		return
+		return nil
 	}
-	l.capDefault(&c.Storage.KeyMemory, mib/4<<20)
-	l.capDefault(&c.Storage.GroupMemory, mib/8<<20)
+	for _, b := range []struct {
+		budget *Size
+		share  Size
+	}{{&c.Storage.KeyMemory, mib / 4 << 20}, {&c.Storage.GroupMemory, mib / 8 << 20}} {
+		l.capDefault(b.budget, b.share)
+		if f := l.defaultField(b.budget); f != nil && explicit && *b.budget < b.share {
+			*b.budget = b.share
+			raised = append(raised, f.path+"="+f.text())
+		}
+	}
 	l.capDefault(&c.Tier.Cache, mib/8<<20)
 	l.capDefault(&c.Limits.InFlightConnection, max(mib/16<<20, c.Limits.Frame))
 	l.capDefault(&c.Limits.InFlight, max(mib/8<<20, c.Limits.InFlightConnection))
+	return raised
 }
 
 // capDefault lowers a setting to most, unless it was set explicitly.
 func (l *loader) capDefault(v *Size, most Size) {
+	if l.defaultField(v) != nil {
+		*v = min(*v, most)
+	}
+}
+
+// defaultField returns the field of a setting, or nil if it was set explicitly.
+func (l *loader) defaultField(v *Size) *field {
 	for _, f := range l.fields {
 		if f.origin == Default && f.value.Addr().Interface() == v {
-			*v = min(*v, most)
+			return f
 		}
 	}
+	return nil
 }

@@ -14,6 +14,8 @@ func TestDefaultsFitMemoryLimit(t *testing.T) {
 		{cgroup: 64 << 30, want: [4]Size{1024, 256, 128, 64}},
 		{cgroup: 512 << 20, want: [4]Size{128, 64, 64, 32}},
 		{64 << 30, Flag{Path: "limits.memory", Value: "256MiB"}, [4]Size{64, 32, 32, 16}},
+		{0, Flag{Path: "limits.memory", Value: "3GiB"}, [4]Size{768, 384, 128, 64}},
+		{512 << 20, Flag{Path: "limits.memory", Value: "64GiB"}, [4]Size{16384, 8192, 128, 64}},
 		{512 << 20, Flag{Path: "storage.key_memory", Value: "1GiB"}, [4]Size{1024, 64, 64, 32}},
 		{512 << 20, Flag{Path: "limits.in_flight_per_connection", Value: "100MiB"}, [4]Size{128, 64, 100, 100}},
 	} {
@@ -29,6 +31,13 @@ func TestDefaultsFitMemoryLimit(t *testing.T) {
 		if got := [4]Size{s.KeyMemory >> 20, s.GroupMemory >> 20, l.InFlight >> 20, l.InFlightConnection >> 20}; got != c.want {
 			t.Errorf("cgroup limit %d with %+v: got %d MiB, want %d", c.cgroup, c.set, got, c.want)
 		}
+	}
+}
+
+func TestMemoryLimitRaisesOnlyDefaults(t *testing.T) {
+	r := load(t, Input{Environ: []string{"HOME=/home/u", "MARGAY_LIMITS_MEMORY=64GiB", "MARGAY_STORAGE_GROUP_MEMORY=1MiB"}})
+	if r.Config.Storage.GroupMemory != 1<<20 || len(r.Raised) != 1 || r.Raised[0] != "storage.key_memory=16GiB" {
+		t.Errorf("the groups have %d bytes, and the raised settings are %q", r.Config.Storage.GroupMemory, r.Raised)
 	}
 }
 
