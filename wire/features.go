@@ -108,6 +108,8 @@ const (
 	FeatureCredit Features = 1 << 53
 	// FeatureStrictStarts: FlagStrictStarts of Consume.
 	FeatureStrictStarts Features = 1 << 55
+	// FeatureRouteChanges: the broker may send RouteChanges.
+	FeatureRouteChanges Features = 1 << 57
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

@@ -153,7 +153,8 @@ const (
 
 	TypeImport Type = 170
 
-	TypeCredit Type = 180
+	TypeCredit       Type = 180
+	TypeRouteChanges Type = 185
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -175,7 +176,7 @@ var typeNames = [...]string{
 	TypeSettled: "settled", TypeExtend: "extend", TypeExtended: "extended", TypeFlow: "flow",
 	TypeLeave: "leave", TypeConsumeEnd: "consume_end", TypeGroupCommand: "group_command", TypeGroupDone: "group_done",
 	TypeGroupQuery: "group_query", TypeGroupInfos: "group_infos", TypeBrowse: "browse", TypeBrowsed: "browsed",
-	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers",
+	TypeFollow: "follow", TypeRoutes: "routes", TypeBrokers: "brokers", TypeRouteChanges: "route_changes",
 	TypeProducerClose: "producer_close", TypeGroupChanged: "group_changed", TypeShardTime: "shard_time",
 	TypeReadCopy: "read_copy", TypeCopyBounds: "copy_bounds", TypeCopyData: "copy_data",
 	TypeConnectionList: "connection_list", TypeConnections: "connections", TypeConnectionClose: "connection_close",

@@ -223,6 +223,7 @@ func samples() []sample {
 		{"cursor_delete_shard", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2}},
 		{"follow", 0, &Follow{Log: log, Stop: true}},
 		{"routes", 0, &Routes{Log: log, MapVersion: 9, Shards: []Route{{"b1:7420", 3}, {"", 4}}}},
+		{"route_changes", 0, &RouteChanges{Log: log, MapVersion: 9, Changes: []RouteChange{{1, "b1:7420", 3}, {70, "", 4}}}},
 		{"brokers", 0, &Brokers{Addresses: []string{"b1:7420", "b2:7420"}}},
 		{"cursors", 12, &Cursors{Cursors: []CursorInfo{
 			{"meter-7", 0, 2001, 7, 1_700_000_000_000_000, true}, {"n", 1, 0, 0, -1, false},

@@ -153,9 +153,25 @@ func (r *routeFeed) changes() (out []byte, withheld bool) {
 			continue
 		}
 		r.logs[id] = next
-		out = wire.AppendFrame(out, 0, next)
+		out = wire.AppendFrame(out, 0, r.update(sent, next))
 	}
 	return out, withheld
+}
+
+// update returns the frame that takes the client from the routes sent, which may be nil, to next.
+func (r *routeFeed) update(sent, next *wire.Routes) wire.Frame {
+	merges := wire.Features(r.lane.conn.features.Load()).Has(wire.FeatureRouteChanges)
+	// Only Routes reports a log's number of shards, or its deletion.
+	if !merges || sent == nil || len(sent.Shards) != len(next.Shards) {
+		return next
+	}
+	f := &wire.RouteChanges{Log: next.Log, MapVersion: next.MapVersion}
+	for i, route := range next.Shards {
+		if route != sent.Shards[i] {
+			f.Changes = append(f.Changes, wire.RouteChange{Shard: uint32(i), Address: route.Address, Generation: route.Generation})
+		}
+	}
+	return f
 }
 
 func sameRoute(r wire.Route, s router.Shard) bool {

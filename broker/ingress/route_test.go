@@ -159,6 +159,41 @@ func TestRouteChangesArePushed(t *testing.T) {
 	}
 }
 
+func TestOnlyChangedRoutesArePushed(t *testing.T) {
+	f, table := startFollower(t, start(t, nil))
+	route := func(addresses ...string) {
+		log := &router.Log{ID: router.LogID(f.log.ID), Name: "default/default/" + f.log.Name, Info: &f.log}
+		for _, address := range addresses {
+			log.Shards = append(log.Shards, router.Shard{Leader: "other", Address: address, Generation: 1})
+		}
+		table.Swap(router.New(table.Load().Version()+1, "n1", []*router.Log{log}))
+	}
+	route("a:1", "a:1", "a:1")
+	l := f.lane(f.dial())
+	features := wire.AllFeatures | wire.FeatureRouting | wire.FeatureGrowth | wire.FeatureRouteChanges
+	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features}, &wire.HelloOk{})
+	f.want(l, &wire.Auth{Token: "good"}, &wire.AuthOk{})
+	f.want(l, &wire.Follow{Log: f.log.ID}, &wire.Brokers{})
+	wantAll := func(when string, shards int) {
+		t.Helper()
+		var routes wire.Routes
+		if f.next(l, &routes); len(routes.Shards) != shards {
+			t.Errorf("%s: %+v, want %d shards", when, routes, shards)
+		}
+	}
+	wantAll("at first", 3)
+	route("a:1", "b:1", "a:1")
+	var changes wire.RouteChanges
+	f.next(l, &changes)
+	if len(changes.Changes) != 1 || changes.Changes[0] != (wire.RouteChange{Shard: 1, Address: "b:1", Generation: 1}) {
+		t.Errorf("after the move: %+v", changes)
+	}
+	route("a:1", "b:1", "a:1", "b:1")
+	wantAll("after the growth", 4)
+	table.Swap(router.New(9, "n1", nil))
+	wantAll("after the deletion", 0)
+}
+
 func TestUnknownLogIsRetryableWithoutControlPlane(t *testing.T) {
 	var current atomic.Bool
 	f := start(t, func(c *ingress.Config) { c.Peers = &ingress.Peers{CatalogCurrent: current.Load} })

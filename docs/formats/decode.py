@@ -1044,6 +1044,7 @@ FRAMES = {
     ),
     77: ("browsed", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("next", "Q"), ("messages", "messages")]),
     78: ("follow", [("log", "log"), ("stop", "bool")]),
+    185: ("route_changes", [("log", "log"), ("map_version", "Q"), ("changes", [("shard", "I"), ("address", "text"), ("generation", "Q")])]),
     79: ("routes", [("log", "log"), ("map_version", "Q"), ("shards", [("address", "text"), ("generation", "Q")])]),
     80: ("brokers", [("addresses", "addresses")]),
 }

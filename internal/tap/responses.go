@@ -77,6 +77,7 @@ func (t *Tap) readRoutes(f frame) frame {
 	var (
 		info    wire.LogInfo
 		routes  wire.Routes
+		moves   wire.RouteChanges
 		brokers wire.Brokers
 		failure wire.Error
 		changed wire.Frame
@@ -98,6 +99,11 @@ func (t *Tap) readRoutes(f frame) frame {
 			t.redirect(&routes.Shards[i].Address)
 		}
 		changed = &routes
+	case f.parse(&moves):
+		for i := range moves.Changes {
+			t.redirect(&moves.Changes[i].Address)
+		}
+		changed = &moves
 	case f.parse(&brokers):
 		for i := range brokers.Addresses {
 			t.redirect(&brokers.Addresses[i])
