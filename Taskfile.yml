@@ -123,13 +123,13 @@ tasks:
       - "{{.FRESH}} ./bench/... {{.CLI_ARGS}}"
 
   test-race:
-    desc: test the broker, the client and the Kafka listener under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
+    desc: test the transports, the broker, the client and the Kafka listener under the race detector; needs gcc (`long` covers all packages, and the servers that tests start)
     vars:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
       SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
         ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
-        ./router/... ./client/... ./node/internal/filepool ./kafka/...
+        ./wire/session ./router/... ./client/... ./node/internal/filepool ./kafka/...
     cmds:
       - CGO_ENABLED=1 {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
       # The concurrent tests of a package that is otherwise sequential.

@@ -1,4 +1,4 @@
-# Runs the gate, which each change must pass.
+# Runs the gate, which each change must pass, and the race detector for each pull request.
 name: check
 
 on:
@@ -26,3 +26,19 @@ jobs:
         with:
           fetch-depth: 0
       - uses: ./.github/actions/ci
+
+  # A job of its own, because the detector needs every package compiled again, which would slow the gate down.
+  race:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-latest
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/ci
+        with:
+          tasks: test-race

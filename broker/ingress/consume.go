@@ -77,6 +77,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	for _, p := range parts {
 		l.readFrom(p.Shard.(*host.Shard)) // consumed returns no other type
 	}
+	l.fillSilence()
 	x := &consuming{l, q}
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		q.Leave() // the consumer has received nothing

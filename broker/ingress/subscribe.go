@@ -62,8 +62,20 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 // configure applies the log's quota and the connection's features to a subscription or a watch's feed.
 func (l *lane) configure(sub *stream.Subscription, log batch.LogID) {
 	sub.ChargeTo(l.conn.srv.account(log))
+	l.lane.ExpectBulk() // a replay must yield to responses from its first write on
 	if wire.Features(l.conn.features.Load()).Has(wire.FeatureQuietLanes) {
 		sub.OmitRepeatedProgress()
+	}
+	l.fillSilence()
+}
+
+// noProgress is a Progress of no shard. Subscribers, watchers and consumers ignore it.
+var noProgress = wire.AppendFrame(nil, 0, &wire.Progress{Shard: wire.AllShards})
+
+// fillSilence keeps proxies from closing the socket of a quiet lane. A client of 0.12 does not do that itself.
+func (l *lane) fillSilence() {
+	if wire.Features(l.conn.features.Load()).Has(wire.FeatureQuietLanes) {
+		l.lane.SetFiller(noProgress)
 	}
 }
 

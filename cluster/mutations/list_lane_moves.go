@@ -77,5 +77,41 @@ func laneMoveRules() []mutation {
 
 			caught: by("wire/session", "TestWrongClientOnASharedLink"),
 		},
+		{
+			name: "link-window-unbounded",
+			why:  "Many replays would put megabytes ahead of every response.",
+			file: "wire/session/tls_writers.go",
+			old:  "return c.window.size - c.window.inFlight()",
+			new:  "return c.window.size",
+
+			caught: by("wire/session", "TestLanesOnTheLinkAreBoundedTogether"),
+		},
+		{
+			name: "filler-inside-a-frame",
+			why:  "A filler would become a part of a record.",
+			file: "wire/session/tls_keepalive.go",
+			old:  "if !s.written.betweenFrames() {",
+			new:  "if false {",
+
+			caught: by("wire/session", "TestFillersPassOnlyBetweenFrames"),
+		},
+		{
+			name: "filler-for-an-older-server",
+			why:  "A broker of 0.12 would respond to the filler with an error.",
+			file: "wire/session/tls_keepalive.go",
+			old:  "if socket.takesFillers {",
+			new:  "if s.conn.join != nil {",
+
+			caught: by("wire/session", "TestOlderServerGetsNoFiller"),
+		},
+		{
+			name: "bulk-lane-starves",
+			why:  "Busy lanes would make a replay time out.",
+			file: "wire/session/quic_stream.go",
+			old:  "starved = n == 0",
+			new:  "starved = false",
+
+			caught: by("wire/session", "TestYieldingLaneDoesNotStarve"),
+		},
 	}
 }

@@ -21,12 +21,18 @@ const bulkRead = 512
 type progress struct {
 	at    atomic.Pointer[time.Time] // when a slow write last advanced
 	reads atomic.Uint64             // number of reads of at least bulkRead bytes
+	fresh atomic.Uint64             // number of those that show that the peer is alive
 }
 
-// read notes that n bytes have arrived. It does nothing on a nil progress.
-func (p *progress) read(n int) {
-	if p != nil && n >= bulkRead {
-		p.reads.Add(1)
+// read notes that n bytes have arrived. Unless fresh is set, they may be a backlog from a peer that has died since.
+// It does nothing on a nil progress.
+func (p *progress) read(n int, fresh bool) {
+	if p == nil || n < bulkRead {
+		return
+	}
+	p.reads.Add(1)
+	if fresh {
+		p.fresh.Add(1)
 	}
 }
 
@@ -56,6 +62,10 @@ func (l *Lane) Progress() time.Time {
 
 // Arrivals returns a count that rises while any lane of the connection reads large frames, however slowly.
 func (l *Lane) Arrivals() uint64 { return l.shared.progress.reads.Load() }
+
+// SignsOfLife returns a count that rises while data for any lane of the connection arrives, which a response may
+// have to wait behind. Keepalives do not count, because a peer's transport sends them even if its owner hangs.
+func (l *Lane) SignsOfLife() uint64 { return l.shared.progress.fresh.Load() }
 
 // RoundTrip returns the round-trip time of the connection's path without queueing, or zero if it is
 // unknown. Over TLS it is the time of the TCP handshake, which a proxy hides.

@@ -42,6 +42,15 @@ var bigBuffers = sync.Pool{New: func() any { return new([bigBuffer]byte) }}
 // It returns [io.EOF] if the peer has finished cleanly. An invalid header, or a body above the
 // limit set by [Conn.SetMaxFrame], ends the connection.
 func (l *Lane) ReadHeader() (wire.Header, error) {
+	for {
+		h, err := l.nextHeader()
+		if !l.isFiller(h) {
+			return h, err
+		}
+	}
+}
+
+func (l *Lane) nextHeader() (wire.Header, error) {
 	if err := l.Skip(l.in.rest); err != nil {
 		return wire.Header{}, err
 	}

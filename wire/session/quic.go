@@ -91,7 +91,7 @@ func (c *quicConn) OpenLane(ctx context.Context) (*Lane, error) {
 		}
 		return nil, e
 	}
-	return newLane(c.shared, quicStream{st, c}), nil
+	return c.newLane(st), nil
 }
 
 func (c *quicConn) openStream(ctx context.Context) (*quic.Stream, error) {
@@ -109,7 +109,7 @@ func (c *quicConn) AcceptLane(ctx context.Context) (*Lane, error) {
 	if err != nil {
 		return nil, convert("accept lane", err)
 	}
-	return newLane(c.shared, quicStream{st, c}), nil
+	return c.newLane(st), nil
 }
 
 func (c *quicConn) SetMaxFrame(n uint32) { c.maxFrame.Store(n) }

@@ -21,13 +21,18 @@ const (
 
 // quicStream is the stream of a lane over QUIC.
 type quicStream struct {
-	s    *quic.Stream
-	conn *quicConn
+	s        *quic.Stream
+	conn     *quicConn
+	priority *streamPriority
+}
+
+func (c *quicConn) newLane(s *quic.Stream) *Lane {
+	return newLane(c.shared, quicStream{s: s, conn: c, priority: new(streamPriority)})
 }
 
 func (q quicStream) Read(p []byte) (int, error) {
 	n, err := q.s.Read(p)
-	q.conn.progress.read(n)
+	q.conn.progress.read(n, true) // QUIC's idle timeout ends the reads of a backlog
 	if err != nil {
 		err = convert("lane read", err)
 	}
@@ -40,9 +45,11 @@ func (q quicStream) Write(p []byte, _ bool) (int, error) {
 		_, err := q.s.Write(nil)
 		return 0, convert("lane write", err)
 	}
+	bulk := q.priority.begin(len(p))
+	defer q.priority.end(q.s)
 	written := 0
 	for written < len(p) {
-		n, err := q.writeChunk(p[written:min(len(p), written+maxChunk)])
+		n, err := q.writeChunk(p[written:min(len(p), written+maxChunk)], bulk)
 		written += n
 		if err != nil {
 			return written, err
@@ -61,12 +68,16 @@ func (q quicStream) tryWrite(p []byte) bool {
 }
 
 // writeChunk writes p. It fails if no byte is accepted for the write timeout.
-func (q quicStream) writeChunk(p []byte) (written int, err error) {
+func (q quicStream) writeChunk(p []byte, bulk bool) (written int, err error) {
 	limit := q.conn.cfg.WriteTimeout
+	// A starved lane needs a second step before the timeout.
+	step := min(watchEvery, limit/2)
 	moved := time.Now()
+	starved := false
 	for {
+		q.priority.yield(q.s, bulk && !starved)
 		began := time.Now()
-		_ = q.s.SetWriteDeadline(began.Add(min(watchEvery, limit))) // never fails on an open stream; Write reports a closed one
+		_ = q.s.SetWriteDeadline(began.Add(step)) // never fails on an open stream; Write reports a closed one
 		n, err := q.s.Write(p[written:])
 		q.conn.path.wrote(n)
 		q.conn.progress.wrote(n, began)
@@ -82,6 +93,7 @@ func (q quicStream) writeChunk(p []byte) (written int, err error) {
 		if written == len(p) {
 			return written, nil // quic-go reports the deadline even if it has just taken the last byte
 		}
+		starved = n == 0
 		if now := time.Now(); n > 0 {
 			moved = now
 		} else if now.Sub(moved) >= limit {

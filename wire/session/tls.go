@@ -72,7 +72,8 @@ type tlsConn struct {
 	// outbox holds unsent link messages. sending is set while a goroutine writes them.
 	outbox  []byte
 	sending bool
-	emptied chan struct{} // closed when that goroutine takes the outbox; nil unless a lane waits for it
+	window  sendWindow
+	queued  linkWriters
 	heard   time.Time
 	alive   *time.Timer
 
@@ -86,13 +87,14 @@ func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
 	c := &tlsConn{
 		id: id, raw: raw, tls: t, peer: verifiedLeaf(state), sharesLink: state.NegotiatedProtocol == alpnShared,
 		lanes: map[uint64]*tlsStream{}, onLink: map[uint64]struct{}{}, arrival: make(chan struct{}, 1),
-		gone: make(chan struct{}), heard: time.Now(), release: func() {},
+		gone: make(chan struct{}), heard: time.Now(), release: func() {}, window: sendWindow{size: firstWindow},
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.shared = newShared(cfg, c)
 	raw.progress = &c.progress
+	raw.standstill = cfg.linkStandstill()
 	c.state.Lock() // showLife may run before c.alive is set
-	c.alive = time.AfterFunc(cfg.KeepAlive, c.showLife)
+	c.alive = time.AfterFunc(cfg.linkKeepAlive(), c.showLife)
 	c.state.Unlock()
 	cfg.Stats.OpenConns.Add(1)
 	return c
@@ -109,7 +111,7 @@ func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
 		return nil, err
 	}
 	if s := c.openOnLink(); s != nil {
-		return newLane(c.shared, s), nil
+		return c.newClientLane(s), nil
 	}
 	return c.openOnSocket(ctx)
 }
@@ -143,7 +145,7 @@ func (c *tlsConn) openOnSocket(ctx context.Context) (*Lane, error) {
 	for _, m := range early {
 		s.hear(m)
 	}
-	return newLane(c.shared, s), nil
+	return c.newClientLane(s), nil
 }
 
 // takePermit waits until the server's limit allows another lane.

@@ -161,7 +161,8 @@ func (d *tlsDialer) join(ctx context.Context, target string, p preface) (*tlsSoc
 		return nil, err
 	}
 	return s, s.step(ctx, func() error {
-		_, err := readAcceptance(s.tls)
+		response, err := readAcceptance(s.tls)
+		s.takesFillers = response.lane&skipsFillers != 0
 		return err
 	})
 }
@@ -175,6 +176,8 @@ func (e *unheardError) Unwrap() error { return e.error }
 type tlsSocket struct {
 	raw *rawConn
 	tls *tls.Conn
+	// takesFillers is set on a lane's socket if the server has announced [skipsFillers].
+	takesFillers bool
 }
 
 // connect dials and performs the TLS handshake.
@@ -188,7 +191,7 @@ func (d *tlsDialer) connect(ctx context.Context, target string) (*tlsSocket, err
 
 func (d *tlsDialer) handshake(ctx context.Context, nc net.Conn) (*tlsSocket, error) {
 	raw := newRawConn(nc, d.cfg)
-	s := &tlsSocket{raw, tls.Client(raw, d.tls)}
+	s := &tlsSocket{raw: raw, tls: tls.Client(raw, d.tls)}
 	if err := s.step(ctx, func() error { return s.tls.HandshakeContext(ctx) }); err != nil {
 		return nil, err
 	}
@@ -257,7 +260,10 @@ func rewrap(err, cause error) error {
 func newRawConn(nc net.Conn, cfg Config) *rawConn {
 	if c, ok := nc.(*net.TCPConn); ok {
 		_ = c.SetNoDelay(true) // none of these fails on an open connection
-		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 4})
+		const interval = 5 * time.Second
+		// Linux ends the probes by tuneTCP's timeout. Elsewhere, their count must outlast the idle timeout.
+		count := min(max(4, int(cfg.Idle/interval)), 127) // the most that Linux accepts
+		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 3 * interval, Interval: interval, Count: count})
 		tuneTCP(c, max(2*cfg.WriteTimeout, cfg.Idle))
 	}
 	r := &rawConn{Conn: nc, socket: newPlainSocket(nc), standstill: cfg.WriteTimeout}

@@ -13,6 +13,13 @@ import (
 // maxEarly limits the messages kept for a lane that is still opening: a msgStop and a msgReset.
 const maxEarly = 2
 
+// linkStandstill is how long the link may take nothing. The write timeout is for a single lane, and must not end
+// the connection before its idle timeout.
+func (c Config) linkStandstill() time.Duration { return max(c.WriteTimeout, c.Idle) }
+
+// linkKeepAlive is the keepalive interval, shortened so that one and a half of it stay within maxSilence.
+func (c Config) linkKeepAlive() time.Duration { return min(c.KeepAlive, maxSilence*2/3) }
+
 // post sends a message on the link without waiting. When the session has ended it is dropped.
 func (c *tlsConn) post(m message) {
 	c.queue(m)
@@ -53,10 +60,7 @@ func (c *tlsConn) send() {
 		c.state.Lock()
 		batch := c.outbox
 		c.outbox = spare[:0]
-		if c.emptied != nil {
-			close(c.emptied)
-			c.emptied = nil
-		}
+		c.callNextWriter()
 		if len(batch) == 0 {
 			c.sending = false
 			over := c.err != nil
@@ -105,14 +109,16 @@ func (c *tlsConn) showLife() {
 		return
 	}
 	silence := time.Since(c.heard)
-	patience := c.cfg.KeepAlive / 2
+	every := c.cfg.linkKeepAlive()
+	patience := every / 2
 	if c.sharesLink {
 		// The link carries the client's Ping frames, one each KeepAlive. Only a missed one needs an Alive.
-		patience = min(c.cfg.KeepAlive*3/2, c.cfg.Idle/2)
+		patience = min(every*3/2, c.cfg.Idle/2)
 	}
-	next := c.cfg.KeepAlive
+	next := every
 	if silence >= patience {
-		c.put(message{kind: msgAlive, code: 1})
+		c.probe()
+		c.flush()
 	} else if c.sharesLink {
 		next = patience - silence
 	}
@@ -159,6 +165,8 @@ func (c *tlsConn) take(m message) error {
 	case msgAlive:
 		if m.code == 1 {
 			c.post(message{kind: msgAlive})
+		} else {
+			c.takeReply()
 		}
 	case msgReset, msgStop:
 		if s != nil {

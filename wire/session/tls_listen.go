@@ -330,11 +330,12 @@ func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 		l.cfg.Stats.RefusedConns.Add(1)
 		return full
 	}
-	socket := &tlsSocket{raw, t}
+	socket := &tlsSocket{raw: raw, tls: t}
+	accepted := message{kind: msgAccepted, lane: skipsFillers}
 	if p.kind == prefaceMove {
 		err := c.offerSocket(p.lane, socket)
 		if err == nil {
-			reply(t, message{kind: msgAccepted}) // if this fails, the client sends no Moved
+			reply(t, accepted) // if this fails, the client sends no Moved
 		}
 		return err
 	}
@@ -342,7 +343,7 @@ func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 	if _, err := c.add(s); err != nil {
 		return err
 	}
-	if !reply(t, message{kind: msgAccepted}) {
+	if !reply(t, accepted) {
 		s.gone()
 		return nil
 	}

@@ -78,10 +78,10 @@ type messageKind byte
 
 const (
 	// msgAccepted and msgRefused respond to a preface. When a link is accepted, the lane field
-	// holds the lane limit.
+	// holds the lane limit. On a lane's socket it may have [skipsFillers].
 	msgAccepted messageKind = 1 + iota
 	msgRefused
-	// msgAlive is a keepalive. With code 1, it requests one in return.
+	// msgAlive is a keepalive. With code 1, it requests one in return; see [sendWindow].
 	msgAlive
 	// msgReset means that the sender has ended both directions of a lane, and msgStop that it has
 	// stopped reading. msgDone means that the lane no longer counts against the server's limit.

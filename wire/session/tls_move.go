@@ -44,7 +44,8 @@ type moveState struct {
 	expiry  *time.Timer // closes offered
 	expired bool        // an accepted socket was closed before any Moved
 
-	over bool // the lane has ended
+	expected bool // the link's window has been prepared for the move
+	over     bool // the lane has ended
 }
 
 // carried counts bytes on the link, and starts the move of a client's busy lane. The caller holds mu.
@@ -67,9 +68,32 @@ func (s *tlsStream) carried(n int) {
 	}
 }
 
-// ExpectBulk tells a client's lane that it is about to carry much data. Over TLS to a distant server, it
-// starts the lane's move to a socket, which takes four round trips. Otherwise it does nothing.
+// askToMove is for a lane whose large write waits for the link's window. Among many such lanes, none carries
+// enough to count as busy. Only the client can start a move, so the server sends it an empty Data, which a client
+// of 0.12 ignores. The caller holds mu.
+func (s *tlsStream) askToMove() {
+	m := &s.link.move
+	if s.conn.join == nil {
+		s.conn.queue(message{kind: msgData, lane: s.number})
+	} else if s.mayMove() {
+		s.startMove()
+	}
+	// A server does not learn of a failed move, so it expects one only once.
+	expected := s.conn.join == nil || m.cancel != nil
+	if expected && !m.expected {
+		m.expected = true
+		s.conn.expectMove()
+	}
+}
+
+// ExpectBulk tells a lane that it may carry much data. Over QUIC, its long runs of writes then yield to the
+// connection's other lanes sooner. On a client over TLS to a distant server, it starts the lane's move to a
+// socket, which takes four round trips.
 func (l *Lane) ExpectBulk() {
+	if q, ok := l.stream.(quicStream); ok {
+		q.priority.expectsBulk.Store(true)
+		return
+	}
 	s, ok := l.stream.(*tlsStream)
 	if !ok || s.link == nil || l.RoundTrip() < FarRoundTrip {
 		return
@@ -113,6 +137,9 @@ func (s *tlsStream) move(ctx context.Context) {
 	case err != nil:
 		m.pause = min(max(2*m.pause, minMovePause), maxMovePause)
 		m.notBefore = time.Now().Add(m.pause)
+		if !m.over { // the other lanes will probably get no socket either
+			s.conn.expectNoMove()
+		}
 	case m.over:
 		socket.raw.kill()
 	default:
@@ -123,7 +150,7 @@ func (s *tlsStream) move(ctx context.Context) {
 
 // switchWrites sends Moved, after which the lane's bytes go to the socket. The caller holds mu.
 func (s *tlsStream) switchWrites(socket *tlsSocket) {
-	s.raw, s.tls = socket.raw, socket.tls
+	s.setSocket(socket)
 	s.link.moved = true
 	s.conn.queue(message{kind: msgMoved, lane: s.number})
 	// Only now: the server must read Moved before the Data of a lane that takes this place.

@@ -41,34 +41,68 @@ type rawConn struct {
 	hurry time.Time
 	// lastRead is set once the read deadline is final.
 	lastRead bool
-
-	// reading is held during a read.
-	reading sync.Mutex
+	// reading is set during a read, and readEnded is closed at its end if drain waits for that. A mutex in
+	// their place would be held across I/O, and a wait for it would stop virtual time.
+	reading   bool
+	readEnded chan struct{}
 }
 
 // Read never returns io.EOF, which crypto/tls would treat as a clean end between two records.
 func (r *rawConn) Read(p []byte) (int, error) {
-	r.reading.Lock()
-	defer r.reading.Unlock()
-	r.mu.Lock()
-	over := r.noReads
-	r.mu.Unlock()
-	if over {
+	if !r.beginRead() {
 		return 0, errGivenUp
 	}
+	defer r.endRead()
 	var source io.Reader = r.Conn
 	if r.socket != nil {
 		source = r.socket
 	}
 	n, err := source.Read(p)
-	r.progress.read(n)
 	if n > 0 {
 		r.reads.Add(1)
 	}
+	// A read that is cut short has emptied the kernel's buffer.
+	r.progress.read(n, n < min(len(p), recordSize))
 	if errors.Is(err, io.EOF) {
 		err = errCutOff
 	}
 	return n, err
+}
+
+// beginRead returns false after stopReads.
+func (r *rawConn) beginRead() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.noReads {
+		return false
+	}
+	r.reading = true
+	return true
+}
+
+func (r *rawConn) endRead() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reading = false
+	if r.readEnded != nil {
+		close(r.readEnded)
+		r.readEnded = nil
+	}
+}
+
+// endReads is stopReads, and waits for the current read to return.
+func (r *rawConn) endReads() {
+	r.stopReads()
+	ended := make(chan struct{})
+	r.mu.Lock()
+	reading := r.reading
+	if reading {
+		r.readEnded = ended
+	}
+	r.mu.Unlock()
+	if reading {
+		<-ended
+	}
 }
 
 func (r *rawConn) Write(p []byte) (int, error) {
@@ -184,10 +218,9 @@ func (r *rawConn) shut() {
 	}
 }
 
-// drain discards incoming data until the peer closes or the time is up. Call it after stopReads.
+// drain discards incoming data until the peer closes or the time is up. Other reads fail from then on.
 func (r *rawConn) drain(within time.Duration) {
-	r.reading.Lock() // wait for the current read to return
-	defer r.reading.Unlock()
+	r.endReads() // first, or the new deadline would keep that read waiting
 	r.mu.Lock()
 	_ = r.Conn.SetReadDeadline(time.Now().Add(within))
 	r.mu.Unlock()

@@ -7,17 +7,14 @@ import (
 )
 
 // With [alpnShared], lanes start on the link instead of a socket of their own. This file has the
-// session's part of that, tls_shared_lane.go the flow of a lane's bytes, and tls_move.go the move of a
-// busy lane to a socket.
+// session's part of that, tls_shared_lane.go the flow of a lane's bytes, tls_window.go and tls_writers.go
+// the bound on all lanes together, and tls_move.go the move of a busy lane to a socket.
 
 const (
 	// alpnShared is offered before [ALPN], over TLS only.
 	alpnShared = "margay/2"
 	// maxLinkLanes limits the lanes on one link, and with it the bytes that a peer can make us buffer.
 	maxLinkLanes = 64
-	// maxOutboxData is the size of the outbox from which lanes wait. Credit alone does not bound it,
-	// because a peer can grant credit without reading the link.
-	maxOutboxData = 256 << 10
 )
 
 // protocols returns what a TLS listener accepts and a TLS dialer offers, the preferred one first.
@@ -110,29 +107,4 @@ func (c *tlsConn) queue(m message) {
 	if c.err == nil {
 		c.put(m)
 	}
-}
-
-// queueData queues all of p, and starts the write unless more is set. If the outbox is full, it queues
-// nothing and returns a channel that is closed when the outbox has been emptied.
-func (c *tlsConn) queueData(lane uint64, p []byte, more bool) (full <-chan struct{}) {
-	c.state.Lock()
-	defer c.state.Unlock()
-	if c.err != nil || len(c.outbox) >= maxOutboxData {
-		if c.emptied == nil {
-			c.emptied = make(chan struct{})
-		}
-		if c.err == nil {
-			c.flush()
-		}
-		return c.emptied
-	}
-	for len(p) > 0 {
-		n := min(len(p), maxData)
-		c.outbox = (&message{kind: msgData, lane: lane, data: p[:n]}).append(c.outbox)
-		p = p[n:]
-	}
-	if !more {
-		c.flush()
-	}
-	return nil
 }

@@ -76,6 +76,9 @@ func (s *tlsStream) takeData(p []byte) error {
 		return code.New(code.Protocol, "lane %d: the peer sent %d bytes with credit for %d", s.number, len(p), f.granted)
 	}
 	f.granted -= len(p)
+	if len(p) == 0 && s.mayMove() { // see askToMove
+		s.startMove()
+	}
 	if len(p) == 0 || s.in != nil {
 		return nil //nolint:nilerr // data that crosses our Stop or Reset breaks no rule
 	}
@@ -153,13 +156,20 @@ func (s *tlsStream) grant(n int) {
 func (s *tlsStream) writeLink(p []byte, more bool) (written int, err error) {
 	var late <-chan time.Time
 	var blocked time.Time // when the current wait began
+	queued := false       // the write has waited for the link's window
 	for written < len(p) {
 		s.mu.Lock()
 		if s.out != nil || s.link.moved {
-			defer s.mu.Unlock()
-			return written, s.out
+			err = s.out
+			s.mu.Unlock()
+			break
 		}
-		n, full := s.sendData(p[written:], more)
+		n := s.sendData(p[written:], more)
+		awaitsWindow := n == 0 && s.link.credit > 0
+		if awaitsWindow && !queued && len(p) >= moveBytes {
+			s.askToMove()
+		}
+		queued = queued || awaitsWindow
 		s.mu.Unlock()
 		if n > 0 {
 			if late != nil {
@@ -171,36 +181,42 @@ func (s *tlsStream) writeLink(p []byte, more bool) (written int, err error) {
 		}
 		if late == nil {
 			blocked = time.Now()
-			late = time.After(s.conn.cfg.WriteTimeout)
 		}
+		// A lane that waits for the window is not at fault. It may hold claims, which must last as long as
+		// the connection.
+		limit := s.conn.cfg.WriteTimeout
+		if awaitsWindow {
+			limit = s.conn.cfg.linkStandstill()
+		}
+		late = time.After(limit - time.Since(blocked))
 		select {
 		case <-s.link.writable:
-		case <-full:
 		case <-s.done:
 		case <-late:
-			err = code.New(code.Timeout, "lane write: %w", errStandstill)
-			s.endWrites(err)
-			return written, err
+			s.endWrites(code.New(code.Timeout, "lane write: %w", errStandstill))
 		}
 	}
-	return written, nil
+	if queued {
+		s.conn.stopWaiting(s)
+	}
+	return written, err
 }
 
-// sendData queues as much of p as the credit allows. full is the result of [tlsConn.queueData]. The
-// caller holds mu, so that no Data can follow the lane's Moved.
-func (s *tlsStream) sendData(p []byte, more bool) (n int, full <-chan struct{}) {
-	f := s.link
-	n = min(len(p), f.credit)
-	if n == 0 {
-		return 0, nil
+// sendData queues as much of p as the credit and the link's window allow. The caller holds mu, so that no Data
+// can follow the lane's Moved.
+func (s *tlsStream) sendData(p []byte, more bool) int {
+	if s.link.credit == 0 {
+		return 0
 	}
-	// The last of the credit is always written, or the peer would never grant more.
-	if full = s.conn.queueData(s.number, p[:n], more && n < f.credit); full != nil {
-		return 0, full
-	}
-	f.credit -= n
+	n := s.conn.queueData(s, p, s.link.credit, more)
+	s.sent(n)
+	return n
+}
+
+// sent accounts for bytes that were queued on the link. The caller holds mu.
+func (s *tlsStream) sent(n int) {
+	s.link.credit -= n
 	s.carried(n)
-	return n, nil
 }
 
 // tryWrite queues all of p on the link, or returns false.
@@ -214,8 +230,11 @@ func (s *tlsStream) tryWrite(p []byte) bool {
 	if s.out != nil || f.moved || len(p) > f.credit {
 		return false
 	}
-	n, _ := s.sendData(p, false)
-	return n > 0
+	if !s.conn.tryQueueData(s, p) {
+		return false
+	}
+	s.sent(len(p))
+	return true
 }
 
 // finishOnLink ends the outbound direction, and returns false if that must be done on the socket. The

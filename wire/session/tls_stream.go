@@ -40,6 +40,8 @@ type tlsStream struct {
 	// held buffers a partial record until the next write. It belongs to the writer.
 	held *[recordSize]byte
 	fill int
+	// written belongs to the writer too.
+	written frameCursor
 
 	mu sync.Mutex
 	// in and out are the errors that ended reading and writing. in is io.EOF if the peer finished.
@@ -49,6 +51,8 @@ type tlsStream struct {
 	finished, dead bool
 	// told is closed once either side has given a reason for ending the lane.
 	told, done chan struct{}
+
+	filler filler
 }
 
 func newTLSStream(c *tlsConn, number uint64) *tlsStream {
@@ -58,7 +62,7 @@ func newTLSStream(c *tlsConn, number uint64) *tlsStream {
 // newSocketStream returns a lane that starts on a socket.
 func newSocketStream(c *tlsConn, number uint64, socket *tlsSocket) *tlsStream {
 	s := newTLSStream(c, number)
-	s.raw, s.tls = socket.raw, socket.tls
+	s.setSocket(socket)
 	s.raw.progress = &c.progress
 	return s
 }
@@ -97,6 +101,7 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 }
 
 func (s *tlsStream) Write(p []byte, more bool) (int, error) {
+	s.written.advance(p)
 	if s.link == nil || len(p) == 0 {
 		return s.writeSocket(p, more)
 	}
@@ -331,6 +336,9 @@ func (s *tlsStream) sessionEnded(err error, closedByPeer bool) {
 func (s *tlsStream) Release() {
 	s.mu.Lock()
 	s.endMove()
+	if s.filler.timer != nil {
+		s.filler.timer.Stop()
+	}
 	linger := s.raw != nil && s.finished && !s.dead && !errors.Is(s.in, io.EOF)
 	s.mu.Unlock()
 	if linger && s.conn.spawn(func() {

@@ -26,18 +26,23 @@ const (
 // It doubles, because that broker may be busy with a crowd of such clients.
 const handshakePing = 200 * time.Millisecond
 
-// ping sends a Ping at the broker's keepalive interval. It returns when ctx ends, when no Pong has
-// arrived for the broker's idle time, or when a silent broker's name leads to another host. QUIC's
-// own keepalives are too small to trigger the stateless reset by which a restarted broker reports
+// ping sends a Ping at the broker's keepalive interval. It returns when ctx ends, when neither a Pong
+// nor data has arrived for the broker's idle time, or when a silent broker's name leads to another host.
+// QUIC's own keepalives are too small to trigger the stateless reset by which a restarted broker reports
 // that the connection is gone.
 func (c *Conn) ping(ctx context.Context) {
 	every := cmp.Or(time.Duration(c.Hello.KeepAliveMs)*time.Millisecond, defaultPing)
 	idle := cmp.Or(time.Duration(c.Hello.IdleMs)*time.Millisecond, defaultIdle)
 	t := time.NewTicker(every)
 	defer t.Stop()
+	signs := c.control.SignsOfLife()
 	for {
 		select {
 		case <-t.C:
+			if now := c.control.SignsOfLife(); now != signs { // the Pong may be queued behind that data
+				signs = now
+				c.pendingPings.Store(0)
+			}
 			missed := c.pendingPings.Add(1)
 			if missed > int64(max(idle/every, 2)) {
 				return
