@@ -24,6 +24,7 @@ func main() { program.Main("fleet", run) }
 // options are the flags.
 type options struct {
 	binaries, data string
+	baseline       string
 	systems        []string
 	servers        []int
 	clients        int
@@ -66,6 +67,7 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 	fs := flag.NewFlagSet("fleet", flag.ContinueOnError)
 	fs.SetOutput(errOut)
 	fs.StringVar(&o.binaries, "binaries", "", "directory with the programs margay and nats (required)")
+	fs.StringVar(&o.baseline, "baseline", "", "directory with another release's margay and fleet, for the systems quic-baseline and tls-baseline")
 	fs.StringVar(&o.data, "data", "", "directory for the servers' data (default: that for temporary files)")
 	fs.IntVar(&o.clients, "clients", 300, "size of the fleet")
 	fs.DurationVar(&o.idle, "idle", 30*time.Second, "time for which the idle clients are measured")
@@ -80,14 +82,12 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 	switch {
 	case fs.NArg() > 0 || o.binaries == "":
 		return nil, errors.New("want -binaries DIR, and only flags (-h lists them)")
-	case slices.ContainsFunc(o.systems, servers.Unknown):
-		return nil, fmt.Errorf("-systems %q: want some of quic, tls and jetstream", *systems)
 	case o.clients < processes || slices.Min(o.servers) < 1:
 		return nil, fmt.Errorf("want at least %d clients and one server", processes)
 	case o.idle < time.Second:
 		return nil, errors.New("-idle: want at least 1s")
 	}
-	return o, nil
+	return o, servers.Check(o.systems, o.baseline)
 }
 
 // row is the cost of one client to all servers together.

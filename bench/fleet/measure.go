@@ -37,7 +37,7 @@ type cost struct {
 }
 
 func (o *options) measureRow(ctx context.Context, system string, size int) (r row, err error) {
-	cfg := servers.Config{System: system, Binaries: o.binaries, Servers: size, Shards: shards, Role: crowd.Ordinary}
+	cfg := servers.Config{System: system, Binaries: o.binaries, Baseline: o.baseline, Servers: size, Shards: shards, Role: crowd.Ordinary}
 	if r.ordinary, err = o.measure(ctx, cfg, o.idle); err != nil {
 		return r, err
 	}

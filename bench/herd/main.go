@@ -24,6 +24,7 @@ func main() { program.Main("herd", run) }
 // options are the flags.
 type options struct {
 	binaries, data   string
+	baseline         string
 	systems          []string
 	clients, servers []int
 	share            float64
@@ -64,6 +65,7 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 	fs := flag.NewFlagSet("herd", flag.ContinueOnError)
 	fs.SetOutput(errOut)
 	fs.StringVar(&o.binaries, "binaries", "", "directory with the programs margay and nats (required)")
+	fs.StringVar(&o.baseline, "baseline", "", "directory with another release's margay and herd, for the systems quic-baseline and tls-baseline")
 	fs.StringVar(&o.data, "data", "", "directory for the servers' data (default: that for temporary files)")
 	fs.Float64Var(&o.share, "share", 1, "share of the time for which the servers may run, as under a CPU limit")
 	systems := fs.String("systems", "quic,tls,jetstream", "columns to measure")
@@ -77,12 +79,10 @@ func parse(args []string, errOut io.Writer) (*options, error) {
 	switch {
 	case fs.NArg() > 0 || o.binaries == "":
 		return nil, errors.New("want -binaries DIR, and only flags (-h lists them)")
-	case slices.ContainsFunc(o.systems, servers.Unknown):
-		return nil, fmt.Errorf("-systems %q: want some of quic, tls and jetstream", *systems)
 	case slices.Min(o.clients) < processes || slices.Min(o.servers) < 1:
 		return nil, fmt.Errorf("want at least %d clients and one server", processes)
 	case o.share < 0.01 || o.share > 1:
 		return nil, errors.New("-share: want 0.01 to 1")
 	}
-	return o, nil
+	return o, servers.Check(o.systems, o.baseline)
 }

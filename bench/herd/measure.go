@@ -54,7 +54,8 @@ func (o *options) measure(ctx context.Context, name string, size int) (results [
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	s, err := servers.Open(ctx, servers.Config{
-		System: name, Binaries: o.binaries, Dir: dir, Servers: size, Shards: size, Role: crowd.Publisher, SharedToken: true,
+		System: name, Binaries: o.binaries, Baseline: o.baseline, Dir: dir,
+		Servers: size, Shards: size, Role: crowd.Publisher, SharedToken: true,
 	})
 	if err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -35,7 +34,8 @@ type margay struct {
 	command []string // for the clients
 }
 
-func openMargay(ctx context.Context, cfg Config) (System, error) {
+// openMargay starts the servers. clients is the path of the program that calls [ServeCrowd].
+func openMargay(ctx context.Context, cfg Config, clients string) (System, error) {
 	settings, err := settingsFor(cfg.System)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func openMargay(ctx context.Context, cfg Config) (System, error) {
 		return nil, err
 	}
 	m := &margay{margayProcesses: processes}
-	if m.command, err = prepare(ctx, cfg, contextFile); err != nil {
+	if m.command, err = prepare(ctx, cfg, clients, contextFile); err != nil {
 		return nil, errors.Join(err, processes.Close())
 	}
 	if m.node, err = node.Open(contextFile); err != nil {
@@ -100,7 +100,7 @@ func startCluster(ctx context.Context, cfg Config, settings []string) (_ margayP
 }
 
 // prepare creates the logs, and returns the command line of the clients.
-func prepare(ctx context.Context, cfg Config, contextFile string) ([]string, error) {
+func prepare(ctx context.Context, cfg Config, clients, contextFile string) ([]string, error) {
 	k, err := control.LoadContext(contextFile)
 	if err != nil {
 		return nil, err
@@ -122,15 +122,11 @@ func prepare(ctx context.Context, cfg Config, contextFile string) ([]string, err
 			return nil, err
 		}
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	scheme := "margay://"
 	if cfg.System == TLS {
 		scheme = "margay+tls://"
 	}
-	command := []string{self, "crowd", cfg.Role, scheme + strings.Join(k.Addresses, ","), contextFile}
+	command := []string{clients, "crowd", cfg.Role, scheme + strings.Join(k.Addresses, ","), contextFile}
 	if !cfg.SharedToken {
 		return command, nil
 	}

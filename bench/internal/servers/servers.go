@@ -5,6 +5,10 @@ package servers
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 )
 
@@ -15,10 +19,14 @@ const (
 	JetStream = "jetstream"
 )
 
+// BaselineSuffix follows QUIC or TLS to select the servers and clients in [Config.Baseline].
+const BaselineSuffix = "-baseline"
+
 // Config describes the servers and their clients.
 type Config struct {
-	System   string // QUIC, TLS or JetStream
+	System   string // QUIC, TLS or JetStream; the first two may end in BaselineSuffix
 	Binaries string // directory with the programs margay and nats
+	Baseline string // directory with another release's margay, and its build of the calling program
 	Dir      string // directory for the servers' data
 	Servers  int    // size of the cluster; 1 is a single node
 	Shards   int    // shards of each of Margay's logs
@@ -40,8 +48,19 @@ type System interface {
 	Held(context.Context) (int64, error)
 }
 
-// Unknown reports whether [Open] knows no system of that name.
-func Unknown(system string) bool { return system != QUIC && system != TLS && system != JetStream }
+// Check returns an error if [Open] cannot start one of the systems. baseline is [Config.Baseline].
+func Check(systems []string, baseline string) error {
+	for _, system := range systems {
+		switch transport, needsBaseline := strings.CutSuffix(system, BaselineSuffix); {
+		case system == JetStream:
+		case transport != QUIC && transport != TLS:
+			return fmt.Errorf("-systems %q: want quic, tls, jetstream, quic-baseline or tls-baseline", system)
+		case needsBaseline && baseline == "":
+			return fmt.Errorf("-systems %q: want -baseline DIR", system)
+		}
+	}
+	return nil
+}
 
 // Open starts the servers, and creates the logs that the clients use. For Margay, the calling
 // program must pass the arguments after a first one of "crowd" to [ServeCrowd].
@@ -49,7 +68,15 @@ func Open(ctx context.Context, cfg Config) (System, error) {
 	if cfg.System == JetStream {
 		return openJetStream(ctx, cfg)
 	}
-	return openMargay(ctx, cfg)
+	clients, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	if transport, ok := strings.CutSuffix(cfg.System, BaselineSuffix); ok {
+		cfg.System, cfg.Binaries = transport, cfg.Baseline
+		clients = filepath.Join(cfg.Baseline, filepath.Base(clients))
+	}
+	return openMargay(ctx, cfg, clients)
 }
 
 // Signal sends sig to each process.
