@@ -204,3 +204,68 @@ func TestHandshakesOfDepartedClientsAreDropped(t *testing.T) {
 		}
 	})
 }
+
+// slowWrites is a socket that is quicker to read than to write.
+type slowWrites struct {
+	net.PacketConn
+	written *atomic.Int64
+}
+
+func (c slowWrites) WriteTo(p []byte, _ net.Addr) (int, error) {
+	time.Sleep(100 * time.Microsecond)
+	c.written.Add(1)
+	return len(p), nil
+}
+
+func TestRestartedListenerResetsMostOfACrowdAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients = 500
+		n, resets := &directNetwork{t: t}, new(atomic.Int64)
+		b := listenOn(t, slowWrites{n.socket(), resets}, Config{ResetKey: &[32]byte{1}}, echo)
+		burst := func() int64 {
+			packet, from := make([]byte, resetSize+1), n.socket()
+			packet[0] = 0x40 // a short header
+			for range clients {
+				_, _ = from.WriteTo(packet, b.Listener.Addr())
+			}
+			time.Sleep(time.Second)
+			return resets.Swap(0)
+		}
+		if sent := burst(); sent < clients*3/4 {
+			t.Errorf("%d of %d packets got a reset", sent, clients)
+		}
+		time.Sleep(time.Minute)
+		if sent := burst(); sent > clients/10 {
+			t.Errorf("the reader has waited for %d resets, although no earlier connection is left", sent)
+		}
+	})
+}
+
+// On a starved server, many handshakes end before its goroutine for Accept runs again.
+func TestFinishedHandshakesWaitForAccept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const clients = 60
+		server, client := identity(t)
+		s := &slowServer{broker: &broker{tb: t, Client: client}}
+		s.listenQUIC(t, server, Config{})
+		var conns []Conn
+		for range clients {
+			c, err := s.connect(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			conns = append(conns, c)
+		}
+		time.Sleep(time.Second)
+		s.run(echo)
+		for i, c := range conns {
+			l, err := c.OpenLane(t.Context())
+			if err == nil {
+				_, _, err = ask(l, 1, nil)
+			}
+			if err != nil {
+				t.Fatalf("client %d: %v", i, err)
+			}
+		}
+	})
+}

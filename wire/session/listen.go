@@ -19,6 +19,9 @@ import (
 // clients' addresses. A flood from forged addresses then costs one packet each, not a handshake.
 const manyHandshakes = 256
 
+// maxFinished limits the connections that wait for Accept. Further ones are refused.
+const maxFinished = 1024
+
 var errTooMany = errors.New("listener: too many connections")
 
 type quicListener struct {
@@ -27,6 +30,9 @@ type quicListener struct {
 	listener  *quic.Listener
 	lobby     *lobby
 	failures  *handshakeFailures
+
+	finished  chan *quic.Conn // handshakes that wait for Accept; closed when collect ends
+	acceptErr error           // why collect has ended; set before finished is closed
 
 	mu sync.Mutex
 	// admitted counts connections from their first packet to their end, and perAddr does so by
@@ -54,7 +60,8 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 			"want", cfg.SocketBuffer, "cause", err)
 	}
 	l.lobby = newLobby(l.transport.Conn, cfg.MaxWaiting)
-	l.transport.Conn = l.lobby.conn()
+	resets := newResetPacer(cfg)
+	l.transport.Conn, l.transport.Tracer = l.lobby.conn(resets), resets
 	l.transport.ConnContext = l.admit
 	l.transport.VerifySourceAddress = l.suspicious
 	t = onHello(cfg.tls(t), func(hello *tls.ClientHelloInfo) error {
@@ -67,7 +74,36 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 		return nil, convert("listen "+pc.LocalAddr().String(), err)
 	}
 	l.listener = ln
+	l.finished = make(chan *quic.Conn, maxFinished)
+	go l.collect() // Close waits for it
 	return l, nil
+}
+
+// collect takes finished handshakes from quic-go, which refuses them once 32 wait. On a starved server, more
+// end while the caller of Accept waits for a lock or the CPU. This loop must therefore do nothing else.
+func (l *quicListener) collect() {
+	defer close(l.finished)
+	for {
+		qc, err := l.listener.Accept(context.Background())
+		if err != nil {
+			l.acceptErr = err
+			return
+		}
+		l.finished <- qc
+	}
+}
+
+// nextFinished returns the oldest finished handshake.
+func (l *quicListener) nextFinished(ctx context.Context) (*quic.Conn, error) {
+	select {
+	case qc, open := <-l.finished:
+		if !open {
+			return nil, l.acceptErr
+		}
+		return qc, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }
 
 // closeTransport closes the transport and leaves the socket open.
@@ -156,7 +192,7 @@ func addressPort(a net.Addr) netip.AddrPort {
 }
 
 func (l *quicListener) Accept(ctx context.Context) (Conn, error) {
-	qc, err := l.listener.Accept(ctx)
+	qc, err := l.nextFinished(ctx)
 	if err != nil {
 		return nil, convert("accept", err)
 	}
@@ -198,6 +234,9 @@ func (l *quicListener) Close() error {
 		var all sync.WaitGroup
 		for _, c := range conns {
 			all.Go(func() { _ = c.Close(code.ShuttingDown, "shutting down") })
+		}
+		for qc := range l.finished {
+			all.Go(func() { _ = qc.CloseWithError(quic.ApplicationErrorCode(code.ShuttingDown), "shutting down") })
 		}
 		all.Wait()
 		if err := l.closeTransport(); l.closeErr == nil {

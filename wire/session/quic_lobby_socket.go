@@ -12,8 +12,8 @@ import (
 
 // conn returns the lobby's socket as quic-go must use it. quic-go enables MTU discovery, batches and
 // offload by the methods that it finds, so the result has the same ones as the socket.
-func (l *lobby) conn() net.PacketConn {
-	plain := lobbyConn{l.socket, l}
+func (l *lobby) conn(resets *resetPacer) net.PacketConn {
+	plain := lobbyConn{l.socket, l, resets}
 	system, ok := l.socket.(syscall.Conn)
 	if !ok {
 		return &plain
@@ -36,7 +36,8 @@ type batchReader interface {
 // lobbyConn passes any socket's datagrams through a lobby.
 type lobbyConn struct {
 	net.PacketConn
-	lobby *lobby
+	lobby  *lobby
+	resets *resetPacer
 }
 
 func (c *lobbyConn) ReadFrom(p []byte) (int, net.Addr, error) {
@@ -58,6 +59,7 @@ func (c *lobbyConn) WriteTo(p []byte, to net.Addr) (int, error) {
 	if isHello(p) {
 		c.lobby.responded(to)
 	}
+	defer c.resets.noteWrite(p)
 	return c.PacketConn.WriteTo(p, to)
 }
 
@@ -97,6 +99,7 @@ func (c *lobbyUDPConn) WriteMsgUDP(p, control []byte, to *net.UDPAddr) (n, contr
 	if isHello(p) {
 		c.lobby.responded(to)
 	}
+	defer c.resets.noteWrite(p)
 	return c.udp.WriteMsgUDP(p, control, to)
 }
 

@@ -14,10 +14,13 @@ import (
 type strays chan struct{}
 
 func (s strays) RecordEvent(event qlogwriter.Event) {
-	dropped, ok := event.(qlog.PacketDropped)
-	if ok && dropped.Trigger == qlog.PacketDropUnknownConnectionID && dropped.Header.PacketType == qlog.PacketType1RTT {
+	if dropped, ok := event.(qlog.PacketDropped); ok && isStray(dropped) {
 		wait.Signal(s)
 	}
+}
+
+func isStray(p qlog.PacketDropped) bool {
+	return p.Trigger == qlog.PacketDropUnknownConnectionID && p.Header.PacketType == qlog.PacketType1RTT
 }
 
 func (strays) Close() error { return nil }
