@@ -229,9 +229,9 @@ func TestSlowHandshakeWaitsBrieflyForTheNextCaller(t *testing.T) {
 		n.Create(control.StreamSpec{Name: "s"})
 		dials := &slowDials{delay: 5 * time.Second}
 		c := n.Connect(dials.options(b)...)
-		for err := error(nil); err == nil; { // until a subscription needs a further connection
-			_, err = c.Subscribe(timeout(t, time.Second), "s")
-		}
+		n.Kill()
+		n.Boot()
+		time.Sleep(time.Minute) // the client notices the restart, and has no reason to dial
 		for _, step := range []struct {
 			pause     time.Duration
 			connected bool

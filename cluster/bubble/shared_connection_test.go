@@ -26,6 +26,8 @@ type clientSockets struct {
 	host    netip.Addr
 	// onDial, if set, gets the number of each new socket, counted from 1. Its error fails the dial.
 	onDial func(n int) error
+	// queue, if set, is how long each new socket holds its packets back.
+	queue time.Duration
 
 	mu   sync.Mutex
 	all  []net.PacketConn
@@ -45,7 +47,8 @@ func (s *clientSockets) option() client.Option {
 				return nil, err
 			}
 		}
-		socket := closeNotifier{s.network.ClientSocket(s.host), sync.OnceFunc(func() {
+		queued := queuedSocket{s.network.ClientSocket(s.host), time.Now().Add(s.queue)}
+		socket := closeNotifier{queued, sync.OnceFunc(func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.open[address]--; s.open[address] == 0 {

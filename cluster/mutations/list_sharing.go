@@ -17,11 +17,38 @@ func sharingRules() []mutation {
 		{
 			name: "follow-a-guessed-leader",
 			why:  "Every third publisher would cost the brokers a third connection.",
-			file: "client/internal/routing/followers.go",
-			old:  "		if slices.Contains(best, r.firstLeader) {",
-			new:  "		if false {",
+			file: "client/internal/routing/assign.go",
+			old:  "	case r.searching(address):\n		return 3\n	case r.needsLeader(address):\n		return 2\n",
+			new:  "",
 
 			caught: by("cluster/bubble", "TestPublisherFollowsTheLeaderThatItUses"),
+		},
+		{
+			name: "evacuate-before-following-widely",
+			why:  "If both followed brokers are dead, a push without a key would wait seconds for a route.",
+			file: "client/publish_monitor.go",
+			old:  "	if waited && m.p.c.router.Clustered() {",
+			new:  "	if stalled >= shardPatience && m.p.c.router.Clustered() {",
+
+			caught: by("cluster/bubble", "TestWithheldBatchAddsTheThirdFollower"),
+		},
+		{
+			name: "insist-on-a-further-connection",
+			why:  "A broker at its limit on connections would stop the work of clients that it has admitted.",
+			file: "client/internal/routing/pool.go",
+			old:  "	shared.Tolerate(class)\n",
+			new:  "",
+
+			caught: by("cluster/bubble", "TestSubscriptionsUseTheSharedConnectionOfAFullBroker"),
+		},
+		{
+			name: "dial-spares-at-once",
+			why:  "A returning crowd would cost the brokers several handshakes for each client.",
+			file: "client/internal/routing/assign.go",
+			old:  "		if pause > 0 {\n",
+			new:  "		if false {\n",
+
+			caught: by("cluster/bubble", "TestReturningPublisherDialsOnlyItsLeaderBeforeItWorks"),
 		},
 		{
 			name: "publish-on-a-superseded-stream",

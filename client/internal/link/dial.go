@@ -72,20 +72,31 @@ func (l *Link) dialOf(ctx context.Context, c candidate, connect connectFunc) *di
 	d := &dial{cancel: cancel, done: make(chan struct{})}
 	l.dials[c] = d
 	l.wg.Go(func() {
-		conn, err := l.cfg.Pacer.dial(dialing, c.address, l.searching, connect)
+		conn, err := l.cfg.Pacer.dial(dialing, c.address, l.Searching, connect)
 		cancel()
-		if spare := l.endDial(c, d, conn, err); spare {
+		spare := l.endDial(c, d, conn, err)
+		if l.cfg.DialEnded != nil {
+			l.cfg.DialEnded()
+		}
+		if spare {
 			l.keepSpare(conn)
 		}
 	})
 	return d
 }
 
-// searching reports whether a caller waits for a connection.
-func (l *Link) searching() bool {
+// Searching reports whether a caller waits for a connection.
+func (l *Link) Searching() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.search != nil
+}
+
+// Dialing reports whether a dial is in flight, even if its callers have left.
+func (l *Link) Dialing() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.search != nil || len(l.dials) > 0
 }
 
 // lastFailure explains why an address has not admitted the client yet.

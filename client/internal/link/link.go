@@ -46,6 +46,8 @@ type Config struct {
 	PathNarrowed func()
 	// Silent, if set, is called for each periodic ping that follows an unanswered one.
 	Silent func()
+	// DialEnded, if set, is called after each dial, even if its callers have left.
+	DialEnded func()
 	// Client names the library to the broker.
 	Client string
 	// Pacer is shared by the links of a client. It is required.
@@ -81,7 +83,12 @@ func New(cfg Config) *Link {
 }
 
 // Conn returns the live connection, or makes one. It tries until ctx ends or an error is fatal.
-func (l *Link) Conn(ctx context.Context) (*Conn, error) {
+func (l *Link) Conn(ctx context.Context) (*Conn, error) { return l.await(ctx, false) }
+
+// Try is like [Link.Conn], but also returns once every address has failed or exhausted its patience.
+func (l *Link) Try(ctx context.Context) (*Conn, error) { return l.await(ctx, true) }
+
+func (l *Link) await(ctx context.Context, oneRound bool) (*Conn, error) {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
@@ -98,16 +105,24 @@ func (l *Link) Conn(ctx context.Context) (*Conn, error) {
 	s.waiters++
 	l.mu.Unlock()
 
+	var failed <-chan struct{}
+	if oneRound {
+		failed = s.failed
+	}
 	select {
 	case <-s.done:
 		if s.err != nil {
 			return nil, s.err
 		}
 		return s.conn, nil
+	case <-failed:
+		return nil, l.leave(s, errOneRound)
 	case <-ctx.Done():
-		return nil, l.leave(ctx, s)
+		return nil, l.leave(s, ctx.Err())
 	}
 }
+
+var errOneRound = errors.New("the first round of dials has failed")
 
 func errClosed() *code.Error { return code.New(code.Closed, "the client is closed") }
 

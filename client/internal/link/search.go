@@ -13,16 +13,17 @@ import (
 )
 
 const (
-	// dialStagger is the longest that a silent address of a near cluster delays the next one.
-	dialStagger = 50 * time.Millisecond
-	// moreEvery is the number of failed rounds between two calls of Config.More. Refused dials fail at
+	// DialStagger is the longest that a silent address of a near cluster delays the next one.
+	DialStagger = 50 * time.Millisecond
+	// MoreEvery is the number of failed rounds between two calls of Config.More. Refused dials fail at
 	// once, and every client of a cluster that is down would ask its control plane each time.
-	moreEvery = 4
+	MoreEvery = 4
 )
 
 // search starts dials for as long as any caller waits for a connection. Link.mu guards it.
 type search struct {
 	done     chan struct{}
+	failed   chan struct{} // closed when the first round has failed
 	cancel   context.CancelFunc
 	waiters  int
 	conn     *Conn
@@ -33,7 +34,7 @@ type search struct {
 // startSearch is called with mu held.
 func (l *Link) startSearch() {
 	ctx, cancel := context.WithCancel(l.ctx)
-	s := &search{done: make(chan struct{}), cancel: cancel, failures: map[string]code.Error{}}
+	s := &search{done: make(chan struct{}), failed: make(chan struct{}), cancel: cancel, failures: map[string]code.Error{}}
 	l.search = s
 	l.wg.Go(func() {
 		err := l.runSearch(ctx, s)
@@ -57,7 +58,7 @@ func (l *Link) finish(s *search, conn *Conn, err *code.Error) {
 }
 
 // leave stops waiting. If the caller was the last waiter, it ends the search, but not its dials.
-func (l *Link) leave(ctx context.Context, s *search) error {
+func (l *Link) leave(s *search, why error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s.waiters--
@@ -65,12 +66,12 @@ func (l *Link) leave(ctx context.Context, s *search) error {
 		l.finish(s, nil, s.err)
 	}
 	if s.err != nil {
-		return code.New(code.Unavailable, "%s (gave up: %w)", s.err.Message, &gaveUpError{ctx.Err(), s.err})
+		return code.New(code.Unavailable, "%s (gave up: %w)", s.err.Message, &gaveUpError{why, s.err})
 	}
-	return code.New(code.Unavailable, "%s (gave up: %w)", l.errSilent().Message, ctx.Err())
+	return code.New(code.Unavailable, "%s (gave up: %w)", l.errSilent().Message, why)
 }
 
-// gaveUpError wraps both the context's error and that of the last attempt.
+// gaveUpError wraps both the reason to stop waiting and the error of the last attempt.
 type gaveUpError struct{ ended, last error }
 
 func (g *gaveUpError) Error() string   { return g.ended.Error() }
@@ -83,7 +84,7 @@ func (l *Link) runSearch(ctx context.Context, s *search) *code.Error {
 	start := l.cfg.Rand.IntN(len(addresses))
 	moreAt := 0
 	if l.established.Load() { // the addresses have worked, and may only be busy with returning clients
-		moreAt = moreEvery - 1
+		moreAt = MoreEvery - 1
 	}
 	for round := 0; ; round++ {
 		dial, release := dialFunc(l.dialTransport), func() {}
@@ -106,7 +107,7 @@ func (l *Link) runSearch(ctx context.Context, s *search) *code.Error {
 		if !dialed && !wait.Sleep(ctx, max(retry.Next(), err.RetryAfter)) {
 			return err
 		}
-		if l.cfg.More != nil && round%moreEvery == moreAt {
+		if l.cfg.More != nil && round%MoreEvery == moreAt {
 			addresses = union(l.cfg.Addresses, l.cfg.More(ctx))
 		}
 	}
@@ -118,6 +119,9 @@ func (l *Link) report(ctx context.Context, s *search, err *code.Error) bool {
 	defer l.mu.Unlock()
 	if ctx.Err() != nil {
 		return false
+	}
+	if s.err == nil {
+		close(s.failed)
 	}
 	s.err = err
 	l.failure = new(*err) // a copy, because callers may add to err
@@ -147,7 +151,7 @@ func (l *Link) round(ctx context.Context, s *search, addresses []string, start i
 			position := (start + started) % n
 			c := candidate{position, addresses[position]}
 			started++
-			next = time.After(l.cfg.Pacer.Waits(c.address).Plus(dialStagger))
+			next = time.After(l.cfg.Pacer.Waits(c.address).Plus(DialStagger))
 			l.wg.Go(func() { results <- l.try(ctx, s, c, connect) })
 		}
 		select {

@@ -8,13 +8,14 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
 
 // Class is a kind of traffic. The classes share one connection to a broker. Each can also have a further
-// connection, which it uses if the shared one does not admit it; see [Conn.Admits].
+// connection, which it prefers if the shared one is crowded; see [Conn.Admits] and [Conn.Tolerate].
 type Class uint8
 
 // The traffic classes.
@@ -51,6 +52,8 @@ type sharing struct {
 
 	mu    sync.Mutex
 	lanes []*classLane
+	// toleratedUntil is when each class must try its further connection again; see [Conn.Tolerate].
+	toleratedUntil [Forwarding + 1]time.Time
 }
 
 // classLane is a lane that is open or being opened. sharing.mu guards it.
@@ -81,12 +84,15 @@ func (s *sharing) admits(class Class) bool {
 	return hasSpace && !s.excluded[class].Load()
 }
 
+// tolerates is called with mu held.
+func (s *sharing) tolerates(class Class) bool { return time.Now().Before(s.toleratedUntil[class]) }
+
 // reserve counts a lane before it opens, so that concurrent callers cannot exceed the limit. It returns
-// nil if the class is not admitted. alone reports whether no other class has a lane.
+// nil if the class is neither admitted nor tolerated. alone reports whether no other class has a lane.
 func (s *sharing) reserve(class Class) (_ *classLane, alone bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.admits(class) {
+	if !s.admits(class) && !s.tolerates(class) {
 		return nil, false
 	}
 	alone = !slices.ContainsFunc(s.lanes, func(l *classLane) bool { return l.class != class })
@@ -122,7 +128,29 @@ func (c *Conn) Admits(class Class) bool {
 	return s.admits(class)
 }
 
-// openAdmitted opens a lane. A shared connection returns [ErrCrowded] if it does not admit the class, or
+// Tolerate lets a class open lanes on a shared connection that does not admit it, because its further
+// connection is unavailable. That lasts for a dial's timeout, so that the lanes do not each wait for a dial.
+func (c *Conn) Tolerate(class Class) {
+	until := time.Now().Add(c.Waits().Timeout())
+	s := &c.sharing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.Draining() { // under mu, so that an eviction from a narrowed path stays in force
+		return
+	}
+	s.toleratedUntil[class] = until
+	s.evicted[class].Store(false)
+}
+
+// Tolerates reports whether [Conn.Tolerate] still applies to a class.
+func (c *Conn) Tolerates(class Class) bool {
+	s := &c.sharing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.tolerates(class)
+}
+
+// openAdmitted opens a lane. A shared connection returns [ErrCrowded] if it does not take the class, or
 // if it is at the broker's lane limit while other classes have lanes.
 func (c *Conn) openAdmitted(ctx context.Context, class Class) (*session.Lane, error) {
 	if !c.Shared() {
@@ -146,16 +174,18 @@ func (c *Conn) openAdmitted(ctx context.Context, class Class) (*session.Lane, er
 		lane.Reset(code.Cancelled)
 		return nil, ErrCrowded
 	case errors.Is(context.Cause(ctx), ErrCrowded):
+		s.mu.Lock()
+		defer s.mu.Unlock()
 		s.exclude(class)
 		return nil, ErrCrowded
 	}
 	return nil, err
 }
 
+// exclude makes a class try its further connection, even if that has just failed. The caller holds mu.
 func (s *sharing) exclude(class Class) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.excluded[class].Store(true)
+	s.toleratedUntil[class] = time.Time{}
 }
 
 // YieldSubscriptions handles a lane that the broker has refused at its limit on a connection's
@@ -170,7 +200,7 @@ func (c *Conn) YieldSubscriptions(class Class) (yielded bool) {
 		return l.class != class && l.class != Requests && l.class != Publishing
 	})
 	if yielded {
-		s.excluded[class].Store(true)
+		s.exclude(class)
 	}
 	return yielded
 }
@@ -182,7 +212,7 @@ func (c *Conn) Evict(classes ...Class) {
 	var lanes []*session.Lane
 	s.mu.Lock()
 	for _, class := range classes {
-		s.excluded[class].Store(true)
+		s.exclude(class)
 		s.evicted[class].Store(true)
 	}
 	for _, l := range s.lanes {

@@ -5,6 +5,7 @@ package routing
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,9 @@ type follower struct {
 	outbox    []byte // Follow frames to write
 	wake      chan struct{}
 	stop      context.CancelFunc
+
+	refusedBy string   // the broker that it has left last, if the connection outlived the lane
+	failed    []string // brokers that it has failed to follow since it last followed one, oldest first
 }
 
 // announce sends a request to every followed broker. The first call starts the followers. The
@@ -65,27 +69,58 @@ func (f *follower) send(request wire.Follow) {
 func (r *Router) runFollower(ctx context.Context, f *follower) {
 	r.awaitFirstLeader(ctx)
 	retry := backoff.New(r.cfg.Rand)
-	for failed := ""; ctx.Err() == nil; {
+	for failures := 0; ctx.Err() == nil; wait.Sleep(ctx, retry.Next()) {
 		if !r.Clustered() {
 			r.cfg.Logger.Debug("stopped following shard counts", "error", r.follow(ctx, f, seeds))
-		} else if address := r.assign(f, failed); address != "" {
+			r.unassign(f, false)
+			continue
+		}
+		if address := r.assign(ctx, f); address != "" {
+			began := time.Now()
 			err := r.follow(ctx, f, address)
 			if ctx.Err() != nil {
 				return
 			}
 			r.cfg.Logger.Debug("stopped following routes", "address", address, "error", err)
 			r.Avoid(address)
-			r.FollowWidely()
-			failed = address
-		}
-		r.mu.Lock()
-		f.address, f.connected, f.outbox = "", false, nil
-		isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
-		r.mu.Unlock()
-		if wait.Sleep(ctx, retry.Next()) && isolated && r.Clustered() {
-			if lane := r.discover(ctx, r.Waits().Timeout()); lane != nil { // every address may have changed
-				lane.Reset(code.Cancelled)
+			worked := r.unassign(f, time.Since(began) > backoff.Cap)
+			r.FollowWidely() // after unassign, so that the third follower can choose the leader
+			if worked {
+				failures = 0
+				retry.Reset()
+				continue
 			}
+		}
+		failures++
+		r.rediscover(ctx, failures%link.MoreEvery == 0)
+	}
+}
+
+// rediscover looks for brokers that the list lacks, if the client follows none: every address may have changed.
+// It leaves the listed ones to the followers, so that none is dialed twice.
+func (r *Router) rediscover(ctx context.Context, askSource bool) {
+	r.mu.Lock()
+	isolated := !slices.ContainsFunc(r.followers, func(o *follower) bool { return o.connected })
+	useSeeds := !r.seedsAddNothing()
+	r.mu.Unlock()
+	switch {
+	case !isolated:
+	case useSeeds: // their link asks the source itself
+		if lane := r.discover(ctx, r.Waits().Timeout()); lane != nil {
+			lane.Reset(code.Cancelled)
+		}
+	case askSource && r.cfg.More != nil:
+		r.addBrokers(r.cfg.More(ctx))
+	}
+}
+
+// addBrokers extends the list of brokers until one of them reports it again. The addresses have a scheme.
+func (r *Router) addBrokers(addresses []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, address := range addresses {
+		if broker, ok := strings.CutPrefix(address, r.scheme); ok && r.unlisted(address) {
+			r.brokers = append(r.brokers, broker)
 		}
 	}
 }
@@ -97,7 +132,9 @@ func (r *Router) follow(ctx context.Context, f *follower, address string) error 
 		return err
 	}
 	r.mu.Lock()
+	r.noteReturn(f)
 	f.connected = true
+	r.wakeFollowers()
 	for id, l := range r.logs {
 		if l.followed {
 			f.send(wire.Follow{Log: id})

@@ -66,6 +66,7 @@ func (r *Router) noteUse(class link.Class) {
 	defer r.mu.Unlock()
 	r.reads.Store(true)
 	r.startFollowers()
+	r.wakeFollowers()
 }
 
 // FollowWidely adds the third follower for a while, because a broker is silent or a publish has stalled. It
@@ -75,6 +76,7 @@ func (r *Router) FollowWidely() {
 	defer r.mu.Unlock()
 	if len(r.followers) > 0 {
 		r.widen()
+		r.noteSilence()
 	}
 }
 
@@ -138,32 +140,4 @@ func (r *Router) leads(address string) bool {
 		}
 	}
 	return false
-}
-
-// assign gives f a broker that no other follower uses, or returns "" if there is none. failed is the broker
-// that f has left, if any. It prefers those to which the client has or will need a connection.
-func (r *Router) assign(f *follower, failed string) string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	free := slices.DeleteFunc(slices.Clone(r.brokers), func(address string) bool {
-		return slices.ContainsFunc(r.followers, func(o *follower) bool { return o.address == address })
-	})
-	if len(free) == 0 {
-		return ""
-	}
-	best := slices.DeleteFunc(slices.Clone(free), func(address string) bool {
-		conn := r.sharedConn(address)
-		return address == failed || conn == nil || conn.SilentFor(suspectAfter)
-	})
-	if len(best) == 0 && failed == "" { // after a failure, the supposed leader may be dead
-		best = slices.DeleteFunc(slices.Clone(free), func(address string) bool { return !r.leads(address) })
-		if slices.Contains(best, r.firstLeader) {
-			best = []string{r.firstLeader}
-		}
-	}
-	if len(best) == 0 {
-		best = free
-	}
-	f.address = best[r.cfg.Rand.IntN(len(best))]
-	return f.address
 }

@@ -55,9 +55,10 @@ type Router struct {
 	preferred string // the broker for requests that need no leader
 	followers []*follower
 	unwatch   func() // ends [Router.watchSeed]
+	spares    spares
 	// widenedUntil is when the third follower of a client that only publishes stops; zero if there is none.
 	widenedUntil time.Time
-	firstLeader  string // the first that [Router.Resolve] has returned
+	usedLeader   string // the latest that [Router.Resolve] has returned
 	sweeps       int    // remaining rounds of the search for unused connections
 }
 
@@ -65,6 +66,7 @@ type Router struct {
 func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 	r := &Router{cfg: cfg, logs: map[batch.LogID]*logRoutes{}}
 	r.cfg.Shared, r.cfg.PathNarrowed, r.cfg.Silent = true, r.PathNarrowed, r.FollowWidely
+	r.cfg.DialEnded = r.noteDialEnded
 	r.seed = link.New(r.cfg)
 	r.followersFree = make(chan struct{})
 	r.freeFollowers = sync.OnceFunc(func() { close(r.followersFree) })
@@ -88,6 +90,7 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		// Their connections are dialed during the first lookup, and one of them leads to its leader.
 		r.mu.Lock()
 		r.widen()
+		r.spares.signAt = time.Now()
 		r.mu.Unlock()
 	}
 	return r, nil
@@ -155,6 +158,9 @@ func (r *Router) Any() *Target {
 // responsive returns the preferred broker. It first passes over those that are known to be silent, unless
 // all are. The caller holds r.mu.
 func (r *Router) responsive() string {
+	if r.preferred == seeds && r.seedsAddNothing() {
+		r.preferred = r.brokers[max(slices.Index(r.brokers, r.usedLeader), 0)]
+	}
 	first := r.preferred
 	for range len(r.brokers) + 1 {
 		if conn := r.sharedConn(r.preferred); conn == nil || !conn.SilentFor(suspectAfter) {
@@ -181,8 +187,23 @@ func (r *Router) preferNext() {
 	if r.preferred == seeds && len(r.brokers) > 1 && r.seedConn(r.brokers[0]) != nil {
 		next++
 	}
-	r.preferred = seeds
-	if next < len(r.brokers) {
+	switch {
+	case next < len(r.brokers):
 		r.preferred = r.brokers[next]
+	case r.seedsAddNothing():
+		r.preferred = r.brokers[0]
+	default:
+		r.preferred = seeds
 	}
+}
+
+// seedsAddNothing reports whether the seed link would have to dial, and could reach only brokers that have
+// links of their own. The caller holds r.mu.
+func (r *Router) seedsAddNothing() bool {
+	return r.seed.Current() == nil && !slices.ContainsFunc(r.cfg.Addresses, r.unlisted)
+}
+
+// unlisted reports whether an address with a scheme is missing from the list of brokers. The caller holds r.mu.
+func (r *Router) unlisted(address string) bool {
+	return !slices.ContainsFunc(r.brokers, func(broker string) bool { return r.scheme+broker == address })
 }

@@ -153,7 +153,7 @@ func (r *Router) Resolve(ctx context.Context, log batch.LogID, shards ...uint32)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l := r.followed(log)
-	r.firstLeader = cmp.Or(r.firstLeader, l.firstLeader(shards))
+	r.usedLeader = cmp.Or(l.firstLeader(shards), r.usedLeader)
 	r.freeFollowers()
 	if l.firstLeader(shards) == "" {
 		r.awaitLeader(ctx, l, shards)
@@ -183,11 +183,7 @@ func (l *logRoutes) firstLeader(shards []uint32) string {
 
 // awaitLeader releases r.mu while it waits. It leaves the caller half of its remaining time.
 func (r *Router) awaitLeader(ctx context.Context, l *logRoutes, shards []uint32) {
-	wait := electionWait
-	if deadline, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := halfOf(ctx, electionWait)
 	defer cancel()
 	for l.firstLeader(shards) == "" && !l.deleted && ctx.Err() == nil {
 		changed := l.changed

@@ -79,6 +79,7 @@ func (t *Target) AbandonPublishes(silent *link.Conn) {
 	}
 	if shared != nil {
 		shared.Evict(link.Publishing)
+		shared.Ping() // publishes may fall back to it, unless it is known to be silent
 	}
 	if !silent.Shared() {
 		silent.Drop(code.Unavailable, "the leader responds only through another broker")
@@ -89,7 +90,8 @@ func (t *Target) AbandonPublishes(silent *link.Conn) {
 func (t *Target) Waits() link.Waits { return t.r.waitsFor(t.Address) }
 
 // Detours returns copies of the target whose [link.Forwarding] connections lead to the other brokers that
-// the client reaches, or to the seeds if it reaches none. It returns nil if no leader is known.
+// the client reaches, or to the seeds if it reaches only those. It returns nil if no leader is known, and
+// just after the client has returned; see [spares].
 func (t *Target) Detours() (detours []*Target) {
 	if !t.leads {
 		return nil
@@ -101,20 +103,15 @@ func (t *Target) Detours() (detours []*Target) {
 	}
 	t.r.mu.Lock()
 	defer t.r.mu.Unlock()
-	var silent []string // they come last, because each would delay the others
+	if time.Now().Before(t.r.spares.detoursAt) {
+		return nil
+	}
 	for _, f := range t.r.followers {
-		switch conn := t.r.sharedConn(f.address); {
-		case !f.connected || f.address == t.Address:
-		case conn != nil && conn.SilentFor(suspectAfter):
-			silent = append(silent, f.address)
-		default:
+		if f.address != t.Address && t.r.responds(f) {
 			add(f.address)
 		}
 	}
-	for _, address := range silent {
-		add(address)
-	}
-	if detours == nil {
+	if seed := t.r.seed.Current(); detours == nil && seed != nil && t.r.unlisted(seed.Address) {
 		add(seeds)
 	}
 	return detours

@@ -20,7 +20,7 @@ func (r *Router) Unreachable(class link.Class, log batch.LogID, shards ...uint32
 	for _, address := range r.addressesOf(log, shards) {
 		key := sharedKey(address)
 		if shared := r.sharedConn(address); shared != nil {
-			if r.takes(shared, class) {
+			if r.takes(shared, class) || shared.Tolerates(class) {
 				continue
 			}
 			key = furtherKey(address, class)
