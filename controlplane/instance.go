@@ -27,6 +27,7 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/internal/durable"
+	"margay.dev/internal/leaderrack"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 	"margay.dev/wire/wait"
@@ -62,6 +63,13 @@ type InstanceConfig struct {
 	HealAfter, RebalanceAfter time.Duration
 	// MaxMoves bounds the moves that one broker takes part in at a time. Zero selects the default.
 	MaxMoves int
+	// MaxFill is the percentage of a broker's disk that automatic moves may fill, from 20 to 100. Zero
+	// selects 85.
+	MaxFill int
+	// LeaderRacks names the racks that should lead the logs, each as [PATTERN=]RACK. A pattern is
+	// [[tenant/]namespace/]name, with * as a wildcard. The first match applies, or else the rack without
+	// a pattern.
+	LeaderRacks []string
 	// MaxFormat holds the cluster's format version at or below this one. Zero sets no limit.
 	MaxFormat control.Format
 	// RestoreAdminKey makes the admin key valid again if it was revoked.
@@ -123,6 +131,12 @@ func (c *InstanceConfig) Validate() error {
 	}
 	if c.MaxMoves < 0 {
 		return errors.New("the limit on moves must not be negative")
+	}
+	if c.MaxFill != 0 && (c.MaxFill < 20 || c.MaxFill > 100) {
+		return errors.New("the limit on filling disks must be from 20 to 100 percent")
+	}
+	if _, err := leaderrack.Parse(c.LeaderRacks); err != nil {
+		return fmt.Errorf("leader rack %w", err)
 	}
 	if err := validateMaxFormat(c.MaxFormat); err != nil {
 		return err
@@ -202,7 +216,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		HealAfter:      max(cmp.Or(cfg.HealAfter, DefaultHealAfter), 0),
 		RebalanceAfter: max(cmp.Or(cfg.RebalanceAfter, DefaultRebalanceAfter), 0),
 		MaxMoves:       cmp.Or(cfg.MaxMoves, DefaultMaxMoves),
+		MaxFill:        cfg.MaxFill,
 	}
+	c.LeaderRacks, _ = leaderrack.Parse(cfg.LeaderRacks) // Validate has accepted them
 	if in.replica != nil {
 		c.Voters, c.Behind = in.replica.Voters, in.replica.Behind
 		in.info.CaughtUp, in.info.Voters = in.caughtUp, in.replica.Voters

@@ -89,9 +89,10 @@ type Membership struct {
 	// DefaultListen is set if [Config.Listen] is the default. A member that advertises a host other than
 	// loopback then listens on all interfaces.
 	DefaultListen bool
-	// HealAfter, RebalanceAfter and MaxMoves are as in [controlplane.InstanceConfig].
+	// HealAfter, RebalanceAfter, MaxMoves, MaxFill and LeaderRacks are as in [controlplane.InstanceConfig].
 	HealAfter, RebalanceAfter time.Duration
-	MaxMoves                  int
+	MaxMoves, MaxFill         int
+	LeaderRacks               []string
 	// Changed, if set, is called after [Config.Ready] whenever the node's [Info] has changed.
 	Changed func(Info)
 }

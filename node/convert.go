@@ -121,6 +121,8 @@ func (m *Membership) internal() joined.Config {
 		HealAfter:        m.HealAfter,
 		RebalanceAfter:   m.RebalanceAfter,
 		MaxMoves:         m.MaxMoves,
+		MaxFill:          m.MaxFill,
+		LeaderRacks:      m.LeaderRacks,
 		Changed:          infoCallback(m.Changed),
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/internal/trio"
+	"margay.dev/controlplane"
 	"margay.dev/node"
 	"margay.dev/storage/vfs/memfs"
 )
@@ -18,12 +19,17 @@ import (
 // StartBrokers starts a control plane, and the brokers b1, b2 and b3 on separate hosts and disks. It applies
 // the edits at each start of a broker. entry is only for connecting to the cluster.
 func (b *Bubble) StartBrokers(edits ...func(*node.Config)) (entry *Node, brokers map[string]*Node) {
+	return b.startCluster(3, func(*controlplane.InstanceConfig) {}, edits...)
+}
+
+// startCluster is [Bubble.StartBrokers] for up to nine brokers. It applies tune to the control plane.
+func (b *Bubble) startCluster(size int, tune func(*controlplane.InstanceConfig), edits ...func(*node.Config)) (entry *Node, brokers map[string]*Node) {
 	t := b.t
 	b.Network.SetWeather(Weather{Delay: time.Millisecond})
 	began := time.Now().Add(-time.Hour)
 	network := trio.Network{
 		ControlPlane: "127.0.0.1:7400", Sockets: b.Network, Dialer: brokerDialer{Network: b.Network},
-		Boot: func() time.Duration { return time.Since(began) },
+		Brokers: make([]trio.Addresses, size), Boot: func() time.Duration { return time.Since(began) },
 	}
 	for i := range network.Brokers {
 		host := fmt.Sprint("10.0.0.", i+2)
@@ -33,7 +39,7 @@ func (b *Bubble) StartBrokers(edits ...func(*node.Config)) (entry *Node, brokers
 		Dir: t.TempDir(), Version: "test", Sockets: b.Network,
 		Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
-	cluster := trio.New(t, cfg, network)
+	cluster := trio.New(t, cfg, network, tune)
 	brokers = map[string]*Node{}
 	run := func(ctx context.Context, cfg node.Config) error {
 		for _, edit := range edits {

@@ -59,7 +59,7 @@ func Skip(t testing.TB, reason string) {
 // Network says where the servers listen and how they connect.
 type Network struct {
 	ControlPlane string
-	Brokers      [3]Addresses
+	Brokers      []Addresses // usually three
 	Sockets      node.Sockets
 	Dialer       node.Dialer          // nil for the operating system's
 	Boot         func() time.Duration // nil for the operating system's
@@ -73,7 +73,7 @@ func Loopback(t testing.TB) Network {
 	t.Helper()
 	free, err := ports.Free(10)
 	must(t, err)
-	n := Network{ControlPlane: ports.Address(free[9]), Sockets: &net.ListenConfig{}}
+	n := Network{ControlPlane: ports.Address(free[9]), Brokers: make([]Addresses, 3), Sockets: &net.ListenConfig{}}
 	for i := range n.Brokers {
 		n.Brokers[i] = Addresses{ports.Address(free[i]), ports.Address(free[3+i]), ports.Address(free[6+i])}
 	}
@@ -85,7 +85,7 @@ func Loopback(t testing.TB) Network {
 func Simulated(sockets node.Sockets, dialer node.Dialer, host netip.Addr) Network {
 	booted := time.Now().Add(-time.Hour)
 	n := Network{
-		ControlPlane: "127.0.0.1:7400", Sockets: sockets, Dialer: dialer,
+		ControlPlane: "127.0.0.1:7400", Brokers: make([]Addresses, 3), Sockets: sockets, Dialer: dialer,
 		Boot: func() time.Duration { return time.Since(booted) },
 	}
 	for i := range n.Brokers {
@@ -97,11 +97,11 @@ func Simulated(sockets node.Sockets, dialer node.Dialer, host netip.Addr) Networ
 	return n
 }
 
-// Trio is a running control plane and the state of its three brokers.
+// Trio is a running control plane and the state of its brokers.
 type Trio struct {
 	network Network
 	certs   string
-	dirs    [3]string
+	dirs    []string
 	info    node.Info
 	control *control.Client
 }
@@ -115,10 +115,14 @@ func must(t testing.TB, err error) {
 
 func name(i int) string { return fmt.Sprint("b", i+1) }
 
-// New starts a control plane that runs until the test ends. The first broker will use cfg.Dir.
-func New(t testing.TB, cfg node.Config, network Network) *Trio {
+// New starts a control plane that runs until the test ends. The first broker will use cfg.Dir. The
+// edits apply to the control plane.
+func New(t testing.TB, cfg node.Config, network Network, edits ...func(*controlplane.InstanceConfig)) *Trio {
 	t.Helper()
-	c := &Trio{network: network, certs: t.TempDir(), dirs: [3]string{cfg.Dir, t.TempDir(), t.TempDir()}}
+	c := &Trio{network: network, certs: t.TempDir(), dirs: []string{cfg.Dir}}
+	for range network.Brokers[1:] {
+		c.dirs = append(c.dirs, t.TempDir())
+	}
 	_, err := identity.CreateCA(c.certs, "")
 	must(t, errors.Join(err, identity.IssueNode(c.certs, "cp1")))
 	cert, err := identity.LoadNode(c.certs, "cp1")
@@ -135,7 +139,7 @@ func New(t testing.TB, cfg node.Config, network Network) *Trio {
 		cc.Addresses = append(cc.Addresses, b.Client)
 	}
 	c.info = node.Info{Address: cc.Addresses[0], TCP: true, HTTP: cc.HTTP, Context: cc}
-	c.startControlPlane(t, cfg)
+	c.startControlPlane(t, cfg, edits)
 	access := cc.Client()
 	if network.Dialer != nil {
 		access.Dial = network.Dialer.DialContext
@@ -146,7 +150,7 @@ func New(t testing.TB, cfg node.Config, network Network) *Trio {
 	return c
 }
 
-func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
+func (c *Trio) startControlPlane(t testing.TB, cfg node.Config, edits []func(*controlplane.InstanceConfig)) {
 	t.Helper()
 	listener, err := c.network.Sockets.Listen(t.Context(), "tcp", c.network.ControlPlane)
 	must(t, err)
@@ -159,6 +163,9 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config) {
 		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger, Wall: cfg.Wall,
 		Ready:     func(info controlplane.InstanceInfo) { ready <- info },
 		DataPlane: brokers,
+	}
+	for _, edit := range edits {
+		edit(&instance)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // outlives the brokers
 	g, ctx := errgroup.WithContext(ctx)

@@ -69,6 +69,7 @@ func (c *Config) Membership() *node.Membership {
 	return &node.Membership{
 		Cluster: k.node(), ControlListen: string(k.ControlListen), ControlAdvertise: string(k.ControlAdvertise), MaxMoves: k.MaxMoves,
 		HealAfter: cmp.Or(time.Duration(k.HealAfter), never), RebalanceAfter: cmp.Or(time.Duration(k.RebalanceAfter), never),
+		MaxFill: k.MaxFill, LeaderRacks: k.LeaderRack,
 		Seeds: k.Seeds, Peers: k.Peers.Parsed(), SecretFile: k.SecretFile,
 	}
 }

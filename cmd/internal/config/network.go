@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"margay.dev/internal/leaderrack"
 	"margay.dev/wire/control"
 )
 
@@ -33,14 +34,16 @@ type Cluster struct {
 	CopyRate      Size     `yaml:"copy_rate" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
 	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long after its expiry a token is still accepted while the control plane is unreachable; 0s disables this"`
 
-	Peers            Peers     `yaml:"peers" flag:"peers" unset:"none" doc:"All nodes that form a cluster with the secret, each as HOST or HOST:PORT of its control port. A node's name is its host's first label; write NAME=HOST for another"`
-	SecretFile       string    `yaml:"secret_file" flag:"secret-file" unset:"none" doc:"File with the secret that cluster.peers share, of at least 32 characters. If it does not exist, it is created with a random one"`
-	Seeds            Endpoints `yaml:"seeds" flag:"seeds" unset:"none" doc:"HOST or HOST:PORT of other joined nodes, for a node that knows none of their current addresses. The default port is that of cluster.control_listen"`
-	ControlListen    Address   `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
-	ControlAdvertise Endpoint  `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
-	HealAfter        Duration  `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down before its copies are rebuilt on others; 0s means never. Set it on every node"`
-	RebalanceAfter   Duration  `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
-	MaxMoves         int       `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
+	Peers            Peers       `yaml:"peers" flag:"peers" unset:"none" doc:"All nodes that form a cluster with the secret, each as HOST or HOST:PORT of its control port. A node's name is its host's first label; write NAME=HOST for another"`
+	SecretFile       string      `yaml:"secret_file" flag:"secret-file" unset:"none" doc:"File with the secret that cluster.peers share, of at least 32 characters. If it does not exist, it is created with a random one"`
+	Seeds            Endpoints   `yaml:"seeds" flag:"seeds" unset:"none" doc:"HOST or HOST:PORT of other joined nodes, for a node that knows none of their current addresses. The default port is that of cluster.control_listen"`
+	ControlListen    Address     `yaml:"control_listen" unset:"listen, port + 3" doc:"TCP address of a joined node's control plane, for clients and other nodes"`
+	ControlAdvertise Endpoint    `yaml:"control_advertise" unset:"host of advertise" doc:"HOST or HOST:PORT at which others reach cluster.control_listen"`
+	HealAfter        Duration    `yaml:"heal_after" default:"5m" min:"0s" max:"3650d" doc:"How long a joined node may be down before its copies are rebuilt on others; 0s means never. Set it on every node"`
+	RebalanceAfter   Duration    `yaml:"rebalance_after" default:"30s" min:"0s" max:"3650d" doc:"How long all joined nodes must have been up before an automatic rebalance; 0s means never. Set it on every node"`
+	MaxMoves         int         `yaml:"max_moves" default:"8" min:"1" max:"1024" doc:"Moves that one joined node takes part in at a time. Set it on every node"`
+	MaxFill          int         `yaml:"max_fill" default:"85" min:"20" max:"100" doc:"Percentage of a joined node's disk that automatic moves may fill. Set it on every node"`
+	LeaderRack       LeaderRacks `yaml:"leader_rack" unset:"none" doc:"Rack that should lead all logs, or those that match a pattern, each as RACK or PATTERN=RACK. Set it on every node"`
 }
 
 type (
@@ -52,6 +55,8 @@ type (
 	Hosts []string
 	// URLs is a list of HTTPS base URLs.
 	URLs []string
+	// LeaderRacks is a list of rules for [leaderrack.Parse].
+	LeaderRacks []string
 )
 
 var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
@@ -119,6 +124,17 @@ func (u *URLs) UnmarshalText(b []byte) (err error) {
 		}
 		return nil
 	})
+	return err
+}
+
+func (r LeaderRacks) String() string { return strings.Join(r, ",") }
+
+// UnmarshalText reads a comma-separated list.
+func (r *LeaderRacks) UnmarshalText(b []byte) (err error) {
+	if *r, err = parseList(b, func(string) error { return nil }); err != nil {
+		return err
+	}
+	_, err = leaderrack.Parse(*r)
 	return err
 }
 

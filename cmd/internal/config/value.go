@@ -103,7 +103,7 @@ func kind(v reflect.Value) string {
 		return "duration"
 	case Size:
 		return "size"
-	case Endpoints, Peers, Hosts, URLs, Origins, Mechanisms, httpserver.Proxies:
+	case Endpoints, Peers, Hosts, URLs, LeaderRacks, Origins, Mechanisms, httpserver.Proxies:
 		return "list"
 	case Address, Endpoint:
 		return "address"

@@ -14,21 +14,23 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/leaderrack"
 	"margay.dev/wire/control"
 )
 
 // clusterState combines the catalog with the brokers' reports, to describe nodes and shards.
 type clusterState struct {
 	*store.State
-	policy    placement.Policy
-	brokers   map[string]placement.Broker
-	all, live fleet
-	view      *election.View
-	degraded  map[control.ShardRef]control.DegradedShard // degraded shards, as their leaders report them
-	closed    map[replica]control.StatusShard
-	denials   map[string]string
-	voters    []string // see [Coordinator.Voters]
-	blocked   bool     // elections cannot be stored
+	policy      placement.Policy
+	leaderRacks leaderrack.Rules
+	brokers     map[string]placement.Broker
+	all, live   fleet
+	view        *election.View
+	degraded    map[control.ShardRef]control.DegradedShard // degraded shards, as their leaders report them
+	closed      map[replica]control.StatusShard
+	denials     map[string]string
+	voters      []string // see [Coordinator.Voters]
+	blocked     bool     // elections cannot be stored
 }
 
 type replica struct {
@@ -52,7 +54,7 @@ func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState
 func (c *Coordinator) newClusterState(st *store.State, all fleet) *clusterState {
 	s := &clusterState{
 		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(), denials: c.latestDenials(),
-		degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
+		leaderRacks: c.LeaderRacks, degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
 	if c.Voters != nil {
 		s.voters = c.Voters()

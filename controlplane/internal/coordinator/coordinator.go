@@ -11,6 +11,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/traffic"
+	"margay.dev/internal/leaderrack"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
@@ -32,6 +34,8 @@ type Coordinator struct {
 	Moved, Forced atomic.Uint64
 	// Policy must be set before the first use. A RebalanceAfter of zero turns automatic rebalancing off.
 	Policy placement.Policy
+	// LeaderRacks names the racks that should lead the logs. It must be set before the first use, if at all.
+	LeaderRacks leaderrack.Rules
 	// Formats is this instance's range of format versions. It may be changed before the first use.
 	Formats control.FormatRange
 	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
@@ -58,6 +62,7 @@ type Coordinator struct {
 	blocked atomic.Bool // the last round of elections could not be stored
 
 	measurements *measurements
+	disks        *disks
 	tier         *tierOrders
 	storeJobs    storeJobs
 	standbys     heardStandbys
@@ -78,12 +83,29 @@ type report struct {
 
 func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
 
+// freeSpace returns the disk space above the broker's reserve, and whether the report has that figure.
+func (r *report) freeSpace() (bytes int64, known bool) {
+	if r.Status == nil {
+		return 0, false
+	}
+	switch d := r.Status.Disk; {
+	case d.Full:
+		return 0, true
+	case d.FreeBytes == 0: // the broker could not query its disk
+		return 0, false
+	default:
+		// Some network file systems report the largest number. The bound keeps sums from overflowing.
+		return int64(min(d.FreeBytes-min(d.ReserveBytes, d.FreeBytes), math.MaxInt64/4)), true
+	}
+}
+
 // New returns a coordinator. For a single node, local returns the report of the broker in the same
 // process, and neither [Coordinator.Run] nor [Coordinator.Handler] is needed. For a cluster it is nil.
 func New(s *store.Store, log *slog.Logger, local func() brokerapi.Report) *Coordinator {
 	return &Coordinator{
 		store: s, log: log, local: local, started: time.Now(), reports: map[string]report{}, heard: make(chan struct{}),
-		measurements: newMeasurements(), tier: newTierOrders(), denials: map[string]string{}, Formats: control.SupportedFormats(0),
+		measurements: newMeasurements(), disks: newDisks(), tier: newTierOrders(), denials: map[string]string{},
+		Formats: control.SupportedFormats(0),
 	}
 }
 
@@ -169,11 +191,12 @@ func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]plac
 	brokers, suspects := make(map[string]placement.Broker, len(st.Nodes)), live.suspects()
 	storeWorks := live.anyHasStore()
 	for id, n := range st.Nodes {
-		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining}
+		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining, Volume: all[id].Volume}
 		if r, up := live[id]; up {
 			cutOff := suspects[id] && len(r.Unreachable) > 0
 			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || cutOff
 			b.WrongClock = election.WrongClock(&r.Heartbeat) && !r.Stopping && !cutOff
+			b.Free, b.FreeKnown = r.freeSpace()
 			b.LacksStore = !live.hasStore(id)
 			b.LostStore = storeWorks && r.storeAccess() == brokerapi.StoreLost
 		} else if suspects[id] && !c.expected(n) {

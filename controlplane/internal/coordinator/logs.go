@@ -104,6 +104,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	live := c.fleet().live(tx.State)
 	suspects := live.suspects()
 	needsStore := l.Tiered && live.anyHasStore()
+	leaderRack := c.LeaderRacks.For(l.FullName())
 	var nodes []placement.Node
 	for id, n := range tx.Nodes {
 		if n.Draining {
@@ -113,6 +114,8 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 		nodes = append(nodes, placement.Node{
 			ID: id, Rack: n.Rack, Leads: tx.Leads[id], Copies: tx.Copies[id], LogLeads: logLeads[id], LogCopies: logCopies[id],
 			Down: !up && !c.expected(n) || suspects[id], Unfit: r.unfit() || needsStore && !live.hasStore(id),
+			LeadsFirst: leaderRack != "" && n.Rack == leaderRack,
+			Overfull:   l.Storage != control.StorageMemory && c.disks.isOverfull(id),
 		})
 	}
 	view, elects := election.NewView(tx.NodeList(), nil), c.formatForLog(tx) >= control.FormatElections

@@ -19,8 +19,8 @@ const measureWait = 2 * time.Second
 
 // measurements collects the usage that brokers measure on request. It is kept in memory only.
 //
-// Each broker keeps a poll open at each instance. A user's request starts a new round, which ends
-// those polls. Each broker then measures, and sends the result with its next poll. Concurrent
+// Each broker keeps a poll open at each instance. A user's request or the planner starts a new round,
+// which ends those polls. Each broker then measures, and sends the result with its next poll. Concurrent
 // requests share a report, because one for a later round also serves the earlier ones.
 type measurements struct {
 	mu       sync.Mutex
@@ -137,6 +137,13 @@ func (c *Coordinator) measure(ctx context.Context, f func(*measuredCluster)) {
 	}
 	known, _ := c.measurements.snapshot()
 	c.withClusterState(ctx, func(s *clusterState) { f(&measuredCluster{s, known, round}) })
+}
+
+// measureSizes has the brokers of a cluster measure their shards, and waits for a bounded time.
+func (c *Coordinator) measureSizes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, measureWait)
+	defer cancel()
+	c.awaitReports(ctx, c.measurements.startRound())
 }
 
 // awaitReports waits for the brokers that are up and whose release reports usage.

@@ -53,6 +53,7 @@ func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool)
 			}
 		}
 	})
+	c.addSizes(&cluster)
 	running, result := len(moves), placement.Plan(cluster)
 	for _, g := range slices.Concat(result.Start, result.Pending) {
 		if a := g.Shard; idle[a.Ref()] {

@@ -13,6 +13,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -31,7 +32,8 @@ type plan struct {
 	epoch    uint64
 	changes  []election.Decision
 	balanced bool // the rebalance is complete
-	returned bool // a broker has recovered, so another one is due
+	returned bool // a broker has recovered or a disk needs relief, so another one is due
+	stale    bool // the shards must be measured, and the plan computed again
 }
 
 // RunPlanner heals, drains and rebalances the cluster until ctx ends. It only sets the goals of
@@ -44,6 +46,9 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
 		rest := min(max(planRest*time.Since(began), minPlanRest), maxPlanRest)
+		if p.stale {
+			p, nowAway = c.measureAndPlan(ctx, away)
+		}
 		err := c.commit(ctx, p)
 		if err == nil {
 			away = nowAway
@@ -58,10 +63,19 @@ func (c *Coordinator) RunPlanner(ctx context.Context) {
 	}
 }
 
-// plan computes the next changes. The catalog is locked only while the input is copied, so that
+// measureAndPlan replaces a plan that was computed from old sizes.
+func (c *Coordinator) measureAndPlan(ctx context.Context, away []string) (p plan, nowAway []string) {
+	c.measureSizes(ctx)
+	return c.planWith(away, false)
+}
+
+// plan is [Coordinator.planWith], for a caller that measures the shards if the plan is stale.
+func (c *Coordinator) plan(away []string) (p plan, nowAway []string) { return c.planWith(away, true) }
+
+// planWith computes the next changes. The catalog is locked only while the input is copied, so that
 // elections need not wait. Away lists the brokers that were last seen down or unfit, and as NAME/store
 // those that had lost the store.
-func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
+func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway []string) {
 	var cluster placement.Cluster
 	c.store.Cached(func(st *store.State) {
 		s := c.newClusterState(st, c.fleet())
@@ -81,12 +95,18 @@ func (c *Coordinator) plan(away []string) (p plan, nowAway []string) {
 			p.returned = true
 		}
 	}
-	if len(p.changes) == 0 {
-		result := placement.Plan(cluster)
-		for _, g := range result.Start {
-			p.changes = append(p.changes, start(g))
-		}
-		p.balanced = result.Balanced
+	if len(p.changes) > 0 {
+		return p, nowAway
+	}
+	c.addSizes(&cluster)
+	result := placement.Plan(cluster)
+	for _, g := range result.Start {
+		p.changes = append(p.changes, start(g))
+	}
+	p.balanced = result.Balanced
+	if p.stale = mayMeasure && c.disks.claimMeasurement(cluster, result); !p.stale {
+		c.disks.remember(cluster, result)
+		p.returned = c.disks.needsRelief(cluster) || p.returned
 	}
 	return p, nowAway
 }
@@ -144,7 +164,8 @@ func start(g placement.Goal) election.Decision {
 	return election.Decision{Assignment: a, Reason: reason}
 }
 
-// cluster returns the planner's input. It stays valid after s has been discarded.
+// cluster returns the planner's input, except for what [Coordinator.addSizes] adds. It
+// stays valid after s has been discarded.
 func (s *clusterState) cluster() placement.Cluster {
 	c := placement.Cluster{Policy: s.policy, Shards: make([]placement.Shard, 0, len(s.Shards))}
 	exempt := map[control.ShardRef]bool{}
@@ -159,10 +180,16 @@ func (s *clusterState) cluster() placement.Cluster {
 	for _, b := range s.brokers {
 		c.Brokers = append(c.Brokers, b)
 	}
+	leaderRacks := map[batch.LogID]string{}
+	if len(s.leaderRacks.Racks()) > 0 {
+		for id, l := range s.Logs {
+			leaderRacks[id] = s.leaderRacks.For(l.FullName())
+		}
+	}
 	for ref, a := range s.Shards {
 		c.Shards = append(c.Shards, placement.Shard{
 			Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref], Damaged: s.onlyCopyDamaged(a),
-			Tiered: s.Logs[a.Log].Tiered,
+			Tiered: s.Logs[a.Log].Tiered, InMemory: s.Logs[a.Log].Storage == control.StorageMemory, LeaderRack: leaderRacks[a.Log],
 		})
 	}
 	return c

@@ -42,6 +42,9 @@ type rig struct {
 	elects    bool                                    // the brokers run this release, and not one without elections among replicas
 	instances []brokerapi.Instance                    // as the brokers report them
 	known     map[control.ShardRef]control.Assignment // what those elections have decided
+
+	shardBytes int64 // size of every shard
+	measured   int   // number of measurements that the planner has asked for
 }
 
 type fakeNode struct {
@@ -58,7 +61,9 @@ type fakeNode struct {
 	tier                 *brokerapi.TierReport
 	drained              uint64 // its [control.Heartbeat.ReadOnly]
 	startPrefix          string
-	readOnly             bool // it records no format version
+	rack                 string
+	disk                 int64 // bytes above its reserve; zero if it reports no free space
+	readOnly             bool  // it records no format version
 }
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
@@ -118,7 +123,7 @@ func (r *rig) wipe(node string) {
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
 	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: n.startPrefix + rand.Text()}
-	registration := brokerapi.Registration{Node: control.Node{ID: node}, Replaces: n.incarnation.StartID, Formats: r.formatsOf(n)}
+	registration := brokerapi.Registration{Node: control.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: r.formatsOf(n)}
 	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, registration)
 	if err == nil {
 		n.incarnation, n.down = next, false
@@ -172,7 +177,7 @@ func (r *rig) beat() {
 		if !n.down && !n.mute {
 			h.Unfit = n.unfit
 			h.ReadOnly = n.drained
-			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings}
+			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings, Disk: r.diskOf(name, snap)}
 			beat := brokerapi.Report{
 				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),
 				Formats: r.formatsOf(n), Instances: r.instances, Tier: n.tier,
@@ -225,8 +230,12 @@ func (r *rig) run(seconds int) {
 	for range seconds {
 		time.Sleep(time.Second)
 		r.beat()
-		var p plan
-		p, r.away = r.plan(r.away)
+		p, away := r.plan(r.away)
+		if p.stale {
+			r.reportSizes()
+			p, away = r.measureAndPlan(r.ctx, r.away)
+		}
+		r.away = away
 		err := r.commit(r.ctx, p)
 		r.must(err)
 		r.elector, err = r.round(r.ctx, r.elector)

@@ -42,6 +42,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 			out.Instances = instanceStatuses(s.live, time.Now())
 			out.Warnings = append(out.Warnings, instanceWarnings(out.Instances)...)
 		}
+		out.Warnings = slices.Concat(out.Warnings, c.disks.warnings(), s.leaderRackWarnings())
 		if out.Tier != nil {
 			out.Tier.Partial = s.missesTieredShard()
 		}

@@ -11,13 +11,14 @@ import (
 	"margay.dev/wire/control"
 )
 
-// balancer spreads the healthy shards over racks, and then evens out, in this order: the copies of
-// each log, all copies, the leaders of each log, and all leaders.
+// balancer spreads the healthy shards over racks, relieves full disks, and then evens out, in this
+// order: the copies of each log, all copies, the leaders of each log, and all leaders.
 //
 // It cannot oscillate. No move makes a shard's racks less even. Within a plan, a broker either gives
 // or takes the load that is being evened out, and only across a difference of at least two. Every such
 // move therefore lowers the sum of the squared loads, whichever of the other planned moves take place.
-// Evening out all copies or all leaders never makes those of a log less even.
+// Evening out all copies or all leaders never makes those of a log less even. Nor does it take a
+// leader or the last copy out of a shard's leader rack, or fill a volume until it needs relief.
 type balancer struct {
 	*planner
 	peers    []*peer
@@ -63,17 +64,24 @@ func (p *planner) rebalance() {
 	repairs := len(p.Pending)
 	movable, changing := b.collect()
 	b.spreadRacks(movable)
+	b.relieve(movable)
+	b.enterLeaderRacks(movable)
 	if !b.spreadCopies(movable) { // or the totals would count moves that may not take place
 		b.level(allCopies, func(from *peer) *peer { return b.shedCopy(from, allCopies) })
 	}
 	idle := func() bool { return !changing && len(p.Start) == 0 && len(p.Pending) == repairs }
+	if idle() {
+		b.leadFromLeaderRacks(movable)
+	}
 	if idle() {
 		b.spreadLogs(movable)
 	}
 	if idle() {
 		b.levelLeads(func(n *peer) int { return n.leads })
 	}
-	p.Balanced = !changing && b.waiting == "" && p.running == 0 && len(p.Pending) == repairs
+	// A copy that lacks space is not pending, or the rebalance would never end. But it may fit once
+	// the free space has settled.
+	p.Balanced = idle() && b.waiting == "" && p.running == 0 && !p.unsettled
 }
 
 // collect returns the shards that may move. It also reports whether the rebalance is still moving
@@ -169,7 +177,9 @@ func (b *balancer) spreadRacks(shards []*shard) {
 		if crowd < 2 || !slices.ContainsFunc(racks, better) {
 			continue
 		}
-		allowed := func(n *peer) bool { return better(n.rack) && s.suits(n.broker) && !slices.Contains(s.target, n.broker) }
+		allowed := func(n *peer) bool {
+			return better(n.rack) && s.fits(n.broker, b.MaxFill) && s.suits(n.broker) && !slices.Contains(s.target, n.broker)
+		}
 		if to := b.emptiest(allCopies, allowed); to != nil {
 			b.moveCopy(s, from, to.broker)
 		}
@@ -232,10 +242,13 @@ func (b *balancer) shedCopy(from *peer, load func(*peer) int) *peer {
 		}
 		tried, closed[to.rack] = append(tried, to), true
 		fits := func(s *shard) bool {
-			if s.planned || to.rack != from.rack && inRack(s.target, to.rack) >= inRack(s.target, from.rack) {
+			if s.planned || !s.keepsRacksEven(from.broker, to.broker) || s.leavesLeaderRack(from.broker, to.broker) {
 				return false
 			}
 			closed[to.rack] = false
+			if !b.hasSpace(s, to.broker) {
+				return false
+			}
 			held := b.logCopies(s.Log)
 			return s.suits(to.broker) && !slices.Contains(s.target, to.broker) && held[to.broker] < held[from.broker]
 		}
@@ -252,6 +265,11 @@ func (b *balancer) shedCopy(from *peer, load func(*peer) int) *peer {
 		}
 	}
 	return nil
+}
+
+// keepsRacksEven reports whether moving a copy leaves the shard's racks at least as even.
+func (s *shard) keepsRacksEven(from, to *broker) bool {
+	return to.rack == from.rack || inRack(s.target, to.rack) < inRack(s.target, from.rack)
 }
 
 func (b *balancer) moveCopy(s *shard, from, to *broker) {
@@ -306,6 +324,9 @@ func (b *balancer) levelLeads(load func(*peer) int) {
 			for _, m := range s.target {
 				n := b.peerOf[m]
 				if s.planned || n == nil || n.gave || load(n)+2 > load(from) || to != nil && compare(n, to) >= 0 {
+					continue
+				}
+				if s.inLeaderRack(from.broker) && !s.inLeaderRack(m) {
 					continue
 				}
 				if s.suits(m) && b.logLeads[logLeader{s.Log, m}] < b.logLeads[logLeader{s.Log, from.broker}] {

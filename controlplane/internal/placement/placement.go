@@ -21,6 +21,10 @@ type Node struct {
 	Leads, Copies int
 	// LogLeads and LogCopies count the node's part of a log that gets more shards.
 	LogLeads, LogCopies int
+	// LeadsFirst marks the nodes in the log's leader rack.
+	LeadsFirst bool
+	// Overfull nodes get a copy only if no other node spreads the shard over as many racks.
+	Overfull bool
 }
 
 type candidate struct {
@@ -39,6 +43,7 @@ type candidate struct {
 // Among healthy nodes, the numbers of the log's leaders differ by at most one, and each set spans
 // as many racks as possible. Within those rules, followers go to the nodes with the fewest copies of
 // the log, and then avoid those that hold a tenth more copies than the average.
+// [Node.LeadsFirst] and [Node.Overfull] take precedence over even numbers.
 func Place(nodes []Node, log batch.LogID, shards, replicas int) [][]string {
 	all := make([]*candidate, len(nodes))
 	copies := 0
@@ -46,6 +51,7 @@ func Place(nodes []Node, log batch.LogID, shards, replicas int) [][]string {
 		h := fnv.New64a()
 		_, _ = h.Write(append(log[:], n.ID...)) // never fails
 		all[i] = &candidate{Node: n, seed: h.Sum64(), logLeads: n.LogLeads, logCopies: n.LogCopies}
+		all[i].Overfull = n.Overfull && replicas < len(nodes) // otherwise it gets every copy anyway
 		copies += n.Copies
 	}
 	sets := make([][]string, shards)
@@ -92,12 +98,29 @@ func choose(all []*candidate, member *candidate) string {
 }
 
 func asLeader(a, b *candidate) int {
-	return cmp.Or(a.tier()-b.tier(), a.logLeads-b.logLeads, a.Leads-b.Leads, cmp.Compare(b.score, a.score))
+	return cmp.Or(
+		a.tier()-b.tier(), trueLast(b.LeadsFirst, a.LeadsFirst), trueLast(a.Overfull, b.Overfull),
+		a.logLeads-b.logLeads, a.Leads-b.Leads, cmp.Compare(b.score, a.score),
+	)
 }
 
 func asFollower(a, b *candidate, bound int) int {
 	overload := max(a.Copies, bound) - max(b.Copies, bound)
-	return cmp.Or(a.tier()-b.tier(), a.inRack-b.inRack, a.logCopies-b.logCopies, overload, cmp.Compare(b.score, a.score))
+	return cmp.Or(
+		a.tier()-b.tier(), a.inRack-b.inRack, trueLast(a.Overfull, b.Overfull),
+		a.logCopies-b.logCopies, overload, cmp.Compare(b.score, a.score),
+	)
+}
+
+// trueLast orders false before true.
+func trueLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }
 
 func (c *candidate) tier() int {

@@ -22,6 +22,9 @@ type Policy struct {
 	RebalanceAfter time.Duration
 	// MaxMoves bounds the moves in which one broker sends or receives a copy or a leadership.
 	MaxMoves int
+	// MaxFill is the percentage of a volume's capacity that automatic moves may fill. Zero selects
+	// [DefaultMaxFill].
+	MaxFill int
 }
 
 // Absent reports whether a broker has been down for too long.
@@ -42,6 +45,15 @@ type Broker struct {
 	// LacksStore means that it gets a tiered shard only if no other broker can take it. With LostStore, it
 	// should not keep leading one either.
 	LacksStore, LostStore bool
+
+	// Free is the disk space above the broker's reserve. Without FreeKnown, every copy fits.
+	Free      int64
+	FreeKnown bool
+	// Arrived and Left are the bytes of the copies that were completed or deleted too recently for
+	// Free to show it.
+	Arrived, Left int64
+	Volume        string // equal for brokers that share a file system; empty if unknown
+	Resting       bool   // a move has recently filled its disk, so it takes no copies
 }
 
 // Shard is a shard and the number of copies that it should have.
@@ -51,6 +63,11 @@ type Shard struct {
 	Exempt   bool // a rebalance leaves it in place
 	Damaged  bool // it has one copy, which cannot be read in full
 	Tiered   bool
+
+	Bytes      int64  // size of one copy
+	Unmeasured bool   // the size is unknown, and Bytes is zero
+	InMemory   bool   // its copies need no disk space
+	LeaderRack string // rack that should lead it; empty for any
 }
 
 // OnlyCopyDamaged is the reason why a shard with [Shard.Damaged] does not move.
@@ -79,6 +96,13 @@ type Result struct {
 	Pending []Goal
 	// Balanced reports that the rebalance is complete.
 	Balanced bool
+	// Overfull lists, in order, the brokers whose volumes are above [Policy.MaxFill]. Relieves reports
+	// that the rebalance moves a copy off one.
+	Overfull []string
+	Relieves bool
+	// Filled lists the destinations that Start takes out of running moves, for lack of space.
+	Filled   []string
+	Shortage Shortage
 }
 
 // Plan returns the moves that a cluster needs: repairs first, and then the rebalance. Running moves
@@ -110,6 +134,9 @@ type planner struct {
 	shards  []*shard
 	running int // moves that can make progress
 
+	unsettled   bool // a broker's free space is about to change, or to show a change
+	holdsTiered bool // tiered shards take disk space
+
 	copiesByLog map[batch.LogID]map[*broker]int // see [planner.logCopies]
 }
 
@@ -134,6 +161,7 @@ type broker struct {
 	Broker
 	rack          int // index; a broker without a rack has its own
 	removed       bool
+	volume        *volume
 	copies, leads int // once all running and planned moves have ended
 	moves         int // moves that count against the limit
 	planned       int // repairs of shards that it leads
@@ -157,6 +185,7 @@ type shard struct {
 
 func newPlanner(c Cluster) *planner {
 	p := &planner{Policy: c.Policy, byID: make(map[string]*broker, len(c.Brokers))}
+	p.MaxFill = cmp.Or(p.MaxFill, DefaultMaxFill)
 	racks := map[string]int{}
 	for _, b := range slices.SortedFunc(slices.Values(c.Brokers), func(x, y Broker) int { return cmp.Compare(x.ID, y.ID) }) {
 		if _, known := racks[b.Rack]; !known || b.Rack == "" {
@@ -177,6 +206,7 @@ func newPlanner(c Cluster) *planner {
 			p.occupy(s.parties(s.target, p.nextLeader(s)))
 		}
 	}
+	p.openAccounts()
 	// A pseudo-random order spreads the moves over all logs.
 	slices.SortFunc(p.shards, func(x, y *shard) int { return cmp.Compare(x.order, y.order) })
 	return p
@@ -212,7 +242,7 @@ func (p *planner) lookup(ids []string) []*broker {
 	set := make([]*broker, len(ids))
 	for i, id := range ids {
 		if set[i] = p.byID[id]; set[i] == nil {
-			set[i] = &broker{Broker: Broker{ID: id}, removed: true}
+			set[i] = &broker{Broker: Broker{ID: id}, removed: true, volume: &volume{}}
 		}
 	}
 	return set
@@ -287,8 +317,9 @@ func (p *planner) occupy(parties []*broker) {
 }
 
 // propose counts a move into the brokers' loads. It starts the move, unless waiting is set or a
-// broker is at its limit. The leader may be nil.
+// broker is at a limit. The leader may be nil.
 func (p *planner) propose(s *shard, to []*broker, leader *broker, reason, waiting string) {
+	s.book(to)
 	addCopies(s.target, -1)
 	addCopies(to, 1)
 	held := p.logCopies(s.Log)
@@ -309,13 +340,15 @@ func (p *planner) propose(s *shard, to []*broker, leader *broker, reason, waitin
 		counted := s.parties(s.target, p.nextLeader(s))
 		parties = slices.DeleteFunc(parties, func(b *broker) bool { return slices.Contains(counted, b) })
 	}
-	if waiting = cmp.Or(waiting, p.limit(parties...)); waiting != "" {
+	waiting = cmp.Or(waiting, p.limit(parties...))
+	if waiting == "" {
+		waiting = s.admitUnsized(to)
+	}
+	if waiting != "" {
 		p.postpone(s, reason, waiting)
 		return
 	}
-	for _, b := range to {
-		g.To = append(g.To, b.ID)
-	}
+	g.To = names(to)
 	p.occupy(parties)
 	s.planned, p.Start = true, append(p.Start, g)
 }
@@ -324,6 +357,13 @@ func (p *planner) postpone(s *shard, reason, waiting string) {
 	if s.planned = true; s.move == nil {
 		p.Pending = append(p.Pending, Goal{Shard: s.Assignment, Reason: reason, Waiting: waiting})
 	}
+}
+
+func names(set []*broker) (ids []string) {
+	for _, b := range set {
+		ids = append(ids, b.ID)
+	}
+	return ids
 }
 
 func addCopies(set []*broker, n int) {

@@ -84,13 +84,16 @@ func (m *model) settle(t *testing.T) (moves int) {
 		if slices.Max(slices.Collect(maps.Values(busy))) > m.MaxMoves {
 			t.Fatalf("moves per broker: %v, limit %d", busy, m.MaxMoves)
 		}
-		s := running[m.rand.IntN(len(running))]
-		move := s.Replication.Move
-		if s.Replication = (&control.Replication{Members: move.To}); move.Leader != "" {
-			s.Leader = move.Leader
-		} else if !slices.Contains(move.To, s.Leader) {
-			s.Leader = move.To[0]
-		}
+		endMove(running[m.rand.IntN(len(running))])
+	}
+}
+
+func endMove(s *Shard) {
+	move := s.Replication.Move
+	if s.Replication = (&control.Replication{Members: move.To}); move.Leader != "" {
+		s.Leader = move.Leader
+	} else if !slices.Contains(move.To, s.Leader) {
+		s.Leader = move.To[0]
 	}
 }
 

@@ -35,9 +35,16 @@ func (p *planner) repair() {
 		}
 		if waiting != "" {
 			p.postpone(s, reason, waiting)
-		} else if to := p.choose(s); len(s.intact) == s.members && sameSet(to, s.target) {
+			continue
+		}
+		to, lacksSpace := p.choose(s)
+		rebuilds := slices.ContainsFunc(to, func(b *broker) bool { return p.mayReceive(b) && !slices.Contains(s.intact, b) })
+		switch unchanged := sameSet(to, s.target); {
+		case unchanged && lacksSpace && !rebuilds:
+			p.awaitSpace(s, reason)
+		case unchanged && len(s.intact) == s.members:
 			p.postpone(s, reason, "no other broker can take a copy; start or add one")
-		} else {
+		default:
 			s.leader.planned++
 			p.propose(s, to, nil, reason, "")
 		}
@@ -69,7 +76,16 @@ func (p *planner) retarget(s *shard, reason string) {
 	if s.leader == nil || !s.leader.Up {
 		return
 	}
-	to, leader := p.choose(s), p.nextLeader(s)
+	if filled := p.filled(s); len(filled) > 0 {
+		p.withdraw(s, filled, reason)
+		return
+	}
+	to, lacksSpace := p.choose(s)
+	if lacksSpace && sameSet(to, s.target) {
+		p.awaitSpace(s, reason)
+		return
+	}
+	leader := p.nextLeader(s)
 	if !slices.Contains(to, leader) {
 		leader = nil
 	}
@@ -79,8 +95,15 @@ func (p *planner) retarget(s *shard, reason string) {
 	}
 }
 
-// choose returns the best replica set for a shard. It is short if there are too few brokers.
-func (p *planner) choose(s *shard) (to []*broker) {
+func (p *planner) mayKeep(b *broker) bool { return !b.Draining && !p.absent(b) }
+
+func (p *planner) mayReceive(b *broker) bool {
+	return p.mayKeep(b) && (!b.Down || b.For < retargetAfter)
+}
+
+// choose returns the best replica set for a shard. It is short if there are too few brokers. It also
+// reports whether the set would be better if the brokers had more disk space.
+func (p *planner) choose(s *shard) (to []*broker, lacksSpace bool) {
 	fill := func(from []*broker, allowed func(*broker) bool) {
 		for len(to) < s.Replicas {
 			var best *broker
@@ -95,46 +118,85 @@ func (p *planner) choose(s *shard) (to []*broker) {
 			to = append(to, best)
 		}
 	}
-	mayKeep := func(b *broker) bool { return !b.Draining && !p.absent(b) }
-	mayReceive := func(b *broker) bool { return mayKeep(b) && (!b.Down || b.For < retargetAfter) }
+	isRunning := func(b *broker) bool { return b.Up && !b.Draining }
 
 	// Change as little as possible. A lost member on a live broker is rebuilt in place.
 	fill(s.target, func(b *broker) bool {
-		return mayKeep(b) && slices.Contains(s.intact, b) || mayReceive(b) && (!b.Unfit || b.WrongClock)
+		return (p.mayKeep(b) && slices.Contains(s.intact, b)) || (p.mayReceive(b) && (!b.Unfit || b.WrongClock))
 	})
-	fill(s.intact, mayKeep)
+	fill(s.intact, p.mayKeep)
 	to = p.extend(s, to, func(b *broker) bool { return b.usable() && s.suits(b) })
 	to = p.extend(s, to, (*broker).usable)
 	to = p.extend(s, to, (*broker).canHold)
+	if len(to) < s.Replicas {
+		ceiling := p.ceiling(s)
+		lacksSpace = slices.ContainsFunc(p.brokers, func(b *broker) bool {
+			return isRunning(b) && !slices.Contains(to, b) && !slices.Contains(s.target, b) && !s.fits(b, ceiling)
+		})
+	}
 	// Without enough good brokers, a copy that should leave is better than none, and so is a copy
 	// on an unfit broker.
 	fill(s.intact, func(b *broker) bool { return slices.Contains(s.target, b) })
 	fill(s.intact, func(*broker) bool { return true })
-	fill(s.target, mayReceive)
-	return p.extend(s, to, func(b *broker) bool { return b.Up && !b.Draining })
+	fill(s.target, p.mayReceive)
+	to = p.extend(s, to, isRunning)
+	if lacksSpace {
+		// The shard keeps even its dead members. With a short set, the next move would count as an
+		// added replica, and could fill a disk.
+		fill(s.target, func(b *broker) bool { return !b.Up })
+	}
+	return to, lacksSpace
 }
 
 // extend grows a shard's set with allowed brokers of its least used racks. It prefers those with the
 // fewest copies of the log, and then the emptiest.
+//
+// Every new destination of a repair comes from here, so this is where disk space is checked. A move
+// that may pass [Policy.MaxFill] does so only if it must, and then takes the broker with the most space.
 func (p *planner) extend(s *shard, set []*broker, allowed func(*broker) bool) []*broker {
-	held := p.logCopies(s.Log)
+	if len(set) >= s.Replicas {
+		return set
+	}
+	held, ceiling := p.logCopies(s.Log), p.ceiling(s)
+	// The set's new copies are entered for the time being, since two of them may share a volume.
+	var entered []*broker
+	enter := func(b *broker) {
+		b.volume.planned += s.Bytes
+		entered = append(entered, b)
+	}
+	defer func() {
+		for _, b := range entered {
+			b.volume.planned -= s.Bytes
+		}
+	}()
+	for _, b := range s.newcomers(set) {
+		enter(b)
+	}
 	for len(set) < s.Replicas {
 		used := make([]int, p.racks)
 		for _, b := range set {
 			used[b.rack]++
 		}
-		var best *broker
+		var best, lastResort *broker
 		var bestHeld int
 		for _, b := range p.brokers {
+			if !s.fits(b, p.MaxFill) {
+				better := s.fits(b, ceiling) && (lastResort == nil || b.available(ceiling) > lastResort.available(ceiling))
+				if better && allowed(b) && !slices.Contains(set, b) {
+					lastResort = b
+				}
+				continue
+			}
 			n := held[b]
 			better := best == nil || cmp.Or(used[b.rack]-used[best.rack], n-bestHeld, b.copies-best.copies) < 0
 			if better && allowed(b) && !slices.Contains(set, b) {
 				best, bestHeld = b, n
 			}
 		}
-		if best == nil {
+		if best = cmp.Or(best, lastResort); best == nil {
 			break
 		}
+		enter(best)
 		set = append(set, best)
 	}
 	return set

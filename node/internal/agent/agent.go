@@ -41,6 +41,8 @@ type Config struct {
 	Node    control.Node
 	// Dir is the broker's data directory, where the catalog is saved.
 	Dir string
+	// Volume is the [brokerapi.Report.Volume] of Dir.
+	Volume string
 	// Formats is the broker's range of format versions.
 	Formats control.FormatRange
 	// FollowKeys makes the agent keep a copy of the hashed API keys, for [Agent.KeyClaims].

@@ -95,7 +95,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		head, s, last := a.catalog.position(), a.sample.Load(), in.contact.Load()
 		r := brokerapi.Report{
 			Heartbeat: a.broker.Heartbeat(), Sequence: sequence, ClockSkew: last.skew,
-			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Saved: a.saved.Load(),
+			Status: s.status, Orphans: s.orphans, Usage: a.quotaUsage(), Saved: a.saved.Load(), Volume: a.cfg.Volume,
 		}
 		a.reportFormats(&r)
 		if a.cfg.Tier != nil {

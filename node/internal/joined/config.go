@@ -28,6 +28,8 @@ type Config struct {
 	HealAfter        time.Duration
 	RebalanceAfter   time.Duration
 	MaxMoves         int
+	MaxFill          int
+	LeaderRacks      []string
 	Changed          func(server.Info)
 }
 

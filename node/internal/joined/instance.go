@@ -52,6 +52,8 @@ func (j *Role) startInstance(ctx context.Context) error {
 		HealAfter:      m.HealAfter,
 		RebalanceAfter: m.RebalanceAfter,
 		MaxMoves:       m.MaxMoves,
+		MaxFill:        m.MaxFill,
+		LeaderRacks:    m.LeaderRacks,
 		Version:        n.Config.Version,
 		Logger:         n.Config.Logger,
 		Level:          n.Config.Level,

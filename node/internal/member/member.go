@@ -22,12 +22,14 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/node/faults"
 	"margay.dev/node/internal/agent"
+	"margay.dev/node/internal/datadir"
 	"margay.dev/node/internal/hostport"
 	"margay.dev/node/internal/keypair"
 	"margay.dev/node/internal/peernet"
 	"margay.dev/node/internal/randomid"
 	"margay.dev/node/internal/server"
 	"margay.dev/storage"
+	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
 
@@ -80,6 +82,8 @@ type Role struct {
 	cluster server.Cluster
 	stale   sustained // how long the control plane has had a later catalog than the broker
 
+	onRealDisk bool // the logs are on the operating system's file system, and not on a simulated one
+
 	// These verifiers compare the keys of instances and of brokers with the catalog's. They are nil
 	// unless an instance of the control plane runs in this process.
 	verifyInstances, verifyBrokers *peernet.Verifier
@@ -106,6 +110,7 @@ func (m *Role) Identify(storage.Identity) (id storage.Identity, err error) {
 	if err := m.loadCertificate(); err != nil {
 		return id, fmt.Errorf("%w: %w", keypair.ErrUnusable, err)
 	}
+	m.onRealDisk = m.node.Config.FS == vfs.OS()
 	if m.Faults != "" {
 		table, err := faults.Open(m.Faults)
 		if err != nil {
@@ -240,6 +245,9 @@ func (m *Role) registration(self control.Node) agent.Config {
 		HostsInstance:  m.verifyInstances != nil,
 		Formats:        n.Formats(),
 		RecordedFormat: n.RecordedFormat,
+	}
+	if m.onRealDisk {
+		cfg.Volume = datadir.Volume(n.Config.Dir)
 	}
 	for _, l := range n.Listeners {
 		l.Register(&cfg)

@@ -127,6 +127,9 @@ type Report struct {
 	RunsStoreJobs bool `json:"runs_store_jobs,omitempty"`
 	// StoreResults holds the outcomes of the jobs in the instance's last receipt that have ended.
 	StoreResults []StoreResult `json:"store_results,omitempty"`
+	// Volume names the file system of the data directory. Brokers with the same name share their free
+	// space. It is empty if it is unknown, and from brokers up to release 0.12.
+	Volume string `json:"volume,omitempty"`
 }
 
 // Instance is what a broker has last heard from a control plane instance.

@@ -24,6 +24,7 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/gateway"
+	"margay.dev/internal/leaderrack"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
 	"margay.dev/wire/httpserver"
@@ -78,9 +79,12 @@ use --postgres-file or PGPASSFILE.`,
 	flags.Var((*delayOrOff)(&f.instance.HealAfter), "heal-after", "time that a broker may be down before its copies are rebuilt on others")
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
+	flags.IntVar(&f.instance.MaxFill, "max-fill", 85, "percentage of a broker's disk that automatic moves may fill: 20 to 100")
+	flags.StringSliceVar(&f.instance.LeaderRacks, "leader-rack", nil, "rack that should lead all logs, or those that match a pattern such as prod/orders-*: `[PATTERN=]RACK`; repeatable")
 	flags.IntVar((*int)(&f.instance.MaxFormat), "max-format", 0, maxFormatUsage)
 	trustedProxiesFlag(flags, &f.proxies)
-	command.FromEnvironment(flags, "gateways", "heal-after", "rebalance-after", "max-moves", "max-format", "postgres", "postgres-file", "log-level", "log-format")
+	command.FromEnvironment(flags, "gateways", "heal-after", "rebalance-after", "max-moves", "max-fill", "leader-rack", "max-format",
+		"postgres", "postgres-file", "log-level", "log-format")
 	return cmd
 }
 
@@ -108,6 +112,12 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 	}
 	if cfg.MaxMoves < 1 {
 		return cfg, errors.New("--max-moves: want at least 1")
+	}
+	if cfg.MaxFill < 20 || cfg.MaxFill > 100 {
+		return cfg, errors.New("--max-fill: want a percentage from 20 to 100")
+	}
+	if _, err := leaderrack.Parse(cfg.LeaderRacks); err != nil {
+		return cfg, fmt.Errorf("--leader-rack: %w", err)
 	}
 	cfg.Version, cfg.Level = a.process.Build().Version, new(slog.LevelVar)
 	var err error

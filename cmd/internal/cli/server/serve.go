@@ -199,7 +199,8 @@ func warnOfUnused(log *slog.Logger, r *config.Result) {
 	}
 	warn("ignoring gateway settings, because a broker has no gateway; use the flags of `margay gateway`", "gateway.")
 	warn("ignoring settings of joined nodes; use the flags of `margay controlplane`",
-		"cluster.control_", "cluster.heal_after", "cluster.rebalance_after", "cluster.max_moves", "cluster.seeds", "cluster.peers", "cluster.secret_file")
+		"cluster.control_", "cluster.heal_after", "cluster.rebalance_after", "cluster.max_moves", "cluster.max_fill", "cluster.leader_rack",
+		"cluster.seeds", "cluster.peers", "cluster.secret_file")
 }
 
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
