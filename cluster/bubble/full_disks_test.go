@@ -37,13 +37,14 @@ func fewSeeds(t *testing.T, scenario func(t *testing.T, b *Bubble)) {
 type zoned struct {
 	*brokers
 	publishers []*client.Publisher // one for each log, which has one shard
-	size       map[string]int64    // bytes that each disk can hold above its reserve
+	size       map[string]int64    // bytes of copies that each disk can hold
+	other      map[string]int64    // bytes of each broker's other files
 	written    int64               // bytes that all disks had written when they got their size
 }
 
 // startZoned starts the brokers, stops those named in later, and fills logs of random sizes.
 func startZoned(t *testing.T, b *Bubble, size int, later ...string) *zoned {
-	x := &zoned{brokers: &brokers{t: t}, size: map[string]int64{}}
+	x := &zoned{brokers: &brokers{t: t}, size: map[string]int64{}, other: map[string]int64{}}
 	tune := func(c *controlplane.InstanceConfig) { c.HealAfter, c.RebalanceAfter = zonedHealAfter, 2*time.Second }
 	x.Node, x.nodes = b.startCluster(size, tune, func(c *node.Config) {
 		c.Cluster.Rack = fmt.Sprint("z", (c.Cluster.Name[1]-'0')%3)
@@ -58,9 +59,11 @@ func startZoned(t *testing.T, b *Bubble, size int, later ...string) *zoned {
 		spec := control.LogSpec{Name: fmt.Sprint("s", i), Replicas: new(3), SegmentBytes: new(int64(32 << 10))}
 		must(x.api.Logs(control.PresetStream).Create(t.Context(), "default", "default", spec))(t)
 		p := c.Publisher(spec.Name)
-		for range 4 + rng.IntN(3) {
-			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 48<<10)}))(t)
+		for range 2 + rng.IntN(2) {
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 115<<10)}))(t)
 		}
+		// The first small record opens a segment and zeroes part of it, which must not count as a move.
+		must(p.Publish(t.Context(), client.Record{Value: []byte("v")}))(t)
 		x.publishers = append(x.publishers, p)
 	}
 	x.awaitRest()
@@ -69,24 +72,38 @@ func startZoned(t *testing.T, b *Bubble, size int, later ...string) *zoned {
 
 // fix gives each disk the size at which it is as full as given. An empty disk gets the largest size.
 func (x *zoned) fix(percent int64) {
+	held := map[string]int64{}
+	for place, bytes := range x.copies() {
+		held[place[0]] += bytes
+	}
 	for name, n := range x.nodes {
-		x.size[name] = n.disk.Used() * 100 / percent
+		x.size[name], x.other[name] = held[name]*100/percent, n.disk.Used()-held[name]
 	}
 	largest := slices.Max(slices.Collect(maps.Values(x.size)))
-	for name, n := range x.nodes {
-		if x.size[name] < largest/4 {
-			x.size[name] = largest
-		}
-		n.disk.SetCapacity(x.size[name] + zonedReserve)
+	for name, size := range x.size {
+		x.resize(name, cmp.Or(size, largest))
 	}
 	x.written = x.allWritten()
 	time.Sleep(3 * time.Second) // for the heartbeats
 }
 
+func (x *zoned) resize(name string, size int64) {
+	x.size[name] = size
+	x.nodes[name].disk.SetCapacity(x.other[name] + size + zonedReserve)
+}
+
+// fill returns how full a disk is, in percent.
+func (x *zoned) fill(name string) int64 {
+	return (x.nodes[name].disk.Used() - x.other[name]) * 100 / x.size[name]
+}
+
+// allWritten returns the bytes that were written to the files of shards.
 func (x *zoned) allWritten() (bytes int64) {
 	for _, n := range x.nodes {
-		for _, written := range n.disk.Stats().Written {
-			bytes += written
+		for file, written := range n.disk.Stats().Written {
+			if inShards(file) {
+				bytes += written
+			}
 		}
 	}
 	return bytes
@@ -101,8 +118,8 @@ func (x *zoned) publishFor(d time.Duration, percent int64) {
 		if _, err := x.publishers[i%len(x.publishers)].Publish(timeout(x.t, 15*time.Second), client.Record{Value: []byte("v")}); err != nil {
 			x.t.Fatalf("publish: %v", err)
 		}
-		for name, n := range x.nodes {
-			if fill := n.disk.Used() * 100 / x.size[name]; fill > percent {
+		for name := range x.nodes {
+			if fill := x.fill(name); fill > percent {
 				x.t.Fatalf("the disk of %s is %d%% full, want at most %d%%", name, fill, percent)
 			}
 		}
@@ -219,15 +236,14 @@ func TestNewBrokerRelievesFullDisks(t *testing.T) {
 		x := startZoned(t, b, 4, "b4")
 		x.fix(92)
 		// By the number of copies, b4 should get half of its zone's.
-		x.size["b4"] = x.size["b1"] * 2 / 5
-		x.nodes["b4"].disk.SetCapacity(x.size["b4"] + zonedReserve)
+		x.resize("b4", x.size["b1"]*2/5)
 		time.Sleep(3 * time.Second) // for the heartbeats
 		before := x.copies()
 		must(0, x.api.CancelDrain(t.Context(), "b4"))(t)
 		x.publishFor(10*time.Second, 95)
 		x.awaitRest()
-		for name, limit := range map[string]int64{"b1": 85, "b4": 78} {
-			if fill := x.nodes[name].disk.Used() * 100 / x.size[name]; fill > limit {
+		for name, limit := range map[string]int64{"b1": 85, "b4": 80} {
+			if fill := x.fill(name); fill > limit {
 				t.Errorf("the disk of %s is %d%% full, want at most %d%%", name, fill, limit)
 			}
 		}

@@ -11,7 +11,7 @@ func controlPlaneRules() []mutation {
 	)
 	elected, opens := by("controlplane/election", "TestChoiceOfLeader"), by("controlplane/election", "TestWhenElectionOpens")
 	wiped := by("node/internal/agent", "TestWipedBrokerLosesItsCopies")
-	return []mutation{
+	return append(plannerRules(), []mutation{
 		{
 			name: "force-a-near-generation", why: "S2: the abandoned majority could elect past the forced generation.",
 			file: "controlplane/election/request.go", old: "max(known+forcedSkip, ", new: "max(known+1, ",
@@ -144,5 +144,5 @@ func controlPlaneRules() []mutation {
 			file: internal + "boltdb/boltdb.go", old: "if digest != number(meta, keyDigest) {", new: "if digest == 1 {",
 			caught: by("controlplane/internal/boltdb", "TestDamageIsReported"),
 		},
-	}
+	}...)
 }

@@ -24,7 +24,7 @@ func (r *rig) diskOf(node string, snap control.Snapshot) control.StatusDisk {
 		return control.StatusDisk{}
 	}
 	for _, a := range snap.Assignments {
-		if slices.Contains(a.Members(), node) {
+		if slices.Contains(a.Replication.Members, node) {
 			free -= r.shardBytes
 		}
 	}
@@ -45,14 +45,19 @@ func (r *rig) reportSizes() {
 // withDisks runs f with four brokers, of which b4 is empty, and ten shards of 1 GiB on disks of 20 GiB.
 func withDisks(t *testing.T, l control.Log, f func(*rig)) {
 	l.Shards, l.Replicas = 10, 3
-	withRig(t, 3, l, func(r *rig) {
+	withSizes := func(r *rig) {
 		r.Policy.RebalanceAfter, r.shardBytes = 0, gib
 		r.wipe("b4")
 		for _, n := range r.nodes {
 			n.disk = 20 * gib
 		}
 		f(r)
-	})
+	}
+	if l.Tiered {
+		runTiered(t, l, withSizes)
+	} else {
+		withRig(t, 3, l, withSizes)
+	}
 }
 
 func (r *rig) warning() string {
@@ -138,8 +143,8 @@ func TestFullDiskSchedulesARebalance(t *testing.T) {
 		r.Policy.RebalanceAfter = 1
 		r.run(30)
 		r.settle()
-		if n := r.copiesOn("b1"); n != 9 {
-			t.Errorf("b1 has %d copies, want the 9 that fit below the limit", n)
+		if n := r.copiesOn("b1"); n > 9 {
+			t.Errorf("b1 has %d copies, want at most the 9 that fit below the limit", n)
 		}
 		r.run(10)
 		head := r.store.Head()

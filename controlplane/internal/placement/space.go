@@ -210,7 +210,7 @@ func (p *planner) filled(s *shard) (filled []*broker) {
 		return nil
 	}
 	// An automatic move ends before the disk refuses publishes.
-	level := (p.ceiling(s) + 100) / 2
+	level := (p.ceiling(s) + 101) / 2 // rounded up
 	for _, b := range s.target {
 		if !b.FreeKnown || slices.Contains(s.intact, b) || s.wasOn(b) {
 			continue

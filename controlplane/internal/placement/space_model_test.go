@@ -14,16 +14,18 @@ import (
 // diskModel is a [model] whose shards have sizes, and whose copies are written in several steps.
 type diskModel struct {
 	*model
-	volumeOf map[string]string // the truth, by broker
-	size     map[string]int64  // by volume
-	progress map[uint32]int64  // quarters of the running move that are written, by shard
+	volumeOf  map[string]string // the truth, by broker
+	brokersOf map[string][]string
+	size      map[string]int64 // by volume
+	progress  map[uint32]int64 // quarters of the running move that are written, by shard
 }
 
 // newDiskModel returns a cluster whose volumes are 55 to 97% full, after one change.
 func newDiskModel(seed uint64) *diskModel {
 	m := &diskModel{
 		model:    newModel(seed, 4+int(seed%5), int(seed%4), 12+int(seed%29), 3),
-		volumeOf: map[string]string{}, size: map[string]int64{}, progress: map[uint32]int64{},
+		volumeOf: map[string]string{}, brokersOf: map[string][]string{},
+		size: map[string]int64{}, progress: map[uint32]int64{},
 	}
 	for i := range m.Shards {
 		m.Shards[i].Bytes = 1000 << m.rand.IntN(6)
@@ -54,6 +56,7 @@ func newDiskModel(seed uint64) *diskModel {
 			m.volumeOf[b.ID] = fmt.Sprint(i / 2)
 			m.Brokers[i].Volume = m.volumeOf[b.ID]
 		}
+		m.brokersOf[m.volumeOf[b.ID]] = append(m.brokersOf[m.volumeOf[b.ID]], b.ID)
 	}
 	for i, b := range m.Brokers {
 		v := m.volumeOf[b.ID]
@@ -73,12 +76,11 @@ func (m *diskModel) broker(id string) *Broker {
 func (m *diskModel) used(volume string, atPeak bool) (bytes int64) {
 	for _, s := range m.Shards {
 		r := s.Replication
-		for _, b := range m.Brokers {
+		for _, id := range m.brokersOf[volume] {
 			switch {
-			case m.volumeOf[b.ID] != volume:
-			case r.Counts(b.ID):
+			case r.Counts(id):
 				bytes += s.Bytes
-			case r.Move == nil || !slices.Contains(r.Move.To, b.ID):
+			case r.Move == nil || !slices.Contains(r.Move.To, id):
 			case atPeak:
 				bytes += s.Bytes
 			default:
