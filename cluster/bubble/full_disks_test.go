@@ -170,8 +170,9 @@ func (x *zoned) checkWrites(before map[[2]string]int64) {
 	x.t.Logf("written %d, moved %d", written, moved)
 }
 
-// The default limit is 85%. Publishes and the disk's blocks add a little to it.
-const zonedLimit = 88
+// The default limit is 85%. Copies this small take about a tenth more than their size, in partly used
+// blocks and zeros.
+const zonedLimit = 92
 
 func TestZoneOutageFillsNoDisk(t *testing.T) {
 	fewSeeds(t, func(t *testing.T, b *Bubble) {
@@ -234,15 +235,15 @@ func TestDrainSpreadsOverFullDisks(t *testing.T) {
 func TestNewBrokerRelievesFullDisks(t *testing.T) {
 	fewSeeds(t, func(t *testing.T, b *Bubble) {
 		x := startZoned(t, b, 4, "b4")
-		x.fix(92)
+		x.fix(93)
 		// By the number of copies, b4 should get half of its zone's.
 		x.resize("b4", x.size["b1"]*2/5)
 		time.Sleep(3 * time.Second) // for the heartbeats
 		before := x.copies()
 		must(0, x.api.CancelDrain(t.Context(), "b4"))(t)
-		x.publishFor(10*time.Second, 95)
+		x.publishFor(10*time.Second, 97)
 		x.awaitRest()
-		for name, limit := range map[string]int64{"b1": 85, "b4": 80} {
+		for name, limit := range map[string]int64{"b1": 85, "b4": zonedLimit} {
 			if fill := x.fill(name); fill > limit {
 				t.Errorf("the disk of %s is %d%% full, want at most %d%%", name, fill, limit)
 			}

@@ -80,7 +80,7 @@ use --postgres-file or PGPASSFILE.`,
 	flags.Var((*delayOrOff)(&f.instance.RebalanceAfter), "rebalance-after", "time that all brokers must have been up before an automatic rebalance")
 	flags.IntVar(&f.instance.MaxMoves, "max-moves", controlplane.DefaultMaxMoves, "number of moves that one broker takes part in at a time")
 	flags.IntVar(&f.instance.MaxFill, "max-fill", 85, "percentage of a broker's disk that automatic moves may fill: 20 to 100")
-	flags.StringSliceVar(&f.instance.LeaderRacks, "leader-rack", nil, "rack that should lead all logs, or those that match a pattern such as prod/orders-*: `[PATTERN=]RACK`; repeatable")
+	flags.StringSliceVar(&f.instance.LeaderRacks, "leader-rack", nil, "`[PATTERN=]RACK` that should lead all logs, or those that match a pattern such as prod/orders-*; may be repeated")
 	flags.IntVar((*int)(&f.instance.MaxFormat), "max-format", 0, maxFormatUsage)
 	trustedProxiesFlag(flags, &f.proxies)
 	command.FromEnvironment(flags, "gateways", "heal-after", "rebalance-after", "max-moves", "max-fill", "leader-rack", "max-format",
