@@ -251,3 +251,19 @@ func TestNewBrokerRelievesFullDisks(t *testing.T) {
 		x.checkWrites(before)
 	})
 }
+
+func TestJoinedNodesFollowTheLeaderRack(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		entry, _ := b.StartJoined(func(c *node.Config) {
+			c.Membership.Rack, c.Membership.LeaderRacks = "rack-"+c.Membership.Name, []string{"rack-n2"}
+		})
+		api := entry.API()
+		time.Sleep(5 * time.Second) // for the heartbeats
+		entry.Create(control.StreamSpec{Name: "s", Shards: new(4)})
+		for _, s := range must(api.Shards(t.Context(), "default", "default", "s"))(t) {
+			if s.Leader != "n2" {
+				t.Errorf("shard %d is led by %q, want n2", s.Shard, s.Leader)
+			}
+		}
+	})
+}
