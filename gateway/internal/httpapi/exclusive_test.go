@@ -66,24 +66,28 @@ func testExclusiveTailsExcludeEachOther(t *testing.T) {
 	}
 }
 
-// The caller reads nothing after its first record, so the tail is blocked in a write.
+// The caller commits each of some small records, while the tail is blocked in a write of the large ones.
 func TestTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 40 MiB")
+	}
 	simulate(t, testTailThatIsFarBehindCommitsAndHearsOfATakeover)
 }
 
 func testTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
-	f := start(t, Config{StallTimeout: 2 * time.Second, holderLinger: time.Millisecond})
-	records := 72 // more than the 32 MiB that the client buffers for a broker of 0.12
-	if testing.Short() {
-		records = 4
-	}
-	value := strings.Repeat("v", 512<<10)
-	for range records {
-		f.want(200, post+"?key=k", value)
+	f := start(t, Config{StallTimeout: 10 * time.Second, holderLinger: time.Millisecond})
+	const records = 80 // the large ones exceed the 32 MiB that the client buffers for a broker of 0.12
+	for _, value := range []string{"small", strings.Repeat("v", 512<<10)} {
+		for range records {
+			f.want(200, post+"?key=k", value)
+		}
 	}
 	first, commit := f.hold()
-	first.wantValue(value)
-	f.want(204, commit(), "")
+	for range records {
+		first.wantValue("small")
+		time.Sleep(20 * time.Millisecond)
+		f.want(204, commit(), "")
+	}
 	f.hold()
 	eventually(t, "the tails to stall", func() bool { return len(f.gateway.readers) == 0 })
 	if r := f.want(409, commit(), ""); !strings.Contains(r.body, "taken_over") {
