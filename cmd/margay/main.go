@@ -56,6 +56,8 @@ func run() int {
 		Hangups: hangups,
 		Version: cmp.Or(version, sourceVersion), Commit: cmp.Or(commit, sourceCommit),
 		Executable: executable,
+
+		SurviveClosedPipes: surviveClosedPipes,
 		Streams: output.Streams{
 			In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 			InTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
@@ -73,3 +75,6 @@ func hangups() (<-chan os.Signal, func()) {
 	signal.Notify(c, syscall.SIGHUP)
 	return c, func() { signal.Stop(c) }
 }
+
+// surviveClosedPipes handles SIGPIPE instead of ignoring it, because a child would inherit that.
+func surviveClosedPipes() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }

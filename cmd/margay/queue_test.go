@@ -98,6 +98,53 @@ func TestQueueByHand(t *testing.T) {
 	}
 }
 
+// A reader such as head closes the pipe while the command holds messages.
+func TestConsumeIntoAClosedPipeUsesNoAttempt(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("group", "create", "jobs", "g", "--max-attempts", "1")
+	for range 3 {
+		h.ok("push", "jobs", "job")
+	}
+	wantUntouched := func() {
+		t.Helper()
+		got := h.ok("consume", "jobs", "--group", "g", "--count", "3", "--wait", "20s", "-o", "raw")
+		if got != "job\njob\njob\n" {
+			t.Fatalf("the group then delivers %q, want all three jobs", got)
+		}
+	}
+	for _, flags := range [][]string{{"--count", "20"}, {"--count", "3"}, {"--ack"}} {
+		reader, writer, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = reader.Close()
+		cmd := h.command(append([]string{"consume", "jobs", "--group", "g"}, flags...)...)
+		var errs strings.Builder
+		cmd.Stdout, cmd.Stderr = writer, &errs
+		if err := cmd.Run(); err != nil || errs.Len() > 0 {
+			t.Errorf("consume %v: %v: %s", flags, err, &errs)
+		}
+		_ = writer.Close()
+		wantUntouched()
+	}
+}
+
+func TestKilledLookUsesNoAttempt(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("queue", "create", "jobs")
+	h.ok("group", "create", "jobs", "g", "--max-attempts", "1", "--ack-wait", "1s")
+	h.ok("push", "jobs", "job")
+	look := h.start("consume", "jobs", "--group", "g", "--count", "20")
+	look.await(look.out, "job")
+	_ = look.cmd.Process.Kill() // on a slow machine, it may have ended in order
+	if got := h.ok("consume", "jobs", "--group", "g", "--count", "1", "--wait", "20s", "-o", "raw"); got != "job\n" {
+		t.Errorf("the group then delivers %q, want the job", got)
+	}
+}
+
 func TestGroups(t *testing.T) {
 	h := newHome(t)
 	h.serve()

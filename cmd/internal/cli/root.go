@@ -57,7 +57,7 @@ func Main(ctx context.Context, p command.Process) int {
 		err = misuse(cmd, err)
 		a.SetFormat(a.global.Output) // as far as the flags were understood
 	}
-	if closed := a.Close(); err == nil && closed != nil {
+	if closed := a.Close(); err == nil && closed != nil && !output.ReaderLeft(closed) {
 		err = fmt.Errorf("write standard output: %w", closed)
 	}
 	a.warnIfFormatRose(ctx)

@@ -4,8 +4,11 @@ package output
 
 import (
 	"bufio"
+	"errors"
 	"io"
+	"io/fs"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -63,4 +66,11 @@ func (b *Buffered) Flush() error {
 func (b *Buffered) Close() error {
 	b.timer.Stop()
 	return b.Flush()
+}
+
+// ReaderLeft reports whether err is from a write to a pipe that its reader has closed, as head does. Only a
+// command that survives SIGPIPE sees such an error on standard output.
+func ReaderLeft(err error) bool {
+	write, ok := errors.AsType[*fs.PathError](err) // a socket's EPIPE is no such error
+	return ok && errors.Is(write.Err, syscall.EPIPE)
 }

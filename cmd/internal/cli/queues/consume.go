@@ -62,7 +62,8 @@ To run a command for each message, use 'margay work'. To view messages without c
 
 Text output shows SHARD/OFFSET, the key, the value and, for a redelivery, the attempt. Raw output is
 the value and a newline. JSON output is one object per message. If the broker restarts, the command
-reconnects and reports it on standard error.`,
+reconnects and reports it on standard error. If standard output is a pipe that its reader has closed,
+the command releases its unsettled messages and exits with 0.`,
 		Example: `  margay consume emails --group mailers --count 10
   margay consume emails --group mailers --ack --wait 2s --output raw
   margay consume shop --group tap --delete-after 1m --from latest --pattern 'orders/eu/#' --ack`,
@@ -164,13 +165,24 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, settle
 	if settle != nil && (most == 0 || most > client.DefaultMaxInFlight) {
 		most = client.DefaultMaxInFlight
 	}
-	g, err := a.join(ctx, q, &f.joinFlags, client.MaxInFlight(most))
+	options := []client.ConsumeOption{client.MaxInFlight(most)}
+	if settle == nil { // no message counts as started, so not even a kill uses an attempt
+		options = append(options, client.DeferStarts(0))
+	}
+	// SIGPIPE would look like a crash to the broker, and cost the started messages an attempt.
+	if survive := a.process.SurviveClosedPipes; survive != nil {
+		survive()
+	}
+	g, err := a.join(ctx, q, &f.joinFlags, options...)
 	if err != nil {
 		return err
 	}
 	defer g.Close()
 	t := &taker{a: a, q: q, g: g, f: f, settle: settle}
 	err = t.run(ctx)
+	if output.ReaderLeft(err) {
+		err = nil
+	}
 	return errors.Join(err, t.awaitSettlements(0))
 }
 
@@ -196,15 +208,17 @@ func (t *taker) run(ctx context.Context) error {
 		if err := t.a.printMessage(m); err != nil {
 			return err
 		}
+		// The output must be written before a message is settled. A look also learns of a closed pipe now,
+		// instead of holding its messages while it waits for more.
+		if err := t.a.Flush(); err != nil {
+			return err
+		}
 		t.taken++
 		if t.settle == nil {
 			if t.until.IsZero() {
 				t.until = time.Now().Add(time.Until(m.Deadline()) / 2)
 			}
 			continue
-		}
-		if err := t.a.Flush(); err != nil { // write the output before settling
-			return err
 		}
 		t.pending = append(t.pending, t.settle(m))
 		if err := t.awaitSettlements(acksInFlight); err != nil {
