@@ -184,3 +184,26 @@ func TestRenewedTokenSettlesWhileAShardIsDown(t *testing.T) {
 	renewed.want(204, held[0].do("ack"), "")
 	renewed.want(200, settleAll, items(held[1].item("ack")))
 }
+
+func TestStrictStartWindowCoversAllBrokers(t *testing.T) {
+	const jobs, window = 30, 2
+	c := cluster.Start(t, cluster.Config{Gateway: true})
+	c.Create(control.PresetQueue, control.LogSpec{Name: "q", Shards: new(6)})
+	api := newCaller(t, c.Gateway(), c.Context().APIKey)
+	for i := range jobs {
+		api.want(200, fmt.Sprintf("%s?shard_key=%d", push, i), "job")
+	}
+	for done := 0; done < jobs; {
+		got := api.receive(fmt.Sprintf("max=%d&start_window=%d&strict_starts=true", jobs, window))
+		if len(got) == 0 || countStarted(got) > window {
+			t.Fatalf("%d of %d messages are started, want at most %d", countStarted(got), len(got), window)
+		}
+		for _, m := range got {
+			if m.Attempt != 1 {
+				t.Errorf("a message beyond the window has lost an attempt: %+v", m)
+			}
+			api.want(204, m.do("ack"), "")
+		}
+		done += len(got)
+	}
+}

@@ -53,6 +53,8 @@ type receiveInput struct {
 
 	StartWindow int `query:"start_window" minimum:"0" doc:"Most messages of each shard that count as started at once. The others are prefetched. Without it, all count as started"`
 
+	StrictStarts bool `query:"strict_starts" doc:"With start_window: the window covers all shards together. A message is on demand unless it could lose an attempt and still have two"`
+
 	Concurrency int    `query:"concurrency" minimum:"1" doc:"Without start_window: messages that the worker runs at once, in the order received. If it stalls, the others may keep their attempt"`
 	WorkerKey   string `query:"worker_key" minLength:"16" maxLength:"64" doc:"A random text, the same in all of a worker's receives. concurrency then covers them together"`
 	Retrying
@@ -166,6 +168,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		return err
 	}
 	in.reportsStarts = c.r.URL.Query().Get("start_window") != ""
+	in.StrictStarts = in.StrictStarts && in.reportsStarts
 	waiting, cancel := c.lasting()
 	defer cancel()
 	// A broker that offers a suspect delivers nothing else, so an offer ends the wait.
@@ -176,8 +179,15 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		return err
 	}
 	var claimed []*client.Message
-	size := 0
+	size, started := 0, 0
 	err = gather(gathering, l.consumer.Messages, max(wait, minWait), receiveLinger, func(m *client.Message) bool {
+		if !m.Prefetched() {
+			started++
+		}
+		if started > in.mostStarted() {
+			c.g.running.Go(func() { _ = m.Release(l.life) }) // the end of the lease releases it too
+			return false
+		}
 		claimed, size = append(claimed, m), size+sizeOf(m.Key, m.Value, m.Headers)
 		return len(claimed) < in.Max && size < maxPageBytes && !m.Suspect()
 	})

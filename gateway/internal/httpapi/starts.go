@@ -22,6 +22,16 @@ import (
 // hold back the messages of the others.
 const maxStartWait = 3 * time.Second
 
+// mostStarted returns how many messages of a response may be started ones. Each broker is told the whole window,
+// because any of them may have all the messages. Together they can exceed it.
+func (in *receiveInput) mostStarted() int {
+	if !in.StrictStarts {
+		return in.Max
+	}
+	// A suspect is always started, and so is every message from a broker of release 0.11 or earlier.
+	return max(in.StartWindow, 1)
+}
+
 // startAll returns the messages that are started, or that it can start. It releases the others.
 // It fails if the request ends meanwhile.
 func startAll(request context.Context, messages []*client.Message) ([]*client.Message, error) {

@@ -66,6 +66,40 @@ func testCrashCostsOnlyTheStartedMessages(t *testing.T) {
 	}
 }
 
+func TestOnlyStrictStartsSpareTheFirstOfTwoAttempts(t *testing.T) {
+	for query, want := range map[string][]int{
+		"max=3&start_window=3&strict_starts=true": {0, 0, 0},
+		"max=3&start_window=3":                    {1, 1, 1}, // the clients of release 0.12
+	} {
+		simulate(t, func(t *testing.T) {
+			f := startWithJobs(t, 2, 3)
+			got := f.receive(query)
+			f.awaitLeases()
+			f.wantAttempts(got, want...)
+		})
+	}
+}
+
+func countStarted(messages []message) int {
+	return len(slices.DeleteFunc(slices.Clone(messages), func(m message) bool { return m.Prefetched }))
+}
+
+func TestStrictStartWindowCoversAllShards(t *testing.T) {
+	for query, want := range map[string]int{"&strict_starts=true": 3, "": 6} {
+		simulate(t, func(t *testing.T) {
+			f := start(t, Config{})
+			must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{}))
+			for i := range 20 {
+				f.want(200, fmt.Sprintf("%s?shard_key=%d", push, i), "job")
+			}
+			got := f.receive("max=20&start_window=3" + query)
+			if len(got) != 20 || countStarted(got) != want {
+				t.Errorf("with %q, %d of %d messages are started, want %d of 20", query, countStarted(got), len(got), want)
+			}
+		})
+	}
+}
+
 func TestLastAttemptIsUsedOnlyOnDemand(t *testing.T) { simulate(t, testLastAttemptIsUsedOnlyOnDemand) }
 
 func testLastAttemptIsUsedOnlyOnDemand(t *testing.T) {

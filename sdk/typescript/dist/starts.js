@@ -8,6 +8,9 @@ const quickMs = 1; // extensions would add much to the cost of shorter jobs
  * Estimates the messages that a worker runs now, or starts within `leadMs`. A crash costs these
  * an attempt. Each of the others needs an extension before it starts. So slow handlers risk only their
  * own messages, and quick ones never wait for an extension.
+ *
+ * Only the worker's prefetching bounds it. A bound such as the Go client's 256 would limit a distant
+ * worker to so many jobs for each round trip, where a receive brings 1,000.
  */
 export class StartWindow {
     #concurrency;
@@ -16,6 +19,9 @@ export class StartWindow {
     #spentMs = 0; // the time in those handlers
     constructor(concurrency) {
         this.#concurrency = concurrency;
+    }
+    get roundTripMs() {
+        return this.#roundTripMs;
     }
     /** The time before a message's turn at which to ask for its start. */
     get leadMs() {

@@ -47,7 +47,7 @@ const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
 const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
 const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
-const newerParameters = ["busy", "worker", "start_window", "retry_key", "retry"];
+const newerParameters = ["busy", "worker", "start_window", "strict_starts", "retry_key", "retry"];
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -146,6 +146,8 @@ const extensionOf = ({ receipt }: Claim): Item => ({ receipt, action: "extend" }
 //    message is in the window. No other extension may include it.
 // 3. For a message on demand, the worker sends that extension only if a handler is free. Nothing else
 //    takes that handler's place until the message's settlement has had a response.
+// 4. While jobs are on demand, the worker fetches a successor for each handler. One request then settles a
+//    job and starts the next.
 
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export class Worker {
@@ -174,6 +176,7 @@ export class Worker {
   readonly #omitUntil = new Map<string, number>(); // by parameter
   #pace = 0; // messages finished in about the last prefetchMs
   #backlog = false; // whether the latest receive got all that it asked for
+  #successors = false; // whether step 4 applies
   #failures = 0; // consecutive, of receives
   // Receives share a key until one succeeds, so the gateway releases what the others got.
   #retryKey = randomHex();
@@ -334,6 +337,7 @@ export class Worker {
       const asked = claim.prefetched && !this.#unasked.has(claim); // it waits only for the network
       const idle = !asked && this.#reached(claim.received + maxIdleMs, now);
       if (!idle && !this.#stopping) break;
+      this.#successors = false; // the handlers have slowed down
       this.#waiting.shift();
       this.#record(claim, { action: "release" });
     }
@@ -371,9 +375,11 @@ export class Worker {
     }
     if (this.#pausedUntil > 0 && this.#busy) return 0;
     const ahead = Math.min(Math.floor(this.#pace), 2 * maxBatch);
-    if (this.#waiting.length > ahead / 2) return 0; // few large receives cost less than many small
-    const held = this.#active.handlers + this.#waiting.length;
-    return Math.min(this.#concurrency + ahead - held, maxBatch);
+    const free = this.#concurrency - this.#active.handlers - this.#waiting.length;
+    // Few large receives cost less than many small ones.
+    let wanted = this.#waiting.length > ahead / 2 ? 0 : free + ahead;
+    if (this.#successors) wanted = Math.max(wanted, free + this.#concurrency);
+    return Math.min(wanted, maxBatch);
   }
 
   async #receive(max: number) {
@@ -386,6 +392,7 @@ export class Worker {
       ["busy", this.#busy ? "true" : undefined],
       ["worker", this.#name],
       ["start_window", Math.min(Math.max(window, 0), max)],
+      ["strict_starts", "true"],
       ["retry_key", this.#retryKey],
     ];
     const sent = performance.now();
@@ -510,6 +517,7 @@ export class Worker {
     clearTimeout(timer);
     const tookMs = performance.now() - began;
     this.#window.finished(tookMs);
+    this.#successors = claim.onDemand && tookMs < maxIdleMs; // or they would be released
     if (claim.onDemand && this.#claims.has(claim.receipt)) this.#unconfirmed.add(claim.receipt);
     // A handler that blocks the event loop returns before its timer can fire.
     if (tookMs > this.#timeLimitMs) this.#overrun(claim);
@@ -569,12 +577,19 @@ export class Worker {
       if (gateway === undefined) break;
       // Results gather during a request, but one slow shard must not hold back the others.
       const gathering = this.#active.settlements > 0 && this.#results.length < maxBatch;
-      if (gathering && !this.#reached(this.#at.settled + settleLingerMs, now)) break;
+      if (gathering && !this.#reached(this.#at.settled + this.#lingerMs(starts), now)) break;
       this.#at.settled = now;
       const results = this.#nextResults();
       const joining = starts.filter((claim) => claim.gateway === gateway);
       void this.#settle(gateway, results, joining.slice(0, maxBatch - results.length));
     }
+  }
+
+  /** Returns the time from a settlement in flight to the next. */
+  #lingerMs(starts: Claim[]): number {
+    if (!starts.some((claim) => claim.onDemand)) return settleLingerMs;
+    // A handler is idle meanwhile. Without any pause, the first few would use up the requests.
+    return Math.min(this.#window.roundTripMs / maxInFlight, settleLingerMs);
   }
 
   /** Removes and returns the results for one request. */

@@ -17,6 +17,9 @@ class StartWindow:
 
     A crash costs these an attempt. Each of the others needs an extension before it starts. So
     slow handlers risk only their own messages, and quick ones never wait for an extension.
+
+    Only the worker's prefetching bounds it. A bound such as the Go client's 256 would limit a
+    distant worker to so many jobs for each round trip, where a receive brings 1,000.
     """
 
     def __init__(self, concurrency: int) -> None:

@@ -55,7 +55,7 @@ _SETTLE_FOR = 10.0
 # it checks again after this time.
 _SUSPECT_POLL = 1.0
 # An old gateway refuses these parameters. The worker then omits each for _OLD_GATEWAY_FOR.
-_NEWER_PARAMETERS = ("busy", "worker", "start_window", "retry_key", "retry")
+_NEWER_PARAMETERS = ("busy", "worker", "start_window", "strict_starts", "retry_key", "retry")
 _OLD_GATEWAY_FOR = 60.0
 # A message that cannot be postponed is released. It returns at once, so receives pause this long.
 _REFUSED_POSTPONE_PAUSE = 1.0
@@ -129,6 +129,8 @@ class Work:
        once the message is in the window. No other extension may include it.
     3. For a message on demand, the worker sends that extension only if a runner is free. The
        runner then starts nothing else until the message's settlement has had a response.
+    4. While jobs are on demand, the worker fetches a successor for each runner. One request then
+       settles a job and starts the next.
     """
 
     def __init__(
@@ -164,6 +166,7 @@ class Work:
         self._waiting: deque[Claim] = deque()
         self._unasked: set[Claim] = set()  # prefetched, with no extension in flight
         self._unconfirmed: set[str] = set()  # receipts of finished messages that were on demand
+        self._successors = False  # whether step 4 applies
         self._running = 0
         self._stale = 0  # claims that wait for an extension
         self._results: list[Result] = []
@@ -248,6 +251,7 @@ class Work:
         took = now - claim.started
         self._window.finished(took)
         self._prefetch.finished(took + self._window.round_trip if claim.on_demand else took)
+        self._successors = claim.on_demand and took < _MAX_IDLE  # or they would be released
         if claim.on_demand and claim.receipt in self._claims:
             self._unconfirmed.add(claim.receipt)
         if self._limit and self._limit.end(claim, now):  # it may have blocked the dispatcher
@@ -328,6 +332,7 @@ class Work:
             idle = not asked and self._reached(first.received + _MAX_IDLE, now)
             if not idle and not self.stopping:
                 break
+            self._successors = False  # the handlers have slowed down
             self._settle(self._waiting.popleft(), RELEASE, now)
         if self._reached(self._abandon_at, now):
             for claim in list(self._claims.values()):
@@ -342,9 +347,13 @@ class Work:
         if self._stale or (self._paused_until and self._busy):
             return 0
         ahead = min(self._prefetch.count, 2 * _MAX_BATCH)
-        if len(self._waiting) > ahead // 2:  # few large receives cost less than many small ones
-            return 0
-        return min(self.concurrency + ahead - self._running - len(self._waiting), self._batch)
+        free = self.concurrency - self._running - len(self._waiting)
+        wanted = 0
+        if len(self._waiting) <= ahead // 2:  # few large receives cost less than many small ones
+            wanted = free + ahead
+        if self._successors:
+            wanted = max(wanted, free + self.concurrency)
+        return min(wanted, self._batch)
 
     def _receives(self, now: float) -> list[Job]:
         wanted = self._wanted()
@@ -368,6 +377,7 @@ class Work:
             ("busy", "true" if self._busy else None),
             ("worker", self._name),
             ("start_window", min(max(window, 0), wanted)),
+            ("strict_starts", "true"),
             ("retry_key", self._retry_key),
         ]
         omitted = {name for name, until in self._omit_until.items() if now < until}
@@ -493,10 +503,17 @@ class Work:
                 break
             # Results gather during a request, but one slow shard must not hold back the others.
             gathering = self._settling > 0 and len(self._results) < _MAX_BATCH
-            if gathering and not self._reached(self._settled_at + _SETTLE_LINGER, now):
+            if gathering and not self._reached(self._settled_at + self._linger(starts), now):
                 break
             jobs.append(self._settlement(self._next_results(), starts, now))
         return jobs
+
+    def _linger(self, starts: list[Claim]) -> float:
+        """Returns the time from a settlement in flight to the next."""
+        if not any(claim.on_demand for claim in starts):
+            return _SETTLE_LINGER
+        # A runner is idle meanwhile. Without any pause, the first few would use up the requests.
+        return min(self._window.round_trip / _MAX_IN_FLIGHT, _SETTLE_LINGER)
 
     def _next_results(self) -> list[Result]:
         """Removes and returns the results for one request."""
