@@ -77,7 +77,7 @@ func (n *Network) SetWeather(w Weather) {
 }
 
 // Cut drops all packets from one address to another, until Heal. The zero address matches every
-// address. The TCP connections between brokers stall instead.
+// address. TCP connections to native ports stall instead.
 func (n *Network) Cut(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -127,8 +127,8 @@ func (n *Node) end() error {
 	}
 }
 
-// OverTLS makes later clients connect over TLS on TCP. Neither [Weather] nor a cut affects those
-// connections.
+// OverTLS makes later clients connect over TLS on TCP. The network's faults hit those of
+// [Node.ConnectFrom], and spare those of [Node.Connect].
 func (n *Node) OverTLS() { n.scheme = "margay+tls://" }
 
 var errDead = errors.New("the process is dead")
@@ -218,10 +218,13 @@ func (n *Node) Create(spec control.StreamSpec) {
 // the control plane, valid for 15 minutes each.
 func (n *Node) Connect(opts ...client.Option) *client.Client {
 	n.b.t.Helper()
-	return n.ConnectFrom(n.b.Network.NewHost(), opts...)
+	direct := client.WithTCPConn(func(ctx context.Context, address string) (net.Conn, error) {
+		return n.b.Network.Dial(ctx, "tcp", address)
+	})
+	return n.ConnectFrom(n.b.Network.NewHost(), append([]client.Option{direct}, opts...)...)
 }
 
-// ConnectFrom connects a client on a host, of which a test can cut the path.
+// ConnectFrom connects a client on a host, of which a test can cut the path for either transport.
 func (n *Node) ConnectFrom(at netip.Addr, opts ...client.Option) *client.Client {
 	n.b.t.Helper()
 	ctx, cancel := context.WithTimeout(n.b.t.Context(), patience)
@@ -238,7 +241,7 @@ func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (
 	api := n.API()
 	sockets := func(context.Context, string) (net.PacketConn, error) { return n.b.Network.ClientSocket(at), nil }
 	streams := func(ctx context.Context, address string) (net.Conn, error) {
-		return n.b.Network.Dial(ctx, "tcp", address)
+		return n.b.Network.dialFrom(ctx, at, "tcp", address)
 	}
 	tokens := func(ctx context.Context) (string, time.Time, error) {
 		t, err := api.Exchange(ctx)

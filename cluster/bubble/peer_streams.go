@@ -12,9 +12,9 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// This file holds the TCP connections from a broker to the native ports of others, which are the ports
-// that also have QUIC. They cross the same cuts, delays and downlinks as packets, so that a scenario
-// means the same over either transport.
+// This file holds the TCP connections from a host to the native ports of brokers, which are the ports
+// that also have QUIC. They cross the same cuts, weather, MTU and downlinks as packets, so that a
+// scenario means the same over either transport.
 
 const (
 	// synInterval is how soon TCP repeats a dial's lost packet.
@@ -34,10 +34,10 @@ const (
 	refuseTCP
 )
 
-// FilterTCP drops the TCP traffic from brokers to each other's peer and client ports, until Heal.
+// FilterTCP drops the TCP traffic from hosts to the brokers' peer and client ports, until Heal.
 func (n *Network) FilterTCP() { n.setFirewall(dropTCP) }
 
-// RefuseTCP refuses new TCP connections from brokers to each other's peer and client ports, until Heal.
+// RefuseTCP refuses new TCP connections from hosts to the brokers' peer and client ports, until Heal.
 func (n *Network) RefuseTCP() { n.setFirewall(refuseTCP) }
 
 func (n *Network) setFirewall(f firewall) {
@@ -53,7 +53,7 @@ func (n *Network) isNative(address string) bool {
 	return err == nil && n.native[at]
 }
 
-// dialFrom is [Network.Dial] for a broker on a host.
+// dialFrom is [Network.Dial] for a broker or a client on a host.
 func (n *Network) dialFrom(ctx context.Context, from netip.Addr, network, address string) (net.Conn, error) {
 	if !n.isNative(address) {
 		return n.Dial(ctx, network, address)

@@ -10,7 +10,7 @@ import (
 )
 
 // listener accepts connections in memory, because a real socket would stop virtual time. The death of
-// a process ends them. Cuts affect only those of [Network.Dialer], and packet loss none.
+// a process ends them. Faults affect only those of [Network.Dialer] and [Node.ConnectFrom].
 type listener struct {
 	addr  net.Addr
 	conns chan net.Conn
