@@ -121,6 +121,7 @@ func TestOlderServerGetsNoFiller(t *testing.T) {
 // Lanes that never count as bulk keep the path full, for longer than the write timeout.
 func TestYieldingLaneDoesNotStarve(t *testing.T) {
 	inBubble(t, 0, func(t *testing.T, _ *network, server, client net.PacketConn) {
+		defer time.Sleep(time.Second) // quic-go does not wait for a write of slowSocket
 		var ended atomic.Bool
 		b := listenOn(t, server, Config{}, func(_ Conn, l *Lane) {
 			defer l.Close()
