@@ -110,7 +110,7 @@ func (l *Lane) appendFlow(buf []byte, limit uint32, now time.Time) []byte {
 	l.bytes.granted, _ = l.byteLimit(now)
 	f := wire.Flow{MaxInFlight: limit, ByteLimit: uint64(l.bytes.granted)}
 	if l.knowsStarts() {
-		l.starts.window = l.b.startWindow()
+		l.starts.window = l.startWindow()
 		f.StartWindow, f.HasStartWindow = uint32(l.starts.window), true
 	}
 	for _, s := range l.shards {

@@ -23,7 +23,7 @@ type pace struct {
 	period  uint32 // number of the current period
 	began   time.Time
 	settled int       // messages of the current period that are settled
-	quick   int       // the most quick jobs of a recent period
+	quick   int       // the most quick jobs that a recent period has had, or was on course for
 	decayed time.Time // when quick was last halved
 }
 
@@ -38,7 +38,10 @@ func (p *pace) settle(period uint32) {
 func (p *pace) advance(now time.Time, length time.Duration) {
 	age := now.Sub(p.began)
 	if age < length {
-		p.quick = max(p.quick, p.settled)
+		// The rest of the period is assumed to go alike. Otherwise a window that limits the pace would need a round
+		// trip for each doubling. Less than a round trip counts as one, so a single job opens the window only so far.
+		elapsed := max(age, length/roundTripsPerPeriod)
+		p.quick = max(p.quick, int(time.Duration(p.settled)*length/elapsed))
 		return
 	}
 	if halvings := now.Sub(p.decayed) / max(length, decayEvery); halvings > 0 {
@@ -54,7 +57,7 @@ func (b *Buffer) periodLength() time.Duration {
 	return max(min(roundTripsPerPeriod*b.starts.roundTrip, b.ackWait/4), minPeriod)
 }
 
-// startWindow returns how many unsettled messages may count as started.
+// startWindow returns how many of the consumer's unsettled messages may count as started.
 func (b *Buffer) startWindow() int {
 	if b.cfg.DeferStarts {
 		return min(b.cfg.StartWindow, b.cfg.MaxInFlight)
@@ -67,17 +70,35 @@ func (b *Buffer) startWindow() int {
 	return min(window+2*b.starts.pace.quick, b.cfg.MaxInFlight)
 }
 
+// startWindow returns the lane's part of the start window.
+func (l *Lane) startWindow() int {
+	window := l.b.startWindow()
+	if l.b.cfg.DeferStarts { // the application limits what it passes on
+		return window
+	}
+	return max(l.shareOf(window), 1) // or an idle consumer would wait a round trip for this broker's next job
+}
+
 // startWindowDue reports whether the broker should learn of the start window without waiting for another Flow.
 func (l *Lane) startWindowDue() bool {
-	if !l.knowsStarts() {
+	told, window := l.starts.window, l.startWindow()
+	if !l.knowsStarts() || window == told {
 		return false
 	}
-	told, window := l.starts.window, l.b.startWindow()
-	if window == told {
-		return false
+	// The pace varies, so only a doubling and the two ends of the range are worth a frame.
+	atEnd := l.b.startWindow() == l.b.cfg.MaxInFlight || l.b.starts.pace.quick == 0
+	return atEnd || window >= 2*told
+}
+
+// updatePace ends the period if that is due, and passes the result on.
+func (b *Buffer) updatePace(now time.Time) {
+	s := &b.starts
+	s.pace.advance(now, b.periodLength())
+	b.tellStartWindow()
+	if s.pace.quick > 0 && !s.decaying {
+		s.decaying = true
+		b.shell.WakeSweep()
 	}
-	// The pace varies, so only large changes and the two ends of the range are worth a frame.
-	return window >= 2*told || 4*window <= told || window == l.b.cfg.MaxInFlight || l.b.starts.pace.quick == 0
 }
 
 // tellStartWindow wakes the writers that have a new start window to send.

@@ -14,12 +14,12 @@ import (
 // The application receives a message only once its broker has recorded the start. A crash then counts as an
 // attempt for every message that was running, and for none that was only prefetched (Q2).
 //
-//  1. A message arrives as started if it fits in the start window, which follows the application's pace. Quick
-//     jobs thus cost no request. See pace.go.
+//  1. A message arrives as started if it fits in its lane's part of the start window, which follows the
+//     application's pace. Quick jobs thus cost no request. See pace.go.
 //  2. Any other message arrives as prefetched. The consumer requests its start by extending its claim, once it is
 //     within the start window, or a reader waits for it.
-//  3. The start of a message on demand is requested only for a waiting reader. The settlements of finished jobs go
-//     first, or a crash in this job would fail those too.
+//  3. A broker marks a message as on demand if it cannot spare an attempt. Its start is requested only for a waiting
+//     reader. The settlements of finished jobs go first, or a crash in this job would fail those too.
 //  4. The application receives the message after the response. If the broker refuses, it never does.
 
 // startState says whether the broker has recorded the start of a delivery's messages.
@@ -69,6 +69,9 @@ func (b *Buffer) SetHandled(handled bool) { b.starts.handled = handled }
 // broker could become late in between, and nothing would wake the reader.
 func (b *Buffer) BeginWait(now time.Time) (recheck time.Time) {
 	b.starts.readers++
+	if b.queue.unrequested > 0 { // the request must reflect the jobs that have just finished
+		b.updatePace(now)
+	}
 	return b.requestStarts(now)
 }
 
@@ -91,14 +94,9 @@ func (b *Buffer) late(d *delivery, now time.Time) bool {
 // noteStart updates the pace when the application receives a message, and requests the next starts.
 func (b *Buffer) noteStart(c *Claim, now time.Time) {
 	s := &b.starts
-	s.pace.advance(now, b.periodLength())
-	c.period = s.pace.period
 	s.mostHeld = max(s.mostHeld, len(b.running))
-	b.tellStartWindow()
-	if s.pace.quick > 0 && !s.decaying {
-		s.decaying = true
-		b.shell.WakeSweep()
-	}
+	b.updatePace(now)
+	c.period = s.pace.period
 	s.untilNext--
 	if s.untilNext <= 0 {
 		b.requestStarts(now)
@@ -310,12 +308,12 @@ func (l *Lane) startAnswered(corr uint64, failed []wire.ExtendFailed, err *code.
 	return true
 }
 
-// observe updates the round trip. One stall of a broker must not make slow jobs count as quick.
+// observe updates the round trip.
 func (s *starts) observe(took time.Duration) {
 	if s.roundTrip == 0 {
 		s.roundTrip = took
 	}
-	s.roundTrip += (min(took, 4*s.roundTrip) - s.roundTrip) / 4
+	s.roundTrip += (took - s.roundTrip) / 4
 }
 
 // reportStart tells an older broker, which guesses the rest, that a message of d has been started.
