@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simulate exposes the client's publish state machine to the simulator, which steps it
+// Package simulate exposes the client's state machines to the simulator, which steps them
 // without connections, clocks or goroutines. It is not meant for applications.
 package simulate
 

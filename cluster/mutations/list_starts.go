@@ -12,7 +12,7 @@ func startRules() []mutation {
 			old:  "	return d.start == startRecorded || b.cfg.DeferStarts",
 			new:  "	return d.start != startUnrequested || b.cfg.DeferStarts",
 
-			caught: by("cluster/tests/queues", "TestCrashingJobUsesOnlyItsOwnAttempts"),
+			caught: by("client/internal/prefetch", "TestMessageStartsOnlyAfterItsBrokersResponse"),
 		},
 		{
 			name: "go-start-before-the-acks-of-other-lanes",
@@ -21,7 +21,7 @@ func startRules() []mutation {
 			old:  "	if !d.onDemand || len(b.lanes) == 1",
 			new:  "	if true || len(b.lanes) == 1",
 
-			caught: by("cluster/bubble", "TestCrashSparesTheFinishedJobOfAnotherBroker"),
+			caught: by("client/internal/prefetch", "TestStartOnDemandWaitsForTheAcksOfOtherLanes"),
 		},
 		{
 			name: "go-start-expires-on-a-thin-link",
@@ -30,7 +30,7 @@ func startRules() []mutation {
 			old:  "	l.repeatStarts(now)\n",
 			new:  "",
 
-			caught: by("cluster/bubble", "TestThinLinkStartsLastAttempts"),
+			caught: by("client/internal/prefetch", "TestStartIsRepeatedWhileItsResponseWaitsBehindMessages"),
 		},
 		{
 			name: "go-start-waits-for-a-silent-broker",
@@ -39,7 +39,70 @@ func startRules() []mutation {
 			old:  "return max(b.periodLength(), minLateStart)",
 			new:  "return max(b.periodLength(), time.Hour)",
 
-			caught: by("cluster/bubble", "TestSilentBrokerDoesNotHoldUpTheJobsOfOthers"),
+			caught: by("client/internal/prefetch", "TestLateBrokerHoldsUpOnlyItsOwnMessages"),
+		},
+		{
+			name: "go-start-on-demand-without-a-reader",
+			why:  "Q2: a crash would take an attempt that the job cannot spare.",
+			file: "client/internal/prefetch/start.go",
+			old:  "n = needed - before",
+			new:  "n = ahead - before",
+
+			caught: by("cluster/sim", "TestQueueFollowsItsModel"),
+		},
+		{
+			name: "go-start-before-the-acks-of-its-lane",
+			why:  "Q2: a crash would take the last attempt of a job that had finished.",
+			file: "client/internal/prefetch/start.go",
+			old:  "\t\tbuf = l.appendAllSettlements(buf, now)\n",
+			new:  "",
+
+			caught: by("client/internal/prefetch", "TestStartOnDemandNeedsAReaderAndFollowsTheAcks"),
+		},
+		{
+			name: "go-start-outlives-its-reader",
+			why:  "Q2: a crash would take the attempt of a job that no handler was about to take.",
+			file: "client/internal/prefetch/sweep.go",
+			old:  "\tat = sooner(at, b.releaseUnwanted(now))\n",
+			new:  "",
+
+			caught: by("client/internal/prefetch", "TestStartOnDemandIsReleasedIfItsReaderHasLeft"),
+		},
+		{
+			name: "go-start-after-a-refusal",
+			why:  "A cancelled job would run.",
+			file: "client/internal/prefetch/start.go",
+			old:  "\tfor _, x := range failed {",
+			new:  "\tfor _, x := range failed[:0] {",
+
+			caught: by("client/internal/prefetch", "TestMessageWhoseStartIsRefusedIsSkipped"),
+		},
+		{
+			name: "go-start-of-a-suspect-among-other-jobs",
+			why:  "Q2: a neighbour's crash would make a dead letter of a good job.",
+			file: "client/internal/prefetch/suspect.go",
+			old:  "\tcase !busyUntil.IsZero():",
+			new:  "\tcase false:",
+
+			caught: by("client/internal/prefetch", "TestSuspectRunsAlone"),
+		},
+		{
+			name: "go-start-window-for-each-broker",
+			why:  "Each broker would start as many jobs as the consumer can run.",
+			file: "client/internal/prefetch/pace.go",
+			old:  "max(l.shareOf(window), 1)",
+			new:  "max(window, 1)",
+
+			caught: by("client/internal/prefetch", "TestLanesShareTheStartWindow"),
+		},
+		{
+			name: "go-start-is-not-nacked-in-a-panic",
+			why:  "Q2: a job would crash a worker with a deferred Close for ever.",
+			file: "client/internal/prefetch/claim.go",
+			old:  "if c.Panicked || others {",
+			new:  "if false {",
+
+			caught: by("cluster/sim", "TestQueueFollowsItsModel"),
 		},
 		{
 			name: "go-start-is-released-by-a-panic",

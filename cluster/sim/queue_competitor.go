@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
-	"margay.dev/broker/shard"
-	"margay.dev/wire"
+	"margay.dev/client/simulate"
 )
 
 // competitorKind is what a worker of the [contest] keeps across its restarts.
@@ -19,32 +18,26 @@ type competitorKind struct {
 	slot     int // index in contest.workers
 	handlers int
 	credit   int
-	window   int           // its start window: messages that it lets count as started, including the running ones
+	window   int           // the fixed start window of release 0.12, including the running jobs
 	jobTime  time.Duration // the longest time that a job takes
 	linger   time.Duration // the longest time that a settlement waits to be sent
-	released bool          // its client is of release 0.11
+	release  clientRelease
 }
 
 func (k *competitorKind) String() string {
-	return fmt.Sprintf("%s: %d handlers, credit %d, start window %d, jobs of %s, linger %s, released %t",
-		k.name, k.handlers, k.credit, k.window, k.jobTime, k.linger, k.released)
+	return fmt.Sprintf("%s: %d handlers, credit %d, start window %d, jobs of %s, linger %s, release %s",
+		k.name, k.handlers, k.credit, k.window, k.jobTime, k.linger, k.release)
 }
 
-// competitor is one process of a worker. It follows the protocol as the Go client does.
+// competitor is one process of a worker: its handlers, and the client that feeds them.
 type competitor struct {
 	competitorKind
 	c *contest
 	w *world
 
+	client  workerClient
 	session *competitorSession // nil while it has no leader
-	buffer  []*heldJob         // received and not started
-	suspect *heldJob           // offered, and not settled; no other job starts meanwhile
 	running []*heldJob
-
-	unsent      []*heldJob // settled, and waiting for the next write
-	unconfirmed int        // settlements without a response, including the unsent ones
-	begun       uint64     // highest delivery number that has started in this session
-	writeDue    bool
 
 	frozenUntil time.Duration
 	closing     bool
@@ -52,22 +45,50 @@ type competitor struct {
 	lost        workerLoss // why it has crashed
 }
 
+// workerClient is the library with which a [competitor] consumes.
+type workerClient interface {
+	// joined takes the response to the session's join.
+	joined(*group.Joined)
+	// disconnected forgets the session.
+	disconnected()
+	receive(jobs []*heldJob, offer bool)
+	groupChanged(resets uint32, ackWait int64)
+	// advance starts the jobs that may start, and ends a close that has nothing more to wait for.
+	advance()
+	settle(h *heldJob, op group.Op)
+	// nackInPanic fails the culprit and the running jobs.
+	nackInPanic(culprit *heldJob)
+	// drain releases the jobs that have not started, and takes no more.
+	drain()
+	// buffered returns the jobs that wait for a handler.
+	buffered() []*heldJob
+	// pending reports whether any settlement is still to be sent, and whether any is without a response.
+	pending() (unsent, unconfirmed bool)
+}
+
 // heldJob is a delivery to a [competitor].
 type heldJob struct {
 	group.Handed
 	*modelDelivery
-	job      *modelJob
-	session  *competitorSession
-	resets   uint32
-	arrived  time.Duration
+	job     *modelJob
+	session *competitorSession
+	resets  uint32
+	op      group.Op // how it is settled, or 0
+	reason  string   // the reason in its nack
+
+	claim    *simulate.Claim // used by a [currentClient]
+	arrived  time.Duration   // used by a [releasedClient], like mayStart
 	mayStart bool
-	op       group.Op // how it is settled, or 0
-	reason   string   // the reason in its nack
 }
 
 // launch starts a worker's process.
 func (c *contest) launch(kind competitorKind) {
 	x := &competitor{competitorKind: kind, c: c, w: c.d.w}
+	if kind.release == releaseCurrent {
+		x.client = newCurrentClient(x)
+	} else {
+		x.client = &releasedClient{competitor: x}
+	}
 	c.workers[kind.slot] = x
 	x.connect()
 }
@@ -97,130 +118,29 @@ func (x *competitor) connect() {
 	if !x.closing {
 		x.session = newCompetitorSession(x, p, s)
 	}
-	x.advance()
+	x.client.advance()
 }
 
 func (x *competitor) disconnect() {
-	x.session, x.buffer, x.unsent, x.suspect = nil, nil, nil, nil
-	x.unconfirmed, x.begun = 0, 0
+	x.session = nil
+	x.client.disconnected()
 }
 
-// receive takes a delivery or an offer.
-func (x *competitor) receive(jobs []*heldJob, offer bool) {
-	for _, h := range jobs {
-		h.arrived, h.mayStart = x.w.now, !h.prefetched
-		switch {
-		case x.suspect != nil || x.closing:
-			x.settle(h, group.Release)
-		case offer:
-			x.suspect = h
-			x.session.pause(true)
-			x.releaseBuffer()
-		default:
-			x.buffer = append(x.buffer, h)
-		}
-	}
-	x.advance()
-}
-
-func (x *competitor) releaseBuffer() {
-	for _, h := range x.buffer {
-		x.settle(h, group.Release)
-	}
-	x.buffer = nil
-}
-
-// advance starts the jobs that may start, in the order of their arrival.
-func (x *competitor) advance() {
-	idle := len(x.running) == 0 && x.unconfirmed == 0
-	switch h := x.suspect; {
-	case x.closing && idle:
-		x.exit()
-	case h == nil:
-		x.startBuffered()
-		x.askAhead()
-	case idle && h.op != 0:
-		x.suspect = nil
-		x.session.pause(x.closing)
-	case idle && !h.asked:
-		x.askOnDemand(h)
-	case h.mayStart && !h.started && h.op == 0:
-		x.start(h)
-	}
-}
-
-func (x *competitor) startBuffered() {
-	for len(x.running) < x.handlers && len(x.buffer) > 0 && x.buffer[0].mayStart {
-		h := x.buffer[0]
-		x.buffer = x.buffer[1:]
-		x.start(h)
-	}
-}
-
-// askAhead asks for the prefetched jobs within the start window. One on demand must wait for a free handler.
-func (x *competitor) askAhead() {
-	for i, h := range x.buffer {
-		before := len(x.running) + i
-		switch {
-		case before >= x.window || h.OnDemand && before >= x.handlers:
-			return
-		case h.mayStart || h.asked:
-		case h.OnDemand:
-			x.askOnDemand(h)
-		default:
-			x.ask(h)
-		}
-	}
-}
-
-// askOnDemand sends the settlements of the finished jobs first, or a crash in this job would fail those too.
-func (x *competitor) askOnDemand(h *heldJob) {
-	x.write()
-	h.demanded = true
-	x.ask(h)
-}
-
-// ask extends a claim, which permits the job's start.
-func (x *competitor) ask(h *heldJob) {
-	h.asked = true
-	x.session.extend(h, func(a shard.Answer) {
-		h.mayStart = a.Err == nil && len(a.Failed) == 0
-		if !h.mayStart && h.op == 0 {
-			x.c.d.count("refused starts")
-			x.buffer = slices.DeleteFunc(x.buffer, func(y *heldJob) bool { return y == h })
-			x.settle(h, group.Release)
-		}
-		x.advance()
-	})
-}
-
-// start gives a job to a handler, unless it has expired or its claim may soon.
-func (x *competitor) start(h *heldJob) {
-	now := x.c.d.now()
-	if h.Expires != 0 && h.Expires <= now {
-		x.c.d.count("jobs that expired at a worker")
-		x.settle(h, group.Release)
-		return
-	}
-	if x.released && !h.asked && x.w.now-h.arrived > contestAckWait*3/4 {
-		x.settle(h, group.Release)
-		return
-	}
+// run gives a job to a free handler.
+func (x *competitor) run(h *heldJob) {
 	x.w.logf("%s starts %d, attempt %d", x.name, h.Offset, h.Attempt)
 	x.c.d.count("started jobs")
-	x.c.report(x.group.start(h.job, h.modelDelivery, now))
+	x.c.report(x.group.start(h.job, h.modelDelivery, x.c.d.now()))
 	x.running = append(x.running, h)
-	x.begun = max(x.begun, h.HandOut)
-	x.scheduleWrite()
 	x.after(x.w.between(0, x.jobTime), func() { x.finish(h) })
 }
 
 // finish ends a handler's run.
 func (x *competitor) finish(h *heldJob) {
-	if h.op != 0 { // a neighbour has panicked
+	if !slices.Contains(x.running, h) { // a neighbour has panicked
 		return
 	}
-	if h.job.nature == crashes || h.job.nature == panics && x.released {
+	if h.job.nature == crashes || (h.job.nature == panics && x.release == release011) {
 		x.crash(lostToJob)
 		return
 	}
@@ -231,84 +151,33 @@ func (x *competitor) finish(h *heldJob) {
 	}
 	switch {
 	case x.w.chance(20):
-		x.settle(h, oneOf(x.w.rng, group.Release, group.Postpone))
-	case h.job.nature == fails:
-		x.settle(h, group.Nack)
+		x.client.settle(h, oneOf(x.w.rng, group.Release, group.Postpone))
+	case h.job.failsNow():
+		h.failed = true
+		x.client.settle(h, group.Nack)
 	default:
-		x.settle(h, group.Ack)
-	}
-	x.advance()
-}
-
-// settle queues a settlement. After a change of leader, only an ack can still count.
-func (x *competitor) settle(h *heldJob, op group.Op) {
-	h.op = op
-	if x.session == nil || h.session != x.session && op != group.Ack {
-		return
-	}
-	x.unsent = append(x.unsent, h)
-	x.unconfirmed++
-	x.scheduleWrite()
-}
-
-func (x *competitor) scheduleWrite() {
-	if x.writeDue {
-		return
-	}
-	x.writeDue = true
-	x.after(x.w.between(0, x.linger), func() {
-		x.writeDue = false
-		x.write()
-	})
-}
-
-// write sends the report of the started jobs, and the settlements.
-func (x *competitor) write() {
-	if x.session == nil {
-		return
-	}
-	x.session.report(x.begun)
-	for _, h := range x.unsent {
-		x.session.settle(h, func(a shard.Answer) { x.settled(h, a) })
-	}
-	x.unsent = nil
-}
-
-// settled takes the response to a settlement, and repeats one that has no result.
-func (x *competitor) settled(h *heldJob, a shard.Answer) {
-	if a.Err == nil {
-		x.unconfirmed--
-		x.advance()
-		return
-	}
-	s := x.session
-	x.after(x.w.between(time.Millisecond, 100*time.Millisecond), func() {
-		if x.session == s {
-			x.unconfirmed--
-			x.settle(h, h.op)
-			x.advance()
+		if h.job.nature == failsOnce && h.attempt == x.group.maxAttempts {
+			x.c.d.count("jobs that needed their last attempt")
 		}
-	})
+		x.client.settle(h, group.Ack)
+	}
+	x.client.advance()
 }
 
 // close begins an orderly close, which waits for the handlers.
 func (x *competitor) close() {
 	x.w.logf("%s closes", x.name)
 	x.closing = true
-	if x.session != nil {
-		x.session.pause(true)
-	}
-	x.releaseBuffer()
-	x.advance()
+	x.client.drain()
+	x.client.advance()
 }
 
 // closeInPanic closes the worker while a job's panic unwinds. The other handlers end with the process.
 func (x *competitor) closeInPanic(culprit *heldJob) {
-	x.settle(culprit, group.Nack)
 	for _, h := range x.running {
-		h.lostWith, h.reason = max(h.lostWith, lostToJob), wire.ReasonLost
-		x.settle(h, group.Nack)
+		h.lostWith = max(h.lostWith, lostToJob)
 	}
+	x.client.nackInPanic(culprit)
 	x.running = nil
 	x.close()
 }
@@ -338,8 +207,9 @@ func (x *competitor) freeze() {
 // machine has died too, its latest writes are lost, and its claims time out before the broker notices.
 func (x *competitor) crash(why workerLoss) {
 	silent := x.w.chance(12)
-	x.w.logf("%s crashes, silently %t, with %d unsent settlements", x.name, silent, len(x.unsent))
-	if len(x.unsent) > 0 {
+	unsent, unconfirmed := x.client.pending()
+	x.w.logf("%s crashes, silently %t, with unsent settlements %t", x.name, silent, unsent)
+	if unsent {
 		x.c.d.count("crashes with unsent settlements")
 	}
 	x.lost = why
@@ -350,7 +220,7 @@ func (x *competitor) crash(why workerLoss) {
 	}
 	for _, h := range s.open {
 		h.lostWith = max(h.lostWith, why)
-		h.hidden = x.released && x.unconfirmed > 0 && h.HandOut > s.begun
+		h.hidden = x.release == release011 && unconfirmed && h.HandOut > s.begun
 	}
 	if !silent {
 		s.leave(false, 0)

@@ -29,7 +29,7 @@ type contest struct {
 	workers       []*competitor // the running process of each worker, or its latest
 	poisonEvery   int           // jobs, on average
 	ttlEvery      int           // jobs, on average
-	releasedEvery int           // one in so many workers has a client of release 0.11
+	releasedEvery int           // one in so many workers has a client of an earlier release
 	over          bool
 }
 
@@ -68,7 +68,7 @@ func (c *contest) addGroup() {
 	d, w := c.d, c.d.w
 	f := oneOf(w.rng, &queueFilters[0], d.drawFilter())
 	d.created++
-	g := &modelGroup{name: fmt.Sprint("group", d.created), keys: f.keys, maxAttempts: oneOf[uint32](w.rng, 1, 2, 3), byKey: w.chance(2)}
+	g := &modelGroup{name: fmt.Sprint("group", d.created), keys: f.keys, maxAttempts: oneOf[uint32](w.rng, 1, 2, 2, 3, 5), byKey: w.chance(2)}
 	d.begin("create %s with %d attempts, key order %t and the filter %s", g.name, g.maxAttempts, g.byKey, &f.filter)
 	d.command(group.Command{Op: group.Create, Name: g.name, Group: w.rng.Uint64() | 1, Cursor: uint64(d.model.end()), Settings: contestSettings(g, f)})
 	d.model.create(g, d.model.end())
@@ -76,7 +76,10 @@ func (c *contest) addGroup() {
 		kind := competitorKind{
 			name: fmt.Sprintf("worker %d of %s", i, g.name), group: g, slot: len(c.workers),
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
-			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), released: w.chance(c.releasedEvery),
+			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), release: releaseCurrent,
+		}
+		if w.chance(c.releasedEvery) {
+			kind.release = oneOf(w.rng, release011, release012)
 		}
 		kind.credit = kind.handlers + oneOf(w.rng, 0, 2, 16)
 		kind.window = kind.handlers + oneOf(w.rng, 0, 0, 2, 8)
@@ -126,6 +129,9 @@ func (c *contest) push() {
 			r.TTL = r.Delay + w.between(time.Millisecond, 200*time.Millisecond).Truncate(time.Microsecond)
 			job.expires.least = sent + r.TTL.Microseconds()
 		}
+		if w.chance(4) {
+			job.nature = failsOnce
+		}
 		if w.chance(c.poisonEvery) {
 			job.nature = oneOf(w.rng, fails, panics, crashes, crashes)
 		}
@@ -155,7 +161,7 @@ func (c *contest) upsetWorker() {
 		case x.ended || x.frozen():
 		case w.chance(4):
 			x.close()
-		case w.chance(4) && !x.released: // a released worker would start its prefetched jobs when it wakes
+		case w.chance(4) && x.release != release011: // such a worker would start its prefetched jobs when it wakes
 			x.freeze()
 		default:
 			x.crash(lostToFault)
@@ -167,8 +173,8 @@ func (c *contest) upsetWorker() {
 func (c *contest) drawJob(x *competitor) *modelJob {
 	w, jobs := c.d.w, x.group.jobs
 	switch {
-	case len(x.buffer) > 0 && !w.chance(4):
-		return oneOf(w.rng, x.buffer...).job
+	case len(x.client.buffered()) > 0 && !w.chance(4):
+		return oneOf(w.rng, x.client.buffered()...).job
 	case len(jobs) > 0:
 		return oneOf(w.rng, jobs[max(len(jobs)-8, 0):]...)
 	}
@@ -178,9 +184,9 @@ func (c *contest) drawJob(x *competitor) *modelJob {
 // cancel cancels a job, whatever its state.
 func (c *contest) cancel() {
 	d, x := c.d, oneOf(c.d.w.rng, c.workers...)
-	if len(x.buffer) == 0 && d.w.chance(2) {
+	if len(x.client.buffered()) == 0 && d.w.chance(2) {
 		c.push()
-		d.waitFor(10*time.Millisecond, func() bool { return len(x.buffer) > 0 })
+		d.waitFor(10*time.Millisecond, func() bool { return len(x.client.buffered()) > 0 })
 	}
 	g, j := x.group, c.drawJob(x)
 	if j == nil {

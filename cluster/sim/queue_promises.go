@@ -13,7 +13,8 @@ import (
 //
 //  1. A handler starts a job at most max_attempts times.
 //  2. A job that always fails, or crashes its worker, becomes a dead letter.
-//  3. A job that would succeed does not become one because of its neighbours.
+//  3. A job that would succeed does not become one because of its neighbours. It loses at most one attempt while no
+//     handler has it or is about to take it, and none unless two would remain.
 //
 // Like the rest of the model, it must know nothing of how the product decides which attempts count.
 
@@ -21,10 +22,20 @@ import (
 type nature string
 
 const (
-	succeeds nature = "succeeds"
-	fails    nature = "fails"   // its worker nacks it
-	panics   nature = "panics"  // its worker's process closes the consumer, and ends
-	crashes  nature = "crashes" // its worker's process ends
+	succeeds  nature = "succeeds"
+	failsOnce nature = "fails once" // its worker nacks it once, so it needs a second attempt
+	fails     nature = "fails"      // its worker nacks it
+	panics    nature = "panics"     // its worker's process closes the consumer, and ends
+	crashes   nature = "crashes"    // its worker's process ends
+)
+
+// clientRelease is the release of a worker's client.
+type clientRelease string
+
+const (
+	release011     clientRelease = "0.11" // it does not ask before a start
+	release012     clientRelease = "0.12" // it may lose any attempt but the last without a handler
+	releaseCurrent clientRelease = "current"
 )
 
 // modelJob is a message of a group whose workers compete.
@@ -53,16 +64,17 @@ const (
 // modelDelivery is what a worker did with one delivery of a job.
 type modelDelivery struct {
 	attempt  uint32
-	redrives int  // the job's redrives before the delivery
-	released bool // the worker's client is of release 0.11, and does not ask before a start
+	redrives int // the job's redrives before the delivery
+	release  clientRelease
 
 	prefetched bool // the worker was told to ask before it starts the job
 	demanded   bool // it has asked with a handler free
 	asked      bool // the worker has asked to start the job
 	started    bool
+	failed     bool // its handler has nacked the job
 
 	handedBack bool // the broker has received a release or a postponement
-	// hidden is set if a released worker crashed before it had reported the start, and before its earlier
+	// hidden is set if a 0.11 worker crashed before it had reported the start, and before its earlier
 	// settlements were confirmed. The broker cannot know of such a start.
 	hidden bool
 	// forgettable reports whether the leader has changed, or one of its writes has failed, since the delivery
@@ -86,8 +98,8 @@ const (
 func (j *modelJob) String() string {
 	parts := []string{fmt.Sprintf("job %d with the key %q, which %s; its deliveries:", j.offset, j.key, j.nature)}
 	for _, x := range j.deliveries {
-		parts = append(parts, fmt.Sprintf("(attempt %d, released client %t, prefetched %t, asked %t, started %t)",
-			x.attempt, x.released, x.prefetched, x.asked, x.started))
+		parts = append(parts, fmt.Sprintf("(attempt %d, client %s, prefetched %t, asked %t, demanded %t, started %t)",
+			x.attempt, x.release, x.prefetched, x.asked, x.demanded, x.started))
 	}
 	return strings.Join(parts, " ")
 }
@@ -103,23 +115,30 @@ func (j *modelJob) latest() *modelDelivery {
 // onlyPrefetched reports whether there is a delivery, and its worker has neither asked nor been allowed to start the job.
 func (x *modelDelivery) onlyPrefetched() bool { return x != nil && x.prefetched && !x.asked }
 
-// mostFailures returns how many attempts a job can have used since its latest redrive. A delivery that was only
-// prefetched uses none. A good job loses at most one while it waits for a handler.
-func (j *modelJob) mostFailures() int {
-	var run, ahead int
+// failsNow reports whether a handler that finishes the job nacks it.
+func (j *modelJob) failsNow() bool {
+	hasFailed := slices.ContainsFunc(j.deliveries, func(x *modelDelivery) bool { return x.failed })
+	return j.nature == fails || (j.nature == failsOnce && !hasFailed)
+}
+
+// mostFailures returns how many attempts a job can have used since its latest redrive.
+func (g *modelGroup) mostFailures(j *modelJob) int {
+	var run, ahead, aheadOf012 int
 	for _, x := range j.deliveries {
 		switch {
 		case x.redrives != j.redrives || x.onlyPrefetched():
-		case x.started || x.demanded || x.released:
+		case x.started || x.demanded || x.release == release011:
 			run++
-		default:
-			ahead++
+		case x.release == release012:
+			aheadOf012++
+		case x.attempt+2 <= g.maxAttempts:
+			ahead = 1
 		}
 	}
 	if j.nature == succeeds {
-		ahead = min(ahead, 1)
+		return run + min(ahead+aheadOf012, 1)
 	}
-	return run + ahead
+	return run + ahead + aheadOf012
 }
 
 // job returns the job at an offset, or nil.
@@ -142,7 +161,7 @@ func (g *modelGroup) mayHaveEnded(j *modelJob, now int64) bool {
 
 // deliver records a delivery, and returns an error if it breaks a guarantee.
 func (g *modelGroup) deliver(j *modelJob, x *modelDelivery, now int64) error {
-	most := j.mostFailures()
+	most := g.mostFailures(j)
 	x.redrives = j.redrives
 	j.deliveries = append(j.deliveries, x)
 	if int(x.attempt)-1 > most {
@@ -190,7 +209,7 @@ func (g *modelGroup) checkDead(j *modelJob) error {
 		return x.redrives != j.redrives || x.attempt != g.maxAttempts
 	})
 	for _, x := range last {
-		if g.mayLoseLastAttempt(j, x) {
+		if g.mostFailures(j) >= int(g.maxAttempts) && g.mayLoseLastAttempt(j, x) {
 			return nil
 		}
 	}
@@ -201,12 +220,12 @@ func (g *modelGroup) checkDead(j *modelJob) error {
 func (g *modelGroup) mayLoseLastAttempt(j *modelJob, x *modelDelivery) bool {
 	mayHaveRun := x.asked || x.started
 	switch {
-	case j.nature != succeeds && x.started:
+	case x.failed, x.started && (j.nature == fails || j.nature == panics || j.nature == crashes):
 		return true
 	case x.lostWith == notLost:
 		return false
 	case j.nature != succeeds || g.maxAttempts == 1: // with one attempt, promise 1 wins
-		return mayHaveRun || x.released && !x.prefetched // a released worker may start what it is sent
+		return mayHaveRun || (x.release == release011 && !x.prefetched) // such a worker may start what it is sent
 	default: // no neighbour may be the cause
 		return mayHaveRun && x.lostWith == lostToFault
 	}
@@ -217,7 +236,7 @@ func (g *modelGroup) checkEnded(j *modelJob, now int64) error {
 	switch {
 	case j.acked, j.mayBeAbsent, j.mayHaveExpired(now):
 		return nil
-	case j.nature == succeeds:
+	case j.nature == succeeds || j.nature == failsOnce:
 		return fmt.Errorf("Q1 %s has lost %s", g.name, j)
 	default:
 		return fmt.Errorf("Q2 promise 2: %s has no dead letter for %s", g.name, j)

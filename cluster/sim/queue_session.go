@@ -23,10 +23,10 @@ type competitorSession struct {
 	groupID    uint64
 	up, down   orderedLink
 
-	out       int  // credit in use
-	starved   bool // the group has found no credit
-	suspended bool // the credit is withheld until the worker responds to a notice
-	paused    bool // the worker has withdrawn its credit
+	limit, out int  // the credit, and the part that is in use
+	window     int  // the start window
+	starved    bool // the group has found no credit
+	suspended  bool // the credit is withheld until the worker responds to a notice
 
 	delivered, begun uint64     // the highest delivery numbers that were sent, and reported as started
 	open             []*heldJob // deliveries whose end is not known to be committed
@@ -61,15 +61,22 @@ func newCompetitorSession(x *competitor, p *process, leader *host.Shard) *compet
 	s.up = orderedLink{w: x.w, after: func(d time.Duration, run func()) { p.after(d, "request", run) }}
 	s.down = orderedLink{w: x.w, after: x.after}
 	s.member = group.Consumer{Name: x.name, Concurrency: x.handlers, Credit: sessionCredit{s}, Lane: s, Progress: s, Notify: true, Offers: true}
-	if !x.released {
+	if x.release != release011 {
 		s.member.Starts = s
+	}
+	if x.release == releaseCurrent { // its first Flow grants credit
+		s.member.Strict = true
+	} else {
+		s.limit, s.window = x.credit, x.window
 	}
 	s.up.send(func() {
 		s.post(func(to any) shard.Event { return &shard.JoinGroup{Group: x.group.name, Consumer: &s.member, To: to} }, func(a shard.Answer) {
 			if a.Err != nil { // the join may have taken effect
 				s.leave(true, 0)
 				s.toWorker(x.disconnect)
+				return
 			}
+			s.toWorker(func() { x.client.joined(a.Joined) })
 		})
 	})
 	return s
@@ -102,7 +109,7 @@ func (s *competitorSession) toWorker(run func()) {
 func (s *competitorSession) Reached() (delivered, begun uint64) { return s.delivered, s.begun }
 
 // StartWindow implements [group.Starts].
-func (s *competitorSession) StartWindow() int { return s.x.window }
+func (s *competitorSession) StartWindow() int { return s.window }
 
 // Gone has nothing to do: the contest deletes no group.
 func (s *competitorSession) Gone(*host.Shard, *group.Consumer) {}
@@ -114,10 +121,8 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 		return
 	}
 	if hand.AckWait != 0 {
-		s.toWorker(func() {
-			x.releaseBuffer()
-			s.up.send(s.resume)
-		})
+		resets, ackWait := hand.Resets, hand.AckWait
+		s.toWorker(func() { x.client.groupChanged(resets, ackWait) })
 		return
 	}
 	s.groupID = hand.Group
@@ -137,13 +142,13 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 	x.w.delivered += len(jobs)
 	s.open = append(s.open, jobs...)
 	offer := hand.Offer
-	s.toWorker(func() { x.receive(jobs, offer) })
+	s.toWorker(func() { x.client.receive(jobs, offer) })
 }
 
 func (s *competitorSession) newDelivery(it group.Handed, offer bool) *modelDelivery {
 	x, failed := s.x, s.proc.gate.failedWrites
 	return &modelDelivery{
-		attempt: it.Attempt, released: x.released, prefetched: it.Prefetched || offer, lostWith: x.lost, overslept: x.frozen(),
+		attempt: it.Attempt, release: x.release, prefetched: it.Prefetched || offer, lostWith: x.lost, overslept: x.frozen(),
 		forgettable: func() bool { return !s.leads() || s.proc.gate.failedWrites > failed },
 	}
 }
@@ -168,38 +173,49 @@ func (s *competitorSession) report(begun uint64) {
 }
 
 // extend sends an extension. done runs in the worker.
-func (s *competitorSession) extend(h *heldJob, done func(shard.Answer)) {
+func (s *competitorSession) extend(jobs []*heldJob, done func(shard.Answer)) {
+	e := group.Extension{Group: s.groupID, Resets: jobs[0].resets, Generation: s.generation}
+	for _, h := range jobs {
+		e.Tokens = append(e.Tokens, group.Token{HandOut: h.HandOut, Offset: h.Offset})
+	}
 	s.up.send(func() {
-		s.post(func(to any) shard.Event {
-			return &shard.ExtendClaims{To: to, Extension: group.Extension{
-				Group: s.groupID, Resets: h.resets, Generation: s.generation, Tokens: []group.Token{{HandOut: h.HandOut, Offset: h.Offset}},
-			}}
-		}, func(a shard.Answer) { s.toWorker(func() { done(a) }) })
+		s.post(func(to any) shard.Event { return &shard.ExtendClaims{To: to, Extension: e} }, func(a shard.Answer) {
+			s.toWorker(func() { done(a) })
+		})
 	})
 }
 
-// settle sends a settlement, which may be of an earlier session's delivery. done runs in the worker.
-func (s *competitorSession) settle(h *heldJob, done func(shard.Answer)) {
-	token := group.Token{Op: h.op, HandOut: h.HandOut, Offset: h.Offset, Reason: h.reason}
+// settle sends the settlements of jobs that one leader has delivered, perhaps to an earlier session. done runs in
+// the worker.
+func (s *competitorSession) settle(jobs []*heldJob, done func(shard.Answer)) {
+	first := jobs[0]
+	request := &group.Settlement{Group: first.session.groupID, Resets: first.resets, Generation: first.session.generation}
+	for _, h := range jobs {
+		request.Tokens = append(request.Tokens, group.Token{Op: h.op, HandOut: h.HandOut, Offset: h.Offset, Reason: h.reason})
+	}
 	s.up.send(func() {
-		h.job.acked = h.job.acked || token.Op == group.Ack
-		h.handedBack = token.Op == group.Release || token.Op == group.Postpone
+		for _, h := range jobs {
+			h.job.acked = h.job.acked || h.op == group.Ack
+			h.handedBack = h.op == group.Release || h.op == group.Postpone
+		}
 		if s.leads() { // else the retries would fail every attempt to reopen the shard
 			s.x.w.failNextWrite(200)
 		}
 		s.post(func(to any) shard.Event {
-			return &shard.Settle{List: []*group.Settlement{{
-				Group: h.session.groupID, Resets: h.resets, Generation: h.session.generation, Tokens: []group.Token{token}, To: to,
-			}}}
+			request.To = to
+			return &shard.Settle{List: []*group.Settlement{request}}
 		}, func(a shard.Answer) {
-			s.x.w.debugf("%s: operation %d on %d is refused %t, %v", s.x.name, token.Op, h.Offset, len(a.Failed) > 0, a.Err)
-			switch {
-			case a.Err != nil:
-			case len(a.Failed) == 0:
-				s.x.w.settles++
-				h.session.confirm(h, false)
-			default: // the claim had ended in another way
-				h.session.confirm(h, h.forgettable())
+			for i, h := range jobs {
+				refused := slices.ContainsFunc(a.Failed, func(f group.Failed) bool { return f.Index == i })
+				s.x.w.debugf("%s: operation %d on %d is refused %t, %v", s.x.name, h.op, h.Offset, refused, a.Err)
+				switch {
+				case a.Err != nil:
+				case refused: // the claim had ended in another way
+					h.session.confirm(h, h.forgettable())
+				default:
+					s.x.w.settles++
+					h.session.confirm(h, false)
+				}
 			}
 			s.toWorker(func() { done(a) })
 		})
@@ -229,8 +245,8 @@ func (s *competitorSession) leave(orderly bool, delay time.Duration) {
 type sessionCredit struct{ *competitorSession }
 
 func (s sessionCredit) Take(n int) int {
-	n = min(n, s.x.credit-s.out)
-	if s.suspended || s.paused {
+	n = max(min(n, s.limit-s.out), 0)
+	if s.suspended {
 		n = 0
 	}
 	s.out += n
@@ -257,14 +273,25 @@ func (s *competitorSession) resume() {
 // pause withdraws the worker's credit, or restores it.
 func (s *competitorSession) pause(paused bool) {
 	s.up.send(func() {
-		s.paused = paused
+		s.limit = s.x.credit
+		if paused {
+			s.limit = 0
+		}
 		s.wake()
+	})
+}
+
+// flow sends the worker's limits. That also shows that it is alive.
+func (s *competitorSession) flow(limit, window int) {
+	s.up.send(func() {
+		s.limit, s.window = limit, window
+		s.resume()
 	})
 }
 
 // wake tells the group that there is credit again.
 func (s *competitorSession) wake() {
-	if !s.starved || s.suspended || s.paused {
+	if !s.starved || s.suspended || s.limit == 0 {
 		return
 	}
 	s.starved = false

@@ -19,7 +19,8 @@ func TestQueueFollowsItsModel(t *testing.T) {
 		"requests without a result", "outcomes replied", "outcomes cancelled", "refused pushes", "deleted temporary groups",
 		"claims that outlasted a stall", "attempts of lost workers", "floods of delayed messages")
 	wantCounts(t, counts, "dead letters of a job that crashes", "dead letters of a job that panics", "crashes with unsent settlements",
-		"frozen workers", "cancelled jobs that were prefetched", "jobs that expired at a worker", "filters changed under workers")
+		"frozen workers", "cancelled jobs that were prefetched", "jobs that expired at a worker", "filters changed under workers",
+		"jobs that needed their last attempt")
 }
 
 func TestReplicatedQueueFollowsItsModel(t *testing.T) {

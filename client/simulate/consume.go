@@ -1,0 +1,33 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package simulate
+
+import (
+	"margay.dev/client/internal/prefetch"
+	"margay.dev/client/internal/settle"
+	"margay.dev/wire"
+)
+
+// Buffer decides which messages a queue's consumer starts, and which frames it sends.
+type Buffer = prefetch.Buffer
+
+// BufferConfig sets up a Buffer.
+type BufferConfig = prefetch.Config
+
+// ConsumeLane is a Buffer's state on one lane.
+type ConsumeLane = prefetch.Lane
+
+// Claim is the state of a message that the application has received.
+type Claim = prefetch.Claim
+
+// Record is a decoded message.
+type Record = prefetch.Record
+
+// Token settles one message.
+type Token = settle.Token
+
+// NewBuffer returns an empty buffer without shards.
+func NewBuffer(cfg BufferConfig, shell prefetch.Shell) *Buffer { return prefetch.New(cfg, shell) }
+
+// CheckDelivery checks the records of a frame for a ConsumeLane.
+func CheckDelivery(f *wire.Messages) (prefetch.Delivery, error) { return prefetch.CheckDelivery(f) }
