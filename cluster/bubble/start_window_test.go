@@ -242,8 +242,8 @@ func TestWaitingJobsOfManyShardsCanBeCancelled(t *testing.T) {
 						refused++
 					}
 				}
-				// One broker may fill its part of the window after the handlers have taken the jobs of the others.
-				if refused < workerHandlers || refused > workerHandlers+3 {
+				// Two brokers may fill their parts of the window after the handlers have taken the jobs of the third.
+				if refused < workerHandlers || refused >= 2*workerHandlers {
 					t.Errorf("%d cancels were refused, and %d jobs are running", refused, workerHandlers)
 				}
 			})
