@@ -262,6 +262,10 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 		if err := l.leaveSegment(); err != nil {
 			return err
 		}
+		// Held until the new segment is the newest, or a renewal could install a note of the old one.
+		l.noting.Lock()
+		defer l.noting.Unlock()
+		l.discardNote()
 	} else if err := l.makeDir(); err != nil {
 		return err
 	}

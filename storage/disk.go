@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"slices"
 	"sync"
 
 	"margay.dev/storage/segment"
@@ -16,7 +17,7 @@ import (
 
 // Disk is a [Log] stored in segment files.
 //
-// Its four locks are taken in the order declared. The first three serialize I/O and are held during
+// Its five locks are taken in the order declared. The first four serialize I/O and are held during
 // it. mu never is, so State and a read's bookkeeping never wait for the disk.
 type Disk struct {
 	o   Options
@@ -25,6 +26,7 @@ type Disk struct {
 	writer        sync.Mutex // one Append or Truncate at a time
 	flushing      ioLock     // one flush at a time: the kernel reports a write error only once
 	dropping      sync.Mutex // one removal of old segments at a time
+	noting        ioLock     // one change of the state note, or one truncation, at a time
 	unflushedDrop bool       // a segment was removed, and the directory not flushed; under dropping
 	holds         holds      // under dropping
 	noted         noted      // under flushing
@@ -45,7 +47,9 @@ type Disk struct {
 	lastShared    bool  // the journal served the last FlushShared that had work
 	poison        error
 	closed        bool
-	epoch         uint64 // counts truncations; a read retries if it changes
+	epoch         uint64   // counts truncations; a read retries if it changes
+	note          noteInfo // the state note that is in the directory
+	discards      uint64   // counts removals of the state note; a renewal is dropped if it changes
 	readers       sync.WaitGroup
 	hints         hints
 	indexes       indexCache
@@ -106,7 +110,7 @@ func newDisk(o Options) (*Disk, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Disk{o: o, flushing: newIOLock(), log: o.Logger.With("log", o.ID, "shard", o.Shard)}, nil
+	return &Disk{o: o, flushing: newIOLock(), noting: newIOLock(), log: o.Logger.With("log", o.ID, "shard", o.Shard)}, nil
 }
 
 func (l *Disk) path(name string) string { return path.Join(l.o.Dir, name) }
@@ -244,33 +248,32 @@ func (l *Disk) trim(s *seg) {
 }
 
 // Replay implements [Log].
-func (l *Disk) Replay(fn func(batch.Batch) error) error {
-	l.writer.Lock()
-	defer l.writer.Unlock()
-	l.mu.Lock()
-	n, closed := l.newest(), l.closed
-	l.mu.Unlock()
-	if closed {
-		return fmt.Errorf("replay log %s: %w", l.o.Dir, ErrClosed)
-	}
-	if n == nil {
-		return nil
-	}
-	w := segment.NewWindow(n.h.file, n.Size, replayChunk)
-	for pos := int64(segment.HeaderSize); pos < n.Size; {
-		_, size, err := w.Head(pos)
-		if err == nil {
-			var raw []byte
-			if raw, err = w.Bytes(pos, size); err == nil {
-				err = fn(batch.Batch(raw[:size:size]))
-			}
-		}
+func (l *Disk) Replay(fn func(batch.Batch) error) error { return l.ReplayFromNote(Replayer{Visit: fn}) }
+
+// replay calls fn with each batch of the newest segment from a position on. The caller holds the writer lock.
+func (s *seg) replay(pos int64, fn func(batch.Batch) error) error {
+	w := segment.NewWindow(s.h.file, s.Size, replayChunk)
+	for pos < s.Size {
+		b, err := wholeBatch(w, pos)
 		if err != nil {
-			return fmt.Errorf("replay %s: %w", l.path(segment.Name(n.Base)), err)
+			return err
 		}
-		pos += int64(size)
+		if err := fn(b); err != nil {
+			return err
+		}
+		pos += int64(len(b))
 	}
 	return nil
+}
+
+// wholeBatch returns the batch at pos. It verifies only what [segment.Window.Head] does.
+func wholeBatch(w *segment.Window, pos int64) (batch.Batch, error) {
+	_, size, err := w.Head(pos)
+	if err != nil {
+		return nil, err
+	}
+	raw, err := w.Bytes(pos, size)
+	return slices.Clip(raw), err
 }
 
 const replayChunk = 1 << 20

@@ -32,6 +32,8 @@ const (
 	// maxSegmentFlushes bounds the concurrent flushes of segments that depend on the journal. Each
 	// blocks a thread, and a stop or a failover may need one for every log.
 	maxSegmentFlushes = 16
+	// writeBackFlushes is how many of those a write-back takes. The others stay free for failovers.
+	writeBackFlushes = maxSegmentFlushes / 2
 )
 
 // JournalOptions configures a [Journal]. Zero fields take defaults.
@@ -320,20 +322,13 @@ func (j *Journal) Due() <-chan struct{} { return j.due }
 func (j *Journal) Added() <-chan struct{} { return j.added }
 
 // WriteBack flushes the segments that depend on the journal, and then frees their frames. It flushes
-// one at a time, so it delays a log by at most one flush of its own segment. Without it, the journal
+// eight at a time, and delays a log by at most one flush of its own segment. Without it, the journal
 // fills up and every log flushes alone. A log whose flush fails is poisoned.
 func (j *Journal) WriteBack() {
 	j.mu.Lock()
 	keys := j.ring.Dependents()
 	j.mu.Unlock()
-	for _, k := range keys {
-		j.mu.Lock()
-		l := j.logs[k]
-		j.mu.Unlock()
-		if l != nil { // otherwise it has flushed meanwhile, or it depends on a replay that failed
-			l.writeBack()
-		}
-	}
+	j.writeBackLogs(keys)
 	j.mu.Lock()
 	freed := j.ring.NextStart() > j.ring.Start
 	j.mu.Unlock()
@@ -344,4 +339,27 @@ func (j *Journal) WriteBack() {
 	case <-j.due: // frames that were written meanwhile still counted the freed space
 	default:
 	}
+}
+
+// writeBackLogs flushes the segments of logs, and returns when all flushes have ended.
+func (j *Journal) writeBackLogs(keys []journal.Key) {
+	var taken atomic.Int64
+	work := func() {
+		for i := taken.Add(1); i <= int64(len(keys)); i = taken.Add(1) {
+			j.mu.Lock()
+			l := j.logs[keys[i-1]]
+			j.mu.Unlock()
+			if l != nil { // otherwise it has flushed meanwhile, or it depends on a replay that failed
+				l.writeBack()
+			}
+		}
+	}
+	var helpers sync.WaitGroup
+	if j.o.Scheduler == nil { // a simulation must stay on one goroutine
+		for range min(len(keys), writeBackFlushes) - 1 {
+			helpers.Go(work)
+		}
+	}
+	work()
+	helpers.Wait()
 }

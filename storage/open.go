@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/storage/internal/statenote"
 	"margay.dev/storage/recovery"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -50,6 +51,15 @@ type Cut struct {
 // damaged, it returns a [*CorruptError]. After that error, [ErrNewerFormat] or [ErrForeign], no
 // segment has been changed.
 func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
+	return OpenFromNote(o, Replayer{Visit: replay})
+}
+
+// OpenFromNote is like [Open], but the scan and the replay begin at the log's state note if that is usable. Damage
+// before the note is then left for reads to find, as in a sealed segment.
+//
+// Both functions remove a note that they do not use. So does a failure that the note may have caused, or that a
+// later call must find again.
+func OpenFromNote(o Options, replay Replayer) (*Disk, Report, error) {
 	l, err := newDisk(o)
 	if err != nil {
 		return nil, Report{}, err
@@ -57,6 +67,9 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 	r := opening{l: l, replay: replay, progress: newProgress(l.log)}
 	if err := r.open(); err != nil {
 		r.release()
+		if _, damaged := errors.AsType[*CorruptError](err); r.note != nil || damaged && r.hasNote {
+			l.removeNoteFile()
+		}
 		return nil, Report{}, fmt.Errorf("open log %s: %w", o.Dir, err)
 	}
 	return l, r.report, nil
@@ -72,14 +85,15 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 //     read too; a jump in sequences or offsets is valid only at a gap.
 //  2. bounds computes the floor, a length known to be flushed, from the flush note and
 //     Options.CutTo. If CutTo is set or a truncation is unfinished, the log ends at that length.
-//  3. newest scans and replays the last segment. If its checkpoint is incomplete, the segment is
-//     marked for removal and the one before it is scanned, with the floor raised to its end.
+//  3. newest scans and replays the last segment, from its state note if that is usable. If its
+//     checkpoint is incomplete, the segment is marked for removal and the one before it is scanned,
+//     with the floor raised to its end.
 //  4. older checks that each sealed segment ends where the next begins. It scans a segment only if
 //     the index is missing or does not match.
 //
 // apply then carries out the plan:
 //
-//  5. Remove the marked segments, newest first.
+//  5. Remove an unused state note, and the marked segments, newest first.
 //  6. Truncate the last remaining segment to its intact batches.
 //  7. Rewrite the bytes after the last provable flush, then flush the file and its directory.
 //  8. Durably remove the note of an unfinished truncation.
@@ -87,18 +101,20 @@ func Open(o Options, replay func(batch.Batch) error) (*Disk, Report, error) {
 //
 // Invariants:
 //
-//   - No file changes before step 5, so a damaged, foreign or newer log stays as it was found.
+//   - No segment changes before step 5, so a damaged, foreign or newer log stays as it was found.
 //   - No batch that is known to be flushed is removed, except by a truncation that was requested.
 //   - When Open succeeds, every batch in the log is flushed. A plain fsync would not ensure this:
 //     after a failed one the kernel marks the pages clean, so they stay readable but are never
 //     written. This is why step 7 rewrites them.
 //   - A crash during steps 5 to 9 leaves files that the next Open recovers.
-//   - The batches replayed are exactly those of the segment in which the log resumes.
+//   - The batches replayed are exactly those of the segment in which the log resumes, or its note and those after that.
 type opening struct {
 	l       *Disk
-	replay  func(batch.Batch) error
-	bases   []uint64 // base sequences of the segment files, ascending
-	indexes []uint64 // base sequences of the index files
+	replay  Replayer
+	hasNote bool        // the directory has a state note
+	note    *loadedNote // the note at which the scan began, or nil
+	bases   []uint64    // base sequences of the segment files, ascending
+	indexes []uint64    // base sequences of the index files
 	temps   []string
 	drop    []uint64 // segments to remove, newest first
 	scan    segment.Scan
@@ -169,6 +185,8 @@ func (r *opening) list() error {
 			r.bases = append(r.bases, base)
 		case ok:
 			r.indexes = append(r.indexes, base)
+		case name == statenote.Name:
+			r.hasNote = true
 		case strings.HasSuffix(name, vfs.TempSuffix):
 			r.temps = append(r.temps, name)
 		}
@@ -188,7 +206,7 @@ func (r *opening) newest() error {
 	}
 	for len(r.bases) > 0 {
 		base := r.bases[len(r.bases)-1]
-		if err := r.scanNewest(base, stop); err != nil {
+		if err := r.scanNewest(base, floor, stop); err != nil {
 			return err
 		}
 		if g, ok := r.trailingGap(); ok && stop == 0 {
@@ -257,17 +275,25 @@ func (r *opening) dropNewest() {
 	r.bases = r.bases[:last]
 }
 
-func (r *opening) scanNewest(base, stop uint64) error {
+func (r *opening) scanNewest(base, floor, stop uint64) error {
 	f, size, err := r.openFile(base, r.l.o.FS.OpenFile)
 	if err != nil {
 		return err
 	}
 	r.file, r.size = f, size
-	visit, err := r.visitor(f, size)
+	o := segment.Options{Base: base, Stop: stop}
+	r.note = r.usableNote(base, floor)
+	if r.note != nil { // the segment has a checkpoint, so it is kept or Open fails
+		o.From = r.note.Scan()
+		err = r.replay.load(r.note.Note)
+	}
+	if err == nil {
+		o.Visit, err = r.visitor(f, size)
+	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", segment.Name(base), err)
 	}
-	if r.scan, err = segment.Read(f, size, segment.Options{Base: base, Stop: stop, Visit: visit}); err != nil {
+	if r.scan, err = segment.Read(f, size, o); err != nil {
 		return fmt.Errorf("read %s: %w", segment.Name(base), err)
 	}
 	return r.foreign(base, r.scan)
@@ -285,14 +311,14 @@ func (r *opening) visitor(f vfs.File, size int64) (func(batch.Batch, int64) erro
 	}
 	_, bad := segment.ParseHeader(head)
 	stays := bad == nil // a segment without a valid header is never kept
-	if r.replay == nil || !stays {
+	if r.replay.Visit == nil || !stays {
 		return nil, nil
 	}
-	complete := false
+	complete := r.note != nil
 	var held []batch.Batch
 	return func(b batch.Batch, _ int64) error {
 		if complete {
-			return r.replay(b)
+			return r.replay.Visit(b)
 		}
 		part, ok := b.CheckpointPart()
 		if !ok {
@@ -303,7 +329,7 @@ func (r *opening) visitor(f vfs.File, size int64) (func(batch.Batch, int64) erro
 			return nil
 		}
 		for _, b := range held {
-			if err := r.replay(b); err != nil {
+			if err := r.replay.Visit(b); err != nil {
 				return err
 			}
 		}

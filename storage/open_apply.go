@@ -13,6 +13,9 @@ import (
 // apply carries out the recovery plan: steps 5 to 9 of [opening].
 func (r *opening) apply() error {
 	l := r.l
+	if r.hasNote && r.note == nil {
+		l.removeNoteFile()
+	}
 	for _, base := range r.drop {
 		name := l.path(segment.Name(base))
 		if err := l.removeSegment(base); err != nil {
@@ -71,6 +74,11 @@ func (r *opening) rewrite() error {
 	if !ok {
 		from = segment.Entry{Sequence: r.scan.Summary.Base, Position: segment.HeaderSize}
 	}
+	if r.note != nil {
+		if noted := r.note.Index.Summary; from.Sequence < noted.Next && noted.Next <= r.verdict.Proven {
+			from = segment.Entry{Sequence: noted.Next, Position: noted.Size}
+		}
+	}
 	w := segment.NewWindow(r.file, end, replayChunk)
 	pos := from.Position
 	for seq := from.Sequence; seq < r.verdict.Proven && pos < end; seq++ {
@@ -105,6 +113,9 @@ func (r *opening) install() {
 	active := &seg{linked: true}
 	l.segs = append(r.sealed, active)
 	l.adopt(active, r.scan, newHandle(r.file.File))
+	if r.note != nil {
+		l.note = r.note.info()
+	}
 	l.recount()
 	r.resumeAfterGap()
 }

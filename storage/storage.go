@@ -5,7 +5,8 @@
 // A log is a series of batches. A sequence numbers a batch, and an offset numbers a record. The
 // log's length is the sequence after its last batch. Batches are stored in segments. Each segment
 // starts with a checkpoint of the shard's state, so recovery replays only the newest one. Older
-// segments are sealed and never appended to.
+// segments are sealed and never appended to. A derived state note lets a replay skip most of the
+// newest segment too; see [OpenFromNote] and [Disk.RenewNote].
 //
 // To flush is to fsync. Every batch records the length that was flushed when it was written. [Open]
 // uses this to distinguish a torn tail, an unflushed write that it truncates, from damage to
@@ -13,7 +14,7 @@
 //
 // Logs that flush at the same time can share one flush of a [Journal].
 //
-// The package does all I/O through [vfs.FS] and starts no goroutines.
+// The package does all I/O through [vfs.FS] and leaves no goroutine running when a call returns.
 package storage
 
 import (

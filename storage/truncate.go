@@ -20,6 +20,8 @@ func (l *Disk) Truncate(length uint64) error {
 	defer l.flushing.Unlock()
 	l.dropping.Lock()
 	defer l.dropping.Unlock()
+	l.noting.Lock()
+	defer l.noting.Unlock()
 	if err := l.truncate(length); err != nil {
 		return fmt.Errorf("truncate log %s to length %d: %w", l.o.Dir, length, err)
 	}
@@ -55,6 +57,7 @@ func (l *Disk) truncate(length uint64) error {
 		keep--
 	}
 	if keep == 0 {
+		l.discardNote()
 		return l.truncateAll(segs)
 	}
 	return l.truncateWithin(segs[keep-1], segs[keep:], length)
@@ -91,6 +94,7 @@ func (l *Disk) truncateAll(segs []*seg) error {
 // harmlessly come first.
 func (l *Disk) truncateWithin(s *seg, later []*seg, length uint64) (err error) {
 	name := l.path(segment.Name(s.Base))
+	noted := l.noteBefore(length, s)
 	h := s.h
 	if h == nil {
 		f, err := l.o.FS.OpenFile(name)
@@ -99,7 +103,7 @@ func (l *Disk) truncateWithin(s *seg, later []*seg, length uint64) (err error) {
 		}
 		h = newHandle(f)
 	}
-	scan, err := segment.Read(h.file, s.Size, segment.Options{Base: s.Base, Stop: length})
+	scan, err := segment.Read(h.file, s.Size, segment.Options{Base: s.Base, From: noted, Stop: length})
 	if err == nil && scan.Checkpoint == 0 && !scan.Cursor.InCheckpoint() {
 		err = fmt.Errorf("segment %s was salvaged by a repair and has no checkpoint to resume from: %w", segment.Name(s.Base), ErrInvalid)
 	}

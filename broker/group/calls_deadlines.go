@@ -27,7 +27,7 @@ const (
 //   - A run has the earliest deadline of its calls. That can only spare the replay of a call that has
 //     its outcome, because the row of a pending call takes precedence.
 //   - A run is kept while the log has any of its messages, or until the limit evicts it.
-//   - Runs are not stored. A new leader has those of the calls that it replays, from the newest segment.
+//   - No checkpoint stores the runs. A new leader has those of the calls that it replays, from the newest segment.
 type callDeadlines struct {
 	runs    []deadlineRun // by offset
 	mergeAt int           // length at which add next merges the runs

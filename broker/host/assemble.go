@@ -34,6 +34,7 @@ const (
 	defaultKeyBytes     = 1 << 30
 	defaultGroupBytes   = 256 << 20
 	defaultSaveKeys     = 64 << 20
+	defaultNoteBytes    = 8 << 20
 	defaultSealedFiles  = 256
 )
 
@@ -54,6 +55,7 @@ func (cfg Config) withDefaults() Config {
 	cfg.GroupBytes = cmp.Or(cfg.GroupBytes, defaultGroupBytes)
 	cfg.SealedFiles = cmp.Or(max(cfg.SealedFiles, 0), defaultSealedFiles)
 	cfg.SaveKeys = cmp.Or(max(cfg.SaveKeys, 0), defaultSaveKeys)
+	cfg.NoteBytes = cmp.Or(max(cfg.NoteBytes, 0), defaultNoteBytes)
 	cfg.KeyBytes = cmp.Or(max(cfg.KeyBytes, 0), defaultKeyBytes)
 	cfg.FlushSlots = cmp.Or(max(cfg.FlushSlots, 0), defaultFlushPermits)
 	cfg.Zones = cmp.Or(cfg.Zones, new(timetable.Zones))
@@ -91,7 +93,9 @@ func assemble(cfg Config, stepped *Stepped) *Host {
 		})
 	}
 	h.assembleShards(on)
-	h.replicas = replicaloop.NewPool(replicaloop.Config{Store: h.store, Shards: h.shards, Cluster: h.cluster, Meter: on})
+	h.replicas = replicaloop.NewPool(replicaloop.Config{
+		Store: h.store, Shards: h.shards, Cluster: h.cluster, Meter: on, NoteBytes: cfg.NoteBytes, WatchReplay: cfg.WatchReplay,
+	})
 	return h
 }
 

@@ -91,10 +91,14 @@ type Config struct {
 	GroupBytes   int64  // memory for the consumer groups of all shards; default 256 MiB
 	ShardLimits  shard.Limits
 	SaveKeys     int64    // minimum log bytes between two key index snapshots; default 64 MiB
+	NoteBytes    int64    // minimum log bytes between two state notes; default 8 MiB
 	OpenLogs     int      // logs on disk that may be open at once; 0 for no limit
 	SealedFiles  int      // descriptors for reading sealed segments, over all shards; default 256
 	Cluster      *Cluster // required for replicated shards
 	Tier         TierConfig
+	// WatchReplay is for a simulation. It is called before a new leader replays its log. Its result is called
+	// after a replay that has succeeded, with the log, the core, and an empty core that has the same settings.
+	WatchReplay func(Ref, *control.Log) func(log storage.Log, replayed, empty *shard.Core)
 	// OnSnapshot is called with each version of the catalog that the host receives.
 	OnSnapshot func(control.Snapshot)
 	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].

@@ -174,16 +174,20 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 	if seq.length == 0 {
 		seq.tables.begin()
 	}
+	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(seq.checkpointEntries())...) {
+		seq.append(now, entry{batch: b}, eff)
+	}
+	seq.needsCheckpoint = false
+}
+
+// checkpointEntries returns the whole state, as the newest format version has it.
+func (seq *sequencer) checkpointEntries() []batch.Entry {
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
 	entries = append(entries, seq.forkEntries()...)
 	entries = append(entries, seq.repairs.entries()...)
 	entries = append(entries, seq.skips.entries()...)
 	entries = append(entries, seq.tierEntries()...)
-	entries = append(entries, seq.tables.snapshot()...)
-	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(entries)...) {
-		seq.append(now, entry{batch: b}, eff)
-	}
-	seq.needsCheckpoint = false
+	return append(entries, seq.tables.snapshot()...)
 }
 
 // rollFor starts a new segment if a batch of n bytes would overfill the current one. The size

@@ -61,6 +61,7 @@ func mutations() []mutation {
 	all = append(all, auditRules()...)
 	all = append(all, importerRules()...)
 	all = append(all, laneMoveRules()...)
+	all = append(all, stateNoteRules()...)
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)

@@ -83,6 +83,7 @@ type gate struct {
 	how   string     // killAt or powerCutAt
 
 	failedWrites int // failed calls that can make a shard roll its pending batches back
+	failedReads  int
 }
 
 // noteWrite counts a call that has failed.
@@ -107,6 +108,9 @@ func (g *gate) enter(op faultfs.Op, name string) error {
 			g.p.node.crash(g.how == powerCutAt)
 			return errDead
 		}
+	}
+	if isNoteFile(name) { // closing the log waits for a renewal, which must therefore not sleep
+		return nil
 	}
 	if d := g.duration(op); d > 0 && g.p.atomic == 0 && g.w.tasks.current != nil {
 		if g.p.host != nil {
@@ -237,7 +241,11 @@ func (f *gateFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.g.enter(faultfs.ReadAt, f.name); err != nil {
 		return 0, err
 	}
-	return f.File.ReadAt(p, off)
+	n, err := f.File.ReadAt(p, off)
+	if errors.Is(err, syscall.EIO) {
+		f.g.failedReads++
+	}
+	return n, err
 }
 
 func (f *gateFile) WriteAt(p []byte, off int64) (int, error) {

@@ -129,7 +129,7 @@ func (p *process) start() error {
 	p.host = host.NewStepped(host.Config{
 		Node: n.name, FS: p.gate, Dir: dir, ControlPlane: w.catalog, Table: p.table, Cluster: p.cluster,
 		Wall: n.wall, Steady: w.wall, Clock: w.clock, Reserve: reserve, SaveKeys: saveKeys, Logger: n.logger(),
-		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes, Tier: tiering,
+		ShardLimits: w.plan.limits, GroupBytes: w.plan.groupBytes, Tier: tiering, NoteBytes: w.plan.noteBytes, WatchReplay: p.watchReplay,
 	})
 	w.logf("%s started", n.name)
 	p.atomically(func() { p.apply(n.saved) }) // no other step of the host's loop may overlap it

@@ -30,6 +30,7 @@ type plan struct {
 
 	limits     shard.Limits
 	groupBytes int64
+	noteBytes  int64 // log bytes between two state notes; zero for the default, which no run reaches
 
 	nodes     int
 	window    int  // bytes in flight to one follower; zero for the default
@@ -316,6 +317,9 @@ func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, latency %s, flush %s;", p.length, p.latency, p.flush)
 	fmt.Fprintf(&b, " %d nodes, window %d, limits %+v, group memory %d;", p.nodes, p.window, p.limits, p.groupBytes)
+	if p.noteBytes != 0 {
+		fmt.Fprintf(&b, " notes every %d bytes;", p.noteBytes)
+	}
 	if p.switchAt != never {
 		fmt.Fprintf(&b, " replicas elect from %s;", p.switchAt)
 	}

@@ -98,6 +98,7 @@ type world struct {
 	deleted, recreated *ledger // two logs with one name; only the second is in ledgers
 	wrongClock         *node
 	loss               *loss
+	notes              [][]byte // state notes that replays have found
 
 	history   history.Recorder
 	found     []string
@@ -144,6 +145,7 @@ func newWorld(seed uint64, o Options) *world {
 	default:
 		w.drawPlan(o.Cluster)
 	}
+	w.plan.drawNotes(rand.New(rand.NewPCG(seed, 0x6e6f746573)))
 	if w.plan.tiering.on {
 		w.store = newStore(w)
 	}
@@ -227,7 +229,8 @@ func (w *world) checkHistories(audited bool) {
 }
 
 func (w *world) audit(name string, last bool) bool {
-	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditCalls() && w.auditReplicas() && w.auditArchives()
+	return w.auditStreams(name) && w.auditCaches() && w.auditQueues(last) && w.auditCalls() && w.auditReplicas() && w.auditArchives() &&
+		w.auditNotes()
 }
 
 // settle waits until the clients are done and every log is served. It then allows a further time

@@ -77,6 +77,9 @@ func (f *fetcher) run(ctx context.Context, fsys vfs.FS, dir string) error {
 	if f.objects, err = f.listObjects(ctx, f.store); err != nil {
 		return err
 	}
+	if err := storage.RemoveStateNote(fsys, dir); err != nil {
+		return err
+	}
 	if err := f.fetchDamaged(ctx); err != nil {
 		return err
 	}

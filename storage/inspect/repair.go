@@ -133,6 +133,9 @@ func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaire
 	if len(p.changes) == 0 && len(p.saves) == 0 && p.gaps == nil && s.note == nil {
 		return p.result(""), nil
 	}
+	if err := storage.RemoveStateNote(fsys, s.dir); err != nil {
+		return nil, err
+	}
 	aside := asideName(now)
 	if err := s.setAside(p, aside); err != nil {
 		return nil, err

@@ -150,6 +150,20 @@ func (x *Index) check() error {
 	return nil
 }
 
+// Scan returns the scan that has produced the index, for [Options.From]. The index does not have the scan's
+// checkpoint and flushed length, which the caller must set.
+func (x *Index) Scan() Scan {
+	s, n := x.Summary, len(x.Entries)
+	sparse := Sparse{Entries: slices.Clone(x.Entries), last: x.Entries[n-1], any: true}
+	if n > 1 && s.Size-x.Entries[n-2].Position <= Stride { // only Sealed has added the last entry
+		sparse.Entries = sparse.Entries[:n-1]
+	}
+	return Scan{
+		Size: s.Size, Header: Header{ID: x.ID, Shard: x.Shard, Base: s.Base}, Summary: s, Batches: int(s.Next - s.Base), Sparse: sparse,
+		Cursor: Cursor{Sequence: s.Next, Offset: s.NextOffset, Generation: s.Generation, AppendTime: s.LastTime},
+	}
+}
+
 // Sparse collects entries while batches are appended or scanned.
 type Sparse struct {
 	Entries []Entry

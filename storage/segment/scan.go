@@ -53,6 +53,9 @@ type Beyond struct {
 // Options of a scan.
 type Options struct {
 	Base uint64 // sequence of the first batch, which is in the file's name
+	// From, when set, is the scan of the segment's first batches, which must be intact. They are not read or
+	// visited again.
+	From *Scan
 	// Stop, if not 0, ends the scan before the batch with this sequence.
 	Stop uint64
 	// Visit, when set, gets every batch of the run and its position. The bytes are valid during the call.
@@ -68,12 +71,12 @@ const windowSize = 256 << 10
 // is reported in the Scan.
 func Read(r io.ReaderAt, size int64, o Options) (Scan, error) {
 	s := scanner{w: NewWindow(r, size, windowSize), o: o}
-	s.out.Size = size
-	s.out.Cursor = Cursor{Sequence: o.Base, Fresh: true}
-	s.out.Summary = Summary{Base: o.Base, Next: o.Base, Size: min(size, HeaderSize)}
-	if err := s.header(); err != nil {
+	if o.From != nil {
+		s.out = *o.From
+	} else if err := s.header(size); err != nil {
 		return Scan{}, err
 	}
+	s.out.Size = size
 	if err := s.run(); err != nil {
 		return Scan{}, err
 	}
@@ -94,7 +97,9 @@ type scanner struct {
 	out Scan
 }
 
-func (s *scanner) header() error {
+func (s *scanner) header(size int64) error {
+	s.out.Cursor = Cursor{Sequence: s.o.Base, Fresh: true}
+	s.out.Summary = Summary{Base: s.o.Base, Next: s.o.Base, Size: min(size, HeaderSize)}
 	b, err := s.w.Bytes(0, HeaderSize)
 	if err != nil {
 		return err
@@ -104,7 +109,7 @@ func (s *scanner) header() error {
 }
 
 func (s *scanner) run() error {
-	for pos := int64(HeaderSize); pos < s.out.Size; {
+	for pos := s.out.Summary.Size; pos < s.out.Size; {
 		if s.o.Stop != 0 && s.out.Cursor.Sequence >= s.o.Stop {
 			return nil
 		}

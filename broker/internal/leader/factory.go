@@ -202,7 +202,13 @@ func ackLevel(s string) shard.AckLevel {
 	return shard.AckQuorum
 }
 
-// NewDetachedCore returns a core that only replays a tiered log, and uses none of the broker's budgets.
+// NoteBasis is [shard.Config.NoteBasis] for a log's settings.
+func (f *Factory) NoteBasis(l *control.Log) string {
+	cfg := f.config(l, 0)
+	return cfg.NoteBasis()
+}
+
+// NewDetachedCore returns a core that only replays a log, and uses none of the broker's budgets.
 func (f *Factory) NewDetachedCore(l *control.Log) *shard.Core {
 	cfg := f.config(l, 0)
 	cfg.GroupMemory = group.NewBudget(math.MaxInt64)

@@ -15,7 +15,8 @@ import (
 
 // This file opens and closes a shard. A replica opens one in these steps:
 //
-//  1. [Loop.Replay] takes the batches from the log's newest checkpoint on.
+//  1. [Loop.Replay] takes the batches from the log's newest checkpoint on. If that is the checkpoint
+//     of a state note, [Loop.RestoreNote] follows it.
 //  2. [Loop.Attach] checks that the files reach back to the log's committed local start. A shard that
 //     has never been written has no log yet, and gets one from [Loop.SetLog] before its first append.
 //  3. [Loop.Start] publishes the view.
@@ -27,6 +28,12 @@ import (
 
 // Replay passes the log's next batch to the core.
 func (s *Loop) Replay(b batch.Batch) error { return s.core.Replay(b) }
+
+// RestoreNote is [shard.Core.RestoreNote].
+func (s *Loop) RestoreNote(extra []byte) error { return s.core.RestoreNote(extra) }
+
+// Cores returns the shard's core, and an empty one with the same settings. Only a simulation may call it.
+func (s *Loop) Cores() (own, empty *shard.Core) { return s.core, shard.New(s.cfg) }
 
 // Attach ends a replay. Only a committed entry moves a log's start or local start, so files that
 // begin after both are damage, unless an operator has accepted the loss by a repair or a forced

@@ -17,7 +17,7 @@ import (
 
 // StoredEnd opens a closed copy and returns its end, which is zero if there is none.
 func (st *Store) StoredEnd(ref control.ShardRef, l *control.Log) (control.Position, error) {
-	d, _, err := st.Open(st.Options(ref, l), nil)
+	d, _, err := st.Open(st.Options(ref, l), storage.Replayer{})
 	if d == nil {
 		return control.Position{}, err
 	}
@@ -29,7 +29,7 @@ func (st *Store) StoredEnd(ref control.ShardRef, l *control.Log) (control.Positi
 // CopyTail copies a closed shard's batches from a sequence on to lost/. It returns a description of the
 // entry, or "" if there are no such batches.
 func (st *Store) CopyTail(ref control.ShardRef, l *control.Log, from uint64) (kept string, err error) {
-	d, _, err := st.Open(st.Options(ref, l), nil)
+	d, _, err := st.Open(st.Options(ref, l), storage.Replayer{})
 	if d == nil {
 		return "", err
 	}

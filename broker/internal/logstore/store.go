@@ -19,7 +19,6 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/commit"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -78,14 +77,15 @@ func (st *Store) Options(ref control.ShardRef, l *control.Log) storage.Options {
 
 // Open opens a log on disk. It returns a nil log if the shard has never held a batch. made reports
 // whether the data directory records the shard's existence. A log holds one of the descriptors.
-func (st *Store) Open(opts storage.Options, replay func(batch.Batch) error) (d *storage.Disk, made bool, err error) {
+func (st *Store) Open(opts storage.Options, replay storage.Replayer) (d *storage.Disk, made bool, err error) {
 	if made, err = st.Dir.Made(opts.ID, opts.Shard); err != nil {
 		return nil, false, err
 	}
 	if err := st.Descriptors.Take(); err != nil {
 		return nil, false, err
 	}
-	d, report, err := storage.Open(opts, st.Disk.WithProgress(replay))
+	replay.Visit = st.Disk.WithProgress(replay.Visit)
+	d, report, err := storage.OpenFromNote(opts, replay)
 	switch {
 	case errors.Is(err, storage.ErrNotExist) && made: // an empty log would hide the loss
 		err = st.Dir.Missing(opts.ID, opts.Shard)

@@ -7,6 +7,7 @@ import (
 
 	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/shard"
+	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -53,9 +54,11 @@ func (r *Replica) startLeading(settings *control.Log, cfg leader.Config) (*leade
 	cfg.Damage = &r.log.foundDamage
 	s := r.pool.cfg.Shards.NewLoop(r.ref, settings, cfg)
 	defer r.log.watch.BeginRecovery()()
-	if err := r.log.replay(s.Replay); err != nil {
+	replayed := r.pool.watchReplay(r.ref, settings)
+	if err := r.log.replay(storage.Replayer{Basis: r.noteBasis(settings), Visit: s.Replay, Restore: s.RestoreNote}); err != nil {
 		return nil, err
 	}
+	replayed(r.log.stored, s)
 	if r.log.stored != nil { // otherwise the first append creates it
 		if err := s.Attach(r.log.stored); err != nil {
 			return nil, err

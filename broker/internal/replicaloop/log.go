@@ -23,10 +23,11 @@ type localLog struct {
 	memory bool
 	lone   bool // the shard has no other copy
 
-	stored      storage.Log                          // the open log; nil while the log is closed, or has never been written
-	truncateTo  *uint64                              // after a failed flush, the length known to be durable
-	made        bool                                 // the data directory records that this copy has held batches
-	foundDamage atomic.Pointer[storage.CorruptError] // damage found in the open log
+	stored       storage.Log                          // the open log; nil while the log is closed, or has never been written
+	truncateTo   *uint64                              // after a failed flush, the length known to be durable
+	made         bool                                 // the data directory records that this copy has held batches
+	foundDamage  atomic.Pointer[storage.CorruptError] // damage found in the open log
+	discardedFor *storage.CorruptError                // the latest damage for which the state note was removed
 	// staged keeps disk space for the release of Kafka transactions, whatever the replica's role.
 	staged diskspace.Staged
 
@@ -42,20 +43,22 @@ func (l *localLog) state() storage.State {
 	return l.stored.State()
 }
 
-// open opens the log's files if it has any, and passes the batches from the newest checkpoint on to
-// visit. Storage first truncates a torn tail, and the batches that a failed flush has left in doubt.
+// open opens the log's files if it has any, and replays the batches from the newest checkpoint or the state
+// note on. Storage first truncates a torn tail, and the batches that a failed flush has left in doubt.
 // Missing files are an error if the data directory records that the copy has held batches.
-func (l *localLog) open(visit func(batch.Batch) error) error {
+func (l *localLog) open(to storage.Replayer) error {
 	if l.memory {
 		return nil
 	}
 	opts := l.opts
 	opts.CutTo = l.truncateTo
 	l.staged.Reset()
-	disk, made, err := l.store.Open(opts, func(b batch.Batch) error {
+	visit := to.Visit
+	to.Visit = func(b batch.Batch) error {
 		l.staged.Add(b)
 		return visit(b)
-	})
+	}
+	disk, made, err := l.store.Open(opts, to)
 	if err != nil {
 		return err
 	}
@@ -69,11 +72,28 @@ func (l *localLog) open(visit func(batch.Batch) error) error {
 }
 
 // replay is like open, but the log may be open already.
-func (l *localLog) replay(visit func(batch.Batch) error) error {
+func (l *localLog) replay(to storage.Replayer) error {
 	if l.stored == nil {
-		return l.open(visit)
+		return l.open(to)
 	}
-	return l.stored.Replay(l.store.Disk.WithProgress(visit))
+	to.Visit = l.store.Disk.WithProgress(to.Visit)
+	if disk, ok := l.stored.(*storage.Disk); ok {
+		return disk.ReplayFromNote(to)
+	}
+	return l.stored.Replay(to.Visit)
+}
+
+// discardNoteIfDamaged makes the next opening read the whole newest segment, if damage was found. It calls
+// mayBlock before it writes.
+func (l *localLog) discardNoteIfDamaged(mayBlock func()) {
+	disk, onDisk := l.stored.(*storage.Disk)
+	damage := l.foundDamage.Load()
+	if !onDisk || damage == nil || damage == l.discardedFor {
+		return
+	}
+	mayBlock()
+	disk.DiscardNote()
+	l.discardedFor = damage
 }
 
 // create creates an empty log. Call it only if open has found none.
@@ -149,6 +169,7 @@ func (l *localLog) close() {
 	if l.stored == nil {
 		return
 	}
+	l.discardNoteIfDamaged(func() {})                         // closing blocks anyway
 	if err := l.stored.Close(); err != nil && !l.poisoned() { // a failed flush is logged already
 		l.opts.Logger.Error("close log", "shard", l.ref.Shard, "error", err)
 	}

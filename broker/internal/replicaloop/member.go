@@ -44,7 +44,7 @@ type member struct {
 func newMember(r *Replica, a control.Assignment, registered bool) *member {
 	c := r.pool.cfg.Cluster
 	r.log.opts.MemoryBytes = 2 * storage.DefaultMemoryBytes // a follower deletes segments later than its leader
-	m := &member{Replica: r, cluster: c, coreLog: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics}}
+	m := &member{Replica: r, cluster: c, coreLog: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics, basis: r.newestBasis}}
 	m.env = memberEnv{m.coreLog, c.Network(), m}
 	cfg := c.ReplicaConfig(a)
 	cfg.Empty = r.log.memory && r.log.stored == nil

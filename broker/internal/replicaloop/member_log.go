@@ -36,6 +36,7 @@ type memberLog struct {
 	*localLog
 	cluster *clusterstate.Cluster // holds the promises, and learns of disk faults
 	metrics *metrics
+	basis   func() string // returns the [storage.Replayer.Basis] for the newest settings
 
 	lazy       bool // the leader does not flush after every write
 	soleMember bool // this is the only member of a replicated shard, which is not a lone copy
@@ -68,7 +69,7 @@ func (l *memberLog) openIfDue() {
 // openOrCreate leaves a log that can vote and follow.
 func (l *memberLog) openOrCreate() error {
 	var found storage.StartFinder
-	err := l.open(found.Visit)
+	err := l.open(storage.Replayer{Basis: l.basis(), Visit: found.Visit})
 	if err == nil && l.stored == nil {
 		err = l.create()
 	}
@@ -92,10 +93,10 @@ func (l *memberLog) recountStaged() error {
 	defer l.watch.BeginRecovery()()
 	defer l.staged.Promise(l.store.Space)
 	l.staged.Reset()
-	return l.stored.Replay(l.store.Disk.WithProgress(func(b batch.Batch) error {
+	return l.replay(storage.Replayer{Basis: l.basis(), Visit: func(b batch.Batch) error {
 		l.staged.Add(b)
 		return nil
-	}))
+	}})
 }
 
 // recheckStart settles startsLate. Call it only once the log holds every committed batch.
@@ -105,7 +106,7 @@ func (l *memberLog) recheckStart() {
 		return
 	}
 	var found storage.StartFinder
-	if l.check(disk.Replay(found.Visit)) == nil {
+	if l.check(disk.ReplayFromNote(storage.Replayer{Basis: l.basis(), Visit: found.Visit})) == nil {
 		l.startsLate = false
 		_ = l.check(disk.CheckStart(found.Start)) // recorded as a flaw
 	}

@@ -8,6 +8,7 @@
 //   - turn.go: a turn, which the [Pool] schedules.
 //   - lead.go: opening a shard, and a publish from the inbox to its response.
 //   - log.go, cycle_flush.go: opening, flushing and closing the log.
+//   - notes.go: renewing the log's state note in the background.
 //
 // That path asks a [replicaSet] whatever depends on the other copies. The files member*.go answer for a
 // replicated shard, through the election and replication core. lone.go answers for a set of one.
@@ -25,6 +26,7 @@ import (
 	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/shardref"
+	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -35,6 +37,11 @@ type Config struct {
 	Shards  *leader.Factory
 	Cluster *clusterstate.Cluster // nil on a single node, which has only lone copies
 	Meter   meter.Set
+	// NoteBytes is the least that a log grows by before its state note is renewed.
+	NoteBytes int64
+	// WatchReplay is set only by a simulation. It is called before a new leader's replay, and its result
+	// after one that has succeeded; see [leader.Loop.Cores].
+	WatchReplay func(control.ShardRef, *control.Log) func(log storage.Log, own, empty *shard.Core)
 }
 
 // Pool runs the turns of a broker's replicas. It is safe for concurrent use.
@@ -42,6 +49,7 @@ type Pool struct {
 	cfg       Config
 	scheduler *scheduler.Scheduler // steps the replicas; unused in a simulation
 	cycle     *cycleFlush
+	renewals  renewalQueue
 	metrics   metrics
 
 	mu       sync.Mutex
@@ -53,11 +61,26 @@ func NewPool(cfg Config) *Pool {
 	p := &Pool{cfg: cfg, cycle: &cycleFlush{store: cfg.Store}, metrics: newMetrics(cfg.Meter), replicas: map[control.ShardRef]*Replica{}}
 	p.scheduler = scheduler.New(runtime.GOMAXPROCS(0), p.cycle.run)
 	p.cycle.scheduler = p.scheduler
+	p.renewals.store = cfg.Store
+	cfg.Meter.GaugeFunc("margay_state_note_overdue_bytes",
+		"Bytes that a failover or a start would read beyond the usual bound, because state notes have yet to reach them.", p.overdueNoteBytes)
 	return p
 }
 
 // Close ends the pool's goroutines. All replicas must have ended.
 func (p *Pool) Close() { p.scheduler.Close() }
+
+// watchReplay calls [Config.WatchReplay], if that is set.
+func (p *Pool) watchReplay(ref control.ShardRef, l *control.Log) (replayed func(storage.Log, *leader.Loop)) {
+	if p.cfg.WatchReplay == nil {
+		return func(storage.Log, *leader.Loop) {}
+	}
+	check := p.cfg.WatchReplay(ref, l)
+	return func(log storage.Log, s *leader.Loop) {
+		own, empty := s.Cores()
+		check(log, own, empty)
+	}
+}
 
 // Spec describes a replica to start.
 type Spec struct {

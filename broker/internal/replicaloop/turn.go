@@ -91,6 +91,7 @@ func (r *Replica) endTurn() (ended bool) {
 		return true
 	}
 	r.show(r.set.mark())
+	r.keepNote()
 	r.log.watch.EndTurn(false) // first, because waiting for the host is no fault of the disk
 	r.report()
 	return false
@@ -128,7 +129,7 @@ func (r *Replica) Busy() bool { return r.wake.Pending() || r.takesRequests() && 
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
-	d := r.set.pause()
+	d := min(r.set.pause(), r.notePause())
 	if r.takesRequests() { // otherwise a timer that is due would make the loop spin
 		d = min(d, r.shard.Pause())
 	}

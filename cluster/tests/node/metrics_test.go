@@ -152,7 +152,7 @@ var chapters = []struct {
 	{"Publishing", "publishes publish inflight inbox errors"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
 	{"Queues", "consumers consume settle group groups queue schedule"},
-	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed scrub"},
+	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed state scrub"},
 	{"Tiering", "tier"},
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},

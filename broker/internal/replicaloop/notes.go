@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicaloop
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"margay.dev/broker/internal/logstore"
+	"margay.dev/storage"
+	"margay.dev/wire/control"
+)
+
+// This file keeps the state note of each copy current, whatever the replica's role:
+//
+//  1. At the end of a turn, [Replica.keepNote] finds that enough is flushed after the note, and queues a renewal.
+//  2. A worker replays the old note and the new batches into a core of its own, and replaces the note.
+//  3. The worker wakes the replica, whose next turn takes the result.
+
+const (
+	// noteShare is how many times its own size a note waits for, so that large states are not written too often.
+	noteShare = 4
+	// noteWorkers is the number of renewals that run at once. They stay out of the history pool, which yields
+	// just when shards are busy.
+	noteWorkers = 2
+	// maxNoteBackoff is the longest delay after a renewal that has written nothing.
+	maxNoteBackoff = 30 * time.Second
+)
+
+// errNoNote means that a renewal has written nothing, although it has not failed.
+var errNoNote = errors.New("no state note was written")
+
+// noteKeeper is a replica's part in the renewals. Its turns own it, except for the atomic fields.
+type noteKeeper struct {
+	settings *control.Log // the settings from which basis was computed
+	basis    string       // empty if the log keeps no note
+	running  *noteRenewal // the renewal whose result has yet to be taken, or nil
+	retry    logstore.Retry
+	waiting  bool         // a renewal is due, but not before retry.At
+	overdue  atomic.Int64 // bytes that a replay would read beyond its bound
+}
+
+// noteRenewal is one renewal. A turn may read err once done is set.
+type noteRenewal struct {
+	done atomic.Bool
+	err  error
+}
+
+// noteBasis returns the [storage.Replayer.Basis] of the log under some settings.
+func (r *Replica) noteBasis(settings *control.Log) string {
+	k := &r.notes
+	if k.settings != settings {
+		k.settings = settings
+		k.basis = ""
+		if settings.SegmentSize() > 2*r.pool.cfg.NoteBytes { // a note would save little of a smaller segment
+			k.basis = r.pool.cfg.Shards.NoteBasis(settings)
+		}
+	}
+	return k.basis
+}
+
+// newestBasis is noteBasis for the newest settings.
+func (r *Replica) newestBasis() string {
+	next, _ := r.input()
+	return r.noteBasis(next.settings)
+}
+
+// keepNote queues a renewal of the log's state note if one is due.
+func (r *Replica) keepNote() {
+	k := &r.notes
+	k.waiting = false
+	r.takeRenewal()
+	disk, onDisk := r.log.stored.(*storage.Disk)
+	next, _ := r.input()
+	basis := r.noteBasis(next.settings)
+	if !onDisk || basis == "" {
+		k.overdue.Store(0)
+		return
+	}
+	lag := disk.NoteLag(basis)
+	bound := max(r.pool.cfg.NoteBytes, noteShare*lag.NoteBytes)
+	k.overdue.Store(max(lag.Written-bound, 0))
+	switch {
+	case r.log.foundDamage.Load() != nil: // a note would hide it from the next opening
+		r.log.discardNoteIfDamaged(r.wake.MayBlock)
+	case k.running != nil, lag.Flushed < bound:
+	case r.store.Clock().Before(k.retry.At):
+		k.waiting = true
+	default:
+		job := &noteRenewal{}
+		k.running = job
+		r.pool.renewals.add(func() {
+			job.err = r.renewNote(disk, next.settings, basis)
+			job.done.Store(true)
+			r.wake.Signal()
+		})
+	}
+}
+
+// takeRenewal takes the result of a renewal that has ended.
+func (r *Replica) takeRenewal() {
+	k := &r.notes
+	if k.running == nil || !k.running.done.Load() {
+		return
+	}
+	err := k.running.err
+	k.running = nil
+	if err == nil {
+		k.retry = logstore.Retry{}
+	} else {
+		k.retry.Later(r.store.Clock(), maxNoteBackoff, err)
+	}
+}
+
+// renewNote runs on a worker. The log may have been closed since the renewal was queued.
+func (r *Replica) renewNote(disk *storage.Disk, settings *control.Log, basis string) error {
+	space := r.store.Space
+	if space.Full() {
+		return storage.ErrFull
+	}
+	written, err := disk.RenewNote(basis, r.pool.cfg.Shards.NewDetachedCore(settings), func(bytes int64) error {
+		if space.Missing(bytes) > 0 { // the reserve is for the writes that free space
+			return storage.ErrFull
+		}
+		return nil
+	})
+	corrupt, damaged := errors.AsType[*storage.CorruptError](err)
+	switch {
+	case damaged:
+		r.log.opts.Logger.Error("renewing the state note found a damaged copy", "shard", r.ref.Shard, "error", err)
+		r.log.foundDamage.CompareAndSwap(nil, corrupt)
+	case errors.Is(err, storage.ErrFull): // reported elsewhere
+	case err != nil:
+		r.log.opts.Logger.Warn("cannot renew the state note; a failover or a start will read more", "shard", r.ref.Shard, "error", err)
+	case written == 0:
+		return errNoNote
+	default:
+		space.Wrote(written)
+		r.pool.metrics.notes.Inc()
+	}
+	return err
+}
+
+// notePause returns how long the note can go without a turn.
+func (r *Replica) notePause() time.Duration {
+	if !r.notes.waiting {
+		return untilWoken
+	}
+	return r.notes.retry.At.Sub(r.store.Clock())
+}
+
+// overdueNoteBytes returns how much the replays of all copies would read beyond their bounds.
+func (p *Pool) overdueNoteBytes() float64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var sum int64
+	for _, r := range p.replicas {
+		sum += r.notes.overdue.Load()
+	}
+	return float64(sum)
+}
+
+// renewalQueue runs renewals in order, on at most noteWorkers goroutines. Each replica has at most one in it. It
+// is safe for concurrent use.
+type renewalQueue struct {
+	store *logstore.Store
+
+	mu      sync.Mutex
+	queued  []func()
+	workers int
+}
+
+func (q *renewalQueue) add(renew func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.queued = append(q.queued, renew)
+	if q.workers < noteWorkers {
+		q.workers++
+		q.store.Runner.Start(q.store.Workers, q.work)
+	}
+}
+
+func (q *renewalQueue) work() {
+	for renew := q.take(); renew != nil; renew = q.take() {
+		renew()
+	}
+}
+
+// take returns the oldest renewal. If there is none, it returns nil, and the worker must end.
+func (q *renewalQueue) take() func() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.queued) == 0 {
+		q.workers--
+		return nil
+	}
+	renew := q.queued[0]
+	q.queued[0] = nil
+	q.queued = q.queued[1:]
+	return renew
+}
