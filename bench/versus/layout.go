@@ -89,6 +89,7 @@ var layout = []struct {
 	}},
 	{"Failures and operations", "", []entry{
 		{row: "replicated-failover"},
+		{row: "replicated-full-failover"},
 		{row: "replicated-cache"},
 		{row: "replicated-shards"},
 		{row: "replicated-create"},

@@ -26,6 +26,7 @@ func (p planner) replicating() []row {
 		p.quorumQueue(),
 		p.steady(),
 		p.failover("replicated-failover", "`kill -9` of a stream's leader to the next acknowledgement", "0", kills, 2),
+		p.fullFailover(),
 		p.failover("replicated-cache", "`kill -9` of the leader of a cache of "+table.Count(keys)+" keys to the next put and get", strconv.Itoa(keys), p.kills, 3),
 		bounded("replicated-shards", shards+" shards with three replicas, no control plane", p.Replicated("shards", "-n", shards, "-idle", idle),
 			bound{"led_again_seconds", "all served again after a kill", "s", 10},
@@ -186,7 +187,33 @@ func (p planner) failover(id, what, keys string, kills int, target float64) row 
 		},
 	},
 		numberCell(mq, "Margay, QUIC client, TLS between brokers", median, "s", p.Replicated("failover", "-kills", strconv.Itoa(kills), "-keys", keys), ""),
-		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("-kills", strconv.Itoa(p.kills), "-keys", keys), "nats"))
+		numberCell("js", "JetStream", median, "s", p.JetStreamFailover("failover", "-kills", strconv.Itoa(p.kills), "-keys", keys), "nats"))
+}
+
+// fullFailover returns the row that compares the failover of full shards with that of empty ones.
+func (p planner) fullFailover() row {
+	const id, median, streams = "replicated-full-failover", "failover_median_seconds", "24"
+	mib, kills := "200", strconv.Itoa(min(p.kills, 5))
+	if p.quick {
+		mib = "1"
+	}
+	args := func(mib string) []string { return []string{"-streams", streams, "-mib", mib, "-kills", kills} }
+	full := numberCell(mq, "Margay, QUIC client, TLS between brokers", median, "s", p.Replicated("full-failover", args(mib)...), "")
+	empty := numberCell(mq+"-empty", "Margay, empty shards", median, "s", p.Replicated("full-failover", args("0")...), "")
+	full.hasBaseline, full.cost = true, true
+	empty.hasBaseline, empty.cost = true, true
+	ours := []table.Operand{{Cell: id + "/" + mq}}
+	return named(table.Row{
+		ID: id, Rounds: 1,
+		What: "`kill -9` of a broker to the next acknowledgement by all of " + streams + " shards with " + mib +
+			" MiB in their newest segments, no control plane, median of " + kills,
+		Note: "Each shard is a stream with three replicas, filled with records of 16 KiB. Before each kill, the servers' files " +
+			"are evicted from the page cache. The victim is the server that leads the most streams.",
+		Claims: []table.Claim{
+			{What: "relative to empty shards", Of: ours, Against: table.Operand{Cell: id + "/" + mq + "-empty"}, AtMost: 1.1},
+			{What: "relative to JetStream", Of: ours, Against: table.Operand{Cell: id + "/js"}, AtMost: 1},
+		},
+	}, full, empty, numberCell("js", "JetStream", median, "s", p.JetStreamFailover("full-failover", args(mib)...), "nats"))
 }
 
 // bound is a number that a program prints, with its upper limit or 0 for none.

@@ -50,10 +50,10 @@ func (b Binaries) Replicated(mode string, args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command { return b.replicated(mode, dir, args...) }}
 }
 
-// JetStreamFailover kills the leaders of a NATS cluster that it starts.
-func (b Binaries) JetStreamFailover(args ...string) Job {
+// JetStreamFailover kills the leaders of a NATS cluster that it starts. mode is failover or full-failover.
+func (b Binaries) JetStreamFailover(mode string, args ...string) Job {
 	return Job{Drive: func(dir string, _ *launch.Server) launch.Command {
-		return launch.Command{Argv: append([]string{b.path("nats"), "failover", "-dir", dir}, args...)}
+		return launch.Command{Argv: append([]string{b.path("nats"), mode, "-dir", dir}, args...)}
 	}}
 }
 

@@ -76,31 +76,47 @@ func (f *failover) create(ctx context.Context) (err error) {
 			}
 			pending = append(pending, future)
 		}
-		late := time.After(time.Minute)
-		for _, future := range pending {
-			select {
-			case <-future.Ok():
-			case err := <-future.Err():
-				return fmt.Errorf("fill the bucket: %w", err)
-			case <-late:
-				return errors.New("fill the bucket: no acknowledgement within a minute")
-			}
+		if err := awaitAcks(pending); err != nil {
+			return fmt.Errorf("fill the bucket: %w", err)
 		}
 	}
 	return nil
 }
 
+func awaitAcks(pending []jetstream.PubAckFuture) error {
+	late := time.After(time.Minute)
+	for _, future := range pending {
+		select {
+		case <-future.Ok():
+		case err := <-future.Err():
+			return err
+		case <-late:
+			return errors.New("no acknowledgement within a minute")
+		}
+	}
+	return nil
+}
+
+// currentCluster returns a stream's servers, or an error unless it has a leader and all replicas are current.
+func currentCluster(ctx context.Context, js jetstream.JetStream, name string) (*jetstream.ClusterInfo, error) {
+	stream, err := js.Stream(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	info := stream.CachedInfo().Cluster
+	if info.Leader == "" || len(info.Replicas) != replicas-1 ||
+		slices.ContainsFunc(info.Replicas, func(p *jetstream.PeerInfo) bool { return !p.Current }) {
+		return nil, errors.New("the replicas are not current")
+	}
+	return info, nil
+}
+
 // Leader also moves the client to a follower, so that reconnecting is not part of the time.
 func (f *failover) Leader(ctx context.Context) (leader string, err error) {
 	err = retry(ctx, time.Second, func(ctx context.Context) error {
-		stream, err := f.js.Stream(ctx, f.stream)
+		info, err := currentCluster(ctx, f.js, f.stream)
 		if err != nil {
 			return err
-		}
-		info := stream.CachedInfo().Cluster
-		if info.Leader == "" || len(info.Replicas) != replicas-1 ||
-			slices.ContainsFunc(info.Replicas, func(p *jetstream.PeerInfo) bool { return !p.Current }) {
-			return errors.New("the replicas are not current")
 		}
 		js, err := connect(info.Replicas[0].Name)
 		if err != nil {

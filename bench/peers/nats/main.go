@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command nats serves or drives an embedded NATS server with JetStream for comparison with Margay.
-// `nats failover` measures leader changes in a cluster of three, and `nats link` a row of `lossy table`.
+// `nats failover` and `nats full-failover` measure leader changes in a cluster of three, and
+// `nats link` a row of `lossy table`.
 // `nats herd` runs the servers and clients of bench/herd and bench/fleet.
 package main
 
@@ -13,7 +14,7 @@ import (
 )
 
 func main() {
-	own := map[string]func([]string) error{"member": member, "failover": measureFailover, "link": measureLink, "herd": herd}
+	own := map[string]func([]string) error{"member": member, "failover": measureFailover, "full-failover": measureFullFailover, "link": measureLink, "herd": herd}
 	if len(os.Args) < 2 || own[os.Args[1]] == nil {
 		p := self()
 		p.Modes = append(p.Modes, modeDefault+clustered, modeAlways+clustered) // these run this binary again
