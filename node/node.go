@@ -119,6 +119,8 @@ type Info struct {
 	// ReloadCertificates reads the server's certificate again and reports whether it changed.
 	// Open connections are unaffected. After an error the old certificate stays in use.
 	ReloadCertificates func() (bool, error)
+	// SetCopyRate replaces [Cluster.CopyRate] until the node's role changes.
+	SetCopyRate func(bytesPerSecond int64)
 	// SchemaRegistry is the advertised base URL of the schema registry. It is empty without
 	// [Config.SchemaRegistry].
 	SchemaRegistry string

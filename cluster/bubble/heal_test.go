@@ -43,6 +43,38 @@ func TestWipedBrokerHealsWhileWritesExceedTheCopyRate(t *testing.T) {
 	})
 }
 
+func TestRaisedCopyRateAppliesAtOnce(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startBrokers(t, b)
+		for _, n := range x.nodes {
+			n.Stop()
+			n.cfg.Cluster.CopyRate = 1 << 10 // each batch owes four minutes
+			n.Boot()
+		}
+		x.create(control.PresetStream, control.LogSpec{})
+		p := x.Connect().Publisher("s")
+		for range 12 {
+			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 256<<10)}))(t)
+		}
+		leader, wiped := x.leader(), x.nodes["b1"]
+		if wiped == leader {
+			wiped = x.nodes["b2"]
+		}
+		wiped.Stop()
+		wiped.disk = memfs.New(b.Rand("new disk"))
+		wiped.Boot()
+		time.Sleep(20 * time.Second)
+		if x.shard().State == control.ShardOnline {
+			t.Fatal("the copy was rebuilt at the low rate")
+		}
+		leader.info.SetCopyRate(64 << 20)
+		time.Sleep(10 * time.Second)
+		if state := x.shard().State; state != control.ShardOnline {
+			t.Errorf("10 s after the rate was raised, the shard is %s", state)
+		}
+	})
+}
+
 func TestMoveOfADamagedOnlyCopy(t *testing.T) {
 	// Damage in the newest segment keeps the log from opening. In an older one, it stops the learner.
 	for name, segmentBytes := range map[string]int64{"newest segment": 1 << 20, "older segment": 4 << 10} {

@@ -34,6 +34,10 @@ func TestReload(t *testing.T) {
 	node.await(node.err, "reload: the certificate is unchanged")
 	level("info")
 
+	configure("listen: 127.0.0.1:0\nhttp: 127.0.0.1:0\nlog: {level: info, format: json}\ncluster: {copy_rate: 1GiB}\n")
+	node.signal(syscall.SIGHUP)
+	node.await(node.err, `"copy_rate":"1GiB","need_restart":0`)
+
 	configure("listen: 127.0.0.1:0\nhttp: 127.0.0.1:0\nlog: {level: warn, format: json}\nlimits: {connections: 5}\n")
 	node.signal(syscall.SIGHUP)
 	node.await(node.err, `"key":"limits.connections","in_effect":"10000","configured":"5"`)

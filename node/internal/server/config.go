@@ -102,5 +102,6 @@ type Info struct {
 	Identity           control.ClusterIdentity
 	Issue              func(subject, tenant string, grants []token.Grant, life time.Duration) (string, error)
 	ReloadCertificates func() (bool, error)
+	SetCopyRate        func(bytesPerSecond int64)
 	SchemaRegistry     string
 }

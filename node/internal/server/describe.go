@@ -18,6 +18,7 @@ func (n *Node) Info() Info {
 		HTTP:               n.URL(),
 		Fresh:              n.Fresh,
 		ReloadCertificates: n.ReloadCertificates,
+		SetCopyRate:        n.Broker.SetCopyRate,
 	}
 	if owner, known := n.Broker.TierOwner(); known { // it is known without a store too
 		info.Identity = control.ClusterIdentity{Cluster: owner.Cluster, RestoredVersion: owner.RestoredVersion}

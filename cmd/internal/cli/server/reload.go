@@ -5,7 +5,7 @@ package server
 import (
 	"log/slog"
 	"os"
-	"sync/atomic"
+	"sync"
 
 	"margay.dev/cmd/internal/config"
 	"margay.dev/node"
@@ -17,11 +17,14 @@ type serving struct {
 	level   slog.LevelVar
 	started *config.Result
 	load    func() (*config.Result, error)
-	ready   atomic.Pointer[node.Info]
+
+	mu       sync.Mutex
+	ready    *node.Info // nil until the node is ready
+	copyRate int64      // cluster.copy_rate, as last loaded
 }
 
 func newServing(a *app, r *config.Result, load func() (*config.Result, error)) *serving {
-	s := &serving{started: r, load: load}
+	s := &serving{started: r, load: load, copyRate: int64(r.Config.Cluster.CopyRate)}
 	s.level.Set(slog.Level(r.Config.Log.Level))
 	options := &slog.HandlerOptions{Level: &s.level}
 	var handler slog.Handler = slog.NewTextHandler(a.Streams.Err, options)
@@ -30,6 +33,29 @@ func newServing(a *app, r *config.Result, load func() (*config.Result, error)) *
 	}
 	s.log = slog.New(handler)
 	return s
+}
+
+// setReady records that the node is ready, at its start or in a new role.
+func (s *serving) setReady(info node.Info) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ready = &info
+	info.SetCopyRate(s.copyRate) // each role begins with the configuration of the start
+}
+
+func (s *serving) info() *node.Info {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ready
+}
+
+func (s *serving) setCopyRate(bytesPerSecond int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.copyRate = bytesPerSecond
+	if s.ready != nil {
+		s.ready.SetCopyRate(bytesPerSecond)
+	}
 }
 
 // hangups returns the signals that request a reload.
@@ -45,7 +71,7 @@ func (a *app) hangups() (<-chan os.Signal, func()) {
 // at run time.
 func (s *serving) reload() {
 	s.reloadConfiguration()
-	info := s.ready.Load()
+	info := s.info()
 	if info == nil {
 		return // it is starting, and has just read them
 	}
@@ -67,6 +93,7 @@ func (s *serving) reloadConfiguration() {
 		return
 	}
 	s.level.Set(slog.Level(r.Config.Log.Level))
+	s.setCopyRate(int64(r.Config.Cluster.CopyRate))
 	changes := config.Changes(s.started, r)
 	restart := 0
 	for _, c := range changes {
@@ -75,5 +102,6 @@ func (s *serving) reloadConfiguration() {
 			s.log.Warn("reload: a setting takes effect at the next start", "key", c.Path, "in_effect", c.Old, "configured", c.New)
 		}
 	}
-	s.log.Info("reload: the configuration was read", "log_level", r.Config.Log.Level.String(), "need_restart", restart)
+	s.log.Info("reload: the configuration was read", "log_level", r.Config.Log.Level.String(),
+		"copy_rate", r.Config.Cluster.CopyRate.String(), "need_restart", restart)
 }
