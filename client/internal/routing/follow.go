@@ -223,6 +223,12 @@ func (r *Router) receive(lane *session.Lane, from string) error {
 			return err
 		}
 		r.update(from, &f)
+	case wire.TypeRouteChanges:
+		var f wire.RouteChanges
+		if err := f.Parse(body); err != nil {
+			return err
+		}
+		r.applyChanges(from, &f)
 	case wire.TypeBrokers:
 		var f wire.Brokers
 		if err := f.Parse(body); err != nil {

@@ -94,12 +94,19 @@ func supersedes(next, old wire.Route, laterCatalog bool) bool {
 
 func (l *logRoutes) merge(version uint64, routes []wire.Route) (moved bool) {
 	for i, route := range routes {
-		if n := uint32(i); supersedes(route, l.shard(n).Route, version > l.version) {
-			moved = l.set(n, route) || moved
-		}
+		moved = l.mergeRoute(version, uint32(i), route) || moved
 	}
 	l.version = max(l.version, version)
 	return moved
+}
+
+// mergeRoute takes one route of a catalog version, and reports whether the leader changed. The caller
+// raises l.version only after the last one, or the others would not count as later.
+func (l *logRoutes) mergeRoute(version uint64, n uint32, route wire.Route) (moved bool) {
+	if !supersedes(route, l.shard(n).Route, version > l.version) {
+		return false
+	}
+	return l.set(n, route)
 }
 
 // Learn adds the result of a lookup to the cache.
@@ -140,6 +147,25 @@ func (r *Router) update(from string, f *wire.Routes) {
 		for _, s := range l.shards {
 			time.AfterFunc(propagation, s.end) // let a live leader report the deletion itself
 		}
+	}
+}
+
+// applyChanges is like [Router.update], for the routes of some shards.
+func (r *Router) applyChanges(from string, f *wire.RouteChanges) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l := r.logs[f.Log]
+	if l == nil || !r.Clustered() { // a single node is reached only through the seeds
+		return
+	}
+	moved := false
+	for _, c := range f.Changes {
+		moved = l.mergeRoute(f.MapVersion, c.Shard, wire.Route{Address: c.Address, Generation: c.Generation}) || moved
+	}
+	l.version = max(l.version, f.MapVersion)
+	if moved {
+		r.preferred = from
+		r.startSweep()
 	}
 }
 

@@ -45,6 +45,18 @@ func TestOnlyNewerRoutesMoveAShard(t *testing.T) {
 		if target.Moved() != tc.moved {
 			t.Errorf("%s: moved = %v", name, !tc.moved)
 		}
+
+		r = offline()
+		r.Learn(&wire.LogInfo{MapVersion: 10, Shards: []wire.Route{at("a", 5), at("a", 5), at("a", 5)}})
+		untouched, _ := r.Resolve(t.Context(), batch.LogID{}, 0)
+		target, _ = r.Resolve(t.Context(), batch.LogID{}, 2)
+		r.applyChanges("c", &wire.RouteChanges{MapVersion: tc.version, Changes: []wire.RouteChange{
+			{Shard: 1, Address: tc.route.Address, Generation: tc.route.Generation},
+			{Shard: 2, Address: tc.route.Address, Generation: tc.route.Generation},
+		}})
+		if target.Moved() != tc.moved || untouched.Moved() {
+			t.Errorf("%s, as a change: moved = %v, and %v for another shard", name, target.Moved(), untouched.Moved())
+		}
 	}
 }
 
