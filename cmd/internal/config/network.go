@@ -31,7 +31,7 @@ type Cluster struct {
 	PeerListen    Address  `yaml:"peer_listen" flag:"peer-listen" unset:"listen, port + 2" doc:"Address for other brokers"`
 	PeerAdvertise Endpoint `yaml:"peer_advertise" unset:"cluster.peer_listen" doc:"HOST or HOST:PORT that other brokers dial. A wildcard listener defaults to the host of advertise"`
 	PeerTransport string   `yaml:"peer_transport" unset:"TLS, or else QUIC" one:"quic,tls" doc:"Transport between brokers. By default a link uses TLS over TCP if that connects, and otherwise QUIC. With quic, this broker uses no TCP. With tls, it needs its TCP port, and warns of links that use QUIC"`
-	CopyRate      Size     `yaml:"copy_rate" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
+	CopyRate      Size     `yaml:"copy_rate" live:"true" default:"128MiB" min:"64KiB" doc:"Bytes per second that this broker sends to replicas that are being moved, rebuilt or caught up, in addition to twice their shards' write rate"`
 	TokenGrace    Duration `yaml:"token_grace" default:"1h" min:"0s" max:"7d" doc:"How long after its expiry a token is still accepted while the control plane is unreachable; 0s disables this"`
 
 	Peers            Peers       `yaml:"peers" flag:"peers" unset:"none" doc:"All nodes that form a cluster with the secret, each as HOST or HOST:PORT of its control port. A node's name is its host's first label; write NAME=HOST for another"`

@@ -121,6 +121,9 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
 	}
 	warnOfUnused(s.log, r)
+	if len(r.Raised) > 0 {
+		s.log.Info("limits.memory has raised these defaults; set them before you go back to release 0.12", "settings", r.Raised)
+	}
 	hangup, release := a.hangups()
 	defer release()
 
@@ -131,7 +134,7 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 		Logger: s.log, Level: &s.level, Version: a.process.Build().Version,
 		Stopping: func(shards int) { openShards <- shards },
 		Ready: func(info node.Info) {
-			s.ready.Store(&info)
+			s.setReady(info)
 			if err := announce(info, r.Config.Data); err != nil {
 				cancel(err)
 			}
@@ -151,7 +154,7 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 	} else {
 		cfg.Membership, m.Faults = m, faultTable
 		m.Changed = func(info node.Info) {
-			s.ready.Store(&info)
+			s.setReady(info)
 			if _, _, _, err := a.saveContexts(info, r.Config.Data); err != nil {
 				s.log.Warn("cannot update the context", "error", err)
 			}
