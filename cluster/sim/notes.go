@@ -131,11 +131,16 @@ func (p *process) watchReplay(ref host.Ref, settings *control.Log) func(storage.
 		read := fs.Stats().Read[file] - readBefore
 		// After a failed call, the broker may ignore the note.
 		failures := p.gate.failedReads + p.gate.failedWrites + w.faults[namesFail] + w.faults[removeFail]
-		if intact && !damaged && failures == 0 && note.basis == basisOf(settings) {
+		if intact && !damaged && failures == 0 && w.plan.keepsNotes(settings) && note.basis == basisOf(settings) {
 			w.checkBytesRead(note.index.Summary, before.Size, read, p.hasMember(ref), flushed.Length)
 		}
 		p.atomically(func() { p.compareWithFullReplay(settings, log, replayed, empty) })
 	}
+}
+
+// keepsNotes reports whether a log has notes under some settings. Those of a run may change.
+func (p *plan) keepsNotes(l *control.Log) bool {
+	return l.Storage != control.StorageMemory && l.Keep != control.KeepUnsettled && l.SegmentSize() > 2*p.noteBytes
 }
 
 func basisOf(l *control.Log) string {
@@ -205,7 +210,7 @@ func (w *world) noteIsOverdue(n *node, c host.Copy) bool {
 		return false
 	}
 	l, state := &w.catalog.snap.Logs[i], c.Log.State()
-	if l.Storage == control.StorageMemory || l.Keep == control.KeepUnsettled || l.SegmentSize() <= 2*w.plan.noteBytes || state.Flushed < state.Length {
+	if !w.plan.keepsNotes(l) || state.Flushed < state.Length {
 		return false
 	}
 	size, after := state.CheckpointBytes, state.SegmentBytes
