@@ -18,25 +18,27 @@ func runSeedsWith(t *testing.T, n int, kinds ...string) map[string]int {
 	return runSeedsWhere(t, n, func(p *plan) bool { return slices.ContainsFunc(kinds, p.has) })
 }
 
-// runSeedsWhere is like runSeedsWith, for the seeds whose plan matches.
-func runSeedsWhere(t *testing.T, n int, matches func(*plan) bool) map[string]int {
+// runSeedsWhere is like runSeedsWith, for the seeds whose plan matches. If one of the wanted events has not
+// occurred, it runs up to ten times as many, because any change of the product shifts the rare ones to other seeds.
+func runSeedsWhere(t *testing.T, n int, matches func(*plan) bool, wanted ...string) map[string]int {
 	t.Helper()
-	return runSeedsOf(t, Options{Cluster: true}, n, matches)
+	return runSeedsOf(t, Options{Cluster: true}, n, matches, wanted...)
 }
 
 // runSeedsOf is like runSeedsWhere, for either simulator.
-func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool) map[string]int {
+func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool, wanted ...string) map[string]int {
 	t.Helper()
 	t.Parallel()
 	if *faultSeeds > 0 {
 		n = *faultSeeds
 	}
 	counts := map[string]int{}
-	for seed := uint64(0); n > 0; seed++ {
+	missing := func() bool { return slices.ContainsFunc(wanted, func(kind string) bool { return counts[kind] == 0 }) }
+	for seed, runs := uint64(0), 0; runs < n || (missing() && runs < 10*n); seed++ {
 		if !matches(&newWorld(seed, o).plan) {
 			continue
 		}
-		n--
+		runs++
 		r := Run(seed, o)
 		for kind, count := range r.Replication {
 			counts[kind] += count
@@ -46,6 +48,7 @@ func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool) map[st
 		}
 	}
 	t.Log(counts)
+	wantCounts(t, counts, wanted...)
 	return counts
 }
 

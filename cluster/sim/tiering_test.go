@@ -17,8 +17,8 @@ func wantCounts(t *testing.T, counts map[string]int, kinds ...string) {
 }
 
 func TestTieredStreamsSurviveTheirLeaders(t *testing.T) {
-	counts := runSeedsWhere(t, 20, func(p *plan) bool { return p.tiering.aimed && !p.has(majorityLost) })
-	wantCounts(t, counts, "uploads", "remote reads", "deleted objects", "rebuilds", "repeated uploads")
+	runSeedsWhere(t, 20, func(p *plan) bool { return p.tiering.aimed && !p.has(majorityLost) },
+		"uploads", "remote reads", "deleted objects", "rebuilds", "repeated uploads")
 }
 
 func TestForcedPromotionKeepsTheArchive(t *testing.T) {
