@@ -77,6 +77,9 @@ type Result struct {
 	Output  []byte // with [Command.Capture]
 	// ErrorType and ErrorMessage are set with Errored. An empty type means the default.
 	ErrorType, ErrorMessage string
+	// ClosedPipe is set if the command wrote to a standard error that has no reader, or failed while its
+	// standard output had none. Later commands would fare no better.
+	ClosedPipe bool
 }
 
 // Check returns an error if the program does not exist, so that a misspelled name does not use up
@@ -99,9 +102,9 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	}
 	defer cancel()
 	cmd := exec.CommandContext(run, c.Argv[0], c.Argv[1:]...) //nolint:gosec // running what the user names is what it is for
-	stderr := &tail{}
+	stderr, passed := &tail{}, &relay{w: c.Stderr}
 	cmd.Env = append(append([]string{}, c.Env...), env...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(c.Stderr, stderr), attributes()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(passed, stderr), attributes()
 	output := &head{limit: c.Capture}
 	if c.Capture > 0 {
 		cmd.Stdout = output
@@ -123,6 +126,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
 	}
 	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began), Output: output.b}
+	r.ClosedPipe = passed.closed || (r.Status != 0 && hasNoReader(cmd.Stdout))
 	_, isError := c.Errors[r.Status]
 	switch {
 	case r.Status == 0 && output.size > c.Capture:
@@ -155,6 +159,21 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 // executable. Every later message would then fail too.
 func Found(err error) bool {
 	return !errors.Is(err, exec.ErrNotFound) && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EACCES)
+}
+
+// relay passes writes on, and discards them if w is a closed pipe, so that the command can finish.
+type relay struct {
+	w      io.Writer
+	closed bool
+}
+
+func (r *relay) Write(p []byte) (int, error) {
+	n, err := r.w.Write(p)
+	if errors.Is(err, syscall.EPIPE) {
+		r.closed = true
+		return len(p), nil
+	}
+	return n, err
 }
 
 // head keeps the first bytes written to it, and counts all.

@@ -82,7 +82,9 @@ then terminates them and releases their messages. A second signal exits immediat
 dies, the process groups of its running commands are killed.
 
 The command inherits standard output and standard error. With --output json, standard output has one
-result object per message instead, and the command's output goes to standard error.
+result object per message instead, and the command's output goes to standard error. If output is lost
+because a pipe's reader has closed it, the worker starts no further command, waits for the running
+ones, and exits with 141. A command that fails on the closed pipe uses an attempt.
 
 ` + joinHelp,
 		Example: `  margay work emails --group mailers -- ./send-mail
@@ -159,6 +161,10 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		a.Warn("warning: the command's child processes will keep running if this worker is killed: %v", err)
 	}
 	defer c.Reaper.Close()
+	// SIGPIPE would kill the running commands, and cost their messages an attempt.
+	if survive := a.process.SurviveClosedPipes; survive != nil {
+		survive()
+	}
 	g, err := a.join(ctx, q, &f.joinFlags, client.Concurrency(f.concurrency), client.MaxInFlight(ahead(f)))
 	if err != nil {
 		return err

@@ -23,6 +23,10 @@ import (
 	"margay.dev/wire/code"
 )
 
+// closedPipeStatus is what a shell reports for a death by SIGPIPE. It is not 0, so that a supervisor restarts a
+// worker whose log reader has gone.
+const closedPipeStatus = 141
+
 // worker is one `margay work`.
 type worker struct {
 	a       *app
@@ -126,7 +130,26 @@ func (w *worker) one(ctx context.Context, m *client.Message, enough context.Canc
 		}
 		result = work.Result{Outcome: work.Retry, Status: -1, Reason: err.Error()}
 	}
-	return w.settle(ctx, m, &result)
+	if result.ClosedPipe { // before the settlement, which lets the broker deliver the next message
+		w.stopAtClosedPipe(enough)
+	}
+	err = w.settle(ctx, m, &result)
+	if output.ReaderLeft(err) {
+		w.stopAtClosedPipe(enough)
+		return nil
+	}
+	return err
+}
+
+// stopAtClosedPipe starts no further command, because each could fail and so use up an attempt.
+func (w *worker) stopAtClosedPipe(enough context.CancelFunc) {
+	w.broken.CompareAndSwap(nil, &exit.Error{
+		Err:  errors.New("write output: the pipe's reader has closed it"),
+		Code: closedPipeStatus,
+		Data: "the messages whose commands ran are settled, and the others were released",
+		Do:   "redirect the output to a file, or use --count to stop early",
+	})
+	enough()
 }
 
 // settle settles the message according to the command's result, waits until that is durable, and
@@ -214,7 +237,10 @@ func (w *worker) tell(m *client.Message, r *work.Result, outcome string, err err
 		if err != nil {
 			v.Error = err.Error()
 		}
-		return w.a.JSON(v)
+		if err := w.a.JSON(v); err != nil {
+			return err
+		}
+		return w.a.Flush() // to learn of a closed pipe before the next command starts
 	}
 	at := fmt.Sprintf("%s message %s (attempt %d)", w.q.name, m.ID(), m.Attempt)
 	switch {
