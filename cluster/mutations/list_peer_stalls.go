@@ -33,6 +33,15 @@ func peerStallRules() []mutation {
 			caught: by("cluster/bubble", "TestSlowLinkOrDiskIsNoStall"),
 		},
 		{
+			name: "take-a-replaced-session-for-a-stall",
+			why:  "A peer's restart would move a healthy link to QUIC.",
+			file: "broker/internal/peer/stall.go",
+			old:  "	case age < minTimeoutAge:",
+			new:  "	case false:",
+
+			caught: by("broker/internal/peer", "TestReplacedSessionsAreNoStall"),
+		},
+		{
 			name: "keep-forwarding-over-a-stalled-path",
 			why:  "Forwarded publishes would wait on a connection that drops them.",
 			file: "node/internal/peernet/dial.go",

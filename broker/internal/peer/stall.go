@@ -45,6 +45,9 @@ const (
 	// A link also counts as stalled if earlyTimeouts sessions in a row time out before they are earlyAge old.
 	// Its control lane or its handshakes are then what fails.
 	earlyTimeouts, earlyAge = 2, helloTimeout + time.Second
+	// minTimeoutAge is half of the silence that ends a session. A younger one was replaced, which has the same
+	// error as a timeout. That can happen twice in a row, because dials overlap when the peer restarts.
+	minTimeoutAge = time.Second
 )
 
 var (
@@ -148,6 +151,8 @@ func (m *Mesh) judgeSession(node string, cause error, age time.Duration) error {
 	case errors.Is(cause, errStalled):
 		return errStalled
 	case age > earlyAge || !timedOut(cause):
+		return nil
+	case age < minTimeoutAge:
 		return nil
 	case count+1 < earlyTimeouts:
 		m.timeouts.Store(node, count+1)
