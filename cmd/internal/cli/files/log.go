@@ -84,7 +84,7 @@ partly written last batch or a missing index, are reported but are not errors.`,
 			return &exit.Error{
 				Err:  fmt.Errorf("%s damaged or written by an incompatible release", human.Count(damaged, "shard")),
 				Code: exit.Refused,
-				Data: "nothing was changed; the broker serves all shards except these",
+				Data: "nothing was changed; the other shards are not affected",
 				Do:   "restore them from a backup, or preview what a repair would delete: `margay log repair " + command.QuoteForShell(args[0]) + "`",
 			}
 		},
