@@ -149,12 +149,16 @@ func TestManyReplaysDelayNoSmallGet(t *testing.T) {
 				defer stop()
 				// The link needs 27 s for the first delivery of every replay, if none gets a second before.
 				slowest := slowestGet(t, c, elapsed(45*time.Second))
-				t.Logf("the slowest get took %v", slowest)
+				t.Logf("the slowest get took %v, with %d dials", slowest, dials.Load())
 				if slowest > time.Second {
 					t.Error("want at most a second")
 				}
 				check()
-				if name == "ten sockets" { // the lanes on the link share what one socket gets
+				// The emulated link is fair to any number of sockets. On a real one they lose packets, or fill its queue.
+				if n := min(dials.Load(), sockets); n > manyLanes/2 {
+					t.Errorf("%d sockets compete for the link", n)
+				}
+				if sockets > 1 && dials.Load() > 1 { // the lanes on the link share what one socket gets
 					return
 				}
 				for i := range counts {

@@ -44,8 +44,7 @@ type moveState struct {
 	expiry  *time.Timer // closes offered
 	expired bool        // an accepted socket was closed before any Moved
 
-	expected bool // the link's window has been prepared for the move
-	over     bool // the lane has ended
+	over bool // the lane has ended
 }
 
 // carried counts bytes on the link, and starts the move of a client's busy lane. The caller holds mu.
@@ -61,28 +60,11 @@ func (s *tlsStream) carried(n int) {
 	}
 	m.bytes += n
 	// A lane without credit moves too. Its reader may only be pausing, which a socket's buffers allow
-	// for much longer before the write times out.
+	// for much longer before the write times out. A lane that only waits for the link's window must stay:
+	// the path is full, and further sockets would take it from the link.
 	busy := m.bytes >= moveBytes || f.credit == 0 || f.granted == 0
 	if busy {
 		s.startMove()
-	}
-}
-
-// askToMove is for a lane whose large write waits for the link's window. Among many such lanes, none carries
-// enough to count as busy. Only the client can start a move, so the server sends it an empty Data, which a client
-// of 0.12 ignores. The caller holds mu.
-func (s *tlsStream) askToMove() {
-	m := &s.link.move
-	if s.conn.join == nil {
-		s.conn.queue(message{kind: msgData, lane: s.number})
-	} else if s.mayMove() {
-		s.startMove()
-	}
-	// A server does not learn of a failed move, so it expects one only once.
-	expected := s.conn.join == nil || m.cancel != nil
-	if expected && !m.expected {
-		m.expected = true
-		s.conn.expectMove()
 	}
 }
 
@@ -137,9 +119,6 @@ func (s *tlsStream) move(ctx context.Context) {
 	case err != nil:
 		m.pause = min(max(2*m.pause, minMovePause), maxMovePause)
 		m.notBefore = time.Now().Add(m.pause)
-		if !m.over { // the other lanes will probably get no socket either
-			s.conn.expectNoMove()
-		}
 	case m.over:
 		socket.raw.kill()
 	default:

@@ -76,9 +76,6 @@ func (s *tlsStream) takeData(p []byte) error {
 		return code.New(code.Protocol, "lane %d: the peer sent %d bytes with credit for %d", s.number, len(p), f.granted)
 	}
 	f.granted -= len(p)
-	if len(p) == 0 && s.mayMove() { // see askToMove
-		s.startMove()
-	}
 	if len(p) == 0 || s.in != nil {
 		return nil //nolint:nilerr // data that crosses our Stop or Reset breaks no rule
 	}
@@ -166,9 +163,6 @@ func (s *tlsStream) writeLink(p []byte, more bool) (written int, err error) {
 		}
 		n := s.sendData(p[written:], more)
 		awaitsWindow := n == 0 && s.link.credit > 0
-		if awaitsWindow && !queued && len(p) >= moveBytes {
-			s.askToMove()
-		}
 		queued = queued || awaitsWindow
 		s.mu.Unlock()
 		if n > 0 {

@@ -31,7 +31,6 @@ type sendWindow struct {
 
 	probes   []probe       // unanswered, the oldest first
 	shortest time.Duration // the least time that a reply has taken; zero before the first
-	heldTill time.Time     // the window does not grow before this
 }
 
 type probe struct {
@@ -50,13 +49,6 @@ func (w *sendWindow) probeIsDue() bool {
 		return w.sent >= smallWrite
 	}
 	return int(w.sent-w.probed) >= w.step()
-}
-
-// expectMove prepares for a lane's socket, which will take a share of the path from the link. Replies would show
-// that only once the bytes in flight are late.
-func (w *sendWindow) expectMove() {
-	w.size = max(minWindow, w.size/2)
-	w.heldTill = time.Now().Add(moveWithin)
 }
 
 // addProbe records a probe. If it returns false, the probe must not be sent.
@@ -90,9 +82,6 @@ func (w *sendWindow) confirm() {
 		w.size = max(minWindow, w.size/2, min(w.size, fits))
 		return
 	}
-	if time.Now().Before(w.heldTill) {
-		return
-	}
 	// A quiet link shows nothing of its rate, but must recover from such replies.
 	recovered := min(w.size+arrived, firstWindow)
 	w.size = max(w.size, fits, recovered)
@@ -112,21 +101,6 @@ func (c *tlsConn) takeReply() {
 	defer c.state.Unlock()
 	c.window.confirm()
 	c.windowChanged()
-}
-
-// expectMove is [sendWindow.expectMove].
-func (c *tlsConn) expectMove() {
-	c.state.Lock()
-	defer c.state.Unlock()
-	c.window.expectMove()
-	c.windowChanged()
-}
-
-// expectNoMove lets the window grow again.
-func (c *tlsConn) expectNoMove() {
-	c.state.Lock()
-	defer c.state.Unlock()
-	c.window.heldTill = time.Time{}
 }
 
 // windowChanged is called with state held.
