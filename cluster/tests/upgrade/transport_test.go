@@ -4,6 +4,7 @@ package upgrade_test
 
 import (
 	"bytes"
+	"os/exec"
 	"testing"
 
 	"margay.dev/cluster"
@@ -43,6 +44,9 @@ func TestPeerTransportChangesOneBrokerAtATime(t *testing.T) {
 // new brokers lead in turn, and a leader is killed.
 func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
 	format := needReleasedFormat(t, control.FormatTransactions)
+	settings, err := exec.CommandContext(within(t), *released, "config", "print").Output()
+	must(t, err)
+	releasedPrefersTLS := bytes.Contains(settings, []byte("peer_transport"))
 	for name, filtered := range map[string]bool{"open TCP port": false, "filtered TCP port": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -56,10 +60,14 @@ func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
 			for _, name := range names[:2] {
 				r.replace(name, current, holdAt(format)...)
 			}
-			// b1 knew b2 as a released broker, so this also shows that a link leaves QUIC after an upgrade.
 			log := readFile(t, r.Process("b1").Log)
 			fallbacks, recoveries := bytes.Count(log, []byte("uses QUIC")), bytes.Count(log, []byte("now uses TLS"))
-			if fallbacks != 2 || (recoveries == 0) != filtered {
+			// b1 knew b2 as a released broker, so this also shows that a link leaves QUIC after an upgrade.
+			right := fallbacks == 2 && (recoveries == 0) == filtered
+			if releasedPrefersTLS { // the log has the lines of both releases
+				right = recoveries == 0 && (fallbacks > 0) == filtered
+			}
+			if !right {
 				t.Errorf("b1 has reported %d links over QUIC, and %d changes to TLS", fallbacks, recoveries)
 			}
 			for _, leader := range []string{"b3", "b1"} {
