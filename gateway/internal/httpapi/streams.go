@@ -108,8 +108,22 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 	if !c.live() {
 		return readPage(ctx, c, sub, in.Limit)
 	}
-	recordFeed(sub).tail(c)
+	f := recordFeed(sub)
+	if in.Durable == "" { // otherwise the cursor may have replaced the start
+		f.ready.StartTime = in.futureStart()
+	}
+	f.tail(c)
 	return nil
+}
+
+// futureStart returns the time at which a new tail starts, or zero unless that is in the future.
+func (in *readInput) futureStart() time.Time {
+	now := time.Now().UTC()
+	start, err := control.ParseStart(in.From, now)
+	if err != nil || in.LastEventID != "" || !start.Time.After(now) {
+		return time.Time{}
+	}
+	return start.Time.UTC().Truncate(time.Microsecond) // the precision of append times
 }
 
 // readerOptions returns the options of the subscription that serves a page or a tail.

@@ -37,6 +37,9 @@ type event struct {
 // readyData is the data of a tail's first event.
 type readyData struct {
 	Holder string `json:"holder,omitempty"` // set only for an exclusive tail
+	// StartTime is set if the tail waits for that time. A position holds no time, so a caller that resumes must
+	// skip earlier records itself.
+	StartTime time.Time `json:"start_time,omitzero"`
 }
 
 // sink sends events to a caller. A call fails if the caller stalls.

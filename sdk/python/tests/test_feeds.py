@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 import asyncio
+from datetime import datetime, timedelta, timezone
 from itertools import islice
 
 import pytest
 from conftest import Connect
-from harness import Proxy, Server
+from harness import Proxy, Server, eventually
 
 import margay
 from margay import MargayError
@@ -36,6 +37,22 @@ def test_feeds_and_writes_resume_after_a_crash(connect: Connect, server: Server,
     cache.put("a/3", "later")
     with cache.watch("a/", start=changes.position) as resumed:
         assert next(resumed).key == "a/3"
+
+
+@pytest.mark.parametrize("durable", [None, "d"])
+def test_future_start_outlasts_a_reconnect(
+    connect: Connect, server: Server, name: str, durable: str | None
+) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1)
+    start = datetime.now(timezone.utc) + timedelta(seconds=1.5)
+    with stream.subscribe(durable, start=start.isoformat()) as records:
+        server.kill()
+        server.start()
+        stream.publish("early")  # on a slow machine it is not early, and may be delivered
+        eventually(lambda: datetime.now(timezone.utc) > start + timedelta(seconds=0.6))
+        stream.publish("late")
+        assert next(records).append_time >= start
 
 
 def test_durable_commits_only_processed_records(connect: Connect, proxy: Proxy, name: str) -> None:

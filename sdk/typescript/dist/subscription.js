@@ -26,6 +26,7 @@ export class Subscription {
     #processed; // the position before the item that the user has
     #committed;
     #commitAt = 0;
+    #startMs; // a start that was in the future, which a position does not hold
     /** Returns a subscription that delivers every later write. */
     static async open(session, call, item, commits) {
         checkSignal(call.signal);
@@ -162,12 +163,16 @@ export class Subscription {
         const data = JSON.parse(fields.get("data") ?? "null");
         switch (fields.get("event") ?? (data ? "message" : "keepalive")) {
             case "message":
+                if (this.#startMs !== undefined && Date.parse(data.append_time) < this.#startMs)
+                    break;
                 this.#next = { value: this.#item(data), position };
                 return;
             case "end":
                 throw fromProblem(data);
             case "ready":
                 connection.ready = data;
+                if (data.start_time)
+                    this.#startMs = Date.parse(data.start_time);
                 this.#attempts = new Attempts(this.#session, this.#call, Infinity, this.#exchange?.url);
                 this.#committed ??= position;
         }

@@ -42,6 +42,7 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
   #processed?: string; // the position before the item that the user has
   #committed?: string;
   #commitAt = 0;
+  #startMs?: number; // a start that was in the future, which a position does not hold
 
   /** Returns a subscription that delivers every later write. */
   static async open<T>(session: Session, call: Call, item: (data: never) => T, commits?: string) {
@@ -189,12 +190,14 @@ export class Subscription<T> implements AsyncIterableIterator<T> {
     const data = JSON.parse(fields.get("data") ?? "null");
     switch (fields.get("event") ?? (data ? "message" : "keepalive")) {
       case "message":
+        if (this.#startMs !== undefined && Date.parse(data.append_time) < this.#startMs) break;
         this.#next = { value: this.#item(data as never), position };
         return;
       case "end":
         throw fromProblem(data);
       case "ready":
         connection.ready = data;
+        if (data.start_time) this.#startMs = Date.parse(data.start_time);
         this.#attempts = new Attempts(this.#session, this.#call, Infinity, this.#exchange?.url);
         this.#committed ??= position;
     }

@@ -176,6 +176,24 @@ test("subscriptions, watches and writes resume after a crash", async () => {
   await assert.rejects(resumed.next(), /deleted|not_found/);
 });
 
+test("a start in the future outlasts a reconnect", async () => {
+  const stream = await create(client.stream(newName()));
+  const start = new Date(Date.now() + 3_600_000).toISOString();
+  const readers = [
+    await stream.subscribe({ start }),
+    await stream.subscribe({ start, durable: "d" }),
+  ];
+  await server.kill();
+  await server.start();
+  await stream.publish("early");
+  for (const reader of readers) {
+    const [before, next] = [reader.position, reader.next()];
+    while (reader.position === before) await new Promise((resolve) => setTimeout(resolve, 10));
+    await reader.close();
+    assert.equal((await next).value?.text, undefined);
+  }
+});
+
 test("a durable subscription commits only processed records", async (t) => {
   const proxy = await lossy(t);
   const stream = await create((await server.connect({ url: proxy.url })).stream(newName()));

@@ -8,6 +8,7 @@ import logging
 import math
 from collections import deque
 from collections.abc import Callable
+from datetime import datetime
 from typing import Generic
 
 from ._attempts import Asked, Attempts
@@ -15,7 +16,7 @@ from ._calls import Log, nothing, optional_bytes
 from ._errors import MargayError, from_problem
 from ._http import Address, NetworkError, Request, Response
 from ._session import Call, Query, T, segment
-from ._types import Change, Data, Json, Record
+from ._types import Change, Data, Json, Record, parse_time
 
 logger = logging.getLogger("margay")
 
@@ -51,6 +52,7 @@ class Feed(Generic[T]):
         self._processed: str | None = None  # the position before the item that the user has
         self._committed: str | None = None
         self._commit_at = 0.0
+        self._start: datetime | None = None  # a start in the future, which no position holds
         self.position: str | None = None  # after the last item that was taken
         self.ready = False  # the current connection delivers every later write
         self.closed = False
@@ -89,13 +91,18 @@ class Feed(Generic[T]):
         position = fields[b"id"].decode() if b"id" in fields else self.position
         name = fields.get(b"event", b"message" if b"data" in fields else b"keepalive")
         if name == b"message":
-            self._next = self._make(json.loads(fields[b"data"])), position or ""
-            return True
+            data = json.loads(fields[b"data"])
+            if self._start is None or parse_time(data["append_time"]) >= self._start:
+                self._next = self._make(data), position or ""
+                return True
         if name == b"end":
             raise from_problem(json.loads(fields[b"data"]))
         if name == b"ready":
             self.ready = True
-            self._holder = json.loads(fields[b"data"]).get("holder")
+            data = json.loads(fields[b"data"])
+            self._holder = data.get("holder")
+            if "start_time" in data:
+                self._start = parse_time(data["start_time"])
             self._attempts = Attempts(self._session, self._call, 0, self._address)
             if self.position is None:
                 self._committed = position
