@@ -170,6 +170,7 @@ func (l *Disk) advance(s *seg, batches []batch.Batch, c segment.Cursor, complete
 	pos := s.Size
 	for _, b := range batches {
 		s.sparse.Add(b, pos)
+		s.headers = s.headers.with(b, pos, l.o.NoteHeaderBytes)
 		pos += int64(len(b))
 	}
 	l.bytes += end - s.Size
@@ -318,7 +319,7 @@ func (l *Disk) seal(s *seg) {
 	x := &segment.Index{ID: l.o.ID, Shard: l.o.Shard, Summary: s.Summary, Entries: s.sparse.Sealed()}
 	l.mu.Lock()
 	h := s.h
-	s.h, s.sparse = nil, segment.Sparse{}
+	s.h, s.sparse, s.headers = nil, segment.Sparse{}, nil
 	l.indexes.put(s.Base, x.Entries)
 	l.mu.Unlock()
 	l.o.Files.add(fileKey{l, s.Base}, h, nil)

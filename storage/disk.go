@@ -70,6 +70,7 @@ type seg struct {
 	zeroed   int64 // end of the zeros written ahead; none remain if it is below Size
 
 	unflushed unflushed
+	headers   noteHeaders
 }
 
 var _ Log = (*Disk)(nil)

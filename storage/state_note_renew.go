@@ -21,6 +21,9 @@ type NoteBuilder interface {
 	RestoreNote(extra []byte) error
 	// Announces reports whether the next batch completes this one, so that no note may end with it.
 	Announces(batch.Batch) bool
+	// NeedsRecords reports whether the replay of the next batch needs more than the given header. If not,
+	// Announces and Replay may get only that header.
+	NeedsRecords(header batch.Batch) bool
 	// Note returns the replayed state, as the batches of a checkpoint and any further bytes.
 	Note() (checkpoint []batch.Batch, extra []byte)
 }
@@ -54,8 +57,9 @@ var errOvertaken = errors.New("the log has changed")
 // result. It calls admit with the file's size first, and fails if that does. It returns the size, or 0 if it has
 // written nothing: no batch could end a note, or the log was truncated, sealed, poisoned or closed meanwhile.
 //
-// It verifies the batches that it reads, and returns a [*CorruptError] for damage. It runs concurrently with all
-// other methods, and delays no append or flush. Only one call may run at a time.
+// It verifies the batches that it reads, and returns a [*CorruptError] for damage. It need not read all of them;
+// see [Options.NoteHeaderBytes]. It runs concurrently with all other methods,
+// and delays no append or flush. Only one call may run at a time.
 func (l *Disk) RenewNote(basis string, b NoteBuilder, admit func(bytes int64) error) (written int64, err error) {
 	r := renewal{l: l, basis: basis, builder: b}
 	// As a read, so that the files outlast it.
@@ -78,8 +82,9 @@ type renewal struct {
 	basis   string
 	builder NoteBuilder
 
-	view     view   // the flushed part of the newest segment
-	discards uint64 // Disk.discards when the view was taken
+	view     view        // the flushed part of the newest segment
+	discards uint64      // Disk.discards when the view was taken
+	headers  noteHeaders // the remembered headers that the scan has yet to pass
 
 	held    []batch.Batch // announcements that no other batch has followed yet
 	heldAt  int64         // position of the first of them
@@ -122,6 +127,7 @@ func (r *renewal) begin() bool {
 	r.view = l.viewOf(s)
 	r.view.Size = s.unflushed.from // a power cut could keep the note, and lose unflushed batches before its end
 	r.discards = l.discards
+	r.headers = s.headers
 	return true
 }
 
@@ -136,7 +142,7 @@ func (r *renewal) overtaken() bool {
 // derive returns the new note, or nil if it would cover no more than the old one.
 func (r *renewal) derive() (*statenote.Note, error) {
 	l, v := r.l, &r.view
-	o := segment.Options{Base: v.Base, Visit: r.visit}
+	o := segment.Options{Base: v.Base, Visit: r.visit, Known: r.known}
 	if old := l.currentNote(r.basis, v.Base, v.h.file, v.Size); old != nil {
 		if err := (Replayer{Visit: r.builder.Replay, Restore: r.builder.RestoreNote}).load(old.Note); err != nil {
 			l.DiscardNote()
@@ -163,6 +169,20 @@ func (r *renewal) derive() (*statenote.Note, error) {
 	}
 	n.State, n.Extra = r.builder.Note()
 	return n, nil
+}
+
+// known returns the header of the batch at pos, if the log remembers it and the builder needs no more.
+func (r *renewal) known(pos int64) batch.Batch {
+	r.headers = r.headers.from(pos)
+	if len(r.headers) == 0 || r.headers[0].position != pos {
+		return nil
+	}
+	header := batch.Batch(r.headers[0].header[:])
+	// The builder has yet to see a held announcement, so it cannot know what that needs.
+	if len(r.held) > 0 || r.builder.NeedsRecords(header) {
+		return nil
+	}
+	return header
 }
 
 // visit passes a batch to the builder. An announcement waits until another kind of batch follows.
@@ -235,6 +255,8 @@ func (r *renewal) rename(temp string, info noteInfo) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.note = info
+	s := l.newest()
+	s.headers = slices.Clone(s.headers.from(info.end)) // releases the others
 	return nil
 }
 

@@ -48,6 +48,8 @@ func (d *digest) RestoreNote(extra []byte) error {
 
 func (*digest) Announces(b batch.Batch) bool { return b.Count() == announced }
 
+func (*digest) NeedsRecords(header batch.Batch) bool { return !header.HasOffsets() }
+
 func (d *digest) Note() ([]batch.Batch, []byte) {
 	checkpoint := batch.BuildCheckpoint(batch.LogStart{})
 	checkpoint[0].Assign(batch.Assigned{Generation: 1})
@@ -254,6 +256,52 @@ func TestHoleInUnflushedBatchesBeforeTheNoteIsATornTail(t *testing.T) {
 	put(t, fs, segment.Name(0), data)
 	if openBothWays(t, fs).restored {
 		t.Error("the note was used")
+	}
+}
+
+// createRemembering is like create, for a log that remembers the headers of its batches.
+func createRemembering(t *testing.T, fs vfs.FS) (*leader, *storage.Disk) {
+	t.Helper()
+	o := options(fs)
+	o.NoteHeaderBytes = 1 << 10
+	d, err := storage.Create(o)
+	must(t, err)
+	l := &leader{t: t, log: d, gen: 1, time: 1000}
+	l.must(l.checkpoint(1)...)
+	return l, d
+}
+
+func TestRenewalReadsNoBatchWhoseHeaderItRemembers(t *testing.T) {
+	var notes [][]byte
+	var read []int64
+	for _, create := range []func(*testing.T, vfs.FS) (*leader, *storage.Disk){create, createRemembering} {
+		fs := newFS(t)
+		l, d := create(t, fs)
+		l.write(3)
+		l.must(l.records(announced)...)
+		l.write(3)
+		renew(t, d)
+		l.write(100)
+		fs.ResetStats()
+		renew(t, d)
+		read = append(read, fs.Stats().Read[path.Join(dir, segment.Name(0))])
+		notes = append(notes, fileBytes(t, fs, "state"))
+	}
+	if !bytes.Equal(notes[0], notes[1]) || read[1] > read[0]/100 {
+		t.Errorf("the notes differ, or the renewal has read %d bytes with the headers, and %d without", read[1], read[0])
+	}
+}
+
+func TestTruncationForgetsTheRememberedHeaders(t *testing.T) {
+	fs := newFS(t)
+	l, d := createRemembering(t, fs)
+	l.write(10)
+	must(t, d.Truncate(5))
+	l.gen++
+	l.write(10) // at the positions of the truncated batches
+	renew(t, d)
+	if !openBothWays(t, fs).restored {
+		t.Error("the note is unusable")
 	}
 }
 

@@ -134,6 +134,9 @@ type Options struct {
 	ZeroAhead bool
 	// DiskReserve is the free space, in bytes, that preallocation leaves untouched. Appends may use it.
 	DiskReserve uint64
+	// NoteHeaderBytes is the size from which the log remembers an appended batch's header, so that
+	// [Disk.RenewNote] need not read the batch. Zero remembers none.
+	NoteHeaderBytes int
 	// MemoryBytes bounds a Memory log. Default 64 MiB.
 	MemoryBytes int64
 	// CutTo is the last known flushed length, for reopening after a failed flush. Later data is

@@ -166,6 +166,7 @@ func (l *Disk) adopt(s *seg, scan segment.Scan, h *handle) {
 	s.Summary, s.checkpoint, s.sparse = scan.Summary, scan.CheckpointEnd, scan.Sparse
 	s.h, s.reserved, s.granted, s.zeroed = h, scan.Summary.Size, 0, 0
 	s.unflushed = unflushed{from: scan.Summary.Size}
+	s.headers = nil // other batches will take the positions of truncated ones
 	l.cursor = scan.Cursor
 }
 

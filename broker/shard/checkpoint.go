@@ -49,7 +49,8 @@ func (c *Core) Roll(now, minBytes int64, eff *Effects) {
 // Replay applies one stored batch. The caller passes the batches in order, starting at a
 // checkpoint. The core treats them as committed; for replicated shards see [Core.Open].
 //
-// A state note must preserve whatever it derives; see note.go.
+// A state note must preserve whatever it derives, and [Core.NeedsRecords] must know of each read beyond a batch's
+// header; see note.go.
 func (c *Core) Replay(b batch.Batch) error {
 	c.queue.groups.At(b.Sequence(), b.AppendTime())
 	c.queue.replayCalls(b)

@@ -58,6 +58,15 @@ func (c *Core) Announces(b batch.Batch) bool {
 	return false
 }
 
+// NeedsRecords reports whether [Core.Replay] would read more of the next batch than its header.
+func (c *Core) NeedsRecords(header batch.Batch) bool {
+	_, mayBeLastWill := c.lasts.get(header.ProducerID())
+	_, isTick := c.schedules.byID[header.ProducerID()]
+	hasExtras := header.Attributes()&(batch.AttrDedup|batch.AttrSettlement) != 0
+	areCalls := len(c.queue.announced.Rows) > 0
+	return !header.HasOffsets() || hasExtras || mayBeLastWill || isTick || areCalls || c.cfg.KeepUnsettled
+}
+
 // Note returns the state of a core that has done nothing but replay. The last batch must be no announcement. The
 // checkpoint is never replicated, so its entries have the newest format, whatever the cluster's version.
 func (c *Core) Note() (checkpoint []batch.Batch, extra []byte) {

@@ -114,5 +114,21 @@ func stateNoteRules() []mutation {
 
 			caught: by("cluster/sim", "TestStateNotesSurviveTheirLeaders"),
 		},
+		{
+			name:   "note-headers-outlast-a-truncation",
+			why:    "The note would describe batches that are no longer in the log.",
+			file:   "storage/truncate.go",
+			old:    "s.headers = nil // other",
+			new:    "// other",
+			caught: by("storage", "TestTruncationForgetsTheRememberedHeaders"),
+		},
+		{
+			name:   "note-from-the-header-of-a-batch-with-a-dedup-id",
+			why:    "The replay reads that id from the first record.",
+			file:   "broker/shard/note.go",
+			old:    "(batch.AttrDedup|batch.AttrSettlement) != 0",
+			new:    "batch.AttrSettlement != 0",
+			caught: by("cluster/sim", "TestStateNotesSurviveRestarts"),
+		},
 	}
 }

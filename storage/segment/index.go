@@ -175,7 +175,7 @@ type Sparse struct {
 func (s *Sparse) Add(b batch.Batch, pos int64) {
 	s.last = Entry{Offset: b.BaseOffset(), AppendTime: b.AppendTime(), Sequence: b.Sequence(), Position: pos}
 	s.any = true
-	if n := len(s.Entries); n == 0 || pos+int64(len(b))-s.Entries[n-1].Position > Stride {
+	if n := len(s.Entries); n == 0 || pos+int64(b.Size())-s.Entries[n-1].Position > Stride {
 		s.Entries = append(s.Entries, s.last)
 	}
 }

@@ -60,6 +60,9 @@ type Options struct {
 	Stop uint64
 	// Visit, when set, gets every batch of the run and its position. The bytes are valid during the call.
 	Visit func(b batch.Batch, pos int64) error
+	// Known, when set, may return the header of the batch at a position. That batch counts as intact and is not
+	// read, and Visit gets only its header.
+	Known func(pos int64) batch.Batch
 	// Beyond is like Visit, for intact batches after damage.
 	Beyond func(b batch.Batch, pos int64) error
 }
@@ -135,14 +138,19 @@ func (s *scanner) run() error {
 				return err
 			}
 		}
-		pos += int64(len(b))
+		pos += int64(b.Size())
 	}
 	return nil
 }
 
 // next returns the batch at pos, or a fault if it is damaged or out of order.
 func (s *scanner) next(pos int64) (b batch.Batch, fault, err error) {
-	b, fault, err = s.sound(pos)
+	if s.o.Known != nil {
+		b = s.o.Known(pos)
+	}
+	if b == nil {
+		b, fault, err = s.sound(pos)
+	}
 	if fault == nil && err == nil {
 		c := s.out.Cursor
 		fault = c.Accept(b)
@@ -189,7 +197,7 @@ func (s *scanner) take(b batch.Batch, pos int64) {
 		out.Summary.BaseOffset, out.Summary.FirstTime = b.BaseOffset(), b.AppendTime()
 	}
 	out.Batches++
-	end := pos + int64(len(b))
+	end := pos + int64(b.Size())
 	out.Summary.Next, out.Summary.NextOffset = out.Cursor.Sequence, out.Cursor.Offset
 	out.Summary.Generation, out.Summary.LastTime, out.Summary.Size = b.Generation(), b.AppendTime(), end
 	out.Flushed = max(out.Flushed, b.Flushed())

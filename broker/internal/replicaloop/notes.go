@@ -25,6 +25,9 @@ const (
 	// noteWorkers is the number of renewals that run at once. They stay out of the history pool, which yields
 	// just when shards are busy.
 	noteWorkers = 2
+	// noteHeaders is the most headers that a log remembers for one interval between notes, so that the renewal
+	// need not read their batches. That covers the batches from 8 KiB by default.
+	noteHeaders = 1024
 	// maxNoteBackoff is the longest delay after a renewal that has written nothing.
 	maxNoteBackoff = 30 * time.Second
 )

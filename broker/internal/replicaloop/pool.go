@@ -117,6 +117,9 @@ func (p *Pool) newReplica(spec Spec) *Replica {
 		store: store, cycle: p.cycle, ref: ref, opts: store.Options(ref, spec.Settings), watch: store.Disk.NewWatch(ref),
 		memory: spec.Settings.Storage == control.StorageMemory, stored: spec.Leftover.Memory, truncateTo: spec.Leftover.TruncateTo,
 	}
+	if r.noteBasis(spec.Settings) != "" {
+		r.log.opts.NoteHeaderBytes = int(max(p.cfg.NoteBytes/noteHeaders, 1))
+	}
 	if !store.Runner.Simulated() {
 		r.task = p.scheduler.Add(r.step)
 	}
