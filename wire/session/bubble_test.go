@@ -178,6 +178,7 @@ func TestRestartOnTheSamePort(t *testing.T) {
 		n.setCut(true) // the killed process sends nothing
 		b.Close()
 		_ = server.Close()
+		time.Sleep(time.Second) // its last packets are still on its link, and must meet the cut
 		again := &network{}
 		again.sim = &simnet.Simnet{Router: n}
 		pc := again.host("10.0.0.2", 7420)
