@@ -32,7 +32,7 @@ type laneCredit struct {
 }
 
 // newLaneCredit returns a lane's credit, and the part of it that its Subscribe grants. That is nothing if
-// the inbox is full, or else each reconnect would add a window to it.
+// the inbox is full, as for any later credit.
 func newLaneCredit(lane *session.Lane, q *inbox) (_ *laneCredit, initial uint32) {
 	c := &laneCredit{lane: lane, inbox: q, window: min(max(q.limit, minLaneWindow), maxLaneWindow)}
 	if q.belowLimit() {

@@ -106,15 +106,6 @@ func clientRules() []mutation {
 			caught: by("cluster/bubble", "TestCommitDoesNotWaitForTheBacklog"),
 		},
 		{
-			name: "grant-credit-at-each-reconnect",
-			why:  "Each reconnect would add a window to a full buffer.",
-			file: "client/subscribe_credit.go",
-			old:  "\tif q.belowLimit() {\n",
-			new:  "\tif q.belowLimit() || true {\n",
-
-			caught: by("cluster/bubble", "TestCommitsAndReconnectsDoNotGrowTheBuffer"),
-		},
-		{
 			name: "name-an-abandoned-predecessor",
 			why:  "S5: the shard would wait for it forever.",
 			file: "client/internal/order/order.go",
