@@ -25,7 +25,7 @@ const (
 // the path, however many transfers there are.
 //
 // A lane yields only during a blocking write, which ends that if the lane starves. Bytes that remain in the
-// stream's buffer have nobody to do so.
+// stream's buffer after a write could not stop yielding.
 type streamPriority struct {
 	expectsBulk atomic.Bool
 
