@@ -10,6 +10,7 @@ require (
 	golang.org/x/sync v0.25.0
 	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0
+	margay.dev/node v0.0.0
 	margay.dev/otelmargay v0.0.0
 	margay.dev/wire v0.0.0
 )
@@ -90,7 +91,6 @@ require (
 	margay.dev/controlplane v0.0.0 // indirect
 	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
-	margay.dev/node v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect
 	margay.dev/storage v0.0.0 // indirect

@@ -35,7 +35,11 @@ func change(ctx context.Context, k *client.Cache, key string, f func(old []byte)
 		if err != nil && !errors.Is(err, client.ErrNotFound) {
 			return err
 		}
-		_, err = k.Put(ctx, key, f(e.Value), client.IfVersion(e.Version)) // version 0: the key is absent
+		opts := []client.PutOption{client.IfVersion(e.Version)} // version 0: the key is absent
+		if !e.Expires.IsZero() {
+			opts = append(opts, client.TTL(max(time.Until(e.Expires), time.Millisecond)))
+		}
+		_, err = k.Put(ctx, key, f(e.Value), opts...)
 		if !errors.Is(err, client.ErrConflict) {
 			return err
 		}

@@ -37,6 +37,23 @@ func bill(ctx context.Context, invoices *client.Cache, m *client.Message, invoic
 	return err
 }
 
+// finishPart records that one of an order's parts is done, and pushes the shipment once all are.
+func finishPart(ctx context.Context, c *client.Client, order, part string, total uint64) error {
+	prefix := order + "/"
+	if _, err := c.Cache("parts").Put(ctx, prefix+part, nil, client.TTL(7*24*time.Hour)); err != nil {
+		return err
+	}
+	done, err := c.Cache("parts").Count(ctx, client.Prefix(prefix))
+	if err != nil {
+		return err
+	}
+	if done < total {
+		return nil
+	}
+	_, err = c.Queue("shipments").Push(ctx, client.Record{Value: []byte(order), DedupID: order})
+	return err
+}
+
 func watchOrders(ctx context.Context, c *client.Client, name string) (*client.Consumer, error) {
 	events, err := c.Queue("shop").Consume(ctx, name, client.EnsureGroup(client.GroupConfig{
 		Filter:      client.MatchKeys("orders/eu/#"),

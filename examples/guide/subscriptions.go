@@ -9,6 +9,21 @@ import (
 	"margay.dev/client"
 )
 
+func everyNewRecord(ctx context.Context, c *client.Client, handle func(client.Record)) error {
+	s, err := c.Subscribe(ctx, "orders", client.Overflow(client.PolicyCatchUp))
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	for rec, err := range s.Records(ctx) {
+		if err != nil {
+			return err
+		}
+		handle(rec)
+	}
+	return nil
+}
+
 func withTheirPlace(ctx context.Context, c *client.Client, store func(rec client.Record, place string) error) error {
 	s, err := c.Subscribe(ctx, "orders", client.FromEarliest())
 	if err != nil {

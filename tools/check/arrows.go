@@ -52,7 +52,7 @@ var arrows = []arrow{
 		"kafka/importapi", "schemas", "internal",
 	}},
 	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
-	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
+	{"examples", []string{"client", "cluster", "node", "otelmargay", "wire"}},
 	{"examples/data", nil},
 }
 

@@ -73,7 +73,7 @@ var groups = map[string]string{
 	"gateway":         "The HTTP gateway of `margay serve`",
 	"kafka":           "The listener for Kafka clients",
 	"cluster":         "Membership of a cluster, for `margay broker`",
-	"session":         "The transport of clients: QUIC",
+	"session":         "The transport of clients",
 }
 
 func tables() string {
