@@ -48,7 +48,16 @@ func (s *state) suspect(it *item) bool {
 	}
 	a := s.parked[it.offset]
 	last := s.lastAttempt(a.Attempts)
-	return a.Retry && (a.Error == consumerLost && (last || a.Attempts > 1) || a.Error == claimTimedOut && (last || a.Attempts >= maxSharedTimeouts))
+	switch {
+	case !a.Retry:
+		return false
+	case a.Error == consumerLost: // probably a crash
+		return last || a.Attempts > 1
+	case a.Error == claimTimedOut: // probably a slow consumer
+		return last || a.Attempts >= maxSharedTimeouts
+	default: // the consumer reported the failure, so it survived the message
+		return false
+	}
 }
 
 // dispatchSuspects delivers suspects round-robin.

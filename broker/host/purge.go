@@ -19,11 +19,11 @@ type purge struct {
 	retryAt       time.Time
 }
 
-// purged reports whether this broker has nothing left to delete from the store for a log whose files it has
-// removed. If it has, that begins, and the log is reconciled again afterwards.
+// advancePurge starts or retries the deletion of a log's objects, once this broker has removed the log's
+// files. It reports whether nothing is left to delete. Otherwise the log is reconciled again later.
 //
 // Every broker does this once its own uploads have ended, so the last upload is followed by a purge.
-func (h *Host) purged(ctx context.Context, l *catalogLog) bool {
+func (h *Host) advancePurge(ctx context.Context, l *catalogLog) (done bool) {
 	switch p := &l.purge; {
 	case !l.log.Tiered || p.done:
 		return true

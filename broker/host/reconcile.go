@@ -91,9 +91,12 @@ func (h *Host) apply(ctx context.Context) {
 			l.forgetDue = l.removed
 		}
 		// The objects first, because nothing would delete them once the catalog has forgotten the log.
-		if l.forgetDue && h.purged(ctx, l) {
-			l.forgetDue = false
-			removed = append(removed, id)
+		if l.forgetDue {
+			done := h.advancePurge(ctx, l)
+			if done {
+				l.forgetDue = false
+				removed = append(removed, id)
+			}
 		}
 		if !inUse && l.absent { // until then, the shards' results refer to the entry
 			delete(h.catalog.logs, id)

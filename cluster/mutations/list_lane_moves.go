@@ -100,7 +100,7 @@ func laneMoveRules() []mutation {
 			why:  "A broker of 0.12 would respond to the filler with an error.",
 			file: "wire/session/tls_keepalive.go",
 			old:  "if socket.takesFillers {",
-			new:  "if s.conn.join != nil {",
+			new:  "if !s.conn.isServer() {",
 
 			caught: by("wire/session", "TestOlderServerGetsNoFiller"),
 		},

@@ -110,7 +110,8 @@ func refuseExpired(w http.ResponseWriter, r *http.Request, id string) bool {
 	return true
 }
 
-// givenID takes over a caller's name for the request if it cannot be anything else in a log.
+// givenID returns the caller's request id. It returns "" if the id is too long, or has characters
+// that could forge a log field.
 func givenID(s string) string {
 	if len(s) > 64 {
 		return ""

@@ -100,8 +100,11 @@ func newTLSConn(cfg Config, id sessionID, raw *rawConn, t *tls.Conn) *tlsConn {
 	return c
 }
 
+// isServer reports whether this side accepted the connection.
+func (c *tlsConn) isServer() bool { return c.join == nil }
+
 func (c *tlsConn) OpenLane(ctx context.Context) (*Lane, error) {
-	if c.join == nil {
+	if c.isServer() {
 		return nil, code.New(code.Unsupported, "open lane: over TLS, only the client side of a connection can open lanes")
 	}
 	if err := ctx.Err(); err != nil {
@@ -317,7 +320,7 @@ func (c *tlsConn) add(s *tlsStream) ([]message, error) {
 		return nil, c.err
 	case c.lanes[s.number] != nil:
 		return nil, code.New(code.Protocol, "lane %d already exists", s.number)
-	case c.join == nil && len(c.lanes) >= int(c.cfg.MaxLanes):
+	case c.isServer() && len(c.lanes) >= int(c.cfg.MaxLanes):
 		return nil, code.New(code.TooMany, "the connection has reached its limit of %d lanes", len(c.lanes))
 	}
 	c.lanes[s.number] = s
@@ -343,11 +346,11 @@ func (c *tlsConn) forget(s *tlsStream) {
 	if known {
 		delete(c.lanes, s.number)
 	}
-	if known && c.join == nil { // a client counts the lane until msgDone, as the server does until now
+	if known && c.isServer() { // a client counts the lane until msgDone, as the server does until now
 		delete(c.onLink, s.number)
 	}
 	c.state.Unlock()
-	if known && c.join == nil {
+	if known && c.isServer() {
 		c.post(message{kind: msgDone, lane: s.number})
 	}
 }

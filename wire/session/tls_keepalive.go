@@ -31,7 +31,7 @@ func (l *Lane) isFiller(h wire.Header) bool {
 		return false
 	}
 	s, ok := l.stream.(*tlsStream)
-	return ok && s.conn.join == nil
+	return ok && s.conn.isServer()
 }
 
 // filler is the state of a lane's fillers. The stream's mu guards it.

@@ -156,7 +156,7 @@ func (c *tlsConn) take(m message) error {
 	c.state.Lock()
 	c.heard = time.Now()
 	s := c.lanes[m.lane]
-	client := c.join != nil
+	client := !c.isServer()
 	if early, opening := c.opening[m.lane]; opening && len(early) < maxEarly && (m.kind == msgReset || m.kind == msgStop) {
 		c.opening[m.lane] = append(early, m)
 	}

@@ -91,7 +91,7 @@ func (l *Lane) ExpectBulk() {
 // holds mu.
 func (s *tlsStream) mayMove() bool {
 	m := &s.link.move
-	return s.conn.join != nil && !s.link.moved && m.cancel == nil && !m.over
+	return !s.conn.isServer() && !s.link.moved && m.cancel == nil && !m.over
 }
 
 // startMove does nothing during the pause after a failed move. The caller holds mu.
@@ -180,7 +180,7 @@ func (s *tlsStream) takeMoved() error {
 	case f.moved: // the server's response
 	case m.offered != nil:
 		s.switchWrites(m.takeOffered())
-	case s.conn.join == nil && m.over: // the socket was closed with the lane
+	case s.conn.isServer() && m.over: // the socket was closed with the lane
 		s.conn.leaveLink(s.number)
 	case m.expired: // the client's next bytes are lost
 		s.conn.leaveLink(s.number)

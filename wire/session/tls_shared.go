@@ -88,7 +88,7 @@ func (c *tlsConn) laneOf(m message) (s *tlsStream, opened bool, err error) {
 		return s, false, nil
 	case m.lane <= c.last, c.err != nil:
 		return nil, false, nil
-	case m.kind != msgData, c.join != nil:
+	case m.kind != msgData, !c.isServer():
 		return nil, false, code.New(code.Protocol, "lane %d was never opened", m.lane)
 	case len(c.onLink) >= maxLinkLanes:
 		return nil, false, code.New(code.Protocol, "the client opened more than %d lanes on the link", maxLinkLanes)
