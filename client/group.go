@@ -69,6 +69,10 @@ type GroupConfig struct {
 	// consumer, from 1 s to 365 days. Time in which it is paused, or no consumer could join, does not count. If
 	// DeleteAfter is zero, a new group is permanent, and an existing one keeps its setting. [Permanent] removes it.
 	DeleteAfter time.Duration `json:",omitempty"`
+	// Throttle limits how many messages the group's consumers hold at once, and how fast they get them. If it is
+	// nil, a new group has none, and an existing one keeps its throttle. An empty one removes the throttle. A
+	// change applies from the next delivery, and ends no claim.
+	Throttle *Throttle `json:",omitempty"`
 }
 
 // Place is a position at which a group starts or resumes. The zero value means the default.
@@ -143,6 +147,8 @@ func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
 		s.DeleteAfter = new(uint64)
 		us("DeleteAfter", c.DeleteAfter, s.DeleteAfter)
 	}
+	throttle, unfit := c.Throttle.wireForm()
+	s.Throttle, faults = throttle, append(faults, unfit...)
 	const subject = "group settings: "
 	if err := s.Validate(); err != nil {
 		faults = append(faults, strings.TrimPrefix(err.Error(), subject))
@@ -158,7 +164,7 @@ func configOf(s *batch.GroupSettings) GroupConfig {
 	c := GroupConfig{
 		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
 		DeadLetterExpired: s.DeadExpired, PriorityAge: micros(s.PriorityAge), MaxDeadLetters: int(s.MaxDead),
-		Filter: (*KeyFilter)(presentFilter(s)),
+		Filter: (*KeyFilter)(presentFilter(s)), Throttle: throttleOf(s.Throttle),
 	}
 	if s.MaxAttempts == 0 {
 		c.MaxAttempts = Unlimited
@@ -269,9 +275,9 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 }
 
 // Update replaces all settings with those of cfg. Zero fields revert to their defaults, except
-// [GroupConfig.Filter] and [GroupConfig.DeleteAfter], and From is ignored. If concurrent updates all succeed,
-// every shard ends with the settings of the same one. That also holds for [Group.Pause] and [Group.Resume].
-// To change only some settings, use [Group.Change].
+// [GroupConfig.Filter], [GroupConfig.DeleteAfter] and [GroupConfig.Throttle], and From is ignored. If concurrent
+// updates all succeed, every shard ends with the settings of the same one. That also holds for [Group.Pause] and
+// [Group.Resume]. To change only some settings, use [Group.Change].
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {

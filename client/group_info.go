@@ -24,6 +24,8 @@ type GroupInfo struct {
 	Created time.Time
 	Config  GroupConfig
 	Paused  bool
+	// Throttled reports whether the throttle withholds a ready message in any shard.
+	Throttled bool `json:",omitempty"`
 	// Ready messages can be delivered now, and Delayed ones when they are due. InFlight messages
 	// are held by consumers. Dead counts dead letters.
 	Ready, Delayed, InFlight, Dead uint64
@@ -69,6 +71,8 @@ type GroupShard struct {
 	Ready, Delayed, InFlight, Dead uint64
 	// Held is the reason that delivery is suspended, if it is.
 	Held Held
+	// Throttled reports whether the throttle withholds a ready message.
+	Throttled bool `json:",omitempty"`
 }
 
 // Held is a reason why a group delivers nothing in a shard.
@@ -206,6 +210,7 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 	g.InFlight += x.InFlight
 	g.Dead += x.Dead
 	g.Exact = g.Exact && x.Exact
+	g.Throttled = g.Throttled || x.Throttled
 	if t := time.UnixMicro(x.OldestAppend); x.OldestAppend != 0 && (g.Oldest.IsZero() || t.Before(g.Oldest)) {
 		g.Oldest = t
 	}
@@ -232,6 +237,6 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 	slices.SortStableFunc(g.Consumers, func(a, b GroupConsumer) int { return cmp.Compare(a.Name, b.Name) })
 	g.Shards = append(g.Shards, GroupShard{
 		Shard: shard, Start: x.Start, Next: x.Next, End: x.End, Ready: x.Ready, Delayed: x.Delayed, InFlight: x.InFlight, Dead: x.Dead,
-		Held: x.Held,
+		Held: x.Held, Throttled: x.Throttled,
 	})
 }

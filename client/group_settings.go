@@ -19,7 +19,7 @@ import (
 // Change is like [Group.Update], but applies only the settings in which to differs from from. Pass the
 // [GroupInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
 // are then kept. A broker of release 0.11 or earlier applies all of to, apart from an unchanged filter and
-// DeleteAfter.
+// DeleteAfter. The throttle counts as one setting. Give to a new [Throttle], because a copy shares that of from.
 func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	before, _ := from.settings() // a later release may permit values that this one does not
 	settings, err := to.settings()
@@ -31,6 +31,9 @@ func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	}
 	if to.DeleteAfter == from.DeleteAfter {
 		settings.DeleteAfter = nil
+	}
+	if to.Throttle.String() == from.Throttle.String() {
+		settings.Throttle = nil
 	}
 	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
 		return err
@@ -96,6 +99,10 @@ func (g *Group) correction(ctx context.Context, op wire.GroupOp) (_ *wire.GroupC
 	if temporary && !wants[0].Settings.Temporary() {
 		wants[0].Settings.DeleteAfter = new(uint64) // without it, the others would stay temporary
 	}
+	throttled := slices.ContainsFunc(wants, func(want *wire.GroupCommand) bool { return want.Settings.Throttle != nil })
+	if throttled && wants[0].Settings.Throttle == nil {
+		wants[0].Settings.Throttle = &batch.Throttle{} // without it, the others would keep their throttles
+	}
 	return wants[0], differ, nil
 }
 
@@ -133,7 +140,8 @@ func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, g
 func (c *GroupConfig) differences(want GroupConfig, given *GroupConfig) (list []string) {
 	wanted, asked, zero := want.named(), given.named(), new(GroupConfig).named()
 	for i, have := range c.named() {
-		isGiven := asked[i] != zero[i] || have.name == "filter" && given.Filter != nil
+		isRemoval := (have.name == "filter" && given.Filter != nil) || (have.name == "throttle" && given.Throttle != nil)
+		isGiven := asked[i] != zero[i] || isRemoval
 		if isGiven && have.value != wanted[i].value {
 			list = append(list, fmt.Sprintf("%s is %s, asked for %s", have.name, have.value, wanted[i].value))
 		}
@@ -166,5 +174,6 @@ func (c *GroupConfig) named() []namedSetting {
 		{"max_dead_letters", strconv.Itoa(c.MaxDeadLetters)},
 		{"filter", c.Filter.String()},
 		{"delete_after", control.Duration(c.DeleteAfter).String()},
+		{"throttle", c.Throttle.String()},
 	}
 }

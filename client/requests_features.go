@@ -53,6 +53,12 @@ func settingsForBroker(conn *link.Conn, f wire.GroupCommand) (wire.Frame, *Error
 		}
 		f.Settings.DeleteAfter = nil
 	}
+	if !conn.Hello.Features.Has(wire.FeatureThrottles) {
+		if !f.Settings.Throttle.IsZero() {
+			return nil, errOldBroker(conn, "throttles")
+		}
+		f.Settings.Throttle = nil
+	}
 	if !conn.Hello.Features.Has(wire.FeaturePartialUpdates) {
 		f.Keep = 0 // the settings are complete, as the caller has read them
 	}

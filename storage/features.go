@@ -17,7 +17,7 @@ const (
 	transactionsFormat = 3
 	// newestFormat is the highest version that this release reads. Above transactionsFormat, a directory's
 	// version is that of its cluster, and no longer follows from its features.
-	newestFormat = 8
+	newestFormat = 9
 )
 
 // features are the parts of the identity file that a release which reads only [DirFormat] would

@@ -104,6 +104,8 @@ const (
 	FeatureQuietLanes Features = 1 << 49
 	// FeatureInitialTTL: [OpAddInitialTTL].
 	FeatureInitialTTL Features = 1 << 50
+	// FeatureThrottles: the throttle in a group's settings, and [GroupInfo.Throttled].
+	FeatureThrottles Features = 1 << 51
 	// FeatureCredit: FlagCredit of Subscribe, and [Credit].
 	FeatureCredit Features = 1 << 53
 	// FeatureStrictStarts: FlagStrictStarts of Consume.

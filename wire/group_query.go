@@ -132,6 +132,8 @@ type GroupInfo struct {
 	// Exact: ready and delayed were counted; otherwise they are estimates.
 	Exact     bool
 	Consumers []ConsumerInfo
+	// Throttled is set while the throttle withholds a ready message. It is sent only if Settings has a throttle.
+	Throttled bool
 }
 
 // ConsumerInfo is a consumer of a group.
@@ -150,6 +152,9 @@ func (x *GroupInfo) Size() int {
 	n := 8 + stringSize(x.Name) + 4 + x.Settings.Size() + x.Totals.Size() + 8 + 3*8 + 5*8 + 8 + 1 + 1 + 4
 	for i := range x.Consumers {
 		n += stringSize(x.Consumers[i].Name) + 4 + 4
+	}
+	if x.Settings.Throttle != nil {
+		n++
 	}
 	return n
 }
@@ -175,6 +180,9 @@ func (x *GroupInfo) append(dst []byte) []byte {
 		dst = binary.LittleEndian.AppendUint32(dst, x.Consumers[i].InFlight)
 		dst = binary.LittleEndian.AppendUint32(dst, x.Consumers[i].Credit)
 	}
+	if x.Settings.Throttle != nil {
+		dst = appendBool(dst, x.Throttled)
+	}
 	return dst
 }
 
@@ -190,6 +198,9 @@ func (c *cursor) groupInfo() GroupInfo {
 	x.Exact = c.bool()
 	for n := c.count(minConsumerInfo); n > 0 && c.err == nil; n-- {
 		x.Consumers = append(x.Consumers, ConsumerInfo{Name: c.text(MaxName), InFlight: c.u32(), Credit: c.u32()})
+	}
+	if x.Settings.Throttle != nil {
+		x.Throttled = c.bool()
 	}
 	return x
 }

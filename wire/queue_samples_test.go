@@ -20,6 +20,11 @@ func queueSamples(log batch.LogID) []sample {
 	unfiltered.Filter = &batch.KeyFilter{}
 	temporary := filtered
 	temporary.DeleteAfter = new(uint64(300_000_000))
+	throttled := settings
+	throttled.Throttle = &batch.Throttle{
+		Group: batch.ThrottleLimits{MaxRunning: 200, Rate: 100, Period: 60_000_000, Burst: 10},
+		Key:   batch.ThrottleLimits{MaxRunning: 1, Rate: 5, Period: 1_000_000, Burst: 2},
+	}
 	totals := batch.GroupTotals{
 		Acked: 400, Expired: 3, Cancelled: 2, Lost: 1, Discarded: 4, Dead: 5, Redriven: 6, Attempts: 1 << 40, Base: 100,
 	}
@@ -80,6 +85,7 @@ func queueSamples(log batch.LogID) []sample {
 			ID: id, Log: log, Op: GroupCreate, Group: "eu", GroupID: 1 << 63, HasSettings: true, Settings: filtered,
 		}},
 		{"group_command_temporary", 27, &GroupCommand{ID: id, Log: log, Op: GroupCreate, Group: "eu", HasSettings: true, Settings: temporary}},
+		{"group_command_throttle", 27, &GroupCommand{ID: id, Log: log, Op: GroupUpdate, Group: "eu", HasSettings: true, Settings: throttled}},
 		{"group_command_keep", 27, &GroupCommand{
 			ID: id, Log: log, Op: GroupUpdate, Group: "eu", HasSettings: true, Settings: settings, Keep: batch.GroupAckWait | batch.GroupMaxDead,
 		}},
@@ -113,6 +119,10 @@ func queueSamples(log batch.LogID) []sample {
 			{ID: 1, Name: "z", Created: -1, Held: HeldOpening},
 		}}},
 		{"group_infos_dropped", 28, &GroupInfos{Shard: 1, Generation: 7, Unmatched: 20, Dropped: 1 << 40}},
+		{"group_infos_throttle", 28, &GroupInfos{Shard: 1, Generation: 7, Infos: []GroupInfo{
+			{ID: 2, Name: "exports", Settings: throttled, Created: sampleTime, Ready: 9, Throttled: true},
+			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},
+		}}},
 		{"group_infos_filter", 28, &GroupInfos{Shard: 1, Generation: 7, Infos: []GroupInfo{
 			{ID: 1 << 63, Name: "eu", Settings: filtered, Totals: totals, Created: sampleTime},
 			{ID: 1, Name: "workers", Settings: settings, Created: sampleTime},

@@ -477,7 +477,7 @@ func plain(v reflect.Value) any {
 			if run, ok := reflect.TypeAssert[SettleRun](v); ok && !run.Op.Replies() && v.Type().Field(i).Name == "Reply" {
 				continue
 			}
-			if name := v.Type().Field(i).Name; (name == "ErrorType" || name == "Deadlines") && v.Field(i).IsZero() {
+			if name := v.Type().Field(i).Name; (name == "ErrorType" || name == "Deadlines" || name == "Throttled") && v.Field(i).IsZero() {
 				continue // added after the first vectors of their frames
 			}
 			m[snake(v.Type().Field(i).Name)] = plain(v.Field(i))

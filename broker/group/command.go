@@ -3,6 +3,8 @@
 package group
 
 import (
+	"math"
+
 	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -26,6 +28,10 @@ const (
 	Reschedule CommandOp = 11
 )
 
+// HiddenID replaces a group's ID for a client that cannot read all of its settings. No shard creates a group with
+// this ID, so the client cannot copy the group with incomplete settings.
+const HiddenID = math.MaxUint64
+
 // Command changes a group. A retry with the same ID is not applied again.
 type Command struct {
 	ID       [16]byte
@@ -48,6 +54,11 @@ type Command struct {
 	DropsFilter bool
 	// DropsDeleteAfter is like DropsFilter for a caller that knows no temporary groups.
 	DropsDeleteAfter bool
+	// DropsThrottle is like DropsFilter for a caller that knows no throttles, which gets [HiddenID].
+	DropsThrottle bool
+	// MinRunning is the lowest max_running that the command may give a throttle: the log's number of shards, or 0
+	// if the command copies a group from another shard.
+	MinRunning uint32
 	// MessageKeys has the keys of the messages that [View.Unrouted] has returned for a Cancel, by offset.
 	MessageKeys map[uint64][]byte
 }
@@ -103,6 +114,20 @@ func (c *commands) do(x *Command) (*Done, *code.Error) {
 	if x.Name == "" && (x.Op == Cancel || x.Op == Reschedule) {
 		return c.everywhere(x)
 	}
+	g, err := c.target(x)
+	if err != nil {
+		return nil, err
+	}
+	n, err := c.doTo(g, x)
+	if err != nil {
+		return nil, err
+	}
+	g.charge(g.usage())
+	return &Done{Group: g.id, Count: n}, nil
+}
+
+// target returns the existing group that a command names.
+func (c *commands) target(x *Command) (*Group, *code.Error) {
 	g, err := c.groups.named(x.Name)
 	if err != nil && x.Op == Delete { // without the advice to create it
 		return nil, code.New(code.NotFound, "the log has no group %q", x.Name)
@@ -113,12 +138,7 @@ func (c *commands) do(x *Command) (*Done, *code.Error) {
 	if x.Group != 0 && x.Group != g.id {
 		return nil, code.New(code.Conflict, "group %q was deleted and created again", x.Name)
 	}
-	n, err := c.doTo(g, x)
-	if err != nil {
-		return nil, err
-	}
-	g.charge(g.usage())
-	return &Done{Group: g.id, Count: n}, nil
+	return g, nil
 }
 
 func (c *commands) everywhere(x *Command) (*Done, *code.Error) {
@@ -192,43 +212,76 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 	return 0, code.New(code.BadRequest, "group command %d is unknown", x.Op)
 }
 
-func (c *commands) create(x *Command) (*Done, *code.Error) {
-	if g := c.groups.byName[x.Name]; g != nil {
-		if err := g.checkPermits(x.Keys); err != nil {
-			return nil, err
-		}
-		if x.DropsFilter && g.settings.Filter.Len() > 0 { // the copies would get every message
-			return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
-		}
-		if x.DropsDeleteAfter && g.settings.Temporary() { // the copies would be permanent
-			return nil, code.New(code.Unsupported, "create group %q: it exists as a temporary group, which this client does not support: upgrade the client", x.Name)
-		}
-		return &Done{Group: g.id}, nil
+// declare handles the creation of a group that exists. The caller then creates the group in the other shards,
+// with the returned ID and the settings that it can read here.
+func (g *Group) declare(x *Command) (*Done, *code.Error) {
+	if err := g.checkPermits(x.Keys); err != nil {
+		return nil, err
+	}
+	if x.DropsFilter && g.settings.Filter.Len() > 0 { // the copies would get every message
+		return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
+	}
+	if x.DropsDeleteAfter && g.settings.Temporary() { // the copies would be permanent
+		return nil, code.New(code.Unsupported, "create group %q: it exists as a temporary group, which this client does not support: upgrade the client", x.Name)
+	}
+	// A throttle is added to a group whose workers exist, and many of those declare the group when they start.
+	// With this ID, they succeed if every shard has the group, and create no copy that lacks the throttle.
+	if x.Group == HiddenID || (x.DropsThrottle && !g.settings.Throttle.IsZero()) {
+		return &Done{Group: HiddenID}, nil
+	}
+	return &Done{Group: g.id}, nil
+}
+
+// checkSettings validates x.Settings. current is the group's throttle, or nil.
+func (x *Command) checkSettings(current *batch.Throttle) *code.Error {
+	if err := x.Settings.Validate(); err != nil {
+		return code.New(code.BadRequest, "group %q: %w", x.Name, err)
+	}
+	return x.checkDivisible(x.Settings.Throttle, current)
+}
+
+// checkNew returns the settings and the cursor of a new group, or why it cannot be created.
+func (c *commands) checkNew(x *Command) (settings batch.GroupSettings, cursor uint64, _ *code.Error) {
+	if x.Group == HiddenID {
+		return settings, 0, code.New(code.Unsupported, "copy group %q to a shard that lacks it: it has a filter or a throttle, or is temporary, "+
+			"which this client does not support: upgrade the client", x.Name)
 	}
 	if len(c.groups.byID) >= c.env.limits.Groups {
-		return nil, code.New(code.TooMany, "the log has reached its limit of %d groups: delete one", c.env.limits.Groups).
+		return settings, 0, code.New(code.TooMany, "the log has reached its limit of %d groups: delete one", c.env.limits.Groups).
 			With(code.DetailLimit, uint64(c.env.limits.Groups))
 	}
 	if x.Group == 0 || c.groups.byID[x.Group] != nil {
-		return nil, code.New(code.BadRequest, "create group: the ID must be nonzero and unique")
+		return settings, 0, code.New(code.BadRequest, "create group: the ID must be nonzero and unique")
 	}
 	cursor, err := c.env.log.cursorAt(x.Cursor)
 	if err != nil {
-		return nil, err
+		return settings, 0, err
 	}
-	settings := batch.DefaultGroupSettings()
+	settings = batch.DefaultGroupSettings()
 	if x.Settings != nil {
+		if err := x.checkSettings(nil); err != nil {
+			return settings, 0, err
+		}
 		settings = *x.Settings
 	}
-	if err := settings.Validate(); err != nil {
-		return nil, code.New(code.BadRequest, "group %q: %w", x.Name, err)
-	}
+	settings.Throttle = storedThrottle(settings.Throttle)
 	settings.Filter = settings.Filter.Sorted()
 	if settings.Filter.Len() == 0 {
 		settings.Filter = nil
 	}
 	if x.Keys != nil && !keyfilter.Within(settings.Filter, x.Keys) {
-		return nil, code.New(code.PermissionDenied, "group %q does not exist, and the token can create it only with a filter within the keys %q", x.Name, x.Keys)
+		return settings, 0, code.New(code.PermissionDenied, "group %q does not exist, and the token can create it only with a filter within the keys %q", x.Name, x.Keys)
+	}
+	return settings, cursor, nil
+}
+
+func (c *commands) create(x *Command) (*Done, *code.Error) {
+	if g := c.groups.byName[x.Name]; g != nil {
+		return g.declare(x)
+	}
+	settings, cursor, err := c.checkNew(x)
+	if err != nil {
+		return nil, err
 	}
 	if settings.Filter == nil && x.Cursor > 0 && c.env.router.keepsUnmatched() {
 		// A group without a filter would count as having settled the unmatched messages before its cursor. The

@@ -23,14 +23,15 @@ func (g *Group) update(x *Command) *code.Error {
 		}
 		settings = *x.Settings
 		settings.Paused = g.settings.Paused // an update must not resume a paused group
-		if err := settings.Validate(); err != nil {
-			return code.New(code.BadRequest, "group %q: %w", g.name, err)
+		if err := x.checkSettings(g.settings.Throttle); err != nil {
+			return err
 		}
 	}
 	e := g.entry()
 	e.Settings, e.Updated = settings, g.env.asOf
 	e.Settings.Filter = g.settings.Filter // a client that knows no filters must not remove one
 	e.Settings.DeleteAfter = permanentIfZero(cmp.Or(settings.DeleteAfter, g.settings.DeleteAfter))
+	e.Settings.Throttle = storedThrottle(cmp.Or(settings.Throttle, g.settings.Throttle))
 	refiltered := settings.Filter != nil && !settings.Filter.Equal(g.settings.Filter)
 	if refiltered {
 		if err := g.changeFilter(&e, settings.Filter.Sorted()); err != nil {

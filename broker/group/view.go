@@ -26,6 +26,7 @@ type Info struct {
 	Dead         uint64
 	Ranges       uint64
 	Held         Held
+	Throttled    bool // the throttle withholds a ready message
 	Exact        bool // if false, Ready and Delayed are estimates, for one of the next four reasons
 	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
 	Uncounted    bool // Ready may include delayed messages that are yet to be found

@@ -60,7 +60,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Forks:  features.Has(wire.FeatureForks),
 		Keys:   patterns,
 
-		Temporary: l.knowsTemporaryGroups(),
+		Temporary: l.knows(wire.FeatureTemporaryGroups),
 		Stopping:  l.conn.srv.draining,
 
 		ErrorFormat: errorFormat{l.conn},

@@ -3,7 +3,6 @@
 package ingress
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -52,13 +51,10 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	if err == nil {
 		err = checkCommand(&f)
 	}
-	if err == nil {
-		err = l.checkCopy(&f)
-	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	needsFormat := l.needsFormat(&f)
+	setting, needsFormat := l.forbiddenSetting(&f)
 	needsKeys := f.Op == wire.GroupCancel && s.View().Routing // if the view is stale, the shard asks for a retry
 	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsFormat && !needsKeys {
 		l.command(h.Corr, s, &f, l.commandOf(&f, patterns))
@@ -66,7 +62,7 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	}
 	return l.async(h.Corr, func() {
 		if needsFormat {
-			if err := l.raiseFormatFor(ctx, s, &f, patterns); err != nil {
+			if err := l.raiseFormatFor(ctx, s, &l.commandOf(&f, patterns).Command, setting); err != nil {
 				l.sendError(h.Corr, code.From(err))
 				return
 			}
@@ -110,7 +106,13 @@ func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCo
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
 		ID: f.ID, Op: group.CommandOp(f.Op), Name: f.Group, Group: f.GroupID, Offsets: f.Offsets, Rate: f.Rate, At: f.AtUs,
-		Keys: patterns, DropsFilter: l.dropsFilter(f.Log), DropsDeleteAfter: l.dropsDeleteAfter(f.Log),
+		Keys:             patterns,
+		DropsFilter:      l.dropsSetting(wire.FeatureGroupFilters, f.Log),
+		DropsDeleteAfter: l.dropsSetting(wire.FeatureTemporaryGroups, f.Log),
+		DropsThrottle:    l.dropsSetting(wire.FeatureThrottles, f.Log),
+	}
+	if copies := f.Op == wire.GroupCreate && f.GroupID != 0; !copies {
+		x.MinRunning = l.shardCount(f.Log)
 	}
 	if f.HasSettings {
 		x.Settings, x.Keep = &f.Settings, f.Keep
@@ -196,7 +198,8 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 			out.Messages, out.Exact, err = queue.Count(ctx, s, f.CountBelow)
 		}
 		if err == nil {
-			err = cmp.Or(l.hideFilters(f, out), l.hideTemporary(f, out), l.checkSize(out))
+			l.hideUnknown(f.Log, out)
+			err = l.checkSize(out)
 		}
 		return framed(out, err)
 	})

@@ -300,6 +300,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
 	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
 	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePartialUpdates |
+	wire.FeatureThrottles |
 	wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit | wire.FeatureRouteChanges
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {

@@ -102,7 +102,7 @@ func infoOf(x *group.Info) wire.GroupInfo {
 	out := wire.GroupInfo{
 		ID: x.ID, Name: x.Name, Resets: x.Resets, Settings: x.Settings, Totals: x.Totals, Created: x.Created,
 		Start: x.Start, Next: x.Next, End: x.End, Ready: x.Ready, InFlight: x.InFlight, Delayed: x.Delayed, Dead: x.Dead, Ranges: x.Ranges,
-		Held: wire.Held(x.Held), Exact: x.Exact,
+		Held: wire.Held(x.Held), Exact: x.Exact, Throttled: x.Throttled,
 	}
 	for _, c := range x.Consumers {
 		w := wire.ConsumerInfo{Name: c.Name, InFlight: uint32(min(c.InFlight, math.MaxInt32))}

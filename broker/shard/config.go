@@ -85,6 +85,8 @@ type Config struct {
 	Filters func() bool
 	// QueueRules is like Fields for format version 8, which permits error replies, temporary groups and dropped messages.
 	QueueRules func() bool
+	// Throttles is like Fields for format version 9, which permits a group with a throttle.
+	Throttles func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
 	Zone func(name string) (*time.Location, error)
@@ -100,6 +102,8 @@ func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields(
 func (cfg *Config) routes() bool { return cfg.Filters != nil && cfg.Filters() }
 
 func (cfg *Config) hasQueueRules() bool { return cfg.QueueRules != nil && cfg.QueueRules() }
+
+func (cfg *Config) hasThrottles() bool { return cfg.Throttles != nil && cfg.Throttles() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 

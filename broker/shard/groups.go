@@ -241,12 +241,15 @@ func (q *groupDriver) extend(now int64, ev *ExtendClaims, eff *Effects) {
 }
 
 func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
-	a := Answer{To: ev.To, Err: cmp.Or(q.check(), q.checkFormat(ev))}
+	a := Answer{To: ev.To, Err: q.check()}
 	if v := q.verdicts.ofCommand(ev.ID); v != nil && a.Err == nil {
 		a.Err = v.err()
 	}
 	if a.Err == nil && !q.groups.Applied(ev.ID) {
 		a.Err = q.log.readOnly
+	}
+	if a.Err == nil {
+		a.Err = q.checkFormat(ev)
 	}
 	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)
@@ -263,13 +266,22 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 // checkFormat refuses a setting while a replica may run a release that cannot read it. The broker raises
 // the format version before it passes such a command on, so this only waits for the news.
 func (q *groupDriver) checkFormat(ev *GroupCommand) *code.Error {
-	if ev.Settings != nil && ev.Settings.Temporary() && !q.cfg.hasQueueRules() {
-		return code.New(code.Unavailable, "a temporary group needs format version 8, which this broker has not reached").Retry(keysSoon)
-	}
-	if ev.Settings == nil || ev.Settings.Filter.Len() == 0 || q.cfg.routes() {
+	var needs string
+	switch s := ev.Settings; {
+	case s == nil:
+		return nil
+	case ev.Op == group.Create && q.groups.View().Exists(ev.Name): // it stores no settings
+		return nil
+	case !s.Throttle.IsZero() && !q.cfg.hasThrottles():
+		needs = "a group's throttle needs format version 9"
+	case s.Temporary() && !q.cfg.hasQueueRules():
+		needs = "a temporary group needs format version 8"
+	case s.Filter.Len() > 0 && !q.cfg.routes():
+		needs = "a group's filter needs format version 7"
+	default:
 		return nil
 	}
-	return code.New(code.Unavailable, "a group's filter needs format version 7, which this broker has not reached").Retry(keysSoon)
+	return code.New(code.Unavailable, "%s, which this broker has not reached", needs).Retry(keysSoon)
 }
 
 // awaitsGroup reports whether a client may create the group and then send the same command again. Clients

@@ -17,9 +17,9 @@ func filterRules() []mutation {
 		{
 			name: "filter-let-an-old-client-restore-the-group",
 			why:  "Q12: in the shard that had lost it, the group would get every message.",
-			file: "broker/ingress/group_filters.go",
-			old:  "x.ID = hiddenFilterID",
-			new:  "",
+			file: "broker/ingress/group_settings.go",
+			old:  "x.ID = group.HiddenID",
+			new:  "_ = group.Create",
 
 			caught: by("cluster/tests/queues", "TestClientWithoutFiltersRestoresOnlyPlainGroups"),
 		},

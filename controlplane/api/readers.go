@@ -82,7 +82,7 @@ func (d dataRoutes) registerGroups() {
 			g, err := r.Group(ctx, in.Group)
 			return brokerResult(withFilterWarnings(g), err)
 		})
-	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except filter and delete_after"),
+	registerOnLog(d, op("set-group-settings", http.MethodPut, "/{group}/settings", "Replace a group's settings; omitted ones take their defaults, except filter, delete_after and throttle"),
 		func(ctx context.Context, r LogReaders, in *groupBodyInput[control.GroupSettings]) (*warnedOutput, error) {
 			if err := checkWildcards(in.Body.Filter); err != nil {
 				return nil, err

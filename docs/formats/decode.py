@@ -493,11 +493,16 @@ def read_settings(c):
     n = c.length()
     need(n <= 16, "entry")
     out["backoff"] = [c.uvarint() for _ in range(n)]
-    flags = read_up_to(c, 63)
+    flags = read_up_to(c, 127)
     out |= {name: flags >> bit & 1 == 1 for bit, name in enumerate(SETTINGS)}
     out |= {"priority_age": c.uvarint(), "max_dead": c.u32()}
     out |= {"filter": read_key_filter(c)} if flags & 16 else {}
-    return out | ({"delete_after": c.uvarint()} if flags & 32 else {})
+    out |= {"delete_after": c.uvarint()} if flags & 32 else {}
+    return out | ({"throttle": {"group": read_limits(c), "key": read_limits(c)}} if flags & 64 else {})
+
+
+def read_limits(c):
+    return {"max_running": c.u32(), "rate": c.u32(), "period": c.uvarint(), "burst": c.u32()}
 
 
 def read_dropped(c):
@@ -872,7 +877,7 @@ POSITION = [("kind", 4), ("offset", "Q"), ("time", "q")]
 CONSUMER = [("name", "label"), ("in_flight", "I"), ("credit", "I")]
 GROUP_INFO = [("id", "id"), ("name", "name"), ("resets", "I"), ("settings", "settings"), ("totals", "totals"), ("created", "q")]
 GROUP_INFO += [(n, "Q") for n in ("start", "next", "end", "ready", "in_flight", "delayed", "dead", "ranges")]
-GROUP_INFO += [("oldest_append", "q"), ("held", 5), ("exact", "bool"), ("consumers", CONSUMER)]
+GROUP_INFO += [("oldest_append", "q"), ("held", 5), ("exact", "bool"), ("consumers", CONSUMER), ("throttled", "throttled")]
 DETAILS = ("earliest", "latest", "last_sequence", "resume_at", "limit", "shard", "index")
 FRAMES = {
     1: ("hello", [("version_min", "H"), ("version_max", "H"), ("features", "Q"), ("client", "text")]),
@@ -1082,6 +1087,9 @@ def read_fields(c, fields, flags=0):
     for name, kind, *flag in fields:
         if flag and isinstance(flag[0], str):
             out[name] = read_field(c, kind) if out[flag[0]] else 0 if kind == "offset" else ""
+        elif kind == "throttled":
+            if "throttle" in out["settings"] and read_field(c, "bool"):
+                out[name] = True
         elif kind == "generations" and flags & flag[0]:
             for condition in out.get("conditions", []):
                 condition["generation"] = c.fixed("Q")

@@ -18,7 +18,7 @@ const orderByKey = "key"
 // GroupDocument converts a group to the JSON form that the REST API and the CLI share.
 func GroupDocument(g *client.GroupInfo) control.GroupDocument {
 	d := control.GroupDocument{
-		Name: g.Name, ID: fmt.Sprintf("%016x", g.ID), Resets: g.Resets, Created: g.Created.UTC(), Paused: g.Paused,
+		Name: g.Name, ID: fmt.Sprintf("%016x", g.ID), Resets: g.Resets, Created: g.Created.UTC(), Paused: g.Paused, Throttled: g.Throttled,
 		Ready: g.Ready, InFlight: g.InFlight, Delayed: g.Delayed, Dead: g.Dead, Exact: g.Exact, Oldest: g.Oldest.UTC(),
 		Totals: control.GroupTotals(g.Totals), Settings: groupSettings(&g.Config),
 		Consumers: []control.GroupConsumer{}, Shards: []control.GroupShard{},
@@ -29,7 +29,7 @@ func GroupDocument(g *client.GroupInfo) control.GroupDocument {
 	for _, s := range g.Shards {
 		d.Shards = append(d.Shards, control.GroupShard{
 			Shard: s.Shard, Earliest: s.Start, Next: s.Next, Latest: s.End, Ready: s.Ready, InFlight: s.InFlight,
-			Delayed: s.Delayed, Dead: s.Dead, Held: heldReason(s.Held),
+			Delayed: s.Delayed, Dead: s.Dead, Held: heldReason(s.Held), Throttled: s.Throttled,
 		})
 	}
 	return d
@@ -58,6 +58,7 @@ func groupSettings(c *client.GroupConfig) control.GroupSettings {
 		AckWait: control.Duration(c.AckWait), MaxAttempts: new(max(c.MaxAttempts, 0)), Backoff: []control.Duration{},
 		Order: "none", FairKeys: c.FairKeys, PriorityAge: control.Duration(c.PriorityAge),
 		DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters, Filter: (*control.KeyFilter)(c.Filter),
+		Throttle: (*control.Throttle)(c.Throttle),
 	}
 	if c.OrderByKey {
 		s.Order = orderByKey
@@ -75,7 +76,7 @@ func groupConfig(s control.GroupSettings) client.GroupConfig {
 	c := client.GroupConfig{
 		AckWait: time.Duration(s.AckWait), OrderByKey: s.Order == orderByKey, FairKeys: s.FairKeys,
 		PriorityAge: time.Duration(s.PriorityAge), DeadLetterExpired: s.DeadLetterExpired, MaxDeadLetters: s.MaxDeadLetters,
-		Filter: (*client.KeyFilter)(s.Filter),
+		Filter: (*client.KeyFilter)(s.Filter), Throttle: (*client.Throttle)(s.Throttle),
 	}
 	if s.MaxAttempts != nil {
 		c.MaxAttempts = cmp.Or(*s.MaxAttempts, client.Unlimited)

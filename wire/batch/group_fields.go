@@ -4,8 +4,8 @@ package batch
 
 import "slices"
 
-// GroupFields is a set of the fields of [GroupSettings]. It has no bit for Paused, Filter and DeleteAfter, which
-// an update can keep without one.
+// GroupFields is a set of the fields of [GroupSettings]. It has no bit for Paused, Filter, DeleteAfter and
+// Throttle, which an update can keep without one.
 type GroupFields uint8
 
 // The fields. Their values are sent.

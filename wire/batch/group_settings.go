@@ -41,6 +41,9 @@ type GroupSettings struct {
 	// If it is nil in an update, the group keeps its value, and zero makes the group permanent. The value is
 	// shared between copies, so it must not change.
 	DeleteAfter *uint64
+	// Throttle limits the group's deliveries, and needs format version 9. If it is nil in an update, the group
+	// keeps its throttle, and an empty one removes that. The value is shared between copies, so it must not change.
+	Throttle *Throttle
 }
 
 // Temporary reports whether the group is deleted after a time without a consumer.
@@ -81,6 +84,9 @@ func (s GroupSettings) Validate() error {
 	if err := s.Filter.Validate(); err != nil {
 		faults = append(faults, err.Error())
 	}
+	if err := s.Throttle.Validate(); err != nil {
+		faults = append(faults, err.Error())
+	}
 	if len(faults) == 0 {
 		return nil
 	}
@@ -103,6 +109,7 @@ const (
 	settingDeadExpired
 	settingFilter
 	settingDeleteAfter
+	settingThrottle
 	knownSettings = 1<<iota - 1
 )
 
@@ -120,6 +127,9 @@ func (s GroupSettings) flags() (flags byte) {
 	}
 	if s.DeleteAfter != nil {
 		flags |= settingDeleteAfter
+	}
+	if s.Throttle != nil {
+		flags |= settingThrottle
 	}
 	return flags
 }
@@ -143,6 +153,9 @@ func (s GroupSettings) AppendTo(dst []byte) []byte {
 	if s.DeleteAfter != nil {
 		dst = appendUvarint(dst, *s.DeleteAfter)
 	}
+	if s.Throttle != nil {
+		dst = s.Throttle.appendTo(dst)
+	}
 	return dst
 }
 
@@ -156,6 +169,9 @@ func (s GroupSettings) Size() int {
 	}
 	if s.DeleteAfter != nil {
 		n += uvarintSize(*s.DeleteAfter)
+	}
+	if s.Throttle != nil {
+		n += s.Throttle.size()
 	}
 	return n
 }
@@ -188,6 +204,9 @@ func parseGroupSettings(c *cursor) GroupSettings {
 	}
 	if flags&settingDeleteAfter != 0 {
 		s.DeleteAfter = new(c.uvarint())
+	}
+	if flags&settingThrottle != 0 {
+		s.Throttle = &Throttle{Group: parseThrottleLimits(c), Key: parseThrottleLimits(c)}
 	}
 	return s
 }

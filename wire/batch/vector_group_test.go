@@ -4,6 +4,7 @@ package batch_test
 
 import (
 	"math"
+	"slices"
 	"strings"
 
 	"margay.dev/wire/batch"
@@ -44,6 +45,19 @@ func temporaryGroups() []batch.Entry {
 	return []batch.Entry{plain, filtered}
 }
 
+func throttledGroups() []batch.Entry {
+	plain, full := workers(), workers()
+	plain.Settings.Throttle = &batch.Throttle{Group: batch.ThrottleLimits{MaxRunning: 4}}
+	full.ID, full.Name = 1, "full"
+	full.Settings.DeleteAfter = new(uint64(1_000_000))
+	full.Settings.Filter = &batch.KeyFilter{Keys: []string{"vip"}}
+	full.Settings.Throttle = &batch.Throttle{
+		Group: batch.ThrottleLimits{MaxRunning: 200, Rate: 100, Period: 60_000_000, Burst: 10},
+		Key:   batch.ThrottleLimits{MaxRunning: 1, Rate: 5, Period: 1_000_000, Burst: 2},
+	}
+	return []batch.Entry{plain, full}
+}
+
 // groupCases are the log entries of groups.
 func groupCases() []vectorCase {
 	control := func(name, about string, entries ...batch.Entry) vectorCase {
@@ -65,6 +79,7 @@ func groupCases() []vectorCase {
 			batch.Group{ID: 2, Name: "gone", Removed: true, Updated: -1}),
 		control("control_group_filter", "a group with a filter; one whose filter changed twice; one whose filter was removed", filteredGroups()...),
 		control("control_group_temporary", "a temporary group; one that also has a filter", temporaryGroups()...),
+		control("control_group_throttle", "a group with one limit; a temporary one with a filter and every limit", throttledGroups()...),
 		control("control_dropped", "three messages of a batch are dropped; a checkpoint has only the total",
 			batch.Dropped{Checksum: 1 << 31, Words: []batch.OffsetWord{{Index: 1, Bits: 1 << 63}, {Index: 2, Bits: 1}, {Index: 1 << 40, Bits: 4}}},
 			batch.Dropped{Total: 1 << 40}),
@@ -116,19 +131,24 @@ func refusedGroupCases() []vectorCase {
 	whole := filtered.AppendTo(nil) // it ends with the two bytes of its periods
 	long := small
 	long.Settings.Filter = &batch.KeyFilter{Prefixes: []string{strings.Repeat("p", batch.MaxKey+1)}}
+	throttled := small
+	throttled.Settings.Throttle = &batch.Throttle{}
+	wide := slices.Insert(throttled.AppendTo(nil), 21, 0x80, 0x80, 0x80, 0x80, 0x10) // before the throttle's first number
 	nothing := func([]byte) {}
 	set := func(pos int, v byte) func([]byte) { return func(b []byte) { b[at+pos] = v } }
 	return []vectorCase{
 		control("group_name", "a name of 65 bytes", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 65), make([]byte, 65+20)...)}),
 		control("group_removed", "neither removed nor not", set(10, 2), small),
 		control("group_backoffs", "17 waits of backoff", nothing, rawEntry{batch.TypeGroup, append(append(append(make([]byte, 8), 1, 'w', 0, 0, 0, 0, 0, 0), 17), make([]byte, 17+13)...)}),
-		control("group_setting", "a setting without a meaning", set(18, 64), small),
+		control("group_setting", "a setting without a meaning", set(18, 128), small),
 		control("group_short", "a group without its totals", nothing, rawEntry{batch.TypeGroup, append(append(make([]byte, 8), 1, 'w'), make([]byte, 12)...)}),
 		control("group_filter_count", "a filter with more keys than there are bytes", set(21, 100), filtered),
 		control("group_filter_part", "a prefix of 4097 bytes", nothing, long),
 		control("group_filter_periods", "a filter without its periods", nothing, rawEntry{batch.TypeGroup, whole[:len(whole)-2]}),
 		control("group_filter_earlier", "more earlier filters than there are bytes", set(len(whole)-1, 1), filtered),
 		control("group_filter_flag", "periods without a filter", nothing, rawEntry{batch.TypeGroup, append(small.AppendTo(nil), 0, 0)}),
+		control("group_throttle_wide", "a max_running of 33 bits", nothing, rawEntry{batch.TypeGroup, wide[:len(wide)-1]}),
+		control("group_throttle_flag", "the flag of a throttle without its numbers", set(18, 64), small),
 		control("skipped_empty", "a skip without an offset", nothing, batch.Skipped{Ranges: []batch.OffsetRange{{From: 7, To: 7}}}),
 		control("dropped_word", "a word without an offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1}}}),
 		control("dropped_index", "a word beyond the last offset", nothing, batch.Dropped{Words: []batch.OffsetWord{{Index: 1 << 58, Bits: 1}}}),

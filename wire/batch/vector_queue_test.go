@@ -224,6 +224,12 @@ func groupEntryMeaning(e batch.Group) map[string]any {
 	if s.DeleteAfter != nil {
 		settings["delete_after"] = *s.DeleteAfter
 	}
+	if t := s.Throttle; t != nil {
+		limits := func(l batch.ThrottleLimits) map[string]any {
+			return map[string]any{"max_running": l.MaxRunning, "rate": l.Rate, "period": l.Period, "burst": l.Burst}
+		}
+		settings["throttle"] = map[string]any{"group": limits(t.Group), "key": limits(t.Key)}
+	}
 	if s.Filter == nil {
 		return out
 	}

@@ -63,6 +63,8 @@ const (
 	FormatSkips = FormatErrorReplies
 	// FormatImport permits [Log.ImportSource].
 	FormatImport = FormatSkips
+	// FormatThrottles permits consumer groups that have a throttle.
+	FormatThrottles Format = 9
 )
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
@@ -70,7 +72,7 @@ const (
 const FormatAutomatic = FormatTiering
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatErrorReplies }
+func NewestFormat() Format { return FormatThrottles }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.

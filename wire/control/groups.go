@@ -16,6 +16,7 @@ type GroupDocument struct {
 	Resets    uint32          `json:"resets"`
 	Created   time.Time       `json:"created"`
 	Paused    bool            `json:"paused"`
+	Throttled bool            `json:"throttled,omitempty" doc:"Whether the throttle withholds a ready message in any shard"`
 	Ready     uint64          `json:"ready" doc:"Messages that can be delivered now"`
 	InFlight  uint64          `json:"in_flight" doc:"Messages held by consumers"`
 	Delayed   uint64          `json:"delayed" doc:"Messages that are not due yet"`
@@ -56,6 +57,7 @@ type GroupSettings struct {
 	MaxDeadLetters    int        `json:"max_dead_letters,omitempty" doc:"Dead letters at which delivery stops: default 10,000"`
 	Filter            *KeyFilter `json:"filter,omitempty" doc:"Selects the group's messages by key. If it is omitted, a new group gets every message and an existing one keeps its filter; {} removes the filter"`
 	DeleteAfter       *Duration  `json:"delete_after,omitempty" doc:"Makes the group temporary: it is deleted after this long without a consumer, 1s to 365d. If it is omitted, a new group is permanent and an existing one keeps its setting; 0s makes a group permanent" example:"5m"`
+	Throttle          *Throttle  `json:"throttle,omitempty" doc:"Limits how many messages are held at once and how fast they are delivered, over all consumers. It is replaced as a whole. If it is omitted, a new group has none and an existing one keeps its throttle; {} removes the throttle"`
 }
 
 // KeyFilter selects the messages whose key matches any of its parts. Without parts, it selects all.
@@ -83,6 +85,8 @@ type GroupShard struct {
 	Delayed  uint64 `json:"delayed"`
 	Dead     uint64 `json:"dead"`
 	Held     string `json:"held,omitempty" doc:"Why delivery is suspended"`
+
+	Throttled bool `json:"throttled,omitempty" doc:"Whether the throttle withholds a ready message"`
 }
 
 // GroupSpec describes a group to create.
@@ -178,7 +182,7 @@ func (g Groups) Get(ctx context.Context, group string) (d GroupDocument, err err
 	return d, err
 }
 
-// Update replaces all of a group's settings, except Filter and DeleteAfter if they are nil.
+// Update replaces all of a group's settings, except Filter, DeleteAfter and Throttle if they are nil.
 func (g Groups) Update(ctx context.Context, group string, s GroupSettings) error {
 	return g.do(ctx, http.MethodPut, group, "/settings", s, nil)
 }

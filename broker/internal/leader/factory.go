@@ -150,6 +150,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	s.cfg.Verdicts = func() bool { return f.Format() >= control.FormatVerdicts }
 	s.cfg.Filters = func() bool { return f.Format() >= control.FormatGroupFilters }
 	s.cfg.QueueRules = func() bool { return f.Format() >= control.FormatErrorReplies }
+	s.cfg.Throttles = func() bool { return f.Format() >= control.FormatThrottles }
 	s.cfg.Zone = f.Zones.Load
 	if name := l.FullName(); f.Charge != nil {
 		s.cfg.Charge = func(bytes int) *code.Error { return f.Charge(name, bytes) }

@@ -34,6 +34,9 @@ func formatOfEntry(e batch.Entry) control.Format {
 	case batch.Dropped:
 		return control.FormatUnmatched
 	case batch.Group:
+		if e.Settings.Throttle != nil {
+			return control.FormatThrottles
+		}
 		if e.Settings.DeleteAfter != nil {
 			return control.FormatTemporaryGroups
 		}

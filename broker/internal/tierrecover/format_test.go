@@ -28,6 +28,7 @@ func TestFormatOfEntry(t *testing.T) {
 		{batch.Reply{ErrorType: "Timeout"}, 8},
 		{outcomes(batch.CallErrored), 8},
 		{batch.Dropped{}, 8},
+		{batch.Group{Settings: batch.GroupSettings{DeleteAfter: new(uint64(1)), Throttle: &batch.Throttle{Key: batch.ThrottleLimits{MaxRunning: 1}}}}, 9},
 		{batch.Skipped{}, 8},
 	} {
 		if got := formatOfEntry(c.entry); got != c.want {

@@ -90,7 +90,7 @@ func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
 	expect(0, "stream create events --tiered", "events")
 	expect(2, "format raise 7", "--yes")
 	expect(2, "format raise seven --yes", "not a format version")
-	expect(4, "format raise 99 --yes", "supports 1 to 8")
+	expect(4, "format raise 99 --yes", "supports 1 to 9")
 	expect(4, "format raise 5 --yes", "cannot be lowered")
 	user := p.Context()
 	user.APIKey = strings.TrimSpace(p.Must(nil, "key", "create", "user", "--grant", "manage:default/*", "--output", "raw"))
@@ -104,7 +104,7 @@ func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
 	}
 	expect(0, "status", "version 6; nothing has needed 8")
 	// Scripts take the equality of the first two for the end of an upgrade.
-	if out := p.Must(nil, "status", "--output", "json"); !strings.Contains(out, `"version":6,"newest":6,"supported":8`) {
+	if out := p.Must(nil, "status", "--output", "json"); !strings.Contains(out, `"version":6,"newest":6,"supported":9`) {
 		t.Errorf("the status is %s", out)
 	}
 	expectDirFormat(t, p.Data(), control.FormatTiering)

@@ -33,6 +33,7 @@ var formatFeatures = []formatFeature{
 	{"read-only on", "", control.FormatStandby},
 	{"provider", "audience-claim", control.FormatAudienceClaim},
 	{"", "delete-after", control.FormatTemporaryGroups},
+	{"group", "max-running rate burst key-max-running key-rate key-burst", control.FormatThrottles},
 	{"", "unmatched", control.FormatUnmatched},
 	{"", "reply-error", control.FormatErrorReplies},
 	{"tier recover", "", control.NewestFormat()},
@@ -75,9 +76,12 @@ func (a *app) warnIfFormatRose(ctx context.Context) {
 	if version <= max(a.formatBefore, control.FormatAutomatic) {
 		return
 	}
-	release := "0.10"
-	if version == control.FormatCalls {
+	release := "0.12"
+	switch {
+	case version == control.FormatCalls:
 		release = "0.9"
+	case version < control.FormatThrottles:
+		release = "0.10"
 	}
 	a.Warn("warning: the format version rose to %d, which closes the way back to release %s; `margay event list` shows the cause", version, release)
 }

@@ -141,6 +141,8 @@ func patchedGroup(cfg client.GroupConfig, patch *control.GroupSettings, fields [
 		case "filter":
 			// A nil filter would keep the group's.
 			cfg.Filter = cmp.Or((*client.KeyFilter)(patch.Filter), &client.KeyFilter{})
+		case "throttle": // and so would a nil throttle
+			cfg.Throttle = cmp.Or((*client.Throttle)(patch.Throttle), &client.Throttle{})
 		case "delete_after":
 			cfg.DeleteAfter = client.Permanent
 			if patch.DeleteAfter != nil && *patch.DeleteAfter != 0 {

@@ -17,7 +17,7 @@ import (
 // broker would forward a publish to another leader instead of refusing it.
 const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
 	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth | wire.FeatureImport | wire.FeatureGroupFilters |
-	wire.FeatureTemporaryGroups | wire.FeaturePartialUpdates
+	wire.FeatureTemporaryGroups | wire.FeaturePartialUpdates | wire.FeatureThrottles
 
 // Conn is a connection to a broker in Margay's own protocol.
 type Conn struct {

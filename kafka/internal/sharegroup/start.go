@@ -74,7 +74,7 @@ func NewSettings(d group.Delivery) batch.GroupSettings {
 // whether those differ. A config that has not changed leaves the setting to the native commands.
 func Updated(s batch.GroupSettings, applied, wanted group.Delivery) (_ batch.GroupSettings, differ bool) {
 	next := s
-	next.Filter, next.DeleteAfter = nil, nil // the shard keeps both
+	next.Filter, next.DeleteAfter, next.Throttle = nil, nil, nil // the shard keeps these
 	if wanted.LockMillis != applied.LockMillis {
 		next.AckWait = ackWait(wanted)
 	}
