@@ -3,7 +3,7 @@
 // Package client is the Go client for Margay. It reads and writes logs in three ways:
 //
 //   - As a stream, with [Client.Publisher] and [Client.Subscribe].
-//   - As a cache of the latest value per key, with [Client.Cache].
+//   - As a cache of the latest value per key, with [Client.Cache]. [Cache.WithLock] uses a key as a lock.
 //   - As a work queue with consumer groups, with [Client.Queue].
 //
 // To create logs or change their settings, use [margay.dev/client/admin]. To run a node inside a

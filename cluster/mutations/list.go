@@ -57,6 +57,7 @@ func mutations() []mutation {
 	}
 	all = append(all, fileReplacementRules()...)
 	all = append(all, idleRules()...)
+	all = append(all, lockRules()...)
 	all = append(all, peerStallRules()...)
 	all = append(all, auditRules()...)
 	all = append(all, importerRules()...)

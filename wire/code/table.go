@@ -43,6 +43,6 @@ var table = [...]struct {
 	Deleted:          {"deleted", ClassFatal, "The log or the durable subscription was deleted while it was in use.", "stop using it; a new one of the same name shares nothing with it"},
 	TakenOver:        {"taken_over", ClassFatal, "Another subscriber has opened the durable subscription.", "leave it to the new subscriber, or subscribe again to take it back"},
 	NotANumber:       {"not_a_number", ClassFatal, "The value to increment is not a signed 64-bit decimal integer, or the sum overflows.", "set the key to an integer, or use a smaller increment"},
-	NoLongerOwner:    {"no_longer_owner", ClassFatal, "The claim has ended: it expired, or the message was settled or redelivered.", "stop processing the message; its current holder settles it"},
+	NoLongerOwner:    {"no_longer_owner", ClassFatal, "The claim has ended: it expired, or the message was settled or redelivered. Or a lock was lost.", "stop the work; another holder may have taken it over"},
 	ReadOnly:         {"read_only", ClassRefused, "An operator has made the node or cluster read-only, usually to switch to another site.", "connect to the new site, or wait until an operator lifts the read-only mode"},
 }
