@@ -18,6 +18,7 @@ import (
 	"margay.dev/cmd/internal/cli"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/cmd/internal/work"
 )
 
 // versionFile holds the version of this source. In a released module, the commit follows.
@@ -54,6 +55,7 @@ func run() int {
 		Getenv:  os.Getenv,
 		Environ: func() []string { return slices.Clone(environ) },
 		Hangups: hangups,
+		Signals: work.CatchSignals,
 		Version: cmp.Or(version, sourceVersion), Commit: cmp.Or(commit, sourceCommit),
 		Executable: executable,
 

@@ -27,6 +27,8 @@ func adviseGrant(cmd *cobra.Command, r *exit.Report) {
 		right = "consume on the log"
 	case "pub", "push", "call":
 		right = "publish on the log"
+	case "lock":
+		right = "write and read on the cache"
 	case "trim", "queue purge":
 		right = "manage on the log"
 	default:

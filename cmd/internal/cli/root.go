@@ -65,6 +65,9 @@ func Main(ctx context.Context, p command.Process) int {
 		a.Succeeded()
 		return exit.Done
 	}
+	if status, passedOn := errors.AsType[exit.Status](err); passedOn {
+		return int(status)
+	}
 	r := exit.Describe(err, effectOf(cmd))
 	adviseGrant(cmd, &r)
 	r.What, r.Coded, r.Do = a.conn.WithRealNames(r.What), a.conn.WithRealNames(r.Coded), a.conn.WithRealNames(r.Do)

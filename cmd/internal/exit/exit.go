@@ -29,6 +29,11 @@ const (
 	ErrorReply  = 6 // a call's worker replied with an error
 )
 
+// Status is the exit status of a user's command, which margay passes on as its own, without a report.
+type Status int
+
+func (s Status) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
+
 // Effect is what a command does to data. The same error is harmless for a reader, but may leave a
 // writer's outcome unknown.
 type Effect uint8

@@ -11,4 +11,12 @@ import (
 
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
+// passedSignals returns the signals that [CatchSignals] delivers.
+func passedSignals() []os.Signal {
+	return []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2}
+}
+
+// droppedSignals returns Ctrl-Z, which would stop the wrapper and leave its command running.
+func droppedSignals() []os.Signal { return []os.Signal{syscall.SIGTSTP} }
+
 func signalGroup(p *os.Process, s syscall.Signal) error { return syscall.Kill(-p.Pid, s) }

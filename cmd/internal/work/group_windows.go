@@ -11,5 +11,9 @@ func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
 }
 
+func passedSignals() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }
+
+func droppedSignals() []os.Signal { return nil }
+
 // signalGroup kills the command at once, because Windows has no SIGTERM. Its children keep running.
 func signalGroup(p *os.Process, _ syscall.Signal) error { return p.Kill() }

@@ -2,7 +2,7 @@
 
 // Package work runs a command for one message and maps its exit status to an outcome. The command
 // gets the value on standard input and the metadata in its environment. Stopping a command stops
-// its whole process group.
+// its whole process group. [Command.Wrap] runs a command that has no message.
 package work
 
 import (

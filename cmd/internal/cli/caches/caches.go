@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package caches implements the commands that read, write and watch a cache's keys. Package logs
-// has those that create, change and delete a cache.
+// Package caches implements the commands that read, write, watch and lock a cache's keys. Package
+// logs has those that create, change and delete a cache.
 package caches
 
 import (
@@ -47,5 +47,6 @@ func Commands(
 		a.namingKeys(a.incrCommand(), 1),
 		a.namingKeys(a.touchCommand(), 1),
 		records.Decodable(a.namingKeys(a.watchCommand(), 0)),
+		a.lockCommand(),
 	}
 }

@@ -26,6 +26,9 @@ type Process struct {
 	Streams    output.Streams
 	// Hangups starts delivering reload signals while a node runs. If nil, there are none.
 	Hangups func() (signals <-chan os.Signal, stop func())
+	// Signals starts delivering the signals that a wrapper passes on to its child. They then no longer end or
+	// stop the process. If nil, there are none.
+	Signals func() (signals <-chan os.Signal, stop func())
 	// SurviveClosedPipes makes a write to a closed standard output or error fail, instead of killing the process.
 	// It may be nil.
 	SurviveClosedPipes func()
