@@ -232,11 +232,11 @@ tasks:
       - task: test-poison
 
   test-sweep:
-    desc: check that each fault of `margay cluster sweep` exposes its bug in examples/billing, and passes the correction; needs micromamba
+    desc: check that each fault of `margay cluster sweep` exposes its bug in examples/billing and examples/election, and passes the correction; needs micromamba
     deps: [build, sdk-tools]
     env: { MARGAY_TEST_SWEEP: "1", MARGAY_TEST_PYTHON: "{{.PYTHON}}", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
-      - "{{.FRESH}} -parallel 3 ./examples/billing {{.CLI_ARGS}}" # they mostly wait
+      - "{{.FRESH}} -parallel 3 ./examples/billing ./examples/election {{.CLI_ARGS}}" # they mostly wait
 
   test-poison:
     desc: run a job that always fails through every kind of worker; needs Node.js and micromamba

@@ -3,6 +3,7 @@ module margay.dev/examples
 go 1.26.0
 
 require (
+	github.com/jackc/pgx/v5 v5.14.1
 	github.com/twmb/franz-go v1.22.5
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
@@ -10,6 +11,7 @@ require (
 	golang.org/x/sync v0.25.0
 	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0
+	margay.dev/controlplane v0.0.0
 	margay.dev/node v0.0.0
 	margay.dev/otelmargay v0.0.0
 	margay.dev/wire v0.0.0
@@ -46,7 +48,6 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.14.1 // indirect
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/jhump/protoreflect/v2 v2.0.1 // indirect
 	github.com/klauspost/compress v1.21.0 // indirect
@@ -88,7 +89,6 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
-	margay.dev/controlplane v0.0.0 // indirect
 	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
