@@ -44,11 +44,34 @@ func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
 	}
 	// If the limit was lowered, more than one id must expire.
 	if left := t.order[len(t.order)-limit].appendTime + t.window - at; left > 0 {
-		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: "+
-			"raise max_dedup_ids, shorten dedup_window, or add shards", limit, time.Duration(t.window)*time.Microsecond).
+		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
+			limit, time.Duration(t.window)*time.Microsecond, t.remedy()).
 			With(code.DetailLimit, uint64(limit)).Retry(time.Duration(left) * time.Microsecond)
 	}
 	return nil, nil
+}
+
+// The control plane refuses a log's settings beyond these bounds.
+const (
+	highestDedupLimit   = 2_000_000
+	shortestDedupWindow = time.Second
+)
+
+// remedy names the settings that can still make space in a full table. It omits adding shards,
+// which queues and caches cannot do, and which does not help a single key.
+func (t *dedups) remedy() string {
+	canRaise := t.cfg.MaxDedupIDs < highestDedupLimit
+	canShorten := t.cfg.DedupWindow > shortestDedupWindow
+	switch {
+	case canRaise && canShorten:
+		return "raise the log's max_dedup_ids, or shorten its dedup_window"
+	case canRaise:
+		return "raise the log's max_dedup_ids"
+	case canShorten:
+		return "shorten the log's dedup_window"
+	default:
+		return "send fewer records with a dedup id"
+	}
 }
 
 // store remembers the id of an appended record.

@@ -38,7 +38,7 @@ var table = [...]struct {
 	Protocol:         {"protocol", ClassFatal, "The peer violated the protocol, and the connection was closed.", "check that the other end speaks margay, and report it"},
 	Conflict:         {"conflict", ClassFatal, "A comparison failed: the state is not what the request expected.", "read the current state and decide again"},
 	Closed:           {"closed", ClassFatal, "The handle or connection was closed locally.", "open a new one"},
-	TooMany:          {"too_many", ClassRefused, "A count, such as connections, subscriptions or keys, is at its limit.", "close or delete some, or raise the limit"},
+	TooMany:          {"too_many", ClassRefused, "A count, such as connections, subscriptions or keys, is at its limit.", "lower the count or wait until it falls, or raise the limit if it is a setting"},
 	BufferFull:       {"buffer_full", ClassRefused, "The client's publish buffer is full.", "wait for acknowledgements, or enlarge the buffer"},
 	Deleted:          {"deleted", ClassFatal, "The log or the durable subscription was deleted while it was in use.", "stop using it; a new one of the same name shares nothing with it"},
 	TakenOver:        {"taken_over", ClassFatal, "Another subscriber has opened the durable subscription.", "leave it to the new subscriber, or subscribe again to take it back"},
