@@ -108,7 +108,8 @@ func (im *Importer) candidates(ctx context.Context, s Selection) ([]candidate, e
 	for _, g := range inSource {
 		byName[g.Name] = candidate{Listed: g, named: s.names(g.Name)}
 	}
-	maps.DeleteFunc(byName, func(name string, _ candidate) bool { return !s.has(name) })
+	exact := s.exactAmong(append(inSource, inMargay...))
+	maps.DeleteFunc(byName, func(name string, _ candidate) bool { return !exact.has(name) })
 	return slices.SortedFunc(maps.Values(byName), func(a, b candidate) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 

@@ -39,6 +39,23 @@ func (s Selection) has(name string) bool {
 	return matchesAny(s.Patterns, name) && !matchesAny(s.Exclude, name)
 }
 
+// exactAmong returns a selection in which a pattern that is a group's name matches only that group.
+// The pattern "*" keeps its meaning, because a cut-over uses it to check all groups.
+func (s Selection) exactAmong(groups []remote.Listed) Selection {
+	escape := strings.NewReplacer(`\`, `\\`, "[", `\[`, "*", `\*`, "?", `\?`)
+	exact := func(patterns []string) []string {
+		patterns = slices.Clone(patterns)
+		for i, pattern := range patterns {
+			isName := slices.ContainsFunc(groups, func(g remote.Listed) bool { return g.Name == pattern })
+			if isName && pattern != "*" {
+				patterns[i] = escape.Replace(pattern)
+			}
+		}
+		return patterns
+	}
+	return Selection{Patterns: exact(s.Patterns), Exclude: exact(s.Exclude)}
+}
+
 // names reports whether a name is given in full.
 func (s Selection) names(name string) bool { return slices.Contains(s.Patterns, name) }
 

@@ -89,6 +89,22 @@ func TestGroupsThatTheSourceDoesNotList(t *testing.T) {
 	}, kfake.SeedTopics(1, "t"))
 }
 
+func TestGroupsNameSelectsOnlyThatGroup(t *testing.T) {
+	simulate(t, 1, 1, func(r *rig) {
+		ctx := r.t.Context()
+		r.source.produce("t", "a")
+		for _, group := range []string{"g[1]", "g1", "g2", "h?", "h1", "*"} {
+			r.source.commit(group, "t", 1)
+		}
+		noError(r.t, r.copyOnce("t"))
+		for pattern, want := range map[string]string{"g[1]": "[{g[1] 1 false }]", "h?": "[{h? 1 false }]", "g[2]": "[{g2 1 false }]"} {
+			same(r.t, got(r.importer().Move(ctx, only(pattern), false))(r.t), want)
+		}
+		others := kafkaimport.Selection{Patterns: []string{"*"}, Exclude: []string{"g[1]", "g2", "h?"}}
+		same(r.t, got(r.importer().Move(ctx, others, false))(r.t), "[{* 1 false } {g1 1 false } {h1 1 false }]")
+	}, kfake.SeedTopics(1, "t"))
+}
+
 func TestGroupWithAnEmptyName(t *testing.T) {
 	simulate(t, 1, 1, func(r *rig) {
 		ctx := r.t.Context()
