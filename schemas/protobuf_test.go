@@ -92,6 +92,35 @@ func TestAnyOfAnUnknownTypeKeepsItsBytes(t *testing.T) {
 	wantError(t, err, "neither declares nor imports")
 }
 
+func TestValueWithoutAJSONFormIsPrintedPlainly(t *testing.T) {
+	const body = `message A {
+	  Timestamp at = 1; repeated FieldMask masks = 2; map<string, Duration> waits = 3; Value value = 4; Any any = 5; Timestamp ok = 6;
+	}`
+	s := parse(t, schemas.Protobuf, `syntax = "proto3"; package google.protobuf; import "google/protobuf/timestamp.proto";
+	import "google/protobuf/field_mask.proto"; import "google/protobuf/duration.proto"; import "google/protobuf/struct.proto";
+	import "google/protobuf/any.proto";`+body)
+	field := func(number byte, content string) string {
+		return string([]byte{number<<3 | 2, byte(len(content))}) + content
+	}
+	const huge, nan = "\x08\x80\x80\x80\x80\x80\x80\x01", "\x11\x00\x00\x00\x00\x00\x00\xf8\x7f"
+	packed := func(name, content string) string {
+		return field(5, field(1, "x/google.protobuf."+name)+field(2, content))
+	}
+	for payload, want := range map[string]string{
+		field(1, huge): `"at":{"seconds":"4398046511104"}`,
+		field(2, field(1, "address_line_1")) + field(2, field(1, "a_b")) + field(2, field(1, "*")): `"masks":[{"paths":["address_line_1"]},"aB",{"paths":["*"]}]`,
+		field(3, field(1, "k")+field(2, huge)):                                                     `"waits":{"k":{"seconds":"4398046511104"}}`,
+		field(4, field(6, field(1, nan)+field(1, ""))):                                             `"value":[{"number_value":"NaN"},{}]`,
+		packed("A", field(1, huge)):                                                                `"any":{"@type":"x/google.protobuf.A","at":{"seconds":"4398046511104"}}`,
+		packed("Timestamp", huge):                                                                  `"any":{"type_url":"x/google.protobuf.Timestamp","value":"CICAgICAgAE="}`,
+	} {
+		want = `{` + want + `,"ok":"1970-01-01T00:00:01Z"}`
+		if got, err := decode(s, "\x00"+payload+field(6, "\x08\x01")); got != want {
+			t.Errorf("got %s, %v, want %s", got, err, want)
+		}
+	}
+}
+
 func TestRecordWithoutIndexesIsTheFirstMessage(t *testing.T) {
 	s := parse(t, schemas.Protobuf, proto3+`message A { int32 a = 1; string s = 2; bool far = 300; } message B { string b = 1; }`)
 	for payload, want := range map[string]string{

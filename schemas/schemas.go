@@ -255,6 +255,21 @@ func (s *Schema) IsVariantOf(stored *Schema) bool {
 	return s.protobuf != nil && stored.protobuf != nil && s.context == stored.context && s.protobuf.IsVariantOf(stored.protobuf)
 }
 
+// HasProto3Extensions reports whether [Schema.HasExtensionsOf] can hold for this schema.
+func (s *Schema) HasProto3Extensions() bool {
+	return s.protobuf != nil && s.protobuf.HasProto3Extensions()
+}
+
+// HasExtensionsOf reports whether two proto3 schemas with extensions are equal but for the label
+// "optional" of those. It changes no record, and a descriptor loses it. With movedMaps, the schemas
+// may also differ as in [Schema.IsVariantOf].
+func (s *Schema) HasExtensionsOf(stored *Schema, movedMaps bool) bool {
+	if s.protobuf == nil || stored.protobuf == nil || s.context != stored.context {
+		return false
+	}
+	return s.protobuf.HasExtensionsOf(stored.protobuf, movedMaps)
+}
+
 // Size estimates the bytes of memory that the schema holds.
 func (s *Schema) Size() int {
 	const overhead = 4 << 10

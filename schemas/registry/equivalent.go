@@ -28,18 +28,59 @@ func (c *call) repeated(ctx context.Context, d *draft, st *state.State, p *state
 	if v != nil || p.ID != state.NoID || p.GUID != "" || p.Number != 0 {
 		return v, nil
 	}
-	return c.findEquivalent(ctx, d, st, state.Live, d.isSpellingOf)
+	return c.findEquivalent(ctx, d, st, state.Live, d.isSpellingOf, d.hasExtensionsOf(false))
 }
 
-// findEquivalent returns the newest version that matches the draft although its hash differs, or nil. The caller
-// must first look for the draft's own hash, so that a text keeps the id that it has.
-func (c *call) findEquivalent(ctx context.Context, d *draft, st *state.State, f state.Filter, matches matcher) (*state.Version, error) {
+// findEquivalent returns a version that matches the draft although its hash differs, or nil. It tries the ways in
+// order. The caller must first look for the draft's own hash, so that a text keeps the id that it has.
+func (c *call) findEquivalent(ctx context.Context, d *draft, st *state.State, f state.Filter, ways ...matcher) (*state.Version, error) {
+	for _, meant := range c.meantMetadata(d, st) {
+		for _, matches := range ways {
+			v, err := c.findNewest(ctx, d, st, f, meant, matches)
+			if v != nil || err != nil {
+				return v, err
+			}
+		}
+	}
+	return nil, nil //nolint:nilnil // a miss is not an error for a registration
+}
+
+// meantMetadata returns the metadata that a draft can mean, in order of preference. As in Confluent's registry, a
+// draft without any also means that of the subject's latest version.
+func (c *call) meantMetadata(d *draft, st *state.State) []*metadata {
+	meant := []*metadata{&d.request.Metadata}
+	if !d.request.Metadata.empty() {
+		return meant
+	}
+	latest, err := st.Version(c.subject, state.Latest, state.Live)
+	if err != nil {
+		return meant
+	}
+	stored, err := st.Schema(latest.ID)
+	if err != nil {
+		return meant // findNewest reports it
+	}
+	inherited := metadataOf(stored)
+	delete(inherited.Properties, versionProperty) // it would exclude the earlier versions
+	if inherited.empty() {
+		return meant
+	}
+	return append(meant, &inherited)
+}
+
+func metadataOf(stored *state.Schema) (m metadata) {
+	_ = json.Unmarshal(stored.Metadata, &m) // it stays empty if the schema has none
+	return m
+}
+
+// findNewest returns the newest version that has the meant metadata and matches the draft, or nil.
+func (c *call) findNewest(ctx context.Context, d *draft, st *state.State, f state.Filter, meant *metadata, matches matcher) (*state.Version, error) {
 	for v := range st.NewestFirst(c.subject, f) {
 		stored, err := st.Schema(v.ID)
 		if err != nil {
 			return nil, err
 		}
-		if stored.Format != d.source.Format || !d.request.Metadata.finds(stored, v.Number) {
+		if stored.Format != d.source.Format || !meant.finds(stored, v.Number) {
 			continue
 		}
 		found, err := matches(ctx, st, stored)
@@ -66,8 +107,7 @@ func (m *metadata) finds(stored *state.Schema, number int) bool {
 	if m.empty() && (stored.Imported || len(stored.Metadata) == 0) {
 		return true
 	}
-	var theirs metadata
-	_ = json.Unmarshal(stored.Metadata, &theirs) // it stays empty if the schema has none
+	theirs := metadataOf(stored)
 	has, numbered := theirs.Properties[versionProperty]
 	if !numbered {
 		has = strconv.Itoa(number)
@@ -130,6 +170,25 @@ func (d *draft) isRelabelledVariantOf(ctx context.Context, st *state.State, stor
 		return false, err
 	}
 	return relabelled.IsVariantOf(parsed), nil
+}
+
+// hasExtensionsOf returns a [matcher] for a Protobuf schema that differs in the labels of its extensions, and with
+// movedMaps also as in [draft.isVariantOf].
+func (d *draft) hasExtensionsOf(movedMaps bool) matcher {
+	return func(ctx context.Context, st *state.State, stored *state.Schema) (bool, error) {
+		if !d.parsed.HasProto3Extensions() {
+			return false, nil // most schemas need no parse of the stored versions
+		}
+		parsed, err := d.server.parseStored(ctx, st, stored)
+		if err != nil {
+			return false, err
+		}
+		relabelled, err := d.withMetadataOf(ctx, stored)
+		if err != nil {
+			return false, err
+		}
+		return relabelled.HasExtensionsOf(parsed, movedMaps), nil
+	}
 }
 
 func (d *draft) withMetadataOf(ctx context.Context, stored *state.Schema) (relabelled *schemas.Schema, err error) {

@@ -158,10 +158,9 @@ func (c *call) find(ctx context.Context, d *draft, st *state.State, schema *stat
 	if d.parsed.HasVariants() {
 		ways = []matcher{d.isVariantOf, d.isSpellingOf, d.isRelabelledVariantOf}
 	}
-	for _, matches := range ways {
-		if v, err := c.findEquivalent(ctx, d, st, c.filter(), matches); v != nil || err != nil {
-			return v, err
-		}
+	ways = append(ways, d.hasExtensionsOf(false), d.hasExtensionsOf(true))
+	if v, err := c.findEquivalent(ctx, d, st, c.filter(), ways...); v != nil || err != nil {
+		return v, err
 	}
 	return nil, notFound
 }

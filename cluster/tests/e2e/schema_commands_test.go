@@ -120,7 +120,7 @@ func TestSchemaCommands(t *testing.T) {
 	if err := os.WriteFile(file, []byte(savedOnWindows(orderV1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.expect(0, "", "schema check a/b "+file, "compatible")
+	s.expect(0, "", "schema check a/b "+file, "compatible", "a/b has no versions")
 	id := strings.TrimSpace(s.expect(0, "", "schema register a/b -o raw "+file))
 	s.expect(0, orderV1, "schema register a/b -", "version 1, id "+id)
 	s.expect(0, "", "schema show -o raw --id "+id, orderV1)

@@ -10,13 +10,14 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"margay.dev/cluster/bubble"
+	"margay.dev/schemas"
 )
 
 // A producer that has not changed must keep its id, because the id is part of each key.
 func TestUnchangedProducerKeepsItsID(t *testing.T) {
 	bubble.Run(t, 1, func(t *testing.T, b *bubble.Bubble) {
 		c := startJoined(t, b)
-		for _, check := range []func(*testing.T, site){checkInlined, checkMetadata, checkTwoTexts, checkOptions, checkLostID} {
+		for _, check := range []func(*testing.T, site){checkInlined, checkMetadata, checkTwoTexts, checkOptions, checkExtensions, checkLostID} {
 			check(t, c.site)
 		}
 	})
@@ -95,11 +96,20 @@ func checkMetadata(t *testing.T, s site) {
 	fails(t, errOf(cl.LookupSchema(ctx, "numbered", withProperties(record("o"), map[string]string{"owner": "y"}))), 40403)
 	fails(t, errOf(cl.LookupSchema(ctx, "numbered", withProperties(record("n"), map[string]string{"confluent:version": "4"}))), 40403)
 
-	// Without an import, other metadata is still another version.
-	owned := got(cl.CreateSchema(ctx, "owned", withProperties(record("p"), map[string]string{"owner": "x"})))(t)
+	// Without an import, a text alone means the latest version's metadata, unless it has a version of its own.
+	ownedBy := func(owner, field string) sr.Schema {
+		return withProperties(record(field), map[string]string{"owner": owner})
+	}
 	plain := got(cl.CreateSchema(ctx, "owned", record("p")))(t)
-	same(t, plain.Version, owned.Version+1)
-	resolves(t, s, "owned", withProperties(record("p"), map[string]string{"confluent:version": "2"}), plain.ID)
+	got(cl.CreateSchema(ctx, "owned", ownedBy("x", "p")))(t)
+	older := got(cl.CreateSchema(ctx, "owned", ownedBy("x", "q")))(t)
+	latest := got(cl.CreateSchema(ctx, "owned", ownedBy("x", "r")))(t)
+	resolves(t, s, "owned", record("p"), plain.ID)
+	resolves(t, s, "owned", record("q"), older.ID)
+	resolves(t, s, "owned", record("r"), latest.ID)
+	resolves(t, s, "owned", withProperties(record("p"), map[string]string{"confluent:version": "1"}), plain.ID)
+	same(t, got(cl.CreateSchema(ctx, "owned", ownedBy("y", "r")))(t).Version, latest.Version+1)
+	fails(t, errOf(cl.LookupSchema(ctx, "owned", record("q"))), 40403)
 
 	// Go's serializer also moves maps.
 	const nested, field = `message N {} `, `map<int32, int32> m = 1; `
@@ -132,6 +142,31 @@ func checkOptions(t *testing.T, s site) {
 	resolves(t, s, "options", undeclared, 31)
 	debezium := file(`(confluent.field_meta) = { params: [{ key: "connect.type", value: "int16" }] }`)
 	same(t, got(cl.CreateSchema(ctx, "options", debezium))(t).Version, 2)
+}
+
+// A descriptor's text loses the label of a proto3 extension, which means nothing.
+func checkExtensions(t *testing.T, s site) {
+	cl, ctx := s.owner(), t.Context()
+	file := func(extension, body string) sr.Schema {
+		return sr.Schema{Type: sr.TypeProtobuf, Schema: `syntax = "proto3"; import "google/protobuf/descriptor.proto"; ` +
+			`extend google.protobuf.FieldOptions { ` + extension + ` = 50001; } message M { ` + body + ` }`}
+	}
+	descriptor := func(text sr.Schema) sr.Schema {
+		parsed := got(schemas.Parse(schemas.Source{Format: schemas.Protobuf, Text: text.Schema}, nil))(t)
+		return sr.Schema{Type: sr.TypeProtobuf, Schema: parsed.Descriptor()}
+	}
+	const nested, field = `message N {} `, `map<int32, int32> m = 1; `
+	text := file("optional string note", nested+field)
+	id := got(cl.CreateSchema(ctx, "extended", text))(t).ID
+	resolves(t, s, "extended", descriptor(text), id)
+	moved := descriptor(file("optional string note", field+nested))
+	same(t, got(cl.LookupSchema(ctx, "extended", moved))(t).ID, id)
+	fails(t, errOf(cl.LookupSchema(ctx, "extended", descriptor(file("optional bytes note", nested+field)))), 40403)
+	resolves(t, s, "described", text, got(cl.CreateSchema(ctx, "described", descriptor(text)))(t).ID)
+
+	// The label of a message's own field does change its records.
+	got(cl.CreateSchema(ctx, "present", file("string note", "optional int32 n = 1;")))(t)
+	fails(t, errOf(cl.LookupSchema(ctx, "present", file("string note", "int32 n = 1;"))), 40403)
 }
 
 // This follows the reference's steps for a schema that a restore has lost with two versions of its reference.

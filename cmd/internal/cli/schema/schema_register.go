@@ -97,6 +97,10 @@ invalid or incompatible, the command gives the reasons and exits with code 4.
 				Details: map[string][]string{"reasons": reasons},
 			}
 		}
+		// The verdict stands even if this lookup fails, as it may for a login that can only check.
+		if _, err := c.Versions(ctx, args[0], false); errors.Is(err, code.NotFound) {
+			a.Warn("warning: subject %s has no versions, so every valid schema is compatible; check its name", args[0])
+		}
 		return a.PrintOutcome(map[string]bool{"compatible": true}, "compatible", "the schema is compatible with "+a.Bold(args[0]))
 	})
 }

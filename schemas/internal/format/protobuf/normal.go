@@ -20,7 +20,7 @@ import (
 
 // normalForm returns the file's descriptor as a JSON value, without what differs between the
 // clients that send one .proto file: comments, the file's name, and the order of all declarations
-// other than messages and enum values. It also sets s.unplaced.
+// other than messages and enum values. It also sets s.unplaced and s.unlabelled.
 func (s *Schema) normalForm() (any, error) {
 	// A round trip gives custom options one representation, however the compiler has stored them.
 	raw, err := s.marshal()
@@ -46,11 +46,16 @@ func (s *Schema) normalForm() (any, error) {
 		sortByName(service.Method)
 	}
 	sortScope(file.MessageType, file.EnumType, file.Extension)
-	form := messageValue(file.ProtoReflect())
-	if len(s.uncompiled) > 0 {
-		form["uncompiled_options"] = s.uncompiled
-	}
+	form := s.unplacedForm(file)
 	s.unplaced = sha256.Sum256([]byte(jsontext.Canonical(form)))
+	// The form keeps the labels, because stored ids derive from it.
+	extensions := appendExtensions(slices.Clone(file.GetExtension()), file.GetMessageType())
+	if file.GetSyntax() == "proto3" && len(extensions) > 0 {
+		for _, extension := range extensions {
+			extension.Proto3Optional = nil
+		}
+		s.unlabelled = sha256.Sum256([]byte(jsontext.Canonical(s.unplacedForm(file))))
+	}
 	// Producers number messages by their own file, and consumers by the registry's text.
 	if len(s.indexes) > 0 {
 		form["indexes"] = s.indexes
@@ -59,6 +64,39 @@ func (s *Schema) normalForm() (any, error) {
 		form["java_indexes"] = s.javaIndexes
 	}
 	return form, nil
+}
+
+func (s *Schema) unplacedForm(file *descriptorpb.FileDescriptorProto) map[string]any {
+	form := messageValue(file.ProtoReflect())
+	if len(s.uncompiled) > 0 {
+		form["uncompiled_options"] = s.uncompiled
+	}
+	return form
+}
+
+// appendExtensions appends the extensions that messages declare, at any depth.
+func appendExtensions(dst []*descriptorpb.FieldDescriptorProto, messages []*descriptorpb.DescriptorProto) []*descriptorpb.FieldDescriptorProto {
+	for _, message := range messages {
+		dst = append(dst, message.GetExtension()...)
+		dst = appendExtensions(dst, message.GetNestedType())
+	}
+	return dst
+}
+
+// HasProto3Extensions reports whether the file is proto3, and declares an extension.
+func (s *Schema) HasProto3Extensions() bool { return s.unlabelled != [sha256.Size]byte{} }
+
+// HasExtensionsOf reports whether two proto3 files differ only in the labels of their extensions, and
+// with movedMaps also as in [Schema.IsVariantOf].
+func (s *Schema) HasExtensionsOf(stored *Schema, movedMaps bool) bool {
+	switch {
+	case !s.HasProto3Extensions() || s.unlabelled != stored.unlabelled:
+		return false
+	case movedMaps:
+		return s.canBeMovedFrom(stored)
+	default:
+		return maps.Equal(s.indexes, stored.indexes) && maps.Equal(s.javaIndexes, stored.javaIndexes)
+	}
 }
 
 // HasVariants reports whether a message has both a map and a nested message, so that their order
@@ -78,7 +116,11 @@ func (s *Schema) HasVariants() bool {
 // IsVariantOf reports whether a printer can have made one schema from the other, by moving maps or,
 // for a descriptor, by spelling out their entries.
 func (s *Schema) IsVariantOf(stored *Schema) bool {
-	return s.unplaced == stored.unplaced && (s.isDescriptor || maps.Equal(s.javaIndexes, stored.javaIndexes))
+	return s.unplaced == stored.unplaced && s.canBeMovedFrom(stored)
+}
+
+func (s *Schema) canBeMovedFrom(stored *Schema) bool {
+	return s.isDescriptor || maps.Equal(s.javaIndexes, stored.javaIndexes)
 }
 
 func sortByName[T interface{ GetName() string }](items []T) {

@@ -44,6 +44,7 @@ type Schema struct {
 	// the text spells out.
 	indexes, javaIndexes map[string]any
 	unplaced             [sha256.Size]byte // hash of the normal form without them
+	unlabelled           [sha256.Size]byte // unplaced without the labels of extensions; zero if there is no proto3 extension
 	isDescriptor         bool              // it was given as one, by a client that does not normalize
 }
 

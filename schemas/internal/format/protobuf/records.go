@@ -72,7 +72,13 @@ func (s *Schema) decode(dst []byte, candidates []protoreflect.MessageDescriptor,
 	if err := (proto.UnmarshalOptions{Resolver: s.types, AllowPartial: true}).Unmarshal(payload, record); err != nil {
 		return nil, libraryError(err)
 	}
-	text, err := protojson.MarshalOptions{Resolver: anyTypes{s.types}, AllowPartial: true, UseProtoNames: true}.Marshal(record)
+	types := anyTypes{s.types}
+	options := protojson.MarshalOptions{Resolver: types, AllowPartial: true, UseProtoNames: true}
+	text, err := options.Marshal(record)
+	if err != nil { // the view is slower, so only such records get it
+		options.Resolver = plainTypes{types}
+		text, err = options.Marshal(plainView{record, types})
+	}
 	if err != nil {
 		return nil, libraryError(err)
 	}
