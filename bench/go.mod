@@ -51,7 +51,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
-	github.com/jackc/pgx/v5 v5.14.1 // indirect
+	github.com/jackc/pgx/v5 v5.14.1
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/jhump/protoreflect/v2 v2.0.1 // indirect
 	github.com/klauspost/compress v1.21.0 // indirect
@@ -89,7 +89,7 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
-	margay.dev/controlplane v0.0.0 // indirect
+	margay.dev/controlplane v0.0.0
 	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect

@@ -31,7 +31,7 @@ func TestGuideShowsThisPackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range append(files, "../tracing/main.go") {
+	for _, name := range append(files, "../tracing/main.go", "../signup/main.go") {
 		sources.WriteString(unindented(t, name))
 	}
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module

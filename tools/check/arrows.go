@@ -54,6 +54,7 @@ var arrows = []arrow{
 	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "node", "otelmargay", "wire"}},
 	{"examples/data", nil},
+	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest"}}, // its test needs a Postgres
 }
 
 // ban lists the external packages that non-test code below some folders may not import.

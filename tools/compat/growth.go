@@ -19,8 +19,8 @@ const exceptionsName = "api-exceptions.txt"
 
 // forApplications lists the packages that may gain names freely. ARCHITECTURE.md names them too.
 var forApplications = []string{
-	"margay.dev/client", "margay.dev/client/admin", "margay.dev/wire/code", "margay.dev/wire/control",
-	"margay.dev/otelmargay", "margay.dev/cluster", "margay.dev/cluster/margaytest",
+	"margay.dev/client", "margay.dev/client/admin", "margay.dev/client/outbox", "margay.dev/wire/code",
+	"margay.dev/wire/control", "margay.dev/otelmargay", "margay.dev/cluster", "margay.dev/cluster/margaytest",
 }
 
 const wayOut = `A release would freeze these names, although applications do not need them. For each one:

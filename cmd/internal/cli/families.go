@@ -17,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/cli/logs"
 	"margay.dev/cmd/internal/cli/manifests"
 	"margay.dev/cmd/internal/cli/operate"
+	"margay.dev/cmd/internal/cli/outbox"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/queues"
 	"margay.dev/cmd/internal/cli/records"
@@ -40,6 +41,7 @@ func (a *app) addFamilies(root *cobra.Command) {
 	root.AddCommand(streams.Commands(term, conn, global, printer, encoders, source)...)
 	root.AddCommand(caches.Commands(term, conn, global, process, printer, encoders, source)...)
 	root.AddCommand(queues.Commands(term, conn, global, process, printer, encoders, source)...)
+	root.AddCommand(outbox.Commands(term, conn)...)
 	root.AddCommand(schema.Commands(term, conn, global, process, opener)...)
 	root.AddCommand(kafka.Commands(term, conn, global, process.Getenv)...)
 	root.AddCommand(access.Commands(term, conn)...)

@@ -22,7 +22,7 @@ var helpGroups = []struct{ title, commands string }{
 	{"Run Margay:", "demo serve cluster broker controlplane cert config"},
 	{"Publish and subscribe (streams):", "stream pub sub trim schema"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch lock"},
-	{"Distribute work (queues):", "queue push call reply consume work group deadletter schedule"},
+	{"Distribute work (queues):", "queue push call reply consume work group deadletter schedule outbox"},
 	{"Monitor and repair:", "status top usage lag probe node shard move event catalog tier connection kafka-group kafka-import key-placement backup restore standby read-only log debug"},
 	{"Manage tenants and access:", "tenant namespace key role provider token signing-key ca quota audit export apply"},
 	{"Measure and test:", "bench sim"},
