@@ -6,8 +6,9 @@
 //   - As a cache of the latest value per key, with [Client.Cache]. [Cache.WithLock] uses a key as a lock.
 //   - As a work queue with consumer groups, with [Client.Queue].
 //
-// To create logs or change their settings, use [margay.dev/client/admin]. To run a node inside a
-// test, use [margay.dev/cluster/margaytest].
+// To create logs or change their settings, use [margay.dev/client/admin]. To publish as part of a
+// Postgres transaction, use [margay.dev/client/outbox]. To run a node inside a test,
+// use [margay.dev/cluster/margaytest].
 //
 // # Connecting
 //

@@ -56,6 +56,7 @@ func mutations() []mutation {
 		all = append(all, part...)
 	}
 	all = append(all, fileReplacementRules()...)
+	all = append(all, postgresOutboxRules()...)
 	all = append(all, idleRules()...)
 	all = append(all, lockRules()...)
 	all = append(all, peerStallRules()...)

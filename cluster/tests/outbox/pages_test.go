@@ -17,9 +17,9 @@ import (
 
 // pageCounter is a tracer that counts the pages of the table and its indexes that each statement touches.
 type pageCounter struct {
-	t     *testing.T
-	mu    sync.Mutex
-	pages map[string][]int // by the part that identifies the statement
+	t       *testing.T
+	mu      sync.Mutex
+	pages   map[string][]int // by the part that identifies the statement
 	hasRead bool
 }
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -289,13 +290,11 @@ type pausedRelay struct {
 func (r *rig) pauseBefore(statement string) pausedRelay {
 	r.t.Helper()
 	reached, resumed := make(chan *pgx.Conn, 1), make(chan struct{})
-	var first sync.Once
+	var paused atomic.Bool
 	db := open(r.t, r.url, beforeStatement(func(conn *pgx.Conn, sql string) {
-		if strings.Contains(sql, statement) {
-			first.Do(func() {
-				reached <- conn
-				<-resumed
-			})
+		if strings.Contains(sql, statement) && !paused.Swap(true) {
+			reached <- conn
+			<-resumed
 		}
 	}))
 	p := pausedRelay{relay: startRelay(r.t, db, r.node.Connect(), outbox.Config{Once: true})}
