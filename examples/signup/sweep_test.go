@@ -40,7 +40,6 @@ func TestSweepPassesOnlyWithTheOutbox(t *testing.T) {
 		if err := json.Unmarshal(output, &report); err != nil || report.Verdict != verdict || !strings.Contains(string(output), evidence) {
 			t.Fatalf("want %s with %q: %v\n%s", verdict, evidence, err, output)
 		}
-		t.Logf("%s", output)
 	}
 	const crash = "crash before publish welcomes #2"
 	t.Run("outbox", func(t *testing.T) { sweep(t, "", "passed", crash, "--minutes", "0") })

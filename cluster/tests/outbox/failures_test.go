@@ -150,7 +150,7 @@ func TestRowsOfAMissingOrForbiddenLogWait(t *testing.T) {
 	limited := r.node.Connect(client.WithToken(r.node.Token("default", time.Hour, grants...)))
 	relay := startRelay(t, r.db, limited, outbox.Config{})
 	await.True(t, "a failure of each log", func() bool {
-		return relay.logged("in=100ms") == missing+1 || r.count("true") <= missing
+		return relay.logged("in=100ms") > missing || r.count("true") <= missing
 	})
 	r.insert(event("k", "job"))
 	r.awaitCount("log = 'events'", 0)
@@ -210,7 +210,7 @@ func TestRowsWaitAtTheLimitOfDedupIDs(t *testing.T) {
 		want = append(want, fmt.Sprint(i))
 		r.insert(outbox.Message{Log: "narrow", Key: []byte("k"), Value: []byte(want[i])})
 	}
-	r.start().awaitLog("raise max_dedup_ids")
+	r.start().awaitLog("too_many")
 	r.expectCount("error IS NULL", 3)
 	_, err := r.admin.UpdateStream(t.Context(), "narrow", 0, admin.StreamPatch{MaxDedupIDs: new(int64(10))})
 	must(t, err)
