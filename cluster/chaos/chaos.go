@@ -176,6 +176,7 @@ func (r *run) rounds(ctx context.Context) error {
 		if err := r.sampleUsage(ctx); err != nil {
 			return err
 		}
+		r.load.setClocksStep(false) // an earlier round's steps have been undone
 		first := len(r.report.Faults)
 		// A crash must be noticed before restore starts the process again.
 		err := errors.Join(r.inject(ctx, next), r.crashes(ctx), restore(ctx, r.cluster))

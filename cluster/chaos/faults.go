@@ -152,6 +152,7 @@ func (t target) wipe(ctx context.Context) (string, error) {
 }
 
 func (t target) stepClock(context.Context) (string, error) {
+	t.run.load.setClocksStep(true)
 	step := pick(t.rng, []time.Duration{-maxClockStep, -3 * time.Second, 3 * time.Second, maxClockStep})
 	return fmt.Sprintf("%s by %+.0fs", t.broker, step.Seconds()), t.SetClock(step, t.broker)
 }

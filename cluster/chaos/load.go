@@ -40,6 +40,7 @@ type load struct {
 	program   *program
 	recreated *workload.Kafka // nil without Kafka clients
 	growing   *workload.Kafka // likewise
+	locks     *workload.Locks // nil without the cache workload
 	unrouted  bool            // the cluster has refused filters and calls
 }
 
@@ -79,6 +80,11 @@ func (l *load) start(ctx context.Context, cfg *Config, c *local.Cluster, stop fu
 				return err
 			}
 			l.workloads = append(l.workloads, namedWorkload{preset, w})
+		}
+	}
+	if cfg.Workload == control.PresetCache || cfg.Workload == Mixed {
+		if err := l.startLocks(ctx, c, cfg.Seed); err != nil {
+			return err
 		}
 	}
 	if cfg.Workload == control.PresetQueue || cfg.Workload == Mixed {
