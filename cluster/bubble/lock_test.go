@@ -34,6 +34,7 @@ func TestLockIsHeldUntilItsFunctionReturns(t *testing.T) {
 		first.wantToKeep()
 
 		first.cancel()
+		first.await(first.ended, "the context did not end")
 		time.Sleep(2 * lockTTL)
 		if !errors.Is(first.cause, context.Canceled) || closed(next.started) {
 			t.Fatalf("during a shutdown, the cause is %v, and the next holder has started: %t", first.cause, closed(next.started))

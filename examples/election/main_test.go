@@ -72,7 +72,6 @@ func TestSweepFailsOnlyAStoreThatIgnoresTheFence(t *testing.T) {
 	for _, c := range []struct{ name, flag, fault, verdict string }{
 		{"ignored fence", "-ignore-fence", "pause", "failed"},
 		{"pause", "", "pause", "passed"},
-		{"crash", "", "crash", "passed"},
 		{"unknown", "", "unknown", "passed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -3,6 +3,7 @@
 package queues_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -62,6 +63,12 @@ func requestLimits() []limitCase {
 		boundary("MaxLast", code.TooLarge, "last", batch.MaxLast, batch.MaxLast-256, func(w *world, n int) error { return errOf(w.tryLastRecord(n)) }),
 		boundary("maxQueueRecords", code.TooLarge, "1048576", client.QueueLimits(1<<20+1, 0), client.QueueLimits(1<<20, 0), (*world).trySubscribe),
 		boundary("maxQueueBytes", code.TooLarge, "67108864", client.QueueLimits(0, 64<<20+1), client.QueueLimits(0, 64<<20), (*world).trySubscribe),
+		boundary("minLockTTL", code.BadRequest, "2s", 2*time.Second-1, 2*time.Second, func(w *world, ttl time.Duration) error {
+			name := fmt.Sprint("locks-", ttl.Milliseconds())
+			w.must(errOf(w.n.API().CreateCache(w.promptly(), "default", "default", control.CacheSpec{Name: name})))
+			idle := func(context.Context, client.LockFence) error { return nil }
+			return w.c.Cache(name).WithLock(w.promptly(), "k", idle, client.LockTTL(ttl))
+		}),
 		boundary("maxAhead", code.BadRequest, "time", 25*time.Hour, 23*time.Hour, func(w *world, d time.Duration) error {
 			return w.trySubscribe(client.FromTime(time.Now().Add(d)))
 		}),
