@@ -216,6 +216,7 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	if err := tx.PutExported(e.Rows, own, renamed); err != nil {
 		return err
 	}
+	tx.AuditRestore(e.Rows)
 	tx.RaiseFormat(p.Format(), 0) // last, so that it replaces an exported raise that was unfinished
 	return nil
 }

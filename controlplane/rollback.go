@@ -58,6 +58,7 @@ func (g *grantor) recordForks(ctx context.Context) (changed bool, err error) {
 	err = g.store.Transact(ctx, func(tx *store.Tx) error {
 		if isCopy := tx.Meta.Mark != "" && tx.Meta.Mark != fileMark(g.path); isCopy {
 			changed = tx.ForkLogs()
+			tx.AuditRestore(nil)
 		}
 		return nil
 	})

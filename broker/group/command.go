@@ -4,6 +4,7 @@ package group
 
 import (
 	"math"
+	"reflect"
 
 	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire/batch"
@@ -79,6 +80,8 @@ type Done struct {
 	Count   uint64 // groups or messages that it changed
 	Again   bool   // it was applied before
 	Created bool
+	// Unchanged is set if an Update, Pause or Resume found the settings as it would leave them.
+	Unchanged bool
 }
 
 // commands applies each [Command] once.
@@ -118,12 +121,14 @@ func (c *commands) do(x *Command) (*Done, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
+	before := *g.settings
 	n, err := c.doTo(g, x)
 	if err != nil {
 		return nil, err
 	}
 	g.charge(g.usage())
-	return &Done{Group: g.id, Count: n}, nil
+	configures := x.Op == Update || x.Op == Pause || x.Op == Resume
+	return &Done{Group: g.id, Count: n, Unchanged: configures && reflect.DeepEqual(before, *g.settings)}, nil
 }
 
 // target returns the existing group that a command names.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/internal/audit"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -33,8 +33,8 @@ func (l *lane) record(log batch.LogID, c audit.Command, elements ...string) audi
 	return cfg.Audit.Begin(c)
 }
 
-func onShard(action string, shard uint32, detail string) audit.Command {
-	return audit.Command{Action: action, HasShard: true, Shard: shard, Detail: detail}
+func onShard(action string, number uint32, detail string) audit.Command {
+	return audit.Command{Action: action, HasShard: true, Shard: number, Detail: detail}
 }
 
 func (l *lane) recordTrim(f *wire.Trim) audit.Finish {
@@ -71,10 +71,27 @@ func (l *lane) recordGroupCommand(f *wire.GroupCommand) audit.Finish {
 		action = audit.ResetGroup
 	case wire.GroupDiscard:
 		action, detail = audit.DiscardDeadLetters, "offsets="+offsetsText(f.Offsets)
-	case wire.GroupCreate, wire.GroupUpdate, wire.GroupPause, wire.GroupResume, wire.GroupRedrive, wire.GroupCancel, wire.GroupReschedule:
+	case wire.GroupUpdate:
+		action, detail = audit.UpdateGroup, settingsText(&f.Settings, f.Keep)
+	case wire.GroupPause:
+		action = audit.PauseGroup
+	case wire.GroupResume:
+		action = audit.ResumeGroup
+	case wire.GroupCreate, wire.GroupRedrive, wire.GroupCancel, wire.GroupReschedule:
 		return func(error) {}
 	}
 	return l.record(f.Log, onShard(action, f.Shard, detail), "groups", f.Group)
+}
+
+// groupResult returns the argument for the [audit.Finish] of a group command.
+func groupResult(op wire.GroupOp, a *shard.Answer) error {
+	switch {
+	case a.Err != nil:
+		return a.Err
+	case a.Done.Unchanged, op == wire.GroupDiscard && a.Done.Count == 0:
+		return audit.ErrUnchanged
+	}
+	return nil
 }
 
 func timeText(unixMicro int64) string {
@@ -104,12 +121,4 @@ func offsetsText(offsets []uint64) string {
 		texts[i] = strconv.FormatUint(offsets[i], 10)
 	}
 	return strings.Join(texts, "+")
-}
-
-// asError keeps a nil pointer from becoming an error.
-func asError(err *code.Error) error {
-	if err == nil {
-		return nil
-	}
-	return err
 }

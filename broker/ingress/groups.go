@@ -167,7 +167,7 @@ const readMessagesWithin = 10 * time.Second
 func (l *lane) command(corr uint64, s *host.Shard, f *wire.GroupCommand, x *shard.GroupCommand) {
 	finish := l.recordGroupCommand(f) // on the lane's goroutine, so that a later command cannot overtake this one
 	to := host.Func(func(a shard.Answer) {
-		finish(asError(a.Err))
+		finish(groupResult(f.Op, &a))
 		if a.Err != nil {
 			l.sendError(corr, a.Err)
 			return

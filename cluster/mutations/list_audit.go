@@ -82,6 +82,24 @@ func auditRules() []mutation {
 			caught: by(folder, "TestEntryWaitsForItsSlowestShard"),
 		},
 		{
+			name: "audit-count-different-results-together",
+			why:  "A command that took effect would be counted in the entry of a failure.",
+			file: folder + "/repeats.go",
+			old:  "result: e.stored.Result, partial: e.results.failed > 0}",
+			new:  "}",
+
+			caught: by(folder, "TestSummaryCountsOnlyOneResult"),
+		},
+		{
+			name: "audit-drain-without-the-outbox",
+			why:  "A broker would be removed with entries that only it has.",
+			file: "controlplane/internal/coordinator/handler.go",
+			old:  "out.Draining = st.Nodes[from.node].Draining",
+			new:  "out.Draining = false",
+
+			caught: by("cluster/bubble", "TestDrainForwardsCountedAuditEntries"),
+		},
+		{
 			name: "audit-store-a-repeated-entry",
 			why:  "A broker sends an entry again after a crash or a lost response.",
 			file: "controlplane/internal/store/audit.go",

@@ -7,6 +7,7 @@ package audit
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -37,6 +38,9 @@ const (
 	DeleteCursor       = "delete-cursor"
 	DeleteSchedule     = "delete-schedule"
 	DeleteGroup        = "delete-group"
+	UpdateGroup        = "update-group-settings"
+	PauseGroup         = "pause-group"
+	ResumeGroup        = "resume-group"
 	SeekGroup          = "seek-group"
 	ResetGroup         = "reset-group"
 	DiscardDeadLetters = "discard-dead-letters"
@@ -51,6 +55,8 @@ const (
 	SetSchemaMode       = "set-schema-mode"
 	ResetSchemaMode     = "reset-schema-mode"
 
+	// RestoreCatalog is the action of the first entry after a restore, at which the ids jump.
+	RestoreCatalog = "restore-catalog"
 	// Overflow is the action of an entry that only counts others.
 	Overflow = "overflow"
 )
@@ -115,6 +121,9 @@ type Recorder func(Command) Finish
 // Finish reports a command's result. It does no I/O, and must be called exactly once.
 type Finish func(error)
 
+// ErrUnchanged is passed to a [Finish] if the command has succeeded, and has certainly changed nothing.
+var ErrUnchanged = errors.New("the command changed nothing")
+
 // Begin calls r. A nil Recorder records nothing.
 func (r Recorder) Begin(c Command) Finish {
 	if r == nil {
@@ -126,7 +135,7 @@ func (r Recorder) Begin(c Command) Finish {
 // Result returns the [control.AuditEntry.Result] of a command that has ended with err.
 func Result(err error) string {
 	switch e := code.From(err); {
-	case e == nil:
+	case e == nil || errors.Is(err, ErrUnchanged):
 		return control.AuditOK
 	case e.Class == code.ClassUnknown || e.Code == code.Timeout || e.Code == code.Cancelled:
 		return code.OutcomeUnknown.Error() // the shard may still apply the command

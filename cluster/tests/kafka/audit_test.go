@@ -164,6 +164,11 @@ func auditCases() map[string]auditCase {
 		}),
 		"GroupDelete": onGroup("delete-group", "shards=0-1", func(c auditCaller, g *client.Group) error { return g.Delete(within(c.t)) }),
 		"GroupReset":  onGroup("reset-group", "shards=0-1", func(c auditCaller, g *client.Group) error { return g.Reset(within(c.t)) }),
+		"GroupPause":  onGroup("pause-group", "shards=0-1", func(c auditCaller, g *client.Group) error { return g.Pause(within(c.t)) }),
+		"GroupResume": onGroup("resume-group", "shards=0-1", func(c auditCaller, g *client.Group) error { return g.Resume(within(c.t)) }),
+		"GroupUpdate": onGroup("update-group-settings", "max_attempts=3", func(c auditCaller, g *client.Group) error {
+			return g.Update(within(c.t), client.GroupConfig{MaxAttempts: 3})
+		}),
 		"GroupSeek": onGroup("seek-group", "to=latest", func(c auditCaller, g *client.Group) error {
 			return g.Seek(within(c.t), client.PlaceLatest())
 		}),
@@ -180,6 +185,11 @@ func auditCases() map[string]auditCase {
 		"reset-group":          rest("reset-group", "", "POST /logs/NAMEq/groups/g/reset", ""),
 		"seek-group":           rest("seek-group", "to=latest", "POST /logs/NAMEq/groups/g/seek", `{"to":"latest"}`),
 		"discard-dead-letters": rest("discard-dead-letters", "", "POST /logs/NAMEq/groups/g/dead-letters/discard", `{"all":true}`),
+
+		"update-group-settings": rest("update-group-settings", "delete_after=1h", "PATCH /queues/NAMEq/groups/g/settings", `{"delete_after":"1h"}`),
+		"set-group-settings":    rest("update-group-settings", "max_attempts=3", "PUT /logs/NAMEq/groups/g/settings", `{"max_attempts":3}`),
+		"pause-group":           rest("pause-group", "", "POST /logs/NAMEq/groups/g/pause", ""),
+		"resume-group":          rest("resume-group", "", "POST /logs/NAMEq/groups/g/resume", ""),
 
 		"DeleteRecords": kafka("trim-records", "before=1", func(c auditCaller) kmsg.Request {
 			topic := kmsg.DeleteRecordsRequestTopic{Topic: c.name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}

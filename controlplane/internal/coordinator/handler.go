@@ -146,6 +146,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 	err = c.admit(ctx, from, func(st *store.State) {
 		c.receive(report{Report: r, head: from.head, received: out.Time})
 		out.Version, out.Usage = st.Head.Version, c.usageElsewhere(from.node)
+		out.Draining = st.Nodes[from.node].Draining
 		out.Tier = c.tier.orderFor(from.node)
 		out.StoreJobs = c.storeJobs.exchange(from.node, r.StoreResults)
 	})

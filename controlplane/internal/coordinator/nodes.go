@@ -123,11 +123,12 @@ func onlyDrains(r *control.Replication, node string) bool {
 func (c *Coordinator) DrainProgress(ctx context.Context, node string) (control.Drain, error) {
 	moves, remaining := c.moves(ctx, func(a store.Shard) bool { return dependsOn(a, node) })
 	var n store.Node
-	var votes bool
-	if c.withClusterState(ctx, func(s *clusterState) { n, votes = s.Nodes[node], s.votes(node) }); n.ID == "" {
+	var busy bool
+	c.withClusterState(ctx, func(s *clusterState) { n, busy = s.Nodes[node], s.votes(node) || s.forwardsAudit(node) })
+	if n.ID == "" {
 		return control.Drain{}, unknownNode(node)
 	}
-	if votes { // the drain is not complete until the vote has moved too
+	if busy { // the drain is not complete until the vote and the audit entries have moved too
 		remaining = max(remaining, 1)
 	}
 	return control.Drain{Node: node, Draining: n.Draining, Remaining: remaining, Moves: moves[:min(len(moves), maxDrainMoves)]}, nil
@@ -142,6 +143,7 @@ func (c *Coordinator) RemoveNode(ctx context.Context, node string) error {
 // RemoveNodeWith is [Coordinator.RemoveNode], and lets also add to its transaction. It may call also
 // more than once, and for a removal that it then refuses. Its result is appended to the removal's event.
 func (c *Coordinator) RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error {
+	c.awaitAudit(ctx, node)
 	return c.operate(ctx, func(tx *store.Tx, s *clusterState) (losses []election.Decision, _ error) {
 		note := also(tx)
 		tx.RemoveMember(node)

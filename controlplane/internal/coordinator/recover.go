@@ -82,6 +82,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 	if meta := tx.Meta; newest {
 		meta.RecoveredVersion, meta.Unconfirmed = from.head.Version, tx.Now()
 		tx.PutMeta(meta)
+		tx.AuditRestore(nil)
 		m.logs(snap)
 		if snap.ReadOnly.Version != 0 { // another site may have taken over
 			tx.RecoverReadOnly(snap.ReadOnly)

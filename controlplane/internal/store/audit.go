@@ -7,9 +7,11 @@ import (
 	"context"
 	"slices"
 	"sort"
+	"strconv"
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/audit"
 	"margay.dev/wire/control"
 )
 
@@ -99,6 +101,23 @@ func (tx *Tx) Audit(e control.AuditEntry) {
 	tx.audited++
 	e.ID, e.Time = tx.audit.lastID()+tx.audited, cmp.Or(e.Time, tx.now)
 	tx.writes[rowID{kindAudit, NumberKey(e.ID)}] = e
+}
+
+// AuditRestore appends the entry that marks a restore. restored has the rows that the same transaction
+// writes, if any. The entry's ID is the time in microseconds: IDs rise more slowly than that, so it is above
+// those that the lost history has used, and a reader that polls for greater IDs misses nothing.
+func (tx *Tx) AuditRestore(restored []control.CatalogRow) {
+	last := tx.audit.lastID() + tx.audited
+	for _, r := range restored {
+		if id, err := strconv.ParseUint(r.Key, 10, 64); r.Kind == kindAudit && err == nil {
+			last = max(last, id)
+		}
+	}
+	tx.audited = max(last, uint64(max(tx.now.UnixMicro(), 0))) - tx.audit.lastID()
+	tx.Audit(control.AuditEntry{
+		Action: audit.RestoreCatalog, Resource: "/v1/catalog", Result: control.AuditOK,
+		Detail: "previous_id=" + strconv.FormatUint(last, 10),
+	})
 }
 
 // AuditFromBroker appends those of a broker's entries that the log lacks. A broker sends an entry again

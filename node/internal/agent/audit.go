@@ -13,6 +13,12 @@ import (
 	"margay.dev/wire/control"
 )
 
+// Outbox holds a broker's audit entries, which must reach the control plane before a drain ends.
+type Outbox interface {
+	Awaited() int
+	SetDraining(draining bool)
+}
+
 // statusError is a response that has no problem document.
 type statusError int
 

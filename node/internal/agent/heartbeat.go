@@ -101,6 +101,9 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if a.cfg.Tier != nil {
 			r.Tier = a.cfg.Tier.Report()
 		}
+		if a.cfg.Outbox != nil {
+			r.AuditEntries = a.cfg.Outbox().Awaited()
+		}
 		r.RunsStoreJobs, r.StoreResults = a.cfg.StoreJobs != nil, a.runStoreJobs(jobs)
 		_, r.Measures = a.broker.(measurer)
 		r.Node, r.Incarnation = a.cfg.Node.ID, a.cfg.Node.Incarnation
@@ -123,10 +126,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			})
 			in.vouch(last, r.Applied) // in case changes are so frequent that one is always in flight
 			in.vouch(in.contact.Load(), r.Applied)
-			a.shareQuotas(receipt.Usage)
-			if receipt.Tier != nil && a.cfg.Tier != nil {
-				a.cfg.Tier.Submit(*receipt.Tier, a.wakeHeartbeats)
-			}
+			a.applyReceipt(&receipt)
 		}
 		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			wait.Sleep(ctx, minHeartbeatGap) // checked below
@@ -142,6 +142,17 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+	}
+}
+
+// applyReceipt passes on what an instance that counts as contact has responded.
+func (a *Agent) applyReceipt(receipt *brokerapi.Receipt) {
+	a.shareQuotas(receipt.Usage)
+	if receipt.Tier != nil && a.cfg.Tier != nil {
+		a.cfg.Tier.Submit(*receipt.Tier, a.wakeHeartbeats)
+	}
+	if a.cfg.Outbox != nil {
+		a.cfg.Outbox().SetDraining(receipt.Draining)
 	}
 }
 

@@ -245,6 +245,7 @@ func (m *Role) registration(self control.Node) agent.Config {
 		HostsInstance:  m.verifyInstances != nil,
 		Formats:        n.Formats(),
 		RecordedFormat: n.RecordedFormat,
+		Outbox:         func() agent.Outbox { return n.Audit },
 	}
 	if m.onRealDisk {
 		cfg.Volume = datadir.Volume(n.Config.Dir)

@@ -4,10 +4,12 @@ package outbox
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
 	"margay.dev/internal/audit"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -19,9 +21,10 @@ const (
 type entryState int
 
 const (
-	open   entryState = iota // parts may join the entry, and its result is unknown
-	sealed                   // the entry is final, and waits for the sender
-	sent                     // the control plane has committed the entry
+	open     entryState = iota // parts may join the entry, and its result is unknown
+	counting                   // the result is final, and the entry counts later commands
+	sealed                     // the entry is final, and waits for the sender
+	sent                       // the control plane has committed the entry, or another entry counts it
 )
 
 // entry is an audit entry in the outbox. The outbox's lock guards its fields.
@@ -31,16 +34,28 @@ type entry struct {
 	size    int  // bytes that count against maxHeld
 	changed bool // the entry is in [Outbox.changed]
 
-	written chan struct{} // closed after the first attempt to flush the entry; nil if an earlier process made it
+	written chan struct{} // closed after the first attempt to flush the entry; nil if it needs none
 	durable bool          // the first flush succeeded; readable without the lock once written is closed
 
 	running   int // parts that have begun and not finished
 	results   results
-	holdUntil time.Time   // set if the entry is a summary, which counts equal commands until then
-	timer     *time.Timer // seals the entry; nil until a part has finished
+	heldSince time.Time   // when the entry began to count
+	timer     *time.Timer // ends the states open and counting; nil until a part has finished
+
+	// These fields are zero for an overflow, and if an earlier process made the entry.
+	series    *series
+	seriesKey seriesKey
+	parts     *parts
 }
 
-func (e *entry) isSummary() bool { return !e.holdUntil.IsZero() }
+// isCounting accepts a nil receiver.
+func (e *entry) isCounting() bool { return e != nil && e.state == counting }
+
+func (e *entry) stopTimer() {
+	if e.timer != nil {
+		e.timer.Stop()
+	}
+}
 
 // maxSize returns the most bytes that an open entry's line can have.
 func (e *entry) maxSize() int {
@@ -75,27 +90,40 @@ func (e *entry) awaitFlush(patience time.Duration) bool {
 // results collects the results of an entry's parts.
 type results struct {
 	ok, unknown, failed int
+	unchanged           int // parts that have succeeded without changing anything
+	temporary           int // failed parts that a client may retry
 	firstFailure        string
 }
 
-func (r *results) add(result string) {
-	switch result {
-	case control.AuditOK:
+func (r *results) add(err error) {
+	switch result := audit.Result(err); {
+	case errors.Is(err, audit.ErrUnchanged):
+		r.unchanged++
+	case result == control.AuditOK:
 		r.ok++
-	case resultUnknown:
+	case result == resultUnknown:
 		r.unknown++
 	default:
 		r.failed++
 		r.firstFailure = cmp.Or(r.firstFailure, result)
+		if code.From(err).Class == code.ClassRefused {
+			r.temporary++
+		}
 	}
 }
+
+// futile reports whether some parts have finished, and all of those have certainly changed nothing.
+func (r *results) futile() bool { return r.ok+r.unknown == 0 && r.unchanged+r.failed > 0 }
+
+// retryable reports whether all parts have met a refusal that a client may retry.
+func (r *results) retryable() bool { return r.futile() && r.unchanged == 0 && r.temporary == r.failed }
 
 // describe sets an entry's result. That is a refusal only if no part can have changed anything.
 func (r *results) describe(e *control.AuditEntry) {
 	switch {
 	case r.unknown > 0:
 		e.Result = resultUnknown
-	case r.ok > 0:
+	case r.ok+r.unchanged > 0:
 		e.Result = control.AuditOK
 	default:
 		e.Result = r.firstFailure

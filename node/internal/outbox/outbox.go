@@ -6,14 +6,16 @@
 // An entry takes these steps:
 //
 //  1. [Outbox.Begin] creates it with the result outcome_unknown, and waits until the writer has flushed
-//     it. Only then does the command run.
+//     it. Only then does the command run. It need not wait if a flushed summary counts equal commands.
 //  2. The command's other shards join the entry. They wait for no further flush, because the file already
 //     names the caller and leaves the outcome open.
-//  3. Once no part has been running for [mergeWindow], the entry is sealed: it gets its result, and never
-//     changes again. The writer appends that without a flush. A restart seals every entry as it was stored.
-//  4. The sender forwards sealed entries, and then the writer notes that they were sent.
+//  3. Once no part has been running for [mergeWindow], the entry gets its result. It may then be
+//     counted in an earlier entry, or be held to count later ones; see repeats.go.
+//  4. The entry is sealed, and never changes again. The writer appends that without a flush. A restart
+//     seals every entry as it was stored.
+//  5. The sender forwards sealed entries, and then the writer notes that they were sent.
 //
-// A crash can undo step 4, so an entry may be sent again. The control plane recognizes it by its key.
+// A crash can undo step 5, so an entry may be sent again. The control plane recognizes it by its key.
 package outbox
 
 import (
@@ -66,12 +68,17 @@ type Outbox struct {
 	waiting   []*entry // the entries that have not been sent, oldest first
 	held      int      // the sum of their sizes
 	changed   []*entry // the entries whose latest state the writer has yet to take
-	series    seriesTable
-	summaries int    // open entries that count equal commands
+	unlogged  []*entry // sealed entries that await their log line
+	series    recent[seriesKey, series]
+	tallies   recent[tallyKey, tally]
+	futile    futileBudget
+	summaries int    // entries that are counting
+	draining  bool   // the broker may be removed soon, so no entry is held
 	stopped   bool   // the writer and the sender are ending
 	overflow  *entry // counts the commands that found the outbox full; nil if there are none
 	lost      int    // commands without an entry since the start
 
+	failingSince time.Time // when sends began to fail; zero if the latest succeeded
 	writeStarted time.Time // when the write in flight began; zero if there is none
 	writeErr     error     // why the latest write failed
 }
@@ -81,7 +88,8 @@ type Outbox struct {
 func Open(cfg Config) *Outbox {
 	cfg.halfSize = cmp.Or(cfg.halfSize, defaultHalfSize)
 	o := &Outbox{
-		cfg: cfg, file: newFile(cfg.FS, cfg.Dir, cfg.halfSize), series: seriesTable{},
+		cfg: cfg, file: newFile(cfg.FS, cfg.Dir, cfg.halfSize),
+		series: recent[seriesKey, series]{}, tallies: recent[tallyKey, tally]{},
 		wakeWriter: make(chan struct{}, 1), wakeSender: make(chan struct{}, 1),
 	}
 	stored, err := o.file.open()
@@ -134,7 +142,7 @@ func (o *Outbox) Begin(c audit.Command) audit.Finish {
 	if !e.awaitFlush(patience) {
 		o.logCommand("running a command whose audit entry is not on disk", c)
 	}
-	return func(err error) { o.finish(e, audit.Result(err)) }
+	return func(err error) { o.finish(e, err) }
 }
 
 // bounded cuts the fields whose length a client chooses.
@@ -154,15 +162,18 @@ func (o *Outbox) logCommand(message string, c audit.Command) {
 // if the outbox is full or has stopped.
 func (o *Outbox) admit(c audit.Command) (_ *entry, patience time.Duration) {
 	o.mu.Lock()
-	defer o.mu.Unlock()
+	defer o.unlock()
 	if o.stopped {
 		return nil, 0
 	}
 	now := time.Now()
-	s := o.series.of(c, now)
+	s := o.series.of(seriesKeyOf(c), now)
 	if !s.continues(c, now) {
+		if last := s.entry; last != nil && last.state == open && last.running == 0 {
+			o.conclude(last) // nothing can join it any more, and a rapid series must not fill the outbox
+		}
 		s.begin(c)
-		s.entry = o.entryFor(s, c, now)
+		s.entry = o.entryFor(s, c)
 	}
 	s.add(c, now)
 	e := s.entry
@@ -170,7 +181,7 @@ func (o *Outbox) admit(c audit.Command) (_ *entry, patience time.Duration) {
 		return nil, 0
 	}
 	e.running++
-	e.stored.Detail = s.detail()
+	e.stored.Detail = e.parts.detail()
 	o.noteChange(e)
 	if o.writeStarted.IsZero() {
 		return e, maxFlushWait
@@ -179,22 +190,21 @@ func (o *Outbox) admit(c audit.Command) (_ *entry, patience time.Duration) {
 }
 
 // entryFor returns the entry for the command that has just begun in a series, or nil if there is no space.
-func (o *Outbox) entryFor(s *series, c audit.Command, now time.Time) *entry {
-	if e := s.entry; e != nil && e.state == open && e.isSummary() {
-		e.stored.Repeats++
-		return e
-	}
+func (o *Outbox) entryFor(s *series, c audit.Command) *entry {
 	e := o.newEntry(control.AuditEntry{
 		Actor: c.Actor, Subject: c.Subject, Address: c.Address, RequestID: c.RequestID,
 		Action: c.Action, Resource: c.Path, Tenant: c.Tenant, Result: resultUnknown,
 	})
+	e.series, e.seriesKey, e.parts = s, seriesKeyOf(c), s.parts
+	if s.summary.isCounting() && !s.summary.awaitsFlush() && s.summary.durable {
+		e.written, e.durable = nil, true // the summary names this command's caller, action and resource
+	}
+	if o.held+e.maxSize() > o.maxHeld() {
+		o.concludeFutile()
+	}
 	if o.held+e.maxSize() > o.maxHeld() {
 		o.countOverflow()
 		return nil
-	}
-	if s.commands > maxEqual && o.summaries < maxSummaries {
-		o.summaries++
-		e.holdUntil = now.Add(summaryInterval)
 	}
 	o.add(e)
 	return e
@@ -240,64 +250,87 @@ func (o *Outbox) noteChange(e *entry) {
 }
 
 // finish notes the result of one part. It may run in a shard's turn.
-func (o *Outbox) finish(e *entry, result string) {
+func (o *Outbox) finish(e *entry, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	e.running--
-	e.results.add(result)
+	e.results.add(err)
 	if e.running > 0 || e.state != open {
 		return
 	}
-	delay := max(mergeWindow, time.Until(e.holdUntil))
 	if e.timer == nil {
-		e.timer = time.AfterFunc(delay, func() { o.sealIfIdle(e) })
+		e.timer = time.AfterFunc(mergeWindow, func() { o.concludeIfIdle(e) })
 	} else {
-		e.timer.Reset(delay)
+		e.timer.Reset(mergeWindow)
 	}
 }
 
-func (o *Outbox) sealIfIdle(e *entry) {
+func (o *Outbox) concludeIfIdle(e *entry) {
 	o.mu.Lock()
+	defer o.unlock()
 	due := e.running == 0 && e.state == open // otherwise finish sets the timer again
 	if due {
-		o.seal(e)
-	}
-	o.mu.Unlock()
-	if due {
-		o.logEntry(&e.stored)
+		o.conclude(e)
 	}
 }
 
 func (o *Outbox) sealAll() {
 	o.mu.Lock()
+	defer o.unlock()
 	o.stopped = true
-	all := slices.DeleteFunc(slices.Clone(o.waiting), func(e *entry) bool { return e.state != open })
-	for _, e := range all {
-		o.seal(e)
+	for _, e := range slices.Clone(o.waiting) {
+		if e.state == open && e.running == 0 && e != o.overflow {
+			o.conclude(e)
+		}
 	}
-	o.mu.Unlock()
-	for _, e := range all {
-		o.logEntry(&e.stored)
+	for _, e := range o.waiting {
+		if e.state == open || e.state == counting {
+			o.seal(e)
+		}
 	}
 }
 
-// seal gives an open entry its result. The caller holds mu.
-func (o *Outbox) seal(e *entry) {
-	if e.timer != nil {
-		e.timer.Stop()
+// SetDraining reports whether the broker is being drained. A removed broker can forward nothing, so a
+// draining one holds no entry back.
+func (o *Outbox) SetDraining(draining bool) {
+	o.mu.Lock()
+	defer o.unlock()
+	if o.draining == draining {
+		return
 	}
-	if e.isSummary() {
+	o.draining = draining
+	for _, e := range o.waiting {
+		if draining && e.state == counting {
+			o.seal(e)
+		}
+	}
+}
+
+// seal makes an entry final. The caller holds mu, and releases it with [Outbox.unlock].
+func (o *Outbox) seal(e *entry) {
+	e.stopTimer()
+	if e.state == counting {
 		o.summaries--
 	}
 	if e == o.overflow {
 		o.overflow = nil
-	} else if e.running == 0 {
-		e.results.describe(&e.stored)
+	} else {
+		o.unlogged = append(o.unlogged, e)
 	}
 	e.state = sealed
 	o.resize(e, lineSize(e.stored))
 	o.noteChange(e)
 	wait.Signal(o.wakeSender)
+}
+
+// unlock releases mu, and then logs the entries that were sealed. A write to the log may block.
+func (o *Outbox) unlock() {
+	sealedNow := o.unlogged
+	o.unlogged = nil
+	o.mu.Unlock()
+	for _, e := range sealedNow {
+		o.logEntry(&e.stored)
+	}
 }
 
 // logEntry leaves a trace that outlasts the loss of the disk.

@@ -28,13 +28,15 @@ func TestShardsOfACommandShareAnEntry(t *testing.T) {
 		}
 		b.run(trim("/a", 0, 20)) // the same shard again, so another command
 		b.Begin(trim("/a", 1, 20))(code.NotLeader)
-		b.Begin(trim("/b", 0, 1))(code.ReadOnly)
+		time.Sleep(time.Millisecond)
+		b.Begin(trim("/b", 0, 1))(code.NotFound)
+		time.Sleep(time.Millisecond)
 		b.run(trim("/c", 0, 1))
 		b.Begin(trim("/c", 1, 1))(code.Timeout)
 		b.expect(time.Second,
 			"acme/ann trim-records /a ok shards=0-2,5 before=10,11,12,15",
 			"acme/ann trim-records /a ok failed=1 shards=0-1 before=20",
-			"acme/ann trim-records /b read_only shards=0 before=1",
+			"acme/ann trim-records /b not_found shards=0 before=1",
 			"acme/ann trim-records /c outcome_unknown shards=0-1 before=1")
 	})
 }

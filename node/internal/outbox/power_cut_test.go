@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/audit"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/code"
@@ -69,7 +70,12 @@ func (h *history) check(disk *memfs.FS, before faultfs.Call) {
 
 // command runs a command on two shards, and lets some time pass.
 func (h *history) command(b *broker, resource string, rng *rand.Rand) {
-	first := b.Begin(trim(resource, 0, 1))
+	part := func(shard uint32) audit.Command {
+		c := trim(resource, shard, 1)
+		c.Subject = resource // one caller's refusals would share an entry
+		return c
+	}
+	first := b.Begin(part(0))
 	warned := b.log.has("level=WARN", "resource="+resource+" ")
 	h.mu.Lock()
 	if !warned {
@@ -78,7 +84,7 @@ func (h *history) command(b *broker, resource string, rng *rand.Rand) {
 	h.mu.Unlock()
 	h.check(b.disk, faultfs.Call{Op: "the command"})
 
-	second := b.Begin(trim(resource, 1, 1))
+	second := b.Begin(part(1))
 	time.Sleep(time.Duration(rng.IntN(400)) * time.Millisecond)
 	result, err := control.AuditOK, error(nil)
 	if rng.IntN(4) == 0 {

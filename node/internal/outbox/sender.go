@@ -20,6 +20,8 @@ const (
 	sendTimeout  = 30 * time.Second
 	// lastSendTimeout bounds the attempt at a shutdown. A broker that is being removed has no later one.
 	lastSendTimeout = 500 * time.Millisecond
+	// maxDrainWait is how long a drain waits for sends that fail. An instance of release 0.11 never accepts them.
+	maxDrainWait = 30 * time.Second
 )
 
 // runSender forwards sealed entries until ctx ends, and reports whether its latest attempt succeeded.
@@ -34,6 +36,7 @@ func (o *Outbox) runSender(ctx context.Context) (reachable bool) {
 			if reachable {
 				o.cfg.Logger.Warn("cannot forward audit entries; they wait in the outbox", "error", err)
 			}
+			o.noteFailedSend()
 			reachable, pause = false, min(2*pause, maxSendRetry)
 		case found:
 			reachable, pause = true, sendPause
@@ -49,8 +52,30 @@ func (o *Outbox) runSender(ctx context.Context) (reachable bool) {
 }
 
 func (o *Outbox) sendLast(ctx context.Context) {
-	if _, err := o.sendBatch(context.WithoutCancel(ctx), lastSendTimeout); err != nil {
-		o.cfg.Logger.Info("audit entries wait in the outbox for the next start", "error", err)
+	for found := true; found; { // no entry is added any more
+		var err error
+		if found, err = o.sendBatch(context.WithoutCancel(ctx), lastSendTimeout); err != nil {
+			o.cfg.Logger.Info("audit entries wait in the outbox for the next start", "error", err)
+			return
+		}
+	}
+}
+
+// Awaited returns the number of entries that a drain of the broker must wait for.
+func (o *Outbox) Awaited() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.failingSince.IsZero() && time.Since(o.failingSince) > maxDrainWait {
+		return 0
+	}
+	return len(o.waiting)
+}
+
+func (o *Outbox) noteFailedSend() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failingSince.IsZero() {
+		o.failingSince = time.Now()
 	}
 }
 
@@ -88,13 +113,19 @@ func (o *Outbox) sealedEntries() (batch []*entry) {
 func (o *Outbox) remove(batch []*entry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.failingSince = time.Time{}
 	for _, e := range batch {
-		e.state = sent
-		o.resize(e, 0)
-		o.noteChange(e)
+		o.release(e)
 	}
 	o.waiting = slices.DeleteFunc(o.waiting, func(e *entry) bool { return e.state == sent })
 	if o.overflow != nil {
 		o.seal(o.overflow)
 	}
+}
+
+// release frees an entry's space and removes it from the file. The caller removes it from [Outbox.waiting].
+func (o *Outbox) release(e *entry) {
+	e.state = sent
+	o.resize(e, 0)
+	o.noteChange(e)
 }

@@ -13,74 +13,88 @@ import (
 	"margay.dev/internal/audit"
 )
 
-const (
-	// maxEqual is the number of a series' commands that get an entry each. Kafka Streams trims every 30 s,
-	// and would otherwise displace all other entries within days.
-	maxEqual = 10
-	// summaryInterval is how long one entry counts further commands. A pause of that length ends a series.
-	summaryInterval = time.Hour
-	// maxSummaries bounds the entries that count at once, so that they cannot fill the outbox.
-	maxSummaries = 512
-	maxSeries    = 4096
-)
+// maxRecent bounds a [recent].
+const maxRecent = 4096
 
-// seriesKey is what equal commands have in common. It lacks the positions, which differ in each trim.
-type seriesKey struct{ actor, subject, address, action, resource string }
+// recent holds the values that were used within [summaryInterval].
+type recent[K comparable, V any] map[K]*usedValue[V]
 
-// series is a run of equal commands.
-type series struct {
-	commands int
-	active   time.Time // when its latest part began
-
-	// These fields describe the latest command.
-	entry     *entry // nil if the outbox was full
-	requestID string
-	shards    map[uint32]string // the detail of each shard's part
-	unsharded string            // the detail of a command without shards
+type usedValue[V any] struct {
+	value V
+	used  time.Time
 }
 
-type seriesTable map[seriesKey]*series
-
-// of returns the series that a command belongs to.
-func (t seriesTable) of(c audit.Command, now time.Time) *series {
-	key := seriesKey{c.Actor, c.Subject, c.Address, c.Action, c.Path}
-	s := t[key]
-	if s != nil && now.Sub(s.active) < summaryInterval {
-		return s
+// of returns a key's value, which is zero after a pause.
+func (t recent[K, V]) of(key K, now time.Time) *V {
+	v := t[key]
+	if v == nil || now.Sub(v.used) >= summaryInterval {
+		if len(t) >= maxRecent {
+			t.forgetOlderHalf()
+		}
+		v = &usedValue[V]{}
+		t[key] = v
 	}
-	if len(t) >= maxSeries {
-		t.forgetOlderHalf()
-	}
-	s = &series{}
-	t[key] = s
-	return s
+	v.used = now
+	return &v.value
 }
 
-// forgetOlderHalf loses no entry. The next commands of those series only get an entry each again.
-func (t seriesTable) forgetOlderHalf() {
-	keys := slices.SortedFunc(maps.Keys(t), func(a, b seriesKey) int { return t[a].active.Compare(t[b].active) })
+// forgetOlderHalf loses no entry. The next commands with those keys only get an entry each again.
+func (t recent[K, V]) forgetOlderHalf() {
+	keys := slices.SortedFunc(maps.Keys(t), func(a, b K) int { return t[a].used.Compare(t[b].used) })
 	for _, key := range keys[:len(keys)/2] {
 		delete(t, key)
 	}
 }
 
+// seriesKey is what equal commands have in common.
+type seriesKey struct{ actor, subject, address, action, resource, detail string }
+
+// seriesKeyOf leaves out positions, which differ in each trim and each shard. Any other detail says what the
+// command changes, so a count must not hide it.
+func seriesKeyOf(c audit.Command) seriesKey {
+	key := seriesKey{c.Actor, c.Subject, c.Address, c.Action, c.Path, ""}
+	if !c.HasShard || c.Action == audit.UpdateGroup {
+		key.detail = c.Detail
+	}
+	return key
+}
+
+// series is a run of equal commands.
+type series struct {
+	active  time.Time // when its latest part began
+	retried *entry    // the latest entry that was held to count the retries of a refused command
+	summary *entry    // the latest entry that was held to count its commands that took effect
+
+	// These fields describe the latest command.
+	entry     *entry // nil if the outbox was full
+	requestID string
+	*parts
+}
+
+// parts holds the details of one command.
+type parts struct {
+	shards    map[uint32]string // the detail of each shard's part
+	unsharded string            // the detail of a command without shards
+}
+
 // continues reports whether c is another shard's part of the latest command. Not all frames have an id
 // that would tell.
 func (s *series) continues(c audit.Command, now time.Time) bool {
-	if _, repeated := s.shards[c.Shard]; repeated || !c.HasShard || len(s.shards) == 0 || c.RequestID != s.requestID {
+	if s.parts == nil || !c.HasShard || len(s.shards) == 0 || c.RequestID != s.requestID {
 		return false
 	}
-	if e := s.entry; e != nil && (e.state != open || !e.isSummary()) {
-		return e.state == open
+	if _, repeated := s.shards[c.Shard]; repeated {
+		return false
 	}
-	// A summary stays open between commands, and a command that overflowed has no entry.
-	return now.Sub(s.active) < mergeWindow || s.entry != nil && s.entry.running > 0
+	if s.entry == nil { // the command has overflowed
+		return now.Sub(s.active) < mergeWindow
+	}
+	return s.entry.state == open
 }
 
 // begin starts the series' next command.
 func (s *series) begin(c audit.Command) {
-	s.commands++
-	s.requestID, s.shards, s.unsharded = c.RequestID, map[uint32]string{}, ""
+	s.requestID, s.parts = c.RequestID, &parts{shards: map[uint32]string{}}
 }
 
 // add notes a part of the latest command.
@@ -93,19 +107,19 @@ func (s *series) add(c audit.Command, now time.Time) {
 	}
 }
 
-// detail describes the latest command, such as "shards=0-2 before=12,9,7". If all shards have the same
+// detail describes the command, such as "shards=0-2 before=12,9,7". If all shards have the same
 // value, it appears once.
-func (s *series) detail() string {
-	if len(s.shards) == 0 {
-		return s.unsharded
+func (p *parts) detail() string {
+	if len(p.shards) == 0 {
+		return p.unsharded
 	}
-	shards := slices.Sorted(maps.Keys(s.shards))
-	first := s.shards[shards[0]]
+	shards := slices.Sorted(maps.Keys(p.shards))
+	first := p.shards[shards[0]]
 	name, _, _ := strings.Cut(first, "=")
 	values, same := []string{first}, true
 	for _, shard := range shards[1:] {
-		same = same && s.shards[shard] == first
-		values = append(values, cmp.Or(strings.TrimPrefix(s.shards[shard], name+"="), "-"))
+		same = same && p.shards[shard] == first
+		values = append(values, cmp.Or(strings.TrimPrefix(p.shards[shard], name+"="), "-"))
 	}
 	if same {
 		values = values[:1]

@@ -130,6 +130,8 @@ type Report struct {
 	// Volume names the file system of the data directory. Brokers with the same name share their free
 	// space. It is empty if it is unknown, and from brokers up to release 0.12.
 	Volume string `json:"volume,omitempty"`
+	// AuditEntries counts the audit entries that a drain must wait for. Brokers up to release 0.12 leave it zero.
+	AuditEntries int `json:"audit_entries,omitempty"`
 }
 
 // Instance is what a broker has last heard from a control plane instance.
@@ -156,6 +158,8 @@ type Receipt struct {
 	Tier *TierOrder `json:"tier,omitempty"`
 	// StoreJobs lists the jobs whose results the instance waits for.
 	StoreJobs []StoreJob `json:"store_jobs,omitempty"`
+	// Draining asks the broker to forward the audit entries that it is holding.
+	Draining bool `json:"draining,omitempty"`
 }
 
 // Changes is the response to a request for changes or to a [Recovery].
