@@ -33,8 +33,9 @@ type Info struct {
 	Expiring     bool // Ready or Delayed may include expired messages that are yet to be settled
 	Sparse       bool // Ready may include skipped offsets that the group has yet to read
 	Consumers    []ConsumerInfo
-	StalledAt    int64 // since when an available consumer has not received a ready message, or 0
-	NextAppended int64 // append time of the message at Next (us), or 0 if that needs a read of the log
+	StalledAt    int64  // since when an available consumer has not received a ready message, or 0
+	NextAppended int64  // append time of the message at Next (us), or 0 if that needs a read of the log
+	NextSequence uint64 // batch that the message at Next was relocated to, or 0
 
 	// Recent counts what this leader has appended for the group. Unlike Totals, it starts at zero
 	// when the shard opens, and neither a reset nor a rollback lowers it.
@@ -98,6 +99,7 @@ func (g *Group) info(consumers bool) Info {
 		i.Settings.Filter = nil
 	}
 	i.NextAppended = g.env.tierIndex.runs.appendTime(i.Next)
+	i.NextSequence = g.env.log.placeOf(i.Next)
 	g.count(&i)
 	if w := g.work; w != nil {
 		if consumers {

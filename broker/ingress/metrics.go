@@ -75,6 +75,7 @@ type metrics struct {
 	errors                     []prometheus.Counter // by code
 
 	publishes, records, bytes []prometheus.Counter // by outcome
+	userRecords, userBytes    prometheus.Counter
 	forwarded                 prometheus.Counter
 	ack                       prometheus.Histogram
 	reads                     []prometheus.Counter // by kind
@@ -90,6 +91,12 @@ type metrics struct {
 
 func newMetrics(s *Server) *metrics {
 	on := meter.On(s.cfg.Registerer)
+	on.GaugeFunc("margay_memory_full", "1 while publishes are refused because the node is close to limits.memory.", func() float64 {
+		if s.cfg.Memory.AdmitPublish() != nil {
+			return 1
+		}
+		return 0
+	})
 	m := &metrics{
 		connections:   on.Gauge("margay_connections", "Client connections being served."),
 		subscriptions: on.Gauge("margay_subscriptions", "Subscriptions being served."),
@@ -98,10 +105,12 @@ func newMetrics(s *Server) *metrics {
 			"reason", "protocol", "no_token", "token_expired", "token_revoked", "administrator", "abandoned"),
 		tokens: on.Counters("margay_token_verifications_total", "Token verifications by result; early means that the broker had no signing keys yet.",
 			"result", "valid", "invalid", "early"),
-		publishes: on.Counters("margay_publishes_total", "Published batches, by result.", "result", outcomeNames[:]...),
-		records:   on.Counters("margay_publish_records_total", "Records in published batches that reached their shard, by result.", "result", outcomeNames[:]...),
-		bytes:     on.Counters("margay_publish_bytes_total", "Bytes of published batches as received, by result.", "result", outcomeNames[:]...),
-		forwarded: on.Counter("margay_publishes_forwarded_total", "Publishes forwarded to the leader for clients that cannot route or cannot reach it."),
+		publishes:   on.Counters("margay_publishes_total", "Published batches, by result.", "result", outcomeNames[:]...),
+		records:     on.Counters("margay_publish_records_total", "Records in published batches that reached their shard, by result.", "result", outcomeNames[:]...),
+		bytes:       on.Counters("margay_publish_bytes_total", "Bytes of published batches as received, by result.", "result", outcomeNames[:]...),
+		userRecords: on.Counter("margay_publish_user_records_total", "Records stored in users' logs. Kafka's offset commits and other records of system logs do not count."),
+		userBytes:   on.Counter("margay_publish_user_bytes_total", "Bytes of the batches in margay_publish_user_records_total, as received."),
+		forwarded:   on.Counter("margay_publishes_forwarded_total", "Publishes forwarded to the leader for clients that cannot route or cannot reach it."),
 		ack: on.Histogram("margay_publish_ack_seconds", "Time from receiving a publish to acknowledging it.",
 			prometheus.ExponentialBuckets(100e-6, 2, 18)),
 		reads: on.Counters("margay_cache_reads_total", "Successful cache reads, by kind.", "kind", "get", "list", "count"),

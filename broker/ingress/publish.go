@@ -129,6 +129,8 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 		Buffer: buf, Head: len(buf) - len(f.Batch), Correlation: h.Corr, Lane: l, Began: time.Now(),
 		Publish: ShardPublish(&f, b, l.conn.srv.cfg.Wall),
 	}
+	info := logOf(m, f.Log)
+	r.System = info != nil && info.System()
 	r.Publish.To, r.Publish.KeysMoved = r, moved
 	// Only the listener's own records, such as committed offsets, have conditions. No retention may expire
 	// them. A native client that claims the feature affects nothing but the records that it writes.
@@ -144,7 +146,6 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
 	l.lastShard = f.Shard
 	if features.Has(wire.FeatureWaiting) {
-		info := logOf(m, f.Log)
 		replicated := info != nil && info.Replicas > 1
 		if replicated {
 			r.Publish.Deadline = 0 // it would end a slow transfer too, and the leader detects stalls itself
@@ -222,7 +223,12 @@ func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 	case ack.Duplicate:
 		o = duplicate
 	}
-	l.conn.srv.metrics.published(o, r.Publish.Batch.Count(), len(r.Buffer), r.Began)
+	m := l.conn.srv.metrics
+	m.published(o, r.Publish.Batch.Count(), len(r.Buffer), r.Began)
+	if o == stored && !r.System {
+		m.userRecords.Add(float64(r.Publish.Batch.Count()))
+		m.userBytes.Add(float64(len(r.Buffer)))
+	}
 }
 
 // Flush sends the collected responses in one write. It resets the lane if the client has stopped

@@ -139,10 +139,14 @@ func oldestAppend(s Shard, x *group.Info) (micros int64, fetching bool) {
 		return a.ArchivedAppendTime(x.Next)
 	}
 	var l last
-	b, _, err := l.find(s, x.Next, 0)
+	b, _, err := l.find(s, x.Next, x.NextSequence)
+	if err == nil && x.NextSequence != 0 { // the batch has the time of the relocation
+		visitMeta(b, x.Next, func(_ *batch.Meta, _ uint64, appended int64) { micros = appended })
+		return micros, false
+	}
 	// An import appends a skip together with the message that follows it.
 	if err != nil || !has(b, x.Next) && !b.IsSkip() {
-		return 0, false // relocated or deleted
+		return 0, false // deleted, or relocated since x was taken
 	}
 	return b.AppendTime(), false
 }

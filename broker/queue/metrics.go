@@ -46,6 +46,8 @@ type GroupMetrics struct {
 type groupStats struct {
 	group.Info
 	oldest      int64  // us; 0 for none
+	readySince  int64  // when the ready message that has waited longest became ready (us); 0 for none
+	consumers   int    // the most that one shard has
 	work        uint64 // messages that a consumer is processing or could receive
 	shards      int    // shards that the figures should cover
 	exactShards int    // those of them whose figures are current and exact
@@ -82,6 +84,9 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 		func(s *groupStats, _ int64) float64 { return s.exactRatio() })
 	gauge("dead", "Dead letters.", func(s *groupStats) uint64 { return s.Dead })
 	add("oldest_seconds", "Age of the oldest message that is not settled.", func(s *groupStats, now int64) float64 { return since(s.oldest, now) })
+	add("oldest_ready_seconds", "How long the oldest ready message has waited for a consumer. Delays, backoffs and messages in flight do not count.",
+		func(s *groupStats, now int64) float64 { return since(s.readySince, now) })
+	gauge("consumers", "Consumers of the group. One consumer can count on several brokers.", func(s *groupStats) uint64 { return uint64(s.consumers) })
 	add("stalled_seconds", "Time without a delivery while a message is ready and a consumer has credit. A lasting nonzero value indicates a fault.",
 		func(s *groupStats, now int64) float64 { return since(s.StalledAt, now) })
 	counter("acked", "Messages that were acked.", func(t *batch.GroupTotals) uint64 { return t.Acked })
@@ -204,7 +209,15 @@ func outdated(list []groupStats) []groupStats {
 // shardStats returns the state of one shard's groups.
 func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 	var infos []group.Info
-	err := inspect(ctx, s, func(v *group.View) { infos = v.Infos("", group.MaxGroups, false) })
+	var ready []readyMessages
+	var consumers []int
+	err := inspect(ctx, s, func(v *group.View) {
+		infos = v.Infos("", group.MaxGroups, false)
+		for i := range infos {
+			ready = append(ready, readyOf(v, &infos[i]))
+			consumers = append(consumers, v.ConsumerCount(infos[i].Name))
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +228,9 @@ func shardStats(ctx context.Context, s *host.Shard) ([]groupStats, error) {
 		if ctx.Err() == nil {
 			out[i].oldest = Oldest(s, &infos[i])
 		}
+		out[i].consumers = consumers[i]
 		// Ages are computed from the wall clock. A zero time stays zero.
+		out[i].readySince = max(ready[i].since(ctx, s)-skew, 0)
 		out[i].oldest, out[i].StalledAt = max(out[i].oldest-skew, 0), max(out[i].StalledAt-skew, 0)
 	}
 	return out, nil
@@ -281,6 +296,8 @@ func (s *groupStats) add(o *groupStats) {
 	s.work += o.work
 	s.shards += o.shards
 	s.exactShards += o.exactShards
+	s.consumers = max(s.consumers, o.consumers)
+	s.readySince = earlier(s.readySince, o.readySince)
 	s.oldest = earlier(s.oldest, o.oldest)
 	s.StalledAt = earlier(s.StalledAt, o.StalledAt)
 }

@@ -67,6 +67,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has failed flushes or damaged data"
           runbook_url: docs/guide/runbook.md#a-disk-is-failing
+      - alert: MargayMemoryFull
+        # The gauge flickers, because each refusal lets memory recover.
+        expr: max_over_time(margay_memory_full[2m]) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses publishes because it is close to limits.memory"
+          runbook_url: docs/guide/runbook.md#memory-is-full
+      - alert: MargayKeyMemoryFull
+        expr: margay_key_index_bytes / margay_key_index_limit_bytes >= 0.95
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of storage.key_memory, and refuses new keys beyond it"
+          runbook_url: docs/guide/runbook.md#memory-is-full
       - alert: MargayPublishesSlow
         expr: histogram_quantile(0.99, rate(margay_publish_ack_seconds_bucket[5m])) > 1
         for: 10m
@@ -81,6 +96,50 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.log }} has {{ $value }} dead letters"
           runbook_url: docs/guide/runbook.md#a-group-has-dead-letters
+      - alert: MargayGroupWithoutWorkers
+        # A paused group has no work. A worker behind the gateway is a consumer only during a receive, so
+        # acks count as a sign of workers too. vector(0) excludes the sum of the groups without own series.
+        expr: >-
+          max by (job, log, group) (margay_group_oldest_ready_seconds) > 60
+          and max by (job, log, group) (margay_group_work) > 0
+          unless max by (job, log, group) (margay_group_consumers) > 0
+          unless max by (job, log, group) (margay_group_throttled) > 0
+          unless max by (job, log, group) (increase(margay_group_acked_total[5m])) > 0
+          unless on (group) vector(0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.log }} has no worker, and a message has waited for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+      - alert: MargayGroupStuck
+        expr: >-
+          max by (job, log, group) (margay_group_oldest_ready_seconds) > 600
+          and max by (job, log, group) (margay_group_work) > 0
+          and max by (job, log, group) (margay_group_consumers) > 0
+          unless max by (job, log, group) (max_over_time(margay_group_throttled[10m])) > 0
+          unless max by (job, log, group) (increase(margay_group_acked_total[10m])) > 0
+          unless on (group) vector(0)
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "The workers of group {{ $labels.group }} of {{ $labels.log }} finish nothing, and a message has waited for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+      - alert: MargayQueueWithoutGroup
+        expr: sum by (job, log) (margay_queue_without_group) > 0 unless on (log) vector(0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.log }} has {{ $value | humanize }} messages, and no group"
+          runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+      - alert: MargayMessagesLost
+        # increase() misses a loss that precedes a series' first sample, as after a change of leader.
+        expr: >-
+          sum by (job, log, group) (increase(margay_group_lost_total[15m]) > 0 or
+          (margay_group_lost_total unless last_over_time(margay_group_lost_total[1h] offset 15m))) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention or a trim has deleted messages of {{ $labels.log }} that group {{ $labels.group }} had not settled"
+          runbook_url: docs/guide/runbook.md#messages-were-lost
       - alert: MargaySubscriptionLagging
         # vector(0) excludes the series without a cursor, which sums all but the largest lags.
         expr: sum by (job, log, cursor) (margay_cursor_lag_records) > 100000 unless on (cursor) vector(0)

@@ -29,7 +29,7 @@ type Status struct {
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
 
-	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, control plane instances, standbys and API keys, which do not affect the verdict; at most 100"`
+	Warnings []StatusWarning `json:"warnings,omitempty" doc:"Conditions of single logs, brokers, control plane instances, standbys and API keys, which do not affect the verdict; at most 100"`
 
 	Shards StatusShards `json:"shards"`
 	Disk   StatusDisk   `json:"disk"`
@@ -136,7 +136,7 @@ type StatusUse struct {
 // StatusTotals holds cumulative counters since the process started.
 type StatusTotals struct {
 	Publishes   float64 `json:"publishes" doc:"Publishes stored, including deduplicated retries"`
-	RecordsIn   float64 `json:"records_in"`
+	RecordsIn   float64 `json:"records_in" doc:"Records stored in the logs of users"`
 	BytesIn     float64 `json:"bytes_in"`
 	NotStored   float64 `json:"not_stored" doc:"Publishes that failed or have an unknown outcome"`
 	AckSeconds  float64 `json:"ack_seconds" doc:"Total acknowledgement latency of stored publishes"`

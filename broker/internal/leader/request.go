@@ -31,6 +31,7 @@ type Request struct {
 	Correlation uint64
 	Lane        Replier
 	Began       time.Time // arrival time
+	System      bool      // the log holds Margay's own state
 }
 
 func sizeOf(reqs []*Request) (n int64) {

@@ -3,8 +3,11 @@
 package usage
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
@@ -29,7 +32,19 @@ func newQueueGauges() []queueGauge {
 			desc("margay_queue_recounting_shards", "Shards whose part of margay_queue_unmatched is an estimate, which may be too low or too high."),
 			recounting,
 		},
+		{
+			desc("margay_queue_without_group", "Messages that a queue keeps in shards that have no group."),
+			withoutGroup,
+		},
 	}
+}
+
+func withoutGroup(u *brokerapi.ShardUsage) int64 {
+	isGroup := func(c brokerapi.ConsumerUsage) bool { return c.Kind == control.ConsumerGroup }
+	if u.Truncated || slices.ContainsFunc(u.Consumers, isGroup) {
+		return 0
+	}
+	return u.Depth
 }
 
 func recounting(u *brokerapi.ShardUsage) int64 {

@@ -157,7 +157,7 @@ var chapters = []struct {
 	{"Keys", "key keys carried cache watch watches"},
 	{"Shards", "shards shard unknown"},
 	{"Replication", "replication peers"},
-	{"The node", "audit build certificate controlplane"},
+	{"The node", "audit build certificate controlplane memory"},
 }
 
 const metricsIntro = `# Metrics

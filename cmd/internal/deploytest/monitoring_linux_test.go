@@ -53,6 +53,15 @@ func TestAlertsLinkToTheRunbook(t *testing.T) {
 	}
 }
 
+func TestAlertsPassTheirRuleTests(t *testing.T) {
+	binary(t)
+	t.Parallel()
+	const tests = repository + "deploy/monitoring/alerts_test.yaml"
+	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", tests).CombinedOutput(); err != nil {
+		t.Errorf("promtool, which deploy/install-tools.sh installs: %v\n%s", err, out)
+	}
+}
+
 // hasten shortens the intervals and alert delays in a Prometheus file.
 func hasten(text string) string {
 	return regexp.MustCompile(`(_interval| for): \w+`).ReplaceAllString(text, "$1: 1s")

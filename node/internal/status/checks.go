@@ -67,7 +67,7 @@ func (n *Node) checks(r host.Report) []control.StatusCheck {
 	}
 	memory := control.StatusCheck{Name: "memory", OK: !n.Broker.LowOnMemory(), Advisory: true}
 	if !memory.OK {
-		memory.Reason = "the node is close to its memory limit and refuses publishes"
+		memory.Reason = "the node is close to its memory limit and refuses publishes; see limits.memory"
 	}
 	certificate := identity.ExpiryCheck(n.CertificateExpiry(), n.Wall())
 	own := []control.StatusCheck{open, disk, damage, writable, clock, memory, certificate, n.connectionsCheck()}

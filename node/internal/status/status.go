@@ -60,15 +60,16 @@ func (n *Node) Status() control.Status {
 	lost, _ := n.Dir.Lost() // the lost_space check reports a failure
 	s.Disk.LostEntries = lost.Entries
 	s.Disk.LostBytes = lost.Bytes
-	s.Warnings = append(n.Audit.Warnings(), n.transactionWarnings()...)
+	m, ackLatency := n.samples()
+	whole := func(name string) int64 { return int64(m[name]) }
+	keyMemory := keyMemoryWarnings(n.ID.Node, whole("margay_key_index_bytes"), whole("margay_key_index_limit_bytes"))
+	s.Warnings = slices.Concat(keyMemory, n.Audit.Warnings(), n.transactionWarnings())
 	s.Warnings = s.Warnings[:min(len(s.Warnings), maxUnwell)]
 	s.Checks = append(s.Checks, n.retentionCheck()...)
 	n.Tier.AddStatus(&s, maxUnwell)
 	s.Verdict = verdict(s.Checks)
 	s.Format = n.formatStatus()
 	s.Shards = shardsOf(r)
-	m, ackLatency := n.samples()
-	whole := func(name string) int64 { return int64(m[name]) }
 	s.Memory = control.StatusMemory{
 		ResidentBytes: whole("process_resident_memory_bytes"),
 		HeapBytes:     whole("go_memstats_heap_alloc_bytes"),
@@ -174,8 +175,8 @@ func totals(m map[string]float64) control.StatusTotals {
 	}
 	return control.StatusTotals{
 		Publishes:   of("margay_publishes_total", "stored", "duplicate"),
-		RecordsIn:   of("margay_publish_records_total", "stored"),
-		BytesIn:     of("margay_publish_bytes_total", "stored"),
+		RecordsIn:   m["margay_publish_user_records_total"],
+		BytesIn:     m["margay_publish_user_bytes_total"],
 		NotStored:   of("margay_publishes_total", "refused", "fatal", "unknown"),
 		AckSeconds:  m["margay_publish_ack_seconds_sum"],
 		Acks:        m["margay_publish_ack_seconds_count"],

@@ -44,7 +44,7 @@ export function FailedChecks({ status }: { status?: Status }) {
   );
 }
 
-const siteWarnings = ["standby", "read_only", "key_expiry"];
+const siteWarnings = ["standby", "read_only", "key_expiry", "key_memory", "audit_outbox"];
 
 export function LogWarnings({ status }: { status?: Status }) {
   if (!status?.warnings?.length) return null;

@@ -1,0 +1,205 @@
+# Run with `promtool test rules`.
+rule_files: [alerts.yaml]
+tests:
+  - name: a healthy queue, whose workers are working off a backlog
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 500x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 0x60 }
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 2x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+100x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test: &silent
+      - { expr: 'count_over_time(ALERTS[1h])', eval_time: 1h, exp_samples: [] } # not even pending
+
+  - name: a delayed queue without workers
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 500x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 0x60 }
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_oldest_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+    promql_expr_test: *silent
+
+  - name: a queue that is throttled to one message an hour
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 500x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 0x60 }
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 2x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 1x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test: *silent
+
+  - name: a throttled queue whose workers poll the gateway
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 1x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test: *silent
+
+  - name: workers that poll the gateway between scrapes
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0 0 120x58 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+100x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test: *silent
+
+  - name: a paused group
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test: *silent
+
+  - name: the sum of the groups without their own series
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="",group=""}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="",group=""}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="",group=""}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="",group=""}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="",group=""}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="",group=""}', values: 0x60 }
+    promql_expr_test: *silent
+
+  - name: jobs without a worker
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: MargayGroupWithoutWorkers
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: Group g of t/n/jobs has no worker, and a message has waited for 15m 0s
+              runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+
+  - name: workers that hang
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 2x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: MargayGroupStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: The workers of group g of t/n/jobs finish nothing, and a message has waited for 35m 0s
+              runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+
+  - name: a queue that no worker has ever joined
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 500x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 120000x60 }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: MargayQueueWithoutGroup
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs }
+            exp_annotations:
+              summary: Queue t/n/jobs has 120k messages, and no group
+              runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+
+  - name: retention deletes jobs
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x29 1000x30 }
+    alert_rule_test:
+      - eval_time: 31m
+        alertname: MargayMessagesLost
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: Retention or a trim has deleted messages of t/n/jobs that group g had not settled
+              runbook_url: docs/guide/runbook.md#messages-were-lost
+      - { eval_time: 50m, alertname: MargayMessagesLost, exp_alerts: [] }
+
+  - name: retention deletes jobs before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_lost_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 1000x60 }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: MargayMessagesLost
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: Retention or a trim has deleted messages of t/n/jobs that group g had not settled
+              runbook_url: docs/guide/runbook.md#messages-were-lost
+      - { eval_time: 20m, alertname: MargayMessagesLost, exp_alerts: [] }
+
+  - name: publishes are refused for memory, with pauses
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 1 0 1 0 1 0 1 0 1 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 500x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: MargayMemoryFull
+        exp_alerts:
+          - exp_labels: { severity: critical, job: margay, instance: b1 }
+            exp_annotations:
+              summary: b1 refuses publishes because it is close to limits.memory
+              runbook_url: docs/guide/runbook.md#memory-is-full
+
+  - name: keys are refused
+    interval: 1m
+    input_series:
+      - { series: 'margay_memory_full{job="margay",instance="b1"}', values: 0x60 }
+      - { series: 'margay_key_index_bytes{job="margay",instance="b1"}', values: 1010x60 }
+      - { series: 'margay_key_index_limit_bytes{job="margay",instance="b1"}', values: 1000x60 }
+      - { series: 'margay_queue_without_group{job="margay",instance="b1",log="t/n/jobs"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: MargayKeyMemoryFull
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, instance: b1 }
+            exp_annotations:
+              summary: b1 uses 101% of storage.key_memory, and refuses new keys beyond it
+              runbook_url: docs/guide/runbook.md#memory-is-full
