@@ -26,6 +26,7 @@ type consumeConfig struct {
 	mustExist   bool
 	ensure      *GroupConfig // see [EnsureGroup]
 	concurrency int
+	declared    bool // [Concurrency] was given
 	buffer      int64
 	mergeAfter  time.Duration
 	timeLimit   time.Duration // time limit of a call in Handle; zero for none
@@ -67,8 +68,11 @@ func MustExist() ConsumeOption { return consumeOption(func(c *consumeConfig) { c
 // [Consumer.Handle] sets it automatically; concurrent iterations, and loops that collect a batch, do not. The
 // consumer has the start of so many messages recorded at once. If the process dies or stalls, each
 // of those uses an attempt.
+//
+// If the group has a throttle, the consumer prefetches nothing. It holds at most n messages, and fetches a further one
+// only when an iteration waits for it, which takes a round trip. With [DeferStarts], it then never exceeds n.
 func Concurrency(n int) ConsumeOption {
-	return consumeOption(func(c *consumeConfig) { c.concurrency = n })
+	return consumeOption(func(c *consumeConfig) { c.concurrency, c.declared = n, true })
 }
 
 // ConsumeBuffer limits the bytes of prefetched messages. Each broker may exceed it by one batch. The

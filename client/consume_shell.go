@@ -15,6 +15,7 @@ func (g *Consumer) newBuffer() *prefetch.Buffer {
 	return prefetch.New(prefetch.Config{
 		MaxInFlight: g.cfg.maxInFlight, Bytes: g.cfg.buffer, Concurrency: g.cfg.concurrency,
 		DeferStarts: g.cfg.deferStarts, StartWindow: g.cfg.startWindow, DeclineSuspects: g.cfg.onDeclined != nil,
+		Bounded: g.cfg.deferStarts && g.cfg.declared, // a relay reads ahead of its workers
 		Backoff: g.c.backoff().After,
 	}, consumerShell{g})
 }

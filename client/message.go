@@ -105,6 +105,14 @@ func (m *Message) OnDemand() bool {
 	return m.claim.OnDemand()
 }
 
+// Throttled reports whether the group had a throttle when it delivered the message. An application that passes
+// messages on should then take no more than its workers can start.
+func (m *Message) Throttled() bool {
+	m.g.mu.Lock()
+	defer m.g.mu.Unlock()
+	return m.claim.Throttled()
+}
+
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
 // no duplicate. For several records, add a distinct suffix to each.

@@ -25,7 +25,7 @@ type Consume struct {
 	MaxInFlight uint32
 	// Concurrency is how many messages the consumer processes at once, at least 1. If claims time
 	// out or the connection dies, attempts count for at most this many messages of a shard, plus those
-	// reported as begun.
+	// reported as begun. A throttled group lets the lane hold no more; see [Flow.Capacity].
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
@@ -218,6 +218,10 @@ type Flow struct {
 	// [Consume.Concurrency]. Flag FlagStartWindow, which requires [FeatureStarts].
 	StartWindow    uint32
 	HasStartWindow bool
+	// Capacity applies if HasCapacity is set. A throttled group delivers only while the lane holds fewer claims.
+	// After a Flow without it, that limit is [Consume.Concurrency]. Flag FlagCapacity, which requires [FeatureCapacity].
+	Capacity    uint32
+	HasCapacity bool
 }
 
 // Begun is the consumer's progress in one shard.
@@ -231,13 +235,16 @@ const begunSize = 4 + 8
 // Type returns TypeFlow.
 func (*Flow) Type() Type { return TypeFlow }
 
-// Flags returns the flags for ByteLimit and StartWindow.
+// Flags returns the flags for ByteLimit, StartWindow and Capacity.
 func (f *Flow) Flags() (flags uint8) {
 	if f.ByteLimit != 0 {
 		flags |= FlagByteLimit
 	}
 	if f.HasStartWindow {
 		flags |= FlagStartWindow
+	}
+	if f.HasCapacity {
+		flags |= FlagCapacity
 	}
 	return flags
 }
@@ -249,6 +256,9 @@ func (f *Flow) Size() int {
 		n += 8
 	}
 	if f.HasStartWindow {
+		n += 4
+	}
+	if f.HasCapacity {
 		n += 4
 	}
 	return n
@@ -266,6 +276,9 @@ func (f *Flow) Append(dst []byte) []byte {
 	}
 	if f.HasStartWindow {
 		dst = binary.LittleEndian.AppendUint32(dst, f.StartWindow)
+	}
+	if f.HasCapacity {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Capacity)
 	}
 	return dst
 }
@@ -289,6 +302,10 @@ func (f *Flow) ParseFlags(flags uint8, body []byte) error {
 	f.StartWindow, f.HasStartWindow = 0, flags&FlagStartWindow != 0
 	if f.HasStartWindow {
 		f.StartWindow = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
+	}
+	f.Capacity, f.HasCapacity = 0, flags&FlagCapacity != 0
+	if f.HasCapacity {
+		f.Capacity = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
 	}
 	return c.done()
 }

@@ -112,6 +112,8 @@ const (
 	FeatureStrictStarts Features = 1 << 55
 	// FeatureRouteChanges: the broker may send RouteChanges.
 	FeatureRouteChanges Features = 1 << 57
+	// FeatureCapacity: FlagCapacity of Flow. The broker may send Messages with FlagThrottled.
+	FeatureCapacity Features = 1 << 59
 )
 
 // AllFeatures is the set that every broker serves. It excludes [FeatureRouting] and later bits.

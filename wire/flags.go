@@ -65,10 +65,14 @@ const (
 	FlagPrefetched uint8 = 1 << 4
 	// FlagOnDemand of Messages: see [Messages.OnDemand].
 	FlagOnDemand uint8 = 1 << 5
+	// FlagThrottled of Messages: see [Messages.Throttled].
+	FlagThrottled uint8 = 1 << 6
 	// FlagByteLimit of Flow: a limit in bytes follows the list.
 	FlagByteLimit uint8 = 1 << 0
-	// FlagStartWindow of Flow: the start window ends the body.
+	// FlagStartWindow of Flow: the start window follows the byte limit.
 	FlagStartWindow uint8 = 1 << 1
+	// FlagCapacity of Flow: the capacity ends the body.
+	FlagCapacity uint8 = 1 << 2
 	// FlagSettings of GroupCommand: settings follow the fixed part.
 	FlagSettings uint8 = 1 << 0
 	// FlagKeep of GroupCommand and ScheduleCommand: the fields that an update keeps end the body.
@@ -111,9 +115,9 @@ func (t Type) flags() uint8 {
 	case TypeConsumed:
 		return FlagForks | FlagTemporary
 	case TypeMessages:
-		return FlagSlice | FlagOffer | FlagExpiries | FlagPrefetched | FlagOnDemand
+		return FlagSlice | FlagOffer | FlagExpiries | FlagPrefetched | FlagOnDemand | FlagThrottled
 	case TypeFlow:
-		return FlagByteLimit | FlagStartWindow
+		return FlagByteLimit | FlagStartWindow | FlagCapacity
 	case TypeGroupCommand:
 		return FlagSettings | FlagKeep
 	case TypeScheduleCommand:

@@ -31,6 +31,9 @@ type Messages struct {
 	// OnDemand marks prefetched messages that the consumer extends only when it is ready to start them, and
 	// has sent the settlements of its finished ones. Flag FlagOnDemand, which requires FlagPrefetched.
 	OnDemand bool
+	// Throttled marks the messages of a group that has a throttle. The consumer should release those that it cannot
+	// start at once, and keep [Flow.Capacity] current. Flag FlagThrottled, which requires [FeatureCapacity].
+	Throttled bool
 }
 
 // MessageAttempt gives a record's attempt number, which is at least 2.
@@ -53,7 +56,7 @@ const messageExpirySize = 4 + 8
 // Type returns TypeMessages.
 func (*Messages) Type() Type { return TypeMessages }
 
-// Flags returns the flags for Slice, Offer, Expiries, Prefetched and OnDemand.
+// Flags returns the flags for Slice, Offer, Expiries, Prefetched, OnDemand and Throttled.
 func (f *Messages) Flags() (flags uint8) {
 	if f.Slice {
 		flags |= FlagSlice
@@ -69,6 +72,9 @@ func (f *Messages) Flags() (flags uint8) {
 	}
 	if f.OnDemand {
 		flags |= FlagOnDemand
+	}
+	if f.Throttled {
+		flags |= FlagThrottled
 	}
 	return flags
 }
@@ -140,6 +146,7 @@ func (f *Messages) ParseFlags(flags uint8, body []byte) error {
 	if f.OnDemand && !f.Prefetched {
 		c.fail(ErrValue)
 	}
+	f.Throttled = flags&FlagThrottled != 0
 	f.Batch = c.rest()
 	return c.done()
 }

@@ -45,6 +45,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"messages", 0, &Messages{Shard: 2, Generation: 7, Resets: 3, HandOut: 41, Batch: []byte("\x01\x02\x03")}},
 		{"messages_offer", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Offer: true, Batch: []byte("\x01")}},
 		{"messages_prefetched", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Prefetched: true, Batch: []byte("\x01")}},
+		{"messages_throttled", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Throttled: true, Batch: []byte("\x01")}},
 		{"messages_on_demand", 0, &Messages{Shard: 2, Generation: 7, HandOut: 41, Prefetched: true, OnDemand: true, Batch: []byte("\x01")}},
 		{"messages_expiries", 0, &Messages{
 			Shard: 2, Generation: 7, HandOut: 41, Expiries: []MessageExpiry{{1, sampleTime}, {4, 0}}, Batch: []byte("\x01"),
@@ -71,6 +72,7 @@ func queueSamples(log batch.LogID) []sample {
 		{"flow", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{0, 17}, {2, 1 << 40}}}},
 		{"flow_receipt", 0, &Flow{MaxInFlight: 32, Begun: []Begun{{2 | Receipt, 17}}}},
 		{"flow_byte_limit", 0, &Flow{MaxInFlight: 32, ByteLimit: 1 << 40}},
+		{"flow_capacity", 0, &Flow{MaxInFlight: 32, StartWindow: 8, HasStartWindow: true, Capacity: 3, HasCapacity: true}},
 		{"flow_start_window", 0, &Flow{MaxInFlight: 32, ByteLimit: 1 << 40, StartWindow: 8, HasStartWindow: true}},
 		{"flow_stop", 0, &Flow{}},
 		{"leave", 26, &Leave{}},

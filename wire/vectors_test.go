@@ -389,6 +389,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeMessages, FlagExpiries, "expiries"},
 		{TypeFlow, FlagByteLimit, "byte_limit"},
 		{TypeFlow, FlagStartWindow, "start_window"},
+		{TypeFlow, FlagCapacity, "capacity"},
 		{TypeGroupCommand, FlagSettings, "settings"},
 		{TypeGroupCommand, FlagKeep, "keep"},
 		{TypeScheduleCommand, FlagKeep, "keep"},
@@ -409,7 +410,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	for _, said := range []string{ // the flags already give these
 		"slice", "offer", "prefetched", "on_demand", "has_start_window", "has_settings", "has_header", "has_shard", "has_earliest", "counted",
 		"has_credit",
-		"strict_starts",
+		"strict_starts", "has_capacity", "throttled",
 	} {
 		delete(body, said)
 	}

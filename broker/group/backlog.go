@@ -12,7 +12,7 @@ import (
 const levels = batch.MaxPriority + 1
 
 // backlog holds the loaded messages that wait for delivery. Each is in exactly one of ready, keys,
-// later and suspects.
+// later, suspects and aside.
 type backlog struct {
 	g          *Group
 	ready      [levels]fifo
@@ -21,6 +21,8 @@ type backlog struct {
 	suspects   []item // ready, and to be processed alone
 	held       uint64 // messages in ready and keys
 	keyedItems int    // messages in keys
+
+	aside map[uint64][]item // ready messages by key; see [backlog.setAside]
 }
 
 // keyed holds the waiting messages of one key.

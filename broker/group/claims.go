@@ -130,6 +130,9 @@ func (t *claimTable) add(out []Handed, to *Consumer, it *item) []Handed {
 		key: it.key, attempts: attempts, level: it.level, parked: it.parked, prefetched: prefetched,
 	})
 	to.out++
+	if g.throttle != nil {
+		g.throttle.delivered(it.key)
+	}
 	// Copying a struct whose small fields have just been written stalls the processor, so this fills it in place.
 	out = append(out, Handed{})
 	h := &out[len(out)-1]
@@ -151,6 +154,15 @@ func (t *claimTable) end(offset uint64, c claim) {
 	c.to.starved, c.to.isolated = false, c.to.isolated && !c.suspect
 	c.to.Credit.Give(1)
 	t.g.env.dirty = true
+	if throttle := t.g.throttle; throttle != nil {
+		throttle.vacateKey(c.key)
+	}
+}
+
+// revoke ends a claim whose job may still be running.
+func (t *claimTable) revoke(offset uint64, c claim) {
+	t.g.keepSlot(&c)
+	t.end(offset, c)
 }
 
 // ended is a claim that ended in the current step.
@@ -164,6 +176,9 @@ func (t *claimTable) endWith(offset uint64, c claim) {
 	g := t.g
 	if g.env.undo.on {
 		g.ended = append(g.ended, ended{offset, c})
+	}
+	if g.throttle != nil {
+		g.throttle.keepUntilCommit(&c)
 	}
 	t.end(offset, c)
 }
@@ -188,6 +203,9 @@ func (g *Group) restoreOnRollback() {
 			c.to.out++
 			c.to.isolated = c.to.isolated || c.suspect
 			g.work.claims.set(e.offset, c)
+			if g.throttle != nil {
+				g.throttle.restored(&c)
+			}
 		}
 	})
 }
@@ -195,13 +213,16 @@ func (g *Group) restoreOnRollback() {
 // takeBack ends the claim of a message, if there is one.
 func (g *Group) takeBack(offset uint64) {
 	if g.claimed(offset) {
-		g.work.claims.end(offset, *g.work.claims.byOffset.find(offset))
+		g.work.claims.revoke(offset, *g.work.claims.byOffset.find(offset))
 	}
 }
 
 // requeue ends a claim without counting an attempt and makes the message ready again.
 func (t *claimTable) requeue(offset uint64, c claim) {
 	g := t.g
+	if g.throttle != nil {
+		g.throttle.released(&c)
+	}
 	t.end(offset, c)
 	it := c.item(offset)
 	if c.deliveryID <= t.rekeyedAt { // the claim may lack the message's key
@@ -270,7 +291,7 @@ func (g *Group) endAll() {
 		return
 	}
 	for _, o := range g.work.claims.byOffset.offsets() {
-		g.work.claims.end(o, *g.work.claims.byOffset.find(o))
+		g.work.claims.revoke(o, *g.work.claims.byOffset.find(o))
 	}
 }
 
@@ -302,6 +323,7 @@ func (t *claimTable) timeOut() {
 		}
 		g.work.dispatcher.probe(c.to)
 		n++
+		g.keepSlot(&c)
 		if t.mayHaveBegun(&c, c.to.reach()) {
 			t.fail(offset, c, g.env.asOf, batch.DeadAttempts, claimTimedOut)
 			continue
@@ -320,7 +342,7 @@ func (t *claimTable) revalidate() {
 	g := t.g
 	for o, c := range t.byOffset.all() {
 		if !g.outstanding(o) {
-			t.end(o, *c)
+			t.revoke(o, *c)
 			continue
 		}
 		_, c.parked = g.parked[o] // the entry that parked it may have been rolled back

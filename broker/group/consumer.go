@@ -12,6 +12,14 @@ type Credit interface {
 	Give(n int)
 }
 
+// ThrottledCredit is a [Credit] that knows how many messages its consumer can start, over all its shards. With any
+// other, a throttled group delivers up to [Consumer.Concurrency] messages in each shard.
+type ThrottledCredit interface {
+	Credit
+	// TakeStartable is like Take, and grants nothing that the consumer would only prefetch.
+	TakeStartable(n int) int
+}
+
 // Transit knows how long deliveries took to reach a consumer. That time is no part of the ack wait.
 type Transit interface {
 	// Remaining returns what is left of a delivery's ack wait (us), counted from when it was last seen
@@ -105,4 +113,6 @@ type Hand struct {
 	// Offer marks a single message that may be crashing its consumers. The consumer accepts it by
 	// extending the claim once it has no other message in progress. Until then, no attempt counts.
 	Offer bool
+	// Throttled is set if the group has a throttle, so that the consumer should release what it cannot start.
+	Throttled bool
 }

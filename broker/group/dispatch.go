@@ -66,27 +66,48 @@ func (d *dispatcher) dispatch() {
 		}
 		if len(items) > 0 {
 			d.deliveredAt = g.env.asOf
-			g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, Items: items})
+			d.send(c, items, false)
 		}
 	}
 	d.deliveredAt = g.env.asOf
 }
 
+// send adds deliveries to the step's effects.
+func (d *dispatcher) send(to *Consumer, items []Handed, offer bool) {
+	g := d.g
+	g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items, Offer: offer, Throttled: g.throttle != nil})
+}
+
 // nextConsumer advances turn to the next consumer with credit and takes up to want. It returns the
 // consumer and the amount, or nil.
 func (d *dispatcher) nextConsumer(turn *int, want int) (*Consumer, int) {
+	if t := d.g.throttle; t != nil {
+		want = min(want, t.room())
+	}
+	if want == 0 {
+		d.deliveredAt = d.g.env.asOf // a throttle is no stall
+		return nil, 0
+	}
 	for range d.consumers {
 		c := d.consumers[*turn%len(d.consumers)]
 		*turn = (*turn + 1) % len(d.consumers)
 		if !d.available(c) {
 			continue
 		}
-		if n := c.Credit.Take(want); n > 0 {
+		if n := d.takeCredit(c, want); n > 0 {
 			return c, n
 		}
 		c.starved = true
 	}
 	return nil, 0
+}
+
+// takeCredit takes a consumer's credit for up to n messages. A throttled group prefetches nothing.
+func (d *dispatcher) takeCredit(c *Consumer, n int) int {
+	if d.g.throttle != nil {
+		return c.takeStartable(n)
+	}
+	return c.Credit.Take(n)
 }
 
 // available reports whether c may be offered messages. A consumer whose join is not yet acknowledged
@@ -145,6 +166,9 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 	if d.g.settings.OrderByKey && x.busy > 0 {
 		return out
 	}
+	if t := d.g.throttle; t != nil && t.passOver(key) {
+		return out
+	}
 	before := len(out)
 	for len(x.items) > 0 && len(out) == before && (x.busy == 0 || !d.g.settings.OrderByKey) {
 		it := x.items[0]
@@ -164,7 +188,7 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 	return out
 }
 
-// deliverOne claims a message for c unless it is stale, or has expired or may have.
+// deliverOne claims a message for c unless it is stale, has expired or may have, or its key is at a limit.
 func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	g := d.g
 	if g.work.backlog.stale(it) {
@@ -177,6 +201,10 @@ func (d *dispatcher) deliverOne(c *Consumer, it *item, out []Handed) []Handed {
 	}
 	if it.expires != 0 && g.env.timeHeld {
 		g.work.backlog.withhold(it)
+		return out
+	}
+	if g.throttle != nil && g.throttle.passOver(it.key) {
+		g.work.backlog.setAside(*it)
 		return out
 	}
 	out = g.work.claims.add(out, c, it)

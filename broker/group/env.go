@@ -24,6 +24,10 @@ type env struct {
 	dropped    dropped
 	awake      awakeGroups
 
+	share       share       // see [Groups.SetShare]
+	predecessor uint64      // see [Groups.SetPredecessor]
+	throttles   []*throttle // those that have a timer
+
 	asOf     int64 // the shard's time when it was last stepped
 	timeHeld bool  // asOf is unconfirmed; see [Groups.HoldTime]
 	readOnly bool  // see [Groups.SetReadOnly]

@@ -22,7 +22,8 @@ type Group struct {
 	parkedOld  bool    // an ack from an earlier generation settled a parked message
 	work       *work   // nil while the group is inactive
 	routes     routes
-	lifetime   lifetime // if it is temporary
+	lifetime   lifetime  // if it is temporary
+	throttle   *throttle // nil if it has none
 
 	recent batch.GroupTotals // see [Info]
 
@@ -168,6 +169,9 @@ func (g *Group) serve() {
 	if at := g.work.loader.reloadAt; at != 0 && at <= g.env.asOf {
 		g.reload()
 	}
+	if g.throttle != nil || g.settings.Throttle != nil {
+		g.updateThrottle()
+	}
 	g.work.loader.limitParked()
 	g.work.dispatcher.notify()
 	g.work.loader.wantScan()
@@ -242,7 +246,7 @@ func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relo
 		if !g.outstanding(o) {
 			c, _ := g.work.claims.byOffset.get(o)
 			g.freeLater(c.key)
-			g.work.claims.end(o, c)
+			g.work.claims.revoke(o, c)
 			g.revision++
 		}
 	}

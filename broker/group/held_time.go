@@ -36,6 +36,9 @@ func (s *Groups) ConfirmTime(held int64, mayAppend bool) {
 			g.postponeBackoffs(held, jump)
 		}
 		g.dueBeforeHold = nil
+		if g.throttle != nil {
+			g.throttle.postpone(jump)
+		}
 		if g.work != nil {
 			g.work.claims.postpone(jump)
 			g.reload() // for the new due times, and the messages that waited

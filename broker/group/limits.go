@@ -70,6 +70,9 @@ type usage struct{ total, parked int64 }
 func (g *Group) usage() usage {
 	parked := len(g.parked) * parkedBytes
 	total := parked + len(g.dead)*parkedBytes + (g.passed.len()+g.delivered.len())*rangeBytes
+	if g.throttle != nil {
+		total += g.throttle.bytes()
+	}
 	if w := g.work; w != nil {
 		total += w.backlog.keyedItems*itemBytes + len(w.backlog.keys)*keyBytes + len(w.backlog.later.items)*delayedBytes +
 			w.claims.byOffset.len()*claimBytes

@@ -33,7 +33,7 @@ func (d *dispatcher) notify() {
 func (d *dispatcher) reportDamage() {
 	g := d.g
 	err := cmp.Or(g.env.log.damage, g.work.loader.damage)
-	if err == nil || len(d.consumers) == 0 || g.work.backlog.held > 0 || g.work.claims.byOffset.len()+len(g.work.backlog.suspects) > 0 {
+	if err == nil || len(d.consumers) == 0 || g.work.backlog.held > 0 || g.work.claims.byOffset.len()+len(g.work.backlog.suspects)+len(g.work.backlog.aside) > 0 {
 		return
 	}
 	// A consumer's end fails its pending settlements, so their responses must leave first.

@@ -40,7 +40,9 @@ func (g *Group) update(x *Command) *code.Error {
 	}
 	// A message that was started ahead may now be on its last attempt.
 	fewerAttempts := settings.MaxAttempts != 0 && (g.settings.MaxAttempts == 0 || settings.MaxAttempts < g.settings.MaxAttempts)
-	if fewerAttempts || settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
+	// Messages that were prefetched without a throttle would start regardless of it.
+	throttled := e.Settings.Throttle != nil && g.settings.Throttle == nil
+	if fewerAttempts || throttled || settings.AckWait != g.settings.AckWait || settings.Paused && !g.settings.Paused {
 		g.revision++
 		g.undo.note(func() { g.revision++ })
 	}
@@ -50,6 +52,7 @@ func (g *Group) update(x *Command) *code.Error {
 	if keyed != g.keyed() || ordered != g.settings.OrderByKey {
 		g.rekey()
 	}
+	g.syncThrottle()
 	if refiltered && g.work != nil {
 		g.reload()
 		g.work.dispatcher.dismissUnpermitted()

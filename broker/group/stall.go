@@ -47,6 +47,9 @@ func (s *Groups) SkipStall(stalled int64) {
 	for _, g := range s.env.awake.list {
 		g.work.claims.skip(stalled)
 	}
+	for _, t := range s.env.throttles {
+		t.slots.postpone(stalled)
+	}
 }
 
 // skip moves the deadlines past a stall.

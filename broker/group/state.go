@@ -308,7 +308,10 @@ func (s *state) lowest(end uint64) uint64 {
 	return low
 }
 
-func (s *state) keyed() bool { return s.settings.OrderByKey || s.settings.FairKeys }
+// keyed reports whether the backlog must queue each key's messages separately.
+func (s *state) keyed() bool {
+	return s.settings.OrderByKey || s.settings.FairKeys || limitsKeys(s.settings.Throttle)
+}
 
 // holds reports whether a message still locks its key from a failed attempt.
 func (s *state) holds(it *item) bool {

@@ -35,6 +35,9 @@ func (s *Groups) SettleTokens(x *Settlement) ([]Failed, *code.Error) {
 	if g == nil {
 		return nil, errNoGroup()
 	}
+	if g.throttle != nil {
+		return g.throttle.settle(x)
+	}
 	return g.settle(x)
 }
 
@@ -118,6 +121,7 @@ func (s *Groups) Turn(mayAppend bool) {
 	s.env.tierIndex.turn()
 	s.env.delayIndex.turn()
 	s.groups.finishDeletions()
+	s.fireThrottleTimers()
 	s.env.scanning = 0
 	for _, g := range s.env.awake.list {
 		if g.scanner.running() {
@@ -171,6 +175,9 @@ func (s *Groups) next() int64 {
 	if len(s.env.expired) > 0 && !s.env.readOnly {
 		soonest(1)
 	}
+	for _, t := range s.env.throttles {
+		soonest(t.nextTimer())
+	}
 	for _, g := range s.env.awake.list {
 		if g.suspended() {
 			continue
@@ -180,6 +187,9 @@ func (s *Groups) next() int64 {
 		soonest(w.loader.pollAt)
 		soonest(w.backlog.later.due())
 		soonest(w.claims.next())
+		if g.throttle != nil {
+			soonest(g.throttle.nextDelivery())
+		}
 		if w.loader.scanAfter > s.env.asOf {
 			soonest(w.loader.scanAfter)
 		}
@@ -219,6 +229,9 @@ func (s *Groups) Cut(at uint64, deliveries []Hand) {
 	for _, g := range s.groups.inOrder() {
 		for n := len(g.freed); n > 0 && g.freed[n-1].sequence >= at; n-- {
 			g.freed = g.freed[:n-1]
+		}
+		if g.throttle != nil {
+			g.throttle.cut(at)
 		}
 		if g.work != nil {
 			for _, c := range g.work.dispatcher.consumers {
@@ -270,6 +283,9 @@ func (s *Groups) Bounds(start, end uint64) {
 func (s *Groups) Open(at int64) {
 	s.env.asOf = max(s.env.asOf, at)
 	for _, g := range s.groups.byID {
+		if g.settings.Throttle != nil {
+			g.inheritSlots()
+		}
 		g.charge(g.usage())
 	}
 	s.reaper.restart()

@@ -101,7 +101,7 @@ func (d *dispatcher) isolateSuspect(to *Consumer) {
 		c.deadline = g.env.asOf + batch.MaxAckWait.Microseconds()
 	}
 	g.work.claims.set(it.offset, c)
-	g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items, Offer: c.offered})
+	d.send(to, items, c.offered)
 }
 
 // deliverSuspects delivers the first suspects to a consumer with [Consumer.Batches]. The caller has taken credit
@@ -109,7 +109,11 @@ func (d *dispatcher) isolateSuspect(to *Consumer) {
 func (d *dispatcher) deliverSuspects(to *Consumer) {
 	g := d.g
 	waiting := &g.work.backlog
-	credit := 1 + to.Credit.Take(min(len(waiting.suspects), maxChunk)-1)
+	want := min(len(waiting.suspects), maxChunk)
+	if g.throttle != nil {
+		want = min(want, g.throttle.room())
+	}
+	credit := 1 + d.takeCredit(to, want-1)
 	chunk := waiting.suspects[:credit]
 	waiting.suspects = waiting.suspects[credit:]
 	// Released suspects return in reverse, and each would take a frame of its own.
@@ -122,6 +126,6 @@ func (d *dispatcher) deliverSuspects(to *Consumer) {
 		to.Credit.Give(unused)
 	}
 	if len(items) > 0 {
-		g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: to, Group: g.id, Resets: g.resets, Items: items})
+		d.send(to, items, false)
 	}
 }

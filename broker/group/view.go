@@ -27,6 +27,7 @@ type Info struct {
 	Ranges       uint64
 	Held         Held
 	Throttled    bool // the throttle withholds a ready message
+	Slots        int  // the shard's part of the throttle's max_running; 0 for no limit
 	Exact        bool // if false, Ready and Delayed are estimates, for one of the next four reasons
 	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
 	Uncounted    bool // Ready may include delayed messages that are yet to be found
@@ -101,13 +102,15 @@ func (g *Group) info(consumers bool) Info {
 	i.NextAppended = g.env.tierIndex.runs.appendTime(i.Next)
 	i.NextSequence = g.env.log.placeOf(i.Next)
 	g.count(&i)
+	g.describeThrottle(&i)
 	if w := g.work; w != nil {
 		if consumers {
 			for _, c := range w.dispatcher.consumers {
 				i.Consumers = append(i.Consumers, ConsumerInfo{Name: c.Name, InFlight: c.out, Starved: c.starved})
 			}
 		}
-		if i.Held == HeldNot && !g.suspended() && !w.backlog.idle() && slices.ContainsFunc(w.dispatcher.consumers, w.dispatcher.available) {
+		delivers := i.Held == HeldNot && !i.Throttled && !g.suspended()
+		if delivers && !w.backlog.idle() && slices.ContainsFunc(w.dispatcher.consumers, w.dispatcher.available) {
 			i.StalledAt = w.dispatcher.deliveredAt
 		}
 	}

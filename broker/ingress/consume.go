@@ -66,6 +66,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		ErrorFormat: errorFormat{l.conn},
 		Expiries:    features.Has(wire.FeaturePrefetch),
 		Starts:      features.Has(wire.FeatureStarts),
+		Throttled:   features.Has(wire.FeatureCapacity),
 		Batches:     features.Has(wire.FeatureBatchConsumer),
 		Quiet:       features.Has(wire.FeatureQuietLanes),
 	})

@@ -301,7 +301,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
 	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePartialUpdates |
 	wire.FeatureThrottles |
-	wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit | wire.FeatureRouteChanges
+	wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCapacity | wire.FeatureCredit | wire.FeatureRouteChanges
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

@@ -230,6 +230,7 @@ func (m *member) leave(orderly bool, done func()) bool {
 	}
 	m.left = true
 	ev := &shard.LeaveGroup{Consumer: &m.consumer, Orderly: orderly, Delivered: m.delivered, Begun: m.begun, Refused: l.refused}
+	ev.Dismissed = !l.leaving
 	l.mu.Unlock()
 	var to host.Waiter
 	if done != nil {

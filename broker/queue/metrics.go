@@ -49,6 +49,7 @@ type groupStats struct {
 	readySince  int64  // when the ready message that has waited longest became ready (us); 0 for none
 	consumers   int    // the most that one shard has
 	work        uint64 // messages that a consumer is processing or could receive
+	throttled   uint64 // shards in which the throttle withholds a message
 	shards      int    // shards that the figures should cover
 	exactShards int    // those of them whose figures are current and exact
 }
@@ -78,8 +79,9 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 		func(s *groupStats) uint64 { return s.Ready })
 	gauge("in_flight", "Messages delivered and not yet settled.", func(s *groupStats) uint64 { return s.InFlight })
 	gauge("delayed", "Messages that are known to be due later.", func(s *groupStats) uint64 { return s.Delayed })
-	gauge("work", "Messages in flight, and those that are ready unless the group is paused or at its dead letter limit. Scale workers by it.",
+	gauge("work", "Messages in flight, and those that are ready unless the group is paused or at its dead letter limit. At most the throttle's max_running. Scale workers by it.",
 		func(s *groupStats) uint64 { return s.work })
+	gauge("throttled", "Shards in which the group's throttle withholds a ready message.", func(s *groupStats) uint64 { return s.throttled })
 	add("exact_ratio", "Fraction of the log's shards that this broker leads and has counted exactly. The sum over all brokers is 1 if the gauges are exact.",
 		func(s *groupStats, _ int64) float64 { return s.exactRatio() })
 	gauge("dead", "Dead letters.", func(s *groupStats) uint64 { return s.Dead })
@@ -241,6 +243,12 @@ func statsOf(x *group.Info) groupStats {
 	if x.Held != group.HeldPaused && x.Held != group.HeldDead { // those need an operator, not a worker
 		s.work += x.Ready
 	}
+	if x.Slots > 0 { // further workers would get nothing
+		s.work = min(s.work, uint64(x.Slots))
+	}
+	if x.Throttled {
+		s.throttled = 1
+	}
 	if x.Exact {
 		s.exactShards = 1
 	}
@@ -294,6 +302,7 @@ func (s *groupStats) add(o *groupStats) {
 	s.Delayed += o.Delayed
 	s.Dead += o.Dead
 	s.work += o.work
+	s.throttled += o.throttled
 	s.shards += o.shards
 	s.exactShards += o.exactShards
 	s.consumers = max(s.consumers, o.consumers)

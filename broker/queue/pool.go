@@ -42,11 +42,17 @@ type pool struct {
 	budget int // limit of the unwritten bytes; below maxUnwritten on a slow link
 	taking int // estimated credit taken for messages that are not in unsent yet
 
+	// startable is how many messages the consumer can run at once. It lowers max while the latest shard that asked
+	// for credit had a throttle.
+	startable int
+	throttled bool
+
 	bytes    byteCredit
 	throttle throttle
 }
 
-// creditShare is one shard's share of the pool. It implements [group.SuspendableCredit].
+// creditShare is one shard's share of the pool. It implements [group.SuspendableCredit] and
+// [group.ThrottledCredit].
 type creditShare struct {
 	pool *pool
 	// wake tells the shard that credit is available, and calls over after it could take some.
@@ -86,13 +92,19 @@ func (s *creditShare) Suspend() bool {
 }
 
 // Take takes credit for up to n messages and returns the amount taken.
-func (s *creditShare) Take(n int) int {
+func (s *creditShare) Take(n int) int { return s.take(n, false) }
+
+// TakeStartable implements [group.ThrottledCredit].
+func (s *creditShare) TakeStartable(n int) int { return s.take(n, true) }
+
+func (s *creditShare) take(n int, throttled bool) int {
 	p := s.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s.gone || n <= 0 {
 		return 0
 	}
+	p.throttled = throttled // also for wake, or it would keep waking shards that can take nothing
 	p.promised -= s.promised
 	s.promised = 0
 	s.elsewhere = p.out - s.out
@@ -128,7 +140,11 @@ func (p *pool) free() int {
 	if fit, known := p.bytes.messages(); known {
 		capacity = min(capacity, fit-p.unsent-p.taking-p.promised)
 	}
-	return min(p.max-p.out-p.promised, capacity, p.withinQuota())
+	most := p.max
+	if p.throttled {
+		most = min(most, p.startable)
+	}
+	return min(most-p.out-p.promised, capacity, p.withinQuota())
 }
 
 // narrow lowers the budget of a lane that could not write its messages in time.
@@ -179,10 +195,11 @@ func (s *creditShare) leave() {
 	p.wake()
 }
 
-// limit sets the number of messages that may be in flight, and ends a suspension. bytes is
+// limit sets the number of messages that may be in flight, without and with a throttle, and ends a suspension. bytes is
 // [wire.Flow.ByteLimit].
-func (p *pool) limit(most int, bytes uint64) {
+func (p *pool) limit(most, startable int, bytes uint64) {
 	p.mu.Lock()
+	p.startable = startable
 	p.bytes.limit = cmp.Or(bytes, p.bytes.limit)
 	p.max, p.suspender = most, nil
 	p.wake()

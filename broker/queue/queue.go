@@ -76,6 +76,8 @@ type Config struct {
 	Expiries bool
 	// Starts is set if the consumer accepts [wire.Messages.Prefetched].
 	Starts bool
+	// Throttled is set if the consumer accepts [wire.Messages.Throttled].
+	Throttled bool
 	// Batches is [group.Consumer.Batches].
 	Batches bool
 	// Quiet is set if the consumer has [wire.FeatureQuietLanes].
@@ -106,6 +108,7 @@ type Lane struct {
 	requests *semaphore.Weighted // limits unanswered requests
 	wake     chan struct{}
 
+	concurrency int           // see [wire.Consume.Concurrency]
 	startWindow atomic.Int64  // see [wire.Flow.StartWindow]
 	quietFor    time.Duration // time for which Progress frames were omitted; owned by Serve
 
@@ -142,6 +145,8 @@ func Open(ctx context.Context, w Writer, f *wire.Consume, parts []Part, cfg Conf
 		requests: semaphore.NewWeighted(maxAsked), wake: make(chan struct{}, 1),
 	}
 	l.pool.throttle.account = cfg.Quota
+	l.concurrency = int(f.Concurrency)
+	l.pool.startable = l.concurrency
 	l.startWindow.Store(int64(f.Concurrency))
 	for _, p := range parts {
 		m := newMember(l, p, f)

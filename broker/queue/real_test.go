@@ -49,7 +49,9 @@ func onHost(t *testing.T, run func(t *testing.T, r *onDisk)) {
 			l.Tenant, l.Namespace = "t", "n"
 		})
 		r := &onDisk{t: t, log: l, pub: hosttest.NewAnswers(), id: 9}
-		r.rig = hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
+		plane := hosttest.NewPlane(l)
+		plane.SetFormat(control.FormatThrottles)
+		r.rig = hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), plane)
 		for n := range uint32(realShards) {
 			settings := batch.DefaultGroupSettings()
 			settings.MaxAttempts = 0
@@ -401,6 +403,27 @@ func TestRelocatedMessagesKeepTheirOffsets(t *testing.T) {
 }
 
 // A group's metrics are summed over its shards and labelled with its name.
+// scrape returns the metrics of the groups, by their names and labels.
+func (r *onDisk) scrape() map[string]float64 {
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(queue.NewGroupMetrics(r.rig.Host.Shards, r.rig.Table, time.Now))
+	all, err := reg.Gather()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	got := map[string]float64{}
+	for _, f := range all {
+		for _, m := range f.GetMetric() {
+			name := strings.TrimPrefix(f.GetName(), "margay_")
+			for _, l := range m.GetLabel() {
+				name += " " + l.GetValue()
+			}
+			got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
+		}
+	}
+	return got
+}
+
 func TestGroupMetrics(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		rng := rand.New(rand.NewPCG(1, 1))
@@ -414,22 +437,7 @@ func TestGroupMetrics(t *testing.T) {
 		x.settle(wire.SettleReject, x.poll()[0])
 		x.settle(wire.SettleNack, x.poll()[0])
 		time.Sleep(7 * time.Second)
-		reg := prometheus.NewPedanticRegistry()
-		reg.MustRegister(queue.NewGroupMetrics(r.rig.Host.Shards, r.rig.Table, time.Now))
-		all, err := reg.Gather()
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := map[string]float64{}
-		for _, f := range all {
-			for _, m := range f.GetMetric() {
-				name := strings.TrimPrefix(f.GetName(), "margay_")
-				for _, l := range m.GetLabel() {
-					name += " " + l.GetValue()
-				}
-				got[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
-			}
-		}
+		got := r.scrape()
 		for name, want := range map[string]float64{
 			"groups": 1, "group_acked_total workers t/n/orders": 1, "group_dead workers t/n/orders": 1, "group_in_flight workers t/n/orders": 3,
 			"group_attempts_total workers t/n/orders": 2, "group_acked_total  ": 0, "group_stalled_seconds workers t/n/orders": 0,

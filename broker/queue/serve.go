@@ -78,7 +78,10 @@ func (l *Lane) Step(ctx context.Context) (more, over bool, end *wire.ConsumeEnd)
 	why, told := errors.AsType[*code.Error](context.Cause(ctx)) // if the broker ends the lane, no attempt counts
 	switch {
 	case err != nil:
-		l.end(told || errors.Is(err, code.ShuttingDown)) // a reset with this code means Leave
+		if errors.Is(err, code.ShuttingDown) && !told { // a reset with this code means Leave
+			l.Leave()
+		}
+		l.end(told)
 		return false, true, nil
 	case ctx.Err() != nil:
 		l.end(told)

@@ -219,7 +219,11 @@ func (l *Lane) Flow(f *wire.Flow) {
 	if f.HasStartWindow { // before the credit, whose deliveries it applies to
 		l.startWindow.Store(int64(f.StartWindow))
 	}
-	l.pool.limit(int(f.MaxInFlight), f.ByteLimit)
+	startable := l.concurrency
+	if f.HasCapacity {
+		startable = int(f.Capacity)
+	}
+	l.pool.limit(int(f.MaxInFlight), startable, f.ByteLimit)
 }
 
 // Leave releases all claims. [Lane.Serve] returns once that is done and every request has a

@@ -81,7 +81,7 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	}
 	f := wire.Messages{
 		Shard: h.m.id, Generation: h.m.generation, Resets: h.Resets, HandOut: h.Items[0].HandOut, Attempts: c.attempts, Slice: slice, Batch: b,
-		Offer: h.Offer, Prefetched: h.Items[0].Prefetched, OnDemand: h.Items[0].OnDemand,
+		Offer: h.Offer, Prefetched: h.Items[0].Prefetched, OnDemand: h.Items[0].OnDemand, Throttled: h.Throttled && l.cfg.Throttled,
 	}
 	c.head = c.head[:0]
 	if l.cfg.Expiries {

@@ -57,6 +57,9 @@ type Config struct {
 	DedupWindow time.Duration
 	MaxDedupIDs int
 
+	// Shard is the shard's number among the log's Shards, which divide the limits of each throttle. Zero Shards means 1.
+	Shard, Shards uint32
+
 	GroupLimits group.Limits
 	GroupMemory *group.Budget // shared by the node's shards; nil for no limit
 
@@ -163,6 +166,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.DedupWindow, cfg.MaxKeys = next.DedupWindow, next.MaxKeys
 	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.Unmatched = next.Unmatched
+	cfg.Shards = next.Shards
 	cfg.Importing = next.Importing
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
@@ -176,6 +180,7 @@ func (c *Core) Update(next Config) {
 		c.compactor.expiry = expiry{} // other records may be too old now
 	}
 	c.cfg.Update(next)
+	c.queue.groups.SetShare(c.cfg.Shard, c.cfg.Shards)
 	if c.log.tiered() {
 		c.keys.drop(nil, 0) // a build would read the archive
 	}

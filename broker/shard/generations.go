@@ -37,6 +37,16 @@ func (g *generations) last() uint64 {
 	return (*g)[len(*g)-1].id
 }
 
+// before returns the latest generation that precedes id, or 0.
+func (g *generations) before(id uint64) uint64 {
+	for _, x := range slices.Backward(*g) {
+		if x.id < id {
+			return x.id
+		}
+	}
+	return 0
+}
+
 func (g *generations) cut(at uint64) {
 	for len(*g) > 0 && (*g)[len(*g)-1].sequence >= at {
 		*g = (*g)[:len(*g)-1]

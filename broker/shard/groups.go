@@ -26,6 +26,7 @@ type LeaveGroup struct {
 	Consumer         *group.Consumer
 	Orderly          bool
 	Delivered, Begun uint64
+	Dismissed        bool // with Orderly: the consumer has not asked to leave, so its jobs may still be running
 	Refused          bool // its join has failed in another shard; see [group.Groups.NoteUse]
 	To               any
 }
@@ -97,6 +98,7 @@ func (q *groupDriver) newGroups() *group.Groups {
 	}
 	g := group.New(q.cfg.Generation, relocated)
 	g.SetLimits(q.cfg.GroupLimits, q.cfg.GroupMemory)
+	g.SetShare(q.cfg.Shard, q.cfg.Shards)
 	return g
 }
 
@@ -113,6 +115,9 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 		q.stepAppending(now, eff, func() {
 			if !ev.Refused {
 				q.groups.NoteUse(ev.Consumer)
+			}
+			if !ev.Orderly || ev.Dismissed {
+				q.groups.KeepSlots(ev.Consumer, ev.Delivered)
 			}
 			q.groups.Leave(ev.Consumer, orderly, ev.Delivered, ev.Begun)
 		})
@@ -299,6 +304,7 @@ func (q *groupDriver) turn(now int64, mayAppend bool, eff *Effects) {
 	if !q.opened {
 		q.opened = true
 		q.groups.Commit(q.log.mark)
+		q.groups.SetPredecessor(q.log.gens.before(q.cfg.Generation))
 		q.groups.Open(at)
 	}
 	for range 4 { // the next step handles any remaining work

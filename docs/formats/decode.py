@@ -1016,7 +1016,8 @@ FRAMES = {
     66: ("settled", [("failed", [("run", "I"), ("index", "I"), ("code", "H")])]),
     67: ("extend", TOKEN + [("for_us", "Q"), ("tokens", [("hand_out", "Q"), ("offset", "Q")])]),
     68: ("extended", [("failed", [("index", "I"), ("code", "H")])]),
-    69: ("flow", [("max_in_flight", "I"), ("begun", [("shard", "I"), ("hand_out", "Q")]), ("byte_limit", "id", 1), ("start_window", "I", 2)]),
+    69: ("flow", [("max_in_flight", "I"), ("begun", [("shard", "I"), ("hand_out", "Q")]), ("byte_limit", "id", 1), ("start_window", "I", 2),
+                  ("capacity", "I", 4)]),
     150: ("shard_time", [("shard", "I"), ("now", "q")]),
     160: ("response_limit", [("bytes", "I"), ("per_value", "bool")]),
     161: ("oversized", []),
@@ -1073,9 +1074,9 @@ FRAMES |= {
     132: ("call_outcome", [("state", 8), ("value", "bytes")]),
 }
 FRAMES[130] = ("call", [("keep_ms", "I"), ("group", "name_or_none")] + FRAMES[20][1])
-# Flags that no field follows from: of messages, that the records are a slice, offered, prefetched or on demand;
+# Flags that no field follows from: of messages, that the records are a slice, offered, prefetched, on demand or throttled;
 # of consume, that its starts are strict.
-OTHER_FLAGS = {"messages": 1 | 4 | 16 | 32, "consume": 1}
+OTHER_FLAGS = {"messages": 1 | 4 | 16 | 32 | 64, "consume": 1}
 # Which kinds of entry a frame has, and how many at least.
 FRAMES |= {92: ("get_newest", FRAMES[50][1]), 93: ("list_newest", FRAMES[52][1])}
 ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1), "newest": ((0, 1, 2, 4), 0)}
@@ -1347,7 +1348,7 @@ QUEUE_RULES = {
     "settled": lambda f: len(f["failed"]) <= 65_536 and all(x["code"] for x in f["failed"]),
     "extend": lambda f: f["for_us"] <= 12 * 3_600_000_000 and 0 < len(f["tokens"]) <= 65_536,
     "extended": lambda f: len(f["failed"]) <= 65_536 and all(x["code"] for x in f["failed"]),
-    "flow": lambda f: f["max_in_flight"] <= 100_000 and f.get("start_window", 0) <= 100_000,
+    "flow": lambda f: f["max_in_flight"] <= 100_000 and max(f.get("start_window", 0), f.get("capacity", 0)) <= 100_000,
     "group_command": lambda f: f["op"] and (f["group"] or f["op"] >= 10) and len(f["offsets"]) <= 10_000 and f.get("keep", 1),
     "schedule_command": lambda f: 0 < f.get("keep", 1) < 64,
     "connection_list": lambda f: 0 < f["limit"] <= 1000,

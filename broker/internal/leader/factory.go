@@ -144,6 +144,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	s.hold.notes = f.HeldTime
 	s.times = timeindex.New(shardlog.Indexed{Log: &s.log}, opts)
 
+	s.cfg.Shard = ref.Shard
 	s.cfg.Read = s.log.ReadRecord
 	s.cfg.Fields = func() bool { return f.Format() >= control.FormatFields }
 	s.cfg.Schedules = func() bool { return f.Format() >= control.FormatSchedules }
@@ -175,6 +176,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes, Forked: l.Forked,
 		Unmatched: unmatchedOf(l), Importing: l.Importing(), SkipTo: l.SkipTo,
 	}
+	c.Shards = uint32(max(l.Shards, l.NextShards)) // the existing shards give way before the new ones deliver
 	c.GroupMemory = f.GroupMemory
 	f.Limits.Apply(&c)
 	switch l.Fsync {

@@ -364,5 +364,5 @@ const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClo
 	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss | wire.FeatureWaiting | wire.FeatureGroupFilters |
 	wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
 	wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch | wire.FeatureResponseLimits |
-	wire.FeatureStrictStarts | wire.FeatureRouteChanges | wire.FeatureThrottles |
+	wire.FeatureStrictStarts | wire.FeatureCapacity | wire.FeatureRouteChanges | wire.FeatureThrottles |
 	wire.FeatureStarts | wire.FeaturePartialUpdates | wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit

@@ -45,6 +45,9 @@ func (c *Claim) Suspect() bool { return c.from.suspect }
 // OnDemand returns [wire.Messages.OnDemand] of the message's delivery.
 func (c *Claim) OnDemand() bool { return c.from.onDemand }
 
+// Throttled returns [wire.Messages.Throttled] of the message's delivery.
+func (c *Claim) Throttled() bool { return c.from.throttled }
+
 // Prefetched reports whether the application must still have the start recorded; see [Config.DeferStarts].
 func (c *Claim) Prefetched() bool {
 	return c.from.lane.b.cfg.DeferStarts && c.from.start == startUnrequested && c.extended.IsZero()
@@ -79,6 +82,7 @@ func (b *Buffer) Settled(c *Claim, op wire.SettleOp) {
 	b.starts.pace.settle(c.period)
 	b.noteSettled(c)
 	b.wakeIsolation()
+	b.tellCapacity()
 	b.out--
 	if b.out == 0 {
 		b.isolation.patience = 0

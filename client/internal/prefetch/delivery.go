@@ -37,6 +37,7 @@ type delivery struct {
 	bytes      int64 // size of the batch or slice; 0 in all parts but the last
 	offer      bool  // a suspect that is not accepted yet; see isolation
 	suspect    bool  // an offer that was accepted
+	throttled  bool  // see [wire.Messages.Throttled]
 	// skipped lists the delivery numbers of messages that the application already has, or whose start was refused.
 	skipped []uint64
 

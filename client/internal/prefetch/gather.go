@@ -23,7 +23,8 @@ func (l *Lane) Gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 	b.widen(now)
 	limit := l.limitNow(now)
 	bytes, bytesDue := l.byteLimit(now)
-	lowered := limit < l.limit || bytes < l.bytes.granted
+	capacity := l.capacityNow(now)
+	lowered := limit < l.limit || bytes < l.bytes.granted || capacity.below(l.capacity)
 	if lowered && !l.leaveOut { // first, or released messages would come straight back
 		buf = l.appendFlow(buf, limit, now)
 	}
@@ -42,7 +43,7 @@ func (l *Lane) Gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 	due := l.notedAt.Add(notePause)
 	switch {
 	case l.leaveOut:
-	case limit != l.limit, l.startWindowDue(), bytesDue && !lowered, l.begun && (len(buf) > 0 || !now.Before(due)):
+	case limit != l.limit, capacity != l.capacity, l.startWindowDue(), bytesDue && !lowered, l.begun && (len(buf) > 0 || !now.Before(due)):
 		buf = l.appendFlow(buf, limit, now)
 		l.notedAt = now
 	case l.begun:
@@ -109,6 +110,8 @@ func (l *Lane) begin() {
 func (l *Lane) appendFlow(buf []byte, limit uint32, now time.Time) []byte {
 	l.bytes.granted, _ = l.byteLimit(now)
 	f := wire.Flow{MaxInFlight: limit, ByteLimit: uint64(l.bytes.granted)}
+	l.capacity = l.capacityNow(now)
+	f.Capacity, f.HasCapacity = l.capacity.claims, l.capacity.known
 	if l.knowsStarts() {
 		l.starts.window = l.startWindow()
 		f.StartWindow, f.HasStartWindow = uint32(l.starts.window), true

@@ -65,10 +65,11 @@ type Lane struct {
 	shards   []*Shard
 	parted   bool // a shard has left, so unexpected responses are tolerated
 
-	awake   bool   // the writer has been woken and has not looked yet
-	limit   uint32 // the in-flight limit last sent to the broker
-	begun   bool   // a started message has not been reported yet
-	notedAt time.Time
+	awake    bool     // the writer has been woken and has not looked yet
+	limit    uint32   // the in-flight limit last sent to the broker
+	capacity capacity // the capacity last sent to the broker
+	begun    bool     // a started message has not been reported yet
+	notedAt  time.Time
 
 	leaving  bool
 	leaveBy  time.Time // when to leave even if settlements are pending
@@ -161,6 +162,7 @@ func CheckDelivery(f *wire.Messages) (Delivery, error) {
 	d := &delivery{
 		claims: settle.Claims{Shard: f.Shard, Resets: f.Resets, Generation: f.Generation}, first: f.HandOut,
 		attempts: f.Attempts, expiries: f.Expiries, bytes: int64(len(f.Batch)), offer: f.Offer, onDemand: f.OnDemand,
+		throttled: f.Throttled,
 	}
 	if f.Prefetched {
 		d.start = startUnrequested
@@ -190,6 +192,7 @@ func (l *Lane) Deliver(checked Delivery, stall time.Duration, now time.Time) {
 	}
 	d.lane, d.shard, d.claims.Group = l, s, s.claims.Group
 	d.at, d.arrived, d.wait = now, now, s.ackWait
+	l.b.noteThrottle(d.throttled)
 	if l.arrived(d, stall) {
 		l.b.enqueue(d)
 	}

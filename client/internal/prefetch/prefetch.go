@@ -37,6 +37,8 @@ type Config struct {
 	// DeferStarts leaves the requests for starts to the application. StartWindow is then the fixed start window.
 	DeferStarts bool
 	StartWindow int
+	// Bounded is set if a waiting reader does not show that the application can start more than Concurrency messages.
+	Bounded bool
 	// DeclineSuspects releases each offered suspect, and calls [Shell.Declined].
 	DeclineSuspects bool
 	// Backoff returns the pause after the n-th refusal of a settlement in a row, n from 1.
@@ -59,13 +61,14 @@ type Shell interface {
 // use, and neither are its lanes, shards and claims.
 //
 // A message is *started* once its broker would count an attempt for it after a crash, and *prefetched* before
-// that. It is *in progress* from [Buffer.Pull] until its settlement, or until its claim expires. Five mechanisms
+// that. It is *in progress* from [Buffer.Pull] until its settlement, or until its claim expires. Six mechanisms
 // act on the buffer:
 //
 //   - The start window decides which messages become started; see start.go and pace.go.
 //   - The byte window limits what the brokers send; see window.go.
 //   - Isolation runs a suspect alone; see suspect.go.
 //   - Receipts keep claims from expiring on a slow link; see transit.go.
+//   - The capacity keeps a throttled group from delivering what would have to wait; see capacity.go.
 //   - The sweep releases deliveries that have waited too long; see sweep.go.
 //
 // They keep these invariants, of which the first four give Q2:
@@ -101,6 +104,7 @@ type Buffer struct {
 	full, unread bool
 	read         time.Time // when the application last asked for a message
 	draining     bool
+	throttled    bool        // the latest delivery was from a group with a throttle
 	err          *code.Error // why the consumer has ended, or nil
 }
 
@@ -210,6 +214,8 @@ func (b *Buffer) enqueue(d *delivery) {
 			b.wakeWriters()
 		}
 		b.release(d)
+	case d.throttled:
+		b.enqueueStartable(d)
 	default:
 		b.queue.put(d)
 		b.announce()
@@ -249,6 +255,7 @@ func (b *Buffer) release(ds ...*delivery) {
 func (b *Buffer) Pull(now time.Time, c *Claim, rec *Record) bool {
 	b.read = now
 	b.widen(now)
+	b.tellCapacity()
 	if b.unread {
 		b.unread = false
 		b.wakeWriters()

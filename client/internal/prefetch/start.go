@@ -69,6 +69,7 @@ func (b *Buffer) SetHandled(handled bool) { b.starts.handled = handled }
 // broker could become late in between, and nothing would wake the reader.
 func (b *Buffer) BeginWait(now time.Time) (recheck time.Time) {
 	b.starts.readers++
+	b.tellCapacity()
 	if b.queue.unrequested > 0 { // the request must reflect the jobs that have just finished
 		b.updatePace(now)
 	}

@@ -10,6 +10,7 @@ const surplusWait = 100 * time.Millisecond
 // Sweep does the work that no event triggers. It returns when to call it again, unless [Shell.WakeSweep] asks for
 // that earlier.
 func (b *Buffer) Sweep(now time.Time) time.Time {
+	b.tellCapacity() // the sweep may release messages, and forget expired ones
 	at := b.releaseOld(now)
 	at = sooner(at, b.decayStartWindow(now))
 	at = sooner(at, b.releaseUnwanted(now))

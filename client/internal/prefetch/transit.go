@@ -69,7 +69,7 @@ func (l *Lane) appendReceipt(buf []byte, now time.Time) []byte {
 		return buf
 	}
 	l.transit.receiptDue = false
-	receipt := wire.Flow{MaxInFlight: l.limit}
+	receipt := wire.Flow{MaxInFlight: l.limit, Capacity: l.capacity.claims, HasCapacity: l.capacity.known}
 	for _, s := range l.shards {
 		receipt.Begun = append(receipt.Begun, wire.Begun{Shard: s.id | wire.Receipt, HandOut: s.arrived})
 		if f := l.b.book.TakeBeyondWindow(s.id, now); f != nil {

@@ -65,7 +65,7 @@ func (l *Lane) windowShare(now time.Time) int64 {
 	b := l.b
 	window := b.bytes.size
 	switch {
-	case b.cfg.MaxInFlight <= b.cfg.Concurrency: // each message has a handler waiting for it
+	case b.cfg.MaxInFlight <= b.cfg.Concurrency || b.throttled: // each message has a handler waiting for it
 		window = b.cfg.Bytes
 	case l.expectsRedelivery(now): // those may arrive behind others
 		window = b.cfg.Bytes
