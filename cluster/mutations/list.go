@@ -67,5 +67,6 @@ func mutations() []mutation {
 	all = append(all, schemaToolRules()...)
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)
+	all = append(all, throttleRules()...)
 	return slices.Concat(all, sharingRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

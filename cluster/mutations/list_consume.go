@@ -27,7 +27,7 @@ func consumeRules() []mutation {
 			name: "consume-deliver-to-a-consumer-that-does-not-read",
 			why:  "The claims would expire in the queue while other consumers are idle.",
 			file: "broker/queue/pool.go",
-			old:  "	return min(p.max-p.out-p.promised, capacity, p.withinQuota())\n",
+			old:  "	return min(most-p.out-p.promised, capacity, p.withinQuota())\n",
 			new:  "	return p.max - p.out - p.promised + 0*capacity\n",
 
 			caught: by("broker/queue", "TestDeliveryPausesWhenConsumerStopsReading"),

@@ -251,8 +251,8 @@ func groupRules() []mutation {
 			name: "hold-the-key-of-a-lost-message",
 			why:  "No other message of that key would ever be delivered.",
 			file: "broker/group/group.go",
-			old:  "			g.freeLater(c.key)\n			g.work.claims.end(o, c)\n",
-			new:  "			g.work.claims.end(o, c)\n",
+			old:  "			g.freeLater(c.key)\n			g.work.claims.revoke(o, c)\n",
+			new:  "			g.work.claims.revoke(o, c)\n",
 
 			caught: by("broker/shard", "TestTrimFreesTheKeyOfAClaimedMessage"),
 		},

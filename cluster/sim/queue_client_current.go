@@ -53,7 +53,7 @@ func (a *workerAlarm) set(at time.Time) {
 	})
 }
 
-const currentFeatures = wire.FeaturePrefetch | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePostpone
+const currentFeatures = wire.FeaturePrefetch | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePostpone | wire.FeatureCapacity
 
 func newCurrentClient(process *competitor) *currentClient {
 	x := &currentClient{competitor: process, jobs: map[deliveryKey]*heldJob{}}
@@ -152,7 +152,7 @@ func (x *currentClient) receiveFrame(jobs []*heldJob, offer bool) error {
 	first := jobs[0]
 	f := wire.Messages{
 		Generation: x.session.generation, Resets: first.resets, HandOut: first.HandOut,
-		Offer: offer, Prefetched: first.Prefetched, OnDemand: first.OnDemand,
+		Offer: offer, Prefetched: first.Prefetched, OnDemand: first.OnDemand, Throttled: first.throttled,
 	}
 	builder := batch.NewBuilder(batch.Limits{})
 	for i, h := range jobs {
@@ -265,7 +265,11 @@ func (x *currentClient) send(h wire.Header, body []byte) error {
 	case h.Type == wire.TypeExtend:
 		x.sendExtend(h.Corr, &extend)
 	case flow.HasStartWindow: // else it is a receipt, which only a slow link needs
-		x.session.flow(int(flow.MaxInFlight), int(flow.StartWindow))
+		capacity := x.handlers
+		if flow.HasCapacity {
+			capacity = int(flow.Capacity)
+		}
+		x.session.flow(int(flow.MaxInFlight), int(flow.StartWindow), capacity)
 	}
 	return nil
 }

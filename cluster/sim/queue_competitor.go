@@ -70,11 +70,14 @@ type workerClient interface {
 type heldJob struct {
 	group.Handed
 	*modelDelivery
-	job     *modelJob
-	session *competitorSession
-	resets  uint32
-	op      group.Op // how it is settled, or 0
-	reason  string   // the reason in its nack
+	job       *modelJob
+	session   *competitorSession
+	resets    uint32
+	sentAt    int64    // when the broker delivered it (us)
+	frozen    bool     // its worker froze while the job ran
+	throttled bool     // see [group.Hand.Throttled]
+	op        group.Op // how it is settled, or 0
+	reason    string   // the reason in its nack
 
 	claim    *simulate.Claim // used by a [currentClient]
 	arrived  time.Duration   // used by a [releasedClient], like mayStart
@@ -132,7 +135,13 @@ func (x *competitor) run(h *heldJob) {
 	x.c.d.count("started jobs")
 	x.c.report(x.group.start(h.job, h.modelDelivery, x.c.d.now()))
 	x.running = append(x.running, h)
-	x.after(x.w.between(0, x.jobTime), func() { x.finish(h) })
+	x.c.report(x.c.checkRunning(x.group, h))
+	jobTime := x.jobTime
+	if x.group.throttle != nil {
+		x.c.throttledStart = x.w.now
+		jobTime = oneOf(x.w.rng, jobTime, jobTime, jobTime, longJob)
+	}
+	x.after(x.w.between(0, jobTime), func() { x.finish(h) })
 }
 
 // finish ends a handler's run.
@@ -195,6 +204,9 @@ func (x *competitor) freeze() {
 	x.w.logf("%s freezes", x.name)
 	x.c.d.count("frozen workers")
 	x.frozenUntil = x.w.now + contestAckWait + x.w.between(0, time.Second)
+	for _, h := range x.running { // some may be from an earlier session
+		h.frozen = true
+	}
 	if x.session == nil {
 		return
 	}

@@ -31,6 +31,8 @@ type contest struct {
 	ttlEvery      int           // jobs, on average
 	releasedEvery int           // one in so many workers has a client of an earlier release
 	over          bool
+
+	throttledStart time.Duration // when a job of a throttled group last started
 }
 
 // compete runs the contest. The model's entries stay as they are from here on, so [queueDriver.check] must not run.
@@ -69,7 +71,10 @@ func (c *contest) addGroup() {
 	f := oneOf(w.rng, &queueFilters[0], d.drawFilter())
 	d.created++
 	g := &modelGroup{name: fmt.Sprint("group", d.created), keys: f.keys, maxAttempts: oneOf[uint32](w.rng, 1, 2, 2, 3, 5), byKey: w.chance(2)}
-	d.begin("create %s with %d attempts, key order %t and the filter %s", g.name, g.maxAttempts, g.byKey, &f.filter)
+	if w.chance(4) {
+		g.throttle = drawThrottle(w.rng)
+	}
+	d.begin("create %s with %d attempts, key order %t, the filter %s and the throttle %+v", g.name, g.maxAttempts, g.byKey, &f.filter, g.throttle)
 	d.command(group.Command{Op: group.Create, Name: g.name, Group: w.rng.Uint64() | 1, Cursor: uint64(d.model.end()), Settings: contestSettings(g, f)})
 	d.model.create(g, d.model.end())
 	for i := range 1 + w.rng.IntN(3) {
@@ -93,6 +98,7 @@ func contestSettings(g *modelGroup, f *queueFilter) *batch.GroupSettings {
 	s := settingsOf(g, f)
 	s.AckWait, s.OrderByKey = uint64(contestAckWait.Microseconds()), g.byKey
 	s.Backoff = []uint64{1000, 20_000}
+	s.Throttle = g.throttle
 	return s
 }
 
@@ -297,6 +303,7 @@ func (c *contest) finish() {
 	d.begin("let the workers finish")
 	l := d.list()
 	for open := c.judge(l); open != nil; open = c.judge(l) {
+		d.began = max(d.began, c.throttledStart) // each crash costs a throttled group an ack wait
 		if d.w.now > d.began+contestTime {
 			d.violate("Q1 promise 2: %s after the last fault, the workers have not ended %s", contestTime, open)
 		}
@@ -305,6 +312,7 @@ func (c *contest) finish() {
 	}
 	c.over = true
 	for _, g := range d.model.groups {
+		c.report(g.checkStarts())
 		dead := slices.DeleteFunc(slices.Clone(g.jobs), func(j *modelJob) bool { return l.groups[g.name].messages[j.offset].State != group.StateDead })
 		for _, j := range dead {
 			d.count("dead letters of a job that " + string(j.nature))

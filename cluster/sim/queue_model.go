@@ -83,6 +83,8 @@ type modelGroup struct {
 
 	byKey bool        // it has key order
 	jobs  []*modelJob // its messages from floor on, if its workers compete
+
+	throttleModel
 }
 
 func (g *modelGroup) selects(key string) bool { return g.keys == nil || slices.Contains(g.keys, key) }

@@ -25,6 +25,7 @@ type competitorSession struct {
 
 	limit, out int  // the credit, and the part that is in use
 	window     int  // the start window
+	capacity   int  // the most claims while the group has a throttle
 	starved    bool // the group has found no credit
 	suspended  bool // the credit is withheld until the worker responds to a notice
 
@@ -57,7 +58,7 @@ func (l *orderedLink) cut() { l.pending = nil }
 
 // newCompetitorSession joins a leader.
 func newCompetitorSession(x *competitor, p *process, leader *host.Shard) *competitorSession {
-	s := &competitorSession{x: x, proc: p, shard: leader, generation: leader.View().Generation}
+	s := &competitorSession{x: x, proc: p, shard: leader, generation: leader.View().Generation, capacity: x.handlers}
 	s.up = orderedLink{w: x.w, after: func(d time.Duration, run func()) { p.after(d, "request", run) }}
 	s.down = orderedLink{w: x.w, after: x.after}
 	s.member = group.Consumer{Name: x.name, Concurrency: x.handlers, Credit: sessionCredit{s}, Lane: s, Progress: s, Notify: true, Offers: true}
@@ -135,6 +136,7 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 			return
 		}
 		h := &heldJob{Handed: it, modelDelivery: s.newDelivery(it, hand.Offer), job: j, session: s, resets: hand.Resets, reason: "no"}
+		h.sentAt, h.throttled = x.c.d.now(), hand.Throttled
 		x.c.report(x.group.deliver(j, h.modelDelivery, x.c.d.now()))
 		jobs = append(jobs, h)
 		s.delivered = max(s.delivered, it.HandOut)
@@ -197,6 +199,7 @@ func (s *competitorSession) settle(jobs []*heldJob, done func(shard.Answer)) {
 		for _, h := range jobs {
 			h.job.acked = h.job.acked || h.op == group.Ack
 			h.handedBack = h.op == group.Release || h.op == group.Postpone
+			s.noteLateAck(h)
 		}
 		if s.leads() { // else the retries would fail every attempt to reopen the shard
 			s.x.w.failNextWrite(200)
@@ -241,7 +244,7 @@ func (s *competitorSession) leave(orderly bool, delay time.Duration) {
 	s.up.after(delay, func() { s.up.send(func() { s.post(event, done) }) })
 }
 
-// sessionCredit implements [group.SuspendableCredit].
+// sessionCredit implements [group.SuspendableCredit] and [group.ThrottledCredit].
 type sessionCredit struct{ *competitorSession }
 
 func (s sessionCredit) Take(n int) int {
@@ -253,6 +256,8 @@ func (s sessionCredit) Take(n int) int {
 	s.starved = s.starved || n == 0
 	return n
 }
+
+func (s sessionCredit) TakeStartable(n int) int { return s.Take(min(n, s.capacity-s.out)) }
 
 func (s sessionCredit) Give(n int) {
 	s.out -= n
@@ -282,9 +287,9 @@ func (s *competitorSession) pause(paused bool) {
 }
 
 // flow sends the worker's limits. That also shows that it is alive.
-func (s *competitorSession) flow(limit, window int) {
+func (s *competitorSession) flow(limit, window, capacity int) {
 	s.up.send(func() {
-		s.limit, s.window = limit, window
+		s.limit, s.window, s.capacity = limit, window, capacity
 		s.resume()
 	})
 }

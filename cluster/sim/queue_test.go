@@ -20,7 +20,7 @@ func TestQueueFollowsItsModel(t *testing.T) {
 		"claims that outlasted a stall", "attempts of lost workers", "floods of delayed messages")
 	wantCounts(t, counts, "dead letters of a job that crashes", "dead letters of a job that panics", "crashes with unsent settlements",
 		"frozen workers", "cancelled jobs that were prefetched", "jobs that expired at a worker", "filters changed under workers",
-		"jobs that needed their last attempt")
+		"jobs that needed their last attempt", "jobs that took the last slot")
 }
 
 func TestReplicatedQueueFollowsItsModel(t *testing.T) {

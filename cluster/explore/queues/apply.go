@@ -98,6 +98,7 @@ func (w *World) leave(i int) error {
 	for j := range w.deliveries {
 		if h := &w.deliveries[j]; h.live && int(h.to) == i {
 			w.ended(h)
+			w.noteSettled(h, declined)
 		}
 	}
 	c.member = nil
@@ -119,6 +120,9 @@ func (w *World) die(i int, how uint8) error {
 			continue
 		}
 		w.ended(h)
+		if how == dieUnsent {
+			w.noteSettled(h, declined)
+		}
 		if how == dieSent && !h.prefetched {
 			may.ends = append(may.ends, ending{offset: h.offset, attempt: h.attempt})
 			h.entry = true
@@ -163,6 +167,9 @@ func (w *World) due() (at int64, needs Budget) {
 			see(m.dueAt(), faults)
 			see(m.expiresAt(), Expire)
 		}
+	}
+	if w.throttled() && w.ledger.some(outstanding) {
+		see(w.core.Next(), faults)
 	}
 	return at, needs
 }
@@ -298,6 +305,14 @@ func (w *World) deliveryAction(a Action) error {
 			w.left[Leave]--
 		}
 	}
+	switch a.Kind {
+	case doAck:
+		w.noteSettled(h, ackSent)
+	case doRelease:
+		w.noteSettled(h, declined)
+	default:
+		w.noteSettled(h, failureSent)
+	}
 	if !req.fails {
 		w.ended(h)
 		h.entry = a.Kind != doRelease
@@ -359,11 +374,12 @@ func (w *World) extend(h *delivery, x group.Settlement, t group.Token) error {
 	req := request{what: doExtend, fails: !h.live}
 	if h.live {
 		h.prefetched = false
-		h.deadline = w.now + 2*int64(w.setup.Settings.AckWait)
+		h.deadline = w.now + w.extension()
+		w.noteExtended(h)
 	}
 	return w.step(&shard.ExtendClaims{
 		Extension: group.Extension{
-			Group: x.Group, Resets: x.Resets, Generation: x.Generation, For: 2 * int64(w.setup.Settings.AckWait), Tokens: []group.Token{t},
+			Group: x.Group, Resets: x.Resets, Generation: x.Generation, For: w.extension(), Tokens: []group.Token{t},
 		},
 		To: w.addRequest(req),
 	}, permits{})
@@ -383,6 +399,7 @@ func (w *World) pair(h *delivery) error {
 		w.sent++
 	}
 	req := request{what: doPair, fails: !h.live}
+	w.noteSettled(h, ackSent)
 	if h.live {
 		w.ended(h)
 		h.entry, h.returns = true, true

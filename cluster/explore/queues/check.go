@@ -14,6 +14,9 @@ import (
 
 // Check verifies that the core agrees with the log and delivers every message that it can.
 func (w *World) Check() error {
+	if err := w.checkThrottle(); err != nil {
+		return err
+	}
 	if err := w.checkNotIdle(); err != nil {
 		return err
 	}
@@ -26,7 +29,7 @@ func (w *World) checkNotIdle() error {
 	if len(w.scans) > 0 || w.ledger.paused || w.ledger.dead() >= int(w.setup.Settings.MaxDead) {
 		return nil
 	}
-	if w.ledger.resetAt >= uint64(w.flushed) {
+	if w.ledger.resetAt >= uint64(w.flushed) || w.throttled() { // Finish shows that a throttle lets every message pass
 		return nil
 	}
 	// A consumer that holds a suspect receives nothing else.

@@ -267,6 +267,7 @@ func (w *World) receive(h group.Hand) error {
 			suspect:    w.ledger.messages[it.Offset].logged.crashed,
 			deadline:   w.now + int64(w.setup.Settings.AckWait),
 		})
+		w.noteDelivered(&w.deliveries[len(w.deliveries)-1])
 	}
 	return nil
 }

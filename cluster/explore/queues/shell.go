@@ -190,6 +190,7 @@ func (w *World) crash(keeps bool) error {
 	if err := w.reread(); err != nil {
 		return err
 	}
+	w.noteCrash()
 	for _, c := range w.consumers {
 		c.member, c.credit = nil, &credit{most: w.setup.Credit}
 	}

@@ -41,13 +41,16 @@ func wide(rng *rand.Rand) *Setup {
 }
 
 // S8, S9: on long paths with all faults, a message is delivered if and only if it may be.
-func TestWalks(t *testing.T) {
-	from, walks, limit := *seed, 150, time.Duration(*minutes*float64(time.Minute))
+func TestWalks(t *testing.T) { walk(t, 150, wide) }
+
+// walk takes walks in the setups that draw returns: so many with -short, and otherwise 20 times as many.
+func walk(t *testing.T, walks int, draw func(*rand.Rand) *Setup) {
+	from, limit := *seed, time.Duration(*minutes*float64(time.Minute))
 	if from == 0 {
 		from = 1
 	}
 	if !testing.Short() {
-		walks = 3000
+		walks *= 20
 		if *seed == 0 {
 			from = uint64(time.Now().UnixNano())
 		}
@@ -59,14 +62,14 @@ func TestWalks(t *testing.T) {
 			break
 		}
 		rng := rand.New(rand.NewPCG(from+uint64(i), 0))
-		s := wide(rng)
+		s := draw(rng)
 		if *path != "" {
 			run(t, s, explore.Options{})
 			return
 		}
 		r := explore.Walk(func() *World { return New(s) }, rng, explore.Options{States: 500, Depth: 100, Finish: 1})
 		if r.Violation != nil {
-			t.Fatalf("%+v: %s\n-run '^TestWalks$' -seed %d -path %s", *s, r.Violation, from+uint64(i), r.Violation.Path)
+			t.Fatalf("%+v: %s\n-run '^%s$' -seed %d -path %s", *s, r.Violation, t.Name(), from+uint64(i), r.Violation.Path)
 		}
 		total.States, total.Finished = total.States+r.States, total.Finished+r.Finished
 	}

@@ -43,6 +43,9 @@ type World struct {
 	requests   []request
 	ledger     ledger // includes unwritten batches
 
+	jobs         []job // empty unless the group has a throttle
+	excusedUntil int64 // until when an exception of Q25 applies
+
 	// A core with pending batches cannot be copied, because its rollbacks are closures. Clone
 	// instead replays the actions since base, the last World without pending batches.
 	base  *World
@@ -107,6 +110,9 @@ func New(s *Setup) *World {
 	w.cfg = shard.Config{
 		Node: "n1", Generation: 1, KeepUnsettled: s.Unsettled,
 		SegmentAge: time.Microsecond, // each Tick rolls a segment that has records
+	}
+	if w.throttled() {
+		w.cfg.Throttles = func() bool { return true }
 	}
 	w.core = shard.New(w.cfg)
 	for i := range s.Consumers {
