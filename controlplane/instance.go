@@ -227,7 +227,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 		Store: in.store, Issuer: in.issuer, Logs: c.Logs(), Wall: in.cfg.Wall, Logger: in.cfg.Logger, AwaitBrokers: c.AwaitApplied,
 		BrokerTime: c.BrokerTime, Node: in.cfg.Name,
 	}
-	routes, err := in.routes(ctx, c)
+	routes, rest, err := in.routes(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -244,6 +244,7 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	tasks.Go(func() { c.Run(ctx) })
 	tasks.Go(func() { c.RunPlanner(ctx) })
+	tasks.Go(func() { rest.RecordHistory(ctx) })
 	tasks.Go(func() { in.tenancy.Run(ctx) })
 	in.front.routes.Store(routes)
 	in.setFault(in.writable(ctx))

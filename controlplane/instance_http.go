@@ -136,7 +136,7 @@ func (in *instance) serve(ctx context.Context) error {
 	return nil
 }
 
-func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, error) {
+func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*http.ServeMux, *api.API, error) {
 	status := func() control.Status {
 		s := c.Status(ctx, in.front.check(), in.certificateCheck())
 		s.Node, s.Version = in.cfg.Name, in.cfg.Version
@@ -148,7 +148,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		Rotation: in.rotations(c), CA: in.rotatedCA, Gateways: in.cfg.Gateways, Identity: in.store.Identity, Format: in.store.RequiredFormat,
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if in.replica != nil {
 		in.front.join.Store(new(rest.JoinHandler()))
@@ -176,5 +176,5 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 		w.Header().Set("WWW-Authenticate", `Bearer realm="margay"`)
 		coordinator.WriteProblem(w, code.New(code.Unauthenticated, "a metrics key or an operator's token is required"))
 	})
-	return mux, nil
+	return mux, rest, nil
 }

@@ -217,6 +217,9 @@ func (s *Server) Close() error {
 // Handler serves the REST API: everything under /v1 and /openapi.json.
 func (s *Server) Handler() http.Handler { return s.handler }
 
+// RecordHistory runs [api.API.RecordHistory]. The broker must be running until it returns.
+func (s *Server) RecordHistory(ctx context.Context) { s.handler.RecordHistory(ctx) }
+
 // KafkaMetrics returns the collector of [api.API.KafkaMetrics].
 func (s *Server) KafkaMetrics() prometheus.Collector { return s.handler.KafkaMetrics() }
 

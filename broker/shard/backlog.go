@@ -30,6 +30,9 @@ func (c *Core) GroupInfos() []group.Info {
 	return c.queue.groups.View().Infos("", group.MaxGroups, true)
 }
 
+// OldestClaim calls [group.View.OldestClaim].
+func (c *Core) OldestClaim(name string) uint64 { return c.queue.groups.View().OldestClaim(name) }
+
 // Dropped counts the committed messages that the shard has ever dropped because no group selected them.
 func (c *Core) Dropped() uint64 { return c.queue.groups.Dropped() }
 

@@ -59,6 +59,7 @@ func mutations() []mutation {
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, idleRules()...)
 	all = append(all, lockRules()...)
+	all = append(all, stuckRules()...)
 	all = append(all, peerStallRules()...)
 	all = append(all, auditRules()...)
 	all = append(all, importerRules()...)

@@ -21,6 +21,7 @@ import (
 	"github.com/go-chi/chi/v5"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/history"
 	"margay.dev/controlplane/internal/invite"
 	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/controlplane/internal/tenancy"
@@ -82,6 +83,7 @@ type API struct {
 	data    dataRoutes // zero without a data plane
 	kafka   kafkaRoutes
 	schemas schemaSurvey
+	history history.Recorder
 
 	refusals  *limiter        // limits the refusals that were confirmed with the database
 	refreshes *pacedRefreshes // for the addresses that refusals limits

@@ -22,6 +22,11 @@ type Overview interface {
 	FindLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
 }
 
+// brokerTraffic is an [Overview] that also has the history of each broker.
+type brokerTraffic interface {
+	BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic
+}
+
 // SearchInput selects a page of results by the name of their log.
 type SearchInput struct {
 	PageInput
@@ -40,10 +45,13 @@ type findLogsInput struct {
 	Renamed bool   `query:"renamed" doc:"Return only logs that have a kafka_name"`
 	Usage   bool   `query:"usage" doc:"Have the brokers measure each log's size and traffic"`
 	Sort    string `query:"sort" enum:"name,bytes,records,keys,depth,rate,unmatched,dropped" default:"name" doc:"Any order but name puts the largest first, and implies usage. Rate is records in"`
+	History int    `query:"history" minimum:"0" maximum:"60" doc:"Add so many minutes of each log's history. It implies usage, and a page then has at most 100"`
 }
 
 type trafficInput struct {
 	Minutes int `query:"minutes" minimum:"1" maximum:"60" default:"5" doc:"Length of the history"`
+
+	Node string `query:"node" maxLength:"400" doc:"Return the points of this broker, instead of the sums"`
 }
 
 func (a *API) registerOverview(o Overview) {
@@ -65,10 +73,17 @@ func (a *API) registerOverview(o Overview) {
 	})
 	serve(a, route{
 		id: "get-traffic", method: http.MethodGet, path: "/v1/traffic", tag: "cluster",
-		summary: "Get recent throughput and publish latency. Rates are per second and latencies in seconds. " +
-			"A single node records them only while it is polled at least every 30 s.",
+		summary: "Get recent throughput and publish latency. Rates are per second and latencies in seconds.",
 	}, func(ctx context.Context, in *trafficInput) (*payload[control.Traffic], error) {
-		return respond(o.Traffic(ctx, time.Duration(in.Minutes)*time.Minute), nil)
+		span := time.Duration(in.Minutes) * time.Minute
+		if in.Node == "" {
+			return respond(o.Traffic(ctx, span), nil)
+		}
+		brokers, ok := o.(brokerTraffic)
+		if !ok {
+			return nil, code.New(code.Unsupported, "this control plane does not record each broker's traffic")
+		}
+		return respond(brokers.BrokerTraffic(ctx, in.Node, span), nil)
 	})
 }
 
@@ -94,17 +109,20 @@ func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control
 	}
 	var found []control.LogSummary
 	var err error
-	if !in.Usage && in.Sort == "name" {
+	if !in.Usage && in.Sort == "name" && in.History == 0 {
 		found = a.cfg.Cluster.FindLogs(ctx, match)
 	} else if found, err = a.measureLogs(ctx, match, in.Sort); err != nil {
 		return nil, err
 	}
-	page, err := pageOf(found, in.PageInput)
+	page, err := pageOf(found, historyPage(in.PageInput, in.History))
 	for i := range page.Items {
 		l := &page.Items[i]
 		l.KafkaName = a.kafkaNameOf(l.Log)
 		l.Actions = actionsOn(claims, l.Log)
 		l.Patterns, _ = claims.KeyLimits(token.Subscribe, l.Log)
+		if in.History > 0 && l.Usage != nil { // a token that may not see the usage has none
+			l.History = a.history.OfLog(l.Log, time.Duration(in.History)*time.Minute)
+		}
 	}
 	return respond(page, err)
 }

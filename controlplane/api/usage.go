@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
@@ -37,7 +38,10 @@ type findConsumersInput struct {
 	Search string `query:"search" maxLength:"400" doc:"Text that the consumer's name or the log's full name must contain, in any case"`
 	Log    string `query:"log" maxLength:"400" doc:"The log's exact full name"`
 	Kind   string `query:"kind" enum:"group,subscription,kafka" doc:"Return only consumers of this kind"`
-	Sort   string `query:"sort" enum:"lag,name" default:"lag" doc:"By lag, largest first; or by log and name"`
+	Sort   string `query:"sort" enum:"lag,name,dead,stuck" default:"lag" doc:"By lag or dead letters, largest first; by log and name; or the stuck first, latest first"`
+	Name   string `query:"name" maxLength:"1000" doc:"The consumer's exact name"`
+
+	History int `query:"history" minimum:"0" maximum:"60" doc:"Add so many minutes of each consumer's history. A page then has at most 100"`
 }
 
 func (a *API) registerUsage() {
@@ -128,20 +132,41 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 	incomplete = slices.Compact(incomplete)
 	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool {
 		found := a.nameContains(c.Log, search) || strings.Contains(strings.ToLower(c.Name), search)
+		found = found && (in.Name == "" || in.Name == c.Name)
 		return !found || in.Kind != "" && in.Kind != c.Kind || !maySeeConsumers(claims, c.Log, c.Kind)
 	})
-	slices.SortFunc(all, func(a, b control.ConsumerLag) int {
-		if in.Sort == "lag" && a.Lag != b.Lag {
-			return cmp.Compare(b.Lag, a.Lag)
-		}
-		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
-	})
-	page, err := pageOf(all, in.PageInput)
+	for i := range all {
+		all[i].Stuck = a.history.Stuck(&all[i])
+	}
+	sortConsumers(all, in.Sort)
+	page, err := pageOf(all, historyPage(in.PageInput, in.History))
 	for i := range page.Items {
-		page.Items[i].KafkaName = a.kafkaNameOf(page.Items[i].Log)
+		c := &page.Items[i]
+		c.KafkaName = a.kafkaNameOf(c.Log)
+		if in.History > 0 {
+			c.History = a.history.OfConsumer(c, time.Duration(in.History)*time.Minute)
+		}
 	}
 	listed := append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)
 	return control.ConsumerPage{Matches: page, Incomplete: listed, Totals: totalsOf(all, len(incomplete) == 0)}, err
+}
+
+func sortConsumers(all []control.ConsumerLag, order string) {
+	slices.SortFunc(all, func(a, b control.ConsumerLag) int {
+		first := 0
+		switch order {
+		case "lag":
+			first = cmp.Compare(b.Lag, a.Lag)
+		case "dead":
+			first = cmp.Compare(b.Dead, a.Dead)
+		case "stuck":
+			first = compareStuck(&a, &b)
+		}
+		if first != 0 {
+			return first
+		}
+		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
+	})
 }
 
 func totalsOf(all []control.ConsumerLag, complete bool) *control.ConsumerTotals {
@@ -150,6 +175,9 @@ func totalsOf(all []control.ConsumerLag, complete bool) *control.ConsumerTotals 
 		c := &all[i]
 		totals.Lag += c.Lag
 		totals.Dead += c.Dead
+		if c.Stuck != nil {
+			totals.Stuck++
+		}
 		totals.Exact = totals.Exact && c.State == control.UsageCurrent && !c.LagIsLowerBound && !c.LagIsUpperBound
 	}
 	return totals

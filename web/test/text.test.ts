@@ -7,6 +7,7 @@ import { indentJSON } from "../src/text/bytes";
 import { formatParts, hasParts, parseParts } from "../src/text/filters";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
+import { latestGrowth } from "../src/text/history";
 import { exactBytes, parseBytes, parseCount, parseTime, seconds } from "../src/text/units";
 import { wildcardWarnings } from "../src/text/wildcards";
 
@@ -75,4 +76,11 @@ test("times and durations are read exactly or refused", () => {
   assert.equal(parseTime("2026-01-31T12:00:00.000001Z"), "2026-01-31T12:00:00.000001Z");
   for (const text of ["2026-02-30", "42", "15m", "-soon", "01/02/2026"])
     assert.throws(() => parseTime(text), /want an age/);
+});
+
+test("finds the latest period of growth", () => {
+  const growth = (...dead: (number | null)[]) =>
+    latestGrowth({ end: new Date(1e6).toISOString(), step_seconds: 100, series: { dead } }, "dead");
+  assert.equal(growth(5, null, 5, 0), undefined);
+  assert.deepEqual(growth(0, 1, 1, 1, 1, 2, null, 9, 9), { from: 700, to: 900 });
 });

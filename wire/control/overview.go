@@ -29,6 +29,8 @@ type LogSummary struct {
 	Usage    *LogUsage      `json:"usage,omitempty" doc:"Present on request, if the token may read or manage the whole log"`
 
 	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
+
+	History *History `json:"history,omitempty" doc:"Present on request, with usage"`
 }
 
 // Matches is a page of search results.
@@ -58,6 +60,7 @@ type TrafficPoint struct {
 	Errors     float64   `json:"errors"`
 	AckP50     float64   `json:"ack_p50,omitempty" doc:"Median publish latency, estimated from a histogram"`
 	AckP99     float64   `json:"ack_p99,omitempty" doc:"Its 99th percentile; both are absent without publishes"`
+	CPU        float64   `json:"cpu,omitempty" doc:"Processor cores in use; absent if the brokers do not report it"`
 }
 
 // NodeLoad is one broker's current use of resources.
@@ -66,6 +69,8 @@ type NodeLoad struct {
 	Connections   int64  `json:"connections"`
 	ResidentBytes int64  `json:"resident_bytes"`
 	DiskFreeBytes uint64 `json:"disk_free_bytes"`
+
+	Recent *TrafficPoint `json:"recent,omitempty" doc:"The broker's own rates over the last 10 s; absent until it has reported twice"`
 }
 
 // Histogram holds cumulative counts of durations.

@@ -149,6 +149,7 @@ type StatusTotals struct {
 	Flushes     float64 `json:"flushes"`
 	Consumed    float64 `json:"consumed" doc:"Messages delivered to consumers"`
 	CacheReads  float64 `json:"cache_reads"`
+	CPUSeconds  float64 `json:"cpu_seconds,omitempty" doc:"Processor time; absent if the system does not report it"`
 }
 
 // StatusPath is the path of the status resource.

@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"math"
 	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 )
 
@@ -133,6 +135,9 @@ type ConsumerLag struct {
 	DelayedIsLowerBound bool `json:"delayed_is_lower_bound,omitempty" doc:"Whether a broker is still counting the group's delayed messages. Until it has found them, they count as ready"`
 
 	KafkaName string `json:"kafka_name,omitempty" doc:"The name of the log's Kafka topic, if it differs"`
+
+	Stuck   *Stuck   `json:"stuck,omitempty" doc:"Present if the consumer has had work for a minute or more, and has made no progress"`
+	History *History `json:"history,omitempty" doc:"Present on request"`
 }
 
 // ConsumerPage is a page of consumers.
@@ -148,6 +153,7 @@ type ConsumerTotals struct {
 	Lag   int64 `json:"lag"`
 	Dead  int64 `json:"dead" doc:"Dead letters"`
 	Exact bool  `json:"exact" doc:"False if a consumer may be missing, or its figures are bounds or not current"`
+	Stuck int   `json:"stuck,omitempty" doc:"Consumers that are stuck"`
 }
 
 // QuotaUsage compares a quota with its use.
@@ -173,13 +179,21 @@ type UsageQuery struct {
 	Prefix string // such as "acme/prod/"
 	Log    string // one exact name
 	// Sort is the order of the results. The default is "name". Logs may also be sorted by "bytes",
-	// "records", "keys", "depth", "unmatched", "dropped" or "rate", and consumers by "lag", largest first.
+	// "records", "keys", "depth", "unmatched", "dropped" or "rate", and consumers by "lag" or "dead",
+	// largest first. "stuck" puts the stuck consumers first.
 	// Each page is measured separately, so with more than 1,000 results those orders may skip or repeat some.
 	Sort string
+	// History adds up to an hour of each result's history, in whole minutes. A control plane of 0.12 or earlier
+	// refuses it.
+	History time.Duration
 }
 
 func (q UsageQuery) encode() string {
-	return url.Values{"prefix": {q.Prefix}, "log": {q.Log}, "sort": {cmp.Or(q.Sort, "name")}, "limit": {"1000"}}.Encode()
+	values := url.Values{"prefix": {q.Prefix}, "log": {q.Log}, "sort": {cmp.Or(q.Sort, "name")}, "limit": {"1000"}}
+	if q.History > 0 {
+		values.Set("history", strconv.Itoa(int(math.Ceil(q.History.Minutes()))))
+	}
+	return values.Encode()
 }
 
 // LogUsage measures the selected logs on which the token has a grant. Usage is nil

@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/broker/group"
 	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire"
@@ -43,6 +44,7 @@ func (s *Shard) Usage(ctx context.Context) (brokerapi.ShardUsage, error) {
 	err = s.Ask(ctx, func(c *shard.Core) {
 		c.CountAt(s.Now(), func() {
 			u.Consumers = consumersOf(c, holes)
+			u.Progress = true
 			if s.cfg.KeepUnsettled {
 				addQueueFigures(&u, c)
 			}
@@ -73,16 +75,33 @@ func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsag
 		all = append(all, brokerapi.ConsumerUsage{
 			Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
 			Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)), Sparse: v.MayHaveUnlistedSkips(x.Offset),
+			Done: x.Offset,
 		})
 	}
 	for _, g := range c.GroupInfos() {
-		all = append(all, brokerapi.ConsumerUsage{
+		u := brokerapi.ConsumerUsage{
 			Name: g.Name, Kind: control.ConsumerGroup, Lag: int64(g.Ready + g.InFlight + g.Delayed), Active: len(g.Consumers) > 0,
 			InFlight: int64(g.InFlight), Delayed: int64(g.Delayed), Dead: int64(g.Dead), Paused: g.Settings.Paused,
 			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted, Sparse: g.Sparse,
-		})
+		}
+		addProgress(&u, &g, c.OldestClaim(g.Name))
+		all = append(all, u)
 	}
 	return all
+}
+
+// addProgress sets the figures by which the control plane tells whether a group is stuck.
+func addProgress(u *brokerapi.ConsumerUsage, g *group.Info, oldestClaim uint64) {
+	u.Done = g.Totals.Acked
+	u.Failed = g.Totals.Attempts
+	u.DeadTotal = g.Totals.Dead
+	u.AtDeadLimit = g.Held == group.HeldDead
+	awaitsRetry := g.Settings.OrderByKey && g.Delayed > 0 && g.InFlight == 0
+	u.HeldBack = g.Throttled || awaitsRetry
+	if oldestClaim != 0 {
+		u.OldestClaim = oldestClaim
+		u.AckWait = time.Duration(g.Settings.AckWait) * time.Microsecond
+	}
 }
 
 func segmentBytes(log storage.Log) (n int64) {

@@ -113,6 +113,8 @@ var limitsTestedElsewhere = map[string]string{
 	"broker/shard TestOnlyIdleEndedSlotsMakeSpaceForNewOnes":                "MaxSlots",
 
 	"controlplane/internal/coordinator TestStandbyThatIsSilentStoppedOrBehindIsAWarning": "maxStandbys",
+
+	"controlplane/internal/history TestLargestBacklogsKeepTheirHistory": "MaxSeries",
 }
 
 // Rows that refuse nothing: defaults, intervals, and the sizes of pages.

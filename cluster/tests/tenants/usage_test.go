@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
@@ -41,9 +42,12 @@ func testUsageFollowsGrants(t *testing.T) {
 	} {
 		api := s.rest(s.key(fmt.Sprint("k", i), tc.grant))
 		var logs, consumers []string
-		for l, err := range api.LogUsage(ctx, admin.UsageQuery{Sort: "bytes"}) {
+		for l, err := range api.LogUsage(ctx, admin.UsageQuery{Sort: "bytes", History: time.Hour}) {
 			s.must(err)
 			text := strings.TrimPrefix(l.Log, "acme/prod/")
+			if (l.History == nil) != (l.Usage == nil) {
+				t.Errorf("%s sees the usage %+v of %s, and the history %+v", tc.grant, l.Usage, l.Log, l.History)
+			}
 			if l.Usage == nil {
 				text += ":hidden"
 			} else if l.Usage.Keys != nil {
@@ -51,7 +55,7 @@ func testUsageFollowsGrants(t *testing.T) {
 			}
 			logs = append(logs, text)
 		}
-		page, err := api.Consumers(ctx, admin.UsageQuery{}, "")
+		page, err := api.Consumers(ctx, admin.UsageQuery{History: time.Hour}, "")
 		s.must(err)
 		for _, x := range page.Items {
 			consumers = append(consumers, x.Name)

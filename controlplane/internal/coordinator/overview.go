@@ -18,6 +18,11 @@ const reportDelay = 2 * time.Second
 
 // Traffic returns the load during the latest span.
 func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.Traffic {
+	return c.BrokerTraffic(ctx, "", span)
+}
+
+// BrokerTraffic is like [Coordinator.Traffic] with the points of one broker, unless node is empty.
+func (c *Coordinator) BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic {
 	nodes := []control.NodeLoad{}
 	c.withClusterState(ctx, func(s *clusterState) {
 		for _, name := range slices.Sorted(maps.Keys(s.live)) {
@@ -33,7 +38,10 @@ func (c *Coordinator) Traffic(ctx context.Context, span time.Duration) control.T
 	if c.local == nil {
 		end = end.Add(-reportDelay)
 	}
-	out := c.traffic.Window(end, span)
+	for i := range nodes {
+		nodes[i].Recent = c.traffic.Recent(nodes[i].Name, end)
+	}
+	out := c.traffic.Window(node, end, span)
 	out.Nodes = nodes
 	return out
 }

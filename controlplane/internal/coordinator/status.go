@@ -182,4 +182,5 @@ func addStatus(sum, s *control.Status) {
 	t.Flushes += u.Flushes
 	t.Consumed += u.Consumed
 	t.CacheReads += u.CacheReads
+	t.CPUSeconds += u.CPUSeconds
 }

@@ -19,6 +19,7 @@ const (
 	cacheReads
 	flushes
 	failures
+	cpuSeconds
 	numTotals
 )
 
@@ -33,6 +34,7 @@ func totalsOf(t *control.StatusTotals) [numTotals]float64 {
 	return [...]float64{
 		recordsIn: t.RecordsIn, recordsOut: t.RecordsOut, bytesIn: t.BytesIn, bytesOut: t.BytesOut,
 		consumed: t.Consumed, cacheReads: t.CacheReads, flushes: t.Flushes, failures: t.Errors,
+		cpuSeconds: t.CPUSeconds,
 	}
 }
 
@@ -89,6 +91,6 @@ func (c *counts) point(start time.Time, covered time.Duration) control.TrafficPo
 		Time:      start.UTC(),
 		RecordsIn: rate(recordsIn), RecordsOut: rate(recordsOut), BytesIn: rate(bytesIn), BytesOut: rate(bytesOut),
 		Consumed: rate(consumed), CacheReads: rate(cacheReads), Flushes: rate(flushes), Errors: rate(failures),
-		AckP50: c.quantile(0.5), AckP99: c.quantile(0.99),
+		AckP50: c.quantile(0.5), AckP99: c.quantile(0.99), CPU: rate(cpuSeconds),
 	}
 }

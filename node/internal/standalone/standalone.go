@@ -172,9 +172,10 @@ func (s *Role) found() {
 // Call it after the run.
 func (s *Role) Founded() (attempted bool, err error) { return s.invited.Load(), s.foundErr }
 
-// Run lets the control plane use the broker, and returns at once.
-func (s *Role) Run(context.Context) error {
+// Run lets the control plane use the broker, and records the history of its logs until ctx ends.
+func (s *Role) Run(ctx context.Context) error {
 	s.running.Store(true)
+	s.control.RecordHistory(ctx)
 	return nil
 }
 

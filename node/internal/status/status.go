@@ -188,5 +188,6 @@ func totals(m map[string]float64) control.StatusTotals {
 		Flushes:     m["margay_flush_seconds_count"],
 		Consumed:    m["margay_consume_messages_total"],
 		CacheReads:  m["margay_cache_reads_total"],
+		CPUSeconds:  m["process_cpu_seconds_total"],
 	}
 }

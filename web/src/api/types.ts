@@ -39,6 +39,24 @@ export interface Log {
   patterns?: string[];
   /** Absent unless it was requested, and the caller may read or manage the whole log. */
   usage?: Usage;
+  history?: History;
+}
+
+/** Figures at even steps, oldest first. A step that was not measured is null. */
+export interface History {
+  end?: string;
+  step_seconds: number;
+  series: Record<string, (number | null)[]>;
+  /** Present if only so many larger backlogs have a history. */
+  omitted_beyond?: number;
+}
+
+/** Says why a consumer that has work makes no progress. */
+export interface Stuck {
+  reason: string;
+  since: string;
+  may_be_earlier?: boolean;
+  shards?: number[];
 }
 
 export interface Settings {
@@ -135,6 +153,8 @@ export interface Consumer extends Measured {
   active?: boolean;
   paused?: boolean;
   dead?: number;
+  stuck?: Stuck;
+  history?: History;
 }
 
 export interface KafkaOffset {
@@ -263,12 +283,19 @@ export type Measure =
   | "flushes"
   | "errors"
   | "ack_p50"
-  | "ack_p99";
+  | "ack_p99"
+  | "cpu";
 
 export interface Traffic {
   step_seconds: number;
   points: ({ time: string } & Partial<Record<Measure, number>>)[];
-  nodes: { name: string; connections: number; resident_bytes: number; disk_free_bytes: number }[];
+  nodes: {
+    name: string;
+    connections: number;
+    resident_bytes: number;
+    disk_free_bytes: number;
+    recent?: Partial<Record<Measure, number>>;
+  }[];
 }
 
 /** What records, cache entries and dead letters have in common. */

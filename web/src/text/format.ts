@@ -32,6 +32,9 @@ export const latency = optional((s) =>
   s >= 0.9995 ? `${short.format(s)} s` : `${short.format(s * 1000)} ms`,
 );
 
+/** Formats a number of processor cores as a percentage of one. */
+export const cpu = optional((cores) => `${short.format(cores * 100)}%`);
+
 export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 /** Joins the first few names, and counts the others. */
 export const listSome = (names: string[]) =>

@@ -42,6 +42,7 @@ const tones = {
     "down",
     "unavailable",
     "stopped",
+    "stuck",
     "silent",
     "deleted",
     "lost",

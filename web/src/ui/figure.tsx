@@ -54,7 +54,8 @@ export function Meter({ used, limit }: { used: number; limit: number }) {
 }
 
 /** A small plot of recent values, from zero to their maximum. */
-export function Trend({ values }: { values: number[] }) {
+export function Trend({ values: withGaps }: { values: (number | null)[] }) {
+  const values = withGaps.filter((value) => value !== null);
   const [first = 0, last = 0] = [values[0], values.at(-1)];
   const top = Math.max(...values, 1);
   const shown = values.length === 1 ? [first, last] : values;

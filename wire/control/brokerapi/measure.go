@@ -56,6 +56,8 @@ type ShardUsage struct {
 	Skipped int64 `json:"skipped,omitempty"`
 	// Sparse is set if the shard may have more skipped offsets, which count as records and as depth.
 	Sparse bool `json:"sparse,omitempty"`
+	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it. Up to 0.12, it does not.
+	Progress bool `json:"progress,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
@@ -86,4 +88,17 @@ type ConsumerUsage struct {
 	Sparse bool `json:"sparse,omitempty"`
 	// Uncounted is set if Delayed may be too low.
 	Uncounted bool `json:"uncounted,omitempty"`
+
+	// Done is a subscription's offset, or the number of messages that a group has acked.
+	Done uint64 `json:"done,omitempty"`
+	// Failed counts a group's failed attempts, and DeadTotal the messages that ever became dead letters.
+	Failed    uint64 `json:"failed,omitempty"`
+	DeadTotal uint64 `json:"dead_total,omitempty"`
+	// OldestClaim identifies the earliest attempt that is still in flight, or is 0. AckWait is set with it.
+	OldestClaim uint64        `json:"oldest_claim,omitempty"`
+	AckWait     time.Duration `json:"ack_wait,omitempty"`
+	// HeldBack is set if a group's ready messages may be waiting for its throttle, or for a delayed message of their key.
+	HeldBack bool `json:"held_back,omitempty"`
+	// AtDeadLimit is set if a group delivers nothing, because it has too many dead letters.
+	AtDeadLimit bool `json:"at_dead_limit,omitempty"`
 }

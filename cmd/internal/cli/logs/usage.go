@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -128,7 +129,10 @@ func (a *app) lagCommand() *cobra.Command {
 		Long: `Show the lag of the consumers of one log, or of all logs, largest first. A subscription's lag is the
 number of retained records after its last commit. A group's is the number of messages that are ready,
 in flight or delayed. If any are delayed, text output adds READY and DELAYED. For single shards, see
-'margay stream cursors' and 'margay group info'.` + aboutFigures,
+'margay stream cursors' and 'margay group info'.
+
+A consumer is stuck if it has had work for a minute, and has made no progress. Text output then adds
+STUCK, with the reason and the time since when.` + aboutFigures,
 		Example: command.Examples("lag", "--prefix acme/prod/", "orders --output json"),
 	}, a.printLag)
 }
@@ -159,13 +163,39 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	slices.SortStableFunc(all, func(x, y control.ConsumerLag) int { return cmp.Compare(y.Lag, x.Lag) })
 	a.warnOfUpperBounds(all)
-	const columns = "LOG CONSUMER KIND LAG DEAD READER STATE"
+	columns := "LOG CONSUMER KIND LAG DEAD READER STATE"
 	// Raw output keeps its columns, because scripts count them.
 	delays := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Delayed > 0 || x.DelayedIsLowerBound })
+	stuck := slices.ContainsFunc(all, func(x control.ConsumerLag) bool { return x.Stuck != nil })
+	row := a.lagRow
 	if delays && a.Format() == output.Text {
-		return terminal.PrintItems(a.Terminal, all, columns+" READY DELAYED", a.delayedLagRow)
+		columns += " READY DELAYED"
+		row = a.delayedLagRow
 	}
-	return terminal.PrintItems(a.Terminal, all, columns, a.lagRow)
+	if stuck && a.Format() == output.Text {
+		return terminal.PrintItems(a.Terminal, all, columns+" STUCK", func(x control.ConsumerLag) []any {
+			return append(row(x), describeStuck(x.Stuck))
+		})
+	}
+	return terminal.PrintItems(a.Terminal, all, columns, row)
+}
+
+// describeStuck returns text such as "no progress in shard 2 since 2027-01-04T10:00:00Z", or "" for nil.
+func describeStuck(s *control.Stuck) string {
+	if s == nil {
+		return ""
+	}
+	text := strings.ReplaceAll(s.Reason, "_", " ")
+	if len(s.Shards) == 1 {
+		text += fmt.Sprintf(" in shard %d", s.Shards[0])
+	} else if len(s.Shards) > 1 {
+		text += fmt.Sprintf(" in %d shards", len(s.Shards))
+	}
+	text += " since " + s.Since.Format(time.RFC3339)
+	if s.MayBeEarlier {
+		text += " or earlier"
+	}
+	return text
 }
 
 func (a *app) lagRow(x control.ConsumerLag) []any {

@@ -54,6 +54,24 @@ func TestLagWarnsOfIncompleteLogsOnEveryPage(t *testing.T) {
 	}
 }
 
+func TestLagMarksStuckConsumersOnlyInTextAndJSON(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Write([]byte(`{"items":[{"log":"t/n/s","name":"billing","kind":"kafka","state":"current","lag":70,"active":true,` +
+			`"stuck":{"reason":"no_progress","since":"2027-01-04T10:00:00Z","shards":[2],"may_be_earlier":true}}]}`))
+	}))
+	defer server.Close()
+	for format, want := range map[string]string{
+		"text": "current no progress in shard 2 since 2027-01-04T10:00:00Z or earlier",
+		"raw":  "t/n/s billing kafka 70 - active current",
+		"json": `"stuck":{"reason":"no_progress","since":"2027-01-04T10:00:00Z","shards":[2],"may_be_earlier":true}}`,
+	} {
+		got := clitest.Shell{}.Run(t.Context(), "lag", "-o", format, "--address", server.URL, "--token", "x")
+		if got.Code != 0 || !strings.HasSuffix(strings.Join(strings.Fields(got.Out), " "), want) {
+			t.Errorf("%s: %+v\nwant the end %q", format, got, want)
+		}
+	}
+}
+
 func TestUpperBoundsAndUnmatchedMessagesAreReportedInAPipe(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		item := `"preset":"queue","usage":{"state":"current","depth":70,"depth_is_upper_bound":true,"unmatched":3}`

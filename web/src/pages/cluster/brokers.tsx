@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { send } from "../../api/client";
+import { send, withQuery } from "../../api/client";
 import type { Broker, Page, Traffic } from "../../api/types";
 import { useQuery } from "../../hooks/query";
-import { bytes, count } from "../../text/format";
+import { byteRate, bytes, count, cpu, rate } from "../../text/format";
 import { Action } from "../../ui/dialog";
 import { Badge, Empty } from "../../ui/feedback";
 import { Card } from "../../ui/layout";
@@ -34,10 +34,20 @@ function Rebalance() {
   );
 }
 
+function Flow({ records, size }: { records?: number; size?: number }) {
+  return (
+    <>
+      <div>{rate(records)}</div>
+      {size !== undefined && <small>{byteRate(size)}</small>}
+    </>
+  );
+}
+
 export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; manage?: boolean }) {
   const brokers = useQuery<Page<Broker>>("/v1/nodes");
   const movable = manage && (brokers.data?.items?.length ?? 0) > 1;
   const loadOf = (broker: Broker) => load?.find((node) => node.name === broker.name);
+  const recent = (broker: Broker) => loadOf(broker)?.recent;
   return (
     <Card title="Brokers" tools={movable && <Rebalance />}>
       <Table
@@ -45,7 +55,10 @@ export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; man
         id={(b) => b.name}
         empty={<Empty title="No broker has registered" command="margay broker --help" />}
         columns={[
-          { title: "Name", cell: (b) => <strong>{b.name}</strong> },
+          {
+            title: "Name",
+            cell: (b) => <a href={withQuery("#/metrics", { broker: b.name })}>{b.name}</a>,
+          },
           {
             title: "State",
             cell: (b) => (
@@ -72,6 +85,19 @@ export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; man
             minor: true,
             cell: (b) => count(loadOf(b)?.connections),
           },
+          {
+            title: "In",
+            kind: "number",
+            minor: true,
+            cell: (b) => <Flow records={recent(b)?.records_in} size={recent(b)?.bytes_in} />,
+          },
+          {
+            title: "Out",
+            kind: "number",
+            minor: true,
+            cell: (b) => <Flow records={recent(b)?.records_out} size={recent(b)?.bytes_out} />,
+          },
+          { title: "CPU", kind: "number", minor: true, cell: (b) => cpu(recent(b)?.cpu) },
           {
             title: "Memory",
             kind: "number",

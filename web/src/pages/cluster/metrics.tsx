@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useState } from "preact/hooks";
-import type { Measure, Traffic } from "../../api/types";
+import { withQuery } from "../../api/client";
+import type { Broker, Measure, Page, Traffic } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
 import { useQuery } from "../../hooks/query";
-import { byteRate, latency, rate } from "../../text/format";
+import { byteRate, cpu, latency, rate } from "../../text/format";
 import { Progress } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { PageHeader } from "../../ui/layout";
@@ -46,13 +48,28 @@ const spans: Record<string, number> = {
   "Last hour": 60,
 };
 
+const allBrokers = "All brokers";
+
 export function MetricsPage() {
   const [span, setSpan] = useState("Last 5 minutes");
-  const traffic = useQuery<Traffic>(`/v1/traffic?minutes=${spans[span]}`);
+  const node = useParams()("broker");
+  const brokers = useQuery<Page<Broker>>("/v1/nodes", 10_000).data?.items ?? [];
+  const traffic = useQuery<Traffic>(withQuery("/v1/traffic", { minutes: spans[span], node }));
   const { times, of } = timeline(traffic.data);
   return (
     <>
-      <PageHeader title="Metrics" subtitle="Measured at the brokers and summed over all of them">
+      <PageHeader
+        title="Metrics"
+        subtitle={
+          node ? `Measured at ${node}` : "Measured at the brokers and summed over all of them"
+        }
+      >
+        <Select
+          label="Broker"
+          value={node || allBrokers}
+          options={[allBrokers, ...brokers.map((b) => b.name)]}
+          onChange={(name) => setParams({ broker: name === allBrokers ? "" : name })}
+        />
         <Select label="Time span" value={span} options={Object.keys(spans)} onChange={setSpan} />
       </PageHeader>
       {traffic.error && <Progress query={traffic} />}
@@ -82,6 +99,7 @@ export function MetricsPage() {
           format={rate}
           series={{ "Returned to clients": of("errors") }}
         />
+        <Plot title="CPU" times={times} format={cpu} series={{ "Of one core": of("cpu") }} />
       </div>
     </>
   );

@@ -5,6 +5,7 @@ import { useQuery } from "../../hooks/query";
 import { byteRate, bytes, count, latency, plural, rate, sum } from "../../text/format";
 import { Progress } from "../../ui/feedback";
 import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
+import { GroupsWithDeadLetters, StuckConsumers } from "../consumers/attention";
 import { LaggingConsumers } from "../consumers/consumers";
 import { LargestLogs } from "../logs/list";
 import { StrandedMessages } from "../queues/unmatched";
@@ -33,6 +34,8 @@ export function OverviewPage({ status }: { status?: Status }) {
       <FailedChecks status={status} />
       <LogWarnings status={status} />
       {traffic.error && <Progress query={traffic} />}
+      <StuckConsumers />
+      <GroupsWithDeadLetters />
       <div class="stats">
         <Stat
           label="Records published"

@@ -5,7 +5,6 @@ import type { Consumer, Page } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { usePages, useQuery } from "../../hooks/query";
-import { useSamples } from "../../hooks/samples";
 import { escapeControls } from "../../text/bytes";
 import { count, listSome, plural } from "../../text/format";
 import { Badge, Empty, Warning } from "../../ui/feedback";
@@ -15,6 +14,7 @@ import { Card, PageHeader } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 import { DeleteGroup, DeleteSubscription, PauseGroup, SeekGroup } from "./actions";
 import { Delayed, kafkaGroupAddress, Lag } from "./lag";
+import { StuckMark } from "./stuck";
 import { KafkaTransactions } from "./transactions";
 
 const kinds: Record<string, string> = {
@@ -24,18 +24,17 @@ const kinds: Record<string, string> = {
   kafka: "Kafka group",
 };
 
-/** The number of polls in a trend: one minute. */
-const trendLength = 30;
+const trendMinutes = 15;
 
-const idOf = (c: Consumer) => `${c.kind} ${c.log} ${c.name}`;
+export const idOf = (c: Consumer) => `${c.kind} ${c.log} ${c.name}`;
 
 function addressOf(c: Consumer) {
   if (c.kind === "kafka") return kafkaGroupAddress(c);
   if (c.kind === "group") return withQuery(`${logAddress(c)}/groups`, { group: c.name });
-  return `${logAddress(c)}/activity`;
+  return withQuery(`${logAddress(c)}/activity`, { subscription: c.name });
 }
 
-function Name({ consumer: c }: { consumer: Consumer }) {
+export function Name({ consumer: c }: { consumer: Consumer }) {
   const name = escapeControls(c.name);
   const log = realName(c.log, c.kafka_name);
   return (
@@ -58,16 +57,23 @@ function State({ consumer: c }: { consumer: Consumer }) {
         <Badge state={c.state} />
       </span>
     );
+  if (c.stuck) return <StuckMark consumer={c} />;
   return <Badge state={c.paused ? "paused" : activity} />;
 }
 
-function Dead({ consumer: c }: { consumer: Consumer }) {
+export function Dead({ consumer: c }: { consumer: Consumer }) {
   if (!c.dead) return null;
   return (
     <a class="chip bad" href={withQuery(`${logAddress(c)}/dead-letters`, { group: c.name })}>
       {count(c.dead)} dead
     </a>
   );
+}
+
+function LagTrend({ consumer: { history } }: { consumer: Consumer }) {
+  if (!history?.omitted_beyond) return <Trend values={history?.series.lag ?? []} />;
+  const note = `Only the ${count(history.omitted_beyond)} largest backlogs have a history.`;
+  return <small title={note}>not kept</small>;
 }
 
 function Actions({ consumer: c }: { consumer: Consumer }) {
@@ -145,13 +151,8 @@ export function ConsumersPage() {
   const param = useParams();
   const [search, kind, sort] = [param("filter").trim(), param("kind"), param("sort") || "lag"];
   const consumers = usePages<Consumer, { incomplete?: string[] }>(
-    withQuery("/v1/consumers", { search, kind, sort }),
+    withQuery("/v1/consumers", { search, kind, sort, history: trendMinutes }),
   );
-  const { values } = useSamples(consumers.data);
-  const history = (c: Consumer) =>
-    values((page) => page.items?.find((other) => idOf(other) === idOf(c))?.lag ?? -1)
-      .slice(-trendLength)
-      .filter((lag) => lag >= 0);
   const incomplete = consumers.data?.incomplete ?? [];
   const choose = (label: string) =>
     setParams({ kind: Object.keys(kinds).find((k) => kinds[k] === label) ?? "" });
@@ -200,6 +201,7 @@ export function ConsumersPage() {
             {
               title: "State",
               minor: true,
+              sort: "stuck",
               cell: (c) => (
                 <div class="line">
                   <State consumer={c} />
@@ -214,7 +216,7 @@ export function ConsumersPage() {
               cell: (c) => <Lag consumer={c} />,
             },
             ...delayedColumn(consumers.data),
-            { title: "Trend", minor: true, cell: (c) => <Trend values={history(c)} /> },
+            { title: "Trend", minor: true, cell: (c) => <LagTrend consumer={c} /> },
             { title: "Actions", kind: "actions", cell: (c) => <Actions consumer={c} /> },
           ]}
         />

@@ -1,19 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { get, namespacePath, send } from "../../api/client";
-import type { KafkaGroup, KafkaOffset } from "../../api/types";
-import { useParams } from "../../hooks/browser";
+import type { Consumer, KafkaGroup, KafkaOffset } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { absent, capitalize, count, listSome, plural, sum } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Action, type Review } from "../../ui/dialog";
 import { Ago, Badge, Empty, Progress, Warning } from "../../ui/feedback";
-import { Field, type Fields } from "../../ui/form";
+import { Field, type Fields, Select } from "../../ui/form";
 import { Card, Facts, PageHeader, Stat } from "../../ui/layout";
 import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
 import { Table } from "../../ui/table";
+import { ConsumerPlots, useHistories } from "./history";
 import { uncommittedNote } from "./lag";
+import { StuckNotice } from "./stuck";
 
 interface Props {
   path: string;
@@ -97,10 +99,42 @@ function DeleteKafkaGroup({ path, group }: Props) {
   );
 }
 
+const topicOf = (c: Consumer) => c.kafka_name ?? c.log.slice(c.log.lastIndexOf("/") + 1);
+
+/** The group's last hour in one of its topics. */
+function TopicHistory({ topics }: { topics: Consumer[] }) {
+  const chosen = useParams()("topic");
+  const shown = topics.find((c) => topicOf(c) === chosen) ?? topics[0];
+  if (!shown) return null;
+  return (
+    <>
+      {topics.length > 1 && (
+        <div class="row section">
+          <h2>History</h2>
+          <Select
+            label="History of topic"
+            value={topicOf(shown)}
+            options={topics.map(topicOf)}
+            onChange={(topic) => setParams({ topic })}
+          />
+        </div>
+      )}
+      <ConsumerPlots consumer={shown} />
+    </>
+  );
+}
+
 function Details({ group, namespace }: { group: KafkaGroup; namespace: string }) {
   const members = useSlices({ data: { items: group.members } });
+  const histories = useHistories({ prefix: `${namespace}/`, kind: "kafka", name: group.name });
+  const topics = histories.data?.items ?? [];
+  const isStuck = (o: KafkaOffset) =>
+    topics.some((c) => c.log === `${namespace}/${o.log}` && c.stuck?.shards?.includes(o.shard));
   const partitions = [...group.offsets, ...(group.unassigned ?? [])].sort(
-    (a, b) => a.topic.localeCompare(b.topic) || a.shard - b.shard,
+    (a, b) =>
+      Number(isStuck(b)) - Number(isStuck(a)) ||
+      a.topic.localeCompare(b.topic) ||
+      a.shard - b.shard,
   );
   const offsets = useSlices({ data: { items: partitions } });
   const assigned = (member: string) => group.offsets.filter((o) => o.member === member);
@@ -111,6 +145,7 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
   );
   return (
     <>
+      <StuckNotice consumers={topics} nameOf={(c) => `Topic ${topicOf(c)}`} />
       <div class="stats">
         <Stat label="Lag" value={lagOf(group)} />
         <Stat label="Members" value={count(group.members.length)} />
@@ -118,6 +153,7 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
         <Stat label="Generation" value={count(group.generation)} />
       </div>
       {group.uncommitted ? <Warning>{uncommittedNote(group.uncommitted)}</Warning> : null}
+      <TopicHistory topics={topics} />
       <Card title="Members">
         <Table
           listing={members}
@@ -162,9 +198,12 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
               title: "Topic",
               kind: "fill",
               cell: (o) => (
-                <a class="clip" title={o.topic} href={`#/logs/${namespace}/${o.log}`}>
-                  {o.topic}
-                </a>
+                <div class="line">
+                  <a class="clip" title={o.topic} href={`#/logs/${namespace}/${o.log}`}>
+                    {o.topic}
+                  </a>
+                  {isStuck(o) && <Badge state="stuck" />}
+                </div>
               ),
             },
             { title: "Partition", kind: "number", cell: (o) => o.shard },

@@ -9,6 +9,7 @@ import { Badge } from "../../ui/feedback";
 import { Estimate, Figure } from "../../ui/figure";
 import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
+import { StuckMark } from "./stuck";
 
 export const kafkaGroupAddress = (c: Consumer) =>
   withQuery(`#/consumers/kafka/${c.log.slice(0, c.log.lastIndexOf("/"))}`, { group: c.name });
@@ -48,7 +49,11 @@ export function KafkaGroups({ listing }: { listing: Listing<Consumer> }) {
               </a>
             ),
           },
-          { title: "State", cell: (c) => <Badge state={c.active ? "active" : "idle"} /> },
+          {
+            title: "State",
+            cell: (c) =>
+              c.stuck ? <StuckMark consumer={c} /> : <Badge state={c.active ? "active" : "idle"} />,
+          },
           { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
         ]}
       />

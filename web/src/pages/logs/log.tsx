@@ -12,6 +12,7 @@ import { PageHeader, type TabSet, Tabs } from "../../ui/layout";
 import { PutKey } from "../caches/edit";
 import { Changes, Keys } from "../caches/keys";
 import { LogShards } from "../cluster/shards";
+import { StuckInLog, StuckNotice, useStuckConsumers } from "../consumers/stuck";
 import { FindReply, SendCall } from "../queues/calls";
 import { DeadLetters } from "../queues/deadletters";
 import { Groups } from "../queues/groups";
@@ -19,6 +20,7 @@ import { Schedules } from "../queues/schedules";
 import { Activity } from "../streams/activity";
 import { Publish } from "../streams/publish";
 import { Browse, LiveTail } from "../streams/records";
+import { LogHistory } from "./history";
 import { SettingsTab } from "./settings";
 import { UsageStrip } from "./usage";
 
@@ -52,6 +54,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
   const found = useQuery<Page<Log>>(withQuery("/v1/logs", { log: name, usage: true }), 3000);
   const log = found.data?.items?.find((l) => [l.log, realName(l.log, l.kafka_name)].includes(name));
   const base = log && logAddress(log);
+  const stuck = useStuckConsumers(log?.usage && log.log);
   useLayoutEffect(() => {
     // Links from shards and moves do not know the kind of log.
     if (base && location.hash === `#/logs/${name}`) location.replace(base);
@@ -75,6 +78,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
   }
   const tabs = {
     ...dataTabs(log),
+    history: log.usage && <LogHistory log={log} />,
     shards: may(log, "manage") && <LogShards log={log} operator={caller.operator} />,
     settings: may(log, "manage") && <SettingsTab log={log} caller={caller} />,
   };
@@ -92,6 +96,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
           ? may(log, "write", "publish") && <PutKey log={log} />
           : may(log, "publish") && <Publish log={log} />}
       </PageHeader>
+      <StuckNotice consumers={stuck} />
       {log.usage && (
         <UsageStrip
           preset={log.preset}
@@ -100,7 +105,9 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
       )}
       {Object.values(tabs).some(Boolean) ? (
         <Topic.Provider value={`${tenant}/${namespace}/${title}`}>
-          <Tabs base={base} current={tab} tabs={tabs} />
+          <StuckInLog.Provider value={stuck}>
+            <Tabs base={base} current={tab} tabs={tabs} />
+          </StuckInLog.Provider>
         </Topic.Provider>
       ) : (
         <Empty title={`Your key cannot read this ${log.preset}`}>

@@ -25,8 +25,10 @@ import {
   SeekGroup,
 } from "../consumers/actions";
 import { FilterFacts } from "../consumers/filter";
+import { ConsumerHistory } from "../consumers/history";
 import { KafkaGroups } from "../consumers/lag";
 import { CreateGroup, EditGroup } from "../consumers/settings";
+import { useStuck } from "../consumers/stuck";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
@@ -41,8 +43,8 @@ export function NoGroups({ log }: { log: Log }) {
 
 const counted = (g: Group, n: number) => (g.exact ? count(n) : <Estimate value={n} />);
 
-/** Groups may receive the same message, so their figures must not be added. */
-function Plots({ group }: { group: Group }) {
+/** For a group without a history. These plots begin when the page opens. */
+function LivePlots({ group }: { group: Group }) {
   const { times, values, rates } = useSamples(group);
   return (
     <div class="columns">
@@ -117,6 +119,7 @@ export function Groups({ log }: { log: Log }) {
 function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
   const listing = useSlices(query);
   const groups = query.data?.items ?? [];
+  const stuck = useStuck("group");
   const chosen = useParams()("group");
   const group = groups.find((g) => g.name === chosen) ?? groups[0];
   const filter = group?.settings.filter;
@@ -136,6 +139,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                   <strong class="clip" title={g.name}>
                     {g.name}
                   </strong>{" "}
+                  {stuck(g.name) && <Badge state="stuck" />}
                   {g.paused && <Badge state="paused" />}
                   {hasParts(g.settings.filter) && <Badge state="filtered" />}
                   {g.settings.delete_after && (
@@ -193,7 +197,9 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
               <FilterFacts filter={filter} />
             </Card>
           )}
-          <Plots key={group.name} group={group} />
+          <ConsumerHistory log={log.log} kind="group" name={group.name}>
+            <LivePlots key={group.name} group={group} />
+          </ConsumerHistory>
           <Consumers log={log} name={group.name} />
         </>
       )}

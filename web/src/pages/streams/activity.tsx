@@ -2,29 +2,38 @@
 
 import { logPath } from "../../api/client";
 import type { Cursor, Log, Offsets, Page } from "../../api/types";
+import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { count, rate, sum } from "../../text/format";
+import { timelineOf } from "../../text/history";
 import { Ago, Badge, Empty } from "../../ui/feedback";
+import { Select } from "../../ui/form";
+import { Omitted } from "../../ui/history";
 import { Card } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
 import { Table } from "../../ui/table";
 import { DeleteSubscription } from "../consumers/actions";
+import { ConsumerHistory } from "../consumers/history";
+import { useStuck } from "../consumers/stuck";
+import { useLogHistory } from "../logs/history";
 
 export function Activity({ log }: { log: Log }) {
   const offsets = useQuery<Page<Offsets>>(`${logPath(log, "streams")}/offsets`);
   const shards = useSlices(offsets);
-  const { times, rates } = useSamples(offsets.data);
+  const live = useSamples(offsets.data);
+  const { history } = useLogHistory(log);
+  const recorded = timelineOf(history);
+  // Without a history, the plot begins when the page opens.
+  const [times, published] = history?.omitted_beyond
+    ? [live.times, live.rates((page) => sum(page.items, (o) => o.latest))]
+    : [recorded.times, recorded.of("records_in")];
   return (
     <>
+      <Omitted history={history} of="logs" />
       <div class="columns">
-        <Plot
-          title="Throughput"
-          times={times}
-          format={rate}
-          series={{ Published: rates((page) => sum(page.items, (o) => o.latest)) }}
-        />
+        <Plot title="Throughput" times={times} format={rate} series={{ Published: published }} />
         <Card title="Offsets">
           <Table
             listing={shards}
@@ -48,43 +57,72 @@ function Subscriptions({ log }: { log: Log }) {
   const all = (query.data?.items ?? []).toSorted((a, b) => a.name.localeCompare(b.name));
   const cursors = useSlices({ ...query, data: query.data && { items: all } });
   const lagOf = (name: string) => sum(all, (c) => (c.name === name ? c.lag : 0));
+  const stuck = useStuck("subscription");
+  const stateOf = (c: Cursor) => {
+    if (stuck(c.name, c.shard)) return "stuck";
+    return c.held ? "active" : "idle";
+  };
+  const names = [...new Set(all.map((c) => c.name))];
+  const chosen = useParams()("subscription");
+  const shown = names.includes(chosen) ? chosen : names[0];
   return (
-    <Card title="Durable subscriptions">
-      <Table
-        listing={cursors}
-        id={(c) => `${c.name}/${c.shard}`}
-        empty={
-          <Empty
-            title="No durable subscriptions"
-            command={`margay sub ${realName(log.log)} --durable NAME`}
-          />
-        }
-        columns={[
-          {
-            title: "Name",
-            kind: "fill",
-            cell: (c) => (
-              <strong class="clip" title={c.name}>
-                {c.name}
-              </strong>
-            ),
-          },
-          { title: "State", cell: (c) => <Badge state={c.held ? "active" : "idle"} /> },
-          { title: "Shard", kind: "number", cell: (c) => c.shard },
-          { title: "Offset", kind: "number", minor: true, cell: (c) => count(c.offset) },
-          { title: "Lag", kind: "number", cell: (c) => count(c.lag) },
-          { title: "Updated", kind: "number", minor: true, cell: (c) => <Ago time={c.updated} /> },
-          {
-            title: "Actions",
-            kind: "actions",
-            // A subscription has a row for each shard, but is deleted as a whole.
-            cell: (c) =>
-              all.find((first) => first.name === c.name) === c && (
-                <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />
+    <>
+      <Card title="Durable subscriptions">
+        <Table
+          listing={cursors}
+          id={(c) => `${c.name}/${c.shard}`}
+          empty={
+            <Empty
+              title="No durable subscriptions"
+              command={`margay sub ${realName(log.log)} --durable NAME`}
+            />
+          }
+          columns={[
+            {
+              title: "Name",
+              kind: "fill",
+              cell: (c) => (
+                <strong class="clip" title={c.name}>
+                  {c.name}
+                </strong>
               ),
-          },
-        ]}
-      />
-    </Card>
+            },
+            { title: "State", cell: (c) => <Badge state={stateOf(c)} /> },
+            { title: "Shard", kind: "number", cell: (c) => c.shard },
+            { title: "Offset", kind: "number", minor: true, cell: (c) => count(c.offset) },
+            { title: "Lag", kind: "number", cell: (c) => count(c.lag) },
+            {
+              title: "Updated",
+              kind: "number",
+              minor: true,
+              cell: (c) => <Ago time={c.updated} />,
+            },
+            {
+              title: "Actions",
+              kind: "actions",
+              // A subscription has a row for each shard, but is deleted as a whole.
+              cell: (c) =>
+                all.find((first) => first.name === c.name) === c && (
+                  <DeleteSubscription log={log.log} name={c.name} lag={lagOf(c.name)} />
+                ),
+            },
+          ]}
+        />
+      </Card>
+      {shown && (
+        <>
+          <div class="row section">
+            <h2>Subscription</h2>
+            <Select
+              label="Subscription"
+              value={shown}
+              options={names}
+              onChange={(subscription) => setParams({ subscription })}
+            />
+          </div>
+          <ConsumerHistory log={log.log} kind="subscription" name={shown} />
+        </>
+      )}
+    </>
   );
 }

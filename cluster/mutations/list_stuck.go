@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// stuckRules decide which consumers are marked as stuck, and who sees a history.
+func stuckRules() []mutation {
+	return []mutation{
+		{
+			name: "stuck-while-only-delayed",
+			why:  "A queue whose messages are not due would look like an incident.",
+			file: "controlplane/internal/history/stuck.go",
+			old:  "!counting && r.Lag > r.Delayed",
+			new:  "!counting && r.Lag > 0",
+
+			caught: by("controlplane/internal/history", "TestStuckGroupsAndSubscriptions"),
+		},
+		{
+			name: "stuck-failures-count-as-progress",
+			why:  "A group whose every attempt fails would look healthy.",
+			file: "controlplane/internal/history/stuck.go",
+			old:  "finished += r.Done + r.DeadTotal",
+			new:  "finished += r.Done + r.DeadTotal + r.Failed",
+
+			caught: by("controlplane/internal/history", "TestStuckGroupsAndSubscriptions"),
+		},
+		{
+			name: "stuck-history-without-a-grant",
+			why:  "A key that may only publish would see a log's sizes and rates.",
+			file: "controlplane/api/overview.go",
+			old:  "if in.History > 0 && l.Usage != nil {",
+			new:  "if in.History > 0 {",
+
+			caught: by("cluster/tests/tenants", "TestUsageFollowsGrants"),
+		},
+	}
+}

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+
+	"margay.dev/controlplane/internal/history"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/control/brokerapi"
+)
+
+// SampleLogs measures every log and its consumers for the history. On a single node, it also adds a sample
+// to the traffic.
+func (c *Coordinator) SampleLogs(ctx context.Context) (logs []history.Log) {
+	c.measure(ctx, func(s *measuredCluster) {
+		logs = make([]history.Log, 0, len(s.Names))
+		for _, id := range s.Names {
+			logs = append(logs, s.sampleLog(id))
+		}
+	})
+	return logs
+}
+
+func (s *measuredCluster) sampleLog(id batch.LogID) history.Log {
+	l := s.Logs[id]
+	out := history.Log{ID: id, Name: l.FullName(), Preset: l.Preset, Shards: l.Shards}
+	var sum usageSum
+	truncated := false
+	s.addLog(&sum, id, func(u *brokerapi.ShardUsage) {
+		truncated = truncated || u.Truncated
+		for _, x := range u.Consumers {
+			out.Readings = append(out.Readings, history.Reading{ConsumerUsage: x, Shard: u.Shard.Shard, Unreported: !u.Progress})
+		}
+	})
+	// The last known figures of a shard never change, so its consumers would seem stuck.
+	if usage := sum.logUsage(l.Preset); usage.State == control.UsageCurrent {
+		out.Usage = usage
+		out.Complete = !truncated
+	}
+	return out
+}
