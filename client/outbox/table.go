@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -124,7 +125,8 @@ func (t table) transact(ctx context.Context, f func(context.Context, *sql.Tx) er
 	}
 	wait.Progress(ctx)
 	if err := tx.Commit(); err != nil {
-		return fmt.Errorf("commit: %w", err)
+		// After a timeout, package sql reports only that the transaction has ended.
+		return fmt.Errorf("commit: %w", cmp.Or(ctx.Err(), err))
 	}
 	return nil
 }
