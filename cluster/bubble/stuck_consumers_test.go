@@ -50,6 +50,10 @@ func testStuckConsumers(t *testing.T, entry *Node, planes ...*Node) {
 			}
 		}
 	}()
+	hourly := &client.Throttle{Rate: client.Rate{Count: 1, Per: time.Hour}}
+	must(0, q.Group("throttled").Ensure(ctx, client.GroupConfig{Throttle: hourly}))(t)
+	throttled := must(q.Consume(ctx, "throttled"))(t)
+	defer throttled.Close()
 	healthy, hanging := must(q.Consume(ctx, "healthy"))(t), must(q.Consume(ctx, "hanging"))(t)
 	defer healthy.Close()
 	defer hanging.Close()
@@ -61,6 +65,7 @@ func testStuckConsumers(t *testing.T, entry *Node, planes ...*Node) {
 		must(0, must(nextMessage(soon(t), healthy))(t).Ack(ctx))(t)
 		if m := must(nextMessage(soon(t), hanging))(t); i == 0 {
 			must(0, m.Extend(ctx, time.Hour))(t)
+			must(0, must(nextMessage(soon(t), throttled))(t).Ack(ctx))(t)
 		} else {
 			must(0, m.Ack(ctx))(t)
 		}
