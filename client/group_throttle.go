@@ -40,6 +40,13 @@ type Rate = control.Rate
 // String lists the limits by their names in the REST API, or returns "none". The receiver may be nil.
 func (t *Throttle) String() string { return (*control.Throttle)(t).String() }
 
+// Validate reports all limits that are out of bounds. It cannot check MaxRunning against the number of shards. The
+// receiver may be nil.
+func (t *Throttle) Validate() error {
+	_, err := (&GroupConfig{Throttle: t}).settings()
+	return orNil(err)
+}
+
 // wireForm converts a throttle, which may be nil. It reports the values that the wire form cannot hold, and
 // leaves the bounds to [batch.Throttle.Validate].
 func (t *Throttle) wireForm() (_ *batch.Throttle, faults []string) {

@@ -169,6 +169,7 @@ func TestRestoreKeepsTheQueueRules(t *testing.T) {
 		must(n.API().CreateQueue(ctx, "default", "default", control.QueueSpec{Name: "s", Unmatched: new(control.UnmatchedDrop)}))(t)
 		q := n.Connect().Queue("s")
 		must(0, q.Group("g").Ensure(ctx, temporaryGroup()))(t)
+		must(0, q.Group("g").Update(ctx, client.GroupConfig{Throttle: &client.Throttle{MaxRunning: 2}}))(t)
 		must(q.Push(ctx, keyRecord("us/1", "")))(t)
 		export, name := must(n.API().ExportCatalog(ctx))(t), must(n.API().Nodes(ctx))(t)[0].Name
 		n.Stop()
@@ -185,8 +186,11 @@ func TestRestoreKeepsTheQueueRules(t *testing.T) {
 		q = n.Connect().Queue("s")
 		must(q.Push(ctx, keyRecord("us/2", "")))(t)
 		time.Sleep(deleteAfter / 2)
-		if dropped := must(q.Dropped(ctx))(t); dropped != 2 || shardsWithGroup(t, q) != 1 || export.Format != control.FormatUnmatched {
+		if dropped := must(q.Dropped(ctx))(t); dropped != 2 || shardsWithGroup(t, q) != 1 || export.Format != control.FormatThrottles {
 			t.Errorf("%d dropped, format version %d, and the group in %d shards", dropped, export.Format, shardsWithGroup(t, q))
+		}
+		if got := must(q.Group("g").Info(ctx))(t).Config.Throttle.String(); got != "max_running 2" {
+			t.Errorf("the throttle is %s", got)
 		}
 		waitUntil(t, "the group is deleted", func() bool { return shardsWithGroup(t, q) == 0 })
 	})

@@ -41,6 +41,7 @@ func TestRecoveryRaisesTheFormatOnlyAsFarAsItsGroupsNeed(t *testing.T) {
 		"plain":     {client.GroupConfig{}, control.FormatAutomatic},
 		"filter":    {client.GroupConfig{Filter: client.MatchKeys("a")}, control.FormatGroupFilters},
 		"temporary": {client.GroupConfig{DeleteAfter: time.Hour}, control.FormatTemporaryGroups},
+		"throttle":  {client.GroupConfig{Throttle: &client.Throttle{MaxRunning: 8}}, control.FormatThrottles},
 	} {
 		t.Run(name, func(t *testing.T) {
 			Run(t, 1, func(t *testing.T, b *Bubble) {

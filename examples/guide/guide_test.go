@@ -377,6 +377,17 @@ func TestTemporaryGroup(t *testing.T) {
 	}
 }
 
+func TestThrottle(t *testing.T) {
+	ctx, c := start(t, "exports")
+	group := c.Queue("exports").Group("exporters")
+	if err := errors.Join(group.Ensure(ctx, client.GroupConfig{}), throttleExports(ctx, c)); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := group.Info(ctx); err != nil || info.Config.Throttle.String() != "max_running 4, rate 15/1s" {
+		t.Errorf("got %+v, %v", info, err)
+	}
+}
+
 func TestQueues(t *testing.T) {
 	ctx, c := start(t, "emails", "invoices")
 	if _, err := c.Queue("emails").Push(ctx, client.Record{Key: []byte("ada"), Value: []byte("welcome")}); err != nil {

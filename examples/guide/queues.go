@@ -95,3 +95,14 @@ func shout(ctx context.Context, c *client.Client) ([]byte, error) {
 	}
 	return reply.Value, nil
 }
+
+func throttleExports(ctx context.Context, c *client.Client) error {
+	group := c.Queue("exports").Group("exporters")
+	info, err := group.Info(ctx)
+	if err != nil {
+		return err
+	}
+	throttled := info.Config
+	throttled.Throttle = &client.Throttle{MaxRunning: 4, Rate: client.Rate{Count: 15, Per: time.Second}}
+	return group.Change(ctx, info.Config, throttled)
+}

@@ -265,6 +265,38 @@ test("creates a temporary group, and shows the messages that it does not select"
   ui.expectClean(/status of 401/);
 });
 
+test("sets, changes and removes a group's throttle", async () => {
+  const group = `${prod}/logs/exports/groups/g`;
+  const stored = async () => JSON.parse(String(await margay.api("GET", group))).settings.throttle;
+  await margay.run("queue create acme/prod/exports --shards 2");
+  await margay.run("group create acme/prod/exports g");
+  await signInAsOperator();
+  await ui.go("queues/acme/prod/exports/groups");
+  await ui.button("Set throttle").click();
+  await ui.audit("throttle");
+  await ui.submit({ "Max running": "1" });
+  await ui.see(/max_running of 1 is divided among the log's 2 shards/);
+  await ui.submit({ "Max running": "4", "Rate per key": "fast" });
+  await ui.see(/key_rate: rate "fast"/);
+  assert.equal(await stored(), undefined);
+  await ui.submit({ "Rate per key": "100 per minute" });
+  await ui.page.getByText("100/1m", { exact: true }).waitFor();
+
+  await ui.button("Change throttle").click();
+  await margay.run("group update acme/prod/exports g --rate 20/s");
+  await ui.submit({ "Max running": "" });
+  await ui.page.getByText("20/1s", { exact: true }).waitFor();
+  await ui.page.getByText("Max running", { exact: true }).waitFor({ state: "detached" });
+  assert.deepEqual(await stored(), { rate: "20/1s", key_rate: "100/1m" });
+
+  await ui.act("Remove throttle", {});
+  await ui.button("Set throttle").waitFor();
+  assert.equal(await stored(), undefined);
+  await ui.button("Sign out").click();
+  await margay.run("queue delete acme/prod/exports");
+  ui.expectClean(/status of 40[01]/);
+});
+
 test("marks counts that are estimates", async () => {
   await margay.run("queue create acme/prod/large");
   await margay.run("group create acme/prod/large g");

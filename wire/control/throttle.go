@@ -4,6 +4,7 @@ package control
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -40,7 +41,11 @@ func (t *Throttle) UnmarshalJSON(text []byte) error {
 		if !known {
 			return fmt.Errorf("throttle has no limit %.40q", name)
 		}
-		if err := json.Unmarshal(given[name], field); err != nil {
+		err := json.Unmarshal(given[name], field)
+		if _, wrongType := errors.AsType[*json.UnmarshalTypeError](err); wrongType {
+			return fmt.Errorf(`throttle's %s cannot be %.40s: a rate is a text such as "20/s", and the others are whole numbers`, name, given[name])
+		}
+		if err != nil {
 			return fmt.Errorf("throttle's %s: %w", name, err)
 		}
 	}

@@ -81,6 +81,7 @@ var limitsTestedElsewhere = map[string]string{
 	"cluster/tests/queues TestErrorReplyReachesItsCaller":                "MaxErrorMessage",
 	"client TestOldBrokerGetsAnErrorReplyAsARejection":                   "MaxErrorType",
 	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":         "MaxReply MaxKeepReply",
+	"wire/batch TestThrottleBounds":                                      "maxThrottleCount maxThrottleInterval minThrottlePeriod maxThrottlePeriod",
 	"wire/batch TestKeyFilterBounds":                                     "MaxFilterParts MaxFilterBytes",
 	"gateway/internal/httpapi TestMalformedCallsAndRepliesChangeNothing": "maxAwaitedTickets",
 	"gateway/internal/httpapi TestGzipBodies":                            "maxBody",

@@ -3,6 +3,7 @@
 package upgrade_test
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 	"time"
@@ -12,7 +13,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file covers what releases from 0.11.0 store about unmatched messages and temporary groups.
+// This file covers what releases from 0.11.0 store about unmatched messages and temporary groups, and
+// those from 0.13.0 about throttles.
 
 const (
 	droppingQueue = "dropping"
@@ -27,6 +29,8 @@ type heldRules struct {
 	Waiting     []string      `json:"waiting"` // the selected messages of droppingQueue, as from [delivery]
 	Dropped     uint64        `json:"dropped"`
 	DeleteAfter time.Duration `json:"delete_after"` // the setting of temporaryGroup
+
+	Throttle string `json:"throttle,omitempty"` // the throttle of temporaryGroup, from format version 9 on
 }
 
 // fillRules leaves a dropped message in a checkpoint and another in a later entry, a queue that refuses
@@ -56,6 +60,11 @@ func fillRules(t *testing.T, s site, format control.Format) *heldRules {
 
 	temporary := create(refusingQueue, control.UnmatchedRefuse).Group(temporaryGroup)
 	must(t, temporary.Ensure(ctx, client.GroupConfig{Filter: filter, DeleteAfter: h.DeleteAfter}))
+	if format >= control.FormatThrottles {
+		throttle := &client.Throttle{MaxRunning: 4, Rate: client.Rate{Count: 100, Per: time.Minute}, Burst: 2, KeyMaxRunning: 1}
+		must(t, temporary.Update(ctx, client.GroupConfig{Throttle: throttle}))
+		h.Throttle = throttle.String()
+	}
 	must(t, temporary.Pause(ctx)) // so that it outlasts the fixture
 	return h
 }
@@ -86,5 +95,8 @@ func rulesHold(t *testing.T, s site, want *heldRules) {
 	must(t, err)
 	if info.Config.DeleteAfter != want.DeleteAfter {
 		t.Errorf("the temporary group is deleted after %v, want %v", info.Config.DeleteAfter, want.DeleteAfter)
+	}
+	if got := info.Config.Throttle.String(); got != cmp.Or(want.Throttle, "none") {
+		t.Errorf("its throttle is %s, want %q", got, want.Throttle)
 	}
 }

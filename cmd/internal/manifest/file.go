@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/client"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -145,6 +146,9 @@ func (g Group) check() error {
 	if err := g.Filter.CheckWildcards(); err != nil {
 		return err
 	}
+	if err := (*client.Throttle)(g.Throttle).Validate(); err != nil {
+		return err
+	}
 	return stored.Validate()
 }
 
@@ -166,6 +170,9 @@ func (g Group) Effective() control.GroupSettings {
 	s.Filter = (*control.KeyFilter)(filter)
 	if s.DeleteAfter != nil && *s.DeleteAfter == 0 {
 		s.DeleteAfter = nil
+	}
+	if s.Throttle != nil && *s.Throttle == (control.Throttle{}) {
+		s.Throttle = nil
 	}
 	return s
 }

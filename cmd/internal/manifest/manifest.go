@@ -109,6 +109,7 @@ func (d *decoder) decode(n *yaml.Node, v reflect.Value, key string) (err error) 
 	if err := d.checkSelector(n, key, v.Kind() == reflect.String); err != nil {
 		return fmt.Errorf("line %d: %s: %w", n.Line, key, err)
 	}
+	isRate := v.Type() == reflect.TypeFor[control.Rate]() // a struct that has only a text form
 	switch kind := v.Kind(); {
 	case n.Tag == "!!null":
 		return nil
@@ -117,9 +118,9 @@ func (d *decoder) decode(n *yaml.Node, v reflect.Value, key string) (err error) 
 		return d.decode(n, v.Elem(), key)
 	case kind == reflect.Slice:
 		return d.decodeList(n, v, key)
-	case kind == reflect.Struct && n.Kind == yaml.MappingNode:
+	case kind == reflect.Struct && !isRate && n.Kind == yaml.MappingNode:
 		return d.decodeFields(n, v)
-	case kind == reflect.Struct && v.Type() != reflect.TypeFor[token.Grant]():
+	case kind == reflect.Struct && !isRate && v.Type() != reflect.TypeFor[token.Grant]():
 		err = errors.New("want fields of the form key: value")
 	case n.Kind != yaml.ScalarNode:
 		err = errors.New("want a single value")

@@ -42,7 +42,8 @@ func testGroupPatchChangesOnlyTheNamedSetting(t *testing.T) {
 	f.want(201, "POST "+groups, `{"name":"g"}`, "Content-Type", jsonType)
 	defaults := f.groupSettings()
 	changes := parse[object](`{"ack_wait":"2m","max_attempts":0,"backoff":["3s"],"order":"key","fair_keys":true,"priority_age":"5m",
-		"dead_letter_expired":true,"max_dead_letters":7,"filter":{"keys":["k"]},"delete_after":"1h"}`)
+		"dead_letter_expired":true,"max_dead_letters":7,"filter":{"keys":["k"]},"delete_after":"1h",
+		"throttle":{"max_running":4,"key_rate":"5/1s"}}`)
 	if n := reflect.TypeFor[control.GroupSettings]().NumField(); len(changes) != n {
 		t.Fatalf("a group has %d settings: add the new ones to patchedGroup and to this test", n)
 	}

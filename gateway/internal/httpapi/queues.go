@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"margay.dev/client"
@@ -101,6 +102,8 @@ type messageList struct {
 	AckWait   int64     `json:"ack_wait_ms" doc:"The group's ack wait, in milliseconds"`
 	ExpiresIn int64     `json:"expires_in_ms" doc:"Milliseconds until the first of these claims expires, for callers whose clock differs"`
 	Suspect   string    `json:"suspect,omitempty" enum:"waiting,delivered" doc:"A message may be crashing its workers. If it is waiting, settle all messages and receive without busy. If it is delivered, it is the only item: settle it before the next receive"`
+
+	HasThrottle bool `json:"has_throttle,omitempty" doc:"The messages come from a group with a throttle. Receive no more than you can start at once"`
 }
 
 type extension struct {
@@ -208,6 +211,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	}
 	list := messageList{Items: []message{}, AckWait: l.consumer.AckWait().Milliseconds()}
 	list.ExpiresIn = list.AckWait
+	list.HasThrottle = slices.ContainsFunc(claimed, (*client.Message).Throttled)
 	if declined {
 		list.Suspect = "waiting"
 	} else if len(claimed) > 0 && claimed[len(claimed)-1].Suspect() {

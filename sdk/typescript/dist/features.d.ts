@@ -11,6 +11,7 @@ declare const refusals: {
     at: number[];
     calls: number[];
     "initial-ttl": number[];
+    throttles: number[];
 };
 export type Feature = keyof typeof refusals;
 /** Reports whether the gateway that sent a response has a feature. */

@@ -14,6 +14,7 @@ const refusals = {
     at: [400, 422],
     calls: [400, 404, 405, 422],
     "initial-ttl": [400, 422],
+    throttles: [400, 404, 405],
 };
 // One release echoes, but does not list its features yet. Those before it do neither.
 const ofEchoingRelease = ["sequences", "jobs", "schedules"];
@@ -38,6 +39,7 @@ export function orUnsupported(error, reply, needs) {
 const newerSettings = {
     filter: "a group's filter",
     delete_after: "temporary groups",
+    throttle: "throttles",
     unmatched: "the setting unmatched",
 };
 /** Rethrows a refusal of settings. The control plane decides, so features do not tell. */

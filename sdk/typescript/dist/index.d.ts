@@ -9,7 +9,7 @@ export type { BatchOptions, Queue, QueueCallOptions } from "./queue.js";
 export type { Ack, CallReply as Reply, Change, Data, DeadLetter, Entry, Message, NewRecord, Pushed, PushedBatch, RecordOptions, StreamRecord, Value, } from "./records.js";
 export type { ListedSchedule, Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
-export type { GroupSettings, KeyFilter, LogSettings, Settings } from "./settings.js";
+export type { GroupSettings, KeyFilter, LogSettings, Settings, Throttle } from "./settings.js";
 export type { CallOptions } from "./signals.js";
 export type { Stream, SubscribeOptions } from "./stream.js";
 export type { Subscription } from "./subscription.js";

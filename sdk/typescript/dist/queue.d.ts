@@ -4,7 +4,7 @@ import { Log, type WriteOptions } from "./log.js";
 import { type CallReply, type Data, DeadLetter, type NewRecord, type Pushed, type PushedBatch, type RecordOptions, type Value } from "./records.js";
 import { type Schedule, type ScheduleOptions } from "./schedules.js";
 import { type Session } from "./session.js";
-import { type GroupSettings, type RestSpelling, type Settings, type Untyped } from "./settings.js";
+import { type GroupSettings, type RestSpelling, type Settings, type Throttle, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions & ({
@@ -83,6 +83,11 @@ export declare class Queue extends Log {
     createGroup(group: string, options?: GroupSettings | (GroupSettings & RestSpelling & {
         backoff?: readonly string[];
     })): Promise<void>;
+    /**
+     * Replaces the group's throttle, and keeps its other settings. `{}` removes the throttle. Running
+     * workers follow from their next message on.
+     */
+    setThrottle(group: string, throttle: Throttle, options?: CallOptions): Promise<void>;
     /** Counts the group's unsettled messages. */
     depth(group: string, options?: CallOptions): Promise<Depth>;
     /** Counts the messages that no group has selected. It needs the grant `consume` or `manage`. */

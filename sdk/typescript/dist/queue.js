@@ -8,7 +8,7 @@ import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } fro
 import { DeadLetter, dueTime, encodeLine, } from "./records.js";
 import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { segment } from "./session.js";
-import { encodeSettings, groupNames, } from "./settings.js";
+import { encodeSettings, encodeThrottle, groupNames, } from "./settings.js";
 import { after, callNames, checkSignal, onAbort } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
@@ -255,6 +255,17 @@ export class Queue extends Log {
         // Update even without a conflict: an interrupted update may have reached only some shards.
         const set = postJson(`${this.#group(group)}/settings`, settings);
         await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
+    }
+    /**
+     * Replaces the group's throttle, and keeps its other settings. `{}` removes the throttle. Running
+     * workers follow from their next message on.
+     */
+    async setThrottle(group, throttle, options) {
+        const patch = postJson(`${this.#group(group)}/settings`, {
+            throttle: encodeThrottle(throttle),
+        });
+        const signal = signalOf("setThrottle", options);
+        await this.session.command({ ...patch, method: "PATCH", needs: "throttles", signal });
     }
     #group(name) {
         return `${this.path}/groups/${segment(name)}`;

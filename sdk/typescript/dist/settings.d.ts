@@ -55,13 +55,34 @@ export interface KeyFilter {
     /** Topic patterns such as "orders/eu/#", in which + is one level and # the rest. */
     patterns?: readonly string[];
 }
+/** The limits of a group, over all of its workers. One that is omitted limits nothing. */
+export interface Throttle {
+    /**
+     * The messages that the workers may hold at once. It is divided among the shards, so it must be at
+     * least their number.
+     */
+    maxRunning?: number;
+    /**
+     * The deliveries in a period, such as "100/1m" or "20/s". They are evenly spaced, and divided among
+     * the shards.
+     */
+    rate?: string;
+    /** The deliveries at once after a pause. It needs `rate`. The default is 1. */
+    burst?: number;
+    /** Like `maxRunning`, for each key. */
+    keyMaxRunning?: number;
+    /** Like `rate`, for each key. */
+    keyRate?: string;
+    /** Like `burst`, for each key. */
+    keyBurst?: number;
+}
 export interface GroupSettings extends CallOptions {
     /** "earliest" (the default), "latest" or an RFC 3339 time. */
     start?: string;
     /**
      * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
-     * group keeps its position, and stays paused if it is. It also keeps its filter and its
-     * `deleteAfterMs`, unless they are given.
+     * group keeps its position, and stays paused if it is. It also keeps its filter, its
+     * `deleteAfterMs` and its throttle, unless they are given.
      */
     update?: boolean;
     /** The time to settle a message or extend its claim. The default is 30 s. */
@@ -92,6 +113,11 @@ export interface GroupSettings extends CallOptions {
      * the group permanent.
      */
     deleteAfterMs?: number;
+    /**
+     * Limits how many jobs all workers run at once, and how fast those start. If it is omitted, a new group
+     * has none, and an existing one keeps its throttle. With `update`, `{}` removes the throttle.
+     */
+    throttle?: Throttle;
 }
 /** Editors offer the listed values. A variable of type string is accepted too. */
 type OneOf<T> = T | (string & {});
@@ -104,6 +130,8 @@ export declare const groupNames: Names<GroupSettings>;
 /** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
 export declare const resemblesFilter: (value: unknown) => boolean;
 export declare const restName: (name: string) => string;
+/** Returns a throttle of either spelling as the REST API wants it. The server checks the bounds. */
+export declare function encodeThrottle(throttle: unknown): Settings;
 /** Returns settings of either spelling as the REST API wants them. */
 export declare function encodeSettings(what: string, settings: object, names: Record<string, true>): Settings & CallOptions;
 export {};

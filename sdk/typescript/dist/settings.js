@@ -47,6 +47,15 @@ export const groupNames = {
     maxDeadLetters: true,
     filter: true,
     deleteAfterMs: true,
+    throttle: true,
+};
+const throttleNames = {
+    maxRunning: true,
+    rate: true,
+    burst: true,
+    keyMaxRunning: true,
+    keyRate: true,
+    keyBurst: true,
 };
 const filterLists = ["keys", "prefixes", "patterns"];
 // JSON would turn a Set, a Map or a RegExp into {}, which selects every message.
@@ -73,6 +82,31 @@ function checkFilter(filter) {
     }
 }
 export const restName = (name) => name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+/** Returns a throttle of either spelling as the REST API wants it. The server checks the bounds. */
+export function encodeThrottle(throttle) {
+    if (!isRecord(throttle)) {
+        throw new TypeError("throttle: want an object such as { maxRunning: 4 }");
+    }
+    const known = Object.keys(throttleNames);
+    const encoded = {};
+    for (const [name, value] of Object.entries(throttle)) {
+        const rest = known.map(restName).find((right, i) => name === right || name === known[i]);
+        if (!rest)
+            throw unknownOption("throttle", name, known);
+        if (value === undefined)
+            continue;
+        if (Object.hasOwn(encoded, rest))
+            throw new TypeError(`throttle: "${name}" is given twice`);
+        // JSON would turn NaN and Infinity into null, which limits nothing.
+        const isRate = rest.endsWith("rate");
+        if (isRate ? typeof value !== "string" : !Number.isInteger(value)) {
+            const want = isRate ? 'a text such as "20/s"' : "a whole number";
+            throw new TypeError(`throttle: ${name} ${String(value)}: want ${want}`);
+        }
+        encoded[rest] = value;
+    }
+    return encoded;
+}
 /** Returns settings of either spelling as the REST API wants them. */
 export function encodeSettings(what, settings, names) {
     checkObject(what, settings);
@@ -89,7 +123,10 @@ export function encodeSettings(what, settings, names) {
         if (name === typed) {
             if (name === "filter")
                 checkFilter(value);
-            encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
+            if (name === "throttle")
+                encoded[rest] = encodeThrottle(value);
+            else
+                encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
             continue;
         }
         // A newer server may have more settings, so it decides on a REST name that resembles none.

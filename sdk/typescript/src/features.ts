@@ -19,6 +19,7 @@ const refusals = {
   at: [400, 422],
   calls: [400, 404, 405, 422],
   "initial-ttl": [400, 422],
+  throttles: [400, 404, 405],
 };
 export type Feature = keyof typeof refusals;
 
@@ -52,6 +53,7 @@ export function orUnsupported(
 const newerSettings = {
   filter: "a group's filter",
   delete_after: "temporary groups",
+  throttle: "throttles",
   unmatched: "the setting unmatched",
 };
 

@@ -40,7 +40,7 @@ export type {
 } from "./records.js";
 export type { ListedSchedule, Schedule, ScheduleOptions } from "./schedules.js";
 export type { ClientOptions } from "./session.js";
-export type { GroupSettings, KeyFilter, LogSettings, Settings } from "./settings.js";
+export type { GroupSettings, KeyFilter, LogSettings, Settings, Throttle } from "./settings.js";
 export type { CallOptions } from "./signals.js";
 export type { Stream, SubscribeOptions } from "./stream.js";
 export type { Subscription } from "./subscription.js";

@@ -55,10 +55,12 @@ import {
 import { type Session, segment } from "./session.js";
 import {
   encodeSettings,
+  encodeThrottle,
   type GroupSettings,
   groupNames,
   type RestSpelling,
   type Settings,
+  type Throttle,
   type Untyped,
 } from "./settings.js";
 import { after, type CallOptions, callNames, checkSignal, onAbort } from "./signals.js";
@@ -369,6 +371,18 @@ export class Queue extends Log {
     // Update even without a conflict: an interrupted update may have reached only some shards.
     const set = postJson(`${this.#group(group)}/settings`, settings);
     await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
+  }
+
+  /**
+   * Replaces the group's throttle, and keeps its other settings. `{}` removes the throttle. Running
+   * workers follow from their next message on.
+   */
+  async setThrottle(group: string, throttle: Throttle, options?: CallOptions): Promise<void> {
+    const patch = postJson(`${this.#group(group)}/settings`, {
+      throttle: encodeThrottle(throttle),
+    });
+    const signal = signalOf("setThrottle", options);
+    await this.session.command({ ...patch, method: "PATCH", needs: "throttles", signal });
   }
 
   #group(name: string) {

@@ -12,7 +12,7 @@ import type { Reply } from "./reply.js";
 export type Query = [name: string, value: Data | number | bigint | undefined][];
 
 export interface Call {
-  method: "GET" | "POST" | "PUT" | "DELETE";
+  method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
   path: string;
   query?: Query;
   /** Returns the query of each attempt instead, given whether an earlier one may have been applied. */

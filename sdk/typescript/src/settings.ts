@@ -63,13 +63,35 @@ export interface KeyFilter {
   patterns?: readonly string[];
 }
 
+/** The limits of a group, over all of its workers. One that is omitted limits nothing. */
+export interface Throttle {
+  /**
+   * The messages that the workers may hold at once. It is divided among the shards, so it must be at
+   * least their number.
+   */
+  maxRunning?: number;
+  /**
+   * The deliveries in a period, such as "100/1m" or "20/s". They are evenly spaced, and divided among
+   * the shards.
+   */
+  rate?: string;
+  /** The deliveries at once after a pause. It needs `rate`. The default is 1. */
+  burst?: number;
+  /** Like `maxRunning`, for each key. */
+  keyMaxRunning?: number;
+  /** Like `rate`, for each key. */
+  keyRate?: string;
+  /** Like `burst`, for each key. */
+  keyBurst?: number;
+}
+
 export interface GroupSettings extends CallOptions {
   /** "earliest" (the default), "latest" or an RFC 3339 time. */
   start?: string;
   /**
    * Replaces the settings of an existing group, so that omitted ones return to their defaults. The
-   * group keeps its position, and stays paused if it is. It also keeps its filter and its
-   * `deleteAfterMs`, unless they are given.
+   * group keeps its position, and stays paused if it is. It also keeps its filter, its
+   * `deleteAfterMs` and its throttle, unless they are given.
    */
   update?: boolean;
   /** The time to settle a message or extend its claim. The default is 30 s. */
@@ -100,6 +122,11 @@ export interface GroupSettings extends CallOptions {
    * the group permanent.
    */
   deleteAfterMs?: number;
+  /**
+   * Limits how many jobs all workers run at once, and how fast those start. If it is omitted, a new group
+   * has none, and an existing one keeps its throttle. With `update`, `{}` removes the throttle.
+   */
+  throttle?: Throttle;
 }
 
 /** Editors offer the listed values. A variable of type string is accepted too. */
@@ -155,6 +182,16 @@ export const groupNames: Names<GroupSettings> = {
   maxDeadLetters: true,
   filter: true,
   deleteAfterMs: true,
+  throttle: true,
+};
+
+const throttleNames: Names<Throttle> = {
+  maxRunning: true,
+  rate: true,
+  burst: true,
+  keyMaxRunning: true,
+  keyRate: true,
+  keyBurst: true,
 };
 
 const filterLists: string[] = ["keys", "prefixes", "patterns"] satisfies (keyof KeyFilter)[];
@@ -188,6 +225,29 @@ function checkFilter(filter: unknown) {
 export const restName = (name: string) =>
   name.replace(/Ms$/, "").replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 
+/** Returns a throttle of either spelling as the REST API wants it. The server checks the bounds. */
+export function encodeThrottle(throttle: unknown): Settings {
+  if (!isRecord(throttle)) {
+    throw new TypeError("throttle: want an object such as { maxRunning: 4 }");
+  }
+  const known = Object.keys(throttleNames);
+  const encoded: Settings = {};
+  for (const [name, value] of Object.entries(throttle)) {
+    const rest = known.map(restName).find((right, i) => name === right || name === known[i]);
+    if (!rest) throw unknownOption("throttle", name, known);
+    if (value === undefined) continue;
+    if (Object.hasOwn(encoded, rest)) throw new TypeError(`throttle: "${name}" is given twice`);
+    // JSON would turn NaN and Infinity into null, which limits nothing.
+    const isRate = rest.endsWith("rate");
+    if (isRate ? typeof value !== "string" : !Number.isInteger(value)) {
+      const want = isRate ? 'a text such as "20/s"' : "a whole number";
+      throw new TypeError(`throttle: ${name} ${String(value)}: want ${want}`);
+    }
+    encoded[rest] = value;
+  }
+  return encoded;
+}
+
 /** Returns settings of either spelling as the REST API wants them. */
 export function encodeSettings(what: string, settings: object, names: Record<string, true>) {
   checkObject(what, settings);
@@ -201,7 +261,8 @@ export function encodeSettings(what: string, settings: object, names: Record<str
     if (Object.hasOwn(encoded, rest)) throw new TypeError(`${what}: "${typed}" is given twice`);
     if (name === typed) {
       if (name === "filter") checkFilter(value);
-      encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
+      if (name === "throttle") encoded[rest] = encodeThrottle(value);
+      else encoded[rest] = name.endsWith("Ms") ? encodeMs(name, value) : value;
       continue;
     }
     // A newer server may have more settings, so it decides on a REST name that resembles none.

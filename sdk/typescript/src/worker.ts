@@ -108,6 +108,7 @@ interface MessageList {
   expires_in_ms: number;
   ack_wait_ms: number;
   suspect?: "waiting" | "delivered";
+  has_throttle?: boolean;
 }
 
 interface Claim {
@@ -148,6 +149,9 @@ const extensionOf = ({ receipt }: Claim): Item => ({ receipt, action: "extend" }
 //    takes that handler's place until the message's settlement has had a response.
 // 4. While jobs are on demand, the worker fetches a successor for each handler. One request then settles a
 //    job and starts the next.
+//
+// A throttle counts the messages that workers hold, and the times of their deliveries. So while a group has
+// one, the worker holds no message for which it has no free handler.
 
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export class Worker {
@@ -177,6 +181,7 @@ export class Worker {
   #pace = 0; // messages finished in about the last prefetchMs
   #backlog = false; // whether the latest receive got all that it asked for
   #successors = false; // whether step 4 applies
+  #throttled = false; // the latest messages came from a group with a throttle
   #failures = 0; // consecutive, of receives
   // Receives share a key until one succeeds, so the gateway releases what the others got.
   #retryKey = randomHex();
@@ -333,6 +338,9 @@ export class Worker {
   }
 
   #release(now: number) {
+    // These were fetched ahead before the worker knew of the throttle.
+    const kept = this.#throttled ? this.#concurrency - this.#active.handlers : Infinity;
+    for (const claim of this.#waiting.splice(kept)) this.#record(claim, { action: "release" });
     for (let claim = this.#waiting[0]; claim; claim = this.#waiting[0]) {
       const asked = claim.prefetched && !this.#unasked.has(claim); // it waits only for the network
       const idle = !asked && this.#reached(claim.received + maxIdleMs, now);
@@ -376,6 +384,7 @@ export class Worker {
     if (this.#pausedUntil > 0 && this.#busy) return 0;
     const ahead = Math.min(Math.floor(this.#pace), 2 * maxBatch);
     const free = this.#concurrency - this.#active.handlers - this.#waiting.length;
+    if (this.#throttled) return Math.min(free, maxBatch);
     // Few large receives cost less than many small ones.
     let wanted = this.#waiting.length > ahead / 2 ? 0 : free + ahead;
     if (this.#successors) wanted = Math.max(wanted, free + this.#concurrency);
@@ -447,6 +456,7 @@ export class Worker {
     const received = performance.now();
     const pauses = { waiting: received + suspectPollMs, delivered: Infinity };
     this.#pausedUntil = list.suspect ? pauses[list.suspect] : 0;
+    if (list.items.length > 0) this.#throttled = list.has_throttle ?? false;
     const extendAt = began + list.expires_in_ms / 3; // claims age while a slow link delivers them
     const extendEveryMs = list.ack_wait_ms / 3;
     this.#at.extend = Math.min(this.#at.extend, extendAt);

@@ -342,9 +342,21 @@ export interface Cursor {
 /** Selects the messages whose key matches any part. Without parts, it selects all. */
 export type KeyFilter = Partial<Record<"keys" | "prefixes" | "patterns", string[]>>;
 
+/** The limits of a group over all its consumers. One that is absent limits nothing. */
+export interface Throttle {
+  max_running?: number;
+  rate?: string;
+  burst?: number;
+  key_max_running?: number;
+  key_rate?: string;
+  key_burst?: number;
+}
+
 export interface Group {
   name: string;
   paused: boolean;
+  /** Whether the throttle withholds a ready message. */
+  throttled?: boolean;
   ready: number;
   in_flight: number;
   delayed: number;
@@ -361,6 +373,7 @@ export interface Group {
     filter?: KeyFilter;
     /** Absent unless the group is temporary. */
     delete_after?: string;
+    throttle?: Throttle;
   };
   shards: { shard: number; earliest: number; next: number; latest: number }[];
 }

@@ -91,6 +91,9 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), r.err)
 		}
 		for _, g := range l.Groups {
+			if err := checkMaxRunning(l, r.groups, g); err != nil {
+				return nil, err
+			}
 			if x := diffGroup(l, r.groups, g); x.Action != "" {
 				changes = append(changes, x)
 			}
@@ -99,16 +102,40 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 	return changes, nil
 }
 
+// checkMaxRunning refuses a new max_running that is below the log's number of shards. The brokers would refuse it
+// too, but only after the catalog's changes have been applied.
+func checkMaxRunning(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.Group) error {
+	if g.Throttle == nil || g.Throttle.MaxRunning == 0 {
+		return nil
+	}
+	shards := 0
+	for i := range stored {
+		have := &stored[i]
+		if t := have.Settings.Throttle; have.Name == g.Name && t != nil && t.MaxRunning == g.Throttle.MaxRunning {
+			return nil // a stream may outgrow its limit
+		}
+		shards = len(have.Shards)
+	}
+	if l.Shards != nil {
+		shards = *l.Shards
+	}
+	if g.Throttle.MaxRunning >= shards {
+		return nil
+	}
+	return code.New(code.BadRequest, "group %q of %s: throttle's max_running of %d is divided among %d shards, so it must be at least %[4]d",
+		g.Name, l.FullName(), g.Throttle.MaxRunning, shards)
+}
+
 // diffGroup compares a group with the stored ones. Without a difference, the result has no action.
 func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.Group) groupChange {
 	x := groupChange{DiffEntry: control.DiffEntry{Kind: "group", Name: l.FullName() + "/" + g.Name}, log: l, group: g}
 	want := g.Effective()
-	x.group.DeleteAfter = want.DeleteAfter
+	x.group.DeleteAfter, x.group.Throttle = want.DeleteAfter, want.Throttle
 	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })
 	if at < 0 {
 		x.Action, x.newFilter = "create", want.Filter != nil
 		given := g.GroupSettings
-		given.DeleteAfter = want.DeleteAfter
+		given.DeleteAfter, given.Throttle = want.DeleteAfter, want.Throttle
 		x.Fields = newSettings(control.GroupSettings{}, given)
 		if g.From != "" {
 			x.Fields = append(x.Fields, fmt.Sprintf("from: none -> %q", g.From))
@@ -120,12 +147,15 @@ func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.
 		x.Action = "update"
 	}
 	x.newFilter = !(*batch.KeyFilter)(have.Filter).Equal((*batch.KeyFilter)(want.Filter))
-	// An update keeps these two settings if it omits them, whereas a manifest removes them.
+	// An update keeps these three settings if it omits them, whereas a manifest removes them.
 	if want.Filter == nil && have.Filter != nil {
 		x.group.Filter = &control.KeyFilter{}
 	}
 	if want.DeleteAfter == nil && have.DeleteAfter != nil {
 		x.group.DeleteAfter = new(control.Duration)
+	}
+	if want.Throttle == nil && have.Throttle != nil {
+		x.group.Throttle = &control.Throttle{}
 	}
 	return x
 }

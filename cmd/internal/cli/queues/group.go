@@ -89,10 +89,13 @@ time relative to now such as -15m.
 With --key, --prefix or --pattern, the group gets only the messages that match any of them. The first
 filter permanently raises the format version to 7.
 
-With --delete-after, the group is temporary. The first such group raises the format version to 8.`,
+With --delete-after, the group is temporary. The first such group raises the format version to 8.
+
+` + throttleHelp,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
   margay group create orders eu --pattern 'orders/eu/#'
-  margay group create orders billing --order key --from latest`,
+  margay group create orders billing --order key --from latest
+  margay group create exports exporters --max-running 4 --rate 100/1m`,
 		Args:              cobra.ExactArgs(2),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
@@ -228,9 +231,12 @@ func (a *app) groupUpdateCommand() *cobra.Command {
 		Short: "Change a group's settings; others keep their values",
 		Long: `Change a group's settings; others keep their values. --key, --prefix and --pattern together replace the
 filter. The new one applies from the group's position on, so a group without a backlog applies it only to
-new messages. To apply it to earlier ones too, run 'margay group seek'.`,
+new messages. To apply it to earlier ones too, run 'margay group seek'.
+
+` + throttleHelp,
 		Example: `  margay group update emails mailers --max-attempts 20
-  margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m`,
+  margay group update emails mailers --backoff 1s,10s,1m --ack-wait 5m
+  margay group update emails mailers --rate 20/s --key-max-running 1`,
 		Args:              cobra.ExactArgs(2),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,

@@ -40,11 +40,12 @@ type groupFlags struct {
 	filter      client.KeyFilter
 	noFilter    bool
 	deleteAfter command.Duration
+	throttle    throttleFlags
 }
 
 var groupSettings = []string{
 	"ack-wait", "max-attempts", "backoff", "order", "fair-keys", "priority-age", "dead-letter-expired", "max-dead-letters",
-	"key", "prefix", "pattern", "no-filter", "delete-after",
+	"key", "prefix", "pattern", "no-filter", "delete-after", "no-throttle",
 }
 
 func (f *groupFlags) define(cmd *cobra.Command, create bool) {
@@ -66,6 +67,7 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
 	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
 	f.defineScope(flags)
+	f.throttle.define(flags, create)
 	if !create {
 		flags.BoolVar(&f.noFilter, "no-filter", false, "remove the filter that --key, --prefix and --pattern have set")
 		flags.Lookup("delete-after").Usage += "; 0s makes it permanent"
@@ -86,7 +88,7 @@ func micros(us uint64) command.Duration {
 } //nolint:gosec // of the defaults
 
 func (f *groupFlags) any(flags *pflag.FlagSet) bool {
-	return slices.ContainsFunc(groupSettings, flags.Changed)
+	return slices.ContainsFunc(groupSettings, flags.Changed) || slices.ContainsFunc(throttleLimits, flags.Changed)
 }
 
 // apply changes the settings that were given.
@@ -134,7 +136,7 @@ func (f *groupFlags) apply(flags *pflag.FlagSet, c *client.GroupConfig) error {
 	if filters || f.noFilter {
 		c.Filter = &f.filter
 	}
-	return nil
+	return f.throttle.apply(flags, c)
 }
 
 // durations is a flag that holds a list of durations.
@@ -221,6 +223,7 @@ func settingsDiffer(have, want *client.GroupConfig) []string {
 	diff("max-dead-letters", have.MaxDeadLetters, want.MaxDeadLetters)
 	diff("delete-after", deleteAfterWord(have.DeleteAfter), deleteAfterWord(want.DeleteAfter))
 	diff("the filter", have.Filter, want.Filter)
+	diff("the throttle", have.Throttle, want.Throttle)
 	return differ
 }
 

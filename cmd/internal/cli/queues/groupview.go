@@ -26,6 +26,10 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 	if temporary {
 		heading = append(heading, "DELETE AFTER")
 	}
+	throttles := slices.ContainsFunc(all, func(g *client.GroupInfo) bool { return g.Config.Throttle != nil })
+	if throttles {
+		heading = append(heading, "THROTTLE")
+	}
 	var rows [][]string
 	for _, g := range all {
 		if a.Format() != output.Text {
@@ -43,6 +47,9 @@ func (a *app) listGroups(all []*client.GroupInfo) error {
 		}
 		if temporary {
 			row = append(row, deleteAfterWord(g.Config.DeleteAfter))
+		}
+		if throttles {
+			row = append(row, g.Config.Throttle.String())
 		}
 		rows = append(rows, row)
 	}
@@ -64,7 +71,11 @@ func heldUp(g *client.GroupInfo) string {
 	where := map[string][]string{}
 	var order []string
 	for _, s := range dataplane.GroupDocument(g).Shards {
-		if why := s.Held; why != "" {
+		why := s.Held
+		if why == "" && s.Throttled {
+			why = "throttled"
+		}
+		if why != "" {
 			if where[why] == nil {
 				order = append(order, why)
 			}
@@ -111,6 +122,9 @@ func groupSummary(g *client.GroupInfo) string {
 	if c.DeleteAfter > 0 {
 		words = append(words, "deleted after "+deleteAfterWord(c.DeleteAfter)+" without a consumer")
 	}
+	if c.Throttle != nil {
+		words = append(words, "throttled to "+c.Throttle.String())
+	}
 	if g.Paused {
 		words = append(words, "paused")
 	}
@@ -150,6 +164,9 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"so far", fmt.Sprintf("%d acked, %d expired, %d cancelled, %s lost; %d dead letters, %d redriven, %d discarded; %d failed attempts",
 			t.Acked, t.Expired, t.Cancelled, lostText(&g.Totals), t.DeadLettered, t.Redriven, t.Discarded, t.FailedAttempts)},
 		{"created", g.Created.Local().Format(time.RFC3339)},
+	}
+	if c.Throttle != nil {
+		rows = slices.Insert(rows, 2, []string{"throttle", c.Throttle.String()})
 	}
 	if c.DeleteAfter > 0 {
 		rows = slices.Insert(rows, 2, []string{"delete after", deleteAfterWord(c.DeleteAfter) + " without a consumer"})

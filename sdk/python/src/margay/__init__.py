@@ -8,7 +8,7 @@ from . import aio
 from ._blocking import Cache, Client, Queue, Stream, Subscription, Worker, connect
 from ._config import Options
 from ._errors import CallError, ConfigError, ErrorReply, MargayError, Postpone, Reject, Retry
-from ._options import GroupSettings, KeyFilter, LogSettings
+from ._options import GroupSettings, KeyFilter, LogSettings, Throttle
 from ._schedules import Schedule
 from ._types import (
     Ack,
@@ -54,6 +54,7 @@ __all__ = [
     "Schedule",
     "Stream",
     "Subscription",
+    "Throttle",
     "Unmatched",
     "Worker",
     "aio",

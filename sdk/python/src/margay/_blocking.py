@@ -400,6 +400,7 @@ class Queue(_Handle):
     purge = _once(_groups.purge)
     depth = _once(_groups.depth)
     unmatched = _once(_groups.unmatched)
+    set_throttle = _once(_groups.set_throttle)
     pause = _once(_groups.pause)
     resume = _once(_groups.resume)
     dead_letters = _paged(_groups.dead_letters)

@@ -43,6 +43,7 @@ _MAX_SET_ROUNDS = 100
 _NEWER_SETTINGS = {
     "filter": "a group's filter",
     "delete_after": "temporary groups",
+    "throttle": "throttles",
     "unmatched": "the setting unmatched",
 }
 

@@ -14,7 +14,7 @@ from typing_extensions import Unpack
 from ._calls import Log, Page, check_settings, nothing, pages, post_json
 from ._errors import MargayError, Seconds, duration, from_response, instant
 from ._http import Response
-from ._options import GroupSettings, encode_settings
+from ._options import GroupSettings, Throttle, encode_settings, encode_throttle
 from ._session import Call, Query, check, command
 from ._types import DeadLetter, Depth, Json, MessageState, Unmatched, parse_time
 
@@ -34,8 +34,9 @@ def create_group(
 
     If it exists and a given setting differs, the error is "conflict". With `update`, the given
     settings replace the group's instead, and omitted ones return to their defaults.
-    The group keeps its position, and stays paused if it is. It also keeps its filter and its
-    `delete_after`, unless they are given: `filter={}` and `delete_after=0` remove them.
+    The group keeps its position, and stays paused if it is. It also keeps its filter, its
+    `delete_after` and its throttle, unless they are given: `filter={}`, `delete_after=0` and
+    `throttle={}` remove them.
 
     `start` is "earliest", "latest" or an RFC 3339 time. A queue keeps each message until every
     group whose filter selects it has settled it. Its setting `unmatched` decides on the messages
@@ -54,6 +55,16 @@ def create_group(
     # Update even without a conflict: an interrupted update may have reached only some shards.
     put = replace(post_json(log.group(group) + "/settings", encoded, check_settings), method="PUT")
     return replace(create, read=exists, then=command(put))
+
+
+def set_throttle(log: Log, /, group: str, **limits: Unpack[Throttle]) -> Call[None]:
+    """Replaces the group's throttle, and keeps its other settings. `Throttle` lists the limits.
+
+    Without limits, it removes the throttle. Running workers follow from their next message on.
+    """
+    patch = {"throttle": encode_throttle(limits)}
+    call = post_json(log.group(group) + "/settings", patch, check_settings)
+    return command(replace(call, method="PATCH"), "throttles")
 
 
 def unmatched(log: Log, /) -> Call[Unmatched]:

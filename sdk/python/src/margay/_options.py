@@ -71,6 +71,28 @@ class KeyFilter(TypedDict, total=False):
     patterns: list[str] | tuple[str, ...]
 
 
+class Throttle(TypedDict, total=False):
+    """The limits of a group, over all of its workers. One that is omitted limits nothing.
+
+    Attributes:
+        max_running: The messages that the workers may hold at once. It is divided among the
+            shards, so it must be at least their number.
+        rate: The deliveries in a period, such as "100/1m" or "20/s". They are evenly spaced, and
+            divided among the shards.
+        burst: The deliveries at once after a pause. It needs `rate`. The default is 1.
+        key_max_running: Like `max_running`, for each key.
+        key_rate: Like `rate`, for each key.
+        key_burst: Like `burst`, for each key.
+    """
+
+    max_running: int
+    rate: str
+    burst: int
+    key_max_running: int
+    key_rate: str
+    key_burst: int
+
+
 class GroupSettings(TypedDict, total=False):
     """The arguments of `create_group`.
 
@@ -89,6 +111,9 @@ class GroupSettings(TypedDict, total=False):
         delete_after: Makes the group temporary: it is deleted after this time without a worker,
             from 1 s to 365 days. If it is omitted, a new group is permanent, and an existing one
             keeps its setting. In an update, 0 makes the group permanent.
+        throttle: Limits how many jobs all workers run at once, and how fast those start. If it is
+            omitted, a new group has none, and an existing one keeps its throttle. In an update,
+            `{}` removes the throttle.
     """
 
     ack_wait: Span
@@ -101,6 +126,7 @@ class GroupSettings(TypedDict, total=False):
     max_dead_letters: int
     filter: KeyFilter
     delete_after: Span
+    throttle: Throttle
 
 
 _TIMED = ("ttl", "backoff", "_wait", "_age", "_window", "_interval", "_lag", "_retention", "_after")
@@ -135,10 +161,27 @@ def encode_settings(what: str, settings: Mapping[str, Any], kind: type) -> dict[
             value = [_span(name, delay) for delay in (value if many else [value])]
         elif name == "filter":
             value = _key_filter(value)
+        elif name == "throttle":
+            value = encode_throttle(value)
         elif name.endswith(_TIMED):
             value = _span(name, value)
         encoded[name] = value
     return encoded
+
+
+def encode_throttle(given: object) -> dict[str, Any]:
+    """Returns a throttle as the REST API wants it. The server checks the bounds."""
+    if not isinstance(given, Mapping):
+        raise TypeError(f'throttle: want a dict such as {{"max_running": 4}}, not {given!r}')
+    refuse_unknown("throttle", given, Throttle.__annotations__)
+    limits = {name: value for name, value in given.items() if value is not None}
+    for name, value in limits.items():
+        if name.endswith("rate"):
+            if not isinstance(value, str):
+                raise TypeError(f'throttle: {name}: want a text such as "20/s", not {value!r}')
+        elif isinstance(value, bool) or not isinstance(value, int):
+            raise TypeError(f"throttle: {name}: want a whole number, not {value!r}")
+    return limits
 
 
 def _key_filter(given: object) -> dict[str, list[str]]:

@@ -131,6 +131,9 @@ class Work:
        runner then starts nothing else until the message's settlement has had a response.
     4. While jobs are on demand, the worker fetches a successor for each runner. One request then
        settles a job and starts the next.
+
+    A throttle counts the messages that workers hold, and the times of their deliveries. So while a
+    group has one, the worker holds no message for which it has no free runner.
     """
 
     def __init__(
@@ -167,6 +170,7 @@ class Work:
         self._unasked: set[Claim] = set()  # prefetched, with no extension in flight
         self._unconfirmed: set[str] = set()  # receipts of finished messages that were on demand
         self._successors = False  # whether step 4 applies
+        self._throttled = False  # the latest messages came from a group with a throttle
         self._running = 0
         self._stale = 0  # claims that wait for an extension
         self._results: list[Result] = []
@@ -326,6 +330,9 @@ class Work:
             self._permits += 1
 
     def _release(self, now: float) -> None:
+        # These were fetched ahead before the worker knew of the throttle.
+        while self._throttled and len(self._waiting) > self.concurrency - self._running:
+            self._settle(self._waiting.pop(), RELEASE, now)
         while self._waiting:
             first = self._waiting[0]
             asked = first.prefetched and first not in self._unasked  # it waits only for the network
@@ -348,6 +355,8 @@ class Work:
             return 0
         ahead = min(self._prefetch.count, 2 * _MAX_BATCH)
         free = self.concurrency - self._running - len(self._waiting)
+        if self._throttled:
+            return min(free, self._batch)
         wanted = 0
         if len(self._waiting) <= ahead // 2:  # few large receives cost less than many small ones
             wanted = free + ahead
@@ -411,6 +420,7 @@ class Work:
             self._claim(response, result, sent, now)
 
     def _claim(self, response: Response, result: Json, sent: float, now: float) -> None:
+        self._throttled = result.get("has_throttle", False)
         transfer = max(now - response.began, 1e-6)
         life = result["expires_in_ms"] / 1000
         every = result["ack_wait_ms"] / 3000

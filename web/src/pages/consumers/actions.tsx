@@ -25,6 +25,9 @@ interface Target {
 export const groupsPath = (log: { log: string }) => `${logPath(log, "logs")}/groups`;
 export const groupPath = (log: { log: string }, group: string) =>
   `${groupsPath(log)}/${encodeURIComponent(group)}`;
+/** The path of a patch. The gateway serves it below "queues", whatever the log's kind. */
+export const settingsPath = (log: { log: string }, group: string) =>
+  `${logPath(log, "queues")}/groups/${encodeURIComponent(group)}/settings`;
 
 export const lagOf = (g: Group) => g.ready + g.in_flight + g.delayed;
 

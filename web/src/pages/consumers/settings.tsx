@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { get, logPath, send } from "../../api/client";
+import { get, send } from "../../api/client";
 import type { Group, KeyFilter } from "../../api/types";
 import { filterLists, formatParts, hasParts } from "../../text/filters";
 import { splitList } from "../../text/grants";
@@ -9,7 +9,7 @@ import { wildcardWarnings } from "../../text/wildcards";
 import { Action, type Review } from "../../ui/dialog";
 import { Field, type Fields, NameField } from "../../ui/form";
 import { formatPosition, PositionFields, positionOf } from "../../ui/position";
-import { groupPath, groupsPath } from "./actions";
+import { groupPath, groupsPath, settingsPath } from "./actions";
 import { editedLists, FilterFacts, FilterFields } from "./filter";
 
 function DeleteAfterField({ initial }: { initial?: string }) {
@@ -107,9 +107,7 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
   };
   const save = async (fields: Fields, lists?: KeyFilter) => {
     const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
-    // The gateway serves this route below "queues", whatever the log's kind.
-    const route = `${logPath({ log }, "queues")}/groups/${encodeURIComponent(name)}/settings`;
-    await send("PATCH", route, {
+    await send("PATCH", settingsPath({ log }, name), {
       ...(edited("wait") && { ack_wait: fields("wait").trim() }),
       ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
       ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),

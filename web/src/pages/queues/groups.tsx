@@ -29,6 +29,7 @@ import { ConsumerHistory } from "../consumers/history";
 import { KafkaGroups } from "../consumers/lag";
 import { CreateGroup, EditGroup } from "../consumers/settings";
 import { useStuck } from "../consumers/stuck";
+import { ThrottleCard } from "../consumers/throttle";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
@@ -141,6 +142,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                   </strong>{" "}
                   {stuck(g.name) && <Badge state="stuck" />}
                   {g.paused && <Badge state="paused" />}
+                  {g.throttled && <Badge state="throttled" />}
                   {hasParts(g.settings.filter) && <Badge state="filtered" />}
                   {g.settings.delete_after && (
                     <span title={`Deleted after ${g.settings.delete_after} without a consumer`}>
@@ -197,6 +199,7 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
               <FilterFacts filter={filter} />
             </Card>
           )}
+          <ThrottleCard log={log.log} group={group} />
           <ConsumerHistory log={log.log} kind="group" name={group.name}>
             <LivePlots key={group.name} group={group} />
           </ConsumerHistory>

@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package queues_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"margay.dev/client"
+	"margay.dev/cluster/margaytest"
+	"margay.dev/node"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+func withMaxRunning(n int) client.GroupConfig {
+	return client.GroupConfig{Throttle: &client.Throttle{MaxRunning: n}}
+}
+
+func wantThrottle(t *testing.T, g *client.Group, want string) *client.GroupInfo {
+	t.Helper()
+	info, err := g.Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := info.Config.Throttle.String(); got != want {
+		t.Errorf("the throttle is %s, want %s", got, want)
+	}
+	return info
+}
+
+func TestUpdatesKeepTheThrottleUnlessTheyNameIt(t *testing.T) {
+	all := client.Throttle{
+		MaxRunning: 4, Rate: client.Rate{Count: 100, Per: time.Minute}, Burst: 5,
+		KeyMaxRunning: 1, KeyRate: client.Rate{Count: 2, Per: time.Second}, KeyBurst: 3,
+	}
+	const text = "max_running 4, rate 100/1m, burst 5, key_max_running 1, key_rate 2/1s, key_burst 3"
+	run(t, &control.QueueSpec{Shards: new(2)}, client.GroupConfig{Throttle: &all}, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		w.must(w.g.Update(ctx, client.GroupConfig{MaxAttempts: 3}))
+		w.must(w.g.Pause(ctx))
+		w.restart()
+		stale := wantThrottle(t, w.g, text).Config
+		w.must(w.g.Ensure(ctx, client.GroupConfig{}))
+		w.must(w.g.Ensure(ctx, client.GroupConfig{Throttle: &all}))
+		for _, other := range []client.GroupConfig{withMaxRunning(4), withMaxRunning(0)} {
+			if err := w.g.Ensure(ctx, other); !errors.Is(err, client.ErrConflict) || !strings.Contains(err.Error(), "throttle is "+text) {
+				t.Errorf("ensure %v: %v", other.Throttle, err)
+			}
+		}
+
+		w.must(w.g.Update(ctx, withMaxRunning(8)))
+		changed := stale
+		changed.AckWait = time.Minute
+		w.must(w.g.Change(ctx, stale, changed))
+		wantThrottle(t, w.g, "max_running 8")
+
+		w.must(w.g.Update(ctx, client.GroupConfig{Throttle: &client.Throttle{}}))
+		if info := wantThrottle(t, w.g, "none"); info.Config.Throttle != nil {
+			t.Error("a removed throttle is reported as an empty one")
+		}
+	})
+}
+
+func TestOnlyAStoredThrottleRaisesTheFormat(t *testing.T) {
+	run(t, &control.QueueSpec{Shards: new(3)}, client.GroupConfig{}, func(t *testing.T, w *world) {
+		ctx, other := t.Context(), w.q.Group("other")
+		w.must(w.g.Update(ctx, withMaxRunning(0)))
+		w.must(w.q.Group("empty").Ensure(ctx, withMaxRunning(0)))
+		w.must(w.q.Group("empty").Delete(ctx))
+		for name, c := range map[string]struct {
+			err   error
+			names string
+		}{
+			"an update below the shards":  {w.g.Update(ctx, withMaxRunning(2)), "max_running of 2 is divided among the log's 3 shards"},
+			"a creation below the shards": {other.Ensure(ctx, withMaxRunning(2)), "must be at least 3"},
+			"an update of no group":       {other.Update(ctx, withMaxRunning(3)), "no group"},
+			"a conflicting declaration":   {w.g.Ensure(ctx, withMaxRunning(3)), "throttle is none, asked for max_running 3"},
+			"a negative limit":            {w.g.Update(ctx, withMaxRunning(-1)), "max_running of -1"},
+		} {
+			if c.err == nil || !strings.Contains(c.err.Error(), c.names) {
+				t.Errorf("%s: got %v, want an error with %q", name, c.err, c.names)
+			}
+		}
+		if groups, err := w.q.Groups(ctx); err != nil || len(groups) != 1 {
+			t.Errorf("%d groups: %v", len(groups), err)
+		}
+		wantThrottle(t, w.g, "none")
+		w.wantFormat(control.FormatAutomatic)
+
+		w.must(w.g.Update(ctx, withMaxRunning(3)))
+		w.wantFormat(control.FormatThrottles)
+		if err := w.g.Update(ctx, withMaxRunning(2)); !errors.Is(err, code.BadRequest) {
+			t.Errorf("below the shards, at version 9: %v", err)
+		}
+		wantThrottle(t, w.g, "max_running 3")
+	})
+}
+
+func TestMaxFormatRefusesAThrottle(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		err := w.g.Update(t.Context(), withMaxRunning(1))
+		if err == nil || !strings.Contains(err.Error(), "throttle needs format version 9") || !strings.Contains(err.Error(), "max_format") {
+			t.Errorf("got %v, want the version and its holder", err)
+		}
+		w.must(w.g.Update(t.Context(), withMaxRunning(0)))
+		wantThrottle(t, w.g, "none")
+		w.wantFormat(control.FormatAutomatic)
+	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatThrottles - 1 })
+}
+
+func TestStreamMayOutgrowItsMaxRunning(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		ctx := t.Context()
+		w.n.Create(control.StreamSpec{Name: "s"})
+		w.must(w.c.Queue("s").Group("g").Ensure(ctx, withMaxRunning(1)))
+		_, err := w.n.API().Logs(control.PresetStream).Update(ctx, control.DefaultTenant, control.DefaultNamespace, "s", 0,
+			control.LogPatch{Shards: new(3), MoveKeys: true})
+		w.must(err)
+		g := w.n.Connect().Queue("s").Group("g")
+		w.must(g.Ensure(ctx, withMaxRunning(1)))
+		info := wantThrottle(t, g, "max_running 1")
+		if len(info.Shards) != 3 {
+			t.Fatalf("the group is in %d shards", len(info.Shards))
+		}
+		info.Config.MaxAttempts = 2
+		w.must(g.Update(ctx, info.Config))
+		if err := g.Update(ctx, withMaxRunning(2)); !errors.Is(err, code.BadRequest) {
+			t.Errorf("a new limit below the shards: %v", err)
+		}
+	})
+}
+
+// The frames are those with which a client of 0.12 declares, reads, updates and restores a group.
+func TestReleasedClientKeepsButCannotCopyAThrottle(t *testing.T) {
+	t.Parallel()
+	n := margaytest.Start(t)
+	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2)})
+	g := n.Connect().Queue("q").Group("g")
+	if err := g.Ensure(t.Context(), withMaxRunning(2)); err != nil {
+		t.Fatal(err)
+	}
+	var requests byte
+	ask := func(shard uint32, f wire.Frame, response wire.Frame) *code.Error {
+		leader := newPeer(t, n, "q", "").log.Shards[shard].Address
+		old := dialPeer(t, n, leader, "q", "", wire.AllFeatures|wire.FeatureGroupFilters|wire.FeatureTemporaryGroups)
+		switch f := f.(type) {
+		case *wire.GroupCommand:
+			requests++
+			f.ID, f.Log, f.Shard, f.Group = [16]byte{requests}, old.log.Log, shard, "g"
+		case *wire.GroupQuery:
+			f.Log, f.Shard, f.Limit = old.log.Log, shard, 1
+		}
+		return old.ask(old.lane(), f, response)
+	}
+	command := func(shard uint32, op wire.GroupOp, id uint64) (uint64, *code.Error) {
+		var done wire.GroupDone
+		err := ask(shard, &wire.GroupCommand{Op: op, GroupID: id, HasSettings: op != wire.GroupDelete, Settings: batch.DefaultGroupSettings()}, &done)
+		return done.GroupID, err
+	}
+
+	declared, err := command(0, wire.GroupCreate, 0)
+	if err != nil {
+		t.Fatalf("declare the group: %v", err)
+	}
+	if id, err := command(1, wire.GroupCreate, declared); err != nil || id != declared {
+		t.Errorf("declare it in the second shard: id %x, want %x: %v", id, declared, err)
+	}
+	if _, err := command(0, wire.GroupUpdate, 0); err != nil {
+		t.Errorf("update it: %v", err)
+	}
+	wantThrottle(t, g, "max_running 2")
+
+	if _, err := command(1, wire.GroupDelete, 0); err != nil {
+		t.Fatal(err)
+	}
+	ids := []uint64{declared}
+	for _, name := range []string{"g", ""} {
+		var page wire.GroupInfos
+		if err := ask(0, &wire.GroupQuery{Group: name}, &page); err != nil || page.Infos[0].Settings.Throttle != nil {
+			t.Fatalf("query %q: %+v, %v", name, page.Infos, err)
+		}
+		ids = append(ids, page.Infos[0].ID)
+	}
+	for _, id := range ids {
+		if _, err := command(1, wire.GroupCreate, id); err == nil || err.Code != code.Unsupported {
+			t.Errorf("copy the group with the id %x: %v, want a refusal", id, err)
+		}
+	}
+}
