@@ -22,6 +22,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
 )
 
 // Operator reads and changes consumer groups from outside the brokers, over the native protocol. It
@@ -286,7 +287,7 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 	if err != nil {
 		return doc, code.New(code.BadRequest, "position %q: want earliest, latest, an offset or an RFC 3339 time", r.To)
 	}
-	store, g, err := o.read(ctx, tenant, namespace, name)
+	store, g, err := o.readForReset(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name}, r)
 	if err != nil {
 		return doc, err
 	}
@@ -312,6 +313,24 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 	}
 	maps.Copy(g.Offsets, offsets)
 	return o.describe(ctx, g), nil
+}
+
+// readForReset returns an empty group in place of a missing one, if the reset may create that.
+func (o *Operator) readForReset(ctx context.Context, n groupstore.Name, r control.KafkaReset) (groupstore.Store, *groupstore.Group, error) {
+	const retryInterval = 50 * time.Millisecond
+	for {
+		store, g, err := o.read(ctx, n.Tenant, n.Namespace, n.Group)
+		if !r.Create || !errors.Is(err, code.NotFound) {
+			return store, g, err
+		}
+		if hasCache := store.Call != nil; hasCache || r.DryRun {
+			return store, &groupstore.Group{Name: n, Summary: groupstore.Summary{State: group.Empty}}, nil
+		}
+		// The control plane has just created the cache of groups, and the broker has yet to learn of it.
+		if !wait.Sleep(ctx, retryInterval) {
+			return store, nil, err
+		}
+	}
 }
 
 // toReset returns the commits that a reset makes, without their offsets. It covers all partitions of a

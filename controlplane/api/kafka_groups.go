@@ -70,17 +70,7 @@ func (k kafkaRoutes) register() {
 				return groups.Group(ctx, in.Tenant, in.Namespace, in.Group)
 			})
 		})
-	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"),
-		func(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
-			return k.onGroup(ctx, &in.KafkaGroupInput, func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
-				in.Body.Log = control.StoredName(in.Body.Log)
-				kafkaName, err := k.kafkaName(ctx, catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log})
-				if err != nil {
-					return g, err
-				}
-				return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, kafkaName, mayChangeOffsets(ctx))
-			})
-		})
+	huma.Register(k.huma, op("reset-kafka-group", http.MethodPost, "/{group}/reset", "Move the offsets of a Kafka group without members"), k.reset)
 	huma.Register(k.huma, op("delete-kafka-group", http.MethodDelete, "/{group}", "Delete a Kafka group without members, and its offsets"),
 		func(ctx context.Context, in *KafkaGroupInput) (*struct{}, error) {
 			_, err := k.onGroup(ctx, in, func(ctx context.Context, groups KafkaGroups) (control.KafkaGroup, error) {
@@ -88,6 +78,40 @@ func (k kafkaRoutes) register() {
 			})
 			return nil, err
 		})
+}
+
+func (k kafkaRoutes) reset(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
+	in.Body.Log = control.StoredName(in.Body.Log)
+	log := catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log}
+	reset := func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
+		kafkaName, err := k.kafkaName(ctx, log)
+		if err != nil {
+			return g, err
+		}
+		return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, kafkaName, mayChangeOffsets(ctx))
+	}
+	if !in.Body.Create || k.plane == nil {
+		return k.onGroup(ctx, &in.KafkaGroupInput, reset)
+	}
+	if err := k.prepareNewGroup(ctx, log, in.Body.DryRun); err != nil {
+		return nil, k.fail(ctx, err)
+	}
+	return k.visibleResult(ctx, reset)
+}
+
+// prepareNewGroup creates the cache of groups if no Kafka client has needed it yet.
+func (k kafkaRoutes) prepareNewGroup(ctx context.Context, log catalog.Name, dryRun bool) error {
+	if log.Name == "" {
+		return code.New(code.BadRequest, "create a Kafka group: name the log in which it gets offsets")
+	}
+	// Only a caller that may commit in an existing log gets that far.
+	if _, err := k.kafkaName(ctx, log); err != nil {
+		return err
+	}
+	if dryRun || k.inUse(ctx) {
+		return nil
+	}
+	return k.cfg.Logs.CreateKafkaGroups(ctx)
 }
 
 // inUse reports whether any Kafka client has used a group or a transaction. Otherwise there is nothing to ask brokers.
@@ -173,6 +197,11 @@ func (k kafkaRoutes) onGroup(ctx context.Context, in *KafkaGroupInput, f func(co
 	if !k.inUse(ctx) {
 		return nil, k.fail(ctx, code.New(code.NotFound, "there is no Kafka group %.255q in %s/%s", in.Group, in.Tenant, in.Namespace))
 	}
+	return k.visibleResult(ctx, f)
+}
+
+// visibleResult is like onGroup, also if there is no cache of groups.
+func (k kafkaRoutes) visibleResult(ctx context.Context, f func(context.Context, KafkaGroups) (control.KafkaGroup, error)) (*payload[control.KafkaGroup], error) {
 	out := &payload[control.KafkaGroup]{}
 	return out, k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
 		out.Body, err = f(ctx, groups)

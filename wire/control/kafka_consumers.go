@@ -79,6 +79,7 @@ type KafkaReset struct {
 	Log    string  `json:"log,omitempty" doc:"Name of a log in the namespace. The default is all logs in which the group has committed" minLength:"1" maxLength:"400"`
 	Shard  *uint32 `json:"shard,omitempty" doc:"One shard of that log. The default is all"`
 	DryRun bool    `json:"dry_run,omitempty" doc:"Return the result, and change nothing"`
+	Create bool    `json:"create,omitempty" doc:"Create the group if it does not exist. It needs log"`
 }
 
 func kafkaGroupsPath(tenant, namespace string) string {

@@ -239,6 +239,27 @@ func testOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	}
 }
 
+func TestResetCreatesGroupOnRequest(t *testing.T) { simulate(t, testResetCreatesGroupOnRequest) }
+
+func testResetCreatesGroupOnRequest(t *testing.T) {
+	s := startNode(t, local.KafkaDev) // no Kafka client has used a group, so their cache does not exist
+	s.createTopic("t", 1)
+	s.fill("t", 0, 3)
+	_, err := resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Create: true})
+	expectError(t, "create without a log", err, code.BadRequest)
+	_, err = resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Log: "missing", Create: true})
+	expectError(t, "create in a missing log", err, code.NotFound)
+	for _, dryRun := range []bool{true, false} {
+		_, err = s.control.KafkaGroup(within(t), "default", "default", "g")
+		expectError(t, "get the group before its creation", err, code.NotFound)
+		g, err := resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Log: "t", Create: true, DryRun: dryRun})
+		if must(t, err); lags(g) != "t/0:3+0" {
+			t.Errorf("dry run %v: got %s, want t/0:3+0", dryRun, lags(g))
+		}
+	}
+	s.group("g").expectOffsets("t/0:3")
+}
+
 func TestResetChangesOnlyTheNamedLog(t *testing.T) { simulate(t, testResetChangesOnlyTheNamedLog) }
 
 func testResetChangesOnlyTheNamedLog(t *testing.T) {

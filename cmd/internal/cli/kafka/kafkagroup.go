@@ -192,7 +192,8 @@ func (k *kafkaScope) resetCommand() *cobra.Command {
 '2026-01-31 12:00', or a time relative to now such as -15m (write -- before it). Times refer to when
 records were appended. Without --log, all logs in which the group has committed are reset.
 
-The group must have no members, because they would overwrite the new offsets.`,
+The group must have no members, because they would overwrite the new offsets. With --create and
+--log, a new group gets its offsets before its consumers first start.`,
 		Example:     "  margay kafka-group reset billing earliest --dry-run\n  margay kafka-group reset billing 1200 --log orders --shard 2",
 		Args:        kafkaGroupArgs(2),
 		Annotations: command.Writes(),
@@ -206,6 +207,9 @@ The group must have no members, because they would overwrite the new offsets.`,
 			}
 			if cmd.Flags().Changed("log") && r.Log == "" {
 				return exit.Misuse("--log is empty: omit it to reset all logs")
+			}
+			if r.Create && r.Log == "" {
+				return exit.Misuse("--create needs --log, because a new group has committed in no log")
 			}
 			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
 				g, err := c.ResetKafkaGroup(cmd.Context(), tenant, namespace, args[0], r)
@@ -221,6 +225,7 @@ The group must have no members, because they would overwrite the new offsets.`,
 	}
 	cmd.Flags().StringVar(&r.Log, "log", "", "reset only this log of the namespace, also if the group has not read it yet")
 	cmd.Flags().Uint32Var(&shard, "shard", 0, "with --log: reset only this shard")
+	cmd.Flags().BoolVar(&r.Create, "create", false, "with --log: create the group if it does not exist")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "show the result, and change nothing")
 	cmd.SetFlagErrorFunc(command.Dashed("a relative time", "margay kafka-group reset GROUP -- -15m"))
 	return cmd
