@@ -236,7 +236,7 @@ tasks:
     deps: [build, sdk-tools]
     env: { MARGAY_TEST_SWEEP: "1", MARGAY_TEST_PYTHON: "{{.PYTHON}}", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
-      - "{{.FRESH}} -parallel 3 ./examples/billing ./examples/election {{.CLI_ARGS}}" # they mostly wait
+      - "{{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./cmd/internal/sweep {{.CLI_ARGS}}" # they mostly wait
 
   test-poison:
     desc: run a job that always fails through every kind of worker; needs Node.js and micromamba

@@ -11,7 +11,8 @@
 // an ordinary test, and a fault after the audit exposes it:
 //
 //	-bug marker    crash     marks an order as done before it charges it
-//	-bug unknown   unknown   drops an order after any error, as if its audit had certainly failed
+//	-bug unknown   unknown   drops an order after any error, as if its audit had certainly failed;
+//	                         with -kafka, the fault is refuse
 //	-bug race      pause     looks for a charge, and adds one later; it needs two workers
 //	-bug timeout   delay     drops an order whose audit takes 1.5 s
 package main

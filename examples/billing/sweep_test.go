@@ -31,7 +31,7 @@ func TestEachFaultExposesItsBug(t *testing.T) {
 		faults := map[string]string{"marker": "crash", "unknown": "unknown", "race": "pause", "timeout": "delay"}
 		setup := billing + " setup"
 		if client == "kafka" {
-			delete(faults, "unknown")
+			faults["unknown"] = "refuse" // the client hides a lost response
 			setup = billing + " -kafka setup"
 		}
 		// sweep fails the test unless each fault has the verdict.
@@ -46,7 +46,11 @@ func TestEachFaultExposesItsBug(t *testing.T) {
 				args = append(args, "--hold", "8s")
 			}
 			for _, action := range actions {
-				args = append(args, "--at", action+" after publish audit #2")
+				side := " after"
+				if action == "refuse" {
+					side = " before"
+				}
+				args = append(args, "--at", action+side+" publish audit #2")
 			}
 			cmd := exec.CommandContext(t.Context(), margay, append(args, "--", billing, "order")...)
 			cmd.Stderr = t.Output()

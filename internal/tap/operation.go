@@ -102,10 +102,17 @@ type Event struct {
 	TTLs []time.Duration
 	// Kafka is set for a Kafka client's operation.
 	Kafka bool
+	// Refusable is set if the tap can make the request fail.
+	Refusable bool
+	// Redundant is set for a commit that moves no offset.
+	Redundant bool
+	// Detail describes the operation's records or offsets for a person. It may be empty.
+	Detail string
+	// Remedy names a setting that the client lacks, and that would protect this operation. It may be empty.
+	Remedy string
 }
 
-// CanBeUnknown reports whether the client can be given an unknown outcome. A Kafka client would hide it by
-// retrying.
+// CanBeUnknown reports whether the client can be given an error of the class unknown. Kafka has no such error.
 func (e Event) CanBeUnknown() bool { return !e.Kafka && (e.Kind == Publish || e.Kind == Put) }
 
 // Decision is what happens to an operation. The zero value lets it pass.
@@ -114,6 +121,8 @@ type Decision struct {
 	Drop bool
 	// Unknown discards it, and reports an unknown outcome. It requires [Event.CanBeUnknown].
 	Unknown bool
+	// Refuse makes the request fail without an effect. It requires [Event.Refusable].
+	Refuse bool
 	// Until holds a delivery and its shard's later ones until the channel is closed. Other shards continue.
 	Until <-chan struct{}
 }

@@ -41,6 +41,7 @@ func (r *relay) passRequest(ctx context.Context, f frame) error {
 	if !ok {
 		return f.writeTo(r.up)
 	}
+	req.Detail = describe(f)
 	if r.tap.takeUnknown(req.write) {
 		return unknownOutcome(f.Corr, req.write).writeTo(r.down)
 	}

@@ -16,7 +16,7 @@ func (r *relay) passResponse(ctx context.Context, f frame) error {
 	}
 	if shard, ok := shardOf(f); ok && isDelivery(f.Type) {
 		point := Point{After: true, Kind: Deliver, Log: r.logRead(), Shard: int(shard)}
-		decision := r.tap.cfg.Observer.Intercept(Event{Point: point})
+		decision := r.tap.cfg.Observer.Intercept(Event{Point: point, Detail: describe(f)})
 		if decision.Drop {
 			return errDropped
 		}
@@ -42,6 +42,7 @@ func (r *relay) passResponse(ctx context.Context, f frame) error {
 		return r.gate.pass(r.tap.readRoutes(f))
 	}
 	req.After = true
+	req.Detail += describeResult(f)
 	decision := r.tap.cfg.Observer.Intercept(req.Event)
 	switch {
 	case decision.Drop:

@@ -31,10 +31,12 @@ type app struct {
 	err   error // why the application could not be started; set before ended is closed
 }
 
+func appName(index int) string { return "app" + strconv.Itoa(index+1) }
+
 // startApp runs the application with the given index until it succeeds or is stopped. If the application cannot
 // be started, it calls abort, and [trial.stopApps] returns the reason.
 func (t *trial) startApp(index int, command string, abort func()) *app {
-	a := &app{name: "app" + strconv.Itoa(index+1), stop: make(chan context.Context, 1), ended: make(chan struct{})}
+	a := &app{name: appName(index), stop: make(chan context.Context, 1), ended: make(chan struct{})}
 	// The trial must not look idle between one run and the next.
 	starting := t.injector.beBusy()
 	go func() {
@@ -65,7 +67,9 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 		}
 		select {
 		case ctx := <-a.stop:
+			t.timeline.add(a.name, "gets SIGTERM")
 			box.close(ctx)
+			t.timeline.add(a.name, "has stopped")
 			if box.watch.hasConnected() {
 				return nil
 			}
@@ -73,6 +77,7 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 		case <-box.process.Exited():
 		}
 		code := box.process.Code()
+		t.timeline.add(a.name, "exits with %d", code)
 		if code == 0 {
 			// What it has left in the background belongs to it, and keeps its taps.
 			box.watch.finish()

@@ -31,7 +31,16 @@ type Config struct {
 	Test         []string
 	Setup, Check string
 	Apps         []string
+	// Ready is a command for the shell that succeeds once the applications have started. It may be empty.
+	Ready string
+	// KafkaPort is a further port on loopback, at which all commands reach the node as Kafka clients. Zero is none.
+	KafkaPort uint16
 
+	// Faults limits the passes to some actions, such as "crash". Operations limits them to some kinds of
+	// operation, each with an optional log, such as "publish audit".
+	Faults, Operations []string
+	// FailFast ends the sweep with its first failure.
+	FailFast bool
 	// At names the only faults to inject. Each then runs once.
 	At []string
 	// Duration is the time after which no trial of a later pass begins. The first pass always completes.
@@ -48,6 +57,8 @@ type Config struct {
 	// OnStep, if set, is told what the sweep does next. OnTrial, if set, is called with each result.
 	OnStep  func(Step)
 	OnTrial func(Trial)
+	// OnWarning, if set, is told what the first trial has shown that the sweep cannot judge.
+	OnWarning func(text string)
 }
 
 // Step is a run of the test that is about to begin.
@@ -66,6 +77,12 @@ func (c *Config) Validate() error {
 	}
 	_, err := exec.LookPath(c.Test[0])
 	faults := []error{err}
+	if _, err := c.selection(); err != nil {
+		faults = append(faults, err)
+	}
+	if c.Ready != "" && len(c.Apps) == 0 {
+		faults = append(faults, errors.New("--ready needs --app"))
+	}
 	if entries, err := os.ReadDir(c.Dir); len(entries) > 0 || err != nil && !errors.Is(err, os.ErrNotExist) {
 		faults = append(faults, fmt.Errorf("--dir: %s is not a new or empty directory", c.Dir))
 	}
@@ -121,6 +138,14 @@ func (c *Config) Arguments(at ...string) []string {
 	if len(at) == 0 {
 		add("--minutes", fmt.Sprintf("%.6g", c.Duration.Minutes()))
 		add("--seed", fmt.Sprint(c.Seed))
+		add("--faults", strings.Join(c.Faults, ","))
+		add("--operations", strings.Join(c.Operations, ","))
+	}
+	if c.FailFast && len(at) != 1 {
+		args = append(args, "--fail-fast")
+	}
+	if c.KafkaPort != 0 {
+		add("--kafka-port", fmt.Sprint(c.KafkaPort))
 	}
 	if c.Hold != 0 {
 		add("--hold", c.Hold.String())
@@ -128,6 +153,7 @@ func (c *Config) Arguments(at ...string) []string {
 	add("--set", c.Settings...)
 	add("--setup", c.Setup)
 	add("--app", c.Apps...)
+	add("--ready", c.Ready)
 	add("--check", c.Check)
 	return append(append(args, "--"), c.Test...)
 }

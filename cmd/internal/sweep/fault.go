@@ -18,9 +18,33 @@ type action string
 const (
 	crash   action = "crash"   // drop the request or the response, and kill the process
 	unknown action = "unknown" // drop it, and report an unknown outcome
+	refuse  action = "refuse"  // make a Kafka client's request fail
 	pause   action = "pause"   // stop the process, and end its connections
 	delay   action = "delay"   // hold the response
 )
+
+func parseAction(text string) (action, error) {
+	if !slices.Contains([]action{crash, unknown, refuse, pause, delay}, action(text)) {
+		return "", fmt.Errorf("fault %.40q: want crash, unknown, refuse, pause or delay", text)
+	}
+	return action(text), nil
+}
+
+// needsApp reports whether the action would end or stop the test itself.
+func (a action) needsApp() bool { return a == crash || a == pause }
+
+// suits reports whether the event's protocol permits the action.
+func (a action) suits(e tap.Event) bool {
+	switch {
+	case a == refuse:
+		return e.Refusable
+	case a == unknown && e.Kafka:
+		return e.After // a client repeats a lost request by itself, which shows nothing
+	case a == unknown:
+		return e.CanBeUnknown()
+	}
+	return true
+}
 
 // rule permits an action at one side of some kinds of operation.
 type rule struct {
@@ -38,7 +62,8 @@ func rules() []rule {
 		{crash, true, writes},
 		{crash, false, settlements},
 		{crash, true, settlements},
-		{unknown, true, writes},
+		{refuse, false, []tap.Kind{tap.Publish, tap.Commit}},
+		{unknown, true, []tap.Kind{tap.Publish, tap.Put, tap.Commit}},
 		{crash, false, writes},
 		{unknown, false, writes},
 		{pause, true, responses},
@@ -88,11 +113,10 @@ func parseFault(name string, apps []string) (f fault, err error) {
 		f.program = slices.Index(apps, apps[n-1])
 	}
 	verb, rest, _ := strings.Cut(name, " ")
-	f.action = action(verb)
-	switch {
-	case !slices.Contains([]action{crash, unknown, pause, delay}, f.action):
-		return f, fmt.Errorf("fault %.40q: want crash, unknown, pause or delay", verb)
-	case len(apps) == 0 && (f.action == crash || f.action == pause):
+	if f.action, err = parseAction(verb); err != nil {
+		return f, err
+	}
+	if len(apps) == 0 && f.action.needsApp() {
 		return f, fmt.Errorf("a %s needs --app", verb)
 	}
 	if when, ok := strings.CutPrefix(name, "crash at "); ok {

@@ -5,9 +5,11 @@ package sweep
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
+	"margay.dev/cmd/internal/sweep/kafkatap"
 	"margay.dev/internal/tap"
 	"margay.dev/wire/wait"
 )
@@ -31,6 +33,7 @@ type plan struct {
 type injector struct {
 	plan
 	userHold time.Duration // zero for the default
+	timeline *timeline
 	// ctx ends when the trial stops its applications. Operations then pass unobserved.
 	ctx       context.Context //nolint:containedctx // only a signal
 	cancel    context.CancelFunc
@@ -41,6 +44,8 @@ type injector struct {
 	observers []*observer // observers of the runs that have not failed
 	matches   int         // occurrences of the fault's operation so far
 	reached   bool
+	remedy    string    // a setting that would have protected the operation from the fault
+	ready     time.Time // when the --ready command succeeded; zero without one
 	busy      int       // faults, restarts and rebalances in progress
 	holding   bool      // the fault is in progress, or awaits its time
 	recovery  time.Time // the earliest end of the trial after its fault
@@ -48,8 +53,8 @@ type injector struct {
 	testBegan time.Time // zero until then
 }
 
-func newInjector(ctx context.Context, p plan, hold time.Duration) *injector {
-	in := &injector{plan: p, userHold: hold, seen: newProfile()}
+func newInjector(ctx context.Context, p plan, hold time.Duration, events *timeline) *injector {
+	in := &injector{plan: p, userHold: hold, timeline: events, seen: newProfile()}
 	in.ctx, in.cancel = context.WithCancel(ctx)
 	return in
 }
@@ -84,9 +89,14 @@ func (in *injector) beginTest() time.Time {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.testBegan = time.Now()
+	in.seen.work.testing = true
 	for _, o := range in.observers {
+		in.seen.startTime = max(in.seen.startTime, o.timeToStart())
 		if !o.connected.IsZero() {
 			in.seen.early[o.program] = true
+		}
+		if len(o.readers) > 0 {
+			in.seen.earlyReaders[o.program] = true
 		}
 	}
 	if in.fault.timed() && in.ctx.Err() == nil {
@@ -119,6 +129,7 @@ func (in *injector) crashOnTime() {
 	in.reached = victim != nil
 	in.mu.Unlock()
 	if victim != nil {
+		in.timeline.add(victim.name, "FAULT: %v", in.fault)
 		victim.crash()
 	}
 }
@@ -128,19 +139,20 @@ func (in *injector) record(o *observer, e tap.Event) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.ctx.Err() != nil {
+		in.timeline.addOperation(o.name, withDetail(e.String(), e))
 		return false
 	}
 	in.seen.add(o.program, e)
+	in.timeline.addOperation(o.name, withDetail(fmt.Sprintf("%v #%d", e.Point, in.seen.counts[operation{o.program, e.Point}]), e))
 	o.worked = time.Now()
-	// Polls and the renewals of leases continue when the work is done.
-	if e.Kind != tap.Get && (e.Kind != tap.Put || len(e.TTLs) == 0) {
+	if !in.seen.work.mayBePeriodic(e) {
 		in.activity = o.worked
 		if !in.testBegan.IsZero() {
 			in.seen.workTime = o.worked.Sub(in.testBegan)
 		}
 	}
 	f := in.fault
-	if f.occurrence == 0 || f.program != o.program || !f.Matches(e.Point) || f.action == unknown && !e.CanBeUnknown() {
+	if f.occurrence == 0 || f.program != o.program || !f.Matches(e.Point) || !f.action.suits(e) {
 		return false
 	}
 	in.matches++
@@ -150,7 +162,26 @@ func (in *injector) record(o *observer, e tap.Event) bool {
 	in.reached = true
 	in.holding = true
 	in.injecting.Add(1)
+	in.timeline.add(o.name, "FAULT: %s", withDetail(f.String(), e))
+	if protects(e, f.action) {
+		in.remedy = e.Remedy
+	}
 	return true
+}
+
+func withDetail(text string, e tap.Event) string {
+	if e.Detail == "" {
+		return text
+	}
+	return text + ": " + e.Detail
+}
+
+// protects reports whether the event's remedy is relevant to a fault.
+func protects(e tap.Event, a action) bool {
+	if a == refuse {
+		return e.Remedy == kafkatap.RemedyAcks
+	}
+	return a != crash // no setting prevents the repeat after a restart
 }
 
 func (in *injector) endFault() {
@@ -179,11 +210,15 @@ func (in *injector) inject(o *observer, e tap.Event) (d tap.Decision) {
 		d.Drop = true
 		end()
 	case unknown:
-		d.Unknown = true
+		d.Unknown, d.Drop = !e.Kafka, e.Kafka // a Kafka client loses the response with its connection
+		end()
+	case refuse:
+		d.Refuse = true
 		end()
 	case pause:
 		resume, reveal := o.box.suspend()
 		wait.Sleep(in.ctx, in.hold(e.Kafka))
+		in.timeline.add(o.name, "resumes, and finds its connections lost")
 		resume()
 		go func() {
 			defer end()
@@ -195,6 +230,7 @@ func (in *injector) inject(o *observer, e tap.Event) (d tap.Decision) {
 		go func() {
 			defer end()
 			wait.Sleep(in.ctx, in.hold(e.Kafka))
+			in.timeline.add(o.name, "the delay ends")
 			close(over)
 		}()
 		if e.Kind == tap.Deliver {

@@ -20,6 +20,7 @@ const (
 // observer follows one run of a command through its taps.
 type observer struct {
 	in      *injector
+	name    string // the command's name in the timeline
 	program int
 	box     *sandbox
 	started chan struct{} // closed once box is complete, or has failed to start
@@ -27,6 +28,7 @@ type observer struct {
 	// The injector's mutex guards the rest.
 	began     time.Time // when the command was started
 	connected time.Time // when it first connected
+	reading   time.Time // when it first began to read
 	worked    time.Time // the time of its last operation
 	readers   map[tap.Reader]bool
 	crashed   bool // the fault has killed it
@@ -34,8 +36,8 @@ type observer struct {
 }
 
 // observe returns the observer of a run that is about to start.
-func (in *injector) observe(program int, box *sandbox) *observer {
-	o := &observer{in: in, program: program, box: box, started: make(chan struct{}), readers: map[tap.Reader]bool{}}
+func (in *injector) observe(name string, program int, box *sandbox) *observer {
+	o := &observer{in: in, name: name, program: program, box: box, started: make(chan struct{}), readers: map[tap.Reader]bool{}}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.observers = append(in.observers, o)
@@ -86,21 +88,31 @@ func (o *observer) crash() {
 
 // starting reports whether the command may still be about to begin its work. The caller holds the mutex.
 func (o *observer) starting() bool {
-	limit := firstConnectLimit
-	if known := o.in.known; known != nil && known.early[o.program] {
-		limit = connectLimit
-	} else if known != nil {
-		limit = lazyConnectLimit
-	}
+	known := o.in.known
+	waited := min(time.Since(o.began), time.Since(o.in.ready))
 	switch {
 	case o.finished || len(o.readers) > 0:
 		return false
 	case o.began.IsZero():
 		return true
-	case o.connected.IsZero():
-		return time.Since(o.began) < limit
+	case known != nil && known.earlyReaders[o.program]:
+		return waited < known.startLimit()
+	case !o.connected.IsZero():
+		return time.Since(o.connected) < quiet // it may be one that never reads
+	case known == nil:
+		return waited < firstConnectLimit
+	case known.early[o.program]:
+		return waited < known.startLimit()
 	}
-	return time.Since(o.connected) < quiet // it may be one that never reads
+	return waited < lazyConnectLimit
+}
+
+// timeToStart returns how long the command took to read, or else to connect. The caller holds the mutex.
+func (o *observer) timeToStart() time.Duration {
+	if o.began.IsZero() {
+		return 0
+	}
+	return max(0, o.connected.Sub(o.began), o.reading.Sub(o.began))
 }
 
 // Connected implements [tap.Observer].
@@ -110,6 +122,8 @@ func (o *observer) Connected() {
 	if o.connected.IsZero() {
 		o.connected = time.Now()
 		o.in.activity = o.connected
+		o.in.seen.connected[o.program] = true
+		o.in.timeline.add(o.name, "connects")
 	}
 }
 
@@ -122,6 +136,12 @@ func (o *observer) Reading(r tap.Reader) {
 	}
 	o.readers[r] = true
 	o.in.activity = time.Now()
+	if o.reading.IsZero() {
+		o.reading = o.in.activity
+	}
+	if r.Log != "" {
+		o.in.timeline.add(o.name, "reads as %s", describeReader(r))
+	}
 	if r.Kind != "" && o.in.ctx.Err() == nil {
 		o.in.seen.readers[r] = true
 	}
@@ -129,6 +149,9 @@ func (o *observer) Reading(r tap.Reader) {
 
 // Rebalancing implements [kafkatap.Observer].
 func (o *observer) Rebalancing() (done func()) { return o.in.beBusy() }
+
+// Note implements [kafkatap.Observer].
+func (o *observer) Note(text string) { o.in.timeline.addOperation(o.name, text) }
 
 // Intercept implements [tap.Observer].
 func (o *observer) Intercept(e tap.Event) tap.Decision {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/cmd/internal/sweep/kafkatap"
 	"margay.dev/internal/tap"
 )
 
@@ -29,14 +30,25 @@ const (
 type profile struct {
 	operations []operation // the operations, in the order of their first occurrence
 	counts     map[operation]int
-	native     map[operation]bool // false if only Kafka clients have performed it
+	suited     map[fault]bool // the faults, without an occurrence, that the operations' protocols permit
+	work       workLog
 	// ttls holds the longest TTL of each log that a hold can outlast, and leaseTTL that of all caches.
 	ttls     map[string]time.Duration
 	leaseTTL time.Duration
 	// early holds the programs that connected before the test began.
 	early map[int]bool
+	// earlyReaders holds those of them that also began to read by then.
+	earlyReaders map[int]bool
+	// connected holds the programs that connected at any time.
+	connected map[int]bool
+	// beginnings is where the Kafka groups began to read.
+	beginnings *kafkatap.Beginnings
 	// readers holds the readers of the applications. Those that are false never commit the end of their log.
 	readers map[tap.Reader]bool
+	// abandoned holds the readers that still had a backlog when their applications had exited with success.
+	abandoned map[tap.Reader]bool
+	// startTime is how long the applications took to start.
+	startTime time.Duration
 	// parked is the number of failed messages whose retry was not due at the end.
 	parked int
 	// testTime is how long the test ran, and workTime how long after its start the last activity came.
@@ -45,8 +57,10 @@ type profile struct {
 
 func newProfile() *profile {
 	return &profile{
-		counts: map[operation]int{}, native: map[operation]bool{}, ttls: map[string]time.Duration{},
-		early: map[int]bool{}, readers: map[tap.Reader]bool{},
+		counts: map[operation]int{}, suited: map[fault]bool{}, ttls: map[string]time.Duration{},
+		early: map[int]bool{}, earlyReaders: map[int]bool{}, connected: map[int]bool{},
+		readers: map[tap.Reader]bool{}, abandoned: map[tap.Reader]bool{},
+		work: newWorkLog(), beginnings: kafkatap.NewBeginnings(),
 	}
 }
 
@@ -56,7 +70,12 @@ func (p *profile) add(program int, e tap.Event) {
 		p.operations = append(p.operations, op)
 	}
 	p.counts[op]++
-	p.native[op] = p.native[op] || !e.Kafka
+	p.work.add(op, p.counts[op], e)
+	for _, r := range rules() {
+		if r.covers(e.Point) && r.action.suits(e) {
+			p.suited[fault{action: r.action, operation: op}] = true
+		}
+	}
 	for _, ttl := range e.TTLs {
 		if ttl > maxHold { // holding for less would only cost time
 			continue
@@ -78,15 +97,16 @@ func (p *profile) hold(f fault, kafka bool) time.Duration {
 	return max(least, max(p.leaseTTL, p.ttls[f.Log])+ttlMargin)
 }
 
-// faults returns each fault that applies to an operation, without an occurrence.
-func (p *profile) faults(hasApps bool) (all []fault) {
+// startLimit returns how long an application may take to start, if it connected before the first trial's test.
+func (p *profile) startLimit() time.Duration { return connectLimit + 2*p.startTime }
+
+// faults returns each selected fault that applies to an operation, without an occurrence.
+func (p *profile) faults(selected selection) (all []fault) {
 	for _, r := range rules() {
-		if !hasApps && (r.action == crash || r.action == pause) {
-			continue
-		}
 		for _, op := range p.operations {
-			if r.covers(op.Point) && (r.action != unknown || p.native[op]) {
-				all = append(all, fault{action: r.action, operation: op})
+			f := fault{action: r.action, operation: op}
+			if r.covers(op.Point) && p.suited[f] && selected.includes(f) {
+				all = append(all, f)
 			}
 		}
 	}
@@ -95,9 +115,9 @@ func (p *profile) faults(hasApps bool) (all []fault) {
 
 // firstPass returns a fault for each operation, usually at its second or only occurrence. The first often
 // takes a path of its own, and finds no earlier state to damage.
-func (p *profile) firstPass(hasApps bool) (pass []fault) {
+func (p *profile) firstPass(selected selection) (pass []fault) {
 	shards := map[fault]int{}
-	for _, f := range p.faults(hasApps) {
+	for _, f := range p.faults(selected) {
 		// A log may have many shards. A pause stops all of them, and a delay needs only another to overtake it.
 		log := f
 		log.Shard = tap.AnyShard
@@ -105,7 +125,7 @@ func (p *profile) firstPass(hasApps bool) (pass []fault) {
 		if f.action == pause && shards[log] > 1 || shards[log] > firstPassShards {
 			continue
 		}
-		f.occurrence = min(2, p.counts[f.operation])
+		f.occurrence = p.work.prefer(f.operation, min(2, p.counts[f.operation]))
 		if f.action == delay && f.Kind == tap.Deliver {
 			// The shard's later deliveries wait too, so other shards can overtake all of its records.
 			f.occurrence = 1
@@ -116,13 +136,17 @@ func (p *profile) firstPass(hasApps bool) (pass []fault) {
 }
 
 // laterPasses yields the faults that tried does not hold, in passes with one occurrence of each operation.
-// The first and the last occurrence precede the others. Each pass adds a crash at a random time for each
-// program, so with programs the sequence never ends.
-func (p *profile) laterPasses(rng *rand.Rand, programs []int, tried map[fault]bool) iter.Seq[fault] {
-	all := p.faults(len(programs) > 0)
+// Those during work come first, and otherwise the first and the last precede the others. If the selection permits,
+// each pass adds a crash at a random time for each program, and the sequence never ends.
+func (p *profile) laterPasses(rng *rand.Rand, selected selection, programs []int, tried map[fault]bool) iter.Seq[fault] {
+	all := p.faults(selected)
+	if !selected.includes(fault{action: crash}) {
+		programs = nil
+	}
 	left := make([][]int, len(all))
 	for i, f := range all {
 		left[i] = drawOrder(rng, min(p.counts[f.operation], maxOccurrences))
+		p.work.sortFirst(f.operation, left[i])
 	}
 	return func(yield func(fault) bool) {
 		for {

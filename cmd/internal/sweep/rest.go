@@ -3,7 +3,6 @@
 package sweep
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -11,9 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/client"
 	"margay.dev/internal/tap"
-	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -26,8 +23,9 @@ const (
 	horizon = 10 * time.Second
 	// restlessLimit ends the wait for applications that are never quiet, if they have no backlog.
 	restlessLimit = 15 * time.Second
-	// maxDelayed bounds the delayed messages of a group that a poll examines.
-	maxDelayed = 1000
+	// recoveryLimit is how long a running application may be idle before a new lag fails the trial. It is
+	// longer than the horizon, because a correct application may back off after an error.
+	recoveryLimit = 30 * time.Second
 )
 
 // pulse is the state of a trial's applications at one moment.
@@ -35,8 +33,9 @@ type pulse struct {
 	holding  bool // the fault is in progress, or the time for recovery has not passed
 	starting bool // a process is starting, or awaits a rebalance
 	activity time.Time
-	// readers holds the readers whose lag counts.
-	readers []tap.Reader
+	// readers holds the readers whose lag counts. finished holds those whose applications have exited with success.
+	readers  []tap.Reader
+	finished map[tap.Reader]bool
 }
 
 func (in *injector) pulse() (p pulse) {
@@ -49,161 +48,140 @@ func (in *injector) pulse() (p pulse) {
 	if in.known != nil {
 		maps.Copy(readers, in.known.readers)
 	}
+	p.finished = map[tap.Reader]bool{}
+	// A restarted application may exit before it reads again.
+	allFinished := in.busy == 0 && !slices.ContainsFunc(in.observers, func(o *observer) bool { return !o.finished })
 	for r, commits := range readers {
-		// An application that has finished leaves its backlog for the check to judge.
 		finished := slices.ContainsFunc(in.observers, func(o *observer) bool { return o.readers[r] && o.finished })
 		running := slices.ContainsFunc(in.observers, func(o *observer) bool { return o.readers[r] && !o.finished })
-		if commits && (running || !finished) {
+		if allFinished || (finished && !running) {
+			p.finished[r] = true
+		}
+		// An application may be meant to exit with a backlog. The first trial shows whether it is.
+		excused := p.finished[r] && (in.known == nil || in.known.abandoned[r])
+		if commits && !excused {
 			p.readers = append(p.readers, r)
 		}
 	}
 	return p
 }
 
-// awaitStart waits until the applications can see what the test does.
-func (t *trial) awaitStart(ctx context.Context) error {
-	limit := firstConnectLimit + quiet // an application that keeps failing never completes its start
-	if t.known != nil {
-		limit = connectLimit + quiet
-	}
-	for end := time.Now().Add(limit); time.Now().Before(end); {
-		p := t.injector.pulse()
-		if p.holding { // the fault has hit the start
-			end = time.Now().Add(limit)
-		} else if !p.starting {
-			break
-		}
-		if !wait.Sleep(ctx, pollInterval/10) {
-			break
-		}
-	}
-	return ctx.Err()
-}
-
-// backlog is the work that the readers have left.
-type backlog struct {
-	messages int64      // messages that are ready or in flight
-	group    tap.Reader // a group that has some of them
-	dueSoon  int        // delayed messages that are due within the horizon
-	parked   int        // failed messages that are due later
-	offsets  int64      // offsets after the commits of subscriptions and Kafka groups
-	behind   []tap.Reader
-}
-
-// awaitRest waits until the applications have done all their work. It returns a [failure] if they are stuck.
+// awaitRest waits until the applications have done all their work. It returns a [failure] if a group's messages
+// remain. It leaves any other new lag in t.lagging, because a reader may still commit when it stops.
 func (t *trial) awaitRest(ctx context.Context) error {
 	if len(t.apps) == 0 {
 		return nil
 	}
-	api, err := control.NewClient(t.context.Client())
+	g, err := t.openGauge(ctx)
 	if err != nil {
 		return err
 	}
-	defer api.Close()
-	c, err := client.Connect(ctx, "", client.WithContext(t.context))
-	if err != nil {
-		return err
+	defer g.close()
+	startLimit := connectLimit
+	if t.known != nil {
+		startLimit = t.known.startLimit()
 	}
-	defer c.Close()
 	least, progress := int64(math.MaxInt64), time.Now()
 	for ; ; wait.Sleep(ctx, pollInterval) {
 		// Activity during the measurement must count, so the pulse is taken again after it.
-		b, err := measure(ctx, api, c, t.injector.pulse().readers)
+		b, err := g.measure(ctx, t.injector.pulse().readers)
 		if err != nil {
-			return fmt.Errorf("measure the lag: %w", err)
+			return err
 		}
 		p := t.injector.pulse()
-		if left := b.messages + b.offsets; left < least || p.holding {
+		if left := b.total(); left < least || p.holding {
 			least, progress = left, time.Now()
 		}
 		idle, stalled := time.Since(p.activity), time.Since(progress)
+		group, hasMessages := b.busyGroup(p)
+		lagging := t.injector.newLags(b)
+		lagLimit := patience + startLimit - connectLimit // a slow start is no stall
 		switch {
 		case p.holding:
-		case b.messages > 0 && stalled > patience:
-			reason := fmt.Sprintf("the group %s of %s still had %d messages after %v", b.group.Name, b.group.Log, b.messages, patience)
+		case hasMessages && stalled > lagLimit:
+			reason := fmt.Sprintf("%s still had %d messages after %v", describeReader(group), b.lags[group], lagLimit.Round(time.Minute))
 			return &failure{reason: reason, timedOut: true}
-		case b.messages > 0:
-		case p.starting && stalled < connectLimit:
+		case hasMessages:
+		case p.starting && stalled < startLimit:
+		case p.starting && len(lagging) > 0 && stalled < lagLimit:
+			// A rebalance may wait for the session of a member that died before it had an id.
 		case (idle < quiet || b.dueSoon > 0) && stalled < restlessLimit:
-		case len(b.behind) > 0 && idle < horizon && stalled < patience:
-			// A reader may never commit its last records, so only the check can judge this lag.
+		case len(b.lags) > 0 && idle < t.idleLimit(p, lagging) && stalled < lagLimit:
 		default:
-			t.injector.noteRest(b)
-			return nil
+			t.lagging = lagging
+			return t.noteRest(ctx, g, p, b)
 		}
 	}
+}
+
+// idleLimit returns how long the applications may be idle while a reader is behind.
+func (t *trial) idleLimit(p pulse, lagging []tap.Reader) time.Duration {
+	if slices.ContainsFunc(lagging, func(r tap.Reader) bool { return !p.finished[r] }) {
+		return recoveryLimit + t.known.leaseTTL
+	}
+	return horizon
+}
+
+// newLags returns the readers that are behind, and were not at the end of the first trial. It omits a reader
+// whose name belongs to only one of the two trials, as a random name does.
+func (in *injector) newLags(b backlog) (lagging []tap.Reader) {
+	if in.known == nil {
+		return nil
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for r, lag := range b.lags {
+		exists := lag > 0 || in.seen.readers[r]
+		if exists && in.known.readers[r] && !in.known.abandoned[r] {
+			lagging = append(lagging, r)
+		}
+	}
+	return lagging
 }
 
 // noteRest records what remained at the end of a trial.
-func (in *injector) noteRest(b backlog) {
+func (t *trial) noteRest(ctx context.Context, g gauge, p pulse, b backlog) error {
+	abandoned, err := g.measure(ctx, slices.Collect(maps.Keys(p.finished)))
+	if err != nil {
+		return err
+	}
+	in := t.injector
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.seen.parked = b.parked
-	for _, r := range b.behind {
+	for r := range b.lags {
 		in.seen.readers[r] = false
 	}
-}
-
-// measure returns the backlog of some readers.
-func measure(ctx context.Context, api *control.Client, c *client.Client, readers []tap.Reader) (b backlog, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	var rows []control.ConsumerLag
-	for cursor, more := "", true; more; more = cursor != "" {
-		page, err := api.Consumers(ctx, control.UsageQuery{}, cursor)
-		if err != nil {
-			return b, err
-		}
-		rows, cursor = append(rows, page.Items...), page.Next
-	}
-	for _, r := range readers {
-		var listed bool
-		var offsets int64
-		for _, row := range rows {
-			inLog := r.Log == "" || r.Log == tap.ShortName(row.Log) || r.Log == row.KafkaName
-			if row.Kind != r.Kind || row.Name != r.Name || !inLog || row.Paused {
-				continue
-			}
-			listed = true
-			if r.Kind != control.ConsumerGroup {
-				offsets += row.Lag + row.Uncommitted
-			} else if err := b.addGroup(ctx, c, r, row); err != nil {
-				return b, err
-			}
-		}
-		b.offsets += offsets
-		// A Kafka group is listed only once it has committed.
-		if offsets > 0 || !listed && r.Kind == control.ConsumerKafka {
-			b.behind = append(b.behind, r)
-		}
-	}
-	return b, nil
-}
-
-func (b *backlog) addGroup(ctx context.Context, c *client.Client, r tap.Reader, row control.ConsumerLag) error {
-	if due := row.Lag - row.Delayed; due > 0 {
-		b.messages += due
-		b.group = cmp.Or(b.group, r)
-	}
-	if row.Delayed == 0 {
-		return nil
-	}
-	var found int64
-	for m, err := range c.Queue(row.Log).Find(ctx, client.OfGroup(row.Name), client.InState(client.Delayed)) {
-		switch {
-		case err != nil:
-			return err
-		case time.Until(m.Due) < horizon:
-			b.dueSoon++
-		case m.Attempts > 0:
-			b.parked++
-		}
-		if found++; found == maxDelayed {
-			return nil
-		}
-	}
-	if found < row.Delayed { // the others have just become due
-		b.dueSoon++
+	for r := range abandoned.lags {
+		in.seen.abandoned[r] = true
 	}
 	return nil
+}
+
+// judgeLag notes the final lags once the applications have stopped. It returns a failure if one of t.lagging remains.
+func (t *trial) judgeLag(ctx context.Context) (*failure, error) {
+	readers := slices.Concat(slices.Collect(maps.Keys(t.injector.seen.readers)), t.lagging)
+	if len(t.apps) == 0 || len(readers) == 0 {
+		return nil, nil
+	}
+	g, err := t.openGauge(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer g.close()
+	b, err := g.measure(ctx, readers)
+	if err != nil {
+		return nil, err
+	}
+	for r := range t.injector.seen.readers {
+		t.timeline.add(sweepActor, "at the end, %s", b.describe([]tap.Reader{r}))
+	}
+	remaining := slices.DeleteFunc(t.lagging, func(r tap.Reader) bool {
+		_, behind := b.lags[r]
+		return !behind
+	})
+	if len(remaining) == 0 {
+		return nil, nil
+	}
+	return &failure{reason: b.describe(remaining) + " at the end, unlike in the first trial", timedOut: true}, nil
 }

@@ -44,7 +44,7 @@ type sandbox struct {
 // startSandbox runs a command whose operations count as those of program.
 func (t *trial) startSandbox(ctx context.Context, name string, program int, argv []string) (_ *sandbox, err error) {
 	s := &sandbox{}
-	s.watch = t.injector.observe(program, s)
+	s.watch = t.injector.observe(name, program, s)
 	defer func() {
 		if err != nil {
 			s.watch.abandon()
@@ -60,7 +60,11 @@ func (t *trial) startSandbox(ctx context.Context, name string, program int, argv
 	if err != nil {
 		return nil, err
 	}
-	s.kafka = kafkatap.Start(kafka, t.node.Kafka, s.watch)
+	kafkaConfig := kafkatap.Config{Listener: kafka, Node: t.node.Kafka, Observer: s.watch, Seen: t.injector.seen.beginnings}
+	if t.known != nil {
+		kafkaConfig.First = t.known.beginnings
+	}
+	s.kafka = kafkatap.Start(kafkaConfig)
 
 	cc := t.context
 	cc.Addresses, cc.HTTP = []string{address}, t.node.HTTP
@@ -73,6 +77,7 @@ func (t *trial) startSandbox(ctx context.Context, name string, program int, argv
 	if err := control.SaveContext(at.contextFile, &cc); err != nil {
 		return nil, err
 	}
+	t.timeline.add(name, "starts")
 	if s.process, err = t.start(name, argv, at); err != nil {
 		return nil, err
 	}

@@ -18,7 +18,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -45,8 +47,12 @@ type Report struct {
 	// Dir holds the logs of the failed trials. It is empty if it was deleted.
 	Dir string `json:"dir,omitempty"`
 	// Reason says why the sweep was cut short, if it was.
-	Reason string  `json:"reason,omitempty"`
-	Trials []Trial `json:"trials"`
+	Reason string `json:"reason,omitempty"`
+	// Remaining is the number of the first pass's trials that never ran.
+	Remaining int `json:"remaining,omitempty"`
+	// Warnings lists what the first trial has shown that the sweep cannot judge.
+	Warnings []string `json:"warnings,omitempty"`
+	Trials   []Trial  `json:"trials"`
 }
 
 // Trial is the result of one fault.
@@ -56,6 +62,8 @@ type Trial struct {
 	// Reason says why it failed or was skipped, and Output is the end of the failed command's output.
 	Reason string `json:"reason,omitempty"`
 	Output string `json:"output,omitempty"`
+	// Advice names a client's setting that may prevent the failure.
+	Advice string `json:"advice,omitempty"`
 	// Failures of the Runs have failed.
 	Runs     int     `json:"runs"`
 	Failures int     `json:"failures"`
@@ -76,12 +84,13 @@ func (r *Report) Count(verdict string) (n int) {
 
 // sweep is the state of [Run].
 type sweep struct {
-	cfg     Config
-	report  *Report
-	known   *profile // profile of the first trial
-	tried   map[fault]bool
-	planned int // the size of the first pass
-	runs    int // runs of the test so far
+	cfg      Config
+	selected selection
+	report   *Report
+	known    *profile // profile of the first trial
+	tried    map[fault]bool
+	planned  int // the size of the first pass
+	runs     int // runs of the test so far
 }
 
 // Run performs a sweep with a valid configuration. It returns an error only if the trial without a fault does
@@ -98,17 +107,21 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 		return nil, err
 	}
 	s := &sweep{cfg: cfg, report: report, tried: map[fault]bool{}}
+	s.selected, _ = cfg.selection() // Validate has checked it
 	if err = s.record(ctx); err != nil && ctx.Err() == nil {
 		return nil, err
 	}
 	if err == nil {
 		err = s.passes(ctx, began.Add(cfg.Duration))
 	}
+	report.Remaining = max(0, s.planned-len(report.Trials))
 	switch {
 	case ctx.Err() != nil:
 		report.Reason = "it was interrupted"
 	case err != nil:
 		report.Reason = err.Error()
+	case report.Remaining > 0:
+		report.Reason = "it stopped at its first failure"
 	case report.Count(Skipped) == len(report.Trials):
 		report.Reason = "every trial was skipped"
 	}
@@ -135,17 +148,55 @@ func (s *sweep) record(ctx context.Context) error {
 	case err != nil:
 		return err
 	case result.failure != nil:
-		return fmt.Errorf("without a fault, %w (the logs are in %s)%s", result.failure, result.dir, result.failure.quote())
-	case len(result.seen.firstPass(len(s.cfg.Apps) > 0)) == 0:
+		return fmt.Errorf("without a fault, %w%s (the logs are in %s)%s",
+			result.failure, lateApps(&s.cfg, result.seen), result.dir, result.failure.quote())
+	case len(result.seen.firstPass(selection{hasApps: s.selected.hasApps})) == 0:
 		return fmt.Errorf("the first trial showed no operation to inject a fault into: "+
-			"connect with $MARGAY_CONTEXT, $CHAOS_GATEWAY or $KAFKA_BROKERS (the logs are in %s)", result.dir)
+			"connect with $MARGAY_CONTEXT, $CHAOS_GATEWAY or $KAFKA_BROKERS%s (the logs are in %s)", lateApps(&s.cfg, result.seen), result.dir)
+	case len(result.seen.firstPass(s.selected)) == 0:
+		return fmt.Errorf("--faults and --operations select no trial: the first trial showed %s (the logs are in %s)",
+			operationNames(result.seen), result.dir)
 	}
 	s.known = result.seen
+	s.warnOfBlindSpots()
 	return os.RemoveAll(result.dir)
 }
 
+// operationNames lists a profile's operations as --operations names them.
+func operationNames(p *profile) string {
+	var names []string
+	for _, op := range p.operations {
+		names = append(names, string(op.Kind)+" "+op.Log)
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
+}
+
+// warnOfBlindSpots reports the applications and readers about which a verdict of passed says nothing.
+func (s *sweep) warnOfBlindSpots() {
+	var warnings []string
+	for _, program := range s.cfg.programs() {
+		if !s.known.connected[program] {
+			warnings = append(warnings, fmt.Sprintf("%s (%.60s) never connected in the first trial, so its operations get no faults; "+
+				"see --ready and --kafka-port", appName(program), s.cfg.Apps[program]))
+		}
+	}
+	for r, commits := range s.known.readers {
+		if !commits || s.known.abandoned[r] {
+			warnings = append(warnings, describeReader(r)+" was behind at the end of the first trial, so its lag fails no trial")
+		}
+	}
+	slices.Sort(warnings)
+	s.report.Warnings = warnings
+	for _, text := range warnings {
+		if s.cfg.OnWarning != nil {
+			s.cfg.OnWarning(text)
+		}
+	}
+}
+
 func (s *sweep) passes(ctx context.Context, deadline time.Time) error {
-	first := s.known.firstPass(len(s.cfg.Apps) > 0)
+	first := s.known.firstPass(s.selected)
 	if len(s.cfg.At) > 0 {
 		first = nil
 		for _, name := range s.cfg.At {
@@ -156,16 +207,20 @@ func (s *sweep) passes(ctx context.Context, deadline time.Time) error {
 	s.planned = len(first)
 	for _, f := range first {
 		verdict, err := s.try(ctx, f)
-		// The number of batches varies, so the second occurrence may not come again.
-		if f.occurrence--; verdict == Skipped && f.occurrence == 1 && len(s.cfg.At) == 0 {
+		// The number of batches varies, so a later occurrence may not come again.
+		if verdict == Skipped && f.occurrence > 1 && len(s.cfg.At) == 0 {
+			f.occurrence = 1
 			s.planned++
-			_, err = s.try(ctx, f)
+			verdict, err = s.try(ctx, f)
 		}
 		if err != nil {
 			return err
 		}
+		if verdict == Failed && s.cfg.FailFast {
+			return nil
+		}
 	}
-	for f := range s.known.laterPasses(rand.New(rand.NewPCG(s.cfg.Seed, 0)), s.cfg.programs(), s.tried) {
+	for f := range s.known.laterPasses(rand.New(rand.NewPCG(s.cfg.Seed, 0)), s.selected, s.cfg.programs(), s.tried) {
 		// After a failure, other occurrences would mostly show the same bug.
 		if len(s.cfg.At) > 0 || s.report.Count(Failed) > 0 || time.Now().After(deadline) {
 			break
@@ -203,7 +258,7 @@ func (s *sweep) try(ctx context.Context, f fault) (verdict string, err error) {
 		err = os.RemoveAll(result.dir)
 	}
 	if t.Verdict == Failed {
-		t.Failures = 1
+		t.Failures, t.Advice = 1, result.remedy
 		step.Repeats = t.Reason
 		// A timeout takes too long to repeat.
 		if len(s.cfg.At) == 0 && !result.failure.timedOut {

@@ -20,6 +20,7 @@ import (
 	"margay.dev/cmd/internal/sweep/keeper"
 	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/tap"
 	"margay.dev/wire/control"
 )
 
@@ -58,6 +59,7 @@ type result struct {
 	dir     string
 	seen    *profile
 	reached bool     // the fault was injected
+	remedy  string   // a client's setting that would have protected it from the fault
 	failure *failure // nil if the test and the check have passed
 }
 
@@ -80,7 +82,7 @@ func (r *result) judge(known *profile) (verdict, reason string) {
 // It may be waiting for the lease of a crashed process, or for its own, whose outcome was unknown.
 func (r *result) mayAwaitLease(p plan) bool {
 	failed := r.failure != nil && r.reached && !r.failure.timedOut
-	return failed && p.known.leaseTTL > 0 && (p.fault.action == crash || p.fault.action == unknown)
+	return failed && p.known.leaseTTL > 0 && (p.fault.action == crash || p.fault.action == unknown || p.fault.action == refuse)
 }
 
 // trial is one run of the test.
@@ -94,42 +96,80 @@ type trial struct {
 	trust       *tls.Config     // configuration of the taps' connections to the node
 	certificate *identity.Certificates
 
+	timeline *timeline
 	injector *injector
 	apps     []*app
+	lagging  []tap.Reader // the readers that came to rest with a lag that the first trial did not have
 }
 
 // runTrial returns an error if it cannot judge the applications.
 func runTrial(ctx context.Context, cfg *Config, dir string, p plan) (r result, err error) {
-	t := &trial{cfg: cfg, dir: dir, known: p.known, injector: newInjector(ctx, p, cfg.Hold)}
+	t := &trial{cfg: cfg, dir: dir, known: p.known}
 	if err := os.MkdirAll(t.scratch(), 0o700); err != nil {
 		return r, err
+	}
+	if t.timeline, err = createTimeline(dir); err != nil {
+		return r, err
+	}
+	defer t.timeline.close()
+	t.injector = newInjector(ctx, p, cfg.Hold, t.timeline)
+	if p.known != nil {
+		t.timeline.add(sweepActor, "the trial of %q begins", p.fault)
 	}
 	if err := t.startNode(ctx); err != nil {
 		return r, err
 	}
 	defer t.node.Kill() //nolint:errcheck // an earlier end is reported below
+	if cfg.KafkaPort != 0 {
+		stop, err := t.serveKafkaPort(ctx)
+		if err != nil {
+			return r, err
+		}
+		defer stop()
+	}
 	if cfg.Setup != "" {
 		setup, err := t.start("setup", shell(cfg.Setup), t.direct())
 		if err != nil {
 			return r, err
 		}
 		defer setup.Kill() // a server that it has started serves the check too
-		if failed := t.await(ctx, "setup", setup, stepLimit); failed != nil {
+		if failed := t.awaitStep(ctx, "setup", setup, stepLimit); failed != nil {
 			return r, fmt.Errorf("%w%s", failed, failed.quote())
 		}
 	}
-	err = t.exercise(ctx)
-	if err == nil && cfg.Check != "" {
-		err = t.check(ctx)
-	}
+	err = t.judge(ctx, t.exercise(ctx))
 	if !t.node.Alive() {
 		return r, fmt.Errorf("the node ended with %v%s", t.node.Wait(), tempnode.Place{Dir: dir}.LastWords())
 	}
-	r = result{dir: dir, seen: t.injector.seen, reached: t.injector.reached}
+	r = result{dir: dir, seen: t.injector.seen, reached: t.injector.reached, remedy: t.injector.remedy}
 	if errors.As(err, &r.failure) {
+		t.timeline.add(sweepActor, "FAILED: %s", r.failure.reason)
 		return r, nil
 	}
 	return r, err
+}
+
+// judge completes a trial whose applications have stopped, with the result of [trial.exercise].
+func (t *trial) judge(ctx context.Context, exercised error) error {
+	if _, failed := errors.AsType[*failure](exercised); exercised != nil && !failed {
+		return exercised
+	}
+	lag, err := t.judgeLag(ctx) // the timeline needs the lags also after a failure
+	if err := cmp.Or(exercised, err); err != nil {
+		return err
+	}
+	if t.cfg.Check != "" {
+		err = t.check(ctx)
+	}
+	if lag == nil {
+		return err
+	}
+	if checked, ok := errors.AsType[*failure](err); ok {
+		lag.reason, lag.output = checked.reason+", and "+lag.reason, checked.output
+	} else if err != nil {
+		return err
+	}
+	return lag
 }
 
 // scratch returns the directory that the user's commands may use.
@@ -181,9 +221,9 @@ func (t *trial) exercise(ctx context.Context) (err error) {
 	began := t.injector.beginTest()
 	limit := stepLimit
 	if t.known != nil {
-		limit = 3*t.known.testTime + t.injector.hold(true) + patience
+		limit = 3*t.known.testTime + t.injector.hold(true) + 2*t.known.startTime + patience
 	}
-	if failed := t.await(ctx, "test", test.process, limit); failed != nil {
+	if failed := t.awaitStep(ctx, "test", test.process, limit); failed != nil {
 		return failed
 	}
 	t.injector.endTest(time.Since(began))
@@ -195,6 +235,7 @@ func (t *trial) startTest(ctx context.Context) (*sandbox, error) {
 	if len(t.apps) == 0 {
 		return t.startSandbox(ctx, "test", 0, t.cfg.Test)
 	}
+	t.timeline.add("test", "starts")
 	process, err := t.start("test", t.cfg.Test, t.direct())
 	return &sandbox{process: process}, err
 }
@@ -205,7 +246,7 @@ func (t *trial) check(ctx context.Context) error {
 		return err
 	}
 	defer check.Kill()
-	if failed := t.await(ctx, "check", check, stepLimit); failed != nil {
+	if failed := t.awaitStep(ctx, "check", check, stepLimit); failed != nil {
 		return failed
 	}
 	return nil
@@ -243,8 +284,19 @@ func (t *trial) start(name string, argv []string, at endpoints) (*keeper.Process
 	return keeper.Start(keeper.Command{Keeper: append([]string{t.cfg.Binary}, t.cfg.Keeper...), Argv: argv, Env: env, Log: t.logFile(name)})
 }
 
-// await waits for a command to exit, and returns nil if it has succeeded.
-func (t *trial) await(ctx context.Context, name string, p *keeper.Process, limit time.Duration) *failure {
+// awaitStep is like await for the setup, the test or the check, and notes its end in the timeline.
+func (t *trial) awaitStep(ctx context.Context, name string, p *keeper.Process, limit time.Duration) *failure {
+	failed := t.await(ctx, name, p, name, limit)
+	if failed == nil {
+		t.timeline.add(name, "succeeds")
+	} else {
+		t.timeline.add(name, "%s", failed.reason)
+	}
+	return failed
+}
+
+// await waits for a command to exit, and returns nil if it has succeeded. The command's output is in the named log.
+func (t *trial) await(ctx context.Context, name string, p *keeper.Process, log string, limit time.Duration) *failure {
 	f := &failure{}
 	select {
 	case <-p.Exited():
@@ -258,7 +310,7 @@ func (t *trial) await(ctx context.Context, name string, p *keeper.Process, limit
 	case <-ctx.Done():
 		f.reason = fmt.Sprintf("the %s was interrupted", name)
 	}
-	f.output = tail(t.logFile(name))
+	f.output = tail(t.logFile(log))
 	return f
 }
 

@@ -33,8 +33,8 @@ func (a *app) sweepCommand() *cobra.Command {
 		Use:   "sweep [flags] -- TEST...",
 		Short: "Run your test with one fault at each operation of your application",
 		Long: `Run TEST against a new node, and record each publish, put, get, delivery, ack and commit of the
-applications. Then repeat it with one fault at each: a crash, an unknown outcome, a pause or a delay.
-The exit code is 1 unless the test and the check pass every time.
+applications. Then repeat it with one fault at each: a crash, an unknown outcome, a refusal, a pause
+or a delay. The exit code is 1 unless the test and the check pass every time, and the consumers catch up.
 
 The commands find the node in the context file $MARGAY_CONTEXT, over HTTP at $CHAOS_GATEWAY with the
 key $CHAOS_API_KEY, or at $KAFKA_BROKERS. $CHAOS_DIR is an empty directory for each trial. Other
@@ -66,6 +66,11 @@ See docs/guide/chaos.md.`,
 	flags.StringArrayVar(&cfg.Apps, "app", nil, "shell command of an application, which is restarted if it fails; may be repeated (default: inject faults into the test)")
 	flags.StringVar(&cfg.Setup, "setup", "", "shell command that runs before the applications in each trial")
 	flags.StringVar(&cfg.Check, "check", "", "shell command that judges each trial, after the applications have stopped")
+	flags.StringVar(&cfg.Ready, "ready", "", "shell command that succeeds once the applications have started; it is repeated until then")
+	flags.Uint16Var(&cfg.KafkaPort, "kafka-port", 0, "also serve Kafka clients at this port of localhost, for commands with a fixed address")
+	flags.StringSliceVar(&cfg.Faults, "faults", nil, "inject only these faults: crash, unknown, refuse, pause, delay (default all)")
+	flags.StringSliceVar(&cfg.Operations, "operations", nil, "inject faults only at these operations, each with an optional log, such as 'commit,publish audit' (default all)")
+	flags.BoolVar(&cfg.FailFast, "fail-fast", false, "stop at the first failed trial")
 	flags.StringArrayVar(&cfg.At, "at", nil, "inject only this fault, such as 'crash before ack mail #2'; may be repeated")
 	flags.Float64Var(&minutes, "minutes", 2, "how long to try further occurrences, up to 120; the first pass always completes")
 	flags.Uint64Var(&cfg.Seed, "seed", 0, "selects the further occurrences (default random)")
@@ -168,10 +173,19 @@ func (a *app) runSweep(ctx context.Context, cfg sweep.Config, junitFile string) 
 // showSweep makes a sweep print each result, and on a terminal what it is doing.
 func (a *app) showSweep(cfg *sweep.Config) (stop func()) {
 	erase := func() {}
+	const countInterval = 5
 	var repeating bool
+	cfg.OnWarning = func(text string) {
+		erase()
+		a.Warn("%s", text)
+	}
 	cfg.OnStep = func(s sweep.Step) {
 		erase()
 		text := fmt.Sprintf("trial %d: %s", s.Number, s.Fault)
+		remaining := s.Planned - s.Number + 1
+		if remaining > 0 {
+			text = fmt.Sprintf("trial %d of %d: %s", s.Number, s.Planned, s.Fault)
+		}
 		switch {
 		case s.Fault == "":
 			text = "first trial"
@@ -180,6 +194,8 @@ func (a *app) showSweep(cfg *sweep.Config) (stop func()) {
 			a.Warn("%s: %s; repeating it", s.Fault, s.Repeats)
 		case s.Number == 1 && s.Repeats == "":
 			a.Warn("the first pass has %d trials", s.Planned)
+		case s.Repeats == "" && remaining > 0 && remaining%countInterval == 0: // a CI system's log has no progress line
+			a.Warn("%d trials of the first pass remain", remaining)
 		}
 		repeating = s.Repeats != ""
 		erase = a.Progress(func() string { return text })
@@ -207,8 +223,11 @@ func (a *app) printTrial(t sweep.Trial) error {
 			err = errors.Join(err, a.Line("        | %s", line))
 		}
 	}
+	if t.Advice != "" {
+		err = errors.Join(err, a.Line("        note: %s", t.Advice))
+	}
 	if t.Dir != "" {
-		err = errors.Join(err, a.Line("        logs: %s", t.Dir))
+		err = errors.Join(err, a.Line("        logs: %s (begin with %s)", t.Dir, sweep.TimelineFile))
 	}
 	return err
 }
@@ -229,6 +248,12 @@ func (a *app) printSweep(r *sweep.Report, repeat string) error {
 		}
 		summary := fmt.Sprintf("%s after %d:%02d: %d passed, %d failed, %d skipped",
 			r.Verdict, int(r.Seconds)/60, int(r.Seconds)%60, r.Count(sweep.Passed), r.Count(sweep.Failed), r.Count(sweep.Skipped))
+		if r.Remaining > 0 {
+			summary += fmt.Sprintf(", %d never ran", r.Remaining)
+		}
+		if r.Reason != "" && r.Verdict == sweep.Failed {
+			summary += " (" + r.Reason + ")"
+		}
 		return errors.Join(a.Line("%s", paint(summary)), a.Line("repeat: %s", repeat))
 	}
 }
@@ -242,13 +267,15 @@ func (a *app) sweepCases(cfg *sweep.Config, r *sweep.Report) (cases []junit.Case
 		case sweep.Failed:
 			c.Failure = &junit.Message{
 				Summary: fmt.Sprintf("%s (%d of %d runs)", t.Reason, t.Failures, t.Runs),
-				Details: fmt.Sprintf("%s\nlogs: %s\nrepeat: %s", t.Output, t.Dir, a.commandLine(cfg.Arguments(t.Fault))),
+				Details: fmt.Sprintf("%s\nlogs: %s\nrepeat: %s", strings.TrimSpace(t.Output+"\n"+t.Advice), t.Dir, a.commandLine(cfg.Arguments(t.Fault))),
 			}
 		}
 		cases = append(cases, c)
 	}
 	if r.Reason != "" {
-		cases = append(cases, junit.Case{Name: "the sweep", Error: &junit.Message{Summary: r.Reason}})
+		cases = append(cases, junit.Case{Name: "the sweep", Error: &junit.Message{
+			Summary: r.Reason, Details: fmt.Sprintf("%d trials of the first pass never ran", r.Remaining),
+		}})
 	}
 	return cases
 }

@@ -28,6 +28,21 @@ type Observer interface {
 	tap.Observer
 	// Rebalancing reports that a member waits for its group, until it calls done.
 	Rebalancing() (done func())
+	// Note describes an event that is no operation, such as an assignment.
+	Note(text string)
+}
+
+// Config describes a tap. Only First is optional.
+type Config struct {
+	// Listener accepts the application's connections. The tap closes it.
+	Listener net.Listener
+	// Node is the address of the node's listener.
+	Node     string
+	Observer Observer
+	// Seen records where the groups begin. All taps of a trial share it.
+	Seen *Beginnings
+	// First is what the first trial has seen, or nil in that trial.
+	First *Beginnings
 }
 
 // Tap relays an application's connections. Its methods are safe for concurrent use.
@@ -35,6 +50,8 @@ type Tap struct {
 	listener net.Listener
 	node     string // the address of the node's listener
 	observer Observer
+	seen     *Beginnings
+	first    *Beginnings // nil in the first trial
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
 
@@ -45,6 +62,10 @@ type Tap struct {
 	transacting map[string]string             // the last topic that each transactional id has used
 	aborts      map[string]kmsg.Request       // the request that aborts the transaction of each transactional id
 	delayed     map[partition]<-chan struct{} // closed when the partition's records may be delivered again
+	joins       map[string]*join              // the groups whose members have not yet fetched their partitions
+	fetched     map[partition]bool            // the partitions that any fetch has named
+	askers      map[partition][]string        // the groups that have asked for their offset in each partition
+	committed   map[position]int64            // the last offset that was committed through this tap
 }
 
 // partition is a shard of a log.
@@ -53,19 +74,25 @@ type partition struct {
 	number int32
 }
 
-// Start relays the connections of listener, which it closes, to the address node. The caller must call
-// [Tap.Close].
-func Start(listener net.Listener, node string, observer Observer) *Tap {
+// position is a group's offset in a partition.
+type position struct {
+	group string
+	partition
+}
+
+// Start starts a tap. The caller must call [Tap.Close].
+func Start(cfg Config) *Tap {
 	ctx, cancel := context.WithCancel(context.Background())
 	t := &Tap{
-		listener: listener, node: node, observer: observer, cancel: cancel,
+		listener: cfg.Listener, node: cfg.Node, observer: cfg.Observer, seen: cfg.Seen, first: cfg.First, cancel: cancel,
 		links: map[*link]struct{}{}, topics: map[[16]byte]string{}, members: map[string]kmsg.Request{},
 		transacting: map[string]string{}, aborts: map[string]kmsg.Request{},
-		delayed: map[partition]<-chan struct{}{},
+		delayed: map[partition]<-chan struct{}{}, joins: map[string]*join{}, fetched: map[partition]bool{},
+		askers: map[partition][]string{}, committed: map[position]int64{},
 	}
 	t.running.Go(func() {
 		for {
-			down, err := listener.Accept()
+			down, err := t.listener.Accept()
 			if err != nil {
 				return
 			}
@@ -82,10 +109,14 @@ func (t *Tap) Close() {
 	t.Sever()()
 	t.cancel()
 	t.running.Wait()
+	t.abandonJoins()
 	for _, abort := range t.aborts {
 		_ = t.call(abort) // the node refuses it if the transaction has ended, or has another producer
 	}
 }
+
+// Address returns the address at which the tap listens.
+func (t *Tap) Address() string { return t.listener.Addr().String() }
 
 // Sever is like [tap.Tap.Sever]. It also removes the application's members from their groups, as their
 // session timeout would.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -38,7 +39,8 @@ type link struct {
 type exchange struct {
 	request    kmsg.Request // nil if the tap cannot read it
 	operations []tap.Event
-	done       func() // nil unless the request waits for a rebalance
+	done       func()        // nil unless the request waits for a rebalance
+	refusal    kmsg.Response // if not nil, it replaces the node's response
 }
 
 func (x exchange) finish() {
@@ -156,8 +158,12 @@ func (l *link) passRequest(_ context.Context, message []byte) error {
 	l.noteReader(x.request)
 	x.operations = l.operations(x.request)
 	for _, operation := range x.operations {
-		if l.observer.Intercept(operation).Drop {
+		decision := l.observer.Intercept(operation)
+		if decision.Drop {
 			return errDropped
+		}
+		if decision.Refuse {
+			return l.refuse(x, message)
 		}
 	}
 	switch req := x.request.(type) {
@@ -175,22 +181,42 @@ func (l *link) passRequest(_ context.Context, message []byte) error {
 func (l *link) passResponse(ctx context.Context, message []byte) error {
 	x := <-l.pending
 	defer x.finish()
+	if x.refusal != nil {
+		return writeMessage(l.down, encodeResponse(message, x.refusal))
+	}
 	res, header := parseResponse(x.request, message)
 	l.noteMember(x.request, res)
-	if succeeded(res) {
-		for _, operation := range x.operations {
-			operation.After = true
-			if l.observer.Intercept(operation).Drop {
-				return errDropped
-			}
-		}
+	l.noteAssignment(x.request, res)
+	if err := l.conclude(x, res); err != nil {
+		return err
 	}
 	changed, err := l.deliver(ctx, res)
 	if err != nil {
 		return err
 	}
-	if l.readAddresses(res) || changed {
+	readdressed := l.readAddresses(res)
+	supplied := l.supplyOffsets(x.request, res)
+	if changed || readdressed || supplied {
 		message = res.AppendTo(header)
 	}
 	return writeMessage(l.down, message)
+}
+
+// conclude reports the outcome of a request's operations.
+func (t *Tap) conclude(x exchange, res kmsg.Response) error {
+	if !succeeded(res) {
+		for _, operation := range x.operations {
+			t.observer.Note(fmt.Sprintf("%s %s failed: %v", operation.Kind, operation.Log, firstError(res)))
+		}
+		return nil
+	}
+	t.noteCommit(x.request)
+	for _, operation := range x.operations {
+		operation.After, operation.Refusable = true, false
+		operation.Detail += t.describeResult(res, operation.Log)
+		if t.observer.Intercept(operation).Drop {
+			return errDropped
+		}
+	}
+	return nil
 }

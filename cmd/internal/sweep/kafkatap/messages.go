@@ -18,7 +18,8 @@ import (
 const (
 	// refetchInterval slows a consumer whose records are delayed, because the node has them at once.
 	refetchInterval = 50 * time.Millisecond
-	// leaveEpoch is the epoch with which a heartbeat leaves its group.
+	// The epochs with which a heartbeat joins and leaves its group.
+	joinEpoch  = 0
 	leaveEpoch = -1
 	// acceptType is the type of a share consumer's acknowledgement that accepts records.
 	acceptType = 1
@@ -28,11 +29,18 @@ const (
 func (t *Tap) noteReader(request kmsg.Request) {
 	switch req := request.(type) {
 	case *kmsg.JoinGroupRequest:
+		t.beginJoin(req.Group) // before Reading, after which the test could begin
 		t.observer.Reading(tap.Reader{Kind: control.ConsumerKafka, Name: req.Group})
 	case *kmsg.ConsumerGroupHeartbeatRequest:
+		if req.MemberEpoch == joinEpoch {
+			t.beginJoin(req.Group)
+		}
 		t.observer.Reading(tap.Reader{Kind: control.ConsumerKafka, Name: req.Group})
 	case *kmsg.FetchRequest:
+		t.noteFetch(req)
 		t.observer.Reading(tap.Reader{})
+	case *kmsg.LeaveGroupRequest:
+		t.observer.Note("leaves the group " + req.Group)
 	case *kmsg.ShareFetchRequest:
 		for _, topic := range req.Topics {
 			if req.GroupID != nil {
@@ -44,27 +52,29 @@ func (t *Tap) noteReader(request kmsg.Request) {
 
 // operations returns the operations of a request, one for each topic.
 func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
-	add := func(kind tap.Kind, topic string) {
+	add := func(kind tap.Kind, topic string, e tap.Event) {
 		if topic != "" {
-			events = append(events, tap.Event{Point: tap.Point{Kind: kind, Log: topic, Shard: tap.AnyShard}, Kafka: true})
+			e.Point, e.Kafka = tap.Point{Kind: kind, Log: topic, Shard: tap.AnyShard}, true
+			events = append(events, e)
 		}
 	}
 	switch req := request.(type) {
 	case *kmsg.ProduceRequest:
 		for _, topic := range req.Topics {
 			name := t.topic(topic.Topic, topic.TopicID)
-			add(tap.Publish, name)
+			add(tap.Publish, name, produceEvent(req, topic))
 			if req.TransactionID != nil {
 				t.noteTransaction(*req.TransactionID, name)
 			}
 		}
 	case *kmsg.OffsetCommitRequest:
 		for _, topic := range req.Topics {
-			add(tap.Commit, t.topic(topic.Topic, topic.TopicID))
+			add(tap.Commit, t.topic(topic.Topic, topic.TopicID), t.commitEvent(req, topic))
 		}
 	case *kmsg.TxnOffsetCommitRequest:
 		for _, topic := range req.Topics {
 			t.noteTransaction(req.TransactionalID, topic.Topic)
+			t.seen.noteCommit(req.Group, topic.Topic)
 		}
 	case *kmsg.AddPartitionsToTxnRequest:
 		t.noteProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
@@ -72,18 +82,18 @@ func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
 		t.noteProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	case *kmsg.EndTxnRequest:
 		if topic := t.noteTransaction(req.TransactionalID, ""); req.Commit {
-			add(tap.Commit, topic)
+			add(tap.Commit, topic, tap.Event{Refusable: true, Detail: "transaction " + req.TransactionalID})
 		}
 	case *kmsg.ShareAcknowledgeRequest:
 		for _, topic := range req.Topics {
 			if slices.ContainsFunc(topic.Partitions, acceptsAlone) {
-				add(tap.Ack, t.topic("", topic.TopicID))
+				add(tap.Ack, t.topic("", topic.TopicID), tap.Event{})
 			}
 		}
 	case *kmsg.ShareFetchRequest:
 		for _, topic := range req.Topics {
 			if slices.ContainsFunc(topic.Partitions, acceptsWithFetch) {
-				add(tap.Ack, t.topic("", topic.TopicID))
+				add(tap.Ack, t.topic("", topic.TopicID), tap.Event{})
 			}
 		}
 	}
@@ -192,7 +202,7 @@ func (t *Tap) deliver(ctx context.Context, response kmsg.Response) (changed bool
 				if len(p.RecordBatches) == 0 {
 					continue
 				}
-				until, err := t.intercept(partition{t.topic(topic.Topic, topic.TopicID), p.Partition})
+				until, err := t.intercept(partition{t.topic(topic.Topic, topic.TopicID), p.Partition}, describeBatches(p.RecordBatches))
 				if err != nil {
 					return false, err
 				}
@@ -211,7 +221,7 @@ func (t *Tap) deliver(ctx context.Context, response kmsg.Response) (changed bool
 				if len(p.AcquiredRecords) == 0 {
 					continue
 				}
-				until, err := t.intercept(partition{t.topic("", topic.TopicID), p.Partition})
+				until, err := t.intercept(partition{t.topic("", topic.TopicID), p.Partition}, describeAcquired(p.AcquiredRecords))
 				if err != nil {
 					return false, err
 				}
@@ -225,7 +235,7 @@ func (t *Tap) deliver(ctx context.Context, response kmsg.Response) (changed bool
 }
 
 // intercept reports a delivery. If the partition is delayed, it returns the channel that ends the delay.
-func (t *Tap) intercept(p partition) (until <-chan struct{}, err error) {
+func (t *Tap) intercept(p partition, detail string) (until <-chan struct{}, err error) {
 	t.mu.Lock()
 	until = t.delayed[p]
 	t.mu.Unlock()
@@ -237,7 +247,7 @@ func (t *Tap) intercept(p partition) (until <-chan struct{}, err error) {
 		}
 	}
 	point := tap.Point{After: true, Kind: tap.Deliver, Log: p.topic, Shard: int(p.number)}
-	decision := t.observer.Intercept(tap.Event{Point: point, Kafka: true})
+	decision := t.observer.Intercept(tap.Event{Point: point, Kafka: true, Detail: detail})
 	if decision.Drop {
 		return nil, errDropped
 	}

@@ -53,12 +53,16 @@ func Keep(ctx context.Context, argv, env []string, requests io.Reader) error {
 
 // obey serves requests until their pipe closes.
 func obey(requests io.Reader, reports io.Writer, leader int) {
-	signals := map[byte]syscall.Signal{requestTerminate: syscall.SIGTERM, requestStop: syscall.SIGSTOP, requestContinue: syscall.SIGCONT}
+	signals := map[byte]syscall.Signal{requestStop: syscall.SIGSTOP, requestContinue: syscall.SIGCONT}
 	for what := make([]byte, 1); ; {
 		if _, err := io.ReadFull(requests, what); err != nil {
 			return
 		}
-		signalAll(leader, signals[what[0]])
+		if what[0] == requestTerminate {
+			terminateAll(leader)
+		} else {
+			signalAll(leader, signals[what[0]])
+		}
 		_, _ = fmt.Fprintln(reports, signalled) // if the caller has gone, the next read fails
 	}
 }

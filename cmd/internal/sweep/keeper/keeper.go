@@ -50,6 +50,7 @@ type Command struct {
 
 // Process is a running command with its descendants. Its methods are safe for concurrent use.
 type Process struct {
+	keeper    int // the keeper's process id
 	requests  io.WriteCloser
 	signaling sync.Mutex // one request at a time
 	signalled chan struct{}
@@ -82,6 +83,7 @@ func Start(c Command) (*Process, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("run %s: %w", c.Argv[0], err), reports.Close())
 	}
+	p.keeper = cmd.Process.Pid
 	go func() {
 		defer close(p.gone)
 		p.readReports(reports)
@@ -147,7 +149,8 @@ func (p *Process) request(what byte) {
 	}
 }
 
-// Terminate sends SIGTERM to all processes, and waits until they have ended or stop is closed.
+// Terminate sends SIGTERM to all processes, and waits until they have ended or stop is closed. On Linux, a
+// parent that handles the signal first has some seconds to forward it.
 func (p *Process) Terminate(stop <-chan struct{}) {
 	p.request(requestTerminate)
 	select {

@@ -20,6 +20,8 @@ func awaitGroup(leader int) {
 	}
 }
 
+func terminateAll(leader int) { signalAll(leader, syscall.SIGTERM) }
+
 func signalAll(leader int, signal syscall.Signal) {
 	_ = syscall.Kill(-leader, signal) // fails only if the group has just ended
 }

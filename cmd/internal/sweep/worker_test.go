@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package sweep_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// TestMain lets the test binary run as an application, if its first argument is "worker".
+func TestMain(m *testing.M) {
+	if len(os.Args) < 2 || os.Args[1] != "worker" {
+		os.Exit(m.Run())
+	}
+	if err := worker(os.Args[2:]).run(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// worker copies the topic in to the topic out, and is correct unless it has one of the traits that it lists.
+type worker []string
+
+func (w worker) has(trait string) bool { return slices.Contains(w, trait) }
+
+func (w worker) run() error {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if w.has("counts-signals") {
+		go countSignals()
+		defer time.Sleep(time.Second) // the time for a second signal to arrive
+	}
+	restarted := errors.Is(os.Mkdir(filepath.Join(os.Getenv("CHAOS_DIR"), "started"), 0o700), os.ErrExist)
+	if restarted && w.has("quits-after-crash") {
+		return nil
+	}
+	if restarted && w.has("idles-after-crash") {
+		<-ctx.Done()
+		return nil
+	}
+	c, err := kgo.NewClient(w.options()...)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for ctx.Err() == nil {
+		for _, r := range c.PollRecords(ctx, 1).Records() {
+			err := c.ProduceSync(ctx, &kgo.Record{Topic: "out", Value: r.Value}).FirstErr()
+			if err != nil && !w.has("ignores-errors") {
+				return err
+			}
+			if err := c.CommitRecords(ctx, r); err != nil && !w.has("quits-after-error") {
+				return err
+			} else if err != nil {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+func (w worker) options() []kgo.Opt {
+	options := []kgo.Opt{
+		kgo.SeedBrokers(cmp.Or(os.Getenv("FIXED_ADDRESS"), os.Getenv("KAFKA_BROKERS"))),
+		kgo.ConsumeTopics("in"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.ProducerLinger(0),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.MetadataMinAge(100 * time.Millisecond),
+	}
+	if w.has("not-idempotent") {
+		options = append(options, kgo.DisableIdempotentWrite())
+	}
+	if w.has("fetches-late") {
+		options = append(options, kgo.AdjustFetchOffsetsFn(func(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+			time.Sleep(2 * time.Second)
+			return offsets, nil
+		}))
+	}
+	return options
+}
+
+// countSignals creates the file twice at a second SIGTERM.
+func countSignals() {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGTERM)
+	<-signals
+	<-signals
+	if err := os.WriteFile(filepath.Join(os.Getenv("CHAOS_DIR"), "twice"), nil, 0o600); err != nil {
+		log.Fatal(err)
+	}
+}
