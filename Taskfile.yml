@@ -232,11 +232,12 @@ tasks:
       - task: test-poison
 
   test-sweep:
-    desc: check that each fault of `margay cluster sweep` exposes its bug in examples/billing and examples/election, and passes the correction; needs micromamba
+    desc: check that each fault of `margay cluster sweep` exposes its bug, and that correct applications pass; needs micromamba
     deps: [build, sdk-tools]
     env: { MARGAY_TEST_SWEEP: "1", MARGAY_TEST_PYTHON: "{{.PYTHON}}", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
-      - "{{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./cmd/internal/sweep {{.CLI_ARGS}}" # they mostly wait
+      - tools/postgres.sh install
+      - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/signup ./cmd/internal/sweep {{.CLI_ARGS}}" # they mostly wait
 
   test-poison:
     desc: run a job that always fails through every kind of worker; needs Node.js and micromamba

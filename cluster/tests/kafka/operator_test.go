@@ -243,8 +243,8 @@ func TestResetCreatesGroupOnRequest(t *testing.T) { simulate(t, testResetCreates
 
 func testResetCreatesGroupOnRequest(t *testing.T) {
 	s := startNode(t, local.KafkaDev) // no Kafka client has used a group, so their cache does not exist
-	s.createTopic("t", 1)
-	s.fill("t", 0, 3)
+	s.createTopic("t", partitions)
+	s.fill("t", 0, 6)
 	_, err := resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Create: true})
 	expectError(t, "create without a log", err, code.BadRequest)
 	_, err = resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Log: "missing", Create: true})
@@ -253,11 +253,12 @@ func testResetCreatesGroupOnRequest(t *testing.T) {
 		_, err = s.control.KafkaGroup(within(t), "default", "default", "g")
 		expectError(t, "get the group before its creation", err, code.NotFound)
 		g, err := resetGroup(t, s.control, "g", control.KafkaReset{To: "latest", Log: "t", Create: true, DryRun: dryRun})
-		if must(t, err); lags(g) != "t/0:3+0" {
-			t.Errorf("dry run %v: got %s, want t/0:3+0", dryRun, lags(g))
+		must(t, err)
+		if want := "t/0:2+0 t/1:2+0 t/2:2+0"; lags(g) != want {
+			t.Errorf("dry run %v: got %s, want %s", dryRun, lags(g), want)
 		}
 	}
-	s.group("g").expectOffsets("t/0:3")
+	s.group("g").expectOffsets("t/0:2 t/1:2 t/2:2")
 }
 
 func TestResetChangesOnlyTheNamedLog(t *testing.T) { simulate(t, testResetChangesOnlyTheNamedLog) }
