@@ -324,7 +324,9 @@ func (o *Operator) readForReset(ctx context.Context, n groupstore.Name, r contro
 			return store, g, err
 		}
 		if hasCache := store.Call != nil; hasCache || r.DryRun {
-			return store, &groupstore.Group{Name: n, Summary: groupstore.Summary{State: group.Empty}}, nil
+			g = &groupstore.Group{Name: n, Summary: groupstore.Summary{State: group.Empty}}
+			g.Offsets = map[groupstore.Partition]groupstore.Offset{}
+			return store, g, nil
 		}
 		// The control plane has just created the cache of groups, and the broker has yet to learn of it.
 		if !wait.Sleep(ctx, retryInterval) {
