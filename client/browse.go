@@ -51,7 +51,9 @@ type QueueRecord struct {
 	Reason DeadReason
 	// Error describes the last failed attempt in at most 256 bytes.
 	Error string
-	// Since is when the message became a dead letter or was delivered.
+	// Since is when the message became a dead letter, or when its consumer was allowed to start it. For a
+	// message in flight, it is zero if the message is only prefetched, or if the broker runs release 0.12
+	// or earlier.
 	Since time.Time
 }
 
@@ -118,31 +120,33 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 		o.applyFind(&f)
 	}
 	return func(yield func(*QueueRecord, error) bool) {
-		if err := f.check(q.name); err != nil {
-			yield(nil, err)
-			return
+		r, shards, err := q.shardsToFind(ctx, &f)
+		if err == nil {
+			err = q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), browseSink{yield: yield})
 		}
-		r, err := q.resolve(ctx)
 		if err != nil {
-			yield(nil, err)
-			return
-		}
-		served := probeGroups
-		if f.group == "" {
-			served = probeOffsets
-		} else if err := q.extendGroups(ctx, f.group); err != nil {
-			yield(nil, err)
-			return
-		}
-		shards, err := q.c.readable(ctx, r.info.Log, r.shardsOf(&f.filter), served)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		if err := q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), yield); err != nil {
 			yield(nil, err)
 		}
 	}
+}
+
+// shardsToFind checks and completes f, and returns the shards to read.
+func (q *Queue) shardsToFind(ctx context.Context, f *findConfig) (*route, []uint32, *Error) {
+	if err := f.check(q.name); err != nil {
+		return nil, nil, err
+	}
+	r, err := q.resolve(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	served := probeGroups
+	if f.group == "" {
+		served = probeOffsets
+	} else if err := q.extendGroups(ctx, f.group); err != nil {
+		return nil, nil, err
+	}
+	shards, err := q.c.readable(ctx, r.info.Log, r.shardsOf(&f.filter), served)
+	return r, shards, err
 }
 
 // Peek returns the first messages by shard and offset, up to limit. See [Queue.Find].

@@ -29,10 +29,17 @@ func (f *findConfig) firstRequests(log batch.LogID, shards []uint32) (requests [
 	return requests
 }
 
+// browseSink receives a listing. Either function ends it by returning false.
+type browseSink struct {
+	yield func(*QueueRecord, error) bool
+	// proceed, unless it is nil, is called between two pages of a shard. The listing is complete up to reached.
+	proceed func(reached MessageID) bool
+}
+
 // browseShards yields the messages of one shard after another. Each shard would cost a round trip, even
 // an empty one, so it reads their first pages ahead. It reads only as many ahead as the caller has
 // finished, because many callers stop early.
-func (q *Queue) browseShards(ctx context.Context, r *route, requests []*wire.Browse, yield func(*QueueRecord, error) bool) *Error {
+func (q *Queue) browseShards(ctx context.Context, r *route, requests []*wire.Browse, to browseSink) *Error {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -53,7 +60,7 @@ func (q *Queue) browseShards(ctx context.Context, r *route, requests []*wire.Bro
 		if ahead[i] != nil {
 			first = <-ahead[i]
 		}
-		if finished, err := q.browseShard(ctx, r, ask, first, yield); !finished {
+		if finished, err := q.browseShard(ctx, r, ask, first, to); !finished {
 			return err
 		}
 	}
@@ -62,7 +69,7 @@ func (q *Queue) browseShards(ctx context.Context, r *route, requests []*wire.Bro
 
 // browseShard yields a shard's messages, and reports whether it has reached their end. page is the
 // response to ask, or nil if that is yet to be sent.
-func (q *Queue) browseShard(ctx context.Context, r *route, ask *wire.Browse, page *wire.Browsed, yield func(*QueueRecord, error) bool) (finished bool, err *Error) {
+func (q *Queue) browseShard(ctx context.Context, r *route, ask *wire.Browse, page *wire.Browsed, to browseSink) (finished bool, err *Error) {
 	for ; ; page = nil {
 		if page == nil {
 			if page, err = q.browse(ctx, r, ask); err != nil {
@@ -71,7 +78,7 @@ func (q *Queue) browseShard(ctx context.Context, r *route, ask *wire.Browse, pag
 		}
 		for i := range page.Messages {
 			m, err := queueRecord(ask.Shard, &page.Messages[i])
-			if err != nil || !yield(m, nil) {
+			if err != nil || !to.yield(m, nil) {
 				return false, err
 			}
 		}
@@ -80,6 +87,9 @@ func (q *Queue) browseShard(ctx context.Context, r *route, ask *wire.Browse, pag
 		}
 		if ask.HasAfter && page.Next <= ask.After {
 			return false, code.New(code.Protocol, "find in %s: the broker's page after offset %d does not advance (next offset %d)", q.name, ask.After, page.Next)
+		}
+		if to.proceed != nil && !to.proceed(MessageID{ask.Shard, page.Next}) {
+			return false, nil
 		}
 		ask.HasAfter, ask.After = true, page.Next
 		// A page names the start of the next, so only larger pages save round trips within a shard.

@@ -21,10 +21,10 @@ import (
 // tools that inspect a cluster during an outage. By default such a read fails as a whole.
 //
 // It applies to [Client.Offsets], [Client.Cursors], [Cache.List], [Cache.Count], [Queue.Groups],
-// [Group.Info], [Queue.Find], [Queue.Peek] and [Group.DeadLetters]. Each first sends a small request
-// to every shard. If a shard is quarantined or is not served within wait, the read calls skipped and
-// continues without it. If no shard is served within twice that time, the read fails. A shard that
-// fails later in the read also fails it. Concurrent reads may call skipped concurrently.
+// [Group.Info], [Queue.Find], [Queue.Peek], [Group.Jobs] and [Group.DeadLetters]. Each first sends a
+// small request to every shard. If a shard is quarantined or is not served within wait, the read calls
+// skipped and continues without it. If no shard is served within twice that time, the read fails. A
+// shard that fails later in the read also fails it. Concurrent reads may call skipped concurrently.
 func WithPartialReads(wait time.Duration, skipped func(shard uint32, cause error)) Option {
 	return option(func(c *config) {
 		if wait <= 0 || skipped == nil {

@@ -18,6 +18,10 @@ func forBroker(conn *link.Conn, request wire.Frame) (wire.Frame, *Error) {
 		if !features.Has(wire.FeatureCalls) {
 			return nil, errOldBroker(conn, "calls")
 		}
+	case *wire.Browse:
+		if f.LongestFirst && !features.Has(wire.FeatureLongestFirst) {
+			return nil, errOldBroker(conn, "listing messages by their running time")
+		}
 	case *wire.GroupQuery:
 		if f.CountBelow != 0 && !features.Has(wire.FeatureCount) {
 			plain := *f // the caller estimates the count

@@ -4,6 +4,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"math"
 
 	"margay.dev/wire/batch"
 )
@@ -45,17 +46,25 @@ type Browse struct {
 	HasHeader   bool
 	Header      string
 	HeaderValue []byte
+	// LongestFirst orders the messages by [BrowsedMessage.StartRank], and then by offset. With HasAfter, the
+	// listing starts after the pair of AfterRank and After. States must be MessageInFlight, and neither key
+	// nor header may select. Flag FlagLongestFirst, which requires [FeatureLongestFirst].
+	LongestFirst bool
+	AfterRank    int64
 }
 
 // Type returns TypeBrowse.
 func (*Browse) Type() Type { return TypeBrowse }
 
-// Flags returns FlagHeader if HasHeader is set.
-func (f *Browse) Flags() uint8 {
+// Flags returns the flags of the optional parts that are set.
+func (f *Browse) Flags() (flags uint8) {
 	if f.HasHeader {
-		return FlagHeader
+		flags |= FlagHeader
 	}
-	return 0
+	if f.LongestFirst {
+		flags |= FlagLongestFirst
+	}
+	return flags
 }
 
 // Size returns the size of the body.
@@ -66,6 +75,9 @@ func (f *Browse) Size() int {
 	}
 	if f.HasHeader {
 		n += stringSize(f.Header) + blobSize(f.HeaderValue)
+	}
+	if f.LongestFirst {
+		n += 8
 	}
 	return n
 }
@@ -80,6 +92,9 @@ func (f *Browse) Append(dst []byte) []byte {
 	dst = appendFilter(binary.LittleEndian.AppendUint32(dst, f.Limit), &f.Filter)
 	if f.HasHeader {
 		dst = appendBlob(appendString(dst, f.Header), f.HeaderValue)
+	}
+	if f.LongestFirst {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(f.AfterRank))
 	}
 	return dst
 }
@@ -111,6 +126,14 @@ func (f *Browse) ParseFlags(flags uint8, body []byte) error {
 			c.fail(ErrValue)
 		}
 	}
+	f.AfterRank = 0
+	f.LongestFirst = flags&FlagLongestFirst != 0
+	if f.LongestFirst {
+		f.AfterRank = int64(c.u64())
+		if f.States != MessageInFlight || f.Filter.Kind != FilterAll || f.HasHeader {
+			c.fail(ErrValue)
+		}
+	}
 	return c.done()
 }
 
@@ -126,7 +149,9 @@ type BrowsedMessage struct {
 	Reason   batch.DeadReason // why a MessageDead died; otherwise 0
 	// Error is why the last attempt ended; at most batch.MaxGroupReason bytes.
 	Error string
-	// At is when the message became dead or in flight, in Unix microseconds; 0 in other states.
+	// At is when the message became dead, or when its consumer was allowed to start it, in Unix microseconds.
+	// It is 0 in other states, and for a message that is only prefetched. A broker without
+	// [FeatureLongestFirst] sends 0 for every message in flight.
 	At         int64
 	AppendTime int64
 	Generation uint64
@@ -135,6 +160,14 @@ type BrowsedMessage struct {
 	Key, Value []byte
 	// Headers is the record's encoded header section (see batch.ParseHeaders), or empty.
 	Headers []byte
+}
+
+// StartRank returns At, or the highest value if that is 0, so that prefetched messages follow the started ones.
+func (m *BrowsedMessage) StartRank() int64 {
+	if m.At == 0 {
+		return math.MaxInt64
+	}
+	return m.At
 }
 
 // Parts of a browsed message that may be missing.
@@ -208,10 +241,11 @@ func (c *cursor) browsed() BrowsedMessage {
 type Browsed struct {
 	Shard      uint32
 	Generation uint64
-	// More reports that further messages may exist. Continue after the offset Next.
+	// More reports that further messages may exist. Continue after the offset Next. With
+	// [Browse.LongestFirst], continue after the last message, which then exists.
 	More bool
 	Next uint64
-	// Messages holds at most MaxBrowse messages in offset order. After Parse, they alias the body.
+	// Messages holds at most MaxBrowse messages in the requested order. After Parse, they alias the body.
 	Messages []BrowsedMessage
 }
 

@@ -110,6 +110,8 @@ const (
 	FeatureCredit Features = 1 << 53
 	// FeatureStrictStarts: FlagStrictStarts of Consume.
 	FeatureStrictStarts Features = 1 << 55
+	// FeatureLongestFirst: FlagLongestFirst of Browse, and [BrowsedMessage.At] for a message in flight.
+	FeatureLongestFirst Features = 1 << 56
 	// FeatureRouteChanges: the broker may send RouteChanges.
 	FeatureRouteChanges Features = 1 << 57
 	// FeatureCapacity: FlagCapacity of Flow. The broker may send Messages with FlagThrottled.

@@ -87,6 +87,8 @@ const (
 	FlagCounted uint8 = 1 << 2
 	// FlagHeader of Browse: a header that the messages must have follows the fixed part.
 	FlagHeader uint8 = 1 << 0
+	// FlagLongestFirst of Browse: the start time after which to continue ends the body.
+	FlagLongestFirst uint8 = 1 << 1
 	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
 	FlagShard uint8 = 1 << 0
 	// FlagCommand of CursorDelete: the body ends with the request's id.
@@ -127,7 +129,7 @@ func (t Type) flags() uint8 {
 	case TypeGroupInfos:
 		return FlagUnmatched | FlagDropped | FlagCounted
 	case TypeBrowse:
-		return FlagHeader
+		return FlagHeader | FlagLongestFirst
 	case TypeCursorList:
 		return FlagShard
 	case TypeCursorDelete:

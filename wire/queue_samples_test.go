@@ -137,6 +137,10 @@ func queueSamples(log batch.LogID) []sample {
 			Log: log, Shard: 1, Group: "workers", States: MessageReady | MessageDead, HasAfter: true, After: 500, Limit: MaxBrowse,
 			Filter: Filter{FilterPrefix, "mail/"}, HasHeader: true, Header: "kind", HeaderValue: []byte("invoice"),
 		}},
+		{"browse_longest_first", 29, &Browse{
+			Log: log, Shard: 1, Group: "workers", States: MessageInFlight, HasAfter: true, After: 500, Limit: 25,
+			LongestFirst: true, AfterRank: 1_700_000_000_000_000,
+		}},
 		{"browse_records", 29, &Browse{Log: log, Shard: 1, States: MessageRecord, Limit: 1}},
 		{"browsed", 29, &Browsed{Shard: 1, Generation: 7, More: true, Next: 511, Messages: []BrowsedMessage{
 			{

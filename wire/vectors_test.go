@@ -402,6 +402,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeCursorDelete, FlagCommand, "id"},
 		{TypeBrowse, FlagHeader, "header"},
 		{TypeBrowse, FlagHeader, "header_value"},
+		{TypeBrowse, FlagLongestFirst, "after_rank"},
 	} {
 		if x.typ == t && flags&x.flag == 0 {
 			delete(body, x.field)
@@ -409,7 +410,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	}
 	for _, said := range []string{ // the flags already give these
 		"slice", "offer", "prefetched", "on_demand", "has_start_window", "has_settings", "has_header", "has_shard", "has_earliest", "counted",
-		"has_credit",
+		"has_credit", "longest_first",
 		"strict_starts", "has_capacity", "throttled",
 	} {
 		delete(body, said)

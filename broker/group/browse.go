@@ -31,6 +31,7 @@ type Standing struct {
 	Offset   uint64
 	Sequence uint64 // batch that it was relocated to, or 0
 	Parked   bool   // the group's due time overrides the record's delay
+	Started  int64  // when its consumer was allowed to start it (us), or 0
 	MessageState
 }
 
@@ -49,12 +50,23 @@ func (v *View) Standings(name string, from uint64, states States, limit int) (li
 	next = from
 	for _, o := range offsets {
 		next = o + 1
-		if st, _ := v.StateOf(name, o); states.Has(st.State) {
-			_, parked := g.parked[o]
-			list = append(list, Standing{Offset: o, Sequence: v.s.env.log.placeOf(o), Parked: parked, MessageState: st})
+		if st := v.standing(g, o); states.Has(st.State) {
+			list = append(list, st)
 		}
 	}
 	return list, next, more
+}
+
+func (v *View) standing(g *Group, offset uint64) Standing {
+	st := Standing{Offset: offset, Sequence: v.s.env.log.placeOf(offset)}
+	st.MessageState, _ = v.StateOf(g.name, offset)
+	_, st.Parked = g.parked[offset]
+	if st.State == StateInFlight {
+		if c := g.work.claims.byOffset.find(offset); !c.awaitsStart() {
+			st.Started = c.started
+		}
+	}
+	return st
 }
 
 // candidates returns the lowest offsets that may be in one of the states. It returns more than

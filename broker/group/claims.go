@@ -22,6 +22,7 @@ type claim struct {
 	to         *Consumer
 	deliveryID uint64
 	deadline   int64
+	started    int64 // when the consumer was allowed to start the message; meaningless while awaitsStart
 	at         int64 // when the message became ready
 	appended   int64 // append time of the record
 	expires    int64
@@ -127,7 +128,7 @@ func (t *claimTable) add(out []Handed, to *Consumer, it *item) []Handed {
 	deadline := g.env.asOf + g.ackWaitFor(to)
 	t.set(it.offset, claim{
 		to: to, deliveryID: g.deliveryID, deadline: deadline, at: it.at, appended: it.appended, expires: it.expires,
-		key: it.key, attempts: attempts, level: it.level, parked: it.parked, prefetched: prefetched,
+		key: it.key, attempts: attempts, level: it.level, parked: it.parked, prefetched: prefetched, started: g.env.asOf,
 	})
 	to.out++
 	if g.throttle != nil {

@@ -5,7 +5,7 @@ package group
 import "margay.dev/wire/batch"
 
 // delayIndex knows which messages of the log are not yet due, so that a group is counted without loading its
-// messages. All groups share it. It affects only figures, never a delivery.
+// messages. All groups share it. It affects only figures and listings, never a delivery.
 //
 // c.covered is the range of offsets examined so far. c.runs lists delayed messages, as runs of
 // consecutive offsets that are due at the same time.

@@ -226,6 +226,9 @@ func (g *Group) extend(x *Extension) ([]Failed, *code.Error) {
 			if g.env.asOf+span < c.deadline {
 				g.env.dirty = true // the next turn schedules the earlier expiry
 			}
+			if c.awaitsStart() { // later extensions must not hide how long the message has run
+				c.started = g.env.asOf
+			}
 			c.extended = true
 			c.deadline = g.env.asOf + span
 			c.offered, c.prefetched = false, false // the consumer may start the message from now on

@@ -71,13 +71,18 @@ func (l *lane) recordGroupCommand(f *wire.GroupCommand) audit.Finish {
 		action = audit.ResetGroup
 	case wire.GroupDiscard:
 		action, detail = audit.DiscardDeadLetters, "offsets="+offsetsText(f.Offsets)
+	case wire.GroupCancel:
+		action, detail = audit.CancelMessage, "offsets="+offsetsText(f.Offsets)
+		if f.Group == "" { // in every group
+			return l.record(f.Log, onShard(action, f.Shard, detail))
+		}
 	case wire.GroupUpdate:
 		action, detail = audit.UpdateGroup, settingsText(&f.Settings, f.Keep)
 	case wire.GroupPause:
 		action = audit.PauseGroup
 	case wire.GroupResume:
 		action = audit.ResumeGroup
-	case wire.GroupCreate, wire.GroupRedrive, wire.GroupCancel, wire.GroupReschedule:
+	case wire.GroupCreate, wire.GroupRedrive, wire.GroupReschedule:
 		return func(error) {}
 	}
 	return l.record(f.Log, onShard(action, f.Shard, detail), "groups", f.Group)

@@ -299,6 +299,7 @@ const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupC
 	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
 	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
 	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
+	wire.FeatureLongestFirst |
 	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePartialUpdates |
 	wire.FeatureThrottles |
 	wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCapacity | wire.FeatureCredit | wire.FeatureRouteChanges

@@ -46,6 +46,7 @@ type browser struct {
 
 	finder  finder
 	at      uint64 // sequence of the batch that records is reading, or 0
+	sought  uint64 // offset of the record that was read last
 	records batch.Reader
 	rec     batch.Record
 	// broken is set if the batch cannot be decompressed. It then replaces records, and rec has only metadata.
@@ -62,6 +63,9 @@ func Browse(ctx context.Context, s Shard, f *wire.Browse) (*wire.Browsed, error)
 	if pooled, ok := s.(interface{ SearchJob() *historypool.Job }); ok {
 		b.job = pooled.SearchJob()
 		defer b.job.End()
+	}
+	if f.LongestFirst {
+		return b.longestFirst(ctx)
 	}
 	from := uint64(0)
 	if f.HasAfter {
@@ -107,34 +111,56 @@ func (b *browser) states() (set group.States) {
 	return set
 }
 
+// standings returns the next messages that may be in the requested states.
+func (b *browser) standings(v *group.View, from uint64) (list []group.Standing, next uint64, more bool) {
+	if b.f.States == wire.MessageReady || b.f.States == wire.MessageDelayed {
+		return v.Waiting(b.f.Group, from, b.f.States == wire.MessageDelayed, browsePage)
+	}
+	return v.Standings(b.f.Group, from, b.states(), browsePage)
+}
+
+// choose calls pick on the shard's loop, and prepares the finder for the messages that it returns.
+func (b *browser) choose(ctx context.Context, pick func(*group.View) []group.Standing) ([]group.Standing, error) {
+	var (
+		list  []group.Standing
+		found bool
+	)
+	b.job.End() // inspect waits for a commit
+	err := inspect(ctx, b.s, func(v *group.View) {
+		if found = v.Has(b.f.Group); !found {
+			return
+		}
+		list = pick(v)
+		b.deadExpired = v.DeadLettersExpired(b.f.Group)
+		b.selects = v.Selector(b.f.Group)
+		b.finder.list = make([]location, len(list))
+		for i := range list {
+			b.finder.list[i].offset = list[i].Offset
+		}
+		locate(v, b.finder.list)
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !found:
+		return nil, code.New(code.NotFound, "the log has no group %q", b.f.Group)
+	}
+	return list, nil
+}
+
 // group adds the matching messages of a group.
 func (b *browser) group(ctx context.Context, from uint64) error {
-	states := b.states()
 	for {
 		var (
-			list  []group.Standing
-			next  uint64
-			more  bool
-			found bool
+			next uint64
+			more bool
 		)
-		b.job.End() // inspect waits for a commit
-		err := inspect(ctx, b.s, func(v *group.View) {
-			if found = v.Has(b.f.Group); found {
-				list, next, more = v.Standings(b.f.Group, from, states, browsePage)
-				b.deadExpired = v.DeadLettersExpired(b.f.Group)
-				b.selects = v.Selector(b.f.Group)
-				b.finder.list = make([]location, len(list))
-				for i := range list {
-					b.finder.list[i].offset = list[i].Offset
-				}
-				locate(v, b.finder.list)
-			}
+		list, err := b.choose(ctx, func(v *group.View) (list []group.Standing) {
+			list, next, more = b.standings(v, from)
+			return list
 		})
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case !found:
-			return code.New(code.NotFound, "the log has no group %q", b.f.Group)
 		}
 		stopped, err := b.eachFound(ctx, func(i int) bool { return b.message(&list[i]) })
 		if stopped || err != nil {
@@ -193,7 +219,7 @@ func (b *browser) message(st *group.Standing) (full bool) {
 	case group.StateDelayed:
 		m.State, m.Due = wire.MessageDelayed, st.Due
 	case group.StateInFlight:
-		m.State, m.Due = wire.MessageInFlight, st.Deadline
+		m.State, m.Due, m.At = wire.MessageInFlight, st.Deadline, st.Started
 	case group.StateDead:
 		m.State, m.Reason, m.At = wire.MessageDead, st.Dead.Reason, st.Dead.At
 	case group.StateSettled: // never requested
@@ -208,10 +234,10 @@ func (b *browser) message(st *group.Standing) (full bool) {
 	return b.add(&m)
 }
 
-// seek reads the record at offset into b.rec. Offsets within a batch must be requested in order,
-// unless the batch holds relocated records.
+// seek reads the record at offset into b.rec. It is fastest if the offsets within a batch are
+// requested in order.
 func (b *browser) seek(x *host.Shared, offset uint64) error {
-	if at := x.Sequence(); b.at != at || x.IsCarried() {
+	if at := x.Sequence(); b.at != at || x.IsCarried() || offset <= b.sought {
 		if b.at != at {
 			b.read += len(x.Batch)
 			b.job.Count(len(x.Batch))
@@ -219,6 +245,7 @@ func (b *browser) seek(x *host.Shared, offset uint64) error {
 		b.at, b.broken = at, nil
 		b.records.Reset(x.Batch)
 	}
+	b.sought = offset
 	for b.broken == nil {
 		ok, err := b.records.Next(&b.rec)
 		switch {

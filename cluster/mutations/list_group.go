@@ -67,6 +67,24 @@ func groupRules() []mutation {
 			caught: by("broker/queue", "TestListingWaitsForTheIndexOfRelocatedMessages"),
 		},
 		{
+			name: "restart-the-running-time-at-each-extension",
+			why:  "A hung job whose worker extends its claim would look as if it had just started.",
+			file: settle,
+			old:  "if c.awaitsStart() { // later extensions",
+			new:  "if true { // later extensions",
+
+			caught: by("gateway/internal/httpapi", "TestJobsInFlightComeLongestFirstAcrossShards"),
+		},
+		{
+			name: "list-a-state-without-the-delay-index",
+			why:  "A page of delayed jobs would read every ready job before them.",
+			file: "broker/queue/browse.go",
+			old:  "if b.f.States == wire.MessageReady || b.f.States == wire.MessageDelayed {",
+			new:  "if false {",
+
+			caught: by("broker/queue", "TestPageOfAStateReadsLittleBesideAMillionMessages"),
+		},
+		{
 			name: "list-without-following-a-relocation",
 			why:  "A listing would omit a message that compaction relocates while it is read.",
 			file: "broker/queue/browse.go",

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -94,6 +95,7 @@ func (r *request) noteGroup(readers LogReaders, name string) {
 
 type auditInput struct {
 	PageInput
+	Order  string    `query:"order" enum:"oldest,newest" default:"oldest" doc:"Which entries come first, by id"`
 	After  uint64    `query:"after" doc:"Return only entries with a greater id"`
 	Since  time.Time `query:"since" doc:"Return only entries from this time or later"`
 	Actor  string    `query:"actor" doc:"Return only the entries of this caller: tenant/name, or a name in any tenant"`
@@ -105,19 +107,23 @@ func (a *API) registerAudit() {
 	const tag, retention = "audit", "/v1/audit/retention"
 	t := a.cfg.Tenancy
 	list := func(ctx context.Context, in *auditInput) (*payload[control.Page[control.AuditEntry]], error) {
-		after, err := strconv.ParseUint(cmp.Or(in.Cursor, "0"), 10, 64)
+		cursor, err := strconv.ParseUint(cmp.Or(in.Cursor, "0"), 10, 64)
 		if err != nil {
 			return nil, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 		}
-		filter := control.AuditFilter{After: max(after, in.After), Since: in.Since, Actor: in.Actor, Action: in.Action, Log: in.Log}
+		filter := control.AuditFilter{After: in.After, Since: in.Since, Actor: in.Actor, Action: in.Action, Log: in.Log}
+		if in.Order == "newest" {
+			return respond(t.NewestAudit(ctx, of(ctx).param("tenant"), filter, cmp.Or(cursor, math.MaxUint64), in.Limit))
+		}
+		filter.After = max(filter.After, cursor)
 		return respond(t.Audit(ctx, of(ctx).param("tenant"), filter, in.Limit))
 	}
 	serve(a, route{
-		id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List the audit log, oldest first",
+		id: "list-audit", method: http.MethodGet, path: "/v1/audit", tag: tag, summary: "List the audit log",
 	}, list)
 	serve(a, route{
 		id: "list-tenant-audit", method: http.MethodGet, path: tenantPath + "/audit", tag: tag, needs: onTenant(),
-		summary: "List a tenant's audit log, oldest first",
+		summary: "List a tenant's audit log",
 	}, list)
 	serve(a, route{
 		id: "get-audit-retention", method: http.MethodGet, path: retention, tag: tag, summary: "Get the audit log's retention",

@@ -1046,7 +1046,8 @@ FRAMES = {
     76: (
         "browse",
         [("log", "log"), ("shard", "I"), ("group", "name_or_none"), ("states", 31), ("has_after", "bool")]
-        + [("after", "offset", "has_after"), ("limit", "I"), ("filter", "keys"), ("header", "text", 1), ("header_value", "blob", 1)],
+        + [("after", "offset", "has_after"), ("limit", "I"), ("filter", "keys"), ("header", "text", 1), ("header_value", "blob", 1)]
+        + [("after_rank", "q", 2)],
     ),
     77: ("browsed", [("shard", "I"), ("generation", "Q"), ("more", "bool"), ("next", "Q"), ("messages", "messages")]),
     78: ("follow", [("log", "log"), ("stop", "bool")]),
@@ -1357,6 +1358,7 @@ QUEUE_RULES = {
     "browse": lambda f: f["states"]
     and (f["states"] == 16) == (not f["group"])
     and (f["states"] < 16 or f["states"] == 16)
+    and ("after_rank" not in f or (f["states"] == 4 and f["filter"]["kind"] == 0 and "header" not in f))
     and 0 < f["limit"] <= 1000
     and max(len(f.get("header", "").encode()), len(f.get("header_value", "")) // 2) <= LIMITS["header_bytes"],
     "browsed": lambda f: len(f["messages"]) <= 1000,

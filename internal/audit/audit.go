@@ -44,6 +44,7 @@ const (
 	SeekGroup          = "seek-group"
 	ResetGroup         = "reset-group"
 	DiscardDeadLetters = "discard-dead-letters"
+	CancelMessage      = "cancel-message"
 
 	DeleteKafkaGroup   = "delete-kafka-group"
 	DeleteKafkaOffsets = "delete-kafka-offsets"

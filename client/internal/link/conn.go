@@ -362,7 +362,7 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState |
 	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureScattered | wire.FeatureGrowth | wire.FeatureStagedTimes |
 	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss | wire.FeatureWaiting | wire.FeatureGroupFilters |
-	wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
+	wire.FeatureLongestFirst | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
 	wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch | wire.FeatureResponseLimits |
 	wire.FeatureStrictStarts | wire.FeatureCapacity | wire.FeatureRouteChanges | wire.FeatureThrottles |
 	wire.FeatureStarts | wire.FeaturePartialUpdates | wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit

@@ -172,6 +172,13 @@ func auditCases() map[string]auditCase {
 		"GroupSeek": onGroup("seek-group", "to=latest", func(c auditCaller, g *client.Group) error {
 			return g.Seek(within(c.t), client.PlaceLatest())
 		}),
+		"GroupCancel": native("cancel-message", "offsets=", func(c auditCaller, n *client.Client) error {
+			_, err := n.Queue(c.name+"q").Cancel(within(c.t), c.waitingMessage())
+			return err
+		}),
+		"cancel-message": {action: "cancel-message", detail: "offsets=0", send: func(c auditCaller) {
+			c.rest(fmt.Sprintf("POST %s/queues/%sq/messages/%s/cancel?group=g", namespacePath, c.name, c.waitingMessage()), "")
+		}},
 		"GroupDiscard": onGroup("discard-dead-letters", "offsets=all", func(c auditCaller, g *client.Group) error {
 			_, err := g.Discard(within(c.t))
 			return err
@@ -281,6 +288,13 @@ func (c auditCaller) createLogs() {
 	must(c.t, queue.Group("g").Ensure(ctx, client.GroupConfig{}))
 	succeed(queue.Push(ctx, client.Record{Value: []byte("v")}))
 	succeed(queue.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour}))
+}
+
+// waitingMessage returns the message that createLogs has pushed.
+func (c auditCaller) waitingMessage() client.MessageID {
+	found, err := c.admin.Queue(c.name+"q").Peek(within(c.t), 1)
+	must(c.t, err)
+	return found[0].ID()
 }
 
 func (c auditCaller) native() *client.Client {

@@ -178,7 +178,23 @@ func (s *Service) Flush(ctx context.Context) error {
 
 // Audit returns up to limit entries that the filter selects. If tenant is set, it returns only that
 // tenant's, without the identity of callers from outside it.
-func (s *Service) Audit(ctx context.Context, tenant string, filter control.AuditFilter, limit int) (p control.Page[control.AuditEntry], err error) {
+func (s *Service) Audit(ctx context.Context, tenant string, filter control.AuditFilter, limit int) (control.Page[control.AuditEntry], error) {
+	return s.auditPage(ctx, tenant, filter, (*store.State).AuditEntries, filter.After, limit)
+}
+
+// NewestAudit is like [Service.Audit], newest first. The entries have an ID below before.
+func (s *Service) NewestAudit(
+	ctx context.Context, tenant string, filter control.AuditFilter, before uint64, limit int,
+) (control.Page[control.AuditEntry], error) {
+	return s.auditPage(ctx, tenant, filter, (*store.State).NewestAuditEntries, before, limit)
+}
+
+// auditOrder returns up to limit matching entries that follow an ID in its order.
+type auditOrder func(st *store.State, id uint64, limit int, match func(*control.AuditEntry) bool) []control.AuditEntry
+
+func (s *Service) auditPage(
+	ctx context.Context, tenant string, filter control.AuditFilter, list auditOrder, id uint64, limit int,
+) (p control.Page[control.AuditEntry], err error) {
 	if err := s.Store.Refresh(ctx); err != nil { // do not queue behind a flush to a frozen database
 		return p, err
 	}
@@ -186,7 +202,7 @@ func (s *Service) Audit(ctx context.Context, tenant string, filter control.Audit
 	err = s.Store.View(ctx, func(st *store.State) error {
 		oldest := s.Wall().Add(-time.Duration(st.AuditRetention().MaxAge))
 		created := st.Tenants.Of("")[tenant].CreatedAt // an earlier tenant may have had the name
-		p.Items = st.AuditEntries(filter.After, limit+1, func(e *control.AuditEntry) bool {
+		p.Items = list(st, id, limit+1, func(e *control.AuditEntry) bool {
 			if e.Time.Before(oldest) || tenant != "" && (e.Tenant != tenant || e.Time.Before(created)) {
 				return false
 			}

@@ -15,7 +15,7 @@ import (
 const (
 	// features names what not all releases have. The gateway's reference defines each. Never remove one.
 	features = "sequences,jobs,schedules,fences,expiry,commands,at,ids,purge,ensure,all-schedules,dedup-key,calls," +
-		"error-replies,reply-within,unbegun,keep-alive,starts,patch,initial-ttl,strict-starts,throttles"
+		"error-replies,reply-within,unbegun,keep-alive,starts,patch,initial-ttl,strict-starts,throttles,job-list"
 )
 
 type featureList struct {

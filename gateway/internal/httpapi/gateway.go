@@ -156,6 +156,7 @@ func newGateway(cfg Config, trust *tls.Config) *Gateway {
 	g.registerValues()
 	g.registerKeys()
 	g.registerQueues()
+	g.registerJobList()
 	g.registerKeepAlive()
 	g.registerReplies()
 	g.registerFeatures()

@@ -111,7 +111,8 @@ func (a *app) queuePeekCommand() *cobra.Command {
 		Use:   "peek QUEUE",
 		Short: "Show the first messages of a queue without consuming them",
 		Long: `Show the first messages of a queue, shard by shard. With --group, show that group's unsettled
-messages and their states. Consumers are not affected.
+messages and their states. A message in flight shows its consumer, and for how long it has run.
+Consumers are not affected.
 
 Text output shows SHARD/OFFSET, the key, the value and the state. Raw output is the value and a
 newline. JSON output is one object per message.`,
@@ -251,6 +252,10 @@ func queuedWords(m *client.QueueRecord) string {
 		words = append(words, "in flight")
 		if m.Consumer != "" {
 			words[0] += " at " + output.Show([]byte(m.Consumer))
+		}
+		if !m.Since.IsZero() { // the broker's clock may be ahead
+			running := max(time.Since(m.Since), 0).Truncate(time.Second)
+			words = append(words, "running for "+control.Duration(running).String())
 		}
 	case client.Dead:
 		return letterWords(m)
