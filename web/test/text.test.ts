@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { KeyFilter } from "../src/api/types";
 import { indentJSON } from "../src/text/bytes";
+import { elapsed } from "../src/text/elapsed";
 import { formatParts, hasParts, parseParts } from "../src/text/filters";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
@@ -83,4 +84,11 @@ test("finds the latest period of growth", () => {
     latestGrowth({ end: new Date(1e6).toISOString(), step_seconds: 100, series: { dead } }, "dead");
   assert.equal(growth(5, null, 5, 0), undefined);
   assert.deepEqual(growth(0, 1, 1, 1, 1, 2, null, 9, 9), { from: 700, to: 900 });
+});
+
+test("formats a running time in its two largest units", () => {
+  const after = (seconds: number) =>
+    elapsed(new Date(0).toISOString(), new Date(seconds * 1000).toISOString());
+  const texts = [-1, 59.9, 60, 3599, 3600, 90_000].map(after);
+  assert.deepEqual(texts, ["0s", "59s", "1m 0s", "59m 59s", "1h 0m", "1d 1h"]);
 });

@@ -72,7 +72,7 @@ func testJobsInFlightComeLongestFirstAcrossShards(t *testing.T) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	f.want(204, first.do("extend"), "") // a hung worker goes on extending its claim
+	f.want(200, first.do("extend"), "") // a hung worker goes on extending its claim
 
 	odd := slices.DeleteFunc(slices.Clone(waiting), func(j job) bool { return !strings.HasPrefix(*j.Key, "1/") })
 	for _, limit := range []string{"1", "5", "1000"} {
@@ -117,7 +117,7 @@ func testJobsThatStartTogetherAreListedOnce(t *testing.T) {
 	time.Sleep(10 * time.Millisecond)
 	before := time.Now()
 	last := held[slices.IndexFunc(held, func(m message) bool { return *m.Key == *all[19].Key })]
-	f.want(204, last.do("extend"), "")
+	f.want(200, last.do("extend"), "")
 	if got := f.jobs("state=in_flight&key=" + *last.Key)[0]; got.Prefetched || got.Since.Before(before.Add(-5*time.Millisecond)) {
 		t.Errorf("extended at %v: %+v", before, got)
 	}
@@ -154,9 +154,11 @@ func testJobsAreSelectedByStateKeyAndError(t *testing.T) {
 	if got := f.jobs("state=dead&key=eu/2&values=false")[0]; got.Value != nil || got.Reason != "rejected" || got.Error != "timeout" || got.Since.IsZero() {
 		t.Errorf("without its value: %+v", got)
 	}
-	for _, query := range []string{"", "state=settled", "state=dead&key=", "state=dead&key=a&prefix=b", "state=dead&cursor=x", "state=dead&pattern=%23/a"} {
+	for _, query := range []string{"state=dead&key=", "state=dead&key=a&prefix=b", "state=dead&cursor=x", "state=dead&pattern=%23/a"} {
 		f.want(400, jobList+query, "")
 	}
+	f.want(422, jobList, "")
+	f.want(422, jobList+"state=settled", "")
 	f.want(404, "GET /queues/q/groups/other/jobs?state=in_flight", "")
 	f.key("worker", "consume:default/q").want(200, jobList+"state=dead", "")
 	for name, grant := range map[string]string{"producer": "publish:default/q", "manager": "manage:default/q", "partial": "consume:default/q:eu/#"} {

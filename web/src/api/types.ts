@@ -379,14 +379,6 @@ export interface Group {
 }
 
 /** Its key, value and header values are always in base64. */
-export interface DeadLetter extends Content {
-  id: string;
-  since: string;
-  attempts: number;
-  reason: string;
-  error?: string;
-}
-
 export interface Grant {
   actions: string[];
   resource: string;

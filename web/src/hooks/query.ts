@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { request, withQuery } from "../api/client";
 import { isPermanent, toError } from "../api/http";
 import type { Page } from "../api/types";
@@ -74,6 +74,8 @@ export interface Pager {
 export function usePager(listing: string): Pager {
   const [state, setState] = useState({ listing, cursors: [] as string[] });
   const cursors = state.listing === listing ? state.cursors : [];
+  // Otherwise removing a filter would return to the page that was open before it.
+  useLayoutEffect(() => setState({ listing, cursors: [] }), [listing]);
   return {
     cursor: cursors.at(-1),
     index: cursors.length,

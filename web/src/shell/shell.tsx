@@ -18,6 +18,7 @@ import { LogPage } from "../pages/logs/log";
 import { SchedulesPage } from "../pages/queues/all-schedules";
 import { SchemasPage } from "../pages/schemas/schemas";
 import { AccessPage } from "../pages/tenants/access";
+import { AuditPage } from "../pages/tenants/audit";
 import { TenantPage, TenantsPage } from "../pages/tenants/tenants";
 import { DialogHost } from "../ui/dialog";
 import { Alert, Empty, Toast } from "../ui/feedback";
@@ -44,6 +45,7 @@ function Page({ path, caller, status }: { path: string[]; caller: Caller; status
     );
   }
   if (section === "connections" && caller.admin) return <ConnectionsPage caller={caller} />;
+  if (section === "audit") return <AuditPage caller={caller} />;
   if (section === "schedules") return <SchedulesPage />;
   if (section === "schemas") return <SchemasPage caller={caller} />;
   if (section === "consumers") {

@@ -14,6 +14,7 @@ import {
   LogOut,
   Menu,
   Radio,
+  ScrollText,
   Server,
   Users,
 } from "lucide-preact";
@@ -73,6 +74,7 @@ export function Sidebar({
         <hr />
         {caller.admin &&
           link("tenants", caller.operator ? "Tenants and keys" : "Keys and roles", KeyRound)}
+        {caller.admin && link("audit", "Audit log", ScrollText)}
         <a href="/docs">
           <BookOpen />
           API reference

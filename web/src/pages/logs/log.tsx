@@ -13,8 +13,8 @@ import { PutKey } from "../caches/edit";
 import { Changes, Keys } from "../caches/keys";
 import { LogShards } from "../cluster/shards";
 import { StuckInLog, StuckNotice, useStuckConsumers } from "../consumers/stuck";
+import { Jobs } from "../jobs/jobs";
 import { FindReply, SendCall } from "../queues/calls";
-import { DeadLetters } from "../queues/deadletters";
 import { Groups } from "../queues/groups";
 import { Schedules } from "../queues/schedules";
 import { Activity } from "../streams/activity";
@@ -31,7 +31,8 @@ function dataTabs(log: Log): TabSet {
   };
   const groups = {
     groups: may(log, "consume", "manage") && <Groups log={log} />,
-    "dead-letters": may(log, "consume") && <DeadLetters log={log} />,
+    jobs: may(log, "consume") && <Jobs log={log} />,
+    "dead-letters": may(log, "consume") && <Jobs log={log} only="dead" />,
   };
   switch (log.preset) {
     case "stream":

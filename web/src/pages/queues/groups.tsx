@@ -30,6 +30,7 @@ import { KafkaGroups } from "../consumers/lag";
 import { CreateGroup, EditGroup } from "../consumers/settings";
 import { useStuck } from "../consumers/stuck";
 import { ThrottleCard } from "../consumers/throttle";
+import { linkToJobs } from "../jobs/link";
 
 export function NoGroups({ log }: { log: Log }) {
   return (
@@ -118,6 +119,7 @@ export function Groups({ log }: { log: Log }) {
 }
 
 function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
+  const jobs = linkToJobs(log);
   const listing = useSlices(query);
   const groups = query.data?.items ?? [];
   const stuck = useStuck("group");
@@ -152,13 +154,24 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
                 </div>
               ),
             },
-            { title: "Ready", kind: "number", cell: (g) => counted(g, g.ready) },
-            { title: "In flight", kind: "number", cell: (g) => count(g.in_flight) },
-            { title: "Delayed", kind: "number", minor: true, cell: (g) => counted(g, g.delayed) },
+            { title: "Ready", kind: "number", cell: jobs("ready", (g) => counted(g, g.ready)) },
+            {
+              title: "In flight",
+              kind: "number",
+              cell: jobs("in_flight", (g) => count(g.in_flight)),
+            },
+            {
+              title: "Delayed",
+              kind: "number",
+              minor: true,
+              cell: jobs("delayed", (g) => counted(g, g.delayed)),
+            },
             {
               title: "Dead",
               kind: "number",
-              cell: (g) => <span class={g.dead ? "chip bad" : ""}>{count(g.dead)}</span>,
+              cell: jobs("dead", (g) => (
+                <span class={g.dead ? "chip bad" : ""}>{count(g.dead)}</span>
+              )),
             },
             { title: "Acked", kind: "number", minor: true, cell: (g) => count(g.totals.acked) },
             { title: "Oldest", kind: "number", minor: true, cell: (g) => <Ago time={g.oldest} /> },
