@@ -94,6 +94,8 @@ test("sees a subscription's lag fall, and closes its connection", async () => {
   await ui.follow("Consumers");
   const row = ui.rows("All consumers").filter({ hasText: reports });
   await ui.cell(row, /^60\d$/);
+  // The trend shows the control plane's samples, so one must have the lag before it falls.
+  await row.locator(".trend polyline[points^='1,1 ']").waitFor({ state: "attached" });
   const reader = margay.start(`sub ${orders} --durable ${reports}`);
   await ui.cell(row, "0");
   await row.getByRole("img", { name: "falling" }).waitFor();
