@@ -32,6 +32,10 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			if format >= control.FormatTransactions {
 				r.addTransactions()
 			}
+			var bulk *bulkStream
+			if name == "joined" {
+				bulk = r.addBulk()
+			}
 			r.addStandby()
 			r.progress()
 			const holder = "b1"
@@ -43,6 +47,8 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 				r.replace(name, process.Binary(t), flags...)
 			}
 			r.replaceStandby(process.Binary(t))
+			bulk.extend(bulkSegment / 2)
+			bulk.awaitNotes()
 			var holders []string
 			if holdAt(format) != nil {
 				holders = []string{holder}
@@ -62,7 +68,16 @@ func TestReleasedBinaryReturnsUnderLoadWhileTheFormatIsHeld(t *testing.T) {
 			for _, name := range slices.Backward(order) {
 				r.replace(name, *released)
 			}
+			if bulk != nil {
+				// The release starts another segment, so a second upgrade finds an outdated note.
+				bulk.extend(bulkSegment / 2)
+				r.replace(holder, process.Binary(t), holdAt(format)...)
+				lead(t, r.Cluster, holder, []control.LogDocument{bulk.log})
+				bulk.holds()
+				r.replace(holder, *released)
+			}
 			r.check()
+			bulk.holds()
 			returned := siteOf(r.Cluster)
 			returned.released = true
 			kafkaHolds(t, returned, meanwhile, false)
