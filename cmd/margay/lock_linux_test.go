@@ -20,6 +20,9 @@ func TestLockCommand(t *testing.T) {
 		"passes on input and status":     lockPassesOnInputAndStatus,
 		"passes on signals":              lockPassesOnSignals,
 		"ends a command after a loss":    lockEndsACommandAfterALoss,
+		"outlasts a script's program":    lockOutlastsTheProgramOfAScript,
+		"kills a program that lingers":   lockKillsAProgramThatLingers,
+		"gives that program its grace":   lockGivesTheProgramOfAScriptItsGrace,
 		"tells a paused holder":          lockTellsAPausedHolder,
 		"takes its command along":        lockTakesItsCommandAlong,
 		"refuses what it cannot promise": lockRefusesBadInput,
@@ -78,6 +81,40 @@ func lockEndsACommandAfterALoss(t *testing.T, h *home) {
 	h.ok("del", "locks", "loss")
 	if code := p.exit(patience); code != 1 || !strings.Contains(p.out.String(), "got TERM") || !strings.Contains(p.err.String(), "was lost") {
 		t.Errorf("exit %d, want 1, SIGTERM for the command, and a report of the loss", code)
+	}
+}
+
+// slowToStop returns a script whose shell dies of SIGTERM, while the program in its foreground runs onTerm.
+func slowToStop(onTerm string) string {
+	return `sh -c 'trap "` + onTerm + `" TERM; echo $$ started; while :; do sleep 0.05; done'; echo next step`
+}
+
+func lockOutlastsTheProgramOfAScript(t *testing.T, h *home) {
+	p, _ := h.startLocked("script", "30s", slowToStop("sleep 0.5; touch finished; exit"))
+	p.signal(syscall.SIGTERM)
+	if got := h.run("", "lock", "locks", "script", "--", "test", "-e", "finished"); got.code != 0 {
+		t.Errorf("got %+v, want the next holder to start after the program has finished", got)
+	}
+	if code := p.exit(patience); code != 143 {
+		t.Errorf("exit %d, want 143", code)
+	}
+}
+
+func lockKillsAProgramThatLingers(t *testing.T, h *home) {
+	p, pid := h.startLocked("linger", "3s", slowToStop("exec sleep 120"))
+	program, err := strconv.Atoi(pid)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.signal(syscall.SIGTERM)
+	gone(t, program)
+}
+
+func lockGivesTheProgramOfAScriptItsGrace(t *testing.T, h *home) {
+	p, _ := h.startLocked("grace", "20s", slowToStop("sleep 0.1; echo cleaned up; exit"))
+	h.ok("del", "locks", "grace")
+	if code := p.exit(patience); code != 1 || !strings.Contains(p.out.String(), "cleaned up") {
+		t.Errorf("exit %d with the output %q, want 1 and no SIGKILL before the grace period ends", code, p.out.String())
 	}
 }
 

@@ -20,3 +20,10 @@ func passedSignals() []os.Signal {
 func droppedSignals() []os.Signal { return []os.Signal{syscall.SIGTSTP} }
 
 func signalGroup(p *os.Process, s syscall.Signal) error { return syscall.Kill(-p.Pid, s) }
+
+// groupExists reports whether a process remains in the group of a leader that has been waited for.
+func groupExists(leader *os.Process) bool {
+	// As a container's first process, this one inherits the orphans, which count until they are reaped.
+	_, _ = syscall.Wait4(-leader.Pid, nil, syscall.WNOHANG, nil)
+	return signalGroup(leader, 0) == nil
+}

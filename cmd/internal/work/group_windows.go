@@ -17,3 +17,6 @@ func droppedSignals() []os.Signal { return nil }
 
 // signalGroup kills the command at once, because Windows has no SIGTERM. Its children keep running.
 func signalGroup(p *os.Process, _ syscall.Signal) error { return p.Kill() }
+
+// groupExists returns false, because Windows cannot find a command's children.
+func groupExists(*os.Process) bool { return false }

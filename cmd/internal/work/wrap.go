@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // CatchSignals starts delivering the signals that [Command.Wrap] passes on.
@@ -33,48 +34,87 @@ func CatchSignals() (signals <-chan os.Signal, stop func()) {
 	}
 }
 
+// groupPoll is the interval at which [endGroup] looks for processes. Only a parent is notified of an exit.
+const groupPoll = 10 * time.Millisecond
+
 // Wrap runs the command in place of this process: it gets stdin, which may be nil, and its process
 // group gets the signals. If ctx ends first, the group gets SIGTERM, and SIGKILL after the grace period.
+//
+// A signal ends a shell at once, while the program that the shell was waiting for may still be working.
+// So if a signal kills the command, Wrap waits up to linger for the rest of its group, and then kills that.
+//
 // The status is a shell's: 128 plus the signal's number if that killed the command. Wrap returns an
 // error only if the command cannot be started. It ignores the fields that concern a message.
-func (c *Command) Wrap(ctx context.Context, stdin io.Reader, signals <-chan os.Signal) (status int, err error) {
+func (c *Command) Wrap(ctx context.Context, stdin io.Reader, signals <-chan os.Signal, linger time.Duration) (status int, err error) {
 	// The kernel sends the parent-death signal when the thread that started the command exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	grace := cmp.Or(c.Grace, DefaultGrace)
 	cmd := exec.CommandContext(ctx, c.Argv[0], c.Argv[1:]...) //nolint:gosec // running what the user names is what it is for
 	cmd.Env, cmd.SysProcAttr = c.Env, attributes()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, c.Stdout, c.Stderr
-	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
-	cmd.WaitDelay = cmp.Or(c.Grace, DefaultGrace)
+	cmd.Cancel = nil // supervise sends the signals, because the group can outlive the command
+	cmd.WaitDelay = grace
 	if err := cmd.Start(); err != nil {
 		return 0, fmt.Errorf("start %s: %w", c.Argv[0], err)
 	}
 	defer c.Reaper.watch(cmd.Process.Pid)()
 
-	ended := make(chan struct{})
-	var passing sync.WaitGroup
-	passing.Go(func() { passOn(signals, cmd.Process, ended) })
+	ended, graceOver := make(chan struct{}), make(chan struct{})
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() {
+		defer close(graceOver)
+		supervise(ctx, cmd.Process, signals, grace, ended)
+	})
+	defer supervisor.Wait()
+	defer close(ended)
+
 	_ = cmd.Wait() // ProcessState has the result
-	close(ended)
-	passing.Wait()
-	if ctx.Err() != nil {
-		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
+	status = cmd.ProcessState.ExitCode()
+	s, ok := cmd.ProcessState.Sys().(syscall.WaitStatus)
+	signalled := ok && s.Signaled()
+	if signalled {
+		status = 128 + int(s.Signal())
 	}
-	if s, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && s.Signaled() {
-		return 128 + int(s.Signal()), nil
+	if signalled || ctx.Err() != nil {
+		endGroup(cmd.Process, linger, graceOver)
 	}
-	return cmd.ProcessState.ExitCode(), nil
+	return status, nil
 }
 
-func passOn(signals <-chan os.Signal, to *os.Process, ended <-chan struct{}) {
-	for {
+// supervise passes signals to the group of leader, and sends it SIGTERM if ctx ends. It returns when ended
+// is closed, or the grace period after that SIGTERM is over.
+func supervise(ctx context.Context, leader *os.Process, signals <-chan os.Signal, grace time.Duration, ended <-chan struct{}) {
+	var overdue <-chan time.Time
+	for cancelled := ctx.Done(); ; {
 		select {
 		case <-ended:
 			return
+		case <-overdue:
+			return
+		case <-cancelled:
+			cancelled, overdue = nil, time.After(grace)
+			_ = signalGroup(leader, syscall.SIGTERM) // the group may just have ended
 		case s := <-signals:
 			if number, ok := s.(syscall.Signal); ok {
-				_ = signalGroup(to, number) // the command may just have ended
+				_ = signalGroup(leader, number) // likewise
 			}
 		}
+	}
+}
+
+// endGroup waits for the group of a leader that has ended. It kills the group after linger, or when
+// graceOver is closed.
+func endGroup(leader *os.Process, linger time.Duration, graceOver <-chan struct{}) {
+	limit := time.After(linger)
+	for groupExists(leader) {
+		select {
+		case <-time.After(groupPoll):
+			continue
+		case <-limit:
+		case <-graceOver:
+		}
+		_ = signalGroup(leader, syscall.SIGKILL) // the group may just have ended
+		return
 	}
 }

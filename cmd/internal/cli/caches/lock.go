@@ -52,8 +52,9 @@ Other failures have their usual codes. --timeout limits the connecting, and with
 attempt. Without --no-wait, the wait has no limit and lasts through outages.
 
 SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on, and the lock is held until the
-command has ended. If margay is killed, so is the command's process group. The command inherits
-standard input, output and error. It cannot read from a terminal, and Ctrl-Z has no effect.
+command has ended. If a signal kills the command, the lock is held for the rest of its process group,
+which gets SIGKILL after --ttl. If margay is killed, so is that group. The command inherits standard
+input, output and error. It cannot read from a terminal, and Ctrl-Z has no effect.
 
 The cache must be on disk, with --fsync always and --ack quorum, which are the defaults.`,
 		Example: `  margay lock locks backup --no-wait -- ./backup
@@ -122,7 +123,7 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 		}
 		ran = true
 		c.Env = append(c.Env, "MARGAY_FENCE="+fence.String())
-		return a.wrap(held, c, signals)
+		return a.wrap(held, c, signals, time.Duration(f.ttl))
 	}, options...)
 	if ran {
 		return afterCommand(err)
@@ -138,12 +139,12 @@ func (a *app) catchSignals() (signals <-chan os.Signal, stop func()) {
 }
 
 // wrap runs the command, and returns an [exit.Status] if it fails.
-func (a *app) wrap(ctx context.Context, c *work.Command, signals <-chan os.Signal) error {
+func (a *app) wrap(ctx context.Context, c *work.Command, signals <-chan os.Signal, linger time.Duration) error {
 	var stdin io.Reader
 	if !a.Streams.InTerminal { // in its own process group, a read of the terminal would stop the command
 		stdin = a.Streams.In
 	}
-	status, err := c.Wrap(ctx, stdin, signals)
+	status, err := c.Wrap(ctx, stdin, signals, linger)
 	switch {
 	case err != nil:
 		return &exit.Error{Err: err, Code: exit.Usage, Data: commandNotRun}
