@@ -138,9 +138,7 @@ func (r *relay) schedule(names []string) {
 	for _, name := range names {
 		l := r.logs[name]
 		if l == nil {
-			// The client's default may be a weaker ack, after which a deleted row could be lost.
-			publisher := r.client.Publisher(name, client.WithAck(client.AckDefault), client.WithDeliveryTimeout(deliveryTimeout))
-			l = &logState{name: name, publisher: publisher}
+			l = &logState{name: name, publisher: newPublisher(r.client, name)}
 			r.logs[name] = l
 		}
 		l.listed = now
@@ -149,6 +147,17 @@ func (r *relay) schedule(names []string) {
 			r.ready = append(r.ready, l)
 		}
 	}
+}
+
+func newPublisher(c *client.Client, log string) *client.Publisher {
+	return c.Publisher(log,
+		// The client's default may be a weaker ack, after which a deleted row could be lost.
+		client.WithAck(client.AckDefault),
+		client.WithDeliveryTimeout(deliveryTimeout),
+		// The dedup ids make a repetition safe. With sequences too, a shard would refuse the records that
+		// follow a duplicate. Each repeated row would take a round trip, and the last ones could miss the
+		// dedup window.
+		client.WithoutIdempotence())
 }
 
 func (r *relay) startRounds(ctx context.Context) {

@@ -105,11 +105,35 @@ func (r *round) publish(ctx context.Context, rows []*row) {
 	defer cancel()
 	// Each row would otherwise repeat a failed lookup.
 	_, r.lookupErr = r.publisher.ShardOf(ctx, client.Record{Key: []byte{}})
+	// Each shard has its own window, so that one that is down does not hold up the others.
+	shards := r.byShard(ctx, chains)
+	var senders sync.WaitGroup
+	for _, chains := range shards {
+		senders.Go(func() { r.publishChains(ctx, chains, newWindow(initialWindow/len(shards))) })
+	}
+	senders.Wait()
+}
+
+// byShard groups chains by their shard, in order.
+func (r *round) byShard(ctx context.Context, chains [][]*row) map[uint32][][]*row {
+	if r.lookupErr != nil {
+		return map[uint32][][]*row{0: chains}
+	}
+	shards := map[uint32][][]*row{}
+	for _, chain := range chains {
+		shard, _ := r.publisher.ShardOf(ctx, chain[0].record) // a wrong shard costs only speed
+		shards[shard] = append(shards[shard], chain)
+	}
+	return shards
+}
+
+func (r *round) publishChains(ctx context.Context, chains [][]*row, w *window) {
 	var followers sync.WaitGroup
 	for _, chain := range chains {
 		// The first rows start on this goroutine, so that unrelated rows usually keep their order too.
+		w.reserve(chain[0])
 		first := r.start(ctx, chain[0])
-		followers.Go(func() { r.follow(ctx, chain, first) })
+		followers.Go(func() { r.follow(ctx, chain, first, w) })
 	}
 	followers.Wait()
 }
@@ -135,15 +159,17 @@ func chainsOf(rows []*row) (chains [][]*row) {
 }
 
 // follow publishes a chain's rows one at a time. pending is the result of starting the first one.
-func (r *round) follow(ctx context.Context, chain []*row, pending *client.Future) {
+func (r *round) follow(ctx context.Context, chain []*row, pending *client.Future, w *window) {
 	for i, row := range chain {
 		if i > 0 {
+			w.reserve(row)
 			pending = r.start(ctx, row)
 		}
 		if pending != nil {
 			_, err := pending.Wait(ctx)
 			row.conclude(err)
 		}
+		w.release(row)
 		if row.state == waiting { // the key's later rows would overtake this one
 			return
 		}
@@ -159,7 +185,7 @@ func (r *round) start(ctx context.Context, row *row) *client.Future {
 		row.state = expired
 	case r.lookupErr != nil:
 		row.conclude(r.lookupErr)
-	case now.After(r.startBy) || r.stopping():
+	case now.After(r.startBy) || ctx.Err() != nil || r.stopping():
 		// The row waits for the next round. A relay that was frozen may have lost its lock by now.
 	default:
 		return new(r.publisher.PublishAsync(ctx, rec))

@@ -32,6 +32,7 @@ type row struct {
 	err   error // why the row was rejected, or why it still waits; nil if it was not tried
 
 	record client.Record
+	size   int // bytes of the record's contents
 	// due and expiry are on this process's monotonic clock. Each is zero if the row has none.
 	due, expiry time.Time
 }
@@ -67,6 +68,7 @@ func (c *columns) row(arrived time.Time) *row {
 		Key: bytesOrNil(c.key), Value: bytesOrNil(c.value), Headers: headers, Priority: uint8(c.priority),
 		DedupID: c.dedupID, Timestamp: time.UnixMicro(micros(c.created)),
 	}
+	r.size = int(c.size.Int64)
 	if c.notBefore > c.now {
 		r.due = arrived.Add(c.until(c.notBefore))
 	}
