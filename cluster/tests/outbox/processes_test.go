@@ -204,6 +204,22 @@ func TestRelayFrozenInALargeReadLosesItsLock(t *testing.T) {
 	r.expectCount("true", 0)
 }
 
+func TestInterruptedCommandDoesNotBlameTheDatabase(t *testing.T) {
+	binary := process.Binary(t)
+	r := newRig(t)
+	r.insert(outbox.Message{Log: "missing"})
+	cmd := exec.CommandContext(await.Within(t), binary, "outbox", "relay", "--once", "--context", r.node.ContextFile(), "--postgres", r.url)
+	output := &relay{}
+	cmd.Stderr = output
+	must(t, cmd.Start())
+	await.True(t, "the row's failure", func() bool { return output.logged("not_found") > 0 })
+	must(t, cmd.Process.Signal(os.Interrupt))
+	_ = cmd.Wait() // ProcessState has the result
+	if code := cmd.ProcessState.ExitCode(); code != 1 || output.logged("rows may still wait") != 1 || output.logged("URL") != 0 {
+		t.Errorf("exit %d, want 1 and no advice about the database:\n%s", code, output.log.String())
+	}
+}
+
 func TestCommandsCreateAndDrainTheTable(t *testing.T) {
 	binary := process.Binary(t)
 	r := newRig(t)

@@ -107,10 +107,11 @@ func (a *app) relay(ctx context.Context, from database, once bool) error {
 		logger.Info("relaying the table margay_outbox")
 	}
 	if err := outbox.Relay(ctx, db, c, outbox.Config{Logger: logger, Once: once, SearchPath: searchPath}); err != nil {
-		return &exit.Error{
-			Err: err, Code: exit.Unknown, Data: "unpublished rows are still in the table",
-			Do: "check the database's URL, and that it has the table that `margay outbox schema` prints; then repeat the command",
+		do := "check the database's URL, and that it has the table that `margay outbox schema` prints; then repeat the command"
+		if ctx.Err() != nil {
+			do = "correct any failure that was logged above, and repeat the command"
 		}
+		return &exit.Error{Err: err, Code: exit.Unknown, Data: "unpublished rows are still in the table", Do: do}
 	}
 	return nil
 }
