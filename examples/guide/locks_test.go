@@ -20,6 +20,7 @@ import (
 // connectWithFences connects to an empty schema, and creates the table that the guide shows.
 func connectWithFences(t *testing.T) *pgx.Conn {
 	t.Helper()
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	page, err := os.ReadFile("../../docs/guide/locks.md")
 	if err != nil {
 		t.Fatal(err)

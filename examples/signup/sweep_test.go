@@ -19,6 +19,7 @@ func TestSweepPassesOnlyWithTheOutbox(t *testing.T) {
 	if os.Getenv("MARGAY_TEST_SWEEP") == "" {
 		t.Skip("run ./task test-sweep")
 	}
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see the binary
 	database := postgrestest.URL(t)
 	signup := filepath.Join(t.TempDir(), "signup")
 	if output, err := exec.CommandContext(t.Context(), "go", "build", "-o", signup, ".").CombinedOutput(); err != nil {

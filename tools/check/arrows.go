@@ -52,9 +52,10 @@ var arrows = []arrow{
 		"kafka/importapi", "schemas", "internal",
 	}},
 	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
-	{"examples", []string{"client", "cluster", "node", "otelmargay", "wire"}},
+	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
-	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest"}}, // its test needs a Postgres
+	{"examples/guide", []string{"client", "cluster", "node", "wire", "examples", "controlplane/postgrestest"}}, // tests the SQL of a fence
+	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest"}},                               // its test needs a Postgres
 }
 
 // ban lists the external packages that non-test code below some folders may not import.
