@@ -98,6 +98,8 @@ func ShortName(full string) string { return strings.TrimPrefix(full, "default/de
 // Event is an operation that has reached a [Point].
 type Event struct {
 	Point
+	// Alias is another log by which a fault may name the operation. It may be empty.
+	Alias string
 	// TTLs lists the distinct TTLs of a write's records.
 	TTLs []time.Duration
 	// Kafka is set for a Kafka client's operation.

@@ -3,6 +3,7 @@
 package sweep
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -89,6 +90,13 @@ type fault struct {
 }
 
 func (f fault) timed() bool { return f.action == crash && f.occurrence == 0 }
+
+// names reports whether an event is an occurrence of the fault's operation.
+func (f fault) names(e tap.Event) bool {
+	alias := e.Point
+	alias.Log = cmp.Or(e.Alias, e.Log)
+	return f.Matches(e.Point) || f.Matches(alias)
+}
 
 // String returns the name that [parseFault] reads.
 func (f fault) String() string {

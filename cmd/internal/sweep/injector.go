@@ -152,7 +152,7 @@ func (in *injector) record(o *observer, e tap.Event) bool {
 		}
 	}
 	f := in.fault
-	if f.occurrence == 0 || f.program != o.program || !f.Matches(e.Point) || !f.action.suits(e) {
+	if f.occurrence == 0 || f.program != o.program || !f.names(e) || !f.action.suits(e) {
 		return false
 	}
 	in.matches++
@@ -178,10 +178,11 @@ func withDetail(text string, e tap.Event) string {
 
 // protects reports whether the event's remedy is relevant to a fault.
 func protects(e tap.Event, a action) bool {
-	if a == refuse {
-		return e.Remedy == kafkatap.RemedyAcks
+	if e.Remedy == kafkatap.RemedyAcks { // every fault of such a produce loses it unnoticed
+		return true
 	}
-	return a != crash // no setting prevents the repeat after a restart
+	// A refusal stores nothing, and no setting prevents the repeat after a restart.
+	return a != refuse && a != crash
 }
 
 func (in *injector) endFault() {
@@ -193,7 +194,7 @@ func (in *injector) endFault() {
 	switch {
 	case in.awaitLeases:
 		in.recovery = in.recovery.Add(max(in.known.leaseTTL+ttlMargin, blindRecovery))
-	case len(in.known.readers) == 0:
+	case !in.known.watchesLag():
 		in.recovery = in.recovery.Add(blindRecovery)
 	}
 }

@@ -5,6 +5,7 @@ package sweep
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -95,6 +96,11 @@ func (p *profile) hold(f fault, kafka bool) time.Duration {
 		least = minKafkaPause
 	}
 	return max(least, max(p.leaseTTL, p.ttls[f.Log])+ttlMargin)
+}
+
+// watchesLag reports whether the lag of any reader shows the applications' unfinished work.
+func (p *profile) watchesLag() bool {
+	return slices.Contains(slices.Collect(maps.Values(p.readers)), true)
 }
 
 // startLimit returns how long an application may take to start, if it connected before the first trial's test.

@@ -24,6 +24,8 @@ type operationPattern struct {
 	log  string // empty for all logs
 }
 
+func (p operationPattern) String() string { return strings.TrimSpace(string(p.kind) + " " + p.log) }
+
 // selection reads Faults and Operations.
 func (c *Config) selection() (selection, error) {
 	s := selection{hasApps: len(c.Apps) > 0}

@@ -172,7 +172,7 @@ func operationNames(p *profile) string {
 	return strings.Join(slices.Compact(names), ", ")
 }
 
-// warnOfBlindSpots reports the applications and readers about which a verdict of passed says nothing.
+// warnOfBlindSpots reports the applications, readers and operations about which a verdict of passed says nothing.
 func (s *sweep) warnOfBlindSpots() {
 	var warnings []string
 	for _, program := range s.cfg.programs() {
@@ -184,6 +184,13 @@ func (s *sweep) warnOfBlindSpots() {
 	for r, commits := range s.known.readers {
 		if !commits || s.known.abandoned[r] {
 			warnings = append(warnings, describeReader(r)+" was behind at the end of the first trial, so its lag fails no trial")
+		}
+	}
+	for _, pattern := range s.selected.operations {
+		alone := s.selected
+		alone.operations = []operationPattern{pattern}
+		if len(s.known.firstPass(alone)) == 0 {
+			warnings = append(warnings, fmt.Sprintf("--operations %q selects no trial: the first trial showed %s", pattern, operationNames(s.known)))
 		}
 	}
 	slices.Sort(warnings)

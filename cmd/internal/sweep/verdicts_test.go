@@ -63,6 +63,15 @@ func TestVerdictsOnKafkaApplications(t *testing.T) {
 		},
 		{name: "slow start without a flag", app: "sleep 3600", check: exactlyOnce, want: []string{"app1 (sleep 3600) had not connected", "--ready"}},
 		{name: "exit after a crash", app: `"$W" worker quits-after-crash`, fault: "crash before commit in #2", want: []string{"FAILED", lag}},
+		{
+			name: "own assignment and exit after a crash", app: `"$W" worker assigns quits-after-crash`,
+			fault: "crash before commit in #2", want: []string{"FAILED", lag},
+		},
+		{name: "own assignment", app: `"$W" worker assigns`, fault: "crash before commit in #2", check: atLeastOnce, want: []string{"1 passed"}},
+		{
+			name: "misspelled operation", app: `"$W" worker`, flags: []string{"--minutes", "0", "--faults", "refuse", "--operations", "commit,publish uot"},
+			want: []string{`--operations "publish uot" selects no trial`, "1 passed"},
+		},
 		{name: "exit after a refused commit", app: `"$W" worker quits-after-error`, fault: "refuse before commit in #2", want: []string{"FAILED", lag}},
 		{
 			name: "ignored error", app: `"$W" worker ignores-errors`, fault: "refuse before publish out #2", check: atLeastOnce,

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // TestMain lets the test binary run as an application, if its first argument is "worker".
@@ -59,7 +60,7 @@ func (w worker) run() error {
 			if err != nil && !w.has("ignores-errors") {
 				return err
 			}
-			if err := c.CommitRecords(ctx, r); err != nil && !w.has("quits-after-error") {
+			if err := w.commit(ctx, c, r); err != nil && !w.has("quits-after-error") {
 				return err
 			} else if err != nil {
 				return nil
@@ -69,12 +70,29 @@ func (w worker) run() error {
 	return nil
 }
 
+func (w worker) commit(ctx context.Context, c *kgo.Client, r *kgo.Record) error {
+	if !w.has("assigns") {
+		return c.CommitRecords(ctx, r)
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group = "g"
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic: r.Topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: r.Partition, Offset: r.Offset + 1, LeaderEpoch: -1}},
+	}}
+	_, err := req.RequestWith(ctx, c)
+	return err
+}
+
 func (w worker) options() []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(cmp.Or(os.Getenv("FIXED_ADDRESS"), os.Getenv("KAFKA_BROKERS"))),
-		kgo.ConsumeTopics("in"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.ProducerLinger(0),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()), kgo.MetadataMinAge(100 * time.Millisecond),
+		kgo.ProducerLinger(0), kgo.MetadataMinAge(100 * time.Millisecond),
 	}
+	if w.has("assigns") {
+		return append(options, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"in": {0: kgo.NewOffset().AtStart()}}))
+	}
+	options = append(options,
+		kgo.ConsumeTopics("in"), kgo.ConsumerGroup("g"), kgo.DisableAutoCommit(), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 	if w.has("not-idempotent") {
 		options = append(options, kgo.DisableIdempotentWrite())
 	}

@@ -19,7 +19,7 @@ const (
 	// RemedyAcks is the [tap.Event.Remedy] of a produce with acks=0.
 	RemedyAcks = "the producer does not wait for a response, so it cannot learn of a failure: " +
 		"set acks=all (kafka-go: RequiredAcks)"
-	remedyIdempotence = "the producer is not idempotent, so its retry can store a record twice: " +
+	remedyIdempotence = "the producer is not idempotent, so its retry can store a record twice. If the check found a duplicate, " +
 		"set enable.idempotence=true (sarama: Producer.Idempotent; KafkaJS: idempotent; kafka-go has no such setting), " +
 		"or let the check allow duplicates"
 

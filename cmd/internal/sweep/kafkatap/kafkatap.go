@@ -59,7 +59,7 @@ type Tap struct {
 	links       map[*link]struct{}
 	topics      map[[16]byte]string           // names by id, from the responses to Metadata
 	members     map[string]kmsg.Request       // the request that removes each group member, by its id
-	transacting map[string]string             // the last topic that each transactional id has used
+	transacting map[string]transaction        // the open transaction of each transactional id
 	aborts      map[string]kmsg.Request       // the request that aborts the transaction of each transactional id
 	delayed     map[partition]<-chan struct{} // closed when the partition's records may be delivered again
 	joins       map[string]*join              // the groups whose members have not yet fetched their partitions
@@ -86,7 +86,7 @@ func Start(cfg Config) *Tap {
 	t := &Tap{
 		listener: cfg.Listener, node: cfg.Node, observer: cfg.Observer, seen: cfg.Seen, first: cfg.First, cancel: cancel,
 		links: map[*link]struct{}{}, topics: map[[16]byte]string{}, members: map[string]kmsg.Request{},
-		transacting: map[string]string{}, aborts: map[string]kmsg.Request{},
+		transacting: map[string]transaction{}, aborts: map[string]kmsg.Request{},
 		delayed: map[partition]<-chan struct{}{}, joins: map[string]*join{}, fetched: map[partition]bool{},
 		askers: map[partition][]string{}, committed: map[position]int64{},
 	}

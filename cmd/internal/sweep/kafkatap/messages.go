@@ -3,6 +3,7 @@
 package kafkatap
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -39,6 +40,10 @@ func (t *Tap) noteReader(request kmsg.Request) {
 	case *kmsg.FetchRequest:
 		t.noteFetch(req)
 		t.observer.Reading(tap.Reader{})
+	case *kmsg.OffsetCommitRequest: // a consumer that assigns its own partitions never joins
+		t.observer.Reading(tap.Reader{Kind: control.ConsumerKafka, Name: req.Group})
+	case *kmsg.TxnOffsetCommitRequest:
+		t.observer.Reading(tap.Reader{Kind: control.ConsumerKafka, Name: req.Group})
 	case *kmsg.LeaveGroupRequest:
 		t.observer.Note("leaves the group " + req.Group)
 	case *kmsg.ShareFetchRequest:
@@ -64,7 +69,7 @@ func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
 			name := t.topic(topic.Topic, topic.TopicID)
 			add(tap.Publish, name, produceEvent(req, topic))
 			if req.TransactionID != nil {
-				t.noteTransaction(*req.TransactionID, name)
+				t.noteTransaction(*req.TransactionID, transaction{last: name})
 			}
 		}
 	case *kmsg.OffsetCommitRequest:
@@ -73,7 +78,7 @@ func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
 		}
 	case *kmsg.TxnOffsetCommitRequest:
 		for _, topic := range req.Topics {
-			t.noteTransaction(req.TransactionalID, topic.Topic)
+			t.noteTransaction(req.TransactionalID, transaction{input: topic.Topic, last: topic.Topic})
 			t.seen.noteCommit(req.Group, topic.Topic)
 		}
 	case *kmsg.AddPartitionsToTxnRequest:
@@ -81,8 +86,9 @@ func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
 	case *kmsg.AddOffsetsToTxnRequest:
 		t.noteProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	case *kmsg.EndTxnRequest:
-		if topic := t.noteTransaction(req.TransactionalID, ""); req.Commit {
-			add(tap.Commit, topic, tap.Event{Refusable: true, Detail: "transaction " + req.TransactionalID})
+		ended := t.endTransaction(req.TransactionalID)
+		if req.Commit {
+			add(tap.Commit, ended.name(), tap.Event{Refusable: true, Alias: ended.last, Detail: "transaction " + req.TransactionalID})
 		}
 	case *kmsg.ShareAcknowledgeRequest:
 		for _, topic := range req.Topics {
@@ -128,13 +134,31 @@ func (t *Tap) noteProducer(id string, producer int64, epoch int16) {
 	t.aborts[id] = abort
 }
 
-// noteTransaction sets the topic by which a transaction's commit is named, and returns the previous one.
-func (t *Tap) noteTransaction(id, topic string) string {
+// transaction holds the topics that can name a transaction's commit.
+type transaction struct {
+	input string // the last topic whose offsets it commits; empty if there is none
+	last  string // the last topic that it has used in any way
+}
+
+// name prefers the input. A client may send a transaction's records before or after its offsets, so the
+// last topic varies between trials.
+func (x transaction) name() string { return cmp.Or(x.input, x.last) }
+
+// noteTransaction adds the topics of a request to the open transaction of a transactional id.
+func (t *Tap) noteTransaction(id string, used transaction) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	previous := t.transacting[id]
-	t.transacting[id] = topic
-	return previous
+	used.input = cmp.Or(used.input, t.transacting[id].input)
+	t.transacting[id] = used
+}
+
+// endTransaction forgets the open transaction of a transactional id, and returns it.
+func (t *Tap) endTransaction(id string) transaction {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	ended := t.transacting[id]
+	delete(t.transacting, id)
+	return ended
 }
 
 // succeeded reports whether a response shows that its request has taken effect, at least in part.
