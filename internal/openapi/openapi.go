@@ -74,13 +74,17 @@ func addEnums(schema object, enums map[string][]string) {
 }
 
 func forbidNullInLists(schema object) {
-	for name := range at(schema, "properties") {
-		property := at(schema, "properties", name)
-		types, _ := property["type"].([]any)
-		if slices.Contains(types, any("array")) {
-			property["type"] = "array"
-		}
+	if schema == nil {
+		return
 	}
+	types, _ := schema["type"].([]any)
+	if slices.Contains(types, any("array")) {
+		schema["type"] = "array"
+	}
+	for name := range at(schema, "properties") {
+		forbidNullInLists(at(schema, "properties", name))
+	}
+	forbidNullInLists(at(schema, "additionalProperties")) // the values of a map
 }
 
 // allowNewFields removes "additionalProperties: false" from v, and from the schemas that it refers to.
