@@ -33,7 +33,7 @@ func (x *realLane) wantHeld(want int) {
 
 // Q26
 func TestThrottledShardsShareTheLanesCapacity(t *testing.T) {
-	onHost(t, func(t *testing.T, r *onDisk) {
+	onHost(t, func(_ *testing.T, r *onDisk) {
 		r.limitRunning(10)
 		x := r.worker(1, true)
 		x.wantHeld(1)
@@ -47,7 +47,7 @@ func TestThrottledShardsShareTheLanesCapacity(t *testing.T) {
 
 // Q25
 func TestOnlyAConsumersOwnLeaveFreesItsSlots(t *testing.T) {
-	onHost(t, func(t *testing.T, r *onDisk) {
+	onHost(t, func(_ *testing.T, r *onDisk) {
 		r.limitRunning(5)
 		leaving := r.worker(8, true)
 		leaving.wantHeld(5)

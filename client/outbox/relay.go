@@ -111,7 +111,7 @@ func (r *relay) poll(ctx context.Context) (pause time.Duration, done bool, _ err
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
-		return 0, false, nil
+		return 0, false, nil //nolint:nilerr // the relay was told to stop
 	case r.once && !r.polled: // probably a wrong address or a missing table, which no retry corrects
 		return 0, true, fmt.Errorf("read the table margay_outbox: %w", err)
 	default:

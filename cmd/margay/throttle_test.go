@@ -44,7 +44,7 @@ func TestThrottleInAManifest(t *testing.T) {
 	apply("{key_rate: 20}", false, `line 1: key_rate: rate "20"`)
 	apply("{rate: {count: 20}}", false, "rate: want a single value")
 	apply("{key_burst: 2}", false, "key_burst of 2 needs a key_rate")
-	apply("{max_runing: 2}", false, `unknown field "max_runing"`)
+	apply("{max_run: 2}", false, `unknown field "max_run"`)
 	if got := h.run("", "queue", "info", "q"); got.code == 0 {
 		t.Errorf("a refused manifest has created its queue: %+v", got)
 	}

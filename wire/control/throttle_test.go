@@ -32,7 +32,7 @@ func TestRatesAsPeopleWriteThem(t *testing.T) {
 
 func TestThrottleErrorsNameTheLimit(t *testing.T) {
 	for text, names := range map[string]string{
-		`{"key_rate":"fast"}`: "key_rate", `{"rate":20}`: "throttle's rate", `{"burst":1.5}`: "burst", `{"max_runing":1}`: "max_runing",
+		`{"key_rate":"fast"}`: "key_rate", `{"rate":20}`: "throttle's rate", `{"burst":1.5}`: "burst", `{"max_run":1}`: "max_run",
 		`{"MAX_RUNNING":1}`: "MAX_RUNNING", `4`: "want an object",
 	} {
 		if err := json.Unmarshal([]byte(text), &control.Throttle{}); err == nil || !strings.Contains(err.Error(), names) {

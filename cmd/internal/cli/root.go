@@ -65,7 +65,7 @@ func Main(ctx context.Context, p command.Process) int {
 		a.Succeeded()
 		return exit.Done
 	}
-	if status, passedOn := errors.AsType[exit.Status](err); passedOn {
+	if status, passedOn := errors.AsType[exit.StatusError](err); passedOn {
 		return int(status)
 	}
 	r := exit.Describe(err, effectOf(cmd))

@@ -29,10 +29,10 @@ const (
 	ErrorReply  = 6 // a call's worker replied with an error
 )
 
-// Status is the exit status of a user's command, which margay passes on as its own, without a report.
-type Status int
+// StatusError is the exit status of a user's command, which margay passes on as its own, without a report.
+type StatusError int
 
-func (s Status) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
+func (s StatusError) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
 
 // Effect is what a command does to data. The same error is harmless for a reader, but may leave a
 // writer's outcome unknown.

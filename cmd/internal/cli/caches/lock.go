@@ -138,7 +138,7 @@ func (a *app) catchSignals() (signals <-chan os.Signal, stop func()) {
 	return a.process.Signals()
 }
 
-// wrap runs the command, and returns an [exit.Status] if it fails.
+// wrap runs the command, and returns an [exit.StatusError] if it fails.
 func (a *app) wrap(ctx context.Context, c *work.Command, signals <-chan os.Signal, linger time.Duration) error {
 	var stdin io.Reader
 	if !a.Streams.InTerminal { // in its own process group, a read of the terminal would stop the command
@@ -149,7 +149,7 @@ func (a *app) wrap(ctx context.Context, c *work.Command, signals <-chan os.Signa
 	case err != nil:
 		return &exit.Error{Err: err, Code: exit.Usage, Data: commandNotRun}
 	case status != 0:
-		return exit.Status(status)
+		return exit.StatusError(status)
 	}
 	return nil
 }
