@@ -73,17 +73,19 @@ func (l *lane) recordGroupCommand(f *wire.GroupCommand) audit.Finish {
 		action, detail = audit.DiscardDeadLetters, "offsets="+offsetsText(f.Offsets)
 	case wire.GroupCancel:
 		action, detail = audit.CancelMessage, "offsets="+offsetsText(f.Offsets)
-		if f.Group == "" { // in every group
-			return l.record(f.Log, onShard(action, f.Shard, detail))
-		}
+	case wire.GroupReschedule:
+		action, detail = audit.RescheduleMessage, "offsets="+offsetsText(f.Offsets)
 	case wire.GroupUpdate:
 		action, detail = audit.UpdateGroup, settingsText(&f.Settings, f.Keep)
 	case wire.GroupPause:
 		action = audit.PauseGroup
 	case wire.GroupResume:
 		action = audit.ResumeGroup
-	case wire.GroupCreate, wire.GroupRedrive, wire.GroupReschedule:
+	case wire.GroupCreate, wire.GroupRedrive:
 		return func(error) {}
+	}
+	if f.Group == "" { // a cancel or reschedule in every group
+		return l.record(f.Log, onShard(action, f.Shard, detail))
 	}
 	return l.record(f.Log, onShard(action, f.Shard, detail), "groups", f.Group)
 }

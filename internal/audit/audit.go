@@ -45,6 +45,7 @@ const (
 	ResetGroup         = "reset-group"
 	DiscardDeadLetters = "discard-dead-letters"
 	CancelMessage      = "cancel-message"
+	RescheduleMessage  = "reschedule-message"
 
 	DeleteKafkaGroup   = "delete-kafka-group"
 	DeleteKafkaOffsets = "delete-kafka-offsets"

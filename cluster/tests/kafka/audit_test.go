@@ -179,6 +179,13 @@ func auditCases() map[string]auditCase {
 		"cancel-message": {action: "cancel-message", detail: "offsets=0", send: func(c auditCaller) {
 			c.rest(fmt.Sprintf("POST %s/queues/%sq/messages/%s/cancel?group=g", namespacePath, c.name, c.waitingMessage()), "")
 		}},
+		"GroupReschedule": native("reschedule-message", "offsets=", func(c auditCaller, n *client.Client) error {
+			_, err := n.Queue(c.name+"q").Reschedule(within(c.t), time.Now(), c.waitingMessage())
+			return err
+		}),
+		"reschedule-message": {action: "reschedule-message", detail: "offsets=0", send: func(c auditCaller) {
+			c.rest(fmt.Sprintf("POST %s/queues/%sq/messages/%s/reschedule?group=g&delay=0s", namespacePath, c.name, c.waitingMessage()), "")
+		}},
 		"GroupDiscard": onGroup("discard-dead-letters", "offsets=all", func(c auditCaller, g *client.Group) error {
 			_, err := g.Discard(within(c.t))
 			return err
