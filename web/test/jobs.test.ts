@@ -100,6 +100,7 @@ test("redrives and discards exactly the selected dead letters", async () => {
   await ui.submit({ "Error contains": "no COLUMN <img" });
   await ui.see("Page 1");
   await expectText("Dead letters");
+  await ui.cell(rows.first(), /^1 attempt · .*\d\d:\d\d:\d\d$/);
   await ui.audit("jobs-dead");
 
   await ui.button("Discard all matching").click();
@@ -167,6 +168,8 @@ test("lists the audit log newest first, and filters it", async () => {
   await rows.first().waitFor();
   assert.equal(await rows.getByText("streams/newest").count(), 0);
 
+  await ui.submit({ Action: "reschedule-message" });
+  await ui.cell(rows.first(), "reschedule-message");
   await ui.submit({ Since: "1h", Action: "cancel-message", Log: "prod/mail" });
   await ui.cell(rows.first(), "cancel-message");
   await ui.page.reload();
@@ -208,6 +211,25 @@ test("lists the jobs of a stream's group", async () => {
   await ui.go("streams/other/prod/secrets/jobs?state=ready");
   await ui.rows("Ready jobs").getByText("hello").waitFor();
   ui.expectClean();
+});
+
+test("counts the dead letters that left after they were counted", async () => {
+  const base = "/v1/tenants/acme/namespaces/prod/logs/gone/groups/g/dead-letters";
+  await margay.run("queue create acme/prod/gone --shards 2");
+  await margay.run("group create acme/prod/gone g");
+  for (let i = 0; i < 12; i++) await margay.run(`push acme/prod/gone job --key k${i}`);
+  await margay.run("consume acme/prod/gone --group g --count 12 --reject bad");
+  const ids: string[] = (await api("GET", base)).items.map((job: Job) => job.id);
+  const gone = ids.filter((id) => id.startsWith("0/"));
+  assert.ok(gone.length > 0 && gone.length < ids.length);
+  await ui.go("queues/acme/prod/gone/dead-letters");
+  await ui.button("Redrive all").click();
+  await ui.submit();
+  await ui.see("12 dead letters of g");
+  await api("POST", `${base}/discard`, {}, JSON.stringify({ ids: gone }));
+  await ui.submit();
+  await ui.see(`${12 - gone.length} dead letters redriven; ${gone.length} had already left`);
+  ui.expectClean(/status of 404/);
 });
 
 test("offers each page only to a credential with its grant", async () => {

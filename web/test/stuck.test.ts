@@ -91,7 +91,7 @@ test("names each stuck consumer in the overview, with its cause and start", asyn
     await ui.cell(rows.filter({ hasText: name }), /^since .*\d\d:\d\d:\d0/);
   }
   assert.equal(await rows.count(), 3); // the delayed queue is not stuck
-  await ui.cell(ui.rows("Groups with dead letters"), /^(At|From) .*\d\d:\d\d:\d0$/);
+  await ui.cell(ui.rows("Groups with dead letters"), /^\+2 (at|from) .*\d\d:\d\d:\d0$/);
   await ui.audit("overview-stuck");
   assert.match(await margay.run("lag --output text"), /mailers .* no consumer since 20/);
   ui.expectClean();

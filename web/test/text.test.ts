@@ -81,9 +81,10 @@ test("times and durations are read exactly or refused", () => {
 
 test("finds the latest period of growth", () => {
   const growth = (...dead: (number | null)[]) =>
-    latestGrowth({ end: new Date(1e6).toISOString(), step_seconds: 100, series: { dead } }, "dead");
+    latestGrowth({ end: new Date(1e6).toISOString(), step_seconds: 20, series: { dead } }, "dead");
   assert.equal(growth(5, null, 5, 0), undefined);
-  assert.deepEqual(growth(0, 1, 1, 1, 1, 2, null, 9, 9), { from: 700, to: 900 });
+  // One dead letter 80 s before a burst is not the start of that burst.
+  assert.deepEqual(growth(0, 1, 1, 1, 1, 2, null, 9, 9), { from: 940, to: 980, added: 8 });
 });
 
 test("formats a running time in its two largest units", () => {

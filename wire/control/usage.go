@@ -128,6 +128,8 @@ type ConsumerLag struct {
 	Dead     int64     `json:"dead,omitempty" doc:"Dead letters"`
 	Paused   bool      `json:"paused,omitempty"`
 
+	Throttled bool `json:"throttled,omitempty" doc:"Whether a group's throttle withholds a ready message in any shard"`
+
 	Uncommitted     int64 `json:"uncommitted,omitempty" doc:"For a Kafka group, the retained offsets in the shards without a commit, which lag does not include"`
 	LagIsLowerBound bool  `json:"lag_is_lower_bound,omitempty" doc:"Whether a Kafka group may have more than lag to read, because a shard has uncommitted offsets or did not respond"`
 	LagIsUpperBound bool  `json:"lag_is_upper_bound,omitempty" doc:"Whether lag may include skipped offsets, or messages that have just expired, or are yet to be compared with the group's filter"`

@@ -97,6 +97,7 @@ func addProgress(u *brokerapi.ConsumerUsage, g *group.Info, oldestClaim uint64) 
 	u.DeadTotal = g.Totals.Dead
 	u.AtDeadLimit = g.Held == group.HeldDead
 	awaitsRetry := g.Settings.OrderByKey && g.Delayed > 0 && g.InFlight == 0
+	u.Throttled = g.Throttled
 	u.HeldBack = g.Throttled || awaitsRetry
 	if oldestClaim != 0 {
 		u.OldestClaim = oldestClaim

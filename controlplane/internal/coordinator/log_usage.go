@@ -185,6 +185,7 @@ func (s *measuredCluster) consumers(id batch.LogID, blank control.ConsumerLag) (
 			sum := &all[i]
 			sum.Lag, sum.InFlight, sum.Delayed, sum.Dead = sum.Lag+x.Lag, sum.InFlight+x.InFlight, sum.Delayed+x.Delayed, sum.Dead+x.Dead
 			sum.Active, sum.Paused = sum.Active || x.Active, sum.Paused || x.Paused
+			sum.Throttled = sum.Throttled || x.Throttled
 			sum.LagIsUpperBound = sum.LagIsUpperBound || x.Unrouted || x.Expiring || x.Sparse
 			sum.DelayedIsLowerBound = sum.DelayedIsLowerBound || x.Uncounted
 			if x.Updated.After(sum.Updated) {

@@ -51,6 +51,24 @@ export async function readJobs(path: string, signal: AbortSignal): Promise<JobPa
   return page;
 }
 
+/** A broker's command takes this many offsets at most. */
+const maxCommandOffsets = 10_000;
+
+/** Splits ids into batches that each become one command of one shard. */
+export function batchesOf(ids: string[]): string[][] {
+  const byShard = new Map<string, string[]>();
+  for (const id of ids) {
+    const shard = id.slice(0, id.indexOf("/"));
+    if (!byShard.has(shard)) byShard.set(shard, []);
+    byShard.get(shard)?.push(id);
+  }
+  return [...byShard.values()].flatMap((all) =>
+    Array.from({ length: Math.ceil(all.length / maxCommandOffsets) }, (_, i) =>
+      all.slice(i * maxCommandOffsets, (i + 1) * maxCommandOffsets),
+    ),
+  );
+}
+
 /** One action takes about this many jobs at most, so that their ids fit into a request. */
 const maxSelection = 100_000;
 

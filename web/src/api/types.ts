@@ -152,6 +152,7 @@ export interface Consumer extends Measured {
   uncommitted?: number;
   active?: boolean;
   paused?: boolean;
+  throttled?: boolean;
   dead?: number;
   stuck?: Stuck;
   history?: History;

@@ -87,12 +87,17 @@ export function usePager(listing: string): Pager {
 export type Listing<T, Extra = unknown> = Query<Page<T> & Extra> & { pager?: Pager };
 
 /** Loads one page of a listing at a time. */
-export function usePages<T, Extra = unknown>(path: string, everyMs?: number): Listing<T, Extra> {
+export function usePages<T, Extra = unknown>(
+  path: string,
+  everyMs?: number,
+  read = readJson<Page<T> & Extra>,
+): Listing<T, Extra> {
   const pager = usePager(path);
   return {
     ...useQuery<Page<T> & Extra>(
       withQuery(path, { limit: pageSize, cursor: pager.cursor }),
       everyMs,
+      read,
     ),
     pager,
   };

@@ -27,6 +27,12 @@ import { Sidebar } from "./sidebar";
 
 const presets = ["stream", "cache", "queue"] as const;
 
+/** A warning leaves the verdict healthy, although a broker may be refusing writes. */
+function healthOf(status?: Status) {
+  const warns = status?.verdict === "healthy" && status.warnings?.length;
+  return warns ? "warning" : status?.verdict;
+}
+
 function Page({ path, caller, status }: { path: string[]; caller: Caller; status?: Status }) {
   const [crash] = useErrorBoundary((error) => console.error(error));
   if (crash) return <Alert error={toError(crash)} />;
@@ -110,7 +116,7 @@ export function Shell({ caller }: { caller: Caller }) {
       <Sidebar
         caller={caller}
         section={path[0] ?? ""}
-        health={status.error ? "unreachable" : status.data?.verdict}
+        health={status.error ? "unreachable" : healthOf(status.data)}
       />
       <main class="stack" ref={main} tabIndex={-1}>
         <Page

@@ -3,8 +3,11 @@
 import type { History, Stuck } from "../api/types";
 import { clock, listSome } from "./format";
 
-/** A pause of this many seconds separates two periods of growth. */
-const quietSeconds = 300;
+/** A pause of more than this many seconds separates two periods of growth. */
+const quietSeconds = 60;
+
+/** Reports whether the control plane keeps the history of a log or a consumer. */
+export const isKept = (history?: History) => Boolean(history && !history.omitted_beyond);
 
 /** Returns the times of a history in Unix seconds, and its series by name. */
 export function timelineOf(history?: History) {
@@ -15,16 +18,19 @@ export function timelineOf(history?: History) {
   return { times: Array.from({ length }, (_, i) => end - (length - 1 - i) * step), of };
 }
 
-/** Returns the latest period in which a series has grown, in Unix seconds. */
+/** Returns the latest period in which a series has grown, in Unix seconds, and by how much. */
 export function latestGrowth(history: History | undefined, name: string) {
   const { times, of } = timelineOf(history);
-  let period: { from: number; to: number } | undefined;
+  let period: { from: number; to: number; added: number } | undefined;
   let before: number | undefined;
   for (const [i, value] of of(name).entries()) {
     if (value === null) continue;
     const time = times[i] ?? 0;
-    if (before !== undefined && value > before)
-      period = { from: period && time - period.to < quietSeconds ? period.from : time, to: time };
+    if (before !== undefined && value > before) {
+      if (!period || time - period.to > quietSeconds) period = { from: time, to: time, added: 0 };
+      period.to = time;
+      period.added += value - before;
+    }
     before = value;
   }
   return period;

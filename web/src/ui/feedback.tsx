@@ -23,6 +23,7 @@ const tones = {
     "replied",
   ],
   warn: [
+    "warning",
     "degraded",
     "under-replicated",
     "opening",

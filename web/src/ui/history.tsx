@@ -8,9 +8,9 @@ import { Warning } from "./feedback";
 export const historyMinutes = 60;
 export const historyEveryMs = 5000;
 
-/** Says so if larger backlogs have displaced a history. */
+/** Explains why a log or a consumer has no history. */
 export function Omitted({ history, of }: { history?: History; of: "logs" | "consumers" }) {
-  if (!history?.omitted_beyond) return null;
+  if (!history) return <Warning>The control plane reports no history here.</Warning>;
   return (
     <Warning>
       No history is kept here. Only the {count(history.omitted_beyond)} {of} with the largest

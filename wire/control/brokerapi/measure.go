@@ -99,6 +99,8 @@ type ConsumerUsage struct {
 	AckWait     time.Duration `json:"ack_wait,omitempty"`
 	// HeldBack is set if a group's ready messages may be waiting for its throttle, or for a delayed message of their key.
 	HeldBack bool `json:"held_back,omitempty"`
+	// Throttled is set while a group's throttle withholds a ready message.
+	Throttled bool `json:"throttled,omitempty"`
 	// AtDeadLimit is set if a group delivers nothing, because it has too many dead letters.
 	AtDeadLimit bool `json:"at_dead_limit,omitempty"`
 }

@@ -55,6 +55,13 @@ export function LogWarnings({ status }: { status?: Status }) {
       <p>
         <strong>{ofSite ? "This site needs attention" : "Some logs need attention"}</strong>
         {`\n${status.warnings.map((warning) => warning.reason).join("\n")}`}
+        {status.warnings.some(({ name }) => name === "key_memory") && (
+          <>
+            {"\nThe "}
+            <a href="#/caches?sort=keys">caches with the most keys</a> show in their History tab
+            when they grew.
+          </>
+        )}
       </p>
     </div>
   );

@@ -45,8 +45,11 @@ export function StuckConsumers() {
 function describeGrowth({ history }: Consumer) {
   const period = latestGrowth(history, "dead");
   const time = (seconds: number) => timeOfDay(new Date(seconds * 1000));
-  if (period && period.from === period.to) return `At ${time(period.from)}`;
-  if (period) return `From ${time(period.from)} to ${time(period.to)}`;
+  if (period) {
+    const { from, to, added } = period;
+    const when = from === to ? `at ${time(from)}` : `from ${time(from)} to ${time(to)}`;
+    return `+${count(added)} ${when}`;
+  }
   const [start] = timelineOf(history).times;
   return start ? `None since ${time(start)}` : "Unknown";
 }

@@ -2,6 +2,7 @@
 
 import { logAddress, withQuery } from "../../api/client";
 import type { Consumer, Page } from "../../api/types";
+import { readUsage } from "../../api/usage";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { usePages, useQuery } from "../../hooks/query";
@@ -58,7 +59,8 @@ function State({ consumer: c }: { consumer: Consumer }) {
       </span>
     );
   if (c.stuck) return <StuckMark consumer={c} />;
-  return <Badge state={c.paused ? "paused" : activity} />;
+  if (c.paused) return <Badge state="paused" />;
+  return <Badge state={c.throttled ? "throttled" : activity} />;
 }
 
 export function Dead({ consumer: c }: { consumer: Consumer }) {
@@ -152,6 +154,8 @@ export function ConsumersPage() {
   const [search, kind, sort] = [param("filter").trim(), param("kind"), param("sort") || "lag"];
   const consumers = usePages<Consumer, { incomplete?: string[] }>(
     withQuery("/v1/consumers", { search, kind, sort, history: trendMinutes }),
+    undefined,
+    readUsage,
   );
   const incomplete = consumers.data?.incomplete ?? [];
   const choose = (label: string) =>

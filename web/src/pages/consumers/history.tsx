@@ -3,9 +3,10 @@
 import type { ComponentChildren } from "preact";
 import { type Params, withQuery } from "../../api/client";
 import type { Consumer, Page } from "../../api/types";
+import { readUsage } from "../../api/usage";
 import { useQuery } from "../../hooks/query";
 import { count, rate } from "../../text/format";
-import { timelineOf } from "../../text/history";
+import { isKept, timelineOf } from "../../text/history";
 import { Progress } from "../../ui/feedback";
 import { historyEveryMs, historyMinutes, Omitted } from "../../ui/history";
 import { Plot } from "../../ui/plot";
@@ -15,12 +16,13 @@ export const useHistories = (match: Params) =>
   useQuery<Page<Consumer>>(
     withQuery("/v1/consumers", { ...match, sort: "stuck", history: historyMinutes }),
     historyEveryMs,
+    readUsage,
   );
 
 /** The last hour of a consumer. Groups may receive the same message, so they are never added. */
 export function ConsumerPlots({ consumer: { kind, history } }: { consumer: Consumer }) {
   const { times, of } = timelineOf(history);
-  if (history?.omitted_beyond) return <Omitted history={history} of="consumers" />;
+  if (!isKept(history)) return <Omitted history={history} of="consumers" />;
   if (kind !== "group") {
     return (
       <div class="columns">
@@ -71,7 +73,7 @@ export function ConsumerHistory({ log, kind, name, children }: Props) {
     <>
       <Progress query={query} />
       {consumer && <ConsumerPlots consumer={consumer} />}
-      {consumer?.history?.omitted_beyond ? children : null}
+      {consumer && !isKept(consumer.history) ? children : null}
     </>
   );
 }

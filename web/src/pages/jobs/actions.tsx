@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ComponentChildren } from "preact";
-import { logPath, send, withQuery } from "../../api/client";
-import { type Job, listIds } from "../../api/jobs";
+import { get, logPath, send, withQuery } from "../../api/client";
+import { ApiError, hasStatus } from "../../api/http";
+import { batchesOf, type Job, listIds } from "../../api/jobs";
 import type { Log } from "../../api/types";
 import { count, listSome, plural } from "../../text/format";
 import { Data } from "../../ui/content";
@@ -53,10 +54,33 @@ type Settlement = (typeof settlements)[number];
 
 const irreversible = "This cannot be undone.";
 
-/** Sends ids and never "all", so that a dead letter which arrives after the question stays. */
-async function settle({ log, group }: Scope, { verb, done }: Settlement, ids: string[]) {
+/** Returns how many dead letters it has changed. */
+async function settleBatch({ log, group }: Scope, { verb }: Settlement, ids: string[]) {
   const path = `${groupPath(log, group)}/dead-letters/${verb.toLowerCase()}`;
-  const changed = (await send<{ count: number }>("POST", path, { ids })).count;
+  try {
+    return (await send<{ count: number }>("POST", path, { ids })).count;
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    // The dead letters have all left, unless the group has. Reading the group fails in that case.
+    await get(groupPath(log, group));
+    return 0;
+  }
+}
+
+/**
+ * Sends ids and never "all", so that a dead letter which arrives after the question stays. Each
+ * batch is a request, because a shard that has none of its ids fails a request, and its count is lost.
+ */
+async function settle(scope: Scope, settlement: Settlement, ids: string[]) {
+  const { done } = settlement;
+  let changed = 0;
+  try {
+    for (const batch of batchesOf(ids)) changed += await settleBatch(scope, settlement, batch);
+  } catch (error) {
+    if (changed === 0 || !(error instanceof ApiError)) throw error;
+    const detail = `${plural(changed, "dead letter")} ${done}, and then: ${error.problem.detail}`;
+    throw new ApiError({ ...error.problem, detail });
+  }
   const rest = changed < ids.length ? `; ${count(ids.length - changed)} had already left` : "";
   return `${plural(changed, "dead letter")} ${done}${rest}`;
 }

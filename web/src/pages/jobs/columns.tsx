@@ -4,6 +4,7 @@ import type { Job, JobState } from "../../api/jobs";
 import { escapeControls } from "../../text/bytes";
 import { elapsed } from "../../text/elapsed";
 import { plural, timestamp } from "../../text/format";
+import { timeOfDay } from "../../text/history";
 import { Data, Part, Value } from "../../ui/content";
 import { Ago } from "../../ui/feedback";
 import type { Column } from "../../ui/table";
@@ -47,17 +48,12 @@ function Failure({ job }: { job: Job }) {
   if (!failure && !job.attempts) return <span class="muted">–</span>;
   return (
     <>
-      <div class="clip key" title={escapeControls(failure ?? "")}>
+      <div class="clip failure" title={escapeControls(failure ?? "")}>
         <Data text={failure} />
       </div>
       <small>
         {plural(job.attempts, "attempt")}
-        {job.since && (
-          <>
-            {" · "}
-            <Ago time={job.since} />
-          </>
-        )}
+        {job.since && ` · ${timeOfDay(new Date(job.since))}`}
       </small>
     </>
   );
@@ -69,7 +65,7 @@ function Running({ job, now }: { job: Job; now: string }) {
   return (
     <>
       <strong>{elapsed(job.since, now)}</strong>
-      <small class="clip">since {timestamp(job.since).replace(/\.\d+$/, "")}</small>
+      <small class="clip">since {timeOfDay(new Date(job.since))}</small>
     </>
   );
 }

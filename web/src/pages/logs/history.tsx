@@ -2,16 +2,17 @@
 
 import { withQuery } from "../../api/client";
 import type { Log, Page } from "../../api/types";
+import { readUsage } from "../../api/usage";
 import { useQuery } from "../../hooks/query";
 import { bytes, count, rate } from "../../text/format";
-import { timelineOf } from "../../text/history";
+import { isKept, timelineOf } from "../../text/history";
 import { Progress } from "../../ui/feedback";
 import { historyEveryMs, historyMinutes, Omitted } from "../../ui/history";
 import { Plot } from "../../ui/plot";
 
 export function useLogHistory({ log }: Log) {
   const path = withQuery("/v1/logs", { log, history: historyMinutes });
-  const query = useQuery<Page<Log>>(path, historyEveryMs);
+  const query = useQuery<Page<Log>>(path, historyEveryMs, readUsage);
   return { query, history: query.data?.items?.[0]?.history };
 }
 
@@ -19,7 +20,7 @@ export function useLogHistory({ log }: Log) {
 export function LogHistory({ log }: { log: Log }) {
   const { query, history } = useLogHistory(log);
   const { times, of } = timelineOf(history);
-  if (history?.omitted_beyond) return <Omitted history={history} of="logs" />;
+  if (query.data && !isKept(history)) return <Omitted history={history} of="logs" />;
   return (
     <>
       <Progress query={query} />
@@ -39,10 +40,13 @@ export function LogHistory({ log }: { log: Log }) {
           title="Records"
           times={times}
           format={rate}
-          series={{ In: of("records_in"), Out: of("records_out") }}
+          series={{ "In (attempts)": of("records_in"), Out: of("records_out") }}
         />
         <Plot title="Size" times={times} format={bytes} series={{ "On disk": of("bytes") }} />
       </div>
+      <p class="muted">
+        The rate in counts every attempt to write, including those that are refused and retried.
+      </p>
     </>
   );
 }

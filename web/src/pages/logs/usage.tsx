@@ -57,7 +57,7 @@ export function UsageStrip({ preset, usage }: { preset: Preset; usage: Usage }) 
           />
         </dd>
       </div>
-      {item("In", rates?.records_in, rate, rates && byteRate(rates.bytes_in))}
+      {item("In (attempts)", rates?.records_in, rate, rates && byteRate(rates.bytes_in))}
       {item("Out", rates?.records_out, rate, rates && byteRate(rates.bytes_out))}
     </dl>
   );

@@ -7,7 +7,7 @@ import { realName } from "../../hooks/names";
 import { useQuery, useSlices } from "../../hooks/query";
 import { useSamples } from "../../hooks/samples";
 import { count, rate, sum } from "../../text/format";
-import { timelineOf } from "../../text/history";
+import { isKept, timelineOf } from "../../text/history";
 import { Ago, Badge, Empty } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { Omitted } from "../../ui/history";
@@ -23,17 +23,19 @@ export function Activity({ log }: { log: Log }) {
   const offsets = useQuery<Page<Offsets>>(`${logPath(log, "streams")}/offsets`);
   const shards = useSlices(offsets);
   const live = useSamples(offsets.data);
-  const { history } = useLogHistory(log);
+  const { query, history } = useLogHistory(log);
+  const lacksHistory = Boolean(query.data) && !isKept(history);
   const recorded = timelineOf(history);
   // Without a history, the plot begins when the page opens.
-  const [times, published] = history?.omitted_beyond
-    ? [live.times, live.rates((page) => sum(page.items, (o) => o.latest))]
-    : [recorded.times, recorded.of("records_in")];
+  const times = lacksHistory ? live.times : recorded.times;
+  const [label, values] = lacksHistory
+    ? ["Published", live.rates((page) => sum(page.items, (o) => o.latest))]
+    : ["In (attempts)", recorded.of("records_in")];
   return (
     <>
-      <Omitted history={history} of="logs" />
+      {lacksHistory && <Omitted history={history} of="logs" />}
       <div class="columns">
-        <Plot title="Throughput" times={times} format={rate} series={{ Published: published }} />
+        <Plot title="Throughput" times={times} format={rate} series={{ [label]: values }} />
         <Card title="Offsets">
           <Table
             listing={shards}
