@@ -73,6 +73,10 @@ type GroupConfig struct {
 	// nil, a new group has none, and an existing one keeps its throttle. An empty one removes the throttle. A
 	// change applies from the next delivery, and ends no claim.
 	Throttle *Throttle `json:",omitempty"`
+
+	// storedThrottle is what Throttle was when it was read from the broker, or last applied by [Group.Change]. Copies
+	// share Throttle, so only this shows an edit in place. It is nil unless a throttle was read.
+	storedThrottle *Throttle
 }
 
 // settings validates the configuration and converts it to its wire form.
@@ -135,7 +139,7 @@ func configOf(s *batch.GroupSettings) GroupConfig {
 	c := GroupConfig{
 		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
 		DeadLetterExpired: s.DeadExpired, PriorityAge: micros(s.PriorityAge), MaxDeadLetters: int(s.MaxDead),
-		Filter: (*KeyFilter)(presentFilter(s)), Throttle: throttleOf(s.Throttle),
+		Filter: (*KeyFilter)(presentFilter(s)), Throttle: throttleOf(s.Throttle), storedThrottle: throttleOf(s.Throttle),
 	}
 	if s.MaxAttempts == 0 {
 		c.MaxAttempts = Unlimited

@@ -19,7 +19,8 @@ import (
 // Change is like [Group.Update], but applies only the settings in which to differs from from. Pass the
 // [GroupInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
 // are then kept. A broker of release 0.11 or earlier applies all of to, apart from an unchanged filter and
-// DeleteAfter. The throttle counts as one setting. Give to a new [Throttle], because a copy shares that of from.
+// DeleteAfter. The throttle counts as one setting. If from was read from the broker, you may edit
+// the [Throttle] that the copy shares with it. Filter and Backoff are shared too, and need new values.
 func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	before, _ := from.settings() // a later release may permit values that this one does not
 	settings, err := to.settings()
@@ -32,14 +33,25 @@ func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	if to.DeleteAfter == from.DeleteAfter {
 		settings.DeleteAfter = nil
 	}
-	if to.Throttle.String() == from.Throttle.String() {
+	was := from.Throttle
+	shared := to.Throttle == from.Throttle && to.Throttle != nil && from.storedThrottle != nil
+	if shared {
+		was = from.storedThrottle
+	}
+	if to.Throttle.String() == was.String() {
 		settings.Throttle = nil
 	}
 	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
 		return err
 	}
 	update := wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings, Keep: settings.EqualFields(before)}
-	return orNil(g.configure(ctx, &update))
+	if err := g.configure(ctx, &update); err != nil {
+		return err
+	}
+	if shared && settings.Throttle != nil { // otherwise an edit back to the first value would look like none
+		*from.storedThrottle = *to.Throttle
+	}
+	return nil
 }
 
 // configure runs an update, pause or resume in every shard. Concurrent calls may reach the shards in

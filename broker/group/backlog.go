@@ -12,17 +12,18 @@ import (
 const levels = batch.MaxPriority + 1
 
 // backlog holds the loaded messages that wait for delivery. Each is in exactly one of ready, keys,
-// later, suspects and aside.
+// later, suspects, aside and unread.
 type backlog struct {
 	g          *Group
 	ready      [levels]fifo
-	keys       map[uint64]*keyed
+	keys       map[uint64]*keyed // by [backlog.queueOf]
 	later      delayed
 	suspects   []item // ready, and to be processed alone
 	held       uint64 // messages in ready and keys
 	keyedItems int    // messages in keys
 
-	aside map[uint64][]item // ready messages by key; see [backlog.setAside]
+	aside  map[uint64][]item // ready messages by key; see [backlog.setAside]
+	unread []item            // ready retries whose keys must be read from the log, by offset; see throttle_lookup.go
 }
 
 // keyed holds the waiting messages of one key.
@@ -52,8 +53,26 @@ func (b *backlog) key(k uint64) *keyed {
 	return x
 }
 
+// queueOf returns the index in b.keys of a message with a key. If the key has a queue for each priority, they have
+// consecutive indexes. Keys are hashes, so those collide about as rarely as keys do.
+func (b *backlog) queueOf(it *item) uint64 {
+	if b.g.queuesByPriority() {
+		return it.key + uint64(it.level)
+	}
+	return it.key
+}
+
 // put makes a message ready.
 func (b *backlog) put(it item) {
+	if it.parked && it.key == 0 && b.g.looksUpKeys() {
+		b.awaitKey(it)
+		return
+	}
+	b.enqueue(it)
+}
+
+// enqueue is [backlog.put] for a message whose key needs no lookup.
+func (b *backlog) enqueue(it item) {
 	g := b.g
 	if g.suspect(&it) {
 		b.suspects = append(b.suspects, it)
@@ -64,7 +83,8 @@ func (b *backlog) put(it item) {
 		b.ready[it.level].push(it)
 		return
 	}
-	x := b.key(it.key)
+	queue := b.queueOf(&it)
+	x := b.key(queue)
 	at, _ := slices.BinarySearchFunc(x.items, it.offset, func(a item, offset uint64) int {
 		switch {
 		case a.offset < offset:
@@ -76,7 +96,7 @@ func (b *backlog) put(it item) {
 	})
 	x.items = slices.Insert(x.items, at, it)
 	b.keyedItems++
-	b.giveTurn(it.key, x)
+	b.giveTurn(queue, x)
 }
 
 // putBack makes a released message ready again, ahead of the others. A message that is being

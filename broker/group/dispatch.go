@@ -155,10 +155,10 @@ func (d *dispatcher) pick(c *Consumer, n int) []Handed {
 	return out
 }
 
-// pickKey delivers the first waiting message of a key.
-func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
+// pickKey delivers the first waiting message of a key's queue; see [backlog.queueOf].
+func (d *dispatcher) pickKey(c *Consumer, queue uint64, out []Handed) []Handed {
 	waiting := &d.g.work.backlog
-	x := waiting.keys[key]
+	x := waiting.keys[queue]
 	if x == nil {
 		return out
 	}
@@ -166,7 +166,7 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 	if d.g.settings.OrderByKey && x.busy > 0 {
 		return out
 	}
-	if t := d.g.throttle; t != nil && t.passOver(key) {
+	if t := d.g.throttle; t != nil && len(x.items) > 0 && t.passOver(x.items[0].key) {
 		return out
 	}
 	before := len(out)
@@ -181,9 +181,9 @@ func (d *dispatcher) pickKey(c *Consumer, key uint64, out []Handed) []Handed {
 	}
 	switch {
 	case len(x.items) > 0:
-		waiting.giveTurn(key, x)
+		waiting.giveTurn(queue, x)
 	case x.busy == 0:
-		delete(waiting.keys, key)
+		delete(waiting.keys, queue)
 	}
 	return out
 }

@@ -75,7 +75,7 @@ func (g *Group) usage() usage {
 	}
 	if w := g.work; w != nil {
 		total += w.backlog.keyedItems*itemBytes + len(w.backlog.keys)*keyBytes + len(w.backlog.later.items)*delayedBytes +
-			w.claims.byOffset.len()*claimBytes
+			w.claims.byOffset.len()*claimBytes + len(w.backlog.unread)*itemBytes
 		for i := range w.backlog.ready {
 			total += len(w.backlog.ready[i].items)*itemBytes + len(w.backlog.ready[i].turns)*turnBytes
 		}

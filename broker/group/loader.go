@@ -26,6 +26,7 @@ type loader struct {
 	damage     *code.Error // why the log cannot be read at scan
 
 	lastScanned uint64 // ready messages that the latest scan has added
+	readsKeys   bool   // the scan in flight is for backlog.unread
 }
 
 // HashKey returns the hash that represents a key. It is 0 only for a nil key.
@@ -137,6 +138,10 @@ func (l *loader) wantScan() {
 		g.reload()
 	}
 	l.followStart()
+	if len(g.work.backlog.unread) > 0 {
+		l.wantKeys()
+		return
+	}
 	if g.scanner.running() || l.scan >= g.env.log.end || g.env.asOf < l.scanAfter || 2*g.work.backlog.held >= uint64(g.env.limits.LookAhead) {
 		return
 	}
@@ -193,6 +198,11 @@ func (l *loader) followStart() {
 // scanned loads the result of a scan.
 func (l *loader) scanned(x *Scanned) {
 	g := l.g
+	if l.readsKeys {
+		l.readsKeys = false
+		l.keysScanned(x)
+		return
+	}
 	l.damage = damageOf(x.Err)
 	g.scanDamage = l.damage
 	if x.Err == nil || x.Scan.From != g.scanner.failedFrom {
@@ -248,6 +258,7 @@ func damageOf(err *code.Error) *code.Error {
 // restart abandons the scan in flight and forgets what was loaded.
 func (l *loader) restart() {
 	l.g.scanner.abandon()
+	l.readsKeys = false
 	l.loaded, l.reloadAt, l.unloaded, l.damage = false, 0, 0, nil
 }
 

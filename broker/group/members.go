@@ -36,6 +36,9 @@ func (d *dispatcher) reportDamage() {
 	if err == nil || len(d.consumers) == 0 || g.work.backlog.held > 0 || g.work.claims.byOffset.len()+len(g.work.backlog.suspects)+len(g.work.backlog.aside) > 0 {
 		return
 	}
+	if len(g.work.backlog.unread) > 0 { // those retries may precede the damage
+		return
+	}
 	// A consumer's end fails its pending settlements, so their responses must leave first.
 	if sequence, pending := g.env.undo.latest(g); pending {
 		g.env.awaited = max(g.env.awaited, sequence+1)

@@ -48,8 +48,9 @@ func (g *Group) update(x *Command) *code.Error {
 	}
 	keyed := g.keyed()
 	ordered := g.settings.OrderByKey
+	byPriority, looksUp := g.queuesByPriority(), g.looksUpKeys()
 	g.add(e)
-	if keyed != g.keyed() || ordered != g.settings.OrderByKey {
+	if keyed != g.keyed() || ordered != g.settings.OrderByKey || byPriority != g.queuesByPriority() || looksUp != g.looksUpKeys() {
 		g.rekey()
 	}
 	g.syncThrottle()

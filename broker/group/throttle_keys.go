@@ -4,7 +4,6 @@ package group
 
 import (
 	"math"
-	"slices"
 
 	"margay.dev/wire/batch"
 )
@@ -192,13 +191,35 @@ func (b *backlog) setAside(it item) {
 
 // hasWaiting reports whether a key has a ready message.
 func (b *backlog) hasWaiting(key uint64) bool {
-	x := b.keys[key]
-	return len(b.aside[key]) > 0 || (x != nil && len(x.items) > 0)
+	for i := range b.queuesPerKey() {
+		if x := b.keys[key+i]; x != nil && len(x.items) > 0 {
+			return true
+		}
+	}
+	return len(b.aside[key]) > 0
+}
+
+// queuesByPriority reports whether a key has a queue for each priority. Key order and fair keys need a single one.
+func (s *state) queuesByPriority() bool {
+	return limitsKeys(s.settings.Throttle) && !s.settings.OrderByKey && !s.settings.FairKeys
+}
+
+func (b *backlog) queuesPerKey() uint64 {
+	if b.g.queuesByPriority() {
+		return levels
+	}
+	return 1
 }
 
 // waitingKeys returns the keys that may have lost their turn, in an order that no map determines.
 func (b *backlog) waitingKeys() []uint64 {
-	return slices.Concat(sortedKeys(b.aside), sortedKeys(b.keys))
+	keys := sortedKeys(b.aside)
+	for _, queue := range sortedKeys(b.keys) {
+		if items := b.keys[queue].items; len(items) > 0 {
+			keys = append(keys, items[0].key)
+		}
+	}
+	return keys
 }
 
 // resume lets the dispatcher see a key's messages again.
@@ -207,7 +228,9 @@ func (b *backlog) resume(key uint64) {
 		b.put(it)
 	}
 	delete(b.aside, key)
-	if x := b.keys[key]; x != nil {
-		b.giveTurn(key, x)
+	for i := range b.queuesPerKey() {
+		if x := b.keys[key+i]; x != nil {
+			b.giveTurn(key+i, x)
+		}
 	}
 }

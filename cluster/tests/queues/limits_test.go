@@ -96,6 +96,7 @@ var limitsTestedElsewhere = map[string]string{
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":              "maxElements maxMembers",
 
 	"broker/group TestDeadlinesAreBoundedAndNeverLate":         "maxDeadlineRuns",
+	"broker/shard TestGroupWaitsIfItCannotRememberMoreKeys":    "maxThrottledKeys",
 	"broker/shard TestExternalProducersHaveTheirOwnLimit":      "MaxExternalProducers MinExternalIdle",
 	"broker/shard TestVerdictsAreBoundedAndSpareFirstAttempts": "maxVerdicts verdictLife minVerdictLife",
 	"gateway/internal/httpapi TestExpiredRequestIsRefused":     "requestLife",

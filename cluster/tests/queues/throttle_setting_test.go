@@ -192,3 +192,17 @@ func TestReleasedClientKeepsButCannotCopyAThrottle(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeAppliesAThrottleThatWasEditedInPlace(t *testing.T) {
+	run(t, nil, withMaxRunning(4), func(t *testing.T, w *world) {
+		from := wantThrottle(t, w.g, "max_running 4").Config
+		to := from
+		to.Throttle.MaxRunning = 8
+		w.must(w.g.Change(t.Context(), from, to))
+		wantThrottle(t, w.g, "max_running 8")
+
+		to.Throttle.MaxRunning = 4
+		w.must(w.g.Change(t.Context(), from, to))
+		wantThrottle(t, w.g, "max_running 4")
+	})
+}
