@@ -163,7 +163,9 @@ func (t *throttle) withholdsKey() bool {
 		return false
 	}
 	for key, k := range t.keys.byKey {
-		if t.atLimit(k) && w.backlog.hasWaiting(key) {
+		// The rate permits a delivery shortly before the key's timer makes it.
+		awaitsTimer := t.keys.rate.interval != 0 && t.keys.rate.readyAt(k.bucket) > t.g.env.asOf
+		if (t.atLimit(k) || awaitsTimer) && w.backlog.hasWaiting(key) {
 			return true
 		}
 	}
