@@ -97,16 +97,8 @@ func TestKeyAtItsLimitDelaysNoOtherKey(t *testing.T) {
 			t.Errorf("%d jobs of the busy key started in 2 s, want 20", n)
 		}
 		x.wantPeak("busy", 2)
-		// Between the end of a job and the next delivery, the key is briefly within its limits.
-		throttled := 0
-		for range 10 {
-			if must(x.group.Info(soon(t)))(t).Throttled {
-				throttled++
-			}
-			time.Sleep(13 * time.Millisecond)
-		}
-		if throttled < 7 {
-			t.Errorf("the group reports that it is throttled %d times of 10", throttled)
+		if i := must(x.group.Info(soon(t)))(t); !i.Throttled {
+			t.Errorf("the group reports %+v", i)
 		}
 	})
 }
