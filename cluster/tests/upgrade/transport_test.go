@@ -5,6 +5,7 @@ package upgrade_test
 import (
 	"bytes"
 	"os/exec"
+	"regexp"
 	"testing"
 
 	"margay.dev/cluster"
@@ -46,7 +47,8 @@ func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
 	format := needReleasedFormat(t, control.FormatTransactions)
 	settings, err := exec.CommandContext(within(t), *released, "config", "print").Output()
 	must(t, err)
-	releasedPrefersTLS := bytes.Contains(settings, []byte("peer_transport"))
+	// Releases before 0.12 have this setting too, with the default "quic".
+	releasedPrefersTLS := regexp.MustCompile(`(?m)^cluster\.peer_transport +default$`).Match(settings)
 	for name, filtered := range map[string]bool{"open TCP port": false, "filtered TCP port": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
