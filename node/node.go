@@ -95,8 +95,8 @@ type Config struct {
 }
 
 // Sockets opens a node's listeners. Tests supply a simulated network. If it also has a method
-// DialSimulated with the signature of [net.Dialer.DialContext], a single node reaches its own ports
-// through that.
+// DialSimulated with the signature of [net.Dialer.DialContext], the node's control plane reaches
+// brokers through that.
 type Sockets interface {
 	ListenPacket(ctx context.Context, network, address string) (net.PacketConn, error)
 	Listen(ctx context.Context, network, address string) (net.Listener, error)

@@ -17,6 +17,7 @@ import (
 	"margay.dev/node/faults"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/hostport"
+	"margay.dev/node/internal/sockets"
 	"margay.dev/node/internal/web"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
@@ -44,7 +45,7 @@ func (j *Role) startInstance(ctx context.Context) error {
 	j.address = hostport.Advertised(cmp.Or(m.ControlAdvertise, hostport.Host(n.Address)), bound, "")
 	j.local = hostport.Advertised("", bound, "127.0.0.1")
 	in := &runningInstance{ready: make(chan struct{}), ended: make(chan struct{})}
-	brokers := &dataplane.Dialer{CurrentCA: j.authorities, KeepIdle: true}
+	brokers := &dataplane.Dialer{CurrentCA: j.authorities, Dial: sockets.DialerOf(n.Config.Sockets), KeepIdle: true}
 	cfg := controlplane.InstanceConfig{
 		Name:           j.Name,
 		Certs:          j.Certs,
