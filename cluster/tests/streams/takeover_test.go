@@ -29,11 +29,12 @@ func testTakeover(t *testing.T) {
 	n := margaytest.Start(t)
 	create(t, n, control.StreamSpec{Name: "orders", Shards: new(3)})
 	fill(t, n.Connect(), "orders", 0, 30)
-	first := subscribe(t, n.Connect(), "orders", client.Durable("ears"), client.FromEarliest())
+	first := subscribe(t, n.Connect(), "orders", client.Durable("ears"), client.FromEarliest(), client.ManualCommit())
 	take(t, first, 10)
 	if err := first.Commit(within(t)); err != nil {
 		t.Fatal(err)
 	}
+	take(t, first, 1) // a commit of the stored position would succeed without a request
 	second := subscribe(t, n.Connect(), "orders", client.Durable("ears"))
 	if !second.Resumed() {
 		t.Error("Resumed = false for the second subscription")
