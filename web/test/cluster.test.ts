@@ -107,7 +107,7 @@ test("plots throughput and latency", async (t) => {
     overview: "",
   })) {
     await ui.go(path);
-    await ui.see(/^Published [1-9].*\/s$/);
+    await ui.see(/^(Published|In \(attempts\)) [1-9].*\/s$/);
     await ui.audit(name);
   }
   await ui.see(/^p99 [\d.]+ m?s$/);

@@ -48,7 +48,7 @@ function Failure({ job }: { job: Job }) {
   if (!failure && !job.attempts) return <span class="muted">–</span>;
   return (
     <>
-      <div class="clip failure" title={escapeControls(failure ?? "")}>
+      <div class="clip key" title={escapeControls(failure ?? "")}>
         <Data text={failure} />
       </div>
       <small>
