@@ -48,7 +48,7 @@ func TestSingleNodeHoldsItsFormatBackUntilTheSettingIsRemoved(t *testing.T) {
 	operator.Run(t, held.Context(), 0, "cache", "create", "k")
 	ok(held.Connect().Cache("k").Put(within(t), "key", []byte("x")))
 	status := operator.Run(t, held.Context(), 0, "status", "--output", "text")
-	if !strings.Contains(status, "version 3 of 8") || !strings.Contains(status, "has max_format set to 3") {
+	if !strings.Contains(status, "version 3 of 9") || !strings.Contains(status, "has max_format set to 3") {
 		t.Errorf("the status does not show the hold:\n%s", status)
 	}
 	before, after := filepath.Join(t.TempDir(), "before"), filepath.Join(t.TempDir(), "after")
@@ -102,7 +102,7 @@ func TestSingleNodeRisesAbove6OnlyByCommand(t *testing.T) {
 	if _, err := api.RaiseFormat(within(t), control.FormatAwaitOpen); !errors.Is(err, code.PermissionDenied) {
 		t.Errorf("a key that is not an operator's got %v", err)
 	}
-	expect(0, "status", "version 6; nothing has needed 8")
+	expect(0, "status", "version 6; nothing has needed 9")
 	// Scripts take the equality of the first two for the end of an upgrade.
 	if out := p.Must(nil, "status", "--output", "json"); !strings.Contains(out, `"version":6,"newest":6,"supported":9`) {
 		t.Errorf("the status is %s", out)

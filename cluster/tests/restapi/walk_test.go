@@ -122,6 +122,8 @@ func (s *site) walkGateway(forged, neighbor string) {
 		switch op.ID {
 		case "get-reply":
 			url += "?ticket=0/0@any"
+		case "list-jobs":
+			url += "?state=ready"
 		case "create-schedule":
 			body = `{"name":"present","every":"1h"}`
 		case "set-schedule", "update-schedule":
