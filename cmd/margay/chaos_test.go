@@ -18,7 +18,7 @@ func TestChaosPassesThroughAPartition(t *testing.T) {
 	t.Parallel()
 	h := newHome(t)
 	r := objects[chaos.Report](t, h.ok(strings.Fields(oneFault+"--faults partition")...))[0]
-	if r.Verdict != chaos.Passed || len(r.Faults) != 1 || len(r.Workloads) != 4 || r.Workloads[2].Succeeded == 0 {
+	if r.Verdict != chaos.Passed || len(r.Faults) != 1 || len(r.Workloads) != 5 || r.Workloads[2].Succeeded == 0 {
 		t.Errorf("report %+v", r)
 	}
 	path := filepath.Join(h.dir, "chaos-1.html")
