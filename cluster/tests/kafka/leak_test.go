@@ -31,6 +31,8 @@ func TestSilentClientsAreNotKeptWhileMemoryIsShort(t *testing.T) {
 		limit := max(96<<20, 3*liveHeap())
 		s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MemoryLimit = limit })
 		earlier := s.dial()
+		// On a slow link, a dial returns before the node accepts it. The node accepts in order.
+		s.dial().call(4, kmsg.NewPtrMetadataRequest())
 		ballast := make([]byte, limit*8/10)
 		runtime.GC()
 		time.Sleep(50 * time.Millisecond)
