@@ -14,8 +14,8 @@ try {
   await margay.run("stream create orders --shards 3");
   await margay.run("cache create sessions --shards 3");
   await margay.run("queue create emails --shards 3");
-  margay.start("sub orders");
-  margay.start("sub orders");
+  margay.start("sub orders --durable billing");
+  margay.start("sub orders --durable shipping");
   const publisher = margay.start("pub orders --lines");
   timer = setInterval(() => {
     const seconds = performance.now() / 1000;
