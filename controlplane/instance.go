@@ -72,6 +72,8 @@ type InstanceConfig struct {
 	LeaderRacks []string
 	// MaxFormat holds the cluster's format version at or below this one. Zero sets no limit.
 	MaxFormat control.Format
+	// NoHistory omits the hour of history of logs and consumers. No consumer is then marked as stuck.
+	NoHistory bool
 	// RestoreAdminKey makes the admin key valid again if it was revoked.
 	RestoreAdminKey bool
 	// Version is the release shown in the status.
@@ -244,7 +246,9 @@ func Run(ctx context.Context, cfg InstanceConfig) (err error) {
 	}
 	tasks.Go(func() { c.Run(ctx) })
 	tasks.Go(func() { c.RunPlanner(ctx) })
-	tasks.Go(func() { rest.RecordHistory(ctx) })
+	if !in.cfg.NoHistory {
+		tasks.Go(func() { rest.RecordHistory(ctx) })
+	}
 	tasks.Go(func() { in.tenancy.Run(ctx) })
 	in.front.routes.Store(routes)
 	in.setFault(in.writable(ctx))

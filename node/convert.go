@@ -24,6 +24,7 @@ func (c *Config) internal() server.Config {
 		HTTP:         c.HTTP,
 		Advertise:    c.Advertise,
 		NoTCP:        c.NoTCP,
+		NoHistory:    c.NoHistory,
 		TCPAddresses: c.tcpAddresses(),
 		TLS:          keypair.Config(c.TLS),
 		Tier:         tiering.Config(c.Tier),

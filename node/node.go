@@ -69,6 +69,10 @@ type Config struct {
 	// the way back to an earlier release open. Zero sets no limit.
 	MaxFormat control.Format
 
+	// NoHistory stops the node's control plane from measuring its logs every 10 s. They then have no hour of
+	// history, and no consumer is marked as stuck. It is for tests that simulate many days.
+	NoHistory bool
+
 	// ScrubRate and ScrubInterval are as in [broker.Config]. By default there is no scrub.
 	ScrubRate     int64
 	ScrubInterval time.Duration

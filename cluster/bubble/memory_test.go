@@ -17,7 +17,7 @@ import (
 // An unused cursor expires after 30 days of the stream's time. One that is used meanwhile does not.
 func TestUnusedCursorsExpire(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start()
+		n := b.Start(withoutHistory)
 		n.Create(control.StreamSpec{Name: "s"})
 		use := func(name string) (resumed bool) {
 			t.Helper()
@@ -88,7 +88,7 @@ func TestDedupWindowOverTime(t *testing.T) {
 // refused or stored twice.
 func TestIdleProducersResume(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start()
+		n := b.Start(withoutHistory)
 		n.Create(control.StreamSpec{Name: "s", SegmentBytes: new(int64(4 << 10)), MaxAge: new(control.Duration(day))})
 		p := func(c *client.Client) *client.Publisher { return c.Publisher("s", client.ProducerName("monthly")) }
 		c := n.Connect()
@@ -126,7 +126,7 @@ func TestCertificateIsRenewedWhileTheNodeRuns(t *testing.T) {
 		t.Skip("even an idle node has timers, so a virtual month is not free")
 	}
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start()
+		n := b.Start(withoutHistory)
 		n.Create(control.StreamSpec{Name: "s"})
 		n.Stop()
 		time.Sleep(59 * day) // a start renews the certificate from day 60 on, and it expires on day 90

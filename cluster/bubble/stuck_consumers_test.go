@@ -26,6 +26,27 @@ func TestStuckConsumersOfJoinedNodes(t *testing.T) {
 	})
 }
 
+func TestNoHistoryMarksNoConsumer(t *testing.T) {
+	check := func(t *testing.T, n *Node) {
+		ctx := t.Context()
+		must(n.API().Logs(control.PresetQueue).Create(ctx, "default", "default", control.LogSpec{Name: "s"}))(t)
+		q := n.Connect().Queue("s")
+		must(0, q.Group("abandoned").Ensure(ctx, client.GroupConfig{}))(t)
+		must(q.Push(ctx, client.Record{Value: []byte("x")}))(t)
+		time.Sleep(2 * time.Minute)
+
+		page := must(n.API().Consumers(ctx, control.UsageQuery{}, ""))(t)
+		if len(page.Items) != 1 || page.Items[0].Lag != 1 || page.Items[0].Stuck != nil {
+			t.Errorf("got %+v, want one consumer with a lag of 1 and no mark", page.Items)
+		}
+	}
+	Run(t, 1, func(t *testing.T, b *Bubble) { check(t, b.Start(withoutHistory)) })
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		entry, _ := b.StartJoined(withoutHistory)
+		check(t, entry)
+	})
+}
+
 // testStuckConsumers asks no control plane for figures until the incidents are over a minute old.
 func testStuckConsumers(t *testing.T, entry *Node, planes ...*Node) {
 	ctx, c := t.Context(), entry.Connect()

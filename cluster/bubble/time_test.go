@@ -13,10 +13,14 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/history"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 )
 
 const day = 24 * time.Hour
+
+// withoutHistory is for tests that simulate many days, each of which would take 8,640 samples.
+func withoutHistory(c *node.Config) { c.NoHistory = true }
 
 func publish(t *testing.T, p *client.Publisher, rec client.Record, opts ...client.RecordOption) client.Ack {
 	t.Helper()
@@ -137,7 +141,7 @@ func canceled() context.Context {
 // much more. A reader that was disconnected for longer gets a gap.
 func TestRetentionByAgeOverDays(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start()
+		n := b.Start(withoutHistory)
 		n.Create(control.StreamSpec{Name: "s", MaxAge: new(control.Duration(day)), SegmentAge: new(control.Duration(time.Hour))})
 		away := n.Connect()
 		s, err := away.Subscribe(t.Context(), "s", client.FromEarliest(), client.Durable("away"), client.ManualCommit())

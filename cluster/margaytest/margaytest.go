@@ -7,8 +7,9 @@
 //	c := n.Connect()
 //
 // Inside [testing/synctest.Test], the node runs in virtual time, so the machine's speed does not matter.
-// Waiting still costs CPU time, because the node's timers run: about 7 s for a simulated day. Each
-// such node has its own network in memory, which only [Node.Connect], [Node.Admin], [Node.Control],
+// Waiting still costs CPU time, because the node's timers run: about 1 s for a simulated day. To keep
+// that low, the node has [node.Config.NoHistory], unless an option clears it. Each such node
+// has its own network in memory, which only [Node.Connect], [Node.Admin], [Node.Control],
 // [Node.ClientOptions] and [Node.Network] reach. The test may not be parallel: the process shares its zstd
 // coders, which cannot pass between bubbles.
 //
@@ -68,7 +69,8 @@ func Start(t testing.TB, opts ...Option) *Node {
 	t.Helper()
 	n := &Node{t: t, cfg: node.Config{
 		Dir: t.TempDir(), Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Version: "test", Grace: time.Second,
-		Logger: slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger:    slog.New(slog.NewTextHandler(testLog{t}, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		NoHistory: inVirtualTime(), // its samples would take most of a simulated day's CPU time
 	}}
 	for _, o := range opts {
 		o(&n.cfg)

@@ -163,6 +163,7 @@ func (c *Trio) startControlPlane(t testing.TB, cfg node.Config, edits []func(*co
 		Name: "cp1", Certs: c.certs, Listener: listener, Dir: t.TempDir(), Logger: cfg.Logger, Wall: cfg.Wall,
 		Ready:     func(info controlplane.InstanceInfo) { ready <- info },
 		DataPlane: brokers,
+		NoHistory: cfg.NoHistory,
 	}
 	for _, edit := range edits {
 		edit(&instance)

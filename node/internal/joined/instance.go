@@ -61,6 +61,7 @@ func (j *Role) startInstance(ctx context.Context) error {
 		Wall:           j.wall,
 		DataPlane:      brokers,
 		MaxFormat:      n.Config.MaxFormat,
+		NoHistory:      n.Config.NoHistory,
 		Joined: &controlplane.MemberConfig{
 			Member:           j.dir,
 			Address:          j.address,

@@ -25,6 +25,7 @@ type Config struct {
 	Listen, HTTP string
 	Advertise    string
 	NoTCP        bool
+	NoHistory    bool
 	TLS          keypair.Config
 	Tier         tiering.Config
 	Session      session.Config

@@ -175,7 +175,9 @@ func (s *Role) Founded() (attempted bool, err error) { return s.invited.Load(), 
 // Run lets the control plane use the broker, and records the history of its logs until ctx ends.
 func (s *Role) Run(ctx context.Context) error {
 	s.running.Store(true)
-	s.control.RecordHistory(ctx)
+	if !s.node.Config.NoHistory {
+		s.control.RecordHistory(ctx)
+	}
 	return nil
 }
 
