@@ -13,6 +13,13 @@ const (
 	spareShare = 16
 )
 
+// expectedSize bounds the space that is prepared for a segment. A segment outgrows SegmentBytes if its
+// checkpoint is large. The bound then doubles the excess, or every append would have to preallocate.
+func (l *Disk) expectedSize(s *seg) int64 {
+	excess := max(s.Size-l.o.SegmentBytes, 0)
+	return l.o.SegmentBytes + 2*excess
+}
+
 // preallocate allocates blocks up to at least end without changing the file's size, which makes
 // flushes cheaper. It reports whether the blocks are allocated. A failure is not an error: if the
 // disk is full, the write reports it.
@@ -21,7 +28,7 @@ func (l *Disk) preallocate(s *seg, end int64) bool {
 		return end <= s.granted
 	}
 	step := min(max(minPreallocate, s.reserved), maxPreallocate)
-	to := max(end, min(s.reserved+step, l.o.SegmentBytes))
+	to := max(end, min(s.reserved+step, l.expectedSize(s)))
 	if free, err := l.o.FS.Free(l.o.Dir); err == nil {
 		spare := free - min(free, l.o.DiskReserve)
 		if to = min(to, s.Size+int64(spare/spareShare)); to < end {

@@ -135,3 +135,31 @@ func TestSlowRecoveryLogsProgress(t *testing.T) {
 		}
 	})
 }
+
+// The caller does not count a segment's checkpoint, so a large one lets the segment outgrow SegmentBytes.
+func TestOutgrownSegmentIsPreallocatedInSteps(t *testing.T) {
+	const segmentBytes = 256 << 10
+	var calls int
+	var allocated int64
+	o := options(faultfs.Wrap(newFS(t), &faultfs.Rule{Ops: []faultfs.Op{faultfs.Preallocate}, Hook: func(c faultfs.Call) {
+		calls++
+		allocated = c.Size
+	}}))
+	o.SegmentBytes, o.ZeroAhead = segmentBytes, true
+	d, err := storage.Create(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	l := &leader{t: t, log: d, gen: 1}
+	l.must(l.checkpoint(1)...)
+	for d.State().Bytes < 4*segmentBytes {
+		l.must(l.assign(records(t, 1, 200))...)
+	}
+	if calls > 30 {
+		t.Errorf("thousands of appends preallocated %d times, want at most 30", calls)
+	}
+	if size := d.State().Bytes; allocated < size || allocated > 2*size {
+		t.Errorf("a segment of %d bytes has %d allocated", size, allocated)
+	}
+}

@@ -23,7 +23,7 @@ func (l *Disk) zeroAhead(s *seg, end, run int64) {
 	if !l.o.ZeroAhead || end < s.zeroed || run > l.twiceLimit() {
 		return
 	}
-	to := min(end+max(zeroRuns*run, minZero), l.o.SegmentBytes)
+	to := min(end+max(zeroRuns*run, minZero), l.expectedSize(s))
 	if !l.preallocate(s, to) {
 		return // leave the remaining space for records
 	}
