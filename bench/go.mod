@@ -90,7 +90,7 @@ require (
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0
-	margay.dev/internal v0.0.0 // indirect
+	margay.dev/internal v0.0.0
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect
 )

@@ -12,6 +12,7 @@ require (
 	margay.dev/client v0.0.0
 	margay.dev/cluster v0.0.0
 	margay.dev/controlplane v0.0.0
+	margay.dev/internal v0.0.0
 	margay.dev/node v0.0.0
 	margay.dev/otelmargay v0.0.0
 	margay.dev/wire v0.0.0
@@ -89,7 +90,6 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
-	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/router v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect

@@ -6,8 +6,8 @@ import (
 	"context"
 	"sync"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane/pgserver"
+	"margay.dev/internal/ports"
 )
 
 // database is the throwaway Postgres as a target of faults.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 )
 
 // gatewaySettings are the keys below "gateway." that `margay gateway` has as flags.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/internal/relay"
+	"margay.dev/internal/ports"
 	"margay.dev/node/faults"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 )
 
 // The values of [Config.Kafka].

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/internal/relay"
 	"margay.dev/cluster/netem"
+	"margay.dev/internal/ports"
 	"margay.dev/node/faults"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane/pgserver"
+	"margay.dev/internal/ports"
 )
 
 // databaseRelay is the relay through which the control planes reach a throwaway Postgres server.

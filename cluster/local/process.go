@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/internal/relay"
+	"margay.dev/internal/ports"
 )
 
 // process is a broker, a control plane instance or the gateway, over all of its runs.

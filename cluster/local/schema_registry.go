@@ -5,7 +5,7 @@ package local
 import (
 	"errors"
 
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 )
 
 func (c Config) validateSchemaRegistry() error {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"
 )

@@ -22,7 +22,7 @@ func (s *Server) StartPgBouncer(ctx context.Context, mode string) (url string, s
 	if program, err = exec.LookPath(cmp.Or(program, "/usr/sbin/pgbouncer")); err != nil {
 		return "", nil, ErrNoPgBouncer
 	}
-	port, portErr := freePort(ctx)
+	port, portErr := freePort()
 	base := filepath.Join(s.Dir, fmt.Sprint("pgbouncer-", port))
 	// Round-robin makes a client meet other server connections as early as possible.
 	config := fmt.Appendf(nil, `[databases]

@@ -11,7 +11,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"margay.dev/internal/ports"
 	"margay.dev/wire/wait"
 )
 
@@ -72,18 +72,18 @@ func create(ctx context.Context, password string, fill func(*Server, context.Con
 	if err := errors.Join(chown(dir), fill(s, ctx)); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
-	if s.Port, err = freePort(ctx); err != nil {
+	if s.Port, err = freePort(); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return s, nil
 }
 
-func freePort(ctx context.Context) (int, error) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+func freePort() (int, error) {
+	free, err := ports.Free(1)
 	if err != nil {
 		return 0, err
 	}
-	return l.Addr().(*net.TCPAddr).Port, l.Close()
+	return free[0], nil
 }
 
 func (s *Server) data() string { return filepath.Join(s.Dir, "data") }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"encoding/json"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/internal/ports"
 )
 
 // TestSweepPassesOnlyWithTheOutbox is run by `./task test-sweep`.
@@ -49,10 +49,9 @@ func TestSweepPassesOnlyWithTheOutbox(t *testing.T) {
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	free, err := ports.Addresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return free[0]
 }

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"margay.dev/internal/ports"
 )
 
 // Env is the environment variable with the path of SeaweedFS's program weed.
@@ -41,8 +43,8 @@ func Start(t testing.TB) Server {
 	if program == "" {
 		t.Skip("needs SeaweedFS: run the test through tools/seaweedfs.sh")
 	}
-	dir, ports := t.TempDir(), freePorts(t, 8)
-	s := Server{Endpoint: "http://" + net.JoinHostPort(loopback, ports[0]), Bucket: "history", AccessKeyID: "margay", SecretAccessKey: "test-secret"}
+	dir, free := t.TempDir(), freePorts(t, 8)
+	s := Server{Endpoint: "http://" + net.JoinHostPort(loopback, free[0]), Bucket: "history", AccessKeyID: "margay", SecretAccessKey: "test-secret"}
 	// The key is no administrator's, for which the server would create a misspelled bucket.
 	identities := fmt.Appendf(nil, `{"identities": [{"name": "margay", "actions": ["Read", "Write", "List"],
 		"credentials": [{"accessKey": %q, "secretKey": %q}]}]}`, s.AccessKeyID, s.SecretAccessKey)
@@ -53,20 +55,20 @@ func Start(t testing.TB) Server {
 	cmd := exec.CommandContext(t.Context(), program, "server", "-dir=.", "-ip="+loopback, "-ip.bind="+loopback, "-s3.ip.bind="+loopback,
 		"-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=64", "-volume.minFreeSpace=1MiB",
 		"-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock", "-filer.localSocket=filer.sock",
-		"-s3.port="+ports[0], "-filer.port="+ports[1], "-master.port="+ports[2], "-volume.port="+ports[3],
-		"-s3.port.grpc="+ports[4], "-filer.port.grpc="+ports[5], "-master.port.grpc="+ports[6], "-volume.port.grpc="+ports[7])
+		"-s3.port="+free[0], "-filer.port="+free[1], "-master.port="+free[2], "-volume.port="+free[3],
+		"-s3.port.grpc="+free[4], "-filer.port.grpc="+free[5], "-master.port.grpc="+free[6], "-volume.port.grpc="+free[7])
 	// No setting, key or proxy of the user's applies. One volume for each bucket is enough.
 	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir, "TMPDIR=" + dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1"}
 	t.Cleanup(func() { // a killed server leaves these, whatever TMPDIR says
 		for i, part := range []string{"s3", "filer", "master", "volume"} {
-			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%s.sock", part, ports[4+i]))
+			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%s.sock", part, free[4+i]))
 		}
 	})
 	startLogged(t, cmd, filepath.Join(dir, "output"))
-	filer := "http://" + net.JoinHostPort(loopback, ports[1])
+	filer := "http://" + net.JoinHostPort(loopback, free[1])
 	await(t, http.MethodPost, filer+"/buckets/"+s.Bucket+"/", "")
 	// Once it has a volume, a new master accepts no write until it is 15 s old.
-	await(t, http.MethodGet, "http://"+net.JoinHostPort(loopback, ports[2])+"/dir/assign?collection="+s.Bucket, "")
+	await(t, http.MethodGet, "http://"+net.JoinHostPort(loopback, free[2])+"/dir/assign?collection="+s.Bucket, "")
 	await(t, http.MethodPut, filer+"/ready", "ready")
 	await(t, http.MethodGet, s.Endpoint+"/healthz", "")
 	return s
@@ -92,17 +94,16 @@ func startLogged(t testing.TB, cmd *exec.Cmd, path string) {
 	})
 }
 
-func freePorts(t testing.TB, n int) (ports []string) {
+func freePorts(t testing.TB, n int) (texts []string) {
 	t.Helper()
-	for range n {
-		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(loopback, "0"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = l.Close() }() // only at the end, so that the ports differ
-		ports = append(ports, strconv.Itoa(int(l.Addr().(*net.TCPAddr).AddrPort().Port())))
+	found, err := ports.Free(n)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return ports
+	for _, port := range found {
+		texts = append(texts, strconv.Itoa(port))
+	}
+	return texts
 }
 
 // await repeats a request until it succeeds.

@@ -55,7 +55,7 @@ var arrows = []arrow{
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
 	{"examples/guide", []string{"client", "cluster", "node", "wire", "examples", "controlplane/postgrestest"}}, // tests the SQL of a fence
-	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest"}},                               // its test needs a Postgres
+	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest", "internal/ports"}},             // its test needs a Postgres and a port
 }
 
 // ban lists the external packages that non-test code below some folders may not import.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"margay.dev/bench/internal/launch"
+	"margay.dev/internal/ports"
 )
 
 // jetStream is one NATS server, or a cluster. See bench/peers/nats/herd.go.
@@ -19,7 +20,7 @@ type jetStream struct{ programs }
 
 func openJetStream(ctx context.Context, cfg Config) (System, error) {
 	nats := filepath.Join(cfg.Binaries, "nats")
-	addresses, err := freeAddresses(ctx, 2*cfg.Servers)
+	addresses, err := ports.Addresses(2 * cfg.Servers)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/node"
 	"margay.dev/cluster/local"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/control"
 )
 
@@ -72,7 +73,7 @@ func settingsFor(transport string) ([]string, error) {
 
 // startNode starts a single node. Its clients need fewer connections than those of a cluster of one.
 func startNode(ctx context.Context, cfg Config, settings []string) (_ margayProcesses, contextFile string, _ error) {
-	addresses, err := freeAddresses(ctx, 2)
+	addresses, err := ports.Addresses(2)
 	if err != nil {
 		return nil, "", err
 	}

@@ -4,7 +4,6 @@ package servers
 
 import (
 	"context"
-	"net"
 	"sync"
 	"syscall"
 
@@ -18,18 +17,6 @@ type programs struct {
 
 	mu      sync.Mutex
 	running []*launch.Server
-}
-
-func freeAddresses(ctx context.Context, n int) (addresses []string, _ error) {
-	for range n {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = l.Close() }() // only now, so that the ports differ
-		addresses = append(addresses, l.Addr().String())
-	}
-	return addresses, nil
 }
 
 // Start starts one server after the other, because JetStream's first one creates the certificate.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cluster/internal/ports"
+	"margay.dev/internal/ports"
 )
 
 func must[T any](v T, err error) T {

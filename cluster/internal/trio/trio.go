@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/ports"
 	"margay.dev/node"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )

@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/ports"
 	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"

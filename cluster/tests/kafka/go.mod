@@ -16,6 +16,7 @@ require (
 	golang.org/x/sync v0.25.0
 	margay.dev/client v0.0.0-00010101000000-000000000000
 	margay.dev/cluster v0.0.0
+	margay.dev/internal v0.0.0
 	margay.dev/node v0.0.0
 	margay.dev/router v0.0.0
 	margay.dev/storage v0.0.0
@@ -91,7 +92,6 @@ require (
 	gopkg.in/ini.v1 v1.68.0 // indirect
 	margay.dev/broker v0.0.0 // indirect
 	margay.dev/controlplane v0.0.0 // indirect
-	margay.dev/internal v0.0.0 // indirect
 	margay.dev/kafka v0.0.0 // indirect
 	margay.dev/schemas v0.0.0 // indirect
 )

@@ -24,10 +24,10 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/internal/ports"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -14,8 +14,8 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/child"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )

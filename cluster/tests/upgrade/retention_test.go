@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )

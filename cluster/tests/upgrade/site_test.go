@@ -15,8 +15,8 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/cluster"
-	"margay.dev/cluster/internal/ports"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/ports"
 	"margay.dev/wire/control"
 )
 

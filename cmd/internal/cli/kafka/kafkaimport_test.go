@@ -3,7 +3,6 @@
 package kafka_test
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"margay.dev/cluster/margaytest"
 	"margay.dev/cmd/internal/cli/clitest"
+	"margay.dev/internal/ports"
 	"margay.dev/node"
 )
 
@@ -49,13 +49,12 @@ func TestKafkaImport(t *testing.T) {
 	settings := "bootstrap.servers=" + source.ListenAddrs()[0] + "\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\ngroup.id=mine\n" +
 		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="reader" password="s3cret";`
 	check(os.WriteFile(file, []byte(settings), 0o600))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	free, err := ports.Addresses(1)
 	check(err)
-	check(free.Close())
-	n := margaytest.Start(t, func(c *node.Config) { c.Kafka = &node.Kafka{Listen: free.Addr().String()} })
+	n := margaytest.Start(t, func(c *node.Config) { c.Kafka = &node.Kafka{Listen: free[0]} })
 	sh := clitest.Shell{Env: map[string]string{"MARGAY_CONTEXT": n.ContextFile(), "HOME": t.TempDir()}}
 	run := func(args string) clitest.Result {
-		return sh.Run(t.Context(), append(strings.Fields("kafka-import "+args), "--from", file, "--to", free.Addr().String())...)
+		return sh.Run(t.Context(), append(strings.Fields("kafka-import "+args), "--from", file, "--to", free[0])...)
 	}
 	for _, step := range []struct {
 		args string

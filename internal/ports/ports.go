@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ports finds loopback ports for servers that restart on the same address.
+// Package ports finds loopback ports for servers that must know their address before they start, or
+// that restart on it.
 //
 // Such a port looks free while its server is down. To keep other processes from choosing it, a
 // process takes its ports from blocks that it reserves by binding the first UDP port of each.
@@ -71,6 +72,16 @@ func (a *allocator) reserve(port int) bool {
 		a.reserved = a.reserved[1:]
 	}
 	return true
+}
+
+// Addresses is like [Free], but returns loopback addresses.
+func Addresses(n int) ([]string, error) {
+	found, err := Free(n)
+	addresses := make([]string, len(found))
+	for i, port := range found {
+		addresses[i] = Address(port)
+	}
+	return addresses, err
 }
 
 // Address returns the loopback address with the port.
