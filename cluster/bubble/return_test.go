@@ -83,6 +83,7 @@ func TestPublisherReturnsToARestartedClusterWithFewDials(t *testing.T) {
 
 // The leader is cut off, so that it responds as little as a frozen one.
 func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
+	const afterOutage = "while spare connections wait"
 	for name, prepare := range map[string]func(*testing.T, *brokers) (afterFreeze func() *client.Publisher){
 		"start": func(_ *testing.T, x *brokers) func() *client.Publisher {
 			x.seed = x.leader().cfg.Listen + "," + x.other().cfg.Listen
@@ -95,7 +96,7 @@ func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
 				return p
 			}
 		},
-		"while spare connections wait": func(t *testing.T, x *brokers) func() *client.Publisher {
+		afterOutage: func(t *testing.T, x *brokers) func() *client.Publisher {
 			p, sockets := startPublisher(t, x)
 			x.b.Network.CutOff(sockets.host)
 			sockets.breakAll()
@@ -111,6 +112,12 @@ func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
 			return func() *client.Publisher { return p }
 		},
 	} {
+		longestPause := 200 * time.Millisecond
+		if name == afterOutage {
+			// A dial from the outage can time out just before the failover, and its address then pauses.
+			// The spare connections' wait, which must not apply, is at least three seconds.
+			longestPause = time.Second
+		}
 		t.Run(name, func(t *testing.T) {
 			seeds(t, 2, func(t *testing.T, b *Bubble) {
 				b.Network.SetWeather(Weather{Delay: time.Millisecond})
@@ -134,7 +141,7 @@ func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
 				must(afterFreeze().Publish(soon(t), client.Record{}))(t)
 				took, failover := time.Since(start), <-measured
 				t.Logf("the publish took %v, and the failover %v", took, failover)
-				if took > failover+200*time.Millisecond { // the longest random pause
+				if took > failover+longestPause {
 					t.Error("want no further delay")
 				}
 				b.Network.Heal()
