@@ -273,6 +273,16 @@ func TestExpiredKeysOnlyDelayANewKey(t *testing.T) {
 	l.wantValue("new3", "1")
 }
 
+// Uncommitted keys count towards the limit, so the size of the index would understate it.
+func TestRefusalAtMaxKeysStatesTheLimit(t *testing.T) {
+	l := cache(t, func(c *shard.Config) { c.MaxKeys = 10 })
+	l.setExpiring("new", 11, time.Hour)
+	l.write()
+	if err := l.lastResponse().Err; err == nil || !strings.Contains(err.Message, "limit of 10 keys") {
+		t.Errorf("got %v, want an error that states the limit", err)
+	}
+}
+
 // An increment returns the new sum, in append order. A retry counts once, and a value that is not a
 // number stays unchanged.
 func TestCounters(t *testing.T) {

@@ -326,7 +326,7 @@ func (k *keys) admit(now int64, b batch.Batch) *code.Error {
 	case k.sweepFrees(now, excess):
 		return errStillSweeping()
 	}
-	return code.New(code.TooMany, "the shard has %d keys and has reached max_keys: delete keys or raise the limit", k.index.Len()).
+	return code.New(code.TooMany, "the shard has reached max_keys, its limit of %d keys: delete keys or raise the limit", k.cfg.MaxKeys).
 		With(code.DetailLimit, uint64(k.cfg.MaxKeys)).With(code.DetailIndex, first).WithClass(code.ClassFatal) // retrying does not help
 }
 

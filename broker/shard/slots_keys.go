@@ -31,8 +31,8 @@ func (s *stagedKeys) admit(now int64, k *keys, b batch.Batch) *code.Error {
 		if k.sweepFrees(now, excess) {
 			return errStillSweeping()
 		}
-		return code.New(code.TooMany, "the shard has %d keys, and its open transactions would exceed max_keys: delete keys, "+
-			"commit more often or raise the limit", stored).With(code.DetailLimit, uint64(k.cfg.MaxKeys)).WithClass(code.ClassFatal)
+		return code.New(code.TooMany, "the shard's open transactions would exceed max_keys, its limit of %d keys: delete keys, "+
+			"commit more often or raise the limit", k.cfg.MaxKeys).With(code.DetailLimit, uint64(k.cfg.MaxKeys)).WithClass(code.ClassFatal)
 	}
 	if s.byProducer == nil {
 		s.byProducer = map[uint64]int{}
