@@ -4,6 +4,8 @@ package bubble
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +25,13 @@ func (s *clientSockets) breakAll() {
 	for n := range s.dials() {
 		s.breakSocket(n + 1)
 	}
+}
+
+// refuse makes the dials to exactly these brokers fail.
+func (s *clientSockets) refuse(addresses []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refused = addresses
 }
 
 // startPublisher returns an idle publisher that has all brokers as seeds, and is connected to two.
@@ -83,7 +92,6 @@ func TestPublisherReturnsToARestartedClusterWithFewDials(t *testing.T) {
 
 // The leader is cut off, so that it responds as little as a frozen one.
 func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
-	const afterOutage = "while spare connections wait"
 	for name, prepare := range map[string]func(*testing.T, *brokers) (afterFreeze func() *client.Publisher){
 		"start": func(_ *testing.T, x *brokers) func() *client.Publisher {
 			x.seed = x.leader().cfg.Listen + "," + x.other().cfg.Listen
@@ -96,28 +104,22 @@ func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
 				return p
 			}
 		},
-		afterOutage: func(t *testing.T, x *brokers) func() *client.Publisher {
+		"while spare connections wait": func(t *testing.T, x *brokers) func() *client.Publisher {
 			p, sockets := startPublisher(t, x)
-			x.b.Network.CutOff(sockets.host)
+			// The dials fail at once. An unanswered one would outlast the outage, and then either connect
+			// in place of a spare, or time out and pause during the failover.
+			all := strings.Split(x.seed, ",")
+			sockets.refuse(all)
 			sockets.breakAll()
 			time.Sleep(10 * time.Second)
-			x.b.Network.Heal()
-			for _, n := range x.nodes {
-				if n != x.leader() {
-					x.cut(sockets.host, n.host())
-				}
-			}
+			isLeader := func(address string) bool { return address == x.leader().cfg.Listen }
+			sockets.refuse(slices.DeleteFunc(slices.Clone(all), isLeader))
 			publish(t, p, client.Record{})
-			x.b.Network.Heal()
+			time.Sleep(2 * time.Second) // the followers abandon their dials, and begin to wait
+			sockets.refuse(nil)
 			return func() *client.Publisher { return p }
 		},
 	} {
-		longestPause := 200 * time.Millisecond
-		if name == afterOutage {
-			// A dial from the outage can time out just before the failover, and its address then pauses.
-			// The spare connections' wait, which must not apply, is at least three seconds.
-			longestPause = time.Second
-		}
 		t.Run(name, func(t *testing.T) {
 			seeds(t, 2, func(t *testing.T, b *Bubble) {
 				b.Network.SetWeather(Weather{Delay: time.Millisecond})
@@ -141,7 +143,7 @@ func TestFrozenLeaderDelaysNoStartOrReturn(t *testing.T) {
 				must(afterFreeze().Publish(soon(t), client.Record{}))(t)
 				took, failover := time.Since(start), <-measured
 				t.Logf("the publish took %v, and the failover %v", took, failover)
-				if took > failover+longestPause {
+				if took > failover+200*time.Millisecond { // the longest random pause
 					t.Error("want no further delay")
 				}
 				b.Network.Heal()

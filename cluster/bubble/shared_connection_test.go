@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -32,6 +33,8 @@ type clientSockets struct {
 	mu   sync.Mutex
 	all  []net.PacketConn
 	open map[string]int // by the broker's address
+	// refused lists the brokers to which a dial fails at once.
+	refused []string
 }
 
 func newClientSockets(b *Bubble) *clientSockets {
@@ -42,6 +45,9 @@ func (s *clientSockets) option() client.Option {
 	return client.WithPacketConn(func(_ context.Context, address string) (net.PacketConn, error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if slices.Contains(s.refused, address) {
+			return nil, errors.New("the dial is refused")
+		}
 		if s.onDial != nil {
 			if err := s.onDial(len(s.all) + 1); err != nil {
 				return nil, err
