@@ -14,7 +14,8 @@ const (
 )
 
 // expectedSize bounds the space that is prepared for a segment. A segment outgrows SegmentBytes if its
-// checkpoint is large. The bound then doubles the excess, or every append would have to preallocate.
+// checkpoint is large. The bound then stays ahead of the segment by as much as it has outgrown
+// SegmentBytes. With a fixed bound, every further append would preallocate.
 func (l *Disk) expectedSize(s *seg) int64 {
 	excess := max(s.Size-l.o.SegmentBytes, 0)
 	return l.o.SegmentBytes + 2*excess
