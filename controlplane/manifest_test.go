@@ -94,3 +94,15 @@ func TestManifestAddsShardsOnlyWithConsent(t *testing.T) {
 	}
 	s.expect(code.BadRequest, errOf(s.DiffMovingKeys(ctx, shopManifest(`"shards": 2`, `"shards": 1`))))
 }
+
+func TestExportOmitsTheDefaultsOfASingleNode(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	value(s.Apply(ctx, shopManifest(`"ttl": "1h"`, `"replicas": 1, "min_ack": "quorum"`), ""))
+	prod := value(s.Export(ctx, "shop")).Tenants[0].Namespaces[0]
+	if l := prod.Streams[0]; l.Replicas != nil || l.MinAck != nil {
+		t.Errorf("a log with the defaults is exported as %s", value(json.Marshal(l)))
+	}
+	if l := prod.Caches[0]; !reflect.DeepEqual(l.Replicas, new(1)) || !reflect.DeepEqual(l.MinAck, new(control.AckQuorum)) {
+		t.Errorf("a log with chosen settings is exported as %s", value(json.Marshal(l)))
+	}
+}

@@ -87,6 +87,9 @@ func PlanRestore(cfg RestoreConfig) (*RestorePlan, error) {
 		if l.Replicas = cmp.Or(cfg.Replicas, l.Replicas); l.System() {
 			l.Replicas = min(l.Replicas, len(nodes))
 		}
+		if cfg.Replicas != 0 && !cfg.Single { // a choice, to which the cluster must add no copies
+			l.OneCopy = cfg.Replicas == 1 && !l.System()
+		}
 		if most := min(len(nodes), control.MaxReplicas); l.Replicas < 1 || l.Replicas > most {
 			return nil, fmt.Errorf("log %s cannot have %d replicas on these brokers: choose from 1 to %d",
 				l.FullName(), l.Replicas, most)

@@ -100,7 +100,7 @@ services:
       - --ca=/trust/ca.crt
     ports: ["127.0.0.1:7424:7424"]
     volumes: ["trust:/trust:ro"]
-    # A log that is created before all three brokers have joined gets one copy.
+    # A log that is created before all three brokers have joined has one copy until then.
     depends_on: &cluster { b1: *healthy, b2: *healthy, b3: *healthy, cp1: *healthy, cp2: *healthy }
     healthcheck:
       <<: *check

@@ -85,6 +85,7 @@ func runRig(t *testing.T, elects bool, brokers int, l control.Log, f func(*rig))
 		}
 		l.ID, l.Name = batch.LogID{1}, orders.Name
 		l.SetDefaults()
+		l.OneCopy = l.Replicas == 1
 		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
 		r.must(err)
 		r.run(10)

@@ -36,7 +36,7 @@ func (s *Service) Export(ctx context.Context, only string) (m control.Manifest, 
 	lists := map[[3]string][]control.LogManifest{}
 	for _, l := range all {
 		key := [3]string{l.Tenant, l.Namespace, l.Preset}
-		lists[key] = append(lists[key], control.LogManifest{LogSpec: specOf(&l), Quota: quotas[catalog.NameOf(&l)]})
+		lists[key] = append(lists[key], control.LogManifest{LogSpec: exportedSpec(&l), Quota: quotas[catalog.NameOf(&l)]})
 	}
 	for _, t := range m.Tenants {
 		for i := range t.Namespaces {
@@ -72,6 +72,22 @@ func sortedSpecs[Spec any](records map[string]store.Record[Spec]) (specs []Spec)
 		specs = append(specs, records[name].Spec)
 	}
 	return specs
+}
+
+// exportedSpec omits the defaults that depend on the number of brokers. Otherwise the export of a single
+// node would cut the copies of a cluster's logs, and let their publishers ask for weaker acks.
+func exportedSpec(l *control.Log) control.LogSpec {
+	spec := specOf(l)
+	switch {
+	case l.Replicas == 1 && !l.OneCopy:
+		spec.Replicas = nil
+	case l.Replicas == control.DefaultReplicas: // the catalog does not record whether it was chosen
+		spec.Replicas = nil
+	}
+	if l.Replicas == 1 && l.MinAck == control.AckNone {
+		spec.MinAck = nil
+	}
+	return spec
 }
 
 // specOf returns all the settings of a log.
