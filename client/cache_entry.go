@@ -9,6 +9,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/kafkaextras"
 )
 
 // Entry is one version of a key's value. Value and header values may be shared and must not be
@@ -60,6 +61,7 @@ func (e *Entry) fill(key string, w *wire.Entry) *Error {
 	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
 		headers = headers[1:] // it identifies one write, and a put of these headers would be refused
 	}
+	kafkaextras.Apply(headers)
 	if len(headers) > 0 {
 		e.Headers = headers
 	}

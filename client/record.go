@@ -9,6 +9,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/kafkaextras"
 )
 
 // Header is a named value attached to a record.
@@ -23,7 +24,9 @@ type Record struct {
 	// share a shard and keep their order. It is not stored.
 	ShardKey []byte
 	// Value is the payload. Nil is a tombstone, which differs from an empty value.
-	Value   []byte
+	Value []byte
+	// Headers keep their order and repeats. If a Kafka producer has sent a null value, the first header
+	// is margay-kafka and that value is nil. It stays null if you publish the record again with that header.
 	Headers []Header
 	// Timestamp is set by the publisher. Zero means the current time.
 	Timestamp time.Time
@@ -126,7 +129,7 @@ func (r *Record) encode(now time.Time) batch.Record {
 	if stamp.IsZero() {
 		stamp = now
 	}
-	headers := r.Headers
+	headers := kafkaextras.Renumber(r.Headers)
 	if r.DedupID != "" {
 		headers = append([]Header{{Key: batch.DedupHeader, Value: []byte(r.DedupID)}}, headers...)
 	}
@@ -179,11 +182,12 @@ func (r *Record) alone() bool {
 	return r.DedupID != "" || r.options.conditional || r.options.sequenced || r.options.apart
 }
 
-// restore moves a received record's dedup id from its headers to DedupID.
+// restore moves a received record's dedup id from its headers to DedupID, and marks its null headers.
 func (r *Record) restore() {
 	if len(r.Headers) > 0 && r.Headers[0].Key == batch.DedupHeader {
 		r.DedupID, r.Headers = string(r.Headers[0].Value), r.Headers[1:]
 	}
+	kafkaextras.Apply(r.Headers)
 }
 
 // check validates the record against the broker's limits before it is queued.

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/kafkaextras"
 	"margay.dev/wire/control"
 )
 
@@ -48,6 +49,7 @@ func (r *record) again(now, due time.Time) (rec client.Record, live bool) {
 	for _, h := range headers {
 		rec.Headers = append(rec.Headers, client.Header{Key: h.Key, Value: bytes.Clone(h.Value)})
 	}
+	kafkaextras.Apply(rec.Headers) // so that null values stay null
 	if due.IsZero() && r.Delay > 0 {
 		due = r.appended.Add(r.Delay)
 	}

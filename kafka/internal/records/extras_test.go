@@ -14,6 +14,7 @@ import (
 	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/kafkaextras"
 )
 
 // fetched returns a stored batch as a Kafka consumer gets it.
@@ -35,7 +36,7 @@ func TestUnusualRecordsRoundTrip(t *testing.T) {
 		"many headers":      headers(make([]kmsg.Header, math.MaxUint16-1)...),
 		"null header value": headers(kmsg.Header{Key: "a", Value: []byte{}}, kmsg.Header{Key: "b"}, kmsg.Header{Key: "c", Value: []byte("1")}),
 		"dedup header":      headers(kmsg.Header{Key: batch.DedupHeader, Value: []byte("x")}),
-		"extras header":     headers(kmsg.Header{Key: extrasHeader, Value: []byte("null=0 ")}, kmsg.Header{Value: []byte{}}),
+		"extras header":     headers(kmsg.Header{Key: kafkaextras.Header, Value: []byte("null=0 ")}, kmsg.Header{Value: []byte{}}),
 		"missing time":      at(noTimestamp),
 		"negative time":     at(-86_400_000),
 		"nanosecond time":   at(firstMillis * 1e7 / 2),
@@ -59,11 +60,11 @@ func TestUnusualRecordsRoundTrip(t *testing.T) {
 func TestNativeHeaderWithTheReservedNameIsKept(t *testing.T) {
 	for _, value := range []string{"hello", "null=1 ", "null=0 ", "null=-1 ", "timestamp=5"} {
 		builder := batch.NewBuilder(batch.Limits{})
-		if err := builder.Add(batch.Record{Headers: []batch.Header{{Key: extrasHeader, Value: []byte(value)}, {Value: []byte("v")}}}); err != nil {
+		if err := builder.Add(batch.Record{Headers: []batch.Header{{Key: kafkaextras.Header, Value: []byte(value)}, {Value: []byte("v")}}}); err != nil {
 			t.Fatal(err)
 		}
 		b, _ := builder.Build(0, 0, batch.None)
-		want := encode(kmsg.Record{Headers: []kmsg.Header{{Key: extrasHeader, Value: []byte(value)}, {Value: []byte("v")}}})
+		want := encode(kmsg.Record{Headers: []kmsg.Header{{Key: kafkaextras.Header, Value: []byte(value)}, {Value: []byte("v")}}})
 		if got := fetched(t, b); !bytes.Equal(got.Records, want) {
 			t.Errorf("%q: fetched %q", value, got.Records)
 		}

@@ -15,6 +15,7 @@ import (
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/kafkaextras"
 )
 
 // Positions in the header of a Kafka batch.
@@ -130,7 +131,7 @@ type Transcoder struct {
 type scratch struct {
 	decompressor
 	builder *batch.Builder
-	headers []batch.Header // the first is kept free for extrasHeader
+	headers []batch.Header // the first is kept free for kafkaextras.Header
 	extras  []byte
 }
 
@@ -224,7 +225,7 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	c.Varint() // the offset delta; the shard assigns consecutive offsets
 	r := batch.Record{Key: c.Bytes(c.Varint()), Value: c.Bytes(c.Varint()), Timestamp: to.Now}
 	count := c.Varint()
-	if most := t.limits.Headers - 1; count > int64(most) { // one is for extrasHeader
+	if most := t.limits.Headers - 1; count > int64(most) { // one is for kafkaextras.Header
 		return errcode.New(errcode.InvalidRecord, "%d headers exceed the limit of %d: move some into the value", count, most)
 	}
 	headers, named := s.readHeaders(&c, int(max(count, 0)))
@@ -245,7 +246,7 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 	var needed bool
 	s.extras, needed = appendExtras(s.extras[:0], millis, appended, headers)
 	if needed {
-		s.headers[0] = batch.Header{Key: extrasHeader, Value: s.extras}
+		s.headers[0] = batch.Header{Key: kafkaextras.Header, Value: s.extras}
 		r.Headers = s.headers[:1+len(headers)]
 	}
 	if to.CheckKey != nil {
