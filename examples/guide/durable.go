@@ -4,6 +4,7 @@ package guide
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"time"
 
@@ -63,7 +64,8 @@ func forget(ctx context.Context, c *client.Client) error {
 }
 
 func presence(ctx context.Context, c *client.Client) (*client.LastRecord, error) {
-	present := client.Record{Key: []byte("device/7/presence"), Value: []byte("here")}
+	// Each boot has its own key, because the will of a crashed boot can follow the next boot's "here".
+	present := client.Record{Key: []byte("device/7/presence/" + rand.Text()), Value: []byte("here")}
 	gone := client.Record{Key: present.Key, Value: []byte("gone")}
 	p := c.Publisher("devices")
 	last, err := c.LastRecord(ctx, "devices", gone, time.Minute, client.OnReturn(func() {
