@@ -277,9 +277,13 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 	return errors.Join(o.Conn.Close(c, msg), o.pc.Close())
 }
 
-// Close closes the client and waits for its goroutines. Unacknowledged records fail, with class
-// [Unknown] if they may have been stored. Subscriptions and consumers end with [ErrClosed]. Further
-// calls do nothing.
+// Close closes the client and waits for its goroutines. Subscriptions and consumers end with
+// [ErrClosed]. Further calls do nothing.
+//
+// Close first waits up to 5 s for the records of PublishAsync, PushAsync and PutAsync, and then
+// commits the positions of durable subscriptions. If it cannot store a record, it logs an error and
+// commits no position. Unacknowledged records fail, with class [Unknown] if they may have been
+// stored. Use [Client.Drain] to choose the time limit, and to get the error.
 //
 // Close spends up to 2 s and eight round trips cancelling last wills. If a will's leader cannot
 // be reached in that time, the will may be published.
@@ -301,8 +305,14 @@ func (c *Client) Close() {
 	// A will's silent leader must not delay the commits and releases, for which Drain has little time.
 	var clearing sync.WaitGroup
 	clearing.Go(func() { c.willsCleared.Do(c.clearWills) })
-	c.closeDurable()
+	// Readers stop before the publishers, or they would consume records whose results are then refused.
+	for _, s := range c.liveSubscriptions() {
+		s.callbacks.closing.Store(true)
+	}
 	c.closeConsumers()
+	if c.flushOnClose() { // otherwise the cursors would pass the inputs of the lost records
+		c.closeDurable()
+	}
 	stopPublishers(c.ctx, c.livePublishers()...)
 	clearing.Wait()
 	c.cancel()

@@ -67,6 +67,7 @@ type config struct {
 	credential  credential
 	tls         *tls.Config
 	logger      *slog.Logger
+	ownLogger   bool // the application has chosen logger
 	bufferBytes int64
 	dialTimeout time.Duration
 	packetConn  func(ctx context.Context, address string) (net.PacketConn, error)
@@ -160,9 +161,17 @@ func WithTLSConfig(cfg *tls.Config) Option {
 }
 
 // WithLogger logs events that no call returns, such as failed token renewals and data lost by a
-// shard. By default nothing is logged.
+// shard. By default only the records that [Client.Close] cannot store are logged, to [slog.Default].
 func WithLogger(l *slog.Logger) Option {
-	return option(func(c *config) { c.logger = l })
+	return option(func(c *config) { c.logger, c.ownLogger = l, true })
+}
+
+// lossLogger returns the logger for lost records, which an application that sets nothing must see.
+func (c *config) lossLogger() *slog.Logger {
+	if c.ownLogger {
+		return c.logger
+	}
+	return slog.Default()
 }
 
 // WithBufferBytes limits the memory for unacknowledged records across all publishers. At the limit,

@@ -32,6 +32,7 @@ type Publisher struct {
 
 	route  atomic.Pointer[route]
 	failed atomic.Pointer[flight] // a failed batch that Flush has not reported
+	async  atomic.Bool            // a caller has published without waiting, so Client.Close flushes
 	// namedErr is the error that stopped a named publisher.
 	namedErr atomic.Pointer[Error]
 	gate     chan struct{} // serializes lookups
@@ -112,11 +113,18 @@ func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...Record
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
 	}
+	p.noteAsync()
 	f, err := p.add(ctx, &rec)
 	if err != nil {
 		return Future{err: code.From(err)}
 	}
 	return f
+}
+
+func (p *Publisher) noteAsync() {
+	if !p.async.Load() { // a store for each record would make concurrent callers contend
+		p.async.Store(true)
+	}
 }
 
 func (p *Publisher) add(ctx context.Context, rec *Record) (Future, error) {

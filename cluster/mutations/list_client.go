@@ -214,6 +214,15 @@ func clientRules() []mutation {
 			caught: by("client/internal/order", "TestAmendedBatchKeepsItsSequence"),
 		},
 		{
+			name: "commit-cursors-past-lost-publishes",
+			why:  "A relay would resume after the inputs of the records that Close could not store.",
+			file: "client/client.go",
+			old:  "if c.flushOnClose() {",
+			new:  "if c.flushOnClose() || true {",
+
+			caught: by("cluster/tests/streams", "TestCloseLogsLostRecordsAndCommitsNoCursor"),
+		},
+		{
 			name: "trim-during-a-dry-run",
 			why:  "The console runs a dry run before it asks for consent.",
 			file: "gateway/internal/httpapi/trim.go",

@@ -49,7 +49,8 @@ func (conn *Connector) Connect(ctx context.Context, t *Target, options ...client
 	if conn.Partial != nil {
 		options = append(options, conn.partialReads())
 	}
-	options = append([]client.Option{client.WithContext(where)}, options...)
+	quiet := client.WithLogger(slog.New(slog.DiscardHandler)) // a command reports its own failures
+	options = append([]client.Option{client.WithContext(where), quiet}, options...)
 	ctx, cancel := context.WithTimeout(ctx, conn.global.Timeout)
 	defer cancel()
 	c, err := client.Connect(ctx, address, options...)
