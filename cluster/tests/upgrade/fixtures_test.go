@@ -204,8 +204,14 @@ func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Clust
 	return c
 }
 
-// clusterHolds checks that three equal copies hold everything that a fixture held.
+// clusterHolds checks that three equal copies hold everything that a fixture held, and that none was rebuilt.
 func clusterHolds(t *testing.T, c *cluster.Cluster, want held, restored bool) {
+	t.Helper()
+	copiesHold(t, c, want, restored)
+	noCopyWasLost(t, c.Context())
+}
+
+func copiesHold(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	t.Helper()
 	for _, log := range want.logs() {
 		c.Await(log, local.Online)
@@ -220,7 +226,6 @@ func clusterHolds(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	loginsHold(t, s, want.Logins)
 	kafkaHolds(t, s, want.Kafka, restored)
 	shareGroupHolds(t, s, want.Shared)
-	noCopyWasLost(t, c.Context())
 }
 
 // adoptCacheVersions accepts the caches' present versions, because a restore raises them.

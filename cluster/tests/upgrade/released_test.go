@@ -44,6 +44,8 @@ func releasedFormat(t *testing.T) control.Format {
 	commands := help()
 	hasCommand := func(name string) bool { return regexp.MustCompile(`(?m)^\s+` + name + `\s`).MatchString(commands) }
 	switch serve := help("serve"); {
+	case hasCommand("outbox"):
+		return control.FormatThrottles
 	case hasCommand("schema"):
 		return control.FormatSchemas
 	case hasCommand("standby"):

@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -140,7 +138,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name == "control plane first" {
-				t.Skip("`./task compat-all` runs this order")
+				t.Skip("`./task compat -- -short=false` runs this order")
 			}
 			t.Parallel()
 			r := startRolling(t, format, order)
@@ -259,14 +257,18 @@ func awaitSwitch(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	for _, broker := range c.Brokers() {
 		await.True(t, "the switch to reach "+broker, func() bool {
-			file, err := os.ReadFile(filepath.Join(c.Process(broker).Data, "catalog.snapshot"))
-			must(t, err)
-			_, body, _ := bytes.Cut(file, []byte("\n"))
-			var saved struct{ Snapshot control.Snapshot }
-			must(t, json.Unmarshal(body, &saved))
-			return !slices.ContainsFunc(saved.Snapshot.Assignments, func(a control.Assignment) bool { return !a.Elects() })
+			return !slices.ContainsFunc(savedAssignments(t, c, broker), func(a control.Assignment) bool { return !a.Elects() })
 		})
 	}
+}
+
+// savedAssignments returns the assignments in a broker's snapshot of the catalog.
+func savedAssignments(t *testing.T, c *cluster.Cluster, broker string) []control.Assignment {
+	t.Helper()
+	_, body, _ := bytes.Cut(readFile(t, c.Process(broker).Data, "catalog.snapshot"), []byte("\n"))
+	var saved struct{ Snapshot control.Snapshot }
+	must(t, json.Unmarshal(body, &saved))
+	return saved.Snapshot.Assignments
 }
 
 // lead makes a broker the leader of each log's first shard.

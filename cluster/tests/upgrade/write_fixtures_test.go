@@ -90,39 +90,58 @@ func TestWriteFixturesOfCrash(t *testing.T) {
 }
 
 func TestWriteFixturesOfClusterAndBackup(t *testing.T) {
-	format := needWriting(t, control.FormatBase)
+	f := fillCluster(t, needWriting(t, control.FormatBase))
+	step{command: "backup " + filepath.Join(newFixture(t, "backup", f.held), "data")}.run(t, *released, f.ContextFile(), "")
+	f.Stop(f.Brokers()...)
+	f.Stop(f.ControlPlanes()...)
+	f.keep(t, "cluster")
+}
+
+// filledCluster is a released cluster with the contents of a fixture.
+type filledCluster struct {
+	*cluster.Cluster
+	held  held
+	store string // directory of the tiered objects
+}
+
+// fillCluster starts a released cluster with some further settings, and writes all that a format version permits.
+func fillCluster(t *testing.T, format control.Format, settings ...string) filledCluster {
+	t.Helper()
+	f := filledCluster{store: t.TempDir()}
 	cfg := clusterConfig(t)
 	cfg.Binary = *released
+	cfg.Settings = append(settings, "shutdown.grace=30s")
 	if format >= control.FormatElections {
 		cfg.Kafka = local.KafkaDev
 	}
 	if format >= control.FormatTransactions {
-		cfg.Settings = []string{longSessionSetting}
+		cfg.Settings = append(cfg.Settings, longSessionSetting)
 	}
-	store := t.TempDir()
 	if format >= control.FormatTiering {
-		cfg.Settings = append(cfg.Settings, storeSetting(store))
+		cfg.Settings = append(cfg.Settings, storeSetting(f.store))
 	}
-	c := cluster.Start(t, cfg)
-	h := fillSite(t, siteOf(c), format)
-	for _, log := range h.logs() {
-		c.Await(log, local.Online)
+	f.Cluster = cluster.Start(t, cfg)
+	f.held = fillSite(t, siteOf(f.Cluster), format)
+	for _, log := range f.held.logs() {
+		f.Await(log, local.Online)
 	}
-	step{command: "backup " + filepath.Join(newFixture(t, "backup", h), "data")}.run(t, *released, c.ContextFile(), "")
+	f.held.Ports = listenPorts(t, f.Cluster)
+	return f
+}
 
-	h.Ports = listenPorts(t, c)
-	c.Stop(c.Brokers()...)
-	c.Stop(c.ControlPlanes()...)
-	fixture := newFixture(t, "cluster", h)
-	for _, name := range c.Brokers() {
-		keep(t, fixture, name, c.Process(name).Data)
+// keep writes the stopped cluster as a fixture.
+func (f filledCluster) keep(t *testing.T, kind string) {
+	t.Helper()
+	fixture := newFixture(t, kind, f.held)
+	for _, name := range f.Brokers() {
+		keep(t, fixture, name, f.Process(name).Data)
 	}
-	if h.Tiered > 0 {
-		keepStore(t, fixture, store)
+	if f.held.Tiered > 0 {
+		keepStore(t, fixture, f.store)
 	}
-	dump, err := c.Postgres().Dump(within(t))
+	dump, err := f.Postgres().Dump(within(t))
 	must(t, err)
 	dump = regexp.MustCompile(`(?m)^\\(un)?restrict .*\n`).ReplaceAll(dump, nil) // unknown to an older psql
 	must(t, os.WriteFile(filepath.Join(fixture, "catalog.sql"), dump, 0o600))
-	must(t, os.WriteFile(filepath.Join(fixture, identity.SecretFile), readFile(t, c.Certs(), identity.SecretFile), 0o600))
+	must(t, os.WriteFile(filepath.Join(fixture, identity.SecretFile), readFile(t, f.Certs(), identity.SecretFile), 0o600))
 }

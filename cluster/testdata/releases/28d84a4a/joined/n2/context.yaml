@@ -1,0 +1,23 @@
+name: local
+addresses:
+    - 192.0.2.2:7420
+    - 192.0.2.1:7420
+    - 192.0.2.3:7420
+http: https://192.0.2.2:7421,https://192.0.2.2:7423,https://192.0.2.3:7423,https://192.0.2.1:7423,https://127.0.0.1:7423
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIB4TCCAYegAwIBAgIQV/XT6mKMLSRtDRzDDTeIjzAKBggqhkjOPQQDAjBPMRkw
+    FwYDVQQKExA0ZTQ2MjhhOGNkYWEzZGM4MSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    NGU0NjI4YThjZGFhM2RjODEKMAgGA1UEBRMBMjAeFw0yNzAxMDUxMjIzMDRaFw0z
+    NzAxMDIxMzIzMDRaME8xGTAXBgNVBAoTEDRlNDYyOGE4Y2RhYTNkYzgxJjAkBgNV
+    BAMTHW1hcmdheSBDQSBvZiA0ZTQ2MjhhOGNkYWEzZGM4MQowCAYDVQQFEwEyMFkw
+    EwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEGeUu7RGCYpIwojvVsJiiccr9ds3QVOMi
+    q+3tulE8FCjm3ndKEXmH429dKjxXTxGPJWbGjf/2nwUcZOWzSPHzVKNFMEMwDgYD
+    VR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQIMAYBAf8CAQAwHQYDVR0OBBYEFLSon9Ms
+    Dx2z7rnxpBSJftsjWEKRMAoGCCqGSM49BAMCA0gAMEUCIC8jlyCXtMI9oOanEcCg
+    0P5057MRu8j9swpHj4Eu6Si7AiEAuwhwGPVluliynJD8HfP7yZwe80E4Scm2dbKN
+    AL5Uzs8=
+    -----END CERTIFICATE-----
+api_key: mgk_eazfkwfrchgscrva_z4sx6cw5zfpohers4nvkc7laa7tzlrogqzduaw6ejxvscho7q7oq
+tenant: default
+namespace: default
