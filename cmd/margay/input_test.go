@@ -70,7 +70,7 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 		want string
 	}{
 		{"stream create s --max-age 1w --max-bytes 10GB --fsync Always --timeout 1min", 0, "10GB"},
-		{"stream update s --max-age 7D --max-bytes 1.5gb -o JSON", 0, `"max_bytes":1500000000`},
+		{"stream update s --max-age 7D --max-bytes 1.5gb -o JSON --yes", 0, `"max_bytes":1500000000`},
 		{"stream info s --context=~/.local/share/margay/context.yaml", 0, "1.5GB"},
 		{"sub s --from 2020-12-24 --end", 0, "no time zone; assuming"},
 		{"publish s x", 2, "`margay pub`"},

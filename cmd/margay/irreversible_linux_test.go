@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -59,9 +58,63 @@ func (h *home) inSession(args ...string) *process {
 	return p
 }
 
+// irreversibleHome returns a node, and command lines for it with a part of the loss that each describes.
+func irreversibleHome(t *testing.T) (*home, map[string]string) {
+	t.Helper()
+	h := servedHome(t, "stream create s", "pub s kept --key k", "group create s g", "cache create c --tombstone-retention 1d")
+	const logs = "tenants: [{name: default, namespaces: [{name: default, streams: [{name: s, %s}]}]}]"
+	h.must(os.WriteFile(h.path("age.yaml"), fmt.Appendf(nil, logs, "max_age: 1s"), 0o600))
+	h.must(os.WriteFile(h.path("filter.yaml"), fmt.Appendf(nil, logs, "groups: [{name: g, filter: {keys: x}}]"), 0o600))
+	return h, map[string]string{
+		"stream delete s":                         "with all its records",
+		"stream delete s -o json":                 "with all its records",
+		"stream update s --tiered":                "ends gets",
+		"stream update s --keep newest":           "every record but the newest",
+		"stream update s --max-age 1s":            "older than 1s",
+		"stream update s --on-full drop-oldest":   "whenever space runs out",
+		"cache update c --tombstone-retention 1s": "the tombstones older than 1s",
+		"apply -f age.yaml":                       "older than 1s",
+		"apply -f filter.yaml":                    "its new filter",
+		"trim s --before latest":                  "of s before latest",
+		"group delete s g":                        "its dead letters",
+		"group reset s g":                         "the dead letters",
+		"group update s g --key x":                "its new filter",
+		"group seek s g latest":                   "skips 1 waiting message",
+		"del s --all":                             "every key",
+		"deadletter discard s g --all":            "every dead letter",
+		"queue purge q":                           "all messages",
+		"stream cursor-delete s c":                "the position",
+		"kafka-group delete g":                    "the offsets",
+		"kafka-group reset g latest":              "has not read",
+		"audit retention --max-age 1m":            "the audit entries",
+	}
+}
+
+func TestScriptIsRefusedAnIrreversibleStepWithoutYes(t *testing.T) {
+	t.Parallel()
+	h, losses := irreversibleHome(t)
+	before := h.ok("export")
+	for line, loss := range losses {
+		// Input that is no terminal is no consent.
+		got := h.run("y\n", strings.Fields(line)...)
+		if got.code != 2 || !strings.Contains(got.err, loss) || !strings.Contains(got.err, "--yes") {
+			t.Errorf("%s: got %+v, want exit 2 with %q and the remedy", line, got, loss)
+		}
+	}
+	if got := h.ok("get", "s", "k", "-o", "raw"); !strings.HasPrefix(got, "kept") || h.ok("export") != before {
+		t.Errorf("the refusals have changed the settings, or the value, which is %q", got)
+	}
+	h.ok("read-only", "on")
+	h.wantOutput("read-only off", 2, "both sites accept writes")
+	h.wantQuiet("read-only off --yes")
+	h.wantQuiet("apply -f age.yaml --yes")
+	h.wantQuiet("stream update s --max-age 1h")
+}
+
 func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 	t.Parallel()
-	h := servedHome(t, "stream create s", "pub s kept --key k", "group create s g")
+	h, losses := irreversibleHome(t)
+	losses["stream delete s"] = "(records: "
 	respond := func(p *process, typed string, want int) {
 		t.Helper()
 		p.await(p.err, "[y/N]")
@@ -70,19 +123,7 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 			t.Errorf("%s: exit %d, want %d: %s", p.name, got, want, p.err)
 		}
 	}
-	for line, loss := range map[string]string{
-		"stream delete s":               "(records: ",
-		"stream update s --tiered":      "ends gets",
-		"stream update s --keep newest": "every record but the newest",
-		"stream update s --max-age 1s":  "older than 1s",
-		"trim s --before latest":        "of s before latest",
-		"group delete s g":              "its dead letters",
-		"group seek s g latest":         "skips 1 waiting message",
-		"del s --all":                   "every key",
-		"deadletter discard s g --all":  "every dead letter",
-		"stream cursor-delete s c":      "the position",
-		"kafka-group delete g":          "the offsets",
-	} {
+	for line, loss := range losses {
 		p := h.onTerminal(line)
 		p.await(p.err, loss)
 		respond(p, "", 4)
@@ -90,11 +131,14 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 	if got := h.ok("get", "s", "k", "-o", "raw"); !strings.HasPrefix(got, "kept") {
 		t.Errorf("after the refusals, the value is %q", got)
 	}
-	for _, line := range []string{"stream update s --max-age 7d --yes", "stream update s --max-age 8d", "stream update s --max-age 6d -o json"} {
+	for _, line := range []string{"stream update s --max-age 7d --yes", "stream update s --max-age 8d"} {
 		if p := h.onTerminal(line); p.exit(patience) != 0 {
 			t.Errorf("%s: %s", line, p.err)
 		}
 	}
+
+	// A script that inherits the terminal is asked too.
+	respond(h.inSession("-c", `"$margay" trim s --before latest; exit $?`), "n", 4)
 
 	// Consent covers only the stream that the question described.
 	late := h.onTerminal("stream delete s")
@@ -103,47 +147,6 @@ func TestTerminalIsAskedBeforeAnIrreversibleStep(t *testing.T) {
 	h.ok("stream", "create", "s")
 	respond(late, "y", 4)
 	h.ok("stream", "info", "s")
-}
-
-func TestScriptOnATerminalIsWarnedAndNotAsked(t *testing.T) {
-	t.Parallel()
-	h := servedHome(t, "stream create s")
-	const trim = `"$margay" trim s --before latest`
-	wantWarning := func(p *process) {
-		t.Helper()
-		p.await(p.err, "permanently")
-		if !strings.Contains(p.err.String(), "warning: this") || p.exit(patience) != 0 {
-			t.Errorf("%s: %s", p.name, p.err)
-		}
-	}
-	for name, script := range map[string]string{"plain": trim, "exec": "exec " + trim, "job-control": "set -m\n" + trim} {
-		h.must(os.WriteFile(filepath.Join(h.dir, name), []byte(script+"\n"), 0o600))
-		wantWarning(h.atPrompt("sh " + name))
-		wantWarning(h.atPrompt("bash " + name))
-	}
-	wantWarning(h.inSession("-c", trim)) // as with ssh -t
-}
-
-// The script arrives at once, as with `ssh -tt host < script`.
-func TestScriptThatIsFedToAPromptRunsEveryLine(t *testing.T) {
-	t.Parallel()
-	h := servedHome(t, "stream create s", "stream create kept")
-	p := h.inSession("--norc", "-i")
-	p.say("\"$margay\" stream delete s\n\"$margay\" stream create next\nexit\n")
-	p.await(p.err, "permanently")
-	if strings.Contains(p.err.String(), "[y/N]") || p.exit(patience) != 0 {
-		t.Fatalf("the terminal shows %s", p.err)
-	}
-	if got := strings.Fields(h.ok("stream", "list", "-o", "raw")); len(got) != 2 || !strings.HasSuffix(got[1], "next") {
-		t.Errorf("the streams are %q", got)
-	}
-
-	// A second Enter is no script.
-	p = h.inSession("--norc", "-i")
-	p.say("\"$margay\" stream delete kept; exit\n\n")
-	if code := p.exit(patience); code != 4 {
-		t.Errorf("exit %d: %s", code, p.err)
-	}
 }
 
 func TestQuestionLeavesTheNextLinesToTheShell(t *testing.T) {

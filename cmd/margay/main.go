@@ -65,7 +65,6 @@ func run() int {
 			InTerminal:  term.IsTerminal(int(os.Stdin.Fd())),
 			OutTerminal: term.IsTerminal(int(os.Stdout.Fd())),
 			ErrTerminal: term.IsTerminal(int(os.Stderr.Fd())),
-			Typed:       typedAtPrompt(executable),
 			Color:       os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb",
 		},
 	})

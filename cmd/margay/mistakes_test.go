@@ -49,7 +49,7 @@ func TestExportAndApplyIncludeGroups(t *testing.T) {
 	apply(asYAML, "no changes\n")
 	apply(asJSON, "no changes\n")
 
-	h.ok("queue", "delete", "emails")
+	h.ok("queue", "delete", "emails", "--yes")
 	h.ok("group", "update", "orders", "billing", "--ack-wait", "1m")
 	apply(asYAML, "update group default/default/orders/billing\n  ack_wait: \"1m\" -> \"30s\"\n"+
 		`create group default/default/emails/mailers
@@ -70,7 +70,7 @@ applied
 	}
 }
 
-func TestApplyShowsAFilterAndWarnsOfAnAmbiguousOne(t *testing.T) {
+func TestApplyShowsAFilterAndRefusesAnAmbiguousOne(t *testing.T) {
 	h := servedHome(t)
 	const manifest = `tenants:
 - name: default
@@ -85,7 +85,7 @@ func TestApplyShowsAFilterAndWarnsOfAnAmbiguousOne(t *testing.T) {
 	for value, want := range map[string]string{
 		`[eu/, us/]`: `filter: none -> {"prefixes":["eu/","us/"]}`,
 		`"eu/, us/"`: `filter: none -> {"prefixes":["eu/, us/"]}`,
-		`eu/, us/`:   "warning: -f -: line 10: prefixes: the comma is part of a single value",
+		`eu/, us/`:   "-f -: line 10: prefixes: the comma is ambiguous",
 	} {
 		if got := h.run(manifest+value, "apply", "--dry-run", "-f", "-"); !strings.Contains(got.out+got.err, want) {
 			t.Errorf("%s: got %+v, want %s", value, got, want)
@@ -98,8 +98,8 @@ func TestAdviceSuitsTheCommand(t *testing.T) {
 	h.serve()
 	h.ok("queue", "create", "jobs")
 	for _, line := range []string{
-		"stream delete none", "cache delete none", "queue purge none --yes", "trim none --before latest", "del none k",
-		"group delete jobs none", "group delete none g", "schedule delete jobs none", "stream cursor-delete none c",
+		"stream delete none -y", "cache delete none -y", "queue purge none -y", "trim none --before latest -y", "del none k",
+		"group delete jobs none -y", "group delete none g -y", "schedule delete jobs none", "stream cursor-delete none c -y",
 	} {
 		if got := h.run("", strings.Fields(line)...); got.code != 5 || strings.Contains(got.err, "create") {
 			t.Errorf("%s: %+v", line, got)
@@ -108,7 +108,7 @@ func TestAdviceSuitsTheCommand(t *testing.T) {
 	for line, want := range map[string]string{
 		"pub none v":                            "or create it: `margay stream create none`",
 		"group info jobs none":                  "`margay group create jobs none`",
-		"stream delete jobs":                    "use the commands of `margay queue`\n",
+		"stream delete jobs -y":                 "use the commands of `margay queue`\n",
 		"role create r --grant publish:prdo/*":  "the namespace default/prdo, which does not exist",
 		"key create k --grant publish:acme/*/*": "the tenant acme, which does not exist",
 	} {

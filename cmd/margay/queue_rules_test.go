@@ -80,19 +80,20 @@ func TestTemporaryGroups(t *testing.T) {
 	manifest := h.ok("export")
 	apply := func(manifest, want string) {
 		t.Helper()
-		if got := h.run(manifest, "apply", "-f", "-"); got.code != 0 || !strings.Contains(got.out, want) {
+		if got := h.run(manifest, "apply", "-f", "-", "--yes"); got.code != 0 || !strings.Contains(got.out, want) {
 			t.Errorf("apply: %+v, want %q", got, want)
 		}
 	}
 	apply(manifest, "no changes")
-	apply(strings.Replace(manifest, "delete_after: 1h", "", 1), `delete_after: "1h" -> none`)
-	apply(strings.Replace(manifest, "delete_after: 1h", "delete_after: 0s", 1), "no changes")
+	apply(strings.Replace(manifest, "delete_after: 1h", "delete_after: 0s", 1), `delete_after: "1h" -> none`)
+	apply(strings.Replace(manifest, "delete_after: 1h", "", 1), "no changes")
 
-	h.wantOutput("group update q g --delete-after 1h", 0, "permanently deletes the group g")
+	h.wantOutput("group update q g --delete-after 1h", 2, "permanently deletes the group g")
+	h.wantQuiet("group update q g --delete-after 1h --yes")
 	h.wantQuiet("group update q g --delete-after 0s")
-	h.ok("group", "delete", "q", "tap")
+	h.ok("group", "delete", "q", "tap", "--yes")
 	apply(manifest, `delete_after: none -> "1h"`)
-	h.run("", "group", "update", "q", "tap", "--delete-after", "1s") // the group may be gone before it is printed
+	h.run("", "group", "update", "q", "tap", "--delete-after", "1s", "--yes") // the group may be gone before it is printed
 	await.True(t, "the group is deleted", func() bool { return h.run("", "group", "info", "q", "tap").code == 5 })
 	h.wantOutput("group list q", 0, "g 3")
 }

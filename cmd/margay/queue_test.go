@@ -206,18 +206,18 @@ func TestGroups(t *testing.T) {
 		t.Errorf("seek to an offset without --shard: %+v, want exit 2", got)
 	}
 	h.ok("push", "emails", "w", "--key", "a")
-	h.ok("group", "seek", "emails", "mailers", "latest")
+	h.ok("group", "seek", "emails", "mailers", "latest", "--yes")
 	if g := info(); g.Ready != 0 {
 		t.Errorf("after seeking to latest: %+v, want 0 ready", g)
 	}
-	h.ok("group", "reset", "emails", "mailers")
+	h.ok("group", "reset", "emails", "mailers", "--yes")
 	if g := info(); g.Totals.Acked != 0 {
 		t.Errorf("reset: %+v", g)
 	}
-	if got := h.ok("group", "rm", "emails", "mailers", "-o", "raw"); got != "mailers\n" {
+	if got := h.ok("group", "rm", "emails", "mailers", "-o", "raw", "--yes"); got != "mailers\n" {
 		t.Errorf("deleted: %q", got)
 	}
-	if got := h.run("", "group", "rm", "emails", "mailers"); got.code != 5 {
+	if got := h.run("", "group", "rm", "emails", "mailers", "--yes"); got.code != 5 {
 		t.Errorf("second group rm: %+v, want exit 5", got)
 	}
 }
@@ -416,7 +416,7 @@ func TestWorkEnds(t *testing.T) {
 	w := h.start("work", "jobs", "--group", "g", "--", "cat")
 	h.ok("push", "jobs", "x\n")
 	w.await(w.out, "x\n")
-	h.ok("group", "delete", "jobs", "g")
+	h.ok("group", "delete", "jobs", "g", "--yes")
 	if code := w.exit(patience); code != 5 || !strings.Contains(w.err.String(), "group g of jobs") {
 		t.Errorf("exit %d: %s", code, w.err)
 	}
@@ -519,7 +519,7 @@ func TestGroupWithAFilter(t *testing.T) {
 		t.Errorf("apply: %+v\n%s", got, manifest)
 	}
 	h.ok("group", "update", "orders", "eu", "--no-filter")
-	h.ok("group", "reset", "orders", "eu")
+	h.ok("group", "reset", "orders", "eu", "--yes")
 	if got := take(); got != "orders/us/1\norders/eu/1\n" {
 		t.Errorf("without the filter, consumed %q", got)
 	}

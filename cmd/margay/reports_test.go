@@ -48,9 +48,8 @@ func TestCommandsReportCausesAndHints(t *testing.T) {
 		{"stream create t --partitions 3", 2, "--shards", ""},
 		{"queue create emailQueue", 2, "emailqueue", ""},
 		{"work q --group wrokers --count 1 -- true", 0, "if you meant workers", ""},
-		{"stream update s --keep newest", 0, "warning: this permanently", ""},
-		{"stream delete s", 0, "warning: this permanently", ""},
-		{"stream delete s", 5, "error", "warning"},
+		{"stream delete s", 2, "confirm with --yes", "warning"},
+		{"stream delete s --yes", 0, "deleted", "warning"},
 		{"cache delete c --yes", 0, "deleted", "warning"},
 	} {
 		r := h.run("", strings.Fields(c.line)...)

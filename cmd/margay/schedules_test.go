@@ -43,7 +43,7 @@ applied`)
 	apply(strings.Replace(manifest, "0 3 * * *", "'*/60 3 * * *'", 1), 0, "no changes")
 	apply(strings.Replace(manifest, "0 3 * * *", "'? 12 * * *'", 1), 2, "day field")
 	exported := h.ok("export", "--tenant", "acme")
-	apply(strings.Replace(manifest, ", ttl: 5m", "", 1), 0, "update schedule acme/prod/reports/sweep\n  ttl: \"5m\" -> none\n")
+	apply(strings.Replace(manifest, "ttl: 5m", "ttl: 0s", 1), 0, "update schedule acme/prod/reports/sweep\n  ttl: \"5m\" -> none\n")
 	apply(exported, 0, "ttl: none -> \"5m\"")
 	apply(manifest, 0, "no changes")
 }

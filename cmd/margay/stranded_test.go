@@ -35,17 +35,17 @@ func TestFilterThatStrandsMessagesIsPointedOut(t *testing.T) {
 	}
 	h.wantOutput("group create shop bad --pattern orders.#", 4, `did you mean the prefix "orders."?`)
 	h.wantOutput("group create shop bad --prefix=", 4, "not empty")
-	h.wantOutput("group update shop all --key orders.#", 0, "# is an ordinary character")
+	h.wantOutput("group update shop all --key orders.# --yes", 0, "# is an ordinary character")
 	h.wantQuiet("group update shop all --max-attempts 3")
 
 	h.ok("push", "shop", "lamp", "--key", "orders.eu.1")
 	h.wantOutput("queue info shop", 0, "unmatched 1")
-	h.wantOutput("group update shop eu --prefix orders.eu.", 0, "`margay group seek shop eu earliest`")
+	h.wantOutput("group update shop eu --prefix orders.eu. --yes", 0, "`margay group seek shop eu earliest`")
 	h.wantQuiet("group seek shop eu earliest")
 	h.wantOutput("consume shop --group eu --count 1 --ack", 0, "lamp")
 
 	manifest := strings.Replace(h.ok("export"), "- orders.eu.", "- orders.us.*", 1)
-	for _, args := range []string{"--dry-run", "-o json"} {
+	for _, args := range []string{"--dry-run", "-o json --yes"} {
 		got := h.run(manifest, strings.Fields("apply -f - "+args)...)
 		if got.code != 0 || strings.Count(got.err, "ordinary character") != 1 || strings.Contains(got.out, "ordinary") {
 			t.Errorf("apply %s: %+v, want one warning", args, got)
@@ -53,21 +53,18 @@ func TestFilterThatStrandsMessagesIsPointedOut(t *testing.T) {
 	}
 }
 
-func TestSeekWarnsIfItSkipsWaitingMessages(t *testing.T) {
+func TestSeekNeedsConsentIfItSkipsWaitingMessages(t *testing.T) {
 	t.Parallel()
 	h := servedHome(t, "queue create q", "group create q g", "push q a", "push q b", "push q c --delay 24h")
 	h.wantQuiet("group seek q g 0")
 	h.wantQuiet("group seek q g -- -1h")
-	h.wantOutput("group seek q g 1", 0, "permanently skips up to 1 waiting message of")
-	if got := h.wantOutput("group seek q g latest -o raw", 0, "permanently skips 2 waiting messages"); got.out != "g\n" {
-		t.Errorf("raw output is %q", got.out)
-	}
+	h.wantOutput("group seek q g 1", 2, "permanently skips up to 1 waiting message of")
+	h.wantOutput("group seek q g latest -o raw", 2, "permanently skips 3 waiting messages")
+	h.wantQuiet("group seek q g latest --yes")
 	h.wantQuiet("group seek q g latest")
 	h.ok("push", "q", "d")
-	h.wantOutput("group seek q g "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), 0, "permanently skips up to 1 waiting message")
-	h.ok("push", "q", "e")
-	h.wantQuiet("group seek q g latest --yes")
-	h.wantOutput("group seek q missing latest", 5, "margay group create")
+	h.wantOutput("group seek q g "+time.Now().Add(time.Hour).UTC().Format(time.RFC3339), 2, "permanently skips up to 1 waiting message")
+	h.wantOutput("group seek q missing latest --yes", 5, "margay group create")
 }
 
 func TestSeekInOneShardLeavesTheOthers(t *testing.T) {
@@ -76,7 +73,7 @@ func TestSeekInOneShardLeavesTheOthers(t *testing.T) {
 	if got := h.run("a\nb\nc\nd\ne\nf\ng\nh\n", "push", "q", "--lines", "--key-from", "re:."); got.code != 0 {
 		t.Fatalf("push: %+v", got)
 	}
-	h.ok("group", "seek", "q", "g", "latest", "--shard", "0")
+	h.ok("group", "seek", "q", "g", "latest", "--shard", "0", "--yes")
 	type group struct {
 		Shards []struct{ Ready, Latest int }
 	}

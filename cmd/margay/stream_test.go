@@ -247,7 +247,7 @@ func TestFailures(t *testing.T) {
 		{"pub nowhere x", 5},
 		{"sub nowhere", 5},
 		{"stream info nowhere", 5},
-		{"stream delete nowhere", 5},
+		{"stream delete nowhere --yes", 5},
 		{"sub orders --shard 7", 5},
 		{"sub orders --from 99", 4},
 		{"stream create orders --shards 2", 4},
@@ -395,19 +395,19 @@ func TestTrim(t *testing.T) {
 	if got := h.run("a\nb\nc\nd\n", "pub", "orders", "--lines"); got.code != 0 {
 		t.Fatalf("pub: %+v", got)
 	}
-	if got := h.ok("trim", "orders", "--before", "2"); got != "shard 0 begins at offset 2\n" {
+	if got := h.ok("trim", "orders", "--before", "2", "--yes"); got != "shard 0 begins at offset 2\n" {
 		t.Errorf("text: %q", got)
 	}
-	if got := h.ok("trim", "orders", "--before", "1", "-o", "json"); got != `{"stream":"default/default/orders","shard":0,"earliest":2}`+"\n" {
+	if got := h.ok("trim", "orders", "--before", "1", "-o", "json", "--yes"); got != `{"stream":"default/default/orders","shard":0,"earliest":2}`+"\n" {
 		t.Errorf("json: %q", got)
 	}
 	if got := h.ok("sub", "orders", "--end", "-o", "raw"); got != "c\nd\n" {
 		t.Errorf("records after the trim = %q, want c and d", got)
 	}
-	if got := h.ok("trim", "orders", "--before", "latest", "-o", "raw"); got != "4\n" {
+	if got := h.ok("trim", "orders", "--before", "latest", "-o", "raw", "--yes"); got != "4\n" {
 		t.Errorf("raw: %q", got)
 	}
-	if got := h.ok("trim", "wide", "--before", "-1h", "-o", "raw"); got != "0\n0\n" {
+	if got := h.ok("trim", "wide", "--before", "-1h", "-o", "raw", "--yes"); got != "0\n0\n" {
 		t.Errorf("by time: %q", got)
 	}
 	for _, c := range []struct {
@@ -422,7 +422,7 @@ func TestTrim(t *testing.T) {
 		{4, "nothing was trimmed", []string{"orders", "--before", "5"}},
 		{5, "margay stream list", []string{"nosuch", "--before", "0"}},
 	} {
-		got := h.run("", append([]string{"trim"}, c.args...)...)
+		got := h.run("", append([]string{"trim", "--yes"}, c.args...)...)
 		if got.code != c.code || !strings.Contains(got.err, c.say) || got.out != "" {
 			t.Errorf("trim %v: %+v, want exit %d and %q", c.args, got, c.code, c.say)
 		}

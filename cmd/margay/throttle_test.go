@@ -52,8 +52,10 @@ func TestThrottleInAManifest(t *testing.T) {
 	apply("{max_running: 2, rate: 20 per second}", true, `throttle: none -> {"max_running":2,"rate":"20/1s"}`)
 	apply("{max_running: 2, rate: 20/s}", true, "no changes")
 	exported := h.ok("export")
-	apply("{key_rate: 1/m}", true, `-> {"key_rate":"1/1m"}`)
-	apply("null", true, `throttle: {"key_rate":"1/1m"} -> none`)
+	apply("{key_rate: 1/m}", false, "would lose its throttle.max_running, throttle.rate")
+	apply("{key_rate: 1/m, max_running: 0, rate: 0}", true, `-> {"key_rate":"1/1m"}`)
+	apply("null", false, "would lose its throttle")
+	apply("{}", true, `throttle: {"key_rate":"1/1m"} -> none`)
 	apply("{}", true, "no changes")
 	if got := h.run(exported, "apply", "-f", "-"); got.code != 0 {
 		t.Errorf("apply the export: %+v", got)

@@ -97,7 +97,7 @@ test("manages a queue's schedules", async () => {
   await ui.act("Resume");
   await ui.act("Delete");
   await ui.see("No schedules");
-  await margay.run("queue delete acme/prod/reports");
+  await margay.run("queue delete acme/prod/reports --yes");
   await ui.button("Sign out").click();
   ui.expectClean(/status of 40[14]/);
 });
@@ -140,7 +140,7 @@ test("calls a worker, and finds a reply by its id", async () => {
   await ui.see("The worker replied with an error");
   await find("0/9", "ticket: no outcome is kept");
   await ui.button("Close").click();
-  await margay.run("queue delete acme/prod/sums");
+  await margay.run("queue delete acme/prod/sums --yes");
   await ui.button("Sign out").click();
   ui.expectClean(/status of 40[14]/);
 });
@@ -215,7 +215,7 @@ test("shows, keeps, changes and removes a group's filter", async () => {
   await margay.api("POST", `${groups}/eu/seek`, '{"to":"earliest"}');
   await unmatched.waitFor({ state: "detached" });
   await ui.button("Sign out").click();
-  await margay.run("queue delete acme/prod/parcels");
+  await margay.run("queue delete acme/prod/parcels --yes");
   ui.expectClean();
 });
 
@@ -261,7 +261,7 @@ test("creates a temporary group, and shows the messages that it does not select"
   await ui.submit();
   await ui.confirm(/1 waiting message .* This cannot be undone/);
   await ui.button("Sign out").click();
-  await margay.run("queue delete acme/prod/shop");
+  await margay.run("queue delete acme/prod/shop --yes");
   ui.expectClean(/status of 401/);
 });
 
@@ -293,7 +293,7 @@ test("sets, changes and removes a group's throttle", async () => {
   await ui.button("Set throttle").waitFor();
   assert.equal(await stored(), undefined);
   await ui.button("Sign out").click();
-  await margay.run("queue delete acme/prod/exports");
+  await margay.run("queue delete acme/prod/exports --yes");
   ui.expectClean(/status of 40[01]/);
 });
 
@@ -309,7 +309,7 @@ test("marks counts that are estimates", async () => {
   await ui.cell(ui.rows("Consumer groups"), "≈ 50");
   await ui.page.unrouteAll({ behavior: "ignoreErrors" });
   await ui.button("Sign out").click();
-  await margay.run("queue delete acme/prod/large");
+  await margay.run("queue delete acme/prod/large --yes");
   ui.expectClean(/status of 401/);
 });
 
@@ -334,7 +334,7 @@ test("lists the schedules of all queues, and names those that are missing", asyn
   await ui.cell(ui.rows("All schedules").first(), "default/default/bills");
   await ui.page.unroute(listing);
   await ui.button("Sign out").click();
-  for (const queue of queues) await margay.run(`queue delete ${queue}`);
+  for (const queue of queues) await margay.run(`queue delete ${queue} --yes`);
   ui.expectClean(/status of 40[14]/);
 });
 
@@ -498,7 +498,7 @@ test("shows standbys and the read-only mode", async () => {
   await ui.see("standby site-b has stopped: <b>the disk is full</b>");
   await ui.see("the new site is b.example");
   await ui.shoot("standbys");
-  await margay.run("read-only off");
+  await margay.run("read-only off --yes");
   await margay.api("DELETE", "/v1/standbys/site-b");
   ui.expectClean();
 });
@@ -525,7 +525,7 @@ test("tiers a stream after a warning, and shows its store", async () => {
   await ui.go("");
   await ui.see("Store of tiered streams");
   await ui.shoot("store");
-  await margay.run("stream delete archive");
+  await margay.run("stream delete archive --yes");
   ui.expectClean();
 });
 

@@ -301,7 +301,7 @@ test("changes retention, but not over a concurrent change", async () => {
   await ui.shoot("edit-settings");
   await ui.submit({ Retention: "1d" });
   await ui.see("unlimited → 1d");
-  await margay.run(`stream update ${orders} --max-age 30d`);
+  await margay.run(`stream update ${orders} --max-age 30d --yes`);
   await ui.button("Save").click();
   await ui.see("The settings have changed");
   await ui.page.reload();
@@ -330,7 +330,7 @@ test("adds shards after a warning", async () => {
   assert.equal((await read("/streams/growing")).shards, 3);
   ui.expectClean();
   await ui.go(`streams/default/default/${orders}/settings`);
-  await margay.run("stream delete growing");
+  await margay.run("stream delete growing --yes");
 });
 
 test("sets a quota, and shows the usage beside it", async () => {

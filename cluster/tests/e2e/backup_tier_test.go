@@ -190,7 +190,7 @@ func TestRestoreTieredClusterToAnEmptyStore(t *testing.T) {
 	wantArchived(t, c, 2*archivedRecords)
 
 	c.Start(leader)
-	operator.Run(t, c.Context(), 0, "stream", "delete", "events")
+	operator.Run(t, c.Context(), 0, "stream", "delete", "events", "--yes")
 	await.True(t, "the store to hold only its owner", func() bool {
 		left, err := os.ReadDir(store)
 		// The killed leader's presence object stays if the stream is deleted before it has renewed that.

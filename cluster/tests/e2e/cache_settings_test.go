@@ -68,10 +68,10 @@ func TestStreamSwitchesToKeepNewest(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "state", "--max-age", "7d")
 	publish(t, p.Connect().Publisher("state"), "k", "one")
-	if got := p.Command(nil, "stream", "update", "state", "--keep", "newest"); got.Code != refused || !strings.Contains(got.Stderr, "max_age") {
+	if got := p.Command(nil, "stream", "update", "state", "--keep", "newest", "--yes"); got.Code != refused || !strings.Contains(got.Stderr, "max_age") {
 		t.Errorf("--keep newest on a stream with a max age: %+v, want a refusal", got)
 	}
-	p.Must(nil, "stream", "update", "state", "--keep", "newest", "--max-age", "0s")
+	p.Must(nil, "stream", "update", "state", "--keep", "newest", "--max-age", "0s", "--yes")
 	publish(t, p.Connect().Publisher("state"), "k", "two")
 	if got := values(readAll(t, p.Connect(), "state")); got[len(got)-1] != "two" {
 		t.Errorf("read %q", got)

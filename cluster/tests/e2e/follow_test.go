@@ -93,7 +93,7 @@ func TestStandbyResumesAfterKills(t *testing.T) {
 	})
 
 	before := copiedFiles(s.dir)
-	p.Must(nil, "stream", "delete", "events")
+	p.Must(nil, "stream", "delete", "events", "--yes")
 	s.await("the deletion", func(status followingStatus) bool { return len(status.Deleted) == 1 })
 	s.end(syscall.SIGTERM)
 	if !slices.ContainsFunc(copiedFiles(s.dir), func(f copiedFile) bool { return filepath.Ext(f.name) == "" && slices.Contains(before, f) }) {

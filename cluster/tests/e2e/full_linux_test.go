@@ -37,7 +37,7 @@ func TestServeStartsOnFullDisk(t *testing.T) {
 		if got := first.Must(nil, "sub", "s", "--from", "earliest", "--end", "-o", "raw"); got != "stored\n" {
 			t.Errorf("read %q", got)
 		}
-		first.Must(nil, "stream", "delete", "s")
+		first.Must(nil, "stream", "delete", "s", "--yes")
 		p.Kill()
 	}
 }

@@ -75,7 +75,7 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	if again := p.Must(nil, "cache", "keys", "copy", "--values", "-o", "raw"); again != dumped {
 		t.Error("a copy made with --values and --lines differs from the original")
 	}
-	p.Must(nil, "del", "it", "--prefix", "bulk/")
+	p.Must(nil, "del", "it", "--prefix", "bulk/", "--yes")
 	if keys := p.Must(nil, "cache", "keys", "it"); keys != "a\ndash\nn\npiped\n" {
 		t.Errorf("keys after del --prefix = %q", keys)
 	}

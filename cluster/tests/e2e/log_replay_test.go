@@ -37,7 +37,7 @@ func TestReplayOfLostWritesAndOfADeletedLog(t *testing.T) {
 	write()
 	publish(t, conn.Publisher("deleted"), "k", "kept")
 	standby := startSite(t, "site-b", c.ContextFile())
-	run(c.Context(), 0, "", "stream", "delete", "deleted")
+	run(c.Context(), 0, "", "stream", "delete", "deleted", "--yes")
 	ok(nil, standby.CatchUp(within(t)))
 	run(c.Context(), 0, "kept until", "standby", "status", "--data", standby.Dir)
 	run(c.Context(), 2, "needs --drill", "standby", "promote", "--data", standby.Dir, "--deleted")

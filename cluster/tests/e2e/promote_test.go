@@ -277,7 +277,7 @@ func TestDrillRefusalsAndAnInterruptedPromotion(t *testing.T) {
 	ok(nil, os.WriteFile(obstacle, nil, 0o600))
 	promote(4, "read-only off", "--planned")
 	ok(nil, os.Remove(obstacle))
-	p.Must(nil, "read-only", "off")
+	p.Must(nil, "read-only", "off", "--yes")
 	promote(4, "may have accepted writes", "--planned")
 	later := tier.Name{From: 100, To: 200, Generation: 1}
 	later.Log, _ = batch.ParseLogID(stream.ID)
@@ -362,7 +362,7 @@ func TestPromotionSetsDeletedLogsAside(t *testing.T) {
 	publish(t, p.Connect().Publisher("s"), "", "deleted")
 	standby := startSite(t, "site-b", p.ContextFile())
 	standby.Kill()
-	p.Must(nil, "stream", "delete", "s")
+	p.Must(nil, "stream", "delete", "s", "--yes")
 	operator.Run(t, p.Context(), 0, "standby", "promote", "--data", standby.Dir, "--planned")
 	if kept, _ := filepath.Glob(filepath.Join(standby.Dir, "lost/*/shards/*/0/*.seg")); len(kept) == 0 {
 		t.Error("lost/ has no segment of the deleted log")

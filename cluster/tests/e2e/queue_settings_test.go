@@ -70,7 +70,7 @@ func TestStreamSwitchesToKeepUnsettled(t *testing.T) {
 	p := process.Start(t, process.Config{})
 	p.Must(nil, "stream", "create", "jobs", "--max-age", "7d")
 	publish(t, p.Connect().Publisher("jobs"), "k", "one")
-	p.Must(nil, "stream", "update", "jobs", "--keep", "unsettled")
+	p.Must(nil, "stream", "update", "jobs", "--keep", "unsettled", "--yes")
 	publish(t, p.Connect().Publisher("jobs"), "k", "two")
 	if got := values(readAll(t, p.Connect(), "jobs")); len(got) != 2 || got[0] != "one" || got[1] != "two" {
 		t.Errorf("read %q", got)

@@ -43,7 +43,8 @@ func TestSecondSwitchIsRefusedUntilTheModeIsLifted(t *testing.T) {
 	expectOutput(t, cc, 4, b.Dir, toC...)
 	expectOutput(t, cc, 0, b.Dir, "status")
 	expectOutput(t, cc, 0, "new site site-b; handed over", "read-only", "status")
-	expectOutput(t, cc, 0, "both sites accept writes", "read-only", "off")
+	expectOutput(t, cc, 2, "both sites accept writes", "read-only", "off")
+	expectOutput(t, cc, 0, "the site accepts writes", "read-only", "off", "--yes")
 	expectOutput(t, cc, 0, "No durable write is lost", toC...)
 }
 

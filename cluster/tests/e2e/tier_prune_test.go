@@ -92,7 +92,7 @@ func TestObjectsThatABackupLacksAreReportedAndPruned(t *testing.T) {
 	wantPrune(t, p, 0, "", "--yes", "--accept-loss")
 	wantArchived(t, p, archivedRecords)
 	awaitPruneAdvice(t, p, 0)
-	operator.Run(t, p.Context(), 0, "stream", "delete", "events")
+	operator.Run(t, p.Context(), 0, "stream", "delete", "events", "--yes")
 	awaitPruneAdvice(t, p, 1)
 	pruneAndStop(p, store, "unlisted")
 }

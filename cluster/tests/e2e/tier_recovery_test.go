@@ -114,7 +114,7 @@ func TestRecoveryStopsAtTheLowerLimitsOfABackup(t *testing.T) {
 	t.Parallel()
 	store, backup := t.TempDir(), t.TempDir()
 	old, cfg := startTiered(t, store)
-	operator.Run(t, old.Context(), 0, "stream", "update", "events", "--max-bytes", "2MB")
+	operator.Run(t, old.Context(), 0, "stream", "update", "events", "--max-bytes", "2MB", "--yes")
 	operator.Run(t, old.Context(), 0, "backup", backup)
 	operator.Run(t, old.Context(), 0, "stream", "update", "events", "--max-bytes", "9MB")
 	archive(t, old, old.Data(), archivedRecords)
@@ -127,7 +127,7 @@ func TestRecoveryStopsAtTheLowerLimitsOfABackup(t *testing.T) {
 	awaitDescribed(t, store, `"MaxBytes":2000000`)
 	wantOutput(t, p, 4, "events --max-bytes 9000000", "tier", "recover", "--all")
 	wantArchived(t, p, archivedRecords)
-	operator.Run(t, p.Context(), 0, "stream", "update", "events", "--max-bytes", "9000000")
+	operator.Run(t, p.Context(), 0, "stream", "update", "events", "--max-bytes", "9000000", "--yes")
 	wantOutput(t, p, 0, "recovered offsets 0 to", "tier", "recover", "--all")
 	wantRecovered(t, p, node.Tier{URL: "file://" + store}, archivedRecords)
 }

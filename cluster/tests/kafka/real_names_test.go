@@ -34,7 +34,7 @@ func TestRealTopicNameIsAcceptedAndShown(t *testing.T) {
 	operator.Run(t, s.context, 0, "role", "create", "r", "--grant", "publish:default/"+name)
 	for _, command := range []string{
 		"stream list", "usage", "lag", "lag " + name, "kafka-group info g", "role list", "pub " + name + " y",
-		"usage --prefix default/default/Pay", "stream create Orders.EU --kafka-topic", "stream delete Orders.EU",
+		"usage --prefix default/default/Pay", "stream create Orders.EU --kafka-topic", "stream delete Orders.EU --yes",
 	} {
 		if out := operator.Run(t, s.context, 0, strings.Fields(command)...); !strings.Contains(out, ".EU") || strings.Contains(out, ".eu-") {
 			t.Errorf("margay %s: %s", command, out)

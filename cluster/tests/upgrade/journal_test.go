@@ -94,7 +94,7 @@ func TestLostJournalIsReportedAndRepaired(t *testing.T) {
 	p.Must(nil, "group", "create", "wide", "trimmed")
 	p.Must(nil, "pub", "wide", "after the gap", "--key", strconv.Itoa(records))
 	p.Must(nil, "consume", "wide", "--group", "read", "--ack", "--count", strconv.Itoa(records+1))
-	p.Must(nil, "trim", "wide", "--before", "latest")
+	p.Must(nil, "trim", "wide", "--before", "latest", "--yes")
 	p.Stop()
 	p.Start()
 	for group, want := range map[string]int{"read": 0, "trimmed": records + 1} {

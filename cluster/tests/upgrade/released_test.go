@@ -146,7 +146,7 @@ var readSteps = []step{
 	{command: "consume jobs --group workers --ack --count 1", want: "two"},
 	{command: "group info jobs workers"},
 	{command: "status"},
-	{command: "stream delete orders"},
+	{command: "stream delete orders --yes"},
 	{command: "pub orders e", code: 5},
 }
 

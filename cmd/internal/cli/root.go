@@ -113,9 +113,8 @@ Exit codes:
 Flags override environment variables (MARGAY_OUTPUT, MARGAY_CONTEXT, MARGAY_ADDRESS, MARGAY_TOKEN,
 MARGAY_CA, MARGAY_TIMEOUT), which override the context.
 
-A command that deletes data permanently asks first if you type it at the prompt of bash or zsh. In
-a script, before further pasted lines, under sudo, with redirected input or standard error, or with
---output json or raw, it goes ahead and warns. --yes skips both.
+A command that can delete or skip data asks first if standard input is a terminal. Otherwise it
+exits with 2, unless it has --yes. Deleting keys or messages that you name needs neither.
 
 Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or binary (10GiB,
 10Gi). A time without a zone is local time.`,

@@ -21,11 +21,8 @@ import (
 type File struct {
 	Tenants []Tenant `json:"tenants,omitempty"`
 
-	warnings []string
+	stated map[setting]bool // see [File.States]
 }
-
-// Warnings returns the first few values that [Read] accepted although they look like mistakes.
-func (f File) Warnings() []string { return f.warnings }
 
 // Tenant is one tenant of a [File].
 type Tenant struct {

@@ -6,12 +6,14 @@ package manifest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strconv"
@@ -61,30 +63,13 @@ func Read(r io.Reader) (m File, err error) {
 	if countValues(b) > maxValues {
 		return m, fmt.Errorf("the file has more than %d fields and list items: split it", maxValues)
 	}
-	b = yamltext.Normalize(b)
-	budget := yamltext.Budget{Nodes: 3 * maxValues, Bytes: maxFile}
-	dec := yaml.NewDecoder(bytes.NewReader(b))
-	d := decoder{text: b}
-	for {
-		var doc yaml.Node
-		err := dec.Decode(&doc)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return m, yamltext.Explain(b, err)
-		}
-		if err := budget.Spend(&doc); err != nil {
-			return m, err
-		}
-		if err := yamltext.CheckKeys(&doc); err != nil {
-			return m, err
-		}
-		if err := d.decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
-			return m, err
-		}
+	text, err := toText(b)
+	if err != nil {
+		return m, err
 	}
-	m.warnings = d.warnings
+	if m, err = parse(text); err != nil {
+		return m, withSpaceHint(text, err)
+	}
 	if len(m.Tenants) == 0 {
 		return m, errors.New("the manifest lists no tenants")
 	}
@@ -94,24 +79,56 @@ func Read(r io.Reader) (m File, err error) {
 	return m, m.checkSchedules()
 }
 
+func parse(text []byte) (m File, _ error) {
+	budget := yamltext.Budget{Nodes: 3 * maxValues, Bytes: maxFile}
+	dec := yaml.NewDecoder(bytes.NewReader(text))
+	m.stated = map[setting]bool{}
+	d := decoder{stated: m.stated}
+	for {
+		var doc yaml.Node
+		err := dec.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return m, nil
+		}
+		if err != nil {
+			return m, yamltext.Explain(text, err)
+		}
+		if err := budget.Spend(&doc); err != nil {
+			return m, err
+		}
+		if err := yamltext.CheckKeys(&doc); err != nil {
+			return m, err
+		}
+		if isNull(doc.Content[0]) { // an empty document, as after a final "---"
+			continue
+		}
+		if err := d.decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
+			return m, err
+		}
+	}
+}
+
 // decoder fills a [File] from YAML nodes.
 type decoder struct {
-	text     []byte   // the whole file
-	lines    []string // the lines of text; nil until they are needed
-	warnings []string
+	resource string // full name of the resource that is being decoded, such as "acme/prod/orders"
+	stated   map[setting]bool
 }
+
+// resolve returns the target of an alias, or else n.
+func resolve(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
+
+func isNull(n *yaml.Node) bool { return resolve(n).Tag == "!!null" }
 
 // decode stores the value of the named key in v.
 func (d *decoder) decode(n *yaml.Node, v reflect.Value, key string) (err error) {
-	if n.Alias != nil {
-		return d.decode(n.Alias, v, key)
-	}
-	if err := d.checkSelector(n, key, v.Kind() == reflect.String); err != nil {
-		return fmt.Errorf("line %d: %s: %w", n.Line, key, err)
-	}
+	n = resolve(n)
 	isRate := v.Type() == reflect.TypeFor[control.Rate]() // a struct that has only a text form
 	switch kind := v.Kind(); {
-	case n.Tag == "!!null":
+	case isNull(n) && n.Value == "": // probably an unset variable, or a value that YAML took for a comment
+		err = errors.New("the value is missing; if it begins with #, put it in quotes, and otherwise give one or remove the line")
+	case key == "keys" && lacksKeys(n):
+		err = errors.New("the value is missing, which would allow all keys")
+	case isNull(n): // programs write null for a field that they do not use
 		return nil
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
@@ -139,10 +156,16 @@ func (d *decoder) decodeList(n *yaml.Node, v reflect.Value, key string) error {
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
 	}
+	if n.Style == 0 && spacedItem.MatchString(n.Value) {
+		return fmt.Errorf(`line %d: %s: want ordinary spaces around the "-" of a list item`, n.Line, key)
+	}
 	if v.Len()+len(items) > maxList {
 		return fmt.Errorf("line %d: %s: the list has more than %d items: split it", n.Line, key, maxList)
 	}
 	for _, item := range items {
+		if isNull(item) {
+			return fmt.Errorf("line %d: %s: the value is missing in a list; if it begins with #, put it in quotes", item.Line, key)
+		}
 		v.Set(reflect.Append(v, reflect.Zero(v.Type().Elem())))
 		if err := d.decode(item, v.Index(v.Len()-1), key); err != nil {
 			return err
@@ -162,19 +185,23 @@ func (d *decoder) decodeFields(n *yaml.Node, v reflect.Value) error {
 			fields[name] = f.Index
 		}
 	}
+	if name, named := values["name"]; named {
+		parent := d.resource
+		defer func() { d.resource = parent }()
+		d.resource = path.Join(parent, resolve(&name).Value)
+	}
+	d.noteStated(v.Type(), fields, values)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		value := values[key]
 		if fields[key] == nil {
 			return fmt.Errorf("line %d: unknown field %.100q: want one of %s",
 				value.Line, key, strings.Join(slices.Sorted(maps.Keys(fields)), ", "))
 		}
-		d.warnOfComma(&value, v.Type(), key)
 		if err := d.decode(&value, v.FieldByIndex(fields[key]), key); err != nil {
 			return err
 		}
 	}
-	d.warnOfEmptyFilter(n, v)
-	return nil
+	return checkFilter(n, v)
 }
 
 func decodeScalar(text string, v reflect.Value, key string) (err error) {

@@ -20,13 +20,13 @@ const groupWith = `tenants:
       - name: g
 `
 
-func readGroup(setting string) (_ Group, warnings string, _ error) {
+func readGroup(setting string) (Group, error) {
 	const indent = "        "
 	f, err := Read(strings.NewReader(groupWith + indent + strings.ReplaceAll(setting, "\n", "\n"+indent)))
 	if err != nil {
-		return Group{}, "", err
+		return Group{}, err
 	}
-	return f.Tenants[0].Namespaces[0].Queues[0].Groups[0], strings.Join(f.Warnings(), "\n"), nil
+	return f.Tenants[0].Namespaces[0].Queues[0].Groups[0], nil
 }
 
 func TestFilterWhoseValueIsACommentIsRefused(t *testing.T) {
@@ -39,26 +39,41 @@ func TestFilterWhoseValueIsACommentIsRefused(t *testing.T) {
 		"filter:\n  patterns:\n  - a\n  - #":       "line 12: patterns: the value is missing",
 		"filter: #general":                         "line 9: filter: the value is missing",
 	} {
-		if g, _, err := readGroup(setting); !strings.Contains(fmt.Sprint(err), want) {
+		if g, err := readGroup(setting); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%q: got the filter %v and the error %v, want %q", setting, g.Filter, err, want)
 		}
 	}
 }
 
-func TestBlanksOfTemplatesAreAppliedWithAWarning(t *testing.T) {
-	for setting, want := range map[string]struct{ filter, warning string }{
-		"filter:\n  prefixes: [eu]\n  patterns:":        {`{"prefixes":["eu"]}`, "line 11: patterns: the value is blank"},
-		"filter:\n  prefixes: [eu]\n  patterns: # none": {`{"prefixes":["eu"]}`, "line 11: patterns: the value is blank"},
-		"filter:\n  prefixes: []":                       {"null", "line 10: prefixes: the list is empty"},
-		"filter:\n  prefixes:":                          {"null", "line 10: prefixes: the list is empty"},
-		"filter: {prefixes: null, patterns: []}":        {"null", "line 9: prefixes: the list is empty"},
-		"filter:":                                       {"null", "line 9: filter: the value is blank"},
-		"filter:\n  keys: a,b":                          {`{"keys":["a,b"]}`, "line 10: keys: the comma"},
+func TestBlankOrAmbiguousValueIsRefused(t *testing.T) {
+	for setting, want := range map[string]string{
+		"throttle:\n  max_running:":              "line 10: max_running: the value is missing",
+		"throttle: {rate: }":                     "line 9: rate: the value is missing",
+		"throttle:":                              "line 9: throttle: the value is missing",
+		"order: # later":                         "line 9: order: the value is missing",
+		"backoff: [1s, null]":                    "line 9: backoff: the value is missing",
+		"filter:\n  prefixes: [eu]\n  patterns:": "line 11: patterns: the value is missing",
+		"filter:":                                "line 9: filter: the value is missing",
+		"filter:\n  prefixes: []":                "line 10: prefixes: the list is empty",
+		"filter: {prefixes: null, patterns: []}": "line 9: prefixes: the list is empty",
+		"filter:\n  keys: a,b":                   "line 10: keys: the comma",
+		"filter:\n  keys:\n    -\u00a0a":         "line 11 has a no-break space",
+		"\u00a0\u00a0order: key":                 "line 9 has a no-break space",
 	} {
-		g, warnings, err := readGroup(setting)
-		got, _ := json.Marshal(g.Effective().Filter)
-		if err != nil || string(got) != want.filter || !strings.Contains(warnings, want.warning) {
-			t.Errorf("%q: got %s, the warnings %q and the error %v; want %v", setting, got, warnings, err, want)
+		if _, err := readGroup(setting); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%q: got %v, want %q", setting, err, want)
+		}
+	}
+}
+
+func TestNoBreakSpaceInAValueStaysAsTyped(t *testing.T) {
+	for text, want := range map[string]string{
+		"\u00a0a": "\u00a0a",
+		"|-\n            Total:\u00a05\n            \u00a0- b": "Total:\u00a05\n\u00a0- b",
+	} {
+		g, err := readGroup("filter:\n  keys: " + text)
+		if err != nil || g.Filter.Keys[0] != want {
+			t.Errorf("%q: got %+v and %v, want the key %q", text, g.Filter, err, want)
 		}
 	}
 }
@@ -77,9 +92,9 @@ func TestFilterMayBeEmptyOnPurposeAndHaveUnusedLists(t *testing.T) {
 		"filter: {keys: a, prefixes: [], patterns: null}": `{"keys":["a"]}`,
 		"filter:\n  prefixes: '#general'":                 `{"prefixes":["#general"]}`,
 	} {
-		g, warnings, err := readGroup(setting)
-		if got, _ := json.Marshal(g.Effective().Filter); err != nil || string(got) != want || warnings != "" {
-			t.Errorf("%q: got %s, %q, %v; want %s", setting, got, warnings, err, want)
+		g, err := readGroup(setting)
+		if got, _ := json.Marshal(g.Effective().Filter); err != nil || string(got) != want {
+			t.Errorf("%q: got %s, %v; want %s", setting, got, err, want)
 		}
 	}
 }

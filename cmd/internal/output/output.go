@@ -50,8 +50,6 @@ type Streams struct {
 	Out, Err io.Writer
 	// InTerminal, OutTerminal and ErrTerminal report which of them are terminals.
 	InTerminal, OutTerminal, ErrTerminal bool
-	// Typed reports that In is a terminal, and that the command comes from a shell's prompt, not a script.
-	Typed bool
 	// Color is false if the user turned colors off. Colors also need a terminal.
 	Color bool
 }

@@ -223,7 +223,7 @@ def test_batch_reports_its_ids_in_order(connect: Connect, proxy: Proxy, name: st
 def test_declarations_ignore_omitted_settings(connect: Connect, server: Server, name: str) -> None:
     queue = create(connect(), name, max_attempts=3)
     queue.create_schedule("s", "tick", every=3600, priority=5, headers={"h": "v"})
-    server.run("queue", "update", name, "--max-age", "7d")
+    server.run("queue", "update", name, "--max-age", "7d", "--yes")
     queue.create()
     queue.create_group("g")
     assert queue.create_schedule("s", "tick", every=3600).priority == 5

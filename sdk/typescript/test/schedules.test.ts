@@ -59,7 +59,7 @@ test("one list has the schedules of all queues", async () => {
 test("a declaration ignores the settings that it omits, unless it updates", async () => {
   const queue = (await server.connect()).queue(newName());
   await queue.create({ update: true });
-  await server.run("queue", "update", queue.name, "--max-age", "7d");
+  await server.run("queue", "update", queue.name, "--max-age", "7d", "--yes");
   await queue.create();
   await assert.rejects(queue.create({ max_age: "1d" }), /already_exists.*max_age/);
   await queue.create({ max_age: "1d", update: true });

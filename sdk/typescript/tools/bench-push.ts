@@ -90,7 +90,7 @@ async function onMargay(run: (name: string) => Promise<Run>, warmupInFlight = 0)
   const extra = await singly(() => queue.push(job), warmupInFlight, warmupSeconds);
   const result = await counting(server.pid, () => run(queue.name));
   assert.equal((await queue.push(job)).offset, extra + result.jobs);
-  await server.run("queue", "delete", queue.name);
+  await server.run("queue", "delete", queue.name, "--yes");
   return result;
 }
 

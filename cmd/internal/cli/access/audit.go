@@ -15,6 +15,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -84,6 +85,7 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.Var((*command.Duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
 	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, of refusals, and of brokers' entries: 100 to 1000000")
+	terminal.AddYesFlag(cmd)
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		old, err := c.AuditRetention(ctx)
 		r := control.AuditRetention{
@@ -91,7 +93,11 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 			MaxEntries: *cmp.Or(command.Given(flags, "max-entries", typed.MaxEntries), &old.MaxEntries),
 		}
 		if err == nil && r != old {
-			err = c.SetAuditRetention(ctx, r)
+			lost := ""
+			if loss.Lowers(old.MaxAge, r.MaxAge) || loss.Lowers(old.MaxEntries, r.MaxEntries) {
+				lost = "deletes the audit entries beyond the new limits"
+			}
+			err = a.WithConsent(cmd, lost, func() error { return c.SetAuditRetention(ctx, r) })
 		}
 		if err != nil {
 			return err

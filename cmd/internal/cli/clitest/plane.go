@@ -62,14 +62,19 @@ func (p *Plane) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// BeganWith reports whether a request was the first, apart from the read that precedes an update or
+// BeganWith reports whether a request was the first, apart from the reads that precede an update or
 // a deletion.
 func (p *Plane) BeganWith(request string) bool {
-	i := 0
+	sent := p.Bodies
 	if strings.HasPrefix(request, http.MethodDelete) || strings.HasPrefix(request, http.MethodPatch) {
-		i = 1
+		if len(sent) == 0 || !strings.HasPrefix(sent[0], http.MethodGet) {
+			return false
+		}
+		for len(sent) > 0 && strings.HasPrefix(sent[0], http.MethodGet) {
+			sent = sent[1:]
+		}
 	}
-	return len(p.Bodies) > i && p.Bodies[i] == request
+	return len(sent) > 0 && sent[0] == request
 }
 
 func sessions() *control.Log {

@@ -12,11 +12,6 @@ func Given[T any](flags *pflag.FlagSet, name string, value T) *T {
 	return &value
 }
 
-// Lowers reports whether a limit becomes stricter. Zero is no limit, and nil is no change.
-func Lowers[T ~int64](from T, to *T) bool {
-	return to != nil && *to > 0 && (from == 0 || *to < from)
-}
-
 // MoveKeysHelp is the help of --move-keys, in every command that can add shards.
 const MoveKeysHelp = "consent to more shards: a key's order does not hold across the change, conditions, counters and " +
 	"watches stop working, and clients of earlier releases are refused"

@@ -211,16 +211,11 @@ The group must have no members, because they would overwrite the new offsets. Wi
 			if r.Create && r.Log == "" {
 				return exit.Misuse("--create needs --log, because a new group has committed in no log")
 			}
-			return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
-				g, err := c.ResetKafkaGroup(cmd.Context(), tenant, namespace, args[0], r)
-				if err != nil {
-					return err
-				}
-				if r.DryRun {
-					k.Note("dry run: nothing was changed")
-				}
-				return k.print(&g)
-			})
+			loss := ""
+			if !r.DryRun && to.Kind != control.StartEarliest {
+				loss = "skips any records before " + args[1] + " that the Kafka group " + human.Printable(args[0]) + " has not read"
+			}
+			return k.WithConsent(cmd, loss, func() error { return k.reset(cmd, args[0], r) })
 		},
 	}
 	cmd.Flags().StringVar(&r.Log, "log", "", "reset only this log of the namespace, also if the group has not read it yet")
@@ -228,7 +223,21 @@ The group must have no members, because they would overwrite the new offsets. Wi
 	cmd.Flags().BoolVar(&r.Create, "create", false, "with --log: create the group if it does not exist")
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "show the result, and change nothing")
 	cmd.SetFlagErrorFunc(command.Dashed("a relative time", "margay kafka-group reset GROUP -- -15m"))
+	terminal.AddYesFlag(cmd)
 	return cmd
+}
+
+func (k *kafkaScope) reset(cmd *cobra.Command, group string, r control.KafkaReset) error {
+	return k.run(cmd, func(c *control.Client, tenant, namespace string) error {
+		g, err := c.ResetKafkaGroup(cmd.Context(), tenant, namespace, group, r)
+		if err != nil {
+			return err
+		}
+		if r.DryRun {
+			k.Note("dry run: nothing was changed")
+		}
+		return k.print(&g)
+	})
 }
 
 func (k *kafkaScope) deleteCommand() *cobra.Command {

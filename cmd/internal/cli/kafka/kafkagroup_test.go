@@ -11,7 +11,7 @@ import (
 
 // An unset shell variable must not select the context's namespace, or all logs.
 func TestKafkaGroupCommandsRefuseEmptyFlags(t *testing.T) {
-	for _, args := range []string{"delete g --namespace=", "reset g latest --namespace=", "reset g latest --log="} {
+	for _, args := range []string{"delete g --yes --namespace=", "reset g latest --yes --namespace=", "reset g latest --log="} {
 		var plane clitest.Plane
 		got := clitest.PlaneShell(t, &plane).Run(t.Context(), strings.Fields("kafka-group "+args)...)
 		if got.Code != 2 || !strings.Contains(got.Err, "is empty") || len(plane.Bodies) > 0 {
@@ -19,7 +19,7 @@ func TestKafkaGroupCommandsRefuseEmptyFlags(t *testing.T) {
 		}
 	}
 	var plane clitest.Plane
-	if got := clitest.PlaneShell(t, &plane).Run(t.Context(), "kafka-group", "delete", "g"); got.Code != 0 {
+	if got := clitest.PlaneShell(t, &plane).Run(t.Context(), "kafka-group", "delete", "g", "--yes"); got.Code != 0 {
 		t.Errorf("without the flag: %+v", got)
 	}
 }

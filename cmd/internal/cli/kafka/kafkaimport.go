@@ -358,7 +358,6 @@ may be missing, and transactions may be partial.`,
 	return cmd
 }
 
-// finish prints its outcomes after a script's warning, so that it ends with the operator's next step.
 func (k *kafkaImport) finish(cmd *cobra.Command, args []string, force bool) error {
 	const effect = "only the topics that are reported as finished are sure to accept producers"
 	step := (*kafkaimport.Importer).Finish
@@ -368,20 +367,12 @@ func (k *kafkaImport) finish(cmd *cobra.Command, args []string, force bool) erro
 		loss += " unchecked: consumers may repeat records, the last records may be missing, and transactions may be partial"
 	}
 	var all []kafkaimport.Finished
-	incomplete := errors.New("a topic is not finished") // a failure has no warning
 	err := k.WithConsent(cmd, loss, func() error {
-		err := k.with(cmd, effect, func(im *kafkaimport.Importer) (err error) {
+		return k.with(cmd, effect, func(im *kafkaimport.Importer) (err error) {
 			all, err = step(im, cmd.Context(), k.selection(args, true))
 			return err
 		})
-		if err == nil && slices.ContainsFunc(all, func(f kafkaimport.Finished) bool { return f.Problem != "" }) {
-			return incomplete
-		}
-		return err
 	})
-	if errors.Is(err, incomplete) {
-		err = nil
-	}
 	for _, f := range all {
 		if f.Already && k.Format() != output.Text && k.omitsFinished(args, f.Topic, f.Problem) {
 			continue

@@ -69,8 +69,9 @@ func TestKafkaImport(t *testing.T) {
 		{"status", 0, []string{"orders 1 0 current", "billing 0 0 0 orders"}},
 		{"verify -o json", 0, []string{`{"topic":"orders","records":2,"differences":0,"lag":0}`}},
 		{"move billing", 0, []string{"group billing has moved, with 1 offset"}},
-		{"finish orders --force", 0, []string{"topic orders is finished", "transactions may be partial"}},
-		{"finish orders --ignore-group=", 0, []string{"topic orders is finished"}},
+		{"finish orders --force", 2, []string{"transactions may be partial"}},
+		{"finish orders --force --yes", 0, []string{"topic orders is finished"}},
+		{"finish orders --ignore-group= --yes", 0, []string{"topic orders is finished"}},
 		{"move billing", 0, []string{"group billing has moved already"}},
 		{"status", 0, []string{"orders 1 0 finished"}},
 		{"status -o json", 0, []string{`{"topics":[],"groups":[]}`}},
@@ -85,7 +86,7 @@ func TestKafkaImport(t *testing.T) {
 			}
 		}
 	}
-	if got := run("finish ord* -o raw"); got.Code != 0 || got.Out != "" {
+	if got := run("finish ord* -o raw --yes"); got.Code != 0 || got.Out != "" {
 		t.Errorf("a script is told to start the producers again: %+v", got)
 	}
 	check(source.DeleteTopic("orders"))

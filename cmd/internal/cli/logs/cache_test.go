@@ -99,7 +99,7 @@ func TestWrongPresetIsNamed(t *testing.T) {
 			w.WriteHeader(http.StatusNotFound)
 			_ = json.NewEncoder(w).Encode(control.NewProblem(code.New(code.NotFound, "none"), "r1"))
 		}))
-		for _, args := range []string{"info it", "update it --fsync never", "delete it"} {
+		for _, args := range []string{"info it", "update it --fsync never", "delete it --yes"} {
 			got := clitest.Shell{}.Run(t.Context(), append([]string{preset, "--address", server.URL, "--token", "x"}, strings.Fields(args)...)...)
 			if got.Code != 5 || !strings.Contains(got.Err, "`margay "+other+"`") || strings.Contains(got.Err, "create") {
 				t.Errorf("%s %s: %+v", preset, args, got)

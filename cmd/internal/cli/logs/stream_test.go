@@ -57,7 +57,7 @@ func TestDeletionIsPinnedToTheVersionThatWasRead(t *testing.T) {
 	defer server.Close()
 	sh := clitest.Shell{Env: map[string]string{"MARGAY_ADDRESS": server.URL, "MARGAY_TOKEN": "secret"}}
 	for _, preset := range []string{"stream", "cache", "queue"} {
-		if got := sh.Run(t.Context(), preset, "delete", "orders"); got.Code != 0 {
+		if got := sh.Run(t.Context(), preset, "delete", "orders", "--yes"); got.Code != 0 {
 			t.Errorf("%s: %+v", preset, got)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
@@ -27,8 +28,12 @@ func (a *app) exportCommand() *cobra.Command {
 		Use: "export", Short: "Print the tenants' configuration as a manifest", Args: cobra.NoArgs,
 		Long: `Print tenants, quotas, roles, providers, namespaces, log settings, consumer groups and schedules as
 YAML for 'margay apply'. API keys, records and the progress of groups are not included; 'margay
-backup' saves those. If a log's groups or schedules cannot be read, a warning says so.`,
+backup' saves those. If a log's groups or schedules cannot be read, the command fails and prints nothing.
+--timeout defaults to 1m.`,
 		Example: command.Examples("export", "", "--tenant acme"),
+		PreRun: func(cmd *cobra.Command, _ []string) {
+			a.global.AllowMoreTime(cmd)
+		},
 	}
 	scope := connect.ScopeFlag(cmd)
 	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups and schedules, which take a request for each log and which the REST API's manifests lack")
@@ -42,8 +47,12 @@ backup' saves those. If a log's groups or schedules cannot be read, a warning sa
 			return err
 		}
 		if !*noGroups {
-			a.exportGroups(ctx, c.Client, m)
-			a.exportSchedules(ctx, c.Target, m)
+			if err := exportGroups(ctx, c.Client, m); err != nil {
+				return incompleteExport(err)
+			}
+			if err := a.exportSchedules(ctx, c.Target, m); err != nil {
+				return incompleteExport(err)
+			}
 		}
 		if a.Format() == output.JSON {
 			return a.JSON(m)
@@ -56,20 +65,30 @@ backup' saves those. If a log's groups or schedules cannot be read, a warning sa
 	})
 }
 
+func incompleteExport(err error) error {
+	return &exit.Error{
+		Err:  err,
+		Data: "nothing was exported",
+		Do:   "remove the cause and try again, or omit groups and schedules with --no-groups",
+	}
+}
+
 type applyFlags struct {
-	file        string
-	dryRun, yes bool
-	moveKeys    bool
+	file     string
+	dryRun   bool
+	moveKeys bool
 }
 
 func (a *app) applyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply -f FILE", Short: "Show how a manifest differs from the catalog, and apply it",
-		Long: `Print the changes that a manifest needs, and then make exactly those. On a terminal, ask first.
+		Long: `Print the changes that a manifest needs, and then make exactly those. In a terminal, ask first.
+Elsewhere, a change that can delete or skip data, such as a lower max_age, needs --yes.
 
-Nothing is deleted. A log keeps the settings that the manifest omits, whereas a consumer group or a
-schedule takes their defaults. An invalid manifest changes nothing. If the command is interrupted,
-run it again. --timeout defaults to 1m.`,
+No resource is deleted. A log keeps the settings that the manifest omits. If a group, schedule, role,
+provider or quota would lose an omitted setting, the manifest is refused: remove it explicitly, as
+with 'filter: {}'. An invalid manifest changes nothing. If the command is interrupted, run it again.
+--timeout defaults to 1m.`,
 		Example: command.Examples("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
 		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
@@ -80,17 +99,14 @@ run it again. --timeout defaults to 1m.`,
 	cmd.Flags().StringVarP(&f.file, "file", "f", "", "the manifest in YAML or JSON, or - for standard input")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the changes")
 	cmd.Flags().BoolVar(&f.moveKeys, "move-keys", false, command.MoveKeysHelp)
-	cmd.Flags().BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error { return a.applyManifest(ctx, c, f) })
+	terminal.AddYesFlag(cmd)
+	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error { return a.applyManifest(ctx, cmd, c, f) })
 }
 
-func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) error {
+func (a *app) applyManifest(ctx context.Context, cmd *cobra.Command, c connect.Call, f applyFlags) error {
 	file, err := a.readManifest(f.file)
 	if err != nil {
 		return exit.Misuse("-f %s: %w", f.file, err)
-	}
-	for _, warning := range file.Warnings() {
-		a.Advise("warning: -f %s: %s", f.file, warning)
 	}
 	m, err := file.Catalog()
 	if err != nil {
@@ -119,6 +135,9 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 	for i := range schedules {
 		diff.Changes = append(diff.Changes, schedules[i].DiffEntry)
 	}
+	if err := checkOmissions(file, diff.Changes); err != nil {
+		return err
+	}
 	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil {
 		return err
 	}
@@ -132,8 +151,8 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 	if f.dryRun || len(diff.Changes) == 0 {
 		return nil
 	}
-	if a.Streams.InTerminal && !f.yes && !a.Confirm(ctx, "Apply these changes?") {
-		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
+	if err := a.confirmChanges(cmd, diff.Changes, groups); err != nil {
+		return err
 	}
 	if _, err := apply(ctx, m, diff.Digest); err != nil {
 		return err
@@ -152,6 +171,21 @@ func (a *app) applyManifest(ctx context.Context, c connect.Call, f applyFlags) e
 		return nil
 	}
 	return a.Line("applied")
+}
+
+// confirmChanges applies the rule for changes that lose data. In a terminal, it asks for the others too.
+func (a *app) confirmChanges(cmd *cobra.Command, changes []control.DiffEntry, groups []groupChange) error {
+	lost, err := lossOfChanges(changes, groups)
+	if err != nil {
+		return err
+	}
+	if lost != "" {
+		return a.WithConsent(cmd, lost, func() error { return nil })
+	}
+	if a.Asks(cmd) && !a.Confirm(cmd.Context(), "Apply these changes?") {
+		return &exit.Error{Err: errors.New("the changes were not confirmed"), Code: exit.Refused, Data: "nothing was changed"}
+	}
+	return nil
 }
 
 func (a *app) readManifest(name string) (manifest.File, error) {

@@ -10,9 +10,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
+	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
@@ -21,56 +23,59 @@ import (
 	"margay.dev/wire/control"
 )
 
-// groupRequests is the number of logs whose groups are read at once.
-const groupRequests = 16
+const (
+	// groupRequests is the number of logs whose groups are read at once. Each request costs the server
+	// a connection to a broker.
+	groupRequests = 8
+	// groupAttempts is how often a request is sent if a busy broker does not respond in time.
+	groupAttempts = 3
+)
 
-// logGroups is the result of listing a log's groups.
-type logGroups struct {
-	groups []control.GroupDocument
-	err    error
-}
-
-// listGroups lists the groups of each log. It stops asking once many requests have timed out.
-func listGroups(ctx context.Context, c *control.Client, logs []manifest.PlacedLog) []logGroups {
-	var (
-		results      = make([]logGroups, len(logs))
-		next, failed atomic.Int64
-		workers      sync.WaitGroup
-	)
-	for range min(groupRequests, len(logs)) {
-		workers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(logs); i = int(next.Add(1)) - 1 {
-				l, r := logs[i], &results[i]
-				if failed.Load() >= groupRequests {
-					r.err = code.New(code.Unavailable, "too many brokers did not respond")
-				} else if r.groups, r.err = c.Groups(l.Tenant, l.Namespace, l.Name).List(ctx); exit.CodeOf(r.err, exit.Reads) == exit.Unreachable {
-					failed.Add(1)
-				}
+// listGroups lists the groups of each log, and stops at the first failure. If mayBeNew is set, a log that
+// does not exist has no groups.
+func listGroups(ctx context.Context, c *control.Client, logs []manifest.PlacedLog, mayBeNew bool) ([][]control.GroupDocument, error) {
+	groups := make([][]control.GroupDocument, len(logs))
+	workers, ctx := errgroup.WithContext(ctx)
+	workers.SetLimit(groupRequests)
+	for i, l := range logs {
+		workers.Go(func() (err error) {
+			groups[i], err = groupsOf(ctx, c, l)
+			if mayBeNew && errors.Is(err, code.NotFound) {
+				return nil
 			}
+			return err
 		})
 	}
-	workers.Wait()
-	return results
+	return groups, workers.Wait()
 }
 
-// exportGroups adds the groups to the file's logs. The catalog can be exported without brokers, so
-// failures are only warnings.
-func (a *app) exportGroups(ctx context.Context, c *control.Client, f manifest.File) {
+func groupsOf(ctx context.Context, c *control.Client, l manifest.PlacedLog) ([]control.GroupDocument, error) {
+	for attempt := 1; ; attempt++ {
+		groups, err := c.Groups(l.Tenant, l.Namespace, l.Name).List(ctx)
+		if err == nil {
+			return groups, nil
+		}
+		if attempt == groupAttempts || exit.CodeOf(err, exit.Reads) != exit.Unreachable {
+			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), err)
+		}
+	}
+}
+
+// exportGroups adds the groups to the file's logs.
+func exportGroups(ctx context.Context, c *control.Client, f manifest.File) error {
 	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool {
 		return l.Storage != nil && *l.Storage == control.StorageMemory
 	})
-	missing, first := 0, ""
-	for i, r := range listGroups(ctx, c, logs) {
-		if r.err != nil {
-			missing, first = missing+1, cmp.Or(first, logs[i].FullName()+": "+exit.Describe(r.err, exit.Reads).What)
-		}
-		for _, g := range r.groups {
+	stored, err := listGroups(ctx, c, logs, false)
+	if err != nil {
+		return err
+	}
+	for i, groups := range stored {
+		for _, g := range groups {
 			logs[i].Groups = append(logs[i].Groups, manifest.Group{Name: g.Name, GroupSettings: g.Settings})
 		}
 	}
-	if missing > 0 {
-		a.Warn("warning: the manifest lacks the consumer groups of %d of %d logs; %s", missing, len(logs), first)
-	}
+	return nil
 }
 
 // groupChange is the creation or update of a group.
@@ -80,21 +85,23 @@ type groupChange struct {
 	group manifest.Group
 	// newFilter is set if the change sets, replaces or removes a filter.
 	newFilter bool
+	// loss describes the messages that the change can delete or skip, and is empty if there are none.
+	loss string
 }
 
 // diffGroups returns the changes that the file's groups need, in addition to those of its catalog.
 func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (changes []groupChange, err error) {
 	logs := slices.DeleteFunc(slices.Collect(f.Logs()), func(l manifest.PlacedLog) bool { return len(l.Groups) == 0 })
-	for i, r := range listGroups(ctx, c, logs) {
-		l := logs[i]
-		if r.err != nil && !errors.Is(r.err, code.NotFound) { // the log may be new too
-			return nil, fmt.Errorf("list the groups of %s: %w", l.FullName(), r.err)
-		}
+	stored, err := listGroups(ctx, c, logs, true)
+	if err != nil {
+		return nil, err
+	}
+	for i, l := range logs {
 		for _, g := range l.Groups {
-			if err := checkMaxRunning(l, r.groups, g); err != nil {
+			if err := checkMaxRunning(l, stored[i], g); err != nil {
 				return nil, err
 			}
-			if x := diffGroup(l, r.groups, g); x.Action != "" {
+			if x := diffGroup(l, stored[i], g); x.Action != "" {
 				changes = append(changes, x)
 			}
 		}
@@ -147,7 +154,8 @@ func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.
 		x.Action = "update"
 	}
 	x.newFilter = !(*batch.KeyFilter)(have.Filter).Equal((*batch.KeyFilter)(want.Filter))
-	// An update keeps these three settings if it omits them, whereas a manifest removes them.
+	x.loss = loss.OfGroupUpdate(x.Name, lossSettings(&have), lossSettings(&want))
+	// An update keeps these three settings if it omits them, so their removal needs empty values.
 	if want.Filter == nil && have.Filter != nil {
 		x.group.Filter = &control.KeyFilter{}
 	}
@@ -158,6 +166,14 @@ func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.
 		x.group.Throttle = &control.Throttle{}
 	}
 	return x
+}
+
+func lossSettings(s *control.GroupSettings) loss.Group {
+	g := loss.Group{Filter: (*batch.KeyFilter)(s.Filter)}
+	if s.DeleteAfter != nil {
+		g.DeleteAfter = time.Duration(*s.DeleteAfter)
+	}
+	return g
 }
 
 // warnOfFilters gives the warnings of `group create` and `group update` for the new filters.

@@ -36,33 +36,23 @@ func (a *app) readSchedules(ctx context.Context, c *client.Client, l manifest.Pl
 	return all, nil
 }
 
-// exportSchedules adds the schedules to the file's queues. As with groups, failures are only warnings.
-func (a *app) exportSchedules(ctx context.Context, t *connect.Target, f manifest.File) {
+// exportSchedules adds the schedules to the file's queues.
+func (a *app) exportSchedules(ctx context.Context, t *connect.Target, f manifest.File) error {
 	queues := f.Queues()
 	if len(queues) == 0 {
-		return
+		return nil
 	}
-	c, unreachable := a.conn.Connect(ctx, t)
-	if unreachable == nil {
-		defer c.Close()
+	c, err := a.conn.Connect(ctx, t)
+	if err != nil {
+		return err
 	}
-	missing, first := 0, ""
+	defer c.Close()
 	for _, l := range queues {
-		err := unreachable // one timeout is enough
-		if err == nil {
-			l.Schedules, err = a.readSchedules(ctx, c, l)
-		}
-		if err == nil {
-			continue
-		}
-		missing, first = missing+1, cmp.Or(first, l.FullName()+": "+exit.Describe(err, exit.Reads).What)
-		if exit.CodeOf(err, exit.Reads) == exit.Unreachable {
-			unreachable = err
+		if l.Schedules, err = a.readSchedules(ctx, c, l); err != nil {
+			return fmt.Errorf("list the schedules of %s: %w", l.FullName(), err)
 		}
 	}
-	if missing > 0 {
-		a.Warn("warning: the manifest lacks the schedules of %d of %d queues; %s", missing, len(queues), first)
-	}
+	return nil
 }
 
 // scheduleChange is the creation or update of a schedule.

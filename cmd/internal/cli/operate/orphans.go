@@ -78,7 +78,6 @@ shards were added to the stream, also give --first-shards, or reads by key miss 
 }
 
 func (a *app) dropCommand() *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
 		Use:   "drop ID",
 		Short: "Permanently delete orphaned shards",
@@ -88,9 +87,6 @@ func (a *app) dropCommand() *cobra.Command {
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := args[0]
-			if !yes {
-				return exit.Misuse("dropping %s deletes its records permanently: confirm with --yes", id)
-			}
 			return a.conn.WithREST(func(c *control.Client) error {
 				if err := c.DropOrphan(cmd.Context(), id); err != nil {
 					return err
@@ -99,6 +95,5 @@ func (a *app) dropCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
-	return cmd
+	return a.Irreversible(cmd, func(args []string) string { return "deletes the records of " + args[0] })
 }

@@ -33,7 +33,7 @@ func (a *app) readOnlyOnCommand() *cobra.Command {
 wills wait. The mode outlasts restarts, and raises the format version to 7.
 
 The command succeeds once every broker has stored the mode and committed its last writes. Otherwise
-it names the brokers that have not, and the mode stays on. It can be repeated. At a prompt, it asks
+it names the brokers that have not, and the mode stays on. It can be repeated. In a terminal, it asks
 first if a broker is down.`,
 		Example:     command.Examples("read-only on", "--new-site b.example.com:7420", "--wait 5m"),
 		Args:        cobra.NoArgs,
@@ -93,8 +93,8 @@ func (a *app) readOnlyOffCommand() *cobra.Command {
 		Long: `End the read-only mode after an abandoned switch. Do not run it if a standby has been promoted: both
 sites would accept writes, deliver the same jobs and push the same ticks.
 
-If a planned switch has handed the site over, the command asks first at a prompt, and warns in a
-script. It ends that handover, so that another switch is possible.`,
+If the mode is on, the command asks in a terminal, and otherwise needs --yes. It also ends the handover
+of a planned switch, so that another switch is possible.`,
 		Example:     "  margay read-only off\n  margay read-only off --context primary.yaml",
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
@@ -106,8 +106,11 @@ script. It ends that handover, so that another switch is possible.`,
 			return needsUpgrade(err)
 		}
 		var loss string
-		if h := status.Handover; h.ID != "" {
-			loss = "ends a planned switch: the site was " + h.Describe() + ". If that standby serves, both sites accept writes"
+		switch {
+		case status.Handover.ID != "":
+			loss = "ends a planned switch: the site was " + status.Handover.Describe() + ". If that standby serves, both sites accept writes"
+		case status.Enabled: // a standby can be promoted without this site's knowledge
+			loss = "ends the read-only mode. If a standby has been promoted, both sites accept writes"
 		}
 		return a.WithConsent(cmd, loss, func() error {
 			if err := c.Client.LiftReadOnly(ctx); err != nil {

@@ -18,7 +18,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestReadOnlyAsksAPersonAndLetsAScriptPass(t *testing.T) {
+func TestReadOnlyAsksOnATerminal(t *testing.T) {
 	for _, c := range []struct {
 		args, typed string // a script types nothing
 		changes     bool
@@ -31,7 +31,8 @@ func TestReadOnlyAsksAPersonAndLetsAScriptPass(t *testing.T) {
 		{"off", "n\n", false, "standby b"},
 		{"off", "y\n", true, "standby b"},
 		{"off --yes", "", true, ""},
-		{"off -o raw", "", true, "standby b"},
+		{"off -o raw", "y\n", true, "standby b"},
+		{"off", "", false, "standby b"},
 	} {
 		var changed atomic.Bool
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +49,7 @@ func TestReadOnlyAsksAPersonAndLetsAScriptPass(t *testing.T) {
 		person := c.typed != ""
 		code := cli.Main(t.Context(), command.Process{
 			Args: strings.Fields("read-only " + c.args), Getenv: func(name string) string { return s.Env[name] }, Environ: s.Environ,
-			Streams: output.Streams{In: strings.NewReader(c.typed), Out: &out, Err: &errs, Typed: person, ErrTerminal: person},
+			Streams: output.Streams{In: strings.NewReader(c.typed), Out: &out, Err: &errs, InTerminal: person, ErrTerminal: person},
 		})
 		server.Close()
 		warned := strings.Contains(errs.String(), c.stderr) && (c.stderr == "") == (errs.Len() == 0)

@@ -14,10 +14,12 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -264,12 +266,10 @@ func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if err := set.apply(cmd.Flags(), &want); err != nil {
 		return err
 	}
-	loss := ""
-	if command.Lowers(before.Config.DeleteAfter, &want.DeleteAfter) {
-		loss = fmt.Sprintf("deletes the group %s with its waiting messages and its dead letters once it has had no consumer for %s",
-			g.Name(), deleteAfterWord(want.DeleteAfter))
-	}
-	err = a.WithConsent(cmd, loss, func() error { return a.saveGroup(cmd.Context(), q, g, before.Config, want) })
+	lost := loss.OfGroupUpdate(g.Name(),
+		loss.Group{Filter: (*batch.KeyFilter)(before.Config.Filter), DeleteAfter: before.Config.DeleteAfter},
+		loss.Group{Filter: (*batch.KeyFilter)(want.Filter), DeleteAfter: want.DeleteAfter})
+	err = a.WithConsent(cmd, lost, func() error { return a.saveGroup(cmd.Context(), q, g, before.Config, want) })
 	if err != nil {
 		return err
 	}
@@ -313,7 +313,12 @@ func (a *app) groupChangeCommand(verb, short, done string, do func(*client.Group
 			})
 		},
 	}
-	if verb == "delete" {
+	switch verb {
+	case "reset":
+		a.Irreversible(cmd, func(args []string) string {
+			return "clears the position, the attempts and the dead letters of the group " + args[1]
+		})
+	case "delete":
 		a.Irreversible(cmd, func(args []string) string {
 			return "deletes the group " + args[1] + " with its position, its waiting messages and its dead letters"
 		})

@@ -28,7 +28,7 @@ even those settled earlier. A queue deletes messages that all groups have settle
 them. Claims on messages in flight are revoked, and dead letters from the position onwards are
 cleared.
 
-If the seek skips waiting messages, the command asks at a prompt, and warns in a script.`,
+If the seek skips waiting messages, the command asks in a terminal, and otherwise needs --yes.`,
 		Example: `  margay group seek emails mailers latest
   margay group seek orders billing 120000 --shard 2`,
 		Args:              cobra.ExactArgs(3),

@@ -11,14 +11,12 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/control"
 )
 
 func (a *app) queuePurgeCommand() *cobra.Command {
-	var yes bool
 	cmd := &cobra.Command{
-		Use:   "purge QUEUE --yes",
+		Use:   "purge QUEUE",
 		Short: "Permanently delete all messages of a queue",
 		Long: `Delete every message of a queue, for all groups: those that are ready, delayed or in flight, and the
 dead letters. Groups and schedules stay. This cannot be undone.`,
@@ -28,9 +26,6 @@ dead letters. Groups and schedules stay. This cannot be undone.`,
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !yes {
-				return exit.Misuse("this permanently deletes all messages and dead letters of %q: confirm with --yes", args[0])
-			}
 			// Brokers let any log serve as a queue, so a mistaken name could empty a stream.
 			if err := a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				_, err := c.Logs(control.PresetQueue).Get(cmd.Context(), tenant, namespace, name)
@@ -41,8 +36,7 @@ dead letters. Groups and schedules stay. This cannot be undone.`,
 			return a.queueWithin(cmd, args[0], a.purge)
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the deletion")
-	return cmd
+	return a.Irreversible(cmd, func(args []string) string { return "deletes all messages and dead letters of " + args[0] })
 }
 
 func (a *app) purge(ctx context.Context, q *queued) error {

@@ -5,30 +5,29 @@ package terminal
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/output"
 )
 
-// This file holds the rule for steps that cannot be undone. A person is told what is lost, and is asked.
-// A script goes ahead, and gets a warning. --yes skips both.
+// This file holds the rule for steps that can delete or skip data. If standard input is a terminal, the
+// user is told what is lost, and is asked. Otherwise the step is refused. --yes is consent in both cases.
 
 // AddYesFlag defines --yes, which [Terminal.WithConsent] and [Terminal.Asks] need.
 func AddYesFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolP("yes", "y", false, "do not ask or warn if the change cannot be undone")
+	cmd.Flags().BoolP("yes", "y", false, "consent to deleting or skipping data; required if standard input is not a terminal")
 }
 
 // SaidYes reports whether --yes was given.
 func SaidYes(cmd *cobra.Command) bool { return cmd.Flag("yes").Value.String() == "true" }
 
-// Asks reports whether a person would see a question and could respond. Output for programs counts as
-// a script.
+// Asks reports whether the command would ask for consent.
 func (term *Terminal) Asks(cmd *cobra.Command) bool {
-	return !SaidYes(cmd) && term.Streams.Typed && term.Streams.ErrTerminal && term.Format() == output.Text
+	return !SaidYes(cmd) && term.Streams.InTerminal
 }
 
 // WithConsent runs step under the rule. The loss completes "this permanently ...", and is empty if the
@@ -37,19 +36,18 @@ func (term *Terminal) WithConsent(cmd *cobra.Command, loss string, step func() e
 	if loss == "" || SaidYes(cmd) {
 		return step()
 	}
-	if term.Asks(cmd) {
-		confirmed := term.Confirm(cmd.Context(), "This permanently "+loss+". Continue?")
-		if !confirmed {
-			return &exit.Error{Err: errors.New("the change was not confirmed"), Code: exit.Refused, Data: "nothing was changed", Do: "type y, or add --yes"}
+	if !term.Asks(cmd) {
+		return &exit.Error{
+			Err:  fmt.Errorf("this permanently %s: confirm with --yes", loss),
+			Code: exit.Usage,
+			Data: "nothing was changed",
+			Do:   "add --yes, or run the command in a terminal",
 		}
-		return step()
 	}
-	// The warning comes last, because scripts parse the standard error of a failure as one JSON object.
-	if err := errors.Join(step(), term.Flush()); err != nil {
-		return err
+	if !term.Confirm(cmd.Context(), "This permanently "+loss+". Continue?") {
+		return &exit.Error{Err: errors.New("the change was not confirmed"), Code: exit.Refused, Data: "nothing was changed", Do: "type y, or add --yes"}
 	}
-	term.Warn("warning: this permanently %s; --yes omits this warning", loss)
-	return nil
+	return step()
 }
 
 // Irreversible puts a whole command under the rule, if its command line is enough to tell the loss.

@@ -26,8 +26,8 @@ func ClusterSize(ctx context.Context, c *control.Client, t *connect.Target) int 
 
 // OfSingleCopy warns that logs in a cluster got one replica by default.
 func OfSingleCopy(term *terminal.Terminal, subject string, brokers int) {
-	term.Advise("warning: %s has 1 replica, so losing its broker's disk loses its records. The default of %d needs as many brokers, "+
-		"and the cluster has %d. Add brokers and raise `replicas`, or ask for 1 replica to silence this.", subject, control.DefaultReplicas, brokers)
+	term.Advise("warning: %s has 1 replica until the cluster has %d brokers, and it has %d. "+
+		"Losing that broker's disk meanwhile loses the records.", subject, control.DefaultReplicas, brokers)
 }
 
 // MissingScope reports whether a namespace, and also its tenant, is known not to exist. Only a

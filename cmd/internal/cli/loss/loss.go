@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package loss describes the data that a change of settings can delete or skip, for `update` and
+// `apply` alike. Each description completes "this permanently ...", and is empty if the change is
+// harmless. Package terminal asks for the consent.
+package loss
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
+// Lowers reports whether a limit becomes stricter. Zero or less is no limit.
+func Lowers[T ~int | ~int64](from, to T) bool {
+	return to > 0 && (from <= 0 || to < from)
+}
+
+// OfLogUpdate describes the effects of a log's new settings that a later change cannot undo. Both
+// documents may omit the settings that stay. Adding shards has its own flag for consent.
+func OfLogUpdate(from, to *control.LogDocument) string {
+	var losses []string
+	if to.Tiered && !from.Tiered {
+		losses = append(losses, "ends gets, lists, watches, conditions and counters on the stream's keys")
+	}
+	if from.Keep == control.KeepAll && to.Keep == control.KeepNewest {
+		losses = append(losses, "deletes every record but the newest of each key")
+	}
+	if from.Keep == control.KeepAll && to.Keep == control.KeepUnsettled {
+		losses = append(losses, "deletes the records that every group has settled")
+	}
+	if Lowers(from.MaxAge, to.MaxAge) {
+		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
+	}
+	if Lowers(from.MaxBytes, to.MaxBytes) {
+		losses = append(losses, "can delete the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard")
+	}
+	if to.OnFull == control.OnFullDropOldest && from.OnFull != to.OnFull {
+		losses = append(losses, "deletes the oldest records whenever space runs out")
+	}
+	if Lowers(from.TTL, to.TTL) { // other records have their own TTL
+		losses = append(losses, "can delete the records older than "+to.TTL.String()+" that Kafka clients have stored")
+	}
+	if to.TombstoneRetention < from.TombstoneRetention {
+		losses = append(losses, "deletes the tombstones older than "+to.TombstoneRetention.String())
+	}
+	if to.CompactionLag < from.CompactionLag {
+		losses = append(losses, "deletes the replaced records older than "+to.CompactionLag.String())
+	}
+	if to.Replicas < from.Replicas {
+		losses = append(losses, "deletes copies, so that each shard has "+human.Count(to.Replicas, "replica"))
+	}
+	return strings.Join(losses, ", and ")
+}
+
+// Group holds the settings of a consumer group that can delete or skip messages.
+type Group struct {
+	Filter      *batch.KeyFilter // nil selects every message
+	DeleteAfter time.Duration    // zero or less for a permanent group
+}
+
+// OfGroupUpdate is like [OfLogUpdate] for the group with the given name.
+func OfGroupUpdate(name string, from, to Group) string {
+	var losses []string
+	if Lowers(from.DeleteAfter, to.DeleteAfter) {
+		losses = append(losses, "deletes the group "+name+" with its waiting messages and its dead letters "+
+			"once it has had no consumer for "+control.Duration(to.DeleteAfter).String())
+	}
+	if mayNarrow(from.Filter, to.Filter) {
+		losses = append(losses, "skips any waiting messages of the group "+name+" that its new filter does not select")
+	}
+	return strings.Join(losses, ", and ")
+}
+
+// mayNarrow reports whether a filter may miss a key that its predecessor selects.
+func mayNarrow(from, to *batch.KeyFilter) bool {
+	switch {
+	case to.Len() == 0: // it selects every key
+		return false
+	case from.Len() == 0:
+		return true
+	}
+	return lacksAny(to.Keys, from.Keys) || lacksAny(to.Prefixes, from.Prefixes) || lacksAny(to.Patterns, from.Patterns)
+}
+
+func lacksAny(list, items []string) bool {
+	return slices.ContainsFunc(items, func(item string) bool { return !slices.Contains(list, item) })
+}
