@@ -60,7 +60,10 @@ func RetryAfter(after time.Duration, err error) error {
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
 // to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
-// [ErrNoLongerOwner], and another consumer may have the message. See also [TimeLimit].
+// [ErrNoLongerOwner], another consumer may have the message, and the result of fn is ignored. See also
+// [TimeLimit].
+//
+// If ctx ends, nil still acks. A call that stops early must therefore return an error, such as ctx.Err().
 //
 // After a restart or failover, the broker redelivers the messages in progress. If one returns to
 // this consumer, the running call continues under the new claim and fn is not called again.
@@ -169,6 +172,10 @@ func (h *handler) one(m *Message) {
 	h.active[m] = &call{cancel: cancel}
 	h.mu.Unlock()
 	err := h.callWithinLimit(ctx, m)
+	if claimLost(ctx) {
+		// The call was told to stop, so nil need not mean success. A new leader would accept that ack (Q1).
+		m.settle(wire.SettleRelease, 0, "")
+	}
 	h.postpone(ctx, m, err) // while the claim is still extended
 	h.mu.Lock()
 	delete(h.active, m)
@@ -176,6 +183,9 @@ func (h *handler) one(m *Message) {
 	cancel(nil)
 	h.settle(m, err)
 }
+
+// claimLost reports whether a handler's context has ended because its claim is lost.
+func claimLost(ctx context.Context) bool { return errors.Is(context.Cause(ctx), code.NoLongerOwner) }
 
 func (h *handler) call(ctx context.Context, m *Message) (err error) {
 	defer func() {

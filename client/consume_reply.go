@@ -45,6 +45,8 @@ func (g *Consumer) HandleCalls(ctx context.Context, n int, fn func(ctx context.C
 			return err
 		case m.Settled():
 			return nil // fn has settled the call itself
+		case claimLost(ctx):
+			return context.Cause(ctx) // the value may be incomplete
 		case len(value) > MaxReply:
 			return RejectMessage(replyTooLarge(len(value)))
 		}

@@ -4,6 +4,7 @@ package queues_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -60,4 +61,40 @@ func TestUnreadMessagesAreReleased(t *testing.T) {
 		w.push("later")
 		w.is(slow.next(), "later", 1)
 	})
+}
+
+// Q1: a new leader accepts an earlier leader's ack until it redelivers, and the pause keeps it from that.
+func TestHandlerThatLostItsClaimAcksNothing(t *testing.T) {
+	for name, handle := range map[string]func(context.Context, *client.Consumer) error{
+		"Handle": func(ctx context.Context, g *client.Consumer) error {
+			return g.Handle(ctx, 1, func(ctx context.Context, _ *client.Message) error {
+				<-ctx.Done()
+				return nil
+			})
+		},
+		"HandleCalls": func(ctx context.Context, g *client.Consumer) error {
+			return g.HandleCalls(ctx, 1, func(ctx context.Context, _ *client.Message) ([]byte, error) {
+				<-ctx.Done()
+				return []byte("half a result"), nil
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, nil, client.GroupConfig{AckWait: time.Second, MaxAttempts: 1}, func(t *testing.T, w *world) {
+				w.push("job")
+				k := w.consume("a")
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+				defer cancel()
+				var handling sync.WaitGroup
+				handling.Go(func() { _ = handle(ctx, k.Consumer) }) // it ends with ctx
+				time.Sleep(soon)
+				w.must(w.g.Pause(t.Context()))
+				w.restart()
+				handling.Wait()
+				if i := w.info(); i.Ready != 1 || i.Totals.Acked != 0 || i.Totals.FailedAttempts != 0 {
+					t.Errorf("want the job waiting, with all its attempts: %+v", i)
+				}
+			})
+		})
+	}
 }

@@ -42,7 +42,7 @@ type Outcome uint8
 
 // The outcomes.
 const (
-	Done      Outcome = iota // exit status 0: ack the message
+	Done      Outcome = iota // exit status 0, without a signal from Run: ack the message
 	Retry                    // any other failure: retry the message
 	Rejected                 // RejectStatus: make it a dead letter at once
 	Stopped                  // the command was interrupted before it finished
@@ -90,8 +90,8 @@ func (c *Command) Check() error {
 }
 
 // Run runs the command with the value on standard input. If ctx ends first, its process group gets
-// SIGTERM, and SIGKILL after the grace period. Run returns an error only if the command cannot be
-// started.
+// SIGTERM, and SIGKILL after the grace period. It has then not succeeded, whatever its exit status.
+// Run returns an error only if the command cannot be started.
 func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, error) {
 	// The kernel sends the parent-death signal when the thread that started the command exits.
 	runtime.LockOSThread()
@@ -109,7 +109,11 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	if c.Capture > 0 {
 		cmd.Stdout = output
 	}
-	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
+	signalled := false // Wait returns only after Cancel has
+	cmd.Cancel = func() error {
+		signalled = true
+		return signalGroup(cmd.Process, syscall.SIGTERM)
+	}
 	if cmd.WaitDelay = c.Grace; cmd.WaitDelay <= 0 {
 		cmd.WaitDelay = DefaultGrace
 	}
@@ -128,12 +132,13 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began), Output: output.b}
 	r.ClosedPipe = passed.closed || (r.Status != 0 && hasNoReader(cmd.Stdout))
 	_, isError := c.Errors[r.Status]
+	succeeded := r.Status == 0 && !signalled // many programs abandon their work at SIGTERM, and exit with 0
 	switch {
-	case r.Status == 0 && output.size > c.Capture:
+	case succeeded && output.size > c.Capture:
 		r.Outcome, r.Reason = Rejected, fmt.Sprintf("the reply of %d bytes exceeds the limit of %d", output.size, c.Capture)
 		return r, nil
-	case r.Status == 0:
-		return r, nil // even if it was interrupted, it has finished its work
+	case succeeded:
+		return r, nil
 	case ctx.Err() != nil:
 		r.Outcome, r.Reason = Stopped, "the command was interrupted"
 		return r, nil

@@ -66,11 +66,18 @@ func TestSlowCommandIsKilled(t *testing.T) {
 }
 
 // An interrupted command may still succeed. Otherwise its outcome is Stopped.
+// On a slow machine the signal may precede the trap, which has the same outcome.
+func TestSlowCommandFailsAlthoughItExitsCleanly(t *testing.T) {
+	var out, errs bytes.Buffer
+	c := shell("trap 'exit 0' TERM; while :; do sleep 0.01; done", &out, &errs)
+	c.Within = 200 * time.Millisecond
+	if got, err := c.Run(t.Context(), nil, nil); err != nil || got.Outcome != work.Retry {
+		t.Errorf("got %+v, %v; want Retry", got, err)
+	}
+}
+
 func TestCancelledCommandIsStopped(t *testing.T) {
-	for script, want := range map[string]work.Outcome{
-		"echo; sleep 1000": work.Stopped,
-		"trap 'exit 0' TERM; echo; while :; do sleep 0.01; done": work.Done,
-	} {
+	for _, script := range []string{"echo; sleep 1000", "trap 'exit 0' TERM; echo; while :; do sleep 0.01; done"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -83,7 +90,7 @@ func TestCancelledCommandIsStopped(t *testing.T) {
 			cancel()
 		}()
 		c := &work.Command{Argv: []string{"sh", "-c", script}, Env: os.Environ(), Stdout: w, Stderr: &bytes.Buffer{}, Grace: time.Minute}
-		if got, err := c.Run(ctx, nil, nil); err != nil || got.Outcome != want {
+		if got, err := c.Run(ctx, nil, nil); err != nil || got.Outcome != work.Stopped {
 			t.Errorf("%s: %+v, %v", script, got, err)
 		}
 		_ = w.Close()

@@ -74,8 +74,8 @@ the suffix _ENCODING.
 
 The worker extends its claim on the message until the command exits or reaches --run-timeout. If the
 claim is lost, for example in a long network outage, the command is terminated because another
-worker may have the message. If the broker restarts, the worker reconnects and reports it on
-standard error.
+worker may have the message. A command that the worker has terminated never acknowledges its message,
+even if it exits with 0. If the broker restarts, the worker reconnects and reports it on standard error.
 
 On an interrupt, the worker stops taking messages and waits up to --drain for running commands. It
 then terminates them and releases their messages. A second signal exits immediately. If the worker

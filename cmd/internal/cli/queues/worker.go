@@ -136,7 +136,6 @@ func (w *worker) one(ctx context.Context, m *client.Message, enough context.Canc
 	err = w.settle(ctx, m, &result)
 	if output.ReaderLeft(err) {
 		w.stopAtClosedPipe(enough)
-		return nil
 	}
 	return err
 }
@@ -171,7 +170,7 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 	case work.Stopped:
 		if errors.Is(context.Cause(ctx), code.NoLongerOwner) {
 			w.failed.Add(1)
-			return w.tell(m, r, "lost", nil)
+			return w.tell(m, r, "lost", nil) // Handle ignores the result after a loss
 		}
 		_ = m.Release(ctx) // in flight: Drain waits for it
 		return w.tell(m, r, outcome, nil)
@@ -191,11 +190,15 @@ func (w *worker) settle(ctx context.Context, m *client.Message, r *work.Result) 
 		w.failed.Add(1)
 	}
 	told := w.tell(m, r, outcome, err)
-	if r.Outcome == work.Postponed && !m.Settled() {
-		// The broker refused. Handle would ack the message after nil, and releases it after this.
-		return client.PostponeMessage(time.Duration(w.f.postpone))
+	// If the settlement was refused, Handle would ack the message after nil.
+	switch {
+	case m.Settled():
+		return told
+	case r.Outcome == work.Postponed:
+		return client.PostponeMessage(time.Duration(w.f.postpone)) // Handle releases it
+	default:
+		return errors.Join(fmt.Errorf("record the result: %w", err), told)
 	}
-	return told
 }
 
 func (w *worker) finish(m *client.Message, r *work.Result) *client.Settlement {
