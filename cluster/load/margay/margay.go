@@ -110,10 +110,14 @@ func (s *System) find(ctx context.Context) error {
 	return nil
 }
 
-func (s *System) create(ctx context.Context) error {
+func (s *System) connectAPI() (*control.Client, error) {
 	cfg := s.cfg.Context.Client()
 	cfg.Token = s.cfg.Token
-	api, err := control.NewClient(cfg)
+	return control.NewClient(cfg)
+}
+
+func (s *System) create(ctx context.Context) error {
+	api, err := s.connectAPI()
 	if err != nil {
 		return err
 	}

@@ -29,17 +29,21 @@ type Queue struct {
 
 var _ load.Queue = (*Queue)(nil)
 
-// OpenQueue creates or opens the queue, and creates a group.
+// OpenQueue creates or opens the queue, and creates a group. It refuses an existing queue that is in use.
 func OpenQueue(ctx context.Context, cfg Config, spec *load.Spec) (*Queue, error) {
 	s, err := open(ctx, cfg, control.PresetQueue)
 	if err != nil {
 		return nil, err
 	}
 	q := &Queue{System: s, group: "bench-" + randomName()}
-	if q.admin, err = s.connect(ctx); err == nil {
-		err = q.handle().Ensure(ctx, client.GroupConfig{AckWait: ackWait, OrderByKey: spec.Ordered})
+	if q.admin, err = s.connect(ctx); err != nil {
+		return nil, errors.Join(err, s.Close())
 	}
-	if err != nil {
+	if err := s.checkUnusedQueue(ctx, q.admin); err != nil {
+		q.admin.Close()
+		return nil, errors.Join(err, s.Close())
+	}
+	if err := q.handle().Ensure(ctx, client.GroupConfig{AckWait: ackWait, OrderByKey: spec.Ordered}); err != nil {
 		return nil, errors.Join(err, q.Close())
 	}
 	return q, nil

@@ -63,6 +63,27 @@ func TestBenchOfANode(t *testing.T) {
 	}
 }
 
+func TestBenchRefusesALogWhoseDataItCouldDelete(t *testing.T) {
+	t.Parallel()
+	p := process.Start(t, process.Config{})
+	for _, args := range []string{
+		"queue create waiting", "push waiting job",
+		"queue create served", "group create served g",
+		"queue create scheduled", "schedule create scheduled s tick --every 24h",
+		"stream create limited --max-bytes 1MiB", "pub limited record",
+		"queue create spare", "bench work spare --messages 10 --timeout 1m",
+		"stream create endless", "pub endless record", "bench pub endless --messages 10 --warmup 0s --timeout 1m",
+	} {
+		p.Must(nil, strings.Fields(args)...)
+	}
+	for _, args := range []string{"work waiting", "handle waiting", "work served", "work scheduled", "pub limited"} {
+		r := p.Command(nil, strings.Fields("bench "+args+" --messages 10")...)
+		if r.Code == 0 || !strings.Contains(r.Stderr, "is in use") {
+			t.Errorf("margay bench %s: %+v, want a refusal", args, r)
+		}
+	}
+}
+
 // ownBench is an unstarted `margay bench pub` that runs its own node below dir.
 type ownBench struct {
 	cmd       *exec.Cmd

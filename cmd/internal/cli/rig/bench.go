@@ -109,7 +109,8 @@ func (a *app) benchLoadCommand(w load.Workload, short, long, example string) *co
 		Long: long + `
 
 A ` + what + ` that you name must exist. It is used as configured, and kept.
-Otherwise a temporary ` + preset + ` is created for the run.
+` + refusedLogs(w) + `
+Without a name, a temporary ` + preset + ` is created for the run.
 
 If you give a ` + what + `, --context or --address, the benchmark uses the same node as other commands.
 Otherwise it starts its own. Use --server to choose explicitly.`,
@@ -153,6 +154,17 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 	command.Complete(cmd, "transport", transportQUIC, transportTLS)
 	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 	return cmd
+}
+
+// refusedLogs tells the user which existing logs a workload spares.
+func refusedLogs(w load.Workload) string {
+	switch {
+	case w.HasKeys():
+		return "The benchmark overwrites only keys that start with " + load.KeyPrefix
+	case w.HasQueue():
+		return "It is refused if it has a group, a message or a schedule."
+	}
+	return "It is refused if it would delete its records to make space for the benchmark's."
 }
 
 // benchPreset returns the kind of log that a workload runs against.

@@ -102,6 +102,7 @@ func (a *app) benchLoad(ctx context.Context, f *benchFlags, args []string) (err 
 // benched is a stream, a cache or a queue that is measured.
 type benched interface {
 	Shards() int
+	CheckNoEviction(ctx context.Context) error
 	Keep()
 	Close() error
 }
@@ -145,6 +146,11 @@ func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, 
 		}
 		err = errors.Join(err, made.Close())
 	}()
+	if !s.Prepared && !s.Workload.HasQueue() { // OpenQueue has a stricter check
+		if err := made.CheckNoEviction(open); err != nil {
+			return nil, err
+		}
+	}
 	s.Shards = made.Shards()
 	return a.benchRun(ctx, sys, *s, t.pid, p)
 }
