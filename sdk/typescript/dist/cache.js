@@ -41,7 +41,7 @@ export class Cache extends Log {
     }
     /** Sets a key and returns its version. */
     async put(key, value, options = {}) {
-        checkOptions("put", options, putNames, { version: true });
+        checkOptions("put", options, putNames, { version: true, headers: true });
         return versionOf(await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options));
     }
     /**
@@ -49,7 +49,7 @@ export class Cache extends Log {
      * undefined if the key has another.
      */
     async compareAndSet(key, value, options) {
-        checkOptions("compareAndSet", options, compareNames);
+        checkOptions("compareAndSet", options, compareNames, { headers: true });
         const headers = condition(options.version);
         const reply = await this.#write({ method: "PUT", body: toBytes(toData(value)), headers }, key, options);
         return conditionFailed(reply) ? undefined : versionOf(reply);

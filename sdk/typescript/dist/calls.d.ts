@@ -7,12 +7,13 @@ export declare const defaultKeepMs = 60000;
 export interface KeepReplyOptions {
     /** Makes the message a call, whose outcome `Queue.reply` gets for this time after it has ended. */
     keepReplyMs?: number;
-    /**
-     * The group that replies, if several would receive the message. A push without `keepReplyMs` ignores
-     * it, because a row may have its own.
-     */
+    /** Makes the message a call, and names the group that replies, if several would receive it. */
     replyFrom?: string;
 }
+export declare const callingNames: {
+    readonly keepReplyMs: true;
+    readonly replyFrom: true;
+};
 export interface ReplyOptions extends CallOptions {
     /** How long to wait for the outcome. The default is 30 s, and `Infinity` is no limit. */
     timeoutMs?: number;

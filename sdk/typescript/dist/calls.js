@@ -4,6 +4,7 @@ import { CallError, duration, fromProblem } from "./errors.js";
 import { CallReply } from "./records.js";
 export const defaultTimeoutMs = 30_000;
 export const defaultKeepMs = 60_000;
+export const callingNames = { keepReplyMs: true, replyFrom: true };
 export function countdownOf(totalMs, delayMs = 0) {
     duration(totalMs, "timeoutMs"); // throws now if it is out of range
     const end = performance.now() + totalMs;
@@ -12,7 +13,7 @@ export function countdownOf(totalMs, delayMs = 0) {
     return () => duration(Math.max(end - performance.now(), leastMs));
 }
 export function callingOf({ keepReplyMs, replyFrom }) {
-    if (keepReplyMs === undefined)
+    if (keepReplyMs === undefined && replyFrom === undefined)
         return undefined;
     if (replyFrom !== undefined && (typeof replyFrom !== "string" || !replyFrom)) {
         throw new TypeError(`replyFrom "${replyFrom}": want the name of a group`);

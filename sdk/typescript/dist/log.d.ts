@@ -17,6 +17,7 @@ export interface Selector extends CallOptions {
 }
 export declare const writeNames: Names<WriteOptions>;
 export declare const appendNames: {
+    at: true;
     delayMs: true;
     headers: true;
     idempotencyKey: true;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { featureFor } from "./calls.js";
+import { callingNames, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
 import { blameNewerSettings } from "./features.js";
@@ -34,7 +34,7 @@ export function postJson(path, body) {
     return { method: "POST", path, body: JSON.stringify(body), headers };
 }
 export function checkBatch(what, records, options, names = writeNames) {
-    checkOptions(what, options, names, { ...recordNames, at: true });
+    checkOptions(what, options, names, { ...recordNames, ...callingNames });
     if (!Array.isArray(records))
         throw new TypeError("want an array of records");
 }

@@ -7,14 +7,12 @@ import { type Session } from "./session.js";
 import { type GroupSettings, type RestSpelling, type Settings, type Throttle, type Untyped } from "./settings.js";
 import { type CallOptions } from "./signals.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
-type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions & ({
-    keepReplyMs?: undefined;
-} | KeepReplyOptions);
-export type QueueCallOptions = RecordOptions & WriteOptions & KeepReplyOptions & ReplyOptions;
+type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions & KeepReplyOptions;
+export type QueueCallOptions = Omit<RecordOptions, "at"> & WriteOptions & KeepReplyOptions & ReplyOptions;
 export interface BatchOptions<M> extends WriteOptions, KeepReplyOptions {
     /**
-     * When groups receive the messages: one time for all, or a function that returns each one's. No
-     * field of a message has that effect, because an application's rows may have their own `at`.
+     * When groups receive the messages: one time for all, or a function that returns each one's. It
+     * replaces the `at` of the messages.
      */
     at?: Date | ((message: M, index: number) => Date | null | undefined);
 }
@@ -23,12 +21,9 @@ type BatchResult = PushedBatch & void;
 export declare class Queue extends Log {
     #private;
     constructor(session: Session, kind: string, name: string);
-    /**
-     * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
-     * options may be a row, so their `at` is ignored: see {@link pushAt}.
-     */
+    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     push(value: Value, options?: PushOptions): Promise<Pushed>;
-    /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+    /** Like {@link push}, with the given time as the option `at`. */
     pushAt(at: Date, value: Value, options?: PushOptions): Promise<Pushed>;
     /**
      * Pushes a message, once despite retries, and returns its worker's reply. Without `ttlMs`, no worker of

@@ -1,31 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
-import { callingOf, checkTicket, countdownOf, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
+import { callingNames, callingOf, checkTicket, countdownOf, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
 import { CallError, MargayError } from "./errors.js";
 import { blameNewerSettings } from "./features.js";
 import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, unmatchedOf, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
 import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
-import { DeadLetter, dueTime, encodeLine, } from "./records.js";
+import { DeadLetter, dueTime, dueTimeOf, encodeLine, } from "./records.js";
 import { scheduleOf, schedulePath, storeSchedule, } from "./schedules.js";
 import { segment } from "./session.js";
 import { encodeSettings, encodeThrottle, groupNames, } from "./settings.js";
 import { after, callNames, checkSignal, onAbort } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
-// These lack replyFrom, or a row's own reply_from would count as a misspelling.
-const pushNames = { ...appendNames, keepReplyMs: true };
-const batchNames = { ...writeNames, at: true, keepReplyMs: true };
+const pushNames = { ...appendNames, ...callingNames };
+const batchNames = { ...writeNames, ...callingNames, at: true };
 const replyNames = { ...callNames, timeoutMs: true };
-const queueCallNames = { ...pushNames, ...replyNames, replyFrom: true };
+const { at: _, ...queueCallNames } = { ...pushNames, ...replyNames };
 /** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
 const ttlsUntil = new WeakMap();
 const oldGatewayForMs = 60_000;
-const warnedOfAt = new WeakSet();
-/** Reports whether the options of a push look like a request for a later time, rather than a row. */
-const meansPushAt = (options) => "at" in options &&
-    options.at instanceof Date &&
-    +options.at > Date.now() &&
-    !("value" in options);
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
     #tracing;
@@ -37,19 +30,12 @@ export class Queue extends Log {
     #pushing(push) {
         return this.#tracing ? this.#tracing.pushing(push) : push();
     }
-    /**
-     * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
-     * options may be a row, so their `at` is ignored: see {@link pushAt}.
-     */
+    /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
     async push(value, options = {}) {
         checkOptions("push", options, pushNames);
-        if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
-            warnedOfAt.add(this.session);
-            this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
-        }
-        return this.#push(value, options);
+        return this.#push(value, options, dueTime(options.at));
     }
-    /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+    /** Like {@link push}, with the given time as the option `at`. */
     async pushAt(at, value, options = {}) {
         checkOptions("pushAt", options, pushNames);
         return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
@@ -163,7 +149,9 @@ export class Queue extends Log {
         if (messages.length === 0)
             return pushedBatch({ ids: [] });
         const { at } = options;
-        const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
+        const times = at
+            ? messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at))
+            : messages.map(dueTimeOf);
         const calling = callingOf(options);
         const needs = featureFor(calling, times.some(Boolean));
         const query = Object.entries(calling ?? {});

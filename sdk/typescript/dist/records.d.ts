@@ -16,6 +16,8 @@ export interface RecordOptions {
     headers?: Record<string, Data> | Map<string, Data>;
     /** The time before groups receive the record. */
     delayMs?: number;
+    /** Instead of `delayMs`: when groups receive the record. A past time means now. */
+    at?: Date | null;
     /** The record's lifetime. */
     ttlMs?: number;
     /** From 0 to 9. Groups receive higher ones first. */
@@ -29,6 +31,8 @@ export interface NewRecord<V extends Value = Data> extends RecordOptions {
 }
 /** Formats a message's `at` for the gateway. */
 export declare function dueTime(at: Date | null | undefined): string | undefined;
+/** Formats the `at` of a batch's record. Strings and byte arrays have a method of that name. */
+export declare const dueTimeOf: (record: NewRecord<Value> | Data) => string | undefined;
 export declare const recordNames: Names<RecordOptions>;
 /** Lists a record's headers. Those of a record that was read are a Map. */
 export declare const headersOf: ({ headers }: RecordOptions) => [string, Data][];

@@ -57,10 +57,13 @@ export function dueTime(at) {
         throw new TypeError(`at ${at}: want a valid Date`);
     return at.toISOString();
 }
+/** Formats the `at` of a batch's record. Strings and byte arrays have a method of that name. */
+export const dueTimeOf = (record) => typeof record === "string" || ArrayBuffer.isView(record) ? undefined : dueTime(record?.at);
 export const recordNames = {
     key: true,
     headers: true,
     delayMs: true,
+    at: true,
     ttlMs: true,
     priority: true,
     shardKey: true,

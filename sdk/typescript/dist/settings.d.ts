@@ -127,8 +127,6 @@ export type RestSpelling = {
 };
 export declare const logNames: Names<LogSettings>;
 export declare const groupNames: Names<GroupSettings>;
-/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
-export declare const resemblesFilter: (value: unknown) => boolean;
 export declare const restName: (name: string) => string;
 /** Returns a throttle of either spelling as the REST API wants it. The server checks the bounds. */
 export declare function encodeThrottle(throttle: unknown): Settings;

@@ -60,8 +60,6 @@ const throttleNames = {
 const filterLists = ["keys", "prefixes", "patterns"];
 // JSON would turn a Set, a Map or a RegExp into {}, which selects every message.
 const isRecord = (value) => Object.prototype.toString.call(value) === "[object Object]";
-/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
-export const resemblesFilter = (value) => isRecord(value) && filterLists.some((name) => name in value);
 function checkFilter(filter) {
     if (!isRecord(filter)) {
         throw new TypeError('filter: want an object such as { patterns: ["eu/#"] }');

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import { callingNames, featureFor } from "./calls.js";
 import { appendNames, checkBatch, Log, selection, selectorNames, } from "./log.js";
 import { checkOptions } from "./options.js";
-import { encodeLine, StreamRecord, } from "./records.js";
+import { dueTime, dueTimeOf, encodeLine, StreamRecord, } from "./records.js";
 import { segment } from "./session.js";
 import { Subscription } from "./subscription.js";
 const subscribeNames = { durable: true, start: true, ...selectorNames };
@@ -9,8 +10,8 @@ const subscribeNames = { durable: true, start: true, ...selectorNames };
 export class Stream extends Log {
     /** Stores a record durably, and once despite retries. */
     async publish(value, options = {}) {
-        checkOptions("publish", options, appendNames);
-        return this.append("/records", value, options);
+        checkOptions("publish", options, appendNames, callingNames);
+        return this.append("/records", value, options, dueTime(options.at));
     }
     /**
      * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
@@ -20,8 +21,10 @@ export class Stream extends Log {
         checkBatch("publishBatch", records, options);
         if (records.length === 0)
             return;
-        const lines = records.map((record) => encodeLine(record));
-        await this.appendLines("/records", lines, options);
+        const times = records.map(dueTimeOf);
+        const lines = records.map((record, i) => encodeLine(record, undefined, times[i]));
+        const needs = featureFor(undefined, times.some(Boolean));
+        await this.appendLines("/records", lines, options, { needs });
     }
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */
     async subscribe(options = {}) {

@@ -7,7 +7,7 @@ import { failedItems, fitting, instead, isDeliberate, isErrorReply, isPostponeme
 import { randomHex } from "./producers.js";
 import { Rate } from "./rate.js";
 import { Message, toBytes } from "./records.js";
-import { resemblesFilter } from "./settings.js";
+import { groupNames } from "./settings.js";
 import { after, onAbort, sleep } from "./signals.js";
 import { StartWindow } from "./starts.js";
 import { uncaughtExceptions } from "./uncaught.js";
@@ -107,9 +107,10 @@ export class Worker {
     #wake = () => { };
     constructor(session, path, handler, options, span) {
         checkOptions("worker", options, workerNames);
-        // Other unknown options are ignored, but without this one the handler would get every message.
-        if ("filter" in options && resemblesFilter(options.filter)) {
-            throw new TypeError('worker: "filter" is a setting of the group: pass it to createGroup');
+        for (const [name, value] of Object.entries(options)) {
+            if (value !== undefined && Object.hasOwn(groupNames, name) && !(name in workerNames)) {
+                throw new TypeError(`worker: "${name}" is a setting of the group: pass it to createGroup`);
+            }
         }
         this.#session = session;
         this.#path = path;

@@ -78,7 +78,7 @@ export class Cache extends Log {
 
   /** Sets a key and returns its version. */
   async put(key: Data, value: Value, options: PutOptions = {}): Promise<number> {
-    checkOptions("put", options, putNames, { version: true });
+    checkOptions("put", options, putNames, { version: true, headers: true });
     return versionOf(
       await this.#write({ method: "PUT", body: toBytes(toData(value)) }, key, options),
     );
@@ -93,7 +93,7 @@ export class Cache extends Log {
     value: Value,
     options: PutOptions & { version: number },
   ): Promise<number | undefined> {
-    checkOptions("compareAndSet", options, compareNames);
+    checkOptions("compareAndSet", options, compareNames, { headers: true });
     const headers = condition(options.version);
     const reply = await this.#write(
       { method: "PUT", body: toBytes(toData(value)), headers },

@@ -13,12 +13,11 @@ export const defaultKeepMs = 60_000;
 export interface KeepReplyOptions {
   /** Makes the message a call, whose outcome `Queue.reply` gets for this time after it has ended. */
   keepReplyMs?: number;
-  /**
-   * The group that replies, if several would receive the message. A push without `keepReplyMs` ignores
-   * it, because a row may have its own.
-   */
+  /** Makes the message a call, and names the group that replies, if several would receive it. */
   replyFrom?: string;
 }
+
+export const callingNames = { keepReplyMs: true, replyFrom: true } as const;
 
 export interface ReplyOptions extends CallOptions {
   /** How long to wait for the outcome. The default is 30 s, and `Infinity` is no limit. */
@@ -40,7 +39,7 @@ export function countdownOf(totalMs: number, delayMs = 0): Countdown {
 }
 
 export function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined {
-  if (keepReplyMs === undefined) return undefined;
+  if (keepReplyMs === undefined && replyFrom === undefined) return undefined;
   if (replyFrom !== undefined && (typeof replyFrom !== "string" || !replyFrom)) {
     throw new TypeError(`replyFrom "${replyFrom}": want the name of a group`);
   }

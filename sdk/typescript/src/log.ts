@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Calling, type Countdown, featureFor } from "./calls.js";
+import { type Calling, type Countdown, callingNames, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration } from "./errors.js";
 import { blameNewerSettings } from "./features.js";
@@ -77,7 +77,7 @@ export function checkBatch(
   options: WriteOptions,
   names = writeNames,
 ) {
-  checkOptions(what, options, names, { ...recordNames, at: true });
+  checkOptions(what, options, names, { ...recordNames, ...callingNames });
   if (!Array.isArray(records)) throw new TypeError("want an array of records");
 }
 

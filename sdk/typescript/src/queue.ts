@@ -3,6 +3,7 @@
 import {
   type CallOutcome,
   type Countdown,
+  callingNames,
   callingOf,
   checkTicket,
   countdownOf,
@@ -36,6 +37,7 @@ import {
   type Data,
   DeadLetter,
   dueTime,
+  dueTimeOf,
   encodeLine,
   type NewRecord,
   type Pushed,
@@ -67,36 +69,26 @@ import { after, type CallOptions, callNames, checkSignal, onAbort } from "./sign
 import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
 
-// These lack replyFrom, or a row's own reply_from would count as a misspelling.
-const pushNames = { ...appendNames, keepReplyMs: true } as const;
-const batchNames = { ...writeNames, at: true, keepReplyMs: true } as const;
+const pushNames = { ...appendNames, ...callingNames } as const;
+const batchNames = { ...writeNames, ...callingNames, at: true } as const;
 const replyNames = { ...callNames, timeoutMs: true } as const;
-const queueCallNames = { ...pushNames, ...replyNames, replyFrom: true } as const;
+const { at: _, ...queueCallNames } = { ...pushNames, ...replyNames };
 
-// A row may have a replyFrom of any type.
-type PushOptions = (RecordOptions | NewRecord<Value>) &
+type PushOptions = (RecordOptions | NewRecord<Value>) & WriteOptions & KeepReplyOptions;
+
+export type QueueCallOptions = Omit<RecordOptions, "at"> &
   WriteOptions &
-  ({ keepReplyMs?: undefined } | KeepReplyOptions);
-
-export type QueueCallOptions = RecordOptions & WriteOptions & KeepReplyOptions & ReplyOptions;
+  KeepReplyOptions &
+  ReplyOptions;
 
 /** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
 const ttlsUntil = new WeakMap<Session, number>();
 const oldGatewayForMs = 60_000;
 
-const warnedOfAt = new WeakSet<Session>();
-
-/** Reports whether the options of a push look like a request for a later time, rather than a row. */
-const meansPushAt = (options: object) =>
-  "at" in options &&
-  options.at instanceof Date &&
-  +options.at > Date.now() &&
-  !("value" in options);
-
 export interface BatchOptions<M> extends WriteOptions, KeepReplyOptions {
   /**
-   * When groups receive the messages: one time for all, or a function that returns each one's. No
-   * field of a message has that effect, because an application's rows may have their own `at`.
+   * When groups receive the messages: one time for all, or a function that returns each one's. It
+   * replaces the `at` of the messages.
    */
   at?: Date | ((message: M, index: number) => Date | null | undefined);
 }
@@ -117,20 +109,13 @@ export class Queue extends Log {
     return this.#tracing ? this.#tracing.pushing(push) : push();
   }
 
-  /**
-   * Stores a message durably, and once despite retries. An object or a number is stored as JSON. The
-   * options may be a row, so their `at` is ignored: see {@link pushAt}.
-   */
+  /** Stores a message durably, and once despite retries. An object or a number is stored as JSON. */
   async push(value: Value, options: PushOptions = {}): Promise<Pushed> {
     checkOptions("push", options, pushNames);
-    if (meansPushAt(options) && !warnedOfAt.has(this.session)) {
-      warnedOfAt.add(this.session);
-      this.session.warn('push ignores "at", which may be a row\'s own data: use pushAt');
-    }
-    return this.#push(value, options);
+    return this.#push(value, options, dueTime(options.at));
   }
 
-  /** Like {@link push}, but groups receive the message at a given time. A past time means now. */
+  /** Like {@link push}, with the given time as the option `at`. */
   async pushAt(at: Date, value: Value, options: PushOptions = {}): Promise<Pushed> {
     checkOptions("pushAt", options, pushNames);
     return this.#push(value, options, dueTime(at ?? new Date(Number.NaN)));
@@ -255,7 +240,9 @@ export class Queue extends Log {
     checkBatch("pushBatch", messages, options, batchNames);
     if (messages.length === 0) return pushedBatch({ ids: [] }) as BatchResult;
     const { at } = options;
-    const times = messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at));
+    const times = at
+      ? messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at))
+      : messages.map(dueTimeOf);
     const calling = callingOf(options);
     const needs = featureFor(calling, times.some(Boolean));
     const query = Object.entries(calling ?? {});

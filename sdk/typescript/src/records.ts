@@ -67,6 +67,8 @@ export interface RecordOptions {
   headers?: Record<string, Data> | Map<string, Data>;
   /** The time before groups receive the record. */
   delayMs?: number;
+  /** Instead of `delayMs`: when groups receive the record. A past time means now. */
+  at?: Date | null;
   /** The record's lifetime. */
   ttlMs?: number;
   /** From 0 to 9. Groups receive higher ones first. */
@@ -87,10 +89,15 @@ export function dueTime(at: Date | null | undefined): string | undefined {
   return at.toISOString();
 }
 
+/** Formats the `at` of a batch's record. Strings and byte arrays have a method of that name. */
+export const dueTimeOf = (record: NewRecord<Value> | Data) =>
+  typeof record === "string" || ArrayBuffer.isView(record) ? undefined : dueTime(record?.at);
+
 export const recordNames: Names<RecordOptions> = {
   key: true,
   headers: true,
   delayMs: true,
+  at: true,
   ttlMs: true,
   priority: true,
   shardKey: true,

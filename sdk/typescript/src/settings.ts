@@ -200,10 +200,6 @@ const filterLists: string[] = ["keys", "prefixes", "patterns"] satisfies (keyof 
 const isRecord = (value: unknown): value is object =>
   Object.prototype.toString.call(value) === "[object Object]";
 
-/** Reports whether a value is meant as a {@link KeyFilter}, rather than an application's own data. */
-export const resemblesFilter = (value: unknown) =>
-  isRecord(value) && filterLists.some((name) => name in value);
-
 function checkFilter(filter: unknown) {
   if (!isRecord(filter)) {
     throw new TypeError('filter: want an object such as { patterns: ["eu/#"] }');

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { callingNames, featureFor } from "./calls.js";
 import {
   appendNames,
   checkBatch,
@@ -13,6 +14,8 @@ import { checkOptions, type Names } from "./options.js";
 import {
   type Ack,
   type Data,
+  dueTime,
+  dueTimeOf,
   encodeLine,
   type NewRecord,
   type RecordOptions,
@@ -43,8 +46,8 @@ const subscribeNames: Names<SubscribeOptions> = { durable: true, start: true, ..
 export class Stream extends Log {
   /** Stores a record durably, and once despite retries. */
   async publish(value: Value, options: RecordOptions & WriteOptions = {}): Promise<Ack> {
-    checkOptions("publish", options, appendNames);
-    return this.append("/records", value, options);
+    checkOptions("publish", options, appendNames, callingNames);
+    return this.append("/records", value, options, dueTime(options.at));
   }
 
   /**
@@ -57,8 +60,10 @@ export class Stream extends Log {
   ): Promise<void> {
     checkBatch("publishBatch", records, options);
     if (records.length === 0) return;
-    const lines = records.map((record) => encodeLine(record));
-    await this.appendLines("/records", lines, options);
+    const times = records.map(dueTimeOf);
+    const lines = records.map((record, i) => encodeLine(record, undefined, times[i]));
+    const needs = featureFor(undefined, times.some(Boolean));
+    await this.appendLines("/records", lines, options, { needs });
   }
 
   /** Returns an iterator over the records, which reconnects without gaps or repeats. */

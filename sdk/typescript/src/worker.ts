@@ -27,7 +27,7 @@ import { Message, type StoredMessage, toBytes } from "./records.js";
 import type { Reply } from "./reply.js";
 import type { Query } from "./request.js";
 import type { Session } from "./session.js";
-import { resemblesFilter } from "./settings.js";
+import { groupNames } from "./settings.js";
 import { after, type CallOptions, onAbort, sleep } from "./signals.js";
 import { StartWindow } from "./starts.js";
 import { uncaughtExceptions } from "./uncaught.js";
@@ -199,9 +199,10 @@ export class Worker {
     span?: Span,
   ) {
     checkOptions("worker", options, workerNames);
-    // Other unknown options are ignored, but without this one the handler would get every message.
-    if ("filter" in options && resemblesFilter(options.filter)) {
-      throw new TypeError('worker: "filter" is a setting of the group: pass it to createGroup');
+    for (const [name, value] of Object.entries(options)) {
+      if (value !== undefined && Object.hasOwn(groupNames, name) && !(name in workerNames)) {
+        throw new TypeError(`worker: "${name}" is a setting of the group: pass it to createGroup`);
+      }
     }
     this.#session = session;
     this.#path = path;

@@ -36,12 +36,13 @@ test("a call returns what the handler does", async (t) => {
   assert.equal((await queue.call("none", { timeoutMs: Infinity })).state, "acked");
 });
 
-test("a handler's result is ignored by default, and so is a row's replyFrom", async (t) => {
+test("a handler's result is ignored by default, and replyFrom makes a call", async (t) => {
   const queue = await create();
   work(t, queue, () => new Map(), { replyWithResult: undefined });
   assert.equal((await queue.call("v", patient)).state, "acked");
-  const row = { value: "mail", replyFrom: { name: "Ann" }, reply_from: "ann@example.com" };
-  const { id } = await queue.push(row.value, row);
+  const { ticket } = await queue.push("v", { replyFrom: "g" });
+  assert.equal((await queue.reply(ticket, patient)).state, "acked");
+  const { id } = await queue.push("plain");
   await assert.rejects(queue.reply(`${id}@any`, patient), {
     code: "not_found",
     details: { ticket: "no outcome is kept" },

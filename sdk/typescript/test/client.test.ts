@@ -252,6 +252,9 @@ test("an unknown option is an error that names the right one", async () => {
     [() => cache.increment("k", 1, wrong({ ttl: 1 })), /use "ttlMs"/],
     [() => cache.list(wrong("a/")), /as an object/],
     [() => cache.watch(wrong({ prefx: "a/" })), /use "prefix"/],
+    [() => cache.put("k", "v", wrong({ headers: {} })), /unknown option "headers"/],
+    [() => client.stream("s").publish("v", wrong({ keepReplyMs: 1 })), /unknown option/],
+    [() => queue.worker("g", () => {}, wrong({ maxAttempts: 3 })), /pass it to createGroup/],
     [() => queue.worker("g", () => {}, wrong({ create_group: true })), /use "createGroup"/],
     [() => queue.worker("g", () => {}).stop(wrong({ grace: 1 })), /use "graceMs"/],
     [() => server.connect(wrong({ timeout: 1 })), /use "timeoutMs"/],
@@ -270,30 +273,38 @@ test("an unknown option is an error that names the right one", async () => {
 test("rows and an application's settings may have further fields", async () => {
   const config = { port: 8080, databaseUrl: "x", timeout: 5, timeoutMs: 60_000 };
   const stream = await create((await server.connect(config)).stream(newName()));
-  const row = { id: 7, key: "k", value: "v", createdAt: new Date(), at: 12 };
+  const row = { id: 7, key: "k", value: "v", createdAt: new Date() };
   await stream.publishBatch([row]);
   assert.equal((await stream.publish(row.value, row)).offset, 1);
 });
 
-test("a row's own at and signal are no options", async () => {
-  const warnings: string[] = [];
-  const warning = await server.connect({ onWarning: (message) => warnings.push(message) });
-  const queue = await create(warning.queue(newName()));
-  await queue.createGroup("g");
-  const tomorrow = new Date(Date.now() + 86_400_000);
-  const rows = [tomorrow, 12, "home"].map((at) => ({ value: "v", at }));
-  await queue.pushBatch(rows);
-  for (const row of rows) await queue.push(row.value, row);
-  for (const { at } of rows) await queue.push("v", { at } as object);
+test("a row's own signal is no option", async () => {
   const reading: object = { signal: -70 };
-  await queue.push("v", reading);
+  await (await create(client.queue(newName()))).push("v", reading);
   await (await create(client.cache(newName()))).put("k", "v", reading);
-  assert.equal((await queue.depth("g")).ready, 10);
-  assert.match(warnings.join(), /use pushAt$/);
+});
 
-  await queue.pushBatch(["text", ...rows], { at: tomorrow });
-  await queue.pushBatch([{ value: "v", sendAt: tomorrow }], { at: (row) => row.sendAt });
-  assert.equal((await queue.depth("g")).delayed, 5);
+test("a message with at is due then, or the call throws", async () => {
+  const queue = await create(client.queue(newName()));
+  await queue.createGroup("g");
+  const at = new Date(Date.now() + 86_400_000);
+  await queue.push("v", { at });
+  await queue.pushBatch([{ value: "v", at }, "now"]);
+  await queue.pushBatch(["text"], { at });
+  await queue.pushBatch([{ value: "v", sendAt: at }], { at: (row) => row.sendAt });
+  for (const wrong of [+at, at.toISOString()] as never[]) {
+    await assert.rejects(queue.push("v", { at: wrong }), /valid Date/);
+    await assert.rejects(queue.pushBatch([{ value: "v", at: wrong }]), /valid Date/);
+  }
+  const { ready, delayed } = await queue.depth("g");
+  assert.deepEqual({ ready, delayed }, { ready: 1, delayed: 4 });
+
+  const stream = await create(client.stream(newName()));
+  await server.run("group", "create", stream.name, "g");
+  await stream.publish("v", { at });
+  await stream.publishBatch([{ value: "v", at }]);
+  const args = ["queue", "peek", stream.name, "--group", "g", "--state", "delayed"];
+  assert.equal((await server.run(...args)).split("\n").length, 2);
 });
 
 test("settings have a typed and a REST spelling", async () => {

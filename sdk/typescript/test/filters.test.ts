@@ -80,7 +80,6 @@ test("a mistaken filter creates no group", async () => {
   }
   const worker = (filter: unknown) => queue.worker("g", () => {}, { filter } as WorkerOptions);
   assert.throws(() => worker(eu), /pass it to createGroup/);
-  worker(["an application's own setting"]);
   await assert.rejects(queue.depth("g"), { code: "not_found" });
 });
 
