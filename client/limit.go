@@ -45,11 +45,19 @@ func stillAtLimit(err *Error, start time.Time) bool {
 	return atLimit(err) && time.Since(start) >= limitPatience
 }
 
+// queueIsFull reports whether a shard of a queue has reached its size limit. A quota's error names no shard.
+func queueIsFull(err *Error) bool {
+	return err.Code == code.StorageFull && err.Details.Set.Has(code.DetailLimit) && err.Details.Set.Has(code.DetailShard)
+}
+
 // abandons reports whether a refused batch should fail instead of being retried. Retrying would
 // block the deletes queued after it, which may be what relieves the limit. The caller holds l.mu.
 func (l *lane) abandons(err *Error, now time.Time) bool {
 	if err.Code != code.StorageFull {
 		return atLimit(err)
+	}
+	if queueIsFull(err) {
+		return true // a waiting push would block an AckAndPublish after it, and so the queue's workers
 	}
 	// Deletes relieve a full memory cache, and a quota, whose error states the limit.
 	deletesHelp := l.r.info.Storage == wire.StorageMemory || err.Details.Set.Has(code.DetailLimit)

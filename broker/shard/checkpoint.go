@@ -26,7 +26,7 @@ func (c *Core) resetTables() {
 	e := c.env()
 	c.producers, c.cursors, c.dedups = newProducers(e), newCursors(e), newDedups(e)
 	c.lasts = newLasts(e, c)
-	c.schedules = newSchedules(e, c)
+	c.schedules = newSchedules(e, c, c.queue)
 	c.externals = newExternals(e)
 	c.slots.reset()
 	c.verdicts.reset()

@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"cmp"
 	"math"
 	"sort"
 	"time"
@@ -171,7 +172,7 @@ func (c *compactor) compactIfWorthwhile(now int64, segments []Segment, loads []l
 	if !surely {
 		if perhaps && now >= c.measureAt {
 			c.measureAt = now + measurePause.Microseconds()
-			eff.Measure = c.queue.sizes.plan(now, live, readings)
+			eff.Measure = cmp.Or(eff.Measure, c.queue.sizes.plan(now, live, readings)) // a push may have begun one
 		}
 		return
 	}

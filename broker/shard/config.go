@@ -28,7 +28,7 @@ type Config struct {
 	MaxCursors   int
 	MaxLasts     int
 	MaxSchedules int
-	DropOldest   bool // on a full disk, delete the oldest segments instead of refusing records
+	DropOldest   bool // on a full disk, or in a queue at MaxBytes, delete the oldest segments instead of refusing records
 
 	// Tiered permits the entries of tiering, which need format version 6. It cannot be unset, and a log that
 	// has such entries is tiered without it. MaxAge and MaxBytes then cover both tiers.
@@ -180,6 +180,7 @@ func (c *Core) Update(next Config) {
 		c.compactor.expiry = expiry{} // other records may be too old now
 	}
 	c.cfg.Update(next)
+	c.queue.fill.valid = false // its refusal names the old limit
 	c.queue.groups.SetShare(c.cfg.Shard, c.cfg.Shards)
 	if c.log.tiered() {
 		c.keys.drop(nil, 0) // a build would read the archive

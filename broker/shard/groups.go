@@ -84,6 +84,7 @@ type groupDriver struct {
 	opened bool // groups.Open was called
 	places places
 	sizes  sizes // empty unless the log is a queue
+	fill   fill
 
 	callers   callers
 	announced batch.Calls // by the latest batch of a replay

@@ -78,6 +78,12 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.replies.refuseAfter(p, 0, code.New(code.StorageFull, "storage is full: free space to resume publishing"), eff)
 		return
 	}
+	if !p.Batch.HasSettlement() {
+		if err := c.queue.checkFill(now, eff); err != nil {
+			c.replies.refuseAfter(p, 0, err, eff)
+			return
+		}
+	}
 	if err := c.checkPlacement(p); err != nil {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
 		return
@@ -199,6 +205,7 @@ func (c *Core) appendRecords(now int64, p *Publish, x accepted, eff *Effects) {
 			appendTime: c.log.lastAppend, generation: c.cfg.Generation,
 		}, c.log.ceiling)
 	}
+	c.queue.fill.appended += int64(p.Batch.Size())
 	c.dedups.remember(p.Batch)
 	c.keys.appended(now, p.Batch)
 }

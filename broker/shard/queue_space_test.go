@@ -285,7 +285,7 @@ func TestGroupLosesATrimmedMessageThatAnEarlierReleaseGaveIt(t *testing.T) {
 }
 
 func TestMessageThatALimitDeletesStaysDeletedDespiteAnUnfinishedCompaction(t *testing.T) {
-	for name, cfg := range map[string]Config{"age": {MaxAge: time.Hour}, "size": {MaxBytes: 16 << 10}} {
+	for name, cfg := range map[string]Config{"age": {MaxAge: time.Hour}, "size": {MaxBytes: 16 << 10, DropOldest: true}} {
 		t.Run(name, func(t *testing.T) {
 			cfg.KeepUnsettled, cfg.SegmentBytes = true, 8<<10
 			r := newFilterRig(t, cfg)

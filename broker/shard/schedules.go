@@ -53,6 +53,7 @@ type schedules struct {
 	env
 	table[string, schedule]
 	records publisher
+	queue   *groupDriver
 
 	// The fields below index the newest version of each schedule.
 	byID  map[uint64]string
@@ -62,8 +63,9 @@ type schedules struct {
 	bytes int64
 
 	replaying bool        // next is not computed, because a later batch may replace it
-	refusal   *code.Error // why the quota refused the last tick, or nil
-	retryAt   int64       // when to ask the quota again (us)
+	refusal   *code.Error // why the size limit or the quota refused the last tick, or nil
+	retryAt   int64       // when to try that tick again (us)
+	queueFull bool        // the refusal is the size limit's
 }
 
 // publisher appends records, with or without admitting them first.
@@ -72,8 +74,8 @@ type publisher interface {
 	publish(now int64, p *Publish, eff *Effects)
 }
 
-func newSchedules(e env, records publisher) *schedules {
-	return &schedules{env: e, table: newTable[string, schedule](), records: records, byID: map[uint64]string{}}
+func newSchedules(e env, records publisher, queue *groupDriver) *schedules {
+	return &schedules{env: e, table: newTable[string, schedule](), records: records, queue: queue, byID: map[uint64]string{}}
 }
 
 // nextAt returns when a tick can next be pushed (us), or 0 if none can until another event.
@@ -96,6 +98,15 @@ func (t *schedules) pushDue(now int64, eff *Effects) {
 	}
 }
 
+// pushBeforeRequest is like pushDue, but does not pause for a full queue. Publishes would otherwise take all the
+// space that becomes free, and starve the ticks.
+func (t *schedules) pushBeforeRequest(now int64, eff *Effects) {
+	if t.queueFull {
+		t.retryAt = 0
+	}
+	t.pushDue(now, eff)
+}
+
 // push appends the latest tick that a schedule owes. It must owe one.
 func (t *schedules) push(now int64, s *schedule, eff *Effects) {
 	at := t.log.at(now)
@@ -105,7 +116,11 @@ func (t *schedules) push(now int64, s *schedule, eff *Effects) {
 	message.TTL = remainingTTL(message.TTL, at-tick.UnixMicro())
 	builder, _ := scheduleMessage(s.Name, &message, tick, nil, batch.Limits{}) // checked when it was stored
 	b, _ := builder.Build(s.ID, s.Ticks+1, batch.None)
-	t.refusal = t.charge(b.Size())
+	t.refusal = t.queue.checkFill(now, eff)
+	t.queueFull = t.refusal != nil
+	if !t.queueFull {
+		t.refusal = t.charge(b.Size())
+	}
 	if t.refusal != nil {
 		t.retryAt = at + max(t.refusal.RetryAfter, time.Millisecond).Microseconds()
 		return

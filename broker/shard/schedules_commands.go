@@ -93,7 +93,7 @@ func (*ListSchedules) shardEvent()  {}
 
 // change applies a command. Every response waits for the pending batches, which it may depend on.
 func (t *schedules) change(now int64, ev *ChangeSchedule, eff *Effects) {
-	t.pushDue(now, eff)
+	t.pushBeforeRequest(now, eff)
 	if t.repeated(now, ev, eff) {
 		return
 	}

@@ -332,7 +332,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	switch ev := ev.(type) {
 	case *Publish:
 		c.log.skipIfDue(now, eff)
-		c.schedules.pushDue(now, eff)
+		c.schedules.pushBeforeRequest(now, eff)
 		c.publish(now, ev, eff)
 	case CloseProducer:
 		c.producers.retire(now, ev, eff)
@@ -363,6 +363,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	case ReadOnly:
 		c.setReadOnly(now, ev, eff)
 	case Tick:
+		c.queue.noteSegments(ev.Segments)
 		c.compactor.retain(now, ev, eff)
 	case *OpenCursor:
 		c.cursors.open(now, ev, eff)

@@ -191,16 +191,20 @@ func (c *Core) MeasureUnsettled(now int64, segments []Segment) (int64, *Measure)
 	q := c.queue
 	live, readings := q.readSizes(segments)
 	bytes := q.unsettledBytes(readings)
-	var doubt int64
-	for i, r := range readings {
-		if !r.exact {
-			doubt += q.sizes.blocks[i].all.stored
-		}
-	}
-	if doubt <= bytes/16 {
+	if q.sizes.doubt(readings) <= bytes/16 {
 		return bytes, nil
 	}
 	return bytes, q.sizes.plan(now, live, readings)
+}
+
+// doubt returns the most bytes by which a measurement could correct the readings.
+func (s *sizes) doubt(readings []reading) (bytes int64) {
+	for i, r := range readings {
+		if !r.exact {
+			bytes += s.blocks[i].all.stored
+		}
+	}
+	return bytes
 }
 
 func (q *groupDriver) unsettledBytes(readings []reading) int64 {

@@ -235,6 +235,9 @@ func (t *slots) stage(now int64, p *Publish, eff *Effects) {
 	if err == nil {
 		err = t.admitBatch(now, p)
 	}
+	if err == nil {
+		err = t.queue.checkFill(now, eff) // staged bytes do not count, or a large transaction would wait for itself
+	}
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
 		return

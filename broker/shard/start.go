@@ -293,12 +293,13 @@ func (c *compactor) applyLimits(now int64, segments []Segment, eff *Effects) {
 	for _, s := range segments {
 		total += s.Bytes
 	}
+	bySize := c.cfg.MaxBytes > 0 && !c.cfg.refusesAtLimit()
 	start := c.log.pendingStart()
 	for i := 0; i+1 < len(segments); i++ {
 		age := now - max(segments[i].LastAppendTime, c.log.hold.endedAt)
 		old := c.cfg.MaxAge > 0 && age > c.cfg.MaxAge.Microseconds()
 		// Delete by size only if at least MaxBytes remain.
-		if !old && (c.cfg.MaxBytes <= 0 || total-segments[i].Bytes < c.cfg.MaxBytes) {
+		if !old && (!bySize || total-segments[i].Bytes < c.cfg.MaxBytes) {
 			break
 		}
 		if c.slots.holdsBelow(segments[i+1].BaseSequence) {

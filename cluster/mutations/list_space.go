@@ -6,6 +6,42 @@ package main
 func spaceRules() []mutation {
 	return []mutation{
 		{
+			name: "delete-unsettled-messages-at-the-size-limit",
+			why:  "Q7: a queue that refuses pushes deletes nothing by size.",
+			file: "broker/shard/start.go",
+			old:  "c.cfg.MaxBytes > 0 && !c.cfg.refusesAtLimit()",
+			new:  "c.cfg.MaxBytes > 0",
+
+			caught: by("broker/shard", "TestLimitedQueueFollowsItsModel"),
+		},
+		{
+			name: "forget-earlier-segments-at-the-size-limit",
+			why:  "Q7: each new leader would accept the whole limit again.",
+			file: "broker/shard/shard.go",
+			old:  "		c.queue.noteSegments(ev.Segments)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestFullQueueStaysFullUnderANewLeader"),
+		},
+		{
+			name: "refuse-a-settlement-at-the-size-limit",
+			why:  "Q7: workers that use AckAndPublish could never empty a full queue.",
+			file: "broker/shard/publish.go",
+			old:  "	if !p.Batch.HasSettlement() {\n",
+			new:  "	if p.Batch != nil {\n",
+
+			caught: by("cluster/tests/queues", "TestFullQueueRefusesPushesAndKeepsItsJobs"),
+		},
+		{
+			name: "ack-after-a-lost-claim",
+			why:  "Q1: a new leader accepts the ack of a handler that was told to stop.",
+			file: "client/consume_handle.go",
+			old:  "	if claimLost(ctx) {\n",
+			new:  "	if claimLost(ctx) && err != nil {\n",
+
+			caught: by("cluster/tests/queues", "TestHandlerThatLostItsClaimAcksNothing"),
+		},
+		{
 			name: "raise-the-horizon-past-a-needed-copy",
 			why:  "S11: a relocated message that waits would be deleted.",
 			file: "broker/shard/compact_queue.go",

@@ -16,7 +16,10 @@ func (w *world) probe() bool {
 		w.now += shard.ProducerIdle + time.Minute
 		w.runUntil(w.now + time.Second)
 	}
-	for _, l := range w.ledgers {
+	for i, l := range w.ledgers {
+		if l.plan.refusesWhenFull() { // dead letters and unmatched messages may fill it permanently
+			w.catalog.liftSizeLimit(i)
+		}
 		client, publish := w.newcomer(l.plan)
 		// A write to a cache may fail its condition or exceed the key limit, so several are tried.
 		for try, before := 0, w.acked; w.acked == before; try++ {

@@ -118,6 +118,16 @@ func (c *catalog) change(i int) {
 	c.publish()
 }
 
+// liftSizeLimit removes a log's size limit.
+func (c *catalog) liftSizeLimit(i int) {
+	c.snap.Logs = slices.Clone(c.snap.Logs)
+	l := &c.snap.Logs[i]
+	l.Version++
+	l.MaxBytes = 0
+	c.w.logf("the size limit of %s is lifted", l.Name)
+	c.publish()
+}
+
 // publish makes the changes so far a new version, and notifies the brokers.
 func (c *catalog) publish() {
 	c.snap.Version++

@@ -284,6 +284,9 @@ func (p *publisher) receive(c *conn, frame []byte) {
 			p.w.violate("answer: %v", err)
 			return
 		}
+		if p.plan.refusesWhenFull() && f.Code == code.StorageFull && f.Err().Details.Set.Has(code.DetailShard) {
+			p.w.replication["pushes to a full queue"]++
+		}
 		if p.line.Failed(h.Corr, f.Err(), p.w.clock()) && p.plan.durable() && p.plan.MinAck != control.AckNone {
 			p.w.violate("S7 %s: the shard has lost what it had acknowledged: %s", p.name, f.Message)
 		}

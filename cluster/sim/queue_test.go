@@ -2,7 +2,10 @@
 
 package sim
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 func anyPlan(*plan) bool { return true }
 
@@ -21,6 +24,17 @@ func TestQueueFollowsItsModel(t *testing.T) {
 	wantCounts(t, counts, "dead letters of a job that crashes", "dead letters of a job that panics", "crashes with unsent settlements",
 		"frozen workers", "cancelled jobs that were prefetched", "jobs that expired at a worker", "filters changed under workers",
 		"jobs that needed their last attempt", "jobs that took the last slot")
+}
+
+// Q7
+func TestFullQueueLosesNothing(t *testing.T) {
+	runSeedsOf(t, Options{}, queueSeeds(6, 200), func(p *plan) bool {
+		return slices.ContainsFunc(p.logs, func(l logPlan) bool { return l.refusesWhenFull() })
+	}, "pushes to a full queue")
+}
+
+func TestReplicatedFullQueueLosesNothing(t *testing.T) {
+	runSeedsWhere(t, queueSeeds(2, 60), func(p *plan) bool { return p.logs[0].refusesWhenFull() }, "pushes to a full queue")
 }
 
 func TestReplicatedQueueFollowsItsModel(t *testing.T) {

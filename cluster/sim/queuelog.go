@@ -43,10 +43,13 @@ func drawQueue(rng *rand.Rand, i int) logPlan {
 	case l.Keep == control.KeepAll && rng.IntN(2) == 0:
 		l.MaxBytes = oneOf[int64](rng, 32<<10, 64<<10)
 	case rng.IntN(8) == 0:
-		l.MaxBytes = oneOf[int64](rng, 16<<10, 32<<10) // the limit also deletes unsettled messages
+		l.MaxBytes = oneOf[int64](rng, 16<<10, 32<<10)
 	}
 	l.shard.Log = l.Name
 	l.pushers, l.changes = 1+rng.IntN(3), rng.IntN(4) == 0
+	if l.Keep == control.KeepUnsettled && l.MaxBytes > 0 && l.pushers == 1 {
+		l.OnFull = control.OnFullDropOldest
+	}
 	for n := range 1 + rng.IntN(3) {
 		g := groupPlan{name: fmt.Sprintf("group%d", n), settings: batch.DefaultGroupSettings(), consumers: 1 + rng.IntN(3)}
 		s := &g.settings
@@ -59,6 +62,14 @@ func drawQueue(rng *rand.Rand, i int) logPlan {
 	}
 	return l
 }
+
+// refusesWhenFull reports whether the log's size limit refuses pushes, and so deletes nothing (Q7).
+func (l *logPlan) refusesWhenFull() bool {
+	return l.MaxBytes > 0 && l.Keep == control.KeepUnsettled && l.OnFull == control.OnFullRefuse
+}
+
+// deletesUnsettled reports whether the log's size limit deletes messages.
+func (l *logPlan) deletesUnsettled() bool { return l.MaxBytes > 0 && !l.refusesWhenFull() }
 
 // drawFilters gives filters to most groups, in a third of the plans whose format version permits that.
 func (p *plan) drawFilters(rng *rand.Rand) {
@@ -81,7 +92,7 @@ func (l *ledger) declare() {
 		g := &l.plan.groups[i]
 		x := historyqueue.Group{
 			AckWait: time.Duration(g.settings.AckWait) * time.Microsecond, MaxAttempts: g.settings.MaxAttempts, ByKey: g.settings.OrderByKey,
-			Exact: true, WritesFail: l.w.plan.writesFail(), Loses: l.plan.MaxBytes > 0, Selects: g.selects,
+			Exact: true, WritesFail: l.w.plan.writesFail(), Loses: l.plan.deletesUnsettled(), Selects: g.selects,
 		}
 		for _, b := range g.settings.Backoff {
 			x.Backoff = append(x.Backoff, time.Duration(b)*time.Microsecond)
@@ -228,7 +239,7 @@ func (l *ledger) auditGroup(g *groupPlan, x *groupState) {
 	if l.plan.Keep == control.KeepUnsettled {
 		a.From, a.Fresh = 0, x.info.Resets > 0 || len(l.plan.groups) > 1
 	}
-	if l.plan.MaxBytes > 0 {
+	if l.plan.deletesUnsettled() {
 		a.From = max(a.From, x.info.Start) // earlier messages are counted as lost
 	}
 	for _, o := range x.open {

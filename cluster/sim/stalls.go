@@ -86,6 +86,9 @@ func (p *plan) drawStall(rng *rand.Rand) {
 	p.limits.Producers, p.limits.Keys = 0, 0
 	l := &p.logs[0]
 	l.SegmentBytes = 4 << 10
+	if l.refusesWhenFull() {
+		l.OnFull = control.OnFullDropOldest
+	}
 	if l.Keep == control.KeepAll && l.pushers == 0 && l.MaxAge == 0 { // so that segments are deleted
 		l.MaxBytes = 16 << 10
 	}

@@ -218,6 +218,23 @@ func TestRowsWaitAtTheLimitOfDedupIDs(t *testing.T) {
 	r.expectValues("narrow", want...)
 }
 
+func TestRowsWaitForAFullQueue(t *testing.T) {
+	const limit = 16 << 10
+	r := newRig(t)
+	_, err := r.admin.CreateQueue(t.Context(), admin.QueueSpec{Name: "jobs", MaxBytes: new(int64(limit)), SegmentBytes: new(int64(limit))})
+	must(t, err)
+	large := strings.Repeat("x", limit)
+	r.insert(outbox.Message{Log: "jobs", Value: []byte(large)})
+	r.drain()
+	r.insert(outbox.Message{Log: "jobs", Value: []byte("next")})
+	r.start().awaitLog("the queue is full")
+	r.expectCount("error IS NULL", 1)
+	_, err = r.admin.UpdateQueue(t.Context(), "jobs", 0, admin.QueuePatch{MaxBytes: new(int64(2 * limit))})
+	must(t, err)
+	r.awaitCount("true", 0)
+	r.expectValues("jobs", large, "next")
+}
+
 func TestRelayThatCannotDeletePublishesNothing(t *testing.T) {
 	r := newRig(t)
 	r.insert(event("k", "job"))

@@ -188,3 +188,20 @@ func testHTTPWorkerKeepsATemporaryGroup(t *testing.T) {
 	f.want(404, keepAlive, "")
 	f.want(404, "POST /queues/q/groups/g/receive?create=false", "")
 }
+
+// Q7
+func TestFullQueueRefusesPushesOverHTTP(t *testing.T) {
+	simulate(t, testFullQueueRefusesPushesOverHTTP)
+}
+
+func testFullQueueRefusesPushesOverHTTP(t *testing.T) {
+	f := start(t, Config{})
+	f.operator().want(201, "POST /queues", `{"name":"small","max_bytes":16384,"segment_bytes":16384}`, "Content-Type", jsonType)
+	const push = "POST /queues/small/messages"
+	f.want(200, push, strings.Repeat("x", 16384))
+	for _, r := range []reply{f.want(507, push, "v"), f.want(507, push, `{"value":"v"}`, "Content-Type", ndjsonType)} {
+		if doc := parse[control.ProblemDocument](r.body); !strings.Contains(doc.Detail, "it has no group") {
+			t.Errorf("got %s", r.body)
+		}
+	}
+}

@@ -20,7 +20,8 @@ Refer to a queue as NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME; omitted parts
 context. A name is unique among the streams, caches and queues of its namespace. Names are
 ` + control.NameRule + `.
 
-Age and size limits also delete unsettled messages. Each group counts those as lost.
+While a shard's unsettled messages take --max-bytes, it refuses pushes. With --on-full drop-oldest it
+deletes the oldest messages instead, as --max-age does. Each group counts those as lost.
 
 To work with messages, use margay push, consume, work, group and deadletter, and margay queue peek,
 find, cancel, reschedule and purge.`,

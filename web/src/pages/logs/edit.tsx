@@ -61,6 +61,9 @@ function retention(d: Settings): Setting[] {
       ...(d.storage === "disk" ? [tombstones(d)] : []),
     ];
   const unread = "permanently deleted, even if consumers have not read them.";
+  const isQueue = d.keep === "unsettled";
+  const refusesAtLimit = isQueue && d.on_full === "refuse";
+  const full = isQueue ? "a disk fills up or a shard reaches its size" : "a disk fills up";
   return [
     {
       name: "max_age",
@@ -79,6 +82,7 @@ function retention(d: Settings): Setting[] {
       hint: "Such as 500MB or 10GiB",
       parse: parseBytes,
       risk: (text) =>
+        !refusesAtLimit &&
         tightens(d.max_bytes, parseBytes(text)) &&
         `The oldest records beyond ${text} in each shard will be ${unread}`,
     },
@@ -87,8 +91,7 @@ function retention(d: Settings): Setting[] {
       label: "When full",
       initial: d.on_full,
       options: ["refuse", "drop-oldest"],
-      risk: (text) =>
-        text !== "refuse" && "If a disk fills up, the oldest records will be deleted.",
+      risk: (text) => text !== "refuse" && `If ${full}, the oldest records will be deleted.`,
     },
   ];
 }
