@@ -134,7 +134,7 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 		return code.New(code.BadRequest, "commit %s: %w", stream, err)
 	}
 	// Starting at the position makes the brokers report whether its records were truncated since.
-	opts := []SubscribeOption{FromPosition(position), Durable(name), ManualCommit(), SkipLost(), keepStart(), givenShardsOnly()}
+	opts := []SubscribeOption{ResumeAt(position), Durable(name), ManualCommit(), SkipLost(), givenShardsOnly()}
 	opts = append(opts, filters...)
 	sent := false
 	retry := c.backoff()
@@ -156,12 +156,6 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 			return e
 		}
 	}
-}
-
-// keepStart makes a durable subscription resume from its start position, even if its cursor is lower.
-// After a reconnection, the brokers then still report a truncation between the two.
-func keepStart() SubscribeOption {
-	return subscribeOption(func(s *subscribeConfig) { s.keepStart = true })
 }
 
 // storeAndClose commits a position in place of the reader's own. The position precedes every

@@ -30,16 +30,20 @@ const (
 )
 
 // Durable stores the subscription's position in the cluster, in a cursor with the given name in
-// each shard. A later subscription with that name resumes there. Start options apply only where no
-// cursor exists yet. A shard that was added to the stream after the name is read from its start.
+// each shard. A later subscription with that name resumes there. A new name starts at the earliest
+// record, unless a start option says otherwise. Only [FromPosition] and [ResumeAt] also apply to a
+// name that exists. A shard that was added to the stream after the name is read from its start.
 //
 // One subscription holds a name at a time. A newer one takes over and the older ends with
 // [ErrTakenOver], before its buffered records. If the older was disconnected at the time, it may take
-// the name back on reconnecting. A cursor expires after 30 days without use, measured by the stream's append times.
+// the name back on reconnecting.
+//
+// A cursor expires only if it has been unused for 30 days, and a new name needs its place in a shard
+// that has reached its limit of cursors.
 //
 // A record counts as read when the next one is requested. The position is committed every second
 // and on Close, so the last records may be redelivered after a crash. Retention does not wait for
-// cursors; removed records are reported as a [Gap]. The default policy is [PolicyCatchUp].
+// cursors; removed records are reported as a [Gap].
 func Durable(name string) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) {
 		if !wire.ValidName(name) {
@@ -54,8 +58,7 @@ func ManualCommit() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.manualCommit = true })
 }
 
-// Resumed reports whether a durable subscription started from an existing cursor rather than from
-// its start option.
+// Resumed reports whether a durable subscription's name had a cursor when the subscription started.
 func (s *Subscription) Resumed() bool { return s.resumed }
 
 // Commit durably stores the position after the last record returned by [Subscription.Records]. Call

@@ -11,16 +11,6 @@ import (
 	"margay.dev/wire/code"
 )
 
-// ResumeAt starts a [Durable] subscription at a token from [Subscription.Position], or at its cursor
-// in the shards where that is later. It commits nothing. With [FromPosition], an existing cursor
-// always decides.
-func ResumeAt(token string) SubscribeOption {
-	return subscribeOption(func(s *subscribeConfig) {
-		FromPosition(token).applySubscribe(s)
-		keepStart().applySubscribe(s)
-	})
-}
-
 // CommitPosition is like [Subscription.Commit], but stores a token that [Subscription.Position]
 // returned earlier. Use it if records are processed after the reader has moved on. It may be called
 // from any goroutine, and never moves the cursor back. If another subscription has taken the name,

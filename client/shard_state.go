@@ -17,6 +17,7 @@ type shardState struct {
 	mark     atomic.Uint64 // the high-water mark that the broker last reported
 	start    wire.Start    // requested until the broker has resolved it to an offset
 	placed   bool
+	opening  bool // Subscribe still waits for the shard's first successful response
 	skipLost bool // as with [SkipLost], but for this shard only
 	// notBefore is the append time (us) below which records are skipped. The broker does that only for a
 	// request that starts at a time, and a resumed one starts at an offset.
@@ -61,6 +62,7 @@ func (s *shardState) place(at wire.Started, untilMark bool) {
 		}
 		s.next, s.generation = s.receive, s.received
 	}
+	s.opening = false
 	s.serving = at.Generation
 	if untilMark && !s.bounded {
 		s.bounded, s.end = true, at.Latest
@@ -110,13 +112,19 @@ func (s *shardState) take(base, next, generation uint64, size int) (e entry, ok 
 	return entry{kind: entryRecords, shard: s, from: from, to: to, generation: generation, cost: int64(size)}, true
 }
 
-// skip records a range that will not be delivered.
-func (s *shardState) skip(from, to uint64, reason GapReason) (e entry, ok bool) {
+// unread returns the part of the offsets [from, to) that the subscription still expects, if there is one.
+func (s *shardState) unread(from, to uint64) (_, _ uint64, ok bool) {
 	from = max(from, s.receive)
 	if s.bounded {
 		to = min(to, s.end)
 	}
-	if s.over || to <= from {
+	return from, to, !s.over && from < to
+}
+
+// skip records a range that will not be delivered.
+func (s *shardState) skip(from, to uint64, reason GapReason) (e entry, ok bool) {
+	from, to, ok = s.unread(from, to)
+	if !ok {
 		return entry{}, false
 	}
 	// The last record's generation may have ended inside the gap. Resuming with it would look like

@@ -107,11 +107,11 @@ func (s *Subscription) currentShards() []*shardState {
 }
 
 // openingOrder divides the shards of a new subscription. The start of those in later depends on
-// whether its durable name is older than they are, which opening the others reveals. Only a token of
-// the reader's own progress, as in [ResumeAt], also applies to a name that exists.
+// whether its durable name is older than they are, which opening the others reveals. Only a token
+// also applies to a name that exists.
 func (s *Subscription) openingOrder(info *wire.LogInfo) (first, later []*shardState) {
 	i := slices.IndexFunc(s.shards, func(sh *shardState) bool { return isAdded(info, sh.id) })
-	if i < 0 || s.cfg.durable == "" || s.cfg.keepStart {
+	if i < 0 || s.cfg.durable == "" || s.cfg.hasDurableToken() {
 		return s.shards, nil
 	}
 	return s.shards[:i:i], s.shards[i:]

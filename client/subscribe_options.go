@@ -21,10 +21,9 @@ type SubscribeOption interface{ applySubscribe(s *subscribeConfig) }
 // Policy decides what a broker does when its queue for a subscription is full.
 type Policy = wire.Policy
 
-// The overflow policies. PolicyDropNew and PolicyDropOld drop records and report a [Gap].
-// PolicyCatchUp continues from the log. PolicyDisconnect ends the subscription with
-// [ErrSlowConsumer]. The default is PolicyDropNew when starting from the latest record, and
-// PolicyCatchUp otherwise.
+// The overflow policies. PolicyCatchUp, the default, continues from the log. PolicyDropNew and
+// PolicyDropOld drop records and report a [Gap]. PolicyDisconnect ends the subscription with
+// [ErrSlowConsumer].
 const (
 	PolicyDefault    = wire.PolicyDefault
 	PolicyDropNew    = wire.PolicyDropNew
@@ -60,13 +59,13 @@ type subscribeConfig struct {
 	skipLost      bool
 	durable       string
 	manualCommit  bool
-	keepStart     bool
 	addedShards   bool
 	receiveBuffer int64
 	onStatus      func(Status)
 	problems      []error
 
 	givenShardsOnly bool // a position does not extend to added shards
+	laterCursorWins bool // a cursor after the position is not an error; see [ResumeAt]
 }
 
 type subscribeOption func(s *subscribeConfig)
@@ -80,12 +79,12 @@ func start(o func(s *subscribeConfig)) SubscribeOption {
 	})
 }
 
-// FromLatest starts after the last record. It is the default.
+// FromLatest starts after the last record. It is the default, except with [Durable].
 func FromLatest() SubscribeOption {
 	return start(func(s *subscribeConfig) { s.kind = wire.StartLatest })
 }
 
-// FromEarliest starts at the oldest retained record.
+// FromEarliest starts at the oldest retained record. It is the default for a new [Durable] name.
 func FromEarliest() SubscribeOption {
 	return start(func(s *subscribeConfig) { s.kind = wire.StartEarliest })
 }
@@ -110,8 +109,9 @@ func FromOffsets(offsets map[uint32]uint64) SubscribeOption {
 // FromTime starts at the first record that was appended at t or later. If t is in the future, the
 // subscription skips the records until then, also after a reconnect.
 //
-// A cursor and a [Subscription.Position] store only offsets. A subscription that resumes from either
-// before t receives the records since that position, whatever their time.
+// A cursor stores only offsets, so a new [Durable] name with a future t fails with [ErrBadRequest].
+// A [Subscription.Position] has no time either. A subscription that resumes from one receives all
+// later records, whatever their time.
 func FromTime(t time.Time) SubscribeOption {
 	return start(func(s *subscribeConfig) {
 		if t.Before(time.UnixMicro(0)) {
@@ -123,6 +123,9 @@ func FromTime(t time.Time) SubscribeOption {
 
 // FromPosition resumes from a token returned by [Subscription.Position] or [Watch.Position], in the
 // shards that the token covers. If those were all of the stream's, it also reads any added since.
+//
+// With [Durable], the subscription also starts at the token. If the name's cursor is after the token
+// in any shard, Subscribe fails with [ErrBadRequest]. [ResumeAt] starts at the cursor instead.
 func FromPosition(token string) PlaceOption {
 	p, err := parsePosition(token)
 	return placeOption{p, err}
@@ -177,8 +180,9 @@ func UntilMark() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.untilMark = true })
 }
 
-// SkipLost continues at the earliest record and reports a [Gap] if retention has removed the start
-// or resume position. By default the subscription ends with [ErrOutOfRange].
+// SkipLost continues at the earliest record and reports a [Gap] if retention or a trim has deleted the
+// next records to read. By default the subscription ends with [ErrOutOfRange]. A [Durable] name that
+// exists always continues, and so does a running subscription to a cache or a queue.
 func SkipLost() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.skipLost = true })
 }
@@ -202,6 +206,21 @@ func ReceiveBuffer(bytes int64) SubscribeOption {
 // f runs on the client's goroutines and must not block. It may call Close, of the object
 // or of the client, which then returns without waiting. The object's status is not reported again.
 func OnStatus(f func(Status)) StatusOption { return statusOption(f) }
+
+// newSubscribeConfig applies the options, and then the defaults.
+func newSubscribeConfig(opts []SubscribeOption) subscribeConfig {
+	s := subscribeConfig{receiveBuffer: DefaultReceiveBuffer}
+	for _, o := range opts {
+		o.applySubscribe(&s)
+	}
+	if s.policy == PolicyDefault {
+		s.policy = PolicyCatchUp // a broker of 0.13 would drop records for PolicyDefault
+	}
+	if s.durable != "" && s.starts == 0 {
+		s.kind = wire.StartEarliest // the broker cannot tell an omitted start from FromLatest
+	}
+	return s
+}
 
 func (s *subscribeConfig) check(name string, shards int) *Error {
 	fail := func(format string, args ...any) *Error {

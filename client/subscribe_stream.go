@@ -107,7 +107,7 @@ func (s *subscribeLeg) enqueue(e entry, ok bool) {
 func (s *subscribeLeg) subscribe(st *subscribeStream) error {
 	lane := st.lane
 	req := &wire.Subscribe{
-		Log: s.log, Policy: s.policy(), QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
+		Log: s.log, Policy: s.cfg.policy, QueueRecords: s.cfg.queueRecords, QueueBytes: s.cfg.queueBytes, UntilMark: s.cfg.untilMark,
 		Filters: s.cfg.filters, Durable: s.cfg.durable,
 	}
 	for _, sh := range s.shards {
@@ -156,11 +156,14 @@ func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 		if sh == nil {
 			return code.New(code.Protocol, "subscribe: the response includes shard %d, which was not requested", at.Shard)
 		}
+		if sh.opening && at.Resumed {
+			if err := s.checkToken(sh, at); err != nil {
+				return err
+			}
+			s.resumed = true
+		}
 		if sh.placed && at.Offset > sh.receive { // another holder has advanced the cursor
 			s.enqueue(sh.progress(at.Offset, at.Generation))
-		}
-		if at.Resumed && !sh.placed {
-			s.resumed = true
 		}
 		if !at.Resumed && !sh.placed {
 			sh.notBefore = s.cfg.startTime()
@@ -175,15 +178,6 @@ func (s *subscribeLeg) place(ok *wire.Subscribed, asked int) error {
 		}
 	}
 	return nil
-}
-
-// policy returns the overflow policy to request. A subscription that started live keeps that
-// default when it resumes from an offset.
-func (s *subscribeLeg) policy() Policy {
-	if s.cfg.policy == PolicyDefault && s.cfg.kind == wire.StartLatest && s.shards[0].placed && s.cfg.durable == "" {
-		return PolicyDropNew
-	}
-	return s.cfg.policy
 }
 
 // receive reads a stream until it fails or enough returns true.
@@ -299,9 +293,7 @@ func (s *subscribeLeg) receiveNote(st *subscribeStream, h wire.Header, body []by
 		if err := g.Parse(body); err != nil {
 			return err
 		}
-		if sh := s.shard(g.Shard); sh != nil {
-			s.enqueue(sh.skip(g.From, g.To, GapReason(g.Reason)))
-		}
+		return s.receiveGap(&g)
 	case wire.TypeProgress:
 		var p wire.Progress
 		if err := p.Parse(body); err != nil {
@@ -329,6 +321,34 @@ func (s *subscribeLeg) receiveNote(st *subscribeStream, h wire.Header, body []by
 		return frames.Unexpected(h, "subscribe")
 	}
 	return nil
+}
+
+// receiveGap queues a gap for the reader, or returns the error that ends the subscription instead.
+func (s *subscribeLeg) receiveGap(g *wire.Gap) error {
+	sh := s.shard(g.Shard)
+	if sh == nil {
+		return nil
+	}
+	if from, to, ok := sh.unread(g.From, g.To); ok && g.Reason == wire.GapRetention && !s.passesDeleted() {
+		// The broker refuses a subscription that resumes at this position, and a running one must not differ.
+		return code.New(code.OutOfRange,
+			"read %s: offsets %d to %d of shard %d were deleted before they were read: to continue after them, use SkipLost (skip_lost)",
+			s.name, from, to-1, sh.id).With(code.DetailShard, uint64(sh.id)).With(code.DetailEarliest, g.To)
+	}
+	s.enqueue(sh.skip(g.From, g.To, GapReason(g.Reason)))
+	return nil
+}
+
+// passesDeleted reports whether the subscription continues with a [Gap] after records that were deleted.
+func (s *Subscription) passesDeleted() bool {
+	switch {
+	case s.cfg.skipLost:
+		return true
+	case s.cfg.durable != "": // otherwise the name could never be read again
+		return true
+	default: // caches and queues delete records in normal use, and also report gaps that may hide nothing
+		return s.keep == wire.KeepNewest || s.keep == wire.KeepUnsettled
+	}
 }
 
 // receiveEnd processes the End frame for one shard or for all.

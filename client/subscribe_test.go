@@ -361,7 +361,8 @@ func TestSubscriptionRetriesWithoutAResponse(t *testing.T) {
 	wantRun(t, take(t, s, 1), 1, 2)
 }
 
-func TestLiveSubscriptionStaysLiveWhenItResumes(t *testing.T) {
+// A broker of 0.13 would drop records for PolicyDefault, so the client must name the policy.
+func TestPlainSubscriptionAsksToCatchUp(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
 	s := subscribe(t, connect(t, b))
@@ -371,8 +372,11 @@ func TestLiveSubscriptionStaysLiveWhenItResumes(t *testing.T) {
 	feed(t, b, l, 1, 2, 1)
 	wantRun(t, take(t, s, 1), 1, 2)
 	asked := b.Subscribes()
+	if asked[0].Policy != wire.PolicyCatchUp {
+		t.Errorf("started with %+v", asked[0])
+	}
 	last := asked[len(asked)-1]
-	if last.Policy != wire.PolicyDropNew || last.Shards[0].Kind != wire.StartOffset || last.Shards[0].At != 1 || last.Shards[0].Generation != 1 {
+	if last.Policy != wire.PolicyCatchUp || last.Shards[0].Kind != wire.StartOffset || last.Shards[0].At != 1 || last.Shards[0].Generation != 1 {
 		t.Errorf("resumed with %+v", last)
 	}
 }

@@ -21,6 +21,7 @@ type Subscription struct {
 	name  string
 	cfg   subscribeConfig
 	log   batch.LogID
+	keep  wire.Keep
 	inbox *inbox
 
 	callbacks callbacks
@@ -56,13 +57,11 @@ type Subscription struct {
 	holdings map[*holding]struct{}
 }
 
-// Subscribe subscribes to a stream. By default it reads new records from all shards. ctx bounds
-// only the set-up; the subscription runs until [Subscription.Close] or a fatal error.
+// Subscribe subscribes to a stream. By default it reads every new record from all shards, and catches
+// up from the log if the reader falls behind. ctx bounds only the set-up; the subscription runs until
+// [Subscription.Close] or a fatal error.
 func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOption) (*Subscription, error) {
-	cfg := subscribeConfig{receiveBuffer: DefaultReceiveBuffer}
-	for _, o := range opts {
-		o.applySubscribe(&cfg)
-	}
+	cfg := newSubscribeConfig(opts)
 	info, e := c.lookup(ctx, name)
 	if e != nil {
 		return nil, e
@@ -74,15 +73,18 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	if cfg.position != nil && cfg.position.log != info.Log {
 		return nil, code.New(code.BadRequest, "subscribe %s: the position belongs to another log, perhaps to a deleted one of this name", name)
 	}
+	if e := c.checkFutureStart(ctx, name, &cfg); e != nil {
+		return nil, e
+	}
 	s := &Subscription{
-		c: c, name: info.Name, cfg: cfg, log: info.Log, inbox: newInbox(cfg.receiveBuffer), over: make(chan struct{}),
-		gone: make(chan struct{}), callbacks: callbacks{client: &c.callbacks},
+		c: c, name: info.Name, cfg: cfg, log: info.Log, keep: info.Keep, inbox: newInbox(cfg.receiveBuffer),
+		over: make(chan struct{}), gone: make(chan struct{}), callbacks: callbacks{client: &c.callbacks},
 	}
 	chosen := cfg.chosen(len(info.Shards))
 	s.cfg.partial = leavesOutAdded(info, chosen)
 	for _, shard := range chosen {
-		sh := &shardState{id: shard, start: cfg.start(shard)}
-		if cfg.keepStart {
+		sh := &shardState{id: shard, start: cfg.start(shard), opening: true}
+		if cfg.hasDurableToken() {
 			sh.placeAtStart()
 		}
 		s.shards = append(s.shards, sh)

@@ -37,8 +37,8 @@ type Trimmed struct {
 
 // Trim permanently deletes the records before a point. It requires the manage grant. It returns
 // each shard's new start once the trim is as durable as the stream's records. A start never moves
-// back, and offsets are never reused. Readers before the new start get a [GapRetention] gap or
-// [ErrOutOfRange].
+// back, and offsets are never reused. Readers before the new start get [ErrOutOfRange] or a
+// [GapRetention] gap; see [SkipLost].
 //
 // Trim is idempotent, and retries until ctx ends or for [DefaultRequestTimeout]. After an error,
 // the returned shards are trimmed. With class [Unknown], the others may be too.

@@ -43,6 +43,7 @@ func (s *Subscription) passUndelivered(p *part) bool {
 	if caught {
 		s.gap(p, lost.From, lost.To, wire.GapDropped)
 		p.next = max(p.next, pos.Offset)
+		p.seq = max(p.seq, pos.Sequence) // or a later catch-up would read the passed batches again
 	}
 	return caught
 }

@@ -32,25 +32,18 @@ func checkLimits(req *wire.Subscribe) error {
 	return nil
 }
 
-// policyOf gives a live subscription drop_new, and one that starts from history or has a cursor catch_up.
-func policyOf(req *wire.Subscribe) fanout.Policy {
-	switch req.Policy {
+// policyOf returns the policy of a subscription's queue. Only a subscriber that asks for it loses records.
+func policyOf(requested wire.Policy) fanout.Policy {
+	switch requested {
 	case wire.PolicyDropNew:
 		return fanout.DropNew
 	case wire.PolicyDropOld:
 		return fanout.DropOld
-	case wire.PolicyCatchUp:
-		return fanout.CatchUp
 	case wire.PolicyDisconnect:
 		return fanout.Disconnect
 	default:
+		return fanout.CatchUp
 	}
-	for _, s := range req.Shards {
-		if s.Kind != wire.StartLatest || req.Durable != "" {
-			return fanout.CatchUp
-		}
-	}
-	return fanout.DropNew
 }
 
 // start positions one part. A part that starts live is registered here. Any other reads history

@@ -111,7 +111,7 @@ func Open(ctx context.Context, lane Lane, req *wire.Subscribe, parts []Part, now
 	if err := checkLimits(req); err != nil {
 		return nil, nil, err
 	}
-	policy := policyOf(req)
+	policy := policyOf(req.Policy)
 	s := &Subscription{
 		lane: lane, ends: req.UntilMark, stop: policy, byID: make(map[uint32]*part, len(parts)),
 		notes: notes{permits: make(chan struct{}, maxCommits)},

@@ -63,11 +63,17 @@ func (b *bench) publishBatch(records int) {
 	for i := range recs {
 		recs[i] = batch.Record{Key: fmt.Appendf(nil, "k%d", (b.next+uint64(i))%2), Value: fmt.Append(nil, b.next+uint64(i)), Timestamp: 1}
 	}
+	b.submit(recs)
+}
+
+// submit stores one batch.
+func (b *bench) submit(recs []batch.Record) {
+	b.t.Helper()
 	if err := b.shard.Submit(hosttest.RequestOf(b.t, b.lane, b.n, recs...)); err != nil {
 		b.t.Fatal(err)
 	}
 	b.n++
-	b.next += uint64(records)
+	b.next += uint64(len(recs))
 	synctest.Wait()
 	if got := b.lane.N.Load(); got != int64(b.n) || len(b.lane.Errs) > 0 {
 		b.t.Fatalf("%d of %d publishes got a response; errors: %v", got, b.n, b.lane.Errs)
@@ -172,6 +178,12 @@ func TestHistoryAndLiveAreJoined(t *testing.T) {
 // R2: each policy handles a full queue as documented, and each loss is reported at its position.
 func TestOverflow(t *testing.T) {
 	const live, queue = 40, 8
+	getsAll := func(t *testing.T, got []uint64, gaps [][2]uint64, _ *wire.End) {
+		t.Helper()
+		if !slices.Equal(got, upTo(0, live+1)) || len(gaps) > 0 {
+			t.Errorf("got offsets %v and gaps %v", got, gaps)
+		}
+	}
 	for name, c := range map[string]struct {
 		policy wire.Policy
 		check  func(t *testing.T, got []uint64, gaps [][2]uint64, end *wire.End)
@@ -190,12 +202,8 @@ func TestOverflow(t *testing.T) {
 				t.Errorf("got offsets %v and gaps %v", got, gaps)
 			}
 		}},
-		"catch up": {wire.PolicyCatchUp, func(t *testing.T, got []uint64, gaps [][2]uint64, _ *wire.End) {
-			t.Helper()
-			if !slices.Equal(got, upTo(0, live+1)) || len(gaps) > 0 {
-				t.Errorf("got offsets %v and gaps %v", got, gaps)
-			}
-		}},
+		"catch up": {wire.PolicyCatchUp, getsAll},
+		"default":  {wire.PolicyDefault, getsAll},
 		"disconnect": {wire.PolicyDisconnect, func(t *testing.T, got []uint64, gaps [][2]uint64, end *wire.End) {
 			t.Helper()
 			if !slices.Equal(got, upTo(0, 1+queue)) || len(gaps) > 0 || end == nil || end.Code != code.SlowConsumer {

@@ -155,7 +155,6 @@ func TestFutureStartTimeSurvivesAReconnect(t *testing.T) {
 		subs := map[string]*client.Subscription{
 			"plain":    must(c.Subscribe(t.Context(), "s", from))(t),
 			"filtered": must(c.Subscribe(t.Context(), "s", from, client.KeyExact("k")))(t),
-			"durable":  must(c.Subscribe(t.Context(), "s", from, client.Durable("d")))(t),
 		}
 		n.Stop()
 		n.Boot()
@@ -189,5 +188,49 @@ func TestReaderFarBehindDuringFailovers(t *testing.T) {
 		}
 		tr.settle()
 		tr.judge(x.Connect())
+	})
+}
+
+// R1, R3: readers with the default policy get every record, however far behind they are, and the broker holds
+// at most one queue for each. Even seeds use QUIC, odd ones TLS.
+func TestLiveReadersFarBehind(t *testing.T) {
+	seeds(t, 2, func(t *testing.T, b *Bubble) {
+		const records, size, queue = 300, 32 << 10, 256 << 10 // the transport holds less than half of the records
+		n := b.Start()
+		if b.Seed%2 == 1 {
+			n.OverTLS()
+		}
+		n.Create(control.StreamSpec{Name: "s", Shards: new(2), SegmentBytes: new(int64(1 << 20))})
+		rng := b.Rand("scenario")
+		tr := newTraffic(t, "s")
+		tr.padding = size
+		small := []client.SubscribeOption{client.QueueLimits(0, queue), client.ReceiveBuffer(1)}
+		slow := tr.readLive(n.Connect(), "slow", 200*time.Millisecond, 0, small...)
+		// A stall of more than 30 s also ends the lane.
+		stalled := tr.readLive(n.Connect(), "stalled", 0, time.Duration(15+rng.IntN(30))*time.Second, small...)
+		tr.publish(n.Connect().Publisher("s"), "p", records, 30*time.Millisecond)
+		for range 20 {
+			time.Sleep(510 * time.Millisecond)
+			if held := sampleOf(t, n, "margay_subscription_queue_bytes"); !(held <= 2*queue) {
+				t.Fatalf("the broker queues %v bytes for two readers, want at most %d each", held, queue)
+			}
+		}
+		if got := sampleOf(t, n, "margay_catch_ups_total"); !(got > 0) {
+			t.Errorf("%v readers have continued from the log, want some", got)
+		}
+
+		// Catching up needs no disk space, and outlasts a crash.
+		n.Disk().SetCapacity(n.Disk().Used())
+		time.Sleep(time.Duration(rng.Int64N(int64(20 * time.Second))))
+		n.Disk().SetCapacity(0)
+		n.PowerCut(rng)
+		n.Boot()
+		tr.settle()
+		tr.judge(n.Connect())
+		for _, r := range []*reader{slow, stalled} {
+			if got := r.matching(""); got != records {
+				t.Errorf("reader %s got %d of %d records", r.name, got, records)
+			}
+		}
 	})
 }

@@ -169,7 +169,7 @@ func TestDurableSubscriptionSkipsNothingAfterALossyFailover(t *testing.T) {
 		must(0, old.Commit(ctx))(t)
 		position := old.Position()
 		old.Close()
-		must(c.Subscribe(ctx, "s", client.Durable("young")))(t).Close()
+		must(c.Subscribe(ctx, "s", client.Durable("young"), client.FromLatest()))(t).Close()
 		x.awaitLeaderAfter(lost.Generation)
 		must(p.Publish(ctx, keyRecord("k", "new")))(t)
 
@@ -178,7 +178,7 @@ func TestDurableSubscriptionSkipsNothingAfterALossyFailover(t *testing.T) {
 			opts []client.SubscribeOption
 			gap  bool
 		}{
-			{"young", nil, false},
+			{"young", []client.SubscribeOption{client.FromLatest()}, false},
 			{"old", nil, false}, // its commit was lost with the record
 			{"old", []client.SubscribeOption{client.FromPosition(position)}, true},
 		} {

@@ -44,6 +44,8 @@ type traffic struct {
 	history history.Recorder
 	// weak is set if the stream acknowledges records before they are flushed.
 	weak bool
+	// padding is the number of bytes that publish adds to each value.
+	padding int
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -56,6 +58,7 @@ type traffic struct {
 type reader struct {
 	name   string
 	prefix string // its key filter; empty for all records
+	live   bool   // it has no start option, instead of FromEarliest
 	err    error
 	// afterRecord, if set, is called with the number of records read so far. Its error ends the reader.
 	afterRecord func(s *client.Subscription, n int) error
@@ -87,6 +90,7 @@ func (tr *traffic) publish(p *client.Publisher, who string, n int, pause time.Du
 	tr.writing.Go(func() {
 		for i := range n {
 			rec := client.Record{Key: fmt.Appendf(nil, "%s-%d", who, i%5), Value: fmt.Appendf(make([]byte, 0, 200), "%s/%d/%100d", who, i, i)}
+			rec.Value = append(rec.Value, make([]byte, tr.padding)...)
 			id := tr.history.Begin(history.Attempt{
 				Client: who, Op: "publish", Producer: who, Key: string(rec.Key), Digest: history.Sum(rec.Key, rec.Value),
 			})
@@ -141,6 +145,19 @@ func (tr *traffic) read(c *client.Client, name string, pause time.Duration, opts
 	return tr.start(c, &reader{name: name, next: map[uint32]uint64{}}, pause, opts...)
 }
 
+// readLive is like read, but starts at the stream's end. The reader stalls once, after its first record.
+func (tr *traffic) readLive(c *client.Client, name string, pause, stall time.Duration, opts ...client.SubscribeOption) *reader {
+	tr.t.Helper()
+	r := &reader{name: name, live: true, next: map[uint32]uint64{}}
+	r.afterRecord = func(_ *client.Subscription, n int) error {
+		if n == 1 {
+			time.Sleep(stall)
+		}
+		return nil
+	}
+	return tr.start(c, r, pause, opts...)
+}
+
 // readBehind runs a durable reader with the smallest buffers, which falls far behind them. It takes pause for
 // each record, and commits every 50. A commit must return within limit.
 func (tr *traffic) readBehind(c *client.Client, name string, pause, limit time.Duration) *reader {
@@ -171,7 +188,10 @@ func (tr *traffic) readPrefix(c *client.Client, name, prefix string) *reader {
 
 func (tr *traffic) start(c *client.Client, r *reader, pause time.Duration, opts ...client.SubscribeOption) *reader {
 	tr.t.Helper()
-	s, err := c.Subscribe(tr.ctx, tr.stream, append([]client.SubscribeOption{client.FromEarliest()}, opts...)...)
+	if !r.live {
+		opts = append([]client.SubscribeOption{client.FromEarliest()}, opts...)
+	}
+	s, err := c.Subscribe(tr.ctx, tr.stream, opts...)
 	if err != nil {
 		tr.t.Fatalf("subscribe %s: %v", r.name, err)
 	}

@@ -163,10 +163,46 @@ func clientRules() []mutation {
 			name: "commit-a-position-among-lost-records",
 			why:  "R13: a cursor that is committed past a truncation skips the new records at those offsets.",
 			file: "client/cursors.go",
-			old:  "{FromPosition(position), Durable(name),",
+			old:  "{ResumeAt(position), Durable(name),",
 			new:  "{FromEarliest(), Durable(name),",
 
 			caught: by("cluster/tests/streams", "TestCommitCursorStopsAtATruncation"),
+		},
+		{
+			name: "skip-from-a-token-to-a-later-cursor",
+			why:  "R1: a reader whose database was restored would miss the records in between.",
+			file: "client/durable_start.go",
+			old:  "case sh.receive < cursor.Offset && !s.cfg.laterCursorWins:",
+			new:  "case false:",
+
+			caught: by("cluster/tests/streams", "TestTokenBehindTheCursorIsRefused"),
+		},
+		{
+			name: "start-a-new-durable-name-at-the-end",
+			why:  "A reader that starts just after its publisher would skip the first records.",
+			file: "client/subscribe_options.go",
+			old:  "s.kind = wire.StartEarliest // the broker",
+			new:  "s.kind = wire.StartLatest // the broker",
+
+			caught: by("cluster/tests/streams", "TestNewDurableNameStartsAtTheEarliestRecord"),
+		},
+		{
+			name: "drop-records-by-default",
+			why:  "R1: a plain subscription would miss most of a burst.",
+			file: "client/subscribe_options.go",
+			old:  "s.policy = PolicyCatchUp",
+			new:  "s.policy = PolicyDropNew",
+
+			caught: by("cluster/tests/streams", "TestPlainSubscriptionGetsAWholeBurst"),
+		},
+		{
+			name: "pass-deleted-records-by-default",
+			why:  "R2: a reader that does not look for gaps would take a part of the records for all of them.",
+			file: "client/subscribe_stream.go",
+			old:  "	case s.cfg.skipLost:\n",
+			new:  "	case true:\n",
+
+			caught: by("cluster/tests/streams", "TestSubscriptionEndsIfItsNextRecordsAreDeleted"),
 		},
 		{
 			name: "commit-past-the-current-record",

@@ -171,6 +171,9 @@ func (s *subscriber) receive(c *conn, frame []byte) {
 		if err = f.Parse(body); err == nil && s.seeking { // the gap may precede the start time
 			s.next = max(s.next, f.To)
 		} else if err == nil {
+			if f.Reason == wire.GapDropped && !s.mayDrop() {
+				s.w.violate("R1 %s has not asked for dropping, and misses %d to %d", s.name, f.From, f.To)
+			}
 			s.checkHole(f.From, f.To)
 			s.w.history.Gap(s.reader(), s.plan.shard, f.From, f.To)
 			s.next, s.gen = max(s.next, f.To), 0
@@ -285,14 +288,19 @@ func (s *subscriber) passHole(to uint64) {
 	}
 }
 
+// mayDrop reports whether the subscriber has chosen a policy that drops records.
+func (s *subscriber) mayDrop() bool {
+	return s.sub.Policy == wire.PolicyDropNew || s.sub.Policy == wire.PolicyDropOld
+}
+
 // checkHole checks that a subscriber of a compacted log skips no key's newest record.
 func (s *subscriber) checkHole(from, to uint64) {
 	x := s.conn.sub
 	if x == nil || s.plan.Keep != control.KeepNewest || x.shard.View().Keys == nil {
 		return
 	}
-	if s.sub.Policy != wire.PolicyCatchUp && s.sub.Policy != wire.PolicyDisconnect {
-		return // it may drop records
+	if s.mayDrop() {
+		return
 	}
 	x.shard.View().Keys.Ascend("", "", false, func(key string, e keyindex.Entry) bool {
 		if from <= e.Offset && e.Offset < to && e.Until == 0 {

@@ -55,4 +55,24 @@ func TestSubDurable(t *testing.T) {
 	if got := read("--count", "1"); got != "a\n" {
 		t.Errorf("after deleting the cursor: read %q, want the first record", got)
 	}
+	if got := h.ok("sub", "orders", "--durable", "new", "--count", "1", "-o", "raw"); got != "a\n" {
+		t.Errorf("a new name without --from: read %q, want the first record", got)
+	}
+}
+
+func TestSubSkipsDeletedRecordsOnlyOnRequest(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("stream", "create", "orders")
+	for _, v := range []string{"a", "b"} {
+		h.ok("pub", "orders", v)
+	}
+	h.ok("trim", "orders", "--before", "1", "--yes")
+	sub := []string{"sub", "orders", "--from", "0", "--end", "-o", "raw"}
+	if got := h.run("", sub...); got.code == 0 || got.out != "" || !strings.Contains(got.err, "--skip-lost") {
+		t.Errorf("by default: %+v, want a failure that names --skip-lost", got)
+	}
+	if got := h.run("", append(sub, "--skip-lost")...); got.code != 0 || got.out != "b\n" || !strings.Contains(got.err, "gap") {
+		t.Errorf("with --skip-lost: %+v, want a gap and the second record", got)
+	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func durable(ctx context.Context, c *client.Client, handle func(client.Record) error) error {
-	s, err := c.Subscribe(ctx, "orders", client.Durable("billing"), client.FromEarliest())
+	s, err := c.Subscribe(ctx, "orders", client.Durable("billing"))
 	if err != nil {
 		return err
 	}

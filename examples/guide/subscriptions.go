@@ -10,7 +10,7 @@ import (
 )
 
 func everyNewRecord(ctx context.Context, c *client.Client, handle func(client.Record)) error {
-	s, err := c.Subscribe(ctx, "orders", client.Overflow(client.PolicyCatchUp))
+	s, err := c.Subscribe(ctx, "orders")
 	if err != nil {
 		return err
 	}

@@ -178,7 +178,7 @@ func (s *System) Subscribe(ctx context.Context, o load.Subscription) (io.Closer,
 	if o.Replay {
 		start = client.FromEarliest()
 	}
-	sub, err := c.Subscribe(ctx, s.name, start, client.Overflow(client.PolicyCatchUp))
+	sub, err := c.Subscribe(ctx, s.name, start, client.SkipLost()) // a stream in memory soon overtakes a reader
 	if err != nil {
 		return nil, err
 	}

@@ -114,11 +114,11 @@ func testSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 	g := startGrowing(t, 2)
 	c := g.Connect()
 	g.oneInEach(2, "old")
-	live, durable := subscribe(t, c, "s"), subscribe(t, c, "s", client.Durable("running"))
+	live, durable := subscribe(t, c, "s"), subscribe(t, c, "s", client.Durable("running"), client.FromLatest())
 	chosen := subscribe(t, c, "s", client.Shards(0, 1))
 	token, oneShard := live.Position(), subscribe(t, c, "s", client.Shards(0)).Position()
-	subscribe(t, c, "s", client.Durable("closed")).Close()
-	subscribe(t, c, "s", client.Durable("split")).Close()
+	subscribe(t, c, "s", client.Durable("closed"), client.FromLatest()).Close()
+	subscribe(t, c, "s", client.Durable("split"), client.FromLatest()).Close()
 
 	g.grow(5)
 	values := g.oneInEach(5, "new")
@@ -135,11 +135,13 @@ func testSubscriptionsReadAddedShardsFromTheirStart(t *testing.T) {
 		}
 	}
 	expectValues(t, "an older token", subscribe(t, c, "s", client.FromPosition(token), client.UntilMark()), values)
-	expectValues(t, "an older durable name", subscribe(t, c, "s", client.Durable("closed"), client.UntilMark()), values)
-	expectValues(t, "an older name in one shard", subscribe(t, c, "s", client.Durable("split"), client.Shards(4), client.UntilMark()), values[4:])
+	older := subscribe(t, c, "s", client.Durable("closed"), client.FromLatest(), client.UntilMark())
+	expectValues(t, "an older durable name", older, values)
+	older = subscribe(t, c, "s", client.Durable("split"), client.FromLatest(), client.Shards(4), client.UntilMark())
+	expectValues(t, "an older name in one shard", older, values[4:])
 	atToken := subscribe(t, c, "s", client.Durable("token"), client.ResumeAt(token))
 	expectValues(t, "a durable name at an older token", atToken, values)
-	newName, resumed := subscribe(t, c, "s", client.Durable("new")), subscribe(t, c, "s", client.FromPosition(oneShard))
+	newName, resumed := subscribe(t, c, "s", client.Durable("new"), client.FromLatest()), subscribe(t, c, "s", client.FromPosition(oneShard))
 
 	g.Restart()
 	g.grow(6)
@@ -160,21 +162,14 @@ func testOlderDurableNameIgnoresItsStartInAddedShards(t *testing.T) {
 	g := startGrowing(t, 1)
 	c := g.Connect()
 	subscribe(t, c, "s", client.Durable("offsets")).Close()
-	subscribe(t, c, "s", client.Durable("token")).Close()
 
 	g.grow(2)
 	values := g.oneInEach(2, "v")
-	atEnd := map[string]client.SubscribeOption{
-		"offsets": client.FromOffsets(map[uint32]uint64{0: 1, 1: 1}),
-		"token":   client.FromPosition(subscribe(t, c, "s").Position()),
+	atEnd := client.FromOffsets(map[uint32]uint64{0: 1, 1: 1})
+	if s := subscribe(t, c, "s", client.Durable("new"), atEnd); s.Lag() != 0 {
+		t.Errorf("a new name starts %d records before its offsets", s.Lag())
 	}
-	for name, start := range atEnd {
-		if s := subscribe(t, c, "s", client.Durable(name+"-new"), start); s.Lag() != 0 {
-			t.Errorf("a new name starts %d records before its %s", s.Lag(), name)
-		}
-		s := subscribe(t, c, "s", client.Durable(name), start, client.UntilMark())
-		expectValues(t, "an older name with "+name, s, values)
-	}
+	expectValues(t, "an older name", subscribe(t, c, "s", client.Durable("offsets"), atEnd, client.UntilMark()), values)
 }
 
 func TestCommitCursorLeavesTheReadersOfAddedShardsAlone(t *testing.T) {

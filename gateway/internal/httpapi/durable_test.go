@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"margay.dev/client"
 )
@@ -56,7 +57,7 @@ func TestDurableTailSurvivesItsCommits(t *testing.T) {
 func testDurableTailSurvivesItsCommits(t *testing.T) {
 	f := start(t, Config{})
 	f.want(200, post+"?key=k", "before")
-	tail := f.tail("/streams/s/records?durable=d")
+	tail := f.tail("/streams/s/records?durable=d&from=latest")
 	for i := range 3 {
 		f.want(200, post+"?key=k", fmt.Sprint(i))
 		if r := parse[Record](tail.want(eventMessage)); *r.Value != fmt.Sprint(i) {
@@ -118,4 +119,42 @@ func testRefusedCommitsMoveNothing(t *testing.T) {
 	if got := device.records("durable=device&pattern=a/%23"); len(got) > 0 {
 		t.Errorf("after the commit: %+v", got)
 	}
+}
+
+func TestNewDurableTailStartsAtTheEarliestRecord(t *testing.T) {
+	simulate(t, testNewDurableTailStartsAtTheEarliestRecord)
+}
+
+func testNewDurableTailStartsAtTheEarliestRecord(t *testing.T) {
+	f := start(t, Config{})
+	f.want(200, post+"?key=k", "before")
+	shared := f.tail("/streams/s/records?durable=a")
+	exclusive := f.tail("/streams/s/records?durable=b&exclusive=true")
+	unnamed := f.tail("/streams/s/records")
+	f.want(200, post+"?key=k", "after")
+	shared.wantValue("before")
+	exclusive.wantValue("before")
+	unnamed.wantValue("after")
+}
+
+func TestDurableReadRefusesAStartThatItCannotKeep(t *testing.T) {
+	simulate(t, testDurableReadRefusesAStartThatItCannotKeep)
+}
+
+func testDurableReadRefusesAStartThatItCannotKeep(t *testing.T) {
+	f := start(t, Config{})
+	for _, value := range []string{"a", "b", "c", "d"} {
+		f.want(200, post+"?key=k", value)
+	}
+	behind, ahead := f.page("limit=1").Position, f.page("limit=3").Position
+	f.want(204, commitAt+f.page("limit=2").Position, "")
+	if got := f.records("durable=d&from=" + ahead); len(got) != 1 || *got[0].Value != "d" {
+		t.Errorf("from a position ahead of the cursor: %+v", got)
+	}
+	future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	for _, query := range []string{"durable=d&from=" + behind, "durable=new&from=" + future} {
+		f.want(400, "GET /streams/s/records?"+query, "")
+		f.want(400, "GET /streams/s/records?exclusive=true&"+query, "", "Accept", eventsType)
+	}
+	f.tail("/streams/s/records?durable=d&exclusive=true&from="+behind, "Last-Event-ID", behind).wantValue("c")
 }

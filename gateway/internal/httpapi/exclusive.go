@@ -68,9 +68,6 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 	})
 	f := recordFeed(sub)
 	f.ready.Holder = text
-	if !sub.Resumed() {
-		f.ready.StartTime = in.futureStart()
-	}
 	f.onEvict = func() { wasEvicted.Store(true) }
 	f.tail(c)
 	return nil

@@ -17,11 +17,11 @@ type readInput struct {
 	LogPath
 	Live
 	KeyFilters
-	From     string   `query:"from" doc:"earliest (the default of a page), latest (that of a tail), a position, an offset, an RFC 3339 time, or an age such as -15m"`
+	From     string   `query:"from" doc:"earliest (the default of a page and with durable), latest (that of other tails), a position, an offset, an RFC 3339 time, or an age such as -15m"`
 	Last     uint64   `query:"last" minimum:"1" doc:"Start this many records before the end of each shard. Expired ones may count, and filters apply afterwards"`
 	Limit    int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
 	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
-	Durable  string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. Implies skip_lost"`
+	Durable  string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. A position in from always applies, and is refused if it is before the committed one. Implies skip_lost"`
 	SkipLost bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
 	// Exclusive is optional because earlier releases let readers share a name.
 	Exclusive bool `query:"exclusive" doc:"With durable, for a tail: hold the name until another reader takes it over. Commit with the holder from the ready event"`
@@ -109,7 +109,7 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 		return readPage(ctx, c, sub, in.Limit)
 	}
 	f := recordFeed(sub)
-	if in.Durable == "" { // otherwise the cursor may have replaced the start
+	if in.Durable == "" { // a future start never applies to a durable name
 		f.ready.StartTime = in.futureStart()
 	}
 	f.tail(c)
@@ -128,7 +128,7 @@ func (in *readInput) futureStart() time.Time {
 
 // readerOptions returns the options of the subscription that serves a page or a tail.
 func (in *readInput) readerOptions(start client.SubscribeOption) []client.SubscribeOption {
-	opts := in.options(start, client.Shards(in.Shards...), client.Overflow(client.PolicyCatchUp), client.ReceiveBuffer(readerBuffer))
+	opts := in.options(start, client.Shards(in.Shards...), client.ReceiveBuffer(readerBuffer))
 	if len(in.Shards) == 0 { // last and from become offsets, which would otherwise choose the shards
 		opts = append(opts, client.WithAddedShards())
 	}
@@ -174,7 +174,7 @@ func (in *readInput) start(ctx context.Context, c *call) (client.SubscribeOption
 		return client.FromPosition(cmp.Or(in.LastEventID, in.From)), nil
 	case in.Last > 0:
 		return in.beforeEnd(ctx, c)
-	case in.From == "" && c.live():
+	case in.From == "" && c.live() && in.Durable == "":
 		return client.FromLatest(), nil
 	}
 	switch start, err := control.ParseStart(cmp.Or(in.From, "earliest"), time.Now().UTC()); {

@@ -39,14 +39,27 @@ def test_feeds_and_writes_resume_after_a_crash(connect: Connect, server: Server,
         assert next(resumed).key == "a/3"
 
 
-@pytest.mark.parametrize("durable", [None, "d"])
-def test_future_start_outlasts_a_reconnect(
-    connect: Connect, server: Server, name: str, durable: str | None
-) -> None:
+def test_durable_name_skips_nothing(connect: Connect, name: str) -> None:
+    stream = connect().stream(name)
+    stream.create(shards=1)
+    stream.publish("a")
+    with stream.subscribe("d") as records:
+        start = records.position
+        stream.publish("b")
+        assert texts(records, 1) == "a"
+        records.commit()
+    with pytest.raises(MargayError, match="cursor-delete"), stream.subscribe("d", start=start):
+        pass
+    future = (datetime.now(timezone.utc) + timedelta(hours=1)).isoformat()
+    with pytest.raises(MargayError, match="future"), stream.subscribe("new", start=future):
+        pass
+
+
+def test_future_start_outlasts_a_reconnect(connect: Connect, server: Server, name: str) -> None:
     stream = connect().stream(name)
     stream.create(shards=1)
     start = datetime.now(timezone.utc) + timedelta(seconds=1.5)
-    with stream.subscribe(durable, start=start.isoformat()) as records:
+    with stream.subscribe(start=start.isoformat()) as records:
         server.kill()
         server.start()
         stream.publish("early")  # on a slow machine it is not early, and may be delivered

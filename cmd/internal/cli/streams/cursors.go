@@ -26,8 +26,8 @@ func (a *app) streamCursorsCommand() *cobra.Command {
 		Use:   "cursors NAME",
 		Short: "List a stream's durable subscriptions and their positions",
 		Long: `List a stream's cursors. For each durable subscription and shard, show the next offset to read, the
-number of unread records, and whether a reader is attached. A cursor that is unused for 30 days is
-deleted.`,
+number of unread records, and whether a reader is attached. A cursor that has been unused for 30
+days is deleted only if its shard has no place for a new one.`,
 		Example: `  margay stream cursors orders
   margay stream cursors shop/orders --output json`,
 		Args:              cobra.ExactArgs(1),

@@ -22,7 +22,8 @@ type subFlags struct {
 	shard uint32
 	count uint64
 
-	durable string
+	durable  string
+	skipLost bool
 
 	keys, prefixes, patterns []string
 }
@@ -36,25 +37,28 @@ func (a *app) subCommand() *cobra.Command {
 
 --from accepts earliest, latest, an offset (with --shard if the stream has several), a time such as
 '2026-01-31 12:00', or a time relative to now such as -15m. The default is latest, or earliest with
---end.
+--end or --durable.
 
 --key, --prefix and --pattern filter by key on the broker. They may be repeated and combined; a
 record that matches any of them is printed once. In a pattern, "/" separates levels, "+" matches one
 level, and a final "#" matches all remaining levels.
 
 --durable stores the position in the cluster under a name. The next reader with that name resumes
-there, so --from applies only to a new name. A name has one reader at a time, and a new reader
-replaces the old one. After a crash, the last records may be printed again.
+there, so --from applies only to a new name, which cannot start in the future. A name has one reader
+at a time, and a new reader replaces the old one. After a crash, the last records may be printed
+again.
 
 Text output shows SHARD/OFFSET, the key and the value. Raw output is the value and a newline. JSON
 output is one object per record. If the broker restarts, the command resumes after the last printed
-record and reports it on standard error. Records that are no longer available are always reported as
-a gap.`,
+record and reports it on standard error.
+
+The command fails if retention or a trim has deleted the next records to print. With --skip-lost or
+--durable, it reports a gap on standard error and continues.`,
 		Example: `  margay sub orders --from earliest --end --output raw
   margay sub orders --from -15m --output json
   margay sub orders --from earliest --decode
   margay sub devices --pattern 'device/+/telemetry'
-  margay sub orders --durable reports --from earliest --end`,
+  margay sub orders --durable reports --end`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -73,6 +77,7 @@ a gap.`,
 	flags.Uint32Var(&f.shard, "shard", 0, "read this shard only")
 	flags.Uint64Var(&f.count, "count", 0, "stop after this many records")
 	flags.StringVar(&f.durable, "durable", "", "store the position under this name, and resume from it")
+	flags.BoolVar(&f.skipLost, "skip-lost", false, "if the next records were deleted, report a gap and continue instead of failing")
 	flags.StringArrayVar(&f.keys, "key", nil, "only records of this key; may be repeated")
 	flags.StringArrayVar(&f.prefixes, "prefix", nil, "only records whose key begins with this; may be repeated")
 	flags.StringArrayVar(&f.patterns, "pattern", nil, "only records whose key matches this topic pattern; may be repeated")
@@ -83,8 +88,9 @@ a gap.`,
 func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool) error {
 	if f.from == "" {
 		f.from = "latest"
-		if f.end {
-			f.from = "earliest" // starting at the latest would read nothing
+		// From the latest record, --end would read nothing, and a new name would skip what is stored.
+		if f.end || f.durable != "" {
+			f.from = "earliest"
 		}
 	}
 	start, err := a.ParseStart(f.from)
@@ -149,10 +155,12 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	return nil
 }
 
-// options returns options that lose no stored record. A slow reader catches up from the log, and
-// one whose position was deleted resumes after an explicit gap.
+// options returns the subscription's options.
 func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
-	options := []client.SubscribeOption{client.Overflow(client.PolicyCatchUp), client.SkipLost()}
+	var options []client.SubscribeOption
+	if f.skipLost || f.durable != "" {
+		options = append(options, client.SkipLost())
+	}
 	for _, filter := range []struct {
 		values []string
 		option func(...string) client.SubscribeOption
@@ -221,14 +229,14 @@ func (a *app) printRecords(ctx context.Context, sub *client.Subscription, name s
 }
 
 func subFailure(err error, name string) error {
-	if e := client.AsError(err); e != nil && e.Code == code.OutOfRange {
-		if latest, ok := e.Details.Get(code.DetailLatest); ok {
-			earliest, _ := e.Details.Get(code.DetailEarliest)
-			return &exit.Error{
-				Err: fmt.Errorf("stream %s: %w", name, err),
-				Do:  fmt.Sprintf("the earliest retained offset is %d; the next record will be at %d", earliest, latest),
-			}
-		}
+	e := client.AsError(err)
+	if e == nil || e.Code != code.OutOfRange {
+		return connect.AboutStream(err, name)
 	}
-	return connect.AboutStream(err, name)
+	remedy := "add --skip-lost to continue after deleted records"
+	if latest, ok := e.Details.Get(code.DetailLatest); ok {
+		earliest, _ := e.Details.Get(code.DetailEarliest)
+		remedy = fmt.Sprintf("the earliest retained offset is %d; the next record will be at %d; %s", earliest, latest, remedy)
+	}
+	return &exit.Error{Err: fmt.Errorf("stream %s: %w", name, err), Do: remedy}
 }

@@ -208,20 +208,24 @@ def subscribe(
     /,
     durable: str | None = None,
     *,
-    start: str = "latest",
+    start: str | None = None,
     key: Data | None = None,
     prefix: Data | None = None,
     pattern: str | None = None,
 ) -> Feed[Record]:
     """Iterates over the stream's records, and reconnects without gaps or repeats.
 
-    `start` is "latest", "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
+    `start` is "latest", "earliest", an RFC 3339 time, an age such as "-15m", or a `position`. The
+    default is "latest", or "earliest" with `durable`.
 
-    With `durable`, the cluster stores the position under that name, and `start` applies only to a
-    new name. A record counts as processed when the next one is requested. Commits happen during
-    the iteration and on closing, so a crash repeats the last records. If another reader takes the
-    name, the iteration raises "taken_over".
+    With `durable`, the cluster stores the position under that name. A `position` in `start` always
+    applies, and raises "bad_request" if it is before the stored one. Any other `start` applies only
+    to a new name, and must not be in the future. A record counts as processed when the next one is
+    requested. Commits happen during the iteration and on closing, so a crash repeats the last
+    records. If another reader takes the name, the iteration raises "taken_over".
     """
+    if start is None:  # a gateway of 0.13 would start a new name at the latest record
+        start = "latest" if durable is None else "earliest"
     query = [
         ("from", start),
         ("key", optional_bytes(key)),
