@@ -89,6 +89,8 @@ func withAddedShards(all []Cursor, info *wire.LogInfo, listed func(shard uint32)
 // with [ErrDeleted]. The error is [ErrNotFound] if there are none. The client's retries, and calls with the
 // same [margay.dev/wire/control.WithIdempotencyKey], take effect once. A broker of an earlier release
 // does not recognize them, so its ErrNotFound can also follow a retry whose first response was lost.
+//
+// It needs the grant manage. Subscribe is enough for the cursor that is named like the caller's API key.
 func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()

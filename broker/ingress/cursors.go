@@ -59,8 +59,13 @@ func foreignCursor(claims *token.Claims) error {
 	return code.New(code.PermissionDenied, "the token is limited to some keys, so its durable subscription must be named %q", claims.Name)
 }
 
-// mayUseCursors requires the subscribe or manage grant, and returns the log. Subscribe suffices for
-// deleting a cursor, because a subscriber could take it over anyway.
+// mayDeleteCursor reports whether a subscriber or manager of a log may delete a cursor. Any other cursor
+// than that of the subscriber's own name may be another application's.
+func mayDeleteCursor(claims *token.Claims, log, cursor string) bool {
+	return claims.Name == cursor || claims.Allows(token.Manage, log)
+}
+
+// mayUseCursors requires the subscribe or manage grant, and returns the log.
 func (l *lane) mayUseCursors(id batch.LogID) (*router.Log, error) {
 	rl, found := l.conn.srv.cfg.Table.Load().ByID(router.LogID(id))
 	return rl, l.allowOrManage(rl, found, token.Subscribe)
@@ -123,8 +128,8 @@ func (l *lane) cursorDelete(h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	rl, err := l.mayUseCursors(f.Log)
-	if claims := l.conn.claims.Load(); err == nil && !ownsCursor(claims, rl.Name, f.Name) {
-		err = foreignCursor(claims)
+	if err == nil && !mayDeleteCursor(l.conn.claims.Load(), rl.Name, f.Name) {
+		err = code.New(code.PermissionDenied, "deleting a cursor needs the grant manage, unless it is named like the caller's key")
 	}
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

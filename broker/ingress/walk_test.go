@@ -106,6 +106,10 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 	filter := wire.Filter{Kind: wire.FilterExact, Value: key}
 	own := []wire.Filter{{Kind: wire.FilterPattern, Value: "device/d1/#"}}
 	keep := wire.CallSettings{KeepMs: 1000}
+	deleters := "manage"
+	if owner == "d1" { // the holder of every token
+		deleters = "subscribe manage"
+	}
 	return []guardedRequest{
 		{&wire.Lookup{Name: log.FullName()}, &wire.LogInfo{}, anyone, false},
 		{&wire.Follow{Log: id}, &wire.Brokers{}, anyone, false},
@@ -123,7 +127,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.Subscribe{Log: id, Shards: []wire.Start{{}}, Filters: []wire.Filter{filter}}, &wire.Subscribed{}, "subscribe", true},
 		{&wire.Subscribe{Log: id, Shards: []wire.Start{{}}, Filters: own, Durable: owner}, &wire.Subscribed{}, "subscribe", true},
 		{&wire.CursorList{Log: id}, &wire.Cursors{}, "subscribe manage", false},
-		{&wire.CursorDelete{Log: id, Name: owner}, &wire.Done{}, "subscribe manage", true},
+		{&wire.CursorDelete{Log: id, Name: owner}, &wire.Done{}, deleters, true},
 		{&wire.Trim{Log: id, Kind: wire.StartOffset}, &wire.Trimmed{}, "manage", false},
 		{&wire.FindLoss{Log: id}, &wire.Loss{}, "manage", false},
 		{&wire.AcceptLoss{Log: id}, &wire.Done{}, "manage", false},

@@ -58,9 +58,13 @@ type kafkaRoutes struct {
 
 func (k kafkaRoutes) register() {
 	op := func(id, method, suffix, summary string) huma.Operation {
+		needs := onLog(token.Manage)
+		if method == http.MethodGet {
+			needs = onLog(token.Subscribe, token.Manage)
+		}
 		return k.operation(huma.Operation{
 			OperationID: id, Method: method, Path: namespacePath + "/kafka-groups" + suffix, Summary: summary,
-			Tags: []string{"kafka-groups"}, Metadata: onLog(token.Subscribe, token.Manage),
+			Tags: []string{"kafka-groups"}, Metadata: needs,
 		})
 	}
 	huma.Register(k.huma, op("list-kafka-groups", http.MethodGet, "", "List the Kafka groups with their members and lag"), k.list)
@@ -104,7 +108,7 @@ func (k kafkaRoutes) prepareNewGroup(ctx context.Context, log catalog.Name, dryR
 	if log.Name == "" {
 		return code.New(code.BadRequest, "create a Kafka group: name the log in which it gets offsets")
 	}
-	// Only a caller that may commit in an existing log gets that far.
+	// Only a caller that manages an existing log gets that far.
 	if _, err := k.kafkaName(ctx, log); err != nil {
 		return err
 	}
@@ -166,27 +170,39 @@ func sumOffsets(g *control.KafkaGroup, visible func(log string) bool) {
 	g.LagIsLowerBound = g.Incomplete || g.Uncommitted > 0
 }
 
-func maySeeOffsets(ctx context.Context) func(log string) bool {
-	claims := claimsOf(ctx)
-	return func(log string) bool { return maySeeConsumers(claims, log, control.ConsumerKafka) }
-}
-
-// maySeeRows is like maySeeOffsets, but the rows of a share group describe queue groups.
+// maySeeRows returns the test of whether the caller may see a group's rows in a log.
 func maySeeRows(ctx context.Context, g *control.KafkaGroup) func(log string) bool {
-	if g.Protocol != control.KafkaProtocolShare {
-		return maySeeOffsets(ctx)
+	claims, kind := claimsOf(ctx), control.ConsumerKafka
+	if g.Protocol == control.KafkaProtocolShare { // its rows describe queue groups
+		kind = control.ConsumerGroup
 	}
-	claims := claimsOf(ctx)
-	return func(log string) bool { return maySeeConsumers(claims, log, control.ConsumerGroup) }
+	return func(log string) bool { return maySeeConsumers(claims, log, kind) }
 }
 
-// mayChangeOffsets requires what a Kafka client needs to commit. Its error does not name the log,
-// which the caller may not be allowed to see.
+// hideMembers removes a group's members, unless the caller may see all of its rows. If it has none, the caller
+// needs a grant on the whole namespace. Call it before [sumOffsets] removes rows.
+func hideMembers(g *control.KafkaGroup, visible func(log string) bool) {
+	hidden := func(o control.KafkaOffset) bool { return !visible(control.FullName(g.Tenant, g.Namespace, o.Log)) }
+	rows := g.Offsets
+	if len(rows) == 0 {
+		rows = []control.KafkaOffset{{Log: "*"}}
+	}
+	if !slices.ContainsFunc(rows, hidden) {
+		return
+	}
+	g.Members = []control.KafkaMember{}
+	for i := range g.Offsets {
+		g.Offsets[i].Member = ""
+	}
+}
+
+// mayChangeOffsets requires manage. Grants name no groups, so a subscriber could otherwise reset another
+// application's. Its error does not name the log, which the caller may not be allowed to see.
 func mayChangeOffsets(ctx context.Context) func(log string) error {
-	allowed := maySeeOffsets(ctx)
+	claims := claimsOf(ctx)
 	return func(log string) error {
-		if !allowed(log) {
-			return code.New(code.PermissionDenied, "the token does not grant subscribe or manage on every log whose offsets would change")
+		if !claims.Allows(token.Manage, log) {
+			return code.New(code.PermissionDenied, "the token does not grant manage on every log whose offsets would change")
 		}
 		return nil
 	}
@@ -205,7 +221,9 @@ func (k kafkaRoutes) visibleResult(ctx context.Context, f func(context.Context, 
 	out := &payload[control.KafkaGroup]{}
 	return out, k.with(ctx, func(ctx context.Context, groups KafkaGroups) (err error) {
 		out.Body, err = f(ctx, groups)
-		sumOffsets(&out.Body, maySeeRows(ctx, &out.Body))
+		visible := maySeeRows(ctx, &out.Body)
+		hideMembers(&out.Body, visible)
+		sumOffsets(&out.Body, visible)
 		return err
 	})
 }

@@ -63,6 +63,7 @@ func (k kafkaRoutes) list(ctx context.Context, in *kafkaGroupsInput) (*payload[c
 func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInput) kafkaListing {
 	sumVisible := func(g *control.KafkaGroup) {
 		allowed := maySeeRows(ctx, g)
+		hideMembers(g, allowed)
 		sumOffsets(g, func(log string) bool {
 			return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
 		})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -132,6 +133,11 @@ func (d dataRoutes) registerCursors() {
 		})
 	registerOnLog(d, op("delete-cursor", http.MethodDelete, "/{cursor}", "Delete a durable subscription and end its reader"),
 		func(ctx context.Context, r LogReaders, in *cursorInput) (*struct{}, error) {
+			// The brokers get the control plane's token, so their own check of the caller does not apply.
+			claims, log := claimsOf(ctx), in.key()
+			if claims.Name != in.Cursor && !claims.Allows(token.Manage, control.FullName(log.Tenant, log.Namespace, log.Name)) {
+				return nil, code.New(code.PermissionDenied, "deleting a cursor needs the grant manage, unless it is named like the caller's key")
+			}
 			return nil, r.DeleteCursor(ctx, in.Cursor)
 		})
 }

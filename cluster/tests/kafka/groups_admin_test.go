@@ -136,7 +136,7 @@ func testGroupsFollowGrantsAndNamespaces(t *testing.T) {
 	reader.expectOffsets("mine/0:1")
 	for _, topic := range []string{"secret", "missing"} {
 		expectCode(t, "commit in "+topic, reader.commit(topic, 0, 1), kerr.TopicAuthorizationFailed)
-		expectCode(t, "delete in "+topic, reader.deleteOffset(topic), kerr.TopicAuthorizationFailed)
+		expectCode(t, "delete in "+topic, reader.deleteOffset(topic), kerr.GroupAuthorizationFailed)
 		p := ask[*kmsg.OffsetFetchResponse](reader, reader.fetchRequest(topic)).Topics[0].Partitions[0]
 		if expectCode(t, "fetch in "+topic, p.ErrorCode, kerr.TopicAuthorizationFailed); p.Offset != -1 {
 			t.Errorf("the offset in %s is revealed", topic)

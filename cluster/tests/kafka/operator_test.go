@@ -207,7 +207,7 @@ func testOperatorNeedsGrantsOnTheLogsOfAGroup(t *testing.T) {
 	keyed := grant("*", token.Subscribe)
 	keyed.Keys = []string{"k"}
 	cfg := s.context.Client()
-	cfg.APIKey = s.newKey("app", grant("mine", token.Subscribe), grant("*", token.Publish), keyed)
+	cfg.APIKey = s.newKey("app", grant("mine", token.Manage), grant("*", token.Publish), keyed)
 	cfg.Dial = s.dialContext
 	limited, err := control.NewClient(cfg)
 	must(t, err)

@@ -49,10 +49,10 @@ func Of(holder string, g token.Grant, tenant, namespace string) (entries []Entry
 	}
 	if (has(token.Subscribe) || has(token.Consume)) && len(g.Keys) == 0 { // a grant that is limited to some keys cannot fetch
 		allow(topic, kmsg.ACLOperationRead)
-		allow(groups, kmsg.ACLOperationRead, kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
+		allow(groups, kmsg.ACLOperationRead, kmsg.ACLOperationDescribe)
 	}
-	if has(token.Consume) && len(g.Keys) == 0 || has(token.Manage) { // only share groups have configs
-		allow(groups, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs)
+	if has(token.Consume) && len(g.Keys) == 0 || has(token.Manage) { // consume covers only share groups
+		allow(groups, kmsg.ACLOperationDelete, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs)
 	}
 	if has(token.Publish) || has(token.Write) {
 		allow(topic, kmsg.ACLOperationWrite)
@@ -60,7 +60,7 @@ func Of(holder string, g token.Grant, tenant, namespace string) (entries []Entry
 	}
 	if has(token.Manage) {
 		allow(topic, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs)
-		allow(groups, kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
+		allow(groups, kmsg.ACLOperationDescribe)
 	}
 	return entries
 }

@@ -12,10 +12,6 @@ type Share struct {
 	Members []ShareMember     `json:"members,omitempty"` // in order of id
 }
 
-// Reach lists the topics of a namespace that a key may consume or manage. Each entry is the last level of a
-// grant's resource: a log's name, a prefix such as "shop-*", or "*". It is never modified in place.
-type Reach []string
-
 // ShareTopic is a topic in which a share group has a queue group, or may have a part of one.
 type ShareTopic struct {
 	Name string `json:"name"`

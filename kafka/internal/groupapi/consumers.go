@@ -169,6 +169,13 @@ func (h *Handler) describeConsumers(ctx context.Context, id string) kmsg.Consume
 	}
 	// The targets are never older than the group's epoch, so there is no state "Assigning".
 	g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName = d.State, d.Epoch, d.Epoch, d.Assignor
+	var topics []string
+	for _, m := range d.Members {
+		topics = append(append(topics, m.Names...), m.Matched...)
+	}
+	if !h.User.MaySeeMembers(topics, token.Subscribe, token.Manage) {
+		return g
+	}
 	for _, m := range d.Members {
 		member := kmsg.ConsumerGroupDescribeResponseGroupMember{
 			MemberID: m.ID, InstanceID: protocol.OrNull(m.InstanceID), RackID: protocol.OrNull(m.Rack), MemberEpoch: m.Epoch,
@@ -193,9 +200,6 @@ func describedAssignment(topics []consumergroup.TopicPartitions) (a kmsg.Assignm
 
 // describeAsClassic shows a group of the consumer protocol to the tools that know only DescribeGroups.
 func describeAsClassic(g *kmsg.DescribeGroupsResponseGroup, stored group.Membership) {
-	if g.State == consumergroup.Reconciling {
-		g.State = group.Completing
-	}
 	for _, m := range stored.Consumers {
 		g.Protocol = group.ReservedProtocol
 		subscription := kmsg.ConsumerMemberMetadata{Topics: m.Subscribed()}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/internal/audit"
+	"margay.dev/kafka/internal/consumergroup"
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
@@ -22,7 +23,8 @@ import (
 // stateDead is how Kafka describes a group that does not exist.
 const stateDead = "Dead"
 
-// DescribeGroups describes groups of either protocol in the terms of the classic one.
+// DescribeGroups describes groups of either protocol in the terms of the classic one. It omits the members of
+// a group that reads a topic which the user may not.
 func (h *Handler) DescribeGroups(ctx context.Context, r *kmsg.DescribeGroupsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
 	defer cancel()
@@ -48,6 +50,12 @@ func (h *Handler) describeGroup(ctx context.Context, id string) kmsg.DescribeGro
 	if code == errcode.None {
 		g.State = cmp.Or(d.State, stateDead)
 	}
+	if d.OfConsumers && g.State == consumergroup.Reconciling {
+		g.State = group.Completing
+	}
+	if !h.User.MaySeeMembers(subscribedTopics(&d.Membership), token.Subscribe, token.Manage) {
+		return g
+	}
 	if d.OfConsumers {
 		describeAsClassic(&g, d.Membership)
 		return g
@@ -60,6 +68,24 @@ func (h *Handler) describeGroup(ctx context.Context, id string) kmsg.DescribeGro
 		g.Members = append(g.Members, member)
 	}
 	return g
+}
+
+// subscribedTopics returns the topics that a group's members read. It returns none for a group such as Kafka
+// Connect's, whose members are no consumers.
+func subscribedTopics(stored *group.Membership) (all []string) {
+	for i := range stored.Consumers {
+		all = append(all, stored.Consumers[i].Subscribed()...)
+	}
+	if stored.ProtocolType != "consumer" {
+		return all
+	}
+	for _, m := range stored.Members {
+		for _, p := range m.Protocols { // during a rebalance, the group may not have chosen one
+			topics, _ := m.Subscribed(p.Name) // a malformed subscription reads nothing more
+			all = append(all, topics...)
+		}
+	}
+	return all
 }
 
 // ListGroups lists the groups that this broker coordinates. Clients ask every broker.
@@ -132,15 +158,15 @@ type deletion struct {
 
 func (h *Handler) deleteGroup(ctx context.Context, id string) deletion {
 	d := deletion{result: kmsg.DeleteGroupsResponseGroup{Group: id}, finish: func(error) {}}
-	shard, name, code := h.Coordinator(ctx, id, token.Subscribe, token.Manage, token.Consume)
+	shard, name, code := h.Coordinator(ctx, id, token.Manage, token.Consume)
 	if code == errcode.None {
 		d.finish = h.record(audit.DeleteKafkaGroup, id, "")
 	}
-	if _, refusal := h.User.GroupName(id, token.Subscribe, token.Manage); refusal != nil { // consume covers only share groups
+	if _, refusal := h.User.GroupName(id, token.Manage); refusal != nil { // consume covers only share groups
 		code = refusal.Code
 	}
 	if code == errcode.None {
-		code = shard.Delete(ctx, name, h.User.MayUseOffsets)
+		code = shard.Delete(ctx, name, h.User.MayDeleteOffsets)
 	}
 	d.result.ErrorCode = code
 	return d
@@ -148,7 +174,7 @@ func (h *Handler) deleteGroup(ctx context.Context, id string) deletion {
 
 // deleteShareGroups tries again those of the groups that may be share groups, and replaces their results.
 func (h *Handler) deleteShareGroups(ctx context.Context, results []kmsg.DeleteGroupsResponseGroup) {
-	onlyShares := !h.User.MayUseGroups(token.Subscribe, token.Manage) && h.User.MayUseGroups(token.Consume)
+	onlyShares := !h.User.MayUseGroups(token.Manage) && h.User.MayUseGroups(token.Consume)
 	var ids []string
 	var indexes []int
 	for i, r := range results {
@@ -157,6 +183,9 @@ func (h *Handler) deleteShareGroups(ctx context.Context, results []kmsg.DeleteGr
 		}
 	}
 	for i, code := range h.DeleteShareGroups(ctx, ids) {
+		if onlyShares && code == errcode.GroupIDNotFound && h.User.MayUseGroups(token.Subscribe) {
+			continue // it may be a consumer group that the user can see, so the refusal stands
+		}
 		results[indexes[i]].ErrorCode = code
 	}
 }

@@ -276,7 +276,7 @@ func (h *Handler) awaitCommitted(ctx context.Context, shard *coordinator.Shard, 
 // unknown, as Kafka does, which removes their offsets with them.
 func (h *Handler) OffsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest) kmsg.Response {
 	out := kmsg.NewPtrOffsetDeleteResponse()
-	shard, name, code := h.Coordinator(ctx, r.Group, token.Subscribe, token.Manage)
+	shard, name, code := h.Coordinator(ctx, r.Group, token.Manage)
 	out.ErrorCode = code
 	if code != errcode.None {
 		return out
@@ -285,7 +285,7 @@ func (h *Handler) OffsetDelete(ctx context.Context, r *kmsg.OffsetDeleteRequest)
 	defer func() { finish(offsetDeleteResult(out)) }()
 	allowed := map[coordinator.TopicPartition]bool{}
 	for _, t := range r.Topics {
-		may := h.User.MayUseOffsets(t.Topic)
+		may := h.User.MayDeleteOffsets(t.Topic)
 		for _, p := range t.Partitions {
 			allowed[coordinator.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = may
 		}

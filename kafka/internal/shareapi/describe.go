@@ -21,7 +21,8 @@ import (
 // assignor is Kafka's name for its only assignor of share groups.
 const assignor = "simple"
 
-// ShareGroupDescribe returns the members of share groups.
+// ShareGroupDescribe returns the members of share groups. It omits those of a group that consumes a topic which
+// the user may not.
 func (h *Handler) ShareGroupDescribe(ctx context.Context, r *kmsg.ShareGroupDescribeRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, protocol.RequestTimeout)
 	defer cancel()
@@ -64,6 +65,13 @@ func (h *Handler) describeMembers(ctx context.Context, out *kmsg.ShareGroupDescr
 	}
 	out.GroupState, out.Assignor = d.state, assignor
 	out.GroupEpoch, out.AssignmentEpoch = sharegroup.Epoch, sharegroup.Epoch
+	var topics []string
+	for _, m := range d.stored.Members {
+		topics = append(topics, m.Topics...)
+	}
+	if !h.user.MaySeeMembers(topics, adminActions()...) {
+		return nil
+	}
 	for _, m := range d.stored.Members {
 		member := kmsg.ShareGroupDescribeResponseGroupMember{
 			MemberID: m.ID, RackID: protocol.OrNull(m.Rack), MemberEpoch: sharegroup.Epoch,

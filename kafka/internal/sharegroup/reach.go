@@ -22,15 +22,6 @@ import (
 
 func effectiveConfigs() []string { return []string{offsetReset, deliveryLimit, lockDuration} }
 
-// covers reports whether a reach has a topic. As in a grant, a prefix matches the topic's real name.
-func covers(r group.Reach, topic string) bool {
-	stored := control.StoredName(topic)
-	return slices.ContainsFunc(r, func(pattern string) bool {
-		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		return pattern == stored || isPrefix && strings.HasPrefix(topic, prefix)
-	})
-}
-
 // beyond returns the patterns of r that may match a topic outside limit.
 func beyond(r, limit group.Reach) group.Reach {
 	return slices.DeleteFunc(slices.Clone(r), func(inner string) bool {
@@ -45,7 +36,7 @@ func beyond(r, limit group.Reach) group.Reach {
 // CheckTopic refuses a topic to which the group's configs must not apply.
 func CheckTopic(s *group.Share, topic string) *errcode.Error {
 	for _, name := range effectiveConfigs() {
-		if _, isSet := s.Configs[name]; isSet && !covers(s.Reach[name], topic) {
+		if _, isSet := s.Configs[name]; isSet && !s.Reach[name].Covers(topic) {
 			return errcode.New(errcode.GroupAuthorizationFailed,
 				"the share group's config %s was set by an API key without a grant on %s: check its value and set it again, or use another group", name, topic)
 		}

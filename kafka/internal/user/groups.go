@@ -32,10 +32,26 @@ func (u *User) Reach(actions ...token.Action) group.Reach {
 	return slices.Compact(all)
 }
 
-// MayUseOffsets reports whether the user may read and change a group's offsets in a topic.
+// MayUseOffsets reports whether the user may read and commit a group's offsets in a topic.
 func (u *User) MayUseOffsets(topicName string) bool {
 	name, claims := u.FullName(topicName), u.claimsFor(topicName)
 	return claims.AllowsKey(token.Subscribe, name, nil) || claims.Allows(token.Manage, name)
+}
+
+// MayDeleteOffsets reports whether the user may delete a group's offsets in a topic. Grants name no groups,
+// so subscribe is not enough: the group may be another application's.
+func (u *User) MayDeleteOffsets(topicName string) bool {
+	return u.claimsFor(topicName).Allows(token.Manage, u.FullName(topicName))
+}
+
+// MaySeeMembers reports whether the user has one of the actions on each topic that a group's members read.
+// If no topics are known, the user needs that on the whole namespace.
+func (u *User) MaySeeMembers(topics []string, actions ...token.Action) bool {
+	reach := u.Reach(actions...)
+	if len(topics) == 0 {
+		return slices.Contains(reach, "*")
+	}
+	return !slices.ContainsFunc(topics, func(topic string) bool { return !reach.Covers(topic) })
 }
 
 // GroupName checks a group's name, and that the user has one of the actions.

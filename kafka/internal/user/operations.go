@@ -57,9 +57,12 @@ func (u *User) ClusterOperations() int32 {
 // GroupOperations returns the ACL operations that the user has on every group, as a bit set. The user
 // must be allowed to describe groups.
 func (u *User) GroupOperations() int32 {
-	operations := operationBits(kmsg.ACLOperationDescribe, kmsg.ACLOperationDelete)
+	operations := operationBits(kmsg.ACLOperationDescribe)
 	if u.MayUseGroups(token.Subscribe) {
 		operations |= operationBits(kmsg.ACLOperationRead)
+	}
+	if u.MayUseGroups(token.Manage) {
+		operations |= operationBits(kmsg.ACLOperationDelete)
 	}
 	return operations
 }
