@@ -170,7 +170,7 @@ func TestChartCluster(t *testing.T) {
 	isolated(t, func(l *lab) {
 		password := rand.Text()
 		must(output(exec.Command(binary(t), "cert", "--dir", l.dir+"/margay-ca")))
-		write(l.dir+"/margay-postgres/url", "postgres://margay:"+password+"@db/margay", 0o600)
+		write(l.dir+"/margay-postgres/url", "postgres://margay:"+password+"@db/margay?sslmode=disable", 0o600)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM([]byte(read(l.dir + "/margay-ca/ca.crt")))
 

@@ -168,7 +168,7 @@ func testUpgrade(in *installation, l *lab) {
 
 	in.must(needContainers(in.T) + " cert --dir " + in.dir + "/ca")
 	in.kubectl("create secret generic margay-ca --from-file=" + in.dir + "/ca")
-	in.kubectl("create secret generic margay-postgres --from-literal=url=postgres://margay:secret@" + db.ip + "/margay")
+	in.kubectl("create secret generic margay-postgres --from-literal=url=postgres://margay:secret@" + db.ip + "/margay?sslmode=disable")
 	in.helm("install margay " + releasedTree() + "/deploy/helm/margay --set image=" + releasedImage.name() + smallNode)
 	in.awaitHealthy("margay-broker", 3)
 	in.step("the release is running")

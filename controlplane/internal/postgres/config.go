@@ -5,13 +5,13 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
+
+	"margay.dev/controlplane/pgconfig"
 )
 
 // Source says where the connection string comes from. It is read for each new connection, together
@@ -37,11 +37,10 @@ func (s Source) config() (*pgx.ConnConfig, error) {
 			return nil, fmt.Errorf("read the Postgres URL: %s is empty", s.File)
 		}
 	}
-	pool, err := pgxpool.ParseConfig(url) // accepts and removes the pool_ parameters
+	c, err := pgconfig.Parse(url)
 	if err != nil {
 		return nil, err
 	}
-	c := pool.ConnConfig
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec // a prepared statement would need a session
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = queryTimeout
@@ -62,27 +61,13 @@ func (s Source) Check() error {
 // checking its identity.
 func (s Source) Unverified() bool {
 	c, err := s.config()
-	if err != nil {
-		return false
-	}
-	for _, to := range targets(c) {
-		local := to.Host == "localhost" || strings.HasPrefix(to.Host, "/") || net.ParseIP(to.Host).IsLoopback()
-		if !local && (to.TLSConfig == nil || to.TLSConfig.InsecureSkipVerify) {
-			return true
-		}
-	}
-	return false
-}
-
-// targets lists each host once for each TLS setting that sslmode allows.
-func targets(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
-	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
+	return err == nil && pgconfig.Unverified(c)
 }
 
 // splitHosts returns one configuration for each host. A standby is refused by default, so that the
 // host's next address is tried. If there are several hosts, so is any other read-only server.
 func splitHosts(c *pgx.ConnConfig) (hosts []*pgx.ConnConfig) {
-	all := targets(c)
+	all := pgconfig.Targets(c)
 	for first := 0; first < len(all); {
 		end := first + 1
 		for end < len(all) && all[end].Host == all[first].Host && all[end].Port == all[first].Port {
@@ -108,7 +93,7 @@ func withTargets(c *pgx.ConnConfig, first, end int) *pgx.ConnConfig {
 	h := c.Copy()
 	// The targets must be the copy's own, because pgx finds the client certificate by the address
 	// of a tls.Config.
-	own := targets(h)[first:end]
+	own := pgconfig.Targets(h)[first:end]
 	h.Host, h.Port, h.TLSConfig = own[0].Host, own[0].Port, own[0].TLSConfig
 	h.Fallbacks = own[1:]
 	return h

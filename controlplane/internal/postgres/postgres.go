@@ -10,7 +10,6 @@ package postgres
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,6 +22,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/controlplane/pgconfig"
 )
 
 const (
@@ -101,19 +101,13 @@ func sqlState(err error) string {
 }
 
 func withRemedy(err error) error {
-	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fmt.Errorf("%w: use a name that the server's certificate lists, or set sslmode=verify-ca and give its CA as sslrootcert", err)
-	}
-	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w: give the server's CA as sslrootcert", err)
-	}
 	switch sqlState(err) {
 	case "42P01":
 		return fmt.Errorf("%w: restore a dump, or restart the control plane to rebuild the catalog from the brokers", err)
 	case "42501":
 		return fmt.Errorf("%w: make the user the owner of the database or schema, and of the margay tables", err)
 	}
-	return err
+	return pgconfig.WithRemedy(err)
 }
 
 // unavailable reports a failure that changed nothing.

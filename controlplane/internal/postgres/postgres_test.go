@@ -189,7 +189,9 @@ func testNewerSchema(t *testing.T, url string) {
 }
 
 func TestUnverified(t *testing.T) {
+	t.Setenv("PGSSLMODE", "")
 	for url, want := range map[string]bool{
+		"postgres://db.example.com/db":                     false,
 		"postgres://127.0.0.1/db?sslmode=disable":          false,
 		"postgres://db.example.com/db?sslmode=require":     true,
 		"postgres://db.example.com/db?sslmode=verify-full": false,

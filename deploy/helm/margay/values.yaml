@@ -12,7 +12,9 @@ joinSecret: "" # if empty, the chart generates one
 
 # For the separate mode. docs/guide/deploy.md shows how to create these two.
 caSecret: margay-ca # ca.crt, ca.key and controlplane.secret, from `margay cert`
-postgresSecret: margay-postgres # url; all of its keys are also files in /etc/margay/postgres
+# The key url. Without an sslmode, Postgres needs a certificate that verifies. All of the secret's keys are
+# also files in /etc/margay/postgres, such as a CA for sslrootcert.
+postgresSecret: margay-postgres
 
 clusterDomain: cluster.local
 

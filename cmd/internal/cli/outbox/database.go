@@ -12,8 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
+
+	"margay.dev/controlplane/pgconfig"
 )
 
 // connectTimeout is the default time for each host. It leaves the relay time to try the next ones.
@@ -40,11 +41,10 @@ func (d database) config() (_ *pgx.ConnConfig, searchPath string, _ error) {
 	if url == "" { // it would select the local default server
 		return nil, "", fmt.Errorf("read the Postgres URL: %s is empty", d.file)
 	}
-	pool, err := pgxpool.ParseConfig(url) // accepts and removes the pool_ parameters of an application's URL
+	c, err := pgconfig.Parse(url)
 	if err != nil {
 		return nil, "", err
 	}
-	c := pool.ConnConfig
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec // a prepared statement would need a session
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = connectTimeout
@@ -66,7 +66,8 @@ func (d database) Connect(ctx context.Context) (driver.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return stdlib.GetConnector(*c).Connect(ctx)
+	conn, err := stdlib.GetConnector(*c).Connect(ctx)
+	return conn, pgconfig.WithRemedy(err)
 }
 
 // Driver returns pgx's driver.
