@@ -32,6 +32,11 @@ func (s *Server) export(ctx context.Context) (control.CatalogExport, error) {
 // ExportedLogs checks that this release can read an export, and returns its logs in order of id.
 func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) { return store.ExportedLogs(e) }
 
+// ExportedScrapers returns the metrics keys of an export, as [control.Access.IsScraper] needs them.
+func ExportedScrapers(e *control.CatalogExport) (*control.Access, error) {
+	return store.ExportedScrapers(e)
+}
+
 // RestoreConfig describes a backup and the brokers to restore it to.
 type RestoreConfig struct {
 	Backup  string // unique id of the backup

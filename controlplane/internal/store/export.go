@@ -65,9 +65,8 @@ func (s *Store) loadAll(ctx context.Context) ([]Row, error) {
 	return rows, err
 }
 
-// ExportedLogs checks that this release can read every row of an export, and returns the logs that
-// are not deleted, in order of id.
-func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
+// exportedState decodes every row of an export.
+func exportedState(e *control.CatalogExport) (*State, error) {
 	var rows []Row
 	for _, r := range e.Rows {
 		if !exported(r.Kind, r.Key) {
@@ -81,7 +80,26 @@ func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
 		return nil, err
 	}
 	apply()
+	return st, nil
+}
+
+// ExportedLogs checks that this release can read every row of an export, and returns the logs that
+// are not deleted, in order of id.
+func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
+	st, err := exportedState(e)
+	if err != nil {
+		return nil, err
+	}
 	return slices.DeleteFunc(st.Since(0).Logs, func(l control.Log) bool { return l.Deleted }), nil
+}
+
+// ExportedScrapers returns the metrics keys of an export, as [control.Access.IsScraper] needs them.
+func ExportedScrapers(e *control.CatalogExport) (*control.Access, error) {
+	st, err := exportedState(e)
+	if err != nil {
+		return nil, err
+	}
+	return &control.Access{Scrapers: st.scrapers}, nil
 }
 
 // WithoutTrust returns a copy of an export that lacks everything by which a caller or a server could

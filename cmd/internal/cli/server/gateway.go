@@ -125,15 +125,15 @@ func trustedProxiesFlag(flags *pflag.FlagSet, p *httpserver.Proxies) {
 // check validates the flags and completes f.cfg.
 func (f *gatewayFlags) check(a *app) (err error) {
 	host, _, err := net.SplitHostPort(f.listen)
-	switch {
-	case err != nil:
+	if err != nil {
 		return errors.New("--listen: want HOST:PORT")
+	}
+	if err := checkTLSFlags(host, f.certFile, f.keyFile, f.plain); err != nil {
+		return err
+	}
+	switch {
 	case min(f.cfg.MaxClients, f.cfg.MaxReaders) < 1 || max(f.cfg.MaxClients, f.cfg.MaxReaders) > 1e6:
 		return errors.New("--max-clients and --max-readers: want 1 to 1000000")
-	case (f.certFile == "") != (f.keyFile == "") || f.plain && f.certFile != "":
-		return errors.New("give --tls-cert and --tls-key together, and without --plain-http")
-	case f.certFile == "" && !f.plain && host != "localhost" && !net.ParseIP(host).IsLoopback():
-		return errors.New("an address other than loopback needs --tls-cert and --tls-key, or --plain-http")
 	case (len(f.cfg.Brokers) == 0) != (len(f.cfg.ControlPlanes) == 0):
 		return errors.New("give --brokers and --controlplane together")
 	case f.builtinRegistry && (f.registry.URL == "" || f.registry.CAFile != ""):
@@ -192,19 +192,14 @@ func (f *gatewayFlags) loadCertificate() error {
 	if f.certFile == "" {
 		return nil
 	}
-	chain, chainErr := identity.ReadPEM(f.certFile)
-	key, keyErr := identity.ReadPEM(f.keyFile)
-	if err := errors.Join(chainErr, keyErr); err != nil {
-		return err
-	}
-	cert, err := tls.X509KeyPair(chain, key)
+	cert, err := readCertificate(f.certFile, f.keyFile)
 	if err != nil {
-		return fmt.Errorf("--tls-cert and --tls-key: %w", err)
+		return err
 	}
 	if f.certificate.Load() != nil && (time.Now().After(cert.Leaf.NotAfter) || time.Now().Before(cert.Leaf.NotBefore)) {
 		return fmt.Errorf("--tls-cert is valid only from %v to %v", cert.Leaf.NotBefore, cert.Leaf.NotAfter)
 	}
-	f.certificate.Store(&cert)
+	f.certificate.Store(cert)
 	return nil
 }
 

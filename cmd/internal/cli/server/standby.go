@@ -5,10 +5,12 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -33,6 +35,30 @@ type standbyFlags struct {
 	standby.Options
 	dir, metrics  string
 	level, format string
+
+	certFile, keyFile string // for the port of the metrics
+	plain             bool
+}
+
+// metricsTLS applies the gateway's rule to the port of the metrics. It returns nil for plain HTTP.
+func (f *standbyFlags) metricsTLS() (*tls.Config, error) {
+	if f.metrics == "" {
+		return nil, nil
+	}
+	host, _, err := net.SplitHostPort(f.metrics)
+	if err != nil {
+		return nil, errors.New("--metrics: want HOST:PORT")
+	}
+	if err := checkTLSFlags(host, f.certFile, f.keyFile, f.plain); err != nil {
+		return nil, fmt.Errorf("--metrics: %w", err)
+	}
+	if f.certFile == "" {
+		return nil, nil
+	}
+	// Scrapers connect rarely, so each handshake reads the files. A renewal then needs no signal.
+	load := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return readCertificate(f.certFile, f.keyFile) }
+	_, err = load(nil)
+	return &tls.Config{MinVersion: tls.VersionTLS13, GetCertificate: load}, err
 }
 
 func (a *app) standbyCommand() *cobra.Command {
@@ -46,7 +72,7 @@ Of a memory log it has only the settings. After a stop or a crash, the standby r
 
 The key needs the grant backup. Keep the directory as secret as a backup. The first standby raises the
 primary's format version to 7, which closes the way back to release 0.9.`,
-		Example: "  margay standby --context primary.yaml --data standby\n  margay standby --context primary.yaml --data standby --name site-b --metrics :7425",
+		Example: "  margay standby --context primary.yaml --data standby\n  margay standby --context primary.yaml --data standby --name site-b --metrics 127.0.0.1:7425",
 		Args:    cobra.NoArgs,
 		// It acts by itself, although it has subcommands.
 		Annotations: command.Writes(),
@@ -56,7 +82,10 @@ primary's format version to 7, which closes the way back to release 0.9.`,
 	flags.StringVar(&f.dir, "data", "", "the standby's directory; new or empty at the first start")
 	flags.StringVar(&f.Name, "name", "", "name in the primary's status (default: this host's)")
 	flags.Var((*command.Duration)(&f.KeepDeleted), "keep-deleted", "time for which the files of a deleted log are kept")
-	flags.StringVar(&f.metrics, "metrics", "", "HOST:PORT on which to serve /metrics, without TLS or authentication")
+	flags.StringVar(&f.metrics, "metrics", "", "HOST:PORT on which to serve /metrics to the primary's metrics keys")
+	flags.StringVar(&f.certFile, "tls-cert", "", "PEM file with the certificate chain of --metrics")
+	flags.StringVar(&f.keyFile, "tls-key", "", "PEM file with the private key of --tls-cert")
+	flags.BoolVar(&f.plain, "plain-http", false, "serve --metrics without TLS on any address")
 	flags.StringVar(&f.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.format, "log-format", "text", "text or json")
 	command.FromEnvironment(flags, "log-level", "log-format")
@@ -90,6 +119,10 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	if f.Logger, err = a.serverLogger(new(slog.LevelVar), f.level, f.format); err != nil {
 		return exit.Misuse("%w", err)
 	}
+	secure, err := f.metricsTLS()
+	if err != nil {
+		return exit.Misuse("%w", err)
+	}
 	t, err := a.primaryOf(f.dir)
 	if err != nil {
 		return err
@@ -98,7 +131,7 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	t.OnCA = f.Trust.Learn
 	return a.conn.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
 		if f.metrics != "" {
-			stop, err := standby.ServeMetrics(ctx, f.metrics, disk.OS(), f.dir, node.NewRegistry(a.process.Build().Version), f.Logger)
+			stop, err := standby.ServeMetrics(ctx, f.metrics, secure, disk.OS(), f.dir, node.NewRegistry(a.process.Build().Version), f.Logger)
 			if err != nil {
 				return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --metrics"}
 			}
