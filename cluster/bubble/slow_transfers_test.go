@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -135,7 +136,7 @@ func TestRESTResponseTimesOutOnlyIfItStalls(t *testing.T) {
 		}
 		list := func(pause time.Duration) error {
 			c := must(control.NewClient(control.ClientConfig{
-				Address: n.Context().HTTP, APIKey: n.Context().APIKey, AllowPlain: true, Timeout: 55 * time.Second,
+				Address: strings.Replace(n.Context().HTTP, "https", "http", 1), APIKey: n.Context().APIKey, AllowPlain: true, Timeout: 55 * time.Second,
 				Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 					conn, err := b.Network.Dial(ctx, network, address)
 					return slowReads{conn, pause}, err

@@ -56,7 +56,7 @@ func TestStatusReportsWhatALostCatalogCost(t *testing.T) {
 	run("cluster wipe cp1")
 	for _, line := range []string{"status", "stream list", "pub s x --timeout 1s"} {
 		r := h.run("", strings.Fields(line)...)
-		if r.code != 3 || strings.Contains(r.err, "margay serve") || !strings.Contains(r.err, "margay controlplane") {
+		if r.code != 3 || !strings.Contains(r.err, "margay controlplane") {
 			t.Errorf("%s without the control plane: %+v", line, r)
 		}
 	}
@@ -136,7 +136,8 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 		code         int
 		want, refuse string
 	}{
-		{status + stopped.URL, 3, "margay serve", "margay controlplane"},
+		{status + stopped.URL, 3, "margay serve", "joined node"},
+		{status + stopped.URL + "," + stopped.URL, 3, "joined node", "margay serve"},
 		{status + waiting.URL, 3, "waiting for its database", "cannot reach"},
 		{"node invite --token t --address " + waiting.URL, 3, "waiting for its database", "no request was made"},
 		{status + frozen.URL + " --timeout 200ms", 3, "--timeout", "producer"},

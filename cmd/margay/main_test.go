@@ -222,7 +222,7 @@ func (h *home) serve() *process {
 	h.t.Helper()
 	listen, http := "127.0.0.1:0", "127.0.0.1:0"
 	if c, err := control.LoadContext(h.path(".local/share/margay/context.yaml")); err == nil {
-		listen, http = c.Addresses[0], strings.TrimPrefix(c.HTTP, "http://")
+		listen, http = c.Addresses[0], strings.TrimPrefix(c.HTTP, "https://")
 	}
 	p := h.start("serve", "--listen", listen, "--http", http)
 	p.await(p.out, "margay serves at")

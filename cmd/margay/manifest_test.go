@@ -72,6 +72,7 @@ func TestExportIsCompleteOrPrintsNothing(t *testing.T) {
 	node := h.localContext()
 	target, err := url.Parse(node.HTTP)
 	h.must(err)
+	target.Scheme = "http" // the proxy lacks the CA
 	forward := httputil.NewSingleHostReverseProxy(target)
 	var failures atomic.Int64 // listings of b's groups that are still to fail
 	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

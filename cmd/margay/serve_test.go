@@ -33,7 +33,7 @@ func TestServeOnAFreshDirectory(t *testing.T) {
 		t.Errorf("contexts %v and %v", c, local)
 	}
 	said := node.out.String()
-	for _, want := range []string{"margay://" + c.Addresses[0], c.HTTP, h.path(".config/margay/contexts/local.yaml")} {
+	for _, want := range []string{"margay://" + c.Addresses[0], strings.Replace(c.HTTP, "https", "http", 1), h.path(".config/margay/contexts/local.yaml")} {
 		if !strings.Contains(said, want) {
 			t.Errorf("the output lacks %s:\n%s", want, said)
 		}
@@ -153,7 +153,7 @@ func TestServeRefuses(t *testing.T) {
 	}{
 		{"--listen 127.0.0.1:0 --http 127.0.0.1:0", "stop the process", 4},
 		{"--data other --http 127.0.0.1:0 --listen " + c.Addresses[0], "--listen", 4},
-		{"--data other --listen 127.0.0.1:0 --http " + strings.TrimPrefix(c.HTTP, "http://"), "--http", 4},
+		{"--data other --listen 127.0.0.1:0 --http " + strings.TrimPrefix(c.HTTP, "https://"), "--http", 4},
 		{"--data " + file, "--data", 4},
 		{"--listen nonsense", "--listen", 2},
 		{"--http 1:2:3", "--http", 2},

@@ -105,8 +105,11 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	return n.api.DeleteStream(ctx, n.context.Tenant, n.context.Namespace, name, 0)
 }
 
+// plainURL returns the URL at which a single node on loopback serves a client without its CA.
+func (n *Node) plainURL() string { return strings.Replace(n.context.HTTP, "https://", "http://", 1) }
+
 // Held returns the node's live heap and stacks after a collection, in bytes.
-func (n *Node) Held(ctx context.Context) (int64, error) { return n.HeldAt(ctx, n.context.HTTP) }
+func (n *Node) Held(ctx context.Context) (int64, error) { return n.HeldAt(ctx, n.plainURL()) }
 
 // HeldAt is like [Node.Held], for the broker of a cluster that has the given base URL.
 func (n *Node) HeldAt(ctx context.Context, base string) (int64, error) {
@@ -124,7 +127,7 @@ func (n *Node) HeldAt(ctx context.Context, base string) (int64, error) {
 
 // Metrics returns the samples of the node's metrics page, by name with labels.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
-	return n.MetricsAt(ctx, n.context.HTTP)
+	return n.MetricsAt(ctx, n.plainURL())
 }
 
 // MetricsAt is like [Node.Metrics], for the broker of a cluster that has the given base URL.

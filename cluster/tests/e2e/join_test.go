@@ -274,7 +274,7 @@ func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
 	a := newMember(t, "a")
 	a.Start()
 	invitation(a)
-	await.True(t, "the member's context", func() bool { return strings.Contains(a.Context().HTTP, "https://") })
+	await.True(t, "the member's context", func() bool { return !strings.HasSuffix(a.Context().HTTP, strings.TrimPrefix(a.HTTP(), "http")) })
 	if urls := a.Context().HTTP; strings.Contains(urls, "http://") {
 		t.Errorf("the node's context lists %s", urls)
 	}

@@ -47,7 +47,7 @@ func (s schemaShell) expect(code int, stdin, command string, texts ...string) st
 // external returns the node's registry as that of another program, with a login.
 func (s schemaShell) external() string {
 	c := s.Context()
-	return strings.Replace(c.SchemaRegistry.URL, "://", "://"+url.UserPassword("default/default", c.APIKey).String()+"@", 1)
+	return strings.Replace(c.SchemaRegistry.URL, "https://", "http://"+url.UserPassword("default/default", c.APIKey).String()+"@", 1)
 }
 
 func savedOnWindows(text string) string {
@@ -110,7 +110,7 @@ func TestCommandsEncodeAndDecodeRecords(t *testing.T) {
 	}
 
 	s.expect(0, "", "sub s --end --decode --registry "+s.external(), ink)
-	s.expect(0, "", "sub s --end --decode --registry "+s.Context().SchemaRegistry.URL, "refuses the login")
+	s.expect(0, "", "sub s --end --decode --registry "+strings.Replace(s.Context().SchemaRegistry.URL, "https", "http", 1), "refuses the login")
 }
 
 func TestSchemaCommands(t *testing.T) {

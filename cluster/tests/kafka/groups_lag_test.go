@@ -73,6 +73,7 @@ func TestHintAtKafkaGroupsWithASlowListing(t *testing.T) {
 	expectCode(t, "commit", s.group("billing").commit("t", 0, 0), nil)
 	target, err := url.Parse(s.context.HTTP)
 	must(t, err)
+	target.Scheme = "http" // the proxy lacks the CA
 	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		if r.In.URL.Query().Has("log") {
 			time.Sleep(2500 * time.Millisecond)

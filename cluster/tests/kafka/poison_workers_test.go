@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -85,7 +86,7 @@ func (w *poisonWorker) receive(ctx context.Context) error {
 		return err
 	}
 	post := func(path string, response any) error {
-		url := node.HTTP + "/v1/tenants/default/namespaces/default/queues/" + w.queue + "/groups/g" + path
+		url := strings.Replace(node.HTTP, "https", "http", 1) + "/v1/tenants/default/namespaces/default/queues/" + w.queue + "/groups/g" + path
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
 		if err != nil {
 			return err

@@ -222,7 +222,7 @@ func reachHTTPConnections(limit int) func(*world) (error, error) {
 }
 
 func reachFailedLogins(w *world) (refused, resumed error) {
-	api, err := control.NewClient(control.ClientConfig{Address: w.n.Context().HTTP, APIKey: "mgk_wrong", Dial: w.b.Network.Dial})
+	api, err := control.NewClient(control.ClientConfig{Address: w.n.Context().HTTP, CA: []byte(w.n.Context().CA), APIKey: "mgk_wrong", Dial: w.b.Network.Dial})
 	w.must(err)
 	defer api.Close()
 	for i := range 20 {

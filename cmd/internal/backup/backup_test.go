@@ -39,6 +39,7 @@ func take(t *testing.T, meanwhile func(*admin.Client) error) *Backup {
 		}
 	}
 	node, _ := url.Parse(cc.HTTP)
+	node.Scheme = "http" // the proxy lacks the CA
 	proxy := httputil.NewSingleHostReverseProxy(node)
 	once := sync.OnceValue(func() error { return meanwhile(api) })
 	proxy.ModifyResponse = func(r *http.Response) error {

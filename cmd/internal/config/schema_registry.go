@@ -10,7 +10,7 @@ import (
 // SchemaRegistry holds the settings of the schema registry.
 type SchemaRegistry struct {
 	Enabled   bool     `yaml:"enabled" flag:"schema-registry" default:"false" doc:"Serve a schema registry with Confluent's REST API. Its first start permanently raises the format version to 8"`
-	Listen    Address  `yaml:"listen" unset:"port 8081 on the host of listen; 127.0.0.1:8081 with kafka.dev" doc:"TCP address of the registry, which also turns it on. Plain HTTP on a loopback address, TLS on any other"`
+	Listen    Address  `yaml:"listen" unset:"port 8081 on the host of listen; 127.0.0.1:8081 with kafka.dev" doc:"TCP address of the registry, which also turns it on. It serves TLS, and on a loopback address also plain HTTP"`
 	Advertise Endpoint `yaml:"advertise" unset:"host of advertise" doc:"HOST or HOST:PORT in the registry's URL; the certificate must cover the host"`
 	Plaintext bool     `yaml:"plaintext" default:"false" doc:"Serve the registry without TLS on any address, which exposes API keys to the network. kafka.dev with kafka.plaintext implies it"`
 }

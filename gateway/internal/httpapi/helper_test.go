@@ -187,7 +187,7 @@ func start(t *testing.T, cfg Config) *fixture {
 	}
 	cc := f.node.Context()
 	f.caller = caller{t: t, credential: cc.APIKey}
-	f.caller, f.control = f.callerAt(cc.HTTP), f.node.Control()
+	f.caller, f.control = f.callerAt(f.node.HTTP()), f.node.Control()
 	for _, preset := range []string{"stream", "cache", "queue"} {
 		f.create(preset)
 	}

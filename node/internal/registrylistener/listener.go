@@ -142,7 +142,7 @@ func (l *listener) Serve(ctx context.Context) (err error) {
 	limit := n.Config.Broker.Limits.WithDefaults().Connections
 	socket := netutil.LimitListener(l.socket, min(limit, cmp.Or(l.sockets, limit)))
 	if l.plain {
-		err = s.Serve(socket)
+		err = web.ServeOptionalTLS(s, socket, n.ServerTLS())
 	} else {
 		s.TLSConfig = n.ServerTLS()
 		err = s.ServeTLS(socket, "", "")
@@ -153,7 +153,14 @@ func (l *listener) Serve(ctx context.Context) (err error) {
 	return fmt.Errorf("serve the schema registry: %w", err)
 }
 
-func (l *listener) Describe(info *server.Info) { info.SchemaRegistry = l.url(l.address) }
+func (l *listener) Describe(info *server.Info) {
+	info.SchemaRegistry = l.url(l.address)
+	listed := info.SchemaRegistry
+	if l.plain && !l.cfg.Plaintext { // on loopback
+		listed = l.node.ContextURL(l.address)
+	}
+	info.Context.SchemaRegistry = &control.SchemaRegistry{URL: listed, Builtin: true}
+}
 
 // DescribeBackend implements [server.BackendListener].
 func (l *listener) DescribeBackend(b *frontend.Backend) {

@@ -117,7 +117,7 @@ func (n *Node) addresses() []string {
 	return at
 }
 
-// PlainHTTP reports whether the HTTP port has no TLS, which is so only on a loopback address.
+// PlainHTTP reports whether the HTTP port also serves without TLS, which is so only on a loopback address.
 func (n *Node) PlainHTTP() bool {
 	a, ok := n.http.Addr().(*net.TCPAddr)
 	return ok && a.IP.IsLoopback()
@@ -133,6 +133,16 @@ func (n *Node) URL() string {
 		host = "" // the listener's own
 	}
 	return "https://" + hostport.Advertised(host, n.http.Addr().String(), "")
+}
+
+// ContextURL returns the URL that a context lists for one of the node's loopback ports. It has TLS, so that
+// clients verify the node before they send a key. An operator's certificate need not cover loopback, so with
+// one the URL stays plain.
+func (n *Node) ContextURL(address string) string {
+	if n.OperatorCert != nil {
+		return "http://" + address
+	}
+	return "https://" + address
 }
 
 // LocalURL returns the base URL of the node's HTTP port, as reachable from this process.

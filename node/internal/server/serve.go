@@ -27,6 +27,9 @@ const (
 // brokerRuns, once the broker has stopped; and audits, once its last audit entries have been forwarded.
 func (n *Node) serve(ctx context.Context) error {
 	routes := web.Routes(n.Guard, n.Readyz, prometheus.Gatherers{n.Registry, n.LogRegistry}, n.Frontend.Handler)
+	if n.PlainHTTP() {
+		routes = web.ReportPlainURL(routes, n.URL())
+	}
 	httpServer := web.NewServer(routes, n.Config.Logger)
 	if n.Config.Broker.MemoryLimit > 0 {
 		web.LimitKeepAlive(httpServer, n.Broker.HoldSocket)
@@ -97,7 +100,7 @@ func (n *Node) Announced() <-chan struct{} { return n.announced }
 func (n *Node) serveHTTP(s *http.Server) error {
 	var err error
 	if n.PlainHTTP() {
-		err = s.Serve(n.http)
+		err = web.ServeOptionalTLS(s, n.http, n.ServerTLS())
 	} else {
 		s.TLSConfig = n.ServerTLS()
 		err = s.ServeTLS(n.http, "", "")

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -217,6 +218,9 @@ func (s *Role) makeContext(ctx context.Context) (err error) {
 		CA:        string(s.control.CA()),
 		Tenant:    control.DefaultTenant,
 		Namespace: control.DefaultNamespace,
+	}
+	if address, plain := strings.CutPrefix(n.URL(), "http://"); plain {
+		s.context.HTTP = n.ContextURL(address)
 	}
 	if n.OperatorCert != nil {
 		s.context.CA = string(n.OperatorCert.CA)

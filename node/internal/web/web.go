@@ -49,6 +49,16 @@ func Routes(g *Guard, readyz http.HandlerFunc, gatherer prometheus.Gatherer, api
 	return keepKeyPaths(mux, api)
 }
 
+// ReportPlainURL adds [control.LocalHeader] to the responses of /livez. A browser needs no certificate at url.
+func ReportPlainURL(next http.Handler, url string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/livez" {
+			w.Header().Set(control.LocalHeader, url)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // keepKeyPaths sends requests for cache keys past mux, which would redirect those that contain "//"
 // or "/../" to other keys.
 func keepKeyPaths(mux, api http.Handler) http.Handler {

@@ -55,7 +55,8 @@ def test_arguments_override_environment_overrides_context(
     with pytest.raises(ConfigError, match="no gateway"):
         margay.connect()
     monkeypatch.setenv("HOME", str(server.home))
-    assert resolve({}).urls == resolve({"context": "local"}).urls == [server.url]
+    verified = server.url.replace("http://", "https://")
+    assert resolve({}).urls == resolve({"context": "local"}).urls == [verified]
     (tmp_path / "c").write_text(CONTEXT)
     monkeypatch.setenv("MARGAY_CONTEXT", str(tmp_path / "c"))
     monkeypatch.setenv("MARGAY_ADDRESS", "margay://b:7420,https://gateway.example/")

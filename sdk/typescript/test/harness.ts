@@ -94,8 +94,10 @@ export class Server {
     rmSync(this.home, { recursive: true });
   }
 
-  connect = (options: ConnectOptions = {}) =>
-    connect({ context: this.context, onWarning: () => {}, ...options });
+  connect = (options: ConnectOptions = {}) => {
+    const plain = options.fetch && { url: this.url }; // a test's own fetch lacks the context's CA
+    return connect({ context: this.context, onWarning: () => {}, ...plain, ...options });
+  };
 
   async run(...args: string[]): Promise<string> {
     const all = ["--timeout", "60s", ...args];

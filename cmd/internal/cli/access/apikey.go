@@ -41,7 +41,8 @@ func (a *app) keyCommand() *cobra.Command {
 holds the key of this name, the command succeeds and changes nothing, not even the key's grants or logins.`
 	create.Example = command.Examples("key create",
 		"shop --tenant acme --grant 'publish:prod/orders' --context-out shop.yaml",
-		"acme/sensor-1 --role device --expires-in 90d", "prometheus --grant metrics --expires-in 0")
+		"acme/sensor-1 --role device --expires-in 90d --key-out sensor-1.key",
+		"prometheus --grant metrics --expires-in 0 --key-out prometheus.key")
 	var spec control.APIKeySpec
 	var life control.Duration
 	grantFlag(create, &spec.Grants)
@@ -99,8 +100,9 @@ func (a *app) createKey(ctx context.Context, c connect.Call, spec control.APIKey
 	saved.Name, saved.APIKey = c.Name, key.Secret
 	saved.Tenant, saved.Namespace = defaultScope(ctx, c, key)
 	saved.SchemaRegistry = registries.WithoutLogin(saved.SchemaRegistry) // the key's holder must not get the operator's password
-	if contextFile != "" && strings.HasPrefix(saved.HTTP, "http://") && slices.ContainsFunc(connect.WithSchemes(saved.Addresses), connect.IsRemoteURL) {
-		a.Advise("warning: use this context only on this machine: it sends the key to %s, whatever listens there. "+
+	onlyLocal := !slices.ContainsFunc(connect.SplitURLs(saved.HTTP), connect.IsRemoteURL)
+	if contextFile != "" && onlyLocal && slices.ContainsFunc(connect.WithSchemes(saved.Addresses), connect.IsRemoteURL) {
+		a.Advise("warning: use this context only on this machine: its control plane is at %s. "+
 			"For other machines, restart the node with --http 0.0.0.0:PORT.", saved.HTTP)
 	}
 	if r := saved.SchemaRegistry; contextFile != "" && r != nil && r.Builtin && len(saved.Addresses) > 1 && !strings.Contains(r.URL, ",") {

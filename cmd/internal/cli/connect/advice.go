@@ -29,11 +29,11 @@ func Reached(err error, urls string) error {
 	return &exit.Error{Err: err, Do: "try again; if it lasts, see `margay status` and the servers' logs"}
 }
 
-// controlPlaneAdvice returns the remedy for a control plane that does not respond. Only a single
-// node on this machine serves plain HTTP. For any other, `margay serve` would start an empty node.
+// controlPlaneAdvice returns the remedy for a control plane that does not respond. It names `margay serve` only
+// for one URL on this machine. For any other, that would start an empty node.
 func controlPlaneAdvice(urls string) string {
-	if strings.HasPrefix(urls, "http://") && !strings.Contains(urls, ",") {
-		return "check that a node is running there (start one with `margay serve`)" + orAnother
+	if !strings.Contains(urls, ",") && !IsRemoteURL(urls) {
+		return "check that a node (`margay serve`) or `margay controlplane` is running there" + orAnother
 	}
 	return "check that the control plane is running (a joined node, or `margay controlplane`) and can be reached from here" + orAnother
 }

@@ -70,9 +70,9 @@ key. It writes its address and credentials to DATA/context.yaml and to
 $XDG_CONFIG_HOME/margay/contexts/local.yaml, which becomes the current context unless another is.
 Only their owner can read these files.
 
-With --join, a node with an empty data directory joins the cluster of the node that invited it. Unless
---listen is given, it listens on all interfaces, and advertises the address by which it reached that
-node. The same command restarts it, with or without the token.
+With an invitation in MARGAY_JOIN or --join-file, a node with an empty data directory joins the cluster
+of the node that invited it. Unless --listen is given, it listens on all interfaces, and advertises the
+address by which it reached that node. The same command restarts it, with or without the token.
 
 With --peers and --secret-file, nodes with the same command line form a cluster, and need no
 invitation. A node with an empty directory joins any peer that is a member, and replaces its earlier
@@ -369,7 +369,6 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 	c := info.Context
 	c.Name = localContext
 	file = filepath.Join(data, "context.yaml")
-	c.SchemaRegistry = builtinRegistry(info.SchemaRegistry)
 	old, err := control.LoadContext(file)
 	if err == nil {
 		connect.KeepRegistry(&c, old)
