@@ -1,13 +1,13 @@
-# Serves the host's Kafka clients without TLS or a login. Give it after compose.yaml.
-x-open: &open { MARGAY_KAFKA_DEV: "true", MARGAY_KAFKA_PLAINTEXT: "true" }
+# Serves the host's Kafka clients over TLS, with a login. Give it after compose.yaml.
+x-kafka: &kafka { MARGAY_KAFKA_LISTEN: "0.0.0.0:9092" }
 
 services:
   n1:
-    environment: { <<: *open, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9092" }
+    environment: { <<: *kafka, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9092" }
     ports: ["127.0.0.1:9092:9092"]
   n2:
-    environment: { <<: *open, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9093" }
+    environment: { <<: *kafka, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9093" }
     ports: ["127.0.0.1:9093:9092"]
   n3:
-    environment: { <<: *open, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9094" }
+    environment: { <<: *kafka, MARGAY_KAFKA_ADVERTISE: "127.0.0.1:9094" }
     ports: ["127.0.0.1:9094:9092"]

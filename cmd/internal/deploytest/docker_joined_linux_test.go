@@ -153,7 +153,7 @@ func TestDockerUpgrade(t *testing.T) {
 func TestDockerMonitoring(t *testing.T) {
 	dockerEngine(t).providePrometheus(t)
 	s := startJoined(t, "monitored")
-	s.follow(deployGuide, "COMPOSE_FILE=")
+	s.run(strings.Replace(s.adapt(deployGuide, "COMPOSE_FILE="), "kafka.yaml", "kafka-no-login.yaml", 1))
 	s.step("added Prometheus and Kafka")
 
 	s.run("for p in 0 1 2; do echo kafka-$p | kcat -P -b 127.0.0.1:9092 -t orders -p $p; done")

@@ -26,17 +26,14 @@ func TestDockerRun(t *testing.T) {
 	s.run("margay pub orders over-tcp --address margay+tls://127.0.0.1:7420")
 	s.run("orders")
 	s.runSDKs()
-	s.run("echo over-kafka | kcat -P -b 127.0.0.1:9092 -t orders")
 	s.run("margay status")
-	s.expect("docker logs "+s.name+" 2>&1", "the Kafka listener has neither TLS nor a login")
-	stored := []string{"over-quic", "over-tcp", "shipped", "python", "typescript", "over-kafka"}
-	checkRecords := func(kafka string) {
+	stored := []string{"over-quic", "over-tcp", "shipped", "python", "typescript"}
+	checkRecords := func() {
 		s.Helper()
 		s.expect("margay sub orders --from earliest --end", stored...)
-		s.expect("kcat -C -b "+kafka+" -t orders -e -q", stored...)
 		s.signIn("margay console", trustOf(s.storedContext("local")))
 	}
-	checkRecords("127.0.0.1:9092")
+	checkRecords()
 	s.step("all clients work")
 
 	wait, stop := s.start("margay gateway")
@@ -46,13 +43,13 @@ func TestDockerRun(t *testing.T) {
 	s.run(s.adapt(deployGuide, "docker cp") + "XDG_CONFIG_HOME=$PWD/none margay stream info orders")
 
 	s.run("docker restart " + s.name)
-	checkRecords("127.0.0.1:9092")
+	checkRecords()
 	s.step("restarted")
 
 	first := s.storedContext("local")
 	s.run("docker rm --force " + s.name)
 	s.follow("README.md", "docker run")
-	checkRecords("127.0.0.1:9092")
+	checkRecords()
 	if !reflect.DeepEqual(s.storedContext("local"), first) {
 		t.Error("a new container has changed the context")
 	}
@@ -60,6 +57,10 @@ func TestDockerRun(t *testing.T) {
 
 	s.run("docker rm --force " + s.name)
 	s.follow(deployGuide, "8420")
-	checkRecords("127.0.0.1:8422")
+	checkRecords()
+	local := s.storedContext("local")
+	login := "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=default/default\nsasl.password=" + local.APIKey +
+		"\nssl.ca.location=" + write(s.dir+"/ca.crt", local.CA, 0o644) + "\n"
+	s.expect("kcat -C -F "+write(s.dir+"/kcat.conf", login, 0o600)+" -b 127.0.0.1:8422 -t orders -e -q", stored...)
 	s.step("moved to other ports")
 }

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-const profileOfBroker = "name a broker's HTTP port, as in --address http://127.0.0.1:7421 --token \"$(margay token)\""
+const profileOfBroker = "name a broker's HTTP port, as in MARGAY_TOKEN=$(margay token) margay --address http://127.0.0.1:7421 ..."
 
 // debugTarget returns the target of a debug command. If node is not empty, the target leads only to that node.
 // A separate broker serves only profiles.

@@ -82,7 +82,8 @@ func (a *app) invite(ctx context.Context, c *control.Client, r control.Invitatio
 		a.Warn("Streams are tiered. Start the new node with tier.url %q%s. Until it can use the store, other nodes lead those streams.",
 			status.Tier.Store, storeNeeds(status.Tier.Store))
 	}
-	return a.PrintOutcome(i, i.Token, "margay serve --join "+i.Token)
+	// Other users of a host can read a process's arguments, but not its environment.
+	return a.PrintOutcome(i, i.Token, "MARGAY_JOIN="+i.Token+" margay serve")
 }
 
 // storeNeeds describes what a node needs in addition to the store's URL.

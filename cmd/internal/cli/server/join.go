@@ -33,8 +33,8 @@ type joinFlags struct {
 
 func (f *joinFlags) define(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.token, "join", "", "join a cluster with this token from \"margay node invite\"")
-	flags.StringVar(&f.file, "join-file", "", "file with that token, which keeps it out of the process list")
+	flags.StringVar(&f.token, "join", "", "join a cluster with this token from \"margay node invite\"; MARGAY_JOIN keeps it out of the process list")
+	flags.StringVar(&f.file, "join-file", "", "file with that token")
 	flags.String("name", "", "name of a new node (default: a random one, or the host's name with --peers)")
 	flags.String("peers", "", "[NAME=]HOST[:PORT] of all nodes that form a cluster, with commas between them")
 	flags.String("secret-file", "", "file with the secret that the peers share; created if it does not exist")
