@@ -101,14 +101,15 @@ tasks:
       - tools/postgres.sh run {{.FRESH}} -parallel 3 -run '^({{.LISTED}})$' ./cluster/tests/upgrade ./cluster/tests/e2e ./cluster/tests/kafka {{.CLI_ARGS}}
 
   test-system:
-    desc: run all tests that start processes, and the slowest scenarios; needs only Go
+    desc: run the tests that start processes, except those of `compat`, and the slowest scenarios; needs only Go
     deps: [build]
     vars:
       # Besides SYSTEM, every package whose tests can start margay, so that none is forgotten.
+      # `compat` runs those of upgrades.
       PACKAGES: >-
-        $(go list work | grep -E '{{.SYSTEM}}' | grep -v '/cmd/margay$')
+        $(go list work | grep -E '{{.SYSTEM}}' | grep -vE '/cmd/margay$|/tests/upgrade$')
         $(go list -test -f '{{"{{range .Deps}}{{if eq . \"margay.dev/cluster/process\"}}{{$.ImportPath}}{{end}}{{end}}"}}' work |
-        sed -n 's/\.test$//p' | grep -vE '{{.BENCH}}|/cmd/margay$|/tests/kafka$')
+        sed -n 's/\.test$//p' | grep -vE '{{.BENCH}}|/cmd/margay$|/tests/(kafka|upgrade)$')
     cmds:
       - tools/postgres.sh install
       - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.FRESH}} -tags synctests ./cluster/tests/kafka {{.CLI_ARGS}}
@@ -136,7 +137,7 @@ tasks:
       - CGO_ENABLED=1 {{.TEST}} -race -run '^Test(DiskOn|Memory|FlushFailsUnderLoad)' ./storage/storagetest {{.CLI_ARGS}}
 
   compat:
-    desc: compare every importable package with each release, and test against the newest one's binary (`-- -api` for the API only)
+    desc: test the previous release's programs with this tree, an upgrade and the way back, and the data of every release
     deps: [build]
     env: { MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
@@ -144,23 +145,11 @@ tasks:
       - tools/postgres.sh install
       - tools/postgres.sh run bin/tools/compat {{.CLI_ARGS}}
 
-  compat-api:
-    desc: compare every importable package with each release, and refuse new names that applications do not need
-    cmds:
-      - GOWORK=off go -C tools build -o ../bin/tools/compat ./compat
-      - GOGC=400 bin/tools/compat -api
-
   compat-upgrade:
-    desc: upgrade a cluster of the newest release under load
+    desc: upgrade a cluster of the previous release under load
     cmds:
       - task: compat
-        vars: { CLI_ARGS: "-tests -- -run ^TestReleasedBinaryUpgradesUnderLoad$ -skip /^joined$" }
-
-  compat-all:
-    desc: run `compat` against the binaries of all releases
-    cmds:
-      - task: compat
-        vars: { CLI_ARGS: "-live all {{.CLI_ARGS}}" }
+        vars: { CLI_ARGS: "-run ^TestReleasedBinaryUpgradesUnderLoad$/^brokers_first$" }
 
   test-tls:
     desc: run the node's tests over TLS on TCP instead of QUIC (`long` adds the client, caches, streams, queues, tenants and killed processes)
@@ -381,11 +370,10 @@ tasks:
       - task: peers
 
   weekly:
-    desc: run what is too slow for each change (`vulnerabilities`, `test-bench`, `compat-all`, `test-kafka-clients`, `test-serializers`, `test-containers`, `test-slow-link`, `mutations` and `long`); takes hours and needs root
+    desc: run what is too slow for each change (`vulnerabilities`, `test-bench`, `test-kafka-clients`, `test-serializers`, `test-containers`, `test-slow-link`, `mutations` and `long`); takes hours and needs root
     cmds:
       - task: vulnerabilities
       - task: test-bench
-      - task: compat-all
       - task: test-kafka-clients
       - task: test-serializers
       - task: test-containers

@@ -2,15 +2,4 @@ module margay.dev/tools
 
 go 1.26.4
 
-require (
-	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
-	golang.org/x/tools v0.54.0
-)
-
-require (
-	github.com/google/go-cmp v0.7.0 // indirect
-	golang.org/x/mod v0.44.0 // indirect
-	golang.org/x/sync v0.25.0 // indirect
-)
-
 tool margay.dev/tools/testlog

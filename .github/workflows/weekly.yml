@@ -23,7 +23,7 @@ jobs:
       fail-fast: false
       matrix:
         # `.ci/run full`, and the parts of `./task weekly`, which exceed one job's time.
-        task: [full, vulnerabilities, test-bench, compat-all, test-kafka-clients, test-serializers, test-containers, test-slow-link, mutations, long-simulations, long-race, long-variants]
+        task: [full, vulnerabilities, test-bench, test-kafka-clients, test-serializers, test-containers, test-slow-link, mutations, long-simulations, long-race, long-variants]
     steps:
       - uses: actions/checkout@v7
         with:

@@ -28,8 +28,6 @@ type kafkaConsumer struct {
 	versions *kversion.Versions // nil for the newest
 	polls    atomic.Int64       // polls that returned records, which a group has also committed
 	received sync.Map           // topichistory.Record to nothing
-	// stopPolling ends the current client. It is nil before the first.
-	stopPolling atomic.Pointer[context.CancelFunc]
 }
 
 func (c *kafkaConsumer) hasReceived(r topichistory.Record) bool {
@@ -56,15 +54,6 @@ func (k *Kafka) startConsumers() {
 	}
 }
 
-// RestartConsumers replaces each consumer's client, as restarting an application does.
-func (k *Kafka) RestartConsumers() {
-	for _, c := range k.consumers {
-		if stop := c.stopPolling.Load(); stop != nil {
-			(*stop)()
-		}
-	}
-}
-
 func (k *Kafka) consumerOptions(c *kafkaConsumer) []kgo.Opt {
 	opts := []kgo.Opt{kgo.ConsumeTopics(k.Log), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}
 	if c.versions != nil {
@@ -88,21 +77,18 @@ func (k *Kafka) consumerOptions(c *kafkaConsumer) []kgo.Opt {
 // On a topic that is created again, a client stays until it reports an error. Its successor starts
 // at the group's commit, or else at the first record, so no consumer may pass a record.
 func (k *Kafka) consume(c *kafkaConsumer) error {
-	ctx, stop := context.WithCancel(k.ctx)
-	defer stop()
-	c.stopPolling.Store(&stop)
 	client, err := k.connect(k.consumerOptions(c)...)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	var retire time.Time // zero until the client has received a record
-	for ctx.Err() == nil {
+	for k.ctx.Err() == nil {
 		time.Sleep(k.Pause)
 		if k.paused.Load() {
 			continue
 		}
-		fetches := client.PollFetches(ctx)
+		fetches := client.PollFetches(k.ctx)
 		// The records count even if an error comes with them.
 		if records := fetches.Records(); len(records) > 0 {
 			k.process(c, client, records)

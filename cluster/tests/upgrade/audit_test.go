@@ -5,30 +5,18 @@ package upgrade_test
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster"
-	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
-	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
 
 const outboxFile = "audit.outbox"
-
-// releasedHasOutbox reports whether the released binary's brokers record audit entries.
-func releasedHasOutbox(t *testing.T) bool {
-	t.Helper()
-	help, err := exec.CommandContext(within(t), *released, "audit", "list", "--help").Output()
-	must(t, err)
-	return strings.Contains(string(help), "--actor")
-}
 
 // auditedTrims counts the audit log's entries of successful trims.
 func auditedTrims(t *testing.T, s site) (n int) {
@@ -43,10 +31,7 @@ func auditedTrims(t *testing.T, s site) (n int) {
 }
 
 func TestWriteFixturesOfOutbox(t *testing.T) {
-	needWriting(t, control.FormatSkips)
-	if !releasedHasOutbox(t) {
-		t.Skip("the release has no audit outbox")
-	}
+	needWriting(t)
 	c := cluster.Start(t, cluster.Config{Binary: *released, Brokers: 1})
 	c.Create(control.PresetStream, control.LogSpec{Name: "orders"})
 	conn := c.Connect()
@@ -81,35 +66,4 @@ func TestReleasedOutboxIsForwarded(t *testing.T) {
 			await.Poll{Every: 50 * time.Millisecond}.True(t, "the trim's entry", func() bool { return auditedTrims(t, s) == 1 })
 		})
 	}
-}
-
-// A broker's entry waits while one instance runs the release, and outlasts the broker's own return to it. The
-// release then still serves a catalog that has the entry.
-func TestReleasedBinaryLeavesAuditEntriesWaiting(t *testing.T) {
-	needReleasedFormat(t, control.FormatTiering) // the format version of an earlier release would rise by itself
-	if releasedHasOutbox(t) {
-		t.Skip("the release stores the entries of brokers")
-	}
-	in := install(t, "cp1", "cp2", "b1")
-	c := cluster.Start(t, cluster.Config{Binary: in.launcher, Brokers: 1, ControlPlanes: 2, Store: local.Postgres, Settings: []string{"shutdown.grace=30s"}})
-	replace := func(binary string, names ...string) {
-		for _, name := range names {
-			in.use(name, binary)
-			c.Stop(name)
-			c.Start(name)
-		}
-	}
-	trims := func() int { return auditedTrims(t, siteOf(c)) }
-	c.Create(control.PresetStream, control.LogSpec{Name: "orders"})
-	replace(process.Binary(t), "cp1", "b1")
-	_, err := c.Connect().Trim(within(t), "orders", client.TrimBeforeOffset(0, 0))
-	must(t, err)
-	replace(*released, "b1") // a stopping broker tries to forward its entries
-	if n := trims(); n != 0 {
-		t.Fatalf("the catalog has %d entries of the trim while cp2 runs the release", n)
-	}
-	replace(process.Binary(t), "cp2", "b1")
-	await.Poll{Every: 50 * time.Millisecond}.True(t, "the trim's entry", func() bool { return trims() == 1 })
-	replace(*released, "b1", "cp2", "cp1")
-	await.Poll{Every: 50 * time.Millisecond}.True(t, "the release to list the entry", func() bool { return trims() == 1 })
 }

@@ -15,8 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file gives a [rolling] cluster a stream whose segments are large enough to get state notes,
-// which release 0.12 and earlier ones ignore.
+// This file gives a [rolling] cluster a stream whose segments are large enough to get state notes.
 
 const (
 	bulkSegment = 24 << 20
@@ -34,12 +33,9 @@ func bulkRecord(offset int) client.Record {
 	return client.Record{Value: bytes.Repeat(fmt.Appendf(nil, "%08d", offset), bulkValue/8)}
 }
 
-// addBulk fills one segment, and half of the next. It returns nil if the release has no standbys.
+// addBulk fills one segment, and half of the next.
 func (r *rolling) addBulk() *bulkStream {
 	r.t.Helper()
-	if r.format < control.FormatStandby {
-		return nil
-	}
 	spec := control.LogSpec{Name: "bulk", Shards: new(1), SegmentBytes: new(int64(bulkSegment))}
 	b := &bulkStream{r: r, log: r.Create(control.PresetStream, spec)}
 	r.Await(b.log.Name, local.Online)

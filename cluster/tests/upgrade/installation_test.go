@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cluster"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -46,26 +45,6 @@ func (in installation) script(name, command string) {
 	must(in.t, os.WriteFile(in.launcher+"."+name, []byte(command), 0o600))
 }
 
-// holdAt returns the flags that keep the format version from rising further by itself, if it needs any.
-func holdAt(format control.Format) []string {
-	if format >= control.FormatAutomatic {
-		return nil
-	}
-	return []string{"--max-format", fmt.Sprint(format)}
-}
-
-// closeWayBack raises the format version above the release's, with a demand if it needs one. If the release
-// serves the newest version, it raises the version to that, and returns false.
-func closeWayBack(t *testing.T, api *control.Client, release control.Format) (closed bool) {
-	t.Helper()
-	if release < control.FormatAutomatic {
-		awaitFormat(t, api, control.FormatAutomatic)
-	} else {
-		raiseToNewest(t, api)
-	}
-	return release < control.NewestFormat()
-}
-
 func raiseToNewest(t *testing.T, api *control.Client) {
 	t.Helper()
 	var err error
@@ -75,26 +54,4 @@ func raiseToNewest(t *testing.T, api *control.Client) {
 		return err == nil
 	})
 	awaitFormat(t, api, control.NewestFormat())
-}
-
-// startOrRefusal starts a process. If that exits instead, it returns what this run has logged.
-func startOrRefusal(t *testing.T, c *cluster.Cluster, name string) (refusal string, started bool) {
-	t.Helper()
-	log := c.Process(name).Log
-	before := len(readFile(t, log))
-	if err := c.Cluster.Start(t.Context(), name); err == nil {
-		return "", true
-	} else if c.Process(name).PID != 0 {
-		t.Fatalf("%s neither starts nor exits: %v", name, err)
-	}
-	return string(readFile(t, log)[before:]), false
-}
-
-// wantReason checks that a released binary blames a newer release for its refusal.
-func wantReason(t *testing.T, subject, refusal string) {
-	t.Helper()
-	if !strings.Contains(refusal, "by a newer") {
-		t.Errorf("the release does not refuse %s as newer: %q", subject, refusal)
-	}
-	t.Logf("the release refuses %s: %s", subject, refusal[max(0, len(refusal)-400):])
 }

@@ -300,7 +300,7 @@ func TestJoinedNodesFollowTheirMachinesAddresses(t *testing.T) {
 }
 
 func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
-	needReleasedFormat(t, control.FormatElections) // it needs the Kafka listener
+	needReleased(t)
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -45,15 +45,12 @@ func (o *outsider) site(machines []*machine) site {
 }
 
 func TestWriteFixturesOfJoinedNodes(t *testing.T) {
-	format := needWriting(t, control.FormatTransactions)
+	needWriting(t)
 	if !inOwnNetwork(t) {
 		return
 	}
 	machines := []*machine{newMachine(t, 1), newMachine(t, 2), newMachine(t, 3)}
-	var store string
-	if format >= control.FormatTiering {
-		store = t.TempDir()
-	}
+	store := t.TempDir()
 	machines[0].serve(*released, nodeFlags(0, machines[0], store)...)
 	o := newOutsider(t, machines[0].context())
 	invitation := o.margay("node", "invite", "--count", "2", "-o", "raw")
@@ -61,14 +58,10 @@ func TestWriteFixturesOfJoinedNodes(t *testing.T) {
 		machines[i].serve(*released, append(nodeFlags(i, machines[i], store), "--join", invitation)...)
 	}
 	o.awaitRedundancy()
-	var rotated *control.CAAuthority
-	if format >= control.FormatFields {
-		o.margay("stream", "create", "versions") // a cluster gets its format version with its first log
-		o = o.rotateCA()
-		rotated = new(o.onlyCA())
-	}
-	h := fillSite(t, o.site(machines), format)
-	h.CA = rotated
+	o.margay("stream", "create", "versions") // a cluster gets its format version with its first log
+	o = o.rotateCA()
+	h := fillSite(t, o.site(machines), releasedFormat)
+	h.CA = new(o.onlyCA())
 	o.awaitRedundancy(h.logs()...)
 
 	for _, m := range machines {

@@ -13,7 +13,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // crashWithJournal publishes to many shards until they share flushes, and kills the node. It returns
@@ -44,27 +43,6 @@ func wantRecords(t *testing.T, p *process.Process, want int) {
 	t.Helper()
 	if got := len(strings.Fields(p.Must(nil, "sub", "wide", "--from", "earliest", "--end", "-o", "raw"))); got != want {
 		t.Fatalf("read %d records, want %d", got, want)
-	}
-}
-
-func TestReleasedBinaryRefusesAJournalUntilItIsReplayed(t *testing.T) {
-	needReleased(t)
-	if releasedHasKafka(t) {
-		t.Skip("the release has a journal itself")
-	}
-	p := process.Start(t, process.Config{Args: holdAt(control.FormatBase)})
-	records := crashWithJournal(t, p)
-	old := process.New(t, process.Config{Binary: *released, Data: p.Data()})
-	old.Spawn()
-	if exit := old.Wait(); exit.Code == 0 || !strings.Contains(exit.Stderr, "format version 2") {
-		t.Fatalf("the released binary did not refuse the directory: %v", exit)
-	}
-	p.Must(nil, "log", "verify", p.Data())
-	p.Start()
-	p.Stop()
-	if releasedHasClusters(t) { // an earlier release cannot read the catalog
-		old.Start()
-		wantRecords(t, old, records)
 	}
 }
 

@@ -233,9 +233,7 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 	if got := pollTo(t, kafkaClient(t, s, kgo.ConsumeTopics(eventsTopic)), events); !slices.Equal(got, events) {
 		t.Errorf("%s holds %v, want %v", eventsTopic, got, events)
 	}
-	if !s.released || want.Clients != nil { // release 0.7 seeks by the time of the append
-		seekingHolds(t, s, events)
-	}
+	seekingHolds(t, s, events)
 	tableHolds(t, s, want.Records[tableTopic])
 
 	k := kafkaClient(t, s)
@@ -268,7 +266,7 @@ func tableHolds(t *testing.T, s site, written []heldRecord) {
 	case written[0].Offset == 0: // no native key has expired
 	case got[0].key() == "expired" && got[0].Offset == 1:
 		got = got[1:]
-	case !s.released: // release 0.8 withholds that tombstone
+	default:
 		t.Errorf("%s begins with %.40v, want the tombstone of the expired key", tableTopic, got[0])
 	}
 	newest := map[string]heldRecord{}

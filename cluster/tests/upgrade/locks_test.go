@@ -10,12 +10,10 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
-	"margay.dev/wire/control"
 )
 
-// A lock needs nothing new of a broker.
 func TestReleasedBinaryKeepsLocks(t *testing.T) {
-	needReleasedFormat(t, control.FormatSchemas)
+	needReleased(t)
 	old := process.Start(t, process.Config{Binary: *released})
 	runSteps(t, *released, old, "margay", []step{{command: "cache create locks"}})
 	ctx, locks := within(t), old.Connect().Cache("locks")

@@ -142,10 +142,10 @@ func wantRefusal(t *testing.T, s site, auth scram.Auth) {
 }
 
 func TestReleasedBinaryAcceptsTheLoginsOfThisTree(t *testing.T) {
-	format := needReleasedFormat(t, control.FormatLogins)
+	needReleased(t)
 	p := process.Start(t, process.Config{})
 	runSteps(t, process.Binary(t), p, "margay", []step{{command: "stream create versions"}, {command: "pub versions v0 --key k"}})
-	logins := fillLogins(t, site{context: p.Context()}, format)
+	logins := fillLogins(t, site{context: p.Context()}, releasedFormat)
 	p.Stop()
 
 	address := freeAddress(t)

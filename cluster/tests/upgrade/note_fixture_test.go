@@ -13,7 +13,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // This file covers the fixture "note": a single node with a state note. A note needs 8 MiB of records, so the
@@ -21,7 +20,7 @@ import (
 
 const (
 	noteArchive = "data.zip"
-	noteRecords = 40 // of [bulkValue] bytes each
+	noteRecords = 40 // records of [bulkValue] bytes each
 	noteCursor  = 3  // records that the durable reader has consumed
 )
 
@@ -40,7 +39,7 @@ func stateNotes(t *testing.T, data string) []string {
 }
 
 func TestWriteFixturesOfStateNote(t *testing.T) {
-	needWriting(t, control.FormatThrottles) // the same release added state notes
+	needWriting(t)
 	p := process.Start(t, process.Config{Binary: *released})
 	p.Must(nil, "stream", "create", "bulk")
 	publisher := p.Connect().Publisher("bulk")

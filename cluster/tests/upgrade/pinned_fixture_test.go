@@ -24,7 +24,7 @@ const lostMember = "pinned-1-lost"
 // fillPinned fills a released cluster whose brokers permit no higher format version.
 func fillPinned(t *testing.T, format control.Format) filledCluster {
 	t.Helper()
-	needWriting(t, control.FormatThrottles)
+	needWriting(t)
 	return fillCluster(t, format, fmt.Sprint("max_format=", format))
 }
 
@@ -48,7 +48,7 @@ func TestWriteFixturesOfPinnedClusters(t *testing.T) {
 }
 
 func TestWriteFixturesOfUnfinishedRise(t *testing.T) {
-	needWriting(t, control.FormatThrottles)
+	needWriting(t)
 	f := fillCluster(t, control.FormatBase)
 	awaitFormat(t, f.Control(), control.FormatAutomatic)
 	f.Freeze("b3") // it still counts as up, but cannot record the version

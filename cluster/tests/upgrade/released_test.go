@@ -5,9 +5,7 @@ package upgrade_test
 import (
 	"errors"
 	"flag"
-	"io"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,64 +29,8 @@ func needReleased(t *testing.T) {
 	t.Parallel()
 }
 
-// releasedFormat returns the highest format version of the released binary, or 0 if that cannot run
-// or route to a cluster. Releases before 0.10.0 all print the same version, so it looks for a flag or
-// command that each added.
-func releasedFormat(t *testing.T) control.Format {
-	t.Helper()
-	help := func(args ...string) string {
-		out, err := exec.CommandContext(within(t), *released, append(args, "--help")...).Output()
-		must(t, err)
-		return string(out)
-	}
-	commands := help()
-	hasCommand := func(name string) bool { return regexp.MustCompile(`(?m)^\s+` + name + `\s`).MatchString(commands) }
-	switch serve := help("serve"); {
-	case hasCommand("outbox"):
-		return control.FormatThrottles
-	case hasCommand("schema"):
-		return control.FormatSchemas
-	case hasCommand("standby"):
-		return control.FormatStandby
-	case strings.Contains(serve, "--max-format"):
-		return control.FormatTiering
-	case strings.Contains(serve, "--join"):
-		return control.FormatTransactions
-	case strings.Contains(serve, "--kafka-dev"):
-		return control.FormatElections
-	case hasCommand("broker"):
-		return control.FormatBase
-	}
-	return 0
-}
-
-func releasedHasClusters(t *testing.T) bool {
-	t.Helper()
-	return releasedFormat(t) >= control.FormatBase
-}
-
-// releasedHasKafka reports whether the released binary has the Kafka listener. The same release
-// added the journal, elections among replicas and usage reports.
-func releasedHasKafka(t *testing.T) bool {
-	t.Helper()
-	return releasedFormat(t) >= control.FormatElections
-}
-
-// needReleasedFormat is like [needReleased], for a release that serves at least a format version.
-func needReleasedFormat(t *testing.T, least control.Format) control.Format {
-	t.Helper()
-	needReleased(t)
-	format := releasedFormat(t)
-	if format < least {
-		t.Skipf("the release does not serve format version %d", least)
-	}
-	return format
-}
-
-func needReleasedCluster(t *testing.T) control.Format {
-	t.Helper()
-	return needReleasedFormat(t, control.FormatBase)
-}
+// releasedFormat is the highest format version of the released binary.
+const releasedFormat = control.FormatThrottles
 
 // step is a command and its expected result. Output is compared only if want is set.
 type step struct {
@@ -167,32 +109,6 @@ func TestReleasedBinaryDrivesServe(t *testing.T) {
 	}
 }
 
-// A released subscriber would never read added shards, so it must end before they get a record.
-func TestReleasedBinarySubscriberEndsWhenShardsAreAdded(t *testing.T) {
-	needReleased(t)
-	if releasedFormat(t) >= control.FormatTransactions {
-		t.Skip("the release follows added shards")
-	}
-	p := process.Start(t, process.Config{})
-	current := func(steps ...step) { runSteps(t, process.Binary(t), p, "margay", steps) }
-	current(step{command: "stream create orders"}, step{command: "pub orders a"})
-	sub := exec.CommandContext(within(t), *released, "sub", "orders", "--from", "earliest")
-	sub.Env = []string{"MARGAY_CONTEXT=" + p.ContextFile(), "MARGAY_OUTPUT=raw"}
-	var stderr strings.Builder
-	sub.Stderr = &stderr
-	out, err := sub.StdoutPipe()
-	must(t, errors.Join(err, sub.Start()))
-	_, err = io.ReadFull(out, make([]byte, len("a\n")))
-	must(t, err)
-
-	current(step{command: "stream update orders --shards 4 --move-keys"})
-	if _ = sub.Wait(); sub.ProcessState.ExitCode() != 4 || !strings.Contains(stderr.String(), "shards were added") {
-		t.Errorf("the subscriber ended with %v: %s", sub.ProcessState, &stderr)
-	}
-	runSteps(t, *released, p, "margay", []step{{command: "pub orders b", code: 4}, {command: "sub orders --end", code: 4}})
-	current(step{command: "sub orders --from earliest --end", want: "a"})
-}
-
 func TestReleasedBinaryServesCurrentClient(t *testing.T) {
 	needReleased(t)
 	p := process.Start(t, process.Config{Binary: *released})
@@ -209,7 +125,7 @@ func TestReleasedBinaryDataOpensAfterCrash(t *testing.T) {
 }
 
 func TestReleasedBinaryMixesWithCurrentInCluster(t *testing.T) {
-	needReleasedCluster(t)
+	needReleased(t)
 	for _, binaries := range [][2]string{{*released, process.Binary(t)}, {process.Binary(t), *released}} {
 		c := cluster.Start(t, cluster.Config{Binary: binaries[0]})
 		for _, s := range slices.Concat(writeSteps, readSteps) {
@@ -222,32 +138,4 @@ func TestReleasedBinaryMixesWithCurrentInCluster(t *testing.T) {
 		}
 		must(t, c.Down())
 	}
-}
-
-// A client from before clusters knows nothing of routing. A cluster forwards its publishes, and
-// tells it to upgrade for anything else that the contacted broker does not lead.
-func TestReleasedBinaryPublishesToCluster(t *testing.T) {
-	needReleased(t)
-	c := cluster.Start(t, cluster.Config{})
-	via := func(broker string, s step) string {
-		return s.run(t, *released, c.ContextFile(), c.Process(broker).Address)
-	}
-	via("b1", step{command: "stream create orders"})
-	leader := c.Leader("orders", 0)
-	var follower string
-	for _, broker := range c.Brokers() {
-		via(broker, step{command: "pub orders " + broker})
-		if broker != leader {
-			follower = broker
-		}
-	}
-	const read = "sub orders --from earliest --end"
-	if releasedHasClusters(t) {
-		via(follower, step{command: read, want: "b1 b2 b3"})
-	} else if message := via(follower, step{command: read, code: 4}); !strings.Contains(message, "upgrade") {
-		t.Errorf("the refusal has no upgrade hint: %s", message)
-	}
-	c.Kill(leader)
-	via(follower, step{command: "pub orders after"})
-	via(c.Await("orders", local.LedWithout(leader))[0].Leader, step{command: read, want: "b1 b2 b3 after"})
 }

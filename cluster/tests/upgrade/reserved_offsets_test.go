@@ -104,7 +104,6 @@ func TestReservedOffsetsAreNeitherLagNorLosses(t *testing.T) {
 	}
 }
 
-// The release does not list a shard's holes.
 func TestReleasedBinaryHasItsCursorsListedByThisTree(t *testing.T) {
 	needReleased(t)
 	old := process.Start(t, process.Config{Binary: *released})

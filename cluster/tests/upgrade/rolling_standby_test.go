@@ -19,14 +19,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file gives a [rolling] cluster a standby. Its steps do nothing if the release has no standbys.
+// This file gives a [rolling] cluster a standby. The other steps do nothing without one.
 
 // addStandby starts a standby of the release, which raises the format version to 7.
 func (r *rolling) addStandby() {
 	r.t.Helper()
-	if r.format < control.FormatStandby {
-		return
-	}
 	r.standby = &secondsite.Standby{Binary: *released, Dir: filepath.Join(r.t.TempDir(), standbyName), Operator: r.ContextFile()}
 	r.t.Cleanup(r.standby.Kill)
 	must(r.t, r.standby.Start(within(r.t)))

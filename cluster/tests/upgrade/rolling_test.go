@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -28,31 +27,20 @@ import (
 type rolling struct {
 	*cluster.Cluster
 	installation
-	format    control.Format // the release's
 	logs      []control.LogDocument
 	workloads []workload.Workload
 	standby   *secondsite.Standby // nil without one
 }
 
 // startRolling starts a cluster of the named processes. Without a control plane, they are joined nodes.
-func startRolling(t *testing.T, format control.Format, names []string) *rolling {
+func startRolling(t *testing.T, names []string) *rolling {
 	t.Helper()
-	r := &rolling{installation: install(t, names...), format: format}
+	r := &rolling{installation: install(t, names...)}
 	// By default, a broker that has not stopped after 3 s exits with an error, as on a busy machine.
-	cfg := cluster.Config{Binary: r.launcher, Store: local.Postgres, Settings: []string{"shutdown.grace=30s"}}
+	settings := []string{"shutdown.grace=30s", longSessionSetting, storeSetting(t.TempDir())}
+	cfg := cluster.Config{Binary: r.launcher, Store: local.Postgres, Kafka: local.KafkaDev, Settings: settings}
 	if cfg.ControlPlanes = len(names) - 3; cfg.ControlPlanes == 0 {
 		cfg.Store = local.Joined
-	}
-	if format >= control.FormatElections {
-		cfg.Kafka = local.KafkaDev
-	}
-	if format >= control.FormatTransactions {
-		cfg.Settings = append(cfg.Settings, longSessionSetting)
-	} else if cfg.Store == local.Joined {
-		t.Skip("the release cannot join nodes")
-	}
-	if format >= control.FormatTiering {
-		cfg.Settings = append(cfg.Settings, storeSetting(t.TempDir()))
 	}
 	r.Cluster = cluster.Start(t, cfg)
 	r.logs, r.workloads = startLoad(t, r.Cluster)
@@ -85,21 +73,8 @@ func (r *rolling) replace(name, binary string, flags ...string) {
 	r.use(name, binary, flags...)
 	r.Stop(name)
 	r.Start(name)
-	if binary == *released && r.format < control.FormatTransactions {
-		r.restartKafkaConsumers()
-	}
 	r.progress()
 	r.standbyCatchesUp()
-}
-
-// restartKafkaConsumers is a step of going back to release 0.7, which has no topic ids. Once franz-go
-// has seen a topic's id, it ignores metadata without one, and so never finds the next leader.
-func (r *rolling) restartKafkaConsumers() {
-	for _, w := range r.workloads {
-		if k, ok := w.(*workload.Kafka); ok {
-			k.RestartConsumers()
-		}
-	}
 }
 
 // killAndRestart kills a broker, and starts it again once the clients have progressed without it.
@@ -126,47 +101,39 @@ func (r *rolling) check() {
 
 // Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
 // then leads, so that old and new brokers meet in both roles. Leaders are killed between the steps.
-// At the end, the format version must rise, the replicas must elect leaders without the control plane,
-// and the release must refuse the data unless it serves the newest version. If it has the Kafka listener,
-// Kafka clients run too. If it has standbys, one follows the joined nodes, is upgraded after them, and takes over.
+// At the end, the replicas must elect leaders without the control plane, and the release must still serve the data
+// at the newest format version. A standby follows the joined nodes, is upgraded after them, and takes over.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
-	format := needReleasedCluster(t)
+	needReleased(t)
 	for name, order := range map[string][]string{
 		"control plane first": {"cp1", "cp2", "b1", "b2", "b3"},
 		"brokers first":       {"b1", "b2", "b3", "cp1", "cp2"},
 		"joined":              {"b1", "b2", "b3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name == "control plane first" {
-				t.Skip("`./task compat -- -short=false` runs this order")
-			}
 			t.Parallel()
-			r := startRolling(t, format, order)
+			r := startRolling(t, order)
 			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
 				r.addTransactions()
 				r.addStandby()
 			}
-			if format >= control.FormatSchedules {
-				r.addSchedules()
-			}
-			tiered := fillTiered(t, siteOf(r.Cluster), format)
+			r.addSchedules()
+			tiered := fillTiered(t, siteOf(r.Cluster), releasedFormat)
 			var filters *heldFilters
 			var calls *heldCalls
 			if name != "joined" { // these raise the format version, which only a standby does in that cluster
-				filters, calls = fillFilters(t, siteOf(r.Cluster), format), fillCalls(t, siteOf(r.Cluster), format)
+				filters = fillFilters(t, siteOf(r.Cluster), releasedFormat)
+				calls = fillCalls(t, siteOf(r.Cluster), releasedFormat)
 			}
 			r.progress()
-			for i, name := range order {
+			for _, name := range order {
 				r.replace(name, process.Binary(t))
 				if name == "cp2" {
-					awaitUsage(t, r.Cluster, format >= control.FormatElections || slices.Contains(order[:i], "b1"))
+					awaitUsage(t, r.Cluster)
 				}
 				if slices.Contains(r.Brokers(), name) {
 					lead(t, r.Cluster, name, r.logs)
 					r.progress()
-				}
-				if format < control.FormatSchedules && i < len(order)-1 {
-					r.refusesSchedules()
 				}
 				if name != "cp1" {
 					r.killAndRestart(r.Leader(control.PresetCache, 0))
@@ -174,10 +141,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				}
 			}
 			r.replaceStandby(process.Binary(t))
-			closed := closeWayBack(t, r.Control(), format)
-			if format < control.FormatSchedules {
-				r.addSchedules()
-			}
+			raiseToNewest(t, r.Control())
 			if planes := r.ControlPlanes(); len(planes) > 0 {
 				awaitSwitch(t, r.Cluster)
 				leader := r.Leader(control.PresetCache, 0)
@@ -186,39 +150,17 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.Start(planes...)
 			}
 			r.progress()
-			for _, name := range []string{order[0], order[len(order)-1]} {
-				if closed {
-					r.refusesToGoBack(name)
-				} else {
-					r.replace(name, *released)
-				}
-			}
+			r.replace(order[0], *released)
+			r.replace(order[len(order)-1], *released)
 			r.check()
 			tieredHolds(t, siteOf(r.Cluster), tiered)
 			filtersHold(t, siteOf(r.Cluster), filters)
 			callsHold(t, siteOf(r.Cluster), calls)
 			r.switchToStandby()
 			r.use("b4", *released)
-			if _, err := r.Cluster.Cluster.Add(within(t)); !closed {
-				must(t, err)
-			} else if err == nil || !strings.Contains(err.Error(), "upgrade it") {
-				t.Errorf("a released broker joins the upgraded cluster: %v", err)
-			}
+			r.Add()
 		})
 	}
-}
-
-// refusesToGoBack checks that the release refuses a process's data, which the current one then serves.
-func (r *rolling) refusesToGoBack(name string) {
-	r.t.Helper()
-	r.Stop(name)
-	r.use(name, *released)
-	refusal, started := startOrRefusal(r.t, r.Cluster, name)
-	if started {
-		r.t.Fatalf("the release starts as %s after the format version has risen", name)
-	}
-	wantReason(r.t, "the data of "+name, refusal)
-	r.replace(name, process.Binary(r.t))
 }
 
 // awaitFormat waits until the status reports a format version, and exactly these processes hold it back.
@@ -234,17 +176,15 @@ func awaitFormat(t *testing.T, api *control.Client, version control.Format, hold
 	})
 }
 
-// awaitUsage waits until upgraded brokers report their usage, or until that of released ones is
-// explained as unknown.
-func awaitUsage(t *testing.T, c *cluster.Cluster, upgraded bool) {
+// awaitUsage waits until the brokers report their usage.
+func awaitUsage(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	api, err := control.NewClient(new(c.Context()).Client())
 	must(t, err)
 	defer api.Close()
 	await.True(t, "the state of the usage", func() bool {
 		for l, err := range api.LogUsage(t.Context(), control.UsageQuery{}) {
-			if u := l.Usage; err != nil || upgraded && u.State != control.UsageCurrent ||
-				!upgraded && (u.Bytes != nil || !strings.Contains(u.Reason, "does not report usage")) {
+			if err != nil || l.Usage.State != control.UsageCurrent {
 				return false
 			}
 		}

@@ -3,7 +3,6 @@
 package upgrade_test
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -14,24 +13,6 @@ import (
 	"margay.dev/cluster/process"
 	"margay.dev/wire/control"
 )
-
-// refusesSchedules checks a cluster that still has a process of a release without schedules. The names
-// spread the requests over the shards, whose leaders run either release.
-func (r *rolling) refusesSchedules() {
-	r.t.Helper()
-	q := r.Connect().Queue(control.PresetQueue)
-	for i := range 6 {
-		_, err := q.Schedule(fmt.Sprint("s", i)).Create(within(r.t), client.ScheduleConfig{Every: time.Hour})
-		if !errors.Is(err, client.ErrUnsupported) {
-			r.t.Errorf("create a schedule in a mixed cluster: %v", err)
-		}
-	}
-	for x, err := range q.Schedules(within(r.t), "") {
-		if !errors.Is(err, client.ErrUnsupported) { // which `margay export` takes for none
-			r.t.Errorf("list the schedules of a mixed cluster: %+v, %v", x, err)
-		}
-	}
-}
 
 // addSchedules adds schedules to the load of a cluster whose format version permits them.
 func (r *rolling) addSchedules() {
@@ -49,9 +30,7 @@ func (r *rolling) addSchedules() {
 }
 
 func TestReleasedBinaryAgreesOnTheTicksOfStoredExpressions(t *testing.T) {
-	if needReleasedCluster(t) < control.FormatSchedules {
-		t.Skip("the release has no schedules")
-	}
+	needReleased(t)
 	month := int(time.Now().AddDate(0, 3, 0).Month()) // no tick comes during the test
 	first := map[string]client.ScheduleInfo{}
 	check := func(x client.ScheduleInfo, err error) {

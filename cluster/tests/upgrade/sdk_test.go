@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"margay.dev/cluster/process"
-	"margay.dev/wire/control"
 )
 
 var releasedSource = flag.String("released-source", "", "directory with the release's source; `./task compat` unpacks it")
@@ -28,9 +27,6 @@ func releasedSDK(t *testing.T, language, program string) string {
 	t.Helper()
 	needReleased(t)
 	dir := filepath.Join(*releasedSource, "sdk", language)
-	if _, err := os.Stat(dir); err != nil {
-		t.Skipf("the release has no %s client", language)
-	}
 	_, err := exec.LookPath(program)
 	if err != nil && os.Getenv("CI") != "true" {
 		t.Skip(err)
@@ -39,7 +35,7 @@ func releasedSDK(t *testing.T, language, program string) string {
 	return dir
 }
 
-// runIn runs a tool of a released client. The servers that it starts are of this tree.
+// runIn runs a tool on the release's source. The servers that it starts are of this tree.
 func runIn(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), suiteTimeout)
@@ -77,10 +73,7 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	args := []string{
 		"--test", "--test-reporter=spec", "--test-concurrency=2",
 		"--test-name-pattern=^(?!<root>|settings have a typed and a REST spelling)", // a match of the root would select all
-		"test/client.test.ts", "test/worker.test.ts",
-	}
-	if releasedFormat(t) >= control.FormatCalls {
-		args = append(args, "test/calls.test.ts", "test/filters.test.ts")
+		"test/client.test.ts", "test/worker.test.ts", "test/calls.test.ts", "test/filters.test.ts",
 	}
 	runIn(t, dir, "node_modules/.bin/tsx", args...)
 }

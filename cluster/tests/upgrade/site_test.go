@@ -31,7 +31,6 @@ type site struct {
 	context  control.Context
 	kafka    []kgo.Opt // the seeds and any login; nil without a listener
 	listener []kgo.Opt // the seeds and TLS, for another login; nil in developer mode
-	released bool      // a released binary serves it
 }
 
 func siteOf(c *cluster.Cluster) site {

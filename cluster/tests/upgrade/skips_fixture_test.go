@@ -71,7 +71,7 @@ func fillSchemas(t *testing.T, cc control.Context, registry string) map[string]s
 
 // Each log has the record a, a skip, and the record b.
 func TestWriteFixturesOfSkips(t *testing.T) {
-	needWriting(t, control.FormatSkips)
+	needWriting(t)
 	backup := t.TempDir()
 	first := process.Start(t, process.Config{Binary: *released})
 	runSteps(t, *released, first, "margay", []step{

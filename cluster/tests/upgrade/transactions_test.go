@@ -14,7 +14,7 @@ import (
 
 // A released client knows nothing of transactions, so it cannot filter their records.
 func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
-	needReleasedCluster(t)
+	needReleased(t)
 	c := cluster.Start(t, cluster.Config{Kafka: local.KafkaDev})
 	k := kafkaClient(t, siteOf(c), kgo.TransactionalID("writer"), kgo.DefaultProduceTopic("orders"))
 	createTopic(t, k, "orders", 1, nil)
@@ -41,7 +41,7 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 
 // Released clients decode stored batches, which may have fields that they do not know.
 func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
-	format := needReleasedCluster(t)
+	needReleased(t)
 	p, s := startKafkaNode(t, "")
 	raiseToNewest(t, p.Control())
 	fillKafka(t, s, control.NewestFormat())
@@ -54,10 +54,9 @@ func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
 		{command: "get table cold-2", code: 5},
 		{command: "cache keys table", want: "cold-0 cold-1 cold-3 cold-4 hot"},
 		{command: "sub table --from earliest --end"},
-	}
-	if format >= control.FormatTransactions {
-		steps = append(steps, step{command: "get scattered key-0", want: "new"}, step{command: "get grown key-0", want: "new"},
-			step{command: "sub ledger --from earliest --end", want: "committed committed"})
+		{command: "get scattered key-0", want: "new"},
+		{command: "get grown key-0", want: "new"},
+		{command: "sub ledger --from earliest --end", want: "committed committed"},
 	}
 	runSteps(t, *released, p, "margay", steps)
 }

@@ -4,14 +4,11 @@ package upgrade_test
 
 import (
 	"bytes"
-	"os/exec"
-	"regexp"
 	"testing"
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
-	"margay.dev/wire/control"
 )
 
 // Joined nodes change cluster.peer_transport one at a time, and back, while clients run. With -released,
@@ -25,7 +22,7 @@ func TestPeerTransportChangesOneBrokerAtATime(t *testing.T) {
 			r.use(name, current)
 		}
 	} else {
-		needReleasedFormat(t, control.FormatTransactions)
+		needReleased(t)
 	}
 	r.Cluster = cluster.Start(t, cluster.Config{
 		Binary: r.launcher, Store: local.Joined, Settings: []string{"shutdown.grace=30s", "cluster.peer_transport=quic"},
@@ -44,32 +41,23 @@ func TestPeerTransportChangesOneBrokerAtATime(t *testing.T) {
 // A released cluster is upgraded with default settings, and goes back, while clients run. Meanwhile old and
 // new brokers lead in turn, and a leader is killed.
 func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
-	format := needReleasedFormat(t, control.FormatTransactions)
-	settings, err := exec.CommandContext(within(t), *released, "config", "print").Output()
-	must(t, err)
-	// Releases before 0.12 have this setting too, with the default "quic".
-	releasedPrefersTLS := regexp.MustCompile(`(?m)^cluster\.peer_transport +default$`).Match(settings)
+	needReleased(t)
 	for name, filtered := range map[string]bool{"open TCP port": false, "filtered TCP port": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			names, current := []string{"b1", "b2", "b3"}, process.Binary(t)
-			r := &rolling{installation: install(t, names...), format: format}
+			r := &rolling{installation: install(t, names...)}
 			r.Cluster = cluster.Start(t, cluster.Config{Binary: r.launcher, Store: local.Joined, Settings: []string{"shutdown.grace=30s"}})
 			if filtered {
 				must(t, r.FilterTCP())
 			}
 			r.logs, r.workloads = startLoad(t, r.Cluster)
 			for _, name := range names[:2] {
-				r.replace(name, current, holdAt(format)...)
+				r.replace(name, current)
 			}
 			log := readFile(t, r.Process("b1").Log)
 			fallbacks, recoveries := bytes.Count(log, []byte("uses QUIC")), bytes.Count(log, []byte("now uses TLS"))
-			// b1 knew b2 as a released broker, so this also shows that a link leaves QUIC after an upgrade.
-			right := fallbacks == 2 && (recoveries == 0) == filtered
-			if releasedPrefersTLS { // the log has the lines of both releases
-				right = recoveries == 0 && (fallbacks > 0) == filtered
-			}
-			if !right {
+			if recoveries != 0 || (fallbacks > 0) != filtered {
 				t.Errorf("b1 has reported %d links over QUIC, and %d changes to TLS", fallbacks, recoveries)
 			}
 			for _, leader := range []string{"b3", "b1"} {

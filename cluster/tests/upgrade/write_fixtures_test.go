@@ -18,14 +18,13 @@ import (
 
 var writeFixtures = flag.String("fixtures", "", "write the fixtures of this `commit` with the released binary")
 
-// needWriting skips a test unless it is to write the fixtures of a release with at least a format
-// version. It returns the release's version.
-func needWriting(t *testing.T, least control.Format) control.Format {
+// needWriting skips a test unless it is to write the fixtures of the release.
+func needWriting(t *testing.T) {
 	t.Helper()
 	if *writeFixtures == "" {
 		t.Skip("see " + fixtures + "/README.md")
 	}
-	return needReleasedFormat(t, least)
+	needReleased(t)
 }
 
 // newFixture replaces a fixture with one that has only its list of contents, and returns its directory.
@@ -65,32 +64,24 @@ func fillSite(t *testing.T, s site, format control.Format) held {
 }
 
 func TestWriteFixturesOfNode(t *testing.T) {
-	format := needWriting(t, control.FormatBase)
-	var p *process.Process
-	var s site
-	if format >= control.FormatTransactions {
-		p, s = startKafkaNode(t, *released)
-	} else {
-		p = process.Start(t, process.Config{Binary: *released})
-		s.context = p.Context()
-	}
-	h := fillSite(t, s, format)
-	if format >= control.FormatStandby { // the same release added incremental backups
-		writeCopies(t, p, s, &h)
-	}
+	needWriting(t)
+	p, s := startKafkaNode(t, *released)
+	h := fillSite(t, s, releasedFormat)
+	writeCopies(t, p, s, &h)
 	p.Stop()
 	keep(t, newFixture(t, "node", h), "data", p.Data())
 }
 
 func TestWriteFixturesOfCrash(t *testing.T) {
-	needWriting(t, control.FormatElections) // the first release with a journal
+	needWriting(t)
 	p := process.Start(t, process.Config{Binary: *released})
 	h := fillAndCrash(t, p)
 	keep(t, newFixture(t, "crash", h), "data", p.Data())
 }
 
 func TestWriteFixturesOfClusterAndBackup(t *testing.T) {
-	f := fillCluster(t, needWriting(t, control.FormatBase))
+	needWriting(t)
+	f := fillCluster(t, releasedFormat)
 	step{command: "backup " + filepath.Join(newFixture(t, "backup", f.held), "data")}.run(t, *released, f.ContextFile(), "")
 	f.Stop(f.Brokers()...)
 	f.Stop(f.ControlPlanes()...)
