@@ -9,8 +9,11 @@ export interface SubscribeOptions extends Selector {
      */
     durable?: string;
     /**
-     * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
-     * It does not apply to a durable name that exists.
+     * "latest", "earliest", an RFC 3339 time, an age such as "-15m", or a `position`. The default is
+     * "latest", or "earliest" with `durable`.
+     *
+     * With `durable`, a `position` always applies, and throws "bad_request" if it is before the stored
+     * one. Any other start applies only to a new name, and must not be in the future.
      */
     start?: string;
 }

@@ -30,7 +30,9 @@ export class Stream extends Log {
     async subscribe(options = {}) {
         checkOptions("subscribe", options, subscribeNames);
         const { durable } = options;
-        const query = [...selection(options), ["from", options.start]];
+        // A gateway of 0.13 would start a new name at the latest record.
+        const start = options.start ?? (durable === undefined ? "latest" : "earliest");
+        const query = [...selection(options), ["from", start]];
         let commits;
         if (durable !== undefined) {
             query.push(["durable", durable], ["exclusive", "true"]);

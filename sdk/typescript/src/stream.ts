@@ -34,8 +34,11 @@ export interface SubscribeOptions extends Selector {
    */
   durable?: string;
   /**
-   * "latest" (the default), "earliest", an RFC 3339 time, an age such as "-15m", or a `position`.
-   * It does not apply to a durable name that exists.
+   * "latest", "earliest", an RFC 3339 time, an age such as "-15m", or a `position`. The default is
+   * "latest", or "earliest" with `durable`.
+   *
+   * With `durable`, a `position` always applies, and throws "bad_request" if it is before the stored
+   * one. Any other start applies only to a new name, and must not be in the future.
    */
   start?: string;
 }
@@ -70,7 +73,9 @@ export class Stream extends Log {
   async subscribe(options: SubscribeOptions = {}): Promise<Subscription<StreamRecord>> {
     checkOptions("subscribe", options, subscribeNames);
     const { durable } = options;
-    const query: Query = [...selection(options), ["from", options.start]];
+    // A gateway of 0.13 would start a new name at the latest record.
+    const start = options.start ?? (durable === undefined ? "latest" : "earliest");
+    const query: Query = [...selection(options), ["from", start]];
     let commits: string | undefined;
     if (durable !== undefined) {
       query.push(["durable", durable], ["exclusive", "true"]);

@@ -179,19 +179,29 @@ test("subscriptions, watches and writes resume after a crash", async () => {
 test("a start in the future outlasts a reconnect", async () => {
   const stream = await create(client.stream(newName()));
   const start = new Date(Date.now() + 3_600_000).toISOString();
-  const readers = [
-    await stream.subscribe({ start }),
-    await stream.subscribe({ start, durable: "d" }),
-  ];
+  const reader = await stream.subscribe({ start });
   await server.kill();
   await server.start();
   await stream.publish("early");
-  for (const reader of readers) {
-    const [before, next] = [reader.position, reader.next()];
-    while (reader.position === before) await new Promise((resolve) => setTimeout(resolve, 10));
-    await reader.close();
-    assert.equal((await next).value?.text, undefined);
-  }
+  const [before, next] = [reader.position, reader.next()];
+  while (reader.position === before) await new Promise((resolve) => setTimeout(resolve, 10));
+  await reader.close();
+  assert.equal((await next).value?.text, undefined);
+});
+
+test("a durable name skips nothing", async () => {
+  const stream = await create(client.stream(newName()));
+  await stream.publish("a");
+  const records = await stream.subscribe({ durable: "d" });
+  const start = records.position;
+  await stream.publish("b");
+  const first = await texts(records, 1);
+  await records.commit();
+  await records.close();
+  assert.equal(first, "a");
+  await assert.rejects(stream.subscribe({ durable: "d", start }), /cursor-delete/);
+  const future = new Date(Date.now() + 3_600_000).toISOString();
+  await assert.rejects(stream.subscribe({ durable: "new", start: future }), /future/);
 });
 
 test("a durable subscription commits only processed records", async (t) => {
