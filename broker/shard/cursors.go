@@ -3,8 +3,8 @@
 package shard
 
 import (
+	"cmp"
 	"math"
-	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -14,7 +14,8 @@ import (
 // Bounds of a shard's cursors.
 const (
 	MaxCursors = 10_000
-	CursorIdle = 30 * 24 * time.Hour // an unused cursor expires after this much append time
+	// CursorIdle is how long a cursor must be unused before a new one may replace it in a full table.
+	CursorIdle = 30 * 24 * time.Hour
 	// CursorTouch is the age at which a commit is written even if it does not move the cursor, so
 	// that a subscriber on an idle shard keeps its cursor.
 	CursorTouch = 24 * time.Hour
@@ -76,17 +77,11 @@ func (*DeleteCursor) shardEvent()  {}
 type cursors struct {
 	env
 	table[string, Cursor]
-	max      int
-	expireAt int64 // earliest append time at which a cursor can expire
+	max int
 }
 
 func newCursors(e env) cursors {
 	return cursors{env: e, table: newTable[string, Cursor](), max: e.cfg.MaxCursors}
-}
-
-func (t *cursors) set(sequence uint64, is Cursor) {
-	t.put(sequence, is.Name, is)
-	t.expireAt = min(t.expireAt, is.Updated+CursorIdle.Microseconds()+1)
 }
 
 // full reports whether the limit is reached. Cursors whose removal is pending do not count, because
@@ -122,10 +117,10 @@ func (t *cursors) open(now int64, ev *OpenCursor, eff *Effects) {
 		is.Offset = was.value.Offset
 	}
 	is.Generation = t.log.gens.of(is.Offset)
-	t.set(sequence, is)
+	t.put(sequence, is.Name, is)
 	t.log.control(now, eff, is.entry())
 	if !resumed {
-		// If a failover lost the cursor, its subscriber would start again at the end and skip records.
+		// If a failover lost the cursor, a subscriber that starts at the end would skip records.
 		t.log.durable.strict = t.log.length
 	}
 	is.Resumed = resumed
@@ -141,12 +136,13 @@ func (t *cursors) admit(now int64, ev *OpenCursor, eff *Effects) *code.Error {
 		return code.New(code.OutOfRange, "cursor %q cannot start at offset %d: the log ends before offset %d", ev.Name, ev.Start, t.log.nextOffset).
 			With(code.DetailEarliest, t.log.start.Offset).With(code.DetailLatest, t.log.ceiling)
 	}
-	if t.full() {
-		t.expire(now, t.log.at(now), eff)
-	}
-	if t.full() {
-		return code.New(code.TooMany, "the shard has reached its limit of %d cursors used within %s: delete one", t.max, CursorIdle).
-			With(code.DetailLimit, uint64(t.max))
+	for t.full() {
+		oldest := t.longestUnused()
+		if t.log.at(now)-oldest.Updated <= CursorIdle.Microseconds() {
+			return code.New(code.TooMany, "the shard has reached its limit of %d cursors used within %s: delete one", t.max, CursorIdle).
+				With(code.DetailLimit, uint64(t.max))
+		}
+		t.expire(now, oldest, eff)
 	}
 	return nil
 }
@@ -203,7 +199,7 @@ func (t *cursors) commitSome(now int64, list []CursorCommit, eff *Effects) {
 	entries := make([]batch.Entry, len(moves))
 	for i, m := range moves {
 		is := Cursor{Name: m.Name, Offset: m.Offset, Generation: t.log.gens.of(m.Offset), Epoch: m.Epoch, Updated: at}
-		t.set(sequence, is)
+		t.put(sequence, is.Name, is)
 		entries[i] = is.entry()
 	}
 	t.log.control(now, eff, entries...)
@@ -228,7 +224,7 @@ func (t *cursors) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
 	v, ok := t.get(m.Name)
 	switch {
 	case !ok:
-		return nil, code.New(code.NotFound, "the shard has no cursor %q: it was deleted or unused for %s", m.Name, CursorIdle)
+		return nil, code.New(code.NotFound, "the shard has no cursor %q: it was deleted, or replaced after %s without use", m.Name, CursorIdle)
 	case v.value.Epoch != m.Epoch:
 		return nil, code.New(code.TakenOver, "cursor %q was taken over by a newer subscription", m.Name)
 	case m.Offset > t.log.ceiling:
@@ -277,35 +273,29 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 	t.replies.respondAfter(sequence, Answer{To: ev.To}, eff)
 }
 
-// expire removes cursors that are idle as of asOf. Unless the table is full, callers pass
-// the last append time, so a clock that jumps ahead deletes no cursor on an idle shard.
-func (t *cursors) expire(now, asOf int64, eff *Effects) {
-	if t.log.refusal() != nil || asOf < t.expireAt {
-		return
-	}
-	idle := CursorIdle.Microseconds()
-	next := int64(math.MaxInt64)
-	var unused []Cursor
-	for _, name := range t.keys() {
-		switch v, ok := t.get(name); {
-		case !ok:
-		case asOf-v.value.Updated <= idle:
-			next = min(next, v.value.Updated+idle+1)
-		default:
-			unused = append(unused, v.value)
+// longestUnused returns the cursor with the earliest update. The table must not be empty.
+func (t *cursors) longestUnused() Cursor {
+	oldest := Cursor{Updated: math.MaxInt64}
+	for name := range t.rows {
+		v, ok := t.get(name)
+		if !ok {
+			continue
+		}
+		// The name breaks ties, so that the result does not depend on the map's order.
+		if cmp.Or(cmp.Compare(v.value.Updated, oldest.Updated), cmp.Compare(name, oldest.Name)) < 0 {
+			oldest = v.value
 		}
 	}
-	t.expireAt = next
-	for some := range slices.Chunk(unused, maxCommits) {
-		sequence, _ := t.log.beginControl(now, entrySize*int64(len(some)), eff)
-		entries := make([]batch.Entry, len(some))
-		for i := range some {
-			t.remove(sequence, some[i].Name, some[i])
-			entries[i] = some[i].removal()
-		}
-		t.log.control(now, eff, entries...)
-	}
-	eff.CursorsExpired += len(unused)
+	return oldest
+}
+
+// expire removes a cursor whose place a new one needs. The removal is an entry in the log, so a replay never
+// applies the rule itself, and agrees with a leader of any release.
+func (t *cursors) expire(now int64, unused Cursor, eff *Effects) {
+	sequence, _ := t.log.beginControl(now, entrySize, eff)
+	t.remove(sequence, unused.Name, unused)
+	t.log.control(now, eff, unused.removal())
+	eff.CursorsExpired++
 }
 
 // Cursors lists the committed cursors by name.
@@ -337,7 +327,7 @@ func (t *cursors) replay(sequence uint64, e batch.Cursor) {
 		}
 		return
 	}
-	t.set(sequence, Cursor{Name: e.Name, Offset: e.Offset, Generation: e.Generation, Epoch: e.Epoch, Updated: e.Updated})
+	t.put(sequence, e.Name, Cursor{Name: e.Name, Offset: e.Offset, Generation: e.Generation, Epoch: e.Epoch, Updated: e.Updated})
 }
 
 // entries returns the current state as control entries, in order.

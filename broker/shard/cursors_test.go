@@ -4,6 +4,7 @@ package shard_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -190,40 +191,49 @@ func (l *log) passTime() {
 	}
 }
 
-// A cursor that is unused for 30 days of append time expires and is counted. The clock alone
-// expires none.
+// R13: time alone deletes no cursor. A full table gives up the longest unused one for each new name, if that
+// has been unused for 30 days.
 func TestUnusedCursorsExpire(t *testing.T) {
 	for _, restart := range []bool{false, true} {
-		l := newLog(t, shard.Config{})
+		l := newLog(t, shard.Config{MaxCursors: 3})
+		wantNames := func(want ...string) {
+			t.Helper()
+			if restart {
+				l.reopen()
+			}
+			var got []string
+			for _, c := range l.core.Cursors() {
+				got = append(got, c.Name)
+			}
+			if !slices.Equal(got, want) {
+				t.Fatalf("the cursors are %v, want %v", got, want)
+			}
+		}
 		l.publish(1, 1, 0, 20)
-		l.openCursor("unused", 0)
-		used := l.openCursor("used", 0)
-		l.now += (shard.CursorIdle - time.Hour).Microseconds()
-		if err := l.commitCursors(shard.CursorCommit{Name: "used", Epoch: used.Epoch, Offset: 1})[0]; err != nil {
-			t.Fatal(err)
-		}
-		if restart {
-			l.reopen()
-		}
-		l.now += (2 * time.Hour).Microseconds()
-		l.passTime()
-		if n := len(l.core.Cursors()); n != 2 {
-			t.Fatalf("%d cursors remain after only the clock advanced, want 2", n)
-		}
+		used := l.openCursor("a-used", 0)
+		l.openCursor("c-oldest", 0)
+		l.now += time.Hour.Microseconds()
+		l.openCursor("b-old", 0)
+		l.now += 2 * shard.CursorIdle.Microseconds()
 		l.publish(2, 1, 0, 1)
 		l.flush()
-		if at := l.core.Next(); at == 0 || at > l.now {
-			t.Fatalf("Next() = %d, want a timer that is already due", at)
+		l.passTime()
+		wantNames("a-used", "b-old", "c-oldest")
+
+		if err := l.commitCursors(shard.CursorCommit{Name: used.Name, Epoch: used.Epoch, Offset: 1})[0]; err != nil {
+			t.Fatal(err)
 		}
-		l.step(shard.Time{})
+		l.now += (shard.CursorIdle - time.Hour).Microseconds()
+		l.step(&shard.OpenCursor{Name: "d", Create: true, To: 1})
 		if l.eff.CursorsExpired != 1 {
-			t.Errorf("%d cursors are counted as expired", l.eff.CursorsExpired)
+			t.Errorf("%d cursors are counted as expired, want 1", l.eff.CursorsExpired)
 		}
 		l.flush()
-		l.reopen()
-		if c := l.core.Cursors(); len(c) != 1 || c[0].Name != "used" {
-			t.Fatalf("remaining cursors: %+v, want only used", c)
-		}
+		wantNames("a-used", "b-old", "d")
+		l.openCursor("e", 0)
+		wantNames("a-used", "d", "e")
+		l.step(&shard.OpenCursor{Name: "f", Create: true, To: 1})
+		wantCode(t, l.eff.Answers[0].Err, code.TooMany)
 	}
 }
 
@@ -240,8 +250,8 @@ func TestCursorsAreBounded(t *testing.T) {
 	l.step(&shard.DeleteCursor{Name: "c1", To: 1})
 	l.openCursor("c3", 0) // replaces a deleted cursor
 	l.now += 2 * shard.CursorIdle.Microseconds()
-	l.openCursor("c4", 0) // replaces unused cursors
-	if c := l.core.Cursors(); len(c) != 1 || c[0].Name != "c4" {
-		t.Fatalf("remaining cursors: %+v, want only c4", c)
+	l.openCursor("c4", 0) // replaces an unused cursor
+	if c := l.core.Cursors(); len(c) != 3 || c[2].Name != "c4" {
+		t.Fatalf("remaining cursors: %+v, want c4 and two others", c)
 	}
 }

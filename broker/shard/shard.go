@@ -442,12 +442,11 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	return c.replies.nextDeadline
 }
 
-// passTime pushes due ticks and overdue last wills, expires cursors and keys, and starts a due index build.
+// passTime pushes due ticks and overdue last wills, expires keys, and starts a due index build.
 func (c *Core) passTime(now int64, eff *Effects) {
 	c.log.skipIfDue(now, eff)
 	c.schedules.pushDue(now, eff)
 	c.lasts.publishOverdue(now, eff)
-	c.cursors.expire(now, c.log.lastAppend, eff)
 	if at := c.keys.buildAt(); at > 0 && at <= now {
 		c.keys.startBuild(now, eff)
 	}
@@ -456,11 +455,8 @@ func (c *Core) passTime(now int64, eff *Effects) {
 
 // Next returns when the core needs a [Time] event (us), or 0 for never. It may be in the past.
 func (c *Core) Next() int64 {
-	switch {
-	case c.log.lost != nil:
+	if c.log.lost != nil {
 		return 0
-	case c.cursors.len() > 0 && c.log.lastAppend >= c.cursors.expireAt && c.log.readOnly == nil:
-		return 1
 	}
 	next := c.lasts.next
 	for _, at := range [...]int64{

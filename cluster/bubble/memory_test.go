@@ -3,21 +3,24 @@
 package bubble
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/node"
 	"margay.dev/wire/control"
 )
 
 // These tests check that a shard keeps its state about clients for the documented time, across
 // restarts and power cuts, and no longer.
 
-// An unused cursor expires after 30 days of the stream's time. One that is used meanwhile does not.
+// R13: a cursor expires only if it has been unused for 30 days, and a new name needs its place.
 func TestUnusedCursorsExpire(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
-		n := b.Start(withoutHistory)
+		n := b.Start(withoutHistory, func(c *node.Config) { c.ShardLimits.Cursors = 3 })
 		n.Create(control.StreamSpec{Name: "s"})
 		use := func(name string) (resumed bool) {
 			t.Helper()
@@ -41,18 +44,27 @@ func TestUnusedCursorsExpire(t *testing.T) {
 			n.PowerCut(b.Rand(fmt.Sprint("cut", days)))
 			n.Boot()
 		}
+		use("returns")
 		use("used")
 		use("left")
 		pass(29)
-		if !use("used") {
-			t.Error("the cursor expired after only 29 days")
+		use("used")
+		c := n.Connect()
+		if _, err := c.Subscribe(soon(t), "s", client.Durable("new")); !errors.Is(err, client.ErrTooMany) {
+			t.Errorf("a new name after 29 days: %v, want ErrTooMany", err)
 		}
-		pass(29)
+		c.Close()
+		pass(2)
+		if !use("returns") {
+			t.Error("the cursor expired although no other needed its place")
+		}
+		use("new")
 		if !use("used") {
 			t.Error("the cursor expired although it was in use")
 		}
-		if use("left") {
-			t.Error("the cursor still exists after 58 days without use")
+		all := must(n.Connect().Cursors(t.Context(), "s"))(t)
+		if slices.ContainsFunc(all, func(c client.Cursor) bool { return c.Name == "left" }) {
+			t.Errorf("the unused cursor has kept its place: %+v", all)
 		}
 	})
 }

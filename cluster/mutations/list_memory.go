@@ -51,8 +51,8 @@ func memoryRules() []mutation {
 			name: "forget-a-cursor-that-is-used",
 			why:  "R13: its position would be lost.",
 			file: "broker/shard/cursors.go",
-			old:  "		case asOf-v.value.Updated <= idle:\n",
-			new:  "		case asOf-v.value.Updated <= idle/2:\n",
+			old:  "oldest.Updated <= CursorIdle.Microseconds() {",
+			new:  "oldest.Updated <= CursorIdle.Microseconds()/2 {",
 
 			caught: by("cluster/bubble", "TestUnusedCursorsExpire"),
 		},

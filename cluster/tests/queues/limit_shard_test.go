@@ -57,7 +57,7 @@ func shardLimits() []limitCase {
 		}},
 		{"MaxKeyBytes", code.TooMany, "134217728 bytes", nil, reachKeyBytes},
 		{"MaxGenerations", errEnforced, "", quiet, reachGenerations},
-		{"CursorIdle", code.NotFound, "no cursor", nil, reachCursorLifetime},
+		{"CursorIdle", code.NotFound, "no cursor", func(c *node.Config) { c.ShardLimits.Cursors = 1 }, reachCursorLifetime},
 		{"maxResponse", errEnforced, "", nil, reachResponseSize},
 		{"DefaultLimits", code.SlowConsumer, "queue is full", nil, reachSubscriptionQueue(func(w *world) { w.publishMiB("q", 16) })},
 		{"DefaultLimits", code.SlowConsumer, "queue is full", nil, reachSubscriptionQueue(func(w *world) {
@@ -189,9 +189,8 @@ func reachCursorLifetime(w *world) (refused, resumed error) {
 	time.Sleep(shard.CursorIdle + time.Hour)
 	w.n.Boot()
 	w.c = w.n.Connect()
-	w.must(errOf(w.c.Queue("q").Push(w.promptly(), client.Record{})))
-	time.Sleep(soon)
-	return w.c.DeleteCursor(w.promptly(), "q", "d"), w.trySubscribe(client.Durable("d"))
+	resumed = w.trySubscribe(client.Durable("new"))
+	return w.c.DeleteCursor(w.promptly(), "q", "d"), resumed
 }
 
 func reachResponseSize(w *world) (shortened, resumed error) {

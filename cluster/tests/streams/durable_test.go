@@ -287,24 +287,29 @@ func testDurableIsReleased(t *testing.T) {
 	}
 }
 
-// A cursor that is unused for 30 days of the log's time expires. If a clock jump expires a cursor
-// in use, its holder recreates it at its current position.
+// A cursor that is unused for 30 days expires if a new name needs its place. If a clock jump makes that a
+// cursor in use, its holder recreates it at its current position.
 func TestCursorsExpire(t *testing.T) { scenario.Run(t, testCursorsExpire) }
 
 func testCursorsExpire(t *testing.T) {
 	var ahead atomic.Int64
 	n := margaytest.Start(t, margaytest.With(func(c *node.Config) {
 		c.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		c.ShardLimits.Cursors = 2
 	}))
 	create(t, n, control.StreamSpec{Name: "orders"})
 	c := n.Connect()
 	fill(t, c, "orders", 0, 1)
-	subscribe(t, c, "orders", client.Durable("ears")).Close()
-	held := subscribe(t, c, "orders", client.Durable("eyes"), client.FromEarliest())
+	held := subscribe(t, c, "orders", client.Durable("eyes"))
+	subscribe(t, c, "orders", client.Durable("nose")).Close()
 	ahead.Store(int64(31 * 24 * time.Hour))
 	later := n.Connect()
 	fill(t, later, "orders", 1, 2)
-	await.True(t, "the cursors to be forgotten", func() bool { return metric(t, n, "margay_cursors_expired_total") == "2" })
+	if all := cursors(t, later, "orders"); len(all) != 2 {
+		t.Fatalf("cursors after 31 days: %+v, want both", all)
+	}
+	subscribe(t, later, "orders", client.Durable("ears")).Close()
+	await.True(t, "the oldest cursor to be forgotten", func() bool { return metric(t, n, "margay_cursors_expired_total") == "1" })
 	took := 0
 	for _, err := range held.Records(within(t)) {
 		if err != nil {
@@ -314,7 +319,7 @@ func testCursorsExpire(t *testing.T) {
 			continue
 		}
 		fill(t, later, "orders", took, took+1) // so that there is something to store each second
-		if all := cursors(t, later, "orders"); len(all) == 1 && all[0].Name == "eyes" && all[0].Held && all[0].Offset > 2 {
+		if all := cursors(t, later, "orders"); len(all) == 2 && all[1].Name == "eyes" && all[1].Held && all[1].Offset > 2 {
 			break
 		}
 	}
