@@ -54,7 +54,7 @@ func TestSingleNodeBecomesCluster(t *testing.T) {
 			c.Wipe(c.Leader("jobs", 0))
 			conn := c.Connect(client.WithContext(cc))
 			holds(t, cc, conn, want)
-			replicatedCursor(t, c, conn, want)
+			cursorResumes(t, conn, want)
 		})
 	}
 }

@@ -4,21 +4,14 @@ package upgrade_test
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"margay.dev/broker/shard"
 	"margay.dev/client"
-	"margay.dev/cluster"
-	"margay.dev/cluster/local"
-	"margay.dev/wire"
 	"margay.dev/wire/await"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // century is a delay or TTL that outlasts a fixture.
@@ -84,51 +77,4 @@ func cursorResumes(t *testing.T, c *client.Client, want held) {
 	if !s.Resumed() || got != left {
 		t.Errorf("the durable subscription got %d records, want %d; resumed: %t", got, left, s.Resumed())
 	}
-}
-
-// replicatedCursor checks the cursor in a cluster. A replicated shard appends a batch when it opens,
-// which expires the cursor of an old fixture. The entry that removes it has its position.
-func replicatedCursor(t *testing.T, c *cluster.Cluster, conn *client.Client, want held) {
-	t.Helper()
-	ctx := within(t)
-	s, err := conn.Subscribe(ctx, "orders", client.FromEarliest())
-	must(t, err)
-	var left time.Duration
-	for r, err := range s.Records(ctx) {
-		must(t, err)
-		left = time.Until(r.AppendTime.Add(shard.CursorIdle))
-		break
-	}
-	s.Close()
-	switch {
-	case left.Abs() < time.Hour && shard.CursorIdle > time.Hour:
-		t.Log("the cursor is not checked, because it expires about now")
-		return
-	case left > 0:
-		cursorResumes(t, conn, want)
-		return
-	}
-	log, err := c.Control().Logs(control.PresetStream).Get(ctx, control.DefaultTenant, control.DefaultNamespace, "orders")
-	must(t, err)
-	shards := c.Await("orders", local.LedWithout())
-	await.True(t, fmt.Sprintf("the cursor to expire after %d records", want.Cursor), func() bool {
-		consumed := 0
-		for _, s := range shards {
-			// A read can fail while the broker writes; the next one is complete.
-			_ = c.ReadCopy(s.Leader, log, s.Shard, func(b batch.Batch) error {
-				if !b.IsControl() {
-					return nil
-				}
-				entries, err := b.Entries()
-				for _, e := range entries {
-					// A removal with an invalid name is a verdict.
-					if cursor, ok := e.(batch.Cursor); ok && cursor.Removed && wire.ValidName(cursor.Name) {
-						consumed += int(cursor.Offset)
-					}
-				}
-				return err
-			})
-		}
-		return consumed == want.Cursor
-	})
 }

@@ -221,7 +221,7 @@ func copiesHold(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	}
 	conn := c.Connect()
 	holds(t, c.Context(), conn, want)
-	replicatedCursor(t, c, conn, want)
+	cursorResumes(t, conn, want)
 	s := want.site(c.Context(), c.KafkaBrokers()...)
 	loginsHold(t, s, want.Logins)
 	kafkaHolds(t, s, want.Kafka, restored)
