@@ -6,6 +6,7 @@
 package loss
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +37,8 @@ func OfLogUpdate(from, to *control.LogDocument) string {
 	if Lowers(from.MaxAge, to.MaxAge) {
 		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
 	}
-	if Lowers(from.MaxBytes, to.MaxBytes) {
+	refusesPushes := from.Keep == control.KeepUnsettled && cmp.Or(to.OnFull, from.OnFull) == control.OnFullRefuse
+	if Lowers(from.MaxBytes, to.MaxBytes) && !refusesPushes {
 		losses = append(losses, "can delete the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard")
 	}
 	if to.OnFull == control.OnFullDropOldest && from.OnFull != to.OnFull {
