@@ -188,11 +188,11 @@ func (s *Service) shapeOf(r *kmsg.CreateTopicsRequestTopic) control.LogSpec {
 	if *spec.Shards > 1 { // with one shard, the hash does not matter
 		spec.Partitioner = new(control.PartitionerMurmur2)
 	}
-	if r.ReplicationFactor != brokersDefault {
+	// In developer mode, a topic that lacks brokers gets the default. A lowered factor would count as
+	// a choice: the topic would never get more copies, and its export would cut those of a cluster.
+	lacksBrokers := s.Dev && int(r.ReplicationFactor) > s.Catalog.BrokerCount()
+	if r.ReplicationFactor != brokersDefault && !lacksBrokers {
 		spec.Replicas = new(int(r.ReplicationFactor))
-		if s.Dev {
-			*spec.Replicas = min(*spec.Replicas, s.Catalog.BrokerCount())
-		}
 	}
 	return spec
 }
