@@ -40,9 +40,9 @@ func TestSubDurable(t *testing.T) {
 	if got := h.ok("stream", "cursors", "orders"); !strings.HasPrefix(got, "reports") {
 		t.Errorf("cursors as text: %q", got)
 	}
-	h.ok("stream", "cursor-delete", "orders", "reports")
+	h.ok("stream", "cursor-delete", "orders", "reports", "--yes")
 	for want, args := range map[int][]string{
-		5: {"stream", "cursor-delete", "orders", "reports"},
+		5: {"stream", "cursor-delete", "orders", "reports", "--yes"},
 		2: {"sub", "orders", "--durable", "Not A Name"},
 	} {
 		if got := h.run("", args...); got.code != want {

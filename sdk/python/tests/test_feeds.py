@@ -94,7 +94,7 @@ def test_records_removed_during_a_disconnection_are_reported(
     with remote.subscribe() as live, remote.subscribe("d") as durable:
         proxy.disconnect()
         stream.publish_batch(list("abc"))
-        server.run("trim", name, "--before", "2")
+        server.run("trim", name, "--before", "2", "--yes")
         record = next(durable)
         assert (record.text, record.gap) == ("c", range(2))
         with pytest.raises(MargayError, match="out_of_range"):
@@ -134,7 +134,7 @@ def test_lasting_error_ends_a_feed(connect: Connect, server: Server, name: str) 
         next(cache.watch())
     cache.create()
     with cache.watch(snapshot=False) as changes:
-        server.run("cache", "delete", name)
+        server.run("cache", "delete", name, "--yes")
         with pytest.raises(MargayError, match=r"deleted|not_found"):
             next(changes)
 
