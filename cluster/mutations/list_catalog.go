@@ -73,5 +73,29 @@ func catalogRules() []mutation {
 			file: coordinator + "takeover.go", old: "case !mayRun:", new: "case !mayRun || true:",
 			caught: by("cluster/bubble", "TestSecondBrokerWithALiveBrokersNameIsRefused"),
 		},
+		{
+			name: "export-the-default-single-copy", why: "The export of a single node would cut the copies of a cluster's logs.",
+			file: "controlplane/internal/tenancy/export.go",
+			old:  "case l.Replicas == 1 && !l.OneCopy:",
+			new:  "case false:",
+
+			caught: by("controlplane", "TestExportOmitsTheDefaultsOfASingleNode"),
+		},
+		{
+			name: "leave-an-early-log-with-one-copy", why: "A log from before the third broker would be lost with one disk.",
+			file: "controlplane/internal/coordinator/replicas.go",
+			old:  "if accepting(st) < control.DefaultReplicas {",
+			new:  "if !st.Joined() || accepting(st) < control.DefaultReplicas {",
+
+			caught: by("controlplane/internal/coordinator", "TestLogGetsItsCopiesWithTheThirdBroker"),
+		},
+		{
+			name: "cli-lose-data-without-consent", why: "A script would delete data without --yes.",
+			file: "cmd/internal/cli/terminal/consent.go",
+			old:  "if loss == \"\" || SaidYes(cmd) {",
+			new:  "if loss == \"\" || !term.Asks(cmd) {",
+
+			caught: by("cmd/internal/cli/operate", "TestReadOnlyAsksOnATerminal"),
+		},
 	})
 }

@@ -326,12 +326,12 @@ func TestKafkaGroupCommandsWorkWhileABrokerIsDown(t *testing.T) {
 	c.Kill(c.Leader("single", 0))
 	expect("list", "g empty 0 >=10")
 	s.awaitMetrics(`margay_kafka_group_lag_records{group="g",log="default/default/t"} 10`, "margay_kafka_groups_complete 0")
-	expect("reset g --log t -o raw -- -1h", "single 0 0 - - - t 0 0 10 10 - t 1 0 10 10 - t 2 0 10 10 -")
-	expect("reset g 4 --log t --shard 1", "t 1 4 10 6 - t 2 0 10 10 -")
+	expect("reset g --yes --log t -o raw -- -1h", "single 0 0 - - - t 0 0 10 10 - t 1 0 10 10 - t 2 0 10 10 -")
+	expect("reset g 4 --log t --shard 1 --yes", "t 1 4 10 6 - t 2 0 10 10 -")
 	expect("info g", "a lag of >=26 single 0 0 - - - t 0 0 10 10 - t 1 4 10 6 - t 2 0 10 10 -")
 	g.expectOffsets("single/0:0 t/0:0 t/1:4 t/2:0")
 	eventually(t, "the offsets are deleted", func() bool {
-		expect("delete g", "") // after an unknown outcome, a repeat would report not_found
+		expect("delete g --yes", "") // after an unknown outcome, a repeat would report not_found
 		return len(g.offsets()) == 0
 	})
 }

@@ -172,7 +172,7 @@ test("subscriptions, watches and writes resume after a crash", async () => {
   await cache.put("a/2", "later");
   const resumed = await cache.watch({ prefix: "a/", start: changes.position });
   assert.equal((await take(resumed, 1))[0]?.key, "a/2");
-  await server.run("cache", "delete", cache.name);
+  await server.run("cache", "delete", cache.name, "--yes");
   await assert.rejects(resumed.next(), /deleted|not_found/);
 });
 
@@ -236,7 +236,7 @@ test("records that are removed during a disconnection are reported", async (t) =
   const [live, records] = [await remote.subscribe(), await remote.subscribe({ durable: "d" })];
   proxy.disconnect();
   await stream.publishBatch(["a", "b", "c"]);
-  await server.run("trim", stream.name, "--before", "2");
+  await server.run("trim", stream.name, "--before", "2", "--yes");
   const [record] = await take(records, 1);
   assert.deepEqual([record?.text, record?.gap?.from, record?.gap?.to], ["c", 0, 2]);
   await records.close();
