@@ -3,7 +3,8 @@
 // Package replication explores the replication and election protocol of one shard. It consists of
 // tests only, and has two models. In an electorate, three to five brokers elect their leader, while
 // the catalog proposes any change and returns to earlier states. In a world, the control plane names
-// the leader of three brokers, as it does until a cluster has been upgraded.
+// the leader of three brokers, as it does until a cluster has been upgraded. The files of that model
+// begin with "appointed", and the other model uses none of them.
 //
 // The tests run the shipped replica.Core, replica.Leases and election rules over a model of the
 // disks, the network and the clock. They check these guarantees in every state:

@@ -3,6 +3,7 @@
 package replication
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -10,6 +11,18 @@ import (
 
 	"margay.dev/cluster/explore"
 )
+
+var states = flag.Int("states", 0, "states to visit in each search (default 100,000, or 1,000 with -short)")
+
+func bound() int {
+	switch {
+	case *states > 0:
+		return *states
+	case testing.Short():
+		return 1000
+	}
+	return 100_000
+}
 
 func allow(a allowance, kinds ...stepKind) allowance {
 	for _, k := range kinds {
@@ -32,8 +45,7 @@ func TestElectionsAfterFault(t *testing.T) {
 		t.Run(stepNames[f], func(t *testing.T) {
 			a := allow(allowance{publish: 1, electOn: 2}, deliverAll)
 			a[f] = 1
-			start := func() *electorate { return newElectorate(3, a) }
-			reportSteps(t, explore.Run(start, explore.Options{States: max(bound()/10, 1000), Finish: 16}))
+			search(t, a, max(bound()/10, 1000))
 		})
 	}
 }

@@ -26,12 +26,21 @@ const (
 	removeCopy
 	resign
 	trimLog
+	publishCheckpoint // two batches without a flush, of which a follower may get only the first
+	flushLog
+	receiveOnly // a request arrives, and its replica does not advance yet
+	advanceOnly
+	pingOnly
+	reportToStalled // a heartbeat arrives, and the control plane does not decide yet
+	decideOnly
+	handLeadOver
 
 	campaignOn // the network is divided, and time passes until a replica has a new generation
 	electOn    // the same, until a candidate has won
 	reconnect
 
 	startMove
+	moveToAllLedBy
 	propose // any change of one or two brokers, straight to a leader
 	restoreCatalog
 
@@ -39,14 +48,18 @@ const (
 	crash
 	loseMemory // the copy is gone, and the record stays
 	replaceDisk
+	wipeDisk // the same, and the broker registers before it starts
+	failDisk
+	killProcess // unflushed batches survive
 
 	numStepKinds
 )
 
 var stepNames = [numStepKinds]string{
 	"deliver", "deliver all", "publish", "publish without a flush", "tick", "inquire", "report", "delete copy", "resign", "trim",
-	"campaign with side", "elect with side", "reconnect", "move to", "propose to change", "restore catalog",
-	"drop session", "power cut", "lose memory", "replace disk",
+	"publish a checkpoint", "flush", "receive", "advance", "ping", "report to a stalled planner", "decide", "hand over",
+	"campaign with side", "elect with side", "reconnect", "move to", "move to all, led by", "propose to change", "restore catalog",
+	"drop session", "power cut", "lose memory", "replace disk", "wipe", "disk error", "kill",
 }
 
 // allowance is how often each kind of step may happen.
@@ -60,7 +73,7 @@ type step struct {
 
 func (s step) String() string {
 	switch s.kind {
-	case deliverOne, deliverAll, dropSession:
+	case deliverOne, deliverAll, receiveOnly, pingOnly, dropSession:
 		return fmt.Sprintf("%s on session %s-%s", stepNames[s.kind], brokerNames[s.node], brokerNames[s.arg])
 	case campaignOn, electOn, startMove:
 		return fmt.Sprint(stepNames[s.kind], " ", brokersIn(s.arg))
@@ -68,7 +81,7 @@ func (s step) String() string {
 		return fmt.Sprint(stepNames[s.kind], " ", brokersIn(s.arg), " to ", brokerNames[s.node])
 	case restoreCatalog:
 		return fmt.Sprint(stepNames[s.kind], " of age ", s.arg)
-	case passTime, reconnect:
+	case passTime, reconnect, decideOnly:
 		return stepNames[s.kind]
 	default:
 		return stepNames[s.kind] + " " + brokerNames[s.node]
@@ -109,10 +122,16 @@ func (w *electorate) arguments(k stepKind, n int) int {
 	x := &w.brokers[n]
 	count, possible := 1, true
 	switch k {
-	case deliverOne, deliverAll, dropSession:
+	case deliverOne, deliverAll, receiveOnly, pingOnly, dropSession:
 		count = w.size
-	case publish, publishUnflushed:
+	case publish, publishUnflushed, publishCheckpoint:
 		possible = x.core.Established()
+	case flushLog:
+		possible = x.core.Leading() && x.disk.flushed < x.disk.length()
+	case advanceOnly:
+		possible = x.received
+	case handLeadOver:
+		possible = x.core.Established() && x.core.Successor(w.env(n)) != ""
 	case trimLog:
 		possible = x.core.Established() && x.core.Mark() > x.disk.start+1
 	case resign:
@@ -121,7 +140,7 @@ func (w *electorate) arguments(k stepKind, n int) int {
 		count, possible = 1<<w.size, x.core.Leading()
 	case removeCopy:
 		possible = w.mayDelete(n)
-	case passTime, reconnect:
+	case passTime, reconnect, decideOnly:
 		possible = n == 0
 	case campaignOn, electOn:
 		count, possible = 1<<(w.size-1), n == 0
@@ -141,6 +160,10 @@ func (w *electorate) allows(s step) bool {
 	switch s.kind {
 	case deliverOne, deliverAll:
 		return !w.sessions[s.node][s.arg].idle()
+	case receiveOnly:
+		return len(w.sessions[s.node][s.arg].requests) > 0
+	case pingOnly:
+		return w.mayPing(s.node, s.arg)
 	case dropSession:
 		return s.node != s.arg && (w.brokers[s.node].core.Leading() || !w.sessions[s.node][s.arg].idle())
 	case propose:
@@ -171,15 +194,22 @@ func (w *electorate) Apply(s step) error {
 		w.flush(n)
 	case publishUnflushed:
 		w.write(n)
+	case publishCheckpoint:
+		w.writes++
+		x.disk.add(entry{generation: uint16(x.core.Generation()), value: w.writes, partial: 1})
+		w.write(n)
+	case flushLog:
+		w.flush(n)
+	case receiveOnly:
+		w.receiveRequest(n, s.arg)
+	case advanceOnly:
+		w.advance(n)
+	case pingOnly:
+		w.ping(n, s.arg)
 	case passTime:
 		w.tick()
-	case inquire:
-		w.report(n)
-		w.readCatalog(n)
-	case reportOnly:
-		w.report(n)
-	case removeCopy:
-		w.deleteCopy(n)
+	case inquire, reportOnly, reportToStalled, decideOnly, removeCopy, handLeadOver, startMove, moveToAllLedBy, restoreCatalog:
+		w.manage(s)
 	case resign:
 		x.core.Fail(w.env(n), "handed over")
 		w.advance(n)
@@ -192,20 +222,43 @@ func (w *electorate) Apply(s step) error {
 		w.run(4*time.Second, func() bool { return w.progress(s.kind) > before })
 	case reconnect:
 		w.divide(0)
-	case startMove:
-		w.store(election.Start(w.catalog, brokersIn(s.arg), "", ""))
 	case propose:
 		w.propose(n, brokersIn(s.arg))
-	case restoreCatalog:
-		w.catalog = w.dumps[len(w.dumps)-1-s.arg]
-		for i := range w.size {
-			w.brokers[i].heartbeat = control.Heartbeat{}
-		}
 	default:
 		w.inject(s)
 		w.advanceAll()
 	}
 	return nil
+}
+
+// manage applies a step of the control plane, or one that it has asked for.
+func (w *electorate) manage(s step) {
+	switch n := s.node; s.kind {
+	case inquire:
+		w.report(n)
+		w.readCatalog(n)
+	case reportOnly:
+		w.report(n)
+	case reportToStalled:
+		w.sendHeartbeat(n)
+	case decideOnly:
+		w.decide()
+	case removeCopy:
+		w.deleteCopy(n)
+	case handLeadOver: // safety must not depend on the successor having caught up
+		core := w.brokers[n].core
+		core.HandOver(w.env(n), core.Successor(w.env(n)), "handed over")
+		w.advance(n)
+	case startMove:
+		w.store(election.Start(w.catalog, brokersIn(s.arg), "", ""))
+	case moveToAllLedBy:
+		w.store(election.Start(w.catalog, brokerNames[:w.size], brokerNames[n], ""))
+	default:
+		w.catalog = w.dumps[len(w.dumps)-1-s.arg]
+		for i := range w.size {
+			w.brokers[i].heartbeat = control.Heartbeat{}
+		}
+	}
 }
 
 // progress counts the elections that were won, or sums the replicas' generations.
@@ -248,6 +301,15 @@ func (w *electorate) inject(s step) {
 	case crash:
 		x.disk.Truncate(x.disk.flushed)
 		w.restart(n)
+	case killProcess:
+		w.restart(n)
+	case failDisk:
+		x.core.Fail(w.env(n), "disk error")
+	case wipeDisk:
+		lost, _ := election.Wipe(w.catalog, brokerNames[n])
+		w.store(lost)
+		x.catalog = w.catalog
+		w.inject(step{kind: replaceDisk, node: n})
 	case loseMemory:
 		if set := x.core.Assignment().Replication; len(set.Members) == 1 && set.Counts(brokerNames[n]) {
 			return // a memory log with one copy restarts empty

@@ -32,6 +32,7 @@ type broker struct {
 	due         time.Duration
 	leased      *control.Replication // the set that leaseEnd belongs to
 	leaseEnd    time.Duration        // cached as in the host, so it outlives the sessions
+	received    bool // it has received a request since it last advanced
 	harmed      bool                 // a fault has destroyed a copy of this broker
 	deleted     bool                 // it has removed its retired copy
 }
@@ -130,7 +131,7 @@ func (w *electorate) divide(side uint8) {
 
 func (w *electorate) advance(n int) {
 	x := &w.brokers[n]
-	x.due = x.core.Advance(w.now, w.env(n))
+	x.due, x.received = x.core.Advance(w.now, w.env(n)), false
 	for sequence := uint64(len(w.committed)); sequence < x.core.Mark(); sequence++ {
 		w.committed = push(w.committed, commit{x.disk.at(sequence), x.core.Generation()})
 	}
@@ -158,24 +159,37 @@ func (w *electorate) tick() {
 	w.advanceAll()
 }
 
+func (w *electorate) mayPing(n, peer int) bool {
+	return n != peer && w.linked(n, peer) && w.brokers[n].core.Leading() && w.sessions[n][peer].lastPing < w.now
+}
+
 func (w *electorate) ping(n, peer int) {
-	if s := &w.sessions[n][peer]; n != peer && w.linked(n, peer) && w.brokers[n].core.Leading() && s.lastPing < w.now {
+	if s := &w.sessions[n][peer]; w.mayPing(n, peer) {
 		s.lastPing, s.responses = w.now, push(s.responses, &replica.Message{Kind: replica.Pong, Sent: w.now})
 	}
 }
 
 // deliver passes on the oldest response of a session or, if there is none, its oldest request.
 func (w *electorate) deliver(n, peer int) {
-	s, to, from := &w.sessions[n][peer], n, peer
-	var m *replica.Message
-	if len(s.responses) > 0 {
-		m, s.responses = s.responses[0], s.responses[1:]
-		s.leases.Observe(m)
-	} else {
-		m, s.requests, to, from = s.requests[0], s.requests[1:], peer, n
+	s := &w.sessions[n][peer]
+	if len(s.responses) == 0 {
+		w.receiveRequest(n, peer)
+		w.advance(peer)
+		return
 	}
-	w.brokers[to].core.Receive(w.now, w.env(to), replica.Session{Peer: brokerNames[from], ID: s.id}, m)
-	w.advance(to)
+	m := s.responses[0]
+	s.responses = s.responses[1:]
+	s.leases.Observe(m)
+	w.brokers[n].core.Receive(w.now, w.env(n), replica.Session{Peer: brokerNames[peer], ID: s.id}, m)
+	w.advance(n)
+}
+
+// receiveRequest passes on the oldest request of a session, without advancing the peer.
+func (w *electorate) receiveRequest(n, peer int) {
+	s := &w.sessions[n][peer]
+	m := s.requests[0]
+	s.requests, w.brokers[peer].received = s.requests[1:], true
+	w.brokers[peer].core.Receive(w.now, w.env(peer), replica.Session{Peer: brokerNames[n], ID: s.id}, m)
 }
 
 // exchange delivers messages until there are none or stop returns true, which it reports.
@@ -232,6 +246,11 @@ func (w *electorate) readCatalog(n int) {
 
 // report delivers a broker's heartbeat. The control plane decides with the others' older ones.
 func (w *electorate) report(n int) {
+	w.sendHeartbeat(n)
+	w.decide()
+}
+
+func (w *electorate) sendHeartbeat(n int) {
 	x := &w.brokers[n]
 	x.heartbeat = control.Heartbeat{Node: brokerNames[n], Incarnation: x.incarnation, Assignments: []control.Assignment{x.record.Assignment}}
 	x.core.Report(&x.heartbeat)
@@ -239,6 +258,10 @@ func (w *electorate) report(n int) {
 	if x.deleted {
 		x.heartbeat.Deleted = []control.SetVersion{x.catalog.SetVersion()}
 	}
+}
+
+// decide stores the control plane's next decision.
+func (w *electorate) decide() {
 	var registered []control.Node
 	var heartbeats []control.Heartbeat
 	for i := range w.size {

@@ -10,39 +10,32 @@ import (
 	"margay.dev/cluster/explore"
 )
 
-func withUnlimited(b budget, kinds ...kind) budget {
-	for _, k := range kinds {
-		b[k] = unlimited
-	}
-	return b
-}
-
-// TestDeathAtEveryStepOfAMove heals a wiped copy, shrinks the set, moves its only copy and grows it
-// again. After every step it forks the run once for each node and fault.
-func TestDeathAtEveryStepOfAMove(t *testing.T) {
-	b := withUnlimited(budget{}, advance, readFeed, stalledHeartbeat, plan, tick, request, response, handOver, deleteCopy)
-	w, rng, forks := serving(b)(), rand.New(rand.NewPCG(1, 1)), 0
-	w.Apply(action{wipe, 2, 2})
-	for _, goal := range []action{{moveToAll, 2, 2}, {moveToOnly, 0, 0}, {moveToOnly, 1, 1}, {moveToAll, 0, 0}} {
-		w.Apply(goal)
-		for step := 0; w.assigned.Replication.Move != nil; step++ {
-			w.left = b
-			if step%8 == 0 {
-				w.left[flushedWrite] = 1
+// TestFaultAtEveryStepOfAMove heals a wiped copy, shrinks the set, moves its only copy and grows it
+// again. After every step it forks the run once for each broker and fault.
+func TestFaultAtEveryStepOfAMove(t *testing.T) {
+	a := allow(allowance{}, deliverOne, inquire, reportToStalled, decideOnly, passTime, handLeadOver, removeCopy)
+	w, rng, forks := newElectorate(3, a), rand.New(rand.NewPCG(1, 1)), 0
+	w.Apply(step{kind: wipeDisk, node: 2})
+	for _, goal := range []step{{kind: moveToAllLedBy, node: 2}, {kind: startMove, arg: 0b001}, {kind: startMove, arg: 0b010}, {kind: moveToAllLedBy}} {
+		w.manage(goal)
+		for steps := 0; w.catalog.Replication.Move != nil; steps++ {
+			if steps > 2000 {
+				t.Fatalf("%v is stuck at %+v", goal, *w.catalog.Replication)
 			}
-			next := w.Actions(nil)
-			if len(next) == 0 || step > 2000 {
-				t.Fatalf("%v is stuck: %s", goal, w.decide().Blocked)
+			w.left = a
+			if steps%8 == 0 {
+				w.left[publish] = 1
 			}
+			next := byKind{w}.Actions(nil)
 			w.Apply(next[rng.IntN(len(next))])
-			for n := range size {
-				for _, fault := range []kind{kill, powerCut, failOver} {
-					fork := w.Clone()
-					fork.Apply(action{fault, n, n})
-					if err := errors.Join(fork.Check(), fork.Finish()); err != nil {
-						t.Fatalf("%v, step %d, then %v: %v", goal, step, action{fault, n, n}, err)
-					}
+			for n := range w.size {
+				for _, fault := range []step{{kind: killProcess, node: n}, {kind: crash, node: n}, {kind: electOn, arg: 1 << n}} {
 					forks++
+					fork := w.Clone()
+					fork.Apply(fault)
+					if err := errors.Join(fork.Check(), fork.Finish()); err != nil {
+						t.Fatalf("%v, step %d, then %v: %v", goal, steps, fault, err)
+					}
 				}
 			}
 		}
@@ -50,22 +43,26 @@ func TestDeathAtEveryStepOfAMove(t *testing.T) {
 	t.Logf("%d forks", forks)
 }
 
-// TestMoveRacesWithFailover searches breadth first through a shrinking set, a write and a failover.
-func TestMoveRacesWithFailover(t *testing.T) {
-	b := withUnlimited(budget{moveToOnly: 1, flushedWrite: 1, failOver: 1}, inform, catchUp, handOver)
-	report(t, explore.Run(serving(b), explore.Options{States: 5 * bound(), Finish: 16}))
+// TestMoveRacesWithElection searches breadth first through a shrinking set, a write and an election.
+func TestMoveRacesWithElection(t *testing.T) {
+	for _, only := range []int{0b001, 0b010} { // the leader, and a follower
+		start := func() *electorate {
+			w := newElectorate(3, allow(allowance{publish: 1, electOn: 1}, inquire, deliverAll, handLeadOver))
+			w.manage(step{kind: startMove, arg: only})
+			return w
+		}
+		reportSteps(t, explore.Run(start, explore.Options{States: 2 * bound(), Finish: 16}))
+	}
 }
 
-// TestWalksThroughMoves changes a move's goal at random, with a planner that acts on old reports.
-func TestWalksThroughMoves(t *testing.T) {
-	for name, b := range map[string]budget{
-		"moves":   {flushedWrite: 12, trim: 2, moveToAll: 2, moveToOnly: 2, moveOff: 2, failOver: 4, powerCut: 2, disconnect: 1},
-		"healing": {flushedWrite: 12, trim: 2, moveToAll: 4, wipe: 1, failOver: 4, powerCut: 2},
+// TestWalksWithAStalledPlanner changes a move's goal at random, with a planner that acts on old reports.
+func TestWalksWithAStalledPlanner(t *testing.T) {
+	for name, a := range map[string]allowance{
+		"moves":   {publish: 12, trimLog: 2, moveToAllLedBy: 2, startMove: 4, electOn: 4, crash: 2, dropSession: 1},
+		"healing": {publish: 12, trimLog: 2, moveToAllLedBy: 4, wipeDisk: 1, electOn: 4, crash: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := withUnlimited(b, inform, stalledHeartbeat, plan, tick, roundTrip, catchUp, handOver, deleteCopy)
-			start := func() weighted { return weighted{serving(b)()} }
-			report(t, explore.Walk(start, rand.New(rand.NewPCG(1, 2)), explore.Options{States: 60 * bound(), Depth: 150, Finish: 1}))
+			walk(t, 3, allow(a, inquire, reportToStalled, decideOnly, passTime, deliverOne, deliverAll, handLeadOver, removeCopy, reconnect))
 		})
 	}
 }

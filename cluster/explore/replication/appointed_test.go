@@ -3,24 +3,11 @@
 package replication
 
 import (
-	"flag"
 	"math/rand/v2"
 	"testing"
 
 	"margay.dev/cluster/explore"
 )
-
-var states = flag.Int("states", 0, "states to visit in each search (default 100,000, or 1,000 with -short)")
-
-func bound() int {
-	switch {
-	case *states > 0:
-		return *states
-	case testing.Short():
-		return 1000
-	}
-	return 100_000
-}
 
 func report(t *testing.T, r explore.Result[action]) {
 	t.Helper()

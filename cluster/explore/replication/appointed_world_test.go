@@ -52,12 +52,6 @@ type world struct {
 	committed []commit
 }
 
-// commit is a committed batch and the generation of the leader that committed it.
-type commit struct {
-	entry
-	by uint64
-}
-
 // newWorld returns a new shard whose first leader, a, has written its opening batch.
 func newWorld(b budget) *world {
 	w := &world{left: b, now: time.Hour}
@@ -81,9 +75,6 @@ func (w *world) Clone() *world {
 	}
 	return &c
 }
-
-// kinds is not safe for concurrent use, so the tests do not run in parallel.
-var kinds = deep.New()
 
 func (w *world) Fingerprint() uint64 { return deep.Sum(kinds, w) }
 
@@ -253,3 +244,47 @@ func (w *world) failOver(without int) {
 		w.readFeed(index(w.assigned.Leader))
 	}
 }
+
+// env implements [replica.Env] for one node.
+type env struct {
+	*disk
+	w    *world
+	self int
+}
+
+func (w *world) env(n int) env { return env{&w.nodes[n].disk, w, n} }
+
+func (e env) Outbound(peer string) replica.Session {
+	return replica.Session{Peer: peer, ID: e.w.sessions[e.self][index(peer)].id}
+}
+
+func (e env) Send(to replica.Session, m *replica.Message) bool {
+	s := &e.w.sessions[e.self][index(to.Peer)]
+	queue := &s.requests
+	if m.Kind.IsResponse() {
+		s = &e.w.sessions[index(to.Peer)][e.self]
+		queue = &s.responses
+	}
+	if s.id == to.ID {
+		*queue = push(*queue, new(*m))
+	}
+	return s.id == to.ID
+}
+
+func (e env) LastPing(s replica.Session) time.Duration {
+	return e.w.sessions[index(s.Peer)][e.self].lastPing
+}
+
+func (e env) StartLeading(generation uint64) error {
+	if e.w.led&(1<<generation) != 0 {
+		panic(fmt.Sprintf("S1: generation %d is led twice", generation))
+	}
+	e.w.led |= 1 << generation
+	e.w.nodes[e.self].leaseEnd = 0
+	e.add(entry{generation: uint16(generation)})
+	return e.Flush()
+}
+
+func (env) StopLeading() {}
+
+func (env) Pace(int) time.Duration { return 0 }
