@@ -43,7 +43,7 @@ func TestDeletionKeepsOnlyWritesWithoutContact(t *testing.T) {
 			x.want(vfs.WriteFile(x.a.disk, "/data/unconfirmed-logs.json", []byte("[{")) == nil, "the write failed")
 			x.restart(&x.a, nil)
 			x.a.unvouched = true
-			x.assignAlone(2)
+			x.registerA()
 		}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {

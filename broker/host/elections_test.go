@@ -4,7 +4,6 @@ package host_test
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -12,123 +11,16 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
-	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/replica"
-	"margay.dev/router"
-	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire/control"
 )
 
-// newElectingTrio returns a trio whose shard is on the given members and led by a. The catalog does
-// not change unless the test changes it.
-func newElectingTrio(t *testing.T, edit func(*control.Log), members ...string) *trio {
-	t.Helper()
-	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
-	x.catalog.Logs = []control.Log{hosttest.Log(edit)}
-	x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
-	set := &control.Replication{Members: members, LeaderStart: "a"}
-	for _, m := range x.all() {
-		if slices.Contains(members, m.node.ID) {
-			set.Copies = append(set.Copies, control.Copy{Node: m.node.ID, Disk: m.dir.Disk(), Generation: 1})
-		}
-	}
-	x.list(control.Assignment{Log: x.catalog.Logs[0].ID, Leader: "a", Generation: 1, Replication: set}.Collapse())
-	x.run(2 * time.Second)
-	return x
-}
-
-// list publishes a catalog with the given assignment.
-func (x *trio) list(a control.Assignment) {
-	x.catalog.Version++
-	x.catalog.Assignments = []control.Assignment{a}
-	x.run(0)
-}
-
-// plan changes the catalog's part of the assignment.
-func (x *trio) plan(edit func(*control.Replication)) {
-	a := x.catalog.Assignments[0].Expand()
-	a.Replication = new(*a.Replication)
-	edit(a.Replication)
-	x.list(a)
-}
-
-// mergeReports does what the control plane does with heartbeats, for a second.
-func (x *trio) mergeReports() {
-	for range 10 {
-		a := x.catalog.Assignments[0]
-		for _, m := range x.all() {
-			for _, seen := range m.Host().Heartbeat().Assignments {
-				a, _ = a.Merge(seen)
-			}
-		}
-		x.list(a)
-		x.run(host.TickInterval)
-	}
-}
-
-// propose asks the leader for another set, and waits for the catalog to learn the result.
-func (x *trio) propose(learner *member, members ...string) {
-	a := x.catalog.Assignments[0].Expand()
-	p := &control.Proposal{Generation: a.Generation, Version: a.Replication.Version, Members: members}
-	if learner != nil {
-		p.Learner, p.Disk = learner.node.ID, learner.dir.Disk()
-	}
-	x.plan(func(r *control.Replication) { r.Proposal = p })
-	x.mergeReports()
-}
-
-// restart kills a broker and starts it on disk, or on its own after a power loss if disk is nil.
-// The control plane does not learn of the new process.
-func (x *trio) restart(m **member, disk *memfs.FS) {
-	old := *m
-	if old.cutOff = true; disk == nil {
-		disk = old.disk.Crash(rand.New(rand.NewPCG(1, 1)))
-	}
-	*m = &member{table: router.NewTable(old.node.ID), disk: disk}
-	x.boot(*m, old.node.ID, func(dir *storage.Dir) control.Incarnation {
-		run, err := host.NewIncarnation(dir, fmt.Sprint(int64(x.now)))
-		x.want(err == nil, "restart: %v", err)
-		return run
-	})
-}
-
-// await runs until done holds, for at most limit.
-func (x *trio) await(limit time.Duration, what string, done func() bool) {
-	x.t.Helper()
-	for end := x.now + limit; !done(); x.run(host.TickInterval) {
-		x.want(x.now < end, "%s: not within %v", what, limit)
-	}
-}
-
-// awaitLeader returns the first of the given brokers that serves.
-func (x *trio) awaitLeader(limit time.Duration, among ...*member) (leader *member) {
-	x.t.Helper()
-	x.await(limit, "an election", func() bool {
-		i := slices.IndexFunc(among, func(m *member) bool { return x.shard(m) != nil && x.shard(m).CheckLease() == nil })
-		if i >= 0 {
-			leader = among[i]
-		}
-		return i >= 0
-	})
-	return leader
-}
-
-func (x *trio) route(m *member) router.Route {
-	return m.table.Load().Resolve(router.LogID(x.catalog.Logs[0].ID), 0)
-}
-
-func (x *trio) wantRecords(m *member, n int) {
-	x.t.Helper()
-	got := len(hosttest.Records(x.t, x.shard(m)))
-	x.want(got == n, "%s serves %d records, want %d", m.node.ID, got, n)
-}
-
 func TestFailoverNeedsNoControlPlane(t *testing.T) {
 	for _, storage := range []string{control.StorageDisk, control.StorageMemory} {
-		x := newElectingTrio(t, func(l *control.Log) { l.Storage = storage }, "a", "b", "c")
+		x := newTrio(t, func(l *control.Log) { l.Storage = storage })
 		x.want(x.acked(x.publish(x.a)), "no ack")
 		x.a.cutOff = true
 		leader := x.awaitLeader(2*time.Second, x.b, x.c)
@@ -149,7 +41,7 @@ func TestFailoverNeedsNoControlPlane(t *testing.T) {
 }
 
 func TestWipedBrokerReportsALossThatTheCatalogHasForgotten(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	intact := x.catalog.Assignments[0]
 	x.c.cutOff = true
 	x.plan(func(r *control.Replication) { r.Lost = []string{"c"} })
@@ -162,7 +54,7 @@ func TestWipedBrokerReportsALossThatTheCatalogHasForgotten(t *testing.T) {
 }
 
 func TestBrokerWithoutACopyLearnsTheLeader(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b")
+	x := newTrioOn(t, nil, "a", "b")
 	x.restart(&x.a, nil)
 	leader := x.awaitLeader(5*time.Second, x.a, x.b)
 	want := x.route(leader)
@@ -173,7 +65,7 @@ func TestBrokerWithoutACopyLearnsTheLeader(t *testing.T) {
 }
 
 func TestColdStartNeedsOnlyTheSavedCatalog(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	for i, leader := 1, x.a; i <= 3; i++ {
 		x.want(x.acked(x.publish(leader)), "no ack")
 		x.restart(&x.a, nil)
@@ -185,7 +77,7 @@ func TestColdStartNeedsOnlyTheSavedCatalog(t *testing.T) {
 }
 
 func TestIdleShardSendsNothingAndSetsNoTimer(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	x.publish(x.a)
 	x.run(3 * time.Second)
 	clear(x.messages[:])
@@ -200,23 +92,26 @@ func TestIdleShardSendsNothingAndSetsNoTimer(t *testing.T) {
 }
 
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
-	hung := false
-	x.a.faults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Hook: func(faultfs.Call) {
-		if hung {
-			return
-		}
-		hung, x.a.slow, x.a.staleCatalog = true, true, true
-		x.run(3 * time.Second)
-		x.want(x.route(x.b).Generation == 1, "a slow write caused an election")
-		x.awaitLeader(6*time.Second, x.b, x.c)
-		x.a.slow = false
-	}})
-	x.want(!x.acked(x.publish(x.a)) && hung, "the replaced leader acknowledged")
+	for _, op := range []faultfs.Op{faultfs.WriteAt, faultfs.Sync} {
+		x := newTrio(t, nil)
+		hung := false
+		x.a.faults.Add(&faultfs.Rule{Ops: []faultfs.Op{op}, Hook: func(faultfs.Call) {
+			if hung {
+				return
+			}
+			hung, x.a.slow, x.a.staleCatalog = true, true, true
+			x.run(3 * time.Second)
+			x.want(x.route(x.b).Generation == 1, "a slow %s caused an election", op)
+			x.awaitLeader(6*time.Second, x.b, x.c)
+			x.want(x.a.Host().Heartbeat().Unfit != "", "the broker is fit during a hung %s", op)
+			x.a.slow = false
+		}})
+		x.want(!x.acked(x.publish(x.a)) && hung, "the leader that was replaced during a %s acknowledged", op)
+	}
 }
 
 func TestStoppingLeaderChoosesItsSuccessor(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	x.publish(x.a)
 	x.b.cluster.BeginHandOver()
 	x.run(2 * host.TickInterval)
@@ -227,7 +122,7 @@ func TestStoppingLeaderChoosesItsSuccessor(t *testing.T) {
 }
 
 func TestOnlyCopyElectsItself(t *testing.T) {
-	x := newElectingTrio(t, nil, "a")
+	x := newTrioOn(t, nil, "a")
 	for i := 1; i <= 3; i++ {
 		before := x.route(x.a).Generation
 		x.want(x.acked(x.publish(x.a)), "no ack")
@@ -249,7 +144,7 @@ func TestOnlyCopyElectsItself(t *testing.T) {
 }
 
 func TestOnlyCopyGainsAReplica(t *testing.T) {
-	x := newElectingTrio(t, nil, "a")
+	x := newTrioOn(t, nil, "a")
 	x.publish(x.a)
 	x.plan(func(r *control.Replication) { r.Move = &control.Move{From: []string{"a"}, To: []string{"a", "b"}} })
 	x.mergeReports()
@@ -261,7 +156,7 @@ func TestOnlyCopyGainsAReplica(t *testing.T) {
 }
 
 func TestRestoredCatalogKeepsACopyRebuiltInTheSameGeneration(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	x.publish(x.a)
 	x.propose(nil, "a", "b")
 	dump := x.catalog.Assignments[0]
@@ -280,7 +175,7 @@ func TestRestoredCatalogKeepsACopyRebuiltInTheSameGeneration(t *testing.T) {
 }
 
 func TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	x.publish(x.a)
 	old := x.catalog.Assignments[0]
 	x.a.cutOff, x.b.cutOff = true, true
@@ -293,7 +188,7 @@ func TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog(t *testing.T) {
 }
 
 func TestForcedPromotionIsRelayed(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b")
+	x := newTrioOn(t, nil, "a", "b")
 	x.a.staleCatalog, x.b.staleCatalog = true, true
 	a := x.catalog.Assignments[0]
 	a.Leader, a.Generation = "", 1<<40
@@ -305,7 +200,7 @@ func TestForcedPromotionIsRelayed(t *testing.T) {
 }
 
 func TestRolledBackDiskTakesANewID(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	write := func() {
 		x.publish(x.a)
 		for range 2 {
@@ -334,7 +229,7 @@ func TestRolledBackDiskTakesANewID(t *testing.T) {
 }
 
 func TestDamagedWriteCounterIsNotARollback(t *testing.T) {
-	x := newElectingTrio(t, nil, "a", "b", "c")
+	x := newTrio(t, nil)
 	for range 3 {
 		x.publish(x.a)
 		x.c.CheckSpace()

@@ -84,7 +84,8 @@ func TestSegmentsAreRepairedFromPeers(t *testing.T) {
 			}
 			x.run(20 * time.Second)
 			x.wantIntact()
-			x.want(x.acked(x.publish(x.a)), "the leader does not serve")
+			leader := x.awaitLeader(0, x.all()...) // a damaged leader hands over
+			x.want(x.acked(x.publish(leader)), "the leader does not serve")
 		})
 	}
 }
@@ -131,13 +132,14 @@ func TestDamageBeyondRepairLetsTheCopyBeReplaced(t *testing.T) {
 func TestLeaderChecksItsLogBeforeCopiesAreDropped(t *testing.T) {
 	x, segments := newSegmentedTrio(t)
 	x.flip(x.a, segments[2], 2000)
-	x.b.slow, x.c.slow = true, true
-	x.change(func(r *control.Replication) { r.Move = &control.Move{From: r.Members, To: []string{"a"}} })
+	x.b.cutOff, x.c.cutOff = true, true // so that a can neither repair its copy nor hand over
+	x.run(5 * time.Second)
+	x.plan(func(r *control.Replication) { r.Move = &control.Move{From: r.Members, To: []string{"a"}} })
 	x.run(time.Second)
 	hb := x.a.Host().Heartbeat()
 	x.want(hb.Progress[0].Unchecked && len(hb.Damaged) == 1, "heartbeat: %+v", hb)
-	x.b.slow, x.c.slow = false, false
+	x.b.cutOff, x.c.cutOff = false, false
 	x.run(5 * time.Second)
-	x.want(!x.a.Host().Heartbeat().Progress[0].Unchecked, "the check does not end")
+	x.want(!x.awaitLeader(0, x.all()...).Host().Heartbeat().Progress[0].Unchecked, "the check does not end")
 	x.wantIntact()
 }

@@ -55,9 +55,16 @@ func TestFailoverReplacesTheUncommittedTail(t *testing.T) {
 
 func TestNewLeaderServesOnlyAfterItsOpeningCommits(t *testing.T) {
 	x := newTrio(t, nil)
-	x.b.slow, x.c.slow = true, true
+	x.a.cutOff = true
 	x.publish(x.a)
-	x.elect(x.a, 2)
+	x.restart(&x.a, nil)
+	x.favored = x.a
+	x.sending = func(m *replica.Message) {
+		if m.Kind == replica.Probe { // it has won
+			x.b.slow, x.c.slow, x.sending = true, true, nil
+		}
+	}
+	x.await(10*time.Second, "the election", func() bool { return x.sending == nil })
 	x.want(x.shard(x.a) == nil, "the leader serves a tail that no follower holds")
 	x.c.slow = false
 	x.settle()
@@ -116,9 +123,8 @@ func TestLeaderWithAFaultyDiskResigns(t *testing.T) {
 			s.Submit(hosttest.Request(t, x.answers, 100))
 			x.run(7 * time.Second)
 			hb := x.a.Host().Heartbeat()
-			x.want(x.answers.Errs[100] != nil && len(hb.Resignations) == 1 && hb.Unfit != "", "heartbeat: %+v", hb)
-			x.elect(x.b, 2)
-			x.want(x.acked(x.publish(x.b)), "the new leader does not acknowledge")
+			x.want(x.answers.Errs[100] != nil && x.shard(x.a) == nil && hb.Unfit != "", "heartbeat: %+v", hb)
+			x.want(x.acked(x.publish(x.awaitLeader(time.Second, x.b, x.c))), "the new leader does not acknowledge")
 			x.a.disk.SetCapacity(1 << 30)
 			x.run(3 * time.Second)
 			x.wantSameLogs()
@@ -202,21 +208,9 @@ func TestPeerWithAnotherDiskIsRefused(t *testing.T) {
 	}
 }
 
-func TestLeaderBlockedOnItsDiskResigns(t *testing.T) {
-	for _, op := range []faultfs.Op{faultfs.WriteAt, faultfs.Sync} {
-		x := newTrio(t, nil)
-		var hb control.Heartbeat
-		x.a.faults.Add(&faultfs.Rule{Ops: []faultfs.Op{op}, Max: 1, Hook: func(faultfs.Call) {
-			x.now += 5 * time.Second
-			hb = x.a.Host().Heartbeat()
-		}})
-		x.publish(x.a)
-		x.want(len(hb.Resignations) == 1 && hb.Unfit != "", "heartbeat during a hung %s: %+v", op, hb)
-	}
-}
-
 func TestDamagedLeaderReportsItAndKeepsServing(t *testing.T) {
 	x := newTrio(t, nil)
+	x.makeUnfit(x.b, x.c)
 	x.publish(x.a)
 	f, err := x.a.disk.OpenFile(path.Join(x.a.dir.ShardDir(x.catalog.Logs[0].ID, 0), segment.Name(0)))
 	x.want(err == nil, "open: %v", err)
@@ -232,15 +226,4 @@ func TestDamagedLeaderReportsItAndKeepsServing(t *testing.T) {
 	}
 	hb := x.a.Host().Heartbeat()
 	x.want(len(hb.Damaged) == 1 && len(hb.Losses) == 0 && x.acked(x.publish(x.a)), "heartbeat: %+v", hb)
-}
-
-func TestFollowersReportALeaderThatDoesNotLead(t *testing.T) {
-	x := newTrio(t, nil)
-	x.run(5 * time.Second)
-	x.want(len(x.b.Host().Heartbeat().Resignations) == 0, "an idle leader is reported")
-	x.a.slow = true // it responds to pings but does not learn of its election
-	x.assign("a", 2)
-	x.run(5 * time.Second)
-	got := x.b.Host().Heartbeat().Resignations
-	x.want(len(got) == 1 && got[0].Generation == 2, "reported: %+v", got)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/broker/replica"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs/memfs"
@@ -53,14 +54,17 @@ func TestDeletedLogIsKeptUntilTheCatalogIsSaved(t *testing.T) {
 	x.want(!x.hasFiles(d), "the log was not removed after its deletion was saved")
 }
 
+// The copy has promised a generation that the catalog does not know.
 func TestCopyRetiredByARestoredCatalogIsSetAside(t *testing.T) {
 	x := newTrio(t, nil)
 	x.publish(x.a)
-	x.elect(x.c, 5)
-	x.a.cutOff, x.b.cutOff = true, true
-	x.change(retireC)
-	x.catalog.Assignments[0].Leader, x.catalog.Assignments[0].Generation = "a", 1
-	x.change(func(r *control.Replication) { r.Changing = false })
+	x.a.cutOff, x.favored = true, x.c
+	x.sending = func(m *replica.Message) { x.b.cutOff = x.b.cutOff || m.Kind == replica.Vote }
+	x.await(10*time.Second, "the campaign", func() bool { return x.b.cutOff })
+	x.plan(func(r *control.Replication) {
+		r.Version, r.Members, r.Copies, r.Retired = 2, r.Members[:2], r.Copies[:2], []string{"c"}
+	})
+	x.run(time.Second)
 	kept, _ := x.c.disk.List("/data/lost")
 	x.want(len(kept) == 1, "set aside: %v", kept)
 }

@@ -51,14 +51,7 @@ func TestStartAndFailoverReadATenthOfAFullSegment(t *testing.T) {
 	x.fill(x.a, mebibytes)
 	wantTenth := func(what string, m *member, generation uint64) {
 		t.Helper()
-		x.assign("", generation)
-		x.await(10*time.Second, "it votes", func() bool { return len(m.Host().Heartbeat().Votes) > 0 })
-		x.catalog.Version++
-		x.catalog.Assignments = []control.Assignment{{
-			Log: x.catalog.Logs[0].ID, Leader: m.node.ID, Generation: generation,
-			Replication: &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: m.node.Incarnation.StartID},
-		}}
-		x.await(10*time.Second, "it serves", func() bool { return x.shard(m) != nil })
+		x.elect(m, generation)
 		read := shardBytesRead(m.disk)
 		t.Logf("%s: read %d KiB", what, read>>10)
 		x.want(read <= mebibytes<<20/10, "%s: read %d bytes", what, read)
@@ -66,6 +59,7 @@ func TestStartAndFailoverReadATenthOfAFullSegment(t *testing.T) {
 	}
 	x.b.disk.ResetStats()
 	wantTenth("failover", x.b, 2)
+	x.run(3 * time.Second) // a returns as a follower
 
 	x.restart(&x.c, x.c.disk.Clone())
 	x.catalog.Nodes[2] = x.c.node

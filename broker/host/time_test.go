@@ -37,6 +37,7 @@ func TestLeaderIgnoresAStepOfItsClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			x := newTrio(t, keepsAMinute)
 			x.wantTrueTime(x.a)
+			x.makeUnfit(x.b)
 			x.c.cutOff = true // one clock against one
 			x.run(5 * time.Second)
 			x.a.ahead = step
@@ -53,11 +54,21 @@ func TestLeaderIgnoresAStepOfItsClock(t *testing.T) {
 	}
 }
 
+func TestLeaderWithAWrongClockChoosesASuccessor(t *testing.T) {
+	for _, step := range clockSteps {
+		x := newTrio(t, keepsAMinute)
+		x.wantTrueTime(x.a)
+		x.a.ahead = step
+		x.wantTrueTime(x.awaitLeader(20*time.Second, x.b, x.c))
+	}
+}
+
 func TestNewLeaderIgnoresItsWrongClock(t *testing.T) {
 	for name, step := range clockSteps {
 		t.Run(name, func(t *testing.T) {
 			x := newTrio(t, keepsAMinute)
 			x.wantTrueTime(x.a)
+			x.makeUnfit(x.c)
 			x.b.ahead = step
 			x.a.cutOff = true
 			x.elect(x.b, 2)
@@ -70,13 +81,14 @@ func TestNewLeaderIgnoresItsWrongClock(t *testing.T) {
 func TestBrokerLeadsOnlyOnceItHasHeardOtherClocks(t *testing.T) {
 	for name, step := range clockSteps {
 		t.Run(name, func(t *testing.T) {
-			x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
-			x.catalog.Logs = []control.Log{hosttest.Log(keepsAMinute)}
-			x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
-			x.a.ahead = step
-			x.assign("a", 1)
-			x.run(2 * time.Second)
-			x.wantTrueTime(x.a)
+			for _, members := range [][]string{{"a", "b", "c"}, {"a"}} { // an only copy waits for no connection
+				x := newBrokers(t, keepsAMinute)
+				x.a.ahead = step
+				x.makeUnfit(x.b, x.c)
+				x.place(members...)
+				x.run(2 * time.Second)
+				x.wantTrueTime(x.a)
+			}
 		})
 	}
 }
@@ -84,6 +96,7 @@ func TestBrokerLeadsOnlyOnceItHasHeardOtherClocks(t *testing.T) {
 func TestMajorityOfClocksIsFollowed(t *testing.T) {
 	x := newTrio(t, keepsAMinute)
 	x.wantTrueTime(x.a)
+	x.makeUnfit(x.b, x.c)
 	x.b.ahead = time.Hour
 	x.c.ahead = time.Hour
 	x.run(10 * time.Second)

@@ -13,26 +13,18 @@ import (
 	"margay.dev/wire/control"
 )
 
-// assignAlone makes a's current process the leader and the only member.
-func (x *trio) assignAlone(generation uint64) {
+// registerA lists a's current process in the catalog.
+func (x *trio) registerA() {
 	x.catalog.Version++
 	x.catalog.Nodes = slices.Clone(x.catalog.Nodes)
 	x.catalog.Nodes[0] = x.a.node
-	x.catalog.Assignments = []control.Assignment{{
-		Log: x.catalog.Logs[0].ID, Leader: "a", Generation: generation,
-		Replication: &control.Replication{Members: []string{"a"}, LeaderStart: x.a.node.Incarnation.StartID},
-	}}
 }
 
 // restartAloneAndAhead returns a trio in which a has written 100 records, and has then restarted with
 // its clock two minutes ahead and no other clock to compare it with. The functions run before the restart.
 func restartAloneAndAhead(t *testing.T, maxAge time.Duration, before ...func(*trio)) *trio {
 	t.Helper()
-	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
-	x.catalog.Logs = []control.Log{hosttest.Log(func(l *control.Log) { l.MaxAge, l.SegmentBytes = maxAge, 4<<10 })}
-	x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
-	x.assignAlone(1)
-	x.run(2 * time.Second)
+	x := newTrioOn(t, func(l *control.Log) { l.MaxAge, l.SegmentBytes = maxAge, 4<<10 }, "a")
 	for range 100 {
 		x.want(x.acked(x.publish(x.a)), "the publish was not acknowledged")
 	}
@@ -42,7 +34,7 @@ func restartAloneAndAhead(t *testing.T, maxAge time.Duration, before ...func(*tr
 	x.b.cutOff, x.c.cutOff = true, true
 	x.restart(&x.a, nil)
 	x.a.ahead = 2 * time.Minute
-	x.assignAlone(2)
+	x.registerA()
 	x.run(20 * time.Second)
 	x.want(x.shard(x.a) != nil, "a does not serve")
 	ahead := time.UnixMicro(x.shard(x.a).Now()).Sub(time.Unix(1e9, 0).Add(x.now))
@@ -109,7 +101,7 @@ func TestRecordsStampedByAHeldTimeKeepTheirAgeLimit(t *testing.T) {
 		x.run(20 * time.Second)
 		if crashes {
 			x.restart(&x.a, nil)
-			x.assignAlone(3)
+			x.registerA()
 		}
 		x.b.cutOff, x.c.cutOff = false, false
 		x.run(5 * time.Second)

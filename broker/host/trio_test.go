@@ -23,7 +23,7 @@ import (
 )
 
 // trio is three stepped hosts with one replicated shard, for tests that need an exact schedule.
-// The test plays the control plane.
+// The replicas elect the leader, and the test plays the control plane.
 type trio struct {
 	t        *testing.T
 	now      time.Duration
@@ -34,6 +34,9 @@ type trio struct {
 	answers  *hosttest.Answers
 	sent     uint64
 	messages [256]int // delivered, by kind
+
+	favored *member                // if set, the polls of the other members are lost, so only it campaigns
+	sending func(*replica.Message) // if set, it is called before each message is sent
 
 	// The store of all three, which is nil unless the log is tiered, and the faults of its directory.
 	store       tier.Store
@@ -59,22 +62,38 @@ type member struct {
 	narrow       bool          // each of its connections queues one message with batches at a time
 }
 
+// newTrio returns a trio whose shard is on all three brokers and led by a.
 func newTrio(t *testing.T, edit func(*control.Log)) *trio {
 	t.Helper()
+	return newTrioOn(t, edit, "a", "b", "c")
+}
+
+// newTrioOn returns a trio whose shard is on the given members and led by a. The catalog does not
+// change unless the test changes it.
+func newTrioOn(t *testing.T, edit func(*control.Log), members ...string) *trio {
+	t.Helper()
+	x := newBrokers(t, edit)
+	x.place(members...)
+	x.run(2 * time.Second)
+	return x
+}
+
+// newBrokers returns a trio that has yet to run, and whose shard has no assignment.
+func newBrokers(t *testing.T, edit func(*control.Log)) *trio {
+	t.Helper()
 	x := &trio{t: t, now: time.Second, answers: hosttest.NewAnswers()}
+	x.catalog.Format = control.NewestFormat()
 	x.catalog.Logs = []control.Log{hosttest.Log(edit)}
 	if x.catalog.Logs[0].Tiered {
 		x.addStore()
 	}
 	x.a, x.b, x.c = x.add("a"), x.add("b"), x.add("c")
-	x.assign("a", 1)
-	x.run(2 * time.Second)
 	return x
 }
 
 // addStore creates a store that the cluster owns.
 func (x *trio) addStore() {
-	x.catalog.Cluster, x.catalog.Format = "c1", control.FormatTiering
+	x.catalog.Cluster = "c1"
 	x.storeFaults = faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
 	dir := tier.NewDir(x.storeFaults, "/store")
 	x.store = dir
@@ -126,25 +145,6 @@ func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.
 
 func (x *trio) all() []*member { return []*member{x.a, x.b, x.c} }
 
-func (x *trio) assign(leader string, generation uint64) {
-	x.catalog.Version++
-	x.catalog.Assignments = []control.Assignment{{
-		Log: x.catalog.Logs[0].ID, Leader: leader, Generation: generation,
-		Replication: &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: leader},
-	}}
-	x.run(0)
-}
-
-// elect waits for m's vote and names it.
-func (x *trio) elect(m *member, generation uint64) {
-	x.assign("", generation)
-	for i := 0; len(m.Host().Heartbeat().Votes) == 0; i++ {
-		x.want(i < 100, "%s does not vote", m.node.ID)
-		x.run(host.TickInterval)
-	}
-	x.assign(m.node.ID, generation)
-}
-
 // pipe is one direction of a connection.
 type pipe struct {
 	x        *trio
@@ -173,6 +173,12 @@ func (p *pipe) Close() { p.broken = true }
 
 func (p *pipe) Send(m *replica.Message) bool {
 	p.x.want(m.Kind != replica.Fetch && m.Kind != replica.Supply || p.to.fetches, "%s did not announce messages of kind %d", p.to.node.ID, m.Kind)
+	if p.x.sending != nil {
+		p.x.sending(m)
+	}
+	if m.Kind == replica.Poll && p.x.favored != nil && p.from != p.x.favored {
+		return true
+	}
 	if p.from.narrow && len(m.Batches) > 0 {
 		if p.full {
 			return false

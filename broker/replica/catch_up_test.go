@@ -29,12 +29,11 @@ func (c *copying) ReadUpTo(uint64, int) ([]batch.Batch, error) { return []batch.
 
 func newCopying(t *testing.T, batches int, edits ...func(*control.Replication)) *copying {
 	t.Helper()
-	c := &copying{node: newNode(t), live: true, batch: make(batch.Batch, copiedBatch)}
+	c := &copying{node: startNode(t, replica.DefaultWindow, nil), live: true, batch: make(batch.Batch, copiedBatch)}
 	for range batches {
 		c.log = append(c.log, 1)
 	}
 	c.env = c
-	c.Core = replica.New(replica.Config{Node: "a", StartID: "now", Window: replica.DefaultWindow})
 	c.assign("a", 2, edits...)
 	return c
 }

@@ -4,134 +4,12 @@ package replica_test
 
 import (
 	"errors"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"margay.dev/broker/replica"
 	"margay.dev/wire/control"
 )
-
-// elector is a [node] whose replicas elect the leader.
-type elector struct {
-	*node
-	record   replica.Record
-	disk     string
-	storeErr error
-	brokers  map[string]replica.Broker
-}
-
-// elected returns an assignment of the members named by single letters.
-func elected(leader string, generation, version uint64, members string) control.Assignment {
-	set := &control.Replication{Members: strings.Split(members, ""), LeaderStart: "now", Version: version}
-	for _, m := range set.Members {
-		set.Copies = append(set.Copies, control.Copy{Node: m, Disk: m, Generation: 1})
-	}
-	return control.Assignment{Leader: leader, Generation: generation, Replication: set}
-}
-
-// newElector returns replica a, a minute after its start. No other broker is alive.
-func newElector(t *testing.T, a control.Assignment, log ...byte) *elector {
-	t.Helper()
-	e := &elector{node: &node{t: t, log: log}, disk: "a", brokers: map[string]replica.Broker{}}
-	e.env = e
-	e.reopen(false)
-	e.now = time.Minute
-	e.Assign(e, a)
-	return e
-}
-
-func (e *elector) reopen(empty bool) {
-	e.serving, e.sent = false, map[string][]replica.Message{}
-	e.Core = replica.New(replica.Config{
-		Node: "a", StartID: "now", Started: e.now, Promised: e.promised, Disk: e.disk, Record: e.record, Empty: empty,
-	})
-}
-
-func (e *elector) Store(r replica.Record) error {
-	if e.storeErr == nil {
-		e.record = r
-	}
-	return e.storeErr
-}
-
-func (e *elector) Broker(node string) replica.Broker { return e.brokers[node] }
-
-func (e *elector) revive(nodes ...string) {
-	for _, node := range nodes {
-		e.brokers[node] = replica.Broker{StartID: "now", Alive: true, Inbound: e.Outbound(node)}
-	}
-}
-
-// find returns the latest message of a kind that was sent to peer, or nil.
-func (e *elector) find(peer string, kind replica.Kind) *replica.Message {
-	for _, m := range slices.Backward(e.sent[peer]) {
-		if m.Kind == kind {
-			return &m
-		}
-	}
-	return nil
-}
-
-// grants sends a poll, or a request for a vote in a generation, and reports whether it is granted.
-func (e *elector) grants(peer string, generation uint64, position control.Position, a control.Assignment) bool {
-	m := replica.Message{Kind: replica.Vote, Generation: generation, Position: position, Election: &replica.Election{Assignment: a}}
-	if generation == 0 {
-		m.Kind = replica.Poll
-	}
-	e.sent[peer] = nil
-	e.from(peer, m)
-	e.wait(0)
-	return e.granted(peer)
-}
-
-func (e *elector) granted(peer string) bool {
-	m := e.find(peer, replica.Ballot)
-	return m != nil && m.Election.Granted
-}
-
-// support grants the poll, or the campaign of a generation.
-func (e *elector) support(peer string, generation uint64, position control.Position, ballot replica.Election) {
-	ballot.Granted = true
-	e.from(peer, replica.Message{Kind: replica.Ballot, Generation: generation, Position: position, Election: &ballot})
-	e.wait(0)
-}
-
-// confirm makes a follower acknowledge the log up to length, which must be all of it or nothing.
-func (e *elector) confirm(peer string, length uint64) {
-	e.wait(0)
-	if e.last(peer).Kind == replica.Probe {
-		e.reply(peer, replica.Report, 0, 0)
-	}
-	e.reply(peer, replica.Ack, e.Generation(), length)
-}
-
-func (e *elector) stored(peer string, promise uint64) {
-	e.wait(0)
-	e.from(peer, replica.Message{Kind: replica.Stored, Generation: e.Generation(), Mark: promise, Election: e.find(peer, replica.Announce).Election})
-	e.wait(0)
-}
-
-func (e *elector) adopt(peers ...string) {
-	for _, peer := range peers {
-		e.stored(peer, e.Generation())
-		e.confirm(peer, uint64(len(e.log)))
-	}
-}
-
-func (e *elector) propose(members, learner string) {
-	a := e.Assignment()
-	set := *a.Replication
-	set.Proposal = &control.Proposal{
-		Generation: a.Generation, Version: set.Version, Members: strings.Split(members, ""), Learner: learner, Disk: learner,
-	}
-	a.Replication = &set
-	e.Assign(e, a)
-	e.wait(0)
-}
-
-func (e *elector) members() string { return strings.Join(e.record.Assignment.Replication.Members, "") }
 
 func TestVoterGrantsOneCandidatePerGeneration(t *testing.T) {
 	a := elected("d", 1, 0, "abcd")
@@ -215,11 +93,11 @@ func TestAssignmentIsStoredBeforeItIsConfirmed(t *testing.T) {
 
 func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
 	a := elected("c", 1, 0, "abc")
-	for name, harm := range map[string]func(*elector){
-		"another disk": func(e *elector) { e.disk, e.record = "new", replica.Record{}; e.reopen(false) },
-		"damaged":      func(e *elector) { e.Lose(e, "damaged"); e.reopen(false) },
-		"memory":       func(e *elector) { e.reopen(true) },
-		"memory before the switch": func(e *elector) {
+	for name, harm := range map[string]func(*node){
+		"another disk": func(e *node) { e.disk, e.record = "new", replica.Record{}; e.reopen(false) },
+		"damaged":      func(e *node) { e.Lose(e, "damaged"); e.reopen(false) },
+		"memory":       func(e *node) { e.reopen(true) },
+		"memory before the switch": func(e *node) {
 			e.Core = replica.New(replica.Config{Node: "a", StartID: "now", Started: e.now, Disk: e.disk, Empty: true, Unregistered: true})
 		},
 	} {
@@ -480,9 +358,9 @@ func TestDivergedLogWaitsForAnUnfitLeader(t *testing.T) {
 // All members stop waiting for a ballot at about the same time. If they then campaigned at once, they
 // would split the vote.
 func TestPreferredMemberGoesFirstAfterTheWaitForABallot(t *testing.T) {
-	for name, endWait := range map[string]func(*elector){
-		"the member falls silent": func(e *elector) { delete(e.brokers, "c") },
-		"the wait times out":      func(e *elector) { e.now += time.Second },
+	for name, endWait := range map[string]func(*node){
+		"the member falls silent": func(e *node) { delete(e.brokers, "c") },
+		"the wait times out":      func(e *node) { e.now += time.Second },
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newElector(t, elected("b", 1, 0, "abc"))

@@ -30,29 +30,59 @@ type node struct {
 	serving  bool
 	openings int
 	sent     map[string][]replica.Message
+	window   int // bytes in flight to one follower; zero for the default
+	record   replica.Record
+	disk     string
+	storeErr error
+	brokers  map[string]replica.Broker
 }
 
+// newNode returns a replica without an assignment, whose window holds four batches.
 func newNode(t *testing.T, log ...byte) *node {
 	t.Helper()
-	n := &node{t: t, log: log}
+	return startNode(t, 4, log)
+}
+
+// startNode returns a replica a minute after its start.
+func startNode(t *testing.T, window int, log []byte) *node {
+	n := &node{t: t, log: log, window: window, disk: "a", brokers: map[string]replica.Broker{}}
 	n.env = n
 	n.restart()
 	n.now = time.Minute
 	return n
 }
 
-func (n *node) restart() {
+func (n *node) restart() { n.reopen(false) }
+
+// reopen starts another core on the same disk. If empty is set, the log was in memory.
+func (n *node) reopen(empty bool) {
 	n.serving, n.sent = false, map[string][]replica.Message{}
-	n.Core = replica.New(replica.Config{Node: "a", StartID: "now", Started: n.now, Promised: n.promised, Window: 4})
+	n.Core = replica.New(replica.Config{
+		Node: "a", StartID: "now", Started: n.now, Promised: n.promised, Window: n.window, Disk: n.disk, Record: n.record, Empty: empty,
+	})
 }
 
+// assign gives the replica the assignment that a leader wrote when it won a generation. That leader is alive.
 func (n *node) assign(leader string, generation uint64, edits ...func(*control.Replication)) {
 	set := &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: "now"}
 	for _, edit := range edits {
 		edit(set)
 	}
+	addCopies(set)
+	if leader != "a" {
+		n.revive(leader)
+	}
 	n.Assign(n, control.Assignment{Leader: leader, Generation: generation, Replication: set})
 	n.wait(0)
+}
+
+// addCopies gives each member and the learner a copy, on a disk that has its broker's name.
+func addCopies(set *control.Replication) {
+	for _, m := range append(slices.Clone(set.Members), set.Learner) {
+		if m != "" {
+			set.Copies = append(set.Copies, control.Copy{Node: m, Disk: m, Generation: 1})
+		}
+	}
 }
 
 func (n *node) wait(d time.Duration) {
@@ -133,6 +163,7 @@ func (n *node) Truncate(length uint64) error {
 
 func (n *node) Send(to replica.Session, m *replica.Message) bool {
 	n.want(m.Kind != replica.Release || !n.serving, "the leader stops serving before it releases its followers")
+	n.want(m.Kind != replica.Ballot || !m.Election.Granted || !n.serving, "the leader stops serving before it votes")
 	n.sent[to.Peer] = append(n.sent[to.Peer], *m)
 	return true
 }

@@ -17,13 +17,14 @@ func TestGenerationIsLedOnce(t *testing.T) {
 	n.Fail(n, "flush failed")
 	n.Erase() // the failed flush lost the opening batch, which a follower may hold
 	n.wait(time.Minute)
-	n.want(n.openings == 1 && len(n.heartbeat().Resignations) == 1, "a resignation and no second opening")
+	n.want(n.openings == 1 && n.find("b", replica.Release) != nil && n.find("b", replica.Poll) != nil,
+		"a release, a poll and no second opening")
 }
 
 func TestRestartedLeaderResigns(t *testing.T) {
 	n := newNode(t, 1)
 	n.assign("a", 2, func(r *control.Replication) { r.LeaderStart = "earlier" })
-	n.want(!n.serving && len(n.heartbeat().Resignations) == 1, "a resignation")
+	n.want(n.openings == 0 && n.find("b", replica.Poll) != nil, "a poll and no opening")
 }
 
 func TestLeaderWithAShorterLogThanItsVoteDoesNotServe(t *testing.T) {
@@ -59,9 +60,11 @@ func TestCommitNeedsTheLeaderAndAMajority(t *testing.T) {
 func TestVoteIsFlushedAndPromised(t *testing.T) {
 	n := newNode(t, 1, 1, 1)
 	n.partial = 1
-	n.assign("", 2)
-	n.want(slices.Equal(n.heartbeat().Votes, []control.Vote{{Generation: 2, Position: at(1, 2), Restarted: true}}) && n.flushed == 2,
-		"a vote for the flushed log without its incomplete checkpoint")
+	n.assign("b", 1)
+	n.revive("c")
+	n.want(n.grants("c", 2, at(1, 9), n.Assignment()), "a vote")
+	vote := n.find("c", replica.Ballot)
+	n.want(vote.Position == at(1, 2) && vote.Election.Restarted && n.flushed == 2, "a vote for the flushed log without its incomplete checkpoint")
 	n.restart()
 	n.follow(1)
 	n.want(n.last("b").Kind == replica.Refuse, "the promise outlasts a restart")
@@ -89,7 +92,8 @@ func TestElectionEndsConfirmations(t *testing.T) {
 	n := newNode(t, 1)
 	n.follow(1)
 	n.from("b", appendOf(1, 1, 1)) // written, not yet confirmed
-	n.assign("", 2)
+	n.revive("c")
+	n.from("c", replica.Message{Kind: replica.Vote, Generation: 2, Position: at(1, 9), Election: &replica.Election{Assignment: n.Assignment()}})
 	n.from("b", appendOf(1, 2, 1))
 	n.wait(0)
 	n.want(n.last("b").Kind == replica.Refuse && len(n.sent["b"]) == 2 && len(n.log) == 2, "a refusal and no acknowledgement")
@@ -98,23 +102,25 @@ func TestElectionEndsConfirmations(t *testing.T) {
 func TestLeaderStopsServingBeforeItVotes(t *testing.T) {
 	n := newNode(t)
 	n.assign("a", 1)
-	n.assign("", 2)
-	n.want(!n.serving && len(n.heartbeat().Votes) == 1 && n.last("b").Kind == replica.Release, "a release and a vote")
+	n.revive("c")
+	granted := n.grants("c", 2, at(1, 1), n.Assignment())
+	n.want(!n.serving && granted && n.last("b").Kind == replica.Release, "a release and a vote")
 }
 
 func TestVoteWaitsForTheLease(t *testing.T) {
 	for name, grant := range map[string]func(*node){
 		"granted":          func(n *node) { n.follow(1); n.lastPing = n.now },
-		"before a restart": (*node).restart,
+		"before a restart": func(n *node) { n.follow(1); n.restart() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t, 1)
 			grant(n)
-			n.assign("", 2)
+			n.from("b", replica.Message{Kind: replica.Resign, Generation: 1})
 			n.wait(replica.LeaseDuration - 1)
-			n.want(len(n.heartbeat().Votes) == 0, "no vote during the lease")
+			n.want(n.find("c", replica.Poll) == nil, "no poll during the lease, because a candidate votes for itself")
+			n.want(!n.grants("c", 2, at(1, 1), n.Assignment()), "no vote during the lease")
 			n.wait(1)
-			n.want(len(n.heartbeat().Votes) == 1, "a vote after it")
+			n.want(n.granted("c"), "a vote after it")
 		})
 	}
 }
@@ -123,11 +129,11 @@ func TestReleaseEndsTheWaitForItsGenerationOnly(t *testing.T) {
 	n := newNode(t, 2)
 	n.follow(2)
 	n.lastPing = n.now
-	n.assign("", 3)
-	for votes, generation := range []uint64{1, 2} {
+	n.want(!n.grants("c", 3, at(2, 1), n.Assignment()), "no vote during the lease")
+	for _, generation := range []uint64{1, 2} {
 		n.from("b", replica.Message{Kind: replica.Release, Generation: generation})
 		n.wait(0)
-		n.want(len(n.heartbeat().Votes) == votes, "a vote once generation 2 is released")
+		n.want(n.granted("c") == (generation == 2), "a vote once generation 2 is released")
 	}
 }
 
@@ -153,9 +159,11 @@ func TestLeaseCountsFromAdoptionUntilRefusal(t *testing.T) {
 
 func TestLostReplicaTakesNoPart(t *testing.T) {
 	n := newNode(t)
-	n.assign("", 2, func(r *control.Replication) { r.Lost = []string{"a"} })
+	n.assign("b", 2, func(r *control.Replication) { r.Lost = []string{"a"} })
 	n.from("b", replica.Message{Kind: replica.Probe, Generation: 2})
-	n.want(n.promised == 0 && n.last("b").Kind == replica.Refuse, "no vote and no following")
+	granted := n.grants("c", 3, at(2, 1), n.Assignment())
+	n.want(!granted && n.promised == 0 && n.last("b").Kind == replica.Refuse, "no vote and no following")
+	n.want(n.record.Lost != "", "a stored loss")
 
 	n = newNode(t)
 	n.assign("a", 1)

@@ -37,7 +37,7 @@ type story struct {
 
 // actor is one replica of a story.
 type actor struct {
-	*elector
+	*node
 	story *story
 	name  string
 }
@@ -46,7 +46,7 @@ type actor struct {
 func newStory(t *testing.T) *story {
 	s := &story{t: t, now: time.Minute, cut: map[[2]string]time.Duration{}}
 	for _, name := range []string{"a", "b", "c"} {
-		x := &actor{elector: &elector{node: &node{t: t}}, story: s, name: name}
+		x := &actor{node: &node{t: t}, story: s, name: name}
 		x.Core = replica.New(replica.Config{Node: name, StartID: "now", Disk: name})
 		x.Assign(x, elected("a", 1, 0, "abc"))
 		s.members = append(s.members, x)

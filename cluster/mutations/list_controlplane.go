@@ -103,6 +103,7 @@ func controlPlaneRules() []mutation {
 		{
 			name: "promote-past-a-silent-majority", why: "S2: a broker without heartbeats may still be serving.",
 			file: internal + "coordinator/promote.go", old: "running := s.intact(a, mayRun)", new: "running := s.intact(a, isUp)",
+			also:   []edit{{internal + "coordinator/promote.go", "return mayRun(b) || s.reached(b.ID)", "return isUp(b)"}},
 			caught: by(internal+"coordinator", "TestForcedPromotionChoosesLongestLog"),
 		},
 		{
@@ -118,7 +119,7 @@ func controlPlaneRules() []mutation {
 		{
 			name: "recover-an-old-replica-set", why: "F8: brokers that left a set must not elect its leader.",
 			file: internal + "coordinator/recover.go", old: "newest && electsInOlderSet(stored, a)", new: "false",
-			caught: by(internal+"coordinator", "TestRecoveryKeepsLatestReplicaSet"),
+			caught: by(internal+"coordinator", "TestRecoveryKeepsLatestAppointedSet"),
 		},
 		{
 			name: "grant-a-replicated-generation", why: "S1: the leader of a replicated shard never appoints itself.",

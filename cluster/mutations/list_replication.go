@@ -91,7 +91,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "c.attempted < a.Generation:",
 			new:    "!c.Leading():",
-			caught: by("broker/replica", "TestGenerationIsLedOnce"),
+			caught: by("broker/replica", "TestAppointedGenerationIsLedOnce"),
 		},
 		{
 			name:   "replica-lead-after-a-restart",
@@ -99,7 +99,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/win.go",
 			old:    "a.Replication.LeaderStart != c.cfg.StartID",
 			new:    "false",
-			caught: by("broker/replica", "TestRestartedLeaderResigns"),
+			caught: by("broker/replica", "TestRestartedAppointedLeaderResigns"),
 		},
 		{
 			name:   "replica-lead-with-less-than-the-vote",
@@ -139,7 +139,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "position, err := c.stablePosition(env)",
 			new:    "position, err := env.State().End, error(nil)",
-			caught: by("broker/replica", "TestVoteIsFlushedAndPromised"),
+			caught: by("broker/replica", "TestHeartbeatVoteIsFlushedAndPromised"),
 		},
 		{
 			name:   "replica-vote-inside-a-checkpoint",
@@ -155,7 +155,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "err = env.Promise(c.generation)",
 			new:    "err = nil",
-			caught: by("broker/replica", "TestVoteIsFlushedAndPromised"),
+			caught: by("broker/replica", "TestHeartbeatVoteIsFlushedAndPromised"),
 		},
 		{
 			name:   "replica-follow-a-leader-older-than-the-log",
@@ -195,7 +195,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "c.leasesEnd(lastLed)",
 			new:    "min(c.leasesEnd(lastLed), 0)",
-			caught: by("broker/replica", "TestVoteWaitsForTheLease"),
+			caught: by("broker/replica", "TestHeartbeatVoteWaitsForTheLease"),
 		},
 		{
 			name:   "replica-vote-right-after-a-restart",
@@ -227,7 +227,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "if !a.Replication.Holds(c.cfg.Node) {",
 			new:    "if false {",
-			caught: by("broker/replica", "TestLostReplicaTakesNoPart"),
+			caught: by("broker/replica", "TestLostReplicaOfAnAppointedSetTakesNoPart"),
 		},
 		{
 			name:   "replica-count-a-lost-follower",
@@ -357,7 +357,7 @@ func replicationRules() []mutation {
 			file:   "broker/replica/appointed.go",
 			old:    "flushed >= c.leader.adoptAt",
 			new:    "true",
-			caught: by("broker/host", "TestNewSetIsAdoptedWhenItsMajorityHasFlushedEverything"),
+			caught: by("broker/host", "TestAppointedLeaderAdoptsASetWhoseMajorityHasFlushedEverything"),
 		},
 		{
 			name:   "move-change-before-adoption",
@@ -373,6 +373,7 @@ func replicationRules() []mutation {
 			file:   "broker/host/retired.go",
 			old:    "case a.Replication.Changing:",
 			new:    "case false:",
+			also:   []edit{{"broker/replica/record.go", "if set.Changing {", "if false {"}}, // the record has the same check
 			caught: by("broker/host", "TestRetiredCopyIsRemoved"),
 		},
 		{

@@ -11,6 +11,7 @@ import (
 )
 
 func TestSteps(t *testing.T) {
+	const pending = "a has not yet applied the next change"
 	move := func(s *scene, to string) *control.Replication {
 		s.a = Start(s.a, strings.Split(to, ""), "", "test")
 		return s.a.Replication
@@ -28,22 +29,23 @@ func TestSteps(t *testing.T) {
 		members, step, blocked string
 		arrange                func(*scene)
 	}{
-		{"abc", "d began to copy", "d is copying", func(s *scene) { move(s, "abd") }},
+		{"abc", "proposed: d began to copy", pending, func(s *scene) { move(s, "abd") }},
+		{"abc", "", "a has not yet reported on the move", func(s *scene) { move(s, "abd") }},
 		{"abc", "", "d is down", func(s *scene) { move(s.silence("d"), "abd") }},
 		{"abc", "", "d has not yet removed", func(s *scene) { move(s, "abd").Retired = []string{"d"} }},
-		{"abc", "d stopped copying", awaitAdoption, func(s *scene) { move(s, "abc").Learner = "d" }},
+		{"abc", "proposed: d stopped copying", pending, func(s *scene) { move(s, "abc").Learner = "d" }},
 		{"abcd", "", awaitAdoption, func(s *scene) {
 			move(s, "abd").Changing = true
 			s.beats["a"].Progress = []control.Progress{{SetVersion: control.SetVersion{Generation: 4}, Adopted: true}}
 		}},
-		{"abcd", "c left the replica set", awaitAdoption, func(s *scene) { replace(s, "abd") }},
+		{"abcd", "proposed: c left the replica set", pending, func(s *scene) { replace(s, "abd") }},
 		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a") }},
 		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a"); check(s, true) }},
-		{"abc", "b left the replica set", awaitAdoption, func(s *scene) { move(s, "a"); check(s, false) }},
+		{"abc", "proposed: b left the replica set", pending, func(s *scene) { move(s, "a") }},
 		{"abcd", "a hands the lead to b", "not yet handed", func(s *scene) { replace(s, "bcd") }},
 		{"abcd", "", "without c", func(s *scene) { replace(s.silence("bd"), "abd") }},
-		{"ab", "b left the replica set", "", func(s *scene) { move(s.silence("b"), "a").Changing = true; check(s, false) }},
-		{"ab", "b left the replica set", "", func(s *scene) {
+		{"ab", "proposed: b left the replica set", pending, func(s *scene) { move(s.silence("b"), "a").Changing = true }},
+		{"ab", "proposed: b left the replica set", pending, func(s *scene) {
 			r := move(s, "b")
 			r.Changing, r.Lost = true, []string{"b"}
 		}},
@@ -56,9 +58,11 @@ func TestSteps(t *testing.T) {
 		{"abc", "has a damaged copy: checksum", "", func(s *scene) { damage(s, "b", "c") }},
 		{"abc", "", "", func(s *scene) { s.beats["b"].Damaged = []control.Loss{{Node: "b", Repairing: true}} }},
 	} {
-		s := newScene("abcd", "a")
-		s.a.Replication.Members = strings.Split(tc.members, "")
+		s := newScene(tc.members)
 		tc.arrange(s)
+		if tc.blocked == pending { // a proposal needs the leader's report on the current set
+			check(s, false)
+		}
 		d := s.decide()
 		if d.Changed != (tc.step != "") || !strings.HasSuffix(d.Reason, tc.step) || strings.Contains(d.Reason, ";") || !strings.Contains(d.Blocked, tc.blocked) {
 			t.Errorf("Reason = %q and Blocked = %q, want %q and %q", d.Reason, d.Blocked, tc.step, tc.blocked)
@@ -67,10 +71,15 @@ func TestSteps(t *testing.T) {
 }
 
 func TestForcedMemberIsElectedAlone(t *testing.T) {
-	s := newScene("abc", "a").silence("ab")
-	s.a.Generation--
+	s := newScene("abc").silence("ab")
 	s.a = Force(s.a, "c")
-	a := s.vote("c", 3, 7).decide().Assignment
+	if d := s.decide(); d.Changed || d.Blocked != noLeader {
+		t.Fatalf("before c has elected itself: %+v", d)
+	}
+	won := s.a.WithoutPlan()
+	won.Leader, won.Generation, won.Replication.LeaderStart = "c", won.Generation+1, "c"
+	s.beats["c"].Assignments = []control.Assignment{won}
+	a := s.decide().Assignment
 	if a.Leader != "c" || !a.Replication.Forced || !slices.Equal(a.Replication.Abandoned, []string{"a", "b"}) {
 		t.Errorf("%+v: %+v", a, a.Replication)
 	}
@@ -78,10 +87,18 @@ func TestForcedMemberIsElectedAlone(t *testing.T) {
 
 func TestHealingSetsALostCopyAside(t *testing.T) {
 	for _, diverged := range []bool{false, true} {
-		s := newScene("abc", "a")
+		s := newScene("abc")
 		s.beats["c"].Losses = []control.Loss{{Node: "c", Diverged: diverged}}
 		s.a = Start(s.decide().Assignment, []string{"a", "b", "c"}, "", control.MoveHeal)
-		r := s.decide().Assignment.Replication
+		p := s.step().Proposal
+		if p == nil || !slices.Equal(p.Members, []string{"a", "b"}) {
+			t.Fatalf("diverged %t: the proposal is %+v", diverged, p)
+		}
+		applied := s.a.WithoutPlan()
+		set := applied.Replication
+		set.Version, set.Changing, set.Members, set.Copies, set.Lost = set.Version+1, true, p.Members, set.Copies[:2], nil
+		s.beats["a"].Assignments, s.beats["c"].Losses = []control.Assignment{applied}, nil
+		r := s.step()
 		if !slices.Contains(r.Retired, "c") || !slices.Contains(r.Abandoned, "c") {
 			t.Errorf("diverged %t: %+v", diverged, r)
 		}

@@ -3,7 +3,6 @@
 package election
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// scene is one shard at generation 5 whose members all have a fresh heartbeat.
+// scene is one shard at generation 5 and the brokers a to d, which all have a fresh heartbeat.
 type scene struct {
 	a       control.Assignment
 	nodes   []control.Node
@@ -20,13 +19,18 @@ type scene struct {
 	overdue bool
 }
 
-func newScene(members, leader string) *scene {
-	s := &scene{beats: map[string]*control.Heartbeat{}, leads: map[string]int{}, a: control.Assignment{
-		Leader: leader, Generation: 5, Replication: &control.Replication{Members: strings.Split(members, ""), LeaderStart: leader},
-	}}
-	for _, m := range s.a.Replication.Members {
-		s.nodes = append(s.nodes, control.Node{ID: m, Incarnation: control.Incarnation{StartID: m}})
-		s.beats[m] = &control.Heartbeat{Node: m, Incarnation: control.Incarnation{StartID: m}}
+// newScene returns a scene in which the members have elected a.
+func newScene(members string) *scene {
+	set := &control.Replication{Members: strings.Split(members, ""), LeaderStart: "a"}
+	s := &scene{beats: map[string]*control.Heartbeat{}, leads: map[string]int{}}
+	s.a = control.Assignment{Leader: "a", Generation: 5, Replication: set}
+	for _, node := range []string{"a", "b", "c", "d"} {
+		run := control.Incarnation{Disk: "disk of " + node, StartID: node}
+		s.nodes = append(s.nodes, control.Node{ID: node, Incarnation: run})
+		s.beats[node] = &control.Heartbeat{Node: node, Incarnation: run}
+		if slices.Contains(set.Members, node) {
+			set.Copies = append(set.Copies, control.Copy{Node: node, Disk: run.Disk, Generation: 5})
+		}
 	}
 	return s
 }
@@ -48,51 +52,45 @@ func (s *scene) silence(nodes string) *scene {
 	return s
 }
 
-func (s *scene) leaderless(nodes string) {
-	for _, n := range nodes {
-		s.beats[string(n)].Resignations = []control.Resignation{{Generation: 5}}
-	}
-}
-
-func (s *scene) decide() Decision {
+func (s *scene) view() *View {
 	var fresh []control.Heartbeat
 	for _, h := range s.beats {
 		fresh = append(fresh, *h)
 	}
 	v := NewView(s.nodes, fresh)
 	v.Leads = s.leads
-	return v.Decide(s.a, s.overdue)
+	return v
 }
 
-func TestWhenElectionOpens(t *testing.T) {
+func (s *scene) decide() Decision { return s.view().Decide(s.a, s.overdue) }
+
+func TestWhenALeaderIsAboutToBeReplaced(t *testing.T) {
 	for _, tc := range []struct {
-		name, members string
-		opens         bool
-		arrange       func(*scene)
+		name, reason string
+		arrange      func(*scene)
 	}{
-		{"healthy", "abc", false, func(*scene) {}},
-		{"leader is silent", "abc", false, func(s *scene) { s.silence("a") }},
-		{"all are silent", "abc", false, func(s *scene) { s.silence("abc") }},
-		{"four of five are silent", "abcde", false, func(s *scene) { s.silence("acde") }},
-		{"one link is down", "abc", false, func(s *scene) { s.cut("b", "a") }},
-		{"all links are down", "abc", false, func(s *scene) { s.cut("a", "bc").cut("b", "c") }},
-		{"leader is dead", "abc", true, func(s *scene) { s.silence("a").cut("b", "a").cut("c", "a") }},
-		{"one-way partition", "abc", true, func(s *scene) { s.cut("a", "bc") }},
-		{"leader restarted", "abc", true, func(s *scene) { s.nodes[0].Incarnation.StartID = "again" }},
-		{"leader resigned", "abc", true, func(s *scene) { s.beats["a"].Resignations = []control.Resignation{{Generation: 5}} }},
-		{"silent leader does not lead", "abc", true, func(s *scene) { s.silence("a").leaderless("bc") }},
-		{"silent leader leads one follower", "abc", false, func(s *scene) { s.silence("a").leaderless("b") }},
-		{"live leader is still opening", "abc", false, func(s *scene) { s.leaderless("bc") }},
-		{"old resignation", "abc", false, func(s *scene) { s.beats["a"].Resignations = []control.Resignation{{Generation: 4}} }},
-		{"follower resigned", "abc", false, func(s *scene) { s.beats["b"].Resignations = []control.Resignation{{Generation: 5}} }},
-		{"leader lost its copy", "abc", true, func(s *scene) { s.beats["a"].Losses = []control.Loss{{Node: "a"}} }},
-		{"follower accuses leader", "abc", false, func(s *scene) { s.beats["b"].Losses = []control.Loss{{Node: "a"}} }},
+		{"healthy", "", func(*scene) {}},
+		{"leader is silent", "", func(s *scene) { s.silence("a") }},
+		{"all are silent", "", func(s *scene) { s.silence("abc") }},
+		{"one link is down", "", func(s *scene) { s.cut("b", "a") }},
+		{"all links are down", "", func(s *scene) { s.cut("a", "bc").cut("b", "c") }},
+		{"leader is dead", "cannot reach a majority", func(s *scene) { s.silence("a").cut("b", "a").cut("c", "a") }},
+		{"one-way partition", "cannot reach a majority", func(s *scene) { s.cut("a", "bc") }},
+		{"leader restarted", "restarted", func(s *scene) {
+			s.nodes[0].Incarnation.StartID, s.beats["a"].Incarnation.StartID = "again", "again"
+		}},
+		{"leader resigned", "resigned", func(s *scene) { s.vote("a", 5, 1) }},
+		{"old resignation", "", func(s *scene) { s.vote("a", 4, 1).beats["a"].Votes[0].Generation = 4 }},
+		{"silent leader does not lead", "does not replicate the shard", func(s *scene) { s.silence("a").vote("b", 5, 1).vote("c", 5, 1) }},
+		{"silent leader leads one follower", "", func(s *scene) { s.silence("a").vote("b", 5, 1) }},
+		{"leader lost its copy", "has no intact copy", func(s *scene) { s.beats["a"].Losses = []control.Loss{{Node: "a"}} }},
+		{"follower accuses leader", "", func(s *scene) { s.beats["b"].Losses = []control.Loss{{Node: "a"}} }},
 	} {
-		s := newScene(tc.members, "a")
+		s := newScene("abc")
 		tc.arrange(s)
-		d := s.decide()
-		if opened := d.Assignment.Leader == "" && d.Assignment.Generation == 6; opened != tc.opens || d.Changed != tc.opens {
-			t.Errorf("%s: %+v", tc.name, d)
+		a := s.decide().Assignment
+		if got := s.view().Due(a); strings.TrimPrefix(got, "leader a ") != tc.reason || a.Leader != "a" || a.Generation != 5 {
+			t.Errorf("%s: the reason is %q, want %q; the assignment is %+v", tc.name, got, tc.reason, a)
 		}
 		if len(s.a.Replication.Lost) > 0 {
 			t.Errorf("%s: the input was modified", tc.name)
@@ -102,7 +100,7 @@ func TestWhenElectionOpens(t *testing.T) {
 
 func TestLeaderWithAWrongClockHandsOver(t *testing.T) {
 	for wrong, want := range map[string]string{"a": "b", "ab": "c", "abc": "", "b": ""} {
-		s := newScene("abc", "a")
+		s := newScene("abc")
 		for _, m := range wrong {
 			s.beats[string(m)].Unfit = "the clock differs from the control plane's by 2m0s"
 		}
@@ -112,123 +110,25 @@ func TestLeaderWithAWrongClockHandsOver(t *testing.T) {
 	}
 }
 
-// A restarted voter may have been rolled back. An election that depends on its vote must not let
-// followers truncate the batches of earlier generations.
-func TestRestartedVoterDoesNotProveTheLeaderComplete(t *testing.T) {
-	for restarted, want := range map[bool]uint64{false: 4, true: 5} {
-		s := newScene("abc", "").vote("a", 4, 2).vote("b", 4, 1).silence("c")
-		s.beats["b"].Votes[0].Restarted = restarted
-		if a := s.decide().Assignment; a.Leader != "a" || a.Replication.CompleteSince != want {
-			t.Errorf("restarted %t: leader %q is complete since generation %d, want a and %d",
-				restarted, a.Leader, a.Replication.CompleteSince, want)
-		}
-	}
-}
-
-func TestChoiceOfLeader(t *testing.T) {
-	unfit := func(s *scene) *scene {
-		s.vote("a", 4, 9).vote("b", 4, 1).beats["a"].Unfit = "full"
-		return s
-	}
-	for _, tc := range []struct {
-		name, want string
-		arrange    func(*scene)
-	}{
-		{"minority", "", func(s *scene) { s.vote("a", 4, 9) }},
-		{"longest log", "b", func(s *scene) { s.vote("a", 4, 8).vote("b", 4, 9) }},
-		{"generation before length", "b", func(s *scene) { s.vote("a", 3, 99).vote("b", 4, 9) }},
-		{"fewest leads", "b", func(s *scene) { s.vote("a", 4, 9).vote("b", 4, 9).leads["a"] = 1 }},
-		{"vote in an earlier election", "", func(s *scene) { s.vote("a", 3, 9).vote("b", 3, 9).beats["b"].Votes[0].Generation = 4 }},
-		{"vote of a lost member", "", func(s *scene) { s.vote("a", 4, 9).vote("b", 0, 0).a.Replication.Lost = []string{"b"} }},
-		{"lost member is longest", "a", func(s *scene) {
-			s.vote("a", 4, 1).vote("b", 4, 9).vote("c", 4, 1).a.Replication.Lost = []string{"b"}
-		}},
-		{"vote of another process", "", func(s *scene) { s.vote("a", 4, 9).vote("b", 4, 9).beats["b"].Incarnation.Starts++ }},
-		{"longest is isolated", "b", func(s *scene) { s.vote("a", 4, 9).vote("b", 4, 8).vote("c", 4, 7).cut("a", "bc") }},
-		{"generation was used before", "", func(s *scene) { s.vote("a", 5, 9).vote("b", 4, 8) }},
-		{"restarted voter waits", "", func(s *scene) { s.vote("a", 4, 1).vote("b", 4, 1).beats["a"].Votes[0].Restarted = true }},
-		{"restarted voter with no vote to wait for", "a", func(s *scene) {
-			s.vote("a", 4, 2).vote("b", 4, 1).silence("c").beats["a"].Votes[0].Restarted = true
-		}},
-		{"unfit waits", "", func(s *scene) { unfit(s) }},
-		{"unfit after the wait", "a", func(s *scene) { unfit(s).overdue = true }},
-		{"unfit with no vote to wait for", "a", func(s *scene) { unfit(s).silence("c") }},
-		{"fit before longest", "c", func(s *scene) { unfit(s).vote("c", 4, 5) }},
-	} {
-		s := newScene("abc", "")
-		tc.arrange(s)
-		a := s.decide().Assignment
-		if a.Leader != tc.want {
-			t.Errorf("%s: elected %q, want %q", tc.name, a.Leader, tc.want)
-		} else if r := a.Replication; a.Leader != "" && (a.Generation != 5 || r.LeaderStart != a.Leader || r.Elected != s.beats[a.Leader].Votes[0].Position) {
-			t.Errorf("%s: generation %d, %+v", tc.name, a.Generation, r)
-		}
-	}
-}
-
-func TestLeaderHoldsEveryCommittedRecord(t *testing.T) {
-	rng, elected := rand.New(rand.NewPCG(1, 2)), 0
-	for range 5000 {
-		members := "abcdefg"[:2+rng.IntN(6)]
-		s := newScene(members, "")
-		s.overdue = true
-		r := s.a.Replication
-		var lengths []uint64
-		for _, m := range r.Members {
-			length := rng.Uint64N(10)
-			lengths = append(lengths, length)
-			switch s.vote(m, 4, length); rng.IntN(8) {
-			case 0:
-				s.silence(m)
-			case 1:
-				r.Lost = append(r.Lost, m)
-				s.vote(m, 0, 0)
-			case 2, 3:
-				s.beats[m].Unfit = "full"
-			case 4:
-				s.cut(m, members[rng.IntN(len(members)):])
-			}
-		}
-		slices.Sort(lengths)
-		committed := lengths[len(lengths)-r.Majority()]
-		if a := s.decide().Assignment; a.Leader != "" {
-			if elected++; a.Replication.Elected.Length < committed {
-				t.Fatalf("elected %+v, but lengths were %v", a.Replication, lengths)
-			}
-		}
-	}
-	if elected < 1000 {
-		t.Errorf("only %d elections finished", elected)
-	}
-}
-
 func TestLostOnlyCopyHasNoLeader(t *testing.T) {
-	if a, changed := Lose(control.Assignment{Leader: "a", Generation: 1}, "a"); !changed || a.Leader != "" {
+	if a, changed := Lose(newScene("a").a.Collapse(), "a"); !changed || a.Leader != "" {
 		t.Errorf("got %+v", a)
 	}
-	if a, changed := Lose(control.Assignment{Leader: "a", Generation: 1}, "b"); changed {
+	if a, changed := Lose(newScene("a").a.Collapse(), "b"); changed {
 		t.Errorf("another node's loss changed %+v", a)
 	}
 }
 
-func TestMergeAfterRestore(t *testing.T) {
+func TestLaterAssignmentWinsAfterARestore(t *testing.T) {
 	at := func(generation uint64, leader string, lost ...string) control.Assignment {
-		a := newScene("abc", leader).a
-		a.Generation, a.Replication.Lost = generation, lost
-		return a
-	}
-	exceed := func(a control.Assignment, promised uint64) control.Assignment {
-		a, _ = Exceed(a, promised)
+		a := newScene("abc").a
+		a.Leader, a.Generation, a.Replication.Lost = leader, generation, lost
 		return a
 	}
 	for name, pair := range map[string][2]control.Assignment{
-		"later leader stays":       {Merge(at(2, "a"), at(5, "b")), at(5, "b")},
-		"older snapshot":           {Merge(at(5, "b"), at(4, "")), at(5, "b")},
-		"open election is skipped": {Merge(at(2, "a"), at(5, "")), at(6, "")},
-		"same election in both":    {Merge(at(5, ""), at(5, "")), at(6, "")},
-		"losses accumulate":        {Merge(at(2, "a", "c"), at(5, "b", "a")), at(5, "b", "a", "c")},
-		"promise ahead":            {exceed(at(2, "a"), 7), at(8, "")},
-		"promise to the leader":    {exceed(at(7, "a"), 7), at(7, "a")},
+		"later leader stays": {Merge(at(5, "a"), at(8, "b")), at(8, "b")},
+		"older snapshot":     {Merge(at(8, "b"), at(5, "a")), at(8, "b")},
+		"losses accumulate":  {Merge(at(5, "a", "c"), at(8, "b", "a")), at(8, "b", "a", "c")},
 	} {
 		got, want := pair[0], pair[1]
 		if got.Generation != want.Generation || got.Leader != want.Leader || !slices.Equal(got.Replication.Lost, want.Replication.Lost) {

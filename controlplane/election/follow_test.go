@@ -10,23 +10,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-// switched returns a scene of brokers a to d, in which a leads abc and the replicas elect.
-func switched(t *testing.T) *scene {
-	t.Helper()
-	s := newScene("abcd", "a")
-	s.a.Replication.Members = []string{"a", "b", "c"}
-	for i := range s.nodes {
-		n := &s.nodes[i]
-		n.Incarnation.Disk = "disk of " + n.ID
-		s.beats[n.ID].Incarnation = n.Incarnation
-	}
-	var ok bool
-	if s.a, ok = NewView(s.nodes, nil).Switch(s.a); !ok {
-		t.Fatal("the shard did not switch")
-	}
-	return s
-}
-
 // step stores the next decision, given that the leader reports on the current set.
 func (s *scene) step() *control.Replication {
 	s.beats["a"].Progress = []control.Progress{{SetVersion: s.a.SetVersion(), Adopted: true, CaughtUp: true}}
@@ -46,7 +29,7 @@ func (s *scene) report(learner string, members ...string) {
 }
 
 func TestCatalogNeverReplacesAnElectedLeader(t *testing.T) {
-	s := switched(t).silence("a").cut("b", "a").cut("c", "a").vote("b", 5, 9).vote("c", 5, 9)
+	s := newScene("abc").silence("a").cut("b", "a").cut("c", "a").vote("b", 5, 9).vote("c", 5, 9)
 	if d := s.decide(); d.Changed || d.Blocked != noLeader {
 		t.Errorf("got %+v", d)
 	}
@@ -56,7 +39,7 @@ func TestCatalogNeverReplacesAnElectedLeader(t *testing.T) {
 }
 
 func TestProposalOutlivesItsGoal(t *testing.T) {
-	s := switched(t)
+	s := newScene("abc")
 	s.a = Start(s.a, []string{"a", "b", "d"}, "", "test")
 	if r := s.step(); r.Proposal == nil || r.Proposal.Disk != "disk of d" || r.Learner != "" || r.Version != 0 {
 		t.Fatalf("the first step is %+v with %+v", r, r.Proposal)
@@ -73,7 +56,7 @@ func TestProposalOutlivesItsGoal(t *testing.T) {
 }
 
 func TestLearnerThatIsWipedAsItJoinsIsLost(t *testing.T) {
-	s := switched(t)
+	s := newScene("abc")
 	s.a = Start(s.a, []string{"a", "b", "d"}, "", "test")
 	s.report("d", "a", "b", "c")
 	s.step()
@@ -85,7 +68,7 @@ func TestLearnerThatIsWipedAsItJoinsIsLost(t *testing.T) {
 }
 
 func TestRestoredCatalogDropsAnUnknownLearner(t *testing.T) {
-	s := switched(t)
+	s := newScene("abc")
 	s.report("d", "a", "b", "c")
 	s.step()
 	if p := s.step().Proposal; p == nil || p.Learner != "" {
@@ -94,19 +77,9 @@ func TestRestoredCatalogDropsAnUnknownLearner(t *testing.T) {
 }
 
 func TestForcedGenerationIsFarAhead(t *testing.T) {
-	s := switched(t)
+	s := newScene("abc")
 	if a := NewView(s.nodes, nil).Force(s.a, "d", time.Unix(0, 0)); a.Generation < 1<<20 || a.Replication.Copy("d").Disk != "disk of d" {
 		t.Errorf("with a wrong clock: %+v, %+v", a, a.Replication)
-	}
-}
-
-func TestMergeNeverUndoesTheSwitch(t *testing.T) {
-	s, old := switched(t), newScene("abc", "").a
-	old.Generation = 9
-	for _, got := range []control.Assignment{Merge(old, s.a), Merge(s.a, old)} {
-		if got != s.a {
-			t.Errorf("got %+v", got)
-		}
 	}
 }
 
@@ -117,7 +90,7 @@ func TestLateReportDoesNotExcludeARebuiltCopy(t *testing.T) {
 		"damage":        func(s *scene, l []control.Loss) { s.beats["d"].Damaged = l },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := switched(t)
+			s := newScene("abc")
 			s.report("", "a", "b", "c", "d")
 			current := s.step().Copy("d")
 			report(s, []control.Loss{{Node: "d", Copy: control.Copy{Node: "d", Disk: current.Disk}}})

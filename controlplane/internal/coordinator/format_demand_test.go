@@ -119,7 +119,7 @@ func TestDemandedFormatWaitsForEveryDirectoryAndOutlivesItsInstance(t *testing.T
 }
 
 func TestFormatCanBeDemandedBeforeTheFirstLog(t *testing.T) {
-	runRig(t, true, 1, control.Log{Replicas: 1}, func(r *rig) {
+	withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
 		empty, err := store.Open(r.ctx, noBackend{}, store.Options{})
 		r.must(err)
 		r.use(empty)

@@ -17,7 +17,7 @@ import (
 
 // withReleasedCluster runs f with three brokers of release 0.8 and one log.
 func withReleasedCluster(t *testing.T, f func(*rig)) {
-	runRig(t, false, 3, control.Log{Replicas: 3}, func(r *rig) {
+	withAppointedRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		for node := range r.nodes {
 			r.must(r.downgrade(node))
 		}
@@ -149,7 +149,7 @@ func TestInstancesHoldTheFormatBack(t *testing.T) {
 }
 
 func TestNewClusterHasTheAutomaticFormatWithItsFirstLog(t *testing.T) {
-	runRig(t, true, 3, control.Log{Replicas: 3}, func(r *rig) {
+	runRig(t, func(*rig) {}, 3, control.Log{Replicas: 3}, func(r *rig) {
 		r.expectFormat(control.FormatAutomatic)
 		if events := r.Events(r.ctx, 0); slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventFormat }) {
 			r.t.Errorf("the first log began in an earlier version: %+v", events)
@@ -158,7 +158,7 @@ func TestNewClusterHasTheAutomaticFormatWithItsFirstLog(t *testing.T) {
 }
 
 func TestTransactionsAndAddedShardsNeedTheirFormat(t *testing.T) {
-	runRig(t, false, 3, control.Log{Replicas: 3}, func(r *rig) {
+	withAppointedRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		r.upgrade(0, "b1", "b2")
 		r.upgrade(control.FormatElections, "b3")
 		r.expectFormat(control.FormatElections, "b3")

@@ -42,7 +42,7 @@ func (r *rig) expectShards(first, current, next int) {
 }
 
 func TestShardsAreAddedOnceEveryBrokerHasSavedTheAnnouncement(t *testing.T) {
-	runRig(t, true, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
+	withRig(t, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
 		r.nodes["b3"].saved = r.snapshot().Version
 		result := r.startGrowth(6)
 		r.run(4)
@@ -58,7 +58,7 @@ func TestShardsAreAddedOnceEveryBrokerHasSavedTheAnnouncement(t *testing.T) {
 }
 
 func TestAddedShardsEvenOutTheirLogsLeaders(t *testing.T) {
-	runRig(t, true, 3, control.Log{Shards: 2, Replicas: 1}, func(r *rig) {
+	withRig(t, 3, control.Log{Shards: 2, Replicas: 1}, func(r *rig) {
 		other := control.Log{ID: [16]byte{2}, Name: "other", Shards: 9}
 		other.SetDefaults()
 		idle := slices.DeleteFunc([]string{"b1", "b2", "b3"}, func(node string) bool {
@@ -75,11 +75,7 @@ func TestAddedShardsEvenOutTheirLogsLeaders(t *testing.T) {
 }
 
 func TestGrowthNeedsEveryBroker(t *testing.T) {
-	runRig(t, false, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
-		r.refused(r.startGrowth(4)(), code.Unsupported, "needs format version 3")
-		r.must(r.restart("b1")) // the refusal has not locked that release out
-		r.elects = true
-		r.run(3)
+	withRig(t, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
 		r.nodes["b2"].down = true
 		r.run(5)
 		r.refused(r.startGrowth(4)(), code.Unavailable, "b2 is down")
@@ -93,6 +89,7 @@ func TestGrowthNeedsEveryBroker(t *testing.T) {
 	})
 }
 
+
 // announce leaves the log as an instance does that dies between the two commits.
 func (r *rig) announce(n int) {
 	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
@@ -104,7 +101,7 @@ func (r *rig) announce(n int) {
 }
 
 func TestInterruptedGrowthIsFinishedOrWithdrawn(t *testing.T) {
-	runRig(t, true, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
+	withRig(t, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
 		ctx, stop := context.WithCancel(r.ctx)
 		defer stop()
 		go r.RunPlanner(ctx)
@@ -124,7 +121,7 @@ func TestInterruptedGrowthIsFinishedOrWithdrawn(t *testing.T) {
 }
 
 func TestMergeOfARestoredCatalogLosesNoShard(t *testing.T) {
-	runRig(t, true, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
+	withRig(t, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
 		merge := func(snap control.Snapshot, version uint64) {
 			r.t.Helper()
 			from := caller{node: "b1", head: store.Head{Version: version, Tag: "lost", Time: time.Now().UnixMicro()}}

@@ -4,7 +4,6 @@ package coordinator
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"time"
 
@@ -28,49 +27,8 @@ func (b *switchedBackend) Commit(context.Context, store.Head, store.Head, []stor
 	return nil
 }
 
-func TestShardIsUnavailableWhileItsElectionCannotBeStored(t *testing.T) {
-	runRig(t, false, 3, control.Log{Shards: 1, Replicas: 3}, func(r *rig) {
-		l, backend := r.snapshot().Logs[0], &switchedBackend{}
-		s, err := store.Open(r.ctx, backend, store.Options{Shared: true})
-		r.must(err)
-		r.use(s)
-		for node := range r.nodes {
-			r.wipe(node)
-		}
-		l.ID = batch.LogID{2}
-		_, err = s.CreatePlaced(r.ctx, l, func(tx *store.Tx) error { return r.placeFrom(tx, &l, 0) })
-		r.must(err)
-		r.run(10)
-		a := r.snapshot().Assignments[0]
-
-		backend.down = true
-		report := func(resignations ...control.Resignation) control.ShardDocument {
-			time.Sleep(brokerapi.HeartbeatLife)
-			for name, n := range r.nodes {
-				if h := (control.Heartbeat{Node: name, Incarnation: n.incarnation, Resignations: resignations}); name != a.Leader {
-					r.receive(report{Report: brokerapi.Report{Heartbeat: h}, received: time.Now()})
-				}
-			}
-			_, _ = r.round(r.ctx, elector{})
-			return r.shard()
-		}
-		if d := report(); d.State != control.ShardUnderReplicated {
-			r.t.Errorf("with a leader that is only cut off from the control plane: %+v", d)
-		}
-		// The restarted leader cannot register. Its followers reach it, but it does not replicate.
-		d := report(control.Resignation{Shard: a.Ref(), Generation: a.Generation})
-		if d.State != control.ShardUnavailable || !strings.Contains(d.Reason, "catalog") || !strings.Contains(d.Reason, a.Leader) {
-			r.t.Errorf("with a restarted leader: %+v", d)
-		}
-		backend.down = false
-		if r.run(5); r.shard().State != control.ShardOnline {
-			r.t.Errorf("after the outage: %+v", r.shard())
-		}
-	})
-}
-
 func TestInstanceThatHasJustStartedPlacesNoLogOnADownBroker(t *testing.T) {
-	runRig(t, true, 2, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+	withRig(t, 2, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
 		r.use(r.store)
 		created := make(chan error)
 		l := control.Log{ID: batch.LogID{2}, Name: "new", Shards: 4, Replicas: 1}

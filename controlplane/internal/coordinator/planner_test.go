@@ -239,46 +239,48 @@ func TestMemoryLogSurvivesRestarts(t *testing.T) {
 	})
 }
 
-// TestRecoveryKeepsLatestReplicaSet merges every two states of a shard's history, in both orders.
 func TestRecoveryKeepsLatestReplicaSet(t *testing.T) {
+	withRig(t, 3, control.Log{Replicas: 3}, (*rig).recoverEveryPairOfStates)
+}
+
+// recoverEveryPairOfStates merges every two states of a shard's history, in both orders.
+func (r *rig) recoverEveryPairOfStates() {
 	type state struct {
 		head store.Head
 		snap control.Snapshot
 	}
-	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
-		var history []state
-		record := func() {
-			for moving := true; moving; r.run(1) {
-				history, moving = append(history, state{r.store.Head(), r.snapshot()}), len(r.Moves(r.ctx)) > 0
-			}
+	var history []state
+	record := func() {
+		for moving := true; moving; r.run(1) {
+			history, moving = append(history, state{r.store.Head(), r.snapshot()}), len(r.Moves(r.ctx)) > 0
 		}
-		r.wipe(r.shard().Leader)
-		record()
-		_, err := r.Logs().Update(r.ctx, control.PresetStream, orders, 0, control.LogPatch{Replicas: new(1)})
-		r.must(err)
-		record()
-		r.must(r.DrainNode(r.ctx, r.shard().Leader))
-		record()
+	}
+	r.wipe(r.shard().Leader)
+	record()
+	_, err := r.Logs().Update(r.ctx, control.PresetStream, orders, 0, control.LogPatch{Replicas: new(1)})
+	r.must(err)
+	record()
+	r.must(r.DrainNode(r.ctx, r.shard().Leader))
+	record()
 
-		for i, later := range history {
-			for _, earlier := range history[:i] {
-				for _, order := range [][]state{{earlier, later}, {later, earlier}} {
-					s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+	for i, later := range history {
+		for _, earlier := range history[:i] {
+			for _, order := range [][]state{{earlier, later}, {later, earlier}} {
+				s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+				r.must(err)
+				r.use(s)
+				for _, seen := range order {
+					_, err := r.recover(r.ctx, caller{head: seen.head}, brokerapi.Recovery{Snapshot: seen.snap})
 					r.must(err)
-					r.use(s)
-					for _, seen := range order {
-						_, err := r.recover(r.ctx, caller{head: seen.head}, brokerapi.Recovery{Snapshot: seen.snap})
-						r.must(err)
-					}
-					got, want := store.Shard{Assignment: r.snapshot().Assignments[0]}, store.Shard{Assignment: later.snap.Assignments[0]}
-					if got.Generation < want.Generation || !slices.Equal(got.Members(), want.Members()) || !slices.Equal(got.Lost(), want.Lost()) {
-						t.Errorf("versions %d, %d: got %d %+v, want %d %+v", order[0].head.Version, order[1].head.Version,
-							got.Generation, got.Replication, want.Generation, want.Replication)
-					}
+				}
+				got, want := store.Shard{Assignment: r.snapshot().Assignments[0]}, store.Shard{Assignment: later.snap.Assignments[0]}
+				if got.Generation < want.Generation || !slices.Equal(got.Members(), want.Members()) || !slices.Equal(got.Lost(), want.Lost()) {
+					r.t.Errorf("versions %d, %d: got %d %+v, want %d %+v", order[0].head.Version, order[1].head.Version,
+						got.Generation, got.Replication, want.Generation, want.Replication)
 				}
 			}
 		}
-	})
+	}
 }
 
 func TestSecondLossDoesNotLeaveALoneWriter(t *testing.T) {

@@ -32,7 +32,7 @@ func (r *rig) expectPending(want string) {
 }
 
 func TestReadOnlyIsCompleteOnlyOnceEveryBrokerHasSavedAndDrained(t *testing.T) {
-	runRig(t, true, 3, control.Log{Shards: 1, Replicas: 3}, func(r *rig) {
+	withRig(t, 3, control.Log{Shards: 1, Replicas: 3}, func(r *rig) {
 		version, b3 := r.orderReadOnly(), r.nodes["b3"]
 		r.nodes["b1"].drained, r.nodes["b2"].drained = version, version
 		r.expectPending("b3 has shards")
@@ -70,7 +70,7 @@ func TestRolledBackCatalogLearnsTheReadOnlyModeFromABroker(t *testing.T) {
 }
 
 func TestSiteIsHandedOverOnceUntilTheModeIsLifted(t *testing.T) {
-	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
 		r.permitStandbys()
 		handOver := func(request control.HandoverRequest) error {
 			_, err := r.HandOver(r.ctx, request)

@@ -14,7 +14,10 @@ import (
 	"margay.dev/wire/control/brokerapi"
 )
 
-func TestRecoveryKeepsMemoryLogOfWipedBroker(t *testing.T) {
+// recoverWipedBroker returns the assignments of a memory log and a disk log, each with its only copy on
+// b1, after a recovery from a snapshot that lists b1's earlier disk.
+func recoverWipedBroker(t *testing.T, only control.SingleCopy) []control.Assignment {
+	t.Helper()
 	s, err := boltdb.Open(filepath.Join(t.TempDir(), "catalog"), 0, store.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -33,14 +36,20 @@ func TestRecoveryKeepsMemoryLogOfWipedBroker(t *testing.T) {
 	} {
 		l.SetDefaults()
 		snap.Logs = append(snap.Logs, l)
-		snap.Assignments = append(snap.Assignments, control.Assignment{Log: l.ID, Leader: "b1", Generation: 1})
+		snap.Assignments = append(snap.Assignments, control.Assignment{Log: l.ID, Leader: "b1", Generation: 1, Single: only})
 	}
 	from := caller{node: "b2", head: store.Head{Version: 9, Tag: "lost", Time: 1}}
 	out, err := New(s, slog.New(slog.DiscardHandler), nil).recover(t.Context(), from, brokerapi.Recovery{Snapshot: snap})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := out.Change.Assignments; len(a) != 2 || a[0].Leader != "b1" || a[1].Leader != "" {
-		t.Fatalf("assignments = %+v, want the memory log on b1 and the disk log lost", a)
+	return out.Change.Assignments
+}
+
+// The coordinator then restarts the memory log on the new disk.
+func TestRecoveryFindsTheCopiesOfAWipedBrokerLost(t *testing.T) {
+	a := recoverWipedBroker(t, control.SingleCopy{Copy: control.Copy{Node: "b1", Disk: "old"}})
+	if len(a) != 2 || a[0].Leader != "" || a[1].Leader != "" {
+		t.Fatalf("assignments = %+v, want both copies lost", a)
 	}
 }

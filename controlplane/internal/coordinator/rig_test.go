@@ -68,18 +68,26 @@ type fakeNode struct {
 
 var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.DefaultNamespace, Name: "orders"}
 
-// withRig runs f with brokers b1, b2, ... and a log named orders, before and after the switch.
+// withRig runs f with brokers b1, b2, ... and a log named orders. The cluster has the newest format
+// version, and the replicas elect their leaders.
 func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
-	t.Run("control plane elects", func(t *testing.T) { runRig(t, false, brokers, l, f) })
-	t.Run("replicas elect", func(t *testing.T) { runRig(t, true, brokers, l, f) })
+	raise := func(r *rig) {
+		r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
+			tx.RaiseFormat(control.NewestFormat(), 0)
+			return nil
+		}))
+	}
+	runRig(t, raise, brokers, l, f)
 }
 
-func runRig(t *testing.T, elects bool, brokers int, l control.Log, f func(*rig)) {
+// runRig is [withRig] with another preparation, which runs before the first broker registers.
+func runRig(t *testing.T, prepare func(*rig), brokers int, l control.Log, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, elects: elects, known: map[control.ShardRef]control.Assignment{}}
+		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, elects: true, known: map[control.ShardRef]control.Assignment{}}
 		s, err := store.Open(r.ctx, noBackend{}, store.Options{})
 		r.must(err)
 		r.use(s)
+		prepare(r)
 		for i := range brokers {
 			r.wipe(fmt.Sprint("b", i+1))
 		}

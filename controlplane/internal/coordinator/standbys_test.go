@@ -31,7 +31,7 @@ func (r *rig) expectStandby(state, warning string) {
 }
 
 func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
-	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
 		r.permitStandbys()
 		report := func(s control.StandbyReport) { r.must(r.ReportStandby(r.ctx, "b", s)) }
 		before := r.store.Head().Version
@@ -64,7 +64,7 @@ func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 }
 
 func TestLagIncludesTheAgeOfAnOverdueReport(t *testing.T) {
-	runRig(t, true, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
+	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
 		r.permitStandbys()
 		first, second := r.Coordinator, New(r.store, r.log, nil)
 		expectLag := func(c *Coordinator, want float64) {

@@ -18,7 +18,7 @@ import (
 // runTiered tiers the rig's log once the format version permits that.
 func runTiered(t *testing.T, l control.Log, f func(*rig)) {
 	l.Tiered = false
-	runRig(t, true, 3, l, func(r *rig) {
+	withRig(t, 3, l, func(r *rig) {
 		_, err := r.store.Update(r.ctx, orders, 0, func(l *control.Log) error {
 			l.Tiered = true
 			return nil

@@ -14,47 +14,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestClusterSwitchesOnceEveryBrokerCan(t *testing.T) {
-	for _, replicas := range []int{1, 3} {
-		runRig(t, false, 3, control.Log{Shards: 3, Replicas: replicas}, func(r *rig) {
-			r.nodes["b3"].mute, r.elects = true, true
-			if r.run(5); r.Unswitched() != 3 {
-				r.t.Fatal("shards switched although b3 has announced nothing")
-			}
-			before := r.shard()
-			r.nodes["b3"].mute = false
-			if r.run(2); r.Unswitched() != 0 || r.shard().Generation != before.Generation || r.shard().Leader != before.Leader {
-				r.t.Fatalf("%d shards have not switched; %+v was %+v", r.Unswitched(), r.shard(), before)
-			}
-			r.elects = false
-			r.refused(r.restart("b1"), code.PermissionDenied, "upgrade")
-			if granted, err := r.store.Lead(r.ctx, before.Leader, []control.ShardRef{r.snapshot().Assignments[0].Ref()}); len(granted) > 0 {
-				r.t.Errorf("Lead granted %+v, %v", granted, err)
-			}
-		})
-	}
-}
-
-func TestMovingShardSwitchesAfterItsMove(t *testing.T) {
-	runRig(t, false, 3, control.Log{Replicas: 3}, func(r *rig) {
-		r.slow = true
-		r.wipe("b4")
-		r.beat()
-		r.must(r.move(control.MoveRequest{From: "b1", To: "b4"}))
-		r.elects = true
-		if r.run(5); r.Unswitched() != 1 {
-			r.t.Error("the shard switched during a move")
-		}
-		r.slow = false
-		r.settle(0, 1, 1, 1)
-		if r.run(3); r.Unswitched() != 0 {
-			r.t.Errorf("the shard did not switch: %+v", r.snapshot().Assignments[0].Replication)
-		}
-	})
-}
-
 func TestElectionIsShownAtOnceAndRecordedAfterAnOutage(t *testing.T) {
-	runRig(t, true, 3, control.Log{Replicas: 3}, func(r *rig) {
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		l, backend := r.snapshot().Logs[0], &switchedBackend{}
 		s, err := store.Open(r.ctx, backend, store.Options{Shared: true})
 		r.must(err)
@@ -89,7 +50,7 @@ func TestElectionIsShownAtOnceAndRecordedAfterAnOutage(t *testing.T) {
 }
 
 func TestPromotionIsRefusedWhileABrokerReachesAMajority(t *testing.T) {
-	runRig(t, true, 5, control.Log{Replicas: 5}, func(r *rig) {
+	withRig(t, 5, control.Log{Replicas: 5}, func(r *rig) {
 		r.nodes["b1"].down, r.nodes["b2"].down, r.nodes["b3"].down = true, true, true
 		r.wipe("b6")
 		r.run(5)
@@ -112,14 +73,14 @@ func TestWipedBrokerRestartsItsOnlyMemoryCopy(t *testing.T) {
 		r.wipe("b1")
 		r.run(8)
 		a := r.snapshot().Assignments[0]
-		if r.shard().State != control.ShardOnline || a.Elects() && a.Single.Copy.Disk != r.nodes["b1"].incarnation.Disk {
+		if r.shard().State != control.ShardOnline || a.Single.Copy.Disk != r.nodes["b1"].incarnation.Disk {
 			r.t.Errorf("%+v: %+v", r.shard(), a)
 		}
 	})
 }
 
 func TestMemoryShardIsNotRestartedFromAnOutdatedSet(t *testing.T) {
-	runRig(t, true, 3, control.Log{Replicas: 3, Storage: control.StorageMemory}, func(r *rig) {
+	withRig(t, 3, control.Log{Replicas: 3, Storage: control.StorageMemory}, func(r *rig) {
 		a := r.snapshot().Assignments[0]
 		r.must(errors.Join(r.restart("b1"), r.restart("b2")))
 		set := *a.Replication
