@@ -23,6 +23,8 @@ type Info struct {
 	Ack, MinAck AckLevel
 	Fsync       wire.Fsync
 	Storage     wire.Storage
+	// Partitioner is the hash that maps keys to shards. It means nothing for a log of one shard.
+	Partitioner wire.Partitioner
 }
 
 // Offsets is the readable range of a shard, from Earliest up to but excluding Latest. In a cache
@@ -72,6 +74,7 @@ func (c *Client) Info(ctx context.Context, name string) (*Info, error) {
 	}
 	return &Info{
 		ID: i.Log, Name: i.Name, Shards: len(i.Shards), Ack: i.Ack, MinAck: i.MinAck, Fsync: i.Fsync, Storage: i.Storage,
+		Partitioner: i.Partitioner,
 	}, nil
 }
 

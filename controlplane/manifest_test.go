@@ -55,6 +55,24 @@ func TestExportAppliesToAnotherCatalog(t *testing.T) {
 	s.expect(code.BadRequest, errOf(s.Apply(ctx, shopManifest(`"shards": 2`, `"shards": 3`), "")))
 }
 
+func TestExportNamesWhatEarlierReleasesLeftEmpty(t *testing.T) {
+	s, other, ctx := newSite(t), newSite(t), t.Context()
+	old := shopManifest(`"shards": 2`, `"shards": 2, "partitioner": "xxh64"`, `"ttl": "1h"`, `"tombstone_retention": "0s"`)
+	value(s.Apply(ctx, old, ""))
+	if d := value(s.Diff(ctx, shopManifest(`, "ttl": "1h"`, ``))); len(d.Changes) != 0 {
+		t.Errorf("a manifest that omits the settings differs: %+v", d)
+	}
+	s.expect(code.BadRequest, errOf(s.Diff(ctx, shopManifest(`"shards": 2`, `"shards": 2, "partitioner": "murmur2"`))))
+
+	value(other.Apply(ctx, value(s.Export(ctx, "")), ""))
+	if got := value(other.operator.Stream(ctx, "shop", "prod", "orders")); got.Partitioner != "" {
+		t.Errorf("the copy has the partitioner %s", got.Partitioner)
+	}
+	if got := value(other.operator.Logs(control.PresetCache).Get(ctx, "shop", "prod", "carts")); got.TombstoneRetention != 0 {
+		t.Errorf("the copy keeps tombstones for %v", got.TombstoneRetention)
+	}
+}
+
 func TestInvalidManifestChangesNothing(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	for _, c := range [][3]string{

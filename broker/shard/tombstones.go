@@ -48,11 +48,6 @@ func (seq *sequencer) retainedFrom(at int64) uint64 {
 	return 0
 }
 
-// RetainsTombstone is like [ReclaimHead.RetainsTombstoneOf] for a batch that does not state its origin.
-func (h *ReclaimHead) RetainsTombstone(m *batch.Meta, offset uint64, appended int64) bool {
-	return h.RetainsTombstoneOf(m.MarkedOrigin(), offset, appended)
-}
-
 // Rules returns the settings that the compaction applies.
 func (h *ReclaimHead) Rules() Cleanup { return h.settings.cleanup }
 
@@ -64,6 +59,11 @@ func (h *ReclaimHead) RetainsTombstoneOf(origin batch.Origin, offset uint64, app
 	}
 	return h.KeepsTombstone(appended) || h.TombstonesAfter != 0 && offset >= h.tombstonesFrom
 }
+
+// RetainsExpiries reports whether [ReclaimHead.RetainsTombstoneOf] also covers the tombstones of expiries.
+// Otherwise none is relocated, because a cache of short-lived keys would hold every key of the whole
+// retention. A Kafka topic keeps them, since its delete.retention.ms promises every tombstone.
+func (h *ReclaimHead) RetainsExpiries() bool { return h.settings.cleanup.KafkaTopic }
 
 // planTombstones decides which tombstones a compaction keeps.
 func (c *compactor) planTombstones(at int64, head *ReclaimHead) {

@@ -54,10 +54,19 @@ func replayRules() []mutation {
 			name: "replay-without-retained-tombstones",
 			why:  "A slow Kafka consumer would keep deleted keys.",
 			file: "broker/internal/compaction/compaction.go",
-			old:  "if c.oldest.RetainsTombstoneOf(origin, offset, appended) {",
-			new:  "if false {",
+			old:  "eligible && c.oldest.RetainsTombstoneOf(origin, offset, appended) {",
+			new:  "eligible && false {",
 
 			caught: by("broker/stream", "TestTombstonesAreKeptForTheirRetention"),
+		},
+		{
+			name: "new-cache-without-retained-tombstones",
+			why:  "A Kafka consumer that pauses for seconds would keep deleted keys.",
+			file: "wire/control/log.go",
+			old:  "return DefaultTombstoneRetention",
+			new:  "return 0",
+
+			caught: by("cluster/tests/caches", "TestNewCacheKeepsDeletesButNotExpiries"),
 		},
 		{
 			name: "replay-from-a-snapshot-without-tombstones",

@@ -113,7 +113,10 @@ func TestDamagedCatalogIsRestoredAndOrphansAreAttached(t *testing.T) {
 	if out := h.ok("shard", "orphans"); !strings.Contains(out, ids["wanted"]) || !strings.Contains(out, ids["unwanted"]) {
 		t.Fatalf("orphans: %s", out)
 	}
-	h.ok("shard", "attach", ids["wanted"], "found", "--as", "stream", "--shards", "1")
+	if r := h.run("", "shard", "attach", ids["unwanted"], "guessed", "--as", "stream", "--shards", "2"); !strings.Contains(r.err, "--partitioner") {
+		t.Errorf("attaching several shards without their hash: %+v", r)
+	}
+	h.ok("shard", "attach", ids["wanted"], "found", "--as", "stream", "--shards", "1", "--partitioner", "murmur2")
 	h.ok("pub", "found", "second")
 	if got := h.ok("sub", "found", "--from", "earliest", "--count", "2", "-o", "raw"); got != "first\nsecond\n" {
 		t.Errorf("the attached stream has %q", got)

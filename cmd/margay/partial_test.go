@@ -24,7 +24,7 @@ func TestCommandsWorkAroundAnUnavailableShard(t *testing.T) {
 	run("cluster up")
 	logs := map[string]string{"s": "stream", "t": "stream", "k": "cache", "q": "queue"}
 	for name, kind := range logs {
-		run(kind + " create " + name + " --shards 3 --replicas 1")
+		run(kind + " create " + name + " --shards 3 --replicas 1 --partitioner xxh64") // so that a key has the same shard in each
 	}
 	// Put shard 0 on b1, and so on. A move is refused while a broker's heartbeat is late.
 	for end := time.Now().Add(2 * patience); ; time.Sleep(100 * time.Millisecond) {

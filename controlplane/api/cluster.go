@@ -152,6 +152,10 @@ func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.L
 		err = code.New(code.BadRequest, "invalid settings: %v", problems)
 	case in.Body.Spec.Shards == nil || l.Storage != control.StorageDisk:
 		err = code.New(code.BadRequest, "attaching requires the original number of shards and storage %q", control.StorageDisk)
+	case l.Shards > 1 && in.Body.Spec.Partitioner == nil: // the shards do not store it, and a wrong one would move every key
+		err = code.New(code.BadRequest, "attaching several shards requires the original partitioner (--partitioner): unless one was chosen, "+
+			"it is %s for a cache and for a log that release 0.13 or earlier created, and %s for other logs and for Kafka topics",
+			control.PartitionerXXH64, control.PartitionerMurmur2)
 	default:
 		l.ID, l.CreatedAt = id, a.cfg.Wall().UTC()
 		l, err = a.cfg.Cluster.Attach(ctx, l)

@@ -39,7 +39,11 @@ func TestPutCreatesOrReplacesTheSettings(t *testing.T) {
 		if again := put(path, named+`"dedup_window":"1h"}`); again != second {
 			t.Errorf("the repeat changed it to %+v", again)
 		}
-		for _, impossible := range []string{`"shards":3}`, `"storage":"memory"}`, `"replicas":2}`, `"partitioner":"murmur2"}`} {
+		otherHash := `"partitioner":"xxh64"}`
+		if collection == caches {
+			otherHash = `"partitioner":"murmur2"}`
+		}
+		for _, impossible := range []string{`"shards":3}`, `"storage":"memory"}`, `"replicas":2}`, otherHash} {
 			l.do("PUT", path, l.owner, named+impossible).problem(http.StatusUnprocessableEntity, "bad_request")
 		}
 		l.do("PUT", path, l.owner, `{"name":"other"}`).problem(http.StatusBadRequest, "bad_request")

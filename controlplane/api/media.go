@@ -120,6 +120,10 @@ func withDefaults(patch control.LogPatch, l *control.Log, names []string) (contr
 		Preset: l.Preset, Replicas: l.Replicas, Fsync: after("fsync", l.Fsync, patch.Fsync), Keep: after("keep", l.Keep, patch.Keep),
 	}
 	defaults.SetDefaults()
+	defaults.Partitioner = defaults.DefaultPartitioner()
+	if l.Storage == control.StorageDisk {
+		defaults.TombstoneRetention = defaults.DefaultTombstones()
+	}
 	if l.Tiered || patch.Tiered != nil && *patch.Tiered {
 		defaults.LocalMaxAge = control.DefaultLocalMaxAge
 	}

@@ -41,12 +41,12 @@ func TestRun(t *testing.T) {
 	if err := run(ctx, log.New(&out, "", 0)); err != nil {
 		t.Fatal(err)
 	}
-	const want = `placed: shard 2, offset 0, flushed true
-paid: shard 2, offset 1, flushed true
-shipped: shard 2, offset 2, flushed true
-2/0 order-42 placed
-2/1 order-42 paid
-2/2 order-42 shipped
+	const want = `placed: shard 0, offset 0, flushed true
+paid: shard 0, offset 1, flushed true
+shipped: shard 0, offset 2, flushed true
+0/0 order-42 placed
+0/1 order-42 paid
+0/2 order-42 shipped
 `
 	if out.String() != want {
 		t.Errorf("the example printed\n%s\nwant\n%s", out.String(), want)

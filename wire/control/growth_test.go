@@ -21,8 +21,8 @@ func TestOnlyStreamsOnDiskGrow(t *testing.T) {
 		{PresetStream, LogSpec{Storage: new(StorageMemory)}, grow, "in memory"},
 		{PresetStream, LogSpec{}, LogPatch{Shards: new(MaxShards + 1), MoveKeys: true}, "between 1 and 1024"},
 		{PresetStream, LogSpec{}, LogPatch{Shards: new(8), MoveKeys: true, Keep: new(KeepNewest)}, "two values"},
-		{PresetStream, LogSpec{}, LogPatch{Partitioner: new(PartitionerMurmur2)}, "one shard gets more"},
-		{PresetStream, LogSpec{Shards: new(2)}, LogPatch{Shards: new(8), MoveKeys: true, Partitioner: new(PartitionerMurmur2)}, "one shard gets more"},
+		{PresetStream, LogSpec{}, LogPatch{Partitioner: new(PartitionerXXH64)}, "one shard gets more"},
+		{PresetStream, LogSpec{Shards: new(2)}, LogPatch{Shards: new(8), MoveKeys: true, Partitioner: new(PartitionerXXH64)}, "one shard gets more"},
 	} {
 		tc.spec.Name = "x"
 		l, _ := tc.spec.Log(tc.preset, "t", "n")
@@ -53,7 +53,7 @@ func TestGrownStreamEqualsEveryCountThatItHad(t *testing.T) {
 	}
 
 	l = created(1)
-	if ps := (&LogPatch{Shards: new(3), MoveKeys: true, Partitioner: new(PartitionerMurmur2)}).Apply(l); len(ps) > 0 || l.Partitioner != PartitionerMurmur2 {
+	if ps := (&LogPatch{Shards: new(3), MoveKeys: true, Partitioner: new(PartitionerXXH64)}).Apply(l); len(ps) > 0 || l.Partitioner != "" {
 		t.Fatalf("partitioner %q, %v", l.Partitioner, ps)
 	}
 	if differ := SettingsDiffer(l, created(1)); len(differ) > 0 {

@@ -53,8 +53,8 @@ const (
 
 // Values of Log.Partitioner, the hash that maps keys to shards.
 const (
-	PartitionerXXH64   = "xxh64"   // the default, which a Log holds as ""
-	PartitionerMurmur2 = "murmur2" // as in Kafka's Java client
+	PartitionerXXH64   = "xxh64"   // the default with KeepNewest; a Log holds it as ""
+	PartitionerMurmur2 = "murmur2" // as in Kafka's Java client; the default of other new logs
 )
 
 // Limits and defaults of a log's settings.
@@ -76,6 +76,9 @@ const (
 
 	MinTTL = time.Millisecond
 	MaxTTL = 3650 * 24 * time.Hour
+
+	// DefaultTombstoneRetention applies to a log on disk that is created with KeepNewest, or changed to it.
+	DefaultTombstoneRetention = 24 * time.Hour
 
 	// MinMaxBytes is the lowest MaxBytes for a log with the default segment size.
 	MinMaxBytes   = 1 << 20
@@ -236,6 +239,25 @@ func (l *Log) SetDefaults() {
 	if l.Fsync == FsyncInterval && l.FsyncInterval == 0 {
 		l.FsyncInterval = DefaultFsyncInterval
 	}
+}
+
+// DefaultPartitioner returns the partitioner of a new log. Unlike the values of [Log.SetDefaults], it
+// must not replace an empty one, which stands for XXH64 in every stored log.
+func (l *Log) DefaultPartitioner() string {
+	if l.Keep == KeepNewest {
+		// Such a log refuses a Kafka producer's misplaced keys, so its conditions and watches keep working.
+		return PartitionerXXH64
+	}
+	return PartitionerMurmur2
+}
+
+// DefaultTombstones returns the TombstoneRetention of a log that gets its Keep now. A Kafka
+// consumer has no other way to learn of a deletion.
+func (l *Log) DefaultTombstones() time.Duration {
+	if l.Keep == KeepNewest && l.Storage == StorageDisk {
+		return DefaultTombstoneRetention
+	}
+	return 0
 }
 
 // Problem is a validation error in one field of a document.

@@ -18,6 +18,7 @@ func TestSpecDefaults(t *testing.T) {
 	want := Log{
 		Tenant: "default", Namespace: "default", Name: "orders", Preset: PresetStream, Shards: 1, Replicas: 1,
 		Ack: AckQuorum, MinAck: AckNone, Fsync: FsyncAlways, Storage: StorageDisk, Keep: KeepAll, OnFull: OnFullRefuse, DedupWindow: 2 * time.Minute,
+		Partitioner: PartitionerMurmur2,
 	}
 	if l != want {
 		t.Fatalf("got %+v", l)
@@ -27,6 +28,7 @@ func TestSpecDefaults(t *testing.T) {
 		t.Fatal(ps)
 	}
 	want.Preset, want.Keep, want.MaxKeys = PresetCache, KeepNewest, 10_000_000
+	want.Partitioner, want.TombstoneRetention = "", 24*time.Hour
 	if l != want || l.SegmentSize() != 16<<20 {
 		t.Fatalf("got %+v with segments of %d", l, l.SegmentSize())
 	}
@@ -35,6 +37,7 @@ func TestSpecDefaults(t *testing.T) {
 		t.Fatal(ps)
 	}
 	want.Preset, want.Keep, want.MaxKeys = PresetQueue, KeepUnsettled, 0
+	want.Partitioner, want.TombstoneRetention = PartitionerMurmur2, 0
 	if l != want || l.SegmentSize() != 16<<20 {
 		t.Fatalf("got %+v with segments of %d", l, l.SegmentSize())
 	}

@@ -27,10 +27,10 @@ type LogSpec struct {
 	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id is remembered after its first record: 1s to 1d. Default 2m"`
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes or local_max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
-	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default xxh64"`
+	Partitioner   *string   `json:"partitioner,omitempty" doc:"The hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later. Default murmur2, or xxh64 with keep newest"`
 	KafkaName     *string   `json:"kafka_name,omitempty" doc:"The name of a Kafka topic that is not a valid name here. If name repeats it, the log gets a simplified name with a hash. Cannot change later"`
 
-	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 0s" example:"1d"`
+	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 1d" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
@@ -79,6 +79,7 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.SegmentBytes, s.SegmentBytes)
 	setDuration(&l.FsyncInterval, s.FsyncInterval)
 	setDuration(&l.TTL, s.TTL)
+	l.TombstoneRetention = l.DefaultTombstones()
 	setDuration(&l.TombstoneRetention, s.TombstoneRetention)
 	setDuration(&l.CompactionLag, s.CompactionLag)
 	setDuration(&l.MaxAge, s.MaxAge)
@@ -90,7 +91,9 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	set(&l.AppendTimestamps, s.AppendTimestamps)
 	l.setUnmatched(s.Unmatched)
 	l.setTier(s.Tiered, s.LocalMaxAge, s.LocalMaxBytes)
-	if set(&l.Partitioner, s.Partitioner); l.Partitioner == PartitionerXXH64 {
+	l.Partitioner = l.DefaultPartitioner()
+	set(&l.Partitioner, s.Partitioner)
+	if l.Partitioner == PartitionerXXH64 {
 		l.Partitioner = ""
 	}
 	return l, l.ValidateFor(brokers)
@@ -116,7 +119,7 @@ type LogPatch struct {
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"0: the default; applies to segments opened from now on"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"0s: the default"`
 
-	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed tombstones" example:"1d"`
+	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d. Becomes 1d when keep changes to newest. Raising it does not restore removed tombstones" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
@@ -195,8 +198,10 @@ func (p *LogPatch) applyKeep(l *Log, fixed *problems) {
 		fixed.add("keep", no, l.Keep, *p.Keep, "settled", "message", l.Preset)
 		return
 	}
-	if l.Keep = *p.Keep; l.Keep == KeepNewest {
+	l.Keep = *p.Keep
+	if l.Keep == KeepNewest {
 		l.MaxKeys = DefaultMaxKeys
+		l.TombstoneRetention = l.DefaultTombstones()
 	}
 }
 

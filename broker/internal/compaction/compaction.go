@@ -296,12 +296,13 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	if keys == nil && c.needed == nil { // without either, every record would look dead
 		return false, shardlog.ErrClosing
 	}
-	live := func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64) bool {
+	live := func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64, expiry bool) bool {
 		if c.needed != nil {
 			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
 		}
 		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
-			if c.oldest.RetainsTombstoneOf(origin, offset, appended) {
+			eligible := !expiry || c.oldest.RetainsExpiries()
+			if eligible && c.oldest.RetainsTombstoneOf(origin, offset, appended) {
 				return !c.laterDeletions().Replaced(m.Key, offset)
 			}
 			c.removed = max(c.removed, offset+1)
@@ -318,7 +319,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if !ok {
 			return true, nil
 		}
-		found = live(&m, c.refine(metas.Origin(&m), b), metas.Offset(), metas.AppendTime())
+		found = live(&m, c.refine(metas.Origin(&m), b), metas.Offset(), metas.AppendTime(), metas.IsExpiry(&m))
 	}
 	records := b.Records()
 	for i := 0; ; i++ {
@@ -329,7 +330,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		}
 		m = r.Meta()
 		origin := c.refine(records.Origin(&m), b)
-		if i < c.skip || !live(&m, origin, records.Offset(), records.AppendTime()) {
+		if i < c.skip || !live(&m, origin, records.Offset(), records.AppendTime(), records.IsExpiry(&m)) {
 			continue
 		}
 		n := int64(r.PayloadSize() + 64)

@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/load"
+	"margay.dev/wire"
 	"margay.dev/wire/control"
 )
 
@@ -63,6 +64,7 @@ type System struct {
 	api    *control.Client
 	own    control.LogDocument // to be deleted; its name is empty when there is none
 	shards int
+	hash   hashFunc // the log's partitioner
 	fsync  string
 	ack    client.AckLevel
 
@@ -107,6 +109,7 @@ func (s *System) find(ctx context.Context) error {
 		return err
 	}
 	s.name, s.shards = s.cfg.Stream, info.Shards
+	s.hash = hashOf(info.Partitioner == wire.PartitionerMurmur2)
 	return nil
 }
 
@@ -138,6 +141,7 @@ func (s *System) create(ctx context.Context) error {
 		return err
 	}
 	s.name, s.fsync = control.FullName(s.own.Tenant, s.own.Namespace, s.own.Name), s.own.Fsync
+	s.hash = hashOf(s.own.Partitioner == control.PartitionerMurmur2)
 	return nil
 }
 

@@ -21,6 +21,7 @@ type publisher struct {
 
 	c     *client.Client // nil when others share it
 	p     *client.Publisher
+	hash  hashFunc
 	wait  bool // for each response
 	count int
 	key   []byte // reused by Put
@@ -36,7 +37,7 @@ func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Pub
 	for shard := i % s.shards; shard < s.shards; shard += max(1, s.cfg.Publishers) {
 		var key []byte
 		if s.shards > 1 {
-			key = keyOf(shard, s.shards)
+			key = s.keyOf(shard)
 		}
 		p.open(key, p.wait)
 	}
@@ -60,7 +61,7 @@ func (s *System) newPublisher(ctx context.Context, i int, done load.Done) (*publ
 	if err != nil {
 		return nil, err
 	}
-	p := &publisher{results: results{done: done}, p: c.Publisher(s.name), wait: s.cfg.OneAtATime}
+	p := &publisher{results: results{done: done}, p: c.Publisher(s.name), hash: s.hash, wait: s.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}
@@ -77,10 +78,20 @@ func (s *System) publisherClient(ctx context.Context, i int) (c *client.Client, 
 	return c, false, err
 }
 
+// hashFunc returns the shard of a key.
+type hashFunc func(key []byte, shards int) uint32
+
+func hashOf(murmur2 bool) hashFunc {
+	if murmur2 {
+		return hash.Murmur2Shard
+	}
+	return hash.Shard
+}
+
 // keyOf finds a key that maps to the shard.
-func keyOf(shard, shards int) []byte {
+func (s *System) keyOf(shard int) []byte {
 	for n := 0; ; n++ {
-		if key := fmt.Appendf(nil, "%d", n); hash.Shard(key, shards) == uint32(shard) {
+		if key := fmt.Appendf(nil, "%d", n); s.hash(key, s.shards) == uint32(shard) {
 			return key
 		}
 	}
@@ -95,7 +106,7 @@ func (p *publisher) Publish(ctx context.Context, msg []byte, at int64) error {
 
 func (p *publisher) Put(ctx context.Context, key string, value []byte, at int64) error {
 	p.key = append(p.key[:0], key...)
-	p.send(ctx, p.lanes[hash.Shard(p.key, len(p.lanes))], client.Record{Key: p.key, Value: value}, at)
+	p.send(ctx, p.lanes[p.hash(p.key, len(p.lanes))], client.Record{Key: p.key, Value: value}, at)
 	return nil
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/load"
-	"margay.dev/router/hash"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -57,6 +56,7 @@ type pusher struct {
 
 	c    *client.Client // nil when others share it
 	q    *client.Queue
+	hash hashFunc
 	wait bool // for each response
 	keys [][]byte
 	n    int
@@ -68,12 +68,12 @@ func (q *Queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter,
 	if err != nil {
 		return nil, err
 	}
-	p := &pusher{results: results{done: done}, q: c.Queue(q.name), wait: q.cfg.OneAtATime}
+	p := &pusher{results: results{done: done}, q: c.Queue(q.name), hash: q.hash, wait: q.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}
 	for shard := range q.shards {
-		p.keys = append(p.keys, keyOf(shard, q.shards))
+		p.keys = append(p.keys, q.keyOf(shard))
 		p.open(nil, p.wait)
 	}
 	return p, nil
@@ -83,7 +83,7 @@ func (p *pusher) Put(ctx context.Context, key string, value []byte, at int64) er
 	rec, shard := client.Record{Value: value}, 0
 	switch {
 	case key != "":
-		rec.Key, shard = []byte(key), int(hash.Shard([]byte(key), len(p.lanes)))
+		rec.Key, shard = []byte(key), int(p.hash([]byte(key), len(p.lanes)))
 	case len(p.lanes) > 1:
 		shard = p.n / turn % len(p.lanes)
 		rec.ShardKey = p.keys[shard]

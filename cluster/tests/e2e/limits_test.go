@@ -102,7 +102,7 @@ func refusedOutright(err error) bool {
 // keyOf finds a key that belongs to a shard.
 func keyOf(shard uint32, shards int) string {
 	for i := 0; ; i++ {
-		if key := fmt.Sprintf("key-%d", i); hash.Shard([]byte(key), shards) == shard {
+		if key := fmt.Sprintf("key-%d", i); hash.Murmur2Shard([]byte(key), shards) == shard {
 			return key
 		}
 	}

@@ -126,15 +126,15 @@ func testNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 		}
 	}
 	expectNoTombstone("at first")
+	if !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Value == nil && r.Delay == 0 }) {
+		t.Error("a native replay lacks the tombstone")
+	}
 	replaced := uint64(put("hot", "v") - 1)
-	await.True(t, "compaction to relocate the tombstone", func() bool {
+	await.True(t, "compaction to pass the tombstone", func() bool {
 		put("hot", strings.Repeat("x", 16<<10))
 		return !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Offset == replaced })
 	})
 	expectNoTombstone("after compaction")
-	if !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Value == nil && r.Delay == 0 }) {
-		t.Error("a native replay lacks the tombstone")
-	}
 }
 
 func TestNativeTTLLeavesKafkasRecordsInACompactedTopic(t *testing.T) {

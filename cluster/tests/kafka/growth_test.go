@@ -274,7 +274,7 @@ func TestKeyThatMovesAcrossTwoClocksIsNeverReadWrong(t *testing.T) {
 	operator.Run(t, c.Context(), 0, "stream", "update", "t", "--shards=2", "--move-keys")
 	keys := map[uint32][]byte{}
 	for i := 0; len(keys) < 2; i++ {
-		keys[hash.Shard(fmt.Append(nil, i), 2)] = fmt.Append(nil, i)
+		keys[hash.Murmur2Shard(fmt.Append(nil, i), 2)] = fmt.Append(nil, i)
 	}
 	conn := c.Connect()
 	p, k, key := conn.Publisher("t"), conn.Cache("t"), keys[1]

@@ -29,13 +29,15 @@ import (
 
 const scatteredShards = 4
 
+// createSharded creates a log whose hash no Kafka client uses.
 func (s *server) createSharded(preset, name string) {
 	s.tb.Helper()
-	_, err := s.control.Logs(preset).Create(within(s.tb), "default", "default", control.LogSpec{Name: name, Shards: new(scatteredShards)})
+	spec := control.LogSpec{Name: name, Shards: new(scatteredShards), Partitioner: new(control.PartitionerXXH64)}
+	_, err := s.control.Logs(preset).Create(within(s.tb), "default", "default", spec)
 	must(s.tb, err)
 }
 
-// homeOf returns the shard in which native clients put a key of a natively created log.
+// homeOf returns the shard in which native clients put a key of a log from createSharded.
 func homeOf(key string) int32 { return int32(hash.Shard([]byte(key), scatteredShards)) }
 
 func awayFromHome(key string) int32 { return (homeOf(key) + 1) % scatteredShards }

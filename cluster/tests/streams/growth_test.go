@@ -51,7 +51,7 @@ func (g *growing) grow(shards int) {
 // keyIn returns a key whose home is the given shard of n.
 func keyIn(shard uint32, n int) string {
 	for i := 0; ; i++ {
-		if key := fmt.Sprint("key", i); hash.Shard([]byte(key), n) == shard {
+		if key := fmt.Sprint("key", i); hash.Murmur2Shard([]byte(key), n) == shard {
 			return key
 		}
 	}

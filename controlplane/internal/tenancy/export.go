@@ -93,8 +93,10 @@ func exportedSpec(l *control.Log) control.LogSpec {
 // specOf returns all the settings of a log.
 func specOf(l *control.Log) control.LogSpec {
 	spec := convert[control.LogSpec](control.NewLogDocument(l))
+	spec.Partitioner = new(cmp.Or(l.Partitioner, control.PartitionerXXH64)) // the document omits xxh64
 	if l.Keep == control.KeepNewest {
-		spec.TTL = new(control.Duration(l.TTL)) // the document omits a zero
+		// The document omits zeros, and an omitted retention would become the default.
+		spec.TTL, spec.TombstoneRetention = new(control.Duration(l.TTL)), new(control.Duration(l.TombstoneRetention))
 	}
 	if l.Tiered {
 		// The document omits zeros. Without the age, a log that is created from the spec would get the default.

@@ -233,8 +233,8 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		patch.ImportSource = nil // a manifest from before the cut-over stays valid
 	}
 	patch.MoveKeys = p.options.MoveKeys
-	if old.Shards > 1 || patch.Shards == nil {
-		patch.Partitioner = nil // it applies only to a new log, or to one that gets its second shard
+	if *cmp.Or(spec.Shards, &old.Shards) == 1 {
+		patch.Partitioner = nil // the hash of one shard does not matter, and may have changed with added shards
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {

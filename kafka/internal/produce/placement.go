@@ -136,6 +136,9 @@ func (pr *Producer) checkKey(t catalog.Topic, shard uint32, key []byte) *errcode
 	if key == nil {
 		return errcode.New(errcode.InvalidRecord, "a record of a compacted topic needs a key")
 	}
+	if len(key) == 0 && !t.IsKafkaTopic() { // Kafka permits it, but no native client could get it
+		return errcode.New(errcode.InvalidRecord, "a record of the cache %s needs a key that is not empty", t.Name)
+	}
 	if !refusesMisplaced(t) || homeOf(t, key) == shard {
 		return nil
 	}

@@ -29,6 +29,9 @@ func Patch(old, next *control.Log) control.LogPatch {
 		LocalMaxAge:        differing(span(old.LocalMaxAge), span(next.LocalMaxAge)),
 		LocalMaxBytes:      differing(old.LocalMaxBytes, next.LocalMaxBytes),
 	}
+	if p.Keep != nil && next.Keep == control.KeepNewest { // an omitted 0 would become Margay's default
+		p.TombstoneRetention = new(span(next.TombstoneRetention))
+	}
 	if p.Tiered != nil { // without an age the log would get Margay's default, and Kafka's is no limit
 		p.LocalMaxAge = new(span(next.LocalMaxAge))
 	}

@@ -56,7 +56,8 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 		}
 		flags.IntVar(&f.shards, "shards", 1, "number of shards (partitions) that the "+k.preset+" has; "+later)
 		flags.StringVar(&f.storage, "storage", control.StorageDisk, "disk, or memory (lost on restart; not with --keep unsettled)")
-		flags.StringVar(&f.partitioner, "partitioner", control.PartitionerXXH64, "hash that maps keys to shards: xxh64, or murmur2 as in Kafka's Java client; cannot change later")
+		flags.StringVar(&f.partitioner, "partitioner", "", "hash that maps keys to shards: murmur2 as in Kafka's Java client, or xxh64; "+
+			"cannot change later (default murmur2, or xxh64 with --keep newest)")
 		command.Complete(cmd, "partitioner", control.PartitionerXXH64, control.PartitionerMurmur2)
 		command.Complete(cmd, "storage", control.StorageDisk, control.StorageMemory)
 	}
@@ -75,7 +76,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.StringVar(&f.keep, "keep", word(defaults.Keep), keep)
 	flags.Int64Var(&f.maxKeys, "max-keys", keys, "with --keep newest: refuse new keys beyond this many in a shard")
 	flags.Var(&f.ttl, "ttl", "with --keep newest: default time to live of a record, such as 30m; 0s means no expiry")
-	flags.Var(&f.tombstones, "tombstone-retention", "with --keep newest: keep the tombstones of deleted keys at least this long for slow subscribers, such as 1d")
+	flags.Var(&f.tombstones, "tombstone-retention", "with --keep newest: keep the tombstones of deleted keys at least this long for slow readers; 1d on disk unless set")
 	flags.Var(&f.compactionLag, "compaction-lag", "with --keep newest: keep replaced records at least this long after their append, such as 1h")
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; 0 is no limit; not with --keep newest")

@@ -154,8 +154,8 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	if d.ImportSource != "" {
 		rows = append(rows, []string{"imported from", d.ImportSource + " (other writers are refused until `margay kafka-import finish`)"})
 	}
-	if d.Partitioner != "" {
-		rows = append(rows, []string{"partitioner", d.Partitioner})
+	if d.Shards > 1 { // with one shard, the hash does not matter
+		rows = append(rows, []string{"partitioner", cmp.Or(d.Partitioner, control.PartitionerXXH64)})
 	}
 	if d.Keep == control.KeepNewest {
 		rows = append(rows, []string{"max keys", maxKeys(d) + " a shard"}, []string{"ttl", ttl(d)})

@@ -39,7 +39,7 @@ in DATA/shards/ID.`,
 }
 
 func (a *app) attachCommand() *cobra.Command {
-	var preset string
+	var preset, partitioner string
 	var shards, firstShards int
 	presets := []string{control.PresetStream, control.PresetCache, control.PresetQueue}
 	cmd := &cobra.Command{
@@ -49,8 +49,11 @@ func (a *app) attachCommand() *cobra.Command {
 
 Give the log's original kind and number of shards. A shard that never held a record has no
 directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If
-shards were added to the stream, also give --first-shards, or reads by key miss older records.`,
-		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4\n" +
+shards were added to the stream, also give --first-shards, or reads by key miss older records.
+
+Several shards also need the original --partitioner. Unless one was chosen, it is xxh64 for a cache
+and for a log that release 0.13 or earlier created, and murmur2 for other logs and for Kafka topics.`,
+		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4 --partitioner murmur2\n" +
 			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
 		Args:        cobra.ExactArgs(2),
 		Annotations: command.Writes(),
@@ -59,9 +62,9 @@ shards were added to the stream, also give --first-shards, or reads by key miss 
 				return exit.Misuse("--as stream|cache|queue and --shards are required")
 			}
 			return a.conn.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
+				spec := control.LogSpec{Name: name, Shards: &shards, Partitioner: command.Given(cmd.Flags(), "partitioner", partitioner)}
 				d, err := c.AttachOrphan(cmd.Context(), args[0], control.Attachment{
-					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: control.LogSpec{Name: name, Shards: &shards},
-					FirstShards: firstShards,
+					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: spec, FirstShards: firstShards,
 				})
 				if err != nil {
 					return err
@@ -73,7 +76,9 @@ shards were added to the stream, also give --first-shards, or reads by key miss 
 	cmd.Flags().StringVar(&preset, "as", "", "original kind of the log: stream, cache or queue")
 	cmd.Flags().IntVar(&shards, "shards", 0, "number of shards that the log had")
 	cmd.Flags().IntVar(&firstShards, "first-shards", 0, "for a stream that had shards added: the number that it was created with")
+	cmd.Flags().StringVar(&partitioner, "partitioner", "", "for several shards: the hash that the log had, murmur2 or xxh64")
 	command.Complete(cmd, "as", presets...)
+	command.Complete(cmd, "partitioner", control.PartitionerXXH64, control.PartitionerMurmur2)
 	return cmd
 }
 
