@@ -32,7 +32,7 @@ type broker struct {
 	due         time.Duration
 	leased      *control.Replication // the set that leaseEnd belongs to
 	leaseEnd    time.Duration        // cached as in the host, so it outlives the sessions
-	received    bool // it has received a request since it last advanced
+	received    bool                 // it has received a request since it last advanced
 	harmed      bool                 // a fault has destroyed a copy of this broker
 	deleted     bool                 // it has removed its retired copy
 }

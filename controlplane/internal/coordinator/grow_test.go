@@ -89,7 +89,6 @@ func TestGrowthNeedsEveryBroker(t *testing.T) {
 	})
 }
 
-
 // announce leaves the log as an instance does that dies between the two commits.
 func (r *rig) announce(n int) {
 	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
