@@ -154,6 +154,7 @@ func (j *job) planLost(target *control.Snapshot, after *promote.Report) {
 		}
 	}
 	j.purpose = fmt.Sprint("after ", after.Time.UnixMicro())
+	j.checkCopies(ends)
 	for _, shard := range j.source.shards() {
 		end := ends[shard] // zero for a shard that was added too late for the standby
 		if end.Damaged || end.Diverged {
@@ -162,6 +163,23 @@ func (j *job) planLost(target *control.Snapshot, after *promote.Report) {
 			continue
 		}
 		j.ranges = append(j.ranges, Offsets{Shard: shard, From: end.NextOffset, To: endless})
+	}
+}
+
+// checkCopies reports the shards of which the directories hold no majority. Only a majority is sure to have a
+// copy with every committed record.
+func (j *job) checkCopies(ends map[uint32]promote.Shard) {
+	l := j.source.settings
+	if l == nil {
+		return
+	}
+	for shard := range uint32(l.Shards) {
+		copies := len(j.source.copies[shard])
+		mayBeEmpty := copies == 0 && ends[shard].NextOffset == 0 // a shard has no files until it is written
+		if copies <= l.Replicas/2 && !mayBeEmpty {
+			j.result.problem("shard %d: the directories have only %d of its %d copies, so its last writes may be missing; "+
+				"add the directories of the other brokers", shard, copies, l.Replicas)
+		}
 	}
 }
 
