@@ -16,6 +16,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -460,7 +461,7 @@ func TestDamageBeforeTheNoteIsFoundByAReadAndThenByOpen(t *testing.T) {
 	wantDamage(t, "read", err)
 
 	repaired := fs.Clone()
-	_, err = inspect.Repair(repaired, dir, time.Unix(1e9, 0))
+	_, err = inspect.Repair(repaired, dir, time.Unix(1e9, 0), new(storagetest.Checkpointer))
 	if err != nil || hasNote(repaired) {
 		t.Errorf("the note has survived a repair: %v", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/internal/tierread"
+	"margay.dev/broker/shard"
 	"margay.dev/router"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/segment"
@@ -138,7 +139,7 @@ func TestTieredFilesMustReachBackToTheLocalStart(t *testing.T) {
 		return x.Table.Load().Resolve(router.LogID(x.log.ID), 0).Reason == router.Quarantined
 	})
 	x.Stop()
-	if _, err := inspect.RepairWithoutStore(x.FS, dir, time.Now()); err != nil {
+	if _, err := inspect.RepairWithoutStore(x.FS, dir, time.Now(), shard.NewSalvage()); err != nil {
 		t.Fatal(err)
 	}
 	x.restart(t)

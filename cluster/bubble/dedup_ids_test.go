@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/controlplane"
@@ -320,7 +321,7 @@ func TestDedupIDsAfterARepairOfTheEnd(t *testing.T) {
 		f := must(n.disk.OpenFile(name))(t)
 		must(f.WriteAt([]byte("LOST"), int64(at)))(t)
 		must(0, f.Close())(t)
-		must(inspect.Repair(n.disk, path.Dir(name), time.Now()))(t)
+		must(inspect.Repair(n.disk, path.Dir(name), time.Now(), shard.NewSalvage()))(t)
 		n.Boot()
 		j.push("new")
 		j.restart()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/client"
 	"margay.dev/storage"
 	"margay.dev/storage/inspect"
@@ -34,7 +35,7 @@ func (n *Node) loseJournal(t *testing.T) {
 func (n *Node) repair(t *testing.T) {
 	t.Helper()
 	for _, dir := range n.shardDirs(t) {
-		must(inspect.Repair(n.disk, dir, time.Now()))(t)
+		must(inspect.Repair(n.disk, dir, time.Now(), shard.NewSalvage()))(t)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/storage/inspect"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -33,7 +34,7 @@ func TestCacheForgetsKeysThatARepairHasDeleted(t *testing.T) {
 			}
 			file := slices.Sorted(slices.Values(n.files("shards", ".seg")))[removed]
 			must(0, n.disk.Remove(file))(t)
-			loss := must(inspect.Repair(n.disk, path.Dir(file), time.Now()))(t).Losses[0]
+			loss := must(inspect.Repair(n.disk, path.Dir(file), time.Now(), shard.NewSalvage()))(t).Losses[0]
 			n.Boot()
 			x.awaitOnline()
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/client"
 	"margay.dev/storage/inspect"
 	"margay.dev/wire/control"
@@ -30,7 +31,7 @@ func TestGroupPassesRetriesThatARepairHasDeleted(t *testing.T) {
 		n.Stop()
 		second := slices.Sorted(slices.Values(n.files("shards", ".seg")))[1]
 		must(0, n.disk.Remove(second))(t)
-		must(inspect.Repair(n.disk, path.Dir(second), time.Now()))(t)
+		must(inspect.Repair(n.disk, path.Dir(second), time.Now(), shard.NewSalvage()))(t)
 		n.Boot()
 		x.awaitOnline()
 		time.Sleep(10 * time.Second)

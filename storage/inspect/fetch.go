@@ -33,8 +33,8 @@ type Fetched struct {
 // what was never uploaded. It copies:
 //
 //  1. The segments that are damaged or missing. It saves damaged files under lost/<time>/.
-//  2. The segments that have left the disk since the last intact batch. A repair returns the shard to that
-//     batch, when they had no row yet. The next leader uploads them again.
+//  2. The segments that have left the disk since the first damage after the newest intact checkpoint. A
+//     repair forgets the rows from there on. The next leader uploads them again.
 //
 // Fetch changes nothing in the store. If it is interrupted, calling it again completes it.
 func Fetch(ctx context.Context, fsys vfs.FS, dir string, store tier.Store, now time.Time) (*Fetched, error) {
@@ -196,7 +196,7 @@ func (f *fetcher) objectBefore(next *file, from, generation uint64) (newest tier
 	return newest, ok
 }
 
-// fetchOlder copies the segments that were files at the last intact batch, and no longer are.
+// fetchOlder copies the segments that the repair needs as files, and that no longer are.
 func (f *fetcher) fetchOlder(ctx context.Context) error {
 	p, err := f.plan()
 	if err != nil {
@@ -207,8 +207,8 @@ func (f *fetcher) fetchOlder(ctx context.Context) error {
 	}
 	// Newest first, so that the files are consecutive at any time.
 	next, resume := f.found[0], p.resume
-	for f.beforeGaps(next.base) > startOf(resume) {
-		name, ok := f.objectBefore(next, startOf(resume), 0)
+	for f.beforeGaps(next.base) > p.startFor(resume).Sequence {
+		name, ok := f.objectBefore(next, p.startFor(resume).Sequence, 0)
 		if !ok {
 			f.result.Incomplete = f.tiered || len(f.objects) > 0
 			break
@@ -259,8 +259,8 @@ func (f *fetcher) saveOriginal(base uint64) error {
 	if err := vfs.MakeDir(f.fs, f.dir, f.aside); err != nil {
 		return err
 	}
-	if err := f.copyFile(f.path(base), path.Join(f.aside, segment.Name(base)+replacedSuffix), nil, 0, f.found[i].size); err != nil {
-		return fmt.Errorf("back up the original: %w", err)
+	if err := f.backUp(f.found[i], path.Join(f.aside, segment.Name(base)+replacedSuffix)); err != nil {
+		return err
 	}
 	return f.fs.SyncDir(f.aside)
 }

@@ -41,24 +41,29 @@ type findings struct {
 	note    error   // error reading the gaps file
 	cut     *uint64 // target length of an unfinished truncation
 	found   []*file // oldest first
+	tails   []*file // see [findings.readJournalTails]
 	flushed storage.FlushNote
 	skipped uint64                // see [storage.ReadSkipNote]
 	marked  *storage.CorruptError // see [storage.JournalLostName]
 	// rows are those that any intact batch names, even after damage, by the sequence after their last batch.
 	rows   map[uint64]batch.TierRow
 	tiered bool // an intact batch has a row or a local start
-	done   int64
-	total  int64
+	// hasGroups means that an intact batch describes a consumer group.
+	hasGroups bool
+	done      int64
+	total     int64
 }
 
 // file is one segment file.
 type file struct {
+	name       string
 	base       uint64
 	size       int64
 	scan       segment.Scan
 	whole      bool // it was read as a whole
 	index      string
 	runs       []intactRange // intact batches after damage
+	parts      []intactRange // intact parts of the checkpoint after damage, which no run includes
 	verdict    recovery.Verdict
 	foreign    bool
 	unknown    []Problem // control entries that this release does not know
@@ -66,22 +71,11 @@ type file struct {
 	incomplete bool                // the next start removes it
 	offsetOK   bool                // its base offset is known
 	start      storage.StartFinder // where the files must begin, at the end of its leading intact batches
-	// startOffset is the latest start of the log in any intact batch, and keptStartOffset that in the leading ones.
-	startOffset, keptStartOffset uint64
+	leading    intactRange         // the leading intact batches, if it was read as a whole
 }
 
 // counts are the records of a file; see Segment.
 type counts struct{ records, expired, relocated uint64 }
-
-// intactRange is a run of consecutive intact batches.
-type intactRange struct {
-	from, to         uint64 // sequences
-	fromOff, toOff   uint64
-	pos, end         int64
-	generation       uint64
-	time             int64
-	checkpoint, main bool
-}
 
 func look(fsys vfs.FS, dir string, o Options) (*findings, error) {
 	s, err := lookEvenIfEmpty(fsys, dir, o)
@@ -128,7 +122,7 @@ func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*findings, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.found = append(s.found, &file{base: base, size: info.Size})
+		s.found = append(s.found, &file{name: path.Join(s.dir, name), base: base, size: info.Size})
 		s.total += info.Size
 	}
 	for i, f := range s.found {
@@ -138,6 +132,9 @@ func lookEvenIfEmpty(fsys vfs.FS, dir string, o Options) (*findings, error) {
 	}
 	s.identify()
 	s.judge()
+	if err := s.readJournalTails(); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 
@@ -166,15 +163,14 @@ func (s *findings) read(f *file, newest bool) error {
 	f.scan, err = segment.Read(r, f.size, segment.Options{
 		Base: f.base, Stop: stop,
 		Visit: func(b batch.Batch, pos int64) error {
-			err := errors.Join(f.start.Visit(b), visit(b, pos))
-			f.keptStartOffset = f.startOffset
-			return err
+			f.addLeading(b, pos)
+			return errors.Join(f.start.Visit(b), visit(b, pos))
 		},
-		Beyond: func(b batch.Batch, pos int64) error {
-			f.extend(b, pos)
-			return visit(b, pos)
-		},
+		Beyond: visit,
 	})
+	if err == nil && f.scan.Damage != nil {
+		f.runs, f.parts, err = findRuns(r, f.scan)
+	}
 	f.offsetOK = f.scan.Batches > 0
 	if x != nil && f.index == "right" && x.Summary != f.scan.Summary {
 		f.index = "wrong"
@@ -221,7 +217,7 @@ func (s *findings) index(f *file, newest bool) *segment.Index {
 func (s *findings) visit(f *file, b batch.Batch, pos int64) error {
 	if b.IsControl() {
 		entries, err := b.Entries()
-		s.noteEntries(f, entries)
+		s.noteEntries(entries)
 		if err != nil {
 			severity, remedy := Damage, "a repair cannot help: the checksum is valid, so the data was invalid when written"
 			if errors.Is(err, batch.ErrUnknownEntry) {
@@ -241,12 +237,11 @@ func (s *findings) visit(f *file, b batch.Batch, pos int64) error {
 	return nil
 }
 
-func (s *findings) noteEntries(f *file, entries []batch.Entry) {
-	var start batch.LogStart
+func (s *findings) noteEntries(entries []batch.Entry) {
 	for _, e := range entries {
 		switch e := e.(type) {
-		case batch.LogStart:
-			start = e // only the last of a batch is one; see docs/formats/batch.md
+		case batch.Group:
+			s.hasGroups = true
 		case batch.Uploaded:
 			s.rows[e.ToSequence] = batch.TierRow(e)
 			s.tiered = true
@@ -254,7 +249,6 @@ func (s *findings) noteEntries(f *file, entries []batch.Entry) {
 			s.tiered = true
 		}
 	}
-	f.startOffset = max(f.startOffset, start.Offset)
 }
 
 func (c *counts) add(b batch.Batch) {
@@ -281,19 +275,13 @@ func (s *findings) tick(n int64) {
 	}
 }
 
-// extend adds an intact batch found after damage to the current run, or starts a new run.
-func (f *file) extend(b batch.Batch, pos int64) {
-	end := pos + int64(len(b))
-	if n := len(f.runs); n > 0 {
-		if r := &f.runs[n-1]; r.end == pos && r.to == b.Sequence() && r.toOff == b.BaseOffset() {
-			r.to, r.toOff, r.end, r.generation, r.time = b.Sequence()+1, b.NextOffset(), end, b.Generation(), b.AppendTime()
-			return
-		}
+// addLeading adds one of the intact batches at the start of the file.
+func (f *file) addLeading(b batch.Batch, pos int64) {
+	if pos == segment.HeaderSize {
+		f.leading = rangeAt(b, pos)
+		return
 	}
-	f.runs = append(f.runs, intactRange{
-		from: b.Sequence(), to: b.Sequence() + 1, fromOff: b.BaseOffset(), toOff: b.NextOffset(), pos: pos, end: end,
-		generation: b.Generation(), time: b.AppendTime(),
-	})
+	f.leading.extend(b, pos)
 }
 
 // identify takes the log's id and shard from the first sound header, else from the directory's name.
@@ -473,10 +461,8 @@ func (s *findings) problems(f *file) []Problem {
 // remedy describes what a repair would delete from a segment.
 func (s *findings) remedy(f *file) string {
 	saved := int64(0)
-	if f != s.last() {
-		for _, r := range f.runs {
-			saved += r.end - r.pos
-		}
+	for _, r := range f.runs {
+		saved += r.end - r.pos
 	}
 	cut := f.size - f.scan.Summary.Size - saved
 	if f.scan.HeaderErr == nil && f.scan.Damage == nil && f.scan.Checkpoint != 0 {
@@ -485,7 +471,7 @@ func (s *findings) remedy(f *file) string {
 	if f.scan.Cursor.Sequence == f.base && saved == 0 {
 		return "a repair deletes the whole segment"
 	}
-	return fmt.Sprintf("a repair deletes %d bytes from this position onwards", cut)
+	return fmt.Sprintf("a repair deletes %d bytes, and keeps the intact batches", cut)
 }
 
 // last returns the newest segment that the next start does not remove.

@@ -15,6 +15,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -141,7 +142,7 @@ func TestProblems(t *testing.T) {
 		remedy   string
 	}{
 		"sealed damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 11, 15) }, inspect.Damage, 11, 15, "deletes 202 bytes"},
-		"newest damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 25) }, inspect.Damage, 22, 25, "deletes 1616 bytes"},
+		"newest damage": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 25) }, inspect.Damage, 22, 25, "deletes 202 bytes"},
 		"torn tail":     {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 32) }, inspect.Torn, 22, 32, "truncates 202 bytes"},
 		"unborn":        {func(t *testing.T, fs *memfs.FS) { put(t, fs, 33, nil) }, inspect.Torn, 33, 33, "removes the file"},
 		"hole": {func(t *testing.T, fs *memfs.FS) {
@@ -242,11 +243,21 @@ func TestRepair(t *testing.T) {
 		"one sealed batch":    {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 11, 15) }, []uint64{15}, false},
 		"several, scattered":  {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 11, 12, 15, 16, 21) }, []uint64{12, 15, 16, 21}, false},
 		"in several segments": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 0, 10); spoil(t, fs, 11, 11) }, []uint64{10, 11}, false},
-		"newest":              {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 30) }, []uint64{30, 31, 32}, true},
+		"newest":              {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 30) }, []uint64{30}, false},
 		"newest checkpoint": {
 			func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 22) },
-			sequences(22, 33), true,
+			[]uint64{22}, false,
 		},
+		"newest, and its end": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 24, 27, 32) }, []uint64{24, 27, 32}, false},
+		"every checkpoint": {func(t *testing.T, fs *memfs.FS) {
+			for _, base := range []uint64{0, 11, 22} {
+				spoil(t, fs, base, base)
+			}
+		}, []uint64{0, 11, 22}, false},
+		"before an empty newest segment": {func(t *testing.T, fs *memfs.FS) {
+			spoil(t, fs, 22, 25)
+			put(t, fs, 33, nil)
+		}, []uint64{25}, false},
 		"header": {func(t *testing.T, fs *memfs.FS) {
 			for _, base := range []uint64{11, 22} {
 				b := file(t, fs, base)
@@ -279,16 +290,16 @@ func TestRepair(t *testing.T) {
 			// Interrupted at every call, and then completed.
 			for kill := 0; ; kill++ {
 				fs := fs.Crash(nil)
-				_, err := inspect.Repair(faultfs.Wrap(fs, &faultfs.Rule{Ops: mutating(), Skip: kill, Err: errors.New("died")}), dir, now)
+				_, err := inspect.Repair(faultfs.Wrap(fs, &faultfs.Rule{Ops: mutating(), Skip: kill, Err: errors.New("died")}), dir, now, new(storagetest.Checkpointer))
 				if err == nil {
 					break
 				}
-				if _, err := inspect.Repair(fs, dir, now.Add(time.Hour)); err != nil {
+				if _, err := inspect.Repair(fs, dir, now.Add(time.Hour), new(storagetest.Checkpointer)); err != nil {
 					t.Fatalf("repair after an interruption at call %d: %v", kill, err)
 				}
 				opens(t, fs, c.lost, c.tail)
 			}
-			r, err := inspect.Repair(fs, dir, now)
+			r, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -330,7 +341,7 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 			t.Fatal(err)
 		}
 		s := d.State()
-		if s.NeedsCheckpoint != tail || tail && s.NextOffset < 60 {
+		if s.NeedsCheckpoint != tail || s.NextOffset < 60 {
 			t.Fatalf("state %+v", s)
 		}
 		var want []uint64
@@ -340,7 +351,7 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 			}
 		}
 		got := readAll(t, d)
-		if !slices.Equal(got, want) {
+		if written := slices.DeleteFunc(slices.Clone(got), func(seq uint64) bool { return seq >= 33 }); !slices.Equal(written, want) {
 			t.Fatalf("holds %v, want %v", got, want)
 		}
 		for offset := range s.NextOffset {
@@ -355,7 +366,7 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 			t.Fatal(err)
 		}
 		extend(t, e, 3)
-		if got := readAll(t, e); len(got) != len(want)+4 || e.State().NextOffset != next+6 {
+		if more := readAll(t, e); len(more) != len(got)+4 || e.State().NextOffset != next+6 {
 			t.Fatalf("unexpected state after further appends: %+v", e.State())
 		}
 		if _, _, err := storage.Open(options(fs2.Crash(nil)), nil); err != nil {
@@ -368,7 +379,7 @@ func opens(t *testing.T, fs *memfs.FS, lost []uint64, tail bool) {
 	if r, err := inspect.Read(fs, dir, inspect.Options{}); err != nil || !r.Sound {
 		t.Errorf("after the repair: %+v, %v", r, err)
 	}
-	if again, err := inspect.Repair(fs, dir, now); err != nil || len(again.Files)+len(again.Losses) != 0 {
+	if again, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); err != nil || len(again.Files)+len(again.Losses) != 0 {
 		t.Errorf("repairing again: %+v, %v", again, err)
 	}
 }
@@ -395,10 +406,10 @@ func TestRepairOfATieredLogLeavesItsArchive(t *testing.T) {
 	if err := fs.Remove(path.Join(dir, segment.Name(11))); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := inspect.Repair(fs, dir, now); !errors.Is(err, inspect.ErrFetchFirst) {
+	if _, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); !errors.Is(err, inspect.ErrFetchFirst) {
 		t.Fatalf("a repair without a fetch returned %v", err)
 	}
-	r, err := inspect.RepairWithoutStore(fs, dir, now)
+	r, err := inspect.RepairWithoutStore(fs, dir, now, new(storagetest.Checkpointer))
 	if err != nil || len(r.Losses) != 1 {
 		t.Fatalf("the repair lost %+v, %v", r, err)
 	}
@@ -407,38 +418,13 @@ func TestRepairOfATieredLogLeavesItsArchive(t *testing.T) {
 	}
 }
 
-func TestRepairNamesTheTrimThatItUndoes(t *testing.T) {
-	for damaged, want := range map[uint64]bool{12: true, 23: false} {
-		fs := build(t, 2)
-		d, _, err := storage.Open(options(fs), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for range 3 { // sequences 22 to 24
-			b, s := batch.BuildControl(batch.LogStart{Offset: 7}), d.State()
-			b.Assign(batch.Assigned{Sequence: s.Length, BaseOffset: s.NextOffset, Generation: 3, AppendTime: 5000, Flushed: s.Flushed})
-			err := d.Append(b)
-			if _, flushErr := d.Flush(); err != nil || flushErr != nil {
-				t.Fatal(err, flushErr)
-			}
-		}
-		if err := d.Close(); err != nil {
-			t.Fatal(err)
-		}
-		spoil(t, fs, 11, damaged)
-		r, err := inspect.Plan(fs, dir)
-		if err != nil || len(r.Losses) != 1 || strings.Contains(r.Losses[0].Reason, "began at offset 7, so trim") != want {
-			t.Errorf("with batch %d damaged, the repair would lose %+v, %v", damaged, r, err)
-		}
-	}
-}
-
 // repairedEnd returns a log whose repair has deleted the offsets from 22 on, and opens it with a flush note.
 func repairedEnd(t *testing.T) (*memfs.FS, storage.Options, *storage.Disk) {
 	t.Helper()
 	fs := build(t, 2)
-	spoil(t, fs, 11, 13)
-	if _, err := inspect.Repair(fs, dir, now); err != nil {
+	put(t, fs, 11, file(t, fs, 11)[:len(file(t, fs, 11))-9*202+100]) // within batch 13
+	put(t, fs, 22, nil)
+	if _, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); err != nil {
 		t.Fatal(err)
 	}
 	o := options(fs)
@@ -482,7 +468,7 @@ func TestOldGapDoesNotExcuseMissingSegments(t *testing.T) {
 	if _, damaged := errors.AsType[*storage.CorruptError](err); !damaged {
 		t.Fatalf("opening the log returned %v", err)
 	}
-	if _, err := inspect.Repair(fs, dir, now); err != nil {
+	if _, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); err != nil {
 		t.Fatal(err)
 	}
 	if d, _, err = storage.Open(o, nil); err != nil {
@@ -542,7 +528,7 @@ func TestRepairReusesNoOffsetAfterADamagedSkip(t *testing.T) {
 			check(vfs.WriteFile(fs, o.FlushNote, stale))
 			spoil(t, fs, base, damaged...)
 
-			_, err = inspect.Repair(fs, dir, now)
+			_, err = inspect.Repair(fs, dir, now, new(storagetest.Checkpointer))
 			check(err)
 			d, _, err = storage.Open(o, nil)
 			check(err)
@@ -589,7 +575,7 @@ func TestRepairRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := inspect.Repair(fs, dir, now); !errors.Is(err, vfs.ErrLocked) {
+	if _, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); !errors.Is(err, vfs.ErrLocked) {
 		t.Errorf("a directory that is in use: %v", err)
 	}
 	if err := lock.Close(); err != nil {
@@ -597,7 +583,7 @@ func TestRepairRefuses(t *testing.T) {
 	}
 	b := file(t, fs, 0)
 	put(t, fs, 99, b) // a segment under another's name
-	if _, err := inspect.Repair(fs, dir, now); err == nil {
+	if _, err := inspect.Repair(fs, dir, now, new(storagetest.Checkpointer)); err == nil {
 		t.Error("a foreign file was repaired")
 	}
 }

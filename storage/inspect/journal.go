@@ -5,10 +5,12 @@ package inspect
 import (
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"margay.dev/storage"
 	"margay.dev/storage/internal/journal"
+	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 )
@@ -83,4 +85,58 @@ func (s *findings) keptFromJournal() (kept []string) {
 		}
 	}
 	return kept
+}
+
+// readJournalTails finds the runs in [findings.keptFromJournal], if the shard has lost its journal.
+func (s *findings) readJournalTails() error {
+	if s.marked == nil {
+		return nil
+	}
+	for _, dir := range s.keptFromJournal() {
+		names, err := s.fs.List(dir)
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			base, suffix, ok := segment.ParseName(name)
+			if !ok || suffix != segment.Suffix {
+				continue
+			}
+			if err := s.readJournalTail(&file{name: path.Join(dir, name), base: base}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *findings) readJournalTail(f *file) error {
+	r, err := s.fs.OpenRead(f.name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close() }() // nothing is written through it
+	if f.size, err = r.Size(); err != nil {
+		return err
+	}
+	f.scan, err = segment.Read(r, f.size, segment.Options{Base: f.base, Visit: func(b batch.Batch, pos int64) error {
+		f.addLeading(b, pos)
+		return nil
+	}})
+	if f.scan.Batches > 0 {
+		f.runs = []intactRange{f.leading}
+	}
+	s.tails = append(s.tails, f)
+	return err
+}
+
+// leftInJournalTails returns the entries of [findings.keptFromJournal] with batches that are not in the plan's log.
+func (p *plan) leftInJournalTails(s *findings) (left []string) {
+	for _, f := range s.tails {
+		isKept := func(x piece) bool { return x.from <= f.base && f.leading.to <= x.to }
+		if dir := path.Dir(f.name); !slices.ContainsFunc(p.pieces, isKept) && !slices.Contains(left, dir) {
+			left = append(left, dir)
+		}
+	}
+	return left
 }

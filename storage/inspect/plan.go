@@ -35,11 +35,15 @@ func (l Loss) String() string {
 
 // plan is what a repair is going to do.
 type plan struct {
+	pieces  []piece // all that stays, in order
 	changes []change
-	saves   []save
+	saves   []piece       // the pieces that are copied into new segments
 	gaps    []storage.Gap // including those of earlier repairs
 	losses  []Loss
-	resume  *file // the segment that the next start replays; nil if no checkpoint is readable
+	resume  *file          // the newest segment with an intact checkpoint, or nil
+	moved   batch.LogStart // the latest start that a piece moves the log to
+	// beforeCheckpoint is the gap at whose end the repair writes a checkpoint, or nil if it writes none.
+	beforeCheckpoint *storage.Gap
 	// needsOlder means that segments before the oldest file were part of the state that the log returns to.
 	needsOlder bool
 }
@@ -51,21 +55,14 @@ type change struct {
 	header bool  // its header is written again
 }
 
-// save is a run of intact batches after damage, to be copied into a new segment.
-type save struct {
-	f *file
-	r intactRange
-}
-
 // piece is a run that the repair keeps.
 type piece struct {
 	intactRange
 	f *file
 }
 
-// plan keeps each segment's batches up to the damage and, in sealed segments, the intact runs after
-// it. Missing ranges become gaps. The log can resume only from a readable checkpoint, so trailing
-// pieces without one are deleted.
+// plan keeps every intact batch, and makes gaps of the missing ranges. The log can resume only from a checkpoint,
+// so one is added if the last piece has none.
 func (s *findings) plan() (*plan, error) {
 	if !s.known {
 		return nil, errors.New("cannot identify the log from a segment header or the directory name")
@@ -76,84 +73,118 @@ func (s *findings) plan() (*plan, error) {
 		}
 	}
 	last := s.last()
-	pieces := s.pieces(last)
+	p := &plan{pieces: s.pieces(last)}
 	lost := last != nil && last.verdict.Action == recovery.Refuse
 	if lost && last.scan.HeaderErr != nil && last.scan.Damage == nil && last.scan.Checkpoint != 0 {
 		lost = false // only its header is damaged, and that is written again
 	}
 	lost = lost || s.marked != nil || s.missingEnd() != nil
-	for len(pieces) > 0 && !pieces[len(pieces)-1].checkpoint {
-		pieces, lost = pieces[:len(pieces)-1], true
+	// The next start would finish the truncation, and so remove a new checkpoint. Only a replica truncates.
+	for s.cut != nil && p.lacksCheckpoint() {
+		p.pieces, lost = p.pieces[:len(p.pieces)-1], true
 	}
-	p := &plan{}
-	if len(pieces) > 0 {
-		p.resume = pieces[len(pieces)-1].f
+	for _, x := range p.pieces {
+		if x.checkpoint {
+			p.resume = x.f
+		}
+		p.moved = laterStart(p.moved, x.start)
 	}
-	p.needsOlder = s.needsOlder(p.resume)
-	p.fill(s, pieces, lost)
+	p.needsOlder = len(s.found) > 0 && !s.report().Sound && s.beforeGaps(s.found[0].base) > p.startFor(p.resume).Sequence
+	// A group would wait for ever for a message that is lost before the log's start, such as a relocated one.
+	correctsGroups := s.hasGroups && s.cut == nil && p.hasNewHole(s)
+	p.fill(s, lost, p.lacksCheckpoint() || correctsGroups)
 	return p, nil
 }
 
-// needsOlder reports whether the files begin too late for a log that resumes from a segment, or from none.
-func (s *findings) needsOlder(resume *file) bool {
-	if len(s.found) == 0 || s.report().Sound {
-		return false
-	}
-	return s.beforeGaps(s.found[0].base) > startOf(resume)
+// lacksCheckpoint reports whether the log could not resume from its last piece.
+func (p *plan) lacksCheckpoint() bool {
+	return len(p.pieces) > 0 && !p.pieces[len(p.pieces)-1].checkpoint
 }
 
-// startOf returns the sequence from which the files must hold a log that resumes from a segment, or from none.
-func startOf(resume *file) uint64 {
+// hasNewHole reports whether batches are missing before one of the pieces, and no earlier repair has recorded that.
+func (p *plan) hasNewHole(s *findings) bool {
+	for i, x := range p.pieces {
+		end := p.startFor(p.resume).Sequence
+		if i > 0 {
+			end = p.pieces[i-1].to
+		}
+		if s.beforeGaps(x.from) > end {
+			return !s.report().Sound
+		}
+	}
+	return false
+}
+
+// startFor returns the position from which the files must hold a log whose newest checkpoint is in a segment, or in
+// none. A [Checkpointer] ignores a local start that follows damage.
+func (p *plan) startFor(resume *file) batch.LogStart {
 	if resume == nil {
-		return 0
+		return p.moved
 	}
-	return resume.start.Start.Sequence
+	return laterStart(resume.start.Start, p.moved)
 }
 
-func (s *findings) pieces(last *file) []piece {
-	var out []piece
-	for _, f := range s.found {
-		if f.incomplete {
+// pieces returns the leading batches of each segment, and the runs that fit between them.
+func (s *findings) pieces(last *file) (pieces []piece) {
+	kept := slices.DeleteFunc(slices.Clone(s.found), func(f *file) bool { return f.incomplete })
+	for _, f := range kept {
+		if f.scan.Batches > 0 {
+			r := f.leading
+			r.main, r.checkpoint = true, f.scan.Checkpoint != 0
+			pieces = append(pieces, piece{r, f})
+		}
+	}
+	for _, f := range slices.Concat(kept, s.tails) {
+		if f == last && !s.isDamaged(f) { // the runs are in a torn tail, which was never acknowledged
 			continue
 		}
-		x := f.scan.Summary
-		if f.scan.Cursor.Sequence > f.base {
-			out = append(out, piece{f: f, intactRange: intactRange{
-				from: x.Base, to: x.Next, fromOff: x.BaseOffset, toOff: x.NextOffset, pos: segment.HeaderSize, end: x.Size,
-				generation: x.Generation, time: x.LastTime, checkpoint: f.scan.Checkpoint != 0 || !f.whole, main: true,
-			}})
-		}
 		for _, r := range f.runs {
-			if f != last && !s.covered(f, r) {
-				out = append(out, piece{f: f, intactRange: r})
+			if i, ok := s.placeOf(r, pieces); ok {
+				pieces = slices.Insert(pieces, i, piece{r, f})
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b piece) int { return cmp.Compare(a.from, b.from) })
-	return out
+	return pieces
 }
 
-// covered reports whether an earlier repair already copied part of the run to another file.
-func (s *findings) covered(f *file, r intactRange) bool {
-	return slices.ContainsFunc(s.found, func(g *file) bool {
-		return g != f && g.base < r.to && r.from < g.scan.Cursor.Sequence
-	})
+// placeOf returns the index of a run among pieces. A run has none if an earlier repair has copied it or has
+// accepted its loss, or if it contradicts a neighbor.
+func (s *findings) placeOf(r intactRange, pieces []piece) (i int, ok bool) {
+	i, _ = slices.BinarySearchFunc(pieces, r.from, func(x piece, from uint64) int { return cmp.Compare(x.from, from) })
+	switch {
+	case slices.ContainsFunc(s.gaps, func(g storage.Gap) bool { return g.FromSequence < r.to && r.from < g.ToSequence }):
+	case slices.ContainsFunc(s.found, func(f *file) bool { return f.base == r.from }): // its file would replace that one
+	case i > 0 && !pieces[i-1].precedesWithGap(r):
+	case i < len(pieces) && !r.precedes(pieces[i].intactRange):
+	default:
+		return i, true
+	}
+	return 0, false
+}
+
+// isDamaged reports whether a segment has damage, as opposed to a torn tail.
+func (s *findings) isDamaged(f *file) bool {
+	return f.verdict.Action == recovery.Refuse || f.verdict.Action == recovery.Cut && s.marked != nil
 }
 
 // fill turns pieces into changes of files and gaps between them.
-func (p *plan) fill(s *findings, pieces []piece, lost bool) {
+func (p *plan) fill(s *findings, endIsLost, addCheckpoint bool) {
+	// The next start leaves the segments before a gap as they are, so the repair must remove a torn tail itself.
+	endsInGap := endIsLost || addCheckpoint
+	pieces := p.pieces
 	kept := map[*file]int64{}
 	for _, x := range pieces {
 		if x.main {
 			kept[x.f] = x.end
 		} else {
-			p.saves = append(p.saves, save{x.f, x.intactRange})
+			p.saves = append(p.saves, x)
 		}
 	}
 	for _, f := range s.found {
-		keep, damaged := kept[f], f.verdict.Action == recovery.Refuse || f.verdict.Action == recovery.Cut && s.marked != nil
+		keep := kept[f]
+		damaged := s.isDamaged(f) || (addCheckpoint && f.verdict.Action == recovery.Cut)
 		switch {
-		case f.incomplete && !lost:
+		case f.incomplete && !endsInGap:
 		case f.incomplete, keep == 0:
 			p.changes = append(p.changes, change{f: f})
 		case damaged && keep < f.size, f.scan.HeaderErr != nil:
@@ -168,44 +199,60 @@ func (p *plan) fill(s *findings, pieces []piece, lost bool) {
 			}, false)
 		}
 	}
-	if lost {
-		from := uint64(0)
-		if n := len(pieces); n > 0 {
-			from = pieces[n-1].f.base
+	if endsInGap {
+		g := p.finalGap(s)
+		if addCheckpoint {
+			p.beforeCheckpoint = &g
 		}
-		g := s.end(from)
-		if n := len(pieces); n > 0 {
-			g.FromSequence, g.FromOffset = pieces[n-1].to, pieces[n-1].toOff
-		} else if len(s.found) > 0 {
+	}
+	if len(pieces) > 0 {
+		p.leadingGap(s, pieces[0].intactRange, p.startFor(p.resume))
+	}
+}
+
+// finalGap records the loss of whatever may have followed the last piece, and returns the gap.
+func (p *plan) finalGap(s *findings) storage.Gap {
+	if len(p.pieces) == 0 {
+		g := s.end(0)
+		if len(s.found) > 0 {
 			g.FromSequence, g.FromOffset = s.found[0].base, s.found[0].scan.Summary.BaseOffset
 		} else if m := s.missingEnd(); m != nil {
 			g.FromSequence, g.FromOffset = m.Sequence, m.Offset
 		}
-		p.gap(s, g, true)
+		return p.gap(s, g, true)
 	}
-	if p.resume != nil {
-		p.leadingGap(s, pieces[0].intactRange, p.resume.start.Start)
-		p.noteUndoneStart(s)
+	x := p.pieces[len(p.pieces)-1]
+	g := storage.Gap{FromSequence: x.to, FromOffset: x.toOff}
+	if s.endsWith(x) {
+		// Nothing is lost here. But no leader has written the checkpoint, and the gap marks this copy as repaired.
+		g.ToSequence, g.ToOffset, g.Generation, g.AppendTime = x.to+1, x.toOff, x.generation, x.time
+		g.Reason = "a repair has added a checkpoint"
+		p.record(s, g)
+		return g
 	}
+	end := s.end(x.f.base)
+	g.ToSequence, g.ToOffset, g.Generation, g.AppendTime = end.ToSequence, end.ToOffset, end.Generation, end.AppendTime
+	return p.gap(s, g, true)
 }
 
-// noteUndoneStart points out a trim or retention whose entry the repair deletes.
-func (p *plan) noteUndoneStart(s *findings) {
-	latest := uint64(0)
-	for _, f := range s.found {
-		latest = max(latest, f.startOffset)
+// endsWith reports whether nothing suggests that the log was longer than its last piece.
+func (s *findings) endsWith(x piece) bool {
+	switch {
+	case x.f != s.found[len(s.found)-1], s.marked != nil, s.flushed.Length > x.to:
+		return false
+	case slices.ContainsFunc(s.gaps, func(g storage.Gap) bool { return g.ToSequence > x.to }):
+		return false
+	case x.main:
+		return !s.isDamaged(x.f)
 	}
-	for i := range p.losses {
-		if l := &p.losses[i]; l.AtMost && latest > p.resume.keptStartOffset {
-			l.Reason += fmt.Sprintf("; the log also forgets that it began at offset %d, so trim it to there again", latest)
-		}
-	}
+	return x.atEnd
 }
 
 // needsFetch reports whether the log's store should have some of what the plan would lose.
 func (p *plan) needsFetch(s *findings) bool {
 	if p.needsOlder {
-		return s.tiered
+		// Without a checkpoint, nothing shows that the log is not tiered.
+		return s.tiered || p.resume == nil
 	}
 	for _, row := range s.rows {
 		for _, l := range p.losses {
@@ -242,22 +289,19 @@ func (p *plan) leadingGap(s *findings, first intactRange, start batch.LogStart) 
 	}, false)
 }
 
-// gap records a gap, unless an earlier repair did. atMost marks the gap at the end of the log.
-func (p *plan) gap(s *findings, g storage.Gap, atMost bool) {
+// gap records a gap and its loss, unless an earlier repair did. atMost marks the gap at the end of the log. It
+// returns the gap that is recorded.
+func (p *plan) gap(s *findings, g storage.Gap, atMost bool) storage.Gap {
 	if p.gaps == nil {
 		p.gaps = append([]storage.Gap{}, s.gaps...)
 	}
-	for i, old := range p.gaps {
-		if old.FromSequence != g.FromSequence {
-			continue
-		}
+	for _, old := range p.gaps {
 		// Keep an earlier repair's final gap, which was computed from more data, unless the log has
 		// grown since.
-		if old.ToSequence == g.ToSequence || atMost && !slices.ContainsFunc(s.found, func(f *file) bool { return f.base >= old.ToSequence }) {
-			return
+		isFinal := atMost && !slices.ContainsFunc(s.found, func(f *file) bool { return f.base >= old.ToSequence })
+		if old.FromSequence == g.FromSequence && (old.ToSequence == g.ToSequence || isFinal && s.flushed.Length <= old.ToSequence) {
+			return old
 		}
-		p.gaps = slices.Delete(p.gaps, i, i+1)
-		break
 	}
 	g.Reason = "damaged data deleted by a repair"
 	for _, problem := range s.report().Problems {
@@ -266,12 +310,24 @@ func (p *plan) gap(s *findings, g storage.Gap, atMost bool) {
 			break
 		}
 	}
-	p.gaps = append(p.gaps, g)
-	slices.SortFunc(p.gaps, func(a, b storage.Gap) int { return cmp.Compare(a.FromSequence, b.FromSequence) })
+	p.record(s, g)
 	p.losses = append(p.losses, Loss{
 		FromSequence: g.FromSequence, ToSequence: g.ToSequence, FromOffset: g.FromOffset, ToOffset: g.ToOffset,
 		AtMost: atMost, Reason: g.Reason,
 	})
+	return g
+}
+
+// record adds a gap in place of the earlier ones within it. Recovery expects one gap between two segments.
+func (p *plan) record(s *findings, g storage.Gap) {
+	if p.gaps == nil {
+		p.gaps = slices.Clone(s.gaps)
+	}
+	p.gaps = slices.DeleteFunc(p.gaps, func(old storage.Gap) bool {
+		return old.FromSequence >= g.FromSequence && old.ToSequence <= g.ToSequence
+	})
+	p.gaps = append(p.gaps, g)
+	slices.SortFunc(p.gaps, func(a, b storage.Gap) int { return cmp.Compare(a.FromSequence, b.FromSequence) })
 }
 
 // minRecordMeta is the smallest encoded record: flags and timestamp delta (docs/formats/batch.md).
@@ -289,11 +345,12 @@ func (s *findings) end(from uint64) storage.Gap {
 		g.ToSequence, g.ToOffset = max(g.ToSequence, old.ToSequence), max(g.ToOffset, old.ToOffset)
 		g.Generation, g.AppendTime = max(g.Generation, old.Generation), max(g.AppendTime, old.AppendTime)
 	}
-	for _, f := range s.found {
+	for _, f := range slices.Concat(s.found, s.tails) {
 		x, y := f.scan.Summary, f.scan.Beyond
 		g.ToSequence, g.ToOffset = max(g.ToSequence, f.base, x.Next, y.Next, y.Flushed), max(g.ToOffset, x.NextOffset, y.Offset)
 		g.Generation, g.AppendTime = max(g.Generation, x.Generation), max(g.AppendTime, x.LastTime)
 		for _, r := range f.runs {
+			g.ToSequence, g.ToOffset = max(g.ToSequence, r.to), max(g.ToOffset, r.toOff)
 			g.Generation, g.AppendTime = max(g.Generation, r.generation), max(g.AppendTime, r.time)
 		}
 	}

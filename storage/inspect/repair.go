@@ -5,6 +5,7 @@ package inspect
 import (
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"time"
@@ -26,18 +27,15 @@ type Repaired struct {
 	Aside  string   // directory that holds the originals of all files that were changed
 	Files  []string // files that were changed or removed
 	Saved  []string // new segments of intact batches found after damage
-	// Kept are the entries of the data directory's lost/ with the shard's batches from a journal. It is
-	// set only by a [Repair] that deletes something.
+	// Kept are the entries of the data directory's lost/ with batches from a journal that do not fit into the
+	// log. It is set only by a [Repair] that deletes something.
 	Kept []string
 	// FetchFirst means that [Repair] refuses the shard with [ErrFetchFirst]. Only [Plan] sets it.
 	FetchFirst bool
-	// NoCheckpoint means that the shard has had earlier segments, and nothing readable says whether they are
-	// in a store. Only [Plan] sets it.
-	NoCheckpoint bool
 }
 
 // ErrFetchFirst means that a repair would lose records that a tiered log's store should have. See [Fetch].
-var ErrFetchFirst = errors.New("the shard is tiered, and its store may have records that the repair would lose")
+var ErrFetchFirst = errors.New("the store of tiered streams may have records that the repair would lose")
 
 // Plan reports what [Repair] would delete, without changing anything.
 func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
@@ -51,7 +49,6 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 	}
 	r := p.result("")
 	r.FetchFirst = p.needsFetch(s)
-	r.NoCheckpoint = p.needsOlder && !s.tiered && p.resume == nil
 	return r, nil
 }
 
@@ -60,11 +57,12 @@ func Plan(fsys vfs.FS, dir string) (*Repaired, error) {
 //
 // Repair replays the journal, if there is one. It then copies the original files durably to lost/<time>/. It records deleted ranges as
 // gaps, which are reported to readers. Sequences and offsets are never reused. An undamaged shard
-// is left unchanged. If Repair is interrupted, calling it again completes it.
+// is left unchanged. The intact batches after the newest segment's damage need a new checkpoint,
+// which state computes. If Repair is interrupted, calling it again completes it.
 //
 // If the shard needs a [Fetch], Repair changes no segment, and its error matches [ErrFetchFirst].
-func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
-	r, err := repair(fsys, dir, now, false)
+func Repair(fsys vfs.FS, dir string, now time.Time, state Checkpointer) (*Repaired, error) {
+	r, err := repair(fsys, dir, now, state, false)
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", dir, err)
 	}
@@ -72,8 +70,8 @@ func Repair(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
 }
 
 // RepairWithoutStore is like [Repair], but also accepts the loss of the segments that [Fetch] would copy.
-func RepairWithoutStore(fsys vfs.FS, dir string, now time.Time) (*Repaired, error) {
-	r, err := repair(fsys, dir, now, true)
+func RepairWithoutStore(fsys vfs.FS, dir string, now time.Time, state Checkpointer) (*Repaired, error) {
+	r, err := repair(fsys, dir, now, state, true)
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", dir, err)
 	}
@@ -110,7 +108,7 @@ func asideName(now time.Time) string {
 	return path.Join(LostDir, now.UTC().Format("20060102T150405.000000Z"))
 }
 
-func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaired, error) {
+func repair(fsys vfs.FS, dir string, now time.Time, state Checkpointer, withoutStore bool) (*Repaired, error) {
 	unlock, err := prepareChange(fsys, dir)
 	if err != nil {
 		return nil, err
@@ -133,17 +131,9 @@ func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaire
 	if len(p.changes) == 0 && len(p.saves) == 0 && p.gaps == nil && s.note == nil {
 		return p.result(""), nil
 	}
-	if err := storage.RemoveStateNote(fsys, s.dir); err != nil {
-		return nil, err
-	}
 	aside := asideName(now)
-	if err := s.setAside(p, aside); err != nil {
+	if err := s.addFiles(p, aside, state); err != nil {
 		return nil, err
-	}
-	for _, v := range p.saves {
-		if err := s.write(v.r.from, v.f, v.r.pos, v.r.end); err != nil {
-			return nil, err
-		}
 	}
 	for i := range p.gaps {
 		if p.gaps[i].RepairedAt == 0 {
@@ -168,15 +158,55 @@ func repair(fsys vfs.FS, dir string, now time.Time, withoutStore bool) (*Repaire
 		}
 	}
 	r := p.result(path.Join(s.dir, aside))
-	r.Kept = s.keptFromJournal()
+	r.Kept = p.leftInJournalTails(s)
 	return r, nil
+}
+
+// addFiles is the part of a repair that removes no batch: it saves the originals, and writes the new segments.
+func (s *findings) addFiles(p *plan, aside string, state Checkpointer) (err error) {
+	var checkpoint []byte
+	if p.beforeCheckpoint != nil {
+		if checkpoint, err = p.newCheckpoint(s, state); err != nil {
+			return err
+		}
+	}
+	if err := s.setAside(p, aside); err != nil {
+		s.discardAside(aside)
+		return err
+	}
+	if err := storage.RemoveStateNote(s.fs, s.dir); err != nil {
+		return err
+	}
+	// The checkpoint comes first. It seals the damaged segment, whose later batches can then never pass for a
+	// torn tail, whatever the gaps excuse.
+	if checkpoint != nil {
+		if err := s.writeCheckpoint(p.beforeCheckpoint.ToSequence, checkpoint); err != nil {
+			return err
+		}
+	}
+	for _, x := range p.saves {
+		if err := s.write(x.from, x.f, x.pos, x.end); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// discardAside removes the copies of an attempt that has changed no file. They would fill the disk for the next one.
+func (s *findings) discardAside(aside string) {
+	dir := path.Join(s.dir, aside)
+	names, _ := s.fs.List(dir) // the error that ended the attempt is the one to report
+	for _, name := range names {
+		_ = s.fs.Remove(path.Join(dir, name))
+	}
+	_ = s.fs.Remove(dir)
 }
 
 // flushCuts flushes any truncation that an interrupted repair left unflushed.
 func (s *findings) flushCuts() error {
 	for _, f := range s.found {
 		for _, g := range s.gaps {
-			if g.FromSequence == f.scan.Cursor.Sequence && f.scan.Summary.Size == f.size {
+			if f.scan.Batches > 0 && g.FromSequence == f.scan.Cursor.Sequence && f.scan.Summary.Size == f.size {
 				if err := s.apply(change{f: f, keep: f.size}); err != nil {
 					return err
 				}
@@ -195,7 +225,7 @@ func (p *plan) result(aside string) *Repaired {
 		r.Files = append(r.Files, segment.Name(c.f.base))
 	}
 	for _, v := range p.saves {
-		r.Saved = append(r.Saved, segment.Name(v.r.from))
+		r.Saved = append(r.Saved, segment.Name(v.from))
 	}
 	return r
 }
@@ -216,18 +246,41 @@ func (s *findings) setAside(p *plan, aside string) error {
 		}
 	}
 	for _, c := range p.changes {
-		if err := s.copyFile(s.path(c.f.base), path.Join(to, segment.Name(c.f.base)), nil, 0, c.f.size); err != nil {
-			return fmt.Errorf("back up the original: %w", err)
+		if err := s.backUp(c.f, path.Join(to, segment.Name(c.f.base))); err != nil {
+			return err
 		}
 	}
 	return s.fs.SyncDir(to)
 }
 
+// backUp copies a whole file.
+func (s *findings) backUp(f *file, to string) error {
+	err := s.withFile(f, func(src io.ReaderAt) error { return s.copyFile(src, to, nil, 0, f.size) })
+	if err != nil {
+		return fmt.Errorf("back up the original: %w", err)
+	}
+	return nil
+}
+
+func (s *findings) withFile(f *file, read func(io.ReaderAt) error) error {
+	src, err := s.fs.OpenRead(f.name)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = src.Close() }() // nothing was written through it
+	return read(src)
+}
+
 // write creates a segment from a new header and the bytes of f from pos to end.
 func (s *findings) write(base uint64, f *file, pos, end int64) error {
+	return s.withFile(f, func(src io.ReaderAt) error { return s.writeSegment(base, src, pos, end) })
+}
+
+func (s *findings) writeSegment(base uint64, src io.ReaderAt, pos, end int64) error {
 	head := segment.Header{ID: s.id, Shard: s.shard, Base: base}.Append(nil)
 	temp := s.path(base) + vfs.TempSuffix
-	if err := s.copyFile(s.path(f.base), temp, head, pos, end); err != nil {
+	if err := s.copyFile(src, temp, head, pos, end); err != nil {
+		_ = s.fs.Remove(temp) // to free the space; a start removes a leftover
 		return err
 	}
 	if err := s.fs.Rename(temp, s.path(base)); err != nil {
@@ -236,13 +289,8 @@ func (s *findings) write(base uint64, f *file, pos, end int64) error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// copyFile writes head and the bytes of one file from pos to end to another, and flushes them.
-func (s *findings) copyFile(from, to string, head []byte, pos, end int64) (err error) {
-	src, err := s.fs.OpenRead(from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = src.Close() }() // nothing was written through it
+// copyFile writes head and the bytes of src from pos to end to a file, and flushes them.
+func (s *findings) copyFile(src io.ReaderAt, to string, head []byte, pos, end int64) (err error) {
 	if err := s.fs.Remove(to); err != nil && !errors.Is(err, vfs.ErrNotExist) {
 		return err
 	}

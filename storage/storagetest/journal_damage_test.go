@@ -15,6 +15,7 @@ import (
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 )
@@ -80,8 +81,8 @@ func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 func (r *journalRig) checkRepair() {
 	r.t.Helper()
 	for _, s := range r.shards {
-		done, err := inspect.Repair(r.mem, r.dir.ShardDir(s.id, 0), time.Unix(1, 0))
-		if err != nil || len(done.Losses) != 1 {
+		done, err := inspect.Repair(r.mem, r.dir.ShardDir(s.id, 0), time.Unix(1, 0), new(storagetest.Checkpointer))
+		if err != nil || len(done.Losses) == 0 {
 			r.t.Fatalf("the repair returned %+v, %v", done, err)
 		}
 	}

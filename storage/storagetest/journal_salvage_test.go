@@ -16,6 +16,7 @@ import (
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/internal/journal"
 	"margay.dev/storage/segment"
+	"margay.dev/storage/storagetest"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -47,7 +48,7 @@ func (r *journalRig) useDisk(disk *memfs.FS) {
 // records before that offset are those that were written.
 func (r *journalRig) repairLoss(s *rigShard) (lostFrom uint64) {
 	r.t.Helper()
-	done, err := inspect.Repair(r.mem, r.dir.ShardDir(s.id, 0), time.Unix(1, 0))
+	done, err := inspect.Repair(r.mem, r.dir.ShardDir(s.id, 0), time.Unix(1, 0), new(storagetest.Checkpointer))
 	if err != nil || len(done.Losses) != 1 || done.Losses[0].ToOffset < s.w.Offset {
 		r.t.Fatalf("the repair returned %+v, %v", done, err)
 	}
@@ -142,10 +143,18 @@ func TestDestroyedFrameSparesTheOtherShards(t *testing.T) {
 		r.wantDamage(s, "journal was damaged")
 	}
 	r.must(r.dir.Close())
-	for _, s := range []*rigShard{hit, early} {
-		if from := r.repairLoss(s); from != 1 {
-			t.Errorf("log %s lost the offsets from %d, want 1", s.id, from)
-		}
+	if from := r.repairLoss(early); from != 1 {
+		t.Errorf("log %s lost the offsets from %d, want 1", early.id, from)
+	}
+	// R9: the batches after the destroyed one return to the log.
+	done, err := inspect.Repair(r.mem, r.dir.ShardDir(hit.id, 0), time.Unix(1, 0), new(storagetest.Checkpointer))
+	if err != nil || len(done.Losses) != 2 || done.Losses[0].ToOffset != 2 || done.Losses[1].FromOffset != 4 || len(done.Kept) > 0 {
+		t.Fatalf("the repair returned %+v, %v", done, err)
+	}
+	r.openDir()
+	repaired, _ := open(t, hit.options(r.dir))
+	if got, err := repaired.Read(3, 5, 1<<20); err != nil || !bytes.Equal(got, slices.Concat(hit.written[3:]...)) {
+		t.Errorf("the log lacks the batches after the hole: %v", err)
 	}
 
 	named := fmt.Sprintf("log=%s shard=0 lost_from_offset=1 kept_from_offset=2 kept_to_offset=4", hit.id)

@@ -44,6 +44,7 @@ type Loop struct {
 	factory *Factory
 	latest  *control.Log // settings last passed to [Loop.Update]
 	mode    readOnlyMode
+	sealed  *storage.CorruptError // damage that is known to be in a sealed segment
 }
 
 // Round is the work that a shard takes from its inbox at once. It is valid until the next one.
@@ -70,6 +71,7 @@ func (s *Loop) BeginRound(limit int) Round {
 
 // Step passes a round's publishes and events to the core, and then the timers that are due.
 func (s *Loop) Step(r *Round) {
+	s.sealDamaged(r.Now)
 	skew := s.Skew().Microseconds()
 	for _, request := range r.publishes {
 		p := &request.Publish

@@ -52,7 +52,7 @@ func (l *lone) advance() {
 // open writes nothing to the log. The shard's core appends the opening batch before the first other one.
 func (l *lone) open() error {
 	next, _ := l.input()
-	s, err := l.startLeading(next.settings, leader.Config{Generation: l.granted, Lease: permanentLease{}})
+	s, err := l.startLeading(next.settings, leader.Config{Generation: l.granted, Lease: permanentLease{}, OnDamage: l.onDamage})
 	if err != nil {
 		return err
 	}
@@ -66,6 +66,12 @@ func (l *lone) open() error {
 	l.setShard(s)
 	l.wake.Signal()
 	return nil
+}
+
+// onDamage causes a turn, whose round seals the damaged segment. It is safe for concurrent use.
+func (l *lone) onDamage() (takeover bool) {
+	l.wake.Signal()
+	return false
 }
 
 func (l *lone) conclude() (end *code.Error) {

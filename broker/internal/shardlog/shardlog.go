@@ -67,8 +67,8 @@ type Log struct {
 	View    *atomic.Pointer[shard.View]
 
 	Damage *atomic.Pointer[storage.CorruptError] // first damage found; shared with the replica
-	// OnDamage has the replica report and repair the damage, and reports whether another replica could
-	// take over. It is nil for a shard with one copy.
+	// OnDamage has the replica act on the damage, and reports whether another replica could take over.
+	// It may be nil.
 	OnDamage  func() (takeover bool)
 	damagedAt atomic.Pointer[time.Time] // when a reader of a leader first met damage
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/broker/shard"
 	"margay.dev/client"
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/promote"
@@ -171,7 +172,7 @@ func TestRecordsThatARepairDeletedReturnFromAStandby(t *testing.T) {
 		for name, id := range map[string]string{"s": stream.ID, "c": cache.ID} {
 			second := segments(t, a.Dir(), id)[1]
 			must(t, os.Remove(second))
-			repaired, err := inspect.Repair(disk.OS(), filepath.Dir(second), time.Now())
+			repaired, err := inspect.Repair(disk.OS(), filepath.Dir(second), time.Now(), shard.NewSalvage())
 			must(t, err)
 			deleted[name] = &replay.Offsets{From: repaired.Losses[0].FromOffset, To: repaired.Losses[0].ToOffset}
 		}

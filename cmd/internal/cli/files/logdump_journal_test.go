@@ -75,11 +75,11 @@ func TestLogRepairLosesNothingToAFlippedBitInTheJournal(t *testing.T) {
 func TestLogDumpReadsADamagedJournal(t *testing.T) {
 	dir := afterPowerCut(t, func(journal []byte, firstFrame int) { clear(journal[firstFrame:][:512]) })
 	got := clitest.Shell{}.Run(t.Context(), "log", "repair", dir, "--accept-loss")
-	if got.Code != 0 || strings.Count(got.Out, "nothing to repair") != 1 || !strings.Contains(got.Out, "deleted at most offsets 0 to") {
+	if got.Code != 0 || strings.Count(got.Out, "nothing to repair") != 1 || !strings.Contains(got.Out, "deleted offsets 0 to 1,") {
 		t.Errorf("repair: %+v", got)
 	}
-	if !strings.Contains(got.Out, "-0-1-2-4-journal.tail") {
-		t.Errorf("the repair does not name the records after the hole: %s", got.Out)
+	if got = (clitest.Shell{}).Run(t.Context(), "log", "dump", filepath.Join(dir, "shards"), "-o", "json"); strings.Count(got.Out, "\n") != 5 {
+		t.Errorf("the logs lack records after the hole: %+v", got)
 	}
 	kept, err := filepath.Glob(filepath.Join(dir, "lost", "journal-*"))
 	if err != nil || len(kept) != 1 {

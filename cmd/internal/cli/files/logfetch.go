@@ -70,13 +70,6 @@ func ownStoreOf(shardDir string) string {
 	return node.DefaultTierDir(filepath.Join(shardDir, "../../.."))
 }
 
-// inOwnStore reports whether a single node's default store has objects of a shard.
-func inOwnStore(shardDir string) bool {
-	log, shard := filepath.Base(filepath.Dir(shardDir)), filepath.Base(shardDir)
-	objects, _ := os.ReadDir(filepath.Join(ownStoreOf(shardDir), log, shard)) // most shards have no such directory
-	return len(objects) > 0
-}
-
 // fetchView is a fetch in JSON.
 type fetchView struct {
 	Dir        string   `json:"dir"`

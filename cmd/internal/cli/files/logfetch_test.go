@@ -46,13 +46,10 @@ func zeroedShard(t *testing.T, id batch.LogID) (data, shard string) {
 	return data, shard
 }
 
-func TestRepairOfAnUnreadableShardAsksForAFetchIfItHasObjects(t *testing.T) {
+// Nothing in the data directory shows whether an object store has the earlier segments.
+func TestRepairOfAnUnreadableShardAsksForAFetch(t *testing.T) {
 	id := batch.LogID{15: 1}
 	data, shard := zeroedShard(t, id)
-	objects := filepath.Join(data, "tier", id.String(), "0")
-	if err := errors.Join(os.MkdirAll(objects, 0o700), os.WriteFile(filepath.Join(objects, "object"), nil, 0o600)); err != nil {
-		t.Fatal(err)
-	}
 	got := clitest.Shell{}.Run(t.Context(), "log", "repair", data, "--accept-loss")
 	if got.Code != 4 || !strings.Contains(got.Err, "margay log fetch") {
 		t.Fatalf("repair: %+v", got)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker/shard"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
@@ -28,8 +29,8 @@ func (a *app) logRepairCommand() *cobra.Command {
 		Long: `Repair a shard that has no other copy. The node must be stopped.
 
 Without --accept-loss, print the offsets that would be lost and change nothing. With it, save the
-original files under DIR/lost, remove the damaged data and record a gap. Readers are notified of the
-gap, and its offsets are never reused. A shard of a tiered stream may need "margay log fetch" first.`,
+original files under DIR/lost, remove only the damaged batches and record a gap. Readers are notified
+of the gap, and its offsets are never reused. A shard of a tiered stream may need "margay log fetch" first.`,
 		Example: `  margay log repair DATA/shards/ID/0
   margay log repair DATA/shards/ID/0 --accept-loss`,
 		Args:        cobra.ExactArgs(1),
@@ -65,7 +66,7 @@ func (a *app) repairShards(root string, f repairFlags) error {
 			Err:  fmt.Errorf("%s would lose records that the store of tiered streams may have", human.Count(unfetched, "shard")),
 			Code: exit.Refused,
 			Data: "those shards were not changed",
-			Do:   "run `margay log fetch " + quoted + "` first; if the store lacks them, add --skip-remote",
+			Do:   "run `margay log fetch " + quoted + "` first; if the stream is not tiered or the store lacks them, add --skip-remote",
 		}
 	case lossy > 0:
 		if f.skipRemote {
@@ -83,12 +84,6 @@ func (a *app) repairShards(root string, f repairFlags) error {
 
 // repairShard reports false if the repair would lose data and that was not accepted.
 func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error) {
-	// Without a readable batch, only its objects show that a shard is tiered.
-	if !f.skipRemote && inOwnStore(dir) {
-		if plan, err := inspect.Plan(files, dir); err == nil && plan.NoCheckpoint { // an error recurs below
-			return false, inspect.ErrFetchFirst
-		}
-	}
 	if !f.accept {
 		return a.previewRepair(files, dir, f)
 	}
@@ -96,7 +91,7 @@ func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error)
 	if f.skipRemote {
 		repair = inspect.RepairWithoutStore
 	}
-	done, err := repair(vfs.OS(), dir, time.Now())
+	done, err := repair(vfs.OS(), dir, time.Now(), shard.NewSalvage())
 	if errors.Is(err, inspect.ErrFetchFirst) {
 		return false, err
 	}
@@ -117,14 +112,14 @@ func (a *app) previewRepair(files vfs.FS, dir string, f repairFlags) (lossless b
 	if err := a.printRepair(dir, plan, false); err != nil {
 		return false, err
 	}
-	if plan.NoCheckpoint {
-		a.Warn("%s has no readable checkpoint. If its stream is tiered, run `margay log fetch` first, or it loses its history.", dir)
-	}
 	return len(plan.Losses) == 0, nil
 }
 
 func repairFailure(err error) error {
 	f := &exit.Error{Err: err, Code: exit.Refused, Data: "the repair is incomplete, so run it again; the saved originals are in the directory named lost"}
+	if errors.Is(err, vfs.ErrFull) {
+		f.Do = "free twice the size of the damaged segment files, and run the command again"
+	}
 	if errors.Is(err, vfs.ErrLocked) {
 		f.Data, f.Do = "nothing was changed", "stop the node first"
 	}
