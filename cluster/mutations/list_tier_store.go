@@ -81,7 +81,7 @@ func tierStoreRules() []mutation {
 			name: "fetch-only-one-segment",
 			why:  "A segment's checkpoint has no row for the segment before it.",
 			file: "storage/inspect/fetch.go",
-			old:  "for f.beforeGaps(next.base) > startOf(resume) {",
+			old:  "for f.beforeGaps(next.base) > p.startFor(resume).Sequence {",
 			new:  "for len(f.result.Files) == 0 {",
 
 			caught: by("broker/host", "TestRepairAfterAFetchLosesOnlyTheOpenSegment"),

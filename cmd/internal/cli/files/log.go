@@ -222,7 +222,11 @@ func (a *app) printReport(r *inspect.Report, segments bool) error {
 		}
 	}
 	for _, g := range r.Gaps {
-		if err := a.Line("  gap: offsets %d to %d were deleted by a repair (%s)", g.FromOffset, g.ToOffset-1, g.Reason); err != nil {
+		what := fmt.Sprintf("offsets %d to %d were deleted by a repair", g.FromOffset, g.ToOffset-1)
+		if g.FromOffset == g.ToOffset {
+			what = fmt.Sprintf("before offset %d, without offsets of its own", g.ToOffset)
+		}
+		if err := a.Line("  gap: %s (%s)", what, g.Reason); err != nil {
 			return err
 		}
 	}
