@@ -45,7 +45,7 @@ func kafkaShareGroupRules() []mutation {
 		{
 			name: "share-group-applies-another-keys-config",
 			why:  "A key for one topic could preset a group, and make another application skip its backlog.",
-			file: core + "/reach.go", old: "isSet && !covers(s.Reach[name], topic)", new: "isSet && !covers(group.Reach{\"*\"}, topic)",
+			file: core + "/reach.go", old: "isSet && !s.Reach[name].Covers(topic)", new: "isSet && !(group.Reach{\"*\"}).Covers(topic)",
 			caught: by(core, "TestConfigAppliesOnlyToTheTopicsOfItsKey"),
 		},
 		{

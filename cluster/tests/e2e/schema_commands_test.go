@@ -136,7 +136,7 @@ func TestSchemaCommands(t *testing.T) {
 	s.expect(4, "", "schema delete a/b")
 	s.expect(0, "", "schema delete invoice")
 	s.expect(0, "", "schema list --deleted -o raw", "a/b\tactive\ninvoice\tdeleted\n")
-	s.expect(0, "", "schema delete invoice --permanent", "permanently")
+	s.expect(0, "", "schema delete invoice --permanent --yes", "permanently")
 	s.expect(0, "", "schema delete a/b --version 1 --permanent --yes")
 	s.expect(5, "", "schema show --id "+id)
 

@@ -340,7 +340,7 @@ func TestReleasedBinaryGrowsIntoAClusterThatSurvivesEachWipe(t *testing.T) {
 	end(a.node, syscall.SIGTERM)
 	a.serve(current, reachable...)
 	progress()
-	join := strings.Fields(o.margay("node", "invite", "--count", "2"))[2:]
+	join := []string{"--join", strings.TrimSpace(o.margay("node", "invite", "--count", "2", "--output", "raw"))}
 	for _, m := range machines[1:] {
 		began := time.Now()
 		m.serve(current, join...)

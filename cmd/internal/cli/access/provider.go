@@ -124,7 +124,7 @@ const maxIDToken = 64 << 10
 
 func (a *app) tokenCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "token", Short: "Print a short-lived token for curl or --token", Args: cobra.NoArgs,
+		Use: "token", Short: "Print a short-lived token for curl or MARGAY_TOKEN", Args: cobra.NoArgs,
 		Long: `Exchange the context's API key for a token that is valid for up to 15 minutes. With --provider,
 exchange the OpenID Connect ID token on standard input instead.`,
 		Example: command.Examples("token", "", "--provider acme/sso < id-token.txt"),
