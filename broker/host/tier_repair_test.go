@@ -101,7 +101,7 @@ func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 			intact, losses := open.Summary.BaseOffset, 1
 			if c.lossless {
 				intact, losses = archivedRecords, 0
-				if _, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage()); !errors.Is(err, inspect.ErrFetchFirst) {
+				if _, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)); !errors.Is(err, inspect.ErrFetchFirst) {
 					t.Fatalf("a repair without a fetch returned %v", err)
 				}
 			}
@@ -112,7 +112,7 @@ func TestRepairAfterAFetchLosesOnlyTheOpenSegment(t *testing.T) {
 			if f, err := inspect.Fetch(t.Context(), x.FS, dir, store, time.Now()); err != nil || len(f.Files) > 0 {
 				t.Fatalf("the second call fetched %+v, %v", f, err)
 			}
-			r, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage())
+			r, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow))
 			if err != nil || len(r.Losses) != losses || losses > 0 && r.Losses[0].FromOffset != intact {
 				t.Fatalf("the repair lost %+v, %v; want only the offsets from %d", r, err, intact)
 			}
@@ -136,7 +136,7 @@ func TestSecondFetchCrossesTheFirstRepairsGap(t *testing.T) {
 		if f, err := inspect.Fetch(t.Context(), x.FS, x.dir, store, time.Now()); err != nil || f.Incomplete {
 			t.Fatalf("round %d: fetched %+v, %v", round, f, err)
 		}
-		if _, err := inspect.Repair(x.FS, x.dir, time.Now(), shard.NewSalvage()); err != nil {
+		if _, err := inspect.Repair(x.FS, x.dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)); err != nil {
 			t.Fatal(err)
 		}
 		log.wantServing(t, intact)
@@ -192,7 +192,7 @@ func TestShardOpensAfterARepairDeletesItsOnlySegment(t *testing.T) {
 	dir := x.Dir.ShardDir(log.ID, 0)
 	only := segmentsIn(t, x.FS, dir)[0]
 	flipBit(t, x.FS, path.Join(dir, only.File), segment.HeaderSize+only.Checkpoint-1)
-	if _, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage()); err != nil {
+	if _, err := inspect.Repair(x.FS, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)); err != nil {
 		t.Fatal(err)
 	}
 	for i := range uint64(2) {

@@ -139,7 +139,7 @@ func TestTieredFilesMustReachBackToTheLocalStart(t *testing.T) {
 		return x.Table.Load().Resolve(router.LogID(x.log.ID), 0).Reason == router.Quarantined
 	})
 	x.Stop()
-	if _, err := inspect.RepairWithoutStore(x.FS, dir, time.Now(), shard.NewSalvage()); err != nil {
+	if _, err := inspect.RepairWithoutStore(x.FS, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)); err != nil {
 		t.Fatal(err)
 	}
 	x.restart(t)

@@ -44,7 +44,7 @@ func TestFullQueueNamesItsHolderAndResumesWithoutIt(t *testing.T) {
 	job := sized("job", 1000)
 	purge := func(r *groupRig) { r.step(&Trim{Offset: r.c.log.ceiling}) }
 	for name, c := range map[string]struct {
-		filter  string // of the only group, or "" for no group
+		filter  string // name of the only group, or "" for no group
 		rejects bool
 		ttl     time.Duration
 		says    string

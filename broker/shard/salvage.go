@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // Salvage computes a checkpoint from the batches that an offline repair keeps. It is used once.
@@ -24,7 +24,7 @@ type Salvage struct {
 
 	begun       bool
 	firstOffset uint64        // base offset of the oldest batch
-	parts       []batch.Batch // of a checkpoint that is not complete
+	parts       []batch.Batch // batches of a checkpoint that is not complete
 	hasState    bool          // a complete checkpoint has been replayed
 	exact       bool          // no batch has been missing since then
 	hasHorizon  bool          // the latest start was stored with a horizon
@@ -34,9 +34,9 @@ type Salvage struct {
 // relocatedCopy is a record in a carried batch.
 type relocatedCopy struct{ offset, sequence uint64 }
 
-// NewSalvage returns a Salvage that has replayed nothing.
-func NewSalvage() *Salvage {
-	return &Salvage{core: New(Config{DedupWindow: control.MaxDedupWindow, GroupMemory: group.NewBudget(math.MaxInt64)})}
+// NewSalvage returns a Salvage that has replayed nothing. dedupWindow is the longest that any log can have.
+func NewSalvage(dedupWindow time.Duration) *Salvage {
+	return &Salvage{core: New(Config{DedupWindow: dedupWindow, GroupMemory: group.NewBudget(math.MaxInt64)})}
 }
 
 // Replay takes the next batch, from the log's oldest on. Any batches may be missing.

@@ -347,7 +347,7 @@ func (r *damageRig) repair(interrupt bool) {
 		r.excuseCheckpoints()
 		dir := r.node.shardDirs(r.t)[0]
 		repairOn := func(disk vfs.FS) error {
-			_, err := inspect.RepairWithoutStore(disk, dir, time.Now(), shard.NewSalvage())
+			_, err := inspect.RepairWithoutStore(disk, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow))
 			return err
 		}
 		if interrupt {

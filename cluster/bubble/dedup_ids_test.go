@@ -321,7 +321,7 @@ func TestDedupIDsAfterARepairOfTheEnd(t *testing.T) {
 		f := must(n.disk.OpenFile(name))(t)
 		must(f.WriteAt([]byte("LOST"), int64(at)))(t)
 		must(0, f.Close())(t)
-		must(inspect.Repair(n.disk, path.Dir(name), time.Now(), shard.NewSalvage()))(t)
+		must(inspect.Repair(n.disk, path.Dir(name), time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t)
 		n.Boot()
 		j.push("new")
 		j.restart()

@@ -188,7 +188,7 @@ func TestOnlyCopyWithMissingSegmentIsQuarantinedUntilRepaired(t *testing.T) {
 		if must(inspect.Read(n.disk, dir, inspect.Options{}))(t).Sound {
 			t.Error("verification finds no damage")
 		}
-		if losses := must(inspect.Repair(n.disk, dir, time.Now(), shard.NewSalvage()))(t).Losses; len(losses) != 1 {
+		if losses := must(inspect.Repair(n.disk, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t).Losses; len(losses) != 1 {
 			t.Errorf("the repair reports the losses %v", losses)
 		}
 		left := n.keysIn(t, "shards")

@@ -35,7 +35,7 @@ func (n *Node) loseJournal(t *testing.T) {
 func (n *Node) repair(t *testing.T) {
 	t.Helper()
 	for _, dir := range n.shardDirs(t) {
-		must(inspect.Repair(n.disk, dir, time.Now(), shard.NewSalvage()))(t)
+		must(inspect.Repair(n.disk, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestCacheForgetsKeysThatARepairHasDeleted(t *testing.T) {
 			}
 			file := slices.Sorted(slices.Values(n.files("shards", ".seg")))[removed]
 			must(0, n.disk.Remove(file))(t)
-			loss := must(inspect.Repair(n.disk, path.Dir(file), time.Now(), shard.NewSalvage()))(t).Losses[0]
+			loss := must(inspect.Repair(n.disk, path.Dir(file), time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t).Losses[0]
 			n.Boot()
 			x.awaitOnline()
 

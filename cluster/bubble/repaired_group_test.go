@@ -31,7 +31,7 @@ func TestGroupPassesRetriesThatARepairHasDeleted(t *testing.T) {
 		n.Stop()
 		second := slices.Sorted(slices.Values(n.files("shards", ".seg")))[1]
 		must(0, n.disk.Remove(second))(t)
-		must(inspect.Repair(n.disk, path.Dir(second), time.Now(), shard.NewSalvage()))(t)
+		must(inspect.Repair(n.disk, path.Dir(second), time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t)
 		n.Boot()
 		x.awaitOnline()
 		time.Sleep(10 * time.Second)

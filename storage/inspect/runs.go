@@ -113,7 +113,7 @@ type runFinder struct {
 	size   int64
 	before intactRange // the batches before the damage; there may be none
 
-	sequence uint64 // of the batch that is expected next, unless a search has intervened
+	sequence uint64 // sequence of the batch that is expected next, unless a search has intervened
 	searched bool
 	runs     []intactRange
 	parts    []intactRange

@@ -112,7 +112,7 @@ type Log struct {
 	NextShards int `json:",omitempty"`
 
 	Replicas int
-	// OneCopy is set if a request asked for one replica. A cluster of joined nodes then adds no more.
+	// OneCopy is set if a request asked for one replica. A cluster then adds no more.
 	OneCopy bool `json:",omitempty"`
 
 	Partitioner string `json:",omitempty"` // empty for PartitionerXXH64

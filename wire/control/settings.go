@@ -22,8 +22,8 @@ type LogSpec struct {
 	MaxKeys       *int64    `json:"max_keys,omitempty" doc:"With keep newest: keys per shard, beyond which new ones are refused; 1 to 1000000000. Default 10000000"`
 	TTL           *Duration `json:"ttl,omitempty" doc:"With keep newest: the TTL of records that do not set one; 1ms to 3650d. Default 0s: no expiry" example:"30m"`
 	MaxAge        *Duration `json:"max_age,omitempty" doc:"Records older than this are removed, by whole segments, and lost to groups that have not settled them; at least 1s; not with keep newest. Default 0s: no limit" example:"7d"`
-	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"Bytes kept per shard; at least segment_bytes, and 1 MiB where that is not set; deleted records are lost to groups that have not settled them; not with keep newest. Default 0: no limit"`
-	OnFull        *string   `json:"on_full,omitempty" doc:"When the disk is full: refuse, or drop-oldest to delete the oldest segments, not with keep newest. Default refuse"`
+	MaxBytes      *int64    `json:"max_bytes,omitempty" doc:"Bytes kept per shard; at least segment_bytes, and 1 MiB where that is not set; with keep unsettled, pushes are refused at the limit unless on_full is drop-oldest; deleted records are lost to groups that have not settled them; not with keep newest. Default 0: no limit"`
+	OnFull        *string   `json:"on_full,omitempty" doc:"When the disk is full, or a queue is at max_bytes: refuse, or drop-oldest to delete the oldest segments, not with keep newest. Default refuse"`
 	DedupWindow   *Duration `json:"dedup_window,omitempty" doc:"How long a dedup id is remembered after its first record: 1s to 1d. Default 2m"`
 	SegmentBytes  *int64    `json:"segment_bytes,omitempty" doc:"Size at which a segment is closed: 4 KiB to 4 GiB. Default 0: 256 MiB, 16 MiB with keep newest or unsettled; or a quarter of max_bytes or local_max_bytes where that is less"`
 	SegmentAge    *Duration `json:"segment_age,omitempty" doc:"Age at which a segment is closed; at least 1s. Default 0s: the broker's default"`
@@ -236,7 +236,7 @@ type LogDocument struct {
 	TTL           Duration  `json:"ttl,omitempty" doc:"The TTL of records that do not set one; absent if they do not expire"`
 	MaxAge        Duration  `json:"max_age" doc:"0s: no limit"`
 	MaxBytes      int64     `json:"max_bytes" doc:"Per shard; 0: no limit"`
-	OnFull        string    `json:"on_full" doc:"When the disk is full"`
+	OnFull        string    `json:"on_full" doc:"When the disk is full, or a queue is at max_bytes"`
 	DedupWindow   Duration  `json:"dedup_window" doc:"How long a dedup id is remembered"`
 	SegmentBytes  int64     `json:"segment_bytes" doc:"0: the default"`
 	SegmentAge    Duration  `json:"segment_age" doc:"0s: the default"`

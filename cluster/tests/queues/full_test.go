@@ -15,7 +15,7 @@ import (
 
 const (
 	smallLimit = 64 << 10
-	fullJobs   = 100 // of jobBytes each, which is several times smallLimit
+	fullJobs   = 100 // jobs of jobBytes each, which is several times smallLimit
 	jobBytes   = 4 << 10
 )
 

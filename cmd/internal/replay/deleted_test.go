@@ -172,7 +172,7 @@ func TestRecordsThatARepairDeletedReturnFromAStandby(t *testing.T) {
 		for name, id := range map[string]string{"s": stream.ID, "c": cache.ID} {
 			second := segments(t, a.Dir(), id)[1]
 			must(t, os.Remove(second))
-			repaired, err := inspect.Repair(disk.OS(), filepath.Dir(second), time.Now(), shard.NewSalvage())
+			repaired, err := inspect.Repair(disk.OS(), filepath.Dir(second), time.Now(), shard.NewSalvage(control.MaxDedupWindow))
 			must(t, err)
 			deleted[name] = &replay.Offsets{From: repaired.Losses[0].FromOffset, To: repaired.Losses[0].ToOffset}
 		}

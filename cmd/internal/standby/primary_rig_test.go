@@ -113,7 +113,7 @@ func removeOldestSegment(t *testing.T, fsys vfs.FS, dir string) bool {
 
 func harmAndRepair(t *testing.T, fsys vfs.FS, dataDir string, log logInfo, h harm) {
 	if dir := filepath.Join(dataDir, "shards", log.ID, "0"); h(t, fsys, dir) {
-		got(inspect.RepairWithoutStore(fsys, dir, time.Now(), shard.NewSalvage()))(t)
+		got(inspect.RepairWithoutStore(fsys, dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow)))(t)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/output"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/vfs"
+	"margay.dev/wire/control"
 )
 
 type repairFlags struct{ accept, skipRemote bool }
@@ -91,7 +92,7 @@ func (a *app) repairShard(files vfs.FS, dir string, f repairFlags) (bool, error)
 	if f.skipRemote {
 		repair = inspect.RepairWithoutStore
 	}
-	done, err := repair(vfs.OS(), dir, time.Now(), shard.NewSalvage())
+	done, err := repair(vfs.OS(), dir, time.Now(), shard.NewSalvage(control.MaxDedupWindow))
 	if errors.Is(err, inspect.ErrFetchFirst) {
 		return false, err
 	}

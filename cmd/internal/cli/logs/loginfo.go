@@ -216,7 +216,7 @@ func kept(d *control.LogDocument) string {
 		words += ", tiered"
 	}
 	if d.OnFull == control.OnFullDropOldest {
-		words += ", drops the oldest records when the disk is full"
+		words += ", drops the oldest records when it is full"
 	}
 	switch d.Unmatched {
 	case control.UnmatchedRefuse:
