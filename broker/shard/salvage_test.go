@@ -20,7 +20,7 @@ type holedLog struct {
 }
 
 func newHoledLog(t *testing.T, checkpoint ...batch.Entry) *holedLog {
-	l := &holedLog{t: t, salvage: shard.NewSalvage(24*time.Hour), next: batch.Assigned{Generation: 1, AppendTime: 1}}
+	l := &holedLog{t: t, salvage: shard.NewSalvage(24 * time.Hour), next: batch.Assigned{Generation: 1, AppendTime: 1}}
 	l.add(batch.BuildCheckpoint(checkpoint...)...)
 	l.control(batch.Opening{Generation: 1, Leader: "n"})
 	return l
