@@ -11,6 +11,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -19,7 +20,7 @@ func (f *front) granted(a token.Action) (session.Conn, *session.Lane) {
 	f.t.Helper()
 	c := f.dial()
 	l := f.lane(c)
-	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 	f.want(l, &wire.Auth{Token: string(a)}, &wire.AuthOk{})
 	c.SetMaxFrame(wire.MaxFrame)
 	return c, l

@@ -72,17 +72,19 @@ type consumer struct {
 	ok   wire.Consumed
 	got  []delivered
 	ends []wire.ConsumeEnd
+
+	inFlight uint32
 }
 
 func (f *front) consume(c session.Conn, inFlight uint32) *consumer {
 	f.t.Helper()
-	x := &consumer{front: f, lane: f.lane(c)}
-	f.want(x.lane, &wire.Consume{Log: f.log.ID, Group: "workers", Consumer: "c", MaxInFlight: inFlight, Concurrency: 2, Shards: []uint32{0}}, &x.ok)
+	x := &consumer{front: f, lane: f.lane(c), inFlight: inFlight}
+	f.want(x.lane, &wire.Consume{Log: f.log.ID, Group: "workers", Consumer: "c", MaxInFlight: inFlight, Concurrency: 2, Shards: []uint32{0}, StrictStarts: true}, &x.ok)
 	return x
 }
 
-// read reads frames until enough reports true, or until one is not a message, a progress note or
-// the end of a shard.
+// read reads frames until enough reports true, or until one is not a message, a progress note, a
+// notice or the end of a shard.
 func (x *consumer) read(enough func() bool) (wire.Header, []byte) {
 	x.t.Helper()
 	for !enough() {
@@ -97,7 +99,11 @@ func (x *consumer) read(enough func() bool) (wire.Header, []byte) {
 		switch h.Type {
 		case wire.TypeMessages:
 			x.messages(h, body)
-		case wire.TypeProgress:
+		case wire.TypeProgress, wire.TypeShardTime:
+		case wire.TypeGroupChanged: // after a timeout, deliveries wait for this sign of life
+			if err := x.lane.SendFrame(0, &wire.Flow{MaxInFlight: x.inFlight}); err != nil {
+				x.t.Fatal(err)
+			}
 		case wire.TypeConsumeEnd:
 			var e wire.ConsumeEnd
 			if err := wire.ParseFrame(h, &e, body); err != nil {
@@ -177,6 +183,22 @@ func (x *consumer) settle(op wire.SettleOp, ms ...delivered) *wire.Settled {
 	return out
 }
 
+// start extends the claim of a prefetched message, as a consumer must before it starts that.
+func (x *consumer) start(m delivered) {
+	x.t.Helper()
+	if err := x.lane.SendFrame(4, &wire.Extend{
+		GroupID: x.ok.GroupID, Resets: x.ok.Shards[0].Resets, Generation: x.ok.Shards[0].Generation,
+		Tokens: []batch.SettledToken{{HandOut: m.deliveryID, Offset: m.offset}},
+	}); err != nil {
+		x.t.Fatal(err)
+	}
+	h, body := x.read(func() bool { return false })
+	var extended wire.Extended
+	if err := wire.ParseFrame(h, &extended, body); err != nil || len(extended.Failed) > 0 {
+		x.t.Fatalf("start %v: %+v, %v", m, extended, err)
+	}
+}
+
 func (f *front) info(l *session.Lane) wire.GroupInfo {
 	f.t.Helper()
 	out := &wire.GroupInfos{}
@@ -254,6 +276,7 @@ func TestOnlyALostConsumerUsesAttempts(t *testing.T) {
 		t.Fatalf("after a graceful leave: got %v, want attempt 1 for all", got)
 	}
 	y.settle(wire.SettleAck, got[0])
+	y.start(got[2])
 	if err := c2.Close(0, ""); err != nil {
 		t.Fatal(err)
 	}

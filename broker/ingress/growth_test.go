@@ -10,6 +10,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // announce makes the routing table show the log's only shard with these numbers.
@@ -40,7 +41,7 @@ func startAnnouncing(t *testing.T) (*front, *router.Table) {
 
 func TestReadsByKeyWaitForAnnouncedShards(t *testing.T) {
 	f, table := startAnnouncing(t)
-	l := f.lane(f.clientWith(wire.AllFeatures | wire.FeatureScattered | wire.FeatureGrowth))
+	l := f.lane(f.clientWith(sessiontest.Features))
 	get := wire.Get{Log: f.log.ID, Keys: [][]byte{{'k'}}}
 
 	// Another broker may have added the shards already, and stored the key there.
@@ -59,7 +60,7 @@ func TestReadsByKeyWaitForAnnouncedShards(t *testing.T) {
 
 func TestOldClientEndsWhenShardsAreAnnounced(t *testing.T) {
 	f, table := startAnnouncing(t)
-	c, _ := f.client()
+	c := f.clientWith(sessiontest.Features &^ wire.FeatureGrowth)
 	subscription, subscribe := f.lane(c), &wire.Subscribe{Log: f.log.ID, Shards: []wire.Start{{}}}
 	f.want(subscription, subscribe, &wire.Subscribed{})
 

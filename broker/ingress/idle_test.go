@@ -22,6 +22,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -56,7 +57,7 @@ func (f *front) clientInMemory() (session.Conn, *session.Lane) {
 		f.t.Fatal(err)
 	}
 	l := f.lane(c)
-	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 	f.want(l, &wire.Auth{Token: "good"}, &wire.AuthOk{})
 	return c, l
 }
@@ -198,6 +199,15 @@ func (f *followed) wantRoute(l *session.Lane, id batch.LogID, address string) {
 	}
 }
 
+// wantMove reads the next change of routes, which must move the log's only shard to address.
+func (f *followed) wantMove(l *session.Lane, id batch.LogID, address string) {
+	f.t.Helper()
+	var moved wire.RouteChanges
+	if f.next(l, &moved); moved.Log != id || len(moved.Changes) != 1 || moved.Changes[0].Address != address {
+		f.t.Fatalf("got %+v, want log %x at %q", moved, id, address)
+	}
+}
+
 func TestCatalogChangeWakesOnlyTheFollowersOfChangedLogs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients = 20
@@ -239,7 +249,7 @@ func TestCatalogChangeWakesOnlyTheFollowersOfChangedLogs(t *testing.T) {
 		if n := asks(func() { f.route("b:1", ids[3]) }); n*clients/all != 1 {
 			t.Errorf("a change of one log woke %d feeds", n*clients/all)
 		}
-		f.wantRoute(lanes[3], ids[3], "b:1")
+		f.wantMove(lanes[3], ids[3], "b:1")
 	})
 }
 
@@ -293,6 +303,6 @@ func TestRoutesArePushedDuringTheDrain(t *testing.T) {
 		<-draining
 		rest()
 		f.route("b:1", id)
-		f.wantRoute(l, id, "b:1")
+		f.wantMove(l, id, "b:1")
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -68,7 +69,7 @@ func TestKafkaListenerGetsRecordsAroundSkipsInOneFrame(t *testing.T) {
 	f := startImporting(t, nil)
 	c := f.dial()
 	control := f.lane(c)
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures | wire.FeatureKafkaProducers}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features | wire.FeatureKafkaProducers}
 	f.want(control, hello, &wire.HelloOk{})
 	f.want(control, &wire.Auth{Token: "good"}, &wire.AuthOk{})
 	for end := uint64(0); end < 9; end += 3 {

@@ -24,6 +24,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -150,7 +151,7 @@ func (f *front) client() (session.Conn, *session.Lane) {
 	f.t.Helper()
 	c := f.dial()
 	l := f.lane(c)
-	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 	f.want(l, &wire.Auth{Token: "good"}, &wire.AuthOk{})
 	c.SetMaxFrame(wire.MaxFrame)
 	return c, l

@@ -16,6 +16,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -189,7 +190,7 @@ func TestGrantsOnCaches(t *testing.T) {
 		f := startWith(t, c.log, func(cfg *ingress.Config) { cfg.Verifier = only{} })
 		conn := f.dial()
 		control := f.lane(conn)
-		f.want(control, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+		f.want(control, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 		f.want(control, &wire.Auth{Token: string(c.action)}, &wire.AuthOk{})
 		conn.SetMaxFrame(wire.MaxFrame)
 		l := f.lane(conn)

@@ -18,6 +18,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -150,8 +151,9 @@ func TestRouteChangesArePushed(t *testing.T) {
 	f.want(l, &wire.Follow{Log: f.log.ID}, &wire.Brokers{})
 	f.next(l, &routes)
 	routeTo(table, &f.log, f.addr)
-	if f.next(l, &routes); routes.Shards[0] != (wire.Route{Address: f.addr, Generation: 2}) {
-		t.Errorf("after the move: %+v", routes)
+	var moved wire.RouteChanges
+	if f.next(l, &moved); len(moved.Changes) != 1 || moved.Changes[0] != (wire.RouteChange{Address: f.addr, Generation: 2}) {
+		t.Errorf("after the move: %+v", moved)
 	}
 	table.Swap(router.New(3, "n1", nil))
 	if f.next(l, &routes); len(routes.Shards) != 0 {
@@ -170,7 +172,7 @@ func TestOnlyChangedRoutesArePushed(t *testing.T) {
 	}
 	route("a:1", "a:1", "a:1")
 	l := f.lane(f.dial())
-	features := wire.AllFeatures | wire.FeatureRouting | wire.FeatureGrowth | wire.FeatureRouteChanges
+	features := sessiontest.Features | wire.FeatureRouting
 	f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features}, &wire.HelloOk{})
 	f.want(l, &wire.Auth{Token: "good"}, &wire.AuthOk{})
 	f.want(l, &wire.Follow{Log: f.log.ID}, &wire.Brokers{})

@@ -9,6 +9,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -29,7 +30,7 @@ func TestSettlementNeedsTheConsumeGrant(t *testing.T) {
 	for action, want := range map[token.Action]code.Code{token.Publish: code.PermissionDenied, token.Any: code.NotFound} {
 		conn := f.dial()
 		control := f.lane(conn)
-		f.want(control, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+		f.want(control, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 		f.want(control, &wire.Auth{Token: string(action)}, &wire.AuthOk{})
 		conn.SetMaxFrame(wire.MaxFrame)
 		var e wire.Error

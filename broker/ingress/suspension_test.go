@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -37,7 +38,7 @@ func (r *revocable) Revoked(c *token.Claims) bool { return r.revoked.Load() && c
 func (f *front) offerSuspension(c session.Conn) *session.Lane {
 	f.t.Helper()
 	l := f.lane(c)
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures | wire.FeatureSuspension}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features | wire.FeatureSuspension}
 	f.want(l, hello, &wire.HelloOk{})
 	f.want(l, &wire.Auth{Token: "old"}, &wire.AuthOk{})
 	return l

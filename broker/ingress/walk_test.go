@@ -16,6 +16,7 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -50,7 +51,7 @@ func startGuarded(t *testing.T) *front {
 func (f *front) as(tok string) func(request, response wire.Frame) error {
 	c := f.dial()
 	first := f.lane(c)
-	f.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}, &wire.HelloOk{})
+	f.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}, &wire.HelloOk{})
 	if tok == "" {
 		return first.Call
 	}

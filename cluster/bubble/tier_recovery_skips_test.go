@@ -14,6 +14,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // importedNode returns a single node whose stream is being imported, and has a record at every third offset.
@@ -23,7 +24,7 @@ func importedNode(t *testing.T, b *Bubble) (a *archive, offsets []uint64) {
 	a.claim()
 	a.create(control.LogSpec{ImportSource: new("cluster/topic")})
 	conn := a.node.Dial(NodeAddress().String(), session.Config{})
-	lane := must(session.Greet(ctx, conn, "test", wire.AllFeatures|wire.FeatureImport))(t)
+	lane := must(session.Greet(ctx, conn, "test", sessiontest.Features))(t)
 	must(0, lane.Call(&wire.Auth{Token: must(a.api.Token(ctx))(t).Token}, &wire.AuthOk{}))(t)
 	conn.SetMaxFrame(wire.MaxFrame)
 	id := must(batch.ParseLogID(a.id))(t)

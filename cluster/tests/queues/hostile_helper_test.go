@@ -63,7 +63,7 @@ type peer struct {
 
 func newPeer(t testing.TB, n *margaytest.Node, log, tok string) *peer {
 	t.Helper()
-	return dialPeer(t, n, n.Address(), log, tok, wire.AllFeatures)
+	return dialPeer(t, n, n.Address(), log, tok, sessiontest.Features)
 }
 
 // newPeerWithoutFilters connects to the leader of a shard as a client that knows no group filters.
@@ -129,10 +129,15 @@ func (p *peer) response(l *session.Lane) (wire.Header, []byte) {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		if h.Type != wire.TypeMessages && h.Type != wire.TypeProgress {
+		if h.Type != wire.TypeMessages && !isNote(h.Type) {
 			return h, body
 		}
 	}
+}
+
+// isNote reports whether a frame is one that a consume lane may carry at any time.
+func isNote(t wire.Type) bool {
+	return t == wire.TypeProgress || t == wire.TypeShardTime || t == wire.TypeGroupChanged
 }
 
 // ask sends a frame and reads its response. It returns an Error frame as an error.
@@ -179,15 +184,14 @@ func (p *peer) messages(l *session.Lane) wire.Messages {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		switch h.Type {
-		case wire.TypeMessages:
+		switch {
+		case h.Type == wire.TypeMessages:
 			var f wire.Messages
 			if err := wire.ParseFrame(h, &f, body); err != nil {
 				p.t.Fatal(err)
 			}
 			return f
-		case wire.TypeProgress:
-		default:
+		case !isNote(h.Type):
 			p.t.Fatalf("got frame %v while waiting for messages", h.Type)
 		}
 	}

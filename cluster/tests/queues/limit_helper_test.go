@@ -17,6 +17,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // errEnforced is the result at a limit that returns no error to the caller, if the case observed
@@ -101,7 +102,7 @@ func (r *rawConn) login() error {
 		return err
 	}
 	r.SetMaxFrame(wire.MaxFrame)
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: wire.AllFeatures}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}
 	return errors.Join(roundTrip(l, hello, nil), roundTrip(l, &wire.Auth{Token: token.Token}, nil),
 		roundTrip(l, lookupOf("q"), &r.log))
 }

@@ -79,7 +79,7 @@ func (r *raw) authenticateWith(n *margaytest.Node, check func(*wire.HelloOk)) *r
 		r.t.Fatal(err)
 	}
 	var hello wire.HelloOk
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Features: wire.AllFeatures, Client: "test"}, &hello)
+	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 1, Features: sessiontest.Features, Client: "test"}, &hello)
 	check(&hello)
 	r.want(r.ctl, &wire.Auth{Token: tok.Token}, &wire.AuthOk{})
 	r.conn.SetMaxFrame(wire.MaxFrame)
@@ -152,7 +152,7 @@ func testUnknownFrames(t *testing.T) {
 	const newer = wire.Features(1 << 62)
 	r := dial(t, n)
 	var hello wire.HelloOk
-	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 7, Features: wire.AllFeatures | newer, Client: "newer"}, &hello)
+	r.want(r.ctl, &wire.Hello{VersionMin: 1, VersionMax: 7, Features: sessiontest.Features | newer, Client: "newer"}, &hello)
 	if hello.Features.Has(newer) || hello.Version != wire.Version {
 		t.Errorf("a newer client got version %d and features %#x, want only what the broker supports", hello.Version, hello.Features)
 	}

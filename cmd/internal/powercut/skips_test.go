@@ -27,6 +27,7 @@ import (
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 )
 
 // skipOffsets is what the restores and promotions of this package skip. It does not fit 32 bits.
@@ -86,7 +87,7 @@ func (p *primary) dialRaw() (session.Conn, *session.Lane) {
 	conn, err := p.Network().DialQUIC(ctx, p.Address(), p.source.TLS, session.Config{})
 	must(p.t, err)
 	p.t.Cleanup(func() { _ = conn.Close(0, "") })
-	lane, err := session.Greet(ctx, conn, "test", wire.AllFeatures|wire.FeatureImport)
+	lane, err := session.Greet(ctx, conn, "test", sessiontest.Features)
 	must(p.t, err)
 	issued, err := p.source.REST.Token(ctx)
 	must(p.t, err)

@@ -13,6 +13,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	wiresession "margay.dev/wire/session"
+	"margay.dev/wire/session/sessiontest"
 	"margay.dev/wire/token"
 )
 
@@ -27,7 +28,7 @@ func (f *fixture) importAt(offsets []uint64, end uint64) {
 	trust.RootCAs.AppendCertsFromPEM([]byte(f.node.Context().CA))
 	conn := must(f.node.Network().DialQUIC(ctx, f.node.Address(), trust, wiresession.Config{}))
 	defer func() { _ = conn.Close(0, "") }()
-	lane := must(wiresession.Greet(ctx, conn, "test", wire.AllFeatures|wire.FeatureImport))
+	lane := must(wiresession.Greet(ctx, conn, "test", sessiontest.Features))
 	must(0, lane.Call(&wire.Auth{Token: f.node.Token("default", time.Hour, token.FullGrant())}, &wire.AuthOk{}))
 	var next uint64
 	for i, offset := range offsets {
