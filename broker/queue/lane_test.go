@@ -488,7 +488,7 @@ func TestRefusedConsumerLeavesEveryShard(t *testing.T) {
 // A consumer without the feature for quiet lanes may rely on its progress frames.
 func TestIdleConsumerGetsProgress(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := begin(t, 1, newFake(t, 0), newFake(t, 1))
+		r := beginLane(t, 1, queue.Config{}, newFake(t, 0), newFake(t, 1))
 		time.Sleep(3*queue.ProgressEvery + time.Second)
 		synctest.Wait()
 		if len(r.c.notes) != 6 {
@@ -501,7 +501,7 @@ func TestIdleConsumerGetsProgress(t *testing.T) {
 func TestQuietConsumerGetsFrequentProgressOnlyWhileItHoldsMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newFake(t, 0)
-		r := beginLane(t, 1, true, s)
+		r := begin(t, 1, s)
 		time.Sleep(time.Second) // off the timer's beat
 		frames := func() int {
 			synctest.Wait()

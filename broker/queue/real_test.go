@@ -49,9 +49,7 @@ func onHost(t *testing.T, run func(t *testing.T, r *onDisk)) {
 			l.Tenant, l.Namespace = "t", "n"
 		})
 		r := &onDisk{t: t, log: l, pub: hosttest.NewAnswers(), id: 9}
-		plane := hosttest.NewPlane(l)
-		plane.SetFormat(control.FormatThrottles)
-		r.rig = hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), plane)
+		r.rig = hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
 		for n := range uint32(realShards) {
 			settings := batch.DefaultGroupSettings()
 			settings.MaxAttempts = 0
@@ -126,7 +124,7 @@ type realLane struct {
 
 func (r *onDisk) consume(inFlight uint32) *realLane {
 	r.t.Helper()
-	return r.consumeWith(wire.Consume{MaxInFlight: inFlight, Concurrency: 1}, queue.Config{})
+	return r.consumeWith(wire.Consume{MaxInFlight: inFlight, Concurrency: 1, StrictStarts: true}, native())
 }
 
 // consumeWith opens a lane to all shards. It completes f and cfg.
@@ -153,6 +151,7 @@ func (r *onDisk) consumeWith(f wire.Consume, cfg queue.Config) *realLane {
 		x.lane.Serve(x.ctx)
 	}()
 	r.lanes = append(r.lanes, x)
+	synctest.Wait() // the lane first writes the shards' times
 	return x
 }
 

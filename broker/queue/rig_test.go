@@ -110,6 +110,10 @@ func (c *consumer) frame(h wire.Header, body []byte) {
 		c.ends = append(c.ends, *parsed(c, h, body, &wire.ConsumeEnd{}))
 	case wire.TypeProgress:
 		c.notes = append(c.notes, *parsed(c, h, body, &wire.Progress{}))
+	case wire.TypeShardTime:
+		parsed(c, h, body, &wire.ShardTime{})
+	case wire.TypeGroupChanged:
+		parsed(c, h, body, &wire.GroupChanged{})
 	default:
 		c.t.Errorf("unexpected frame %v", h.Type)
 	}
@@ -203,34 +207,37 @@ type rig struct {
 // begin opens a lane over shards and serves it until the test ends.
 func begin(t testing.TB, inFlight uint32, shards ...*fake) *rig {
 	t.Helper()
-	return beginLane(t, inFlight, false, shards...)
+	return beginLane(t, inFlight, native(), shards...)
 }
 
-// beginLane is like begin. quiet is [queue.Config.Quiet].
-func beginLane(t testing.TB, inFlight uint32, quiet bool, shards ...*fake) *rig {
+// native returns the configuration of a lane whose consumer is one of Margay's own clients.
+func native() queue.Config {
+	return queue.Config{Notify: true, Forks: true, Expiries: true, Starts: true, Throttled: true, Quiet: true, Temporary: true}
+}
+
+// beginLane is like begin, for a consumer with the features in cfg.
+func beginLane(t testing.TB, inFlight uint32, cfg queue.Config, shards ...*fake) *rig {
 	t.Helper()
 	r := &rig{t: t, shards: shards, c: newConsumer(t), over: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(t.Context())
-	f := &wire.Consume{Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 3}
+	f := &wire.Consume{Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 3, StrictStarts: cfg.Starts}
 	var parts []queue.Part
 	for _, s := range shards {
 		f.Shards = append(f.Shards, s.id)
 		parts = append(parts, queue.Part{ID: s.id, Shard: s})
 	}
-	var err error
-	r.lane, r.ok, err = queue.Open(r.ctx, r.c, f, parts, queue.Config{
-		Resolve: func(n uint32) (queue.Shard, *code.Error) {
-			for _, s := range r.shards {
-				if s.id == n {
-					return s, nil
-				}
+	cfg.Resolve = func(n uint32) (queue.Shard, *code.Error) {
+		for _, s := range r.shards {
+			if s.id == n {
+				return s, nil
 			}
-			return nil, code.New(code.NotLeader, "elsewhere")
-		},
-		Ended: func(n uint32, _ *code.Error) { r.told = append(r.told, n) },
-		Stats: &r.stats,
-		Quiet: quiet,
-	})
+		}
+		return nil, code.New(code.NotLeader, "elsewhere")
+	}
+	cfg.Ended = func(n uint32, _ *code.Error) { r.told = append(r.told, n) }
+	cfg.Stats = &r.stats
+	var err error
+	r.lane, r.ok, err = queue.Open(r.ctx, r.c, f, parts, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
-	"margay.dev/broker/queue"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -20,7 +19,7 @@ import (
 // worker opens a lane whose start window is its concurrency. Unless it is strict, it is of release 0.12.
 func (r *onDisk) worker(concurrency uint32, strict bool) *realLane {
 	r.t.Helper()
-	return r.consumeWith(wire.Consume{MaxInFlight: 256, Concurrency: concurrency, StrictStarts: strict}, queue.Config{Starts: true})
+	return r.consumeWith(wire.Consume{MaxInFlight: 256, Concurrency: concurrency, StrictStarts: strict}, native())
 }
 
 func (r *onDisk) limitAttempts(limit uint32) {
@@ -126,7 +125,7 @@ func TestShardsShareTheStartWindow(t *testing.T) {
 func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		r.pushJobs(0, 1)
-		x := r.worker(1, false)
+		x := r.worker(1, false) // a strict lane has one start window for all shards
 		x.only()
 		r.pushJobs(1, 1)
 		_, err := r.shard(1).Do(t.Context(), func(to any) shard.Event {
@@ -141,7 +140,8 @@ func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
 func TestStoppingBrokerDeliversNothing(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		stopping := make(chan struct{})
-		f, cfg := wire.Consume{MaxInFlight: 1, Concurrency: 1}, queue.Config{Stopping: stopping}
+		f, cfg := wire.Consume{MaxInFlight: 1, Concurrency: 1, StrictStarts: true}, native()
+		cfg.Stopping = stopping
 		r.pushJobs(0, 1)
 		busy := r.consumeWith(f, cfg)
 		busy.only()

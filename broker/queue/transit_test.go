@@ -5,7 +5,6 @@ package queue_test
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"margay.dev/wire"
@@ -40,7 +39,10 @@ func TestExpiredClaimsAreNotWritten(t *testing.T) {
 		}
 		time.Sleep(40 * time.Second)
 		x.c.open()
-		synctest.Wait()
+		if got := x.poll(); len(got) != 1 {
+			t.Fatalf("got %d deliveries before the consumer responded to the notice, want the blocked one", len(got))
+		}
+		x.lane.Flow(&wire.Flow{MaxInFlight: 10})
 		got := x.poll()
 		if len(got) != 5 {
 			t.Fatalf("got %d deliveries, want the blocked one and 4 redeliveries", len(got))

@@ -29,7 +29,7 @@ func (r *groupRig) callWithin(deadlines ...time.Duration) {
 }
 
 func (r *groupRig) joinAudit() *group.Consumer {
-	audit := &group.Consumer{Credit: &unlimited{}}
+	audit := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "audit", Consumer: audit, To: audit})
 	return audit
 }
@@ -160,7 +160,7 @@ func TestDeadlineOfARolledBackCallIsForgotten(t *testing.T) {
 }
 
 func TestPermanentGroupRepliesBeforeATemporaryOne(t *testing.T) {
-	r := newFilterRig(t, Config{QueueRules: func() bool { return true }})
+	r := newFilterRig(t, Config{})
 	id := uint64(10)
 	create := func(name string, temporary bool, patterns ...string) {
 		settings := batch.DefaultGroupSettings()
@@ -200,7 +200,7 @@ func TestPermanentGroupRepliesBeforeATemporaryOne(t *testing.T) {
 	r.reply(r.wantOffsets(c, 1)[0], "permanent")
 	r.wantReply(1, "permanent")
 	r.pass(time.Second)
-	tap := &group.Consumer{Credit: &unlimited{}}
+	tap := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "tap2", Consumer: tap, To: tap})
 	r.wantOffsets(tap, 0, 1) // the deadline does not bind it
 

@@ -12,11 +12,11 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
-// newErrorRig returns a rig with the group g, whose format version permits error replies.
+// newErrorRig returns a rig with the group g.
 func newErrorRig(t *testing.T, cfg Config) *groupRig {
-	cfg.QueueRules = func() bool { return true }
 	r := newFilterRig(t, cfg)
 	r.create(nil)
 	return r
@@ -106,7 +106,7 @@ func TestErrorReplyWithoutACallerBecomesADeadLetter(t *testing.T) {
 }
 
 func TestErrorReplyBelowItsFormatVersionIsARejectionWithoutADeadLetter(t *testing.T) {
-	r := newFilterRig(t, Config{})
+	r := newFilterRig(t, AtFormat(new(control.FormatErrorReplies-1), Config{}))
 	r.create(nil)
 	r.call(batch.Record{})
 	r.replyError(r.take(r.join())[0], strings.Repeat("é", 200))
@@ -153,8 +153,8 @@ func TestErrorReplyCountsOnceAfterAChangeOfLeader(t *testing.T) {
 
 // Q16
 func TestErrorReplyThatIsRolledBackLeavesItsCallPending(t *testing.T) {
-	for _, permitted := range []bool{false, true} {
-		r := newFilterRig(t, Config{QueueRules: func() bool { return permitted }})
+	for _, version := range []control.Format{control.FormatErrorReplies - 1, control.NewestFormat()} {
+		r := newFilterRig(t, AtFormat(&version, Config{}))
 		r.create(nil)
 		c := r.join()
 		r.call(batch.Record{})

@@ -101,7 +101,7 @@ func TestOnlyTheNamedGroupReplies(t *testing.T) {
 	r := newFilterRig(t, Config{})
 	r.create(nil)
 	r.command(group.Command{Op: group.Create, Name: "audit", Group: 8})
-	c, audit := r.join(), &group.Consumer{Credit: &unlimited{}}
+	c, audit := r.join(), native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "audit", Consumer: audit, To: audit})
 	if err := r.tryCall("g", batch.Record{}); err != nil {
 		t.Fatal(err)

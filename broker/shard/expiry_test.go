@@ -10,14 +10,15 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // agedTopic returns a Kafka topic whose keys "a" and "b" are past its retention of an hour.
-func agedTopic(t *testing.T) *log {
+func agedTopic(t *testing.T, edit ...func(*shard.Config)) *log {
 	t.Helper()
-	l := cache(t, func(c *shard.Config) {
+	l := cache(t, append(edit, func(c *shard.Config) {
 		c.Cleanup = shard.Cleanup{Retention: time.Hour, KafkaTopic: true, DeletePolicy: true}
-	})
+	})...)
 	l.produce("a", "old")
 	l.produce("b", "old")
 	l.flush()
@@ -66,7 +67,7 @@ func TestRetentionIsDecidedInAppendOrder(t *testing.T) {
 }
 
 func TestTrimOfACacheIsDecidedInAppendOrder(t *testing.T) {
-	l := cache(t, func(c *shard.Config) { c.Fields = func() bool { return true } })
+	l := cache(t)
 	l.produce("a", "old")
 	l.produce("b", "old")
 	l.flush()
@@ -165,7 +166,7 @@ func TestTombstonesAndRelocationsOfLargeRecordsFitTheirBatches(t *testing.T) {
 }
 
 func TestRelocationKeepsStatedOriginsBeforeTheFormatIsKnown(t *testing.T) {
-	l := agedTopic(t)
+	l := agedTopic(t, func(c *shard.Config) { *c = shard.AtFormat(new(control.FormatFields-1), *c) })
 	l.head = &shard.ReclaimHead{To: shard.LogStart{Sequence: uint64(len(l.batches))}}
 	ev := l.liveOf()
 	ev.StatesOrigin = true

@@ -10,13 +10,8 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
-
-func externalLog(t *testing.T, cfg shard.Config) *log {
-	t.Helper()
-	cfg.Fields = func() bool { return true }
-	return newLog(t, cfg)
-}
 
 func (l *log) external(producer, sequence uint64, doubt time.Duration) shard.Answer {
 	l.t.Helper()
@@ -27,7 +22,7 @@ func (l *log) external(producer, sequence uint64, doubt time.Duration) shard.Ans
 
 // The writes of one span arrive in any order and any number of times, across checkpoints and restarts.
 func TestExternalSequenceIsStoredOnce(t *testing.T) {
-	l, rng := externalLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(1, 2))
+	l, rng := newLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(1, 2))
 	offsets := map[uint64]uint64{}
 	for step := range uint64(4000) {
 		sequence := 1 + step/4 + rng.Uint64N(shard.ExternalSpan)
@@ -48,7 +43,7 @@ func TestExternalSequenceIsStoredOnce(t *testing.T) {
 
 func TestExternalProducersHaveTheirOwnLimit(t *testing.T) {
 	const limit = 1500
-	l := externalLog(t, shard.Config{MaxProducers: 2, MaxExternals: limit / 5})
+	l := newLog(t, shard.Config{MaxProducers: 2, MaxExternals: limit / 5})
 	for id := range uint64(limit) {
 		if a := l.external(100+id, 1, 0); a.Err != nil {
 			t.Fatal(a.Err)
@@ -80,7 +75,7 @@ func TestShortLivedExternalProducersLockNoOneOut(t *testing.T) {
 	if testing.Short() {
 		limit = 1000
 	}
-	l := externalLog(t, shard.Config{DedupWindow: time.Hour, MaxExternals: limit})
+	l := newLog(t, shard.Config{DedupWindow: time.Hour, MaxExternals: limit})
 	began := l.now
 	for id := range uint64(6 * limit) { // that many each minute
 		if a := l.external(100+id, 1, 0); a.Err != nil {
@@ -97,7 +92,7 @@ func TestShortLivedExternalProducersLockNoOneOut(t *testing.T) {
 }
 
 func TestExternalProducerIDNeedsItsSecret(t *testing.T) {
-	l := externalLog(t, shard.Config{})
+	l := newLog(t, shard.Config{})
 	l.external(7, 1, 0)
 	l.publish(7, 2, 0, 1)
 	l.flush()
@@ -109,7 +104,7 @@ func TestExternalProducerIDNeedsItsSecret(t *testing.T) {
 }
 
 func TestExternalProducerNeedsFormat4(t *testing.T) {
-	l := newLog(t, shard.Config{})
+	l := newLog(t, shard.AtFormat(new(control.FormatFields-1), shard.Config{}))
 	wantCode(t, l.external(7, 1, 0).Err, code.Unsupported)
 	if len(l.batches) > 0 {
 		t.Errorf("%d batches were stored", len(l.batches))
@@ -147,7 +142,7 @@ func TestProbeStoresNothing(t *testing.T) {
 }
 
 func TestExternalWriteThatFailedIsForgotten(t *testing.T) {
-	l := externalLog(t, shard.Config{})
+	l := newLog(t, shard.Config{})
 	l.external(7, 1, 0)
 	for _, id := range []uint64{7, 8} {
 		l.step(&shard.Publish{Batch: records(t, id, 2, 1), External: true, To: "external"})

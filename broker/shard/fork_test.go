@@ -7,6 +7,7 @@ import (
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func (l *log) wantFork(generation uint64) {
@@ -49,8 +50,18 @@ func TestForkBeginsWhereRecordsMayBeLost(t *testing.T) {
 	}
 }
 
-func TestForkNeverMoves(t *testing.T) {
-	l := newLog(t, shard.Config{})
+func TestForkNeverMoves(t *testing.T) { checkForkNeverMoves(t, newLog(t, shard.Config{})) }
+
+func TestForkNeedsNoEntryOfFormat4(t *testing.T) {
+	l := newLog(t, shard.AtFormat(new(control.FormatFields-1), shard.Config{}))
+	checkForkNeverMoves(t, l)
+	if types, _ := l.newEntries(0); len(types) > 0 {
+		t.Errorf("a fork has needed entries that earlier releases refuse: %v", types)
+	}
+}
+
+func checkForkNeverMoves(t *testing.T, l *log) {
+	t.Helper()
 	l.writeRecord()
 	l.cfg.Forked = true
 	l.reopen() // nothing is written, so no record has this generation
@@ -66,9 +77,6 @@ func TestForkNeverMoves(t *testing.T) {
 	l.reopen() // from the checkpoint
 	l.wantFork(3)
 
-	if types, _ := l.newEntries(0); len(types) > 0 {
-		t.Errorf("a fork has needed entries that earlier releases refuse: %v", types)
-	}
 	if got := l.core.View().Producers; got != 3 {
 		t.Errorf("the shard has %d producers, want 3", got)
 	}

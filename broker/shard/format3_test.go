@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // newEntries counts the entries from a sequence on that only format version 4 has, by type. It also counts
@@ -40,10 +41,10 @@ func (l *log) newEntries(from int) (types map[batch.EntryType]int, disguised int
 }
 
 func TestEntriesFollowTheFormatVersion(t *testing.T) {
-	fields := false
+	version := control.FormatFields - 1
 	l := cache(t, small, func(c *shard.Config) {
 		c.TombstoneRetention = time.Hour
-		c.Fields = func() bool { return fields }
+		*c = shard.AtFormat(&version, *c)
 	})
 	work := func(epoch uint16) {
 		l.publishEpoch(7, epoch, 0)
@@ -54,7 +55,7 @@ func TestEntriesFollowTheFormatVersion(t *testing.T) {
 		eachRecovery(l, func() {
 			got := l.core.View()
 			if got.Horizon != want.Horizon || got.Horizon == got.Start.Offset || got.Start != want.Start || got.Placement != want.Placement {
-				t.Fatalf("with fields = %v, recovered %+v, want %+v", fields, got, want)
+				t.Fatalf("at version %d, recovered %+v, want %+v", version, got, want)
 			}
 			wantCode(t, l.publishEpoch(7, epoch-1, 1).Err, code.TakenOver)
 		})
@@ -64,7 +65,7 @@ func TestEntriesFollowTheFormatVersion(t *testing.T) {
 	if types, disguised := l.newEntries(0); len(types) > 0 || disguised == 0 {
 		t.Errorf("below version 4, the log has the new entries %v and %d older forms", types, disguised)
 	}
-	fields = true
+	version = control.FormatFields
 	from := len(l.batches)
 	work(2)
 	if types, disguised := l.newEntries(from); len(types) != 3 || disguised > 0 {
@@ -73,8 +74,8 @@ func TestEntriesFollowTheFormatVersion(t *testing.T) {
 }
 
 func TestSearchAttributesOnlyWhatTheLogStates(t *testing.T) {
-	for _, fields := range []bool{false, true} {
-		l := newLog(t, shard.Config{Fields: func() bool { return fields }})
+	for _, version := range []control.Format{control.FormatFields - 1, control.NewestFormat()} {
+		l := newLog(t, shard.AtFormat(&version, shard.Config{}))
 		l.publishEpoch(7, 1, 0)
 		l.core.Roll(l.now, 0, &l.eff)
 		l.publishEpoch(7, 1, 1)
@@ -87,11 +88,11 @@ func TestSearchAttributesOnlyWhatTheLogStates(t *testing.T) {
 			}
 		}
 		want := shard.Strays{Kafka: 2, Unknown: 1}
-		if fields { // the last batch states that it is native
+		if version >= control.FormatFields { // the last batch states that it is native
 			want.Unknown = 0
 		}
 		if search.Found != want {
-			t.Errorf("with fields = %v, found %+v, want %+v", fields, search.Found, want)
+			t.Errorf("at version %d, found %+v, want %+v", version, search.Found, want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (f *few) Give(n int) { f.out -= n }
 
 func (r *groupRig) joinFew(most int) *group.Consumer {
 	r.t.Helper()
-	c := &group.Consumer{Credit: &few{most: most}, Concurrency: 1}
+	c := native(group.Consumer{Credit: &few{most: most}, Concurrency: 1})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	if a := r.got[c]; a.Err != nil {
 		r.t.Fatal(a.Err)
@@ -180,8 +180,10 @@ func TestKeyIsHeldAfterARolledBackSeek(t *testing.T) {
 		r.c.Step(r.now, &GroupsScanned{group.Scanned{Scan: x, Batches: r.log, Next: 2}}, &r.eff)
 	}
 	r.eff.Scans = nil
-	if len(r.eff.Hands) != 0 {
-		t.Fatalf("delivered %+v before the ack committed", r.eff.Hands)
+	for _, x := range r.eff.Hands {
+		if len(x.Items) > 0 { // a hand without items is the notice of the seek
+			t.Fatalf("delivered %+v before the ack committed", x.Items)
+		}
 	}
 	r.perform()
 	r.wantOffsets(c, 1)

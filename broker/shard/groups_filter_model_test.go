@@ -214,7 +214,7 @@ func (m *filterModel) deliveredTo(g *modelGroup) []group.Handed {
 // consume settles a group's deliveries, and returns their number. With faults, it does not ack them all.
 func (m *filterModel) consume(g *modelGroup, faults bool) int {
 	if g.consumer == nil {
-		g.consumer = &group.Consumer{Credit: &unlimited{}}
+		g.consumer = native(group.Consumer{Credit: &unlimited{}})
 		m.step(&JoinGroup{Group: g.name, Consumer: g.consumer, To: "join"})
 	}
 	list := m.deliveredTo(g)

@@ -11,10 +11,10 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func newFilterRig(t *testing.T, cfg Config) *groupRig {
-	cfg.Filters = func() bool { return true }
 	return newGroupRig(t, cfg)
 }
 
@@ -67,7 +67,7 @@ func TestMessageOfAnotherGroupCostsNoWrite(t *testing.T) {
 
 // Q12
 func TestFilterNeedsItsFormatVersion(t *testing.T) {
-	r := newGroupRig(t, Config{})
+	r := newGroupRig(t, AtFormat(new(control.FormatGroupFilters-1), Config{}))
 	r.step(&GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, Settings: settingsOf(matching("a")), To: "create"}})
 	if err := r.got["create"].Err; err == nil || r.c.View().Groups != 0 {
 		t.Errorf("got %v", err)
@@ -94,7 +94,7 @@ func TestUnmatchedMessageSurvivesCompactionForALaterGroup(t *testing.T) {
 			t.Fatalf("the log starts at %d, and has %d unmatched messages", start, r.c.Unmatched())
 		}
 		r.command(group.Command{Op: group.Create, Name: "late", Group: 8, Settings: settingsOf(matching("late"))})
-		late := &group.Consumer{Credit: &unlimited{}}
+		late := native(group.Consumer{Credit: &unlimited{}})
 		r.step(&JoinGroup{Group: "late", Consumer: late, To: late})
 		r.wantOffsets(late, 0)
 		if r.c.Unmatched() != 1 {
@@ -123,7 +123,7 @@ func TestNewLeaderKeepsMessagesThatItHasYetToCompare(t *testing.T) {
 	r.slow = false
 	r.scan(r.waiting)
 	r.command(group.Command{Op: group.Create, Name: "late", Group: 8, Settings: settingsOf(matching("late"))})
-	late := &group.Consumer{Credit: &unlimited{}}
+	late := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "late", Consumer: late, To: late})
 	r.wantOffsets(late, 0)
 }
@@ -144,7 +144,7 @@ func TestFirstFilterRoutesRelocatedMessages(t *testing.T) {
 		t.Fatal("nothing was relocated")
 	}
 	r.command(group.Command{Op: group.Create, Name: "b", Group: 8, Settings: settingsOf(matching("b"))})
-	b := &group.Consumer{Credit: &unlimited{}}
+	b := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "b", Consumer: b, To: b})
 	r.wantOffsets(b, 1)
 }
@@ -277,7 +277,7 @@ func TestUnroutedMessageIsLeftAlone(t *testing.T) {
 func TestKeyLimitedConsumerGetsOnlyItsKeys(t *testing.T) {
 	r := newFilterRig(t, Config{})
 	join := func() (*group.Consumer, *code.Error) {
-		c := &group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine/#"}}
+		c := native(group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine/#"}})
 		r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 		return c, r.got[c].Err
 	}
@@ -311,7 +311,7 @@ func TestSeekDoesNotExposeDeadLettersOfAWiderFilter(t *testing.T) {
 	r.settle(group.Reject, r.wantOffsets(r.join(), 0)[0])
 	r.refilter("mine")
 	r.command(group.Command{Op: group.Seek, Name: "g", Cursor: group.CursorEnd})
-	c := &group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine"}}
+	c := native(group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine"}})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	if err := r.got[c].Err; err == nil || err.Code != code.PermissionDenied {
 		t.Errorf("got %v, want PermissionDenied", err)
@@ -384,7 +384,7 @@ func TestRelocatedMessageIsNotDeliveredBeforeItIsRouted(t *testing.T) {
 	r.compact()
 	// The group loads while the index of relocated messages is being rebuilt with their keys.
 	create := group.Command{ID: [16]byte{9, 9}, Op: group.Create, Name: "b", Group: 8, Settings: settingsOf(matching("b"))}
-	b := &group.Consumer{Credit: &unlimited{}}
+	b := native(group.Consumer{Credit: &unlimited{}})
 	r.c.Step(r.now, &GroupCommand{create}, &r.eff)
 	r.step(&JoinGroup{Group: "b", Consumer: b, To: b})
 	r.wantOffsets(b, 1)
@@ -405,7 +405,7 @@ func TestUnfilteredGroupThatStartsAtTheEndKeepsUnmatchedMessages(t *testing.T) {
 		t.Errorf("%d unmatched messages are kept, want 20", n)
 	}
 	r.push(keyed("b"), batch.Record{})
-	audit := &group.Consumer{Credit: &unlimited{}}
+	audit := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "audit", Consumer: audit, To: audit})
 	r.wantOffsets(audit, 20, 21)
 }

@@ -25,7 +25,7 @@ func TestReadOnlyShardNeitherDeliversNorCountsAttempts(t *testing.T) {
 	ack := []group.Token{{Op: group.Ack, HandOut: held.HandOut, Offset: held.Offset}}
 	r.step(&Settle{List: []*group.Settlement{{Group: 7, Generation: r.cfg.Generation, Tokens: ack, To: "ack"}}})
 	r.step(&GroupCommand{group.Command{ID: [16]byte{99}, Op: group.Pause, Name: "g", To: "pause"}})
-	r.step(&JoinGroup{Group: "g", Consumer: &group.Consumer{Credit: &unlimited{}}, To: "join"})
+	r.step(&JoinGroup{Group: "g", Consumer: native(group.Consumer{Credit: &unlimited{}}), To: "join"})
 	for _, request := range []string{"ack", "pause", "join"} {
 		if err := r.got[request].Err; err != refusal {
 			t.Errorf("%s: got %v", request, err)

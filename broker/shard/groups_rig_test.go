@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"math"
+	"slices"
 	"testing"
 
 	"margay.dev/broker/group"
@@ -43,7 +45,7 @@ func newGroupRig(t *testing.T, cfg Config) *groupRig {
 
 func (r *groupRig) open() {
 	r.cfg.Generation++
-	r.c = New(r.cfg)
+	r.c = NewTestCore(r.cfg)
 	for _, b := range r.log {
 		if err := r.c.Replay(b); err != nil {
 			r.t.Fatal(err)
@@ -91,9 +93,12 @@ func (r *groupRig) perform() {
 		r.deliveries[h.To] = append(r.deliveries[h.To], h.Items...)
 	}
 	scans, places, head, drop := r.eff.Scans, r.eff.Places, r.eff.Reclaim, r.eff.Drop
-	measure := r.eff.Measure
+	measure, hands := r.eff.Measure, slices.Clone(r.eff.Hands)
 	r.eff.Scans = nil
 	r.eff.Reset()
+	for _, h := range hands {
+		r.start(h)
+	}
 	r.measure(measure)
 	r.relocate(head)
 	for drop > 0 && r.log[0].Sequence() < drop {
@@ -250,9 +255,34 @@ func (r *groupRig) create(change func(*batch.GroupSettings)) {
 	r.command(group.Command{Op: group.Create, Name: "g", Group: 7, Settings: &s})
 }
 
+// wideWindow is a start window that no test fills.
+type wideWindow struct{}
+
+func (wideWindow) StartWindow() int { return math.MaxInt }
+
+// native returns c with the features of Margay's own clients. A consumer without them is one of the Kafka listener.
+func native(c group.Consumer) *group.Consumer {
+	c.Starts, c.Strict, c.Notify, c.Offers = wideWindow{}, true, true, true
+	return &c
+}
+
+// start extends the claims that a consumer must extend before it starts their messages, as an idle worker does.
+func (r *groupRig) start(h group.Hand) {
+	x := group.Extension{Group: h.Group, Resets: h.Resets, Generation: r.cfg.Generation}
+	for _, it := range h.Items {
+		if it.Prefetched || h.Offer {
+			x.Tokens = append(x.Tokens, group.Token{HandOut: it.HandOut, Offset: it.Offset})
+		}
+	}
+	if len(x.Tokens) > 0 {
+		r.c.Step(r.now, &ExtendClaims{Extension: x}, &r.eff)
+		r.perform()
+	}
+}
+
 func (r *groupRig) join() *group.Consumer {
 	r.t.Helper()
-	c := &group.Consumer{Credit: &unlimited{}, Concurrency: 1}
+	c := native(group.Consumer{Credit: &unlimited{}, Concurrency: 1})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	if a := r.got[c]; a.Err != nil {
 		r.t.Fatal(a.Err)

@@ -16,6 +16,7 @@ func (p *reached) Reached() (delivered, begun uint64) { return p.delivered, p.be
 
 const defaultAckWait = 30_000_000 // us
 
+// joinAs joins c as it is. Without [group.Consumer.Starts], it stands for a consumer of the Kafka listener.
 func (r *groupRig) joinAs(c *group.Consumer) *group.Consumer {
 	r.t.Helper()
 	c.Credit = &unlimited{}

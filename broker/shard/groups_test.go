@@ -193,7 +193,7 @@ func TestStuckMessageIsRelocated(t *testing.T) {
 		t.Fatal("the delivery lacks the relocated message's sequence")
 	}
 	r.command(group.Command{Op: group.Create, Name: "h", Group: 8})
-	d := &group.Consumer{Credit: &unlimited{}}
+	d := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "h", Consumer: d, To: d})
 	r.wantOffsets(d, 0, 100)
 }
@@ -240,7 +240,7 @@ func TestRolledBackCreationRemovesTheGroup(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.push(batch.Record{}, batch.Record{})
 	create := &GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, To: "create"}}
-	early := &group.Consumer{Credit: &unlimited{}}
+	early := native(group.Consumer{Credit: &unlimited{}})
 	r.c.Step(r.now, create, &r.eff)
 	r.c.Step(r.now, &JoinGroup{Group: "g", Consumer: early, To: early}, &r.eff)
 	r.eff.Append = nil

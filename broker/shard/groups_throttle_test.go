@@ -20,8 +20,6 @@ type throttleRig struct {
 }
 
 func newThrottleRig(t *testing.T, cfg Config, limits batch.Throttle, changes ...func(*batch.GroupSettings)) *throttleRig {
-	cfg.Throttles = func() bool { return true }
-	cfg.Filters = cfg.Throttles
 	r := &throttleRig{groupRig: newGroupRig(t, cfg)}
 	r.create(func(s *batch.GroupSettings) {
 		s.AckWait, s.Backoff, s.Throttle = uint64(throttleAckWait.Microseconds()), nil, &limits
@@ -58,7 +56,7 @@ func (r *throttleRig) pushJobs(n int, key string) {
 
 func (r *throttleRig) worker(handlers int) *group.Consumer {
 	r.t.Helper()
-	c := &group.Consumer{Credit: &unlimited{}, Concurrency: handlers}
+	c := native(group.Consumer{Credit: &unlimited{}, Concurrency: handlers})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	return c
 }
@@ -441,7 +439,7 @@ func TestCheckpointAndNoteKeepTheThrottle(t *testing.T) {
 	r := newThrottleRig(t, Config{}, limits)
 	r.open()
 	checkpoint, extra := r.c.Note()
-	r.c = New(r.cfg)
+	r.c = NewTestCore(r.cfg)
 	for _, b := range checkpoint {
 		if err := r.c.Replay(b); err != nil {
 			t.Fatal(err)

@@ -114,7 +114,7 @@ func TestImportingLogRefusesOtherWritersUntilTheImportEnds(t *testing.T) {
 
 func TestImportingCacheAppendsNoTombstones(t *testing.T) {
 	cfg := shard.Config{
-		Importing: true, KeepNewest: true, Fields: func() bool { return true },
+		Importing: true, KeepNewest: true,
 		Cleanup: shard.Cleanup{Retention: time.Second, DeletePolicy: true},
 	}
 	l := newLog(t, cfg)

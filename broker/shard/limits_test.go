@@ -93,7 +93,7 @@ func TestGroupsShareMemoryBudget(t *testing.T) {
 	for i := range 9 {
 		name := strconv.Itoa(i)
 		r.command(group.Command{Op: group.Create, Name: name, Group: uint64(100 + i), Settings: &settings})
-		r.step(&JoinGroup{Group: name, Consumer: &group.Consumer{Credit: &few{most: 1}}})
+		r.step(&JoinGroup{Group: name, Consumer: native(group.Consumer{Credit: &few{most: 1}})})
 	}
 	if grown := liveHeap() - before; grown > budget*3/2 {
 		t.Errorf("the groups take %d bytes, with a budget of %d", grown, budget)

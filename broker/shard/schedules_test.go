@@ -14,6 +14,7 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 const minute = int64(time.Minute / time.Microsecond)
@@ -31,7 +32,6 @@ func everyMinute() batch.ScheduleSettings {
 func newScheduled(t *testing.T, cfg shard.Config) *scheduled {
 	t.Helper()
 	cfg.KeepUnsettled, cfg.Zone = true, new(timetable.Zones).Load
-	cfg.Schedules = func() bool { return true }
 	l := &scheduled{log: newLog(t, cfg)}
 	l.now -= l.now % minute
 	l.start = l.now
@@ -278,13 +278,14 @@ func TestLeadersWithOtherZoneDataRepeatNoTick(t *testing.T) {
 }
 
 func TestScheduleNeedsAQueueAndFormat5(t *testing.T) {
-	_, err := newLog(t, shard.Config{KeepUnsettled: true}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
+	old := new(control.FormatSchedules - 1)
+	_, err := newLog(t, shard.AtFormat(old, shard.Config{KeepUnsettled: true})).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
 	wantCode(t, err, code.Unsupported)
-	_, err = newLog(t, shard.Config{Schedules: func() bool { return true }}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
+	_, err = newLog(t, shard.Config{}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
 	wantCode(t, err, code.BadRequest)
 
 	l := newScheduled(t, shard.Config{})
-	l.cfg.Schedules = nil // a new leader that has yet to learn of the version
+	l.cfg = shard.AtFormat(old, l.cfg) // a new leader that has yet to learn of the version
 	l.reopen()
 	l.reach(1)
 	l.wantTicks(1)

@@ -10,11 +10,11 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func newRuleRig(t *testing.T, rule Unmatched) *groupRig {
-	yes := func() bool { return true }
-	return newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10, Unmatched: rule, QueueRules: yes, Schedules: yes})
+	return newFilterRig(t, Config{KeepUnsettled: true, SegmentBytes: 1 << 10, Unmatched: rule})
 }
 
 func (r *groupRig) setRule(rule Unmatched) {
@@ -31,7 +31,7 @@ func (r *groupRig) tryPush(records ...batch.Record) Answer {
 func (r *groupRig) laterGroup() *group.Consumer {
 	r.t.Helper()
 	r.command(group.Command{Op: group.Create, Name: "later", Group: 8})
-	c := &group.Consumer{Credit: &unlimited{}}
+	c := native(group.Consumer{Credit: &unlimited{}})
 	r.step(&JoinGroup{Group: "later", Consumer: c, To: c})
 	return c
 }
@@ -219,7 +219,7 @@ func TestTickWithoutAGroupIsDroppedButNotRefused(t *testing.T) {
 }
 
 func TestDroppingNeedsItsFormatVersion(t *testing.T) {
-	r := newFilterRig(t, Config{KeepUnsettled: true, Unmatched: UnmatchedDrop})
+	r := newFilterRig(t, AtFormat(new(control.FormatUnmatched-1), Config{KeepUnsettled: true, Unmatched: UnmatchedDrop}))
 	if err := r.tryPush(keyed("us")).Err; err == nil || err.Code != code.Unavailable {
 		t.Errorf("got %v", err)
 	}

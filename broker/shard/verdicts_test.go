@@ -10,10 +10,11 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 func TestLateWriteIsIgnoredAfterItsProducerIsForgotten(t *testing.T) {
-	l := externalLog(t, shard.Config{DedupWindow: time.Minute})
+	l := newLog(t, shard.Config{DedupWindow: time.Minute})
 	l.external(7, 1, time.Second) // a proxy keeps the first attempt
 	l.external(8, 1, 0)
 	l.external(8, 1, 2*time.Second) // it keeps the second
@@ -43,7 +44,7 @@ func (l *log) slowOriginal(producer uint64, took time.Duration) shard.Answer {
 
 func TestSlowOriginalIsRefusedOnlyIfItsRetryMayBeForgotten(t *testing.T) {
 	const upload = 5 * time.Minute
-	l := externalLog(t, shard.Config{})
+	l := newLog(t, shard.Config{})
 	l.external(7, 1, time.Second) // the retry overtakes the upload
 	for id := range uint64(200) {
 		l.external(100+id, 1, 0)
@@ -69,7 +70,7 @@ func TestSlowOriginalIsRefusedOnlyIfItsRetryMayBeForgotten(t *testing.T) {
 // Attempts of conditional writes arrive in any order, among failed writes, crashes and a full disk. Once an
 // attempt is reported as fenced, no earlier one may be stored.
 func TestFencedRefusalIsFinal(t *testing.T) {
-	l, rng := externalLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(3, 4))
+	l, rng := newLog(t, shard.Config{SegmentBytes: 4 << 10}), rand.New(rand.NewPCG(3, 4))
 	type attempt struct{ producer, number uint64 }
 	l.learned()
 	for step := range uint64(6000) {
@@ -117,7 +118,7 @@ func TestFencedRefusalIsFinal(t *testing.T) {
 }
 
 func TestFenceNeedsAMajorityWithWeakAcks(t *testing.T) {
-	l := externalLog(t, shard.Config{Replicas: []string{"n1", "n2", "n3"}, Rule: shard.AckLeader})
+	l := newLog(t, shard.Config{Replicas: []string{"n1", "n2", "n3"}, Rule: shard.AckLeader})
 	confirm := func() {
 		l.step(shard.Quorum{Length: uint64(len(l.batches)), Copies: 2})
 		l.collect()
@@ -136,7 +137,7 @@ func TestFenceNeedsAMajorityWithWeakAcks(t *testing.T) {
 }
 
 func TestVerdictsAreBoundedAndSpareFirstAttempts(t *testing.T) {
-	l := externalLog(t, shard.Config{})
+	l := newLog(t, shard.Config{})
 	var sequence uint64
 	retry := func() *code.Error {
 		sequence++
@@ -159,7 +160,7 @@ func TestVerdictsAreBoundedAndSpareFirstAttempts(t *testing.T) {
 }
 
 func TestPolledLockDisplacesNoRecords(t *testing.T) {
-	l := externalLog(t, shard.Config{MaxBytes: 1 << 20})
+	l := newLog(t, shard.Config{MaxBytes: 1 << 20})
 	l.learned()
 	l.set("lock", "holder")
 	l.flush()
@@ -197,10 +198,10 @@ func isFenced(err *code.Error) bool {
 
 // Release 0.9 refuses a verdict's own entry, and limits the number of commands.
 func TestVerdictHasItsOwnEntryOnlyFromFormat7(t *testing.T) {
-	format7 := false
-	l := externalLog(t, shard.Config{Verdicts: func() bool { return format7 }})
+	var version control.Format
+	l := newLog(t, shard.AtFormat(&version, shard.Config{}))
 	for i, want := range []batch.EntryType{batch.TypeCursor, batch.TypeVerdict} {
-		format7 = want == batch.TypeVerdict
+		version = control.FormatVerdicts - 1 + control.Format(i)
 		from, sequence := len(l.batches), uint64(1<<40+i)
 		l.step(shard.Space{Full: true})
 		l.external(7, sequence, 2*time.Second)
@@ -216,7 +217,7 @@ func TestVerdictHasItsOwnEntryOnlyFromFormat7(t *testing.T) {
 		}
 		// The new verdict is logged, and the checkpoint repeats it and all earlier ones.
 		if all := types[batch.TypeCursor] + types[batch.TypeVerdict] + types[batch.TypeCommand]; types[want] != 2+i || all != 2+i {
-			t.Errorf("with format 7 = %v, the entries by type are %v", format7, types)
+			t.Errorf("at version %d, the entries by type are %v", version, types)
 		}
 		l.reopen()
 		wantCode(t, l.external(7, 1<<40, time.Second).Err, code.OutOfOrder)

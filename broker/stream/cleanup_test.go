@@ -24,7 +24,6 @@ func newTopic(t *testing.T) *compactedLog {
 	t.Helper()
 	c := newCompactedLog(t, 24*time.Hour)
 	c.kafka = true
-	c.raiseFormat(control.FormatFields)
 	c.configure(func(l *control.Log) { l.KafkaConfigs = deletePolicy })
 	return c
 }

@@ -9,18 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
 const deletePolicy = "cleanup.policy=compact,delete"
-
-func (c *compactedLog) raiseFormat(f control.Format) {
-	c.plane.SetFormat(f)
-	synctest.Wait()
-}
 
 func (c *compactedLog) setConfigs(configs string) {
 	c.configure(func(l *control.Log) { l.KafkaConfigs = configs })
@@ -30,12 +23,10 @@ func (c *compactedLog) setConfigs(configs string) {
 // eachFormat runs a test on a cache that has only marks for its records' origins, and on one with fields.
 func eachFormat(t *testing.T, test func(*testing.T, *compactedLog)) {
 	t.Helper()
-	for _, f := range []control.Format{control.FormatTransactions, control.FormatFields} {
+	for _, f := range []control.Format{control.FormatTransactions, control.NewestFormat()} {
 		t.Run(fmt.Sprint("format ", int(f)), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCompactedLog(t, 24*time.Hour)
-				c.raiseFormat(f)
-				test(t, c)
+				test(t, newCompactedLogAt(t, f, 24*time.Hour))
 			})
 		})
 	}
@@ -53,23 +44,6 @@ func (c *compactedLog) storedBatches() (all []batch.Batch) {
 		all = append(all, b)
 	}
 	return all
-}
-
-// writeIdempotently stores a key as the first batch of an idempotent Kafka producer.
-func (c *compactedLog) writeIdempotently(producer uint64, key string) {
-	c.t.Helper()
-	record := batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1000}
-	builder := batch.NewBuilder(batch.Limits{})
-	if err := builder.Add(record); err != nil {
-		c.t.Fatal(err)
-	}
-	b, err := builder.Build(producer, 1, batch.None)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	r := hosttest.RequestOf(c.t, c.acks, c.sent, record)
-	r.Publish = shard.Publish{Batch: b, Derived: true, FromKafka: true, Epoch: shard.Epoch{Family: producer}, To: r}
-	c.send(r)
 }
 
 func TestRetentionSparesNativeRecords(t *testing.T) {
@@ -97,7 +71,6 @@ func TestRetentionSparesNativeRecords(t *testing.T) {
 func TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCompactedLog(t, 24*time.Hour)
-		c.raiseFormat(control.FormatFields)
 		c.kafka = true
 		c.write(20, "before")
 		c.retain(time.Minute)
@@ -122,61 +95,6 @@ func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
 		c.setConfigs(deletePolicy)
 		c.wantKeys("with a delete policy", 0)
 	})
-}
-
-func TestRecordsOfUnknownOriginExpireOnlyOnRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCompactedLog(t, 24*time.Hour)
-		wantReported := func(when string, want int64) {
-			t.Helper()
-			if n := c.shard.RecordsOfUnknownOrigin(); n != want {
-				t.Errorf("%s: %d records are reported, want %d", when, n, want)
-			}
-		}
-		c.submit(
-			batch.Record{Key: []byte("microseconds"), Value: []byte("v"), Timestamp: 1},
-			batch.Record{Key: []byte("whole milliseconds"), Value: []byte("v"), Timestamp: 1000},
-		)
-		c.raiseFormat(control.FormatFields)
-		c.write(20, "native")
-		c.retain(time.Minute)
-		c.setConfigs(deletePolicy)
-		c.wantKeys("without a decision", 3)
-		wantReported("without a decision", 2)
-		c.compactAll() // it adds a native key
-		c.restart()
-		pass(10 * time.Minute)
-		wantReported("after their relocation", 2)
-		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=false")
-		c.wantKeys("after the decision to keep them", 4)
-		wantReported("after the decision to keep them", 0)
-		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true")
-		c.wantKeys("after the decision to expire them", 2, "native", "hot")
-		wantReported("after the decision to expire them", 0)
-	})
-}
-
-// In a cache without a TTL or a policy, Kafka's records have no mark below format version 4.
-func TestAnnouncedProducerProvesTheOriginOfOldRecords(t *testing.T) {
-	for _, relocated := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCompactedLog(t, 24*time.Hour)
-			c.writeIdempotently(7, "first")
-			c.kafka = true
-			c.write(20, "not idempotent")
-			c.kafka = false
-			c.write(20, "hot")
-			c.writeIdempotently(8, "second")
-			c.raiseFormat(control.FormatFields)
-			if relocated {
-				c.compactAll()
-			}
-			c.restart()
-			c.retain(time.Minute)
-			c.setConfigs(deletePolicy)
-			c.wantKeys(fmt.Sprint("relocated ", relocated), 2, "not idempotent", "hot")
-		})
-	}
 }
 
 func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
@@ -208,7 +126,7 @@ func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
 					}
 				}
 			}
-			if expiries == 0 || fields != (delays == 0) || fields != (c.rig.Host.Format() == control.FormatFields) {
+			if expiries == 0 || fields != (delays == 0) || fields != (c.rig.Host.Format() >= control.FormatFields) {
 				t.Errorf("relocated %v: %d expiries and %d delays, and fields are %v", relocated, expiries, delays, fields)
 			}
 		}

@@ -18,10 +18,11 @@ type Plane struct {
 	gens    map[control.ShardRef]uint64
 }
 
-// NewPlane returns a control plane with the logs.
+// NewPlane returns a control plane with the logs, at the newest format version.
 func NewPlane(logs ...control.Log) *Plane {
 	p := &Plane{changed: make(chan struct{}), gens: map[control.ShardRef]uint64{}}
 	p.snap.Cluster = "c1"
+	p.snap.Format = control.NewestFormat()
 	p.Set(logs...)
 	return p
 }
@@ -45,7 +46,8 @@ func (p *Plane) Set(logs ...control.Log) {
 	p.changed = make(chan struct{})
 }
 
-// SetFormat announces a format version of the cluster.
+// SetFormat announces a format version of the cluster. A host never lowers its version, so a test of an
+// older one must call SetFormat before [Start].
 func (p *Plane) SetFormat(f control.Format) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,12 +9,13 @@ import (
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/internal/placement"
 	"margay.dev/broker/shard"
+	"margay.dev/wire/control"
 )
 
-func TestStraysAreCountedOnce(t *testing.T) {
-	r, _ := hosttest.StartWith(t, nil, "home", "stray", "stray")
+// The subject is a reader of stored bytes: records without an origin.
+func TestStraysOfFormat3AreCountedOnce(t *testing.T) {
+	r, _ := hosttest.StartAt(t, control.FormatTransactions, nil, "home", "stray", "stray")
 	p := hosttest.PartsOf(r)
-	p.View.Load().StoredPlacement.Tracked = false // as in a log from before format version 4
 	tracker := placement.New("log", p.Log, &p.View, p, p.Logger)
 	home := func(key []byte) uint32 { return uint32(bytes.Count(key, []byte("stray"))) }
 	for range 2 {
