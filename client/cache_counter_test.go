@@ -22,26 +22,31 @@ func wantUpgradeAdvice(t *testing.T, err error) {
 	}
 }
 
-// refuseInitialTTL makes b fail to parse an initial TTL while it lacks the feature, as a broker of 0.11 does.
-func refuseInitialTTL(b *fakebroker.Broker) {
+// cachedWithoutInitialTTL returns a broker that fails to parse an initial TTL while it lacks the feature, as one
+// of 0.11 does.
+func cachedWithoutInitialTTL(t *testing.T) (*fakebroker.Broker, *client.Cache) {
+	t.Helper()
+	b := fakebroker.New(t)
+	b.AddLog(stream, 1)
+	b.Lack(wire.FeatureInitialTTL)
 	b.Script(func(s *fakebroker.Script) {
 		s.Publish = func(p fakebroker.Publish) (v fakebroker.Verdict) {
-			isOld := !wire.Features(b.Features.Load()).Has(wire.FeatureInitialTTL)
+			isOld := !b.Has(wire.FeatureInitialTTL)
 			if isOld && slices.ContainsFunc(p.Derives, func(d wire.Derive) bool { return d.Op > wire.OpTouch }) {
 				v.Err = code.New(code.BadRequest, "the frame cannot be read")
 			}
 			return v
 		}
 	})
+	return b, connect(t, b).Cache("orders")
 }
 
 func TestInitialTTLWorksOnceTheLeaderIsUpgraded(t *testing.T) {
-	b, _, k := cached(t, 1)
-	refuseInitialTTL(b)
+	b, k := cachedWithoutInitialTTL(t)
 	_, _, err := k.Add(within(t), "n", 1, client.InitialTTL(time.Minute))
 	wantUpgradeAdvice(t, err)
 
-	b.Features.Store(uint64(wire.FeatureInitialTTL))
+	b.Lack(0)
 	b.KillConnections()
 	if sum, _, err := k.Add(within(t), "n", 1, client.InitialTTL(time.Minute)); err != nil || sum != 1 {
 		t.Errorf("after the upgrade: got %d, %v, want 1", sum, err)
@@ -49,8 +54,7 @@ func TestInitialTTLWorksOnceTheLeaderIsUpgraded(t *testing.T) {
 }
 
 func TestOldLeaderFailsOnlyTheIncrementWithAnInitialTTL(t *testing.T) {
-	b, _, k := cached(t, 1)
-	refuseInitialTTL(b)
+	_, k := cachedWithoutInitialTTL(t)
 	put(t, k, "first", "1")
 	// The writes are queued much faster than they are sent, so they share batches.
 	var adds, puts []client.Future

@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
@@ -300,7 +301,7 @@ func TestAckAndPublishForADeletedGroup(t *testing.T) {
 
 // The fake broker stands for a release that cannot postpone.
 func TestOldBrokerCountsNoAttemptForAPostponement(t *testing.T) {
-	b, l, q := queued(t, 1)
+	b, l, q := queuedWithout(t, wire.FeaturePostpone, 1)
 	group := b.Group(l, "workers")
 	group.Settings.MaxAttempts = 1
 	b.Feed(l, 0, "waits")

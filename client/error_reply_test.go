@@ -10,12 +10,13 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/wire"
 	"margay.dev/wire/await"
 )
 
 // The fake broker stands for a release without error replies.
 func TestOldBrokerGetsAnErrorReplyAsARejection(t *testing.T) {
-	b, l, q := queued(t, 1)
+	b, l, q := queuedWithout(t, wire.FeatureErrorReplies, 1)
 	shard := b.Group(l, "workers").Shards[0]
 	b.Feed(l, 0, "not_found", "")
 	stop := handling(t, consume(t, q), 1, func(ctx context.Context, m *client.Message) error {

@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"margay.dev/client"
+	"margay.dev/wire"
 )
 
 // The fake broker lacks the feature that orders jobs by their running time, as release 0.12 does.
 func TestJobsInFlightAreListedByOffsetAtAnOldBroker(t *testing.T) {
-	b, l, q := queued(t, 2)
+	b, l, q := queuedWithout(t, wire.FeatureLongestFirst, 2)
 	b.Group(l, "workers")
 	b.Feed(l, 0, "a", "b")
 	b.Feed(l, 1, "c")

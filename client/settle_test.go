@@ -132,9 +132,9 @@ func TestConsumeBufferIsBounded(t *testing.T) {
 	})
 }
 
-// The client reports begun messages to the broker, many in one frame.
-func TestBegunMessagesAreReported(t *testing.T) {
-	b, l, q := queued(t, 1)
+// The client reports begun messages to a broker that records no starts, many in one frame.
+func TestBegunMessagesAreReportedToAnOldBroker(t *testing.T) {
+	b, l, q := queuedWithout(t, wire.FeatureStarts|wire.FeatureStrictStarts, 1)
 	vals := make([]string, 200)
 	for i := range vals {
 		vals[i] = value(i)

@@ -52,8 +52,8 @@ type Broker struct {
 	watches  []wire.Watch
 	queueState
 
-	// Features holds the [wire.Features] that later connections get in addition to [wire.AllFeatures].
-	Features atomic.Uint64
+	// lacks holds the [wire.Features] that later connections do not get.
+	lacks atomic.Uint64
 
 	run *running
 }
@@ -265,6 +265,17 @@ func (b *Broker) Stop() {
 	b.wake()
 	r.wg.Wait()
 	_ = r.pc.Close()
+}
+
+// Lack makes later connections lack exactly these features, as those to an earlier release do. By
+// default the broker has every feature of a single node.
+func (b *Broker) Lack(features wire.Features) { b.lacks.Store(uint64(features)) }
+
+// Has reports whether later connections get the features.
+func (b *Broker) Has(features wire.Features) bool { return b.features().Has(features) }
+
+func (b *Broker) features() wire.Features {
+	return sessiontest.Features &^ wire.Features(b.lacks.Load())
 }
 
 // Script changes the broker's script.

@@ -35,6 +35,7 @@ type GroupShard struct {
 	Attempts map[uint64]uint32
 	due      map[uint64]time.Time
 	Dead     map[uint64]string
+	lost     map[uint64]bool // the last attempt ended without a settlement
 }
 
 type claim struct {
@@ -42,6 +43,7 @@ type claim struct {
 	deliveryID uint64
 	gen        uint64
 	deadline   time.Time
+	prefetched bool // the consumer must extend it before it starts the message
 }
 
 // consumer is a consume lane.
@@ -59,6 +61,12 @@ type consumer struct {
 	gone   bool
 	left   bool // it left gracefully
 	frames []byte
+
+	starts    bool   // the connection has [wire.FeatureStarts]
+	strict    bool   // [wire.Consume.StrictStarts]
+	window    int    // [wire.Flow.StartWindow]
+	byteLimit uint64 // [wire.Flow.ByteLimit]
+	sent      uint64 // bytes that count towards byteLimit
 }
 
 // group returns a group of a log, or nil. The caller holds mu.
@@ -96,12 +104,13 @@ func (gs *GroupShard) reset() {
 	gs.fresh, gs.again = gs.s.Earliest, nil
 	gs.out, gs.Settled, gs.Attempts = map[uint64]*claim{}, map[uint64]bool{}, map[uint64]uint32{}
 	gs.due, gs.Dead = map[uint64]time.Time{}, map[uint64]string{}
+	gs.lost = map[uint64]bool{}
 }
 
 // consume serves a consume lane, given its first frame.
 func (b *Broker) consume(r *running, lane *session.Lane, h wire.Header, body []byte) {
 	var f wire.Consume
-	err := f.Parse(body)
+	err := wire.ParseFrame(h, &f, body)
 	b.mu.Lock()
 	b.consumes = append(b.consumes, f)
 	hook := b.script.Consume
@@ -169,7 +178,7 @@ func (b *Broker) joinGroup(lane *session.Lane, f *wire.Consume) (*consumer, *wir
 	}
 	k := &consumer{
 		b: b, l: l, g: g, lane: lane, shards: slices.Clone(f.Shards), name: f.Consumer, limit: int(f.MaxInFlight), conc: f.Concurrency,
-		begun: map[uint32]uint64{},
+		begun: map[uint32]uint64{}, starts: b.Has(wire.FeatureStarts), strict: f.StrictStarts, window: int(f.Concurrency),
 	}
 	ok := &wire.Consumed{GroupID: g.ID, AckWaitUs: g.Settings.AckWait}
 	for _, s := range f.Shards {
@@ -185,12 +194,32 @@ func (k *consumer) collect() {
 	for _, id := range k.shards {
 		gs := k.g.Shards[id]
 		gs.timeouts(now)
-		for k.out < k.limit && !k.left && !k.g.Settings.Paused && len(k.frames) < 256<<10 {
+		for k.hasCredit() && !k.left && !k.g.Settings.Paused && len(k.frames) < 256<<10 {
 			if !k.redeliver(id, gs, now) && !k.deliverFresh(id, gs, now) {
 				break
 			}
 		}
 	}
+}
+
+func (k *consumer) hasCredit() bool {
+	return k.out < k.limit && (k.byteLimit == 0 || k.sent < k.byteLimit)
+}
+
+// startRule returns how the consumer may start a message if it is delivered after ahead more. It follows
+// the rule of package group.
+func (k *consumer) startRule(gs *GroupShard, offset uint64, ahead int) (prefetched, onDemand bool) {
+	failed, limit := gs.Attempts[offset], k.g.Settings.MaxAttempts
+	isLast := func(failed uint32) bool { return limit > 0 && failed+1 >= limit }
+	switch {
+	case !k.starts:
+		return false, false
+	case isLast(failed) || gs.lost[offset]:
+		return true, true
+	case k.strict && (failed > 1 || isLast(failed+1)):
+		return true, true
+	}
+	return k.out+ahead >= k.window, false
 }
 
 func (gs *GroupShard) timeouts(now time.Time) {
@@ -201,13 +230,14 @@ func (gs *GroupShard) timeouts(now time.Time) {
 	}
 }
 
-// take ends a claim.
+// take ends a claim without a settlement. A message that is only prefetched loses no attempt.
 func (gs *GroupShard) take(offset uint64, counted bool) {
 	c := gs.out[offset]
 	delete(gs.out, offset)
 	c.lane.out--
-	if counted {
+	if counted && !c.prefetched {
 		gs.Attempts[offset]++
+		gs.lost[offset] = true
 	}
 	gs.again = append(gs.again, offset)
 }
@@ -251,7 +281,11 @@ func (k *consumer) deliverFresh(id uint32, gs *GroupShard, now time.Time) bool {
 		return false
 	}
 	var keep []int
+	first, _ := k.startRule(gs, gs.fresh, 0)
 	for ; gs.fresh < bt.NextOffset() && len(keep) < k.limit-k.out; gs.fresh++ {
+		if prefetched, _ := k.startRule(gs, gs.fresh, len(keep)); prefetched != first {
+			break // a frame has one rule for all its messages
+		}
 		if !gs.Settled[gs.fresh] {
 			keep = append(keep, int(gs.fresh-bt.BaseOffset()))
 		}
@@ -265,11 +299,12 @@ func (k *consumer) deliverFresh(id uint32, gs *GroupShard, now time.Time) bool {
 // deliver sends records of a batch, as the whole batch if they are all of it.
 func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int, now time.Time) {
 	f := &wire.Messages{Shard: id, Generation: gs.s.Generation, Resets: gs.Resets, HandOut: gs.delivered + 1, Batch: bt}
+	f.Prefetched, f.OnDemand = k.startRule(gs, bt.BaseOffset()+uint64(keep[0]), 0)
 	wait := time.Duration(k.g.Settings.AckWait) * time.Microsecond
 	for i, at := range keep {
 		offset := bt.BaseOffset() + uint64(at)
 		gs.delivered++
-		gs.out[offset] = &claim{lane: k, deliveryID: gs.delivered, gen: gs.s.Generation, deadline: now.Add(wait)}
+		gs.out[offset] = &claim{lane: k, deliveryID: gs.delivered, gen: gs.s.Generation, deadline: now.Add(wait), prefetched: f.Prefetched}
 		if n := gs.Attempts[offset]; n > 0 {
 			f.Attempts = append(f.Attempts, wire.MessageAttempt{Index: uint32(i), Attempt: n + 1})
 		}
@@ -283,6 +318,7 @@ func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int
 		}
 		f.Slice, f.Batch = true, s
 	}
+	k.sent += uint64(len(f.Batch))
 	k.frames = wire.AppendFrame(k.frames, 0, f)
 }
 
@@ -298,7 +334,8 @@ func (k *consumer) releaseAll() {
 		}
 		slices.SortFunc(out, func(a, b uint64) int { return int(gs.out[a].deliveryID) - int(gs.out[b].deliveryID) })
 		for i, offset := range out {
-			gs.take(offset, !k.left && (gs.out[offset].deliveryID <= k.begun[uint32(id)] || i < int(k.conc)))
+			mayHaveBegun := k.starts || gs.out[offset].deliveryID <= k.begun[uint32(id)] || i < int(k.conc)
+			gs.take(offset, !k.left && mayHaveBegun)
 		}
 		slices.Sort(gs.again)
 	}

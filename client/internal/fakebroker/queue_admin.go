@@ -25,7 +25,7 @@ func (b *Broker) askQueue(lane *session.Lane, h wire.Header, body []byte) (ok bo
 		}
 	case wire.TypeGroupQuery:
 		var f wire.GroupQuery
-		if err = f.Parse(body); err == nil {
+		if err = wire.ParseFrame(h, &f, body); err == nil {
 			response, err = b.query(&f)
 		}
 	case wire.TypeBrowse:
@@ -87,7 +87,7 @@ func (b *Broker) command(f *wire.GroupCommand) (*wire.GroupDone, error) {
 	done := &wire.GroupDone{GroupID: g.ID}
 	switch f.Op {
 	case wire.GroupUpdate:
-		g.Settings = f.Settings
+		g.Settings = f.Settings.WithFields(f.Keep, g.Settings)
 	case wire.GroupDelete:
 		if g.deleted++; g.deleted == len(l.Shards) {
 			delete(b.groups[l.ID], f.Group)

@@ -3,6 +3,7 @@
 package fakebroker
 
 import (
+	"slices"
 	"time"
 
 	"margay.dev/wire"
@@ -54,10 +55,9 @@ func (b *Broker) control(c session.Conn, lane *session.Lane) {
 		}
 		switch h.Type {
 		case wire.TypeHello:
-			// Include an unknown feature, which the client must ignore.
-			features := wire.AllFeatures | 1<<62 | wire.Features(b.Features.Load())
+			// The set includes unknown features, which the client must ignore.
 			_ = lane.SendFrame(h.Corr, &wire.HelloOk{
-				Version: 1, Features: features, Node: "fake", Cluster: "test", Limits: wire.Limits{
+				Version: 1, Features: b.features(), Node: "fake", Cluster: "test", Limits: wire.Limits{
 					MaxFrame: wire.MaxFrame, MaxBatch: batch.MaxBatch, MaxRecord: batch.MaxRecord, MaxKey: batch.MaxKey,
 					MaxHeaders: batch.MaxHeaders, MaxHeaderBytes: batch.MaxHeaderBytes,
 				},
@@ -129,6 +129,11 @@ func (b *Broker) lane(r *running, c session.Conn, lane *session.Lane) {
 			}
 		case wire.TypeProducerState:
 			b.producerState(lane, h.Corr, body)
+		case wire.TypeProducerClose:
+			b.closeProducer(responsesOf, h.Corr, body)
+		case wire.TypeFollow:
+			b.follow(lane, body)
+		case wire.TypeResponseLimit: // the broker may ignore it
 		case wire.TypePublish:
 			b.publish(responsesOf, h, body)
 		case wire.TypeSubscribe:
@@ -167,9 +172,7 @@ func (b *Broker) lookup(c session.Conn, lane *session.Lane, corr uint64, body []
 		return
 	}
 	info := &wire.LogInfo{Log: l.ID, Name: l.Name, Ack: wire.AckQuorum, MinAck: wire.AckNone, Keep: wire.KeepNewest, DefaultTTL: b.current().DefaultTTL}
-	for range l.Shards {
-		info.Shards = append(info.Shards, wire.Route{Address: b.Address(), Generation: 1})
-	}
+	info.Shards = b.routes(l)
 	_ = lane.SendFrame(corr, info)
 }
 
@@ -202,6 +205,44 @@ func (b *Broker) producerState(lane *session.Lane, corr uint64, body []byte) {
 	}
 	b.mu.Unlock()
 	_ = lane.SendFrame(corr, ok)
+}
+
+// closeProducer forgets a producer, and responds after the shard's earlier publishes.
+func (b *Broker) closeProducer(responsesOf func(shard uint32) *responses, corr uint64, body []byte) {
+	var f wire.ProducerClose
+	if err := f.Parse(body); err != nil {
+		b.tb.Error(err)
+		return
+	}
+	b.mu.Lock()
+	if l := b.byID[f.Log]; l != nil {
+		delete(l.Shards[f.Shard].producers, f.Producer)
+	}
+	b.mu.Unlock()
+	responsesOf(f.Shard).queue <- heldResponse{corr: corr, frame: &wire.Done{}}
+}
+
+// follow sends a log's routes. It pushes no later change.
+func (b *Broker) follow(lane *session.Lane, body []byte) {
+	var f wire.Follow
+	if err := f.Parse(body); err != nil {
+		b.tb.Error(err)
+		return
+	}
+	if f.Stop || f.Log == (batch.LogID{}) {
+		return
+	}
+	routes := &wire.Routes{Log: f.Log}
+	b.mu.Lock()
+	if l := b.byID[f.Log]; l != nil {
+		routes.Shards = b.routes(l)
+	}
+	b.mu.Unlock()
+	_ = lane.SendFrame(0, routes)
+}
+
+func (b *Broker) routes(l *Log) []wire.Route {
+	return slices.Repeat([]wire.Route{{Address: b.Address(), Generation: 1}}, len(l.Shards))
 }
 
 // responses sends one shard's responses on a publish lane in order, each when it is no longer held.

@@ -3,6 +3,7 @@
 package fakebroker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,12 +31,16 @@ func (k *consumer) take(h wire.Header, body []byte) {
 		b.Change(func() { k.frames = wire.AppendFrame(k.frames, h.Corr, k.extend(&f)) })
 	case wire.TypeFlow:
 		var f wire.Flow
-		if err := f.Parse(body); err != nil {
+		if err := wire.ParseFrame(h, &f, body); err != nil {
 			b.tb.Error(err)
 			return
 		}
 		b.Change(func() {
 			k.limit = int(f.MaxInFlight)
+			k.byteLimit = cmp.Or(f.ByteLimit, k.byteLimit)
+			if f.HasStartWindow {
+				k.window = int(f.StartWindow)
+			}
 			b.flows = append(b.flows, f)
 			for _, x := range f.Begun {
 				k.begun[x.Shard] = x.HandOut
@@ -135,6 +140,7 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 		gs.Dead[offset] = r.Reason
 	case wire.SettleNack:
 		gs.Attempts[offset]++
+		gs.lost[offset] = r.Reason == wire.ReasonLost
 		if most := k.g.Settings.MaxAttempts; most > 0 && gs.Attempts[offset] >= most {
 			gs.Dead[offset] = r.Reason
 			break
@@ -148,11 +154,20 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 	case wire.SettleRelease:
 		gs.again = append(gs.again, offset)
 	case wire.SettlePostpone:
-		panic("a postponement was sent to a broker that did not advertise the feature")
+		k.b.require(wire.FeaturePostpone, "a postponement")
+		gs.due[offset] = time.Now().Add(time.Duration(r.AfterUs) * time.Microsecond)
+		gs.again = append(gs.again, offset)
 	case wire.SettleErrorReply:
-		panic("an error reply was sent to a broker that did not advertise the feature")
+		k.b.require(wire.FeatureErrorReplies, "an error reply")
+		gs.Settled[offset] = true
 	}
 	return true
+}
+
+func (b *Broker) require(feature wire.Features, request string) {
+	if !b.Has(feature) {
+		b.tb.Errorf("%s was sent to a broker that did not advertise the feature", request)
+	}
 }
 
 func (k *consumer) extend(f *wire.Extend) *wire.Extended {
@@ -169,7 +184,7 @@ func (k *consumer) extend(f *wire.Extend) *wire.Extended {
 			ok.Failed = append(ok.Failed, wire.ExtendFailed{Index: uint32(i), Code: code.NoLongerOwner})
 			continue
 		}
-		c.deadline = time.Now().Add(d)
+		c.deadline, c.prefetched = time.Now().Add(d), false
 		time.AfterFunc(d+time.Millisecond, k.b.wake)
 	}
 	return ok

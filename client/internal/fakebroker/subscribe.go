@@ -3,6 +3,7 @@
 package fakebroker
 
 import (
+	"math"
 	"sort"
 	"time"
 
@@ -43,6 +44,10 @@ func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, reque
 	if lane.Write(wire.AppendFrame(nil, corr, ok)) != nil {
 		return
 	}
+	credit := math.MaxInt // bytes; guarded by b.mu
+	if f.HasCredit {
+		credit = int(f.Credit)
+	}
 	gone := make(chan struct{})
 	r.wg.Go(func() { // notices that the client has gone
 		defer b.wake()
@@ -52,8 +57,12 @@ func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, reque
 			if err != nil {
 				return
 			}
-			if h.Type == wire.TypeCommit {
+			var grant wire.Credit
+			switch {
+			case h.Type == wire.TypeCommit:
 				_ = lane.SendFrame(h.Corr, b.commit(body))
+			case h.Type == wire.TypeCredit && grant.Parse(body) == nil:
+				b.Change(func() { credit += int(grant.Bytes) })
 			}
 		}
 	})
@@ -69,7 +78,7 @@ func (b *Broker) subscribe(r *running, c session.Conn, lane *session.Lane, reque
 			return true
 		}
 	}
-	b.feed(alive, lane, &f, subs)
+	b.feed(alive, lane, &f, subs, &credit)
 }
 
 // commit returns the response to a cursor commit.
@@ -134,9 +143,9 @@ func (s *Shard) place(st wire.Start) (uint64, error) {
 }
 
 // feed sends stored and new records until the client or the broker stops, or the end is reached.
-func (b *Broker) feed(alive func() bool, lane *session.Lane, f *wire.Subscribe, subs []*sub) {
+func (b *Broker) feed(alive func() bool, lane *session.Lane, f *wire.Subscribe, subs []*sub, credit *int) {
 	for {
-		out, finished, stop := b.wait(alive, f, subs)
+		out, finished, stop := b.wait(alive, f, subs, credit)
 		if stop {
 			return
 		}
@@ -156,7 +165,7 @@ func (b *Broker) feed(alive func() bool, lane *session.Lane, f *wire.Subscribe, 
 	}
 }
 
-func (b *Broker) wait(alive func() bool, f *wire.Subscribe, subs []*sub) (out []byte, finished, stop bool) {
+func (b *Broker) wait(alive func() bool, f *wire.Subscribe, subs []*sub, credit *int) (out []byte, finished, stop bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for {
@@ -165,20 +174,21 @@ func (b *Broker) wait(alive func() bool, f *wire.Subscribe, subs []*sub) (out []
 		}
 		finished = f.UntilMark
 		for _, x := range subs {
-			out = b.collect(out, f, x)
+			out = b.collect(out, f, x, min(*credit, 256<<10))
 			finished = finished && x.done
 		}
 		if len(out) > 0 || finished {
+			*credit -= len(out)
 			return out, finished, false
 		}
 		b.changed.Wait()
 	}
 }
 
-// collect appends the next deliveries of one shard, up to about 256 KiB.
-func (b *Broker) collect(out []byte, f *wire.Subscribe, x *sub) []byte {
+// collect appends the next deliveries of one shard, while out is shorter than limit.
+func (b *Broker) collect(out []byte, f *wire.Subscribe, x *sub, limit int) []byte {
 	i := sort.Search(len(x.s.Batches), func(i int) bool { return x.s.Batches[i].NextOffset() > x.next })
-	for ; i < len(x.s.Batches) && len(out) < 256<<10 && !x.done; i++ {
+	for ; i < len(x.s.Batches) && len(out) < limit && !x.done; i++ {
 		bt := x.s.Batches[i]
 		frame := wire.AppendFrame(nil, 0, &wire.Deliver{Shard: x.id, Mark: x.s.next, Batch: bt})
 		if b.script.Corrupt != nil {

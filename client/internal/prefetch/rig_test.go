@@ -11,6 +11,7 @@ import (
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/session/sessiontest"
 )
 
 const (
@@ -56,7 +57,7 @@ func newRig(t *testing.T, brokers, handlers int) *rig {
 	}
 	for _, k := range r.brokers {
 		ok := wire.Consumed{GroupID: 1, AckWaitUs: uint64(testAckWait.Microseconds()), Shards: []wire.Consuming{{Shard: k.id, Generation: 1}}}
-		lane, err := r.Joined([]uint32{k.id}, &ok, wire.FeaturePrefetch|wire.FeatureStarts|wire.FeatureCapacity, k, r.now)
+		lane, err := r.Joined([]uint32{k.id}, &ok, sessiontest.Features, k, r.now)
 		if err != nil {
 			t.Fatal(err)
 		}
