@@ -193,6 +193,8 @@ func TestInvalidHeartbeatsAreRefused(t *testing.T) {
 
 func TestClassicRulesKeepMembersForTheirSessions(t *testing.T) {
 	w, first, second := pair(t, func(first, _ *client) { first.instance, first.rebalance = "i0", time.Second })
+	w.format3 = true
+	w.store(new(w.membership()))
 	w.crash(second)
 	w.underClassicRules(func(classic *group.Group) {
 		classic.Leave(w.now, second.identity())

@@ -109,7 +109,7 @@ func (x *chaos) step() {
 		x.changeTopic()
 	case n < 12:
 		x.failOver()
-	case n < 13 && !x.fields:
+	case n < 13 && x.format3:
 		x.underClassicRules(func(classic *group.Group) {
 			for _, id := range x.crashed {
 				classic.Leave(x.now, group.Identity{ID: id})
@@ -151,7 +151,7 @@ func TestPartitionNeverHasTwoOwners(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			x := &chaos{world: newWorld(t), rng: rand.New(rand.NewPCG(seed, 0))}
 			for i := range uint64(400) {
-				x.fields = i >= seed%3*200 // from the start, from the middle, or never
+				x.format3 = i < seed%3*200 // never, until the middle, or always
 				x.step()
 			}
 			for _, c := range x.clients {

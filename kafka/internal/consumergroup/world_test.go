@@ -27,7 +27,7 @@ type world struct {
 	t       *testing.T
 	now     time.Time
 	stored  []byte
-	fields  bool // the cluster has reached format version 4
+	format3 bool // the cluster is below format version 4
 	topics  map[string]Topic
 	logs    map[batch.LogID]string // the topic of every log that has existed
 	catalog uint64
@@ -88,10 +88,10 @@ func (w *world) membership() (m group.Membership) {
 func (w *world) store(m *group.Membership) {
 	switch {
 	case m == nil:
-	case w.fields:
-		w.stored, _ = json.Marshal(m)
-	default:
+	case w.format3:
 		w.stored, _ = json.Marshal(ToFormat3(*m))
+	default:
+		w.stored, _ = json.Marshal(m)
 	}
 }
 

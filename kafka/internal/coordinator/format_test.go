@@ -20,11 +20,12 @@ func TestStoredConsumersFollowTheFormatVersion(t *testing.T) {
 			})
 			return found
 		}
+		r.format3.Store(true)
 		first := r.consumer()
 		if !stores(group.ReservedProtocol) || stores(`"consumers"`) {
 			t.Error("below version 4, the group is not stored as a classic one")
 		}
-		r.fields.Store(true)
+		r.format3.Store(false)
 		r.failOver()
 		second, code := r.beat(group.Identity{ID: "second"})
 		r.code("join", code, errcode.None)

@@ -34,8 +34,8 @@ type rig struct {
 	t     *testing.T
 	cache *cache
 	// topics holds the existing topics. The cache's lock guards it.
-	topics map[string]consumergroup.Topic
-	fields atomic.Bool // the cluster has reached format version 4
+	topics  map[string]consumergroup.Topic
+	format3 atomic.Bool // the cluster is below format version 4
 }
 
 func withRig(t *testing.T, f func(*rig)) {
@@ -48,7 +48,8 @@ func withRig(t *testing.T, f func(*rig)) {
 }
 
 func (r *rig) start() *Shard {
-	s := Start(r.t.Context(), groupstore.Store{Call: r.cache.call, Fields: r.fields.Load}, readers.Shard(), r.topic,
+	store := groupstore.Store{Call: r.cache.call, Fields: func() bool { return !r.format3.Load() }}
+	s := Start(r.t.Context(), store, readers.Shard(), r.topic,
 		func(groupstore.Name, string) []string { return nil }, func(string, ...any) {})
 	r.t.Cleanup(s.Close)
 	synctest.Wait()

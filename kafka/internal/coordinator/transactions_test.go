@@ -58,7 +58,7 @@ func TestAssignmentWaitsForAnExpelledMembersPendingOffsets(t *testing.T) {
 		for _, fields := range []bool{false, true} {
 			withRig(t, func(r *rig) {
 				ctx, input := r.t.Context(), groupstore.Partition{Log: batch.LogID{1}}
-				r.fields.Store(fields)
+				r.format3.Store(!fields)
 				r.setTopic(1, 1)
 				joined := r.Join(ctx, readers, joinRequest("former"))
 				former := group.Identity{ID: joined.MemberID, Generation: joined.Generation}
