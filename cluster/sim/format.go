@@ -10,10 +10,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// drawFormat starts most plans at the newest format version. A quarter reach it under load, and an eighth never do.
-func (p *plan) drawFormat(rng *rand.Rand) {
+// drawOldFormat starts the plan at format version 3. Two thirds of such plans reach the newest under load.
+func (p *plan) drawOldFormat(rng *rand.Rand) {
 	anytime := time.Duration(rng.Int64N(int64(p.length)))
-	p.fieldsAt = oneOf(rng, 0, 0, 0, 0, 0, anytime, anytime, never)
+	p.fieldsAt = oneOf(rng, anytime, anytime, never)
 }
 
 // scheduleFormat sets the catalog's first format version, and raises it later if the plan says so.

@@ -28,6 +28,8 @@ type plan struct {
 	aimed    bool          // fail the writes of selected requests; see failNextWrite
 	driven   bool          // a [queueDriver] is the only client, and injects the faults
 
+	oldWorkers bool // some competing workers imitate an earlier release
+
 	limits     shard.Limits
 	groupBytes int64
 	noteBytes  int64 // log bytes between two state notes; zero for the default, which no run reaches

@@ -25,12 +25,11 @@ const (
 
 // contest is the state of that phase.
 type contest struct {
-	d             *queueDriver
-	workers       []*competitor // the running process of each worker, or its latest
-	poisonEvery   int           // jobs, on average
-	ttlEvery      int           // jobs, on average
-	releasedEvery int           // one in so many workers has a client of an earlier release
-	over          bool
+	d           *queueDriver
+	workers     []*competitor // the running process of each worker, or its latest
+	poisonEvery int           // jobs, on average
+	ttlEvery    int           // jobs, on average
+	over        bool
 
 	throttledStart time.Duration // when a job of a throttled group last started
 }
@@ -42,7 +41,7 @@ func (d *queueDriver) compete() {
 		d.deleteGroup(d.model.groups[0])
 	}
 	d.setRule(keepUnmatched)
-	c := &contest{d: d, poisonEvery: oneOf(w.rng, 6, 15, 40), ttlEvery: oneOf(w.rng, 3, 10, 1000), releasedEvery: oneOf(w.rng, 2, 1000)}
+	c := &contest{d: d, poisonEvery: oneOf(w.rng, 6, 15, 40), ttlEvery: oneOf(w.rng, 3, 10, 1000)}
 	for range oneOf(w.rng, 1, 1, 2) {
 		c.addGroup()
 	}
@@ -83,7 +82,7 @@ func (c *contest) addGroup() {
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
 			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), release: releaseCurrent,
 		}
-		if w.chance(c.releasedEvery) {
+		if w.plan.oldWorkers && w.chance(2) {
 			kind.release = oneOf(w.rng, release011, release012)
 		}
 		kind.credit = kind.handlers + oneOf(w.rng, 0, 2, 16)

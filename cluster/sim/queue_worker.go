@@ -59,7 +59,7 @@ func (x *queueWorker) Gone(*host.Shard, *group.Consumer) {}
 func (d *queueDriver) join(g *modelGroup) *queueWorker {
 	for d.awaitLeader(); d.workers[g] == nil; d.awaitLeader() {
 		x := &queueWorker{proc: d.proc, generation: d.shard.View().Generation, deliveries: map[int]uint64{}}
-		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x, Progress: x, Starts: x, Offers: true}
+		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x, Progress: x, Starts: x, Strict: true, Offers: true}
 		d.workers[g] = x // a join without a result may have taken effect, and must be undone
 		a := d.post(func(to any) shard.Event { return &shard.JoinGroup{Group: g.name, Consumer: &x.member, To: to} })
 		if d.succeeded(a) {

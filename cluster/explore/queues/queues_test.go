@@ -40,10 +40,12 @@ func keyed(b Budget) *Setup {
 	return s.timed()
 }
 
-// prefetching is like keyed, but a consumer must ask before it starts a second message, or a last attempt.
+// prefetching is like keyed, with Margay's own consumers. One must ask before it starts a second message, or
+// one of the last two attempts.
 func prefetching(b Budget) *Setup {
 	s := keyed(b)
-	s.StartWindow = 1
+	s.StartWindow, s.Strict = 1, true
+	s.Settings.MaxAttempts = 3 // with two, no start would be presumed
 	return s
 }
 

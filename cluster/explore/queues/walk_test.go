@@ -36,7 +36,7 @@ func wide(rng *rand.Rand) *Setup {
 		s.Faults[f] = uint8(rng.IntN(10))
 	}
 	s.StartWindow = rng.IntN(3)
-	s.Strict = rng.IntN(2) == 0
+	s.Strict = true
 	return s
 }
 

@@ -107,12 +107,11 @@ type request struct {
 // New returns the initial state of a setup.
 func New(s *Setup) *World {
 	w := &World{setup: s, plain: kinds(), now: began, left: s.Faults}
+	newest := func() bool { return true }
 	w.cfg = shard.Config{
 		Node: "n1", Generation: 1, KeepUnsettled: s.Unsettled,
 		SegmentAge: time.Microsecond, // each Tick rolls a segment that has records
-	}
-	if w.throttled() {
-		w.cfg.Throttles = func() bool { return true }
+		Fields:     newest, Schedules: newest, Verdicts: newest, Filters: newest, QueueRules: newest, Throttles: newest,
 	}
 	w.core = shard.New(w.cfg)
 	for i := range s.Consumers {
