@@ -38,10 +38,15 @@ type rig struct {
 	t     *testing.T
 	certs string
 	now   time.Time
+
+	formats control.FormatRange // what a joining node announces
 }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t, certs: t.TempDir(), now: time.Now()}
+func newRig(t *testing.T) *rig { return newRigAt(t, control.NewestFormat(), 0) }
+
+// newRigAt returns a cluster that has a format version, and is rising to next unless that is zero.
+func newRigAt(t *testing.T, version, next control.Format) *rig {
+	r := &rig{t: t, certs: t.TempDir(), now: time.Now(), formats: control.SupportedFormats(0)}
 	_, err := identity.CreateCA(r.certs, "test")
 	must(t, err)
 	s, err := boltdb.Open(filepath.Join(t.TempDir(), "catalog.db"), 0, store.Options{})
@@ -53,6 +58,7 @@ func newRig(t *testing.T) *rig {
 		Needing:   func(*store.State, string) string { return "" },
 	}
 	must(t, s.Transact(t.Context(), func(tx *store.Tx) error {
+		tx.RaiseFormat(version, next)
 		tx.PutMember("a", store.Member{ID: "first", Address: "a.example:7423"})
 		return nil
 	}))
@@ -68,7 +74,7 @@ func (r *rig) invite(count int) Token {
 }
 
 func (r *rig) redeem(t Token, id, name, host string) (Welcome, error) {
-	return r.Redeem(r.t.Context(), Request{Secret: t.secret[:], ID: id, Name: name, Address: host + ":7423"})
+	return r.Redeem(r.t.Context(), Request{Secret: t.secret[:], ID: id, Name: name, Address: host + ":7423", Formats: r.formats})
 }
 
 func (r *rig) refuses(cause string, t Token, id, name, host string) {
@@ -112,11 +118,8 @@ func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {
 }
 
 func TestReleaseThatCannotServeTheFormatIsNotAdmitted(t *testing.T) {
-	r := newRig(t)
-	must(t, r.Store.Transact(t.Context(), func(tx *store.Tx) error {
-		tx.RaiseFormat(control.FormatTransactions, control.FormatFields)
-		return nil
-	}))
+	r := newRigAt(t, control.FormatTransactions, control.FormatFields)
+	r.formats = control.FormatRange{}
 	once := r.invite(1)
 	r.refuses("supports up to 3: upgrade it", once, "id1", "", "b.example")
 	_, err := r.Redeem(t.Context(), Request{Secret: once.secret[:], ID: "id2", Address: "c.example:7423", Formats: control.SupportedFormats(0)})
@@ -147,6 +150,8 @@ func TestMemberWhoseCopiesAreNeededIsNotReplaced(t *testing.T) {
 
 func TestEndedInvitationAdmitsNobody(t *testing.T) {
 	r := newRig(t)
+	before, err := r.Store.Export(t.Context())
+	must(t, err)
 	revoked, expired := r.invite(1), r.invite(1)
 	r.admits("b", revoked, "id1", "b", "b.example")
 	must(t, r.Revoke(t.Context(), idOf(revoked.secret[:])))
@@ -154,12 +159,13 @@ func TestEndedInvitationAdmitsNobody(t *testing.T) {
 	r.now = r.now.Add(time.Hour)
 	r.refuses("expired", expired, "id2", "c", "c.example")
 	r.refuses("does not know", Token{}, "id2", "a", "c.example")
-	if _, err := r.Redeem(t.Context(), Request{ID: "id2", Address: "c.example:1"}); !IsRefusal(err) {
+	if _, err := r.Redeem(t.Context(), Request{ID: "id2", Address: "c.example:1", Formats: r.formats}); !IsRefusal(err) {
 		t.Errorf("no secret: %v", err)
 	}
 	export, err := r.Store.Export(t.Context())
-	if must(t, err); len(export.Rows) != 1 { // the event
-		t.Errorf("a backup has %v", export.Rows)
+	must(t, err)
+	if len(export.Rows) != len(before.Rows)+1 { // the event
+		t.Errorf("a backup has %v, and had %v before the invitations", export.Rows, before.Rows)
 	}
 }
 

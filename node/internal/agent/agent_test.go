@@ -37,7 +37,10 @@ func TestReplicationSettings(t *testing.T) {
 	l.start(l.config("b0"))
 	early := must(create(control.StreamSpec{Name: "early"}))
 	l.startThree()
-	if again, err := create(control.StreamSpec{Name: "early"}); err != nil || again != early || early.Replicas != 1 {
+	l.await("the early log's copies", func() bool {
+		return must(l.api.Streams(t.Context(), "default", "default", "", 0)).Items[0].Replicas == 3
+	})
+	if again, err := create(control.StreamSpec{Name: "early"}); err != nil || again.ID != early.ID || early.Replicas != 1 {
 		t.Errorf("repeated create: %+v, %v", again, err)
 	}
 	s := must(create(control.StreamSpec{Name: "s"}))
@@ -61,7 +64,7 @@ func TestReplicationSettings(t *testing.T) {
 
 func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, "")
+	l := newLab(t, "").appointed()
 	frozen := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer frozen.Close()
 	l.urls = slices.Insert(l.urls, 0, "https://"+frozen.Addr().String())
@@ -90,7 +93,14 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 
 func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, "").startThree()
+	t.Run("elected", func(t *testing.T) { checkWipedBroker(t, newLab(t, ""), 0) })
+	t.Run("appointed", func(t *testing.T) { checkWipedBroker(t, newLab(t, "").appointed(), 1) })
+}
+
+// checkWipedBroker expects the control plane to grant so many generations. It grants one only to an appointed
+// single copy.
+func checkWipedBroker(t *testing.T, l *lab, grants int) {
+	l.startThree()
 	l.create("replicated", 3, 3)
 	l.create("single", 1, 1)
 	name := l.awaitShard("single", control.ShardOnline, 0).Leader
@@ -99,14 +109,15 @@ func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	for _, a := range first.snapshot().Assignments {
 		refs = append(refs, a.Ref())
 	}
-	if granted := must(first.Lead(t.Context(), name, refs)); len(granted) != 1 || granted[0].Replication != nil {
+	replicated := func(a control.Assignment) bool { return a.Replication != nil }
+	if granted := must(first.Lead(t.Context(), name, refs)); len(granted) != grants || slices.ContainsFunc(granted, replicated) {
 		t.Fatalf("Lead granted %+v", granted)
 	}
 	first.stop()
 	second := l.start(first.cfg)
 	// A delayed registration of a process that never got through must not count as a wipe.
 	first.cfg.Node.Incarnation.StartID = "delayed"
-	must(0, first.call(t.Context(), first.instances()[0], brokerapi.RegisterPath, brokerapi.Head{}, brokerapi.Registration{Node: first.cfg.Node}, nil))
+	must(0, first.call(t.Context(), first.instances()[0], brokerapi.RegisterPath, brokerapi.Head{}, brokerapi.Registration{Node: first.cfg.Node, Formats: first.cfg.Formats}, nil))
 	l.awaitShard("replicated", control.ShardOnline, 1)
 
 	second.stop()
@@ -119,7 +130,7 @@ func TestWipedBrokerLosesItsCopies(t *testing.T) {
 		}
 	}
 	l.awaitShard("replicated", control.ShardUnderReplicated, 1)
-	if d := l.awaitShard("single", control.ShardUnavailable, 1); !slices.Equal(d.Lost, []string{name}) {
+	if d := l.awaitShard("single", control.ShardUnavailable, uint64(grants)); !slices.Equal(d.Lost, []string{name}) {
 		t.Errorf("got %+v", d)
 	}
 	if granted := must(wiped.Lead(t.Context(), name, refs)); len(granted) > 0 {
@@ -267,13 +278,9 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	for _, name := range []string{"deleted", "recreated"} {
 		must(0, l.api.DeleteStream(ctx, "default", "default", name, 0))
 	}
-	var ref control.ShardRef
 	for _, log := range l.brokers["b1"].snapshot().Logs {
 		for _, b := range l.brokers {
 			must(0, b.Forget(ctx, log.ID))
-		}
-		if log.Name == "s" {
-			ref.Log = log.ID
 		}
 	}
 	l.create("recreated", 2, 3)
@@ -283,9 +290,9 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	l.start(l.config(wiped))
 	l.isolate()
 	var before control.ShardDocument
-	l.await("the wiped broker to leave the set", func() bool {
+	l.await("the wiped broker to count no more", func() bool {
 		before = l.awaitShard("s", control.ShardUnderReplicated, 2)
-		return len(before.Replicas) == 2
+		return slices.Equal(before.Lost, []string{wiped})
 	})
 	l.create("new", 1, 3)
 	must(l.api.UpdateStream(ctx, "default", "default", "s", 0, control.StreamPatch{MaxBytes: new(int64(1 << 30))}))
@@ -299,7 +306,8 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 		})
 		l.awaitShard("new", control.ShardOnline, 1)
 		d := l.awaitShard("s", control.ShardUnderReplicated, 2)
-		if d.Leader != before.Leader || d.Generation != before.Generation || !slices.Equal(d.Replicas, before.Replicas) {
+		if d.Leader != before.Leader || d.Generation != before.Generation || !slices.Equal(d.Replicas, before.Replicas) ||
+			!slices.Equal(d.Lost, before.Lost) {
 			t.Fatalf("after %s: %+v, want %+v", what, d, before)
 		}
 	}
@@ -310,16 +318,22 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	l.postgres = postgrestest.Schema(t, pg.URL())
 	l.startPlane(l.urls[0])
 	check("the loss of the database")
+}
 
-	b := l.brokers[before.Leader]
+func TestAppointedGenerationPassesABrokersPromise(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, "").appointed().startThree()
+	l.create("s", 1, 3)
+	b := l.brokers[l.awaitShard("s", control.ShardOnline, 1).Leader]
+	ref := b.snapshot().Assignments[0].Ref()
 	b.with(func() { b.promises = []control.Promise{{Shard: ref, Generation: 40}} })
-	l.awaitShard("s", control.ShardUnderReplicated, 41)
+	l.awaitShard("s", control.ShardOnline, 41)
 }
 
 // BenchmarkElection is the control plane's share of a failover: from the reports that the leader is
 // unreachable until a broker learns the new one.
 func BenchmarkElection(b *testing.B) {
-	l := newLab(b, postgrestest.URL(b)).startThree()
+	l := newLab(b, postgrestest.URL(b)).appointed().startThree()
 	l.create("s", 1, 3)
 	observer := l.brokers["b1"]
 	for b.Loop() {

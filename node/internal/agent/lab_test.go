@@ -39,11 +39,13 @@ type lab struct {
 	stopPlane            []func()
 	api                  *control.Client
 	brokers              map[string]*fakeBroker
+	formats              control.FormatRange // what later brokers announce
 }
 
 // newLab starts one instance on an embedded store, or two if postgres is set.
 func newLab(t testing.TB, postgres string) *lab {
 	l := &lab{TB: t, certs: t.TempDir(), postgres: postgres, brokers: map[string]*fakeBroker{}}
+	l.formats = control.SupportedFormats(0)
 	must(identity.CreateCA(l.certs, "lab"))
 	must(0, identity.IssueNode(l.certs, "cp"))
 	if postgres == "" {
@@ -57,6 +59,12 @@ func newLab(t testing.TB, postgres string) *lab {
 		APIKey: must(identity.AdminKey(l.certs)), Timeout: patience,
 	}))
 	t.Cleanup(l.api.Close)
+	return l
+}
+
+// appointed makes later brokers announce no format version, so that the control plane appoints their leaders.
+func (l *lab) appointed() *lab {
+	l.formats = control.FormatRange{}
 	return l
 }
 
@@ -101,7 +109,7 @@ func (l *lab) await(what string, done func() bool) {
 	await.Poll{Every: 5 * time.Millisecond, Explain: explain}.True(l, what, done)
 }
 
-// fakeBroker follows the feed and votes in every election at once.
+// fakeBroker follows the feed. It wins the elections of its shards, or votes in the control plane's, at once.
 type fakeBroker struct {
 	*Agent
 	stop    func()
@@ -120,7 +128,8 @@ func (l *lab) config(name string) Config {
 	must(0, identity.IssueNode(l.certs, name))
 	return Config{
 		URLs: l.urls, TLS: must(identity.LoadNode(l.certs, name)).ClientTLS(""), Cluster: "lab", Dir: l.TempDir(), Logger: l.logger(name),
-		Node: control.Node{ID: name, Address: name + ":7420", Incarnation: control.Incarnation{Disk: rand.Text(), StartID: rand.Text()}},
+		Node:    control.Node{ID: name, Address: name + ":7420", Incarnation: control.Incarnation{Disk: rand.Text(), StartID: rand.Text()}},
+		Formats: l.formats,
 	}
 }
 
@@ -200,11 +209,58 @@ func (b *fakeBroker) snapshot() control.Snapshot {
 }
 
 func (b *fakeBroker) Heartbeat() control.Heartbeat {
+	assignments := b.snapshot().Assignments
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	h := b.beat
 	h.Votes = slices.Collect(maps.Values(b.votes))
+	h.Assignments = slices.Clone(h.Assignments)
+	for _, a := range assignments {
+		if next, ok := b.step(a); ok {
+			h.Assignments = append(h.Assignments, next)
+		}
+	}
 	return h
+}
+
+// step returns the assignment after the next action that this broker takes as a replica. The caller holds mu.
+func (b *fakeBroker) step(a control.Assignment) (_ control.Assignment, ok bool) {
+	if a.Replication == nil || !a.Elects() {
+		return a, false
+	}
+	set, self := *a.Replication, b.cfg.Node
+	switch p := set.Proposal; {
+	case b.wins(a):
+		a.Leader, a.Generation, set.LeaderStart = self.ID, a.Generation+1, self.Incarnation.StartID
+	case a.Leader != self.ID || set.LeaderStart != self.Incarnation.StartID:
+		return a, false
+	case set.Changing:
+		set.Version, set.Changing = set.Version+1, false
+	case p != nil && p.Learner == "": // the fakes copy nothing, so they only drop members
+		set.Version, set.Changing, set.Members = set.Version+1, true, p.Members
+		gone := func(node string) bool { return !slices.Contains(p.Members, node) }
+		set.Lost = slices.DeleteFunc(slices.Clone(set.Lost), gone)
+		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c control.Copy) bool { return gone(c.Node) })
+	default:
+		return a, false
+	}
+	a.Replication = &set
+	return a, true
+}
+
+// wins reports whether a shard's replicas need a new leader, and would elect this broker. The caller holds mu.
+func (b *fakeBroker) wins(a control.Assignment) bool {
+	set, self := a.Replication, b.cfg.Node
+	running := slices.DeleteFunc(slices.Clone(set.Members), func(m string) bool {
+		return !set.Counts(m) || slices.Contains(b.beat.Unreachable, m)
+	})
+	switch {
+	case len(running) < set.Majority():
+		return false
+	case slices.Contains(running, a.Leader): // only a restart ends its generation
+		return a.Leader == self.ID && set.LeaderStart != self.Incarnation.StartID
+	}
+	return running[int(a.Shard)%len(running)] == self.ID
 }
 
 func (b *fakeBroker) HeartbeatChanged() <-chan struct{} { return b.changed }

@@ -16,7 +16,6 @@ func TestSwitchedCluster(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "")
 	cfg := l.config("b1")
-	cfg.Formats = control.SupportedFormats(0)
 	b := l.start(cfg)
 	saved := func(logs int) func() bool {
 		return func() bool {
@@ -41,7 +40,7 @@ func TestSwitchedCluster(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if _, err := Start(ctx, l.config("old")); !errors.Is(err, ErrRejected) {
+	if _, err := Start(ctx, l.appointed().config("old")); !errors.Is(err, ErrRejected) {
 		t.Errorf("a broker of an earlier release: %v", err)
 	}
 }
