@@ -253,6 +253,7 @@ func beginLane(t testing.TB, inFlight uint32, cfg queue.Config, shards ...*fake)
 		r.cancel(nil)
 		<-r.over
 	})
+	synctest.Wait() // the lane first writes the shards' times
 	return r
 }
 
