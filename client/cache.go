@@ -93,13 +93,27 @@ func putRecord(key string, value []byte, opts []PutOption) (Record, *putOptions)
 }
 
 // Delete removes a key and returns the version of the deletion. Deleting a missing key succeeds;
-// use [IfVersion] to detect that case.
+// use [IfVersion] to detect that case. The empty key is refused, unless the log holds it.
 func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (version uint64, err error) {
 	o := putOptions{lives: livesForEver}
+	if key == "" {
+		if o.listed, err = k.holdsEmptyKey(ctx); err != nil {
+			return 0, err
+		}
+	}
 	for _, opt := range opts {
 		opt.applyDelete(&o.recordOptions)
 	}
 	return k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+}
+
+// holdsEmptyKey reports whether the empty key has a value. A stream or a Kafka topic accepts one, and so did
+// a cache up to release 0.13.
+func (k *Cache) holdsEmptyKey(ctx context.Context) (bool, error) {
+	for first, err := range k.List(ctx, KeysOnly()) {
+		return err == nil && first.Key == "", err
+	}
+	return false, nil
 }
 
 // maxDeletes is the number of deletes that DeletePrefix may have in flight.
@@ -124,7 +138,8 @@ func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err
 			err = listErr
 			break
 		}
-		inFlight = append(inFlight, k.write(ctx, &Record{Key: []byte(e.Key)}, &putOptions{lives: livesForEver}))
+		tombstone := Record{Key: []byte(e.Key), options: recordOptions{stray: e.stray}}
+		inFlight = append(inFlight, k.write(ctx, &tombstone, &putOptions{lives: livesForEver, listed: true}))
 		if wait(maxDeletes); err != nil {
 			break
 		}
@@ -146,7 +161,7 @@ func (k *Cache) write(ctx context.Context, rec *Record, o *putOptions) Future {
 }
 
 func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future, *Error) {
-	if err := checkKey(k.name, string(rec.Key)); err != nil {
+	if err := checkKey(k.name, string(rec.Key)); err != nil && !o.listed {
 		return Future{}, err
 	}
 	r, err := k.pub.resolve(ctx)
@@ -157,6 +172,7 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 		return Future{}, code.From(err)
 	}
 	rec.DedupID = rec.options.dedupID
+	rec.options.prepared = true
 	f, err := k.pub.add(ctx, rec)
 	if err != nil {
 		return Future{}, code.From(err)
@@ -206,7 +222,7 @@ func (k *Cache) timeToLive(ctx context.Context, r *route, o *putOptions) (time.D
 	case livesGiven, livesInitial:
 		return o.ttl, orNil(checkTTL(o.ttl))
 	case livesDefault:
-		return min(micros(k.defaultTTL(ctx, r)), batch.MaxSchedule), nil
+		return k.pub.defaultTTL(ctx, r), nil
 	default:
 		return 0, nil
 	}

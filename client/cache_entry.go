@@ -26,6 +26,8 @@ type Entry struct {
 	AppendTime time.Time
 	// Expires is when the TTL ends, or zero if there is none.
 	Expires time.Time
+
+	stray *uint32 // shard in which a list found the key, if that is not the key's home
 }
 
 // Int64 parses the value as a decimal integer, as stored by [Cache.Add].

@@ -22,6 +22,9 @@ import (
 // [Cache.GetMany], [Cache.List] and [Cache.Count] need every shard, and the latest append time wins.
 // They fail with [ErrUnsupported] for a value that is older than records which another shard has
 // removed. Conditions, counters, touches and watches of such a log fail with that error too.
+//
+// In any other stream or queue, Get and GetMany also need every shard, because a [Record.ShardKey] may
+// have stored the key in any. If it has, the same rules apply to that read.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {
 	return byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
 }
@@ -85,6 +88,9 @@ func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Err
 		e, found, err = k.getAlone(ctx, r, key, o)
 	default:
 		e, found, err = k.reads.of(k, r).getter(r.shardOf(key), o.stale).get(ctx, key)
+	}
+	if !scattered && err == nil && r.acceptsStrays() {
+		err = k.findStrays(ctx, r, []string{key})
 	}
 	if scattered || isScattered(err) {
 		var values map[string]Entry
@@ -150,6 +156,9 @@ func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, e
 	scattered := r.asksAllShards()
 	if !scattered {
 		found, err = k.getAtHome(ctx, r, keys)
+	}
+	if !scattered && err == nil && r.acceptsStrays() {
+		err = k.findStrays(ctx, r, keys)
 	}
 	if scattered || isScattered(err) {
 		found, err = k.getScattered(ctx, r, keys, 0)

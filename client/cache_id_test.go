@@ -11,7 +11,7 @@ import (
 
 func TestWriteForAnotherCacheIsRefused(t *testing.T) {
 	b := fakebroker.New(t)
-	l := b.AddLog(stream, 1)
+	l := b.AddCache(stream, 1)
 	k, other := connect(t, b).Cache("orders"), l.ID
 	other[0]++
 	_, err := k.Put(within(t), "k", []byte("wrong"), client.IfCacheID(other))

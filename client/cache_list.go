@@ -74,15 +74,24 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 
 // listAtHome calls yield with the selected keys in order, until it returns false.
 func (k *Cache) listAtHome(ctx context.Context, r *route, o *listOptions, yield func(Entry) bool) *Error {
-	shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, o.stale))
+	shards := r.shardsOf(&o.filter)
+	if r.acceptsStrays() {
+		shards = firstShards(len(r.lanes))
+	}
+	shards, err := k.c.readable(ctx, r.info.Log, shards, probeKeys(o.filter, o.stale))
 	if err != nil {
 		return err
 	}
 	l := newLister(k, r, o, shards)
 	for {
 		e, ok, err := l.next(ctx)
-		if err != nil || !ok || !yield(e) {
+		switch {
+		case err != nil || !ok:
 			return err
+		case r.acceptsStrays() && l.hasStray(&e):
+			return errStray()
+		case !yield(e):
+			return nil
 		}
 	}
 }
@@ -219,7 +228,11 @@ func (l *lister) next(ctx context.Context) (e Entry, ok bool, err *Error) {
 	}
 	w := &first.entries[0]
 	first.entries = first.entries[1:]
-	return e, true, e.fill(string(w.Key), w)
+	err = e.fill(string(w.Key), w)
+	if first.shard != shardOfKey(l.r.info, w.Key) {
+		e.stray = new(first.shard)
+	}
+	return e, true, err
 }
 
 // first returns the page whose next entry has the lowest key, or nil at the end or after an error.

@@ -67,6 +67,7 @@ type putOptions struct {
 	lives   lives
 	ttl     time.Duration
 	headers []Header
+	listed  bool // a list has returned the key, so it can be deleted even if no put would accept it
 }
 
 type getOptions struct {

@@ -15,7 +15,7 @@ import (
 )
 
 // This file reads a log in which any shard may hold a key's newest record, because a Kafka producer has
-// scattered its keys or shards were added. The route remembers a refusal for a while.
+// scattered its keys, shards were added, or a read has found a stray. The route remembers a refusal for a while.
 
 // clockDifference is the most by which the clocks of two leaders differ. A broker whose clock is off
 // by half of this gives up leading.
@@ -36,7 +36,7 @@ func (r *route) whyScattered() string {
 	if r.info.FirstShards != 0 {
 		return "shards were added to the stream"
 	}
-	return "a Kafka producer has scattered the log's keys over its shards"
+	return "a Kafka producer or a shard key has scattered the log's keys over its shards"
 }
 
 // onAllShards calls read with r, and again with a new route whenever read fails because the stream has

@@ -24,7 +24,7 @@ import (
 func cached(t *testing.T, shards int) (*fakebroker.Broker, *fakebroker.Log, *client.Cache) {
 	t.Helper()
 	b := fakebroker.New(t)
-	l := b.AddLog(stream, shards)
+	l := b.AddCache(stream, shards)
 	return b, l, connect(t, b).Cache("orders")
 }
 
@@ -336,7 +336,7 @@ func TestCacheList(t *testing.T) {
 func TestCacheIsRecreated(t *testing.T) {
 	b, _, k := cached(t, 1)
 	put(t, k, "k", "old")
-	b.AddLog(stream, 2)
+	b.AddCache(stream, 2)
 	if _, err := k.Get(within(t), "k"); !errors.Is(err, client.ErrNotFound) {
 		t.Fatalf("Get from the recreated cache: got %v, want ErrNotFound", err)
 	}

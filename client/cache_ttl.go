@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/wait"
 )
 
@@ -25,34 +26,33 @@ type ttlSetting struct {
 	waitUntil time.Time     // writes wait for the lookup until this time
 }
 
-// defaultTTL returns the cache's default TTL in microseconds.
-func (k *Cache) defaultTTL(ctx context.Context, r *route) uint64 {
+// defaultTTL returns the cache's default TTL, or 0 if it has none.
+func (p *Publisher) defaultTTL(ctx context.Context, r *route) time.Duration {
 	s := r.ttl.Load()
 	if s.refreshed == nil && time.Since(s.checked) >= ttlMaxAge {
-		k.refreshTTL(r, s)
+		p.refreshTTL(r, s)
 		s = r.ttl.Load()
 	}
 	if s.refreshed != nil && time.Now().Before(s.waitUntil) {
 		wait.SleepOrWake(ctx, time.Until(s.waitUntil), s.refreshed)
 	}
-	return r.ttl.Load().micros
+	return min(micros(r.ttl.Load().micros), batch.MaxSchedule)
 }
 
-func (k *Cache) refreshTTL(r *route, old *ttlSetting) {
+func (p *Publisher) refreshTTL(r *route, old *ttlSetting) {
 	next := &ttlSetting{micros: old.micros, refreshed: make(chan struct{})}
 	if time.Since(old.checked) >= 2*ttlMaxAge {
 		next.waitUntil = time.Now().Add(ttlWait)
 	}
-	p := k.pub
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed || !r.ttl.CompareAndSwap(old, next) {
 		return
 	}
-	k.c.caller.wg.Go(func() {
+	p.c.caller.wg.Go(func() {
 		defer close(next.refreshed)
 		micros := old.micros
-		if info, err := k.c.lookup(p.ctx, k.name); err == nil && info.Log == r.info.Log {
+		if info, err := p.c.lookup(p.ctx, p.name); err == nil && info.Log == r.info.Log {
 			micros = info.DefaultTTL
 		} else if err == nil {
 			p.drop(r) // the cache was recreated

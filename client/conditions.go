@@ -29,6 +29,8 @@ type recordOptions struct {
 	awaited     bool          // the caller waits for the record's outcome
 	attempt     *Attempt      // set for a write of an external producer
 	probe       bool          // the write only asks whether the record is a duplicate
+	prepared    bool          // a Cache has checked the key and chosen the TTL
+	stray       *uint32       // shard of the stray record that this tombstone deletes; nil for any other write
 
 	call  wire.CallSettings // zero unless the record is a call
 	began time.Time         // when the publish began, if the TTL is a caller's deadline
@@ -48,8 +50,8 @@ func (f recordOption) applyRecord(o *recordOptions) { f(o) }
 // actual version. Of several writes that expect the same version, exactly one succeeds.
 //
 // A key has version 0 if it was never written, or if its latest record is a tombstone, has expired,
-// or was removed by retention or a trim. Versions are per shard, so always use the same ShardKey
-// for a key, or none.
+// or was removed by retention or a trim. Versions are per shard, so in a stream always use the
+// same ShardKey for a key, or none.
 //
 // The first conditional publish after a pause waits while the shard indexes its log.
 func IfVersion(version uint64) Condition { return IfVersionOf(version, 0) }

@@ -75,6 +75,11 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if err := c.requireFeature(wire.FeaturePresence, "last wills of "+info.Name); err != nil {
 		return nil, err
 	}
+	if needsCacheRules(info, &rec) {
+		if err := prepareForCache(info.Name, info, &rec, micros(info.DefaultTTL)); err != nil {
+			return nil, err
+		}
+	}
 	l := &LastRecord{c: c, callbacks: callbacks{client: &c.callbacks}, stream: info.Name, request: wire.SetLast{Log: info.Log, GraceMs: uint32(grace.Milliseconds())}}
 	for _, o := range opts {
 		o.applyLast(l)

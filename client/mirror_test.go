@@ -134,7 +134,7 @@ func TestMirrorLearnsItsPositionFromTheSnapshot(t *testing.T) {
 
 func TestClientClosesMirrors(t *testing.T) {
 	b := fakebroker.New(t)
-	b.AddLog(stream, 2)
+	b.AddCache(stream, 2)
 	c := connect(t, b)
 	m := mirror(t, c.Cache("orders"))
 	c.Close()

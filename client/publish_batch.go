@@ -67,6 +67,10 @@ func (p *Publisher) publishOnRoute(ctx context.Context, recs []Record) ([]BatchA
 // queueBatches queues one batch for each shard of the records. If a shard's flight is nil, its ack has
 // the error. If the result is an error, nothing was queued.
 func (p *Publisher) queueBatches(ctx context.Context, r *route, recs []Record) ([]BatchAck, []*flight, error) {
+	recs, refused := p.withCacheRules(ctx, r, recs)
+	if refused != nil {
+		return nil, nil, refused
+	}
 	for i := range recs {
 		if err := p.checkOptions(&recs[i]); err != nil {
 			return nil, nil, err

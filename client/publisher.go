@@ -17,6 +17,9 @@ import (
 
 // Publisher publishes to one stream. Records with the same key keep their order, and retries do not
 // create duplicates. It is safe for concurrent use; share one among goroutines.
+//
+// In a cache, a value without [Record.TTL] or [NoTTL] gets the cache's default TTL. A record is refused if
+// its key is empty or missing, or if its ShardKey selects another shard than its key.
 type Publisher struct {
 	c    *Client
 	name string
@@ -150,9 +153,14 @@ func (p *Publisher) stopNamed(rec *Record, err error) {
 }
 
 func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
+	givenTTL := rec.TTL
 	for {
 		r, err := p.resolve(ctx)
 		if err != nil {
+			return Future{}, err
+		}
+		rec.TTL = givenTTL // an earlier round may have set the default of a log that is gone
+		if err := p.applyCacheRules(ctx, r, rec); err != nil {
 			return Future{}, err
 		}
 		if err := rec.check(&r.limits); err != nil {
@@ -296,6 +304,8 @@ func (r *route) laneOf(rec *Record) *lane {
 	switch {
 	case rec.options.attempt != nil:
 		return r.lanes[rec.options.attempt.shardOf(r.info, rec)]
+	case rec.options.stray != nil && int(*rec.options.stray) < len(r.lanes): // a recreated cache may have fewer
+		return r.lanes[*rec.options.stray]
 	case bound:
 		return r.lanes[shardOfKey(r.info, key)]
 	case rec.options.sequenced:

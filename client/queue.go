@@ -191,6 +191,10 @@ func (p *Publisher) settleOnRoute(ctx context.Context, log batch.LogID, shard ui
 		p.outgrow(r)
 		return nil, errOutgrown
 	}
+	recs, refused := p.withCacheRules(ctx, r, recs)
+	if refused != nil {
+		return nil, refused
+	}
 	var size int64
 	pick := make([]int, len(recs))
 	for i := range recs {

@@ -21,7 +21,8 @@ type Record struct {
 	// Key decides the shard; nil for none. Records of one key keep their order.
 	Key []byte
 	// ShardKey, if set, picks the shard instead of Key, so that records with different keys can
-	// share a shard and keep their order. It is not stored.
+	// share a shard and keep their order. It is not stored. A cache refuses the record if the two
+	// select different shards.
 	ShardKey []byte
 	// Value is the payload. Nil is a tombstone, which differs from an empty value.
 	Value []byte
@@ -34,7 +35,7 @@ type Record struct {
 	// see it at once.
 	Delay time.Duration
 	// TTL is the record's lifetime from when it is appended. It must exceed Delay. Zero means no
-	// expiry.
+	// expiry, except in a cache with a default TTL, where that takes [NoTTL].
 	TTL time.Duration
 	// Priority is from 0 to 9. Consumer groups deliver higher priorities first.
 	Priority uint8

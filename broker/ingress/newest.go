@@ -29,7 +29,7 @@ func (l *lane) getNewest(ctx context.Context, h wire.Header, body []byte) error 
 				return
 			}
 		}
-		l.sendNewest(ctx, h.Corr, s, readGet, f.Keys, read)
+		l.sendNewest(ctx, h.Corr, s, readGet, read)
 	})
 }
 
@@ -45,17 +45,16 @@ func (l *lane) listNewest(ctx context.Context, h wire.Header, body []byte) error
 	}
 	f.Limit = l.pageLimit(s, f.Limit)
 	read := func() (*wire.Newest, error) { return cache.ListNewest(ctx, s, f) }
-	return l.async(h.Corr, func() { l.sendNewest(ctx, h.Corr, s, readList, nil, read) })
+	return l.async(h.Corr, func() { l.sendNewest(ctx, h.Corr, s, readList, read) })
 }
 
-func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind int, keys [][]byte, read func() (*wire.Newest, error)) {
+func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind int, read func() (*wire.Newest, error)) {
 	if !l.acquireReadPermit(ctx) {
 		return
 	}
 	defer l.releaseReadPermit()
 	response, err := metered(l, s, read)
 	if err == nil {
-		l.conn.srv.hideStrays(s, keys, response)
 		response.Shards, err = l.conn.srv.shardsToAsk(s)
 	}
 	if err = checkRead(s, err); err != nil {

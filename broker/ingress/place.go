@@ -113,19 +113,3 @@ func anyKey(b batch.Batch, match func(key []byte) bool) bool {
 		}
 	}
 }
-
-// hideStrays makes a response of a shard whose verdict was undone agree with reads at the home shards.
-// Released clients keep asking every shard once they have been refused. keys is nil for a list.
-func (s *Server) hideStrays(read *host.Shard, keys [][]byte, response *wire.Newest) {
-	info := logOf(s.cfg.Table.Load(), read.Ref.Log)
-	if !read.PlacementTracker().Reviewed() || read.Placement().Scattered() || info == nil || keysMoved(info) {
-		return
-	}
-	response.Forgotten = 0 // no record of this shard can have replaced another shard's
-	home := homeIn(info)
-	for i := range min(len(keys), len(response.Entries)) {
-		if home(keys[i]) != read.Ref.Shard {
-			response.Entries[i] = wire.Entry{}
-		}
-	}
-}

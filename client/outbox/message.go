@@ -14,7 +14,7 @@ import (
 type Message struct {
 	// Log names a queue, stream or cache. A short name is resolved in the namespace of the relay's client.
 	Log string
-	// Key picks the shard; nil for none. The messages of a key keep their order, if each transaction
+	// Key picks the shard; nil for none, which a cache refuses. The messages of a key keep their order, if each transaction
 	// commits before the next one inserts.
 	Key []byte
 	// Value is the payload. Nil is a tombstone, which differs from an empty value.
@@ -27,8 +27,10 @@ type Message struct {
 	// means no delay.
 	NotBefore time.Time
 	// Expires ends the record's life, by the database's clock. If it passes while the row waits, the row
-	// is deleted unpublished. Zero means no expiry, even in a cache with a default TTL.
+	// is deleted unpublished. Zero means no expiry, or in a cache its default TTL.
 	Expires time.Time
+	// NoTTL stores a value without expiry, overriding a cache's default TTL. It applies if Expires is zero.
+	NoTTL bool
 	// DedupID, of up to 128 bytes, becomes the record's dedup id. The default is a random UUID.
 	DedupID string
 }
@@ -44,6 +46,10 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8, gen_random_uuid()::text))`
 //
 // The statement fails if Margay could never store the message.
 func (m Message) Insert() (query string, args []any) {
+	if m.NoTTL && m.Expires.IsZero() {
+		// The relay takes this for infinity, which not every driver can send.
+		m.Expires = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC)
+	}
 	return insertSQL, []any{
 		m.Log,
 		nullUnless(m.Key != nil, m.Key),

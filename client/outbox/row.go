@@ -45,7 +45,8 @@ type columns struct {
 	headers      sql.NullString
 	dedupID      string
 	// These are Unix times in seconds, and may be infinite. now is the database's clock.
-	created, notBefore, expires, now float64
+	created, notBefore, now float64
+	expires                 sql.NullFloat64 // NULL leaves the lifetime to the log
 }
 
 // maxTimestamp bounds a record's timestamp in seconds, so that its microseconds fit an int64.
@@ -55,7 +56,7 @@ const maxTimestamp = 9e12
 // so the row is neither due nor expired too early.
 func (c *columns) row(arrived time.Time) *row {
 	r := &row{id: c.id}
-	if c.expires <= c.now {
+	if c.expires.Valid && c.expires.Float64 <= c.now {
 		r.state = expired
 		return r
 	}
@@ -72,8 +73,12 @@ func (c *columns) row(arrived time.Time) *row {
 	if c.notBefore > c.now {
 		r.due = arrived.Add(c.until(c.notBefore))
 	}
-	if c.withinReach(c.expires) { // a later time, such as infinity or the year 9999, means never
-		r.expiry = arrived.Add(c.until(c.expires))
+	switch {
+	case !c.expires.Valid: // the publisher applies a cache's default TTL
+	case c.withinReach(c.expires.Float64):
+		r.expiry = arrived.Add(c.until(c.expires.Float64))
+	default: // a later time, such as infinity or the year 9999, means never
+		r.record = r.record.With(client.NoTTL())
 	}
 	return r
 }

@@ -70,7 +70,7 @@ const readSQL = `SELECT id, size, priority,
     CASE WHEN size <= $4 THEN dedup_id ELSE '' END,
     date_part('epoch', created),
     coalesce(date_part('epoch', not_before), '-infinity'),
-    coalesce(date_part('epoch', expires), 'infinity'),
+    date_part('epoch', expires),
     date_part('epoch', statement_timestamp())
 FROM (
     SELECT *, sum(CASE WHEN size <= $4::bigint THEN size ELSE 0 END) OVER (ORDER BY id ROWS UNBOUNDED PRECEDING) AS total

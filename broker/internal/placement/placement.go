@@ -85,7 +85,7 @@ func (p *Tracker) warnUnexplained() {
 	p.warned = true
 	set := "`margay key-placement set " + p.name
 	p.logger.Warn("some keys are stored outside their home shard, and the log does not say by which protocol; "+
-		"requests by key still use only the home shard, which is wrong if a Kafka producer wrote them",
+		"conditions, counters, watches and a cache's gets still use only the home shard, which is wrong if a Kafka producer wrote them",
 		"log", p.name, "shard", p.log.Shard, "records", p.strays.Found.Unknown,
 		"remedy", "run "+set+" scattered` if a Kafka producer wrote them, or "+set+" home` if they have native shard keys")
 }

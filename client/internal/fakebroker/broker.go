@@ -152,6 +152,8 @@ type Verdict struct {
 
 // Log is one stream.
 type Log struct {
+	keep wire.Keep
+
 	ID     batch.LogID
 	Name   string
 	Shards []*Shard
@@ -292,8 +294,13 @@ func (b *Broker) current() Script {
 }
 
 // AddLog creates a stream, replacing one of the same name.
-func (b *Broker) AddLog(name string, shards int) *Log {
-	l := &Log{ID: batch.NewLogID(), Name: name}
+func (b *Broker) AddLog(name string, shards int) *Log { return b.add(name, shards, wire.KeepAll) }
+
+// AddCache is like [Broker.AddLog] for a log to which clients apply the rules of a cache.
+func (b *Broker) AddCache(name string, shards int) *Log { return b.add(name, shards, wire.KeepNewest) }
+
+func (b *Broker) add(name string, shards int, keep wire.Keep) *Log {
+	l := &Log{ID: batch.NewLogID(), Name: name, keep: keep}
 	for range shards {
 		l.Shards = append(l.Shards, &Shard{Generation: 1, producers: map[uint64]*producer{}, ids: map[string]batch.Batch{}, cuts: map[uint64]uint64{}})
 	}

@@ -171,7 +171,7 @@ func (b *Broker) lookup(c session.Conn, lane *session.Lane, corr uint64, body []
 		_ = lane.SendFrame(corr, wire.NewError(code.New(code.NotFound, "no log %s", f.Name)))
 		return
 	}
-	info := &wire.LogInfo{Log: l.ID, Name: l.Name, Ack: wire.AckQuorum, MinAck: wire.AckNone, Keep: wire.KeepNewest, DefaultTTL: b.current().DefaultTTL}
+	info := &wire.LogInfo{Log: l.ID, Name: l.Name, Ack: wire.AckQuorum, MinAck: wire.AckNone, Keep: l.keep, DefaultTTL: b.current().DefaultTTL}
 	info.Shards = b.routes(l)
 	_ = lane.SendFrame(corr, info)
 }

@@ -76,6 +76,9 @@ func (j *job) keep() string { return cmp.Or(j.source.settings, j.target).Keep }
 func (a *appender) chooseShardKey(ctx context.Context) error {
 	from, to := a.source.settings, a.target
 	a.sameShard = from != nil && from.Shards == to.Shards && from.Partitioner == to.Partitioner && !from.Grown() && !to.Grown()
+	if to.Keep == control.KeepNewest { // a cache accepts a key only in its home shard
+		a.sameShard = false
+	}
 	for i := 0; ; i++ { // it takes about as many tries as there are shards
 		a.shardKey = fmt.Append(nil, i)
 		shard, err := a.publisher.ShardOf(ctx, client.Record{ShardKey: a.shardKey})
@@ -102,7 +105,7 @@ func (a *appender) findSurvivors(ctx context.Context) error {
 
 func (a *appender) publish(ctx context.Context, stored *record) error {
 	var due time.Time
-	queue := a.keep() == control.KeepUnsettled
+	queue, cache := a.keep() == control.KeepUnsettled, a.target.Keep == control.KeepNewest
 	if queue {
 		due = a.shard.groups.due(stored.offset)
 	}
@@ -115,7 +118,7 @@ func (a *appender) publish(ctx context.Context, stored *record) error {
 	case queue && a.shard.groups.settled(stored.offset, rec.Key):
 		a.result.Settled++
 		return nil
-	case !live:
+	case !live, cache && len(rec.Key) == 0: // a cache refuses such a record, which no get could return
 		a.result.Expired++
 		return nil
 	// The promoted schedule lacks this tick too, and catches up by itself.

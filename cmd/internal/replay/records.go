@@ -12,8 +12,8 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/kafkaextras"
 	"margay.dev/wire/control"
+	"margay.dev/wire/kafkaextras"
 )
 
 // record is a stored record. Its bytes are valid only during its visit.
@@ -55,7 +55,7 @@ func (r *record) again(now, due time.Time) (rec client.Record, live bool) {
 	}
 	rec.Delay = max(due.Sub(now), 0)
 	if r.TTL == 0 {
-		return rec, true
+		return rec.With(client.NoTTL()), true // or it would get a cache's default
 	}
 	rec.TTL = r.appended.Add(r.TTL).Sub(now)
 	return rec, rec.TTL > rec.Delay

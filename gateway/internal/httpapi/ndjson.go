@@ -32,7 +32,7 @@ type line struct {
 	IfVersion   uint64    `json:"if_version,omitempty" doc:"The version that the key must have; if it differs, none of the shard's lines are stored"`
 	Headers     []header  `json:"headers,omitempty"`
 	Timestamp   time.Time `json:"timestamp,omitzero"`
-	TTL         string    `json:"ttl,omitempty" doc:"A duration such as 1h"`
+	TTL         string    `json:"ttl,omitempty" doc:"A duration such as 1h, or none"`
 	Delay       string    `json:"delay,omitempty" doc:"A duration such as 30s"`
 	At          time.Time `json:"at,omitzero" doc:"When the record is due, instead of a delay"`
 	Priority    uint8     `json:"priority,omitempty" maximum:"9"`
@@ -181,7 +181,9 @@ func (d *lineDecoder) field(name []byte, rec *client.Record) (err error) {
 	case "timestamp":
 		err = d.unmarshal(&rec.Timestamp, "an RFC 3339 time")
 	case "ttl":
-		err = d.unmarshal((*control.Duration)(&rec.TTL), `a duration such as "1h"`)
+		var ttl recordTTL
+		err = d.unmarshal(&ttl, `a duration such as "1h", or "none"`)
+		ttl.apply(rec)
 	case "at":
 		d.hasAt = true
 		rec.Delay, err = d.delayUntil()

@@ -22,7 +22,7 @@ func TestLines(t *testing.T) {
 		{Key: []byte("k"), Value: []byte("a\né")},
 		{Key: key, Value: []byte(`{"n": 9007199254740993}`)},
 		{Key: key},
-		{Key: key, Value: []byte{}, TTL: time.Hour, Delay: time.Second, Priority: 9},
+		client.Record{Key: key, Value: []byte{}, Delay: time.Second, Priority: 9}.With(client.TTL(time.Hour)),
 	}
 	var b lineBatch
 	if err := b.parse([]byte(body), &client.Record{Key: key}); err != nil || !reflect.DeepEqual(b.records, want) {

@@ -30,13 +30,13 @@ const (
 
 // RecordParameters describe a record whose value is the body.
 type RecordParameters struct {
-	Key      string   `query:"key" doc:"The record's key, which selects its shard"`
-	ShardKey string   `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
-	Headers  []string `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
-	TTL      duration `query:"ttl" doc:"Lifetime of the record, such as 1h"`
-	Delay    duration `query:"delay" doc:"Time before consumer groups receive the record"`
-	At       string   `query:"at" doc:"When consumer groups receive the record, in RFC 3339, instead of a delay"`
-	Priority int      `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
+	Key      string    `query:"key" doc:"The record's key, which selects its shard"`
+	ShardKey string    `query:"shard_key" doc:"Selects the shard instead of the key; it is not stored"`
+	Headers  []string  `query:"header,explode" doc:"A header of the record, as NAME:VALUE"`
+	TTL      recordTTL `query:"ttl" doc:"Lifetime of the record, such as 1h; none or 0s for no expiry. The default is a cache's TTL, otherwise none"`
+	Delay    duration  `query:"delay" doc:"Time before consumer groups receive the record"`
+	At       string    `query:"at" doc:"When consumer groups receive the record, in RFC 3339, instead of a delay"`
+	Priority int       `query:"priority" minimum:"0" maximum:"9" doc:"Groups deliver higher ones first"`
 	Calling
 }
 
@@ -88,7 +88,8 @@ func (g *Gateway) registerPublish() {
 
 // record returns a record without its value.
 func (in *RecordParameters) record(c *call) (client.Record, error) {
-	rec := client.Record{TTL: in.TTL.value, Delay: in.Delay.value, Priority: uint8(in.Priority)}
+	rec := client.Record{Delay: in.Delay.value, Priority: uint8(in.Priority)}
+	in.TTL.apply(&rec)
 	if in.At != "" {
 		var err error
 		if rec.Delay, err = delayUntil(in.At); err != nil {
@@ -115,6 +116,27 @@ func (in *RecordParameters) record(c *call) (client.Record, error) {
 		return rec, badRequest("%w", err)
 	}
 	return rec, nil
+}
+
+// recordTTL is a record's ttl: a duration, or "none".
+type recordTTL struct {
+	given bool
+	value time.Duration // 0 means no expiry
+}
+
+func (l *recordTTL) UnmarshalText(text []byte) (err error) {
+	*l = recordTTL{given: true}
+	if string(text) != "none" {
+		l.value, err = control.ParseDuration(string(text))
+	}
+	return err
+}
+
+// apply overrides a cache's default TTL if the lifetime was given.
+func (l *recordTTL) apply(rec *client.Record) {
+	if l.given {
+		*rec = rec.With(lifeOption(l.value))
+	}
 }
 
 func publish(ctx context.Context, c *call, in *publishInput) error {

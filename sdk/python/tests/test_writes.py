@@ -75,6 +75,19 @@ def test_cache_operations(connect: Connect, name: str) -> None:
     assert [e.key for e in cache.list("many/")] == [f"many/{i:04}" for i in range(1100)]
 
 
+def test_records_follow_the_rules_of_a_cache(connect: Connect, name: str) -> None:
+    client = connect()
+    cache, stream = client.cache(name), client.stream(name)
+    cache.create(ttl=3600)
+    stream.publish("v", key="default")
+    stream.publish("v", key="lone", ttl="none", idempotency_key="1")
+    stream.publish_batch([NewRecord("v", key="line", ttl="none")])
+    entries = [cache.get(key) for key in ("default", "lone", "line")]
+    assert [entry and entry.expires is not None for entry in entries] == [True, False, False]
+    with pytest.raises(MargayError, match="key is empty or missing"):
+        stream.publish("v")
+
+
 def test_initial_ttl_applies_only_to_a_new_key(connect: Connect, name: str) -> None:
     cache = connect().cache(name)
     cache.create()

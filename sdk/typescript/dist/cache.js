@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { duration, isFenced, MargayError } from "./errors.js";
+import { duration, isFenced, lifetime, MargayError } from "./errors.js";
 import { Log, selection, selectorNames, writeNames, } from "./log.js";
 import { checkOptions, signalOf } from "./options.js";
 import { Change, Entry, toBytes, toData, toText } from "./records.js";
@@ -16,7 +16,7 @@ function condition(version) {
 }
 const keyQuery = (key, { ttlMs } = {}) => [
     ["key", toBytes(key)],
-    ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
+    ["ttl", lifetime(ttlMs)],
 ];
 const versionOf = (reply) => Number(reply.header("Margay-Version"));
 const conditionFailed = ({ status }) => status === 412;

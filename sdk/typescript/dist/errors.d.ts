@@ -91,6 +91,8 @@ export declare class ErrorReply extends Error {
 }
 /** Formats a duration for the gateway. */
 export declare function duration(ms: number | undefined, name?: string): string | undefined;
+/** Formats a `ttlMs` for the gateway. */
+export declare const lifetime: (ms: number | "none" | undefined) => string | undefined;
 /** A problem document. */
 export interface Problem {
     status: number;

@@ -108,6 +108,8 @@ export function duration(ms, name) {
     }
     return `${ms.toFixed(3)}ms`;
 }
+/** Formats a `ttlMs` for the gateway. */
+export const lifetime = (ms) => ms === "none" ? ms : duration(ms, "ttlMs");
 const noGatewayHint = "; the address may be a control plane's rather than a gateway's: pass a gateway" +
     " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
     "; or else the gateway is too old for this call";

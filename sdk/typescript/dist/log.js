@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import { callingNames, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
-import { duration } from "./errors.js";
+import { duration, lifetime } from "./errors.js";
 import { blameNewerSettings } from "./features.js";
 import { checkOptions, realSignal } from "./options.js";
 import { headersOf, lineOf, recordNames, toBytes, toData, } from "./records.js";
@@ -79,7 +79,7 @@ export class Log {
             ["shard_key", options.shardKey],
             ["delay", duration(options.delayMs, "delayMs")],
             ["at", at],
-            ["ttl", duration(options.ttlMs, "ttlMs")],
+            ["ttl", lifetime(options.ttlMs)],
             ["priority", options.priority],
         ];
         if (calling)

@@ -18,8 +18,8 @@ export interface RecordOptions {
     delayMs?: number;
     /** Instead of `delayMs`: when groups receive the record. A past time means now. */
     at?: Date | null;
-    /** The record's lifetime. */
-    ttlMs?: number;
+    /** The record's lifetime. In a cache, the default is the cache's; "none" overrides it. */
+    ttlMs?: number | "none";
     /** From 0 to 9. Groups receive higher ones first. */
     priority?: number;
     /** Selects the shard instead of the key. It is not stored. */

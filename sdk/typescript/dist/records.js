@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { fromBase64, toBase64 } from "./base64.js";
-import { duration, MargayError } from "./errors.js";
+import { duration, lifetime, MargayError } from "./errors.js";
 import { checkOptions } from "./options.js";
 const encoder = new TextEncoder();
 // A value may begin with a byte order mark, which a decoder drops by default.
@@ -102,7 +102,7 @@ export function lineOf(data, record, at, more) {
         headers: headers.length > 0 ? headers : undefined,
         delay: duration(record.delayMs, "delayMs"),
         at,
-        ttl: duration(record.ttlMs, "ttlMs"),
+        ttl: lifetime(record.ttlMs),
         priority: record.priority,
         shard_key: record.shardKey,
         ...more,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { duration, isFenced, MargayError } from "./errors.js";
+import { duration, isFenced, lifetime, MargayError } from "./errors.js";
 import {
   Log,
   type Selector,
@@ -49,7 +49,7 @@ function condition(version: number): Record<string, string> {
 
 const keyQuery = (key: Data, { ttlMs }: PutOptions = {}): Query => [
   ["key", toBytes(key)],
-  ["ttl", ttlMs === "none" ? ttlMs : duration(ttlMs, "ttlMs")],
+  ["ttl", lifetime(ttlMs)],
 ];
 
 const versionOf = (reply: Reply) => Number(reply.header("Margay-Version"));

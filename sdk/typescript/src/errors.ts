@@ -140,6 +140,10 @@ export function duration(ms: number | undefined, name?: string): string | undefi
   return `${ms.toFixed(3)}ms`;
 }
 
+/** Formats a `ttlMs` for the gateway. */
+export const lifetime = (ms: number | "none" | undefined) =>
+  ms === "none" ? ms : duration(ms, "ttlMs");
+
 /** A problem document. */
 export interface Problem {
   status: number;

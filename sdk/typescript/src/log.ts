@@ -2,7 +2,7 @@
 
 import { type Calling, type Countdown, callingNames, featureFor } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
-import { duration } from "./errors.js";
+import { duration, lifetime } from "./errors.js";
 import { blameNewerSettings } from "./features.js";
 import { checkOptions, type Names, realSignal } from "./options.js";
 import {
@@ -138,7 +138,7 @@ export class Log {
       ["shard_key", options.shardKey],
       ["delay", duration(options.delayMs, "delayMs")],
       ["at", at],
-      ["ttl", duration(options.ttlMs, "ttlMs")],
+      ["ttl", lifetime(options.ttlMs)],
       ["priority", options.priority],
     ];
     if (calling) query.push(...Object.entries(calling));

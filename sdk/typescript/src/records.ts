@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { fromBase64, toBase64 } from "./base64.js";
-import { duration, MargayError } from "./errors.js";
+import { duration, lifetime, MargayError } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 
 /** A key, a value or a header's value. Text is stored as UTF-8. */
@@ -69,8 +69,8 @@ export interface RecordOptions {
   delayMs?: number;
   /** Instead of `delayMs`: when groups receive the record. A past time means now. */
   at?: Date | null;
-  /** The record's lifetime. */
-  ttlMs?: number;
+  /** The record's lifetime. In a cache, the default is the cache's; "none" overrides it. */
+  ttlMs?: number | "none";
   /** From 0 to 9. Groups receive higher ones first. */
   priority?: number;
   /** Selects the shard instead of the key. It is not stored. */
@@ -145,7 +145,7 @@ export function lineOf(data: Data, record: RecordOptions, at?: string, more?: ob
     headers: headers.length > 0 ? headers : undefined,
     delay: duration(record.delayMs, "delayMs"),
     at,
-    ttl: duration(record.ttlMs, "ttlMs"),
+    ttl: lifetime(record.ttlMs),
     priority: record.priority,
     shard_key: record.shardKey,
     ...more,

@@ -8,15 +8,15 @@ import { type Session, segment } from "./session.js";
 import type { CallOptions } from "./signals.js";
 
 /** The settings of a schedule. Either `cron` or `everyMs` is required. */
-export interface ScheduleOptions
-  extends Pick<RecordOptions, "headers" | "ttlMs" | "priority">,
-    CallOptions {
+export interface ScheduleOptions extends Pick<RecordOptions, "headers" | "priority">, CallOptions {
   /** Five fields, six with the seconds first, or a name such as "@daily". */
   cron?: string;
   /** The IANA time zone of `cron`. The default is UTC. */
   zone?: string;
   /** The interval between ticks, at least 100. */
   everyMs?: number;
+  /** The lifetime of each message. */
+  ttlMs?: number;
   /** Replaces the settings of an existing schedule. Otherwise other settings are a "conflict". */
   update?: boolean;
 }

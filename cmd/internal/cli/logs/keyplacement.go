@@ -26,7 +26,7 @@ func (a *app) keyPlacementCommand() *cobra.Command {
 	return command.Parent("key-placement", "Show or correct whether a log's keys are scattered over its shards", &cobra.Command{
 		Use:   "show LOG",
 		Short: "Search a log for keys outside their home shards",
-		Long: `Show whether requests by key use only the key's home shard, or the log is scattered. Also count the
+		Long: `Show whether the log's keys count as being in their home shards, or as scattered. Also count the
 records outside their home shard whose origin is not stored. The brokers may have to read the whole log.`,
 		Example: "  margay key-placement show orders\n  margay key-placement show shop/orders --output json",
 		Args:    cobra.ExactArgs(1),
@@ -40,7 +40,8 @@ records outside their home shard whose origin is not stored. The brokers may hav
 
   scattered  A Kafka producer did. Reads by key then ask every shard, and conditions, counters and
              watches are refused.
-  home       Native publishers did, with shard keys. Requests by key then use only the home shard.
+  home       Native publishers did, with shard keys. Conditions, counters and watches then work, in the
+             home shard.
 
 "home" is refused if stored data shows that a Kafka producer has misplaced keys. For a scattered log it
 needs format version 4. Every shard must be available; after a failure, run the command again.`,

@@ -76,6 +76,9 @@ func (src *Source) NewRecipe(f *Flags, given func(flag string) bool) (*Recipe, e
 		}
 		r.headers = append(r.headers, client.Header{Key: name, Value: []byte(value)})
 	}
+	if given("ttl") && r.ttl == 0 {
+		r.options = append(r.options, client.NoTTL())
+	}
 	if r.ttl > 0 && r.ttl <= r.delay {
 		return nil, exit.Misuse("--ttl %v must be longer than --delay %v, or the record expires before it is delivered", &f.TTL, &f.Delay)
 	}

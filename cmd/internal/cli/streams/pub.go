@@ -51,7 +51,7 @@ line number.`,
 	flags.StringVar(&f.KeyFrom, "key-from", "", "take each key from its value: re:REGEXP (first group or whole match) or json:/POINTER")
 	flags.StringVar(&f.Ack, "ack", "", "acknowledgement level: none, leader or quorum (default: the stream's setting)")
 	flags.Var(&f.Delay, "delay", "delay before the record is delivered to consumer groups")
-	flags.Var(&f.TTL, "ttl", "time to live; 0s means no expiry")
+	flags.Var(&f.TTL, "ttl", "time to live; 0s means no expiry (default: that of a cache, otherwise none)")
 	flags.StringVar(&f.ShardKey, "shard-key", "", "select the shard by this value instead of the key; not stored")
 	flags.StringVar(&f.DedupID, "dedup-id", "", "deduplication id: repeats within the stream's dedup window are stored only once")
 	flags.Var(&f.IfVersion, "if-version", "publish only if the key has this version (its newest offset plus one; 0 if it has no record)"+publish.GenerationHelp)

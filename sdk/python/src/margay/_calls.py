@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Generic, Literal
+from typing import Generic
 
 from typing_extensions import Unpack
 
@@ -23,16 +23,16 @@ from ._types import (
     Data,
     Entry,
     Json,
+    Lifetime,
     NewRecord,
     Value,
     ack_of,
     encode_line,
     entry_of,
+    lifetime,
     to_bytes,
     value_bytes,
 )
-
-Lifetime = Seconds | Literal["none"] | None
 
 # The largest value that shares a request. A larger one would gain less than its encoding costs.
 _MAX_SHARED = 16 << 10
@@ -136,10 +136,6 @@ def _span(value: Seconds | None) -> str | None:
     return None if value is None else duration(value)
 
 
-def _lifetime(ttl: Lifetime) -> str | None:
-    return ttl if isinstance(ttl, str) else _span(ttl)
-
-
 def optional_bytes(data: Data | None) -> bytes | None:
     return None if data is None else to_bytes(data)
 
@@ -200,7 +196,7 @@ def publish(
     headers: Mapping[str, Data] | None = None,
     delay: Seconds | None = None,
     at: datetime | None = None,
-    ttl: Seconds | None = None,
+    ttl: Lifetime = None,
     priority: int = 0,
     shard_key: str | None = None,
     idempotency_key: str | None = None,
@@ -213,6 +209,8 @@ def publish(
     `shard_key`, or else `key`, selects the shard. Groups receive the record after `delay` or `at` a
     time with a time zone, and higher priorities (0 to 9) first. The `ttl` and the `delay` both
     count from when it is stored. Pass `idempotency_key` to deduplicate across processes.
+
+    In a cache, the record needs a key. Its default `ttl` is the cache's; "none" overrides it.
 
     With `keep_reply`, the record is a call, whose outcome `Queue.reply` gets for that time after it
     has ended. `reply_from` names the group that replies, if several would receive the record.
@@ -230,7 +228,7 @@ def publish(
         ("shard_key", shard_key),
         ("delay", _span(delay)),
         ("at", None if at is None else instant(at)),
-        ("ttl", _span(ttl)),
+        ("ttl", lifetime(ttl)),
         ("priority", priority or None),
         *calling.items(),
     ]
@@ -330,7 +328,7 @@ def put(
     idempotency_key: str | None = None,
 ) -> Call[int]:
     """Sets a key and returns its version. The default `ttl` is the cache's; "none" overrides it."""
-    query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
+    query = [("key", to_bytes(key)), ("ttl", lifetime(ttl))]
     call = Call("PUT", log.path + "/key", _version, query, value_bytes(value))
     return log.write(call, idempotency_key)
 
@@ -354,7 +352,7 @@ def compare_and_set(
     def read(response: Response) -> int | None:
         return None if response.status_code == 412 else _version(response)
 
-    query = [("key", to_bytes(key)), ("ttl", _lifetime(ttl))]
+    query = [("key", to_bytes(key)), ("ttl", lifetime(ttl))]
     call = Call("PUT", log.path + "/key", read, query, value_bytes(value), _condition(version))
     return log.write(call, idempotency_key)
 
@@ -394,7 +392,7 @@ def increment(
     query: Query = [
         ("key", to_bytes(key)),
         ("delta", by),
-        ("ttl", _lifetime(ttl)),
+        ("ttl", lifetime(ttl)),
         ("initial_ttl", _span(initial_ttl)),
     ]
     needs = "" if initial_ttl is None else "initial-ttl"

@@ -23,6 +23,14 @@ Value = Data | dict[str, Any] | list[Any] | tuple[Any, ...] | int | float
 
 Json = dict[str, Any]
 
+Lifetime = Seconds | Literal["none"] | None
+"""A TTL. "none" means no expiry, and None leaves it to a cache's default."""
+
+
+def lifetime(ttl: Lifetime) -> str | None:
+    """Formats a TTL for the gateway."""
+    return ttl if ttl is None or isinstance(ttl, str) else duration(ttl)
+
 
 def to_bytes(data: Data) -> bytes:
     if isinstance(data, str):
@@ -67,7 +75,7 @@ class NewRecord:
     key: Data | None = None
     headers: Mapping[str, Data] | None = None
     delay: Seconds | None = None
-    ttl: Seconds | None = None
+    ttl: Lifetime = None
     priority: int = 0
     shard_key: str | None = None
     at: datetime | None = None
@@ -86,8 +94,8 @@ def encode_line(record: NewRecord | Value, more: Mapping[str, str | None] | None
     for name, data in (record.headers or {}).items():
         value, encoding = _encode(data)
         line.setdefault("headers", []).append({"key": name, "value": value, "encoding": encoding})
-    for name, span in ("delay", record.delay), ("ttl", record.ttl):
-        line[name] = None if span is None else duration(span)
+    line["delay"] = None if record.delay is None else duration(record.delay)
+    line["ttl"] = lifetime(record.ttl)
     if record.at is not None:
         line["at"] = instant(record.at)
     given = {name: value for name, value in line.items() if value is not None}

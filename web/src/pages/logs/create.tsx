@@ -53,7 +53,7 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
       <Field
         label="Partitioner"
         name="partitioner"
-        options={["xxh64", "murmur2"]}
+        options={preset === "cache" ? ["xxh64", "murmur2"] : ["murmur2", "xxh64"]}
         hint="The hash that maps keys to shards. Kafka's Java client and franz-go use murmur2. It cannot change later."
       />
       <Field
