@@ -99,6 +99,7 @@ func dialPeer(t testing.TB, n *margaytest.Node, address, log, tok string, featur
 		tok = got.Token
 	}
 	first := p.lane()
+	features |= wire.FeaturePartitioner // or it could not look up a queue of several shards
 	p.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: "peer"}, &wire.HelloOk{})
 	p.want(first, &wire.Auth{Token: tok}, &wire.AuthOk{})
 	conn.SetMaxFrame(wire.MaxFrame)
