@@ -13,7 +13,7 @@ func hasCalls(p *plan) bool {
 
 func TestCallsSurviveTheirLeaders(t *testing.T) {
 	counts := runSeedsWhere(t, 20, hasCalls)
-	wantCounts(t, counts, "elections", "outcomes replied", "outcomes rejected", "outcomes expired")
+	wantCounts(t, counts, "elections by replicas", "outcomes replied", "outcomes rejected", "outcomes expired")
 }
 
 func TestCallsSurviveRestarts(t *testing.T) {

@@ -13,7 +13,7 @@ func TestFilteredGroupsSurviveTheirLeaders(t *testing.T) {
 			return slices.ContainsFunc(l.groups, func(g groupPlan) bool { return g.settings.Filter != nil })
 		})
 	})
-	wantCounts(t, counts, "elections")
+	wantCounts(t, counts, "elections by replicas")
 }
 
 // In this seed, the operator cancels messages that a paused group has yet to compare with its filter.

@@ -21,7 +21,7 @@ import (
 
 // drawImportPlan draws the brokers and faults of the mixed workload, except those that may lose records.
 func drawImportPlan(rng *rand.Rand, cluster bool) plan {
-	p := draw(rng, cluster)
+	p := draw(rng, Options{Cluster: cluster})
 	l := logPlan{Log: control.Log{
 		ID: batch.LogID{1}, Name: "import0", Shards: 1, MinAck: control.AckQuorum, ImportSource: "cluster/topic",
 		SegmentBytes: oneOf[int64](rng, 4<<10, 8<<10, 1<<20),

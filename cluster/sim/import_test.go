@@ -11,5 +11,5 @@ func TestImportSurvivesRestarts(t *testing.T) {
 
 func TestImportSurvivesItsLeaders(t *testing.T) {
 	counts := runSeedsOf(t, Options{Import: true, Cluster: true}, 10, anyPlan)
-	wantCounts(t, counts, "skips", "other ends", "reads from a gap", "remote reads", "elections")
+	wantCounts(t, counts, "skips", "other ends", "reads from a gap", "remote reads", "elections by replicas")
 }

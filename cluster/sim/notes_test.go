@@ -11,5 +11,5 @@ func TestStateNotesSurviveRestarts(t *testing.T) {
 }
 
 func TestStateNotesSurviveTheirLeaders(t *testing.T) {
-	wantCounts(t, runSeedsWhere(t, 12, hasNotes), "replays from a note", "elections")
+	wantCounts(t, runSeedsWhere(t, 12, hasNotes), "replays from a note", "elections by replicas")
 }

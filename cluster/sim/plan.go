@@ -107,7 +107,7 @@ var faultKinds = []string{
 	shortDeath,
 }
 
-func draw(rng *rand.Rand, cluster bool) plan {
+func draw(rng *rand.Rand, o Options) plan {
 	p := plan{
 		nodes:    1,
 		switchAt: never,
@@ -122,8 +122,9 @@ func draw(rng *rand.Rand, cluster bool) plan {
 	if rng.IntN(3) == 0 {
 		p.drawLimits(rng)
 	}
-	if cluster {
+	if o.Cluster {
 		p.drawCluster(rng)
+		p.drawControlPlane(rng, o.appointed)
 		return p
 	}
 	for i := range 1 + rng.IntN(2) {
@@ -189,17 +190,20 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 	if kind := oneOf(rng, misleadingKinds...); rng.IntN(2) == 0 {
 		p.mislead(rng, kind)
 	}
-	p.drawControlPlane(rng)
 }
 
 // never is later than the end of any run.
 const never = 1000 * time.Hour
 
-// drawControlPlane decides when the cluster switches to elections among replicas, and adds the faults
-// of the control plane that those must survive.
-func (p *plan) drawControlPlane(rng *rand.Rand) {
+// drawControlPlane adds the faults of the control plane that elections among replicas must survive. The
+// replicas elect from the start. If appointed is set, some clusters switch to that later, or never.
+func (p *plan) drawControlPlane(rng *rand.Rand, appointed bool) {
 	anytime := func() time.Duration { return time.Duration(rng.Int64N(int64(p.length))) }
-	if p.switchAt = oneOf(rng, 0, 0, 0, 0, 0, anytime(), anytime(), never); p.switchAt == never {
+	p.switchAt = oneOf(rng, 0, 0, 0, 0, 0, anytime(), anytime(), never)
+	if !appointed { // it is drawn either way, so that the option changes nothing else in a plan
+		p.switchAt = 0
+	}
+	if p.switchAt == never {
 		return
 	}
 	if p.outlasting = rng.IntN(2) == 0; p.outlasting && rng.IntN(2) == 0 {

@@ -42,6 +42,7 @@ type Options struct {
 	// Import selects the import workload, which copies a log with gaps in its offsets. It overrides Queue.
 	Import bool
 
+	appointed  bool // in the mixed workload, the control plane may appoint a cluster's leaders
 	oldFormat  bool // the mixed workload starts at format version 3
 	oldWorkers bool // in the queue workload, half of the competing workers imitate an earlier release
 }
@@ -164,7 +165,7 @@ func newWorld(seed uint64, o Options) *world {
 }
 
 func (w *world) drawPlan(o Options) {
-	w.plan = draw(w.rng, o.Cluster)
+	w.plan = draw(w.rng, o)
 	w.plan.drawStall(rand.New(rand.NewPCG(w.seed, 0x7374616c6c)))
 	if o.oldFormat {
 		w.plan.drawOldFormat(rand.New(rand.NewPCG(w.seed, 0x666f726d6174)))

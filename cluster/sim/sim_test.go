@@ -59,7 +59,7 @@ func TestSeeds(t *testing.T) { campaign(t, sim.Campaign{Seeds: seeds(60, 10_000)
 func TestClusterSeeds(t *testing.T) {
 	s := campaign(t, sim.Campaign{Cluster: true, Seeds: seeds(100, 10_000)})
 	for _, kind := range []string{
-		"elections", "elections by replicas", "elections without the control plane", "switches", "restored catalogs",
+		"elections by replicas", "elections without the control plane", "restored catalogs",
 		"truncations", "rebuilds", "lost copies", "set changes", "moves", "handovers",
 	} {
 		if s.Replication[kind] == 0 {
