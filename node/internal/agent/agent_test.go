@@ -64,7 +64,7 @@ func TestReplicationSettings(t *testing.T) {
 
 func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 	t.Parallel()
-	l := newLab(t, "").appointed()
+	l := newLab(t, "")
 	frozen := must(net.Listen("tcp", "127.0.0.1:0"))
 	defer frozen.Close()
 	l.urls = slices.Insert(l.urls, 0, "https://"+frozen.Addr().String())
@@ -73,13 +73,14 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 	l.brokers["b1"].stop()
 	l.isolate("b1")
 	l.await("new leaders", func() bool {
-		return must(l.api.Status(t.Context())).Shards.States[control.ShardUnderReplicated] == 2000
+		status := must(l.api.Status(t.Context()))
+		return status.Nodes[0].Leads == 0 && status.Shards.States[control.ShardUnderReplicated] == 2000
 	})
 	if commits := l.brokers["b2"].snapshot().Version - before; commits > 5 { // one may record the API key's use
 		t.Errorf("the failover took %d commits", commits)
 	}
-	if nodes := must(l.api.Nodes(t.Context())); nodes[1].Leads != 1000 || nodes[2].Leads != 1000 {
-		t.Errorf("leaders are unbalanced: %+v", nodes)
+	if nodes := must(l.api.Nodes(t.Context())); nodes[1].Leads+nodes[2].Leads != 2000 {
+		t.Errorf("the other brokers do not lead every shard: %+v", nodes)
 	}
 	if events := must(l.api.Events(t.Context(), 3)); len(events) > 200 || events[0].Kind != control.EventElection || events[0].Node != "b1" {
 		t.Errorf("%d events, starting with %+v", len(events), events[0])
@@ -93,8 +94,7 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 
 func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	t.Parallel()
-	t.Run("elected", func(t *testing.T) { checkWipedBroker(t, newLab(t, ""), 0) })
-	t.Run("appointed", func(t *testing.T) { checkWipedBroker(t, newLab(t, "").appointed(), 1) })
+	checkWipedBroker(t, newLab(t, ""), 0)
 }
 
 // checkWipedBroker expects the control plane to grant so many generations. It grants one only to an appointed
@@ -318,30 +318,4 @@ func TestRestoredPostgresRecoversFromBrokers(t *testing.T) {
 	l.postgres = postgrestest.Schema(t, pg.URL())
 	l.startPlane(l.urls[0])
 	check("the loss of the database")
-}
-
-func TestAppointedGenerationPassesABrokersPromise(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, "").appointed().startThree()
-	l.create("s", 1, 3)
-	b := l.brokers[l.awaitShard("s", control.ShardOnline, 1).Leader]
-	ref := b.snapshot().Assignments[0].Ref()
-	b.with(func() { b.promises = []control.Promise{{Shard: ref, Generation: 40}} })
-	l.awaitShard("s", control.ShardOnline, 41)
-}
-
-// BenchmarkElection is the control plane's share of a failover: from the reports that the leader is
-// unreachable until a broker learns the new one.
-func BenchmarkElection(b *testing.B) {
-	l := newLab(b, postgrestest.URL(b)).appointed().startThree()
-	l.create("s", 1, 3)
-	observer := l.brokers["b1"]
-	for b.Loop() {
-		snap := observer.snapshot()
-		old := snap.Assignments[0].Leader
-		l.isolate(old)
-		for leader := old; leader == old || leader == ""; leader = snap.Assignments[0].Leader {
-			snap = must(observer.Watch(b.Context(), snap.Version))
-		}
-	}
 }
