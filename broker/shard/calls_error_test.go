@@ -12,7 +12,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // newErrorRig returns a rig with the group g.
@@ -106,7 +105,7 @@ func TestErrorReplyWithoutACallerBecomesADeadLetter(t *testing.T) {
 }
 
 func TestErrorReplyBelowItsFormatVersionIsARejectionWithoutADeadLetter(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(control.FormatErrorReplies-1), Config{}))
+	r := newFilterRig(t, AtFormat(new(FormatErrorReplies-1), Config{}))
 	r.create(nil)
 	r.call(batch.Record{})
 	r.replyError(r.take(r.join())[0], strings.Repeat("é", 200))
@@ -153,7 +152,7 @@ func TestErrorReplyCountsOnceAfterAChangeOfLeader(t *testing.T) {
 
 // Q16
 func TestErrorReplyThatIsRolledBackLeavesItsCallPending(t *testing.T) {
-	for _, version := range []control.Format{control.FormatErrorReplies - 1, control.NewestFormat()} {
+	for _, version := range []Format{FormatErrorReplies - 1, FormatNewest} {
 		r := newFilterRig(t, AtFormat(&version, Config{}))
 		r.create(nil)
 		c := r.join()

@@ -10,7 +10,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // agedTopic returns a Kafka topic whose keys "a" and "b" are past its retention of an hour.
@@ -166,7 +165,7 @@ func TestTombstonesAndRelocationsOfLargeRecordsFitTheirBatches(t *testing.T) {
 }
 
 func TestRelocationKeepsStatedOriginsBeforeTheFormatIsKnown(t *testing.T) {
-	l := agedTopic(t, func(c *shard.Config) { *c = shard.AtFormat(new(control.FormatFields-1), *c) })
+	l := agedTopic(t, func(c *shard.Config) { *c = shard.AtFormat(new(shard.FormatFields-1), *c) })
 	l.head = &shard.ReclaimHead{To: shard.LogStart{Sequence: uint64(len(l.batches))}}
 	ev := l.liveOf()
 	ev.StatesOrigin = true

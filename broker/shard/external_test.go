@@ -10,7 +10,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 func (l *log) external(producer, sequence uint64, doubt time.Duration) shard.Answer {
@@ -104,7 +103,7 @@ func TestExternalProducerIDNeedsItsSecret(t *testing.T) {
 }
 
 func TestExternalProducerNeedsFormat4(t *testing.T) {
-	l := newLog(t, shard.AtFormat(new(control.FormatFields-1), shard.Config{}))
+	l := newLog(t, shard.AtFormat(new(shard.FormatFields-1), shard.Config{}))
 	wantCode(t, l.external(7, 1, 0).Err, code.Unsupported)
 	if len(l.batches) > 0 {
 		t.Errorf("%d batches were stored", len(l.batches))

@@ -7,7 +7,6 @@ import (
 
 	"margay.dev/broker/shard"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 func (l *log) wantFork(generation uint64) {
@@ -53,7 +52,7 @@ func TestForkBeginsWhereRecordsMayBeLost(t *testing.T) {
 func TestForkNeverMoves(t *testing.T) { checkForkNeverMoves(t, newLog(t, shard.Config{})) }
 
 func TestForkNeedsNoEntryOfFormat4(t *testing.T) {
-	l := newLog(t, shard.AtFormat(new(control.FormatFields-1), shard.Config{}))
+	l := newLog(t, shard.AtFormat(new(shard.FormatFields-1), shard.Config{}))
 	checkForkNeverMoves(t, l)
 	if types, _ := l.newEntries(0); len(types) > 0 {
 		t.Errorf("a fork has needed entries that earlier releases refuse: %v", types)

@@ -10,7 +10,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // newEntries counts the entries from a sequence on that only format version 4 has, by type. It also counts
@@ -41,7 +40,7 @@ func (l *log) newEntries(from int) (types map[batch.EntryType]int, disguised int
 }
 
 func TestEntriesFollowTheFormatVersion(t *testing.T) {
-	version := control.FormatFields - 1
+	version := shard.FormatFields - 1
 	l := cache(t, small, func(c *shard.Config) {
 		c.TombstoneRetention = time.Hour
 		*c = shard.AtFormat(&version, *c)
@@ -65,7 +64,7 @@ func TestEntriesFollowTheFormatVersion(t *testing.T) {
 	if types, disguised := l.newEntries(0); len(types) > 0 || disguised == 0 {
 		t.Errorf("below version 4, the log has the new entries %v and %d older forms", types, disguised)
 	}
-	version = control.FormatFields
+	version = shard.FormatFields
 	from := len(l.batches)
 	work(2)
 	if types, disguised := l.newEntries(from); len(types) != 3 || disguised > 0 {
@@ -74,7 +73,7 @@ func TestEntriesFollowTheFormatVersion(t *testing.T) {
 }
 
 func TestSearchAttributesOnlyWhatTheLogStates(t *testing.T) {
-	for _, version := range []control.Format{control.FormatFields - 1, control.NewestFormat()} {
+	for _, version := range []shard.Format{shard.FormatFields - 1, shard.FormatNewest} {
 		l := newLog(t, shard.AtFormat(&version, shard.Config{}))
 		l.publishEpoch(7, 1, 0)
 		l.core.Roll(l.now, 0, &l.eff)
@@ -88,7 +87,7 @@ func TestSearchAttributesOnlyWhatTheLogStates(t *testing.T) {
 			}
 		}
 		want := shard.Strays{Kafka: 2, Unknown: 1}
-		if version >= control.FormatFields { // the last batch states that it is native
+		if version >= shard.FormatFields { // the last batch states that it is native
 			want.Unknown = 0
 		}
 		if search.Found != want {

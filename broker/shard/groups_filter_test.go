@@ -11,7 +11,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 func newFilterRig(t *testing.T, cfg Config) *groupRig {
@@ -67,7 +66,7 @@ func TestMessageOfAnotherGroupCostsNoWrite(t *testing.T) {
 
 // Q12
 func TestFilterNeedsItsFormatVersion(t *testing.T) {
-	r := newGroupRig(t, AtFormat(new(control.FormatGroupFilters-1), Config{}))
+	r := newGroupRig(t, AtFormat(new(FormatGroupFilters-1), Config{}))
 	r.step(&GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, Settings: settingsOf(matching("a")), To: "create"}})
 	if err := r.got["create"].Err; err == nil || r.c.View().Groups != 0 {
 		t.Errorf("got %v", err)

@@ -9,7 +9,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -192,7 +191,7 @@ func TestDeletionIsReportedOnlyIfItCommits(t *testing.T) {
 }
 
 func TestTemporaryGroupNeedsItsFormatVersion(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(control.FormatTemporaryGroups-1), Config{}))
+	r := newFilterRig(t, AtFormat(new(FormatTemporaryGroups-1), Config{}))
 	r.step(&GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, Settings: settingsOf(deletedAfter(lifetime)), To: "create"}})
 	if err := r.got["create"].Err; err == nil || r.c.View().Groups != 0 {
 		t.Errorf("got %v", err)

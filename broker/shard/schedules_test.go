@@ -14,7 +14,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const minute = int64(time.Minute / time.Microsecond)
@@ -278,7 +277,7 @@ func TestLeadersWithOtherZoneDataRepeatNoTick(t *testing.T) {
 }
 
 func TestScheduleNeedsAQueueAndFormat5(t *testing.T) {
-	old := new(control.FormatSchedules - 1)
+	old := new(shard.FormatSchedules - 1)
 	_, err := newLog(t, shard.AtFormat(old, shard.Config{KeepUnsettled: true})).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
 	wantCode(t, err, code.Unsupported)
 	_, err = newLog(t, shard.Config{}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())

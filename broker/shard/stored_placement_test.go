@@ -10,19 +10,18 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // This file tests the readers of stored bytes: placements that were written below format version 4.
 
 // wronglyScattered returns a log that a search has scattered before format version 4.
-func wronglyScattered(t *testing.T) (l *log, version *control.Format) {
+func wronglyScattered(t *testing.T) (l *log, version *shard.Format) {
 	t.Helper()
-	version = new(control.FormatFields - 1)
+	version = new(shard.FormatFields - 1)
 	l = newLog(t, shard.AtFormat(version, shard.Config{}))
 	l.place(shard.PlaceFoundScattered)
 	wantCode(t, l.place(shard.PlaceReview), code.Unsupported)
-	*version = control.NewestFormat()
+	*version = shard.FormatNewest
 	return l, version
 }
 
@@ -31,7 +30,7 @@ func TestUndoSurvivesRecoveryAndLateSearches(t *testing.T) {
 	wantCode(t, l.place(shard.PlaceUndo), code.Conflict)
 	l.place(shard.PlaceReview)
 	l.place(shard.PlaceUndo)
-	*version = control.FormatFields - 1 // as for a new leader whose catalog is behind
+	*version = shard.FormatFields - 1 // as for a new leader whose catalog is behind
 	eachRecovery(l, func() {
 		l.place(shard.PlaceFoundScattered)
 		if got := l.core.View().StoredPlacement; got != (batch.Placement{Level: uint8(shard.PlacementHome), Reviewed: true}) {

@@ -10,7 +10,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 func newRuleRig(t *testing.T, rule Unmatched) *groupRig {
@@ -219,7 +218,7 @@ func TestTickWithoutAGroupIsDroppedButNotRefused(t *testing.T) {
 }
 
 func TestDroppingNeedsItsFormatVersion(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(control.FormatUnmatched-1), Config{KeepUnsettled: true, Unmatched: UnmatchedDrop}))
+	r := newFilterRig(t, AtFormat(new(FormatUnmatched-1), Config{KeepUnsettled: true, Unmatched: UnmatchedDrop}))
 	if err := r.tryPush(keyed("us")).Err; err == nil || err.Code != code.Unavailable {
 		t.Errorf("got %v", err)
 	}

@@ -10,7 +10,6 @@ import (
 	"margay.dev/broker/shard"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 func TestLateWriteIsIgnoredAfterItsProducerIsForgotten(t *testing.T) {
@@ -198,10 +197,10 @@ func isFenced(err *code.Error) bool {
 
 // Release 0.9 refuses a verdict's own entry, and limits the number of commands.
 func TestVerdictHasItsOwnEntryOnlyFromFormat7(t *testing.T) {
-	var version control.Format
+	var version shard.Format
 	l := newLog(t, shard.AtFormat(&version, shard.Config{}))
 	for i, want := range []batch.EntryType{batch.TypeCursor, batch.TypeVerdict} {
-		version = control.FormatVerdicts - 1 + control.Format(i)
+		version = shard.FormatVerdicts - 1 + shard.Format(i)
 		from, sequence := len(l.batches), uint64(1<<40+i)
 		l.step(shard.Space{Full: true})
 		l.external(7, sequence, 2*time.Second)
