@@ -35,7 +35,8 @@ func queueModelRules() []mutation {
 		{
 			name: "simulated-last-attempt-starts-at-delivery", why: "Q2: a job that never ran would become a dead letter.",
 			file: "broker/group/unsettled.go", old: "if g.lastAttempt(failed) || lastError", new: "if lastError",
-			caught: simulated,
+			// For a strict consumer, the next rule covers the last attempt too.
+			caught: by("cluster/sim", "TestQueueFollowsItsModelWithWorkersOfEarlierReleases"),
 		},
 		{
 			name: "simulated-job-starts-ahead-twice", why: "Q2: a crashing neighbour would use up the attempts of a job that never ran.",
