@@ -211,6 +211,8 @@ func TestRecoverIntoANewCluster(t *testing.T) {
 			t.Errorf("the recovery has read older objects %d times", n)
 		}
 		a.wantUploaded(s, 17, 100)
+		time.Sleep(patience)
+		want.Replicas = control.DefaultReplicas // no request has chosen the node's single copy
 		got := must(a.api.Logs(control.PresetStream).Get(ctx, "default", "default", "s"))(t)
 		if got.Version = want.Version; !reflect.DeepEqual(got, want) {
 			t.Errorf("got the settings %+v, want %+v", got, want)

@@ -246,7 +246,8 @@ func TestRepair(t *testing.T) {
 		"newest":              {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 30) }, []uint64{30}, false},
 		"newest checkpoint": {
 			func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 22) },
-			[]uint64{22}, false,
+			[]uint64{22},
+			false,
 		},
 		"newest, and its end": {func(t *testing.T, fs *memfs.FS) { spoil(t, fs, 22, 24, 27, 32) }, []uint64{24, 27, 32}, false},
 		"every checkpoint": {func(t *testing.T, fs *memfs.FS) {

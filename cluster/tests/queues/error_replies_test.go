@@ -83,7 +83,7 @@ func TestEarlierClientGetsAnErrorReplyAsARejection(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
 		w.serve(1, func(*client.Message) ([]byte, error) { return nil, errNoUser })
 		wantErrorReply(t, w.callFor(time.Minute, ""), errNoUser)
-		r := w.raw()
+		r := w.rawWithout(wire.FeatureErrorReplies)
 		var got wire.CallOutcome
 		w.must(roundTrip(r.lane(), &wire.AwaitCall{Log: r.log.Log}, &got))
 		if got.State != batch.CallRejected || string(got.Value) != "not_found: no user 7" {
