@@ -115,7 +115,8 @@ func (p *Publisher) successor(old *route) *route {
 // requeue adds the flight's records to the new log's lanes. The flight keeps its error if they would
 // get the wrong default TTL or shard there.
 func (f *flight) requeue(old, next *route) {
-	resharded := len(old.lanes) != len(next.lanes)
+	rehashed := len(next.lanes) > 1 && old.info.Partitioner != next.info.Partitioner
+	resharded := rehashed || len(old.lanes) != len(next.lanes)
 	if f.shardKeyed && resharded || old.ttl.Load().micros != next.info.DefaultTTL {
 		return
 	}
