@@ -77,8 +77,7 @@ func (k *Cache) Put(ctx context.Context, key string, value []byte, opts ...PutOp
 // the first lookup; ctx bounds only that wait. The caller may reuse value afterwards.
 func (k *Cache) PutAsync(ctx context.Context, key string, value []byte, opts ...PutOption) Future {
 	rec, o := putRecord(key, value, opts)
-	k.pub.noteAsync()
-	return k.write(ctx, &rec, o)
+	return k.pub.future(k.publish(ctx, &rec, o))
 }
 
 func putRecord(key string, value []byte, opts []PutOption) (Record, *putOptions) {

@@ -191,7 +191,9 @@ func (l *lock) awaitAbsence(ctx context.Context) *Error {
 // put writes the key and waits for the outcome. If ctx ends first, the write stays in l.inFlight.
 func (l *lock) put(ctx context.Context, only Condition) *Error {
 	l.inFlight = &lockWrite{sent: time.Now()}
-	l.inFlight.result = l.k.PutAsync(ctx, l.key, []byte(l.holder), only, IfCacheID(*l.log), TTL(l.ttl))
+	// PutAsync would make Close and automatic commits wait for this write.
+	rec, o := putRecord(l.key, []byte(l.holder), []PutOption{only, IfCacheID(*l.log), TTL(l.ttl)})
+	l.inFlight.result = l.k.write(ctx, &rec, o)
 	return l.awaitPut(ctx)
 }
 

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -75,6 +76,8 @@ type Client struct {
 	queues        handles[Queue]
 	consumers     map[*Consumer]struct{}
 	watchLanes    map[batch.LogID]*watchLane
+
+	lostPublishes atomic.Bool // Close or Drain has failed to store an asynchronous publish
 
 	willsCleared sync.Once
 	background   sync.WaitGroup // mirrors, and watch lanes that are ending; joined under mu, unless closed is set
@@ -310,9 +313,8 @@ func (c *Client) Close() {
 		s.callbacks.closing.Store(true)
 	}
 	c.closeConsumers()
-	if c.flushOnClose() { // otherwise the cursors would pass the inputs of the lost records
-		c.closeDurable()
-	}
+	c.flushOnClose()
+	c.closeDurable()
 	stopPublishers(c.ctx, c.livePublishers()...)
 	clearing.Wait()
 	c.cancel()

@@ -37,7 +37,11 @@ func (c *Client) Drain(ctx context.Context) error {
 		defer closed()
 		report(c.drainConsumers(ctx)...)
 		for _, p := range c.livePublishers() {
-			report(p.Close(ctx))
+			err := p.Close(ctx)
+			if err != nil && p.async.Load() {
+				c.lostPublishes.Store(true)
+			}
+			report(err)
 		}
 		close(drained)
 		c.Close()

@@ -44,6 +44,9 @@ const (
 // A record counts as read when the next one is requested. The position is committed every second
 // and on Close, so the last records may be redelivered after a crash. Retention does not wait for
 // cursors; removed records are reported as a [Gap].
+//
+// These commits first wait for the client's asynchronous publishes. If one has failed, they pause until
+// [Future.Wait] or [Publisher.Flush] has returned that error.
 func Durable(name string) SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) {
 		if !wire.ValidName(name) {
@@ -363,14 +366,29 @@ func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
 	}
 }
 
+// maxQuietWithheld is the number of automatic commits in a row that are withheld before that is logged. An
+// application may take a moment to look at its futures.
+const maxQuietWithheld = 10
+
 // autoCommit commits the read position periodically.
 func (s *Subscription) autoCommit() {
 	t := time.NewTicker(storeEvery)
 	defer t.Stop()
+	withheld := 0
 	for {
 		select {
 		case <-t.C:
-			_, _ = s.commits.send(s.readPositions(true), nil) // the next tick retries
+			at := s.readPositions(true) // first, so that the wait covers what was published for these records
+			if s.c.mayCommit(s.ctx) {
+				withheld = 0
+				_, _ = s.commits.send(at, nil) // the next tick retries
+				continue
+			}
+			withheld++
+			if withheld == maxQuietWithheld {
+				s.c.cfg.lossLogger().Error("a cursor is not committed, because an asynchronous publish has failed; call Flush for its error",
+					"stream", s.name, "durable", s.cfg.durable)
+			}
 		case <-s.gone:
 			return
 		case <-s.ctx.Done():
@@ -391,9 +409,15 @@ func (s *Subscription) commitOnClose() {
 		return
 	}
 	s.inbox.discard()
+	at := s.readPositions(true)
+	flushing, flushed := context.WithTimeout(s.ctx, closeFlushWait)
+	defer flushed()
+	if !s.c.mayCommit(flushing) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, storeAtClose)
 	defer cancel()
-	if err := s.store(ctx, s.readPositions(true)); err != nil {
+	if err := s.store(ctx, at); err != nil {
 		s.c.cfg.logger.Debug("final cursor commit failed", "stream", s.name, "error", err)
 	}
 }

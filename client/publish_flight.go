@@ -57,6 +57,8 @@ type flight struct {
 	err  *Error
 	// heard is set once a failure has been returned to the application. Flush reports the others.
 	heard atomic.Bool
+	// abandoned is set once a wait for the batch has ended early, with an error of class Unknown.
+	abandoned atomic.Bool
 }
 
 type item = order.Item[*flight]
@@ -133,6 +135,7 @@ func (f *flight) wait(ctx context.Context, index uint32) (Ack, error) {
 		return f.result(index)
 	case <-ctx.Done():
 		f.unawaited.Store(true)
+		f.abandoned.Store(true)
 		l := f.lane.Load()
 		err := ended(ctx, Unknown, "publish to shard %d: the record is still in flight", l.shard)
 		if last := l.refusal.Load(); last != nil {

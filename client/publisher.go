@@ -36,6 +36,8 @@ type Publisher struct {
 	route  atomic.Pointer[route]
 	failed atomic.Pointer[flight] // a failed batch that Flush has not reported
 	async  atomic.Bool            // a caller has published without waiting, so Client.Close flushes
+	// failedRecords counts the records that have failed since the last Flush.
+	failedRecords atomic.Int64
 	// namedErr is the error that stopped a named publisher.
 	namedErr atomic.Pointer[Error]
 	gate     chan struct{} // serializes lookups
@@ -116,18 +118,11 @@ func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...Record
 	if len(opts) > 0 {
 		rec = rec.With(opts...)
 	}
-	p.noteAsync()
 	f, err := p.add(ctx, &rec)
 	if err != nil {
-		return Future{err: code.From(err)}
+		return p.future(f, code.From(err))
 	}
-	return f
-}
-
-func (p *Publisher) noteAsync() {
-	if !p.async.Load() { // a store for each record would make concurrent callers contend
-		p.async.Store(true)
-	}
+	return p.future(f, nil)
 }
 
 func (p *Publisher) add(ctx context.Context, rec *Record) (Future, error) {
@@ -344,6 +339,11 @@ func (p *Publisher) retryWait(n int) time.Duration {
 
 // remember keeps a failure for Flush, unless an earlier one is still unreported.
 func (p *Publisher) remember(f *flight) {
+	failed := len(f.out)
+	if f.err != nil {
+		failed = max(failed, f.count)
+	}
+	p.failedRecords.Add(int64(failed))
 	if old := p.failed.Load(); old == nil || old.heard.Load() {
 		p.failed.CompareAndSwap(old, f)
 	}
@@ -354,10 +354,12 @@ func (p *Publisher) remember(f *flight) {
 // ignores futures therefore learns of lost records here.
 func (p *Publisher) Flush(ctx context.Context) error {
 	var first error
+	pending := p.flights() // first, or a batch that fails in between would be in neither place
+	p.failedRecords.Store(0)
 	if f := p.failed.Swap(nil); f != nil && !f.heard.Load() {
 		first = f.failure()
 	}
-	for _, f := range p.flights() {
+	for _, f := range pending {
 		_, err := f.wait(ctx, 0)
 		if err == nil {
 			err = f.failure()

@@ -252,9 +252,9 @@ func clientRules() []mutation {
 		{
 			name: "commit-cursors-past-lost-publishes",
 			why:  "A relay would resume after the inputs of the records that Close could not store.",
-			file: "client/client.go",
-			old:  "if c.flushOnClose() {",
-			new:  "if c.flushOnClose() || true {",
+			file: "client/durable.go",
+			old:  "if !s.c.mayCommit(flushing) {",
+			new:  "if !s.c.mayCommit(flushing) && false {",
 
 			caught: by("cluster/tests/streams", "TestCloseLogsLostRecordsAndCommitsNoCursor"),
 		},

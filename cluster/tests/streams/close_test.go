@@ -4,10 +4,12 @@ package streams_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/scenario"
@@ -116,5 +118,70 @@ func testCloseReturnsIfNoBrokerStoresTheRecords(t *testing.T) {
 	}
 	if text := log.String(); !strings.Contains(text, "log=s records=1") {
 		t.Errorf("the log does not report the lost record: %s", text)
+	}
+}
+
+func TestFlushReportsARecordThatWasRefusedAtOnce(t *testing.T) {
+	scenario.Run(t, testFlushReportsARecordThatWasRefusedAtOnce)
+}
+
+func testFlushReportsARecordThatWasRefusedAtOnce(t *testing.T) {
+	n, ctx := margaytest.Start(t), within(t)
+	var log bytes.Buffer
+	c := n.Connect(client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	p := c.Publisher("missing")
+	p.PublishAsync(ctx, client.Record{})
+	if err := p.Flush(ctx); !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("Flush = %v, want ErrNotFound", err)
+	}
+	k := c.Cache("missing")
+	k.PutAsync(ctx, "", nil)
+	if err := k.Flush(ctx); !errors.Is(err, client.ErrBadRequest) {
+		t.Errorf("the cache's Flush = %v, want ErrBadRequest", err)
+	}
+	if _, err := p.PublishAsync(ctx, client.Record{}).Wait(ctx); err == nil || p.Flush(ctx) != nil {
+		t.Errorf("the future has returned %v, and Flush must not report that again", err)
+	}
+	for range 3 {
+		p.PublishAsync(ctx, client.Record{})
+	}
+	c.Close()
+	if text := log.String(); !strings.Contains(text, "log=missing records=3") {
+		t.Errorf("the log does not report the lost records: %s", text)
+	}
+}
+
+// A relay ignores its futures. However it commits, its cursor passes only the inputs of stored records.
+func TestAutomaticCommitWaitsForAsynchronousPublishes(t *testing.T) {
+	const records = 5
+	endings := map[string]func(*client.Client, *client.Subscription){
+		"periodic commit":    func(*client.Client, *client.Subscription) { time.Sleep(3 * time.Second) },
+		"Subscription.Close": func(_ *client.Client, s *client.Subscription) { s.Close() },
+		"Drain":              func(c *client.Client, _ *client.Subscription) { _ = c.Drain(context.Background()) },
+	}
+	for name, end := range endings {
+		for target, wantLeft := range map[string]int{"out": 0, "missing": records} {
+			t.Run(name+"/"+target, func(t *testing.T) {
+				scenario.Run(t, func(t *testing.T) {
+					n, ctx := margaytest.Start(t), within(t)
+					create(t, n, control.StreamSpec{Name: "in"})
+					create(t, n, control.StreamSpec{Name: "out"})
+					fill(t, n.Connect(), "in", 0, records)
+					c := n.Connect(client.WithLogger(slog.New(slog.DiscardHandler)))
+					s := subscribe(t, c, "in", client.Durable("relay"), client.UntilMark())
+					out := c.Publisher(target)
+					for r, err := range s.Records(ctx) {
+						if err != nil {
+							t.Fatal(err)
+						}
+						out.PublishAsync(ctx, client.Record{Value: r.Value})
+					}
+					end(c, s)
+					if got := countRecords(t, n.Connect(), "in", client.Durable("relay")); got != wantLeft {
+						t.Errorf("the relay resumes with %d records, want %d", got, wantLeft)
+					}
+				})
+			})
+		}
 	}
 }
