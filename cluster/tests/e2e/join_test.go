@@ -264,7 +264,8 @@ func TestStoredContextThatOnlyPublishesLearnsTheMembers(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if saved, _ := os.ReadFile(file); !strings.Contains(string(saved), b.Address()) || strings.Count(string(saved), "https://") != 2 {
+	// The single node's own URL stays, before those of the two members.
+	if saved, _ := os.ReadFile(file); !strings.Contains(string(saved), b.Address()) || strings.Count(string(saved), "https://") != 3 {
 		t.Error("the context does not list both members")
 	}
 }

@@ -292,22 +292,25 @@ func (d *driver) driveCluster() {
 		200 list-orphans
 		404 attach-orphan %[1]s {"preset":"stream","tenant":"a","namespace":"b","spec":{"name":"c","shards":1}}
 		404 drop-orphan %[1]s`, strings.Repeat("ab", 16))
+	removal := `
+		204 remove-node b2
+		404 retire-node b2`
 	moves := `
 		404 cancel-move default default jobs 0
 		404 promote-shard default default jobs 9 {}
-		200 drain-node b2
-		200 get-drain b2
-		204 cancel-drain b2
-		204 remove-node b3
-		404 retire-node b3
-		200 move-shard default default jobs 0 {"to":"b2"}
+		200 drain-node b3
+		200 get-drain b3
+		204 cancel-drain b3
+		200 move-shard default default jobs 0 {"to":"b3"}
 		204 rebalance`
 	if d.cluster == nil {
-		moves = regexp.MustCompile(`\d{3}`).ReplaceAllString(moves, "400")
+		moves = regexp.MustCompile(`\d{3}`).ReplaceAllString(removal+moves, "400")
 		moves = strings.Replace(moves, "400 get-drain", "404 get-drain", 1)
 	} else {
-		d.run("200 get-node %s", d.cluster.Add())
+		// With a third broker, every log would get three copies, and no broker could be drained.
 		d.cluster.Stop(d.cluster.Add())
+		d.run("%s", removal)
+		d.run("200 get-node %s", d.cluster.Add())
 	}
 	d.run("%s", moves)
 	if d.cluster == nil {
