@@ -7,9 +7,10 @@ export declare function unknownOption(what: string, name: string, known: string[
 export declare function checkObject(what: string, options: unknown): void;
 type Known = Record<string, true>;
 /**
- * Throws a TypeError if a name resembles that of a missing option. Other names are ignored, because
- * programs pass a database's rows and their own settings. `refused` lists the options of related
- * operations that would silently have no effect here.
+ * Throws a TypeError if a name resembles that of a missing option, or if a write would ignore a
+ * condition or a dedup id. Other names are ignored, because programs pass a database's rows and
+ * their own settings. `refused` lists the options of related operations that would silently have no
+ * effect here.
  */
 export declare function checkOptions(what: string, options: object, known: Known, refused?: object): void;
 /** Refuses every unknown name. No release of the operations that use it has accepted any. */

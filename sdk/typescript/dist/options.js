@@ -17,7 +17,7 @@ const synonyms = {
 };
 const stem = (name) => name
     .replace(/(Ms|_ms|Seconds|_seconds)$/, "")
-    .replaceAll("_", "")
+    .replace(/[_-]/g, "")
     .toLowerCase();
 /** Reports whether two texts differ only in one letter, or in the order of two. */
 function resembles(a, b) {
@@ -57,17 +57,42 @@ function intention(name, known) {
     }
     return remembered.get(name);
 }
+/** The names that Margay's clients and gateway have for a write's condition, and for its dedup id. */
+const conditionNames = { ifVersion: true, ifAbsent: true, ifMatch: true, ifNoneMatch: true };
+const dedupNames = { dedupId: true, idempotencyKey: true };
 /**
- * Throws a TypeError if a name resembles that of a missing option. Other names are ignored, because
- * programs pass a database's rows and their own settings. `refused` lists the options of related
- * operations that would silently have no effect here.
+ * Throws a TypeError if a write's unknown option is a condition or a dedup id. A write that ignored
+ * one would overwrite or repeat data.
+ */
+function refuseSafeguard(what, name, given, known) {
+    const refusal = (hint) => new TypeError(`${what}: unknown option "${name}": ${hint}`);
+    if (intention(name, conditionNames)) {
+        throw refusal(`use "version" (0 for a missing key) with a cache's compareAndSet or delete; no other write has a condition`);
+    }
+    if (!intention(name, dedupNames))
+        return;
+    if (!known.idempotencyKey) {
+        throw refusal('use "idempotencyKey" for the whole batch, or write each record with its own');
+    }
+    if (given.idempotencyKey === undefined)
+        throw refusal('use "idempotencyKey"');
+}
+/**
+ * Throws a TypeError if a name resembles that of a missing option, or if a write would ignore a
+ * condition or a dedup id. Other names are ignored, because programs pass a database's rows and
+ * their own settings. `refused` lists the options of related operations that would silently have no
+ * effect here.
  */
 export function checkOptions(what, options, known, refused) {
     checkObject(what, options);
     const given = options;
+    const isWrite = known.idempotencyKey || known.value; // a record of a batch has a value
+    // Inherited names do not count: a received message has the getter `dedupId`, and may be written again.
     for (const name of Object.keys(given)) {
         if (Object.hasOwn(known, name) || given[name] === undefined)
             continue;
+        if (isWrite)
+            refuseSafeguard(what, name, given, known);
         const right = intention(name, known);
         const misspelt = right !== undefined && given[right] === undefined;
         if (misspelt || (refused && Object.hasOwn(refused, name))) {

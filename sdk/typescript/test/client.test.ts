@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import type { MargayError, Settings, StreamRecord, Subscription } from "../src/node.js";
+import type { MargayError, Message, Settings, StreamRecord, Subscription } from "../src/node.js";
 import { groupNames, logNames, restName } from "../src/settings.js";
 import { LossyProxy, newName, sharedServer, take } from "./harness.js";
 
@@ -278,6 +278,62 @@ test("an unknown option is an error that names the right one", async () => {
     [() => queue.createGroup("g", { maxAttempts: 3, max_attempts: 4 }), /given twice/],
   ];
   for (const [mistake, hint] of mistakes) await assert.rejects(async () => mistake(), hint);
+});
+
+test("no write ignores a condition or a dedup id", async () => {
+  const cache = await create(client.cache(newName()));
+  const stream = await create(client.stream(newName()));
+  const queue = await create(client.queue(newName()));
+  await cache.put("k", "1");
+  const batches = [
+    (more: object) => stream.publishBatch([{ value: "v", ...more }]),
+    (more: object) => queue.pushBatch([{ value: "v", ...more }]),
+  ];
+  const writes = [
+    (more: object) => cache.put("k", "2", more),
+    (more: object) => cache.compareAndSet("k", "2", { version: 0, ...more }),
+    (more: object) => cache.increment("k", 1, more),
+    (more: object) => cache.delete("k", more),
+    (more: object) => stream.publish("v", { key: "k", ...more }),
+    (more: object) => stream.publishBatch(["v"], more),
+    (more: object) => queue.push("v", more),
+    (more: object) => queue.pushAt(new Date(), "v", more),
+    (more: object) => queue.pushBatch(["v"], more),
+    (more: object) => queue.call("v", more),
+    ...batches,
+  ];
+  const refused = (write: Promise<unknown>, message: RegExp) =>
+    assert.rejects(write, { name: "TypeError", message });
+  for (const write of writes) {
+    for (const name of ["ifVersion", "if_version", "ifAbsent", "If-Match", "ifNoneMatch"]) {
+      await refused(write({ [name]: 99 }), /"version" .*compareAndSet/);
+    }
+    for (const name of ["dedupId", "DedupID", "dedup_id", "idempotency_key"]) {
+      await refused(write({ [name]: "a" }), /use "idempotencyKey"/);
+    }
+  }
+  for (const write of batches) await refused(write({ idempotencyKey: "a" }), /whole batch/);
+  assert.equal((await cache.get("k"))?.text, "1");
+
+  const row = { value: "v", dedup_id: "a" };
+  const options = { ...row, idempotencyKey: row.dedup_id };
+  assert.equal((await queue.push(row.value, options)).offset, 0);
+  assert.ok((await queue.push(row.value, options)).duplicate);
+});
+
+test("a received message can be pushed again, although it has a dedup id", async () => {
+  const [from, to] = [await create(client.queue(newName())), await create(client.queue(newName()))];
+  await from.createGroup("g");
+  await from.push("v", { key: "k" });
+  const message = await new Promise<Message>((resolve) => {
+    const worker = from.worker("g", (received) => {
+      void worker.stop().then(() => resolve(received));
+    });
+    void worker.run();
+  });
+  assert.ok(message.dedupId);
+  await to.pushBatch([message]);
+  assert.equal((await to.push(message.value, message)).offset, 1);
 });
 
 test("rows and an application's settings may have further fields", async () => {
