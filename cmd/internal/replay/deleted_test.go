@@ -4,6 +4,7 @@ package replay_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -106,6 +107,30 @@ func TestDeletedLogsReturnFromAStandby(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReplayRefusesATargetWithAnotherPartitioner(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := startSite(t, t.TempDir())
+		for _, name := range []string{"old", "fitting"} {
+			a.create(control.PresetStream, control.LogSpec{Name: name, Shards: new(4), Partitioner: new(control.PartitionerXXH64)})
+		}
+		a.create(control.PresetStream, control.LogSpec{Name: "default", Shards: new(4)})
+		for i := range 8 {
+			rec := pair(fmt.Sprint("key", i), fmt.Sprint(i))
+			rec.ShardKey = []byte("customer")
+			a.publish("old", rec)
+		}
+		dir, o := a.standby(), named("old")
+		o.Into = scope + "default"
+		if _, err := a.tryReplay(o, dir); !errors.Is(err, replay.ErrMismatch) || !strings.Contains(err.Error(), "--partitioner xxh64") {
+			t.Errorf("got %v, want a refusal that names the partitioner", err)
+		}
+		equal(t, "records after the refusal", len(a.read("default")), 0)
+		o.Into = scope + "fitting"
+		a.replay(o, dir)
+		equal(t, "the stream", contents(a.read("fitting")), contents(a.read("old")))
+	})
 }
 
 func TestADrillBringsBackDeletedLogsWithTheirGroups(t *testing.T) {

@@ -56,12 +56,36 @@ func plan(src *source, target *control.Snapshot, o *Options) ([]*job, error) {
 		} else if err := j.planNamed(target, o); err != nil {
 			return nil, err
 		}
+		if err := j.checkPartitioner(); err != nil {
+			return nil, err
+		}
 		if j.target != nil {
 			j.result.Into = j.target.FullName()
 		}
 		jobs = append(jobs, j)
 	}
 	return jobs, nil
+}
+
+// checkPartitioner refuses a target that has the source's number of shards, but another hash. Its keys would
+// scatter the records that a shard key has kept in one shard, and so in order.
+func (j *job) checkPartitioner() error {
+	from, to := j.source.settings, j.target
+	switch {
+	case from == nil, to == nil: // there is nothing to compare
+		return nil
+	case to.Keep == control.KeepNewest: // a cache has no order among its keys
+		return nil
+	case to.Shards == 1: // no hash is used
+		return nil
+	case from.Shards != to.Shards: // the operator has chosen to move the records
+		return nil
+	case from.Partitioner == to.Partitioner:
+		return nil
+	}
+	return fmt.Errorf("%w: %s has another partitioner than the source, so records would change shards and lose their order; "+
+		"replay into a log created with --shards %d --partitioner %s",
+		ErrMismatch, to.FullName(), from.Shards, cmp.Or(from.Partitioner, control.PartitionerXXH64))
 }
 
 // checkSites refuses to take a site's own records for lost ones. Both sites have records at those offsets.
