@@ -48,6 +48,10 @@ there, so --from applies only to a new name, which cannot start in the future. A
 at a time, and a new reader replaces the old one. After a crash, the last records may be printed
 again.
 
+With --durable, a record counts as read once it is written to standard output. If that is a pipe and
+its reader dies, the next run skips the records that the pipe or the reader had buffered. To process
+every record in a script, use 'margay work', which acknowledges a record after its command succeeds.
+
 Text output shows SHARD/OFFSET, the key and the value. Raw output is the value and a newline. JSON
 output is one object per record. If the broker restarts, the command resumes after the last printed
 record and reports it on standard error.
