@@ -36,7 +36,7 @@ func TestRiseOfTheFormatVersionIsReported(t *testing.T) {
 	h.wantQuiet("group create q all")
 	h.wantOutput("push q x --keep-reply 1m --context app.yaml", 0, "rose to 7, which closes the way back to release 0.9")
 	h.wantQuiet("group create q eu --prefix eu/")
-	h.wantOutput("queue update q --unmatched drop", 0, "rose to 8, which closes the way back to release 0.10")
+	h.wantOutput("queue update q --unmatched drop --yes", 0, "rose to 8, which closes the way back to release 0.10")
 }
 
 // Builds of 0.8 and 0.9 without a commit send the same requests.

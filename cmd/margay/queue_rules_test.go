@@ -54,7 +54,7 @@ func TestRuleForUnmatchedMessages(t *testing.T) {
 		t.Errorf("lines: %+v", got)
 	}
 	manifest := strings.Replace(h.ok("export"), "unmatched: refuse", "unmatched: drop", 1)
-	if got := h.run(manifest, "apply", "-f", "-"); got.code != 0 || !strings.Contains(got.out, "unmatched: ") {
+	if got := h.run(manifest, "apply", "-f", "-", "--yes"); got.code != 0 || !strings.Contains(got.out, "unmatched: ") {
 		t.Fatalf("apply: %+v", got)
 	}
 	h.wantOutput("queue info q", 0, "if unmatched drop")

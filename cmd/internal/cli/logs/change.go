@@ -57,6 +57,9 @@ func (a *app) lossOfUpdate(cmd *cobra.Command, l *logChange, p *control.LogPatch
 		return "", l.about(cmd.Context(), err)
 	}
 	next := d
+	if d.FsyncInterval != nil { // decoding writes through the pointer
+		next.FsyncInterval = new(*d.FsyncInterval)
+	}
 	changes, _ := json.Marshal(p) // it has only plain values
 	if err := json.Unmarshal(changes, &next); err != nil {
 		return "", fmt.Errorf("compare the settings of %s: %w", l.fullName(), err)

@@ -27,7 +27,7 @@ func TestStreamCommands(t *testing.T) {
 		{"ls shop -o raw", "GET /v1/tenants/default/namespaces/shop/streams ", "orders\norders\n"},
 		{"ls acme/shop -o raw", "GET /v1/tenants/acme/namespaces/shop/streams ", "orders\norders\n"},
 		{"info shop/orders -o raw", "GET /v1/tenants/default/namespaces/shop/streams/orders ", "orders\n"},
-		{"update orders --fsync never -o raw", "PATCH " + path + `/orders {"fsync":"never"}`, "orders\n"},
+		{"update orders --fsync never -o raw --yes", "PATCH " + path + `/orders {"fsync":"never"}`, "orders\n"},
 		{"rm orders -o raw --yes", "DELETE " + path + "/orders ", "orders\n"},
 		{"delete orders --yes", "DELETE " + path + "/orders ", "stream default/default/orders and all of its records were deleted\n"},
 	}

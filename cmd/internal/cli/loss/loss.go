@@ -6,7 +6,6 @@
 package loss
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -37,15 +36,16 @@ func OfLogUpdate(from, to *control.LogDocument) string {
 	if Lowers(from.MaxAge, to.MaxAge) {
 		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
 	}
-	refusesPushes := from.Keep == control.KeepUnsettled && cmp.Or(to.OnFull, from.OnFull) == control.OnFullRefuse
-	if Lowers(from.MaxBytes, to.MaxBytes) && !refusesPushes {
-		losses = append(losses, "can delete the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard")
+	// A queue that refuses pushes is no exception, because a broker of release 0.13 deletes its messages.
+	if Lowers(from.MaxBytes, to.MaxBytes) {
+		losses = append(losses, "deletes the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard, "+
+			"unless its broker refuses new ones instead")
 	}
 	if to.OnFull == control.OnFullDropOldest && from.OnFull != to.OnFull {
 		losses = append(losses, "deletes the oldest records whenever space runs out")
 	}
 	if Lowers(from.TTL, to.TTL) { // other records have their own TTL
-		losses = append(losses, "can delete the records older than "+to.TTL.String()+" that Kafka clients have stored")
+		losses = append(losses, "deletes any records older than "+to.TTL.String()+" that Kafka clients have stored")
 	}
 	if to.TombstoneRetention < from.TombstoneRetention {
 		losses = append(losses, "deletes the tombstones older than "+to.TombstoneRetention.String())
@@ -56,7 +56,29 @@ func OfLogUpdate(from, to *control.LogDocument) string {
 	if to.Replicas < from.Replicas {
 		losses = append(losses, "deletes copies, so that each shard has "+human.Count(to.Replicas, "replica"))
 	}
+	if to.Unmatched == control.UnmatchedDrop && from.Unmatched != to.Unmatched {
+		losses = append(losses, "drops each new message that no group selects")
+	}
+	if flushesLater(from, to) {
+		losses = append(losses, "loses the acknowledged records that are not yet flushed whenever the power fails")
+	}
+	if to.Ack == control.AckLeader && from.Ack != to.Ack {
+		losses = append(losses, "loses the acknowledged records that only the leader has whenever it fails")
+	}
 	return strings.Join(losses, ", and ")
+}
+
+// flushesLater reports whether an acknowledged record can stay unflushed for longer.
+func flushesLater(from, to *control.LogDocument) bool {
+	switch {
+	case to.Fsync == control.FsyncAlways, from.Fsync == control.FsyncNever:
+		return false
+	case to.Fsync != from.Fsync:
+		return true
+	case from.FsyncInterval == nil, to.FsyncInterval == nil:
+		return false
+	}
+	return *to.FsyncInterval > *from.FsyncInterval
 }
 
 // Group holds the settings of a consumer group that can delete or skip messages.

@@ -9,11 +9,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestSizeLimitOfAQueueDeletesOnlyWithDropOldest(t *testing.T) {
-	for onFull, deletes := range map[string]bool{control.OnFullRefuse: false, control.OnFullDropOldest: true} {
+func TestLowerSizeLimitOfAQueueAlwaysNeedsConsent(t *testing.T) {
+	for _, onFull := range []string{control.OnFullRefuse, control.OnFullDropOldest} {
 		from := &control.LogDocument{Keep: control.KeepUnsettled, OnFull: onFull}
-		if got := loss.OfLogUpdate(from, &control.LogDocument{MaxBytes: 1 << 20}); (got != "") != deletes {
-			t.Errorf("on_full %s: got %q", onFull, got)
+		if loss.OfLogUpdate(from, &control.LogDocument{MaxBytes: 1 << 20}) == "" {
+			t.Errorf("on_full %s: no loss is reported", onFull)
 		}
 	}
 }
