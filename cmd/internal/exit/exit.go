@@ -219,6 +219,9 @@ func remedy(err error, c code.Code) string {
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted || distrusted(err) {
 		return "check the address, and that the context or --ca has this server's CA; renew its certificate if that has expired"
 	}
+	if c == code.Internal && isLocalFileError(err) {
+		return "check the file or device that the error names, and the free space of its disk"
+	}
 	if c == code.NotFound && strings.Contains(err.Error(), "see `margay ") { // many such names have no tenant
 		return "check the name, with the command that the error names"
 	}
@@ -235,6 +238,11 @@ func remedy(err error, c code.Code) string {
 		}
 		return c.Remedy()
 	}
+}
+
+// isLocalFileError reports whether this process failed to use a file, such as its standard output.
+func isLocalFileError(err error) bool {
+	return errors.As(err, new(*fs.PathError)) && !errors.As(err, new(*code.Error))
 }
 
 // what returns the error's text without the remedies of coded errors. A report has a field for that.

@@ -109,7 +109,7 @@ func (a *app) benchLoadCommand(w load.Workload, short, long, example string) *co
 		Long: long + `
 
 A ` + what + ` that you name must exist. It is used as configured, and kept.
-` + refusedLogs(w) + `
+If the benchmark writes to it, it must be unused: without records, cursors, groups or schedules.
 Without a name, a temporary ` + preset + ` is created for the run.
 
 If you give a ` + what + `, --context or --address, the benchmark uses the same node as other commands.
@@ -154,17 +154,6 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 	command.Complete(cmd, "transport", transportQUIC, transportTLS)
 	command.Complete(cmd, "fsync", control.FsyncAlways, control.FsyncInterval, control.FsyncNever)
 	return cmd
-}
-
-// refusedLogs tells the user which existing logs a workload spares.
-func refusedLogs(w load.Workload) string {
-	switch {
-	case w.HasKeys():
-		return "The benchmark overwrites only keys that start with " + load.KeyPrefix
-	case w.HasQueue():
-		return "It is refused if it has a group, a message or a schedule."
-	}
-	return "It is refused if it would delete its records to make space for the benchmark's."
 }
 
 // benchPreset returns the kind of log that a workload runs against.

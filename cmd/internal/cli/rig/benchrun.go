@@ -70,6 +70,11 @@ func (a *app) benchLoad(ctx context.Context, f *benchFlags, args []string) (err 
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
 	s := f.spec
+	if stream != "" && !s.Prepared { // a prepared run only reads
+		if err := a.checkUnused(ctx, t, benchPreset(s.Workload), stream); err != nil {
+			return err
+		}
+	}
 	cfg := t.cfg
 	cfg.Publishers, cfg.Shards, cfg.Fsync, cfg.Storage, cfg.Ack = s.Clients, s.Shards, f.fsync, f.storage, f.ack
 	cfg.OneAtATime = s.InFlight == 1
@@ -102,7 +107,6 @@ func (a *app) benchLoad(ctx context.Context, f *benchFlags, args []string) (err 
 // benched is a stream, a cache or a queue that is measured.
 type benched interface {
 	Shards() int
-	CheckNoEviction(ctx context.Context) error
 	Keep()
 	Close() error
 }
@@ -146,11 +150,6 @@ func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, 
 		}
 		err = errors.Join(err, made.Close())
 	}()
-	if !s.Prepared && !s.Workload.HasQueue() { // OpenQueue has a stricter check
-		if err := made.CheckNoEviction(open); err != nil {
-			return nil, err
-		}
-	}
 	s.Shards = made.Shards()
 	return a.benchRun(ctx, sys, *s, t.pid, p)
 }
