@@ -72,11 +72,11 @@ func TestBenchRefusesALogWhoseDataItCouldDelete(t *testing.T) {
 		"queue create scheduled", "schedule create scheduled s tick --every 24h",
 		"stream create limited --max-bytes 1MiB", "pub limited record",
 		"queue create spare", "bench work spare --messages 10 --timeout 1m",
-		"stream create endless", "pub endless record", "bench pub endless --messages 10 --warmup 0s --timeout 1m",
+		"stream create endless", "pub endless record",
 	} {
 		p.Must(nil, strings.Fields(args)...)
 	}
-	for _, args := range []string{"work waiting", "handle waiting", "work served", "work scheduled", "pub limited"} {
+	for _, args := range []string{"work waiting", "handle waiting", "work served", "work scheduled", "pub limited", "pub endless"} {
 		r := p.Command(nil, strings.Fields("bench "+args+" --messages 10")...)
 		if r.Code == 0 || !strings.Contains(r.Stderr, "is in use") {
 			t.Errorf("margay bench %s: %+v, want a refusal", args, r)
