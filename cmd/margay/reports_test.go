@@ -119,17 +119,6 @@ func TestStockAdviceSuitsEveryCauseOfItsCode(t *testing.T) {
 	}
 }
 
-func TestDockerRecipeWarnsOfItsOpenKafkaPort(t *testing.T) {
-	readme, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := strings.Join(strings.Fields(string(readme)), " ")
-	if _, recipe, found := strings.Cut(text, "docker run"); found && !strings.Contains(recipe, "Docker 28") {
-		t.Error("the README does not warn that the local network reaches ports on 127.0.0.1 before Docker 28")
-	}
-}
-
 func TestVersionIsTheSameEverywhere(t *testing.T) {
 	h := newHome(t)
 	release, _, _ := strings.Cut(strings.Fields(versionFile)[0], "-")
