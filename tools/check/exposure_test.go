@@ -16,7 +16,8 @@ func eachFile(t *testing.T, check func(path, text string), roots ...string) {
 	repository := os.DirFS("../..")
 	for _, root := range roots {
 		err := fs.WalkDir(repository, root, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || !(strings.HasSuffix(path, ".md") || strings.HasSuffix(path, ".yaml")) {
+			isText := strings.HasSuffix(path, ".md") || strings.HasSuffix(path, ".yaml")
+			if err != nil || !isText {
 				return err
 			}
 			text, err := fs.ReadFile(repository, path)
