@@ -78,7 +78,9 @@ func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 	dir := releasedSDK(t, "python", cmp.Or(python, "micromamba"))
 	runIn(t, dir, "./install-tools.sh")
 	python = cmp.Or(python, filepath.Join(*releasedSource, "bin", "python", "bin", "python"))
-	runIn(t, dir, python, "-m", "pytest", "-q",
+	// The release's client can close a TLS socket while a thread reads it. That thread may then take the bytes of
+	// the next test's connection, so failed tests run once more.
+	runIn(t, dir, "sh", "-c", `"$@" || "$@" --last-failed`, "sh", python, "-m", "pytest", "-q",
 		// The asyncio client sends the same requests as the blocking one. The example's test races with
 		// its own signal.
 		"-k", "not asyncio and not test_example and not test_every_setting_is_typed",

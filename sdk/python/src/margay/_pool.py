@@ -8,6 +8,7 @@ import os
 import select
 import socket
 import ssl
+import threading
 
 from ._dial import dial
 from ._http import (
@@ -45,13 +46,16 @@ class DirectConnection:
         self._socket.settimeout(min(timeout, 1e6))  # the system refuses much longer ones
         self._parser = Parser(address)
         self._sent = False  # the whole of the last request
+        # Held during each read and write. It is reentrant, because a signal handler may close.
+        self._in_use = threading.RLock()
 
     def start(self, request: Request) -> Response:
         """Sends a request, and returns its response without the body."""
         unsent = memoryview(request.encode())
         try:
-            while unsent:
-                unsent = unsent[self._socket.send(unsent[:SLICE]) :]
+            with self._in_use:
+                while unsent:
+                    unsent = unsent[self._socket.send(unsent[:SLICE]) :]
         except OSError as e:
             raise_if_interrupt(e)
             if isinstance(e, TimeoutError):
@@ -72,7 +76,8 @@ class DirectConnection:
 
     def _receive(self) -> None:
         try:
-            data = self._socket.recv(_READ_SIZE)
+            with self._in_use:
+                data = self._socket.recv(_READ_SIZE)
         except OSError as e:
             raise_if_interrupt(e)
             raise NetworkError(e) from e
@@ -92,7 +97,10 @@ class DirectConnection:
         # A shutdown wakes a blocked reader, and ends the connection although children have copies.
         with contextlib.suppress(OSError):
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-        self._socket.close()
+        # OpenSSL keeps the descriptor's number. If that were reused before the woken reader has
+        # returned, it would take another connection's bytes.
+        with self._in_use:
+            self._socket.close()
 
 
 Connection = DirectConnection | ProxiedConnection
