@@ -69,7 +69,7 @@ const (
 
 // FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
 // for one of its features, or [Client.RaiseFormat].
-const FormatAutomatic = FormatTiering
+const FormatAutomatic = FormatThrottles
 
 // NewestFormat returns the highest version that this release supports.
 func NewestFormat() Format { return FormatThrottles }
