@@ -88,14 +88,10 @@ func (s site) as(key string) site {
 	return s
 }
 
-// fillCalls leaves a replied, an acked, a rejected and a pending call in a checkpoint, and the same again in
-// later entries. From format version 8 on, it adds an error reply to each. It returns nil if the format
-// version has no calls.
-func fillCalls(t *testing.T, s site, format control.Format) *heldCalls {
+// fillCalls leaves a replied, an acked, a rejected, a failed and a pending call in a checkpoint, and the
+// same again in later entries.
+func fillCalls(t *testing.T, s site) *heldCalls {
 	t.Helper()
-	if format < control.FormatCalls {
-		return nil
-	}
 	ctx := within(t)
 	_, err := s.admin(t).EnsureQueue(ctx, admin.QueueSpec{Name: callsQueue, SegmentBytes: new(int64(len(filler)))})
 	must(t, err)
@@ -118,11 +114,9 @@ func fillCalls(t *testing.T, s site, format control.Format) *heldCalls {
 		end(round, `replied "re: `+round+`"`, func(m *client.Message) error { return echo(t, m) })
 		end("ack", "acked", func(m *client.Message) error { return m.Ack(ctx) })
 		end("reject", `rejected "poison"`, func(m *client.Message) error { return m.Reject(ctx, "poison") })
-		if format >= control.FormatErrorReplies {
-			end("error", `error "no such order" of type not_found`, func(m *client.Message) error {
-				return m.ReplyError(ctx, "not_found", "no such order")
-			})
-		}
+		end("error", `error "no such order" of type not_found`, func(m *client.Message) error {
+			return m.ReplyError(ctx, "not_found", "no such order")
+		})
 		// The delay hides this call from the workers of the next round.
 		value := round + " pending"
 		h.Pending = append(h.Pending, heldCall{call(value, century), `replied "re: ` + value + `"`})

@@ -12,7 +12,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // This file covers what releases from 0.10.0 store about groups with a filter.
@@ -73,13 +72,9 @@ func consumeEach(t *testing.T, q *client.Queue, group string, n int, settle func
 }
 
 // fillFilters leaves filters of every kind, and a group that still owes a message to its earlier filter.
-// A checkpoint has the first two groups, and later entries have the third. It returns nil if the format
-// version has no filters.
-func fillFilters(t *testing.T, s site, format control.Format) *heldFilters {
+// A checkpoint has the first two groups, and later entries have the third.
+func fillFilters(t *testing.T, s site) *heldFilters {
 	t.Helper()
-	if format < control.FormatGroupFilters {
-		return nil
-	}
 	ctx := within(t)
 	_, err := s.admin(t).EnsureQueue(ctx, admin.QueueSpec{Name: routedQueue, SegmentBytes: new(int64(len(filler)))})
 	must(t, err)

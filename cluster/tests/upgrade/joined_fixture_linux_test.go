@@ -60,7 +60,7 @@ func TestWriteFixturesOfJoinedNodes(t *testing.T) {
 	o.awaitRedundancy()
 	o.margay("stream", "create", "versions") // a cluster gets its format version with its first log
 	o = o.rotateCA()
-	h := fillSite(t, o.site(machines), releasedFormat)
+	h := fillSite(t, o.site(machines))
 	h.CA = new(o.onlyCA())
 	o.awaitRedundancy(h.logs()...)
 

@@ -19,7 +19,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -37,7 +36,7 @@ type heldKafka struct {
 	// Commits holds each group's offsets in the partitions of eventsTopic.
 	Commits map[string]map[int32]int64 `json:"commits"`
 
-	// The other fields are set from [control.FormatTransactions] on.
+	// Fixtures from 0.8 on have the other fields.
 	Clients *heldClients        `json:"clients,omitempty"`
 	Moved   map[string][]string `json:"moved,omitempty"` // as [held.Records], for the logs whose keys have moved
 }
@@ -136,9 +135,8 @@ func createTopic(t *testing.T, k *kgo.Client, name string, partitions int32, con
 	must(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
 }
 
-// fillKafka writes a topic, a compacted topic and three groups, and whatever else the servers' format
-// permits.
-func fillKafka(t *testing.T, s site, format control.Format) *heldKafka {
+// fillKafka writes a topic, a compacted topic, three groups, unfinished clients and moved keys.
+func fillKafka(t *testing.T, s site) *heldKafka {
 	t.Helper()
 	k := kafkaClient(t, s, kgo.ProducerBatchCompression(kgo.NoCompression()))
 	createTopic(t, k, eventsTopic, 2, nil)
@@ -153,7 +151,7 @@ func fillKafka(t *testing.T, s site, format control.Format) *heldKafka {
 		must(t, k.ProduceSync(within(t), batch...).FirstErr())
 	}
 	h := &heldKafka{
-		Records: map[string][]heldRecord{eventsTopic: holdRecords(events), tableTopic: fillTable(t, s, k, format)},
+		Records: map[string][]heldRecord{eventsTopic: holdRecords(events), tableTopic: fillTable(t, s, k)},
 		Commits: map[string]map[int32]int64{},
 	}
 	for group, records := range map[string]int{"one-partition": 1, "both-partitions": 12, staticGroup: 20} {
@@ -166,27 +164,24 @@ func fillKafka(t *testing.T, s site, format control.Format) *heldKafka {
 			h.Commits[group][r.Partition] = r.Offset + 1
 		}
 	}
-	if format >= control.FormatTransactions {
-		h.Clients, h.Moved = fillClients(t, s), fillKeys(t, s)
-	}
+	h.Clients, h.Moved = fillClients(t, s), fillKeys(t, s)
 	return h
 }
 
 // fillTable leaves a compacted topic whose cold keys and tombstones have been relocated.
-func fillTable(t *testing.T, s site, k *kgo.Client, format control.Format) (all []heldRecord) {
+func fillTable(t *testing.T, s site, k *kgo.Client) (all []heldRecord) {
 	t.Helper()
 	createTopic(t, k, tableTopic, 1, map[string]string{
 		"cleanup.policy": "compact", "segment.bytes": "4096", "delete.retention.ms": fmt.Sprint(century.Milliseconds()),
 	})
-	if format >= control.FormatTransactions { // tableHolds expects the tombstone of this expiry
-		conn := s.connect(t)
-		_, err := conn.Cache(tableTopic).Put(within(t), "expired", []byte("x"), client.TTL(time.Millisecond))
-		must(t, err)
-		await.True(t, "the key to expire", func() bool {
-			offsets, err := conn.Offsets(within(t), tableTopic)
-			return err == nil && offsets[0].Latest == 2
-		})
-	}
+	// tableHolds expects the tombstone of this expiry
+	conn := s.connect(t)
+	_, err := conn.Cache(tableTopic).Put(within(t), "expired", []byte("x"), client.TTL(time.Millisecond))
+	must(t, err)
+	await.True(t, "the key to expire", func() bool {
+		offsets, err := conn.Offsets(within(t), tableTopic)
+		return err == nil && offsets[0].Latest == 2
+	})
 	put := func(key string, value []byte) {
 		r := &kgo.Record{Topic: tableTopic, Key: []byte(key), Value: value}
 		must(t, k.ProduceSync(within(t), r).FirstErr())

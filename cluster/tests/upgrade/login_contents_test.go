@@ -40,13 +40,9 @@ type heldLogin struct {
 }
 
 // fillLogins leaves a key that was created with SCRAM and a subject, one that got SCRAM later, and one that
-// lost it. From format version 8 on, another has an alternative name as its subject. It returns nil if the
-// format version has no such logins.
-func fillLogins(t *testing.T, s site, format control.Format) []heldLogin {
+// lost it. Another has an alternative name as its subject.
+func fillLogins(t *testing.T, s site) []heldLogin {
 	t.Helper()
-	if format < control.FormatLogins {
-		return nil
-	}
 	create := func(name string, logins control.KeyLogins) heldLogin {
 		return heldLogin{name, createKey(t, s, name, token.Subscribe, "default/default/versions", logins), logins}
 	}
@@ -60,16 +56,12 @@ func fillLogins(t *testing.T, s site, format control.Format) []heldLogin {
 		key.Logins.SCRAM = on
 		return key
 	}
-	logins := []heldLogin{
+	return []heldLogin{
 		create("scram-created", control.KeyLogins{SCRAM: true, Subject: "CN=shop,O=Acme", SubjectNamespace: control.DefaultNamespace}),
 		setSCRAM(create("scram-added", control.KeyLogins{}), true),
 		setSCRAM(create("scram-removed", control.KeyLogins{SCRAM: true}), false),
+		create("alternative-name", control.KeyLogins{Subject: "URI:spiffe://acme/shop", SubjectNamespace: control.DefaultNamespace}),
 	}
-	if format >= control.FormatAltNames {
-		byName := control.KeyLogins{Subject: "URI:spiffe://acme/shop", SubjectNamespace: control.DefaultNamespace}
-		logins = append(logins, create("alternative-name", byName))
-	}
-	return logins
 }
 
 // loginsHold checks the keys' settings, and that exactly those with SCRAM can read with both of its hashes.
@@ -101,12 +93,9 @@ func loginsHold(t *testing.T, s site, want []heldLogin) {
 	}
 }
 
-// fillProvider leaves a provider with an audience claim. It returns nil if the format version has no such claim.
-func fillProvider(t *testing.T, s site, format control.Format) *control.ProviderSpec {
+// fillProvider leaves a provider with an audience claim.
+func fillProvider(t *testing.T, s site) *control.ProviderSpec {
 	t.Helper()
-	if format < control.FormatAudienceClaim {
-		return nil
-	}
 	// Only a login contacts the issuer, and no test logs in.
 	spec := control.ProviderSpec{Name: "sso", Issuer: "https://login.invalid", Audience: "margay", AudienceClaim: "client_id"}
 	stored, err := s.control(t).Tenancy().Providers(control.DefaultTenant).Create(within(t), spec)
@@ -145,7 +134,7 @@ func TestReleasedBinaryAcceptsTheLoginsOfThisTree(t *testing.T) {
 	needReleased(t)
 	p := process.Start(t, process.Config{})
 	runSteps(t, process.Binary(t), p, "margay", []step{{command: "stream create versions"}, {command: "pub versions v0 --key k"}})
-	logins := fillLogins(t, site{context: p.Context()}, releasedFormat)
+	logins := fillLogins(t, site{context: p.Context()})
 	p.Stop()
 
 	address := freeAddress(t)

@@ -29,8 +29,8 @@ func needReleased(t *testing.T) {
 	t.Parallel()
 }
 
-// releasedFormat is the highest format version of the released binary.
-const releasedFormat = control.FormatThrottles
+// releasedDefault is the format version of the release's new nodes and clusters.
+const releasedDefault control.Format = 6
 
 // step is a command and its expected result. Output is compared only if want is set.
 type step struct {
@@ -105,7 +105,7 @@ func TestReleasedBinaryDrivesServe(t *testing.T) {
 		p := process.Start(t, process.Config{})
 		runSteps(t, *released, p, scheme, writeSteps)
 		runSteps(t, *released, p, scheme, readSteps)
-		awaitFormat(t, p.Control(), control.FormatAutomatic)
+		awaitFormat(t, p.Control(), control.NewestFormat())
 	}
 }
 

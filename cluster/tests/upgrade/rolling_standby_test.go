@@ -21,14 +21,13 @@ import (
 
 // This file gives a [rolling] cluster a standby. The other steps do nothing without one.
 
-// addStandby starts a standby of the release, which raises the format version to 7.
+// addStandby starts a standby of the release.
 func (r *rolling) addStandby() {
 	r.t.Helper()
 	r.standby = &secondsite.Standby{Binary: *released, Dir: filepath.Join(r.t.TempDir(), standbyName), Operator: r.ContextFile()}
 	r.t.Cleanup(r.standby.Kill)
 	must(r.t, r.standby.Start(within(r.t)))
 	r.standbyCatchesUp()
-	awaitFormat(r.t, r.Control(), control.FormatStandby)
 }
 
 // standbyCatchesUp waits until the standby has all earlier writes. It fails if the standby has exited, or if

@@ -118,12 +118,12 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.addStandby()
 			}
 			r.addSchedules()
-			tiered := fillTiered(t, siteOf(r.Cluster), releasedFormat)
+			tiered := fillTiered(t, siteOf(r.Cluster))
 			var filters *heldFilters
 			var calls *heldCalls
 			if name != "joined" { // these raise the format version, which only a standby does in that cluster
-				filters = fillFilters(t, siteOf(r.Cluster), releasedFormat)
-				calls = fillCalls(t, siteOf(r.Cluster), releasedFormat)
+				filters = fillFilters(t, siteOf(r.Cluster))
+				calls = fillCalls(t, siteOf(r.Cluster))
 			}
 			r.progress()
 			for _, name := range order {

@@ -30,16 +30,13 @@ type heldRules struct {
 	Dropped     uint64        `json:"dropped"`
 	DeleteAfter time.Duration `json:"delete_after"` // the setting of temporaryGroup
 
-	Throttle string `json:"throttle,omitempty"` // the throttle of temporaryGroup, from format version 9 on
+	Throttle string `json:"throttle,omitempty"` // the throttle of temporaryGroup, in fixtures from 0.13.0 on
 }
 
 // fillRules leaves a dropped message in a checkpoint and another in a later entry, a queue that refuses
-// unmatched messages, and a temporary group. It returns nil if the format version has none of these.
-func fillRules(t *testing.T, s site, format control.Format) *heldRules {
+// unmatched messages, and a temporary group with a throttle.
+func fillRules(t *testing.T, s site) *heldRules {
 	t.Helper()
-	if format < control.FormatUnmatched {
-		return nil
-	}
 	ctx, conn, filter := within(t), s.connect(t), client.MatchKeys("in/#")
 	defer conn.Close()
 	create := func(name, rule string) *client.Queue {
@@ -60,11 +57,9 @@ func fillRules(t *testing.T, s site, format control.Format) *heldRules {
 
 	temporary := create(refusingQueue, control.UnmatchedRefuse).Group(temporaryGroup)
 	must(t, temporary.Ensure(ctx, client.GroupConfig{Filter: filter, DeleteAfter: h.DeleteAfter}))
-	if format >= control.FormatThrottles {
-		throttle := &client.Throttle{MaxRunning: 4, Rate: client.Rate{Count: 100, Per: time.Minute}, Burst: 2, KeyMaxRunning: 1}
-		must(t, temporary.Update(ctx, client.GroupConfig{Throttle: throttle}))
-		h.Throttle = throttle.String()
-	}
+	throttle := &client.Throttle{MaxRunning: 4, Rate: client.Rate{Count: 100, Per: time.Minute}, Burst: 2, KeyMaxRunning: 1}
+	must(t, temporary.Update(ctx, client.GroupConfig{Throttle: throttle}))
+	h.Throttle = throttle.String()
 	must(t, temporary.Pause(ctx)) // so that it outlasts the fixture
 	return h
 }

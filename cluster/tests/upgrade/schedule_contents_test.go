@@ -11,7 +11,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/admin"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // This file covers what releases from 0.9 on store about schedules.
@@ -22,12 +21,8 @@ const (
 )
 
 // fillSchedules leaves a cron schedule, an updated one, a deleted one, and one that was paused after a tick.
-// It returns nil if the format version has no schedules.
-func fillSchedules(t *testing.T, s site, format control.Format) []client.ScheduleInfo {
+func fillSchedules(t *testing.T, s site) []client.ScheduleInfo {
 	t.Helper()
-	if format < control.FormatSchedules {
-		return nil
-	}
 	ctx := within(t)
 	_, err := s.admin(t).EnsureQueue(ctx, admin.QueueSpec{Name: timedQueue})
 	must(t, err)

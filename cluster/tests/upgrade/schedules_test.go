@@ -14,14 +14,13 @@ import (
 	"margay.dev/wire/control"
 )
 
-// addSchedules adds schedules to the load of a cluster whose format version permits them.
+// addSchedules adds schedules to the load.
 func (r *rolling) addSchedules() {
 	r.t.Helper()
 	const name = "scheduled"
 	r.Create(control.PresetQueue, control.LogSpec{Name: name})
 	r.Await(name, local.Online)
 	conn := r.Connect(client.WithDeliveryTimeout(client.MaxDeliveryTimeout))
-	// The broker that knows a new log also knows the format version that preceded it.
 	cfg := workload.Config{Log: name, Pause: 50 * time.Millisecond, Connect: func(...client.Option) *client.Client { return conn }}
 	w, err := workload.StartSchedules(within(r.t), cfg, time.Second)
 	must(r.t, err)

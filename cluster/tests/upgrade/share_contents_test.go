@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/client/admin"
-	"margay.dev/wire/control"
 )
 
 // This file covers what releases from 0.11.0 store about Kafka's share groups.
@@ -23,12 +22,9 @@ const (
 )
 
 // fillShareGroup leaves a share group that has a config, and has accepted a record. It returns the records that
-// follow, or nil if the format version has no share groups.
-func fillShareGroup(t *testing.T, s site, format control.Format) []string {
+// follow.
+func fillShareGroup(t *testing.T, s site) []string {
 	t.Helper()
-	if format < control.FormatShareGroups {
-		return nil
-	}
 	_, err := s.admin(t).EnsureQueue(within(t), admin.QueueSpec{Name: sharedQueue})
 	must(t, err)
 	k := kafkaClient(t, s)

@@ -61,13 +61,9 @@ func tieredRecord(offset int) client.Record {
 	return client.Record{Key: fmt.Append(nil, "event-", offset), Value: fmt.Appendf(nil, "%0*d", tieredValue, offset)}
 }
 
-// fillTiered writes a stream whose oldest records are only in the store, and returns its length. It returns 0
-// if the format version has no tiering.
-func fillTiered(t *testing.T, s site, format control.Format) int {
+// fillTiered writes a stream whose oldest records are only in the store, and returns its length.
+func fillTiered(t *testing.T, s site) int {
 	t.Helper()
-	if format < control.FormatTiering {
-		return 0
-	}
 	_, err := s.control(t).ClaimTier(within(t), control.TierClaimRequest{})
 	must(t, err)
 	_, err = s.admin(t).EnsureStream(within(t), admin.StreamSpec{

@@ -9,7 +9,6 @@ import (
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
-	"margay.dev/wire/control"
 )
 
 // A released client knows nothing of transactions, so it cannot filter their records.
@@ -44,7 +43,7 @@ func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
 	needReleased(t)
 	p, s := startKafkaNode(t, "")
 	raiseToNewest(t, p.Control())
-	fillKafka(t, s, control.NewestFormat())
+	fillKafka(t, s)
 	steps := []step{
 		{command: "sub mixed --from earliest --end", want: "n k"},
 		{command: "sub shared --from earliest --end", want: "n k"},
