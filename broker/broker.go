@@ -84,10 +84,6 @@ type Config struct {
 	// unfinished. The write is a Kafka producer's commit, or a publish to a cache if producer is -1.
 	// It can be called before the broker is ready, because each shard serves as soon as it is open.
 	GuardWrites func(ctx context.Context, shard control.ShardRef, producer int64) error
-	// EnableRouting is [ingress.Config.EnableRouting].
-	EnableRouting func(context.Context) error
-	// NeedFormat is [ingress.Config.NeedFormat].
-	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 	// PeerGrant is what the token of [Broker.RelayToken] lets other brokers do with this one's logs. The
 	// zero value grants nothing.
 	PeerGrant token.Grant
@@ -170,8 +166,7 @@ func New(cfg Config) (*Broker, error) {
 		Host: b.host, Quotas: b.quotas,
 		Node: cfg.Node, Cluster: cfg.Cluster, Table: table, Verifier: &b.keys, Sessions: b.host.Sessions(), Wall: b.host.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, KeepAlive: cfg.KeepAlive, Idle: cfg.Idle, Memory: b.memory,
-		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), EnableRouting: cfg.EnableRouting, NeedFormat: cfg.NeedFormat,
-		Audit: cfg.Audit,
+		KafkaEnabled: cfg.KafkaEnabled, GuardWrites: cfg.writeGuard(), Audit: cfg.Audit,
 	}
 	if p := cfg.Peers; p != nil {
 		in.Peers = &ingress.Peers{Dial: p.DialClient, CatalogCurrent: p.CatalogCurrent, TokenGrace: p.TokenGrace, Outage: p.Outage}

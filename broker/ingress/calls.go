@@ -18,17 +18,12 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 	"margay.dev/wire/wait"
 )
 
-const (
-	// maxAwaited limits a connection's requests for the outcomes of calls.
-	maxAwaited = 1 << 16
-	// raiseWithin limits how long a lane's first call waits for the format version.
-	raiseWithin = 10 * time.Second
-)
+// maxAwaited limits a connection's requests for the outcomes of calls.
+const maxAwaited = 1 << 16
 
 // parsePublish parses a Publish or a Call. If it is a Publish, the settings stay zero.
 func parsePublish(h wire.Header, body []byte, f *wire.Call) error {
@@ -44,26 +39,12 @@ func ownerOf(claims *token.Claims) uint64 {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// admitCalls returns the settings of a checked batch of calls, and raises the format version for them.
-func (l *lane) admitCalls(ctx context.Context, s *host.Shard, f *wire.Call, b batch.Batch) (*group.CallSettings, error) {
+// callSettings returns the settings of a batch of calls.
+func (l *lane) callSettings(f *wire.Call) (*group.CallSettings, error) {
 	if f.Publish.Family != 0 || f.Publish.Connection != 0 || len(f.Publish.Derives) > 0 {
 		return nil, code.New(code.BadRequest, "a call cannot be an increment, a touch or a Kafka producer's record")
 	}
-	x := &group.CallSettings{Owner: ownerOf(l.publishes.claims), Keep: int64(f.KeepMs) * 1000, Group: f.Group, Deadlines: f.Deadlines}
-	if !l.conn.srv.belowFormat(control.FormatCalls) {
-		return x, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, raiseWithin)
-	defer cancel()
-	// The rise is permanent, so a call that the shard would refuse must not cause it.
-	refusal := make(chan *code.Error, 1)
-	if err := s.Ask(ctx, func(c *shard.Core) { refusal <- c.CheckCalls(s.Now(), b, x) }); err != nil {
-		return nil, code.New(code.Unavailable, "check a call: %s", code.From(err).Message)
-	}
-	if refused := <-refusal; refused != nil {
-		return x, nil // the shard refuses it in its order, and fences its copies
-	}
-	return x, l.conn.srv.enableRouting(ctx)
+	return &group.CallSettings{Owner: ownerOf(l.publishes.claims), Keep: int64(f.KeepMs) * 1000, Group: f.Group, Deadlines: f.Deadlines}, nil
 }
 
 // awaitCall asks a shard for a call's outcome. The lane's [outcomeFeed] sends the response.

@@ -63,12 +63,11 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Temporary: l.knows(wire.FeatureTemporaryGroups),
 		Stopping:  l.conn.srv.draining,
 
-		ErrorFormat: errorFormat{l.conn},
-		Expiries:    features.Has(wire.FeaturePrefetch),
-		Starts:      features.Has(wire.FeatureStarts),
-		Throttled:   features.Has(wire.FeatureCapacity),
-		Batches:     features.Has(wire.FeatureBatchConsumer),
-		Quiet:       features.Has(wire.FeatureQuietLanes),
+		Expiries:  features.Has(wire.FeaturePrefetch),
+		Starts:    features.Has(wire.FeatureStarts),
+		Throttled: features.Has(wire.FeatureCapacity),
+		Batches:   features.Has(wire.FeatureBatchConsumer),
+		Quiet:     features.Has(wire.FeatureQuietLanes),
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

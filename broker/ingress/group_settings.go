@@ -3,15 +3,10 @@
 package ingress
 
 import (
-	"context"
-
 	"margay.dev/broker/group"
-	"margay.dev/broker/host"
-	"margay.dev/broker/queue"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // This file has the rules for the settings of a group that earlier releases lack: they raise the format version,
@@ -20,8 +15,6 @@ import (
 // laterSetting is a setting of a group that needs a feature of the protocol and a format version.
 type laterSetting struct {
 	feature wire.Features
-	format  control.Format
-	action  string // the subject of an error about the format version
 	isSet   func(*batch.GroupSettings) bool
 	hide    func(*batch.GroupSettings)
 }
@@ -30,19 +23,19 @@ type laterSetting struct {
 func laterSettings() [3]laterSetting {
 	return [...]laterSetting{
 		{
-			feature: wire.FeatureThrottles, format: control.FormatThrottles, action: "a group's throttle",
-			isSet: func(s *batch.GroupSettings) bool { return !s.Throttle.IsZero() },
-			hide:  func(s *batch.GroupSettings) { s.Throttle = nil },
+			feature: wire.FeatureThrottles,
+			isSet:   func(s *batch.GroupSettings) bool { return !s.Throttle.IsZero() },
+			hide:    func(s *batch.GroupSettings) { s.Throttle = nil },
 		},
 		{
-			feature: wire.FeatureTemporaryGroups, format: control.FormatTemporaryGroups, action: "a temporary group",
-			isSet: (*batch.GroupSettings).Temporary,
-			hide:  func(s *batch.GroupSettings) { s.DeleteAfter = nil },
+			feature: wire.FeatureTemporaryGroups,
+			isSet:   (*batch.GroupSettings).Temporary,
+			hide:    func(s *batch.GroupSettings) { s.DeleteAfter = nil },
 		},
 		{
-			feature: wire.FeatureGroupFilters, format: control.FormatGroupFilters,
-			isSet: func(s *batch.GroupSettings) bool { return s.Filter.Len() > 0 },
-			hide:  func(s *batch.GroupSettings) { s.Filter = nil },
+			feature: wire.FeatureGroupFilters,
+			isSet:   func(s *batch.GroupSettings) bool { return s.Filter.Len() > 0 },
+			hide:    func(s *batch.GroupSettings) { s.Filter = nil },
 		},
 	}
 }
@@ -92,32 +85,4 @@ func (l *lane) hideUnknown(id batch.LogID, out *wire.GroupInfos) {
 			setting.hide(&x.Settings)
 		}
 	}
-}
-
-// forbiddenSetting returns the command's setting that the format version does not permit yet, if it has one.
-func (l *lane) forbiddenSetting(f *wire.GroupCommand) (_ laterSetting, found bool) {
-	if !f.HasSettings || (f.Op != wire.GroupCreate && f.Op != wire.GroupUpdate) {
-		return laterSetting{}, false
-	}
-	for _, setting := range laterSettings() {
-		if setting.isSet(&f.Settings) {
-			return setting, l.conn.srv.belowFormat(setting.format)
-		}
-	}
-	return laterSetting{}, false
-}
-
-// raiseFormatFor raises the format version for a command's setting. The rise is permanent, so a command that the
-// shard would refuse must not cause it. Nor must the creation of a group that exists, which stores nothing.
-func (l *lane) raiseFormatFor(ctx context.Context, s *host.Shard, x *group.Command, setting laterSetting) error {
-	stores, err := queue.Rehearse(ctx, s, x)
-	switch {
-	case err != nil:
-		return err
-	case !stores:
-		return nil
-	case setting.format == control.FormatGroupFilters:
-		return l.conn.srv.enableRouting(ctx)
-	}
-	return l.conn.srv.needFormat(ctx, setting.format, setting.action)
 }

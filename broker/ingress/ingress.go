@@ -31,7 +31,6 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
@@ -79,19 +78,12 @@ type Config struct {
 	KafkaEnabled bool
 	// GuardWrites, if set, checks the writes to shards in which other transactions are unfinished.
 	GuardWrites WriteGuard
-	// EnableRouting raises the format version to [control.FormatGroupFilters], or returns why it cannot.
-	// If it is nil, filters and calls are refused below that version.
-	EnableRouting func(context.Context) error
-	// NeedFormat is like EnableRouting for a later version. The action names the feature that needs it.
-	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 	// Audit, if set, records each destructive request before it runs.
 	Audit audit.Recorder
 }
 
 // Server serves listeners.
 type Server struct {
-	errorRise formatRise // to the version that permits error replies
-
 	cfg      Config
 	log      *slog.Logger
 	inflight *semaphore.Weighted

@@ -117,7 +117,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	}
 	var calls *group.CallSettings
 	if h.Type == wire.TypeCall {
-		if calls, err = l.admitCalls(ctx, s, &call, b); err != nil {
+		if calls, err = l.callSettings(&call); err != nil {
 			return err
 		}
 	}

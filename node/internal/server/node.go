@@ -215,8 +215,6 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		return err
 	}
 	cfg.Listeners = n.serving
-	cfg.EnableRouting = n.Role.ControlPlane().EnableRouting
-	cfg.NeedFormat = n.Role.ControlPlane().NeedFormat
 	n.Broker, err = broker.New(cfg)
 	return err
 }
