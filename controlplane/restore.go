@@ -150,15 +150,7 @@ func (p *RestorePlan) DiskPrefix() []byte { return slices.Clone(p.sum[:8]) }
 // Format returns the format version of the restored catalog. Every restored data directory must record it,
 // so that a release that cannot serve the result refuses to start.
 func (p *RestorePlan) Format() control.Format {
-	format := ExportFormat(p.cfg.Catalog)
-	if slices.ContainsFunc(p.cfg.Logs, func(l control.Log) bool { return l.SkipTo > 0 }) {
-		format = max(format, control.FormatSkips)
-	}
-	if p.cfg.Single {
-		return format
-	}
-	// Earlier releases never name the disks of restored copies, and would leave every shard unavailable.
-	return max(format, control.FormatTransactions)
+	return max(ExportFormat(p.cfg.Catalog), control.FormatMinimum)
 }
 
 // WriteCatalog creates the catalog in one commit, in either a directory or a Postgres database. If

@@ -67,12 +67,18 @@ const (
 	FormatThrottles Format = 9
 )
 
-// FormatAutomatic is the highest version that a cluster reaches by itself. A later one needs a request
-// for one of its features, or [Client.RaiseFormat].
-const FormatAutomatic = FormatThrottles
+// FormatMinimum is the lowest version that this release runs. A new cluster starts at it, and the data of a
+// lower one is migrated to it. A higher version needs [Client.RaiseFormat].
+const FormatMinimum Format = 9
+
+// FormatAutomatic is [FormatMinimum].
+const FormatAutomatic = FormatMinimum
 
 // NewestFormat returns the highest version that this release supports.
-func NewestFormat() Format { return FormatThrottles }
+func NewestFormat() Format { return FormatMinimum }
+
+// ReadableFormats returns the versions of the catalogs, backups and standbys that this release can open.
+func ReadableFormats() FormatRange { return FormatRange{Min: FormatBase, Max: NewestFormat()} }
 
 // FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
 // cluster back. The zero value stands for a release that announces none.

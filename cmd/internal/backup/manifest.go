@@ -148,7 +148,7 @@ func Open(fsys vfs.FS, dir string) (*Backup, error) {
 	if err := json.Unmarshal(body, &b.manifest); err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
 	}
-	if err := control.SupportedFormats(0).Check(controlplane.ExportFormat(&b.manifest.Catalog)); err != nil {
+	if err := control.ReadableFormats().Check(controlplane.ExportFormat(&b.manifest.Catalog)); err != nil {
 		return nil, fmt.Errorf("the backup was %w: it %w", storage.ErrNewerFormat, err)
 	}
 	logs, err := controlplane.ExportedLogs(&b.manifest.Catalog)

@@ -61,7 +61,7 @@ func readCatalog(fsys vfs.FS, name string) (*catalog, error) {
 
 // decode sets the logs from the export.
 func (c *catalog) decode() (err error) {
-	if err := control.SupportedFormats(0).Check(controlplane.ExportFormat(&c.Export)); err != nil {
+	if err := control.ReadableFormats().Check(controlplane.ExportFormat(&c.Export)); err != nil {
 		return fmt.Errorf("the primary's catalog was %w: it %w", storage.ErrNewerFormat, err)
 	}
 	c.logs, err = controlplane.ExportedLogs(&c.Export)

@@ -35,7 +35,7 @@ func (f featureRow) formats(key string) (version, next control.Format, err error
 	case featureGrowth, featureTransactions:
 		return control.FormatTransactions, 0, nil
 	case featureFormat:
-		if err := control.SupportedFormats(0).Check(max(f.Version, f.Next)); err != nil {
+		if err := control.ReadableFormats().Check(max(f.Version, f.Next)); err != nil {
 			return 0, 0, fmt.Errorf("%w: the catalog %w", catalog.ErrNewer, err)
 		}
 		return f.Version, f.Next, nil
