@@ -38,9 +38,9 @@ type recentLogin struct {
 	at         time.Time
 }
 
-// NewAuthenticator returns an authenticator. It uses only [Broker.Verify], and [KeyVerifier] if b is one.
+// NewAuthenticator returns an authenticator. It uses only [Broker.Verify] and [KeyVerifier].
 func NewAuthenticator(b Broker, plane control.ClientConfig) *Authenticator {
-	return &Authenticator{broker: b, logins: newLogins(plane, keysOf(b), maxDelayedFailures), recent: map[proofID]recentLogin{}}
+	return &Authenticator{broker: b, logins: newLogins(plane, b, maxDelayedFailures), recent: map[proofID]recentLogin{}}
 }
 
 // Claims returns the claims of an API key or a token, which a client at host has sent. If that is not valid, the error

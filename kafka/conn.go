@@ -87,9 +87,7 @@ func newConn(s *Server, socket net.Conn, held places) *conn {
 	}
 	c.user.Remote = socket.RemoteAddr().String()
 	c.user.Host = hostOf(socket.RemoteAddr())
-	if broker, ok := s.cfg.Broker.(TransactionBroker); ok {
-		c.user.Connection = broker.NextConnection()
-	}
+	c.user.Connection = s.cfg.Broker.NextConnection()
 	c.handlers = c.newHandlers()
 	return c
 }

@@ -75,7 +75,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), apis: newAPIs(),
-		logins:  newLogins(cfg.ControlPlane, keysOf(cfg.Broker), min(maxThrottled, cfg.MaxConnections/4)),
+		logins:  newLogins(cfg.ControlPlane, cfg.Broker, min(maxThrottled, cfg.MaxConnections/4)),
 		metrics: newMetrics(cfg.Registerer), anonymous: admission.NewPlaces(maxAnonymous),
 		requestBytes: semaphore.NewWeighted(cfg.RequestBytes), fetchBytes: memory.NewFetch(cfg.RequestBytes),
 	}

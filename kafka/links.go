@@ -34,19 +34,17 @@ func (s *Server) openForGroups(ctx context.Context) (*link.Conn, error) {
 	return withWrites(ctx, n)
 }
 
-// openForTransactions connects to a shard's leader in this broker's name. The broker must be a
-// [TransactionBroker].
+// openForTransactions connects to a shard's leader in this broker's name.
 func (s *Server) openForTransactions(ctx context.Context, to router.Shard) (*link.Conn, error) {
 	const client = "kafka transaction coordinator"
 	if to.Leader == s.cfg.Node {
 		return s.openLocal(ctx, client)
 	}
-	dialer, ok := s.cfg.Groups.(PeerDialer)
-	relayToken := s.cfg.Broker.(TransactionBroker).RelayToken(to.Leader)
-	if !ok || relayToken == "" || to.Address == "" {
+	relayToken := s.cfg.Broker.RelayToken(to.Leader)
+	if relayToken == "" || to.Address == "" {
 		return nil, code.New(code.Unavailable, "broker %s has not been reachable", to.Leader)
 	}
-	conn, err := dialer.DialBroker(ctx, to.Address)
+	conn, err := s.cfg.Groups.DialBroker(ctx, to.Address)
 	if err != nil {
 		return nil, err
 	}

@@ -102,8 +102,8 @@ func (c *conn) certificateLogin(ctx context.Context, clientID string) error {
 	return c.logIn(ctx, sasl.Scope{Namespace: l.Namespace}, loginProof{cfg.Directory, l.LoginRef}, cert.expires)
 }
 
-// unknownSubject explains in the log why the certificate has no key. Release 0.10 stored OpenSSL's default notation
-// in reverse. Such a key must not match, because its author may have meant the subject that it has.
+// unknownSubject explains in the log why the certificate has no key. Tools print subjects in either
+// order. A key with the reverse order must not match, because its author may have meant that subject.
 func (cert *clientCertificate) unknownSubject(cfg *Logins) error {
 	reversed := brokerapi.ReverseSubject(cert.subject)
 	l, _ := cfg.Directory.KnownLogin(brokerapi.CertificateUser(reversed))

@@ -192,7 +192,7 @@ func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstor
 	return row
 }
 
-// holesOf returns no holes if the request fails, as it does with a broker of an earlier release.
+// holesOf returns no holes if the request fails.
 func (o *Operator) holesOf(ctx context.Context, log string, p groupstore.Partition) *wire.Holes {
 	holes, err := o.holes.Get(p, func() (holes wire.Holes, err error) {
 		err = o.brokers.Call(ctx, log, p.Shard, &wire.HoleList{Log: p.Log, Shard: p.Shard}, &holes)
@@ -213,7 +213,7 @@ func (o *Operator) isEmpty(ctx context.Context, log string, p groupstore.Partiti
 			err = o.brokers.Call(ctx, log, p.Shard, &wire.NextRecord{Log: p.Log, Shard: p.Shard, From: offset}, &next)
 			return next, err
 		})
-		if err != nil || next.Earliest < until { // a broker of an earlier release refuses the request
+		if err != nil || next.Earliest < until {
 			return false
 		}
 	}

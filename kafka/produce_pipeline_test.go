@@ -29,6 +29,7 @@ const pipelinePartitions = 4
 // pipeline is one Kafka connection in virtual time. The test plays the client, and the broker, which
 // acknowledges a batch only when told to.
 type pipeline struct {
+	Broker // for the methods that a produce does not use
 	Groups // not used
 	*session.MemoryListener
 	t      *testing.T
@@ -54,7 +55,13 @@ type arrival struct {
 func (p *pipeline) Routes() *router.Table { return p.routes }
 func (p *pipeline) Unreachable() []string { return nil }
 
-func (p *pipeline) ShardBytes(context.Context, control.ShardRef) (int64, error) { return 0, nil }
+func (p *pipeline) NextConnection() uint64 { return 1 }
+
+func (p *pipeline) HoldSocket() (release func(), mayKeep bool) { return func() {}, true }
+
+func (p *pipeline) Dial(ctx context.Context, remote net.Addr) (session.Conn, error) {
+	return p.MemoryListener.Dial(ctx, remote)
+}
 
 func (p *pipeline) Verify(string) (*token.Claims, error) {
 	return &token.Claims{Grants: []token.Grant{{Actions: []token.Action{token.Publish}, Resource: "default/default/t"}}}, nil

@@ -49,13 +49,11 @@ func (c *conn) readAll(ctx context.Context) error {
 		c.noteCertificate(ctx, t.ConnectionState().VerifiedChains)
 	}
 	// Until a trusted client logs in, the broker has no native connection by which to count its memory.
-	if holder, ok := c.srv.cfg.Broker.(SocketHolder); ok && c.trusted() {
-		release, mayKeep := holder.HoldSocket()
+	if c.trusted() {
+		release, mayKeep := c.srv.cfg.Broker.HoldSocket()
 		defer release()
 		c.login.urgent = !mayKeep
-	}
-	if c.trusted() { // it may stay idle for long
-		c.places.leaveAnonymous()
+		c.places.leaveAnonymous() // it may stay idle for long
 	}
 	for ctx.Err() == nil {
 		if c.budget.Overdrawn() { // one connection must not take the shared budget

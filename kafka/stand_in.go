@@ -15,7 +15,7 @@ const (
 	standInRenewal = 30 * time.Second
 )
 
-// KeyVerifier is a [Broker] that can verify API keys by itself. While the control plane is
+// KeyVerifier is the part of a [Broker] that verifies API keys. While the control plane is
 // unreachable, logins then use stand-in tokens, which the broker signs for itself.
 type KeyVerifier interface {
 	// VerifyKey reports false if the key is unknown to the broker, wrong or revoked. It does no I/O.
@@ -34,17 +34,10 @@ type VerifiedKey struct {
 	Token func() (string, error)
 }
 
-// noKeys is the [KeyVerifier] of a broker that is none.
+// noKeys is a [KeyVerifier] that knows no key.
 type noKeys struct{}
 
 func (noKeys) VerifyKey(string) (VerifiedKey, bool) { return VerifiedKey{}, false }
-
-func keysOf(b Broker) KeyVerifier {
-	if v, ok := b.(KeyVerifier); ok {
-		return v
-	}
-	return noKeys{}
-}
 
 // standIn returns a stand-in token for a key whose Life is positive.
 func (v VerifiedKey) standIn() (issuedToken, error) {

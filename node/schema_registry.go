@@ -2,8 +2,7 @@
 
 package node
 
-// SchemaRegistry enables a schema registry with Confluent's REST API. Its first start permanently raises the
-// format version to [margay.dev/wire/control.FormatSchemas].
+// SchemaRegistry enables a schema registry with Confluent's REST API.
 type SchemaRegistry struct {
 	// Listen is the TCP address. The default is port 8081 on the host of [Config.Listen], or on 127.0.0.1 with
 	// Dev and without Plaintext. A loopback address serves plain HTTP, and any other TLS.

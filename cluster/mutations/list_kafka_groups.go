@@ -135,15 +135,6 @@ func kafkaGroupRules() []mutation {
 			caught: by(core, "TestReplacedTopicFencesOnlyItsConsumers"),
 		},
 		{
-			name: "kafka-consumers-store-the-instance-id-for-earlier-releases",
-			why:  "An earlier release would let a classic client replace a member that is still consuming.",
-			file: core + "/format3.go",
-			old:  "		ID: c.ID, ClientID",
-			new:  "		ID: c.ID, InstanceID: c.InstanceID, ClientID",
-
-			caught: by(core, "TestClassicRulesKeepMembersForTheirSessions"),
-		},
-		{
 			name: "kafka-consumers-admit-a-classic-member",
 			why:  "The members of each protocol would consume all partitions.",
 			file: "kafka/internal/coordinator/requests.go",

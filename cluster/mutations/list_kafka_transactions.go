@@ -86,12 +86,6 @@ func kafkaTransactionRules() []mutation {
 			caught: explorer,
 		},
 		{
-			name: "kafka-transaction-end-offset-ignores-pending-offsets",
-			why:  "During an upgrade, a new owner would restore its store without its predecessor's committed records.",
-			file: readers, old: " || w == ForGroups && s.HasGroup", new: "",
-			caught: explorer,
-		},
-		{
 			name: "kafka-transaction-end-offset-ignores-decided-commits",
 			why:  "An end offset would miss a commit that has been reported.",
 			file: readers, old: "case s.Commits():", new: "case false:",

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package importwire has what the Kafka listener and the importer must agree on, in addition to the
-// released package kafka/importapi: the records of a cut-over and of a move, and what is compressed.
+// Package importwire has what the Kafka listener and the importer must agree on, in addition to
+// package kafka/importapi: the records of a cut-over and of a move, and what is compressed.
 package importwire
 
 import "encoding/binary"
 
 // The topic configs that record a cut-over. An importer sets them in the request that ends the import.
-// A broker of release 0.11 refuses them, and drops them at the topic's next change, so they may be absent.
+// A stored topic may lack them, although its import has ended.
 const (
 	// FinishedSourceConfig is the value that margay.import.source had.
 	FinishedSourceConfig = "margay.import.finished.source"
@@ -24,7 +24,7 @@ const MinCompressedRun = 256
 //
 // The importer adds the field to the partitions of an OffsetCommit request. Later commits keep the record, and
 // deleting the offset deletes it. The response to an importer's OffsetFetch request has the field in each
-// partition with a record. A broker of release 0.11 ignores the field, and drops the record at the next commit.
+// partition with a record.
 const MovedKey = 0x4d49
 
 // Tags is the tagged fields of a Kafka message, such as kmsg.Tags.

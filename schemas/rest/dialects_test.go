@@ -169,11 +169,11 @@ func TestImportNamesWhatTheTargetLacks(t *testing.T) {
 }
 
 func TestImportKeepsTheChecksOfASubjectThatInheritsThem(t *testing.T) {
-	source, target := newMock(map[string]int{"inherits": 1, "off": 1, "earlier": 1}), newMock(map[string]int{})
+	source, target := newMock(map[string]int{"inherits": 1, "off": 1, "unchecked": 1}), newMock(map[string]int{})
 	source.noneIfUnset, source.levels[""], source.levels["off"] = true, "FULL", "NONE"
-	target.levels["earlier"] = "NONE" // as release 0.11 has imported it
+	target.levels["unchecked"] = "NONE"
 	source.importInto(t, target)
-	if want := (map[string]string{"": "FULL", "off": "NONE", "earlier": "FULL"}); !maps.Equal(target.levels, want) {
+	if want := (map[string]string{"": "FULL", "off": "NONE", "unchecked": "FULL"}); !maps.Equal(target.levels, want) {
 		t.Errorf("the levels are %v", target.levels)
 	}
 	if level, own, err := source.open(t).Setting(t.Context(), rest.Compatibility, "inherits"); level != "FULL" || own || err != nil {

@@ -292,7 +292,7 @@ func (im *importer) copyConfig(ctx context.Context, s *subjectCopy) error {
 	switch {
 	case err != nil:
 		return err
-	case inherited != "" && levelOf(have) == levelNone: // release 0.11 has copied the wrong level
+	case inherited != "" && levelOf(have) == levelNone: // the target would skip the checks that the source inherits
 		want[levelField], _ = json.Marshal(inherited) // a string always encodes
 	case inherited != "":
 		delete(want, levelField)

@@ -13,9 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // deleteRecords trims partition 0.
@@ -114,16 +112,4 @@ func testDeleteRecordsDeletesKeysOfManyPages(t *testing.T) {
 	if n, err := cache.Count(within(t)); err != nil || n != 10 {
 		t.Errorf("%d keys remain, want 10: %v", n, err)
 	}
-}
-
-func TestDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion(t *testing.T) {
-	simulate(t, testDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion)
-}
-
-func testDeleteRecordsOfACompactedTopicWaitsForTheFormatVersion(t *testing.T) {
-	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTransactions })
-	s.createTopic("t", 1, "cleanup.policy", "compact,delete")
-	s.writer("t")(0, "k", "v")
-	expectCode(t, "delete records", s.dial().deleteRecords("t", 1).ErrorCode, kerr.PolicyViolation)
-	s.expectValues("t", map[string]string{"k": "v"})
 }

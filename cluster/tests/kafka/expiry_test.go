@@ -15,7 +15,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -180,31 +179,29 @@ func testMinimumCompactionLagKeepsEveryVersion(t *testing.T) {
 }
 
 func TestNativeTTLGivesKafkaConsumersATombstone(t *testing.T) {
-	for _, format := range []control.Format{control.FormatTransactions, control.NewestFormat()} {
-		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = format })
-				s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
-				ctx, cache, c, write := within(t), s.connect().Cache("t"), s.dial(), s.writer("t")
-				_, err := cache.Put(ctx, "session", []byte("v"), client.TTL(time.Millisecond))
-				must(t, err)
-				await.True(t, "the expiry to be written", func() bool { return c.listOffset("t", -1) == 2 })
-				if found := c.listOffset("t", 0); found != 1 {
-					t.Errorf("a search by time found offset %d, want the tombstone at 1", found)
-				}
-				expectTombstone := func(when string) {
-					if r := s.fetch("t", 1)[0]; string(r.Key) != "session" || r.Value != nil {
-						t.Errorf("%s: the first record is of %s, want the tombstone", when, r.Key)
-					}
-				}
-				write(0, "hot", "v")
-				expectTombstone("at first")
-				await.True(t, "compaction to relocate the tombstone", func() bool {
-					write(0, "hot", strings.Repeat("x", 16<<10))
-					return c.listOffset("t", -2) > 0
-				})
-				expectTombstone("after compaction")
-			})
-		})
+	simulate(t, testNativeTTLGivesKafkaConsumersATombstone)
+}
+
+func testNativeTTLGivesKafkaConsumersATombstone(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1, "cleanup.policy", "compact", "segment.bytes", "16384")
+	ctx, cache, c, write := within(t), s.connect().Cache("t"), s.dial(), s.writer("t")
+	_, err := cache.Put(ctx, "session", []byte("v"), client.TTL(time.Millisecond))
+	must(t, err)
+	await.True(t, "the expiry to be written", func() bool { return c.listOffset("t", -1) == 2 })
+	if found := c.listOffset("t", 0); found != 1 {
+		t.Errorf("a search by time found offset %d, want the tombstone at 1", found)
 	}
+	expectTombstone := func(when string) {
+		if r := s.fetch("t", 1)[0]; string(r.Key) != "session" || r.Value != nil {
+			t.Errorf("%s: the first record is of %s, want the tombstone", when, r.Key)
+		}
+	}
+	write(0, "hot", "v")
+	expectTombstone("at first")
+	await.True(t, "compaction to relocate the tombstone", func() bool {
+		write(0, "hot", strings.Repeat("x", 16<<10))
+		return c.listOffset("t", -2) > 0
+	})
+	expectTombstone("after compaction")
 }

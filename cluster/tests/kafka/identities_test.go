@@ -114,7 +114,7 @@ func TestSubjectMatchesInOneOrder(t *testing.T) {
 	s.mustLogIn(shop)
 	s.expectDenied("another order", reversed)
 
-	setSubject("O=Acme,CN=shop") // what release 0.10 stored for that
+	setSubject("O=Acme,CN=shop") // the reverse order
 	s.mustLogIn(reversed)
 	s.expectDenied("another order", shop)
 	awaitLog("has it in reverse order, as O=Acme,CN=shop")

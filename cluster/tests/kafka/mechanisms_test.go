@@ -173,14 +173,6 @@ func TestExistingKeyGainsAndLosesLogins(t *testing.T) {
 			t.Fatalf("update %s: got %v, want %v", name, err, want)
 		}
 	}
-	expectFormat := func(want control.Format) {
-		t.Helper()
-		status, err := s.control.Status(within(t))
-		must(t, err)
-		if status.Format.Version != want {
-			t.Fatalf("the format version is %d, want %d", status.Format.Version, want)
-		}
-	}
 	key := s.newKey("app", useOfT())
 	password := credential{mechanism: "SCRAM-SHA-256", user: defaultUser + "/app", secret: key}
 	certificate := credential{cert: issue(t, certificateOf("app", time.Hour), s.ca)}
@@ -192,11 +184,9 @@ func TestExistingKeyGainsAndLosesLogins(t *testing.T) {
 	update("app", control.KeyUpdate{Subject: new("CN=app"), SubjectNamespace: "missing"}, code.BadRequest)
 	update("missing", control.KeyUpdate{Subject: new("CN=app")}, code.NotFound)
 	update("app", control.KeyUpdate{SCRAM: new(false), Subject: new("")}, nil)
-	expectFormat(control.FormatAutomatic)
 
 	both := control.KeyUpdate{SCRAM: new(true), Secret: key, Subject: new("CN=app,O=Acme")}
 	update("app", both, nil)
-	expectFormat(control.FormatLogins)
 	update("other", control.KeyUpdate{Subject: both.Subject}, code.Conflict)
 	withPassword, withPlain, withCertificate := s.mustLogIn(password), s.mustLogIn(plain), s.dialPresenting(certificate)
 	s.createTopic("t", 1)

@@ -18,7 +18,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -37,7 +36,6 @@ func testShareGroupSkipsAStreamsHistoryButNotAQueuesBacklog(t *testing.T) {
 	q := s.shareGroupQueue("q", "a", "b")
 	g := s.shareGroup("g")
 	g.join(partitions+1, "t", "q")
-	s.expectFormat(control.FormatShareGroups)
 	g.expectOffsets("q/0:0+2 t/0:2+0 t/1:1+0 t/2:1+0")
 	got := shareGroupSettings(t, q.Group("g"))
 	if got.AckWait != 30*time.Second || got.MaxAttempts != 5 || got.MaxDeadLetters != 100_000 || !slices.Equal(got.Backoff, []time.Duration{time.Millisecond}) {
@@ -134,7 +132,6 @@ func testShareGroupRefusalsChangeNothing(t *testing.T) {
 	expectCode(t, "a consumer group's name", g.beat(0, "t").ErrorCode, kerr.InconsistentGroupProtocol)
 	g.expectConfigure(shareGroupEarliest, kerr.InconsistentGroupProtocol)
 	expectCode(t, "seek in a consumer group", g.seek("t", 0, 0), kerr.GroupIDNotFound)
-	s.expectFormat(control.FormatAutomatic)
 
 	expectCode(t, "delete", consumers.delete(), nil)
 	g.join(1, "t")
@@ -161,7 +158,6 @@ func testShareGroupIsNotCreatedByARefusedSeek(t *testing.T) {
 		expectCode(t, "seek in a native group", g.seek("native", 0, 2), kerr.OffsetOutOfRange)
 		g.expectListed("")
 	}
-	s.expectFormat(control.FormatAutomatic)
 
 	g := s.shareGroupAs(s.newKey("worker", grant("*", token.Consume)), "g")
 	expectCode(t, "seek to the end", g.seek("q", 0, 2), nil)
@@ -459,26 +455,6 @@ func testShareGroupWithoutMembersShowsTheLagOfAddedPartitions(t *testing.T) {
 	g.expectOffsets("t/0:-1+-1 t/1:-1+-1 t/2:-1+-1")
 }
 
-func TestShareGroupNeedsEveryProcessUpgraded(t *testing.T) {
-	simulate(t, testShareGroupNeedsEveryProcessUpgraded)
-}
-
-func testShareGroupNeedsEveryProcessUpgraded(t *testing.T) {
-	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatAwaitOpen })
-	q := s.shareGroupQueue("q", "a")
-	g := s.shareGroup("g")
-	if r := g.beat(0, "q"); r.ErrorCode != kerr.UnsupportedVersion.Code || !strings.Contains(*r.ErrorMessage, "max_format") {
-		t.Errorf("join: got %+v", r)
-	}
-	g.expectConfigure(shareGroupEarliest, kerr.UnsupportedVersion)
-	expectCode(t, "seek", g.seek("q", 0, 0), kerr.UnsupportedVersion)
-	g.expectConfigs("")
-	g.expectListed("")
-	if shareGroupSettings(t, q.Group("g")) != nil {
-		t.Error("a refused request has created the queue group")
-	}
-}
-
 func TestShareGroupIsOnlyDescribedOnAReadOnlySite(t *testing.T) {
 	simulate(t, testShareGroupIsOnlyDescribedOnAReadOnlySite)
 }
@@ -489,7 +465,6 @@ func testShareGroupIsOnlyDescribedOnAReadOnlySite(t *testing.T) {
 	g := s.shareGroup("g")
 	s.makeReadOnly()
 	expectNewSite(t, "the first join", g.beat(0, "q").ErrorMessage)
-	s.expectFormat(control.FormatStandby)
 	must(t, s.control.LiftReadOnly(within(t)))
 	eventually(t, "the site accepts changes", func() bool {
 		code, _ := g.configure(shareGroupEarliest)

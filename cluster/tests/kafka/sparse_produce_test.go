@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -40,10 +38,8 @@ func testImportSourceIsSetOnlyAtCreation(t *testing.T) {
 	if !errors.Is(patched, code.BadRequest) || !errors.Is(misplaced, code.BadRequest) {
 		t.Errorf("through REST: got %v and %v, want refusals", patched, misplaced)
 	}
-	s.expectFormat(control.FormatAutomatic)
 
 	s.createImported(1)
-	s.expectFormat(control.FormatImport)
 	expectCode(t, "another source", c.edit("t", kmsg.IncrementalAlterConfigOpSet, importing+"2"), kerr.InvalidConfig)
 	expectCode(t, "a replacement without it", c.replace(2, replaceRequest("t", "segment.bytes=8192")), kerr.InvalidConfig)
 	expectCode(t, "a replacement with it", c.replace(2, replaceRequest("t", importing+" segment.bytes=8192")), nil)
@@ -72,23 +68,6 @@ func testImportSourceIsSetOnlyAtCreation(t *testing.T) {
 	if d := s.settings(control.PresetStream, "t"); err != nil || d.ImportSource != "" {
 		t.Errorf("after a manifest from before the cut-over, the source is %q: %v", d.ImportSource, err)
 	}
-}
-
-func TestHeldFormatRefusesAnImport(t *testing.T) {
-	simulate(t, testHeldFormatRefusesAnImport)
-}
-
-func testHeldFormatRefusesAnImport(t *testing.T) {
-	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatAwaitOpen })
-	got := s.dial().createWith("t", importing)
-	if got.ErrorCode != kerr.PolicyViolation.Code || !strings.Contains(*got.ErrorMessage, "needs format version 8") {
-		t.Errorf("got %+v", got)
-	}
-	spec := control.LogSpec{Name: "t", ImportSource: new(importedFrom)}
-	if _, err := s.control.Logs(control.PresetStream).Create(within(t), "default", "default", spec); !errors.Is(err, code.Unsupported) {
-		t.Errorf("through REST: got %v, want a refusal", err)
-	}
-	s.createTopic("t", 1) // fails if either has created it
 }
 
 func TestImportStoresNothingTwice(t *testing.T) {

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire/control"
 )
 
@@ -268,20 +267,6 @@ func testConfigMakesEndOffsetsWaitForOpenTransactions(t *testing.T) {
 	if got := reader.endOf("out", uncommitted); got != 1 {
 		t.Errorf("the end offset is %d without the config", got)
 	}
-}
-
-// An earlier release would ignore the config.
-func TestConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
-	simulate(t, testConfigForEndOffsetsNeedsItsFormatVersion)
-}
-
-func testConfigForEndOffsetsNeedsItsFormatVersion(t *testing.T) {
-	s := startNode(t, local.KafkaDev, func(c *node.Config) { c.MaxFormat = control.FormatTiering })
-	s.createTopic("off", 1, control.KafkaAwaitOpen, "false")
-	c := s.dial()
-	expectCode(t, "create", c.createWith("on", awaitOpen).ErrorCode, kerr.PolicyViolation)
-	expectCode(t, "change", c.edit("off", kmsg.IncrementalAlterConfigOpSet, awaitOpen), kerr.PolicyViolation)
-	expectCode(t, "create with a taken name", c.createWith("off", awaitOpen).ErrorCode, kerr.TopicAlreadyExists)
 }
 
 func TestSuccessorThatFencesItsPredecessorMissesNoState(t *testing.T) {

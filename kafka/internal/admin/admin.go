@@ -45,13 +45,9 @@ type Config struct {
 	Partitions int
 	Retention  time.Duration
 	// ShardBytes returns the size of a shard that the broker leads, and CopyBytes those of all its
-	// copies. CopyBytes is nil if the broker is no kafka.CopySizer.
+	// copies.
 	ShardBytes func(context.Context, control.ShardRef) (int64, error)
 	CopyBytes  func() map[control.ShardRef]int64
-	// CheckFormat is that of kafka.FormatChecker.
-	CheckFormat func(control.Format) error
-	// PreviewFormat is that of kafka.FormatPreviewer.
-	PreviewFormat func(ctx context.Context, needed control.Format, action string) error
 }
 
 // Service is what the handlers of all connections share.
@@ -172,45 +168,12 @@ func adminError(err error) *errcode.Error {
 	case is == code.PermissionDenied, is == code.Unauthenticated:
 		out.Code = errcode.TopicAuthorizationFailed
 	case is == code.BadRequest:
-		// The listener has validated the settings, so the control plane does not know one of them.
-		out.Code, out.Message = errcode.InvalidConfig, e.Message+"; "+upgradeAdvice
+		out.Code = errcode.InvalidConfig
 	case is == code.Conflict, e.Class != code.ClassFatal && is != code.TooMany && is != code.ReadOnly:
 		out.Code = errcode.RequestTimedOut
 	}
 	return out
 }
-
-// checkFormat refuses a change of a topic if the control plane cannot raise the format version for it.
-// Release 0.9 would store the config without a rise, and its brokers would ignore it.
-func (s *Service) checkFormat(old, next *control.Log) *errcode.Error {
-	var config string
-	var needed control.Format
-	switch {
-	case s.CheckFormat == nil:
-		return nil
-	case next.Importing() && !old.Importing():
-		config, needed = control.KafkaImportSource, control.FormatImport
-	case next.AwaitsOpenTransactions() && !old.AwaitsOpenTransactions():
-		config, needed = control.KafkaAwaitOpen, control.FormatAwaitOpen
-	default:
-		return nil
-	}
-	refusal := adminError(s.CheckFormat(needed))
-	if refusal == nil {
-		return nil
-	}
-	return errcode.New(refusal.Code, "the topic config %s needs format version %d: %s", config, needed, refusal.Message)
-}
-
-// previewFormat refuses a new topic that is only validated, if another broker lacks the format version for it.
-func (s *Service) previewFormat(ctx context.Context, l *control.Log) *errcode.Error {
-	if s.PreviewFormat == nil || !l.Importing() {
-		return nil
-	}
-	return adminError(s.PreviewFormat(ctx, control.FormatImport, "an import from Kafka"))
-}
-
-const upgradeAdvice = "if the control plane is older than this broker, upgrade it first"
 
 func settingError(p control.Problem) *errcode.Error {
 	switch p.Path {

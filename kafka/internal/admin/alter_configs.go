@@ -150,9 +150,6 @@ func (a changer) alter(ctx context.Context, change *alteration, validateOnly boo
 		}
 		old := topicconfig.Current(*t.Log, &d)
 		next, refusal := a.altered(old, change)
-		if refusal == nil {
-			refusal = a.checkFormat(&old, &next)
-		}
 		if refusal != nil || validateOnly {
 			return 0, refusal
 		}
@@ -165,8 +162,6 @@ func (a changer) alter(ctx context.Context, change *alteration, validateOnly boo
 			continue
 		case err != nil:
 			return 0, adminError(err)
-		case !topicconfig.Stored(&next, &d):
-			return d.Version, errcode.New(errcode.InvalidConfig, "the control plane stored only some of the configs; %s", upgradeAdvice)
 		}
 		return d.Version, nil
 	}

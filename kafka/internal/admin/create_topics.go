@@ -122,17 +122,14 @@ func (a changer) create(ctx context.Context, r *kmsg.CreateTopicsRequestTopic, v
 	case !errors.Is(err, code.NotFound) && !errors.Is(err, code.PermissionDenied):
 		return log, adminError(err)
 	case validateOnly:
-		return log, a.previewFormat(ctx, &log)
+		return log, nil
 	}
 	d, err := logs.Create(ctx, log.Tenant, log.Namespace, spec)
 	if err != nil {
 		return log, adminError(err)
 	}
-	if topicconfig.HasOthers(&log, &d) { // a concurrent request has created it, and Create ignores omitted settings
+	if !topicconfig.Stored(&log, &d) { // a concurrent request has created it, and Create ignores omitted settings
 		return log, exists
-	}
-	if !topicconfig.Stored(&log, &d) { // producers may have written to the topic already, so it stays
-		return log, errcode.New(errcode.InvalidConfig, "the control plane created the topic without some of its configs; %s, then set them", upgradeAdvice)
 	}
 	log.Replicas = d.Replicas
 	log.ID, err = batch.ParseLogID(d.ID)
@@ -173,7 +170,7 @@ func (a changer) plan(r *kmsg.CreateTopicsRequestTopic) (spec control.LogSpec, l
 		return spec, log, settingError(problems[0])
 	}
 	topicconfig.AddToSpec(&spec, &log)
-	return spec, log, a.checkFormat(&control.Log{}, &log)
+	return spec, log, nil
 }
 
 // shapeOf translates a new topic's name, partitions and replicas.

@@ -4,7 +4,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,7 +12,6 @@ import (
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/topicconfig"
 	"margay.dev/wire"
-	"margay.dev/wire/code"
 	"margay.dev/wire/token"
 )
 
@@ -61,9 +59,6 @@ func (h *Handler) trim(ctx context.Context, t catalog.Topic, shard uint32, offse
 	}
 	var trimmed wire.Trimmed
 	err = h.user.Link.Control.Call(ctx, &wire.Trim{Log: t.ID, Shard: shard, Kind: wire.StartOffset, At: uint64(offset)}, &trimmed)
-	if errors.Is(err, code.Unsupported) { // the response has no field for the reason
-		h.Report("DeleteRecords refused", "topic", t.TopicName, "error", err)
-	}
 	if err != nil {
 		return -1, protocol.PartitionError(err)
 	}

@@ -22,10 +22,7 @@ func (h *Handler) DescribeLogDirs(ctx context.Context, r *kmsg.DescribeLogDirsRe
 			asked[catalog.PartitionName{Topic: t.Topic, Partition: partition}] = true
 		}
 	}
-	var copies map[control.ShardRef]int64
-	if h.CopyBytes != nil {
-		copies = h.CopyBytes()
-	}
+	copies := h.CopyBytes()
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = "/margay" // the real path is not for tenants
 	for _, t := range h.user.Topics() {

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/router"
@@ -41,24 +40,14 @@ func NewBroker(n control.Node) (Broker, bool) {
 type Source interface {
 	Routes() *router.Table
 	Unreachable() []string
-}
-
-// Historian is kafka.Historian.
-type Historian interface {
 	Generations(ctx context.Context, shard control.ShardRef) ([]batch.GenerationStart, error)
 	Standalone() bool
 }
 
 // Catalog holds what the routing table lacks: the brokers and the replica sets. It is safe for concurrent use.
 type Catalog struct {
-	self      control.Node
-	source    Source
-	historian Historian // nil if the broker has no leader epochs
-	// withoutEpochs is set below [control.FormatTransactions]. A broker may then lack leader epochs, so all
-	// report -1: a client that knows an epoch would send OffsetForLeaderEpoch to that broker, and stall.
-	withoutEpochs atomic.Bool
-	fields        atomic.Bool // the cluster has reached [control.FormatFields]
-	shareGroups   atomic.Bool // the cluster has reached [control.FormatShareGroups]
+	self   control.Node
+	source Source
 
 	mu          sync.Mutex
 	brokers     []Broker // the brokers with a Kafka listener; the slice is replaced, never modified
@@ -69,9 +58,9 @@ type Catalog struct {
 	readOnly    control.ReadOnly
 }
 
-// New returns the catalog of the broker self, whose Kafka address must be valid. h may be nil.
-func New(self control.Node, s Source, h Historian) *Catalog {
-	c := &Catalog{self: self, source: s, historian: h}
+// New returns the catalog of the broker self, whose Kafka address must be valid.
+func New(self control.Node, s Source) *Catalog {
+	c := &Catalog{self: self, source: s}
 	c.Follow(&control.Change{Full: true})
 	return c
 }
@@ -81,15 +70,6 @@ func (c *Catalog) Node() string { return c.self.ID }
 
 // Routes returns the broker's routing table.
 func (c *Catalog) Routes() *router.Table { return c.source.Routes() }
-
-// ServesEpochs reports whether every broker has leader epochs and the consumer protocol.
-func (c *Catalog) ServesEpochs() bool { return !c.withoutEpochs.Load() }
-
-// HasFields reports whether the cluster has reached [control.FormatFields].
-func (c *Catalog) HasFields() bool { return c.fields.Load() }
-
-// HasShareGroups reports whether the cluster has reached [control.FormatShareGroups].
-func (c *Catalog) HasShareGroups() bool { return c.shareGroups.Load() }
 
 // ReadOnly returns the refusal of a read-only site, or nil if the site accepts changes.
 func (c *Catalog) ReadOnly() *code.Error {
@@ -101,15 +81,8 @@ func (c *Catalog) ReadOnly() *code.Error {
 // Follow applies a change. It does not block.
 func (c *Catalog) Follow(change *control.Change) {
 	brokers := c.listBrokers(change.Nodes)
-	c.withoutEpochs.Store(!change.ServesFormat(control.FormatTransactions))
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if change.Format >= control.FormatFields {
-		c.fields.Store(true)
-	}
-	if change.Format >= control.FormatShareGroups {
-		c.shareGroups.Store(true)
-	}
 	c.readOnly = change.ReadOnly
 	c.brokers, c.total = brokers, max(len(change.Nodes), 1)
 	if change.Full {

@@ -12,10 +12,7 @@ import (
 
 // Scale returns the mapping from a topic's generations to leader epochs.
 func (c *Catalog) Scale(t Topic) epoch.Scale {
-	if c.historian == nil || !c.ServesEpochs() {
-		return epoch.Scale{}
-	}
-	return epoch.NewScale(t.CreatedAt, c.historian.Standalone())
+	return epoch.NewScale(t.CreatedAt, c.source.Standalone())
 }
 
 // LeaderEpoch returns the current epoch of a partition that exists, as far as this broker knows.
@@ -34,11 +31,8 @@ func (c *Catalog) CommittedEpoch(t Topic, partition, stored int32) int32 {
 
 // History returns the epochs of a shard that this broker leads. It checks no grant.
 func (c *Catalog) History(ctx context.Context, t Topic, shard uint32) (epoch.History, error) {
-	if c.historian == nil {
-		return epoch.History{}, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, protocol.LookupTimeout)
 	defer cancel()
-	starts, err := c.historian.Generations(ctx, control.ShardRef{Log: t.ID, Shard: shard})
+	starts, err := c.source.Generations(ctx, control.ShardRef{Log: t.ID, Shard: shard})
 	return epoch.History{Scale: c.Scale(t), Starts: starts}, err
 }

@@ -140,7 +140,7 @@ func (r Rule) Choose(known Set, version int16) Choice {
 		return Choice{Compressed: best, Hurried: best}
 	case r.Codec == None, usable.Has(r.Codec):
 		return Choice{Compressed: r.Codec, Plain: r.Codec, Level: r.Level, Hurried: r.Codec}
-	default: // earlier releases ignored compression.type, so the topic may have such consumers
+	default: // the consumer is not known to have the topic's codec
 		return Choice{Compressed: best, Plain: best, Hurried: best}
 	}
 }

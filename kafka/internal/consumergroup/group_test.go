@@ -190,22 +190,3 @@ func TestInvalidHeartbeatsAreRefused(t *testing.T) {
 		}
 	}
 }
-
-func TestClassicRulesKeepMembersForTheirSessions(t *testing.T) {
-	w, first, second := pair(t, func(first, _ *client) { first.instance, first.rebalance = "i0", time.Second })
-	w.format3 = true
-	w.store(new(w.membership()))
-	w.crash(second)
-	w.underClassicRules(func(classic *group.Group) {
-		classic.Leave(w.now, second.identity())
-		classic.Tick(w.now.Add(session - time.Second))
-	})
-	w.code("heartbeat at the next coordinator", w.beat(first), errcode.None)
-	w.expect(first, "[{t 0} {t 1}]")
-
-	classic := group.Restore(w.now, w.membership())
-	classic.Tick(w.now.Add(session))
-	if m := classic.Unsaved(); m == nil || len(m.Members) > 0 || FromFormat3(*m).OfConsumers {
-		t.Errorf("after the sessions, the classic rules store %+v", m)
-	}
-}

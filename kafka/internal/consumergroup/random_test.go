@@ -24,7 +24,6 @@ type chaos struct {
 	rng     *rand.Rand
 	delayed []Heartbeat // copies of requests, which may arrive at any time
 	commits []commit    // likewise
-	crashed []string    // member ids
 }
 
 // commit is a client's commit in one partition, as of when it was sent.
@@ -109,12 +108,6 @@ func (x *chaos) step() {
 		x.changeTopic()
 	case n < 12:
 		x.failOver()
-	case n < 13 && x.format3:
-		x.underClassicRules(func(classic *group.Group) {
-			for _, id := range x.crashed {
-				classic.Leave(x.now, group.Identity{ID: id})
-			}
-		})
 	case n < 16:
 		x.sleep(time.Duration(x.rng.IntN(15)) * time.Second)
 	case n < 22 && len(x.delayed) > 0:
@@ -130,7 +123,6 @@ func (x *chaos) stepClient(c *client) {
 	switch n := x.rng.IntN(100); {
 	case n < 1:
 		x.crash(c)
-		x.crashed = append(x.crashed, c.id)
 	case n < 5:
 		x.stop(c, pick(x.rng, []int32{LeaveEpoch, AwayEpoch}))
 	case n < 8:
@@ -150,8 +142,7 @@ func TestPartitionNeverHasTwoOwners(t *testing.T) {
 	for seed := range uint64(120) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			x := &chaos{world: newWorld(t), rng: rand.New(rand.NewPCG(seed, 0))}
-			for i := range uint64(400) {
-				x.format3 = i < seed%3*200 // never, until the middle, or always
+			for range 400 {
 				x.step()
 			}
 			for _, c := range x.clients {

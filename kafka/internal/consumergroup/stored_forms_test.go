@@ -12,7 +12,7 @@ import (
 	"margay.dev/kafka/internal/group"
 )
 
-// This file tests the reader of stored bytes. It spells out the old form, and must not use its writer.
+// This file tests the reader of stored bytes. It spells out the form of release 0.8.
 
 func TestMembershipOfFormat3IsRead(t *testing.T) {
 	subscription := kmsg.ConsumerMemberMetadata{

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/wire/batch"
 )
@@ -27,7 +26,6 @@ type world struct {
 	t       *testing.T
 	now     time.Time
 	stored  []byte
-	format3 bool // the cluster is below format version 4
 	topics  map[string]Topic
 	logs    map[batch.LogID]string // the topic of every log that has existed
 	catalog uint64
@@ -86,17 +84,13 @@ func (w *world) membership() (m group.Membership) {
 }
 
 func (w *world) store(m *group.Membership) {
-	switch {
-	case m == nil:
-	case w.format3:
-		w.stored, _ = json.Marshal(ToFormat3(*m))
-	default:
+	if m != nil {
 		w.stored, _ = json.Marshal(m)
 	}
 }
 
 func (w *world) failOver() {
-	w.Group = Restore(w.now, FromFormat3(w.membership()), func(topic string) Topic { return w.topics[topic] })
+	w.Group = Restore(w.now, w.membership(), func(topic string) Topic { return w.topics[topic] })
 	w.Limits = group.Limits{Members: 1000, Bytes: 1 << 20}
 }
 
@@ -279,21 +273,4 @@ func (w *world) code(what string, got, want int16) {
 	if got != want {
 		w.t.Fatalf("%s: got code %d, want %d", what, got, want)
 	}
-}
-
-// underClassicRules lets a coordinator that knows only the classic protocol load the group, as one of
-// an earlier release does. It must admit no classic member while any client may be consuming.
-func (w *world) underClassicRules(act func(*group.Group)) {
-	w.t.Helper()
-	classic := group.Restore(w.now, w.membership())
-	classic.Limits = w.Limits
-	act(classic)
-	if classic.Len() > 0 {
-		m := group.Member{InstanceID: "i0", SessionTimeout: session, Protocols: []group.Protocol{{Name: "range"}}}
-		var code int16
-		classic.Join(w.now, group.JoinRequest{Member: m, ProtocolType: group.ConsumerProtocol, NewID: "classic"}, func(r group.JoinResult) { code = r.Code })
-		w.code("classic join", code, errcode.InconsistentGroupProtocol)
-	}
-	w.store(classic.Unsaved())
-	w.failOver()
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,8 +33,7 @@ type rig struct {
 	t     *testing.T
 	cache *cache
 	// topics holds the existing topics. The cache's lock guards it.
-	topics  map[string]consumergroup.Topic
-	format3 atomic.Bool // the cluster is below format version 4
+	topics map[string]consumergroup.Topic
 }
 
 func withRig(t *testing.T, f func(*rig)) {
@@ -48,7 +46,7 @@ func withRig(t *testing.T, f func(*rig)) {
 }
 
 func (r *rig) start() *Shard {
-	store := groupstore.Store{Call: r.cache.call, Fields: func() bool { return !r.format3.Load() }}
+	store := groupstore.Store{Call: r.cache.call}
 	s := Start(r.t.Context(), store, readers.Shard(), r.topic,
 		func(groupstore.Name, string) []string { return nil }, func(string, ...any) {})
 	r.t.Cleanup(s.Close)

@@ -21,8 +21,7 @@ type shareResult[T any] struct {
 }
 
 // ChangeShare runs change on a share group, which need not exist, and returns its result once the group is
-// stored. If the name is that of a consumer group, it fails with INCONSISTENT_GROUP_PROTOCOL. Unless the
-// cluster has format version 8, change must not create the group.
+// stored. If the name is that of a consumer group, it fails with INCONSISTENT_GROUP_PROTOCOL.
 func ChangeShare[T any](ctx context.Context, s *Shard, n groupstore.Name, change func(*sharegroup.Group) (T, *errcode.Error)) (T, *errcode.Error) {
 	r, err := callOrFail(ctx, s, n, func(a *actor, respond func(shareResult[T])) {
 		var r shareResult[T]

@@ -265,7 +265,7 @@ func (a *actor) withheld(member string, log batch.LogID, partition int32) bool {
 
 // withhold replaces a heartbeat's assignment with an error while a handover has not ended. The member
 // then repeats its heartbeat, as after a lost response. This concerns only the partitions that [actor.withheld]
-// has not kept back, such as those that a coordinator of release 0.10 has assigned.
+// has not kept back, such as those that a stored membership has assigned already.
 func (a *actor) withhold(member string, result consumergroup.Result) consumergroup.Result {
 	t := &a.transactions
 	if !a.needsHandover() || len(result.Assignment) == 0 {

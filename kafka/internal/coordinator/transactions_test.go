@@ -55,28 +55,25 @@ func TestAssignmentWaitsForAnExpelledMembersPendingOffsets(t *testing.T) {
 		},
 	}
 	for protocol, join := range takeOver {
-		for _, fields := range []bool{false, true} {
-			withRig(t, func(r *rig) {
-				ctx, input := r.t.Context(), groupstore.Partition{Log: batch.LogID{1}}
-				r.format3.Store(!fields)
-				r.setTopic(1, 1)
-				joined := r.Join(ctx, readers, joinRequest("former"))
-				former := group.Identity{ID: joined.MemberID, Generation: joined.Generation}
-				r.code("open", r.ChangeSlot(ctx, readers, "id", txn.Change{Number: 1}), errcode.None)
-				r.code("send", r.CommitInTransaction(ctx, readers, txn.Request{}, former, Offsets{input: {Topic: "t", Offset: 7}}), errcode.None)
-				time.Sleep(2 * session)
+		withRig(t, func(r *rig) {
+			ctx, input := r.t.Context(), groupstore.Partition{Log: batch.LogID{1}}
+			r.setTopic(1, 1)
+			joined := r.Join(ctx, readers, joinRequest("former"))
+			former := group.Identity{ID: joined.MemberID, Generation: joined.Generation}
+			r.code("open", r.ChangeSlot(ctx, readers, "id", txn.Change{Number: 1}), errcode.None)
+			r.code("send", r.CommitInTransaction(ctx, readers, txn.Request{}, former, Offsets{input: {Topic: "t", Offset: 7}}), errcode.None)
+			time.Sleep(2 * session)
 
-				// The successor's own session must outlast the wait.
-				commit := time.AfterFunc(10*session, func() {
-					r.ChangeSlot(ctx, readers, "id", txn.Change{Number: 1, State: batch.SlotCommitted})
-				})
-				defer commit.Stop()
-				join(r)
-				if offsets, _, _ := r.Offsets(ctx, readers); offsets[input].Offset != 7 {
-					t.Errorf("%s, fields=%t: the successor has the partition before its predecessor's commit", protocol, fields)
-				}
+			// The successor's own session must outlast the wait.
+			commit := time.AfterFunc(10*session, func() {
+				r.ChangeSlot(ctx, readers, "id", txn.Change{Number: 1, State: batch.SlotCommitted})
 			})
-		}
+			defer commit.Stop()
+			join(r)
+			if offsets, _, _ := r.Offsets(ctx, readers); offsets[input].Offset != 7 {
+				t.Errorf("%s: the successor has the partition before its predecessor's commit", protocol)
+			}
+		})
 	}
 }
 

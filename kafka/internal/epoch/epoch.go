@@ -41,7 +41,7 @@ const (
 	jumpMargin = 2
 )
 
-// Scale maps the generations of one log to epochs. Its zero value maps all to [None].
+// Scale maps the generations of one log to epochs. Use [NewScale] to create one.
 type Scale struct {
 	first    uint64 // epoch of generation 0
 	perEpoch uint64 // generations that share an epoch
@@ -63,10 +63,7 @@ func tick(micros uint64) uint64 {
 
 // Of returns the epoch of a generation.
 func (s Scale) Of(generation uint64) int32 {
-	switch {
-	case s == Scale{}:
-		return None
-	case generation >= timeFloor:
+	if generation >= timeFloor {
 		return saturate(max(tick(generation), s.first) + jumpMargin)
 	}
 	return saturate(s.first + generation/s.perEpoch)

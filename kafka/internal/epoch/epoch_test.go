@@ -46,9 +46,6 @@ func TestEpochsStayInRange(t *testing.T) {
 	if got := NewScale(time.Time{}, false).Of(0); got != Min {
 		t.Errorf("a log without a time begins with the epoch %d", got)
 	}
-	if got := (Scale{}).Of(1); got != None {
-		t.Errorf("the zero scale gives the epoch %d", got)
-	}
 }
 
 func TestEndIsWhereAClientsViewDiverges(t *testing.T) {

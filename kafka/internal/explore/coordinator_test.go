@@ -158,7 +158,6 @@ type group struct {
 	// The member that takes the input over, like an instance of Kafka Streams with a store in shard 0.
 	successor progress
 	handover  txn.Handover
-	rule      txn.EndWait
 	awaited   []shard.KafkaProducer // the open slots for which its end offset waits
 	restored  []int                 // the records of shard 0 that it has read
 	inherited int                   // the transactions before this one are its predecessor's
@@ -205,20 +204,13 @@ func (w *world) stepGroup(m message) {
 	}
 }
 
-// The ways in which a new member is kept from missing its predecessor's records.
-const (
-	byHandover  = iota
-	byEndOffset // with a group on release 0.9
-)
-
-func (w *world) rebalance(way int) {
+// rebalance gives the input to a new member. Only the handover keeps it from missing its predecessor's records.
+func (w *world) rebalance() {
 	g := &w.group
 	g.generation++
-	g.successor, g.inherited, g.rule = listing, len(w.producer.attempts), txn.ForGroups
-	if way == byHandover {
-		g.successor, g.rule = syncing, txn.ForCommits
-		g.handover = g.slots.Handover("second", func(int, int) bool { return true })
-	}
+	g.successor = syncing
+	g.inherited = len(w.producer.attempts)
+	g.handover = g.slots.Handover("second", func(int, int) bool { return true })
 }
 
 // openSlots returns the open transactions with staged records in shard 0.
@@ -247,7 +239,7 @@ func (w *world) takeOver() {
 	}
 	if g.successor == listing {
 		g.successor = awaitingSlots
-		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return !g.rule.Includes(w.standing(p.Slot)) })
+		g.awaited = slices.DeleteFunc(w.openSlots(), func(p shard.KafkaProducer) bool { return !txn.ForCommits.Includes(w.standing(p.Slot)) })
 	}
 	isAwaited := func(p shard.KafkaProducer) bool {
 		return slices.ContainsFunc(g.awaited, func(a shard.KafkaProducer) bool { return a.Epoch == p.Epoch && a.Slot.Number == p.Slot.Number })

@@ -172,8 +172,7 @@ func (w *world) Actions(to []action) []action {
 	add(true, moveTxn, 0)
 	add(true, moveGroup, 0)
 	add(w.coordinator.decided.id == w.producer.request.id && !w.producer.finished, reportEarly, 0)
-	add(w.group.generation == 0, rebalance, byEndOffset)
-	add(w.group.generation == 0, rebalance, byHandover)
+	add(w.group.generation == 0, rebalance, 0)
 	for i, p := range w.shards {
 		add(true, crashLosing, i)
 		add(len(p.unflushed) > 0, crashKeeping, i)
@@ -215,7 +214,7 @@ func (w *world) Apply(a action) error {
 	case moveGroup:
 		w.loadGroup()
 	case rebalance:
-		w.rebalance(a.index)
+		w.rebalance()
 	case reportEarly:
 		w.reportEarly()
 	default:

@@ -12,7 +12,6 @@ import (
 
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/codec"
-	"margay.dev/kafka/internal/epoch"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/topicconfig"
@@ -237,9 +236,8 @@ func (f *fetching) failDeleted(p *fetchPart) {
 // point from which they differ.
 func (f *fetching) diverges(ctx context.Context, p *fetchPart) bool {
 	last := p.asked.LastFetchedEpoch
-	current := f.Catalog.LeaderEpoch(p.topic, p.name.Partition)
-	if last <= 0 || current == epoch.None {
-		return false // one side has no epochs to compare
+	if last <= 0 {
+		return false // the consumer has no epoch to compare
 	}
 	if r := f.readers[p.ref]; r != nil && p.offset <= r.next && r.epochs.At(p.offset-1) == last {
 		return false // the usual case needs no request to the shard
@@ -301,7 +299,6 @@ func (f *fetching) attach(ctx context.Context, p *fetchPart) {
 		}
 		r.earliest = bounds.Earliest
 		r.checked = time.Now()
-		r.epochs.Scale = f.Catalog.Scale(p.topic) // the last broker may have been upgraded
 	}
 	p.reader = r
 	r.fetch = f.fetches

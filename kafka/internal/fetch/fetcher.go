@@ -67,17 +67,16 @@ const (
 	backlogWait = 100 * time.Millisecond
 )
 
-// Service is what the fetchers of all connections share. Only Timestamps and LocalStarts may be nil.
+// Service is what the fetchers of all connections share.
 type Service struct {
-	Catalog     *catalog.Catalog
-	Ends        Ends
-	Timestamps  TimestampFinder
-	LocalStarts LocalStartFinder
-	FetchBytes  *memory.Fetch
-	Converter   *Converter
-	Sessions    SessionLimit
-	Skipped     prometheus.Counter // counts the lost or unreadable offsets that consumers pass
-	Report      protocol.Report
+	Catalog    *catalog.Catalog
+	Ends       Ends
+	Broker     Broker
+	FetchBytes *memory.Fetch
+	Converter  *Converter
+	Sessions   SessionLimit
+	Skipped    prometheus.Counter // counts the lost or unreadable offsets that consumers pass
+	Report     protocol.Report
 
 	abandoned abandonedLosses
 }
@@ -95,9 +94,10 @@ type Ends interface {
 	LeastEnd(shard control.ShardRef) uint64
 }
 
-// TimestampFinder searches a shard that the broker leads by timestamp. It repeats kafka.TimestampFinder.
-type TimestampFinder interface {
+// Broker is the part of kafka.Broker that a [Service] uses.
+type Broker interface {
 	FindTimestamp(ctx context.Context, shard control.ShardRef, q control.TimeQuery) (m control.TimeMatch, found bool, err error)
+	LocalStart(shard control.ShardRef) (uint64, error)
 }
 
 // NewFetcher returns the fetcher of one connection, which the caller must close. hasQueued reports

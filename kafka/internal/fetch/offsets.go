@@ -95,7 +95,7 @@ func isSearch(millis int64) bool { return millis >= 0 || millis == offsetLargest
 
 func (fr *Fetcher) search(ctx context.Context, shard control.ShardRef, millis int64) timeSearch {
 	query := control.TimeQuery{Millis: max(millis, 0), Largest: millis == offsetLargestTime}
-	match, found, err := fr.Timestamps.FindTimestamp(ctx, shard, query)
+	match, found, err := fr.Broker.FindTimestamp(ctx, shard, query)
 	return timeSearch{match: match, found: found, err: err}
 }
 
@@ -103,9 +103,6 @@ func (fr *Fetcher) search(ctx context.Context, shard control.ShardRef, millis in
 // with the largest timestamp. If there is none, both stay -1. search is nil unless that has been done. It
 // returns the error code.
 func (fr *Fetcher) findTimestamp(ctx context.Context, t catalog.Topic, millis int64, search *timeSearch, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
-	if fr.Timestamps == nil {
-		return errcode.UnsupportedForMessageFormat
-	}
 	shard := control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)}
 	if search == nil {
 		search = new(fr.search(ctx, shard, millis))

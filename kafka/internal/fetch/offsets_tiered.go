@@ -19,11 +19,6 @@ import (
 // maxTieredSearches limits the partitions of one request that wait for the object store concurrently.
 const maxTieredSearches = 256
 
-// LocalStartFinder repeats kafka.LocalStartFinder.
-type LocalStartFinder interface {
-	LocalStart(shard control.ShardRef) (uint64, error)
-}
-
 // timeSearch is the result of a search by timestamp.
 type timeSearch struct {
 	match control.TimeMatch
@@ -39,7 +34,7 @@ func (fr *Fetcher) searchTiered(ctx context.Context, r *kmsg.ListOffsetsRequest)
 	running.SetLimit(maxTieredSearches)
 	for _, asked := range r.Topics {
 		topic, lookup := fr.user.Topic(asked.Topic, token.Subscribe, token.Manage)
-		if lookup != nil || !topic.Tiered || fr.Timestamps == nil {
+		if lookup != nil || !topic.Tiered {
 			continue
 		}
 		for _, part := range asked.Partitions {
@@ -63,10 +58,10 @@ func (fr *Fetcher) searchTiered(ctx context.Context, r *kmsg.ListOffsetsRequest)
 func (fr *Fetcher) findLocalStart(ctx context.Context, t catalog.Topic, out *kmsg.ListOffsetsResponseTopicPartition) int16 {
 	// This also checks the token and the lease.
 	refusal := fr.findEnd(ctx, t, offsetEarliest, out)
-	if refusal != 0 || fr.LocalStarts == nil {
+	if refusal != 0 {
 		return refusal
 	}
-	local, err := fr.LocalStarts.LocalStart(control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)})
+	local, err := fr.Broker.LocalStart(control.ShardRef{Log: t.ID, Shard: uint32(out.Partition)})
 	if err != nil {
 		out.Offset = -1
 		return protocol.PartitionError(err).Code

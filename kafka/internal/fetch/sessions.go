@@ -86,8 +86,8 @@ type offsets struct{ mark, start int64 }
 
 func unreported() offsets { return offsets{-1, -1} }
 
-// isIncremental reports whether a request relies on a session. Kafka also refuses a later epoch
-// without an id, but earlier releases served that as a full request.
+// isIncremental reports whether a request relies on a session. A later epoch without an id is
+// served as a full request, although Kafka refuses it.
 func isIncremental(r *kmsg.FetchRequest) bool {
 	return r.SessionID != 0 && r.SessionEpoch > openingEpoch
 }

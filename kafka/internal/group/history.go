@@ -3,7 +3,6 @@
 package group
 
 import (
-	"maps"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -81,16 +80,6 @@ func (g *Group) nextHistories(assignments map[string][]byte) map[string]History 
 		}
 	}
 	return next
-}
-
-// restoreHistories adds the assigned topics that have no stored history. Earlier releases store none.
-func (g *Group) restoreHistories(stored Membership) {
-	assignments := map[string][]byte{}
-	for _, m := range stored.Members {
-		assignments[m.ID] = m.Assignment
-	}
-	g.histories = g.nextHistories(assignments)
-	maps.Copy(g.histories, stored.Histories)
 }
 
 // Follow notes the history of each newly assigned topic. If the history of an assigned topic has

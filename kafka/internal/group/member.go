@@ -15,7 +15,7 @@ import (
 const ConsumerProtocol = "consumer"
 
 // ReservedProtocol is the assignment strategy under which classic tools see groups of the newer protocol,
-// and under which those are stored below format version 4. No classic member may offer it.
+// and under which old memberships store them. No classic member may offer it.
 const ReservedProtocol = "margay-consumer-protocol"
 
 // Membership is the part of a group that survives its coordinator: the members of the last

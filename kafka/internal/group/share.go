@@ -4,7 +4,7 @@ package group
 
 import "time"
 
-// Share is the stored form of a share group. It needs format version 8. Package sharegroup has its rules.
+// Share is the stored form of a share group. Package sharegroup has its rules.
 type Share struct {
 	Configs map[string]string `json:"configs,omitempty"` // only those that were set
 	Reach   map[string]Reach  `json:"reach,omitempty"`   // the reach of each config that has an effect

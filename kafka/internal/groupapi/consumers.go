@@ -61,11 +61,6 @@ func (h *Handler) consumerHeartbeat(ctx context.Context, r *kmsg.ConsumerGroupHe
 	if refusal != nil {
 		return consumergroup.Result{Err: refusal}
 	}
-	if beat.Epoch == consumergroup.JoinEpoch && !h.Catalog.ServesEpochs() {
-		// That broker refuses every heartbeat once it becomes the coordinator, which ends most clients.
-		return consumergroup.Result{Err: errcode.New(errcode.UnsupportedVersion,
-			"group.protocol=consumer needs format version 3: `margay status` shows what holds the version back")}
-	}
 	shard, code := h.Groups.Coordinator(ctx, name.Shard())
 	if code != errcode.None {
 		return consumergroup.Result{Err: errcode.New(code, "this broker does not coordinate the group")}
@@ -78,8 +73,8 @@ func (h *Handler) consumerHeartbeat(ctx context.Context, r *kmsg.ConsumerGroupHe
 }
 
 // fallsBackToClassic recognizes franz-go, which alone pads the base64 of its member ids. After
-// UNSUPPORTED_VERSION it uses the classic protocol, as it did with earlier releases. Such an application
-// could otherwise not restart its members one by one after the brokers' upgrade.
+// UNSUPPORTED_VERSION it uses the classic protocol. An application whose group is classic could otherwise
+// not restart its members one by one.
 func fallsBackToClassic(memberID string) bool { return strings.HasSuffix(memberID, "==") }
 
 // heartbeatOf converts and checks a request. A field that is null stays nil.

@@ -33,7 +33,7 @@ func (h *Handler) FindCoordinator(ctx context.Context, r *kmsg.FindCoordinatorRe
 	if r.CoordinatorType == coordinatorOfGroup && h.User.MayUseGroups(token.Subscribe, token.Consume, token.Manage) {
 		// Only a user who may have groups causes their cache to be created.
 		if err := h.Groups.Create(ctx); err != nil {
-			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane of this release").OrReadOnly(err)
+			unavailable = errcode.New(errcode.CoordinatorNotAvailable, "the first consumer group needs a reachable control plane").OrReadOnly(err)
 		}
 	}
 	if r.CoordinatorType == coordinatorOfTransaction && h.User.MayUseTransactions(token.Manage) {

@@ -42,8 +42,7 @@ func (c *newCluster) EnableTransactions(context.Context) error {
 func TestOnlyAProducerEnablesTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &newCluster{routes: router.NewTable("b1")}
-		known, quiet := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, cluster, nil), func(string, ...any) {}
-		known.Follow(&control.Change{Snapshot: control.Snapshot{Format: control.NewestFormat()}})
+		known, quiet := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, cluster), func(string, ...any) {}
 		groups := groupshards.New(groupshards.Config{Catalog: known, Report: quiet, CreateCache: cluster.CreateCache})
 		service := txnservice.New(txnservice.Config{Catalog: known, Groups: groups, Broker: cluster})
 		c := &Handler{User: user.New(known), Catalog: known, Groups: groups, Transactions: service}

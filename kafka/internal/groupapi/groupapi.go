@@ -21,7 +21,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// Handler serves one user. Only DialBroker and Audit may be nil.
+// Handler serves one user. Only Audit may be nil.
 type Handler struct {
 	User         *user.User
 	Budget       *memory.Budget
@@ -33,7 +33,7 @@ type Handler struct {
 	SessionTimeout time.Duration
 	// InitialRebalanceDelay is the [group.JoinRequest.InitialDelay] of classic members.
 	InitialRebalanceDelay time.Duration
-	// DialBroker opens a native connection to another broker; see kafka.PeerDialer.
+	// DialBroker opens a native connection to another broker; see kafka.Groups.
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
 	// DeleteShareGroups deletes share groups, and returns a code for each.
 	DeleteShareGroups func(ctx context.Context, ids []string) []int16

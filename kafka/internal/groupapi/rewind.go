@@ -76,7 +76,7 @@ func (h *Handler) leaderLink(ctx context.Context, peers *link.Router, route rout
 	if route.Leader == h.Catalog.Node() {
 		return h.User.Link, nil
 	}
-	if h.DialBroker == nil || route.Address == "" {
+	if route.Address == "" {
 		return nil, code.New(code.Unavailable, "the shard has no leader that this broker can reach")
 	}
 	if peers.Token == "" {

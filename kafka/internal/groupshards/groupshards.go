@@ -134,7 +134,7 @@ func (g *Shards) lead(ctx context.Context, cache *router.Log, d Deliver) {
 }
 
 func (g *Shards) newStore(t term) groupstore.Store {
-	return groupstore.Store{Log: batch.LogID(t.log), Call: g.call, Limits: g.Limits, Fields: g.Catalog.HasFields}
+	return groupstore.Store{Log: batch.LogID(t.log), Call: g.call, Limits: g.Limits}
 }
 
 // AllLed returns the shards that this broker leads.

@@ -26,7 +26,7 @@ func TestFailedCreationOfTheCacheIsNotRepeatedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		attempts := 0
 		g := New(Config{
-			Catalog: catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: router.NewTable("b1")}, nil),
+			Catalog: catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: router.NewTable("b1")}),
 			Report:  func(string, ...any) {},
 			CreateCache: func(context.Context) error {
 				attempts++

@@ -57,7 +57,7 @@ func parseName(path string) (n Name, err error) {
 type Summary struct {
 	State string `json:"state"` // as Kafka names it
 	// Consumer is set if the group uses the consumer protocol rather than the classic one. It is only
-	// for listings: a coordinator of an earlier release drops it, and the membership decides.
+	// for listings: a stored summary may lack it, and the membership decides.
 	Consumer     bool   `json:"consumer,omitempty"`
 	ProtocolType string `json:"protocol_type,omitempty"`
 	Members      int    `json:"members,omitempty"`
@@ -68,7 +68,7 @@ type Summary struct {
 	// Transactional is set once the group has had a [Slot]. Transactions counts the open ones.
 	Transactional bool `json:"transactional,omitempty"`
 	Transactions  int  `json:"transactions,omitempty"`
-	// Share is set for a share group. It needs format version 8.
+	// Share is set for a share group.
 	Share bool `json:"share,omitempty"`
 }
 
@@ -113,8 +113,7 @@ type Offset struct {
 	LeaderEpoch *int32 `json:"leader_epoch,omitempty"`
 	// Retention is the idle time of the group after which the offset expires; zero for the default.
 	Retention time.Duration `json:"retention,omitempty"`
-	// MovedAt is the offset that the group had in the source of an import when it moved, or nil. Release 0.11
-	// drops it at the next commit, and the importer then treats the group as it did in that release.
+	// MovedAt is the offset that the group had in the source of an import when it moved, or nil.
 	MovedAt *int64 `json:"moved_at,omitempty"`
 }
 

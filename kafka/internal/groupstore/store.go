@@ -24,8 +24,6 @@ type Store struct {
 	Call func(ctx context.Context, shard uint32, request, response wire.Frame) error
 	// Limits are the brokers' limits on batches. The zero value selects their defaults.
 	Limits batch.Limits
-	// Fields reports whether the cluster has reached format version 4. Nil means false.
-	Fields func() bool
 }
 
 // Fence is one version of a fence key. The zero value means that the group does not exist.
@@ -64,17 +62,6 @@ func decodeMembership(e *wire.Entry, m *Membership) error {
 	err := decode(e, m)
 	*m = consumergroup.FromFormat3(*m)
 	return err
-}
-
-// HasFields reports whether the cluster's format version permits the fields of version 4.
-func (s Store) HasFields() bool { return s.Fields != nil && s.Fields() }
-
-// storable returns a membership in the form that the cluster's format version permits.
-func (s Store) storable(m *Membership) *Membership {
-	if m == nil || s.HasFields() {
-		return m
-	}
-	return new(consumergroup.ToFormat3(*m))
 }
 
 // Load reads a group's other keys. They are consistent if the fence is the same before and after.
@@ -178,7 +165,7 @@ func (s Store) Write(ctx context.Context, n Name, at Fence, c Change) (Fence, er
 		records = append(records, slotRecord(path, slot, now))
 	}
 	if c.Membership != nil || c.Delete {
-		records = append(records, record(membershipPrefix+path, s.storable(c.Membership), c.Delete))
+		records = append(records, record(membershipPrefix+path, c.Membership, c.Delete))
 	}
 	for {
 		count := s.fit(records)

@@ -22,8 +22,6 @@ const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerCl
 // Conn is a connection to a broker in Margay's own protocol.
 type Conn struct {
 	Session session.Conn
-	// Agreed is the set of offered features that the broker supports.
-	Agreed wire.Features
 	// Control is the first lane. It serves every request other than publishes and subscriptions.
 	Control *Lane
 	// Writes is the lane for publishes, so that reads proceed while a write waits for memory. It is nil
@@ -62,12 +60,11 @@ func GreetSuspendable(ctx context.Context, conn session.Conn, client string, s *
 func greet(ctx context.Context, conn session.Conn, client string, offered wire.Features, s *Suspension) (*Conn, error) {
 	conn.SetMaxFrame(wire.MaxFrame)
 	n := &Conn{Session: conn, suspension: s}
-	lane, agreed, err := session.Negotiate(ctx, conn, client, offered)
+	lane, _, err := session.Negotiate(ctx, conn, client, offered)
 	if err != nil {
 		n.Close()
 		return nil, err
 	}
-	n.Agreed = agreed
 	n.Control = n.startCaller(lane)
 	return n, nil
 }

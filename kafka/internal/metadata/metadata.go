@@ -16,13 +16,13 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Handler serves one user. Absent and CreateMissing may be nil.
+// Handler serves one user. Only CreateMissing may be nil.
 type Handler struct {
 	User    *user.User
 	Catalog *catalog.Catalog
 	Cluster string // the cluster's name
 	Report  protocol.Report
-	// Absent is kafka.AbsenceReporter.Absent. Without it, an unreachable broker counts as absent.
+	// Absent is that of kafka.Broker.
 	Absent func() []string
 	// CreateMissing creates the asked topics that do not exist.
 	CreateMissing func(context.Context, []kmsg.MetadataRequestTopic)
@@ -104,8 +104,8 @@ func (h *Handler) newTopicView() *topicView {
 // A broker that is merely unreachable stays listed, although its leaders move at once. Clients discard
 // their state of a broker that leaves the list, and librdkafka can hang if it then returns.
 func (v *topicView) brokers() []kmsg.MetadataResponseBroker {
-	absent := v.down
-	if v.Absent != nil && len(v.down) > 0 {
+	var absent []string
+	if len(v.down) > 0 {
 		absent = v.Absent()
 	}
 	var all []kmsg.MetadataResponseBroker

@@ -18,8 +18,8 @@ type twoBrokers struct{ catalog.Source }
 func (twoBrokers) Unreachable() []string { return []string{"b2"} }
 
 func TestUnreachableBrokerStaysListedUntilItIsAbsent(t *testing.T) {
-	known := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, twoBrokers{}, nil)
-	known.Follow(&control.Change{Snapshot: control.Snapshot{Format: control.NewestFormat(), Nodes: []control.Node{{ID: "b2", KafkaAddress: "b2:9092"}}}})
+	known := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, twoBrokers{})
+	known.Follow(&control.Change{Snapshot: control.Snapshot{Nodes: []control.Node{{ID: "b2", KafkaAddress: "b2:9092"}}}})
 	for name, c := range map[string]struct {
 		absent func() []string
 		want   int

@@ -39,8 +39,8 @@ type scatteredTopics struct {
 
 // scattered is the result of a Scatter.
 type scattered struct {
-	// routes identifies the routing snapshot. A leader of an earlier release ignores a Scatter, so it
-	// is repeated when a leader changes.
+	// routes identifies the routing snapshot. The Scatter is repeated when that changes, because a
+	// new leader may accept it where the last one failed.
 	routes  *router.Shard
 	missing []uint32 // shards that have not committed the Scatter
 }

@@ -75,7 +75,7 @@ func (p *publish) result() kmsg.ProduceResponseTopicPartition {
 		return result
 	}
 	result.BaseOffset, result.LogAppendTime = int64(p.stored.BaseOffset), p.logAppendTime()
-	if p.stored.HasEarliest { // a leader of an earlier release, reached by the relay, does not report it
+	if p.stored.HasEarliest {
 		result.LogStartOffset = int64(p.stored.Earliest)
 	}
 	return result

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"time"
 
@@ -98,16 +97,12 @@ func (s *Service) callOnce(ctx context.Context, n groupstore.Name, call configCa
 	request, _ := json.Marshal(call) // never fails for this type
 	body, err := s.Calls.CallShare(ctx, n, request)
 	var reply configReply
-	if err == nil && body != nil {
+	if err == nil {
 		err = json.Unmarshal(body, &reply)
 	}
 	switch {
-	case errors.Is(err, code.Unsupported):
-		return none, errcode.New(errcode.UnsupportedVersion, "%s", code.From(err).Message)
 	case err != nil:
 		return none, errcode.New(errcode.CoordinatorNotAvailable, "reach the group's coordinator: %s", code.From(err).Message)
-	case body == nil && call.Edit != nil: // the format version rules that out
-		return none, errcode.New(errcode.UnsupportedVersion, "the group's coordinator runs a release without share groups: upgrade it")
 	case reply.Code != errcode.None:
 		return none, &errcode.Error{Code: reply.Code, Message: reply.Message}
 	}
@@ -214,9 +209,6 @@ func (h *Handler) AlterConfigs(ctx context.Context, id string, edits []topicconf
 }
 
 func (h *Handler) configure(ctx context.Context, name groupstore.Name, edit *sharegroup.Edit) *errcode.Error {
-	if refusal := h.raiseFormat(ctx); refusal != nil {
-		return refusal
-	}
 	if err := h.Groups.Create(ctx); err != nil {
 		return errcode.New(errcode.CoordinatorNotAvailable, "the first group needs a reachable control plane: %s", code.From(err).Message)
 	}

@@ -58,9 +58,6 @@ func (h *Handler) heartbeat(ctx context.Context, r *kmsg.ShareGroupHeartbeatRequ
 	if refusal != nil {
 		return none, refusal
 	}
-	if refusal := h.admit(ctx, g, &beat); refusal != nil {
-		return none, refusal
-	}
 	result, refusal := g.heartbeat(ctx, beat)
 	if refusal != nil || beat.Epoch == sharegroup.LeaveEpoch {
 		return result, refusal
@@ -107,17 +104,6 @@ func (h *Handler) heartbeatOf(r *kmsg.ShareGroupHeartbeatRequest) (sharegroup.He
 	slices.Sort(beat.Topics)
 	beat.Topics = slices.Compact(beat.Topics)
 	return beat, nil
-}
-
-// admit raises the format version if a heartbeat would create the cluster's first share group.
-func (h *Handler) admit(ctx context.Context, g coordinated, beat *sharegroup.Heartbeat) *errcode.Error {
-	if h.Catalog.HasShareGroups() || beat.Topics == nil || beat.Epoch > sharegroup.Epoch {
-		return nil
-	}
-	if _, refusal := g.read(ctx); refusal != nil { // the name may be taken
-		return refusal
-	}
-	return h.raiseFormat(ctx)
 }
 
 // memberName identifies a member.

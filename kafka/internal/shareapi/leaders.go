@@ -53,7 +53,7 @@ func (l *leaders) connect(ctx context.Context, t catalog.Topic, shard int) (*lin
 	if route.Leader == l.h.Catalog.Node() {
 		return l.h.user.Link, nil
 	}
-	if l.h.DialBroker == nil || route.Address == "" {
+	if route.Address == "" {
 		return nil, code.New(code.Unavailable, "the shard has no leader that this broker can reach")
 	}
 	_, err := l.token.Get(struct{}{}, func() (_ struct{}, err error) {
@@ -76,11 +76,6 @@ func (l *leaders) callOnce(ctx context.Context, t catalog.Topic, shard int, requ
 	conn, err := l.connect(ctx, t, shard)
 	if err != nil {
 		return err
-	}
-	if f, ok := request.(*wire.GroupCommand); ok && !conn.Agreed.Has(wire.FeaturePartialUpdates) {
-		whole := *f
-		whole.Keep = 0
-		request = &whole
 	}
 	ctx, cancel := context.WithTimeout(ctx, protocol.LookupTimeout)
 	defer cancel()

@@ -45,7 +45,7 @@ func (t *topicSeek) refuse(refusal *errcode.Error) {
 }
 
 // refuseBeyondEnd checks the offsets before anything is changed. A refused seek must not create the share group
-// or a queue group, nor raise the format version.
+// or a queue group.
 func (t *topicSeek) refuseBeyondEnd(ctx context.Context) {
 	protocol.ForEachGroup(t.valid(), func(p *partitionSeek) struct{} {
 		var end uint64
@@ -159,9 +159,6 @@ func (h *Handler) seekAll(ctx context.Context, id string, topics []*topicSeek) *
 		t.refuseBeyondEnd(ctx)
 		if len(t.valid()) == 0 {
 			continue
-		}
-		if refusal := h.raiseFormat(ctx); refusal != nil {
-			return refusal
 		}
 		t.refuse(t.idle.prepare(ctx, g.coordinated, cmp.Or(g.stored, &group.Share{}), t.idle.states))
 		protocol.ForEachGroup(t.valid(), func(p *partitionSeek) struct{} {

@@ -8,7 +8,6 @@ package shareapi
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -22,13 +21,11 @@ import (
 	"margay.dev/kafka/internal/sharegroup"
 	"margay.dev/kafka/internal/txnservice"
 	"margay.dev/kafka/internal/user"
-	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/token"
 )
 
-// Config configures a [Service]. Only NeedFormat and DialBroker may be nil.
+// Config configures a [Service].
 type Config struct {
 	Catalog *catalog.Catalog
 	Groups  *groupshards.Shards
@@ -37,9 +34,7 @@ type Config struct {
 	Report protocol.Report
 	// SessionTimeout is how long a member may go without a heartbeat.
 	SessionTimeout time.Duration
-	// NeedFormat is that of kafka.FormatRaiser.
-	NeedFormat func(ctx context.Context, needed control.Format, action string) error
-	// DialBroker is that of kafka.PeerDialer.
+	// DialBroker is that of kafka.Groups.
 	DialBroker func(ctx context.Context, address string) (session.Conn, error)
 }
 
@@ -129,29 +124,6 @@ func (g coordinated) change(ctx context.Context, change func(*sharegroup.Group) 
 		return struct{}{}, change(g)
 	})
 	return refusal
-}
-
-// raiseFormat returns nil once the cluster may store share groups. The rise is permanent, so call it only
-// for a request that has passed every other check.
-func (s *Service) raiseFormat(ctx context.Context) *errcode.Error {
-	const action = "a Kafka share group"
-	if s.Catalog.HasShareGroups() {
-		return nil
-	}
-	if refusal := s.Catalog.ReadOnly(); refusal != nil {
-		return errcode.New(errcode.CoordinatorNotAvailable, "%s", refusal.Message)
-	}
-	if s.NeedFormat == nil {
-		return errcode.New(errcode.UnsupportedVersion, "%s needs format version %d: run `margay format raise %[2]d`", action, control.FormatShareGroups)
-	}
-	switch err := s.NeedFormat(ctx, control.FormatShareGroups, action); {
-	case err == nil:
-		return nil
-	case errors.Is(err, code.Unsupported):
-		return errcode.New(errcode.UnsupportedVersion, "%s", code.From(err).Message)
-	default:
-		return errcode.New(errcode.CoordinatorNotAvailable, "the first share group needs a reachable control plane: %s", code.From(err).Message)
-	}
 }
 
 // isPassing reports whether the same request may succeed later.

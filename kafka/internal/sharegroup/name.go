@@ -26,7 +26,7 @@ func QueueGroup(id string) string {
 	return stem[:min(len(stem), wire.MaxName-len(suffix))] + suffix
 }
 
-// sessionPrefix marks a share session among the consumers of a queue group. Brokers of other releases use it too.
+// sessionPrefix marks a share session among the consumers of a queue group. All brokers must agree on it.
 const sessionPrefix = "kafka "
 
 // SessionName returns the name of a member's session in the listings of its queue groups.

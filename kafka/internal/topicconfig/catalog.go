@@ -3,14 +3,13 @@
 package topicconfig
 
 import (
-	"reflect"
 	"time"
 
 	"margay.dev/wire/control"
 )
 
 // Patch returns the request that turns old into next, which is a result of [Table.Apply]. It names
-// only the settings that differ, because an earlier release knows fewer.
+// only the settings that differ.
 func Patch(old, next *control.Log) control.LogPatch {
 	type span = control.Duration
 	p := control.LogPatch{
@@ -43,18 +42,6 @@ func differing[T comparable](old, next T) *T {
 		return nil
 	}
 	return &next
-}
-
-// HasOthers reports whether a reply has a config with a value that want does not ask for. A control plane of
-// an earlier release only leaves configs out.
-func HasOthers(want *control.Log, reply *control.LogDocument) bool {
-	have := Current(*want, reply)
-	for _, value := range reflect.ValueOf(Patch(want, &have)).Fields() {
-		if !value.IsZero() && !reflect.Indirect(value).IsZero() {
-			return true
-		}
-	}
-	return false
 }
 
 // AddToSpec adds the settings of l that configs select to the request that creates it.

@@ -165,7 +165,7 @@ func (t *Table) Apply(l control.Log, w Wanted) (control.Log, *errcode.Error) {
 }
 
 // store sets l.KafkaConfigs to the overrides that the other settings of l do not reproduce. Most
-// topics then need none, so they can be created while the control plane is of an earlier release.
+// topics need none.
 func (t *Table) store(l *control.Log, o Overrides, withPolicy bool) {
 	kept := maps.Clone(o)
 	for _, name := range slices.Sorted(maps.Keys(o)) {

@@ -130,7 +130,7 @@ func compactionRows() []row {
 		doc: "No effect: Margay compacts when about half of a partition is replaced records.",
 	}, {
 		name: expireUnknown, kind: boolean(), fallback: "false", refuse: refuseWithoutRetention,
-		doc: "Whether the retention also expires the records without a TTL whose origin an earlier release did not store.",
+		doc: "Whether the retention also expires the records without a TTL whose origin is not stored.",
 	}}
 }
 
@@ -223,7 +223,7 @@ func fileRows() []row {
 	}
 }
 
-// deadLetterTopic is a config of Kafka 4.4, which earlier releases refuse.
+// deadLetterTopic is a config of Kafka 4.4, which Kafka 4.3 refuses.
 const deadLetterTopic = "errors.deadletterqueue.group.enable"
 
 func shareRows() []row {

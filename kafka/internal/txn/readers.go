@@ -15,10 +15,8 @@ import (
 type Standing struct {
 	// Outcome is the state that a slot may take by itself. It is open until the transaction is complete.
 	Outcome batch.SlotState `json:"outcome"`
-	// State is empty if the coordinator does not know the transaction, or is of a release that omits it.
+	// State is empty if the coordinator does not know the transaction.
 	State State `json:"state,omitempty"`
-	// HasGroup is set if an unfinished transaction commits a group's offsets.
-	HasGroup bool `json:"has_group,omitempty"`
 }
 
 // Commits reports whether the decision to commit is stored.
@@ -36,13 +34,10 @@ const EarliestReport = time.Second
 // have staged records in its partition.
 type EndWait uint8
 
-// The waits. Each includes the ones before it.
+// The waits.
 const (
 	// ForCommits waits only for decided commits, because a producer or a reader may know of those already.
 	ForCommits EndWait = iota
-	// ForGroups also waits for the transactions that have added a group. It stands in for the [Handover]
-	// while a broker of release 0.9, which has none, coordinates groups.
-	ForGroups
 	// ForAll waits for every transaction that may still commit.
 	ForAll
 )
@@ -55,5 +50,5 @@ func (w EndWait) Includes(s Standing) bool {
 	case s.Commits():
 		return true
 	}
-	return w == ForAll || w == ForGroups && s.HasGroup
+	return w == ForAll
 }

@@ -4,7 +4,6 @@ package txn
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -90,7 +89,7 @@ func (t *Transaction) Op() batch.SlotState {
 	}
 }
 
-// Record is the stored state of a transactional id. Release 0.9 also stored "committer" and the
+// Record is the stored state of a transactional id. A stored one may also have "committer" and the
 // transaction's "passed". They are ignored, and their names must not be reused.
 type Record struct {
 	Identity
@@ -121,8 +120,4 @@ func (r *Record) Fence() bool {
 	r.Epoch++
 	r.Previous = nil
 	return true
-}
-
-func (t *Transaction) hasGroup() bool {
-	return slices.ContainsFunc(t.Participants, func(p Participant) bool { return p.Group != "" })
 }

@@ -345,7 +345,7 @@ func (c *Coordinator) End(r Request, commit bool) {
 func (c *Coordinator) Outcome(producer int64, number uint64, to any) {
 	standing := Standing{Outcome: batch.SlotAborted}
 	if t := &c.record.Transaction; t.is(producer, number) {
-		standing = Standing{Outcome: t.Op(), State: t.State, HasGroup: t.hasGroup()}
+		standing = Standing{Outcome: t.Op(), State: t.State}
 		if t.ending() { // the coordinator's own calls keep the order of step 4, and carry a raised epoch
 			standing.Outcome = batch.SlotOpen
 		}

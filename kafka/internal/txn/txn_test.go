@@ -3,7 +3,6 @@
 package txn
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
 	"testing"
@@ -198,33 +197,15 @@ func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
 }
 
 func TestEndOffsetWaitsOnlyForWhatItsRuleIncludes(t *testing.T) {
-	for standing, want := range map[Standing][3]bool{
-		{State: Ongoing}:                  {false, false, true},
-		{State: Ongoing, HasGroup: true}:  {false, true, true},
-		{State: Committing}:               {true, true, true},
-		{State: Aborting, HasGroup: true}: {},
-		{Outcome: batch.SlotAborted}:      {},
+	for standing, want := range map[Standing][2]bool{
+		{State: Ongoing}:             {false, true},
+		{State: Committing}:          {true, true},
+		{State: Aborting}:            {},
+		{Outcome: batch.SlotAborted}: {},
 	} {
-		if got := [3]bool{ForCommits.Includes(standing), ForGroups.Includes(standing), ForAll.Includes(standing)}; got != want {
+		if got := [2]bool{ForCommits.Includes(standing), ForAll.Includes(standing)}; got != want {
 			t.Errorf("%+v: the rules wait %v, want %v", standing, got, want)
 		}
-	}
-}
-
-func TestTransactionThatAnEarlierReleaseHasPassedCommitsOffsets(t *testing.T) {
-	const stored = `{"producer":5,"epoch":3,"timeout":60000000000,"committer":"by_hand",
-		"transaction":{"producer":5,"epoch":3,"number":9,"state":"Ongoing","passed":true}}`
-	var record Record
-	if err := json.Unmarshal([]byte(stored), &record); err != nil {
-		t.Fatal(err)
-	}
-	c, r := Load(now, Start{Record: &record}), Request{Identity: Identity{5, 3}}
-	c.Add(now, r, []Participant{{Group: "g"}})
-	only(t, c, errcode.None)
-	c.End(r, true)
-	only(t, c, errcode.None)
-	if got := c.Record().Transaction; got.Number != 9 || got.State != Committed {
-		t.Errorf("the transaction is %+v", got)
 	}
 }
 

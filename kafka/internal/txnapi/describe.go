@@ -194,9 +194,6 @@ func (h *Handler) DescribeProducers(ctx context.Context, r *kmsg.DescribeProduce
 }
 
 func (h *Handler) activeProducers(ctx context.Context, shard control.ShardRef) (all []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, _ *errcode.Error) {
-	if h.Producers == nil {
-		return nil, errcode.New(errcode.UnsupportedVersion, "this broker cannot describe producers")
-	}
 	producers, err := h.Producers(ctx, shard)
 	var bounds wire.OffsetsOk
 	if err == nil {

@@ -28,7 +28,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// Handler serves one user. Only Producers may be nil.
+// Handler serves one user.
 type Handler struct {
 	User         *user.User
 	Budget       *memory.Budget

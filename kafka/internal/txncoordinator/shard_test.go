@@ -49,7 +49,7 @@ func run(t *testing.T, test func(*rig)) {
 
 func (r *rig) start() {
 	r.Shard = Start(r.t.Context(), Config{
-		Store: groupstore.Store{Call: r.call, Limits: r.limits, Fields: func() bool { return true }}, Index: id.Shard(),
+		Store: groupstore.Store{Call: r.call, Limits: r.limits}, Index: id.Shard(),
 		Deliver: r.deliver, Warn: func(string, ...any) {},
 	})
 }

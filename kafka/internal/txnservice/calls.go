@@ -31,10 +31,8 @@ type listenerCall struct {
 	ID     groupstore.Name `json:"id"`
 	Group  string          `json:"group,omitempty"`
 	Change txn.Change      `json:"change"`
-	// Expire asks the coordinator to abort the transaction first. Some releases ignore it.
+	// Expire asks the coordinator to abort the transaction first.
 	Expire bool `json:"expire,omitempty"`
-	// Pass is sent only by release 0.9; see [replyTo].
-	Pass bool `json:"pass,omitempty"`
 	// Share makes this a call about the share group that ID names; see [Service.CallShare].
 	Share *json.RawMessage `json:"share,omitempty"`
 }
@@ -42,10 +40,10 @@ type listenerCall struct {
 // listenerReply is the body of a [wire.ListenerReply], in JSON.
 type listenerReply struct {
 	txn.Standing
-	// Handover is set by the releases whose groups have a [txn.Handover] at every format version.
+	// Handover is true in every reply about a transaction. Without it, the caller would make its end
+	// offsets wait for the transactions that have added a group.
+	// Release 0.13 reads this; delete it in the next release.
 	Handover bool `json:"handover,omitempty"`
-	// Passed is read only by release 0.9; see [replyTo].
-	Passed bool `json:"passed,omitempty"`
 	// Share is the reply to a call about a share group.
 	Share json.RawMessage `json:"share,omitempty"`
 }
@@ -125,7 +123,7 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 	}
 	switch failure {
 	case errcode.None:
-		return json.Marshal(replyTo(call, standing))
+		return json.Marshal(listenerReply{Standing: standing, Handover: true})
 	case errcode.InvalidCommitOffsetSize:
 		return nil, code.New(code.ProducersFull, "the group or its tenant has reached a limit of Kafka groups")
 	}

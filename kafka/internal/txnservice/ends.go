@@ -15,7 +15,7 @@ import (
 // This file finds the end offsets of partitions with transactions. It changes no transaction.
 
 // AffectEnds reports whether an end offset may have to wait for transactions.
-func (t *Service) AffectEnds() bool { return t.Staging != nil && t.enabled.Load() }
+func (t *Service) AffectEnds() bool { return t.enabled.Load() }
 
 // LeastEnd returns an offset that a shard is sure to reach, or 0. Fetch reports it as the high-water
 // mark, so that a consumer does not take the middle of a transaction for the end of its partition.
@@ -23,25 +23,22 @@ func (t *Service) LeastEnd(shard control.ShardRef) uint64 {
 	if !t.AffectEnds() {
 		return 0
 	}
-	return t.Staging.LeastEnd(shard)
+	return t.Broker.LeastEnd(shard)
 }
 
 // StableEnd implements fetch.Ends. As in Kafka, the offset may precede a commit that is in flight.
 func (t *Service) StableEnd(ctx context.Context, shard control.ShardRef) (uint64, error) {
-	return t.Staging.AwaitEnd(ctx, shard)
+	return t.Broker.AwaitEnd(ctx, shard)
 }
 
 // UncommittedEnd implements fetch.Ends.
 func (t *Service) UncommittedEnd(ctx, forSlots context.Context, shard control.ShardRef, rule txn.EndWait) (uint64, error) {
-	if t.lacksHandover.Load() {
-		rule = max(rule, txn.ForGroups)
-	}
 	// The list comes first. A transaction that ends between the two calls would otherwise be in neither.
 	open, err := t.stagingSlots(ctx, shard)
 	if err != nil {
 		return 0, err
 	}
-	before, err := t.Staging.AwaitEnd(ctx, shard)
+	before, err := t.Broker.AwaitEnd(ctx, shard)
 	if err != nil || len(open) == 0 {
 		return before, err
 	}
@@ -50,7 +47,7 @@ func (t *Service) UncommittedEnd(ctx, forSlots context.Context, shard control.Sh
 		// A consumer that starts at a later offset would skip what others wrote while a coordinator was slow.
 		return before, err
 	}
-	return t.Staging.AwaitEnd(ctx, shard)
+	return t.Broker.AwaitEnd(ctx, shard)
 }
 
 // awaitSlots waits until those of the open slots have ended that the rule includes. Transactions that begin
@@ -86,7 +83,7 @@ func (t *Service) awaitSlots(ctx context.Context, shard control.ShardRef, open [
 
 // stagingSlots returns the open slots that have staged records in a shard.
 func (t *Service) stagingSlots(ctx context.Context, shard control.ShardRef) ([]openSlot, error) {
-	producers, err := t.Staging.StagingTransactions(ctx, shard)
+	producers, err := t.Broker.StagingTransactions(ctx, shard)
 	if err != nil {
 		return nil, err
 	}

@@ -27,13 +27,10 @@ const (
 
 // GuardWrite implements kafka.Server.GuardWrite.
 func (t *Service) GuardWrite(ctx context.Context, shard control.ShardRef, producer int64) error {
-	if t.Staging == nil {
-		return nil
-	}
 	if producer < 0 {
 		return t.guardPublish(ctx, shard)
 	}
-	open, err := t.Staging.StagingTransactions(ctx, shard)
+	open, err := t.Broker.StagingTransactions(ctx, shard)
 	if err != nil {
 		return err
 	}
@@ -66,14 +63,14 @@ func (t *Service) guardPublish(ctx context.Context, shard control.ShardRef) erro
 }
 
 func (t *Service) awaitReportedCommits(ctx context.Context, shard control.ShardRef) error {
-	open, err := t.Staging.StagingTransactions(ctx, shard)
+	open, err := t.Broker.StagingTransactions(ctx, shard)
 	if err != nil {
 		return err
 	}
 	if err := t.requireUndecided(ctx, open); err != nil {
 		return err
 	}
-	_, err = t.Staging.AwaitEnd(ctx, shard)
+	_, err = t.Broker.AwaitEnd(ctx, shard)
 	return err
 }
 

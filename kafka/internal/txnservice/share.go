@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 
 	"margay.dev/kafka/internal/groupstore"
-	"margay.dev/wire/code"
 )
 
 // A broker has one handler for the calls of other listeners, so this package also carries those about the
@@ -19,12 +18,8 @@ type ShareHandler func(ctx context.Context, n groupstore.Name, request json.RawM
 // HandleShareCalls sets the handler for [Service.CallShare]. It must be called before [Service.Run].
 func (t *Service) HandleShareCalls(h ShareHandler) { t.serveShare = h }
 
-// CallShare sends a request to a group's coordinator. The reply is nil if that broker's release has no share
-// groups. It then takes the call for a question about a transaction, which changes nothing.
+// CallShare sends a request to a group's coordinator.
 func (t *Service) CallShare(ctx context.Context, n groupstore.Name, request json.RawMessage) (json.RawMessage, error) {
-	if t.Broker == nil {
-		return nil, code.New(code.Unsupported, "this broker cannot reach the coordinators of share groups")
-	}
 	reply, err := t.callListener(ctx, listenerCall{ID: n, Share: &request})
 	return reply.Share, err
 }

@@ -28,16 +28,10 @@ const (
 
 // Run serves the other listeners and watches the open slots, until ctx ends.
 func (t *Service) Run(ctx context.Context) {
-	if t.Broker == nil {
-		return
-	}
 	t.Broker.HandleListenerCalls(t.serveListener)
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	if t.Staging != nil {
-		watching.Go(func() { inRounds(ctx, overrunInterval, t.abortOverrun) })
-		watching.Go(func() { t.watchHandovers(ctx) })
-	}
+	watching.Go(func() { inRounds(ctx, overrunInterval, t.abortOverrun) })
 	inRounds(ctx, overdueInterval, t.resolveOverdue)
 }
 
@@ -58,7 +52,7 @@ func (t *Service) abortOverrun(ctx context.Context, before slotSet) slotSet {
 	}
 	overrun := slotSet{}
 	unreachable := map[uint32]bool{} // coordinators' shards whose call failed; each attempt may take seconds
-	for _, p := range t.Staging.OverrunTransactions(ctx) {
+	for _, p := range t.Broker.OverrunTransactions(ctx) {
 		s, ok := t.partitionSlot(p)
 		if !ok {
 			continue

@@ -7,7 +7,6 @@ package txnservice
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"margay.dev/kafka/internal/link"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/router"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -26,10 +24,6 @@ type Broker interface {
 	EnableTransactions(ctx context.Context) error
 	HandleListenerCalls(handle func(ctx context.Context, request []byte) ([]byte, error))
 	UnfinishedTransactions(ctx context.Context) []control.KafkaProducer
-}
-
-// Staging is kafka.StagingBroker.
-type Staging interface {
 	StagingTransactions(ctx context.Context, shard control.ShardRef) ([]control.KafkaProducer, error)
 	OverrunTransactions(ctx context.Context) []control.KafkaProducer
 	AwaitEnd(ctx context.Context, shard control.ShardRef) (uint64, error)
@@ -41,8 +35,7 @@ type Config struct {
 	Catalog *catalog.Catalog
 	Groups  *groupshards.Shards
 	Report  protocol.Report
-	Broker  Broker  // the local broker; nil if it cannot store transactions
-	Staging Staging // the broker's reports on staged records; nil if it has none
+	Broker  Broker // the local broker
 	// Dial connects to a shard's leader in this broker's name.
 	Dial func(ctx context.Context, to router.Shard) (*link.Conn, error)
 }
@@ -56,8 +49,6 @@ type Service struct {
 	undecided recent[openSlot] // slots whose transactions were seen undecided
 	// clear and blocked hold the shards of caches by the result of their last check for a publish.
 	clear, blocked recent[control.ShardRef]
-	// lacksHandover is set if a group may have assigned partitions without a [txn.Handover].
-	lacksHandover atomic.Bool
 
 	enabled   atomic.Bool   // the catalog allows transactions
 	enabling  chan struct{} // held while the control plane is asked; guards the two fields below
@@ -82,33 +73,23 @@ func (t *Service) Follow(change *control.Change) {
 
 // Enable returns nil once the cluster may store transactions. Only the first use needs the control plane.
 func (t *Service) Enable(ctx context.Context) *errcode.Error {
-	if t.Broker != nil {
-		if err := t.askControlPlane(ctx); err != nil {
-			return setupError(err)
-		}
+	if err := t.askControlPlane(ctx); err != nil {
+		return setupError(err)
 	}
 	return t.CreateCache(ctx)
 }
 
 // CreateCache returns nil once the cache exists whose leaders coordinate transactions and groups.
 func (t *Service) CreateCache(ctx context.Context) *errcode.Error {
-	if t.Broker == nil {
-		return setupError(code.New(code.Unsupported, "this broker cannot store transactions: remove transactional.id"))
-	}
 	return setupError(t.Groups.Create(ctx))
 }
 
 // setupError converts the result of preparing the cluster for transactions.
 func setupError(err error) *errcode.Error {
-	// Clients treat this code as fatal. They would retry most others forever.
-	const refused = errcode.TransactionalIDAuthorizationFailed
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.Is(err, code.Unsupported):
-		return errcode.New(refused, "%s", code.From(err).Message)
 	}
-	return errcode.New(errcode.CoordinatorNotAvailable, "the first transaction needs a reachable control plane of this release: %v", err).OrReadOnly(err)
+	return errcode.New(errcode.CoordinatorNotAvailable, "the first transaction needs a reachable control plane: %v", err).OrReadOnly(err)
 }
 
 func (t *Service) askControlPlane(ctx context.Context) error {

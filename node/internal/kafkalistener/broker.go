@@ -5,7 +5,6 @@ package kafkalistener
 import (
 	"context"
 
-	"margay.dev/kafka"
 	"margay.dev/node/internal/server"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
@@ -14,8 +13,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// kafkaBroker implements [kafka.Broker] and its optional extensions. The node creates its broker after
-// the listeners.
+// kafkaBroker implements [kafka.Broker]. The node creates its broker after the listeners.
 type kafkaBroker struct {
 	*session.MemoryListener
 	node       *server.Node
@@ -23,19 +21,12 @@ type kafkaBroker struct {
 	standalone bool // the node is a single or a joined one
 }
 
-var (
-	_ kafka.TimestampFinder  = kafkaBroker{}
-	_ kafka.LocalStartFinder = kafkaBroker{}
-	_ kafka.SocketHolder     = kafkaBroker{}
-)
-
 func (b kafkaBroker) Routes() *router.Table { return b.node.Broker.Routes() }
 
 func (b kafkaBroker) Unreachable() []string { return b.node.Broker.Heartbeat().Unreachable }
 
 func (b kafkaBroker) HoldSocket() (release func(), mayKeep bool) { return b.node.Broker.HoldSocket() }
 
-// Absent implements [kafka.AbsenceReporter].
 func (b kafkaBroker) Absent() []string { return b.node.Broker.AbsentPeers() }
 
 func (b kafkaBroker) Verify(text string) (*token.Claims, error) {

@@ -39,7 +39,6 @@ func (g kafkaGroups) CreateCache(ctx context.Context) error {
 	return g.plane.Kafka.CreateKafkaGroups(ctx)
 }
 
-// DialBroker implements kafka.PeerDialer.
 func (g kafkaGroups) DialBroker(ctx context.Context, address string) (session.Conn, error) {
 	cluster := g.node.Role.Cluster()
 	if cluster == nil {

@@ -59,9 +59,6 @@ func New(cfg Config) server.NewListener {
 
 func (l *listener) Bind(ctx context.Context) (err error) {
 	n := l.node
-	if limit := n.Formats().Max; limit < control.FormatSchemas {
-		return fmt.Errorf("the schema registry needs format version %d, and max_format is %d", control.FormatSchemas, limit)
-	}
 	defaultHost := hostport.Host(n.BoundAddress())
 	if l.cfg.Dev && !l.cfg.Plaintext {
 		defaultHost = "127.0.0.1"

@@ -42,8 +42,8 @@ type Schema struct {
 	Text       string              `json:"text,omitempty"`
 	References []schemas.Reference `json:"references,omitempty"`
 	Metadata   json.RawMessage     `json:"metadata,omitempty"`
-	// Imported is set if an import has chosen the id. Release 0.11 did not record that, so the texts that it has
-	// imported keep the ids that it gave them.
+	// Imported is set if an import has chosen the id. A stored schema without it keeps the id that
+	// lookups have given its text, even if it was imported.
 	Imported bool `json:"imported,omitempty"`
 	// Omitted is set in place of Text by [State.WithoutTexts].
 	Omitted *Omitted `json:"-"`

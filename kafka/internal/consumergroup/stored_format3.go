@@ -10,12 +10,9 @@ import (
 	"margay.dev/kafka/internal/group"
 )
 
-// Below format version 4, a group is stored as a classic group whose members support only
-// [group.ReservedProtocol]. This file translates in both directions, and nothing else knows that form.
-//
-// A broker of release 0.7 that becomes the coordinator keeps such members until their sessions end,
-// and admits no classic member meanwhile. It drops unknown fields when it rewrites a membership, so
-// everything else is in the user data of each member's subscription, which it copies unchanged.
+// This file reads the groups that release 0.8 stored, and later releases below format version 4. Such a
+// group is a classic one whose members support only [group.ReservedProtocol]. Everything else is in the
+// user data of each member's subscription. The group's next change stores it in the current form.
 
 // userData is the JSON in the user data of a stored member's subscription.
 type userData struct {
@@ -29,19 +26,7 @@ type heldTopic struct {
 	Revoking []int32 `json:"revoking,omitempty"`
 }
 
-// ToFormat3 returns a membership as it is stored below format version 4. A classic one is unchanged.
-func ToFormat3(m group.Membership) group.Membership {
-	if !m.OfConsumers {
-		return m
-	}
-	old := group.Membership{Generation: m.Generation, ProtocolType: m.ProtocolType, Protocol: group.ReservedProtocol}
-	for _, c := range m.Consumers {
-		old.Members = append(old.Members, toFormat3(c))
-	}
-	return old
-}
-
-// FromFormat3 is the inverse of [ToFormat3]. Any other membership is unchanged.
+// FromFormat3 converts a membership of that form. Any other membership is unchanged.
 func FromFormat3(old group.Membership) group.Membership {
 	if old.Protocol != group.ReservedProtocol {
 		return old
@@ -51,23 +36,6 @@ func FromFormat3(old group.Membership) group.Membership {
 		m.Consumers = append(m.Consumers, fromFormat3(member))
 	}
 	return m
-}
-
-func toFormat3(c group.Consumer) group.Member {
-	data := userData{Details: c.ConsumerDetails}
-	for _, t := range c.Held {
-		data.Held = append(data.Held, heldTopic{t.History, t.Revoking})
-	}
-	subscription := kmsg.ConsumerMemberMetadata{Topics: c.Subscribed()}
-	subscription.UserData, _ = json.Marshal(data) // never fails for this type
-	// With an instance id, a classic client could replace the member at once. With a shorter rebalance
-	// timeout, the classic rules could remove it before its session ends.
-	return group.Member{
-		ID: c.ID, ClientID: c.ClientID, Host: c.Host,
-		SessionTimeout: c.SessionTimeout, RebalanceTimeout: c.SessionTimeout,
-		Protocols:  []group.Protocol{{Name: group.ReservedProtocol, Metadata: subscription.AppendTo(nil)}},
-		Assignment: ClassicAssignment(c),
-	}
 }
 
 // fromFormat3 fences a malformed member. Only a classic client that used the reserved name with release

@@ -41,18 +41,16 @@ func decode(c group.Consumer) Member {
 	return m
 }
 
-// storedSize is an upper bound for a member's JSON at any format version, so that a group's limit does
-// not change with the version.
+// storedSize returns the bytes that a member adds to the JSON of its group.
 func storedSize(c group.Consumer) int {
 	encoded, _ := json.Marshal(c) // never fails for this type
-	old := toFormat3(c)
-	return max(len(encoded)+1, old.StoredSize())
+	return len(encoded) + len(",")
 }
 
 // ClassicAssignment returns a member's partitions as the classic protocol encodes them.
 //
-// kmsg would return nil for a string above 32,767 bytes. That cannot happen here or in a member's
-// subscription, because both hold only valid names of topics.
+// kmsg would return nil for a string above 32,767 bytes. That cannot happen, because an assignment
+// holds only valid names of topics.
 func ClassicAssignment(c group.Consumer) []byte {
 	var assignment kmsg.ConsumerMemberAssignment
 	for _, t := range c.Held {
