@@ -145,7 +145,7 @@ func (in *instance) routes(ctx context.Context, c *coordinator.Coordinator) (*ht
 	rest, err := api.New(api.Config{
 		Tenancy: in.tenancy, Export: in.export, DataPlane: in.cfg.DataPlane, Invitations: in.invitations(c), Members: in.addresses,
 		Logs: c.Logs(), Cluster: c, Issuer: in.issuer, Wall: in.cfg.Wall, Logger: in.cfg.Logger, Level: in.cfg.Level, Status: status,
-		Rotation: in.rotations(c), CA: in.rotatedCA, Gateways: in.cfg.Gateways, Identity: in.store.Identity, Format: in.store.RequiredFormat,
+		Rotation: in.rotations(c), CA: in.rotatedCA, Gateways: in.cfg.Gateways, Identity: in.store.Identity,
 	})
 	if err != nil {
 		return nil, nil, err

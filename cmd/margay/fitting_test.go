@@ -30,33 +30,6 @@ func TestWrongNumberOfArgumentsNamesThem(t *testing.T) {
 	}
 }
 
-func TestRiseOfTheFormatVersionIsReported(t *testing.T) {
-	t.Parallel()
-	h := servedHome(t, "queue create q", "key create app --grant publish:q --context-out app.yaml")
-	h.wantQuiet("group create q all")
-	h.wantOutput("push q x --keep-reply 1m --context app.yaml", 0, "rose to 7, which closes the way back to release 0.9")
-	h.wantQuiet("group create q eu --prefix eu/")
-	h.wantOutput("queue update q --unmatched drop --yes", 0, "rose to 8, which closes the way back to release 0.10")
-}
-
-// Builds of 0.8 and 0.9 without a commit send the same requests.
-func TestOldCommandIsToldToUpgradeOnceNoneCanBackUp(t *testing.T) {
-	t.Parallel()
-	h := servedHome(t, "queue create q")
-	cfg := h.localContext().Client()
-	cfg.UserAgent, cfg.Timeout = "margay/0.6.0-dev", patience
-	c, err := control.NewClient(cfg)
-	h.must(err)
-	defer c.Close()
-	if _, err := c.ExportCatalog(t.Context()); err != nil {
-		t.Errorf("at the format version of 0.9: %v", err)
-	}
-	h.ok("group", "create", "q", "eu", "--prefix", "eu/")
-	if _, err := c.ExportCatalog(t.Context()); err == nil || !strings.Contains(err.Error(), "upgrade the command") {
-		t.Errorf("at a later version: %v", err)
-	}
-}
-
 func TestAdviceFitsQueuesWithSeveralGroups(t *testing.T) {
 	t.Parallel()
 	h := servedHome(t, "queue create q", "group create q a --prefix eu-", "group create q b --prefix eu-")

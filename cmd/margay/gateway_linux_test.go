@@ -262,11 +262,7 @@ func TestSlowReadersStayWithinTheMemoryLimit(t *testing.T) {
 	}
 	h.must(pub.Flush(t.Context()))
 
-	args := []string{"--memory", strconv.Itoa(limit)}
-	if os.Getenv("MARGAY_TEST_BINARY") != "" {
-		args = nil // earlier releases lack the flag
-	}
-	p, url := h.gateway(args...)
+	p, url := h.gateway("--memory", strconv.Itoa(limit))
 	c := webCaller{h, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, url, k.APIKey}
 	var all sync.WaitGroup
 	for range readers {

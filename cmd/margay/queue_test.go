@@ -7,8 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-
-	"margay.dev/wire/control"
 )
 
 // message is a message as the commands print it.
@@ -464,31 +462,6 @@ func TestFilterSurvivesARestore(t *testing.T) {
 	for _, group := range []string{"eu", "us"} {
 		if got := h.ok("consume", "orders", "--group", group, "--ack", "-o", "raw", "--count", "1"); got != group+"\n" {
 			t.Errorf("%s consumed %q", group, got)
-		}
-	}
-}
-
-func TestOldCommandCannotExportAGroupWithoutItsFilter(t *testing.T) {
-	h := servedHome(t)
-	h.ok("queue", "create", "orders")
-	h.ok("group", "create", "orders", "eu", "--key", "eu")
-	h.ok("group", "create", "orders", "plain")
-	cfg := h.localContext().Client()
-	cfg.UserAgent = "margay/0.6.0-dev+e2901bff"
-	c, err := control.NewClient(cfg)
-	h.must(err)
-	defer c.Close()
-	groups := c.Groups("default", "default", "orders")
-	all, err := groups.List(t.Context())
-	if err != nil || len(all) != 2 {
-		t.Fatalf("listed %+v, %v", all, err)
-	}
-	for i := range all {
-		g := &all[i]
-		g.Settings.Filter = nil
-		_, err := groups.Create(t.Context(), control.GroupSpec{Name: g.Name + "-copy", Settings: g.Settings})
-		if (err != nil) != (g.Name == "eu") {
-			t.Errorf("copy %s: %v", g.Name, err)
 		}
 	}
 }

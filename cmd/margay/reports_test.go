@@ -63,21 +63,11 @@ func TestCommandsReportCausesAndHints(t *testing.T) {
 func TestRESTRefusalsHaveHints(t *testing.T) {
 	t.Parallel()
 	h := servedHome(t)
-	as := func(agent string) *control.Client {
-		cfg := h.localContext().Client()
-		cfg.UserAgent = agent
-		c, err := control.NewClient(cfg)
-		h.must(err)
-		t.Cleanup(c.Close)
-		return c
-	}
-	if _, err := as("margay/0.6.0-dev+6567854b").ExportCatalog(t.Context()); err == nil || !strings.Contains(err.Error(), "upgrade the command") {
-		t.Errorf("a backup by 0.8: %v", err)
-	}
-	if _, err := as("margay/0.6.0-dev+e2901bff").ExportCatalog(t.Context()); err != nil {
-		t.Errorf("a backup by 0.9: %v", err)
-	}
-	_, err := as("").Logs(control.PresetQueue).Create(t.Context(), "default", "default", control.LogSpec{Name: "emailQueue"})
+	cfg := h.localContext().Client()
+	c, err := control.NewClient(cfg)
+	h.must(err)
+	defer c.Close()
+	_, err = c.Logs(control.PresetQueue).Create(t.Context(), "default", "default", control.LogSpec{Name: "emailQueue"})
 	if err == nil || !strings.Contains(err.Error(), "emailqueue") {
 		t.Errorf("a name with a capital: %v", err)
 	}

@@ -17,7 +17,7 @@ func TestThrottleFlags(t *testing.T) {
 	h.wantOutput("group update q g --no-throttle --rate 1/s", 2, "--no-throttle cannot be combined with --rate")
 	h.wantQuiet("group update q g --no-throttle")
 
-	h.wantOutput("group update q g --rate 100/m --burst 5", 0, "rose to 9, which closes the way back to release 0.12")
+	h.wantOutput("group update q g --rate 100/m --burst 5", 0, "throttle rate 100/1m, burst 5")
 	h.wantOutput("group update q g --max-running 4", 0, "throttle max_running 4, rate 100/1m, burst 5")
 	h.wantOutput("group update q g --ack-wait 1m -o json", 0, `"throttle":{"max_running":4,"rate":"100/1m","burst":5}`)
 	h.wantOutput("group update q g --rate 0 --key-rate 2/s -o json", 0, `"throttle":{"max_running":4,"key_rate":"2/1s"}`)

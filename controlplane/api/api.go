@@ -67,7 +67,7 @@ type Config struct {
 	// Identity returns the cluster's identity. If it is nil, there is no operation to ask.
 	Identity func() control.ClusterIdentity
 
-	// Format returns the version that each token response reports. It may be nil.
+	// Format is unused.
 	Format func() control.Format
 
 	Gateways []string // URLs for [control.GatewaysHeader]; if empty, the header is omitted

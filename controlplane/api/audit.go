@@ -83,14 +83,10 @@ func (r *request) callerForBrokers() *control.AuditEntry {
 	return &r.intent.Entry
 }
 
-// groupCreator is a [LogReaders] that can tell whether its CreateGroup has created the group.
-type groupCreator interface{ CreatedGroup() bool }
-
 // noteGroup adds a group's name to the entry of its creation. If the group existed, there is no entry.
 func (r *request) noteGroup(readers LogReaders, name string) {
 	r.creates(name)
-	creator, ok := readers.(groupCreator)
-	r.idempotent = ok && !creator.CreatedGroup()
+	r.idempotent = !readers.CreatedGroup()
 }
 
 type auditInput struct {

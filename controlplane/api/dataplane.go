@@ -23,6 +23,11 @@ type DataPlane interface {
 	// Connections lists the connections of a tenant, or of all if it is empty, after the given ID.
 	Connections(ctx context.Context, b Brokers, tenant, after string, limit int) (control.ConnectionPage, error)
 	CloseConnection(ctx context.Context, b Brokers, tenant, id string) error
+	// ReadSchedules fills in the result of each listing, with at most limit schedules.
+	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
+	// OpenKafkaGroups reaches the state of Kafka clients.
+	OpenKafkaGroups(b Brokers) KafkaGroups
+	SchemaPlane
 }
 
 // Brokers lists the brokers in order of name, with a token for one request to them.
@@ -39,6 +44,8 @@ type LogReaders interface {
 	Groups(ctx context.Context) ([]control.GroupDocument, error)
 	Group(ctx context.Context, group string) (control.GroupDocument, error)
 	CreateGroup(ctx context.Context, spec control.GroupSpec) error
+	// CreatedGroup reports whether CreateGroup has created the group, and not found it.
+	CreatedGroup() bool
 	UpdateGroup(ctx context.Context, group string, s control.GroupSettings) error
 	DeleteGroup(ctx context.Context, group string) error
 	PauseGroup(ctx context.Context, group string) error
@@ -81,15 +88,11 @@ func (a *API) registerDataPlane() {
 	d.registerDeadLetters()
 	d.registerCursors()
 	d.registerConnections()
-	if plane, ok := a.cfg.DataPlane.(SchedulePlane); ok {
-		d.registerSchedules(plane)
-	}
-	if plane, ok := a.cfg.DataPlane.(KafkaPlane); ok {
-		a.kafka = kafkaRoutes{d, plane}
-		a.kafka.register()
-		a.kafka.registerTransactions()
-		a.kafka.registerKeyPlacement()
-	}
+	d.registerSchedules()
+	a.kafka = kafkaRoutes{d, a.cfg.DataPlane}
+	a.kafka.register()
+	a.kafka.registerTransactions()
+	a.kafka.registerKeyPlacement()
 }
 
 // withBrokers calls f with a token for the grant, and converts its error to a response. The token

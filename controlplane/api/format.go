@@ -21,7 +21,7 @@ func (a *API) registerFormat(c Cluster, op func(id, method, path, summary string
 	if !ok {
 		return
 	}
-	raise := op("raise-format", http.MethodPost, control.FormatRaisePath, "Raise the format version, which closes the way back to earlier releases")
+	raise := op("raise-format", http.MethodPost, control.FormatRaisePath, "Raise the format version, which closes the way back to releases without it")
 	registerResult(a, raise, func(ctx context.Context, in *payload[control.FormatRaiseRequest]) (control.StatusFormat, error) {
 		return raiser.RaiseFormat(ctx, in.Body.Version)
 	})

@@ -16,11 +16,6 @@ import (
 	"margay.dev/wire/token"
 )
 
-// KafkaPlane is a [DataPlane] that also reaches the consumer groups of Kafka clients.
-type KafkaPlane interface {
-	OpenKafkaGroups(b Brokers) KafkaGroups
-}
-
 // KafkaGroups serves one request about Kafka groups. It does not set a group's totals.
 // Reset and Delete call allow with the full name of each affected log, and stop at its error.
 type KafkaGroups interface {
@@ -30,6 +25,9 @@ type KafkaGroups interface {
 	// Reset also takes the kafka_name setting of r.Log, which may be empty.
 	Reset(ctx context.Context, tenant, namespace, group string, r control.KafkaReset, kafkaName string, allow func(log string) error) (control.KafkaGroup, error)
 	Delete(ctx context.Context, tenant, namespace, group string, allow func(log string) error) error
+	KafkaGroupPager
+	KafkaTransactions
+	KeyPlacer
 	Close()
 }
 
@@ -53,7 +51,7 @@ type kafkaResetInput struct {
 // kafkaRoutes serves Kafka groups. Its zero value has none.
 type kafkaRoutes struct {
 	dataRoutes
-	plane KafkaPlane
+	plane DataPlane
 }
 
 func (k kafkaRoutes) register() {

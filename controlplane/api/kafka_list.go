@@ -20,7 +20,7 @@ const (
 	pageTime = time.Second
 )
 
-// KafkaGroupPager is implemented by [KafkaGroups] that can read a page of groups without the others.
+// KafkaGroupPager is the part of [KafkaGroups] that reads a page of groups without the others.
 // If a method also returns an error, some groups are missing.
 type KafkaGroupPager interface {
 	// Names returns the sorted names of a namespace's groups.
@@ -68,10 +68,10 @@ func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInp
 			return allowed(log) && (in.Log == "" || log == control.FullName(in.Tenant, in.Namespace, control.StoredName(in.Log)))
 		})
 	}
-	if pager, ok := groups.(KafkaGroupPager); ok && in.Log == "" {
-		names, err := pager.Names(ctx, in.Tenant, in.Namespace)
+	if in.Log == "" {
+		names, err := groups.Names(ctx, in.Tenant, in.Namespace)
 		return kafkaListing{names: names, complete: err == nil, read: func(names []string) ([]control.KafkaGroup, error) {
-			some, err := pager.Named(ctx, in.Tenant, in.Namespace, names)
+			some, err := groups.Named(ctx, in.Tenant, in.Namespace, names)
 			for i := range some {
 				sumVisible(&some[i])
 			}

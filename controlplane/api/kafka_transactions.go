@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// KafkaTransactions is implemented by [KafkaGroups] that also reach the transactions of Kafka producers.
+// KafkaTransactions is the part of [KafkaGroups] that reaches the transactions of Kafka producers.
 type KafkaTransactions interface {
 	// Transactions returns the unfinished ones, oldest first and without their age. If it also returns
 	// an error, some are missing.
@@ -72,22 +72,12 @@ func (k kafkaRoutes) registerTransactions() {
 		"Abort an open Kafka transaction, and fence its producer", onLog(transactionActions()...)), k.abortTransaction)
 }
 
-func (k kafkaRoutes) withTransactions(ctx context.Context, f func(context.Context, KafkaTransactions) error) error {
-	return k.with(ctx, func(ctx context.Context, groups KafkaGroups) error {
-		transactions, ok := groups.(KafkaTransactions)
-		if !ok {
-			return code.New(code.Unsupported, "this control plane cannot reach Kafka transactions")
-		}
-		return f(ctx, transactions)
-	})
-}
-
 // transactions returns the unfinished transactions of the matching namespaces, oldest first.
 func (k kafkaRoutes) transactions(ctx context.Context, match func(tenant, namespace string) bool) (all []control.KafkaTransaction, complete bool) {
 	if !k.inUse(ctx) {
 		return nil, true
 	}
-	err := k.withTransactions(ctx, func(ctx context.Context, transactions KafkaTransactions) (err error) {
+	err := k.with(ctx, func(ctx context.Context, transactions KafkaGroups) (err error) {
 		all, err = transactions.Transactions(ctx, match)
 		complete = err == nil
 		return nil
@@ -126,7 +116,7 @@ func (k kafkaRoutes) abortTransaction(ctx context.Context, in *kafkaAbortInput) 
 	if !k.inUse(ctx) {
 		return nil, k.fail(ctx, code.New(code.NotFound, "there is no transactional id %q in %s/%s", in.Body.ID, in.Tenant, in.Namespace))
 	}
-	return nil, k.withTransactions(ctx, func(ctx context.Context, transactions KafkaTransactions) error {
+	return nil, k.with(ctx, func(ctx context.Context, transactions KafkaGroups) error {
 		return transactions.AbortTransaction(ctx, in.Tenant, in.Namespace, in.Body.ID)
 	})
 }

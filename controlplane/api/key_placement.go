@@ -8,12 +8,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
-// KeyPlacer is implemented by [KafkaGroups] that also reach the placement of a log's keys. log is a full
+// KeyPlacer is the part of [KafkaGroups] that reaches the placement of a log's keys. log is a full
 // name. See [control.Client.KeyPlacement] and [control.Client.SetKeyPlacement].
 type KeyPlacer interface {
 	KeyPlacement(ctx context.Context, log string) (control.KeyPlacement, error)
@@ -51,11 +50,7 @@ func (k kafkaRoutes) onKeyPlacement(ctx context.Context, in *LogInput, call keyP
 	err := k.withBrokers(ctx, token.Grant{Actions: []token.Action{token.Manage}, Resource: log}, func(ctx context.Context, b Brokers) (err error) {
 		operator := k.plane.OpenKafkaGroups(b)
 		defer operator.Close()
-		placer, ok := operator.(KeyPlacer)
-		if !ok {
-			return code.New(code.Unsupported, "this control plane cannot reach the placement of keys")
-		}
-		out.Body, err = call(placer, ctx, log)
+		out.Body, err = call(operator, ctx, log)
 		return err
 	})
 	return &out, err

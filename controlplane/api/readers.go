@@ -22,11 +22,6 @@ type groupBodyInput[T any] struct {
 	Body T
 }
 
-type listGroupsInput struct {
-	LogInput
-	UserAgent string `header:"User-Agent" hidden:"true"`
-}
-
 type createGroupInput struct {
 	LogInput
 	Body groupSpec
@@ -53,9 +48,8 @@ func affected(n uint64, err error) (*payload[control.Affected], error) {
 func (d dataRoutes) registerGroups() {
 	op := logOperation("groups", token.Consume, token.Manage)
 	registerOnLog(d, op("list-groups", http.MethodGet, "", "List the consumer groups with their backlogs"),
-		func(ctx context.Context, r LogReaders, in *listGroupsInput) (*itemsOutput[control.GroupDocument], error) {
+		func(ctx context.Context, r LogReaders, _ *LogInput) (*itemsOutput[control.GroupDocument], error) {
 			all, err := r.Groups(ctx)
-			markDroppedFilters(in.UserAgent, all)
 			for i := range all {
 				all[i] = withFilterWarnings(all[i])
 			}

@@ -20,12 +20,6 @@ import (
 // unreachable one takes no time from the others.
 const queuesPerSchedulePage = 32
 
-// SchedulePlane is a [DataPlane] that can list schedules.
-type SchedulePlane interface {
-	// ReadSchedules fills in the result of each listing, with at most limit schedules.
-	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
-}
-
 // ScheduleListing is a request for the schedules of one queue, and its result.
 type ScheduleListing struct {
 	Queue   string                 // full name
@@ -36,7 +30,7 @@ type ScheduleListing struct {
 	Err       error
 }
 
-func (d dataRoutes) registerSchedules(plane SchedulePlane) {
+func (d dataRoutes) registerSchedules() {
 	huma.Register(d.huma, d.operation(huma.Operation{
 		OperationID: "list-all-schedules", Method: http.MethodGet, Path: namespacePath + "/schedules", Tags: []string{"queues"},
 		Metadata: onLog(token.Publish, token.Consume, token.Manage), Summary: "List the schedules of all queues",
@@ -49,7 +43,7 @@ func (d dataRoutes) registerSchedules(plane SchedulePlane) {
 		if len(listings) > 0 {
 			grant := token.Grant{Actions: []token.Action{token.Manage}, Resource: control.FullName(in.Tenant, in.Namespace, "*")}
 			err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
-				return plane.ReadSchedules(ctx, b, listings, in.Limit)
+				return d.cfg.DataPlane.ReadSchedules(ctx, b, listings, in.Limit)
 			})
 		}
 		return brokerResult(schedulePage(listings, in.Limit, next), err)

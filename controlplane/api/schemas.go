@@ -17,15 +17,10 @@ import (
 	"margay.dev/wire/token"
 )
 
-// SchemaPlane is a [DataPlane] that also reads the state of the schema registry.
+// SchemaPlane is the part of [DataPlane] that reaches the state of the schema registry.
 type SchemaPlane interface {
 	// NamespacesWithSubjects returns those of a tenant's namespaces that have subjects, even soft-deleted ones.
 	NamespacesWithSubjects(ctx context.Context, b Brokers, tenant string) ([]string, error)
-}
-
-// schemaAdmin is a [SchemaPlane] that also names the registry's subjects, and removes its settings.
-type schemaAdmin interface {
-	SchemaPlane
 	// AllNamespacesWithSubjects is like NamespacesWithSubjects for all tenants. Each result is "TENANT/NAMESPACE".
 	AllNamespacesWithSubjects(ctx context.Context, b Brokers) ([]string, error)
 	// Subjects returns a namespace's subjects in order, including the soft-deleted ones.
@@ -50,15 +45,14 @@ func (g guardedScopes) Delete(ctx context.Context, tenant, name string, cond ten
 	if _, err := g.Get(ctx, tenant, name); err != nil {
 		return err
 	}
-	plane, ok := g.api.cfg.DataPlane.(SchemaPlane)
-	if !ok || !g.api.hasRegistry(ctx) {
+	if g.api.cfg.DataPlane == nil || !g.api.hasRegistry(ctx) {
 		return g.Scopes.Delete(ctx, tenant, name, cond)
 	}
 	owner, namespace := tenant, name
 	if tenant == "" {
 		owner, namespace = name, ""
 	}
-	if err := g.api.requireNoSubjects(ctx, plane, owner, namespace); err != nil {
+	if err := g.api.requireNoSubjects(ctx, owner, namespace); err != nil {
 		return err
 	}
 	if err := g.Scopes.Delete(ctx, tenant, name, cond); err != nil {
@@ -84,13 +78,13 @@ func schemasGrant(actions ...token.Action) token.Grant {
 
 // requireNoSubjects checks a namespace, or all of a tenant's if namespace is empty. Grants admit clients to a
 // namespace that the catalog lacks, so a tenant needs its own check.
-func (a *API) requireNoSubjects(ctx context.Context, plane SchemaPlane, tenant, namespace string) error {
+func (a *API) requireNoSubjects(ctx context.Context, tenant, namespace string) error {
 	var used, subjects []string
 	err := a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) (err error) {
-		used, err = plane.NamespacesWithSubjects(ctx, b, tenant)
+		used, err = a.cfg.DataPlane.NamespacesWithSubjects(ctx, b, tenant)
 		used = slices.DeleteFunc(used, func(n string) bool { return namespace != "" && n != namespace })
-		if admin, ok := plane.(schemaAdmin); ok && err == nil && len(used) > 0 {
-			subjects, err = admin.Subjects(ctx, b, tenant, used[0])
+		if err == nil && len(used) > 0 {
+			subjects, err = a.cfg.DataPlane.Subjects(ctx, b, tenant, used[0])
 		}
 		return err
 	})
@@ -119,12 +113,8 @@ func nameSome(names []string) string {
 }
 
 func (a *API) endSchemaSettings(ctx context.Context, tenant, namespace string) error {
-	admin, ok := a.cfg.DataPlane.(schemaAdmin)
-	if !ok {
-		return nil
-	}
 	err := a.data.withBrokers(ctx, schemasGrant(token.Read, token.Write), func(ctx context.Context, b Brokers) error {
-		return admin.EndSchemaSettings(ctx, b, tenant, namespace)
+		return a.cfg.DataPlane.EndSchemaSettings(ctx, b, tenant, namespace)
 	})
 	if err == nil {
 		return nil

@@ -50,11 +50,10 @@ func (a *API) schemaWarnings(ctx context.Context) []control.StatusWarning {
 
 // surveySchemas returns the namespaces with subjects. If the brokers do not respond, it returns the earlier result.
 func (a *API) surveySchemas(ctx context.Context) []string {
-	admin, ok := a.cfg.DataPlane.(schemaAdmin)
 	last := a.schemas.began.Load()
 	due := last == nil || time.Since(*last) >= schemaSurveyLife
-	if ok && due && a.schemas.began.CompareAndSwap(last, new(time.Now())) {
-		a.readSchemaSurvey(ctx, admin)
+	if a.cfg.DataPlane != nil && due && a.schemas.began.CompareAndSwap(last, new(time.Now())) {
+		a.readSchemaSurvey(ctx)
 	}
 	if known := a.schemas.namespaces.Load(); known != nil {
 		return slices.Clone(*known)
@@ -62,7 +61,7 @@ func (a *API) surveySchemas(ctx context.Context) []string {
 	return nil
 }
 
-func (a *API) readSchemaSurvey(ctx context.Context, admin schemaAdmin) {
+func (a *API) readSchemaSurvey(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, schemaSurveyTimeout)
 	defer cancel()
 	if !a.hasRegistry(ctx) {
@@ -70,7 +69,7 @@ func (a *API) readSchemaSurvey(ctx context.Context, admin schemaAdmin) {
 	}
 	// The status reports the cause of a failure by itself.
 	_ = a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) error {
-		used, err := admin.AllNamespacesWithSubjects(ctx, b)
+		used, err := a.cfg.DataPlane.AllNamespacesWithSubjects(ctx, b)
 		if err == nil {
 			a.schemas.namespaces.Store(&used)
 		}

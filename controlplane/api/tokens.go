@@ -88,9 +88,6 @@ func (a *API) createToken(ctx context.Context, in *payload[tokenRequest]) (*payl
 	if a.cfg.CA != nil {
 		out.CA = a.cfg.CA()
 	}
-	if a.cfg.Format != nil {
-		out.Format = a.cfg.Format()
-	}
 	return respond(out, nil)
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 // Path stores a broker's entries. The request is a list of at most [MaxBatch] [control.AuditEntry], and
-// the response is empty. Releases up to 0.11 respond with 404.
+// the response is empty.
 const Path = brokerapi.Prefix + "audit"
 
 const (

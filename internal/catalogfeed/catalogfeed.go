@@ -2,7 +2,7 @@
 
 // Package catalogfeed extends the brokers' poll for changes of the catalog, so that a change of one
 // quota, revocation or metrics key does not send all of them. A broker asks for that in its [Request].
-// Releases up to 0.11 neither send nor read the request, so they exchange the whole [control.Access].
+// Otherwise it gets the whole [control.Access].
 package catalogfeed
 
 import (

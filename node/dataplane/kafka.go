@@ -12,12 +12,7 @@ import (
 	"margay.dev/wire/session"
 )
 
-var (
-	_ api.KafkaTransactions = (*kafka.Operator)(nil)
-	_ api.KeyPlacer         = (*kafka.Operator)(nil)
-)
-
-// OpenKafkaGroups implements [api.KafkaPlane].
+// OpenKafkaGroups implements [api.DataPlane].
 func (d *Dialer) OpenKafkaGroups(b api.Brokers) api.KafkaGroups {
 	var up, down []string
 	for _, n := range b.Nodes {

@@ -12,7 +12,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// ReadSchedules implements [api.SchedulePlane].
+// ReadSchedules implements [api.DataPlane].
 func (d *Dialer) ReadSchedules(ctx context.Context, b api.Brokers, listings []api.ScheduleListing, limit int) error {
 	c, err := d.connect(ctx, b) // a shared client has the grant for only one log
 	if err != nil {

@@ -14,8 +14,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-var _ api.SchemaPlane = (*Dialer)(nil)
-
 // NamespacesWithSubjects implements [api.SchemaPlane].
 func (d *Dialer) NamespacesWithSubjects(ctx context.Context, b api.Brokers, tenant string) ([]string, error) {
 	return d.headsWithSubjects(ctx, b, registry.TenantPrefix(tenant))

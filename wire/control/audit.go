@@ -55,8 +55,7 @@ func (e *AuditEntry) log() string {
 	return FullName(elements[0], elements[2], elements[4])
 }
 
-// FindAudit is like [Tenancy.Audit] for the entries that a filter selects. Releases up to 0.11 refuse
-// every filter but After.
+// FindAudit is like [Tenancy.Audit] for the entries that a filter selects.
 func (t Tenancy) FindAudit(ctx context.Context, tenant string, f AuditFilter) iter.Seq2[AuditEntry, error] {
 	query := url.Values{"limit": {"1000"}, "after": {strconv.FormatUint(f.After, 10)}}
 	for name, value := range map[string]string{"actor": f.Actor, "action": f.Action, "log": f.Log} {

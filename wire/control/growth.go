@@ -52,7 +52,7 @@ func (p *LogPatch) applyShards(l *Log, fixed *problems) {
 		fixed.add("shards", "cannot change from %d to %d: %s; create a new %s", had, *p.Shards, l.CannotGrow(), l.Preset)
 	case !p.MoveKeys:
 		fixed.add("shards", "cannot change from %d to %d without move_keys (--move-keys): keys move to other shards, so their order does "+
-			"not hold across the change, conditions, counters and watches stop working, and clients of earlier releases are refused",
+			"not hold across the change, and conditions, counters and watches stop working",
 			had, *p.Shards)
 	default:
 		l.Shards = *p.Shards

@@ -46,8 +46,8 @@ type HandoverRequest struct {
 // HandOver is like [Client.SetReadOnly], and records the handover in the same commit. It is idempotent.
 //
 // If the site is handed over under an id other than the request's ID and Replaces, the error is
-// already_exists. If the mode does not have the request's Version, it is conflict. If the control plane is
-// of release 0.10 or earlier, it is not_found. In these cases nothing changes.
+// already_exists. If the mode does not have the request's Version, it is conflict. In both cases
+// nothing changes.
 func (c *Client) HandOver(ctx context.Context, r HandoverRequest) (ReadOnlyStatus, error) {
 	return fetch[ReadOnlyStatus](ctx, c, http.MethodPut, HandoverPath, 0, r)
 }

@@ -36,8 +36,7 @@ func asCommand(ctx context.Context) context.Context {
 // setCommandKey adds the key of [asCommand], if there is one.
 func setCommandKey(ctx context.Context, h http.Header) {
 	if key, ok := ctx.Value(commandKey{}).(string); ok {
-		// With the canonical spelling, net/http would itself repeat the request after a lost response. A
-		// control plane of an earlier release ignores the key.
+		// With the canonical spelling, net/http would itself repeat the request after a lost response.
 		h["idempotency-key"] = []string{key}
 	}
 }

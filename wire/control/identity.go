@@ -17,8 +17,7 @@ type ClusterIdentity struct {
 	RestoredVersion uint64 `json:"restored_version" doc:"Differs after each restore or promotion, and is zero before the first"`
 }
 
-// Identity asks the server which cluster it belongs to. It sends no credential. Release 0.10 and earlier
-// respond with [margay.dev/wire/code.NotFound].
+// Identity asks the server which cluster it belongs to. It sends no credential.
 func (c *Client) Identity(ctx context.Context) (ClusterIdentity, error) {
 	var id ClusterIdentity
 	err := c.once(ctx, http.MethodGet, IdentityPath, "", "", nil, &id)

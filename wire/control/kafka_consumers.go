@@ -6,7 +6,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 )
 
@@ -93,8 +92,7 @@ func (c *Client) KafkaGroups(ctx context.Context, tenant, namespace string) (all
 }
 
 // KafkaGroupsOf is like [Client.KafkaGroups], for the groups that use one log of the namespace. Their
-// offsets and lag cover only that log, unless the control plane is of an earlier release. If log is
-// empty, it returns all groups.
+// offsets and lag cover only that log. If log is empty, it returns all groups.
 func (c *Client) KafkaGroupsOf(ctx context.Context, tenant, namespace, log string) (all []KafkaGroup, incomplete bool, err error) {
 	path := kafkaGroupsPath(tenant, namespace) + "?limit=1000"
 	if log != "" {
@@ -105,11 +103,7 @@ func (c *Client) KafkaGroupsOf(ctx context.Context, tenant, namespace, log strin
 		if err := c.do(ctx, http.MethodGet, path+"&cursor="+url.QueryEscape(cursor), "", nil, &p); err != nil {
 			return nil, false, err
 		}
-		for _, g := range p.Items { // an earlier control plane ignores the parameter
-			if log == "" || slices.ContainsFunc(g.Offsets, func(o KafkaOffset) bool { return o.Log == log }) {
-				all = append(all, g)
-			}
-		}
+		all = append(all, p.Items...)
 		incomplete = incomplete || p.Incomplete
 		if cursor = p.Next; cursor == "" {
 			return all, incomplete, nil

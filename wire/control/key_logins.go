@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-// KeyLogins lists how Kafka clients may log in as an API key without sending it. Each needs [FormatLogins].
+// KeyLogins lists how Kafka clients may log in as an API key without sending it.
 type KeyLogins struct {
 	SCRAM            bool   `json:"scram,omitempty" doc:"Kafka clients may use the key as a SCRAM password"`
 	Subject          string `json:"subject,omitempty" doc:"The subject (RFC 2253) of the Kafka client certificates that act as this key; for those without one, URI:NAME or DNS:NAME. Only operators may set it"`

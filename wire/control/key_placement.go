@@ -41,9 +41,8 @@ func (c *Client) KeyPlacement(ctx context.Context, tenant, namespace, log string
 }
 
 // SetKeyPlacement sets a log to [KeysHome] or [KeysScattered]. It searches like [Client.KeyPlacement].
-// If a Kafka producer is known to have misplaced keys, KeysHome fails with code.Conflict. If the log is
-// scattered, KeysHome needs [FormatFields]. After any other error some shards may have changed, and the
-// call should be repeated.
+// If a Kafka producer is known to have misplaced keys, KeysHome fails with code.Conflict. After any
+// other error some shards may have changed, and the call should be repeated.
 func (c *Client) SetKeyPlacement(ctx context.Context, tenant, namespace, log, keys string) (p KeyPlacement, err error) {
 	err = c.do(ctx, http.MethodPut, keyPlacementPath(tenant, namespace, log), "", KeyPlacementChange{keys}, &p)
 	return p, err

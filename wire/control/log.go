@@ -123,7 +123,7 @@ type Log struct {
 	// AppendTimestamps makes the Kafka listener replace its producers' timestamps with its own time.
 	AppendTimestamps bool `json:",omitempty"`
 	// ImportSource names the Kafka topic that is being copied into the log with its offsets. While it is set,
-	// the shards refuse all other writers. Only creation sets it, and it needs [FormatImport].
+	// the shards refuse all other writers. Only creation sets it.
 	ImportSource string `json:",omitempty"`
 
 	Ack    string // the level at which records commit, and the default for publishes
@@ -145,20 +145,19 @@ type Log struct {
 	MaxBytes int64         // per shard; 0: no limit
 	OnFull   string        // a memory log always drops its oldest records
 
-	// Unmatched is [UnmatchedRefuse] or [UnmatchedDrop], which need KeepUnsettled and [FormatUnmatched]. It is
+	// Unmatched is [UnmatchedRefuse] or [UnmatchedDrop], which need KeepUnsettled. It is
 	// empty for [UnmatchedKeep].
 	Unmatched string `json:",omitempty"`
 
 	// Tiered makes the leaders copy sealed segments to the brokers' store. MaxAge and MaxBytes then cover
-	// both tiers. It needs [FormatTiering], and cannot be unset.
+	// both tiers. It cannot be unset.
 	Tiered bool `json:",omitempty"`
 	// LocalMaxAge and LocalMaxBytes limit the files of a tiered log. They delete only uploaded segments.
 	LocalMaxAge   time.Duration `json:",omitempty"` // 0: no limit
 	LocalMaxBytes int64         `json:",omitempty"` // per shard; 0: no limit
 
 	DedupWindow time.Duration // how long a dedup id is remembered after its first use
-	// MaxDedupIDs is the number of ids that a shard remembers, or 0 for [DefaultMaxDedupIDs]. It needs
-	// [FormatFields].
+	// MaxDedupIDs is the number of ids that a shard remembers, or 0 for [DefaultMaxDedupIDs].
 	MaxDedupIDs int64 `json:",omitempty"`
 
 	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
@@ -168,7 +167,7 @@ type Log struct {
 	// a restore. Their next leaders then give new messages other dedup ids. It cannot be unset.
 	Forked bool `json:",omitempty"`
 	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore or a
-	// promotion sets it, so that the offsets of lost records are not used again. It needs [FormatSkips].
+	// promotion sets it, so that the offsets of lost records are not used again.
 	SkipTo uint64 `json:",omitempty"`
 
 	CreatedAt time.Time

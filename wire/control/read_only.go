@@ -72,8 +72,8 @@ type ReadOnlyStatus struct {
 	Pending  []string `json:"pending,omitempty" doc:"The brokers that may still acknowledge changes, each with the reason"`
 }
 
-// SetReadOnly durably orders the node or cluster to refuse changes, and raises the format version to
-// [FormatStandby]. It does not wait for the brokers; see [Client.AwaitReadOnly]. The call is idempotent,
+// SetReadOnly durably orders the node or cluster to refuse changes. It does not wait for the
+// brokers; see [Client.AwaitReadOnly]. The call is idempotent,
 // and for operators only.
 func (c *Client) SetReadOnly(ctx context.Context, newSite string) (ReadOnlyStatus, error) {
 	return fetch[ReadOnlyStatus](ctx, c, http.MethodPut, ReadOnlyPath, 0, ReadOnlyRequest{NewSite: newSite})

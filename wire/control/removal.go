@@ -4,10 +4,7 @@ package control
 
 import (
 	"context"
-	"errors"
 	"net/http"
-
-	"margay.dev/wire/code"
 )
 
 // NodeRemoval is the outcome of removing a node.
@@ -22,12 +19,8 @@ type NodeKey struct {
 	Reason  string `json:"reason,omitempty" doc:"Why the key was kept"`
 }
 
-// RetireNode is [Client.RemoveNode], and also reports what became of a joined node's API key. A control
-// plane of an earlier release keeps that key, and reports none.
+// RetireNode is [Client.RemoveNode], and also reports what became of a joined node's API key.
 func (c *Client) RetireNode(ctx context.Context, node string) (r NodeRemoval, err error) {
 	err = c.do(ctx, http.MethodPost, nodePath(node)+"/retire", "", nil, &r)
-	if errors.Is(err, code.NotFound) { // the route may be unknown, and not the node
-		err = c.RemoveNode(ctx, node)
-	}
 	return r, err
 }

@@ -4,12 +4,9 @@ package control
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"time"
-
-	"margay.dev/wire/code"
 )
 
 // ScheduleSummary describes a schedule, without the value and the headers of its messages.
@@ -47,8 +44,5 @@ type SchedulePage struct {
 func (c *Client) Schedules(ctx context.Context, tenant, namespace, cursor string) (p SchedulePage, err error) {
 	path := "/v1/tenants/" + url.PathEscape(tenant) + "/namespaces/" + url.PathEscape(namespace) + "/schedules"
 	err = c.do(ctx, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), "", nil, &p)
-	if errors.Is(err, code.NotFound) { // a missing namespace has an empty list, so the route is missing
-		err = code.New(code.Unsupported, "the control plane's release cannot list all schedules: upgrade it, or list those of one queue")
-	}
 	return p, err
 }

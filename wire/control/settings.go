@@ -134,7 +134,7 @@ type LogPatch struct {
 	LocalMaxBytes *int64    `json:"local_max_bytes,omitempty" doc:"With tiered: per shard; 0: no limit. Raising it brings no segments back"`
 
 	Partitioner *string `json:"partitioner,omitempty" doc:"xxh64 or murmur2. Can change only while a stream of one shard gets more"`
-	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change; conditions, counters and watches stop working; and clients of earlier releases are refused"`
+	MoveKeys    bool    `json:"move_keys,omitempty" doc:"Consent to more shards: keys move, so their order does not hold across the change, and conditions, counters and watches stop working"`
 }
 
 // Apply changes the log and lists everything that is wrong with the result on a single node.
@@ -337,7 +337,6 @@ type TokenResponse struct {
 	Instances string    `json:"instances,omitempty" doc:"In a cluster of joined nodes: URLs of the control plane, separated by commas"`
 	Brokers   string    `json:"brokers,omitempty" doc:"In a cluster of joined nodes: addresses of the brokers, separated by commas"`
 	CA        string    `json:"ca,omitempty" doc:"Once the cluster has begun to replace its CA: the trusted CAs in PEM, newest first"`
-	Format    Format    `json:"format,omitempty" doc:"The format version that a release must support to serve the data"`
 }
 
 // ETag returns the HTTP entity tag for a version.

@@ -60,7 +60,6 @@ type Standby struct {
 }
 
 // ReportStandby stores a standby's report, shortened to the API's limits. It needs the grant backup.
-// The first report raises the format version to [FormatStandby].
 func (c *Client) ReportStandby(ctx context.Context, name string, r StandbyReport) error {
 	stopped := r.StoppedShards
 	r.Stopped = max(r.Stopped, len(stopped))

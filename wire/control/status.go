@@ -24,7 +24,7 @@ type Status struct {
 	StartedAt time.Time `json:"started_at"`
 	Time      time.Time `json:"time" doc:"The server's clock at the time of the response"`
 
-	Format StatusFormat `json:"format,omitzero" doc:"The format version; absent in releases without one"`
+	Format StatusFormat `json:"format,omitzero" doc:"The format version"`
 
 	Verdict string        `json:"verdict" enum:"healthy,degraded,unhealthy"`
 	Checks  []StatusCheck `json:"checks" doc:"Readiness checks and advisory checks"`
@@ -58,13 +58,13 @@ type Status struct {
 const (
 	InstanceUp      = "up"
 	InstanceDown    = "down"    // no broker has heard from it for 10 s
-	InstanceUnknown = "unknown" // the brokers have just started, or run release 0.11 or earlier
+	InstanceUnknown = "unknown" // the brokers have just started
 )
 
 // StatusInstance is a control plane instance, as the brokers see it.
 type StatusInstance struct {
 	URL      string    `json:"url" doc:"As in the brokers' --controlplane"`
-	State    string    `json:"state" enum:"up,down,unknown" doc:"down if no broker has heard from it for 10 s; unknown if the brokers have just started, or are too old to report that"`
+	State    string    `json:"state" enum:"up,down,unknown" doc:"down if no broker has heard from it for 10 s; unknown if the brokers have just started"`
 	LastSeen time.Time `json:"last_seen,omitzero" doc:"When it last accepted a heartbeat; absent if no running broker knows"`
 }
 
@@ -81,12 +81,11 @@ type StatusCheck struct {
 // that no client can hold up an upgrade.
 type StatusWarning struct {
 	Name   string `json:"name"`
-	Log    string `json:"log,omitempty" doc:"The log's full name; absent if the condition is of no log, or a broker of an earlier release reports it"`
+	Log    string `json:"log,omitempty" doc:"The log's full name; absent if the condition is of no log"`
 	Reason string `json:"reason"`
 }
 
 // WarningKafkaTransactions is the [StatusWarning.Name] for an open transaction that holds back retention.
-// Brokers of release 0.8 report a [StatusCheck] of that name instead.
 const WarningKafkaTransactions = "kafka_transactions"
 
 // WarningKeyExpiry is the [StatusWarning.Name] for an API key that expires soon.

@@ -11,7 +11,7 @@ const (
 	// KafkaGroupsShards is the number of its shards.
 	KafkaGroupsShards = 8
 	// SchemasLog is the full name of the cache that holds the schema registry's state, in one shard. The
-	// first broker that serves the registry has it created. It needs [FormatSchemas].
+	// first broker that serves the registry has it created.
 	SchemasLog = token.SystemTenant + "/_schemas/_registry"
 )
 

@@ -80,7 +80,7 @@ type ProviderSpec struct {
 	Mappings []RoleMapping `json:"mappings,omitempty" doc:"A user who matches none is refused"`
 	Blocked  []string      `json:"blocked,omitempty" doc:"Names of users who are refused"`
 
-	AudienceClaim string `json:"audience_claim,omitempty" doc:"The claim that must hold the audience if a token has no aud, such as client_id for Cognito. Default: such tokens are refused. Needs format version 8"`
+	AudienceClaim string `json:"audience_claim,omitempty" doc:"The claim that must hold the audience if a token has no aud, such as client_id for Cognito. Default: such tokens are refused"`
 }
 
 // RoleMapping gives a role to users whose claim equals or lists a value. The claims "scope" and "scp" may

@@ -124,7 +124,7 @@ func (t Tenancy) Providers(tenant string) MutableResources[ProviderSpec, Provide
 
 // ExchangeIDToken exchanges an ID token from one of a tenant's providers for a Margay token. The
 // client needs no credential. It also takes an access token. If tenant and provider are empty, the token's
-// issuer selects them; releases up to 0.10 refuse that.
+// issuer selects them.
 func (t Tenancy) ExchangeIDToken(ctx context.Context, tenant, provider, idToken string) (out TokenResponse, err error) {
 	in := map[string]string{"tenant": tenant, "provider": provider, "id_token": idToken}
 	err = t.client.once(ctx, http.MethodPost, tokenPath, "", "", in, &out)

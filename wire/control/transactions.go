@@ -33,7 +33,7 @@ type KafkaProducer struct {
 }
 
 // KafkaAwaitOpen is the topic config that makes end offsets with read_uncommitted wait for every open
-// transaction. It is "true" or "false". "true" needs [FormatAwaitOpen].
+// transaction. It is "true" or "false".
 const KafkaAwaitOpen = "margay.await.open.transactions"
 
 // AwaitsOpenTransactions reports whether [KafkaAwaitOpen] is true.

@@ -145,9 +145,8 @@ type ConsumerLag struct {
 // ConsumerPage is a page of consumers.
 type ConsumerPage struct {
 	Matches[ConsumerLag]
-	Incomplete []string `json:"incomplete" doc:"Up to 100 logs whose consumers may be missing, because a shard did not report them"`
-	// Totals is nil in the response of an earlier release.
-	Totals *ConsumerTotals `json:"totals,omitempty" doc:"Sums over all pages"`
+	Incomplete []string        `json:"incomplete" doc:"Up to 100 logs whose consumers may be missing, because a shard did not report them"`
+	Totals     *ConsumerTotals `json:"totals,omitempty" doc:"Sums over all pages"`
 }
 
 // ConsumerTotals sums the figures of several consumers.
@@ -185,8 +184,7 @@ type UsageQuery struct {
 	// largest first. "stuck" puts the stuck consumers first.
 	// Each page is measured separately, so with more than 1,000 results those orders may skip or repeat some.
 	Sort string
-	// History adds up to an hour of each result's history, in whole minutes. A control plane of 0.12 or earlier
-	// refuses it.
+	// History adds up to an hour of each result's history, in whole minutes.
 	History time.Duration
 }
 

@@ -19,7 +19,6 @@ import (
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/wire/control"
 )
 
 // app is one run of the command line.
@@ -29,8 +28,7 @@ type app struct {
 	global  *command.Globals
 	process *command.Process
 
-	started      bool           // the command line was parsed, so later failures are not usage errors
-	formatBefore control.Format // the format version at the start, if the command may raise it
+	started bool // the command line was parsed, so later failures are not usage errors
 }
 
 func newApp(p *command.Process) *app {
@@ -60,7 +58,6 @@ func Main(ctx context.Context, p command.Process) int {
 	if closed := a.Close(); err == nil && closed != nil && !output.ReaderLeft(closed) {
 		err = fmt.Errorf("write standard output: %w", closed)
 	}
-	a.warnIfFormatRose(ctx)
 	if err == nil {
 		a.Succeeded()
 		return exit.Done
@@ -152,6 +149,5 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 		return nil // only help or a misspelled command is left
 	}
 	a.started = true
-	a.noteFormat(cmd)
 	return checkPlatform(cmd, runtime.GOOS, strconv.IntSize)
 }

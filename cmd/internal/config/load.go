@@ -49,8 +49,6 @@ type Setting struct {
 
 // Result is a valid configuration.
 type Result struct {
-	// Raised lists the defaults that limits.memory has raised, as KEY=VALUE.
-	Raised   []string
 	Config   *Config
 	File     string // "" if there is none
 	Settings []Setting
@@ -100,7 +98,7 @@ func Load(in Input) (*Result, error) {
 	l := newLoader(c, in)
 	l.read()
 	l.data(c)
-	raised := l.fitMemory(c)
+	l.fitMemory(c)
 	c.Tier.addTaskPath(l.env["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"])
 	l.kafkaDevDefaults(&c.Kafka)
 	l.capDefault(&c.Session.ConnectionWindow, c.Session.MaxConnectionWindow)
@@ -110,7 +108,7 @@ func Load(in Input) (*Result, error) {
 	if len(l.faults) > 0 {
 		return nil, l.faults
 	}
-	r := &Result{Config: c, File: l.in.File, Unknown: l.unknown, Raised: raised}
+	r := &Result{Config: c, File: l.in.File, Unknown: l.unknown}
 	for _, f := range l.fields {
 		r.Settings = append(r.Settings, Setting{Path: f.path, Value: f.text(), From: f.origin, Line: f.line, Live: f.live()})
 	}

@@ -18,8 +18,8 @@ func CgroupMemory() int64 {
 }
 
 // fitMemory fits the default memory budgets to the process's limit. Values that were set explicitly
-// are kept. It returns the settings that it has raised.
-func (l *loader) fitMemory(c *Config) (raised []string) {
+// are kept.
+func (l *loader) fitMemory(c *Config) {
 	// A cgroup's limit raises nothing, because other programs may share it.
 	explicit := c.Limits.Memory > 0
 	if !explicit && l.in.Memory > 0 {
@@ -27,22 +27,20 @@ func (l *loader) fitMemory(c *Config) (raised []string) {
 	}
 	mib := c.Limits.Memory >> 20
 	if mib <= 0 {
-		return nil
+		return
 	}
 	for _, b := range []struct {
 		budget *Size
 		share  Size
 	}{{&c.Storage.KeyMemory, mib / 4 << 20}, {&c.Storage.GroupMemory, mib / 8 << 20}} {
 		l.capDefault(b.budget, b.share)
-		if f := l.defaultField(b.budget); f != nil && explicit && *b.budget < b.share {
+		if l.defaultField(b.budget) != nil && explicit && *b.budget < b.share {
 			*b.budget = b.share
-			raised = append(raised, f.path+"="+f.text())
 		}
 	}
 	l.capDefault(&c.Tier.Cache, mib/8<<20)
 	l.capDefault(&c.Limits.InFlightConnection, max(mib/16<<20, c.Limits.Frame))
 	l.capDefault(&c.Limits.InFlight, max(mib/8<<20, c.Limits.InFlightConnection))
-	return raised
 }
 
 // capDefault lowers a setting to most, unless it was set explicitly.

@@ -36,8 +36,8 @@ func TestDefaultsFitMemoryLimit(t *testing.T) {
 
 func TestMemoryLimitRaisesOnlyDefaults(t *testing.T) {
 	r := load(t, Input{Environ: []string{"HOME=/home/u", "MARGAY_LIMITS_MEMORY=64GiB", "MARGAY_STORAGE_GROUP_MEMORY=1MiB"}})
-	if r.Config.Storage.GroupMemory != 1<<20 || len(r.Raised) != 1 || r.Raised[0] != "storage.key_memory=16GiB" {
-		t.Errorf("the groups have %d bytes, and the raised settings are %q", r.Config.Storage.GroupMemory, r.Raised)
+	if r.Config.Storage.GroupMemory != 1<<20 || r.Config.Storage.KeyMemory != 16<<30 {
+		t.Errorf("the groups have %d bytes, and the keys %d", r.Config.Storage.GroupMemory, r.Config.Storage.KeyMemory)
 	}
 }
 

@@ -23,7 +23,7 @@ func TestValuesAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-// Earlier releases took ~ literally, and their data must still open.
+// Data that is stored in a directory named ~ must open.
 func TestExistingDirectoryNamedTildeIsKept(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.MkdirAll("~/margay", 0o700); err != nil {

@@ -4,12 +4,11 @@ package config
 
 import (
 	"margay.dev/node"
-	"margay.dev/wire/control"
 )
 
 // SchemaRegistry holds the settings of the schema registry.
 type SchemaRegistry struct {
-	Enabled   bool     `yaml:"enabled" flag:"schema-registry" default:"false" doc:"Serve a schema registry with Confluent's REST API. Its first start permanently raises the format version to 8"`
+	Enabled   bool     `yaml:"enabled" flag:"schema-registry" default:"false" doc:"Serve a schema registry with Confluent's REST API"`
 	Listen    Address  `yaml:"listen" unset:"port 8081 on the host of listen; 127.0.0.1:8081 with kafka.dev" doc:"TCP address of the registry, which also turns it on. It serves TLS, and on a loopback address also plain HTTP"`
 	Advertise Endpoint `yaml:"advertise" unset:"host of advertise" doc:"HOST or HOST:PORT in the registry's URL; the certificate must cover the host"`
 	Plaintext bool     `yaml:"plaintext" default:"false" doc:"Serve the registry without TLS on any address, which exposes API keys to the network. kafka.dev with kafka.plaintext implies it"`
@@ -22,8 +21,6 @@ func (c *Config) checkSchemaRegistry(fault func(format string, args []any, paths
 	switch {
 	case !r.enabled() && (r.Advertise != "" || r.Plaintext):
 		fault("schema_registry.advertise and schema_registry.plaintext need schema_registry.enabled", nil, "schema_registry.advertise", "schema_registry.plaintext")
-	case r.enabled() && c.MaxFormat != 0 && control.Format(c.MaxFormat) < control.FormatSchemas:
-		fault("the schema registry needs format version %d, which max_format excludes", []any{control.FormatSchemas}, "max_format", "schema_registry.enabled", "schema_registry.listen")
 	// Otherwise the registry would be open to the network, although the Kafka listener is not.
 	case r.Plaintext && c.Kafka.Dev && !c.Kafka.Plaintext:
 		fault("schema_registry.plaintext with kafka.dev admits everyone without a login, so it also needs kafka.plaintext", nil, "schema_registry.plaintext", "kafka.dev")

@@ -20,7 +20,6 @@ func TestSchemaRegistrySettings(t *testing.T) {
 		"schema_registry: {enabled: true}\nkafka: {dev: true, plaintext: true}": "Dev:true Plaintext:true",
 		"schema_registry: {enabled: true, plaintext: true}\nkafka: {dev: true}": "also needs kafka.plaintext",
 		"schema_registry: {advertise: example.com}":                             "need schema_registry.enabled",
-		"schema_registry: {enabled: true}\nmax_format: 7":                       "needs format version 8",
 	} {
 		r, err := Load(Input{File: write(t, text+"\ndata: d\n")})
 		got := fmt.Sprint(err)

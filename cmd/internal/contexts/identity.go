@@ -15,9 +15,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file records which cluster a context belongs to. The record is a file of its own, because released
+// This file records which cluster a context belongs to. The record is a file of its own, because
 // programs refuse a context with an unknown field. It is named after the context's URLs and key, so it
-// applies to each copy of the context, and not to one that a user or an older release has changed.
+// applies to each copy of the context, and not to one that a user has changed.
 
 func (s Store) identityPath(c *control.Context) string {
 	sum := sha256.Sum256([]byte(c.HTTP + "\n" + cmp.Or(c.APIKey, c.CA)))

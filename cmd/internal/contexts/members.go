@@ -16,9 +16,9 @@ import (
 
 // This file remembers the members of a joined cluster for contexts that are given as files. Such a file
 // may be shared or read-only, so it is never changed. The members are stored by the cluster's CA, which
-// also verifies them, and by its identity. They are also stored by each URL that has led to them, for older
-// releases and for contexts whose cluster is not recorded. Such a URL may now belong to a restored copy or a
-// promoted standby, which has the same CA and accepts the same keys.
+// also verifies them, and by its identity. They are also stored by each URL that has led to them, for
+// contexts whose cluster is not recorded. Such a URL may now belong to a restored copy or a promoted
+// standby, which has the same CA and accepts the same keys.
 
 func (s Store) membersPath(ca, url string) string {
 	return filepath.Join(s.dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(ca+url))))
@@ -44,18 +44,6 @@ func keysOf(ca string) []string {
 func (s Store) Members(ca, listed string) (instances, brokers []string) {
 	urls := strings.FieldsFunc(listed, func(r rune) bool { return r == ',' })
 	return s.loadMembers(ca, append([]string{listed}, urls...))
-}
-
-// MembersByCA returns the members that release 0.9 has saved. They may belong to any copy of the cluster.
-func (s Store) MembersByCA(ca string) (instances, brokers []string) {
-	return s.loadMembers(ca, []string{""})
-}
-
-// PredatesMembersByCA reports whether a file has not changed since release 0.9 saved the members for a CA.
-func (s Store) PredatesMembersByCA(ca, file string) bool {
-	saved, savedErr := os.Stat(s.membersPath(ca, ""))
-	own, ownErr := os.Stat(file)
-	return savedErr == nil && ownErr == nil && own.ModTime().Before(saved.ModTime())
 }
 
 // MembersOf returns the result of the last [Store.SaveMembers] for a cluster, if any.

@@ -173,9 +173,6 @@ func (s *Stream) Send(request wire.Frame) error { return s.data.SendFrame(1, req
 func (s *Stream) NextEvent(ctx context.Context, e *wire.CopyEvent) error {
 	for {
 		found, err := s.Next(ctx, e) // skips the responses to CopyFrom
-		if errors.Is(err, code.Unsupported) {
-			return code.New(code.Unsupported, "the broker's release cannot continue a copy: upgrade it")
-		}
 		if found || err != nil {
 			return err
 		}

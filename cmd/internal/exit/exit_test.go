@@ -105,7 +105,7 @@ func TestUnresolvedNameOutranksTheTimeout(t *testing.T) {
 }
 
 func TestRiseThatHasBegunIsReportedAsAChange(t *testing.T) {
-	err := code.New(code.Unavailable, "a call needs format version 7, whose rise has begun and cannot be undone: b2 is down")
+	err := code.New(code.Unavailable, "format version 9, whose rise has begun and cannot be undone: b2 is down")
 	if r := exit.Describe(err, exit.Writes); !strings.Contains(r.Data, "will rise") {
 		t.Errorf("the report says %q", r.Data)
 	}

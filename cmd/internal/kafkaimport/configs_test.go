@@ -15,8 +15,6 @@ import (
 
 	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/kafka/importapi"
-	"margay.dev/node"
-	"margay.dev/wire/control"
 )
 
 func choosing(name, value string) kafkaimport.Shape {
@@ -94,28 +92,6 @@ func TestLogAppendTimeKeepsItsType(t *testing.T) {
 		source := r.source.read("t", 0, 2)
 		for i, record := range r.target.read("t", 0, 2) {
 			same(r.t, fmt.Sprint(describe(record), record.Attrs.TimestampType()), fmt.Sprint(describe(source[i]), 1))
-		}
-	})
-}
-
-func TestValidationFindsABrokerWithoutTheFormat(t *testing.T) {
-	held := func(c *node.Config) {
-		if c.Cluster.Name == "b3" {
-			c.MaxFormat = control.FormatImport - 1
-		}
-	}
-	simulateWith(t, 1, 3, held, func(r *rig) {
-		topic := kmsg.CreateTopicsRequestTopic{
-			Topic: "t", NumPartitions: 1, ReplicationFactor: -1,
-			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: importapi.SourceConfig, Value: new("c/t")}},
-		}
-		for _, broker := range r.target.admin.SeedBrokers() {
-			request := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, ValidateOnly: true}
-			refusal := got(request.RequestWith(r.t.Context(), broker))(r.t).Topics[0].ErrorMessage
-			if refusal == nil {
-				r.t.Fatal("the topic is valid")
-			}
-			contains(r.t, *refusal, "b3 has max_format set")
 		}
 	})
 }

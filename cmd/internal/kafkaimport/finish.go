@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"margay.dev/cmd/internal/kafkaimport/remote"
 	"margay.dev/cmd/internal/kafkaimport/rules"
 	"margay.dev/internal/importwire"
@@ -214,18 +212,7 @@ func cutOverRecord(source string, ends []int64) remote.Configs {
 func (im *Importer) endImport(ctx context.Context, topic string, changes, record remote.Configs) error {
 	all := maps.Clone(changes)
 	maps.Copy(all, record)
-	return im.retry(ctx, func() error {
-		refusal := im.target.EndImport(ctx, topic, all, false)
-		if !remote.HasCode(refusal, kerr.InvalidConfig.Code) {
-			return refusal
-		}
-		// A broker of release 0.11 does not know the record's configs.
-		err := im.target.EndImport(ctx, topic, changes, false)
-		if err == nil {
-			im.warnOfNoRecord(topic, refusal)
-		}
-		return err
-	})
+	return im.retry(ctx, func() error { return im.target.EndImport(ctx, topic, all, false) })
 }
 
 func (im *Importer) warnOfNoRecord(topic string, cause error) {

@@ -321,13 +321,7 @@ func (v mover) commitFinal(ctx context.Context, m *move, g group, final map[remo
 				return stopf("stop the program that commits for it in Margay", "its offset in %s reads back as %d instead of %d", at, got.Offset, want.Offset)
 			}
 		}
-		if err := target.RecordMove(ctx, g.name, stored, final, g.source); err != nil {
-			return err
-		}
-		if stored, err = target.Commits(ctx, g.name); err == nil && !stored.Moved() {
-			v.im.warn("", "the move of group %s is not recorded, because its coordinator in Margay is too old; change none of its offsets in the source", g.name)
-		}
-		return err
+		return target.RecordMove(ctx, g.name, stored, final, g.source)
 	})
 	if hasMembers(err) {
 		return stopf("stop them, and move the group again", "it has got members in Margay during the move")

@@ -3,10 +3,7 @@
 package kafkaimport_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
-	"net"
 	"testing"
 	"time"
 
@@ -16,6 +13,7 @@ import (
 
 	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/internal/importwire"
+	"margay.dev/kafka/importapi"
 )
 
 func (r *rig) move(group string) kafkaimport.Moved {
@@ -135,34 +133,22 @@ func TestRecordOfACutOverElsewhereIsNoCutOver(t *testing.T) {
 	}, kfake.SeedTopics(1, "t"))
 }
 
-// oldBrokerConn renames the fields and configs of the records, so that Margay knows them as little as release 0.11.
-type oldBrokerConn struct{ net.Conn }
-
-func (c oldBrokerConn) Write(request []byte) (int, error) {
-	request = bytes.ReplaceAll(request, binary.AppendUvarint(nil, importwire.MovedKey), binary.AppendUvarint(nil, importwire.MovedKey+1))
-	return c.Conn.Write(bytes.ReplaceAll(request, []byte("import.finished"), []byte("import.unheard0")))
-}
-
+// A stored import may have neither the record of a move nor that of its cut-over.
 func TestImportWithoutRecordsInfersThem(t *testing.T) {
 	simulate(t, 1, 1, func(r *rig) {
 		ctx := r.t.Context()
-		old := func(c *kafkaimport.Config) {
-			c.Target.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-				conn, err := r.b.Network.Dial(ctx, network, address)
-				return oldBrokerConn{conn}, err
-			}
-		}
 		r.source.produce("t", "a", "b")
 		r.source.commit("g", "t", 1)
-		noError(r.t, r.copyOnce("t", old))
-		same(r.t, got(r.importer(old).Move(ctx, only("g"), false))(r.t), "[{g 1 false }]")
-		same(r.t, r.reported("the move of group g is not recorded"), true)
+		noError(r.t, r.copyOnce("t"))
 		r.target.commit("g", "t", 2)
 		contains(r.t, r.move("g").Problem, "it has moved already")
 
-		same(r.t, r.finish("t", old), "")
-		same(r.t, r.reported("the cut-over is not recorded"), true)
-		same(r.t, r.target.config("t", "retention.ms"), "604800000")
+		end := kmsg.IncrementalAlterConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: importapi.SourceConfig, Op: kmsg.IncrementalAlterConfigOpDelete}},
+		}
+		request := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{end}}
+		same(r.t, got(request.RequestWith(ctx, r.target.admin))(r.t).Resources[0].ErrorCode, 0)
 		_, err := r.importer().Finish(ctx, only("t"))
 		contains(r.t, err, "not being imported")
 	}, kfake.SeedTopics(1, "t"))

@@ -27,21 +27,20 @@ import (
 	"margay.dev/wire/token"
 )
 
-func TestNodeWithoutTheRegistryKeepsItsFormat(t *testing.T) {
+func TestNodeWithoutTheRegistryHasNoneOfItsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := margaytest.Start(t, func(c *node.Config) { c.Kafka = &node.Kafka{Dev: true} })
 		time.Sleep(10 * time.Second)
 		if _, err := n.Network().DialContext(t.Context(), "tcp", "127.0.0.1:8081"); err == nil {
 			t.Error("the node has taken the registry's port")
 		}
-		same(t, got(n.Control().Status(t.Context()))(t).Format.Version, control.FormatAutomatic)
 		if _, err := cacheShard(t, n.Control()); !errors.Is(err, code.NotFound) {
 			t.Errorf("the registry's cache: %v", err)
 		}
 
 		n, s := startNode(t)
 		got(s.owner().Subjects(t.Context()))(t)
-		same(t, got(n.Control().Status(t.Context()))(t).Format.Version, control.FormatSchemas)
+		got(cacheShard(t, n.Control()))(t)
 	})
 }
 

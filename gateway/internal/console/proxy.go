@@ -14,7 +14,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -116,7 +115,7 @@ func (p *proxy) choose(ctx context.Context) *url.URL {
 	chosen, responded := first, false
 	for n := range p.instances {
 		i := (first + n) % len(p.instances)
-		status, _ := p.probe(ctx, p.instances[i], "readyz")
+		status := p.probe(ctx, p.instances[i])
 		if status == http.StatusOK {
 			chosen = i
 			break
@@ -129,31 +128,20 @@ func (p *proxy) choose(ctx context.Context) *url.URL {
 	return p.instances[chosen]
 }
 
-// Supports reports whether every instance has a feature. One that does not respond may be of any release.
-func (p *proxy) Supports(ctx context.Context, feature string) bool {
-	for _, instance := range p.instances {
-		_, header := p.probe(ctx, instance, control.FeaturesPath)
-		if !slices.Contains(strings.Split(header.Get(control.FeaturesHeader), ","), feature) {
-			return false
-		}
-	}
-	return true
-}
-
-// probe sends a HEAD request to an instance. The status is 0 if it does not respond.
-func (p *proxy) probe(ctx context.Context, instance *url.URL, route string) (status int, header http.Header) {
+// probe asks an instance whether it is ready. The status is 0 if it does not respond.
+func (p *proxy) probe(ctx context.Context, instance *url.URL) (status int) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, instance.JoinPath(route).String(), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, instance.JoinPath("readyz").String(), nil)
 	if err != nil {
-		return 0, nil
+		return 0
 	}
 	res, err := p.forward.Transport.RoundTrip(req)
 	if err != nil {
-		return 0, nil
+		return 0
 	}
 	defer res.Body.Close()
-	return res.StatusCode, res.Header
+	return res.StatusCode
 }
 
 // fail leaves the cause out of the response, because the caller may be unauthenticated.

@@ -194,7 +194,7 @@ func TestStrictStartWindowCoversAllBrokers(t *testing.T) {
 		api.want(200, fmt.Sprintf("%s?shard_key=%d", push, i), "job")
 	}
 	for done := 0; done < jobs; {
-		got := api.receive(fmt.Sprintf("max=%d&start_window=%d&strict_starts=true", jobs, window))
+		got := api.receive(fmt.Sprintf("max=%d&start_window=%d", jobs, window))
 		if len(got) == 0 || countStarted(got) > window {
 			t.Fatalf("%d of %d messages are started, want at most %d", countStarted(got), len(got), window)
 		}

@@ -76,7 +76,7 @@ func TestTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
 
 func testTailThatIsFarBehindCommitsAndHearsOfATakeover(t *testing.T) {
 	f := start(t, Config{StallTimeout: 10 * time.Second, holderLinger: time.Millisecond})
-	const records = 80 // the large ones exceed the 32 MiB that the client buffers for a broker of 0.12
+	const records = 80 // the large ones exceed 32 MiB
 	for _, value := range []string{"small", strings.Repeat("v", 512<<10)} {
 		for range records {
 			f.want(200, post+"?key=k", value)

@@ -94,7 +94,6 @@ type Gateway struct {
 	receipts sync.Map // maps a receipt's text to its *receipt
 	holders  sync.Map // maps a holder's text to its *holder
 	retries  retries
-	workers  workers
 	bodies   *semaphore.Weighted
 	waits    *semaphore.Weighted // one unit for each awaited call
 	scrapes  *semaphore.Weighted // control plane connections for unverified metrics requests

@@ -53,7 +53,7 @@ func testDeadLettersNameTheirEncodings(t *testing.T) {
 		t.Errorf("as a record: %s", body)
 	}
 	if d := parse[control.Page[control.DeadLetter]](body).Items[0]; string(d.Value) != "job" || string(d.Headers[0].Value) != "v" {
-		t.Errorf("as earlier clients read it: %+v", d)
+		t.Errorf("the depth is %+v", d)
 	}
 }
 

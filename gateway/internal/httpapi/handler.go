@@ -33,7 +33,7 @@ const (
 func (g *Gateway) Handler(next http.Handler) http.Handler {
 	documents := &documents{own: g.api.OpenAPI(), next: next}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !g.introduce(w, r, featuresFor(r, next)) {
+		if !g.introduce(w, r) {
 			return
 		}
 		path := routePath(r.URL.EscapedPath())
@@ -57,11 +57,12 @@ func (g *Gateway) Handler(next http.Handler) http.Handler {
 
 // introduce sets the headers by which clients know a gateway. If the request is too old, it responds and
 // returns false.
-func (g *Gateway) introduce(w http.ResponseWriter, r *http.Request, features string) bool {
+func (g *Gateway) introduce(w http.ResponseWriter, r *http.Request) bool {
 	if echo := r.Header.Get(echoHeader); echo != "" && len(echo) <= maxEcho {
 		w.Header().Set(echoHeader, echo)
 		r.Header.Del(echoHeader) // the request may be forwarded to a node, which would echo it too
 	}
+	// Release 0.13 reads this; delete it in the next release.
 	w.Header().Set(control.FeaturesHeader, features)
 	now := time.Now()
 	w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))

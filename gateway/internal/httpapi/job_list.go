@@ -42,7 +42,7 @@ type job struct {
 type jobPage struct {
 	Items []job     `json:"items" nullable:"false"`
 	Next  string    `json:"next,omitempty" doc:"Cursor of the next page; absent after the last one"`
-	Order string    `json:"order" enum:"longest_first,offset" doc:"Jobs in flight come longest first, unless a broker runs release 0.12 or earlier"`
+	Order string    `json:"order" enum:"longest_first,offset" doc:"Jobs in flight come longest first, and the others by offset"`
 	Now   time.Time `json:"now" doc:"The gateway's time. A job in flight has run from its since until now"`
 }
 
@@ -93,7 +93,8 @@ func listJobs(ctx context.Context, c *call, in *jobListInput) error {
 		return err
 	}
 	page := jobPage{Items: make([]job, len(found.Jobs)), Next: found.Next, Order: "offset", Now: time.Now().UTC()}
-	if found.LongestFirst {
+	inFlight := query.State == client.InFlight
+	if inFlight {
 		page.Order = "longest_first"
 	}
 	for i, m := range found.Jobs {
@@ -101,7 +102,7 @@ func listJobs(ctx context.Context, c *call, in *jobListInput) error {
 			m.Value, m.Headers = nil, nil
 		}
 		page.Items[i] = viewJob(m, in.State)
-		page.Items[i].Prefetched = found.LongestFirst && m.Since.IsZero()
+		page.Items[i].Prefetched = inFlight && m.Since.IsZero()
 	}
 	return c.ok(page)
 }

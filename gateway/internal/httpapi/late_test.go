@@ -132,7 +132,6 @@ func testLateDeletionSparesACursorThatWasCreatedAgain(t *testing.T) {
 
 func sentNow() string { return fmt.Sprint(time.Now().UnixMilli()) }
 
-// Earlier releases promised only that each sequence is stored once.
 func TestUndatedCallerPollsALockWithOneSequence(t *testing.T) {
 	simulate(t, testUndatedCallerPollsALockWithOneSequence)
 }

@@ -26,11 +26,8 @@ type lease struct {
 	consumer *client.Consumer
 	extended chan struct{} // signals a new deadline, which may be earlier
 
-	concurrency int // messages that the worker runs at once; 0 unless releaseQueued applies
-	worker      retryKey
-	messages    []*client.Message // set by hold
-	key         retryKey
-	retry       uint64
+	key   retryKey
+	retry uint64
 	// abandon ends the lease, and releases its unsettled messages.
 	abandon context.CancelFunc
 	life    context.Context //nolint:containedctx // ends with abandon, or when the gateway stops
@@ -58,7 +55,7 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName(in.Worker),
 		client.DeferStarts(window),
 	}
-	if in.StrictStarts {
+	if in.reportsStarts {
 		opts = append(opts, client.StrictStarts())
 	}
 	if !in.Create {
@@ -76,9 +73,6 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 	l := &lease{
 		g: c.g, session: c.session, log: c.log, consumer: consumer, extended: make(chan struct{}, 1),
 		key: retryKey{c.log, in.Group, in.RetryKey}, retry: in.Retry,
-	}
-	if !in.reportsStarts {
-		l.concurrency, l.worker = in.Concurrency, retryKey{c.log, in.Group, in.WorkerKey}
 	}
 	l.life, l.abandon = context.WithCancel(c.g.stopping)
 	c.g.retries.add(l) // only now, because joining has checked the caller's grant
@@ -108,16 +102,10 @@ func (l *lease) hold(messages []*client.Message) []string {
 		defer l.abandon()
 		l.awaitExpiry(l.life, messages)
 	})
-	l.messages = messages
-	earlier := l.g.workers.add(l)
-	if l.concurrency > 0 && len(earlier)+len(messages) > l.concurrency {
-		l.g.running.Go(func() { l.releaseQueued(l.life, earlier) })
-	}
 	l.g.running.Go(func() {
 		defer l.abandon()
 		_ = l.consumer.Drain(l.life) // each settlement has reported its own result
 		l.g.retries.remove(l)
-		l.g.workers.remove(l)
 		for _, text := range texts {
 			l.g.receipts.Delete(text)
 		}

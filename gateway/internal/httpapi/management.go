@@ -79,7 +79,7 @@ func (m *Management) Close() { m.gateway.Close() }
 
 // ServeHTTP serves one request.
 //
-// The Python and TypeScript clients take a 404 with [control.FeaturesHeader] for a missing resource, and
+// The Python and TypeScript clients take a 404 with [control.TimeHeader] for a missing resource, and
 // one without it for a server that is no gateway. So only the routes that are served here have it.
 func (m *Management) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := r.URL.EscapedPath()
@@ -92,11 +92,11 @@ func (m *Management) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case isDocumentRequest(r.Method, path):
 		m.documents.ServeHTTP(w, r)
 	case len(methods) > 0 && !isForwardedSettings(r.Method, path):
-		if m.gateway.introduce(w, r, features) && m.authenticate(w, r) {
+		if m.gateway.introduce(w, r) && m.authenticate(w, r) {
 			m.gateway.serve(w, r, path, methods)
 		}
 	case isQueueGroupPath(path) && m.planeServes(belowLogs(r)):
-		if m.gateway.introduce(w, r, features) {
+		if m.gateway.introduce(w, r) {
 			m.plane.ServeHTTP(w, belowLogs(r))
 		}
 	default:

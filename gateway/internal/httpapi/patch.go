@@ -170,8 +170,7 @@ func patchSchedule(ctx context.Context, c *call, in *SchedulePath) error {
 		return err
 	}
 	if current.Withheld {
-		// A broker of release 0.11 would erase the value and the headers, and a later one would not
-		// take an empty value for a change.
+		// The broker would not take an empty value for a change.
 		return code.New(code.PermissionDenied, "change schedule %q: the credential may not read its value; "+
 			"add the consume or subscribe grant, or replace all settings with PUT", in.Schedule)
 	}

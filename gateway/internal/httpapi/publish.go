@@ -205,8 +205,7 @@ func delayUntil(text string) (time.Duration, error) {
 	return delay, nil
 }
 
-// prefersIDs reports whether the caller wants a batch's ids. It asks with a header (RFC 7240), because
-// earlier releases refuse an unknown parameter.
+// prefersIDs reports whether the caller wants a batch's ids. It asks with a header (RFC 7240).
 func (c *call) prefersIDs() bool {
 	return slices.ContainsFunc(c.r.Header["Prefer"], func(list string) bool {
 		return strings.Contains(strings.ToLower(list), "return=representation")

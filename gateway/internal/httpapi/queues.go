@@ -45,19 +45,21 @@ type Failure struct {
 
 type receiveInput struct {
 	GroupPath
-	Max  int    `query:"max" default:"1" minimum:"1" maximum:"1000" doc:"Most messages to return"`
-	Wait string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
-	// Create defaults to true because earlier releases always created the group.
+	Max    int    `query:"max" default:"1" minimum:"1" maximum:"1000" doc:"Most messages to return"`
+	Wait   string `query:"wait" default:"20s" doc:"Time to wait for the first message, up to 60s"`
 	Create bool   `query:"create" default:"true" doc:"Create the group if it is missing; with false, that is a 404"`
 	Busy   bool   `query:"busy" doc:"The worker has unsettled messages, so it must not get a suspect"`
 	Worker string `query:"worker" default:"gateway" doc:"The worker's name in the group's listings, up to 64 bytes"`
 
-	StartWindow int `query:"start_window" minimum:"0" doc:"Most messages of each shard that count as started at once. The others are prefetched. Without it, all count as started"`
+	StartWindow int `query:"start_window" minimum:"0" doc:"Most messages that count as started at once. The others are prefetched. Without it, all count as started"`
 
-	StrictStarts bool `query:"strict_starts" doc:"With start_window: the window covers all shards together. A message is on demand unless it could lose an attempt and still have two"`
+	// Release 0.13 sends this; delete it in the next release.
+	StrictStarts bool `query:"strict_starts" doc:"Has no effect"`
 
-	Concurrency int    `query:"concurrency" minimum:"1" doc:"Without start_window: messages that the worker runs at once, in the order received. If it stalls, the others may keep their attempt"`
-	WorkerKey   string `query:"worker_key" minLength:"16" maxLength:"64" doc:"A random text, the same in all of a worker's receives. concurrency then covers them together"`
+	// These two identify a worker that fetches ahead without a start window.
+	Concurrency int    `query:"concurrency" hidden:"true"`
+	WorkerKey   string `query:"worker_key" hidden:"true"`
+
 	Retrying
 
 	reportsStarts bool // the request has a start_window
@@ -169,6 +171,11 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	wait, err := parseWait(in.Wait)
 	if err != nil {
 		return err
+	}
+	if in.Concurrency != 0 || in.WorkerKey != "" {
+		// If the worker stalled, the messages that it has not begun would lose an attempt. The error names
+		// no field in its details, because the client would then repeat the request without that.
+		return badRequest("receive: concurrency and worker_key are not supported: upgrade the client, or send start_window instead")
 	}
 	in.reportsStarts = c.r.URL.Query().Get("start_window") != ""
 	in.StrictStarts = in.StrictStarts && in.reportsStarts

@@ -17,8 +17,7 @@ import (
 )
 
 // Sequenced holds the parameters of a caller that numbers its writes. Shards then remember the caller
-// instead of an id for each record. A gateway of an earlier release refuses the parameters, so no caller
-// loses its protection unawares.
+// instead of an id for each record.
 type Sequenced struct {
 	Sequence string   `query:"sequence" maxLength:"4096" doc:"The number of the write, from 1. Idempotency-Key is then the producer's secret: 32 random hexadecimal digits. With each, one number for each line, separated by commas"`
 	Shards   int      `query:"shards" minimum:"0" maximum:"1024" doc:"With sequence: the last Margay-Shards that the log has returned. It must not change while the write is in doubt"`

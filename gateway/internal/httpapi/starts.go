@@ -25,10 +25,10 @@ const maxStartWait = 3 * time.Second
 // mostStarted returns how many messages of a response may be started ones. Each broker is told the whole window,
 // because any of them may have all the messages. Together they can exceed it.
 func (in *receiveInput) mostStarted() int {
-	if !in.StrictStarts {
+	if !in.reportsStarts {
 		return in.Max
 	}
-	// A suspect is always started, and so is every message from a broker of release 0.11 or earlier.
+	// A suspect is always started.
 	return max(in.StartWindow, 1)
 }
 

@@ -44,7 +44,7 @@ func TestCrashCostsOnlyTheStartedMessages(t *testing.T) {
 
 func testCrashCostsOnlyTheStartedMessages(t *testing.T) {
 	f := startWithJobs(t, 3, 5)
-	got := f.receive("max=5&start_window=2&concurrency=1")
+	got := f.receive("max=5&start_window=2")
 	for i, m := range got {
 		if m.Prefetched != (i >= 2) || m.OnDemand {
 			t.Errorf("message %d: %+v", i, m)
@@ -66,16 +66,13 @@ func testCrashCostsOnlyTheStartedMessages(t *testing.T) {
 	}
 }
 
-func TestOnlyStrictStartsSpareTheFirstOfTwoAttempts(t *testing.T) {
-	for query, want := range map[string][]int{
-		"max=3&start_window=3&strict_starts=true": {0, 0, 0},
-		"max=3&start_window=3":                    {1, 1, 1}, // the clients of release 0.12
-	} {
+func TestStartWindowSparesTheFirstOfTwoAttempts(t *testing.T) {
+	for _, query := range []string{"max=3&start_window=3", "max=3&start_window=3&strict_starts=true"} {
 		simulate(t, func(t *testing.T) {
 			f := startWithJobs(t, 2, 3)
 			got := f.receive(query)
 			f.awaitLeases()
-			f.wantAttempts(got, want...)
+			f.wantAttempts(got, 0, 0, 0)
 		})
 	}
 }
@@ -84,19 +81,17 @@ func countStarted(messages []message) int {
 	return len(slices.DeleteFunc(slices.Clone(messages), func(m message) bool { return m.Prefetched }))
 }
 
-func TestStrictStartWindowCoversAllShards(t *testing.T) {
-	for query, want := range map[string]int{"&strict_starts=true": 3, "": 6} {
-		simulate(t, func(t *testing.T) {
-			f := start(t, Config{})
-			must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{}))
-			for i := range 20 {
-				f.want(200, fmt.Sprintf("%s?shard_key=%d", push, i), "job")
-			}
-			got := f.receive("max=20&start_window=3" + query)
-			if len(got) != 20 || countStarted(got) != want {
-				t.Errorf("with %q, %d of %d messages are started, want %d of 20", query, countStarted(got), len(got), want)
-			}
-		})
+func TestStartWindowCoversAllShards(t *testing.T) { simulate(t, testStartWindowCoversAllShards) }
+
+func testStartWindowCoversAllShards(t *testing.T) {
+	f := start(t, Config{})
+	must(0, f.node.Connect().Queue("q").Group("g").Ensure(t.Context(), client.GroupConfig{}))
+	for i := range 20 {
+		f.want(200, fmt.Sprintf("%s?shard_key=%d", push, i), "job")
+	}
+	got := f.receive("max=20&start_window=3")
+	if len(got) != 20 || countStarted(got) != 3 {
+		t.Errorf("%d of %d messages are started, want 3 of 20", countStarted(got), len(got))
 	}
 }
 
@@ -113,21 +108,18 @@ func testLastAttemptIsUsedOnlyOnDemand(t *testing.T) {
 }
 
 func TestWorkerWithoutAWindowStartsNoMessageTwice(t *testing.T) {
-	// The second is what the Python and TypeScript clients of release 0.11 send.
-	for _, query := range []string{"max=100", "max=100&concurrency=1&worker_key=0123456789abcdef"} {
-		t.Run(query, func(t *testing.T) {
-			simulate(t, func(t *testing.T) {
-				f := startWithJobs(t, 1, 100)
-				got := f.receive(query)
-				if len(got) != 100 || slices.ContainsFunc(got, func(m message) bool { return m.Prefetched || m.OnDemand }) {
-					t.Fatalf("received %+v", got)
-				}
-				f.awaitLeases()
-				if dead := f.deadLetters(); dead != 100 {
-					t.Errorf("%d dead letters, want 100", dead)
-				}
-			})
-		})
+	simulate(t, testWorkerWithoutAWindowStartsNoMessageTwice)
+}
+
+func testWorkerWithoutAWindowStartsNoMessageTwice(t *testing.T) {
+	f := startWithJobs(t, 1, 100)
+	got := f.receive("max=100")
+	if len(got) != 100 || slices.ContainsFunc(got, func(m message) bool { return m.Prefetched || m.OnDemand }) {
+		t.Fatalf("received %+v", got)
+	}
+	f.awaitLeases()
+	if dead := f.deadLetters(); dead != 100 {
+		t.Errorf("%d dead letters, want 100", dead)
 	}
 }
 

@@ -17,14 +17,13 @@ type readInput struct {
 	LogPath
 	Live
 	KeyFilters
-	From     string   `query:"from" doc:"earliest (the default of a page and with durable), latest (that of other tails), a position, an offset, an RFC 3339 time, or an age such as -15m"`
-	Last     uint64   `query:"last" minimum:"1" doc:"Start this many records before the end of each shard. Expired ones may count, and filters apply afterwards"`
-	Limit    int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
-	Shards   []uint32 `query:"shard,explode" doc:"Read only these shards"`
-	Durable  string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. A position in from always applies, and is refused if it is before the committed one. Implies skip_lost"`
-	SkipLost bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
-	// Exclusive is optional because earlier releases let readers share a name.
-	Exclusive bool `query:"exclusive" doc:"With durable, for a tail: hold the name until another reader takes it over. Commit with the holder from the ready event"`
+	From      string   `query:"from" doc:"earliest (the default of a page and with durable), latest (that of other tails), a position, an offset, an RFC 3339 time, or an age such as -15m"`
+	Last      uint64   `query:"last" minimum:"1" doc:"Start this many records before the end of each shard. Expired ones may count, and filters apply afterwards"`
+	Limit     int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
+	Shards    []uint32 `query:"shard,explode" doc:"Read only these shards"`
+	Durable   string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. A position in from always applies, and is refused if it is before the committed one. Implies skip_lost"`
+	SkipLost  bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
+	Exclusive bool     `query:"exclusive" doc:"With durable, for a tail: hold the name until another reader takes it over. Commit with the holder from the ready event"`
 }
 
 type recordPage struct {

@@ -6,8 +6,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
-	"time"
 )
 
 // deadLetters returns the number of group g's dead letters.
@@ -59,36 +59,19 @@ func testRetryReleasesTheMessagesOfALostResponse(t *testing.T) {
 	f.want(204, got[0].do("ack"), "")
 }
 
-func TestStalledWorkerFailsOnlyWhatItCanHaveBegun(t *testing.T) {
-	simulate(t, testStalledWorkerFailsOnlyWhatItCanHaveBegun)
+func TestWorkerThatFetchesAheadWithoutAWindowIsRefused(t *testing.T) {
+	simulate(t, testWorkerThatFetchesAheadWithoutAWindowIsRefused)
 }
 
-func testStalledWorkerFailsOnlyWhatItCanHaveBegun(t *testing.T) {
-	f := startWithJobs(t, 2, 10)
-	got := f.receive("max=10&concurrency=2")
-	if len(got) != 10 {
-		t.Fatalf("received %d messages", len(got))
+func testWorkerThatFetchesAheadWithoutAWindowIsRefused(t *testing.T) {
+	f := startWithJobs(t, 2, 2)
+	for _, query := range []string{"concurrency=1", "concurrency=1&worker_key=0123456789abcdef"} {
+		refusal := string(f.want(400, "POST /queues/q/groups/g/receive?max=2&"+query, "").body)
+		if !strings.Contains(refusal, "upgrade the client") || strings.Contains(refusal, "query.") {
+			t.Errorf("%s: %s", query, refusal)
+		}
 	}
-	f.want(204, got[0].do("ack"), "")
-	f.awaitLeases()
-	f.wantAttempts(got[1:], 1, 1, 0, 0, 0, 0, 0, 0, 0)
-}
-
-func TestConcurrencyCoversAllReceivesOfAWorker(t *testing.T) {
-	simulate(t, testConcurrencyCoversAllReceivesOfAWorker)
-}
-
-func testConcurrencyCoversAllReceivesOfAWorker(t *testing.T) {
-	f := startWithJobs(t, 2, 6)
-	const worker = "max=2&concurrency=2&worker_key=0123456789abcdef"
-	got := f.receive(worker)
-	time.Sleep(3 * time.Second) // the first claims then expire before the second are released
-	got = append(got, f.receive(worker)...)
-	got = append(got, f.receive(worker+"-other")...)
-	if len(got) != 6 {
-		t.Fatalf("received %d messages", len(got))
+	if got := f.receive("max=2"); len(got) != 2 || got[0].Attempt != 1 {
+		t.Errorf("the next receive returned %+v", got)
 	}
-	f.want(204, got[0].do("ack"), "")
-	f.awaitLeases()
-	f.wantAttempts(got[1:], 1, 1, 0, 1, 1)
 }

@@ -54,7 +54,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 	keyFile := flags.String("key-out", "", "file to save the key alone to, instead of printing it")
 	a.onTenant(create, func(ctx context.Context, c connect.Call) error {
 		spec.Name, spec.ExpiresIn = c.Name, command.Given(flags, "expires-in", life)
-		spec.Subject = a.subjectToSend(spec.Subject)
+		a.adviseOnSubject(spec.Subject)
 		if *keyFile == "-" || *keyFile != "" && *file != "" {
 			return exit.Misuse("--key-out needs a file, and cannot be combined with --context-out")
 		}

@@ -24,23 +24,17 @@ const maxKeyInput = 1 << 10
 
 func loginFlags(cmd *cobra.Command, l *control.KeyLogins) {
 	flags := cmd.Flags()
-	flags.BoolVar(&l.SCRAM, "scram", false, "let Kafka clients use the key as a SCRAM password; raises the format version to 7")
-	flags.StringVar(&l.Subject, "subject", "", "subject of the Kafka client certificates that act as the key, such as CN=shop,O=Acme; raises the format version to 7. "+
-		"For certificates without a subject, URI:NAME or DNS:NAME; raises it to 8")
+	flags.BoolVar(&l.SCRAM, "scram", false, "let Kafka clients use the key as a SCRAM password")
+	flags.StringVar(&l.Subject, "subject", "", "subject of the Kafka client certificates that act as the key, such as CN=shop,O=Acme. "+
+		"For certificates without a subject, URI:NAME or DNS:NAME")
 	flags.StringVar(&l.SubjectNamespace, "subject-namespace", "", "namespace of those clients (default: the only one that the grants name, or else default)")
 }
 
-// subjectToSend converts a subject to the notation of RFC 2253, because a control plane of release 0.10 would read
-// OpenSSL's in the wrong order. It leaves the refusal of an invalid one to the control plane.
-func (a *app) subjectToSend(text string) string {
-	subject, err := brokerapi.ParseSubject(text)
-	if err != nil {
-		return text
-	}
-	if brokerapi.HasUnclearOrder(text) {
+// adviseOnSubject points out a subject whose order is unclear. The control plane refuses an invalid one.
+func (a *app) adviseOnSubject(text string) {
+	if _, err := brokerapi.ParseSubject(text); err == nil && brokerapi.HasUnclearOrder(text) {
 		a.Advise("the subject is read in the order of RFC 2253 and keytool; if OpenSSL printed it, put subject= before it, or it will not match")
 	}
-	return subject
 }
 
 func loginsText(l control.KeyLogins) string {
@@ -62,9 +56,10 @@ func (a *app) keyUpdate(k resourceKind[control.APIKeySpec, control.APIKey]) *cob
 	var want control.KeyLogins
 	loginFlags(cmd, &want)
 	return a.onTenant(cmd, func(ctx context.Context, c connect.Call) (err error) {
+		a.adviseOnSubject(want.Subject)
 		update := control.KeyUpdate{
 			SCRAM:            command.Given(cmd.Flags(), "scram", want.SCRAM),
-			Subject:          command.Given(cmd.Flags(), "subject", a.subjectToSend(want.Subject)),
+			Subject:          command.Given(cmd.Flags(), "subject", want.Subject),
 			SubjectNamespace: want.SubjectNamespace,
 		}
 		if want.SubjectNamespace != "" && want.Subject == "" {

@@ -30,8 +30,8 @@ const updateByHand = `  - the trust stores of Kafka clients
   - context files, such as those from "margay key create --context-out", and files given to --ca
   - separate gateways, which then need a restart
   - proxies, browsers, probes and Prometheus, if they connect over TLS
-  - running Python and TypeScript programs, and Go programs with an older client, a fixed token or their
-    own TLS configuration, which need a restart
+  - running Python and TypeScript programs, and Go programs with a fixed token or their own TLS
+    configuration, which need a restart
 A stored context follows with its next command, so run one with each, such as "margay status".`
 
 const afterRotate = `The signing keys were replaced, and all invitations revoked. The nodes still present certificates from
@@ -95,8 +95,8 @@ func aboutCA(err error) error {
 		return err
 	}
 	return &exit.Error{
-		Err: errors.New("this control plane does not manage its CA: it runs separately, or is of an earlier release"), Code: exit.Refused,
-		Do: "see `margay cert --help`, or upgrade the nodes",
+		Err: errors.New("this control plane does not manage its CA: it runs separately"), Code: exit.Refused,
+		Do: "see `margay cert --help`",
 	}
 }
 

@@ -30,7 +30,7 @@ func (f *providerFlags) define(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.issuer, "issuer", "", "the issuer's URL, exactly as in its tokens")
 	flags.StringVar(&f.audience, "audience", "", "the client id or API name that tokens must be issued for")
-	flags.StringVar(&f.audienceClaim, "audience-claim", "", "the claim that holds the audience if a token has no aud, such as client_id for Cognito; raises the format version to 8")
+	flags.StringVar(&f.audienceClaim, "audience-claim", "", "the claim that holds the audience if a token has no aud, such as client_id for Cognito")
 	flags.StringVar(&f.idClaim, "id-claim", "", "the claim that names the user and replaces {id} (default sub)")
 	flags.StringVar(&f.caFile, "issuer-ca", "", "file of the CA certificates that verify the issuer (default: the system's)")
 	flags.StringArrayVar(&f.mappings, "map", nil, "CLAIM=VALUE:ROLE gives the role to matching users; repeatable, and replaces all mappings")
@@ -136,7 +136,6 @@ exchange the OpenID Connect ID token on standard input instead.`,
 			if err != nil {
 				return err
 			}
-			res.Format = 0 // it is no property of the token
 			return a.PrintOutcome(res, res.Token, res.Token)
 		})
 	}

@@ -116,7 +116,7 @@ func (a *app) quotaInfo(ctx context.Context, c connect.Call) error {
 	}
 	usage, err := c.QuotaUsage(ctx, c.Name)
 	if err != nil {
-		usage.Measurement = control.Measurement{State: control.UsageUnknown, Reason: command.Message(connect.AboutMeasuring(err))}
+		usage.Measurement = control.Measurement{State: control.UsageUnknown, Reason: command.Message(err)}
 	}
 	if usage.State != control.UsageCurrent {
 		a.Warn("%s", human.Measurement(c.Name, usage.Measurement))

@@ -13,5 +13,5 @@ func Given[T any](flags *pflag.FlagSet, name string, value T) *T {
 }
 
 // MoveKeysHelp is the help of --move-keys, in every command that can add shards.
-const MoveKeysHelp = "consent to more shards: a key's order does not hold across the change, conditions, counters and " +
-	"watches stop working, and clients of earlier releases are refused"
+const MoveKeysHelp = "consent to more shards: a key's order does not hold across the change, and conditions, counters and " +
+	"watches stop working"

@@ -45,11 +45,3 @@ func NoShard(shard uint32, shards int) error {
 		Do: "`margay stream info` lists the shards",
 	}
 }
-
-// AboutMeasuring explains how an earlier release refuses a request for usage.
-func AboutMeasuring(err error) error {
-	if e := code.From(err); strings.Contains(e.Message, "no such path") || strings.Contains(e.Message, "unknown query parameter") {
-		return &exit.Error{Err: code.New(code.Unsupported, "the server's release does not report usage"), Do: "upgrade the server"}
-	}
-	return err
-}

@@ -4,13 +4,11 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -24,10 +22,10 @@ const (
 	askGrace = 300 * time.Millisecond
 )
 
-// unknown is the identity of a cluster that cannot be asked.
+// unknown is the identity of a cluster that has not responded.
 var unknown control.ClusterIdentity
 
-// replies holds the identity at each URL that has responded. It is unknown for an older release.
+// replies holds the identity at each URL that has responded.
 type replies map[string]control.ClusterIdentity
 
 // ask asks all URLs concurrently, and sends no credential. If decisive is not nil and returns true for a
@@ -69,10 +67,7 @@ func askOne(ctx context.Context, ca, url string) (_ control.ClusterIdentity, res
 	}
 	defer c.Close()
 	id, err := c.Identity(ctx)
-	if err != nil {
-		return unknown, errors.Is(err, code.NotFound)
-	}
-	return id, true
+	return id, err == nil
 }
 
 func anyReply(string, control.ClusterIdentity) bool { return true }
@@ -93,17 +88,14 @@ func (r replies) from(urls []string) (ids []control.ClusterIdentity) {
 	return ids
 }
 
-// agreed returns the identity that the replies name, or unknown if they name none. If they name several,
+// agreed returns the identity that the replies name, or unknown if there are none. If they name several,
 // ok is false.
 func (r replies) agreed() (id control.ClusterIdentity, ok bool) {
 	for _, other := range r {
-		switch {
-		case other == unknown:
-		case id == unknown:
-			id = other
-		case id != other:
+		if differ(id, other) {
 			return unknown, false
 		}
+		id = other
 	}
 	return id, true
 }

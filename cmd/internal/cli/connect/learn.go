@@ -100,7 +100,7 @@ func (conn *Connector) identifyMembers(t *Target, recorded control.ClusterIdenti
 	if !ok {
 		conn.term.Warn("warning: the context leads to both a cluster and a restored or promoted copy of it; stop one of them, or correct its addresses")
 	}
-	// If the recorded cluster could be asked and this one cannot, it may be an older release's copy.
+	// Instances that have not responded may be those of a copy of the recorded cluster.
 	return id, all, ok && (id != unknown || recorded == unknown)
 }
 

@@ -22,7 +22,6 @@ import (
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/contexts"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -49,10 +48,6 @@ func newHost(t *testing.T, id control.ClusterIdentity) *host {
 		switch id := *h.id.Load(); id {
 		case down:
 			panic(http.ErrAbortHandler)
-		case unknown:
-			w.Header().Set("Content-Type", control.ProblemType)
-			w.WriteHeader(http.StatusNotFound)
-			json.NewEncoder(w).Encode(control.NewProblem(code.New(code.NotFound, "no such path"), ""))
 		default:
 			json.NewEncoder(w).Encode(id)
 		}
@@ -63,7 +58,7 @@ func newHost(t *testing.T, id control.ClusterIdentity) *host {
 	return h
 }
 
-// serve replaces the host's node. With unknown, that is of an older release.
+// serve replaces the host's node.
 func (h *host) serve(id control.ClusterIdentity) { h.id.Store(&id) }
 
 func addressesOf(hosts ...*host) (instances, brokers []string) {
@@ -126,8 +121,8 @@ func (u user) expect(when string, c *control.Context, want ...*host) {
 	}
 }
 
-// saveAsReleased saves members as release 0.10 does for a URL, or as 0.9 does if that is empty.
-func (u user) saveAsReleased(url string, hosts ...*host) {
+// saveUnrecorded saves members without an identity: for a URL, or for the CA alone if url is empty.
+func (u user) saveUnrecorded(url string, hosts ...*host) {
 	dir, _ := control.ConfigDir(u.process.Getenv)
 	file := filepath.Join(dir, "members", fmt.Sprintf("%.16x.yaml", sha256.Sum256([]byte(hosts[0].ca+url))))
 	instances, brokers := addressesOf(hosts...)
@@ -138,12 +133,12 @@ func (u user) saveAsReleased(url string, hosts ...*host) {
 
 // A copy has its original's CA and keys, so a command that reached the wrong one would succeed.
 func TestContextOfACopyGetsNoMembersOfTheOriginal(t *testing.T) {
-	for release, learn := range map[string]func(u user, a, b *host){
-		"this release": func(u user, a, b *host) { u.learn(contextOf("old", a), a, b) },
-		"0.10":         func(u user, a, b *host) { u.saveAsReleased(a.url, a, b) },
-		"0.9":          func(u user, a, b *host) { u.saveAsReleased("", a, b) },
+	for stored, learn := range map[string]func(u user, a, b *host){
+		"by identity": func(u user, a, b *host) { u.learn(contextOf("old", a), a, b) },
+		"by URL":      func(u user, a, b *host) { u.saveUnrecorded(a.url, a, b) },
+		"by CA":       func(u user, a, b *host) { u.saveUnrecorded("", a, b) },
 	} {
-		t.Run(release, func(t *testing.T) {
+		t.Run(stored, func(t *testing.T) {
 			u, a, b, elsewhere := newUser(t), newHost(t, original), newHost(t, original), newHost(t, down)
 			learn(u, a, b)
 			a.serve(down)
@@ -155,8 +150,7 @@ func TestContextOfACopyGetsNoMembersOfTheOriginal(t *testing.T) {
 			if got := u.target(contextOf("new", a)); got.has(b.broker) {
 				t.Errorf("the copy has the brokers %v", got.Addresses)
 			}
-			b.serve(unknown)
-			u.expect("a copy of an older release's cluster", contextOf("newer", a), a)
+			b.serve(down)
 
 			u.RecordIdentity(contextOf("new", a), restored) // as the copy does when it starts
 			a.serve(down)
@@ -172,7 +166,7 @@ func TestOldContextOfARemovedNodeKeepsItsMembers(t *testing.T) {
 		if err := os.Chtimes(u.global.Context, time.Time{}, time.Now().Add(-time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		u.saveAsReleased("", member)
+		u.saveUnrecorded("", member)
 		if got := u.target(nil); got.has(member.broker) != isOriginal {
 			t.Errorf("with %v at its own address, the file leads to %v", id, got.Addresses)
 		}
@@ -199,7 +193,7 @@ func TestContextFileStaysWithItsClusterWhileThatResponds(t *testing.T) {
 }
 
 func TestContextFileKeepsItsMembersThroughARotationOfTheCA(t *testing.T) {
-	for _, id := range []control.ClusterIdentity{original, unknown} {
+	for _, id := range []control.ClusterIdentity{original, down} { // down leaves the cluster unrecorded
 		u, a, b := newUser(t), newHost(t, id), newHost(t, id)
 		file := contextOf("key", a)
 		// The hosts' CA is the new one. The old one has the same organization, as in a rotation.
@@ -219,18 +213,16 @@ func TestContextFileKeepsItsMembersThroughARotationOfTheCA(t *testing.T) {
 	}
 }
 
-func TestContextFileKeepsTheMembersOfAnOlderRelease(t *testing.T) {
-	u, a, b := newUser(t), newHost(t, unknown), newHost(t, unknown)
+func TestContextFileKeepsTheMembersOfAClusterThatCouldNotBeAsked(t *testing.T) {
+	u, a, b := newUser(t), newHost(t, down), newHost(t, down)
 	file := contextOf("key", a)
 	u.learn(file, a, b)
-	u.expect("all nodes run", file, a, b)
-	a.serve(down)
-	u.expect("the first node is down", file, a, b)
+	u.expect("no node responds", file, a, b)
 	b.serve(original)
-	u.expect("after an upgrade", file, a, b)
+	u.expect("a member responds", file, a, b)
 	u.learn(file, a, b)
 	if id, _ := u.store.Identity(file); id != original {
-		t.Errorf("after an upgrade, the record is %v", id)
+		t.Errorf("the record is %v", id)
 	}
 }
 
@@ -241,14 +233,13 @@ func TestRecallChoosesByTheReplies(t *testing.T) {
 		replies  replies
 		want     string
 	}{
-		"one cluster":                 {unknown, replies{own: original, member: original}, member + " " + own},
-		"a node without its volume":   {unknown, replies{own: stranger, member: original}, member},
-		"the same, members are down":  {original, replies{own: stranger}, member},
-		"a copy at the own address":   {original, replies{own: restored, member: original}, member},
-		"the same, without a record":  {unknown, replies{own: restored, member: original}, "copy"},
-		"the same, members are gone":  {original, replies{own: restored}, "copy"},
-		"neither can be asked":        {unknown, replies{own: unknown, member: unknown}, "own"},
-		"a member has yet to upgrade": {original, replies{member: unknown}, member + " " + own},
+		"one cluster":                {unknown, replies{own: original, member: original}, member + " " + own},
+		"a node without its volume":  {unknown, replies{own: stranger, member: original}, member},
+		"the same, members are down": {original, replies{own: stranger}, member},
+		"a copy at the own address":  {original, replies{own: restored, member: original}, member},
+		"the same, without a record": {unknown, replies{own: restored, member: original}, "copy"},
+		"the same, members are gone": {original, replies{own: restored}, "copy"},
+		"none responds":              {original, replies{}, member + " " + own},
 	} {
 		r := recall{own: []string{own}, members: []string{member}, used: c.recorded != unknown, recorded: c.recorded, replies: c.replies}
 		got := "own"
@@ -270,10 +261,10 @@ func TestStoredContextMergesNoTwoHistories(t *testing.T) {
 	u.learn(nil, a, b, c)
 	u.expect("nodes have joined", nil, a, b, c)
 
-	a.serve(unknown)
+	a.serve(down)
 	b.serve(down)
 	c.serve(down)
-	joined.serve(unknown)
+	joined.serve(down)
 	u.learn(nil, a, joined)
 	u.expect("a cluster that cannot be asked", nil, a, b, c)
 

@@ -33,7 +33,7 @@ func (conn *Connector) recallMembers(t *Target) {
 	case !withMembers && r.leadsToCopy(id):
 		_ = store.SaveIdentity(file, id) // so that the original is not used while the copy is down
 	case r.used && r.recorded == unknown && id != unknown:
-		_ = store.ForgetIdentity(file) // the cluster was upgraded; the next token renews the record
+		_ = store.ForgetIdentity(file) // the cluster responds; the next token renews the record
 	}
 	if withMembers {
 		addMembers(&t.Context, instances, brokers)
@@ -51,13 +51,7 @@ func (conn *Connector) savedMembers(store contexts.Store, t *Target, recorded co
 	if instances != nil {
 		return instances, brokers
 	}
-	instances, brokers = store.MembersByCA(t.CA)
-	// Release 0.9 recorded nothing else, and a file of its time may name only nodes that were removed since.
-	// Its age merely selects whom to ask.
-	if slices.ContainsFunc(brokers, t.has) || store.PredatesMembersByCA(t.CA, conn.global.Context) {
-		return instances, brokers
-	}
-	return nil, nil
+	return store.MembersByCA(t.CA, conn.global.Context, t.has)
 }
 
 // recall is what is known about a context file and the members that are saved for it.
@@ -91,7 +85,7 @@ func (r *recall) choose() (id control.ClusterIdentity, withMembers bool) {
 	for _, own := range r.replies.from(r.own) {
 		// A node that has lost its volume starts a new cluster on its plain port.
 		if !unrelated(own, expected) {
-			return own, own != unknown && slices.Contains(members, own)
+			return own, slices.Contains(members, own)
 		}
 	}
 	return expected, true // the file's own addresses are down, which is what members are saved for

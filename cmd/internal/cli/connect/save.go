@@ -70,7 +70,7 @@ func (conn *Connector) freeName(store contexts.Store, c *control.Context, id con
 		return errOthersContext
 	}
 	for _, reply := range conn.ask(old.CA, SplitURLs(old.ControlPlanes()), nil) {
-		if reply == unknown || reply != id { // an older release may be the original too
+		if reply != id {
 			return errOthersContext
 		}
 	}

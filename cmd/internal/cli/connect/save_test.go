@@ -19,7 +19,6 @@ func TestCopyTakesTheLocalContextOnlyFromAStoppedOriginal(t *testing.T) {
 		"a copy of a running node":         {original, original, restored, false, refused},
 		"a copy at a member's address":     {original, original, restored, true, refused},
 		"the same, without a record":       {unknown, original, restored, true, refused},
-		"a copy of an older release":       {unknown, unknown, restored, true, refused},
 		"a copy of a stopped node":         {original, down, restored, false, setAside},
 		"a stopped node without a record":  {unknown, down, restored, true, setAside},
 		"another cluster with the same CA": {original, down, stranger, false, refused},

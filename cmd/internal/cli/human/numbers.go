@@ -81,7 +81,7 @@ func Measurement(subject string, m control.Measurement) string {
 
 // KafkaLag formats a Kafka group's lag, and marks a lower bound.
 func KafkaLag(g *control.KafkaGroup) string {
-	if g.Incomplete || g.LagIsLowerBound { // an earlier control plane sets only the first
+	if g.LagIsLowerBound {
 		return fmt.Sprint(">=", g.Lag)
 	}
 	return fmt.Sprint(g.Lag)

@@ -43,8 +43,8 @@ records outside their home shard whose origin is not stored. The brokers may hav
   home       Native publishers did, with shard keys. Conditions, counters and watches then work, in the
              home shard.
 
-"home" is refused if stored data shows that a Kafka producer has misplaced keys. For a scattered log it
-needs format version 4. Every shard must be available; after a failure, run the command again.`,
+"home" is refused if stored data shows that a Kafka producer has misplaced keys. Every shard must be
+available; after a failure, run the command again.`,
 		Example:     "  margay key-placement set orders home\n  margay key-placement set shop/orders scattered",
 		Args:        cobra.ExactArgs(2),
 		Annotations: command.Writes(),

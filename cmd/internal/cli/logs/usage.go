@@ -144,7 +144,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	for more := true; more; more = page.Next != "" {
 		var err error
 		if page, err = c.Consumers(ctx, q, page.Next); err != nil {
-			return connect.AboutMeasuring(err)
+			return err
 		}
 		all, incomplete = append(all, page.Items...), append(incomplete, page.Incomplete...)
 	}
@@ -278,7 +278,7 @@ func (a *app) measuring(cmd *cobra.Command, run func(context.Context, *control.C
 func measureLogs(ctx context.Context, c *control.Client, q control.UsageQuery) (logs []control.LogSummary, _ error) {
 	for l, err := range c.LogUsage(ctx, q) {
 		if err != nil {
-			return nil, connect.AboutMeasuring(err)
+			return nil, err
 		}
 		if l.Usage != nil {
 			logs = append(logs, l)

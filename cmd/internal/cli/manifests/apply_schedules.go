@@ -18,14 +18,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// readSchedules returns all schedules of a queue, within --timeout. A release without them has none.
+// readSchedules returns all schedules of a queue, within --timeout.
 func (a *app) readSchedules(ctx context.Context, c *client.Client, l manifest.PlacedLog) (all []manifest.Schedule, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
 	defer cancel()
 	for x, err := range c.Queue(l.FullName()).Schedules(ctx, "") {
 		switch {
-		case errors.Is(err, code.Unsupported):
-			return nil, nil
 		case err != nil:
 			return nil, err
 		case x.Withheld: // a manifest without the value would erase it
@@ -103,7 +101,7 @@ func (a *app) diffSchedule(queue string, stored []manifest.Schedule, s *manifest
 		if err != nil {
 			return x, err
 		}
-		if respelled != want.Cron { // the file may be the export of an earlier release, which read it otherwise
+		if respelled != want.Cron { // the file may be the export of a stored expression that means something else
 			x.Fields = []string{fmt.Sprintf("cron: %q means %q", want.Cron, respelled)}
 		}
 		want.Cron, x.config.Cron = respelled, respelled

@@ -24,18 +24,13 @@ func (a *app) nodeConsole(ctx context.Context, t *connect.Target, roots *x509.Ce
 	if !strings.HasPrefix(urls[0], "https://") {
 		return urls[0]
 	}
-	// A node of release 0.8 does not report its plain port, but its context begins with it.
-	var listed string
-	if t.Listed != t.HTTP && strings.HasPrefix(t.Listed, "http://") {
-		listed, _, _ = strings.Cut(t.Listed, ",")
-	}
 	for _, url := range urls {
 		brief, cancel := context.WithTimeout(ctx, a.global.Timeout/5) // a frozen node must leave time for the others
 		plain, local, err := askPlainPort(brief, url, roots)
 		cancel()
 		switch {
 		case err == nil && local:
-			return cmp.Or(plain, listed, url)
+			return cmp.Or(plain, url)
 		case err == nil:
 			return url
 		}

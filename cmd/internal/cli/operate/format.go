@@ -4,7 +4,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
@@ -13,7 +12,6 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -21,18 +19,18 @@ func (a *app) formatCommand() *cobra.Command {
 	var yes bool
 	raise := &cobra.Command{
 		Use:   "raise VERSION",
-		Short: "Raise the format version, which closes the way back to earlier releases",
-		Long: `The format version limits what a node or cluster stores. Above 6, it rises only by this command, or
-if a request needs a feature of a later version. It never falls, and releases without the new version
-refuse the data, so take a backup first.
+		Short: "Raise the format version, which closes the way back to releases without it",
+		Long: `The format version limits what a node or cluster stores. Raise it before an upgrade to a release that
+runs only a later version. It never falls, and releases without the new version refuse the data, so take a
+backup first.
 
 Every process must be up and support the version. Otherwise the command names those that hold it back.
 It can be repeated. "margay status" shows the version.`,
-		Example:     command.Examples("format raise", "7 --yes", "7 --yes --output json"),
+		Example:     command.Examples("format raise", "9 --yes", "9 --yes --output json"),
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 	}
-	raise.Flags().BoolVar(&yes, "yes", false, "confirm that earlier releases will refuse the data")
+	raise.Flags().BoolVar(&yes, "yes", false, "confirm that releases without the version will refuse the data")
 	return command.Parent("format", "Raise the format version",
 		a.conn.OnCluster(raise, func(ctx context.Context, c connect.Call) error {
 			version, err := strconv.Atoi(c.Name)
@@ -43,9 +41,6 @@ It can be repeated. "margay status" shows the version.`,
 				return exit.Misuse("releases without format version %d will permanently refuse the data: take a backup, and add --yes", version)
 			}
 			status, err := c.Client.RaiseFormat(ctx, control.Format(version))
-			if errors.Is(err, code.NotFound) { // the route is unknown
-				return code.New(code.Unsupported, "raise the format version: the control plane runs an earlier release; upgrade it")
-			}
 			if err != nil {
 				return err
 			}

@@ -61,15 +61,15 @@ func (a *app) invite(ctx context.Context, c *control.Client, r control.Invitatio
 	i, err := c.Invite(ctx, r)
 	if errors.Is(err, code.NotFound) {
 		return &exit.Error{
-			Err: errors.New("this control plane has no invitations: it runs separately, or is of an earlier release"), Code: exit.Refused,
-			Do: "add a broker with `margay cert` and `margay broker`, or upgrade the node",
+			Err: errors.New("this control plane has no invitations: it runs separately"), Code: exit.Refused,
+			Do: "add a broker with `margay cert` and `margay broker`",
 		}
 	} else if err != nil {
 		return err
 	}
 	if first {
-		a.Warn("This node is now a cluster. Before other nodes join, restart any program that was built with the Go client " +
-			"of an earlier release, and run `margay stream update LOG --replicas 1` for each log that must keep one copy.")
+		a.Warn("This node is now a cluster. Before other nodes join, " +
+			"run `margay stream update LOG --replicas 1` for each log that must keep one copy.")
 	}
 	if !awaitVoter(ctx, c) {
 		a.Warn("warning: the node has not yet returned as a cluster; see its log")

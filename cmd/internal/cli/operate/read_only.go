@@ -4,7 +4,6 @@ package operate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/promote"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -30,7 +28,7 @@ func (a *app) readOnlyOnCommand() *cobra.Command {
 		Use:   "on",
 		Short: "Refuse all writes, and wait until no broker can acknowledge one",
 		Long: `Refuse records, acks, cursors and changes of the catalog, in every protocol. Jobs, schedules and last
-wills wait. The mode outlasts restarts, and raises the format version to 7.
+wills wait. The mode outlasts restarts.
 
 The command succeeds once every broker has stored the mode and committed its last writes. Otherwise
 it names the brokers that have not, and the mode stays on. It can be repeated. In a terminal, it asks
@@ -51,7 +49,7 @@ first if a broker is down.`,
 			return err
 		}
 		if _, err := c.Client.SetReadOnly(ctx, *newSite); err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, wait)
 		defer cancel()
@@ -103,7 +101,7 @@ of a planned switch, so that another switch is possible.`,
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		status, err := c.Client.ReadOnly(ctx)
 		if err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		var loss string
 		switch {
@@ -114,7 +112,7 @@ of a planned switch, so that another switch is possible.`,
 		}
 		return a.WithConsent(cmd, loss, func() error {
 			if err := c.Client.LiftReadOnly(ctx); err != nil {
-				return needsUpgrade(err)
+				return err
 			}
 			return a.printReadOnly(control.ReadOnlyStatus{})
 		})
@@ -132,7 +130,7 @@ func (a *app) readOnlyStatusCommand() *cobra.Command {
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		status, err := c.Client.ReadOnly(ctx)
 		if err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		return a.printReadOnly(status)
 	})
@@ -153,12 +151,4 @@ func (a *app) printReadOnly(s control.ReadOnlyStatus) error {
 		return a.PrintOutcome(s, "pending", text+"; pending: "+strings.Join(s.Pending, "; "))
 	}
 	return a.PrintOutcome(s, "complete", text+"; no broker accepts writes")
-}
-
-// needsUpgrade explains [code.NotFound] from a route that names no resource.
-func needsUpgrade(err error) error {
-	if errors.Is(err, code.NotFound) {
-		return code.New(code.Unsupported, "the control plane runs an earlier release: upgrade it")
-	}
-	return err
 }

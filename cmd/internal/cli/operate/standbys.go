@@ -26,7 +26,7 @@ func (a *app) standbyListCommand() *cobra.Command {
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		standbys, err := c.Client.Standbys(ctx)
 		if err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		return terminal.PrintItems(a.Terminal, standbys, "NAME STATE LAG SHARDS COPYING STOPPED REPORTED", func(s control.Standby) []any {
 			return []any{s.Name, s.State, fmt.Sprintf("%.1fs", s.LagSeconds), s.Shards, s.Copying, s.Stopped, human.TimeOr(s.ReportedAt, "never")}

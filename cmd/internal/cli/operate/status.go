@@ -188,18 +188,15 @@ func (a *app) printStatus(s control.Status) error {
 
 // formatRows shows the format version, and each process that holds it back.
 func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
-	supported := max(f.Supported, f.Newest) // an earlier release reports only Newest
-	switch {
-	case f.Version == 0: // the server is of an earlier release
+	if f.Version == 0 { // not reported
 		return nil
-	case f.Version >= supported:
-		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
-	case f.Version >= control.FormatAutomatic && f.Next == 0 && len(f.HeldBy) == 0:
-		return [][]string{{"format", fmt.Sprintf("version %d; nothing has needed %d", f.Version, supported)}}
 	}
-	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, supported)})
+	if f.Version >= f.Supported {
+		return [][]string{{"format", fmt.Sprintf("version %d", f.Version)}}
+	}
+	rows = append(rows, []string{"format", fmt.Sprintf("version %d of %d", f.Version, f.Supported)})
 	if f.Next != 0 {
-		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: earlier releases are already refused", f.Next)})
+		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: releases without it are already refused", f.Next)})
 	}
 	for _, h := range f.HeldBy {
 		rows = append(rows, []string{"", "held back: " + a.conn.Shown(h.Name+" "+h.Reason)})

@@ -88,10 +88,9 @@ func (a *app) groupCreateCommand() *cobra.Command {
 earliest, latest, an offset (if the queue has one shard), a time such as '2026-01-31 12:00', or a
 time relative to now such as -15m.
 
-With --key, --prefix or --pattern, the group gets only the messages that match any of them. The first
-filter permanently raises the format version to 7.
+With --key, --prefix or --pattern, the group gets only the messages that match any of them.
 
-With --delete-after, the group is temporary. The first such group raises the format version to 8.
+With --delete-after, the group is temporary.
 
 ` + throttleHelp,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5

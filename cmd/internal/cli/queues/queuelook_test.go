@@ -15,7 +15,7 @@ func TestPeekShowsHowLongAMessageHasRun(t *testing.T) {
 		for want, since := range map[string]time.Time{
 			"in flight at ada, running for 1m30s, 1 attempt failed": time.Now().Add(-90500 * time.Millisecond),
 			"in flight at ada, running for 0s, 1 attempt failed":    time.Now().Add(time.Second), // the broker's clock is ahead
-			"in flight at ada, 1 attempt failed":                    {},                          // prefetched, or from release 0.12
+			"in flight at ada, 1 attempt failed":                    {},                          // prefetched
 		} {
 			if got := queuedWords(&client.QueueRecord{State: client.InFlight, Consumer: "ada", Attempts: 1, Since: since}); got != want {
 				t.Errorf("got %q, want %q", got, want)

@@ -227,7 +227,7 @@ func (a *app) scheduleUpdateCommand() *cobra.Command {
 				if err != nil {
 					return client.ScheduleResult{}, err
 				}
-				if have.Withheld { // a broker of release 0.11 would erase them
+				if have.Withheld { // the broker would not take an empty value for a change
 					return client.ScheduleResult{}, code.New(code.PermissionDenied,
 						"an update keeps the value and the headers, which this key may not read: grant it consume, or delete the schedule and create it again")
 				}

@@ -14,7 +14,7 @@ import (
 
 const throttleHelp = `A throttle limits how many messages all of the group's consumers hold at once (--max-running), and how
 fast they get them (--rate). These limits are divided among the shards. The flags that begin with --key-
-set the same limits for each key. The first throttle permanently raises the format version to 9.`
+set the same limits for each key.`
 
 var throttleLimits = []string{"max-running", "rate", "burst", "key-max-running", "key-rate", "key-burst"}
 

@@ -26,7 +26,7 @@ type configFlags struct {
 	set  []string
 }
 
-const maxFormatUsage = "highest format version to use, which keeps the way back to an earlier release open; 0 sets no limit"
+const maxFormatUsage = "highest format version to use, which keeps the way back to a release with that version open; 0 sets no limit"
 
 // ownFlags are the settings common enough to have their own flag.
 var ownFlags = []struct{ name, path, usage string }{

@@ -121,9 +121,6 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 		s.log.Warn("ignoring unknown environment variables", "variables", r.Unknown)
 	}
 	warnOfUnused(s.log, r)
-	if len(r.Raised) > 0 {
-		s.log.Info("limits.memory has raised these defaults; set them before you go back to release 0.12", "settings", r.Raised)
-	}
 	hangup, release := a.hangups()
 	defer release()
 

@@ -4,7 +4,6 @@ package tier
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -45,9 +44,6 @@ leader are skipped. The command can be repeated.`,
 	prune.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "with --yes, also remove stray and unlisted objects permanently")
 	return a.conn.OnCluster(prune, func(ctx context.Context, c connect.Call) error {
 		result, err := pruneAll(ctx, c.Client, req)
-		if errors.Is(err, code.NotFound) { // the route is unknown
-			return code.New(code.Unsupported, "prune the store: the control plane runs an earlier release; upgrade it")
-		}
 		if err != nil {
 			return err
 		}

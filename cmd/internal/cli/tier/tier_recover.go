@@ -29,12 +29,12 @@ func (a *app) tierListCommand() *cobra.Command {
 	return a.conn.OnCluster(&cobra.Command{
 		Use:   "list",
 		Short: "List the streams in the store, whether or not the cluster has them",
-		Long: `A broker lists the store in its tier.url, which the cluster need not own. A stream that only a release
-without "margay tier recover" has uploaded has no name there.`,
+		Long: `A broker lists the store in its tier.url, which the cluster need not own. A stream whose settings are
+not in the store has no name there.`,
 		Example: command.Examples("tier list", "", "--output json"),
 		Args:    cobra.NoArgs,
 	}, func(ctx context.Context, c connect.Call) error {
-		streams, err := storedStreams(ctx, c.Client)
+		streams, err := c.Client.StoredStreams(ctx)
 		if err != nil {
 			return err
 		}
@@ -50,14 +50,6 @@ func topicName(s control.StoredStream) string {
 		return s.Name
 	}
 	return control.RealName(s.Name, s.Settings.KafkaName)
-}
-
-func storedStreams(ctx context.Context, c *control.Client) ([]control.StoredStream, error) {
-	streams, err := c.StoredStreams(ctx)
-	if errors.Is(err, code.NotFound) { // the route
-		return nil, &exit.Error{Err: code.New(code.Unsupported, "the server's release cannot list or recover streams"), Do: "upgrade the server"}
-	}
-	return streams, err
 }
 
 func (a *app) tierRecoverCommand() *cobra.Command {
@@ -100,7 +92,7 @@ as it is, and exits with code 4.`,
 	f.StringVar(&req.Partitioner, "partitioner", "", "if the store has no settings: the stream's partitioner (default xxh64)")
 	command.Complete(cmd, "history", control.HistoryLongest, control.HistoryNewest)
 	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
-		streams, err := storedStreams(ctx, c.Client)
+		streams, err := c.Client.StoredStreams(ctx)
 		if err != nil {
 			return err
 		}
