@@ -64,6 +64,11 @@ func TestReleasedOutboxIsForwarded(t *testing.T) {
 			n.StartAgain()
 			s := site{context: n.Context()}
 			await.Poll{Every: 50 * time.Millisecond}.True(t, "the trim's entry", func() bool { return auditedTrims(t, s) == 1 })
+			n.Restart()
+			wantNewestFormat(t, s, n.Dir())
+			if trims := auditedTrims(t, s); trims != 1 {
+				t.Errorf("after a restart, the audit log has %d trims", trims)
+			}
 		})
 	}
 }

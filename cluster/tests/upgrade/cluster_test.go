@@ -53,7 +53,7 @@ func TestSingleNodeBecomesCluster(t *testing.T) {
 			want.Caches[0].Replicas, want.Caches[0].Version = 3, cache.Version
 			c.Wipe(c.Leader("jobs", 0))
 			conn := c.Connect(client.WithContext(cc))
-			holds(t, cc, conn, want)
+			holds(t, site{context: cc, restored: true}, conn, want)
 			cursorResumes(t, conn, want)
 		})
 	}

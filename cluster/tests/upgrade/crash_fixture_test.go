@@ -105,6 +105,7 @@ func TestReleasedJournalIsReplayed(t *testing.T) {
 			if err != nil || ack.Offset != uint64(len(want.Records[fmt.Sprint("wide/", ack.Shard)])) {
 				t.Errorf("the next record: %+v, %v", ack, err)
 			}
+			nodeLasts(t, n)
 		})
 	}
 }

@@ -204,10 +204,11 @@ func startClusterFixture(t *testing.T, fixture string, want held) *cluster.Clust
 	return c
 }
 
-// clusterHolds checks that three equal copies hold everything that a fixture held, and that none was rebuilt.
+// clusterHolds checks that three equal copies hold and keep all that a fixture held, and that none was rebuilt.
 func clusterHolds(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 	t.Helper()
 	copiesHold(t, c, want, restored)
+	clusterLasts(t, c, c.Leader("versions", 0))
 	noCopyWasLost(t, c.Context())
 }
 
@@ -219,12 +220,12 @@ func copiesHold(t *testing.T, c *cluster.Cluster, want held, restored bool) {
 			t.Errorf("%s is not on all brokers:\n%s", log, out)
 		}
 	}
-	conn := c.Connect()
-	holds(t, c.Context(), conn, want)
+	conn, s := c.Connect(), want.site(c.Context(), c.KafkaBrokers()...)
+	s.restored = restored
+	holds(t, s, conn, want)
 	cursorResumes(t, conn, want)
-	s := want.site(c.Context(), c.KafkaBrokers()...)
 	loginsHold(t, s, want.Logins)
-	kafkaHolds(t, s, want.Kafka, restored)
+	kafkaHolds(t, s, want.Kafka)
 	shareGroupHolds(t, s, want.Shared)
 }
 

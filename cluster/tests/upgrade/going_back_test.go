@@ -14,9 +14,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Every process is upgraded, without any setting. The new release then stores all that it can, and the processes
-// return to the old one, which must serve it. A standby is upgraded last and returns first, and the release then
-// promotes it.
+// A default cluster with a standby gets the newest format version, and every process is upgraded without any
+// setting. The new release then stores all that it can, and the processes return to the old one, which must serve
+// it. The standby is upgraded last and returns first, and the release then promotes it. No publish may fail.
 func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
 	needReleased(t)
 	for name, order := range map[string][]string{
@@ -32,6 +32,7 @@ func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
 				bulk = r.addBulk()
 			}
 			r.addStandby()
+			r.raiseFormat()
 			r.progress()
 			for _, name := range order {
 				r.replace(name, process.Binary(t))
@@ -61,9 +62,10 @@ func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
 				r.replace("b1", *released)
 			}
 			r.check()
+			r.noPublishFailed()
 			bulk.holds()
 			returned := siteOf(r.Cluster)
-			kafkaHolds(t, returned, topics, false)
+			kafkaHolds(t, returned, topics)
 			tieredHolds(t, returned, tiered)
 			schedulesHold(t, returned, schedules)
 			filtersHold(t, returned, filters)
@@ -98,13 +100,17 @@ func TestReleasedBinaryKeepsAPostponement(t *testing.T) {
 	})
 }
 
+// A single node needs no step before its upgrade, or before it goes back.
 func TestReleasedBinaryReturnsToANode(t *testing.T) {
 	needReleased(t)
 	old := process.Start(t, process.Config{Binary: *released})
+	half := len(writeSteps) / 2
+	runSteps(t, *released, old, "margay", writeSteps[:half])
+	awaitFormat(t, old.Control(), releasedDefault)
 	old.Stop()
 	p := process.Start(t, process.Config{Data: old.Data()})
-	runSteps(t, process.Binary(t), p, "margay", writeSteps)
-	raiseToNewest(t, p.Control())
+	wantNewestFormat(t, site{context: p.Context()}, p.Data())
+	runSteps(t, process.Binary(t), p, "margay", writeSteps[half:])
 	p.Stop()
 	old.Start()
 	runSteps(t, *released, old, "margay", readSteps)
@@ -142,7 +148,6 @@ func TestReleasedBinaryServesARestoredBackup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p, backup := process.Start(t, process.Config{Binary: binary}), t.TempDir()
-			raiseToNewest(t, p.Control())
 			runSteps(t, binary, p, "margay", append(slices.Clip(writeSteps), step{command: "backup " + backup}))
 			step{command: "restore --check " + backup}.run(t, *released, "", "")
 

@@ -8,10 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // installation selects the binary and further flags of each process of a cluster. A change applies at
@@ -43,15 +39,4 @@ func (in installation) use(name, binary string, flags ...string) {
 func (in installation) script(name, command string) {
 	in.t.Helper()
 	must(in.t, os.WriteFile(in.launcher+"."+name, []byte(command), 0o600))
-}
-
-func raiseToNewest(t *testing.T, api *control.Client) {
-	t.Helper()
-	var err error
-	wait := await.Poll{Every: 100 * time.Millisecond, Explain: func() string { return fmt.Sprint(err) }}
-	wait.True(t, "the format version to rise", func() bool {
-		_, err = api.RaiseFormat(t.Context(), control.NewestFormat()) // the last upgrade may not have been reported yet
-		return err == nil
-	})
-	awaitFormat(t, api, control.NewestFormat())
 }

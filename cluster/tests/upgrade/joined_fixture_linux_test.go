@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"margay.dev/cluster/internal/operator"
 	"margay.dev/cluster/process"
 	"margay.dev/node"
+	"margay.dev/node/faults"
 	"margay.dev/wire/control"
 )
 
@@ -140,11 +142,18 @@ func TestReleasedJoinedClusterOpens(t *testing.T) {
 				if want.CA == nil {
 					cc.CA = string(extendCA(t, m.data()))
 				}
-				m.spawn(process.Binary(t), append(nodeFlags(i, m, store), setFlags(want.kafkaSettings())...)...)
 			}
-			for _, m := range machines {
-				m.awaitReady()
+			table := filepath.Join(t.TempDir(), "faults")
+			must(t, faults.Create(table))
+			startAll := func() {
+				for i, m := range machines {
+					m.spawn(process.Binary(t), slices.Concat(nodeFlags(i, m, store), setFlags(want.kafkaSettings()), []string{"--faults", table})...)
+				}
+				for _, m := range machines {
+					m.awaitReady()
+				}
 			}
+			startAll()
 
 			o := newOutsider(t, cc)
 			o.awaitRedundancy(want.logs()...)
@@ -157,11 +166,48 @@ func TestReleasedJoinedClusterOpens(t *testing.T) {
 				t.Errorf("the CA is %+v, want %+v", o.onlyCA(), want.CA)
 			}
 			s := o.site(machines)
-			holds(t, *cc, s.connect(t), want)
+			holds(t, s, s.connect(t), want)
 			loginsHold(t, s, want.Logins)
-			kafkaHolds(t, s, want.Kafka, false)
+			kafkaHolds(t, s, want.Kafka)
 			shareGroupHolds(t, s, want.Shared)
+			o.nodesLast(machines, table, startAll)
 			noCopyWasLost(t, *cc)
 		})
 	}
+}
+
+// nodesLast closes the nodes' control ports with their shared table of faults, and kills a leader, while every
+// shard must accept writes. It then kills and starts all nodes.
+func (o *outsider) nodesLast(machines []*machine, table string, startAll func()) {
+	const controlPort = 7423
+	t, s := o.t, o.site(machines)
+	t.Helper()
+	shards, err := s.control(t).Shards(within(t), control.DefaultTenant, control.DefaultNamespace, "versions")
+	must(t, err)
+	var dirs []string
+	var leader *machine
+	for i, m := range machines {
+		dirs = append(dirs, m.data())
+		if nodeName(i) == shards[0].Leader {
+			leader = m
+		}
+	}
+	if leader == nil {
+		t.Fatalf("no node leads %+v", shards[0])
+	}
+	failOver := func(w *writer) {
+		awaitElections(t, dirs)
+		must(t, faults.Set(table, controlPort, faults.DropSent|faults.DropReceived))
+		end(leader.node, os.Kill)
+		w.write()
+	}
+	restart := func(*writer) {
+		for _, m := range machines {
+			end(m.node, os.Kill)
+		}
+		must(t, faults.Set(table, controlPort, 0))
+		startAll()
+		o.awaitRedundancy()
+	}
+	lasts(t, s, dirs, failOver, restart)
 }

@@ -145,18 +145,18 @@ func joinModernGroup(t *testing.T, k *kgo.Client) int32 {
 
 // clientsContinue checks that each client can continue where it stopped. A restore ends the open
 // transaction and the membership instead.
-func clientsContinue(t *testing.T, s site, want *heldClients, restored bool) {
+func clientsContinue(t *testing.T, s site, want *heldClients) {
 	t.Helper()
 	k := kafkaClient(t, s)
-	producersContinue(t, k, want.Idempotent)
-	transactionContinues(t, s, want.Open, restored)
+	producersContinue(t, s, k, want.Idempotent)
+	transactionContinues(t, s, want.Open)
 	wantOffset(t, k, modernGroup, memberOffset)
-	if !restored {
+	if !s.restored {
 		memberContinues(t, k, want.MemberEpoch)
 	}
 }
 
-func producersContinue(t *testing.T, k *kgo.Client, producers []heldProducer) {
+func producersContinue(t *testing.T, s site, k *kgo.Client, producers []heldProducer) {
 	t.Helper()
 	const records = 5 // two of each producer, with the filler between them
 	for i, p := range producers {
@@ -167,13 +167,13 @@ func producersContinue(t *testing.T, k *kgo.Client, producers []heldProducer) {
 		if offset, err := p.produce(t, k, epochsTopic, 0, "new epoch"); err != nil || offset != int64(3*i+1) {
 			t.Errorf("the retry of producer %d has offset %d, want %d: %v", i, offset, 3*i+1, err)
 		}
-		if offset, err := p.produce(t, k, epochsTopic, 1, "next"); err != nil || offset != int64(records+i) {
+		if offset, err := p.produce(t, k, epochsTopic, 1, "next"); err != nil || !s.continuesAt(offset, int64(records+i)) {
 			t.Errorf("the next record of producer %d has offset %d, want %d: %v", i, offset, records+i, err)
 		}
 	}
 }
 
-func transactionContinues(t *testing.T, s site, open heldProducer, restored bool) {
+func transactionContinues(t *testing.T, s site, open heldProducer) {
 	t.Helper()
 	k, conn := kafkaClient(t, s), s.connect(t)
 	wantLedger := func(offset int64, values ...string) {
@@ -188,7 +188,7 @@ func transactionContinues(t *testing.T, s site, open heldProducer, restored bool
 	}
 	values, offset := []string{"committed"}, int64(committedOffset)
 	wantLedger(offset, values...)
-	if !restored {
+	if !s.restored {
 		must(t, open.commit(t, k, openID))
 		values, offset = append(values, "open"), pendingOffset
 		wantLedger(offset, values...)

@@ -214,14 +214,14 @@ func seekingHolds(t *testing.T, s site, events []heldRecord) {
 }
 
 // kafkaHolds checks every record and offset, and that groups and producers continue from there.
-func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
+func kafkaHolds(t *testing.T, s site, want *heldKafka) {
 	t.Helper()
 	if want == nil {
 		return
 	}
 	if want.Clients != nil {
 		startRetention(t, s) // brokers apply it within seconds, during the other checks
-		clientsContinue(t, s, want.Clients, restored)
+		clientsContinue(t, s, want.Clients)
 		movedKeysHold(t, s, want.Moved)
 	}
 	events := want.Records[eventsTopic]
@@ -244,7 +244,7 @@ func kafkaHolds(t *testing.T, s site, want *heldKafka, restored bool) {
 	for topic, records := range want.Records {
 		last := records[len(records)-1]
 		r, err := k.ProduceSync(within(t), &kgo.Record{Topic: topic, Key: []byte(last.key()), Value: []byte("new")}).First()
-		if err != nil || r.Partition != last.Partition || r.Offset != last.Offset+1 {
+		if err != nil || r.Partition != last.Partition || !s.continuesAt(r.Offset, last.Offset+1) {
 			t.Errorf("%s: the record after %+v is at %d/%d: %v", topic, last, r.Partition, r.Offset, err)
 		}
 	}

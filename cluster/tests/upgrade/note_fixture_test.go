@@ -76,7 +76,8 @@ func TestReleasedStateNoteIsRead(t *testing.T) {
 				t.Fatal("the fixture has no state note")
 			}
 
-			conn := startOn(t, data).Connect()
+			n := startOn(t, data)
+			conn := n.Connect()
 			s, err := conn.Subscribe(within(t), "bulk", client.Durable("reader"), client.UntilMark())
 			must(t, err)
 			defer s.Close()
@@ -94,6 +95,7 @@ func TestReleasedStateNoteIsRead(t *testing.T) {
 			if _, err := conn.Publisher("bulk").Publish(within(t), notedRecord(0), client.IfVersion(1)); err != nil {
 				t.Errorf("a write at the first key's version: %v", err)
 			}
+			nodeLasts(t, n)
 		})
 	}
 }

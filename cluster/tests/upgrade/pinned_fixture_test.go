@@ -27,6 +27,7 @@ func TestReleasedPinnedClusterOpens(t *testing.T) {
 				c.Await(log, func(s control.ShardDocument) bool { return local.Online(s) && len(s.Replicas) == 3 })
 			}
 			copiesHold(t, c, want, false)
+			clusterLasts(t, c, c.Brokers()...) // so that every converted shard loses its leader
 			if kind != lostMember {
 				noCopyWasLost(t, c.Context())
 			}

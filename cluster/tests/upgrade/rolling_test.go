@@ -44,7 +44,15 @@ func startRolling(t *testing.T, names []string) *rolling {
 	}
 	r.Cluster = cluster.Start(t, cfg)
 	r.logs, r.workloads = startLoad(t, r.Cluster)
+	awaitFormat(t, r.Control(), releasedDefault)
 	return r
+}
+
+// raiseFormat is the first step of an upgrade one process at a time. It runs the release's command.
+func (r *rolling) raiseFormat() {
+	r.t.Helper()
+	step{command: "format raise 9 --yes"}.run(r.t, *released, r.ContextFile(), "")
+	wantNewestFormat(r.t, siteOf(r.Cluster), dataDirs(r.Cluster)...)
 }
 
 // progress waits until every copy keeps up, and every workload has advanced.
@@ -99,10 +107,19 @@ func (r *rolling) check() {
 	noCopyWasLost(r.t, r.Context())
 }
 
-// Each process of a released cluster is replaced in turn while clients run. Each upgraded broker
-// then leads, so that old and new brokers meet in both roles. Leaders are killed between the steps.
-// At the end, the replicas must elect leaders without the control plane, and the release must still serve the data
-// at the newest format version. A standby follows the joined nodes, is upgraded after them, and takes over.
+// noPublishFailed checks that the stream's publishers have never had an error.
+func (r *rolling) noPublishFailed() {
+	r.t.Helper()
+	stream := r.workloads[0].(*workload.Stream)
+	if err := stream.LastError(); err != nil {
+		r.t.Errorf("a publish has failed: %v", err)
+	}
+}
+
+// A default cluster of the release gets the newest format version, and each process is then replaced in turn while
+// clients run. Each upgraded broker leads, so that old and new brokers meet in both roles. Leaders are killed between
+// the steps. At the end, the replicas must elect leaders without the control plane, and the release must still serve
+// the data. A standby follows the joined nodes, is upgraded after them, and takes over.
 func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	needReleased(t)
 	for name, order := range map[string][]string{
@@ -117,14 +134,11 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.addTransactions()
 				r.addStandby()
 			}
+			r.raiseFormat()
 			r.addSchedules()
 			tiered := fillTiered(t, siteOf(r.Cluster))
-			var filters *heldFilters
-			var calls *heldCalls
-			if name != "joined" { // these raise the format version, which only a standby does in that cluster
-				filters = fillFilters(t, siteOf(r.Cluster))
-				calls = fillCalls(t, siteOf(r.Cluster))
-			}
+			filters := fillFilters(t, siteOf(r.Cluster))
+			calls := fillCalls(t, siteOf(r.Cluster))
 			r.progress()
 			for _, name := range order {
 				r.replace(name, process.Binary(t))
@@ -141,9 +155,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				}
 			}
 			r.replaceStandby(process.Binary(t))
-			raiseToNewest(t, r.Control())
 			if planes := r.ControlPlanes(); len(planes) > 0 {
-				awaitSwitch(t, r.Cluster)
 				leader := r.Leader(control.PresetCache, 0)
 				r.Kill(planes...)
 				r.killAndRestart(leader)
@@ -153,6 +165,7 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 			r.replace(order[0], *released)
 			r.replace(order[len(order)-1], *released)
 			r.check()
+			r.noPublishFailed()
 			tieredHolds(t, siteOf(r.Cluster), tiered)
 			filtersHold(t, siteOf(r.Cluster), filters)
 			callsHold(t, siteOf(r.Cluster), calls)
@@ -163,16 +176,15 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	}
 }
 
-// awaitFormat waits until the status reports a format version, and exactly these processes hold it back.
-func awaitFormat(t *testing.T, api *control.Client, version control.Format, holders ...string) {
+// awaitFormat waits until the status reports a format version, and no rise.
+func awaitFormat(t *testing.T, api *control.Client, version control.Format) {
 	t.Helper()
 	var status control.Status
 	var err error
 	wait := await.Poll{Every: 50 * time.Millisecond, Explain: func() string { return fmt.Sprintf("%+v, %v", status.Format, err) }}
-	wait.True(t, fmt.Sprintf("format version %d, held by %q", version, holders), func() bool {
+	wait.True(t, fmt.Sprint("format version ", version), func() bool {
 		status, err = api.Status(t.Context())
-		isNamed := func(h control.FormatHolder, name string) bool { return h.Name == name }
-		return err == nil && status.Format.Version == version && slices.EqualFunc(status.Format.HeldBy, holders, isNamed)
+		return err == nil && status.Format.Version == version && status.Format.Next == 0
 	})
 }
 
@@ -192,23 +204,13 @@ func awaitUsage(t *testing.T, c *cluster.Cluster) {
 	})
 }
 
-// awaitSwitch waits until every broker has saved a catalog in which the replicas elect all leaders.
-func awaitSwitch(t *testing.T, c *cluster.Cluster) {
+// savedCatalog returns the snapshot of the catalog in a broker's data directory.
+func savedCatalog(t *testing.T, data string) control.Snapshot {
 	t.Helper()
-	for _, broker := range c.Brokers() {
-		await.True(t, "the switch to reach "+broker, func() bool {
-			return !slices.ContainsFunc(savedAssignments(t, c, broker), func(a control.Assignment) bool { return !a.Elects() })
-		})
-	}
-}
-
-// savedAssignments returns the assignments in a broker's snapshot of the catalog.
-func savedAssignments(t *testing.T, c *cluster.Cluster, broker string) []control.Assignment {
-	t.Helper()
-	_, body, _ := bytes.Cut(readFile(t, c.Process(broker).Data, "catalog.snapshot"), []byte("\n"))
+	_, body, _ := bytes.Cut(readFile(t, data, "catalog.snapshot"), []byte("\n"))
 	var saved struct{ Snapshot control.Snapshot }
 	must(t, json.Unmarshal(body, &saved))
-	return saved.Snapshot.Assignments
+	return saved.Snapshot
 }
 
 // lead makes a broker the leader of each log's first shard.

@@ -31,6 +31,18 @@ type site struct {
 	context  control.Context
 	kafka    []kgo.Opt // the seeds and any login; nil without a listener
 	listener []kgo.Opt // the seeds and TLS, for another login; nil in developer mode
+	restored bool      // the data comes from a restore or a promotion, which skips offsets
+}
+
+// leastSkip is less than any skip of a restore or a promotion, and more than a fixture has records.
+const leastSkip = 1 << 20
+
+// continuesAt reports whether a new record has the right offset in a shard whose stored records end at end.
+func (s site) continuesAt(offset, end int64) bool {
+	if s.restored {
+		return offset > end+leastSkip
+	}
+	return offset == end
 }
 
 func siteOf(c *cluster.Cluster) site {
@@ -74,9 +86,9 @@ func startKafkaNode(t *testing.T, binary string) (*process.Process, site) {
 	return p, site{context: p.Context(), kafka: []kgo.Opt{kgo.SeedBrokers(address)}}
 }
 
-func (s site) connect(t *testing.T) *client.Client {
+func (s site) connect(t *testing.T, opts ...client.Option) *client.Client {
 	t.Helper()
-	conn, err := client.Connect(within(t), "", client.WithContext(s.context))
+	conn, err := client.Connect(within(t), "", append(opts, client.WithContext(s.context))...)
 	must(t, err)
 	t.Cleanup(conn.Close)
 	return conn

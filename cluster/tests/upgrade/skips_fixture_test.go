@@ -121,6 +121,7 @@ func TestReleasedSkipsAndSchemasAreKept(t *testing.T) {
 				t.Errorf("the next record has the offset %d, want one after the skip: %v", ack.Offset, err)
 			}
 
+			nodeLasts(t, n)
 			for path, want := range loadHeld(t, fixture).Schemas {
 				if got := askRegistry(t, n.Context(), n.SchemaRegistry()+path, ""); got != want {
 					t.Errorf("%s is %s, want %s", path, got, want)

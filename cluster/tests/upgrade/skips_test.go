@@ -25,7 +25,7 @@ func TestReleasedBinaryPassesSkips(t *testing.T) {
 	})
 	p := process.New(t, process.Config{})
 	old.Must(nil, "backup", backup)
-	old.Must(nil, "restore", backup, "--data", p.Data(), "--skip-offsets", "5000000000")
+	old.Must(nil, "restore", backup, "--data", p.Data())
 	p.Start()
 	loss := regexp.MustCompile(`(?i)gap|lost|reset`)
 	for _, s := range []step{

@@ -167,10 +167,12 @@ func TestReleasedStandbyResumes(t *testing.T) {
 			}
 
 			promote(t, standby)
-			got := read(t, startOn(t, standby.Dir).Connect(), "orders", "versions")
+			promoted := startOn(t, standby.Dir)
+			got := read(t, promoted.Connect(), "orders", "versions")
 			if !maps.EqualFunc(got, want.Records, slices.Equal) {
 				t.Errorf("the promoted standby holds %.20q, want %.20q", got, want.Records)
 			}
+			nodeLasts(t, promoted)
 		})
 	}
 }

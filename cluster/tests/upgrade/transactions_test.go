@@ -42,7 +42,6 @@ func TestReleasedBinarySeesOnlyCommittedRecords(t *testing.T) {
 func TestReleasedBinaryReadsRecordsOfTheNewestFormat(t *testing.T) {
 	needReleased(t)
 	p, s := startKafkaNode(t, "")
-	raiseToNewest(t, p.Control())
 	fillKafka(t, s)
 	steps := []step{
 		{command: "sub mixed --from earliest --end", want: "n k"},

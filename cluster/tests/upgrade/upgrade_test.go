@@ -78,7 +78,7 @@ func TestReleases(t *testing.T) {
 	}
 }
 
-// nodeHolds starts a single node on a directory, and checks that it has everything that a fixture held.
+// nodeHolds starts a single node on a directory, and checks that it has and keeps all that a fixture held.
 // restored is set if the directory comes from a restore or a promotion.
 func nodeHolds(t *testing.T, data string, want held, restored bool) {
 	t.Helper()
@@ -94,14 +94,16 @@ func nodeHolds(t *testing.T, data string, want held, restored bool) {
 		}
 	})
 	s := want.site(n.Context(), address)
+	s.restored = restored
 	if restored {
 		adoptCacheVersions(t, s, &want)
 	}
-	holds(t, n.Context(), n.Connect(), want)
+	holds(t, s, n.Connect(), want)
 	cursorResumes(t, n.Connect(), want)
 	loginsHold(t, s, want.Logins)
-	kafkaHolds(t, s, want.Kafka, restored)
+	kafkaHolds(t, s, want.Kafka)
 	shareGroupHolds(t, s, want.Shared)
+	nodeLasts(t, n)
 }
 
 // startFixture starts a node on a copy of a fixture.
@@ -126,7 +128,7 @@ func startOn(t *testing.T, dir string, opts ...margaytest.Option) *margaytest.No
 
 // holds checks that a node or cluster has everything that a fixture held, except its cursor and
 // what needs a Kafka listener.
-func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
+func holds(t *testing.T, s site, c *client.Client, want held) {
 	t.Helper()
 	got := read(t, c, "orders", "versions")
 	if len(got) != len(want.Records) {
@@ -141,20 +143,20 @@ func holds(t *testing.T, cc control.Context, c *client.Client, want held) {
 	if got := keys(t, c); !slices.Equal(got, want.Keys) {
 		t.Errorf("the cache holds %+v, want %+v", got, want.Keys)
 	}
-	settings(t, cc, &want)
+	settings(t, s.context, &want)
 	queue(ctx, t, c, want.Queue)
-	schedulesHold(t, site{context: cc}, want.Schedules)
-	filtersHold(t, site{context: cc}, want.Filters)
-	callsHold(t, site{context: cc}, want.Calls)
-	rulesHold(t, site{context: cc}, want.Rules)
-	providerHolds(t, site{context: cc}, want.Provider)
-	tieredHolds(t, site{context: cc}, want.Tiered)
+	schedulesHold(t, s, want.Schedules)
+	filtersHold(t, s, want.Filters)
+	callsHold(t, s, want.Calls)
+	rulesHold(t, s, want.Rules)
+	providerHolds(t, s, want.Provider)
+	tieredHolds(t, s, want.Tiered)
 	p := c.Publisher("versions")
 	if _, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("late")}, client.IfVersion(1)); err == nil {
 		t.Error("a publish conditional on an overwritten version succeeded")
 	}
 	ack, err := p.Publish(ctx, client.Record{Key: []byte("k"), Value: []byte("new")}, client.IfVersion(uint64(len(got["versions/0"]))))
-	if err != nil || ack.Offset != uint64(len(got["versions/0"])) {
+	if err != nil || !s.continuesAt(int64(ack.Offset), int64(len(got["versions/0"]))) {
 		t.Errorf("the next record: %+v, %v", ack, err)
 	}
 }
@@ -195,10 +197,10 @@ func caches(t *testing.T, a *admin.Client) []control.Cache {
 	return all
 }
 
-// read reads streams whole.
+// read reads streams whole. Each shard's offsets must be consecutive from 0 on, except for a skip.
 func read(t *testing.T, c *client.Client, streams ...string) map[string][]string {
 	t.Helper()
-	out := map[string][]string{}
+	out, next := map[string][]string{}, map[string]uint64{}
 	for _, stream := range streams {
 		s, err := c.Subscribe(within(t), stream, client.FromEarliest(), client.UntilMark())
 		if err != nil {
@@ -209,9 +211,10 @@ func read(t *testing.T, c *client.Client, streams ...string) map[string][]string
 				t.Fatal(err)
 			}
 			shard := fmt.Sprintf("%s/%d", stream, r.Shard)
-			if r.Offset != uint64(len(out[shard])) {
+			if r.Offset != next[shard] && r.Offset < next[shard]+leastSkip {
 				t.Fatalf("%s: offset %d after %d records", shard, r.Offset, len(out[shard]))
 			}
+			next[shard] = r.Offset + 1
 			out[shard] = append(out[shard], string(r.Key)+" "+string(r.Value))
 		}
 		s.Close()

@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package upgrade_test
+
+import (
+	"testing"
+
+	"margay.dev/cluster/process"
+	"margay.dev/wire/control"
+)
+
+// A default cluster needs no `margay format raise` if all of its processes stop. They start again at once, while
+// the catalog still has the old ones as running.
+func TestReleasedBinaryIsReplacedAllAtOnce(t *testing.T) {
+	needReleased(t)
+	for name, tc := range map[string]struct {
+		processes []string
+		killed    bool
+	}{
+		"postgres":        {processes: []string{"b1", "b2", "b3", "cp1", "cp2"}},
+		"postgres killed": {processes: []string{"b1", "b2", "b3", "cp1", "cp2"}, killed: true},
+		"joined":          {processes: []string{"b1", "b2", "b3"}},
+		"joined killed":   {processes: []string{"b1", "b2", "b3"}, killed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := startRolling(t, tc.processes)
+			r.progress()
+			for _, name := range tc.processes {
+				r.use(name, process.Binary(t))
+			}
+			if tc.killed {
+				r.Kill(tc.processes...)
+			} else {
+				r.Stop(tc.processes...)
+			}
+			r.Start(tc.processes...)
+			r.progress()
+			wantNewestFormat(t, siteOf(r.Cluster), dataDirs(r.Cluster)...)
+			r.killAndRestart(r.Leader(control.PresetCache, 0))
+			r.progress()
+			r.replace(tc.processes[len(tc.processes)-1], *released)
+			r.check()
+		})
+	}
+}
