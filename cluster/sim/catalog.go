@@ -26,9 +26,7 @@ type catalog struct {
 	stalled time.Duration // until then, decisions are stored late
 
 	heartbeats map[*node]heartbeat
-	named      map[control.ShardRef]uint64        // the latest generation that got a leader
-	waiting    map[control.ShardRef]time.Duration // when an election began to wait for a fit candidate
-	ballots    map[*control.Replication]ballot    // ballots of decisions that name a leader, which may be stored late
+	named      map[control.ShardRef]uint64 // the latest generation that got a leader
 
 	dumps   [][]control.Assignment                  // earlier states of snap.Assignments
 	seen    map[control.ShardRef]control.Assignment // the newest whose replicas elect the leader
@@ -38,9 +36,8 @@ type catalog struct {
 func newCatalog(w *world) *catalog {
 	c := &catalog{
 		w: w, heartbeats: map[*node]heartbeat{},
-		named: map[control.ShardRef]uint64{}, waiting: map[control.ShardRef]time.Duration{},
-		ballots: map[*control.Replication]ballot{},
-		seen:    map[control.ShardRef]control.Assignment{}, tainted: map[vote]bool{},
+		named: map[control.ShardRef]uint64{},
+		seen:  map[control.ShardRef]control.Assignment{}, tainted: map[vote]bool{},
 	}
 	if !w.plan.replicated() {
 		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
@@ -65,7 +62,7 @@ func (c *catalog) create(l *logPlan) {
 	if l.Replicas > 1 {
 		a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
 	}
-	if c.w.now >= c.w.plan.switchAt {
+	if c.w.plan.replicated() {
 		a, _ = election.NewView(c.snap.Nodes, nil).Switch(a)
 	}
 	c.snap.Logs, c.snap.Assignments = append(c.snap.Logs, c.settings(l, l.Log)), append(c.snap.Assignments, a)

@@ -79,7 +79,7 @@ func (c *catalog) see(a control.Assignment) {
 	// A leader without followers may commit before anyone hears of it.
 	if r := a.Replication; r != nil && r.LeaderStart != "" && w.ledgers[i].tail.Generation < a.Generation {
 		rolledBack := c.tainted[vote{a.Ref(), a.Generation}] || w.nodeNamed(a.Leader).rolledBack
-		w.ledgers[i].checkBallot(ballot{generation: a.Generation, elected: r.Elected, best: r.Elected, rolledBack: rolledBack})
+		w.ledgers[i].checkBallot(ballot{generation: a.Generation, elected: r.Elected, rolledBack: rolledBack})
 	}
 	w.after(0, "elected", func() { w.redirect(a) })
 }
@@ -89,7 +89,7 @@ func (c *catalog) see(a control.Assignment) {
 func (c *catalog) restore() {
 	w := c.w
 	usable := slices.DeleteFunc(slices.Clone(c.dumps), func(dump []control.Assignment) bool {
-		return !slices.EqualFunc(dump, c.snap.Assignments, func(a, b control.Assignment) bool { return a.Log == b.Log && a.Elects() })
+		return !slices.EqualFunc(dump, c.snap.Assignments, func(a, b control.Assignment) bool { return a.Log == b.Log })
 	})
 	if len(usable) == 0 {
 		return
@@ -114,7 +114,7 @@ func (c *catalog) promote(i int, view *election.View) {
 	if c.w.loss == nil || r == nil || len(r.Members)-len(r.Lost) >= r.Majority() {
 		return
 	}
-	if k := slices.IndexFunc(r.Members, r.Counts); k >= 0 && a.Elects() {
+	if k := slices.IndexFunc(r.Members, r.Counts); k >= 0 {
 		c.w.replication["forced promotions"]++
 		c.commit(i, election.Start(view.Force(a, r.Members[k], c.w.wall()), r.Members, "", "heal"), "promoting "+r.Members[k])
 	}
@@ -173,18 +173,15 @@ func (w *world) cutLastingly(until time.Duration) (cut bool) {
 	return cut
 }
 
-// hasMajority reports whether a majority of the replicas of log i are intact, do not stall, know that
-// they elect its leader, and can all reach each other.
+// hasMajority reports whether a majority of the replicas of log i are intact, do not stall, have saved
+// its assignment, and can all reach each other.
 func (w *world) hasMajority(i int) bool {
 	a := w.catalog.newest(i).Expand()
-	if !a.Elects() {
-		return false
-	}
 	var able []*node
 	for _, name := range a.Replication.Members {
 		n := w.nodeNamed(name)
 		if a.Replication.Counts(name) && !n.damaged && n.disk.stall == nil && n.proc.running() && slices.ContainsFunc(n.saved.Assignments, func(x control.Assignment) bool {
-			return x.Log == a.Log && x.Elects()
+			return x.Log == a.Log
 		}) {
 			able = append(able, n)
 		}

@@ -3,7 +3,6 @@
 package sim
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -11,9 +10,6 @@ import (
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
-
-// fitWait is how long an election waits for a fit candidate.
-const fitWait = time.Second
 
 // heartbeat is the last report that arrived from a node.
 type heartbeat struct {
@@ -79,18 +75,8 @@ func (c *catalog) decide() {
 	}
 	view := election.NewView(c.snap.Nodes, fresh)
 	for i, a := range c.snap.Assignments {
-		since := cmp.Or(c.waiting[a.Ref()], w.now)
-		d := view.Decide(a, w.now-since >= fitWait)
-		if delete(c.waiting, a.Ref()); d.Waiting {
-			c.waiting[a.Ref()] = since
-		}
-		if next := d.Assignment; a.Leader == "" && next.Leader != "" && next.Replication != nil && !next.Elects() {
-			c.ballots[next.Replication] = c.ballot(next, view, fresh)
-		}
-		if d.Changed {
+		if d := view.Decide(a); d.Changed {
 			c.commit(i, d.Assignment, d.Reason)
-		} else if next, ok := view.Switch(a); ok && w.now >= w.plan.switchAt {
-			c.commit(i, next, "the replicas elect the leader from now on")
 		} else if r := a.Replication; r != nil && r.Move == nil && len(r.Lost) > 0 {
 			c.commit(i, election.Start(a, r.Members, "", "heal"), "healing")
 		} else {
@@ -106,15 +92,7 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 	c.dumps, c.snap.Assignments = append(c.dumps, c.snap.Assignments), slices.Clone(c.snap.Assignments)
 	c.snap.Assignments[i] = a
 	c.observe(name, old, a, reason)
-	if c.see(a); old.Leader != "" || a.Leader == "" || a.Elects() {
-		return
-	}
-	w.replication["elections"]++
-	c.named[a.Ref()] = a.Generation
-	if b, ok := c.ballots[a.Replication]; ok {
-		w.ledgers[i].checkBallot(b)
-	}
-	w.redirect(a)
+	c.see(a)
 }
 
 // redirect checks that a new leader's predecessor has no lease, and sends some clients to the new one.

@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 
-	"margay.dev/controlplane/election"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
@@ -25,26 +24,7 @@ const lostDir = dataDir + "/lost"
 type ballot struct {
 	generation uint64
 	elected    control.Position // the leader's vote
-	best       control.Position // the highest vote of a member that reached a majority
 	rolledBack bool             // a voter's copy was silently rolled back
-}
-
-// ballot describes the election that named the leader of a.
-func (c *catalog) ballot(a control.Assignment, view *election.View, fresh []control.Heartbeat) ballot {
-	b := ballot{generation: a.Generation, elected: a.Replication.Elected}
-	for _, hb := range fresh {
-		n := c.w.nodeNamed(hb.Node)
-		for _, v := range hb.Votes {
-			if v.Shard != a.Ref() || v.Generation != a.Generation || hb.Incarnation != c.incarnation(n) || !a.Replication.Counts(n.name) {
-				continue
-			}
-			b.rolledBack = b.rolledBack || n.rolledBack
-			if v.Position.Compare(b.best) > 0 && view.ReachesMajority(a.Replication, n.name) {
-				b.best = v.Position
-			}
-		}
-	}
-	return b
 }
 
 // checkBallot checks that a leader was elected with every batch that is committed.
@@ -53,9 +33,8 @@ func (l *ledger) checkBallot(b ballot) {
 	if w.loss != nil || b.elected.Compare(l.tail) >= 0 {
 		return
 	}
-	if !b.rolledBack || b.best.Compare(l.tail) >= 0 {
-		w.violate("F2 %s: generation %d got a leader at %+v, but %+v was committed; the best vote was %+v",
-			l.plan.Name, b.generation, b.elected, l.tail, b.best)
+	if !b.rolledBack {
+		w.violate("F2 %s: generation %d got a leader at %+v, but %+v was committed", l.plan.Name, b.generation, b.elected, l.tail)
 		return
 	}
 	w.logf("%s: a rolled-back copy helped to elect a leader at %+v, but %+v was committed", l.plan.Name, b.elected, l.tail)

@@ -62,14 +62,12 @@ func (c *catalog) observe(log string, old, next control.Assignment, reason strin
 		"lost copies": len(is.Lost) > len(was.Lost),
 		"set changes": is.Version > was.Version,
 		"moves":       was.Move != nil && is.Move == nil,
-		"handovers":   was.Successor != "" && was.Successor == next.Leader && !next.Elects(),
-		"switches":    !old.Elects() && next.Elects(),
 	} {
 		if happened {
 			w.replication[kind]++
 		}
 	}
-	if is.Move != nil || old.Elects() != next.Elects() {
+	if is.Move != nil {
 		w.chase(w.victim(), 4)
 	}
 }

@@ -39,7 +39,6 @@ type plan struct {
 	congested bool // the queues between brokers are sometimes full
 	chased    bool // new leaders often fail while they take over
 
-	switchAt   time.Duration // from then on, the replicas elect the leaders
 	fieldsAt   time.Duration // from then on, the format version is the newest instead of 3
 	outlasting bool          // an outage of the control plane outlasts the other faults
 	stall      stall         // see drawStall
@@ -109,11 +108,10 @@ var faultKinds = []string{
 
 func draw(rng *rand.Rand, o Options) plan {
 	p := plan{
-		nodes:    1,
-		switchAt: never,
-		length:   time.Duration(1+rng.IntN(3)) * time.Second,
-		latency:  time.Duration(20+rng.IntN(2000)) * time.Microsecond,
-		flush:    time.Duration(50+rng.IntN(5000)) * time.Microsecond,
+		nodes:   1,
+		length:  time.Duration(1+rng.IntN(3)) * time.Second,
+		latency: time.Duration(20+rng.IntN(2000)) * time.Microsecond,
+		flush:   time.Duration(50+rng.IntN(5000)) * time.Microsecond,
 	}
 	if rng.IntN(4) == 0 {
 		p.flush = time.Duration(5+rng.IntN(60)) * time.Millisecond
@@ -124,7 +122,7 @@ func draw(rng *rand.Rand, o Options) plan {
 	}
 	if o.Cluster {
 		p.drawCluster(rng)
-		p.drawControlPlane(rng, o.appointed)
+		p.drawControlPlane(rng)
 		return p
 	}
 	for i := range 1 + rng.IntN(2) {
@@ -195,17 +193,10 @@ func (p *plan) drawCluster(rng *rand.Rand) {
 // never is later than the end of any run.
 const never = 1000 * time.Hour
 
-// drawControlPlane adds the faults of the control plane that elections among replicas must survive. The
-// replicas elect from the start. If appointed is set, some clusters switch to that later, or never.
-func (p *plan) drawControlPlane(rng *rand.Rand, appointed bool) {
+// drawControlPlane adds the faults of the control plane that elections among replicas must survive.
+func (p *plan) drawControlPlane(rng *rand.Rand) {
 	anytime := func() time.Duration { return time.Duration(rng.Int64N(int64(p.length))) }
-	p.switchAt = oneOf(rng, 0, 0, 0, 0, 0, anytime(), anytime(), never)
-	if !appointed { // it is drawn either way, so that the option changes nothing else in a plan
-		p.switchAt = 0
-	}
-	if p.switchAt == never {
-		return
-	}
+	_, _, _ = anytime(), anytime(), rng.IntN(8) // tests and mutations name seeds, whose plans depend on these draws
 	if p.outlasting = rng.IntN(2) == 0; p.outlasting && rng.IntN(2) == 0 {
 		p.faults = append(p.faults, fault{anytime(), longOutage})
 	}
@@ -325,9 +316,6 @@ func (p *plan) String() string {
 	fmt.Fprintf(&b, " %d nodes, window %d, limits %+v, group memory %d;", p.nodes, p.window, p.limits, p.groupBytes)
 	if p.noteBytes != 0 {
 		fmt.Fprintf(&b, " notes every %d bytes;", p.noteBytes)
-	}
-	if p.switchAt != never {
-		fmt.Fprintf(&b, " replicas elect from %s;", p.switchAt)
 	}
 	if p.fieldsAt != never {
 		fmt.Fprintf(&b, " newest format from %s;", p.fieldsAt)

@@ -28,7 +28,7 @@ import (
 // drawQueuePlan draws a plan with one queue of small segments. Its driver injects the faults.
 func drawQueuePlan(rng *rand.Rand, cluster bool) plan {
 	p := plan{
-		nodes: 1, switchAt: never, driven: true,
+		nodes: 1, driven: true,
 		latency: time.Duration(20+rng.IntN(2000)) * time.Microsecond,
 		flush:   time.Duration(50+rng.IntN(5000)) * time.Microsecond,
 		aimed:   rng.IntN(3) == 0,
@@ -40,7 +40,7 @@ func drawQueuePlan(rng *rand.Rand, cluster bool) plan {
 	l.SetDefaults()
 	l.shard.Log = l.Name
 	if cluster {
-		p.nodes, p.copies, p.switchAt = 3, []int{3}, 0
+		p.nodes, p.copies = 3, []int{3}
 		l.Replicas = 3
 	}
 	if rng.IntN(3) == 0 {

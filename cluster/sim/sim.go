@@ -42,7 +42,6 @@ type Options struct {
 	// Import selects the import workload, which copies a log with gaps in its offsets. It overrides Queue.
 	Import bool
 
-	appointed  bool // in the mixed workload, the control plane may appoint a cluster's leaders
 	oldFormat  bool // the mixed workload starts at format version 3
 	oldWorkers bool // in the queue workload, half of the competing workers imitate an earlier release
 }
@@ -267,7 +266,7 @@ func (w *world) unsettled() any {
 		if r := a.Replication; r != nil && (r.Move != nil || r.Changing || r.Learner != "" || len(r.Lost)+len(r.Retired) > 0) {
 			return r
 		}
-		if a != w.catalog.newest(i) || !a.Elects() && w.now >= w.plan.switchAt {
+		if a != w.catalog.newest(i) {
 			return "the catalog"
 		}
 	}

@@ -66,7 +66,7 @@ var stallOps = []faultfs.Op{
 
 // drawStall adds a lasting stall to a quarter of the plans whose replicas elect the leader.
 func (p *plan) drawStall(rng *rand.Rand) {
-	if p.switchAt == never || p.has(recreate) || rng.IntN(4) != 0 {
+	if !p.replicated() || p.has(recreate) || rng.IntN(4) != 0 {
 		return
 	}
 	frozen := slices.DeleteFunc(slices.Clone(stallOps), func(op faultfs.Op) bool { return !op.Mutates() })

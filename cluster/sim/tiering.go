@@ -68,7 +68,7 @@ func (p *plan) drawTiering(rng *rand.Rand) {
 func (p *plan) loseMajority(at time.Duration) {
 	p.logs = p.logs[:1]
 	p.keepMajority()
-	p.switchAt, p.outlasting, p.stall = 0, false, stall{}
+	p.outlasting, p.stall = false, stall{}
 	p.faults = slices.DeleteFunc(p.faults, func(f fault) bool {
 		return slices.Contains(misleadingKinds, f.kind) ||
 			slices.Contains([]string{move, wipe, damage, restore, longOutage, stalled, hungCalls, slowCalls}, f.kind)

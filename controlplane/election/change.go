@@ -59,14 +59,10 @@ func (c *change) result() control.Assignment {
 }
 
 func collapse(a control.Assignment) control.Assignment {
-	switch {
-	case a.Leader == "" || !isSingle(a.Replication):
-	case a.Elects():
-		return a.Collapse()
-	default:
-		a.Replication = nil
+	if a.Leader == "" || !isSingle(a.Replication) {
+		return a
 	}
-	return a
+	return a.Collapse()
 }
 
 func isSingle(r *control.Replication) bool {

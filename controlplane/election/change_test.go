@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/wire/control"
 )
@@ -72,7 +73,7 @@ func TestSteps(t *testing.T) {
 
 func TestForcedMemberIsElectedAlone(t *testing.T) {
 	s := newScene("abc").silence("ab")
-	s.a = Force(s.a, "c")
+	s.a = s.view().Force(s.a, "c", time.Unix(0, 0))
 	if d := s.decide(); d.Changed || d.Blocked != noLeader {
 		t.Fatalf("before c has elected itself: %+v", d)
 	}

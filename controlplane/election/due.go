@@ -13,8 +13,6 @@ func (v *View) Due(a control.Assignment) string {
 	switch r := a.Replication; {
 	case r == nil || a.Leader == "":
 		return ""
-	case !a.Elects():
-		return v.deposed(a)
 	case !r.Counts(a.Leader):
 		return "leader " + a.Leader + " has no intact copy"
 	case v.Live(a.Leader) && v.registered[a.Leader].StartID != r.LeaderStart:

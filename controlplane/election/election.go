@@ -10,8 +10,7 @@
 //     newer assignment.
 //
 // The control plane itself writes only a shard's first assignment, with [View.Switch], and forced
-// ones, with [View.Force]. Before the switch, Decide also runs the shard's elections; appointed.go
-// has that code.
+// ones, with [View.Force].
 //
 // The caller must store each decision on the condition that the assignment and the registered nodes
 // have not changed.
@@ -32,20 +31,41 @@ type Decision struct {
 	Changed    bool
 	// Reason explains the change.
 	Reason string
-	// Waiting reports that a live member has yet to vote and may be a better candidate. The
-	// caller should decide again after a bounded time, with overdue set.
-	Waiting bool
 	// Blocked is what the shard's move waits for, if it has one.
 	Blocked string
 }
 
-// Decide returns the next state of a shard. If overdue is set, an election no longer waits for a
-// better candidate.
-func (v *View) Decide(a control.Assignment, overdue bool) Decision {
-	if a.Elects() || v.Latest(a).Elects() {
+// Decide returns the next state of a shard in a cluster.
+func (v *View) Decide(a control.Assignment) Decision {
+	if v.Latest(a).Elects() {
 		return v.follow(a)
 	}
-	return v.decideAppointed(a, overdue)
+	if next, switched := v.Switch(a); switched {
+		return Decision{Assignment: next, Changed: true, Reason: "the replicas elect the leader"}
+	}
+	return Decision{Assignment: a}
+}
+
+// Switch returns the first assignment with which a shard's replicas elect its leader. A cluster needs it
+// for a new shard, and for one that a single node has led with generations from its catalog.
+//
+// It returns a and false if they already elect, or if the only copy is lost. Such a shard waits for
+// [View.Force].
+func (v *View) Switch(a control.Assignment) (control.Assignment, bool) {
+	switch {
+	case a.Replication != nil:
+		return v.Convert(a)
+	case a.Elects() || a.Leader == "":
+		return a, false
+	}
+	a.Single = control.SingleCopy{Copy: v.firstCopy(a.Leader, a.Generation, 0)}
+	return a, true
+}
+
+// firstCopy returns a copy on the disk that its broker has registered. A broker that was restored, or has
+// founded the cluster, has no disk until it first registers. The coordinator then fills it in.
+func (v *View) firstCopy(node string, generation, version uint64) control.Copy {
+	return control.Copy{Node: node, Disk: v.registered[node].Disk, Generation: generation, Version: version}
 }
 
 // applyLosses records the losses that brokers report, and describes each.
@@ -57,7 +77,7 @@ func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons 
 		if isOfAnotherCopy(l.report, a) {
 			continue
 		}
-		if a.Elects() && l.report.Node == a.Replication.Learner {
+		if l.report.Node == a.Replication.Learner {
 			continue // the leader is asked to drop it
 		}
 		if next, changed := Lose(a, l.report.Node); changed {
@@ -74,7 +94,7 @@ func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons 
 // isOfAnotherCopy reports whether a loss names a copy that a does not list. Either the copy has been
 // replaced, or a is out of date and the broker repeats the report.
 func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
-	return a.Elects() && l.Copy != control.Copy{} && l.Copy != a.Expand().Replication.Copy(l.Node)
+	return l.Copy != control.Copy{} && l.Copy != a.Replication.Copy(l.Node)
 }
 
 // Lose records that node no longer has its copy, and reports whether the assignment changed. A
@@ -83,8 +103,8 @@ func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
 // If a broker registers an incarnation that does not continue the stored one, the caller applies
 // Lose to every shard in the same transaction.
 func Lose(a control.Assignment, node string) (control.Assignment, bool) {
-	if !a.Elects() {
-		return loseAppointed(a, node)
+	if !a.Elects() && a.Generation == 0 { // the shard has never been opened, so it had no records
+		return a, false
 	}
 	if a.Replication == nil || node != a.Replication.Learner {
 		return loseMember(a, node)

@@ -12,11 +12,10 @@ import (
 
 // scene is one shard at generation 5 and the brokers a to d, which all have a fresh heartbeat.
 type scene struct {
-	a       control.Assignment
-	nodes   []control.Node
-	beats   map[string]*control.Heartbeat
-	leads   map[string]int
-	overdue bool
+	a     control.Assignment
+	nodes []control.Node
+	beats map[string]*control.Heartbeat
+	leads map[string]int
 }
 
 // newScene returns a scene in which the members have elected a.
@@ -62,7 +61,7 @@ func (s *scene) view() *View {
 	return v
 }
 
-func (s *scene) decide() Decision { return s.view().Decide(s.a, s.overdue) }
+func (s *scene) decide() Decision { return s.view().Decide(s.a) }
 
 func TestWhenALeaderIsAboutToBeReplaced(t *testing.T) {
 	for _, tc := range []struct {

@@ -9,8 +9,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file handles the shards whose replicas elect their leader.
-
 // Latest returns a merged with the assignments that brokers report for its shard.
 func (v *View) Latest(a control.Assignment) control.Assignment {
 	for _, seen := range v.reports[a.Ref()].assignments {

@@ -33,9 +33,6 @@ func TestCatalogNeverReplacesAnElectedLeader(t *testing.T) {
 	if d := s.decide(); d.Changed || d.Blocked != noLeader {
 		t.Errorf("got %+v", d)
 	}
-	if _, changed := Exceed(s.a, 40); changed {
-		t.Error("a promise opened an election")
-	}
 }
 
 func TestProposalOutlivesItsGoal(t *testing.T) {

@@ -14,11 +14,11 @@ import (
 // member on the same broker, keep that broker in to.
 //
 // The brokers in to must be distinct, and leader must be one of them or empty. A shard with one copy
-// must have a leader. It becomes a replica set of one, which takes an election.
+// becomes a replica set of one. It must have been through [View.Switch], or else Start returns it unchanged.
 func Start(a control.Assignment, to []string, leader, reason string) control.Assignment {
-	if a = a.Expand(); a.Replication == nil {
-		a.Replication = &control.Replication{Members: []string{a.Leader}}
-		a = Open(a, a.Generation)
+	a = a.Expand()
+	if a.Replication == nil { // no broker would run a set without its copies
+		return a
 	}
 	r := *a.Replication
 	move := &control.Move{From: r.Members, To: slices.Sorted(slices.Values(to)), Leader: leader, Reason: reason}
@@ -29,40 +29,26 @@ func Start(a control.Assignment, to []string, leader, reason string) control.Ass
 	return a
 }
 
-// Force makes node the only member and opens an election for it. Acknowledged records that its copy
-// lacks are lost; without a copy, the shard restarts empty. The caller must be sure that no majority
-// of the old set still serves the shard, and calls [Start] to restore the number of copies.
-//
-// If the shard's replicas elect its leader, prefer [View.Force], which knows the brokers' disks.
-func Force(a control.Assignment, node string) control.Assignment {
-	if a = a.Expand(); a.Elects() {
-		return forceOnto(a, node, a.Replication.Copy(node).Disk, a.Generation+forcedSkip)
-	}
-	return Open(abandonOthers(a, node), a.Generation)
-}
-
 // forcedSkip is how far a forced generation is above every known one. The abandoned replicas may
 // still elect leaders, and must not reach it before they hear of it.
 const forcedSkip = 1 << 20
 
-// Force is like the function [Force], and returns an assignment with which the replicas elect the
-// leader. Its generation is at least now in microseconds, and so is also above those of forced
-// promotions that a restored catalog has forgotten.
+// Force makes node the only member, which then elects itself. Acknowledged records that its copy lacks
+// are lost; without a copy, the shard restarts empty. The caller must be sure that no majority of the
+// old set still serves the shard, and calls [Start] to restore the number of copies.
+//
+// The generation is at least now in microseconds, and so is also above those of forced promotions that
+// a restored catalog has forgotten.
 func (v *View) Force(a control.Assignment, node string, now time.Time) control.Assignment {
-	a = v.Latest(a).Expand()
-	known := max(a.Generation, v.highestWritten(a))
-	return forceOnto(a, node, v.registered[node].Disk, max(known+forcedSkip, uint64(max(now.UnixMicro(), 0))))
+	known := max(v.Latest(a).Generation, v.highestWritten(a))
+	return v.ForceAt(a, node, max(known+forcedSkip, uint64(max(now.UnixMicro(), 0))))
 }
 
 // ForceAt is like [View.Force] at a given generation, which must be as far above all others.
 func (v *View) ForceAt(a control.Assignment, node string, generation uint64) control.Assignment {
-	return forceOnto(v.Latest(a).Expand(), node, v.registered[node].Disk, generation)
-}
-
-func forceOnto(a control.Assignment, node, disk string, generation uint64) control.Assignment {
-	a = abandonOthers(a, node)
+	a = abandonOthers(v.Latest(a).Expand(), node)
 	a.Leader, a.Generation = "", generation
-	a.Replication.Copies = []control.Copy{{Node: node, Disk: disk, Generation: generation, Version: a.Replication.Version}}
+	a.Replication.Copies = []control.Copy{v.firstCopy(node, generation, a.Replication.Version)}
 	return a
 }
 
@@ -95,8 +81,8 @@ func Forget(a control.Assignment, node string) (control.Assignment, bool) {
 	return collapse(a), true
 }
 
-// highestWritten returns the latest generation that a voter holds a batch of. It reaches the
-// generation of an open election only if the catalog was restored from a backup.
+// highestWritten returns the latest generation that a voter holds a batch of. It may be above the
+// assignment's if the catalog was restored from a backup.
 func (v *View) highestWritten(a control.Assignment) (generation uint64) {
 	for _, x := range v.reports[a.Ref()].votes {
 		generation = max(generation, x.report.Position.Generation)

@@ -4,7 +4,6 @@ package election
 
 import (
 	"slices"
-	"strings"
 
 	"margay.dev/wire/control"
 )
@@ -39,7 +38,9 @@ func (v *View) Convert(a control.Assignment) (control.Assignment, bool) {
 	if r.Learner != "" { // it deletes its copy only after a leader has adopted the set without it
 		retire(&r, r.Learner)
 	}
-	r.Copies = v.firstCopies(r.Members, a.Generation, r.Version)
+	for _, m := range slices.Sorted(slices.Values(r.Members)) {
+		r.Copies = append(r.Copies, v.firstCopy(m, a.Generation, r.Version))
+	}
 	a.Replication = &r
 	if isSingle(&r) { // its move had yet to begin, and a shard with one copy needs no election
 		a = a.Collapse()
@@ -47,12 +48,17 @@ func (v *View) Convert(a control.Assignment) (control.Assignment, bool) {
 	return a, true
 }
 
-// firstCopies returns a copy for each member, on the disk that its broker has registered. A restored broker
-// has none until it first registers, and the coordinator then fills it in.
-func (v *View) firstCopies(members []string, generation, version uint64) (copies []control.Copy) {
-	for _, m := range members {
-		copies = append(copies, control.Copy{Node: m, Disk: v.registered[m].Disk, Generation: generation, Version: version})
+// Supersedes reports whether an assignment from a broker's snapshot, whose replicas do not elect, is later
+// than the one in a restored catalog. [Merge] cannot tell, because the catalog's has been converted, and
+// would therefore win even with a replica set that has since been replaced.
+func Supersedes(seen, stored control.Assignment) bool {
+	switch {
+	case seen.Generation != stored.Generation:
+		return seen.Generation > stored.Generation
+	case stored.Replication == nil:
+		return false
+	case seen.Replication == nil: // a set may shrink to one copy within a generation, but never grow from it
+		return len(stored.Replication.Members) > 1
 	}
-	slices.SortFunc(copies, func(x, y control.Copy) int { return strings.Compare(x.Node, y.Node) })
-	return copies
+	return seen.Replication.Version > stored.Replication.Version
 }

@@ -29,14 +29,13 @@ type View struct {
 
 // reports holds what the heartbeats say about one shard.
 type reports struct {
-	votes        []from[control.Vote]
-	resignations []from[control.Resignation]
-	losses       []from[control.Loss]
-	damaged      []from[control.Loss]
-	degraded     []from[control.DegradedShard]
-	progress     []from[control.Progress]
-	deleted      []from[control.SetVersion]
-	assignments  []control.Assignment
+	votes       []from[control.Vote]
+	losses      []from[control.Loss]
+	damaged     []from[control.Loss]
+	degraded    []from[control.DegradedShard]
+	progress    []from[control.Progress]
+	deleted     []from[control.SetVersion]
+	assignments []control.Assignment
 }
 
 type from[T any] struct {
@@ -75,9 +74,6 @@ func (v *View) add(h *control.Heartbeat) {
 	}
 	for _, x := range h.Votes {
 		edit(x.Shard, func(r *reports) { r.votes = append(r.votes, from[control.Vote]{h.Node, x}) })
-	}
-	for _, x := range h.Resignations {
-		edit(x.Shard, func(r *reports) { r.resignations = append(r.resignations, from[control.Resignation]{h.Node, x}) })
 	}
 	for _, x := range h.Losses {
 		edit(x.Shard, func(r *reports) { r.losses = append(r.losses, from[control.Loss]{h.Node, x}) })
@@ -150,8 +146,7 @@ func (v *View) fit(shard control.ShardRef, node string) bool {
 }
 
 // WrongClock reports whether a broker is unfit to lead only because of its clock. Such a broker can
-// still hold copies. Brokers of every release report a clock with these words, and only if they have
-// no other fault.
+// still hold copies. A broker reports its clock with these words, and only if it has no other fault.
 func WrongClock(h *control.Heartbeat) bool { return strings.HasPrefix(h.Unfit, "the clock differs") }
 
 func (v *View) damaged(shard control.ShardRef, node string) bool {

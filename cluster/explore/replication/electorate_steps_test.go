@@ -65,6 +65,8 @@ var stepNames = [numStepKinds]string{
 // allowance is how often each kind of step may happen.
 type allowance [numStepKinds]uint8
 
+const unlimited = 255
+
 // step is one action. arg is a peer, a set of brokers with one bit each, or the age of a dump.
 type step struct {
 	kind      stepKind

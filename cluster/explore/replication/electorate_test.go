@@ -268,7 +268,7 @@ func (w *electorate) decide() {
 		registered = append(registered, control.Node{ID: brokerNames[i], Incarnation: w.brokers[i].incarnation})
 		heartbeats = append(heartbeats, w.brokers[i].heartbeat)
 	}
-	w.store(election.NewView(registered, heartbeats).Decide(w.catalog, true).Assignment)
+	w.store(election.NewView(registered, heartbeats).Decide(w.catalog).Assignment)
 }
 
 func (w *electorate) mayDelete(n int) bool {

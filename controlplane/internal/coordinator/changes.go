@@ -74,7 +74,6 @@ func (t *tally) add(st *store.State, d election.Decision) {
 		t.record(e, control.EventElected, a.Leader, d.Reason)
 	}
 	var kind, node string
-	electionKind, electionNode := appointedEvent(old.Assignment, a)
 	switch {
 	case set.Forced && set.Version != was.Version:
 		kind, node = control.EventForced, set.Members[0]
@@ -82,8 +81,8 @@ func (t *tally) add(st *store.State, d election.Decision) {
 		if kind = control.EventMove; set.Move == nil {
 			t.moved++
 		}
-	case electionKind != "":
-		kind, node = electionKind, electionNode
+	case !a.Elects() && a.Generation > old.Generation: // a single node recovers the shard from its store
+		kind, node = control.EventElection, old.Leader
 	case len(set.Lost) > len(was.Lost):
 		kind = control.EventLost
 	case learned:

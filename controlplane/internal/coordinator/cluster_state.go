@@ -3,7 +3,6 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,7 +29,6 @@ type clusterState struct {
 	closed      map[replica]control.StatusShard
 	denials     map[string]string
 	voters      []string // see [Coordinator.Voters]
-	blocked     bool     // elections cannot be stored
 }
 
 type replica struct {
@@ -53,7 +51,7 @@ func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState
 
 func (c *Coordinator) newClusterState(st *store.State, all fleet) *clusterState {
 	s := &clusterState{
-		State: st, policy: c.Policy, all: all, live: all.live(st), blocked: c.blocked.Load(), denials: c.latestDenials(),
+		State: st, policy: c.Policy, all: all, live: all.live(st), denials: c.latestDenials(),
 		leaderRacks: c.LeaderRacks, degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
 	if c.Voters != nil {
@@ -159,7 +157,8 @@ func (r *report) faults() (faults []string) {
 func (s *clusterState) shard(a store.Shard) control.ShardDocument {
 	l := s.Logs[a.Log]
 	// While the database is down, only the brokers know the result of an election.
-	if a.Assignment = s.view.Latest(a.Assignment); a.Elects() && a.Replication != nil {
+	a.Assignment = s.view.Latest(a.Assignment)
+	if a.Replication != nil {
 		if !a.Replication.Counts(a.Leader) || s.view.Leaderless(a.Assignment, a.Leader) {
 			a.Leader = ""
 		}
@@ -242,8 +241,6 @@ func (s *clusterState) condition(a store.Shard, log string, available int) (stat
 	due := s.view.Due(a.Assignment)
 	electable := r != nil && (due != "" || a.Leader == "") && slices.ContainsFunc(r.Members, canLead)
 	switch {
-	case electable && s.blocksElection(a):
-		return control.ShardUnavailable, cmp.Or(due, "the shard has no leader") + ", and an election must wait until the catalog is writable"
 	case r == nil && available == 0:
 		return control.ShardUnavailable, "the shard has no other copy"
 	case r != nil && available < r.Majority():

@@ -27,8 +27,7 @@ import (
 
 // Coordinator manages the brokers of one catalog. It is safe for concurrent use.
 type Coordinator struct {
-	// Opened and Elected count the elections that this instance has opened and decided, or has
-	// recorded for the replicas.
+	// Opened and Elected count the ends of generations, and the new leaders, that this instance has recorded.
 	Opened, Elected atomic.Uint64
 	// Moved and Forced count the moves that it has completed and the promotions that it has forced.
 	Moved, Forced atomic.Uint64
@@ -59,7 +58,6 @@ type Coordinator struct {
 	local   func() brokerapi.Report
 	started time.Time
 	traffic traffic.History
-	blocked atomic.Bool // the last round of elections could not be stored
 
 	measurements *measurements
 	disks        *disks

@@ -16,12 +16,7 @@ import (
 	"margay.dev/wire/control/brokerapi"
 )
 
-const (
-	// fitWait is how long an election waits for a better candidate. It exceeds the lease, which a
-	// live member may have to wait out before it votes.
-	fitWait    = 2 * time.Second
-	retryPause = 250 * time.Millisecond
-)
+const retryPause = 250 * time.Millisecond
 
 // elector is the state of [Coordinator.Run]. A shard is examined only if its assignment changed, a
 // heartbeat mentions it or has stopped doing so, or the state of the brokers changed.
@@ -29,7 +24,6 @@ type elector struct {
 	head     store.Head
 	links    string
 	reported []control.ShardRef
-	waiting  map[control.ShardRef]time.Time // when each election began to wait for a fit candidate
 }
 
 // Run reacts to heartbeats and catalog changes until ctx ends. It stores all decisions of one round
@@ -61,7 +55,6 @@ func (c *Coordinator) Run(ctx context.Context) {
 }
 
 func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err error) {
-	defer func() { c.blocked.Store(err != nil) }()
 	if err := c.advanceFormat(ctx); err != nil {
 		return next, err
 	}
@@ -78,8 +71,8 @@ func (c *Coordinator) round(ctx context.Context, e elector) (next elector, err e
 }
 
 func (e elector) decide(st *store.State, live fleet) (next elector, decisions []election.Decision) {
-	next = elector{head: st.Head, links: links(st, live), waiting: map[control.ShardRef]time.Time{}}
-	view, elects := live.view(st), st.Format >= control.FormatElections
+	next = elector{head: st.Head, links: links(st, live)}
+	view := live.view(st)
 	next.reported = view.Reported()
 	refs := slices.Concat(next.reported, e.reported)
 	switch {
@@ -96,20 +89,7 @@ func (e elector) decide(st *store.State, live fleet) (next elector, decisions []
 		if !ok {
 			continue
 		}
-		since, ok := e.waiting[ref]
-		if !ok {
-			since = time.Now()
-		}
-		d := view.Decide(shard.Assignment, time.Since(since) >= fitWait)
-		if elects && !d.Changed && view.Live(shard.Leader) {
-			if d.Assignment, d.Changed = view.Switch(shard.Assignment); d.Changed {
-				d.Reason = "the replicas now elect the leader"
-			}
-		}
-		if d.Waiting {
-			next.waiting[ref] = since
-		}
-		if d.Changed {
+		if d := view.Decide(shard.Assignment); d.Changed {
 			decisions = append(decisions, d)
 		}
 	}
@@ -119,7 +99,6 @@ func (e elector) decide(st *store.State, live fleet) (next elector, decisions []
 // links summarizes the inputs of elections that are not specific to a shard.
 func links(st *store.State, live fleet) string {
 	var b strings.Builder
-	fmt.Fprintln(&b, st.Format)
 	for _, n := range st.NodeList() {
 		r, ok := live[n.ID]
 		fmt.Fprintln(&b, n.ID, n.Incarnation.StartID, ok, r.Stopping, r.Unfit != "", r.storeAccess(), slices.Sorted(slices.Values(r.Unreachable)))

@@ -17,7 +17,7 @@ import (
 
 // withReleasedCluster runs f with three brokers of release 0.8 and one log.
 func withReleasedCluster(t *testing.T, f func(*rig)) {
-	withAppointedRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+	withFirstFormat(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		for node := range r.nodes {
 			r.must(r.downgrade(node))
 		}
@@ -158,7 +158,7 @@ func TestNewClusterHasTheAutomaticFormatWithItsFirstLog(t *testing.T) {
 }
 
 func TestTransactionsAndAddedShardsNeedTheirFormat(t *testing.T) {
-	withAppointedRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+	withFirstFormat(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		r.upgrade(0, "b1", "b2")
 		r.upgrade(control.FormatElections, "b3")
 		r.expectFormat(control.FormatElections, "b3")
@@ -198,4 +198,9 @@ func TestExportOfALaterFormatIsRefused(t *testing.T) {
 	if _, err := store.ExportedLogs(&e); !errors.Is(err, catalog.ErrNewer) || !strings.Contains(err.Error(), "format version 99") {
 		t.Errorf("got %v, want a refusal that names the version", err)
 	}
+}
+
+// withFirstFormat is [withRig] with brokers that announce no format version.
+func withFirstFormat(t *testing.T, brokers int, l control.Log, f func(*rig)) {
+	runRig(t, func(r *rig) { r.elects = false }, brokers, l, f)
 }

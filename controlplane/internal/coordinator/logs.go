@@ -118,7 +118,8 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 			Overfull:   l.Storage != control.StorageMemory && c.disks.isOverfull(id),
 		})
 	}
-	view, elects := election.NewView(tx.NodeList(), nil), c.formatForLog(tx) >= control.FormatElections
+	c.formatForLog(tx)
+	view := election.NewView(tx.NodeList(), nil)
 	for i, set := range placement.Place(nodes, l.ID, l.Shards-first, l.Replicas) {
 		a := control.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}
 		if len(set) > 1 {
@@ -126,9 +127,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 			a.Generation = max(generation, 1)
 			a.Replication = &control.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
 		}
-		if elects {
-			a, _ = view.Switch(a)
-		}
+		a, _ = view.Switch(a)
 		tx.Assign(a)
 	}
 	return nil

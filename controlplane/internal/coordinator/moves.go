@@ -75,7 +75,7 @@ func (s *clusterState) runningMove(a control.Assignment) control.MoveDocument {
 	l, m, progress := s.Logs[a.Log], a.Replication.Move, s.view.Progress(a)
 	return control.MoveDocument{
 		Log: l.FullName(), Shard: a.Shard, Reason: publicReason(m), State: control.MoveRunning, From: m.From, To: m.To, Leader: m.Leader,
-		Copied: progress.Copied, Total: progress.Total, Waiting: s.view.Decide(a, false).Blocked,
+		Copied: progress.Copied, Total: progress.Total, Waiting: s.view.Decide(a).Blocked,
 	}
 }
 
@@ -114,7 +114,8 @@ func (c *Coordinator) MoveShard(ctx context.Context, log catalog.Name, shard uin
 
 // goal checks a request against the shard and the brokers.
 func (s *clusterState) goal(a store.Shard, r control.MoveRequest) (placement.Goal, error) {
-	g := placement.Goal{Shard: a.Assignment, To: slices.Clone(a.Members()), Leader: r.Leader, Reason: control.MoveOperator}
+	electing, _ := s.view.Switch(a.Assignment) // [Coordinator.Run] may not have stored that yet
+	g := placement.Goal{Shard: electing, To: slices.Clone(a.Members()), Leader: r.Leader, Reason: control.MoveOperator}
 	refuse := func(c code.Code, format string, args ...any) (placement.Goal, error) {
 		return g, code.New(c, "cannot move %s, which is on %s: %s", s.name(a), strings.Join(a.Members(), ","), fmt.Sprintf(format, args...))
 	}

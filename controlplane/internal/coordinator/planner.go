@@ -187,8 +187,9 @@ func (s *clusterState) cluster() placement.Cluster {
 		}
 	}
 	for ref, a := range s.Shards {
+		electing, _ := s.view.Switch(a.Assignment) // a move may begin before [Coordinator.Run] has stored that
 		c.Shards = append(c.Shards, placement.Shard{
-			Assignment: a.Assignment, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref], Damaged: s.onlyCopyDamaged(a),
+			Assignment: electing, Replicas: s.Logs[a.Log].Replicas, Exempt: exempt[ref], Damaged: s.onlyCopyDamaged(a),
 			Tiered: s.Logs[a.Log].Tiered, InMemory: s.Logs[a.Log].Storage == control.StorageMemory, LeaderRack: leaderRacks[a.Log],
 		})
 	}

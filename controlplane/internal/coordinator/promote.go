@@ -37,8 +37,8 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 				return nil, err
 			}
 			node := cmp.Or(r.Node, s.survivor(a))
-			if node == "" {
-				return callVotes(a), nil
+			if node == "" { // the survivors report their logs unasked
+				return nil, nil
 			}
 			out = s.promotion(a, node)
 			if out.Applied = r.Force; !r.Force {
@@ -56,10 +56,8 @@ func (c *Coordinator) PromoteShard(ctx context.Context, log catalog.Name, shard 
 }
 
 func (s *clusterState) checkPromotion(a store.Shard, node string) error {
-	running := s.intact(a, mayRun)
-	if a.Elects() { // a majority that any broker reaches may elect a leader without the control plane
-		running = s.intact(a, func(b placement.Broker) bool { return mayRun(b) || s.reached(b.ID) })
-	}
+	// A majority that any broker reaches may elect a leader without the control plane.
+	running := s.intact(a, func(b placement.Broker) bool { return mayRun(b) || s.reached(b.ID) })
 	switch b, known := s.brokers[node]; {
 	case len(running) >= placement.Set(a.Assignment).Majority():
 		return code.New(code.Conflict, "cannot promote %s: a majority of its replicas (%s) is up, or not yet known to be down", s.name(a), strings.Join(running, ","))
@@ -103,8 +101,6 @@ func (s *clusterState) survivor(a store.Shard) (best string) {
 	switch {
 	case len(up) < len(s.intact(a, mayRun)):
 		return ""
-	case len(up) == 1 && up[0] == appointedLeader(a):
-		return a.Leader
 	case !known:
 		return ""
 	case len(up) == 0 && lost != "":
@@ -122,7 +118,7 @@ func (s *clusterState) survivor(a store.Shard) (best string) {
 	for _, node := range up {
 		votes := s.live[node].Votes
 		i := slices.IndexFunc(votes, func(v control.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
-		if i < 0 || appointedLeader(a) != "" { // those replicas vote only in an open election
+		if i < 0 {
 			return ""
 		}
 		if best == "" || votes[i].Position.Compare(furthest) > 0 {
@@ -141,7 +137,7 @@ func (s *clusterState) revive(a store.Shard) []election.Decision {
 	if node := s.survivor(a); node != "" {
 		return []election.Decision{s.force(a, s.promotion(a, node))}
 	}
-	return callVotes(a)
+	return nil
 }
 
 func (s *clusterState) promotion(a store.Shard, node string) control.Promotion {
@@ -153,8 +149,6 @@ func (s *clusterState) promotion(a store.Shard, node string) control.Promotion {
 		p.Loses = fmt.Sprintf("any acknowledged record that is not on the disk of %s, whose copy counted as lost", node)
 	case !r.Counts(node):
 		p.Loses = fmt.Sprintf("up to all records, because %s has no intact copy", node)
-	case node == appointedLeader(a) && l.Fsync == control.FsyncAlways:
-		p.Loses = fmt.Sprintf("no committed record, because %s was the last leader", node)
 	default:
 		p.Loses = fmt.Sprintf("any acknowledged record that reached %s but not %s", strings.Join(others, " or "), node)
 	}
@@ -169,10 +163,6 @@ func (s *clusterState) force(a store.Shard, p control.Promotion) election.Decisi
 	if a.Replication == nil && len(a.Members()) > 0 {
 		a.Leader = a.Members()[0] // the broker that lost the only copy may return with it, and must keep it
 	}
-	if s.Format >= control.FormatElections || a.Elects() {
-		d.Assignment = s.view.Force(a.Assignment, p.Node, time.Now())
-	} else {
-		d.Assignment = election.Force(a.Assignment, p.Node)
-	}
+	d.Assignment = s.view.Force(a.Assignment, p.Node, time.Now())
 	return d
 }

@@ -5,7 +5,6 @@ package coordinator
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -18,8 +17,8 @@ import (
 )
 
 // recover merges what a broker knows into a catalog that was restored from a backup, and returns
-// the whole result. Until then the broker's other requests are refused, so it neither follows the
-// old state nor votes in it.
+// the whole result. Until then the broker's other requests are refused, so it does not follow the
+// old state.
 func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Recovery) (out brokerapi.Changes, err error) {
 	var diverged bool
 	var merged store.Head
@@ -41,7 +40,6 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 			}
 			tx.PutSigningKey(k)
 		}
-		m.promises(from.node, r.Promises)
 		for _, a := range m.shards {
 			tx.Assign(a)
 		}
@@ -62,7 +60,7 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 	return out, err
 }
 
-// merger merges one broker's snapshot and promises.
+// merger merges one broker's snapshot.
 type merger struct {
 	tx     *store.Tx
 	seen   time.Time                               // when the snapshot's head was committed
@@ -99,16 +97,23 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 	for _, l := range snap.Logs {
 		storage[l.ID] = l.Storage
 	}
-	for _, a := range snap.Assignments {
+	then := election.NewView(snap.Nodes, nil) // the disks that held the snapshot's copies
+	for _, seen := range snap.Assignments {
+		a, _ := then.Switch(seen)
 		a = sinceSnapshot.apply(a, storage[a.Log])
-		if stored, ok := m.assignment(a.Ref()); ok {
-			if newest && electsInOlderSet(stored, a) {
-				a, _ = election.Exceed(a, stored.Generation)
-			}
-			m.shards[a.Ref()] = election.Merge(sinceBackup.apply(stored, storage[a.Log]), a)
-		} else if m.exists[a.Log] {
-			m.shards[a.Ref()], _ = election.Exceed(a, a.Generation)
+		stored, ok := m.assignment(a.Ref())
+		if !ok && !m.exists[a.Log] {
+			continue
 		}
+		stored = sinceBackup.apply(stored, storage[a.Log])
+		switch {
+		case !ok:
+		case seen.Elects():
+			a = election.Merge(stored, a)
+		case !election.Supersedes(seen, stored):
+			a = stored
+		}
+		m.shards[a.Ref()] = a
 	}
 }
 
@@ -193,18 +198,6 @@ func (m *merger) nodes(seen []control.Node) (sinceSnapshot, sinceBackup restarts
 		}
 	}
 	return sinceSnapshot, sinceBackup
-}
-
-func (m *merger) promises(node string, promises []control.Promise) {
-	for _, p := range promises {
-		a, ok := m.assignment(p.Shard)
-		if !ok || !slices.Contains(store.Shard{Assignment: a}.Holders(), node) {
-			continue
-		}
-		if a, changed := election.Exceed(a, p.Generation); changed {
-			m.shards[p.Shard] = a
-		}
-	}
 }
 
 func (m *merger) assignment(ref control.ShardRef) (control.Assignment, bool) {

@@ -48,8 +48,10 @@ func recoverWipedBroker(t *testing.T, only control.SingleCopy) []control.Assignm
 
 // The coordinator then restarts the memory log on the new disk.
 func TestRecoveryFindsTheCopiesOfAWipedBrokerLost(t *testing.T) {
-	a := recoverWipedBroker(t, control.SingleCopy{Copy: control.Copy{Node: "b1", Disk: "old"}})
-	if len(a) != 2 || a[0].Leader != "" || a[1].Leader != "" {
-		t.Fatalf("assignments = %+v, want both copies lost", a)
+	for _, only := range []control.SingleCopy{{Copy: control.Copy{Node: "b1", Disk: "old"}}, {}} {
+		a := recoverWipedBroker(t, only)
+		if len(a) != 2 || a[0].Leader != "" || a[1].Leader != "" {
+			t.Errorf("with %+v: assignments = %+v, want both copies lost", only, a)
+		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // remnant returns the end of the lost copy of a shard that node has on disk, or zero if it has none.
-// It reports false if node has yet to tell. A broker of an earlier release reports no copies.
+// It reports false if node has yet to tell.
 func (s *clusterState) remnant(a store.Shard, node string) (end control.Position, known bool) {
 	r, up := s.live[node]
 	if !up || r.Applied < a.Version {

@@ -175,10 +175,8 @@ func (r *rig) beat() {
 			case set == nil:
 			case slices.Contains(set.Retired, name) && !set.Changing:
 				h.Deleted = append(h.Deleted, a.SetVersion())
-			case a.Leader == "" || a.Elects() && !r.hasMajority(set):
+			case a.Leader == "" || !r.hasMajority(set):
 				h.Votes = append(h.Votes, control.Vote{Shard: a.Ref(), Generation: a.Generation, Position: control.Position{Length: n.length}})
-			case a.Leader == name && set.Successor != "" && !a.Elects():
-				h.Resignations = append(h.Resignations, control.Resignation{Shard: a.Ref(), Generation: a.Generation})
 			case a.Leader == name && (set.Changing || set.Move != nil):
 				h.Progress = append(h.Progress, control.Progress{SetVersion: a.SetVersion(), Adopted: true, CaughtUp: !r.slow, Copied: 1, Total: 2})
 			}

@@ -71,7 +71,6 @@ type Config struct {
 type Broker interface {
 	Heartbeat() control.Heartbeat
 	HeartbeatChanged() <-chan struct{}
-	Promises() []control.Promise
 }
 
 // Agent implements host.ControlPlane, host.ChangeFeed and host.CatalogSaver for one broker.
@@ -195,7 +194,6 @@ func (a *Agent) Run(ctx context.Context, b Broker) error {
 	g.Go(func() error { return a.attendAll(running, g) })
 	g.Go(func() error { return a.relayChanges(running) })
 	g.Go(func() error { return a.sampleStatus(running) })
-	g.Go(func() error { return a.watchPromises(running) })
 	g.Go(func() error { return a.keepSaved(running) })
 	g.Go(func() error { return a.keepContactSaved(running) })
 	if err := g.Wait(); ctx.Err() == nil {

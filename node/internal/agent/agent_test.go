@@ -94,13 +94,7 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 
 func TestWipedBrokerLosesItsCopies(t *testing.T) {
 	t.Parallel()
-	checkWipedBroker(t, newLab(t, ""), 0)
-}
-
-// checkWipedBroker expects the control plane to grant so many generations. It grants one only to an appointed
-// single copy.
-func checkWipedBroker(t *testing.T, l *lab, grants int) {
-	l.startThree()
+	l := newLab(t, "").startThree()
 	l.create("replicated", 3, 3)
 	l.create("single", 1, 1)
 	name := l.awaitShard("single", control.ShardOnline, 0).Leader
@@ -109,8 +103,7 @@ func checkWipedBroker(t *testing.T, l *lab, grants int) {
 	for _, a := range first.snapshot().Assignments {
 		refs = append(refs, a.Ref())
 	}
-	replicated := func(a control.Assignment) bool { return a.Replication != nil }
-	if granted := must(first.Lead(t.Context(), name, refs)); len(granted) != grants || slices.ContainsFunc(granted, replicated) {
+	if granted := must(first.Lead(t.Context(), name, refs)); len(granted) > 0 {
 		t.Fatalf("Lead granted %+v", granted)
 	}
 	first.stop()
@@ -130,7 +123,7 @@ func checkWipedBroker(t *testing.T, l *lab, grants int) {
 		}
 	}
 	l.awaitShard("replicated", control.ShardUnderReplicated, 1)
-	if d := l.awaitShard("single", control.ShardUnavailable, uint64(grants)); !slices.Equal(d.Lost, []string{name}) {
+	if d := l.awaitShard("single", control.ShardUnavailable, 0); !slices.Equal(d.Lost, []string{name}) {
 		t.Errorf("got %+v", d)
 	}
 	if granted := must(wiped.Lead(t.Context(), name, refs)); len(granted) > 0 {

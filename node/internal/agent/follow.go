@@ -5,16 +5,10 @@ package agent
 import (
 	"context"
 	"errors"
-	"time"
 
 	"margay.dev/internal/catalogfeed"
-	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
-	"margay.dev/wire/wait"
 )
-
-// promiseInterval is how often the broker's promises are compared with the catalog.
-const promiseInterval = 2 * time.Second
 
 // poll waits for one change from an instance and applies it.
 func (a *Agent) poll(ctx context.Context, in *instance) error {
@@ -61,9 +55,9 @@ func (a *Agent) register(ctx context.Context, in *instance) error {
 	return errors.New("another process is registering under this broker's name")
 }
 
-// recover sends the broker's catalog and promises to a control plane that has lost them.
+// recover sends the broker's catalog to a control plane that has lost it.
 func (a *Agent) recover(ctx context.Context, in *instance) error {
-	r := brokerapi.Recovery{Promises: a.promisesAhead()}
+	var r brokerapi.Recovery
 	var head brokerapi.Head
 	head, r.Snapshot = a.catalog.snapshot()
 	var changes catalogfeed.Changes
@@ -72,26 +66,4 @@ func (a *Agent) recover(ctx context.Context, in *instance) error {
 	}
 	a.catalog.apply(head, changes)
 	return nil
-}
-
-func (a *Agent) promisesAhead() []control.Promise {
-	if a.broker == nil {
-		return nil
-	}
-	return a.catalog.exceeding(a.broker.Promises())
-}
-
-// watchPromises covers a restore that the catalog's head does not reveal, because the broker's saved
-// catalog was lost or is older than its replicas. It ignores a promise that is ahead only briefly.
-func (a *Agent) watchPromises(ctx context.Context) error {
-	var ahead []control.Promise
-	for wait.Sleep(ctx, promiseInterval) && ctx.Err() == nil {
-		if len(a.catalog.exceeding(ahead)) > 0 && a.CatalogCurrent() {
-			if err := a.anyInstance(func(in *instance) error { return a.recover(ctx, in) }); err != nil {
-				a.log.Warn("cannot report generations that the catalog lacks; retrying", "shards", len(ahead), "error", err)
-			}
-		}
-		ahead = a.promisesAhead()
-	}
-	return ctx.Err()
 }

@@ -128,7 +128,7 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			in.vouch(in.contact.Load(), r.Applied)
 			a.applyReceipt(&receipt)
 		}
-		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Resignations)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
+		if err != nil || len(r.Assignments)+len(r.Votes)+len(r.Degraded)+len(r.Progress)+len(r.Deleted) > fewShards {
 			wait.Sleep(ctx, minHeartbeatGap) // checked below
 		}
 		// A shard that has just opened recovers within milliseconds, which the broker does not signal.

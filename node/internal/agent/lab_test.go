@@ -39,13 +39,11 @@ type lab struct {
 	stopPlane            []func()
 	api                  *control.Client
 	brokers              map[string]*fakeBroker
-	formats              control.FormatRange // what later brokers announce
 }
 
 // newLab starts one instance on an embedded store, or two if postgres is set.
 func newLab(t testing.TB, postgres string) *lab {
 	l := &lab{TB: t, certs: t.TempDir(), postgres: postgres, brokers: map[string]*fakeBroker{}}
-	l.formats = control.SupportedFormats(0)
 	must(identity.CreateCA(l.certs, "lab"))
 	must(0, identity.IssueNode(l.certs, "cp"))
 	if postgres == "" {
@@ -59,12 +57,6 @@ func newLab(t testing.TB, postgres string) *lab {
 		APIKey: must(identity.AdminKey(l.certs)), Timeout: patience,
 	}))
 	t.Cleanup(l.api.Close)
-	return l
-}
-
-// appointed makes later brokers announce no format version, so that the control plane appoints their leaders.
-func (l *lab) appointed() *lab {
-	l.formats = control.FormatRange{}
 	return l
 }
 
@@ -109,18 +101,17 @@ func (l *lab) await(what string, done func() bool) {
 	await.Poll{Every: 5 * time.Millisecond, Explain: explain}.True(l, what, done)
 }
 
-// fakeBroker follows the feed. It wins the elections of its shards, or votes in the control plane's, at once.
+// fakeBroker follows the feed. It wins the elections of its shards at once.
 type fakeBroker struct {
 	*Agent
 	stop    func()
 	ended   chan error
 	changed chan struct{}
 
-	mu       sync.Mutex
-	beat     control.Heartbeat
-	votes    map[control.ShardRef]control.Vote
-	promises []control.Promise
-	fulls    int
+	mu    sync.Mutex
+	beat  control.Heartbeat
+	votes map[control.ShardRef]control.Vote
+	fulls int
 }
 
 // config returns the configuration of a broker with an empty data directory.
@@ -129,7 +120,7 @@ func (l *lab) config(name string) Config {
 	return Config{
 		URLs: l.urls, TLS: must(identity.LoadNode(l.certs, name)).ClientTLS(""), Cluster: "lab", Dir: l.TempDir(), Logger: l.logger(name),
 		Node:    control.Node{ID: name, Address: name + ":7420", Incarnation: control.Incarnation{Disk: rand.Text(), StartID: rand.Text()}},
-		Formats: l.formats,
+		Formats: control.SupportedFormats(0),
 	}
 }
 
@@ -225,7 +216,7 @@ func (b *fakeBroker) Heartbeat() control.Heartbeat {
 
 // step returns the assignment after the next action that this broker takes as a replica. The caller holds mu.
 func (b *fakeBroker) step(a control.Assignment) (_ control.Assignment, ok bool) {
-	if a.Replication == nil || !a.Elects() {
+	if a.Replication == nil {
 		return a, false
 	}
 	set, self := *a.Replication, b.cfg.Node
@@ -264,9 +255,3 @@ func (b *fakeBroker) wins(a control.Assignment) bool {
 }
 
 func (b *fakeBroker) HeartbeatChanged() <-chan struct{} { return b.changed }
-
-func (b *fakeBroker) Promises() []control.Promise {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.promises
-}

@@ -3,8 +3,6 @@
 package agent
 
 import (
-	"context"
-	"errors"
 	"testing"
 
 	"margay.dev/internal/catalogfeed"
@@ -12,7 +10,7 @@ import (
 	"margay.dev/wire/control/brokerapi"
 )
 
-func TestSwitchedCluster(t *testing.T) {
+func TestCatalogRecordsTheGenerationOfAnOnlyCopy(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "")
 	cfg := l.config("b1")
@@ -31,18 +29,9 @@ func TestSwitchedCluster(t *testing.T) {
 	}
 
 	a.Generation = 7
-	if ahead := b.catalog.exceeding([]control.Promise{{Shard: a.Ref(), Generation: a.Generation}}); len(ahead) > 0 {
-		t.Errorf("an election counts as a sign of a restore: %+v", ahead)
-	}
 	b.with(func() { b.beat.Assignments = []control.Assignment{a} })
 	l.awaitShard("first", control.ShardOnline, a.Generation)
 	l.await("the catalog to record it", func() bool { return b.snapshot().Assignments[0] == a })
-
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	if _, err := Start(ctx, l.appointed().config("old")); !errors.Is(err, ErrRejected) {
-		t.Errorf("a broker of an earlier release: %v", err)
-	}
 }
 
 func TestNewLogIsSavedWithoutDelay(t *testing.T) {
