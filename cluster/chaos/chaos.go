@@ -102,9 +102,6 @@ func (r *run) perform(ctx context.Context) (err error) {
 	if err := r.load.start(ctx, &r.cfg, r.cluster, stop); err != nil {
 		return err
 	}
-	if r.load.unrouted {
-		r.report.omit("filtered groups and calls: the brokers' release or max_format does not permit them")
-	}
 	if r.cfg.Tiered {
 		if err := r.tierStreams(ctx); err != nil {
 			return err

@@ -52,12 +52,8 @@ func (l *load) startKafka(ctx context.Context, c *local.Cluster, seed uint64) er
 	return nil
 }
 
-// startShares starts a queue whose group has Kafka's share consumers and native ones, unless the brokers are
-// of a release without share groups.
+// startShares starts a queue whose group has Kafka's share consumers and native ones.
 func (l *load) startShares(ctx context.Context, c *local.Cluster, seed uint64) error {
-	if served, err := workload.ServesShareGroups(ctx, c.KafkaBrokers()); !served {
-		return err
-	}
 	spec := control.LogSpec{Name: "chaos-kafka-share", Shards: new(3)}
 	if err := l.create(ctx, c, control.PresetQueue, spec); err != nil {
 		return err

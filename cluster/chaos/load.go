@@ -41,7 +41,6 @@ type load struct {
 	recreated *workload.Kafka // nil without Kafka clients
 	growing   *workload.Kafka // likewise
 	locks     *workload.Locks // nil without the cache workload
-	unrouted  bool            // the cluster has refused filters and calls
 }
 
 // The clients' transports.
@@ -138,19 +137,8 @@ func (l *load) startBuiltIn(ctx context.Context, c *local.Cluster, preset string
 	case control.PresetCache:
 		return workload.StartCache(ctx, cfg, 3)
 	default:
-		return l.startQueue(ctx, cfg)
+		return workload.StartRoutedQueue(ctx, cfg, workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep})
 	}
-}
-
-// startQueue starts the queue's clients, with filters and calls if the cluster permits them.
-func (l *load) startQueue(ctx context.Context, cfg workload.Config) (workload.Workload, error) {
-	faults := workload.QueueFaults{Unannounced: true, Skew: 2 * maxClockStep}
-	q, err := workload.StartRoutedQueue(ctx, cfg, faults)
-	if errors.Is(err, client.ErrUnsupported) {
-		l.unrouted = true
-		return workload.StartQueue(ctx, cfg, faults)
-	}
-	return q, err
 }
 
 // alternate returns a function that yields the shared clients in turn. The seed selects the first.
@@ -166,7 +154,7 @@ func (l *load) alternate(seed uint64) func(...client.Option) *client.Client {
 
 const scheduleLog = "chaos-schedules"
 
-// startSchedules starts the schedules and their checker, unless the brokers are of a release without them.
+// startSchedules starts the schedules and their checker.
 func (l *load) startSchedules(ctx context.Context, c *local.Cluster, cfg *Config) error {
 	if err := l.create(ctx, c, control.PresetQueue, control.LogSpec{Name: scheduleLog}); err != nil {
 		return err
@@ -177,10 +165,7 @@ func (l *load) startSchedules(ctx context.Context, c *local.Cluster, cfg *Config
 	}
 	clients := workload.Config{Log: scheduleLog, Pause: pause, Seed: cfg.Seed, Connect: func(...client.Option) *client.Client { return l.client }}
 	w, err := workload.StartSchedules(ctx, clients, skew)
-	switch {
-	case errors.Is(err, client.ErrUnsupported):
-		return nil
-	case err != nil:
+	if err != nil {
 		return err
 	}
 	l.workloads = append(l.workloads, namedWorkload{"schedules", w})

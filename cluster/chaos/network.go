@@ -150,11 +150,7 @@ func (t target) linkBroker(l local.Link) (string, error) {
 
 // slowLookups also restarts the broker, because only a dial looks up a name.
 func (t target) slowLookups(ctx context.Context) (string, error) {
-	switch err := t.SlowLookups(lookupDelay, t.Brokers()...); {
-	case errors.Is(err, errors.ErrUnsupported):
-		t.run.report.omit("the fault slow-lookups: the brokers' release does not support it")
-		return "", errNotApplicable
-	case err != nil:
+	if err := t.SlowLookups(lookupDelay, t.Brokers()...); err != nil {
 		return "", err
 	}
 	return fmt.Sprintf("%v each; %s restarted", lookupDelay, t.broker), errors.Join(t.Kill(ctx, t.broker), t.Start(ctx, t.broker))

@@ -21,7 +21,6 @@ var (
 
 func TestMain(m *testing.M) { process.Main(m) }
 
-// With release 0.6 as MARGAY_TEST_BINARY, each of these faults finds a violation.
 func TestOneBadBrokerDeletesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes three minutes")
@@ -33,7 +32,6 @@ func TestOneBadBrokerDeletesNothing(t *testing.T) {
 	}
 }
 
-// In release 0.7, the consumers of the recreated topic skipped records.
 func TestKafkaClientsGetNoWrongResult(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute")
@@ -55,8 +53,6 @@ func TestJoinedNodesSurviveFaults(t *testing.T) {
 	mustPass(t, Config{Store: local.Joined, Faults: []string{"kill", "kill-all", "freeze", "partition", "wipe"}})
 }
 
-// With release 0.8 as MARGAY_TEST_BINARY, each of these faults fails the run. That release lacks the
-// hook for the catalog's disk, so it must first be added to show anything about those two.
 func TestCatalogOfJoinedNodesSurvivesFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes four minutes")
@@ -75,7 +71,6 @@ func TestTieredStreamsSurviveFaultsOfTheStore(t *testing.T) {
 	mustPass(t, Config{Tiered: true, Workload: "stream", Faults: []string{"store-hang", "store-fail", "store-throttle", "store-drop", "store-lose", "kill", "wipe"}})
 }
 
-// With release 0.9 as MARGAY_TEST_BINARY, thin-link fails the run.
 func TestClusterSurvivesFaultsOfTheNetwork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes three minutes")

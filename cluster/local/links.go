@@ -212,15 +212,6 @@ func (c *Cluster) SlowLookups(delay time.Duration, brokers ...string) error {
 	case delay < 0 || delay > maxLookupDelay || delay%faults.LookupStep != 0:
 		return fmt.Errorf("lookup delay %v: want a multiple of %v up to %v", delay, faults.LookupStep, maxLookupDelay)
 	}
-	for _, name := range brokers {
-		b, err := c.broker(name)
-		if err != nil {
-			return err
-		}
-		if b.entry(faults.Names) != faults.NamesInUse {
-			return fmt.Errorf("slow the lookups of %s: %w in its release", name, errors.ErrUnsupported)
-		}
-	}
 	return c.setEntry(faults.LookupDelay, faults.Fault(delay/faults.LookupStep), brokers)
 }
 

@@ -49,7 +49,7 @@ func Main(m *testing.M) {
 // test uses it. It announces the build on standard error. The binary is deleted when the test
 // process ends, even without [Main] or after a crash. The first of these sources applies:
 //
-//  1. MARGAY_TEST_BINARY names an existing binary, such as an earlier release.
+//  1. MARGAY_TEST_BINARY names an existing binary, such as the previous release.
 //  2. If this package comes from a checkout, through go.work or replace, that checkout is built.
 //  3. If the test's module requires margay.dev/cmd (go get -tool margay.dev/cmd/margay), that
 //     version is built. This works offline and with a vendor directory.

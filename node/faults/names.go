@@ -18,7 +18,7 @@ import (
 )
 
 // Names is the entry that makes a broker look up a name before each dial. The harness sets [NamesWanted]
-// before the broker starts. A release that has the feature replaces that with [NamesInUse].
+// before the broker starts. [InstallResolver] replaces that with [NamesInUse].
 const Names = 3
 
 // The values of the [Names] entry.

@@ -28,20 +28,6 @@ type SharedQueue struct {
 	accepted atomic.Int64 // confirmed accepts of the share consumers
 }
 
-// ServesShareGroups reports whether the Kafka brokers are of a release with share groups.
-func ServesShareGroups(ctx context.Context, brokers []string) (bool, error) {
-	c, err := kgo.NewClient(kafkaOptions(ctx, brokers)...)
-	if err != nil {
-		return false, err
-	}
-	defer c.Close()
-	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c)
-	if err != nil {
-		return false, fmt.Errorf("list the brokers' Kafka requests: %w", err)
-	}
-	return slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == kmsg.ShareFetch.Int16() }), nil
-}
-
 // StartSharedQueue starts the clients, and waits for a share consumer's first accept. Faults need no
 // announcement. skew is [QueueFaults.Skew], and the brokers must need no login.
 func StartSharedQueue(ctx context.Context, cfg Config, skew time.Duration, brokers []string, opts ...kgo.Opt) (*SharedQueue, error) {
@@ -54,7 +40,7 @@ func StartSharedQueue(ctx context.Context, cfg Config, skew time.Duration, broke
 		err = q.startMember(fmt.Sprint("share consumer ", i), slices.Concat(kafkaOptions(q.ctx, brokers), opts))
 	}
 	if err == nil {
-		err = q.Progress(ctx, 1) // the first member raises the format version, which needs every broker
+		err = q.Progress(ctx, 1)
 	}
 	if err != nil {
 		q.Close()

@@ -87,8 +87,7 @@ func StartQueue(ctx context.Context, cfg Config, faults QueueFaults) (*Queue, er
 	return startQueue(ctx, cfg, faults, plainGroups)
 }
 
-// StartRoutedQueue is like [StartQueue], with filters and calls, which raise the cluster's format version.
-// If the cluster does not permit them, the error is [client.ErrUnsupported], and the log is unchanged.
+// StartRoutedQueue is like [StartQueue], with filters and calls.
 func StartRoutedQueue(ctx context.Context, cfg Config, faults QueueFaults) (*Queue, error) {
 	q, err := startQueue(ctx, cfg, faults, slices.Concat(filteredGroups, plainGroups))
 	if err != nil {
