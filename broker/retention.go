@@ -5,7 +5,7 @@ package broker
 import "margay.dev/wire/control"
 
 // RecordsOfUnknownOrigin returns how many records a topic's retention has kept in each shard that the
-// broker leads, because an earlier release did not store their origin. It omits shards without any.
+// broker leads, because they were stored without their origin. It omits shards without any.
 func (b *Broker) RecordsOfUnknownOrigin() map[control.ShardRef]int64 {
 	kept := map[control.ShardRef]int64{}
 	for _, s := range b.host.Shards() {

@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"
 	"margay.dev/wire"
@@ -150,7 +151,7 @@ func (f *feed) done(x *watch) error {
 // offset.
 type history struct {
 	watches []*watch
-	index   *fanout.Index[*watch]
+	index   *keyfilter.Index[*watch]
 	seq     uint64 // next batch to read
 	until   uint64 // first batch that is delivered live
 	next    uint64 // next offset
@@ -169,7 +170,7 @@ type hit struct {
 }
 
 func (f *feed) beginHistory(adds []*watch, pos fanout.Position) {
-	h := &history{index: fanout.NewIndex[*watch](), held: map[*watch][]wire.Entry{}, until: pos.Sequence, next: pos.Offset}
+	h := &history{index: keyfilter.NewIndex[*watch](), held: map[*watch][]wire.Entry{}, until: pos.Sequence, next: pos.Offset}
 	for _, x := range adds {
 		if x.how != wire.HowHistory || x.over {
 			continue

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire/batch"
 )
 
@@ -21,9 +22,9 @@ type Hub struct {
 
 	mu       sync.Mutex
 	pos      Position
-	plain    group             // queues without a filter
-	filtered map[string]*group // by the name of their selection
-	index    *Index[*group]    // over filtered
+	plain    group                    // queues without a filter
+	filtered map[string]*group        // by the name of their selection
+	index    *keyfilter.Index[*group] // over filtered
 	touched  []*group
 	ended    *End
 	ends     ends
@@ -40,7 +41,7 @@ type End struct{ Err error }
 
 // NewHub creates a shard's hub at pos, the position of the first uncommitted batch.
 func NewHub(shard uint32, pos Position) *Hub {
-	h := &Hub{shard: shard, pos: pos, filtered: map[string]*group{}, index: NewIndex[*group]()}
+	h := &Hub{shard: shard, pos: pos, filtered: map[string]*group{}, index: keyfilter.NewIndex[*group]()}
 	h.position.Store(pos.Sequence)
 	return h
 }
@@ -282,7 +283,7 @@ func (h *Hub) shut(err error) (told ends) {
 			q.end(h.shard, err)
 		}
 	}
-	h.plain.queues, h.filtered, h.index = nil, map[string]*group{}, NewIndex[*group]()
+	h.plain.queues, h.filtered, h.index = nil, map[string]*group{}, keyfilter.NewIndex[*group]()
 	for len(h.waiting) > 0 {
 		close(heap.Pop(&h.waiting).(*awaiting).reached)
 	}

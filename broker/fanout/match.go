@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
@@ -13,9 +14,9 @@ import (
 // Selection is an immutable set of filters. It selects a record if any filter matches. A nil
 // Selection selects everything. [Selection.Select] is not safe for concurrent use.
 type Selection struct {
-	name    string        // equal selections have equal names
-	filters []wire.Filter // sorted, without duplicates
-	index   *Index[bool]  // built on first use by Select
+	name    string                 // equal selections have equal names
+	filters []wire.Filter          // sorted, without duplicates
+	index   *keyfilter.Index[bool] // built on first use by Select
 }
 
 // fewFilters is the number of filters up to which a linear scan is faster than an index.
@@ -91,7 +92,7 @@ func (s *Selection) matches(key []byte) bool {
 		return slices.ContainsFunc(s.filters, func(f wire.Filter) bool { return f.Matches(key) })
 	}
 	if s.index == nil {
-		s.index = NewIndex[bool]()
+		s.index = keyfilter.NewIndex[bool]()
 		s.index.Add(true, s.filters)
 	}
 	hit := false

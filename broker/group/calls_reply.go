@@ -46,21 +46,14 @@ func (g *Group) rejectForSpace(x *Settlement, t *Token) code.Code {
 	return code.StorageFull
 }
 
-// rejectInstead rejects a message whose error reply cannot be stored, and reports whether the claim held.
-//
-// If no caller awaits the reply, the dead letter is the only trace of the failure, and stays. Otherwise the
-// format version is too low. The rejection then takes the error's text to the caller, and the dead letter is
-// discarded, or the group would stop at its limit.
+// rejectInstead rejects a message whose error reply no caller awaits, and reports whether the claim held. The
+// dead letter is the only trace of the failure.
 func (g *Group) rejectInstead(x *Settlement, t *Token) bool {
 	c, ok := g.holder(x, t.Offset, t.HandOut, false)
 	if !ok {
 		return false
 	}
-	awaited := g.env.calls.awaits(g, t.Offset)
 	g.work.claims.fail(t.Offset, c, 0, batch.DeadRejected, asReason(batch.ErrorText(t.Reason, t.Reply)))
-	if awaited {
-		g.removeDead(g.dead[t.Offset], batch.DeadDiscarded)
-	}
 	return true
 }
 

@@ -259,12 +259,6 @@ func (s *Groups) ForgetRepliesBelow(start uint64) {
 	s.env.dirty = s.env.dirty || len(gone) > 0
 }
 
-// AwaitsReply reports whether a message is a pending call of the group with an id.
-func (v *View) AwaitsReply(groupID, offset uint64) bool {
-	g := v.s.groups.byID[groupID]
-	return g != nil && g.env.calls.awaits(g, offset)
-}
-
 // ReplyBytes returns the size of the replies that the log must keep.
 func (s *Groups) ReplyBytes() int64 { return s.env.calls.replyBytes }
 

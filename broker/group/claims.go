@@ -265,7 +265,7 @@ func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadRe
 }
 
 // putOff postpones a message: it is parked until due, and no attempt counts. The entry is that of
-// a failed attempt with a count of zero. Every release reads it alike, so it needs no format version.
+// a failed attempt with a count of zero.
 func (t *claimTable) putOff(offset uint64, c claim, due int64) {
 	g := t.g
 	a := batch.Attempt{Offset: offset, Attempts: c.attempts, Due: due}

@@ -100,8 +100,6 @@ type Settlement struct {
 	To         any
 	// NoSpace is set if the disk or a quota is full. A call with a large reply is then rejected.
 	NoSpace bool
-	// ErrorReplies is set if the format version permits them. Otherwise their calls end as rejected.
-	ErrorReplies bool
 }
 
 // Extension is a request to extend claims.

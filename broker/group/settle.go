@@ -36,7 +36,7 @@ func (g *Group) settle(x *Settlement) ([]Failed, *code.Error) {
 	unlocks := len(g.freed)
 	for i := range x.Tokens {
 		t := &x.Tokens[i]
-		if t.Op == ErrorReply && (!x.ErrorReplies || !g.env.calls.awaits(g, t.Offset)) {
+		if t.Op == ErrorReply && !g.env.calls.awaits(g, t.Offset) {
 			if !g.rejectInstead(x, t) {
 				failed = append(failed, Failed{Index: i, Code: code.NoLongerOwner})
 			}

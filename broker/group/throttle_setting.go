@@ -8,7 +8,7 @@ import (
 )
 
 // storedThrottle returns the stored form of a request's [batch.GroupSettings.Throttle]. An empty one is not
-// stored, because it has not raised the format version.
+// stored, so that a group without a throttle has only one form.
 func storedThrottle(t *batch.Throttle) *batch.Throttle {
 	if t.IsZero() {
 		return nil

@@ -139,7 +139,7 @@ func (h *Host) assembleShards(on meter.Set) {
 		Node: cfg.Node, Limits: cfg.ShardLimits, SaveKeys: cfg.SaveKeys, Charge: cfg.ChargeSchedule, Zones: cfg.Zones,
 		GroupMemory: group.NewBudget(cfg.GroupBytes), KeyMemory: hot.NewKeyMemory(cfg.KeyBytes),
 		Store: h.store, Catalog: h.cluster, HeldTime: h.cluster.HeldTime(), Sessions: &h.sessions,
-		Metrics: leader.NewMetrics(on, h.Shards), Time: h.time, Format: h.Format, History: h.history, TierWriter: writer,
+		Metrics: leader.NewMetrics(on, h.Shards), Time: h.time, History: h.history, TierWriter: writer,
 		Archives: tierread.New(tierread.Config{
 			Store: cfg.Tier.Store, Bytes: cfg.Tier.CacheBytes, History: h.history, Clock: cfg.Clock, Logger: h.log, Inline: h.stepped != nil,
 		}),

@@ -11,7 +11,7 @@ import (
 )
 
 // withDeadlines returns the encoded records of items, in which each call has its caller's deadline as its TTL.
-// The log may have the record without one. Consumers of every release thus know not to start it late.
+// The log may have the record without one. A consumer thus knows not to start it late.
 func withDeadlines(records []byte, slice bool, items []group.Handed) ([]byte, error) {
 	if !slices.ContainsFunc(items, func(h group.Handed) bool { return h.OfCall }) {
 		return records, nil

@@ -91,8 +91,6 @@ type Config struct {
 	Quota quota.Account
 	// Keys is [group.Consumer.Keys]. If it is not nil, the lane also settles only its own group's messages.
 	Keys []string
-	// ErrorFormat raises the format version for error replies. If it is nil, the lane never does.
-	ErrorFormat FormatRaiser
 }
 
 // Lane serves one consumer. One goroutine calls [Lane.Serve], while another calls the methods for
@@ -124,7 +122,6 @@ type Lane struct {
 	staying     int               // members that have not left yet
 	samples     samples
 	uploadedAt  time.Time  // when a slow frame from the consumer last made progress
-	raising     int        // settlements that wait for the format version
 	unreleased  []*release // releases that a shard has refused
 
 	// Owned by Serve.

@@ -106,10 +106,6 @@ func (l *Lane) Settle(ctx context.Context, corr uint64, f *wire.Settle) {
 	if refused == nil {
 		x := &settling{lane: l, corr: corr, messages: n}
 		x.of = group.Settlement{Group: f.GroupID, Resets: f.Resets, Generation: f.Generation, Tokens: l.tokens(f.Runs), To: x, NoSpace: noSpace}
-		if replies > 0 && l.mustRaiseFormat(f.Runs) {
-			l.settleAfterRise(ctx, s, x)
-			return
-		}
 		if refused = s.Post(&shard.Settle{List: []*group.Settlement{&x.of}}, x); refused == nil {
 			return
 		}

@@ -12,7 +12,7 @@ import (
 //
 //  1. While the lane makes progress, the ack wait of the messages that have not arrived restarts. The
 //     evidence is a finished write, or a consumer's receipt. Only a receipt covers the transport's
-//     buffers and the middle of a frame, and older consumers send none.
+//     buffers and the middle of a frame, and the Kafka listener sends none.
 //  2. Without progress nothing restarts, so the claims of a consumer that stops reading expire.
 //  3. If a message stays unwritten for half of its ack wait, all unwritten ones are released and the
 //     lane takes fewer. So no expired claim is sent, and a slow consumer keeps no work from others.
@@ -65,9 +65,6 @@ func (l *Lane) Arriving(began time.Time) {
 func (m *member) Uploading() int64 {
 	m.lane.mu.Lock()
 	defer m.lane.mu.Unlock()
-	if m.lane.raising > 0 { // see [Lane.settleAfterRise]
-		return m.ackWait.Microseconds()
-	}
 	if m.lane.uploadedAt.IsZero() {
 		return 0
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -48,11 +47,13 @@ func (q *groupDriver) planCalls(now int64, p *Publish) ([]batch.Call, *code.Erro
 	if p.Call == nil {
 		return nil, nil
 	}
-	rows, err := q.checkCalls(now, p.Batch, p.Call)
-	if err == nil && !q.cfg.routes() {
-		err = code.New(code.Unavailable, "a call needs format version 7, which this broker has not reached").Retry(keysSoon)
+	if err := q.check(); err != nil {
+		return nil, err
 	}
-	return rows, err
+	if q.cfg.KeepNewest { // its compaction keeps no replies
+		return nil, code.New(code.BadRequest, "call refused: the log is a cache: use a queue or a stream")
+	}
+	return q.groups.PlanCalls(p.Batch, p.Call, q.log.nextOffset, q.log.at(now))
 }
 
 // removeDeadlines removes a caller's deadline from each record of an accepted publish that another group selects,
@@ -82,7 +83,7 @@ func (q *groupDriver) removeDeadlines(p *Publish, rows []batch.Call) *code.Error
 }
 
 // trimOutcomes deletes the outcomes of the calls below an offset, and reports whether there were any. It then
-// starts a segment, whose checkpoint records the deletion in a form that every release reads.
+// starts a segment, whose checkpoint records the deletion.
 func (q *groupDriver) trimOutcomes(now int64, offset uint64, eff *Effects) (segment uint64, trimmed bool) {
 	if !q.groups.HasOutcomeBelow(offset) {
 		return 0, false
@@ -94,24 +95,6 @@ func (q *groupDriver) trimOutcomes(now int64, offset uint64, eff *Effects) (segm
 	q.log.checkpoint(now, eff)
 	eff.Flush = true // as for a new start
 	return segment, true
-}
-
-// checkCalls is planCalls without regard to the format version.
-func (q *groupDriver) checkCalls(now int64, b batch.Batch, x *group.CallSettings) ([]batch.Call, *code.Error) {
-	if err := q.check(); err != nil {
-		return nil, err
-	}
-	if q.cfg.KeepNewest { // its compaction keeps no replies
-		return nil, code.New(code.BadRequest, "call refused: the log is a cache: use a queue or a stream")
-	}
-	return q.groups.PlanCalls(b, x, q.log.nextOffset, q.log.at(now))
-}
-
-// CheckCalls returns the error with which a batch of calls would be refused at a format version that
-// permits calls.
-func (c *Core) CheckCalls(now int64, b batch.Batch, x *group.CallSettings) *code.Error {
-	_, err := c.queue.checkCalls(now, b, x)
-	return err
 }
 
 // announceCalls precedes the append of a batch of calls. Nothing may be appended between the two.

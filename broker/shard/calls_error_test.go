@@ -3,7 +3,6 @@
 package shard
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -104,28 +103,6 @@ func TestErrorReplyWithoutACallerBecomesADeadLetter(t *testing.T) {
 	}
 }
 
-func TestErrorReplyBelowItsFormatVersionIsARejectionWithoutADeadLetter(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(FormatErrorReplies-1), Config{}))
-	r.create(nil)
-	r.call(batch.Record{})
-	r.replyError(r.take(r.join())[0], strings.Repeat("é", 200))
-	want := "not_found: " + strings.Repeat("é", 122)
-	for range 2 {
-		if o := r.outcome(0).Outcome; o.State != batch.CallRejected || o.Reason != want {
-			t.Errorf("got %+v", o)
-		}
-		if i := r.info(); i.Dead != 0 || i.Ready != 0 {
-			t.Errorf("got %+v", i)
-		}
-		r.open()
-	}
-	for _, b := range r.log {
-		if bytes.Contains(b, []byte("\x09not_found")) {
-			t.Error("the log has a field that release 0.10 cannot read")
-		}
-	}
-}
-
 func TestErrorReplyOnAFullDiskIsShortened(t *testing.T) {
 	r := newErrorRig(t, Config{})
 	c := r.join()
@@ -152,21 +129,16 @@ func TestErrorReplyCountsOnceAfterAChangeOfLeader(t *testing.T) {
 
 // Q16
 func TestErrorReplyThatIsRolledBackLeavesItsCallPending(t *testing.T) {
-	for _, version := range []Format{FormatErrorReplies - 1, FormatNewest} {
-		r := newFilterRig(t, AtFormat(&version, Config{}))
-		r.create(nil)
-		c := r.join()
-		r.call(batch.Record{})
-		h := r.take(c)[0]
-		r.c.Step(r.now, r.failing(7, h, "lost"), &r.eff)
-		r.fail()
-		if a := r.outcome(0); a.Outcome.State != batch.CallPending || r.info().Dead != 0 {
-			t.Errorf("got %+v", a.Outcome)
-		}
-		if again := r.take(c); len(again) > 0 { // undoing a discard revokes the claim
-			h = again[0]
-		}
-		r.reply(h, "kept")
-		r.wantReply(0, "kept")
+	r := newFilterRig(t, Config{})
+	r.create(nil)
+	c := r.join()
+	r.call(batch.Record{})
+	h := r.take(c)[0]
+	r.c.Step(r.now, r.failing(7, h, "lost"), &r.eff)
+	r.fail()
+	if a := r.outcome(0); a.Outcome.State != batch.CallPending || r.info().Dead != 0 {
+		t.Errorf("got %+v", a.Outcome)
 	}
+	r.reply(h, "kept")
+	r.wantReply(0, "kept")
 }

@@ -18,8 +18,7 @@ type Cleanup struct {
 	DeletePolicy bool
 	// CompactPolicy is set if a cleanup policy with "compact" is stored, with or without DeletePolicy.
 	CompactPolicy bool
-	// KafkaTopic makes the leader mark native records below format version 4, because DeletePolicy is
-	// set or may be later.
+	// KafkaTopic is set if the cache is known to be a Kafka topic; see [ReclaimHead.RetainsExpiries].
 	KafkaTopic bool
 	// ExpireUnknown extends DeletePolicy to the records of [batch.OriginUnknown]. KeepUnknown is the
 	// opposite decision of the operator. With neither, they stay and are reported.

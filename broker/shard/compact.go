@@ -62,9 +62,6 @@ type Carry struct {
 	Records  []batch.Carried
 	Sequence []uint64 // current batch of each record
 	To       any      // gets the response at commit; Ack.Count is the number still live
-	// StatesOrigin is set if a field held the origin of any record. The cluster has then reached format
-	// version 4, even if this broker has not heard yet, and marks would lose that origin.
-	StatesOrigin bool
 	// Replies lists replies to calls, which a queue relocates like its messages.
 	Replies []CarriedReply
 }
@@ -151,7 +148,7 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 			live = append(live, *r)
 		}
 	}
-	batches, err := relocatedBatches(live, ev.StatesOrigin || c.cfg.writesFields())
+	batches, err := relocatedBatches(live)
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})
 		return
@@ -185,14 +182,10 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed 
 }
 
 // relocatedBatches packs records into small batches, because a key lookup reads a whole batch.
-func relocatedBatches(records []batch.Carried, fields bool) (out []batch.Batch, err error) {
-	build := batch.BuildCarried
-	if fields {
-		build = batch.BuildCarriedWithOrigins
-	}
+func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
 	for len(records) > 0 {
 		n := countWithin(records, relocatedBatchBytes, relocatedSize)
-		b, err := build(records[:n], batch.None)
+		b, err := batch.BuildCarried(records[:n], batch.None)
 		if err != nil {
 			return nil, err
 		}

@@ -290,7 +290,7 @@ func (t *cursors) longestUnused() Cursor {
 }
 
 // expire removes a cursor whose place a new one needs. The removal is an entry in the log, so a replay never
-// applies the rule itself, and agrees with a leader of any release.
+// applies the rule itself, and always agrees with the leader.
 func (t *cursors) expire(now int64, unused Cursor, eff *Effects) {
 	sequence, _ := t.log.beginControl(now, entrySize, eff)
 	t.remove(sequence, unused.Name, unused)

@@ -103,8 +103,8 @@ func (s *ExpiryScan) Unknown() int64 {
 }
 
 // InDoubt reports whether the operator should hear of the records of unknown origin that were kept.
-// Without a delete policy, that takes a majority that looks like Kafka's: the cache may be a topic of a
-// release that stored no policy.
+// Without a delete policy, that takes a majority that looks like Kafka's: the cache may be a topic
+// whose policy was never stored.
 func (s *ExpiryScan) InDoubt() bool {
 	if s.rules.DeletePolicy || s.rules.KeepUnknown {
 		return s.Unknown() > 0
@@ -163,11 +163,7 @@ func (c *compactor) expire(now int64, ev *Expire, eff *Effects) {
 		}
 	}
 	if len(gone) > 0 {
-		at := c.log.at(now)
-		if !c.cfg.writesFields() {
-			at = at / 1000 * 1000 // an earlier release applies the retention only to such a tombstone
-		}
-		c.keys.appendExpired(now, gone, at, batch.OriginKafka, eff)
+		c.keys.appendExpired(now, gone, c.log.at(now), batch.OriginKafka, eff)
 	}
 	c.replies.respondAfterPending(Answer{To: ev.To}, eff)
 }

@@ -163,15 +163,3 @@ func TestTombstonesAndRelocationsOfLargeRecordsFitTheirBatches(t *testing.T) {
 		t.Errorf("relocated %d records (%v) and expired %d, want 3 each", a.Ack.Count, a.Err, len(l.expired()))
 	}
 }
-
-func TestRelocationKeepsStatedOriginsBeforeTheFormatIsKnown(t *testing.T) {
-	l := agedTopic(t, func(c *shard.Config) { *c = shard.AtFormat(new(shard.FormatFields-1), *c) })
-	l.head = &shard.ReclaimHead{To: shard.LogStart{Sequence: uint64(len(l.batches))}}
-	ev := l.liveOf()
-	ev.StatesOrigin = true
-	l.step(ev)
-	l.flush()
-	if last := l.batches[len(l.batches)-1]; !last.IsCarried() || !last.StatesOrigin() {
-		t.Errorf("the last batch has attributes %b, want a carried batch with origins", last.Attributes())
-	}
-}

@@ -105,9 +105,6 @@ func (t *externals) check(at int64, publish *Publish) (*stored, *code.Error) {
 		}
 		return nil, nil
 	}
-	if !t.cfg.writesFields() {
-		return nil, code.New(code.Unsupported, "writes with a sequence need the cluster's format version 4")
-	}
 	p := t.byID[id]
 	if p != nil && seq <= p.highest {
 		if i := slices.IndexFunc(p.window, func(s stored) bool { return s.sequence == seq }); i >= 0 {

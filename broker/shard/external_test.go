@@ -102,14 +102,6 @@ func TestExternalProducerIDNeedsItsSecret(t *testing.T) {
 	}
 }
 
-func TestExternalProducerNeedsFormat4(t *testing.T) {
-	l := newLog(t, shard.AtFormat(new(shard.FormatFields-1), shard.Config{}))
-	wantCode(t, l.external(7, 1, 0).Err, code.Unsupported)
-	if len(l.batches) > 0 {
-		t.Errorf("%d batches were stored", len(l.batches))
-	}
-}
-
 func TestProbeStoresNothing(t *testing.T) {
 	l := newLog(t, shard.Config{DedupWindow: time.Hour, MaxDedupIDs: 1})
 	probe := func(id string, shards uint32) shard.Answer {

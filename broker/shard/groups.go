@@ -195,7 +195,7 @@ func (q *groupDriver) join(now int64, ev *JoinGroup, eff *Effects) {
 		q.step(now, eff, func() { a.Joined, a.Err = q.groups.Join(ev.Group, ev.Consumer) })
 	}
 	if a.Err != nil && a.Err.Code == code.NotFound && q.log.lastLossy > 0 {
-		a.Err = a.Err.At("", q.log.lastLossy) // an older consumer learns that its group may be lost
+		a.Err = a.Err.At("", q.log.lastLossy) // a consumer that had joined before learns that its group may be lost
 	}
 	q.replies.respondAfterPending(a, eff)
 }
@@ -214,7 +214,6 @@ func (q *groupDriver) settle(now int64, ev *Settle, eff *Effects) {
 	q.step(now, eff, func() {
 		for i, x := range ev.List {
 			x.NoSpace = x.NoSpace || q.log.full
-			x.ErrorReplies = q.cfg.hasQueueRules()
 			responses[i].To = x.To
 			responses[i].Failed, responses[i].Err = q.groups.SettleTokens(q.voidIfLost(x))
 		}
@@ -255,9 +254,6 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 		a.Err = q.log.readOnly
 	}
 	if a.Err == nil {
-		a.Err = q.checkFormat(ev)
-	}
-	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)
 		q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
 		if a.Err != nil && !q.awaitsGroup(ev, a.Err) {
@@ -267,27 +263,6 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 		q.log.durable.strict = q.log.length
 	}
 	q.replies.respondAfterPending(a, eff)
-}
-
-// checkFormat refuses a setting while a replica may run a release that cannot read it. The broker raises
-// the format version before it passes such a command on, so this only waits for the news.
-func (q *groupDriver) checkFormat(ev *GroupCommand) *code.Error {
-	var needs string
-	switch s := ev.Settings; {
-	case s == nil:
-		return nil
-	case ev.Op == group.Create && q.groups.View().Exists(ev.Name): // it stores no settings
-		return nil
-	case !s.Throttle.IsZero() && !q.cfg.hasThrottles():
-		needs = "a group's throttle needs format version 9"
-	case s.Temporary() && !q.cfg.hasQueueRules():
-		needs = "a temporary group needs format version 8"
-	case s.Filter.Len() > 0 && !q.cfg.routes():
-		needs = "a group's filter needs format version 7"
-	default:
-		return nil
-	}
-	return code.New(code.Unavailable, "%s, which this broker has not reached", needs).Retry(keysSoon)
 }
 
 // awaitsGroup reports whether a client may create the group and then send the same command again. Clients

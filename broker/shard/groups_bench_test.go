@@ -18,7 +18,7 @@ func (b *bounded) Give(n int)     { b.left += n }
 
 // BenchmarkWorkOff measures the core's cost of delivering and settling a message, with 4 consumers.
 func BenchmarkWorkOff(b *testing.B) {
-	c := NewTestCore(Config{Node: "n", Generation: 1})
+	c := New(Config{Node: "n", Generation: 1})
 	var eff Effects
 	now, flushed := int64(1), uint64(0)
 	step := func(ev Event) {
@@ -78,7 +78,7 @@ func BenchmarkWorkOff(b *testing.B) {
 // BenchmarkPushBesideFilteredGroups measures the core's cost per record with a group for each device.
 func BenchmarkPushBesideFilteredGroups(b *testing.B) {
 	const devices, perBatch = 10_000, 1000
-	c := NewTestCore(Config{Node: "n", Generation: 1, KeepUnsettled: true})
+	c := New(Config{Node: "n", Generation: 1, KeepUnsettled: true})
 	var eff Effects
 	step := func(ev Event) {
 		c.Step(1, ev, &eff)

@@ -64,15 +64,6 @@ func TestMessageOfAnotherGroupCostsNoWrite(t *testing.T) {
 	}
 }
 
-// Q12
-func TestFilterNeedsItsFormatVersion(t *testing.T) {
-	r := newGroupRig(t, AtFormat(new(FormatGroupFilters-1), Config{}))
-	r.step(&GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, Settings: settingsOf(matching("a")), To: "create"}})
-	if err := r.got["create"].Err; err == nil || r.c.View().Groups != 0 {
-		t.Errorf("got %v", err)
-	}
-}
-
 // Q13
 func TestUnmatchedMessageSurvivesCompactionForALaterGroup(t *testing.T) {
 	for _, restart := range []bool{false, true} {

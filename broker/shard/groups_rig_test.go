@@ -45,7 +45,7 @@ func newGroupRig(t *testing.T, cfg Config) *groupRig {
 
 func (r *groupRig) open() {
 	r.cfg.Generation++
-	r.c = NewTestCore(r.cfg)
+	r.c = New(r.cfg)
 	for _, b := range r.log {
 		if err := r.c.Replay(b); err != nil {
 			r.t.Fatal(err)

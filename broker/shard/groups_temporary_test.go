@@ -189,11 +189,3 @@ func TestDeletionIsReportedOnlyIfItCommits(t *testing.T) {
 		t.Errorf("reported %+v, want %+v", r.eff.Abandoned, want)
 	}
 }
-
-func TestTemporaryGroupNeedsItsFormatVersion(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(FormatTemporaryGroups-1), Config{}))
-	r.step(&GroupCommand{group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g", Group: 7, Settings: settingsOf(deletedAfter(lifetime)), To: "create"}})
-	if err := r.got["create"].Err; err == nil || r.c.View().Groups != 0 {
-		t.Errorf("got %v", err)
-	}
-}

@@ -439,7 +439,7 @@ func TestCheckpointAndNoteKeepTheThrottle(t *testing.T) {
 	r := newThrottleRig(t, Config{}, limits)
 	r.open()
 	checkpoint, extra := r.c.Note()
-	r.c = NewTestCore(r.cfg)
+	r.c = New(r.cfg)
 	for _, b := range checkpoint {
 		if err := r.c.Replay(b); err != nil {
 			t.Fatal(err)

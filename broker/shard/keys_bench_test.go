@@ -14,7 +14,7 @@ import (
 func BenchmarkPublishKeyed(b *testing.B) {
 	for _, newest := range []bool{false, true} {
 		b.Run(fmt.Sprintf("newest=%v", newest), func(b *testing.B) {
-			c := shard.NewTestCore(shard.Config{Node: "n1", Generation: 1, KeepNewest: newest})
+			c := shard.New(shard.Config{Node: "n1", Generation: 1, KeepNewest: newest})
 			var eff shard.Effects
 			c.Step(1, shard.Time{}, &eff)
 			const each, keys = 64, 100_000

@@ -81,7 +81,7 @@ func TestResumeFromAForgottenGeneration(t *testing.T) {
 		l.flush()
 		for range shard.MaxGenerations {
 			l.cfg.Generation++
-			l.core = shard.NewTestCore(l.cfg)
+			l.core = shard.New(l.cfg)
 			l.core.Recovered(uint64(len(l.batches)), 10, false)
 			l.core.Open(l.now, &l.eff)
 			l.flush()

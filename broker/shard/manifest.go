@@ -13,11 +13,6 @@ import (
 // share of a segment of the default size that [sequencer.rollFor] allows.
 const RowLimit = 1 << 18
 
-// MaxRows is the number of rows at which release 0.9 stops uploading. It reads any number.
-//
-// Deprecated: Use [RowLimit].
-const MaxRows = 1 << 16
-
 // Manifest is the committed list of a tiered shard's segments in the object store. It never changes, so
 // any goroutine may read it. Its methods accept a nil Manifest, which has no rows.
 //

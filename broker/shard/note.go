@@ -67,8 +67,7 @@ func (c *Core) NeedsRecords(header batch.Batch) bool {
 	return !header.HasOffsets() || hasExtras || mayBeLastWill || isTick || areCalls || c.cfg.KeepUnsettled
 }
 
-// Note returns the state of a core that has done nothing but replay. The last batch must be no announcement. The
-// checkpoint is never replicated, so its entries have the newest format, whatever the cluster's version.
+// Note returns the state of a core that has done nothing but replay. The last batch must be no announcement.
 func (c *Core) Note() (checkpoint []batch.Batch, extra []byte) {
 	seq := c.log
 	seq.fork.due = false // only a leader decides on a fork

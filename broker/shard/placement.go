@@ -17,8 +17,8 @@ type Placement uint8
 
 // The placements. Their numbers are stored.
 const (
-	// PlacementUnknown means that no writer has declared a misplaced key. An earlier release may
-	// still have stored one.
+	// PlacementUnknown means that no writer has declared a misplaced key. A log that is not
+	// [batch.Placement.Tracked] may still have one.
 	PlacementUnknown Placement = 0
 	// PlacementHome means that a search of the log has found no such key, or that an operator says so.
 	PlacementHome Placement = 1
@@ -70,12 +70,12 @@ type ChangePlacement struct {
 
 func (ChangePlacement) shardEvent() {}
 
-// Declared reports whether a placement shows that a writer has declared misplaced keys. Below format
-// version 4, only [PlacementAnnounced] does.
+// Declared reports whether a placement shows that a writer has declared misplaced keys. In one that
+// was stored below format version 4, only [PlacementAnnounced] does.
 func Declared(p batch.Placement) bool { return p.Declared || Placement(p.Level) == PlacementAnnounced }
 
-// nextPlacement returns the placement after a step. fields is set if the shard may store its flags.
-func nextPlacement(p batch.Placement, step PlacementStep, fields bool) (batch.Placement, *code.Error) {
+// nextPlacement returns the placement after a step.
+func nextPlacement(p batch.Placement, step PlacementStep) (batch.Placement, *code.Error) {
 	unknown := Placement(p.Level) == PlacementUnknown
 	switch {
 	case step == PlaceFoundHome && unknown:
@@ -84,10 +84,7 @@ func nextPlacement(p batch.Placement, step PlacementStep, fields bool) (batch.Pl
 		p.Level = uint8(PlacementScattered)
 	case step == PlaceDeclare:
 		p.Level = max(p.Level, uint8(PlacementScattered))
-		p.Declared = fields
-	case step == PlaceReview && !fields:
-		return p, code.New(code.Unsupported, "undoing a scattered placement needs format version 4: "+
-			"`margay status` shows who holds the version back")
+		p.Declared = true
 	case step == PlaceReview:
 		p.Reviewed = true
 	case step == PlaceUndo && Declared(p):
@@ -147,11 +144,7 @@ func (p *placements) entries() []batch.Entry {
 }
 
 // begin prepares the first checkpoint of a log.
-func (c *Core) begin() {
-	if c.cfg.writesFields() {
-		c.placements.set(0, 0, batch.Placement{Tracked: true})
-	}
-}
+func (c *Core) begin() { c.placements.set(0, 0, batch.Placement{Tracked: true}) }
 
 func (c *Core) raisePlacement(now int64, ev RaisePlacement, eff *Effects) {
 	c.updatePlacement(now, ev.To, eff, func(p batch.Placement) (batch.Placement, *code.Error) {
@@ -162,8 +155,7 @@ func (c *Core) raisePlacement(now int64, ev RaisePlacement, eff *Effects) {
 
 func (c *Core) changePlacement(now int64, ev ChangePlacement, eff *Effects) {
 	c.updatePlacement(now, ev.To, eff, func(p batch.Placement) (batch.Placement, *code.Error) {
-		// A new leader may learn the format version from its log before its catalog has it.
-		return nextPlacement(p, ev.Step, c.cfg.writesFields() || provesFields(p))
+		return nextPlacement(p, ev.Step)
 	})
 }
 

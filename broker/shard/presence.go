@@ -100,13 +100,7 @@ func (c *Core) setLast(now int64, ev *SetLast, eff *Effects) {
 }
 
 func (t *lasts) register(now int64, ev *SetLast, eff *Effects) {
-	will := Publish{Batch: ev.Batch}
-	err := t.cfg.markOrigin(&will)
-	ev.Batch = will.Batch
-	if err == nil {
-		err = t.admit(ev)
-	}
-	if err != nil {
+	if err := t.admit(ev); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: err})
 		return
 	}

@@ -109,10 +109,6 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 	if !ok {
 		return
 	}
-	if err := c.cfg.markOrigin(p); err != nil {
-		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
-		return
-	}
 	if err := c.keys.admit(now, p.Batch); err != nil {
 		dependsOn := c.log.ceiling
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {

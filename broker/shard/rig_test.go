@@ -36,7 +36,7 @@ func newLog(t *testing.T, cfg shard.Config) *log {
 		cfg.Generation = 1
 	}
 	cfg.Node = "n1"
-	return &log{t: t, cfg: cfg, core: shard.NewTestCore(cfg), now: 1_700_000_000_000_000}
+	return &log{t: t, cfg: cfg, core: shard.New(cfg), now: 1_700_000_000_000_000}
 }
 
 func records(t *testing.T, producer, seq uint64, n int) batch.Batch {
@@ -107,7 +107,7 @@ func (l *log) collect() {
 func (l *log) reopen() {
 	l.t.Helper()
 	l.cfg.Generation++
-	l.core = shard.NewTestCore(l.cfg)
+	l.core = shard.New(l.cfg)
 	from := 0
 	for i, b := range l.batches {
 		if b.IsCheckpointStart() {

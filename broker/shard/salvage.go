@@ -18,7 +18,7 @@ import (
 // have said, Salvage draws that conclusion, so that the state is one that a leader could have reached.
 //
 // A repair knows neither the log's settings nor the cluster's format version. Salvage therefore keeps whatever any
-// settings could need, and writes each entry in its oldest form, which every release reads.
+// settings could need, and writes each entry in the form that every version permits; see stored_salvage.go.
 type Salvage struct {
 	core *Core
 
@@ -187,7 +187,7 @@ func (s *Salvage) Checkpoint(first batch.Assigned) []batch.Batch {
 	if s.hasHorizon && !has[batch.Horizon](entries) {
 		entries = slices.Insert(entries, indexOf[batch.LogStart](entries), batch.Entry(batch.Horizon{}))
 	}
-	batches := batch.BuildCheckpoint(seq.cfg.storable(entries)...)
+	batches := batch.BuildCheckpoint(disguised(entries)...)
 	for _, b := range batches {
 		b.Assign(first)
 		first.Sequence++

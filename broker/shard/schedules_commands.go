@@ -129,8 +129,6 @@ func (t *schedules) admit(ev *ChangeSchedule, known bool) *code.Error {
 	case !t.cfg.KeepUnsettled:
 		// Other logs can gain shards, which would change the shard of a name, or lose their files.
 		return code.New(code.BadRequest, "only a queue (a log with keep unsettled) can have schedules")
-	case t.cfg.Schedules == nil || !t.cfg.Schedules():
-		return code.New(code.Unsupported, "schedules need the cluster's format version 5: finish the upgrade first")
 	case namesOf(t).Len() >= t.cfg.MaxSchedules:
 		return code.New(code.TooMany, "the shard has reached its limit of %d schedules: delete one, or use a queue with more shards", t.cfg.MaxSchedules).
 			With(code.DetailLimit, uint64(t.cfg.MaxSchedules))

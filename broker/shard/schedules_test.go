@@ -276,18 +276,9 @@ func TestLeadersWithOtherZoneDataRepeatNoTick(t *testing.T) {
 	l.wantTicks(tick, tick+25*60)
 }
 
-func TestScheduleNeedsAQueueAndFormat5(t *testing.T) {
-	old := new(shard.FormatSchedules - 1)
-	_, err := newLog(t, shard.AtFormat(old, shard.Config{KeepUnsettled: true})).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
-	wantCode(t, err, code.Unsupported)
-	_, err = newLog(t, shard.Config{}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
+func TestScheduleNeedsAQueue(t *testing.T) {
+	_, err := newLog(t, shard.Config{}).changeSchedule(shard.ScheduleCreate, "s", everyMinute())
 	wantCode(t, err, code.BadRequest)
-
-	l := newScheduled(t, shard.Config{})
-	l.cfg = shard.AtFormat(old, l.cfg) // a new leader that has yet to learn of the version
-	l.reopen()
-	l.reach(1)
-	l.wantTicks(1)
 }
 
 func TestScheduleLimitsAndAShardThatIsFullOfThem(t *testing.T) {

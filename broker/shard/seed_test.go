@@ -17,7 +17,7 @@ func TestSeedEndsTransactionsAndTheLastGeneration(t *testing.T) {
 	l.stage(7, 1)
 	l.reopen()
 	seed, aborted := l.core.Seed(l.now, shard.Seed{Generation: 100, Rows: l.core.View().Manifest.Rows})
-	core := shard.NewTestCore(shard.Config{Generation: 101})
+	core := shard.New(shard.Config{Generation: 101})
 	for _, b := range seed {
 		if err := core.Replay(b); err != nil {
 			t.Fatal(err)

@@ -129,7 +129,7 @@ func (seq *sequencer) appendOpening(now int64, eff *Effects) {
 
 // control appends one control batch.
 func (seq *sequencer) control(now int64, eff *Effects, entries ...batch.Entry) {
-	seq.append(now, entry{batch: batch.BuildControl(seq.cfg.storable(entries)...)}, eff)
+	seq.append(now, entry{batch: batch.BuildControl(entries...)}, eff)
 }
 
 // append assigns the next sequence, offset and append time to the entry's batch.
@@ -137,12 +137,8 @@ func (seq *sequencer) append(now int64, e entry, eff *Effects) {
 	seq.appendFrom(now, batch.OriginUnknown, e, eff)
 }
 
-// appendFrom is like append for a batch whose records take offsets. It stores their origin if the format
-// version permits that.
+// appendFrom is like append for a batch whose records take offsets. It stores their origin.
 func (seq *sequencer) appendFrom(now int64, origin batch.Origin, e entry, eff *Effects) {
-	if !seq.cfg.writesFields() {
-		origin = batch.OriginUnknown
-	}
 	b := e.batch
 	e.before, e.needed = seq.segment, seq.needsCheckpoint
 	seq.lastAppend = seq.at(now)
@@ -174,13 +170,13 @@ func (seq *sequencer) checkpoint(now int64, eff *Effects) {
 	if seq.length == 0 {
 		seq.tables.begin()
 	}
-	for _, b := range batch.BuildCheckpoint(seq.cfg.storable(seq.checkpointEntries())...) {
+	for _, b := range batch.BuildCheckpoint(seq.checkpointEntries()...) {
 		seq.append(now, entry{batch: b}, eff)
 	}
 	seq.needsCheckpoint = false
 }
 
-// checkpointEntries returns the whole state, as the newest format version has it.
+// checkpointEntries returns the whole state.
 func (seq *sequencer) checkpointEntries() []batch.Entry {
 	entries := append([]batch.Entry{seq.gens.entry()}, seq.startEntries(seq.pendingStart(), seq.pendingHorizon())...)
 	entries = append(entries, seq.forkEntries()...)

@@ -229,8 +229,6 @@ func (t *slots) stage(now int64, p *Publish, eff *Effects) {
 	case err != nil && known:
 		t.replies.respondAfter(was.sequence, Answer{To: p.To, Err: err}, eff)
 		return
-	case err == nil:
-		err = t.cfg.markOrigin(p) // now, because the release cannot refuse a batch that has grown
 	}
 	if err == nil {
 		err = t.admitBatch(now, p)

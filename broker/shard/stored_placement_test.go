@@ -14,23 +14,17 @@ import (
 
 // This file tests the readers of stored bytes: placements that were written below format version 4.
 
-// wronglyScattered returns a log that a search has scattered before format version 4.
-func wronglyScattered(t *testing.T) (l *log, version *shard.Format) {
+// wronglyScattered returns a log that a search has scattered.
+func wronglyScattered(t *testing.T) *log {
 	t.Helper()
-	version = new(shard.FormatFields - 1)
-	l = newLog(t, shard.AtFormat(version, shard.Config{}))
-	l.place(shard.PlaceFoundScattered)
-	wantCode(t, l.place(shard.PlaceReview), code.Unsupported)
-	*version = shard.FormatNewest
-	return l, version
+	return newLog(t, shard.Config{}).load("format3_scattered")
 }
 
 func TestUndoSurvivesRecoveryAndLateSearches(t *testing.T) {
-	l, version := wronglyScattered(t)
+	l := wronglyScattered(t)
 	wantCode(t, l.place(shard.PlaceUndo), code.Conflict)
 	l.place(shard.PlaceReview)
 	l.place(shard.PlaceUndo)
-	*version = shard.FormatFields - 1 // as for a new leader whose catalog is behind
 	eachRecovery(l, func() {
 		l.place(shard.PlaceFoundScattered)
 		if got := l.core.View().StoredPlacement; got != (batch.Placement{Level: uint8(shard.PlacementHome), Reviewed: true}) {
@@ -44,7 +38,7 @@ func TestUndoSurvivesRecoveryAndLateSearches(t *testing.T) {
 func TestDeclarationAtAnyStepOutlastsAnUndo(t *testing.T) {
 	undo := []shard.PlacementStep{shard.PlaceReview, shard.PlaceUndo}
 	for at := range len(undo) + 1 {
-		l, _ := wronglyScattered(t)
+		l := wronglyScattered(t)
 		for _, step := range slices.Insert(slices.Clone(undo), at, shard.PlaceDeclare) {
 			l.step(shard.ChangePlacement{Step: step, To: "place"}) // all are pending at once
 		}
@@ -54,7 +48,7 @@ func TestDeclarationAtAnyStepOutlastsAnUndo(t *testing.T) {
 }
 
 func TestPendingReviewRefusesUncheckedKafkaBatches(t *testing.T) {
-	l, _ := wronglyScattered(t)
+	l := wronglyScattered(t)
 	l.step(shard.ChangePlacement{Step: shard.PlaceReview})
 	l.step(&shard.Publish{Batch: records(t, 1, 1, 1), FromKafka: true})
 	l.write()
@@ -62,7 +56,7 @@ func TestPendingReviewRefusesUncheckedKafkaBatches(t *testing.T) {
 }
 
 func TestOnlyALogThatBeganAtFormat4IsTracked(t *testing.T) {
-	old, _ := wronglyScattered(t)
+	old := wronglyScattered(t)
 	fresh := newLog(t, shard.Config{})
 	fresh.place(shard.PlaceFoundHome)
 	for l, want := range map[*log]bool{old: false, fresh: true} {
@@ -72,4 +66,27 @@ func TestOnlyALogThatBeganAtFormat4IsTracked(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSearchAttributesOnlyWhatTheLogStates(t *testing.T) {
+	// An idempotent Kafka producer has written "k" before and after a checkpoint, and then a native one.
+	l := newLog(t, shard.Config{}).load("format3_strays")
+	want := func(strays shard.Strays) {
+		t.Helper()
+		var search shard.StraySearch
+		for _, b := range l.batches {
+			if err := search.Add(b, func(key []byte) bool { return string(key) == "k" }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if search.Found != strays {
+			t.Errorf("found %+v, want %+v", search.Found, strays)
+		}
+	}
+	want(shard.Strays{Kafka: 2, Unknown: 1})
+	// These batches state their origins.
+	l.step(&shard.Publish{Batch: records(t, 0, 0, 1)})
+	l.step(&shard.Publish{Batch: records(t, 0, 0, 1), FromKafka: true})
+	l.flush()
+	want(shard.Strays{Kafka: 3, Unknown: 1})
 }

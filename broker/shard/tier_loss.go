@@ -20,8 +20,7 @@ type AcceptLoss struct {
 
 func (*AcceptLoss) shardEvent() {}
 
-// acceptLoss appends the batches of an [AcceptLoss]. It needs no entry of its own, so every release that
-// knows tiering reads the result:
+// acceptLoss appends the batches of an [AcceptLoss]. It needs no entry of its own:
 //
 //  1. The groups settle the messages as lost. This comes first: if only a prefix of the batches survives,
 //     the rows are still there, and the request can be repeated.

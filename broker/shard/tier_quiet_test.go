@@ -13,7 +13,7 @@ import (
 func TestTenYearsOfSegmentAgesStayBelowTheRowLimit(t *testing.T) {
 	const minutes, rowBytes = 10 * 366 * 24 * 60, 64
 	for perMinute, mostRows := range map[int64]int{250: 1000, 100 << 10: 20_000, 10 << 20: RowLimit} {
-		seq := NewTestCore(Config{Tiered: true, SegmentAge: time.Minute}).log
+		seq := New(Config{Tiered: true, SegmentAge: time.Minute}).log
 		open := make([]Segment, 1)
 		var repeated int64
 		for range minutes {

@@ -13,8 +13,8 @@ import (
 // another leader's segments again, because the replicas' bytes differ. The objects must be durable in the
 // store. Rows that the log's start has passed are ignored. The response follows the commit.
 //
-// The change is a checkpoint with the new rows, which every release with tiering can replay. That closes
-// the open segment, so one request should hold many rows.
+// The change is a checkpoint with the new rows. That closes the open segment, so one
+// request should hold many rows.
 type ReplaceRows struct {
 	Rows []batch.TierRow
 	To   any

@@ -15,8 +15,8 @@ const passesPerRetention = 8
 // notePass records where the committed start is now. No rollback can make that false.
 //
 // A tombstone's retention counts from the first pass above it, and not from its append: until compaction
-// reaches it, a replay can still read the value that it deletes. Passes are stored with the start. A
-// leader of release 0.7 drops them, and the retention then begins again.
+// reaches it, a replay can still read the value that it deletes. Passes are stored with the start. If a
+// stored start has none, the retention begins again.
 func (seq *sequencer) notePass(now int64) {
 	at, kept := seq.at(now), seq.cfg.TombstoneRetention.Microseconds()
 	n := len(seq.passes)

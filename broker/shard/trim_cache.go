@@ -58,8 +58,6 @@ func (c *compactor) checkTrimKeys(ev *TrimKeys) *code.Error {
 		return code.New(code.BadRequest, "trim keys: the log is not a cache")
 	case c.cfg.Importing: // tombstones take offsets
 		return code.New(code.Conflict, "trim a compacted topic: it is being imported: finish the import first")
-	case !c.cfg.writesFields():
-		return code.New(code.Unsupported, "trim a compacted topic: the cluster's format version is below 4: finish the upgrade")
 	case ev.Offset > c.log.ceiling:
 		return c.log.outOfRange(ev.Offset)
 	case !c.keys.ready():

@@ -36,19 +36,14 @@ func (d *drops) cut(at uint64) {
 
 // checkUnmatched returns why the queue's rule refuses a batch, or nil.
 func (q *groupDriver) checkUnmatched(b batch.Batch) *code.Error {
-	switch {
-	case !q.cfg.KeepUnsettled:
-	case q.cfg.Unmatched == UnmatchedRefuse:
-		err := q.groups.CheckSelected(b, q.log.nextOffset)
-		if err != nil { // with only the first, a client would resend the batch once for each
-			err.Details.Unmatched = q.groups.Unselected(b, q.log.nextOffset)
-		}
-		return err
-	case q.cfg.Unmatched == UnmatchedDrop && !q.cfg.hasQueueRules():
-		// The catalog raises the version before it stores the rule, so this only waits for the news.
-		return code.New(code.Unavailable, "dropping unmatched messages needs format version 8, which this broker has not reached").Retry(keysSoon)
+	if !q.cfg.KeepUnsettled || q.cfg.Unmatched != UnmatchedRefuse {
+		return nil
 	}
-	return nil
+	err := q.groups.CheckSelected(b, q.log.nextOffset)
+	if err != nil { // with only the first, a client would resend the batch once for each
+		err.Details.Unmatched = q.groups.Unselected(b, q.log.nextOffset)
+	}
+	return err
 }
 
 // listUnmatched adds the records that the rule would refuse to the error of a batch that is out of order, and
@@ -69,7 +64,7 @@ func (q *groupDriver) listUnmatched(p *Publish, err *code.Error) bool {
 // rule. Only calls, which always have a group, may be announced between the two.
 func (q *groupDriver) dropUnmatched(now int64, b batch.Batch, eff *Effects) {
 	var words []batch.OffsetWord
-	if q.cfg.Unmatched == UnmatchedDrop && q.cfg.KeepUnsettled && q.cfg.hasQueueRules() {
+	if q.cfg.Unmatched == UnmatchedDrop && q.cfg.KeepUnsettled {
 		words = q.groups.PlanDrops(b, q.log.nextOffset)
 	}
 	// A failed write may have left an announcement without its batch. If that batch is now sent again under

@@ -216,10 +216,3 @@ func TestTickWithoutAGroupIsDroppedButNotRefused(t *testing.T) {
 		}
 	}
 }
-
-func TestDroppingNeedsItsFormatVersion(t *testing.T) {
-	r := newFilterRig(t, AtFormat(new(FormatUnmatched-1), Config{KeepUnsettled: true, Unmatched: UnmatchedDrop}))
-	if err := r.tryPush(keyed("us")).Err; err == nil || err.Code != code.Unavailable {
-		t.Errorf("got %v", err)
-	}
-}

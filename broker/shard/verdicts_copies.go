@@ -10,7 +10,7 @@ import (
 
 // A proxy may send one attempt of an external producer twice, and return the response to either copy. If
 // that is a refusal, the other copy must not succeed later. The producer must ask for this rule, because
-// earlier releases let one poll a lock with a single sequence.
+// one without it may poll a lock with a single sequence.
 
 // maxUnlogged bounds each generation of [unlogged].
 const maxUnlogged = 100_000

@@ -194,32 +194,3 @@ func isFenced(err *code.Error) bool {
 	return err != nil && err.Class != code.ClassUnknown && err.Code != code.OutOfOrder &&
 		err.Details.Set.Has(code.DetailLastSequence)
 }
-
-// Release 0.9 refuses a verdict's own entry, and limits the number of commands.
-func TestVerdictHasItsOwnEntryOnlyFromFormat7(t *testing.T) {
-	var version shard.Format
-	l := newLog(t, shard.AtFormat(&version, shard.Config{}))
-	for i, want := range []batch.EntryType{batch.TypeCursor, batch.TypeVerdict} {
-		version = shard.FormatVerdicts - 1 + shard.Format(i)
-		from, sequence := len(l.batches), uint64(1<<40+i)
-		l.step(shard.Space{Full: true})
-		l.external(7, sequence, 2*time.Second)
-		l.step(shard.Space{})
-		l.core.Roll(l.now, 0, &l.eff)
-		l.flush()
-		types := map[batch.EntryType]int{}
-		for _, b := range l.batches[from:] {
-			entries, _ := b.Entries()
-			for _, e := range entries {
-				types[e.Type()]++
-			}
-		}
-		// The new verdict is logged, and the checkpoint repeats it and all earlier ones.
-		if all := types[batch.TypeCursor] + types[batch.TypeVerdict] + types[batch.TypeCommand]; types[want] != 2+i || all != 2+i {
-			t.Errorf("at version %d, the entries by type are %v", version, types)
-		}
-		l.reopen()
-		wantCode(t, l.external(7, 1<<40, time.Second).Err, code.OutOfOrder)
-		wantCode(t, l.external(7, sequence, time.Second).Err, code.OutOfOrder)
-	}
-}

@@ -3,8 +3,6 @@
 package stream_test
 
 import (
-	"fmt"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,18 +16,6 @@ const deletePolicy = "cleanup.policy=compact,delete"
 func (c *compactedLog) setConfigs(configs string) {
 	c.configure(func(l *control.Log) { l.KafkaConfigs = configs })
 	pass(10 * time.Minute)
-}
-
-// eachFormat runs a test on a cache that has only marks for its records' origins, and on one with fields.
-func eachFormat(t *testing.T, test func(*testing.T, *compactedLog)) {
-	t.Helper()
-	for _, f := range []control.Format{control.FormatTransactions, control.NewestFormat()} {
-		t.Run(fmt.Sprint("format ", int(f)), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				test(t, newCompactedLogAt(t, f, 24*time.Hour))
-			})
-		})
-	}
 }
 
 // storedBatches returns the batches from the log's start on.
@@ -47,7 +33,8 @@ func (c *compactedLog) storedBatches() (all []batch.Batch) {
 }
 
 func TestRetentionSparesNativeRecords(t *testing.T) {
-	eachFormat(t, func(_ *testing.T, c *compactedLog) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactedLog(t, 24*time.Hour)
 		c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true") // none of these is unknown
 		c.kafka = true
 		c.write(20, "kafka")
@@ -85,7 +72,8 @@ func TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka(t *testing.T) {
 }
 
 func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
-	eachFormat(t, func(_ *testing.T, c *compactedLog) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactedLog(t, 24*time.Hour)
 		c.setConfigs("cleanup.policy=compact")
 		c.kafka = true
 		c.write(20, "k")
@@ -97,10 +85,10 @@ func TestTTLOfATopicThatOnlyCompactsExpiresNothing(t *testing.T) {
 	})
 }
 
-func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
-	eachFormat(t, func(t *testing.T, c *compactedLog) {
+func TestEveryBatchStatesItsOrigin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompactedLog(t, 24*time.Hour)
 		c.write(20, "native")
-		fields := slices.ContainsFunc(c.storedBatches(), batch.Batch.StatesOrigin)
 		c.setConfigs(deletePolicy)
 		c.submit(batch.Record{Key: []byte("expiring"), Value: []byte("v"), TTL: time.Second})
 		c.kafka = true
@@ -112,8 +100,8 @@ func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
 			}
 			expiries, delays := 0, 0
 			for _, b := range c.storedBatches() {
-				if !b.IsControl() && b.StatesOrigin() != fields {
-					t.Fatalf("batch %d differs from the first in stating its origin", b.Sequence())
+				if !b.IsControl() && !b.StatesOrigin() {
+					t.Fatalf("batch %d does not state its origin", b.Sequence())
 				}
 				var m batch.Meta
 				metas := b.Metas()
@@ -126,8 +114,8 @@ func TestEachFormatStoresEitherMarksOrFields(t *testing.T) {
 					}
 				}
 			}
-			if expiries == 0 || fields != (delays == 0) || fields != (c.rig.Host.Format() >= control.FormatFields) {
-				t.Errorf("relocated %v: %d expiries and %d delays, and fields are %v", relocated, expiries, delays, fields)
+			if expiries == 0 || delays > 0 {
+				t.Errorf("relocated %v: %d expiries and %d delays", relocated, expiries, delays)
 			}
 		}
 	})

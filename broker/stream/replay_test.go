@@ -38,18 +38,11 @@ type compactedLog struct {
 
 func newCompactedLog(t *testing.T, tombstones time.Duration) *compactedLog {
 	t.Helper()
-	return newCompactedLogAt(t, control.NewestFormat(), tombstones)
-}
-
-// newCompactedLogAt is newCompactedLog for a cluster that starts at a format version.
-func newCompactedLogAt(t *testing.T, version control.Format, tombstones time.Duration) *compactedLog {
-	t.Helper()
 	c := &compactedLog{t: t, acks: hosttest.NewAnswers(), live: map[string]uint64{}}
 	c.log = hosttest.Log(func(l *control.Log) {
 		l.Keep, l.MaxKeys, l.SegmentBytes, l.TombstoneRetention = control.KeepNewest, control.DefaultMaxKeys, 16<<10, tombstones
 	})
 	fs, plane := memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(c.log)
-	plane.SetFormat(version)
 	c.plane = plane
 	c.start = func() *hosttest.Rig { return hosttest.Start(t, fs, plane, func(c *host.Config) { c.SaveKeys = 1 }) }
 	c.restart()

@@ -8,50 +8,30 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/shard"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-// This file tests the readers of stored bytes: records that were written below format version 4.
+// This file tests the readers of stored bytes. Release 0.13 has written the logs in testdata at format version 3.
 
-func (c *compactedLog) raiseFormat(f control.Format) {
-	c.plane.SetFormat(f)
-	synctest.Wait()
-}
-
-// writeIdempotently stores a key as the first batch of an idempotent Kafka producer.
-func (c *compactedLog) writeIdempotently(producer uint64, key string) {
-	c.t.Helper()
-	record := batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1000}
-	builder := batch.NewBuilder(batch.Limits{})
-	if err := builder.Add(record); err != nil {
-		c.t.Fatal(err)
-	}
-	b, err := builder.Build(producer, 1, batch.None)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	r := hosttest.RequestOf(c.t, c.acks, c.sent, record)
-	r.Publish = shard.Publish{Batch: b, Derived: true, FromKafka: true, Epoch: shard.Epoch{Family: producer}, To: r}
-	c.send(r)
+// storedLog returns a cache that holds one of those logs.
+func storedLog(t *testing.T, name string) *compactedLog {
+	t.Helper()
+	c := newCompactedLog(t, 24*time.Hour)
+	c.rig.Install(c.log.ID, "testdata/format3_"+name+".hex")
+	time.Sleep(time.Hour) // the logs were written in the first minutes of a bubble
+	c.restart()
+	return c
 }
 
 func TestRecordsOfUnknownOriginExpireOnlyOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompactedLogAt(t, control.FormatTransactions, 24*time.Hour)
+		c := storedLog(t, "unmarked") // two native records, of which one has a timestamp in whole milliseconds
 		wantReported := func(when string, want int64) {
 			t.Helper()
 			if n := c.shard.RecordsOfUnknownOrigin(); n != want {
 				t.Errorf("%s: %d records are reported, want %d", when, n, want)
 			}
 		}
-		c.submit(
-			batch.Record{Key: []byte("microseconds"), Value: []byte("v"), Timestamp: 1},
-			batch.Record{Key: []byte("whole milliseconds"), Value: []byte("v"), Timestamp: 1000},
-		)
-		c.raiseFormat(control.NewestFormat())
 		c.write(20, "native")
 		c.retain(time.Minute)
 		c.setConfigs(deletePolicy)
@@ -74,14 +54,7 @@ func TestRecordsOfUnknownOriginExpireOnlyOnRequest(t *testing.T) {
 func TestAnnouncedProducerProvesTheOriginOfOldRecords(t *testing.T) {
 	for _, relocated := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newCompactedLogAt(t, control.FormatTransactions, 24*time.Hour)
-			c.writeIdempotently(7, "first")
-			c.kafka = true
-			c.write(20, "not idempotent")
-			c.kafka = false
-			c.write(20, "hot")
-			c.writeIdempotently(8, "second")
-			c.raiseFormat(control.NewestFormat())
+			c := storedLog(t, "announced") // it also has two keys of idempotent producers
 			if relocated {
 				c.compactAll()
 			}
@@ -93,24 +66,23 @@ func TestAnnouncedProducerProvesTheOriginOfOldRecords(t *testing.T) {
 	}
 }
 
+// The logs have a key of a Kafka producer, four native keys, and the expiry of a fifth.
 func TestMarksProveTheOriginOfOldRecords(t *testing.T) {
-	for _, relocated := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCompactedLogAt(t, control.FormatTransactions, 24*time.Hour)
-			c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true") // none of these is unknown
-			c.kafka = true
-			c.write(20, "kafka")
-			c.kafka = false
-			c.submit(batch.Record{Key: []byte("hot"), Value: []byte("v"), Timestamp: 1000})
-			c.submit(batch.Record{Key: []byte("native"), Value: []byte("v"), Timestamp: 1000})
-			c.raiseFormat(control.NewestFormat())
-			if relocated {
-				c.compactAll()
-			}
-			c.restart()
-			c.retain(time.Minute)
-			pass(10 * time.Minute)
-			c.wantKeys(fmt.Sprint("relocated ", relocated), 2, "native", "hot")
-		})
+	for _, name := range []string{"marked", "marked_relocated"} {
+		for _, relocated := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				c := storedLog(t, name)
+				c.setConfigs(deletePolicy + ";" + control.KafkaExpireUnknown + "=true") // none of these is unknown
+				if relocated {
+					c.compactAll()
+				}
+				c.restart()
+				when := fmt.Sprint(name, ", relocated ", relocated)
+				c.wantKeys(when, 5, "kafka")
+				c.retain(time.Minute)
+				pass(10 * time.Minute)
+				c.wantKeys(when, 4, "hot", "whole milliseconds", "own TTL", "own delay")
+			})
+		}
 	}
 }

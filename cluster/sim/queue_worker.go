@@ -186,7 +186,7 @@ func (d *queueDriver) settle(g *modelGroup, op group.Op, offsets []int) {
 	d.w.failNextWrite(20)
 	a := d.post(func(to any) shard.Event {
 		return &shard.Settle{List: []*group.Settlement{{
-			Group: x.joined.ID, Resets: x.joined.Resets, Generation: x.generation, Tokens: tokens, ErrorReplies: true, To: to,
+			Group: x.joined.ID, Resets: x.joined.Resets, Generation: x.generation, Tokens: tokens, To: to,
 		}}}
 	})
 	if !d.succeeded(a) && !d.list().groups[g.name].showsSettlement(g, offsets[0]) {

@@ -36,7 +36,7 @@ const (
 	CallExpired   CallState = 5
 	CallCancelled CallState = 6 // cancelled, or its group was moved or deleted
 	CallLost      CallState = 7 // the log deleted the message
-	CallErrored   CallState = 8 // its reply is an error; from format version 8 on
+	CallErrored   CallState = 8 // its reply is an error
 )
 
 // HasReply reports whether a [Reply] has ended the call.
@@ -130,7 +130,7 @@ func parseCalls(c *cursor) Calls {
 type Reply struct {
 	Offset uint64
 	Value  []byte // aliases the batch
-	// ErrorType, unless empty, makes the reply an error whose message is Value. It needs format version 8.
+	// ErrorType, unless empty, makes the reply an error whose message is Value.
 	ErrorType string
 }
 

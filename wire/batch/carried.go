@@ -36,30 +36,7 @@ var relocatedScratch = sync.Pool{New: func() any { return new(sections) }}
 // offsets, and the leader sets its base offset to the log's next offset. [ErrTooLarge],
 // [ErrSchedule] or [ErrTimestamp] means that a record fits no batch, or that the records do not fit
 // one together.
-//
-// Every release can read the batch, so it has only marks for the records' origins.
 func BuildCarried(records []Carried, compression Compression) (Batch, error) {
-	return buildCarried(records, compression, 0)
-}
-
-// BuildCarriedWithOrigins is like [BuildCarried], but stores each record's origin in a field. It needs
-// the cluster's format version 4.
-func BuildCarriedWithOrigins(records []Carried, compression Compression) (Batch, error) {
-	return buildCarried(records, compression, AttrOrigins)
-}
-
-// stored returns the record as a batch with the given attribute, [AttrOrigins] or 0, holds it.
-func (r Carried) stored(origins Attr) Carried {
-	if r.Expired {
-		r.Record = Record{Key: r.Key, Timestamp: r.Timestamp}
-	}
-	if origins == 0 {
-		r.Delay = r.markedDelay()
-	}
-	return r
-}
-
-func buildCarried(records []Carried, compression Compression, origins Attr) (Batch, error) {
 	if len(records) == 0 || len(records) > maxDecodeCount {
 		return nil, fmt.Errorf("build a batch of %d records relocated by compaction: %w", len(records), ErrCount)
 	}
@@ -72,7 +49,10 @@ func buildCarried(records []Carried, compression Compression, origins Attr) (Bat
 		before     int64
 	)
 	for i := range records {
-		r := records[i].stored(origins)
+		r := records[i]
+		if r.Expired {
+			r.Record = Record{Key: r.Key, Timestamp: r.Timestamp}
+		}
 		if r.Origin > OriginKafkaRetained || r.Expired && r.Key == nil {
 			return nil, fmt.Errorf("relocate record: unknown origin, or an expiry without a key: %w", ErrAttributes)
 		}
@@ -95,9 +75,7 @@ func buildCarried(records []Carried, compression Compression, origins Attr) (Bat
 		meta = appendUvarint(appendUvarint(meta, r.Offset), r.Generation)
 		meta = appendVarint(meta, int64(uint64(r.AppendTime)-uint64(before)))
 		before = r.AppendTime
-		if origins != 0 {
-			meta = append(meta, r.originByte())
-		}
+		meta = append(meta, r.originByte())
 		meta = appendMeta(meta, &r.Record, delta, delay, ttl, headers)
 		if size := HeaderSize + len(meta) + len(body) + headers + len(r.Value); size > MaxBatch {
 			return nil, fmt.Errorf("relocate %d records: %d bytes encoded, the batch limit is %d: %w", i+1, size, MaxBatch, ErrTooLarge)
@@ -113,7 +91,7 @@ func buildCarried(records []Carried, compression Compression, origins Attr) (Bat
 	}
 	out := layOut(nil, nil, meta, packed)
 	out.seal(produced{
-		attributes: attributes | AttrCarried | origins | scheduled, count: len(records), firstTime: first,
+		attributes: attributes | AttrCarried | AttrOrigins | scheduled, count: len(records), firstTime: first,
 		plainSize: len(body), metaSize: len(meta),
 	})
 	return out, nil

@@ -26,7 +26,7 @@ const (
 	TypeStaged         EntryType = 15
 )
 
-// The entry types that a cluster may store from its format version 4 on.
+// The entry types of format version 4.
 const (
 	TypePlacement        EntryType = 16
 	TypeKafkaProducer    EntryType = 17
@@ -34,16 +34,16 @@ const (
 	TypeExternalProducer EntryType = 19
 )
 
-// TypeSchedule is the entry type that a cluster may store from its format version 5 on.
+// TypeSchedule is the entry type of format version 5.
 const TypeSchedule EntryType = 20
 
-// The entry types that a cluster may store from its format version 6 on.
+// The entry types of format version 6.
 const (
 	TypeUploaded   EntryType = 21
 	TypeLocalStart EntryType = 22
 )
 
-// The entry types that a cluster may store from its format version 7 on.
+// The entry types of format version 7.
 const (
 	TypeVerdict  EntryType = 23
 	TypeCalls    EntryType = 24
@@ -51,7 +51,7 @@ const (
 	TypeOutcomes EntryType = 26
 )
 
-// The entry types that a cluster may store from its format version 8 on.
+// The entry types of format version 8.
 const (
 	TypeDropped EntryType = 27
 	TypeSkipped EntryType = 28

@@ -4,7 +4,7 @@ package batch
 
 // ExternalProducer is the state of a producer whose batches may arrive in any order, such as a client
 // of a gateway. Its window is in the order of offsets. With an empty window, it announces that the next
-// batch with its id is the first of such a producer. It needs the cluster's format version 4.
+// batch with its id is the first of such a producer.
 type ExternalProducer Producer
 
 // Type returns TypeExternalProducer.

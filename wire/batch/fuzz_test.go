@@ -142,8 +142,8 @@ func FuzzLeaderBatches(f *testing.F) {
 			again = batch.BuildExpired(keys, b.FirstTimestamp())
 		case scheduled != b.Scheduled():
 			return // likewise
-		case b.StatesOrigin():
-			again = relocatedWithOrigins(t, records...)
+		case !b.StatesOrigin():
+			return // this form is only read
 		default:
 			again = relocated(t, batch.None, records...)
 		}

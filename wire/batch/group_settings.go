@@ -34,15 +34,14 @@ type GroupSettings struct {
 	DeadExpired bool     // dead-letter expired messages instead of settling them
 	PriorityAge uint64   // wait after which a message overtakes higher priorities; 0 = never
 	MaxDead     uint32   // number of dead letters at which delivery stops
-	// Filter selects the group's messages, and needs format version 7. If it is nil in an update, the
-	// group keeps its filter.
+	// Filter selects the group's messages. If it is nil in an update, the group keeps its filter.
 	Filter *KeyFilter
-	// DeleteAfter is the time without a consumer after which the group is deleted, and needs format version 8.
-	// If it is nil in an update, the group keeps its value, and zero makes the group permanent. The value is
-	// shared between copies, so it must not change.
+	// DeleteAfter is the time without a consumer after which the group is deleted. If it is nil in an update,
+	// the group keeps its value, and zero makes the group permanent. The value is shared between copies, so it
+	// must not change.
 	DeleteAfter *uint64
-	// Throttle limits the group's deliveries, and needs format version 9. If it is nil in an update, the group
-	// keeps its throttle, and an empty one removes that. The value is shared between copies, so it must not change.
+	// Throttle limits the group's deliveries. If it is nil in an update, the group keeps its throttle, and an
+	// empty one removes that. The value is shared between copies, so it must not change.
 	Throttle *Throttle
 }
 

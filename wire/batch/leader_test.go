@@ -180,7 +180,7 @@ func TestLargestRelocatedRecord(t *testing.T) {
 	if n := build(t, 0, 0, batch.None, record).Size(); n != batch.MaxBatch-batch.MaxOrigin {
 		t.Fatalf("a batch of %d bytes leaves %d", n, batch.MaxBatch-n)
 	}
-	far := batch.Carried{Record: record, Offset: math.MaxUint64, Generation: math.MaxUint64, AppendTime: math.MinInt64}
+	far := batch.Carried{Record: record, Offset: batch.MaxSkipEnd, Generation: math.MaxUint64, AppendTime: math.MinInt64}
 	if b, err := batch.BuildCarried([]batch.Carried{far}, batch.None); err != nil || b.Size() != batch.MaxBatch {
 		t.Errorf("%d bytes, %v", b.Size(), err)
 	}
@@ -191,7 +191,7 @@ func TestLargestRelocatedRecord(t *testing.T) {
 }
 
 func TestEveryFlippedBitOfLeaderBatchesIsDetected(t *testing.T) {
-	old := relocated(t, batch.None, origins(fullRecord())...)
+	old := relocated(t, batch.None, batch.Carried{Record: fullRecord(), Offset: 400, Generation: 3, AppendTime: start})
 	gone := batch.BuildExpired([][]byte{[]byte("k")}, start)
 	for _, b := range []batch.Batch{old, gone} {
 		b.Assign(leaderPlace)

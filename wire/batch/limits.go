@@ -50,8 +50,8 @@ func (l Limits) Effective() Limits {
 	}
 }
 
-// Widened returns the effective limits, with keys and headers as large as their record may be. Readers
-// of every release accept such records. The number of headers keeps a bound, because a decoded header
+// Widened returns the effective limits, with keys and headers as large as their record may be. All
+// readers accept such records. The number of headers keeps a bound, because a decoded header
 // takes twenty times the memory of an empty encoded one.
 func (l Limits) Widened() Limits {
 	l = l.Effective()

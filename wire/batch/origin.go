@@ -3,11 +3,10 @@
 package batch
 
 // Origin states how a record was written, which decides whether a Kafka topic's retention applies to
-// it. The leader assigns it from the cluster's format version 4 on. Earlier versions have only the
-// marks of marks.go.
+// it. The leader assigns it. A record from below format version 4 has at most a mark; see
+// stored_marks.go.
 //
-// It is stored in the assigned part of the header, in a byte that no released client reads. Those
-// clients refuse unknown attributes, so a bit there would cost a copy of each delivered batch.
+// It is stored in the assigned part of the header, so that assigning it needs no copy of the batch.
 type Origin uint8
 
 // The origins.

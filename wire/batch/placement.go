@@ -14,7 +14,7 @@ type Placement struct {
 	Declared bool
 	// Reviewed is set once an operator has begun to undo the level 2.
 	Reviewed bool
-	// Tracked is set if the shard began at format version 4. Each key that a Kafka producer has
+	// Tracked is set if the shard began at format version 4 or later. Each key that a Kafka producer has
 	// misplaced in it was therefore declared.
 	Tracked bool
 }

@@ -9,8 +9,7 @@ import "encoding/binary"
 const MaxSkipEnd = 1 << 62
 
 // BuildSkip returns an unassigned skip of n offsets, from 1 to [MaxSkipEnd]. A skip is a control batch without
-// entries. It takes offsets that no record ever has, so a reader that passes it has lost nothing. A cluster
-// may store one from its format version 8 on.
+// entries. It takes offsets that no record ever has, so a reader that passes it has lost nothing.
 func BuildSkip(n uint64) Batch {
 	b := make(Batch, HeaderSize)
 	b.seal(produced{attributes: AttrControl | AttrSkip, firstTime: int64(n)})

@@ -4,7 +4,6 @@ package batch_test
 
 import (
 	"bytes"
-	"math"
 	"testing"
 	"time"
 
@@ -20,27 +19,6 @@ func relocated(t testing.TB, c batch.Compression, records ...batch.Carried) batc
 	return b
 }
 
-func relocatedWithOrigins(t testing.TB, records ...batch.Carried) batch.Batch {
-	t.Helper()
-	b, err := batch.BuildCarriedWithOrigins(records, batch.None)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
-// origins gives the records original positions. They are out of order, as when some were relocated
-// before.
-func origins(records ...batch.Record) []batch.Carried {
-	var out []batch.Carried
-	for i, r := range records {
-		out = append(out, batch.Carried{
-			Record: r, Offset: uint64(400 - 130*i), Generation: uint64(3 - i%3), AppendTime: start + int64(1000-700*i),
-		})
-	}
-	return out
-}
-
 var leaderPlace = batch.Assigned{Sequence: 50, BaseOffset: 1000, Generation: 4, AppendTime: start + 9000, Flushed: 48}
 
 // leaderCases are the record batches that only a leader creates.
@@ -49,8 +27,6 @@ func leaderCases(t *testing.T) []vectorCase {
 	stored := func(name, about string, b batch.Batch) vectorCase {
 		return vectorCase{name: name, about: about, form: "stored", raw: assigned(b, leaderPlace)}
 	}
-	packed := stored("stored_carried_zstd", "carried records, compressed", relocated(t, batch.Zstd, origins(compressible()...)...))
-	packed.decodeOnly = true
 	expired := batch.BuildExpired([][]byte{[]byte("order-17"), {}, []byte("ключ")}, start+8999)
 	cut := assigned(bytes.Clone(expired), leaderPlace)
 	fromKafka := leaderPlace
@@ -58,18 +34,16 @@ func leaderCases(t *testing.T) []vectorCase {
 	key := []byte("k")
 	return []vectorCase{
 		{name: "stored_expired_origin", about: "keys that a topic's retention has expired", form: "stored", raw: assigned(bytes.Clone(expired), fromKafka)},
-		stored("stored_carried_origins", "carried records of each origin; their delays are no marks", relocatedWithOrigins(t,
+		stored("stored_carried_origins", "carried records of each origin; their delays are no marks", relocated(t, batch.None,
 			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 1},
 			batch.Carried{Record: batch.Record{Key: key, Delay: 3 * time.Microsecond}, Offset: 2, Origin: batch.OriginNative},
 			batch.Carried{Record: batch.Record{Key: key}, Offset: 3, Origin: batch.OriginKafka, Expired: true},
 			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 4, Origin: batch.OriginKafkaRetained})),
 		stored("stored_carried", "records that were written before; they keep offset, generation and append time",
-			relocated(t, batch.None, origins(fullRecord(), batch.Record{Key: []byte("k"), Value: []byte{}, Timestamp: start - 9})...)),
+			golden(t, "stored_carried")),
 		stored("stored_carried_widest", "the last offset and generation below the batch, and the furthest append times",
-			relocated(t, batch.None,
-				batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}, Offset: 999, Generation: 4, AppendTime: math.MinInt64},
-				batch.Carried{Record: batch.Record{Key: []byte("l"), Value: []byte("w"), TTL: batch.MaxSchedule}, AppendTime: math.MaxInt64})),
-		packed,
+			golden(t, "stored_carried_widest")),
+		stored("stored_carried_zstd", "carried records, compressed", golden(t, "stored_carried_zstd")),
 		stored("stored_skip", "a skip of more offsets than 32 bits can count", batch.BuildSkip(1<<40)),
 		stored("stored_expired", "the time to live of three keys has ended", expired),
 		{name: "slice_expired", about: "first and last of three expired keys", form: "slice", raw: slice(t, cut, 0, 2)},
@@ -80,13 +54,13 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 	t.Helper()
 	const meta = batch.HeaderSize
 	old := func() []byte {
-		return assigned(relocated(t, batch.None, batch.Carried{
+		return assigned(relocatedWithoutOrigin(t, batch.Carried{
 			Record: batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Microsecond}, Offset: 7, Generation: 3, AppendTime: 1,
 		}), batch.Assigned{Sequence: 5, BaseOffset: 8, Generation: 3})
 	}
 	gone := func() []byte { return assigned(batch.BuildExpired([][]byte{[]byte("k")}, 0), leaderPlace) }
 	stated := func() []byte {
-		return assigned(relocatedWithOrigins(t, batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}), leaderPlace)
+		return assigned(relocated(t, batch.None, batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}), leaderPlace)
 	}
 	skip := func() []byte { return assigned(batch.BuildSkip(1), leaderPlace) }
 	var out []vectorCase

@@ -85,7 +85,7 @@ func queueCases(t *testing.T) []vectorCase {
 		{name: "stored_settlement", about: "a batch with a settlement, and records with a priority, as the leader stores it", form: "stored", raw: stored},
 		{
 			name: "stored_carried_priority", about: "a carried record keeps its priority", form: "stored",
-			raw: assigned(relocated(t, batch.None, origins(prioritized()[:2]...)...), leaderPlace),
+			raw: golden(t, "stored_carried_priority"),
 		},
 		{name: "slice_settlement", about: "every record of a batch with a settlement, which a slice does not have", form: "slice", raw: slice(t, stored, 0, 1, 2, 3)},
 		{name: "slice_priority", about: "second and last record; they keep their priority", form: "slice", raw: slice(t, stored, 1, 3)},
@@ -134,7 +134,7 @@ func refusedQueueCases(t *testing.T) []vectorCase {
 		b           batch.Batch
 	}{
 		{"control", "a control batch that settles messages", batch.BuildControl(batch.Command{ID: [16]byte{1}})},
-		{"carried", "carried records that settle messages", relocated(t, batch.None, origins(fullRecord())...)},
+		{"carried", "carried records that settle messages", golden(t, "refused_settlement_carried")},
 		{"expired", "expired keys that settle messages", batch.BuildExpired([][]byte{bytes.Repeat([]byte("k"), 40)}, 0)},
 	} {
 		b := assigned(c.b, leaderPlace)

@@ -3,7 +3,7 @@
 package batch
 
 // Verdict records that a request was decided, so that a copy that arrives late is not applied. The newest
-// entry for a request wins. It needs the cluster's format version 7.
+// entry for a request wins.
 type Verdict struct {
 	Request [12]byte // identifies the request in its shard
 	// Outcome is the number of the attempt that was decided if the request is a write, and otherwise its

@@ -344,7 +344,6 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 			Origin: origin, Expired: records.IsExpiry(&m), // or Kafka consumers would get a silent expiry
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
-		ev.StatesOrigin = ev.StatesOrigin || b.StatesOrigin()
 	}
 }
 

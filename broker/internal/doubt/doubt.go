@@ -4,7 +4,6 @@
 // something, such as its clock or that their logs still exist.
 //
 // Each [Set] is one JSON file in the data directory, which exists only while the set has entries.
-// Earlier releases ignore it.
 package doubt
 
 import (

@@ -67,16 +67,8 @@ func (*Parts) Ask(context.Context, func(*shard.Core)) error { return errors.ErrU
 // StartWith runs a host with one log in memfs, and publishes a record for each key, in a batch of its own.
 func StartWith(t *testing.T, edit func(*control.Log), keys ...string) (*Rig, *Holder) {
 	t.Helper()
-	return StartAt(t, control.NewestFormat(), edit, keys...)
-}
-
-// StartAt is [StartWith] for a cluster at a format version.
-func StartAt(t *testing.T, version control.Format, edit func(*control.Log), keys ...string) (*Rig, *Holder) {
-	t.Helper()
 	l := Log(edit)
-	plane := NewPlane(l)
-	plane.SetFormat(version)
-	r := Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), plane) //nolint:gosec // a fixed seed for tests
+	r := Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), NewPlane(l)) //nolint:gosec // a fixed seed for tests
 	h := Hold(t, r, l)
 	for _, key := range keys {
 		if _, err := h.Put(key, "value"); err != nil {

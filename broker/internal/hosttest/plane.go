@@ -46,17 +46,6 @@ func (p *Plane) Set(logs ...control.Log) {
 	p.changed = make(chan struct{})
 }
 
-// SetFormat announces a format version of the cluster. A host never lowers its version, so a test of an
-// older one must call SetFormat before [Start].
-func (p *Plane) SetFormat(f control.Format) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.snap.Version++
-	p.snap.Format = f
-	close(p.changed)
-	p.changed = make(chan struct{})
-}
-
 // Watch implements host.ControlPlane.
 func (p *Plane) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
 	for {

@@ -147,8 +147,8 @@ func (p *Tracker) Undeclared() (shards []uint32, made bool) {
 func (p *Tracker) SetUndeclared(shards []uint32) { p.undeclared.Store(&shards) }
 
 // Strays counts the records that are in this shard although home selects another. It reads the whole
-// log once, and later only new batches; meanwhile the error is [code.Opening]. A shard that began at
-// format version 4 reports none, because its placement already tells whether any are a Kafka producer's.
+// log once, and later only new batches; meanwhile the error is [code.Opening]. A shard whose placement is
+// tracked reports none, because that already tells whether any are a Kafka producer's.
 func (p *Tracker) Strays(ctx context.Context, home func(key []byte) uint32) (shard.Strays, *code.Error) {
 	if err := p.search.Acquire(ctx); err != nil {
 		return shard.Strays{}, err

@@ -18,7 +18,7 @@ import (
 
 const (
 	descriptionFormat = 1
-	// skipsFormat replaces it if the shard may have skips. Release 0.10 would take their objects for damaged.
+	// skipsFormat replaces it if the shard may have skips. Both numbers are read alike.
 	skipsFormat = 2
 
 	maxDescriptionBytes = 1 << 20

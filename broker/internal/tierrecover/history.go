@@ -36,8 +36,7 @@ type history struct {
 	manifest   *shard.Manifest
 	skips      wire.Holes
 	lastAppend int64
-	format     control.Format // version that its last object needs; see [formatOf]
-	core       *shard.Core    // has replayed the last object; nil if the shard serves this history
+	core       *shard.Core // has replayed the last object; nil if the shard serves this history
 }
 
 func newHistory(id string, v *shard.View) *history {
@@ -115,12 +114,11 @@ func (s *storedShard) place(ctx context.Context, o *object, newCore func() *shar
 		return fmt.Errorf("it has more than %d histories: move the objects of unwanted generations away", maxHistories)
 	}
 	core := newCore()
-	format, err := o.replay(ctx, core)
-	if err != nil {
+	if err := o.replay(ctx, core); err != nil {
 		return err
 	}
 	h := newHistory(idOf(o.name), new(core.View()))
-	h.core, h.format = core, format
+	h.core = core
 	s.histories = append(s.histories, h)
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -147,18 +146,12 @@ func (o *object) scan(ctx context.Context, visit func(batch.Batch) error) error 
 	return nil
 }
 
-// replay passes all batches to an empty core, and returns the highest [formatOf] any.
-func (o *object) replay(ctx context.Context, core *shard.Core) (needed control.Format, _ error) {
-	err := o.scan(ctx, func(b batch.Batch) error {
+// replay passes all batches to an empty core.
+func (o *object) replay(ctx context.Context, core *shard.Core) error {
+	return o.scan(ctx, func(b batch.Batch) error {
 		if b.Sequence() == o.name.From && !b.IsCheckpointStart() { // a repair has salvaged the segment
 			return o.damaged("it has no checkpoint")
 		}
-		if err := core.Replay(b); err != nil {
-			return err
-		}
-		format, err := formatOf(b)
-		needed = max(needed, format)
-		return err
+		return core.Replay(b)
 	})
-	return needed, err
 }

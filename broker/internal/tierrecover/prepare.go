@@ -50,7 +50,7 @@ func (s *Service) prepare(ctx context.Context, order *brokerapi.Preparation) ([]
 	for i, p := range all {
 		plans[i].ShardRecovery = p.plan
 		if p.plan.State == control.RecoveryReady && !order.Request.DryRun {
-			plans[i].Generation, plans[i].Format = p.seed.generation, p.seed.format
+			plans[i].Generation = p.seed.generation
 			p.seed.plan = p.plan
 			seeds[p.ref] = p.seed
 		}
@@ -199,9 +199,6 @@ func (p *preparation) fillHoles(ctx context.Context, found *storedShard) error {
 
 // replace plans to continue a history in the store, in place of any files.
 func (p *preparation) replace(ctx context.Context, found *storedShard, h *history) error {
-	if err := p.checkFormat(h); err != nil {
-		return err
-	}
 	d, err := readDescription(ctx, p.service.cfg.Store, p.ref)
 	if err != nil {
 		return err
@@ -217,7 +214,6 @@ func (p *preparation) replace(ctx context.Context, found *storedShard, h *histor
 		knowsStart = knowsStart || reachesEnd
 	}
 	p.seed = p.newSeed(found, generation)
-	p.seed.format = h.format
 	if own := found.current; own != nil {
 		h.start = h.startAfter(own.extent)
 		p.plan.Replaced = own.ownRecords(h)
@@ -237,7 +233,7 @@ func (p *preparation) replace(ctx context.Context, found *storedShard, h *histor
 	if p.target.Leads { // a new stream gets the store's settings
 		p.lose(d.lowerLimits(&p.order.Log)...)
 	}
-	// Release 0.9 describes nothing, so it may have raised the limits of a backup or of an old description.
+	// The writer of an undescribed history may have raised the limits of a backup or of an old description.
 	if !knowsStart && limitsOf(&p.order.Log).exceededBy(rows, p.service.cfg.Now()) {
 		p.lose(outdatedLimits(p.target.Leads))
 	}

@@ -17,7 +17,6 @@ import (
 // Seed is a prepared change of a shard's files. It has either batches or rows.
 type Seed struct {
 	generation uint64
-	format     control.Format // see [brokerapi.PreparedShard.Format]
 	plan       control.ShardRecovery
 	taken      bool // guarded by [Service.mu]
 

@@ -7,8 +7,7 @@
 //  1. The control plane gives a job to the shard's leader, or to any broker if it has none.
 //  2. The broker's [Service] finds the histories among the objects, and [choose] selects one. The service
 //     replays its newest object, and keeps the resulting checkpoint in memory as a [Seed].
-//  3. The format version rises if the seed needs that, and a move removes any followers. The catalog then
-//     promotes that broker, at the seed's generation.
+//  3. A move removes any followers. The catalog then promotes that broker, at the seed's generation.
 //  4. The broker sees that generation, closes the shard, and installs the seed.
 //
 // Invariants:

@@ -102,8 +102,8 @@ func (s *Shard) listInherited(from uint64) error {
 // planRepeat returns the object that the previous generation of this history has stored for a segment. The
 // objects are those of one shard, sorted by name.
 //
-// An older object must not get a row. A leader in between may have run release 0.10, whose prune deletes an
-// earlier generation's object even if it is the segment's only one. That deletion can arrive at any time.
+// An older object gets no row, because this leader cannot know what the leaders in between have done with it.
+// Uploading the segment again is always safe.
 //
 // If the leader has stored an object of its own, that must get the row, because no sweep would report it.
 func planRepeat(history shard.Lineage, wanted tier.Name, objects []tier.Name) (tier.Name, bool) {

@@ -217,7 +217,7 @@ func (x *Index) blocksOf(ctx context.Context, s *segmentIndex) ([]block, error) 
 func (x *Index) forgetDeleted(first uint64) {
 	if x.segments == nil {
 		x.segments = map[uint64]*segmentIndex{}
-		x.files.removeBelow(first) // an earlier release deletes a segment without its time index
+		x.files.removeBelow(first) // a segment may have been deleted without its time index
 	}
 	for base := range x.segments {
 		if base < first {

@@ -48,8 +48,8 @@ func allFields() [6]field {
 
 // Respell returns the form in which to store a new cron expression, or the reason to refuse it.
 //
-// [Parse] reads stored expressions, and its reading must never change: brokers of every release since format
-// version 5 have to agree on their ticks. If that reading differs from cron(8)'s, Respell returns an
+// [Parse] reads stored expressions, and its reading must never change: a stored schedule must keep
+// its ticks, whichever broker leads it. If that reading differs from cron(8)'s, Respell returns an
 // expression for the same times that both read alike, if there is one. It also translates EventBridge's
 // expressions. It returns every other expression unchanged, and so its own results too.
 func Respell(text string) (string, error) {
@@ -71,7 +71,7 @@ func Respell(text string) (string, error) {
 }
 
 // bothDaily reports whether [Parse] gives two expressions the same ticks, on every day. The day fields then
-// need no other spelling, which an earlier release would take for other settings.
+// need no other spelling, which would differ from the text of a stored schedule.
 func bothDaily(given, respelled string) bool {
 	a, errA := parseExpression(given)
 	b, errB := parseExpression(respelled)
@@ -110,7 +110,7 @@ func respellFields(given []string) ([]string, error) {
 		}
 		fields[i] = strings.Join(items, ",")
 	}
-	// Days that cannot be respelled keep the reading of earlier releases, if those accepted them.
+	// Days that cannot be respelled keep the reading of [Parse], if that accepts them.
 	if err := respellDays(fields, both); err != nil && unreadable != nil {
 		return nil, err
 	}
@@ -232,7 +232,7 @@ func nthWeekdays(monthDays, weekdays uint64) string {
 
 // Warning returns why a stored cron expression may not mean what its author meant, or "".
 func Warning(stored string) string {
-	const kept = "an earlier release stored this expression, and it keeps its ticks, but "
+	const kept = "this stored expression keeps its ticks, but "
 	switch now, err := Respell(stored); {
 	case err != nil:
 		return kept + "a new one would be refused: " + errors.Unwrap(err).Error()

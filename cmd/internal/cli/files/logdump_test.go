@@ -39,7 +39,7 @@ func cacheLog(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	relocated, err := batch.BuildCarriedWithOrigins([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time, Origin: batch.OriginKafka}}, batch.None)
+	relocated, err := batch.BuildCarried([]batch.Carried{{Record: record, Generation: 1, AppendTime: w.Time, Origin: batch.OriginKafka}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,8 +3,8 @@
 package batch_test
 
 import (
-	"bytes"
-	"errors"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +12,25 @@ import (
 
 	"margay.dev/wire/batch"
 )
+
+// This file tests the readers of stored bytes: batches from below format version 4, which state no origin.
+
+// golden returns the bytes of a vector that has no writer.
+func golden(t *testing.T, name string) batch.Batch {
+	t.Helper()
+	return readHex(t, filepath.Join(vectorDir, "batch", name+".hex"))
+}
+
+// relocatedWithoutOrigin returns a carried batch without [batch.AttrOrigins]. The record's offset, generation
+// and append time must each fit one byte. The vectors refused_carried_* check the result.
+func relocatedWithoutOrigin(t *testing.T, r batch.Carried) batch.Batch {
+	t.Helper()
+	const origin = batch.HeaderSize + 3
+	b := slices.Delete(relocated(t, batch.None, r), origin, origin+1)
+	b[59] &^= byte(batch.AttrOrigins >> 8)
+	b[92]-- // the size of the meta section
+	return reseal(reframe(b), false)
+}
 
 func produce(t rapid.TB, c batch.Compression, records ...batch.Record) batch.Batch {
 	t.Helper()
@@ -61,63 +80,18 @@ func TestMarksCountOnlyWhereNoOriginIsStated(t *testing.T) {
 			}
 			b := produce(t, batch.None, c.record)
 			want("old", b, c.origin, false)
-			want("old and relocated", relocated(t, batch.None, batch.Carried{Record: c.record}), c.origin, c.expiry)
+			want("old and relocated", relocatedWithoutOrigin(t, batch.Carried{Record: c.record}), c.origin, c.expiry)
 			b.Assign(batch.Assigned{Origin: batch.OriginNative})
 			want("new", b, batch.OriginNative, false)
-			want("new and relocated", relocatedWithOrigins(t, batch.Carried{Record: c.record, Origin: batch.OriginNative}), batch.OriginNative, false)
+			want("new and relocated", relocated(t, batch.None, batch.Carried{Record: c.record, Origin: batch.OriginNative}), batch.OriginNative, false)
 		})
 	}
 }
 
 func TestRelocationReplacesTheMarkOfAnExpiry(t *testing.T) {
 	expiry := batch.Carried{Record: batch.Record{Key: []byte("k"), Delay: batch.DelayExpired}, Expired: true}
-	b := relocatedWithOrigins(t, expiry)
+	b := relocated(t, batch.None, expiry)
 	if _, is := firstOrigin(t, b); !is || b.Scheduled() {
 		t.Errorf("expiry is %v and scheduled is %v, want an expiry without a delay", is, b.Scheduled())
-	}
-}
-
-func TestMarkChangesOnlyDelays(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		origin := rapid.SampledFrom([]batch.Origin{batch.OriginUnknown, batch.OriginNative, batch.OriginKafkaRetained}).Draw(t, "origin")
-		compression := rapid.SampledFrom([]batch.Compression{batch.None, batch.Zstd}).Draw(t, "compression")
-		var records, want []batch.Record
-		for range rapid.IntRange(1, 8).Draw(t, "count") {
-			r := batch.Record{
-				Key: rapid.SliceOf(rapid.Byte()).Draw(t, "key"), Timestamp: 1000 * rapid.Int64Range(0, 1<<40).Draw(t, "millis"),
-				Value: rapid.SampledFrom([][]byte{nil, bytes.Repeat([]byte("v"), 200)}).Draw(t, "value"),
-			}
-			if origin != batch.OriginKafkaRetained {
-				r.Delay = rapid.SampledFrom([]time.Duration{0, batch.DelayKafka, batch.DelayExpired, time.Hour}).Draw(t, "delay")
-			}
-			records = append(records, r)
-			switch {
-			case origin == batch.OriginKafkaRetained:
-				r.Delay = batch.DelayKafka
-			case r.Delay == 0 && origin == batch.OriginNative, r.Delay == batch.DelayKafka, r.Delay == batch.DelayExpired && r.Value == nil:
-				r.Delay = batch.DelayNative
-			}
-			want = append(want, r)
-		}
-		b := produce(t, compression, records...)
-		marked, err := batch.Mark(b, origin)
-		if marked == nil {
-			marked = b
-		}
-		if expected := produce(t, compression, want...); err != nil || !bytes.Equal(marked, expected) {
-			t.Fatalf("marked as %x (%v), want %x", []byte(marked), err, []byte(expected))
-		}
-	})
-}
-
-func TestMarkRefusesABatchThatCouldNotBeRelocated(t *testing.T) {
-	records := make([]batch.Record, 1000)
-	for i := range records {
-		records[i].Value = make([]byte, 8000)
-	}
-	spare := batch.MaxBatch - batch.MaxOrigin - produce(t, batch.None, records...).Size()
-	records[0].Value = make([]byte, 8000+spare-10)
-	if _, err := batch.Mark(produce(t, batch.Zstd, records...), batch.OriginNative); !errors.Is(err, batch.ErrTooLarge) {
-		t.Errorf("Mark = %v, want ErrTooLarge", err)
 	}
 }

@@ -4,17 +4,24 @@ package placement_test
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"testing"
 
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/internal/placement"
 	"margay.dev/broker/shard"
-	"margay.dev/wire/control"
+	"margay.dev/storage/vfs/memfs"
 )
 
-// The subject is a reader of stored bytes: records without an origin.
+// The subject is a reader of stored bytes. Release 0.13 has written the keys home, stray and stray at format
+// version 3, without their origins.
 func TestStraysOfFormat3AreCountedOnce(t *testing.T) {
-	r, _ := hosttest.StartAt(t, control.FormatTransactions, nil, "home", "stray", "stray")
+	l := hosttest.Log(nil)
+	r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
+	r.Shard(l.ID, 0)
+	r.Install(l.ID, "testdata/format3_strays.hex")
+	r = hosttest.Start(t, r.FS, r.Plane)
+	r.Shard(l.ID, 0)
 	p := hosttest.PartsOf(r)
 	tracker := placement.New("log", p.Log, &p.View, p, p.Logger)
 	home := func(key []byte) uint32 { return uint32(bytes.Count(key, []byte("stray"))) }

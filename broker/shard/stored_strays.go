@@ -4,6 +4,9 @@ package shard
 
 import "margay.dev/wire/batch"
 
+// This file searches a log that began below format version 4, under release 0.8 and earlier or in a cluster that
+// was held there. Its placement is not [batch.Placement.Tracked], so only its records show who misplaced keys.
+
 // Strays counts a shard's records whose keys have another shard as their home. A native publisher stores
 // those with a shard key, and they do not scatter the log. Records without a stored origin are never
 // attributed to either protocol.

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// This file tests the readers of stored bytes. It spells out the old forms, and must not use their writers.
+// This file tests the readers of stored bytes. It spells out the old forms.
 
 func TestEntriesOfOlderFormatsAreRead(t *testing.T) {
 	const forever = math.MaxInt64 / 2
@@ -39,5 +39,15 @@ func TestEntriesOfOlderFormatsAreRead(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: got %+v, %v; want %+v", name, got, err, c.want)
 		}
+		if repaired := disguised(c.want); !reflect.DeepEqual(repaired, c.stored) {
+			t.Errorf("%s: a repair writes %+v, want %+v", name, repaired, c.stored)
+		}
+	}
+}
+
+func TestRepairKeepsWhatNoDisguiseHolds(t *testing.T) {
+	entries := []batch.Entry{batch.Placement{Level: 2, Declared: true}, batch.Horizon{Offset: 10, Trimmed: 10}}
+	if got := disguised(entries); !reflect.DeepEqual(got, entries) {
+		t.Errorf("a repair writes %+v, want %+v", got, entries)
 	}
 }
