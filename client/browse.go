@@ -52,8 +52,7 @@ type QueueRecord struct {
 	// Error describes the last failed attempt in at most 256 bytes.
 	Error string
 	// Since is when the message became a dead letter, or when its consumer was allowed to start it. For a
-	// message in flight, it is zero if the message is only prefetched, or if the broker runs release 0.12
-	// or earlier.
+	// message in flight, it is zero if the message is only prefetched.
 	Since time.Time
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -106,8 +105,8 @@ func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (v
 	return k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 }
 
-// holdsEmptyKey reports whether the empty key has a value. A stream or a Kafka topic accepts one, and so did
-// a cache up to release 0.13.
+// holdsEmptyKey reports whether the empty key has a value. A stream or a Kafka topic accepts one, and a
+// cache may have a stored one.
 func (k *Cache) holdsEmptyKey(ctx context.Context) (bool, error) {
 	for first, err := range k.List(ctx, KeysOnly()) {
 		return err == nil && first.Key == "", err
@@ -200,12 +199,9 @@ func checkKey(cache, key string) *Error {
 	return nil
 }
 
-// resolve returns the cache's route. It fails if the broker does not support caches.
+// resolve returns the cache's route.
 func (k *Cache) resolve(ctx context.Context) (*route, *Error) {
 	r, err := k.pub.resolve(ctx)
-	if err == nil {
-		err = k.c.requireFeature(wire.FeatureCaches, "cache "+k.name)
-	}
 	if err != nil {
 		return nil, code.From(err)
 	}

@@ -76,11 +76,6 @@ func (k *Cache) touch(ctx context.Context, key string, o putOptions) (uint64, er
 // derive publishes a record whose value the leader computes. For an increment it also returns the
 // sum.
 func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, int64, error) {
-	if _, err := k.resolve(ctx); err != nil { // an old broker would store the operand as the value
-		return Ack{}, 0, err
-	}
-	// An initial TTL needs no such check, because an old leader refuses it. The seed's features would mislead:
-	// they may be another broker's, or from before an upgrade.
 	var f Future
 	ack, err := byName(ctx, k.pub, func() (Ack, error) {
 		f = k.write(ctx, rec, o)

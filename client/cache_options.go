@@ -138,9 +138,6 @@ func (d initialTTL) applyAdd(o *putOptions) { o.lives, o.ttl = livesInitial, tim
 // InitialTTL is like [TTL], but applies only if the increment creates the key. An existing key keeps its
 // expiry time, or its lack of one. The broker decides this atomically with the increment, so the first
 // [Cache.Add] of a rate limit opens a window of length d. Of InitialTTL, [TTL] and [NoTTL], the last applies.
-//
-// If the key's leader is of release 0.11 or earlier, Add returns an error with the code unsupported and
-// changes nothing.
 func InitialTTL(d time.Duration) AddOption { return initialTTL(d) }
 
 // WriteOption configures [Cache.Put], [Cache.Delete] and [Cache.Add]. See [DedupID].

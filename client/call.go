@@ -48,8 +48,8 @@ func ReplyFrom(group string) RecordOption {
 
 // ReplyWithin makes a record a call whose caller leaves d after its publish has begun, which includes any time
 // that it waits in the client. The group that replies does not start it later, and its consumers see the rest
-// of d as the message's TTL. If another group selects the record too, it is stored without a TTL, unless the
-// broker is of release 0.10. Of this option and [TTL], the last one applies.
+// of d as the message's TTL. If another group selects the record too, it is stored without a TTL.
+// Of this option and [TTL], the last one applies.
 func ReplyWithin(d time.Duration) RecordOption {
 	return recordOption(func(o *recordOptions) {
 		if d <= 0 {
@@ -223,9 +223,6 @@ func (q *Queue) reply(ctx context.Context, t Ticket, waits bool) (Reply, error) 
 	return byName(ctx, q.pub, func() (Reply, error) {
 		r, err := q.resolve(ctx)
 		if err != nil {
-			return none, err
-		}
-		if err := q.c.requireFeature(wire.FeatureCalls, "replies of "+q.name); err != nil {
 			return none, err
 		}
 		if !t.anyCall && t.logTag != tagOf(r.info.Log) {

@@ -223,7 +223,7 @@ func (p *Publisher) named(ctx context.Context) (*route, error) {
 	case p.cfg.producer == 0:
 		return nil, code.New(code.BadRequest, "sequences of %s: the publisher has no ProducerName", p.name)
 	}
-	return r, p.c.requireFeature(wire.FeatureDedup, "sequences of "+p.name)
+	return r, nil
 }
 
 func (p *Publisher) lastSequence(ctx context.Context, r *route, shard uint32) (uint64, error) {
@@ -253,27 +253,9 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 	return r.laneOf(&rec).shard, nil
 }
 
-// requireFeature returns an error if the broker does not support a feature.
-func (c *Client) requireFeature(feature wire.Features, what string) error {
-	if !c.router.Hello().Features.Has(feature) {
-		return code.New(code.Unsupported, "%s: not supported by the broker: upgrade it", what)
-	}
-	return nil
-}
-
 // checkOptions rejects invalid combinations of options before anything is sent.
 func (p *Publisher) checkOptions(rec *Record) error {
 	o := &rec.options
-	if o.isCall() {
-		if hello := p.c.router.Hello(); !hello.Features.Has(wire.FeatureCalls) {
-			return code.New(code.Unsupported, "call %s: broker %s does not support calls: upgrade it", p.name, hello.Node)
-		}
-	}
-	if rec.Priority > 0 {
-		if err := p.c.requireFeature(wire.FeatureQueues, "publish record with a priority"); err != nil {
-			return err
-		}
-	}
 	switch {
 	case (o.attempt != nil) != p.cfg.external || p.cfg.external && rec.DedupID != o.dedupID:
 		return code.New(code.BadRequest, "publish record: exactly the writes of an External take an Attempt, and only those to a cache a dedup id")
@@ -288,12 +270,6 @@ func (p *Publisher) checkOptions(rec *Record) error {
 		return code.New(code.BadRequest, "publish record: Sequence begins at 1")
 	case o.sequenced && rec.DedupID != "":
 		return code.New(code.BadRequest, "publish record: Sequence and DedupID cannot be combined")
-	case o.generation != 0:
-		return p.c.requireFeature(wire.FeatureShardState, "publish record with IfVersionOf")
-	case o.conditional:
-		return p.c.requireFeature(wire.FeatureConditions, "publish record with a condition")
-	case rec.DedupID != "":
-		return p.c.requireFeature(wire.FeatureDedup, "publish record with a dedup id")
 	}
 	return nil
 }

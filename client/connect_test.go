@@ -329,3 +329,13 @@ func TestOwnSocketIsClosed(t *testing.T) {
 		}
 	}
 }
+
+func TestOutdatedBrokerIsRefusedAtOnce(t *testing.T) {
+	b := fakebroker.New(t)
+	b.Lack(1 << 59)
+	_, err := client.Connect(within(t), b.Address(), client.WithCA(b.CA), client.WithToken("token"))
+	wantError(t, err, client.ErrUnsupported, client.Fatal)
+	if !strings.Contains(err.Error(), "upgrade the broker") {
+		t.Errorf("the error has no remedy: %v", err)
+	}
+}

@@ -14,7 +14,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
-	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 )
@@ -296,30 +295,5 @@ func TestAckAndPublishForADeletedGroup(t *testing.T) {
 	wantError(t, <-result, client.ErrNotFound, client.Fatal)
 	if _, err := f.Wait(within(t)); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// The fake broker stands for a release that cannot postpone.
-func TestOldBrokerCountsNoAttemptForAPostponement(t *testing.T) {
-	b, l, q := queuedWithout(t, wire.FeaturePostpone, 1)
-	group := b.Group(l, "workers")
-	group.Settings.MaxAttempts = 1
-	b.Feed(l, 0, "waits")
-	var calls atomic.Int32
-	stop := handling(t, consume(t, q), 1, func(ctx context.Context, m *client.Message) error {
-		if err := m.Postpone(ctx, time.Hour); !errors.Is(err, code.Unsupported) || m.Settled() || m.Attempt != 1 {
-			t.Errorf("postponing attempt %d: %v; settled: %t", m.Attempt, err, m.Settled())
-		}
-		if calls.Add(1) < 3 {
-			return client.PostponeMessage(time.Millisecond)
-		}
-		return nil
-	})
-	await.True(t, "the third delivery to be acked", func() bool {
-		settled, dead := settledIn(b, group.Shards[0])
-		return settled+dead == 1
-	})
-	if _ = stop(); calls.Load() != 3 {
-		t.Errorf("%d calls, want 3", calls.Load())
 	}
 }

@@ -112,9 +112,7 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 func (l *consumeLane) consume(shards []*consumeShard) (responded bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
-	if l.conn.Hello.Features.Has(wire.FeatureStrictStarts) {
-		req.StrictStarts = g.cfg.strict || !g.cfg.deferStarts // a relay may serve workers of release 0.12
-	}
+	req.StrictStarts = g.cfg.strict || !g.cfg.deferStarts
 	for _, s := range shards {
 		req.Shards = append(req.Shards, s.ID())
 	}
@@ -148,7 +146,7 @@ func (l *consumeLane) place(shards []uint32, ok *wire.Consumed) error {
 	if err := g.checkSameGroup(ok); err != nil {
 		return err
 	}
-	state, err := g.buffer.Joined(shards, ok, l.conn.Hello.Features, l, time.Now())
+	state, err := g.buffer.Joined(shards, ok, l, time.Now())
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ func TestConsumerDoesNotSpinWhileMergedLanesLeave(t *testing.T) {
 	for range 2 {
 		l := &consumeLane{g: g, leaderLane: &leaderLane{target: new(routing.Target)}}
 		var err *Error
-		if l.state, err = g.buffer.Joined(nil, &wire.Consumed{AckWaitUs: 1}, 0, l, now); err != nil {
+		if l.state, err = g.buffer.Joined(nil, &wire.Consumed{AckWaitUs: 1}, l, now); err != nil {
 			t.Fatal(err)
 		}
 		g.lanes[l] = struct{}{}

@@ -78,8 +78,6 @@ func Concurrency(n int) ConsumeOption {
 // ConsumeBuffer limits the bytes of prefetched messages. Each broker may exceed it by one batch. The
 // default is [DefaultConsumeBuffer]. Within the limit, the consumer prefetches about as much as the
 // application settles in a quarter of the ack wait, and at first 256 KiB.
-//
-// A broker of release 0.10 or earlier does not know the limit. Its messages beyond it are released.
 func ConsumeBuffer(bytes int64) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.buffer = bytes })
 }
@@ -106,8 +104,7 @@ func DeferStarts(window int) ConsumeOption {
 
 // StrictStarts makes a consumer with [DeferStarts] follow the rule of all other consumers. A message is then
 // [Message.OnDemand] unless it could lose an attempt without running, and still have two. At most one attempt of a
-// message is lost that way. The window counts the messages of each broker, not of each shard. Brokers of release 0.12
-// or earlier ignore the option.
+// message is lost that way. The window counts the messages of each broker, not of each shard.
 func StrictStarts() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.strict = true }) }
 
 func (o statusOption) applyConsume(c *consumeConfig) { c.onStatus = o }

@@ -14,15 +14,12 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// refusedPostponeWait is the longest that Handle holds a message that its broker cannot postpone.
+// refusedPostponeWait is how long Handle holds a message whose delay is out of range.
 const refusedPostponeWait = time.Second
 
 // Postpone has the message redelivered after the given delay without counting an attempt. Use it if
 // the message cannot be processed yet. Its TTL keeps running. With [GroupConfig.OrderByKey], later
 // messages of its key wait for it.
-//
-// If the broker is of a release that cannot postpone, the error is [code.Unsupported], and the
-// message is still unsettled.
 func (m *Message) Postpone(ctx context.Context, after time.Duration) error {
 	return m.PostponeAsync(after).Wait(ctx)
 }
@@ -31,12 +28,6 @@ func (m *Message) Postpone(ctx context.Context, after time.Duration) error {
 func (m *Message) PostponeAsync(after time.Duration) *Settlement {
 	if after < 0 || after > batch.MaxSchedule {
 		return &Settlement{err: code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
-	}
-	m.g.mu.Lock()
-	supported := m.claim.Features().Has(wire.FeaturePostpone)
-	m.g.mu.Unlock()
-	if !supported {
-		return &Settlement{err: code.New(code.Unsupported, "postpone %s: the broker's release cannot postpone messages: upgrade it", m.ID())}
 	}
 	return m.settle(wire.SettlePostpone, uint64((after+time.Microsecond-1)/time.Microsecond), "")
 }
@@ -47,7 +38,7 @@ type PostponeError struct{ After time.Duration }
 func (p *PostponeError) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
 
 // PostponeMessage returns an error that makes [Consumer.Handle] call [Message.Postpone]. A negative
-// delay counts as zero. If the broker refuses, Handle logs the error, holds the message for up to a
+// delay counts as zero. If the delay is too long, Handle logs the error, holds the message for a
 // second, and releases it. No attempt is counted then either.
 func PostponeMessage(after time.Duration) error { return &PostponeError{max(after, 0)} }
 
@@ -58,10 +49,10 @@ func (h *handler) postpone(ctx context.Context, m *Message, result error) {
 		return
 	}
 	refused := m.PostponeAsync(p.After).err
-	if refused == nil || refused.Code != code.Unsupported && refused.Code != code.BadRequest {
+	if refused == nil || refused.Code != code.BadRequest {
 		return
 	}
 	h.g.c.cfg.logger.Error("releasing a message instead of postponing it", "queue", h.g.q.name, "group", h.g.group, "error", refused)
-	wait.Sleep(ctx, min(p.After, refusedPostponeWait)) // a release is redelivered at once
+	wait.Sleep(ctx, refusedPostponeWait) // a release is redelivered at once
 	m.settle(wire.SettleRelease, 0, "")
 }

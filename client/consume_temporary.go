@@ -47,7 +47,7 @@ func (g *Consumer) createAgain(ctx context.Context, notFound *Error) *Error {
 		return g.errGroupDeleted()
 	case g.cfg.ensure != nil && !setUp:
 		return group.create(ctx, g.cfg.ensure)
-	case setUp || shards == 1 || !g.q.knowsTemporaryGroups():
+	case setUp || shards == 1:
 		return g.createPermanent(ctx, notFound)
 	}
 	search := ctx

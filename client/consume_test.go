@@ -21,14 +21,7 @@ import (
 // queued returns a broker with a queue, and a client's handle to it.
 func queued(t testing.TB, shards int) (*fakebroker.Broker, *fakebroker.Log, *client.Queue) {
 	t.Helper()
-	return queuedWithout(t, 0, shards)
-}
-
-// queuedWithout is queued for a broker of an earlier release, which lacks features.
-func queuedWithout(t testing.TB, features wire.Features, shards int) (*fakebroker.Broker, *fakebroker.Log, *client.Queue) {
-	t.Helper()
 	b := fakebroker.New(t)
-	b.Lack(features)
 	l := b.AddLog(stream, shards)
 	return b, l, connect(t, b).Queue("orders")
 }

@@ -36,9 +36,6 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	if e != nil {
 		return nil, e
 	}
-	if err := c.requireFeature(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
-		return nil, err
-	}
 	shards := firstShards(c.cursorRequests(info))
 	if c.router.Clustered() {
 		if shards, e = c.readable(ctx, info.Log, shards, probeOffsets); e != nil {
@@ -87,8 +84,7 @@ func withAddedShards(all []Cursor, info *wire.LogInfo, listed func(shard uint32)
 
 // DeleteCursor deletes a durable subscription's cursors. A subscription that has them open ends
 // with [ErrDeleted]. The error is [ErrNotFound] if there are none. The client's retries, and calls with the
-// same [margay.dev/wire/control.WithIdempotencyKey], take effect once. A broker of an earlier release
-// does not recognize them, so its ErrNotFound can also follow a retry whose first response was lost.
+// same [margay.dev/wire/control.WithIdempotencyKey], take effect once.
 //
 // It needs the grant manage. Subscribe is enough for the cursor that is named like the caller's API key.
 func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
@@ -98,19 +94,12 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	if e != nil {
 		return e
 	}
-	if err := c.requireFeature(wire.FeatureCursors, "cursors of "+info.Name); err != nil {
-		return err
-	}
 	n := c.cursorRequests(info)
 	id := commandID(commandKey(ctx), "cursor", 0, name, nil)
 	var missing atomic.Int64
 	e = changeShards(firstShards(n), func(i int) *Error {
 		request := &wire.CursorDelete{Log: info.Log, Name: name, HasShard: c.router.Clustered(), Shard: uint32(i), ID: id}
 		e := c.caller.call(ctx, request, &wire.Done{})
-		if e != nil && e.Code == ErrUnsupported { // a broker of an earlier release refuses the id
-			request.ID = [16]byte{}
-			e = c.caller.call(ctx, request, &wire.Done{})
-		}
 		if e != nil && e.Code == ErrNotFound && missing.Add(1) < int64(n) {
 			return nil // an error only if no shard has the cursor
 		}

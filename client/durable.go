@@ -66,9 +66,6 @@ func (s *Subscription) Resumed() bool { return s.resumed }
 
 // Commit durably stores the position after the last record returned by [Subscription.Records]. Call
 // it from the reading goroutine, after processing that record. It takes a round trip and a flush.
-//
-// A broker of 0.12 or earlier responds only after the records that it has sent. The receive buffer then
-// grows by up to 32 MiB, and Commit may wait until ctx ends if the reader is further behind.
 func (s *Subscription) Commit(ctx context.Context) error {
 	if s.cfg.durable == "" {
 		return code.New(code.BadRequest, "commit %s: the subscription is not durable", s.name)
@@ -329,8 +326,6 @@ func (s *Subscription) settled(corr uint64, err *Error) *Error {
 
 // store commits positions, retrying across reconnections.
 func (s *Subscription) store(ctx context.Context, at []readPosition) *Error {
-	s.inbox.lift(true) // on a lane without credit, the response may follow unread deliveries
-	defer s.inbox.lift(false)
 	retry := s.c.backoff()
 	for {
 		s.commits.mu.Lock()

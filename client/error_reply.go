@@ -55,8 +55,7 @@ func (e *ErrorReply) check() *Error {
 // durable. An invalid type fails with [ErrBadRequest], and the message stays unsettled.
 //
 // If no caller awaits this group's reply, as after a plain push, the message becomes a dead letter instead, so
-// that the failure is seen. It does so too if the broker is of release 0.10 or earlier. With such a broker, or
-// if the format version cannot rise to 8, the caller gets [CallRejected] with the reason "TYPE: MESSAGE".
+// that the failure is seen.
 func (m *Message) ReplyError(ctx context.Context, errorType, message string) error {
 	return m.ReplyErrorAsync(errorType, message).Wait(ctx)
 }

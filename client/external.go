@@ -21,16 +21,13 @@ const (
 	externalWindow = 256
 	// neighborPatience is how long finished writes wait for the others of their call.
 	neighborPatience = time.Second
-	// usualTransit is the [Attempt.Transit] that shards allow for anyway. Only a longer one is sent, because
-	// brokers of earlier releases refuse it in a retry.
+	// usualTransit is the [Attempt.Transit] that shards allow for anyway. Only a longer one is sent.
 	usualTransit = 10 * time.Second
 )
 
 // External writes to a log on behalf of external producers: programs that number their own writes, and
 // may repeat them through another process. It is for gateways; applications use a [Publisher]. It is
 // safe for concurrent use, and ends with its client.
-//
-// The cluster must have format version 4. Otherwise writes fail with [ErrUnsupported].
 type External struct{ cache *Cache }
 
 // Attempt identifies one attempt of an external producer's write. A shard stores each sequence of a

@@ -3,7 +3,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -203,9 +202,6 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 	if err != nil {
 		return false, err
 	}
-	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
-		return false, err
-	}
 	cmd, err := g.begin(ctx, wire.GroupCreate, cfg.From.shards)
 	if err != nil {
 		return false, err
@@ -256,9 +252,6 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
-		return err
-	}
-	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
 		return err
 	}
 	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings}))

@@ -2,11 +2,7 @@
 
 package client
 
-import (
-	"margay.dev/wire"
-	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
-)
+import "margay.dev/wire/batch"
 
 // KeyFilter selects the messages of a group: those whose key matches any of its parts. A message without a
 // key matches no part. A filter without parts selects every message.
@@ -32,17 +28,4 @@ func presentFilter(s *batch.GroupSettings) *batch.KeyFilter {
 		return nil
 	}
 	return s.Filter
-}
-
-// checkFilter refuses a filter unless the broker supports filters. Such a broker has none to remove, so an
-// empty one is dropped.
-func (g *Group) checkFilter(s *batch.GroupSettings) *Error {
-	if s.Filter == nil || g.q.c.router.Hello().Features.Has(wire.FeatureGroupFilters) {
-		return nil
-	}
-	if s.Filter.Len() == 0 {
-		s.Filter = nil
-		return nil
-	}
-	return code.New(code.Unsupported, "group %s of %s: broker %s does not support filters: upgrade it", g.name, g.q.name, g.q.c.router.Hello().Node)
 }

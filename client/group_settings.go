@@ -3,7 +3,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -18,8 +17,7 @@ import (
 
 // Change is like [Group.Update], but applies only the settings in which to differs from from. Pass the
 // [GroupInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
-// are then kept. A broker of release 0.11 or earlier applies all of to, apart from an unchanged filter and
-// DeleteAfter. The throttle counts as one setting. If from was read from the broker, you may edit
+// are then kept. The throttle counts as one setting. If from was read from the broker, you may edit
 // the [Throttle] that the copy shares with it. Filter and Backoff are shared too, and need new values.
 func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	before, _ := from.settings() // a later release may permit values that this one does not
@@ -40,9 +38,6 @@ func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	}
 	if to.Throttle.String() == was.String() {
 		settings.Throttle = nil
-	}
-	if err := cmp.Or(g.checkFilter(&settings), g.checkTemporary(&settings)); err != nil {
-		return err
 	}
 	update := wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings, Keep: settings.EqualFields(before)}
 	if err := g.configure(ctx, &update); err != nil {

@@ -19,19 +19,6 @@ import (
 // Permanent, as [GroupConfig.DeleteAfter], makes a temporary group permanent.
 const Permanent time.Duration = -1
 
-// checkTemporary refuses a temporary group unless the broker supports them.
-func (g *Group) checkTemporary(s *batch.GroupSettings) *Error {
-	if !s.Temporary() || g.q.knowsTemporaryGroups() {
-		return nil
-	}
-	return code.New(code.Unsupported, "group %s of %s: broker %s does not support temporary groups: upgrade it",
-		g.name, g.q.name, g.q.c.router.Hello().Node)
-}
-
-func (q *Queue) knowsTemporaryGroups() bool {
-	return q.c.router.Hello().Features.Has(wire.FeatureTemporaryGroups)
-}
-
 // adoptRemainder makes the creation of a temporary group complete an earlier one of that name, if any shard
 // still has that.
 func (c *command) adoptRemainder(create *wire.GroupCommand) *Error {

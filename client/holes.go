@@ -25,8 +25,7 @@ func (h Holes) Records(shard Offsets, from, to uint64) uint64 {
 	return holes.Outside(max(from, shard.Earliest), min(to, shard.Latest))
 }
 
-// Holes returns the holes in shards that [Client.Offsets] has returned. It needs the same grant. A
-// broker before release 0.10 reports none.
+// Holes returns the holes in shards that [Client.Offsets] has returned. It needs the same grant.
 func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Holes, error) {
 	info, err := c.lookup(ctx, name)
 	if err != nil {
@@ -36,11 +35,7 @@ func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Hole
 	defer cancel()
 	lists := make([]wire.Holes, len(shards))
 	err = inWaves(len(shards), func(i int) *Error {
-		err := c.caller.call(ctx, &wire.HoleList{Log: info.Log, Shard: shards[i].Shard}, &lists[i])
-		if err != nil && err.Code != ErrUnsupported {
-			return err
-		}
-		return nil
+		return c.caller.call(ctx, &wire.HoleList{Log: info.Log, Shard: shards[i].Shard}, &lists[i])
 	})
 	if err != nil {
 		return Holes{}, err

@@ -18,28 +18,23 @@ import (
 
 func TestLagAfterARefusedRequestForHoles(t *testing.T) {
 	const records, reserved = 3, 1 << 31
-	for refusal, want := range map[code.Code]uint64{
-		code.Unavailable: records,
-		code.Unsupported: records + reserved, // a broker of an earlier release
-	} {
-		b := fakebroker.New(t)
-		l := b.AddLog(stream, 1)
-		feed(t, b, l, 0, records, 1)
-		b.Change(func() { l.Shards[0].Reserve(reserved) })
-		refused := false
-		b.Script(func(s *fakebroker.Script) {
-			s.Holes = func() wire.Frame {
-				if !refused {
-					refused = true
-					return wire.NewError(code.New(refusal, "no holes"))
-				}
-				return &wire.Holes{Ranges: []batch.OffsetRange{{From: records, To: records + reserved}}}
+	b := fakebroker.New(t)
+	l := b.AddLog(stream, 1)
+	feed(t, b, l, 0, records, 1)
+	b.Change(func() { l.Shards[0].Reserve(reserved) })
+	refused := false
+	b.Script(func(s *fakebroker.Script) {
+		s.Holes = func() wire.Frame {
+			if !refused {
+				refused = true
+				return wire.NewError(code.New(code.Unavailable, "no holes"))
 			}
-		})
-		s := subscribe(t, connect(t, b), client.FromEarliest())
-		if lag := s.Lag(); lag != want {
-			t.Errorf("after %v, the lag is %d, want %d", refusal, lag, want)
+			return &wire.Holes{Ranges: []batch.OffsetRange{{From: records, To: records + reserved}}}
 		}
+	})
+	s := subscribe(t, connect(t, b), client.FromEarliest())
+	if lag := s.Lag(); lag != records {
+		t.Errorf("the lag is %d, want %d", lag, records)
 	}
 }
 

@@ -46,7 +46,7 @@ type JobPage struct {
 }
 
 // Jobs returns one page of the group's messages in a state, without claiming them. Jobs in flight come
-// longest first across all shards, unless a shard's broker runs release 0.12 or earlier.
+// longest first across all shards.
 //
 // Unlike [Queue.Find], a call reads only a bounded part of the queue. A page can thus be short or empty, and
 // still have a next one. The pages are not a snapshot.
@@ -105,7 +105,7 @@ func (l *jobListing) check() *Error {
 	}
 	if l.query.Cursor != "" {
 		after, ok := parseJobCursor(l.query.Cursor)
-		if !ok || (after.rank != 0 && state != InFlight) {
+		if !ok || (after.rank != 0) != (state == InFlight) {
 			return refuse("cursor %.60q: want that of the previous page", l.query.Cursor)
 		}
 		l.after = after
@@ -122,12 +122,8 @@ func (l *jobListing) read(ctx context.Context) (*JobPage, *Error) {
 	if err != nil {
 		return nil, err
 	}
-	// A listing keeps the order of its first page, or it would skip and repeat jobs.
-	if l.query.State == InFlight && (l.after == nil || l.after.rank != 0) {
-		page, err := l.longestFirst(ctx, r, shards, f.filter)
-		if err == nil || err.Code != code.Unsupported || l.after != nil {
-			return page, err
-		}
+	if l.query.State == InFlight {
+		return l.longestFirst(ctx, r, shards, f.filter)
 	}
 	return l.byOffset(ctx, r, shards, f)
 }

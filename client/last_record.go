@@ -72,9 +72,6 @@ func (c *Client) LastRecord(ctx context.Context, stream string, rec Record, grac
 	if e != nil {
 		return nil, e
 	}
-	if err := c.requireFeature(wire.FeaturePresence, "last wills of "+info.Name); err != nil {
-		return nil, err
-	}
 	if needsCacheRules(info, &rec) {
 		if err := prepareForCache(info.Name, info, &rec, micros(info.DefaultTTL)); err != nil {
 			return nil, err

@@ -26,11 +26,6 @@ func atLimit(err *Error) bool {
 	if err.Code == code.ReadOnly {
 		return true
 	}
-	// The limit on concurrent requests clears by itself. In brokers up to v0.5.0, only the message
-	// distinguishes it from the other limits.
-	if strings.HasSuffix(err.Message, "requests of the connection wait to be answered") {
-		return false
-	}
 	return err.Code == code.ProducersFull || err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit)
 }
 

@@ -30,9 +30,6 @@ func (c *Client) LostObjects(ctx context.Context, stream string) ([]LostObject, 
 	if err != nil {
 		return nil, err
 	}
-	if err := c.requireFeature(wire.FeatureLoss, "look for lost objects of "+info.Name); err != nil {
-		return nil, err
-	}
 	lost := make([][]LostObject, len(info.Shards))
 	err = together(len(lost), func(i int) *Error {
 		request := wire.FindLoss{Log: info.Log, Shard: uint32(i)}
@@ -64,9 +61,6 @@ func (c *Client) AcceptLoss(ctx context.Context, stream string, objects []LostOb
 	defer cancel()
 	info, err := c.lookup(ctx, stream)
 	if err != nil {
-		return err
-	}
-	if err := c.requireFeature(wire.FeatureLoss, "accept a loss in "+info.Name); err != nil {
 		return err
 	}
 	names := map[uint32][]string{}

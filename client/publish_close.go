@@ -18,7 +18,7 @@ func (l *lane) retire(s *publishStream) {
 	l.mu.Lock()
 	id, failed := l.line.Retired(), l.fatal != nil
 	l.mu.Unlock()
-	if id == 0 || failed || s == nil || !s.conn.Hello.Features.Has(wire.FeatureProducerClose) {
+	if id == 0 || failed || s == nil {
 		return
 	}
 	s.retiring.Store(true)

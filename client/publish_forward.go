@@ -69,7 +69,7 @@ func openDetour(ctx context.Context, target *routing.Target, log batch.LogID, at
 			err = l.handshake(ctx, func() error {
 				err := ask(l.lane, probeOf(log, target.Shards[0]), &wire.ProducerLast{})
 				if e := code.From(err); e != nil && e.Class == Fatal && !connectionFault(e) {
-					return nil // an older broker forwards only publishes; other errors will recur
+					return nil // the leader has responded, and the publish gets the same error
 				}
 				return err
 			})

@@ -83,14 +83,9 @@ func (p *Publisher) probe(ctx context.Context, r *route, lanes []*lane, rec Reco
 }
 
 // probeMissed reports whether err is the response to a probe that found nothing, and notes how long the
-// shard must still be asked. A broker of an earlier release cannot be asked, so it is passed over.
+// shard must still be asked.
 func (l *lane) probeMissed(f *flight, err *Error) bool {
-	switch {
-	case f.probe == 0:
-		return false
-	case err.Code == code.Unsupported:
-		return !f.external.IsSet()
-	case err.Code != code.NotFound || !err.Details.Set.Has(code.DetailIndex):
+	if f.probe == 0 || err.Code != code.NotFound || !err.Details.Set.Has(code.DetailIndex) {
 		return false
 	}
 	until := time.Now().Add(err.RetryAfter)

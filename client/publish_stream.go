@@ -175,7 +175,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker
 		}
-		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket), s.conn.Hello.Features)
+		s.buf = it.Value.appendHead(s.buf, &head, s.correlate(it.Ticket))
 		s.choosePath(len(head.Batch))
 		if len(head.Batch) <= joinBelow {
 			s.buf = append(s.buf, head.Batch...)
@@ -194,12 +194,11 @@ func (l *lane) write(s *publishStream, items []*item) error {
 }
 
 // appendHead appends the flight's frame up to its batch.
-func (f *flight) appendHead(dst []byte, head *wire.Publish, corr uint64, features wire.Features) []byte {
+func (f *flight) appendHead(dst []byte, head *wire.Publish, corr uint64) []byte {
 	if f.call.KeepMs == 0 {
 		return head.AppendHead(dst, corr)
 	}
 	call := wire.Call{CallSettings: f.call, Publish: *head}
-	call.Deadlines = call.Deadlines && features.Has(wire.FeatureCallDeadlines) // otherwise they stay TTLs
 	return call.AppendHead(dst, corr)
 }
 
@@ -317,7 +316,6 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	s.release(ticket)
 	s.share.Answered(ticket, false, time.Now())
-	err = s.explainOldBroker(ticket, err)
 	if err.Code == code.Overloaded {
 		s.leaveShared() // the broker paces and charges a lane as a whole
 	}

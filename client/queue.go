@@ -104,12 +104,9 @@ func (q *Queue) ShardOf(ctx context.Context, rec Record) (uint32, error) {
 // Flush waits for all earlier pushes to finish. See [Publisher.Flush] for the error it returns.
 func (q *Queue) Flush(ctx context.Context) error { return q.pub.Flush(ctx) }
 
-// resolve returns the queue's route. It fails if the broker does not support queues.
+// resolve returns the queue's route.
 func (q *Queue) resolve(ctx context.Context) (*route, *Error) {
 	r, err := q.pub.resolve(ctx)
-	if err == nil {
-		err = q.c.requireFeature(wire.FeatureQueues, "queue "+q.name)
-	}
 	if err != nil {
 		return nil, code.From(err)
 	}

@@ -36,7 +36,7 @@ type PurgePlan struct {
 	// because no group selects them. A message counts once, however many groups have it.
 	Messages uint64
 	// Exact is false if Messages is an estimate. That is so while a broker is still comparing the messages with
-	// the groups' filters, if the count may include skipped offsets, and with brokers of release 0.10 or earlier.
+	// the groups' filters, if the count may include skipped offsets, and if the token may consume only some keys.
 	Exact bool
 
 	q *Queue
@@ -116,7 +116,7 @@ func (q *Queue) countBelow(ctx context.Context, shards []Offsets) ([]wire.GroupI
 	return pages, orNil(err)
 }
 
-// estimatePurge stands in for brokers that cannot count. It returns the largest backlog of a group. If all
+// estimatePurge serves a token that gets no count. It returns the largest backlog of a group. If all
 // groups have a filter, it adds up the backlogs of different filters and the messages that none selects.
 func (q *Queue) estimatePurge(ctx context.Context, shards []Offsets, pages []wire.GroupInfos) (n uint64, _ error) {
 	groups, err := q.Groups(ctx)

@@ -277,19 +277,15 @@ func (c *caller) ask(ctx context.Context, target *routing.Target, request wire.F
 	if err != nil {
 		return reply{err: err}
 	}
-	r := l.askAsSupported(ctx, request, isRetry)
+	r := l.askCounted(ctx, request, isRetry)
 	if r.head.Type == wire.TypeOversized {
 		return c.askForLarge(ctx, target, request, isRetry)
 	}
 	return r
 }
 
-// askAsSupported adapts a request to the lane's broker, and sends it.
-func (l *requestLane) askAsSupported(ctx context.Context, request wire.Frame, isRetry bool) reply {
-	request, refused := forBroker(l.conn, request)
-	if refused != nil {
-		return reply{err: refused}
-	}
+// askCounted sends a request, and counts it among the lane's large reads if it may be one.
+func (l *requestLane) askCounted(ctx context.Context, request wire.Frame, isRetry bool) reply {
 	if mayBeLarge(request) {
 		l.largeReads.Add(1)
 		defer l.largeReads.Add(-1)

@@ -45,11 +45,8 @@ type responseLimit struct {
 	decay *time.Timer // restores minResponseLimit; nil before the first change
 }
 
-// limitResponses sets the initial limit of a new lane. It returns nil if the broker has no limits.
+// limitResponses sets the initial limit of a new lane.
 func (c *caller) limitResponses(l *requestLane) *responseLimit {
-	if !l.conn.Hello.Features.Has(wire.FeatureResponseLimits) {
-		return nil
-	}
 	limit := &responseLimit{lane: l.lane, perValue: c.combinesGets}
 	limit.reset()
 	return limit
@@ -108,7 +105,7 @@ func (l *requestLane) readBody(h wire.Header, buf []byte) ([]byte, error) {
 	}
 	start := time.Now()
 	body, err := l.lane.AppendBodyInSteps(buf[:0], func() { l.onBodyStep(h.Corr) })
-	if shared := l.shared.lane.Load(); err == nil && shared != nil && shared.limit != nil {
+	if shared := l.shared.lane.Load(); err == nil && shared != nil {
 		shared.limit.observe(len(body), time.Since(start))
 	}
 	return body, err
@@ -117,8 +114,8 @@ func (l *requestLane) readBody(h wire.Header, buf []byte) ([]byte, error) {
 // largeLane returns the lane for responses that the broker has withheld.
 func (c *caller) largeLane(ctx context.Context, target *routing.Target) (*requestLane, error) {
 	shared, err := c.open(ctx, target)
-	if err != nil || shared.limit == nil {
-		return shared, err
+	if err != nil {
+		return nil, err
 	}
 	l := c.openBeside(ctx, shared, laneKey{address: target.Address, kind: largeResponses})
 	if l == shared {
@@ -133,7 +130,7 @@ func (c *caller) askForLarge(ctx context.Context, target *routing.Target, reques
 	if err != nil {
 		return reply{err: err}
 	}
-	r := l.askAsSupported(ctx, request, isRetry)
+	r := l.askCounted(ctx, request, isRetry)
 	if r.head.Type == wire.TypeOversized || r.head.Type == wire.TypeGotSmall { // a lifted limit has returned
 		return reply{err: code.New(code.Unavailable, "%s: no lane is available for a large response", request.Type())}
 	}

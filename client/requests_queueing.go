@@ -13,8 +13,8 @@ import (
 )
 
 // A lane's responses arrive one after the other, and on a thin link a large one takes minutes. A
-// [responseLimit] gives those a lane of their own, but they still queue there, and an earlier broker has no
-// limits. Two rules keep the other requests from timing out meanwhile:
+// [responseLimit] gives those a lane of their own, but they still queue there. Two rules keep the
+// other requests from timing out meanwhile:
 //
 //   - A request with a small response does not join a lane that may be busy with a large one.
 //   - A large read counts the responses that may be ahead of its own as progress.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"iter"
-	"strings"
 	"time"
 
 	"margay.dev/wire"
@@ -138,8 +137,7 @@ func (s *Schedule) Update(ctx context.Context, cfg ScheduleConfig) (ScheduleResu
 
 // Change is like [Schedule.Update], but applies only the settings in which to differs from from. Pass the
 // [ScheduleInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
-// are then kept. Cron and Every count as one setting, and a new Every removes the Zone. A broker of release
-// 0.11 or earlier applies all of to, so it erases what was [ScheduleInfo.Withheld].
+// are then kept. Cron and Every count as one setting, and a new Every removes the Zone.
 func (s *Schedule) Change(ctx context.Context, from, to ScheduleConfig) (ScheduleResult, error) {
 	before, _ := from.settings() // a later release may permit values that this one does not
 	settings, invalid := to.settings()
@@ -248,14 +246,8 @@ func (q *Queue) withSchedules(ctx context.Context, request func(context.Context,
 	if err != nil {
 		return err
 	}
-	if err := q.c.requireFeature(wire.FeatureSchedules, "schedules of "+q.name); err != nil {
-		return code.From(err)
-	}
 	if err = request(ctx, r.info); err == nil {
 		return nil
-	}
-	if err.Code == code.Unsupported && strings.HasSuffix(err.Message, "unknown type") {
-		return code.New(code.Unsupported, "schedules of %s: a broker runs a release without them: finish the upgrade first", q.name)
 	}
 	q.gone(r, err)
 	if q.pub.recreated(ctx, r, err) {

@@ -132,31 +132,6 @@ func TestConsumeBufferIsBounded(t *testing.T) {
 	})
 }
 
-// The client reports begun messages to a broker that records no starts, many in one frame.
-func TestBegunMessagesAreReportedToAnOldBroker(t *testing.T) {
-	b, l, q := queuedWithout(t, wire.FeatureStarts|wire.FeatureStrictStarts, 1)
-	vals := make([]string, 200)
-	for i := range vals {
-		vals[i] = value(i)
-	}
-	b.Feed(l, 0, vals...)
-	g := consume(t, q)
-	messages(t, g, 150)
-	await.True(t, "the begun messages to be reported", func() bool {
-		f := b.Flows()
-		return len(f) > 0 && len(f[len(f)-1].Begun) == 1 && f[len(f)-1].Begun[0].HandOut == 150
-	})
-	g.Close()
-	group := b.Group(l, "workers")
-	b.Change(func() {
-		for _, gs := range group.Shards {
-			if len(gs.Attempts) != 0 {
-				t.Errorf("attempts %v after a graceful leave, want none", gs.Attempts)
-			}
-		}
-	})
-}
-
 func TestDrain(t *testing.T) {
 	b, l, q := queued(t, 1)
 	b.Feed(l, 0, "a", "b", "c", "d")

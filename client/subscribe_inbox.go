@@ -50,21 +50,15 @@ type inbox struct {
 	limit int64
 	ready chan struct{} // capacity 1: there may be an entry
 	space chan struct{} // capacity 1; signals that space may be free
-	// eased is like space, but for waitBelowLimit. During an upgrade, a subscription has both kinds of
-	// waiter, and neither passes on a signal that it cannot use.
+	// eased is like space, but for waitBelowLimit. It is signaled only when the inbox falls below its limit.
 	eased chan struct{}
 
 	mu      sync.Mutex
 	entries []entry
 	head    int
 	held    int64
-	lifted  int // the number of commits waiting for a response
 	closed  bool
 }
-
-// liftBy is the extra capacity while a commit waits for a broker without [wire.FeatureCredit], whose
-// response follows its deliveries. If the reader is further behind than this, the response may never fit.
-const liftBy = 32 << 20
 
 func newInbox(limit int64) *inbox {
 	return &inbox{limit: limit, ready: make(chan struct{}, 1), space: make(chan struct{}, 1), eased: make(chan struct{}, 1)}
@@ -74,11 +68,7 @@ func newInbox(limit int64) *inbox {
 func (q *inbox) waitForSpace(ctx context.Context, size int64) error {
 	for woken := false; ; woken = true {
 		q.mu.Lock()
-		limit := q.limit
-		if q.lifted > 0 {
-			limit += liftBy
-		}
-		ok := q.held == 0 || q.held+size+entryCost <= limit || q.closed
+		ok := q.held == 0 || q.held+size+entryCost <= q.limit || q.closed
 		q.mu.Unlock()
 		if ok {
 			if woken {
@@ -112,18 +102,6 @@ func (q *inbox) waitBelowLimit(ctx context.Context) bool {
 	}
 	wait.Signal(q.eased) // another leg may be waiting too
 	return true
-}
-
-// lift raises the limit by liftBy, or undoes that.
-func (q *inbox) lift(up bool) {
-	q.mu.Lock()
-	if up {
-		q.lifted++
-	} else {
-		q.lifted--
-	}
-	q.mu.Unlock()
-	wait.Signal(q.space)
 }
 
 // discard drops all current and future entries.

@@ -33,7 +33,7 @@ type subscribeLeg struct {
 // subscribeStream is a leg's current lane.
 type subscribeStream struct {
 	*leaderLane
-	credit  *laneCredit // nil unless the subscription is durable and the broker takes credit
+	credit  *laneCredit // nil unless the subscription is durable
 	useful  bool        // a frame has arrived
 	missing int         // consecutive commits that found no cursor; guarded by commits.mu
 }
@@ -200,8 +200,8 @@ func (s *subscribeLeg) receiveAndResume(st *subscribeStream, finish func()) *Err
 		if s.finished() && errors.Is(err, code.TakenOver) {
 			return code.From(err)
 		}
-		// A broker without credit ends a finished stream without a reason if its cursor is taken over. Reopening
-		// it would take the cursor back, so do that only if the broker is gone or the client has left its path.
+		// A finished stream may end without a reason after its cursor was taken over. Reopening it would take
+		// the cursor back, so do that only if the broker is gone or the client has left its path.
 		pathEnded := st.conn.Err() != nil || st.conn.Evicted(link.Subscribing)
 		if s.finished() && !st.target.Moved() && (!s.c.router.Clustered() || !pathEnded) {
 			s.abandonCommits()
@@ -322,12 +322,7 @@ func (s *subscribeLeg) attempt(ctx context.Context, target *routing.Target) (*su
 	leader, err := openLeaderLane(limited, target, link.Subscribing)
 	st := &subscribeStream{leaderLane: leader}
 	if err == nil {
-		err = leader.handshake(limited, func() error {
-			if s.cfg.durable != "" && !leader.conn.Hello.Features.Has(wire.FeatureCursors) {
-				return code.New(code.Unsupported, "the broker does not support durable subscriptions: upgrade it")
-			}
-			return s.subscribe(st)
-		})
+		err = leader.handshake(limited, func() error { return s.subscribe(st) })
 	}
 	if err == nil {
 		s.learnHoles(limited)

@@ -214,7 +214,8 @@ func newSubscribeConfig(opts []SubscribeOption) subscribeConfig {
 		o.applySubscribe(&s)
 	}
 	if s.policy == PolicyDefault {
-		s.policy = PolicyCatchUp // a broker of 0.13 would drop records for PolicyDefault
+		// Release 0.13 reads this; delete it in the next release. It would drop records for PolicyDefault.
+		s.policy = PolicyCatchUp
 	}
 	if s.durable != "" && s.starts == 0 {
 		s.kind = wire.StartEarliest // the broker cannot tell an omitted start from FromLatest

@@ -119,11 +119,11 @@ func (s *subscribeLeg) subscribe(st *subscribeStream) error {
 	// holder, which would then end without this subscription having the other shards.
 	holder := s.holder.Load()
 	opens := holder == nil || len(s.shards) == len(s.currentShards())
-	if !opens && st.conn.Hello.Features.Has(wire.FeatureHolders) {
+	if !opens {
 		req.Holder = *holder
 	}
 	// Other subscriptions await no response, so the transport's flow control suffices for them.
-	if s.cfg.durable != "" && st.conn.Hello.Features.Has(wire.FeatureCredit) {
+	if s.cfg.durable != "" {
 		req.HasCredit = true
 		st.credit, req.Credit = newLaneCredit(lane, s.inbox)
 	}

@@ -49,9 +49,6 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 	if err != nil {
 		return nil, err
 	}
-	if err := c.requireFeature(wire.FeatureTrim, "trim "+info.Name); err != nil {
-		return nil, err
-	}
 	shards := before.shards
 	if len(shards) == 0 {
 		for s := range info.Shards {

@@ -177,9 +177,7 @@ func (l *watchLeg) takeWatched(f *wire.Watched) {
 	if f.From < l.at[f.Shard].Offset { // the log was truncated
 		delete(l.at, f.Shard)
 	}
-	if f.Now != 0 {
-		l.clocks.set(f.Shard, f.Now)
-	}
+	l.clocks.set(f.Shard, f.Now)
 	l.step(f.ID, func(w *Watch, ordinal int) fold.Outcome {
 		w.trouble = nil
 		if _, lost := w.lost[ordinal]; lost {

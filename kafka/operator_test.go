@@ -50,7 +50,7 @@ func TestOperatorMeasuresManyPartitionsOfAFarBroker(t *testing.T) {
 			wire.TypeAuth:    &wire.AuthOk{},
 			wire.TypeOffsets: &wire.OffsetsOk{},
 			wire.TypeLookup: &wire.LogInfo{
-				Log: log, Name: "a/b/t", Shards: slices.Repeat([]wire.Route{{Address: "b1:1", Generation: 1}}, partitions),
+				Log: log, Name: "a/b/t", Keep: wire.KeepAll, Shards: slices.Repeat([]wire.Route{{Address: "b1:1", Generation: 1}}, partitions),
 			},
 		})
 		o := NewOperator([]string{"b1:1"}, "token", func(ctx context.Context, _ string) (session.Conn, error) {

@@ -6,7 +6,7 @@ import "margay.dev/wire/code"
 
 // FenceCopies, as the [Publish.Previous] of an external producer, promises that the producer never repeats a
 // refused attempt with the same doubt. The shard may then fence its copies. Such a producer has no preceding
-// sequence, and earlier releases ignore the value, whereas they would refuse a flag.
+// sequence, so the field is free.
 const FenceCopies uint64 = 1<<64 - 1
 
 // These values of an external producer's [Publish.Previous] mark a first attempt that was slow. Its doubt is

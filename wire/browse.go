@@ -48,7 +48,7 @@ type Browse struct {
 	HeaderValue []byte
 	// LongestFirst orders the messages by [BrowsedMessage.StartRank], and then by offset. With HasAfter, the
 	// listing starts after the pair of AfterRank and After. States must be MessageInFlight, and neither key
-	// nor header may select. Flag FlagLongestFirst, which requires [FeatureLongestFirst].
+	// nor header may select. Flag FlagLongestFirst.
 	LongestFirst bool
 	AfterRank    int64
 }
@@ -150,8 +150,7 @@ type BrowsedMessage struct {
 	// Error is why the last attempt ended; at most batch.MaxGroupReason bytes.
 	Error string
 	// At is when the message became dead, or when its consumer was allowed to start it, in Unix microseconds.
-	// It is 0 in other states, and for a message that is only prefetched. A broker without
-	// [FeatureLongestFirst] sends 0 for every message in flight.
+	// It is 0 in other states, and for a message that is only prefetched.
 	At         int64
 	AppendTime int64
 	Generation uint64

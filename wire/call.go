@@ -15,8 +15,7 @@ type CallSettings struct {
 	Group  string // the group that replies; if empty, exactly one must select each record
 	// Deadlines makes the TTL of each record its caller's deadline, which binds only the group that replies.
 	// A record that another group selects is stored without its TTL. The replying group's consumers receive it
-	// with the TTL, so a delivered call's deadline is the append time plus the TTL. It requires
-	// [FeatureCallDeadlines].
+	// with the TTL, so a delivered call's deadline is the append time plus the TTL.
 	Deadlines bool
 }
 
@@ -27,7 +26,7 @@ const (
 	callOptionDeadlines = 1
 )
 
-// Call is a [Publish] of calls, with its flags and responses. It requires [FeatureCalls].
+// Call is a [Publish] of calls, with its flags and responses.
 type Call struct {
 	CallSettings
 	Publish Publish
@@ -86,7 +85,7 @@ func (f *Call) ParseFlags(flags uint8, body []byte) error {
 	return f.Publish.parseFrom(&c, flags)
 }
 
-// AwaitCall asks for the outcome of a call. The response is [CallOutcome]. It requires [FeatureCalls].
+// AwaitCall asks for the outcome of a call. The response is [CallOutcome].
 type AwaitCall struct {
 	Log    batch.LogID
 	Shard  uint32
@@ -125,7 +124,7 @@ type CallOutcome struct {
 	// Value is the reply with [batch.CallReplied], and the error's message with [batch.CallErrored].
 	// Otherwise it is the reason, which may be empty. That of a pending call is its last attempt's error.
 	Value []byte
-	// ErrorType is set with [batch.CallErrored], which requires [FeatureErrorReplies].
+	// ErrorType is set with [batch.CallErrored].
 	ErrorType string
 }
 

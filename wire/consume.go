@@ -31,7 +31,7 @@ type Consume struct {
 	Shards []uint32
 	// StrictStarts applies [Flow.StartWindow] to all the lane's shards together. It also makes a message
 	// [Messages.OnDemand] unless two more attempts would remain, and no earlier one can have ended unsettled.
-	// Flag FlagStrictStarts, which requires [FeatureStrictStarts] and [FeatureStarts].
+	// Flag FlagStrictStarts, which requires [FeatureStarts].
 	StrictStarts bool
 }
 
@@ -96,11 +96,11 @@ type Consumed struct {
 	// AckWaitUs is the time allowed to settle a message or extend its claim, in microseconds.
 	AckWaitUs uint64
 	Shards    []Consuming
-	// Forks lists those of the shards that have a fork. Flag FlagForks, which requires [FeatureForks].
+	// Forks lists those of the shards that have a fork. Flag FlagForks.
 	Forks []ShardFork
 	// Created is empty unless the group is temporary. It then has, for each of Shards, when the group was
 	// created there, in Unix microseconds. A shard that deletes the group may get it again with the same id, but
-	// not with the same time. Flag FlagTemporary, which requires [FeatureTemporaryGroups].
+	// not with the same time. Flag FlagTemporary.
 	Created []int64
 }
 
@@ -211,7 +211,7 @@ type Flow struct {
 	Begun []Begun
 	// ByteLimit stops deliveries once the lane has carried so many bytes of [Messages.Batch] in all. The
 	// frame that crosses the limit is sent whole. Zero keeps the last limit, and at first there is none.
-	// Flag FlagByteLimit, which requires [FeaturePrefetch].
+	// Flag FlagByteLimit.
 	ByteLimit uint64
 	// StartWindow applies if HasStartWindow is set. While the consumer holds so many claims of a shard, or of the
 	// lane with [Consume.StrictStarts], further messages arrive as [Messages.Prefetched]. At first it is
@@ -219,7 +219,7 @@ type Flow struct {
 	StartWindow    uint32
 	HasStartWindow bool
 	// Capacity applies if HasCapacity is set. A throttled group delivers only while the lane holds fewer claims.
-	// After a Flow without it, that limit is [Consume.Concurrency]. Flag FlagCapacity, which requires [FeatureCapacity].
+	// After a Flow without it, that limit is [Consume.Concurrency]. Flag FlagCapacity.
 	Capacity    uint32
 	HasCapacity bool
 }
@@ -312,7 +312,7 @@ func (f *Flow) ParseFlags(flags uint8, body []byte) error {
 
 // Receipt is a flag in [Begun.Shard]. The entry then gives the highest delivery number that has arrived
 // whole, and reports that the lane has just received bytes of messages. The broker restarts the ack wait
-// of the shard's later deliveries. An older broker ignores the entry, as that of an unknown shard.
+// of the shard's later deliveries.
 const Receipt uint32 = 1 << 31
 
 // ReasonLost is the reason of a nack whose consumer has failed, and does not know which of its messages was

@@ -5,7 +5,6 @@ package wire
 import "encoding/binary"
 
 // CopyOffer is the data of a [FeedOffer]: what a copy must know of a shard before it takes a batch.
-// Releases up to 0.10 send none, which parses as the zero value.
 type CopyOffer struct {
 	Start, StartOffset uint64 // the committed start of the log
 	Earliest           uint64 // below StartOffset if compaction has relocated records from before the start
@@ -28,9 +27,6 @@ func (o *CopyOffer) Append(b []byte) []byte {
 
 // ParseCopyOffer decodes an offer. It ignores any bytes after it, so that later releases can add fields.
 func ParseCopyOffer(data []byte) (CopyOffer, error) {
-	if len(data) == 0 {
-		return CopyOffer{}, nil
-	}
 	c := cursor{body: data}
 	o := CopyOffer{Start: c.uvarint(), StartOffset: c.uvarint(), Earliest: c.uvarint(), LastLoss: c.uvarint()}
 	for n := c.uvarint(); n > 0 && c.err == nil; n-- {

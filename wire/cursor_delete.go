@@ -13,7 +13,7 @@ type CursorDelete struct {
 	// fails unless the broker leads them all.
 	HasShard bool
 	Shard    uint32
-	// ID, unless zero, is the same in each retry, which then changes nothing and gets the first result.
+	// ID is not zero. It is the same in each retry, which then changes nothing and gets the first result.
 	// Flag FlagCommand.
 	ID [16]byte
 }
@@ -23,32 +23,19 @@ func (*CursorDelete) Type() Type { return TypeCursorDelete }
 
 // Size returns the size of the body.
 func (f *CursorDelete) Size() int {
-	return 16 + stringSize(f.Name) + shardSize(f.HasShard) + len(f.id())
-}
-
-// id returns the bytes that FlagCommand announces.
-func (f *CursorDelete) id() []byte {
-	if f.ID == [16]byte{} {
-		return nil
-	}
-	return f.ID[:]
+	return 16 + stringSize(f.Name) + shardSize(f.HasShard) + len(f.ID)
 }
 
 // Append appends the body.
 func (f *CursorDelete) Append(dst []byte) []byte {
 	dst = appendShard(appendString(append(dst, f.Log[:]...), f.Name), f.HasShard, f.Shard)
-	return append(dst, f.id()...)
+	return append(dst, f.ID[:]...)
 }
 
-// Flags reports whether the body names a shard, and whether it has an id.
-func (f *CursorDelete) Flags() uint8 {
-	if f.id() != nil {
-		return shardFlag(f.HasShard) | FlagCommand
-	}
-	return shardFlag(f.HasShard)
-}
+// Flags returns FlagCommand, and FlagShard if the body names a shard.
+func (f *CursorDelete) Flags() uint8 { return shardFlag(f.HasShard) | FlagCommand }
 
-// Parse reads a body without flags.
+// Parse fails, because the frame always has a flag.
 func (f *CursorDelete) Parse(body []byte) error { return f.ParseFlags(0, body) }
 
 // ParseFlags reads the body.
@@ -57,12 +44,10 @@ func (f *CursorDelete) ParseFlags(flags uint8, body []byte) error {
 	f.Log = c.logID()
 	f.Name = c.name()
 	f.HasShard, f.Shard = c.optionalShard(flags)
-	f.ID = [16]byte{}
-	if flags&FlagCommand != 0 {
-		f.ID = c.logID()
-		if f.id() == nil {
-			c.fail(ErrValue)
-		}
+	c.require(flags, FlagCommand)
+	f.ID = c.logID()
+	if f.ID == [16]byte{} {
+		c.fail(ErrValue)
 	}
 	return c.done()
 }

@@ -12,7 +12,7 @@ const (
 	OpAdd   DeriveOp = 1 // the record's value is a decimal number to add to that of the key
 	OpTouch DeriveOp = 2 // the record, a tombstone as sent, gets the key's value and keeps its own time to live
 	// OpAddInitialTTL is OpAdd, except that the record's time to live applies only if the key is absent. An
-	// existing key keeps its expiry time, or its lack of one. It requires [FeatureInitialTTL].
+	// existing key keeps its expiry time, or its lack of one.
 	OpAddInitialTTL DeriveOp = 3
 )
 

@@ -24,7 +24,7 @@ type Error struct {
 // maxMessage bounds the text of an error: a message is for a person to read.
 const maxMessage = 1024
 
-// Each word of [code.Details.Unmatched] that is not zero travels as a detail, which earlier releases skip.
+// Each word of [code.Details.Unmatched] that is not zero travels as a detail.
 const (
 	firstUnmatchedKey = 64
 	unmatchedWords    = 160 // enough for the records of a batch

@@ -33,13 +33,13 @@ const (
 	FlagProbe uint8 = 1 << 6
 	// FlagAttempt of Publish: the attempt's number comes last before the batch.
 	FlagAttempt uint8 = 1 << 7
-	// FlagState of Watched: the body ends with Now and LastLoss.
+	// FlagState of Watched: the body ends with Now and LastLoss. It is always set.
 	FlagState uint8 = 1 << 0
 	// FlagSums of Published: the derived counters' new values follow the fixed part.
 	FlagSums uint8 = 1 << 0
 	// FlagEarliest of Published: the shard's earliest offset ends the body.
 	FlagEarliest uint8 = 1 << 1
-	// FlagKeys of LogInfo: the log's key settings follow the list.
+	// FlagKeys of LogInfo: the log's key settings follow the list. It is always set.
 	FlagKeys uint8 = 1 << 0
 	// FlagPartitioner of LogInfo: the log's partitioner follows the key settings.
 	FlagPartitioner uint8 = 1 << 1
@@ -91,7 +91,7 @@ const (
 	FlagLongestFirst uint8 = 1 << 1
 	// FlagShard of CursorList and CursorDelete: a shard number follows the fixed part.
 	FlagShard uint8 = 1 << 0
-	// FlagCommand of CursorDelete: the body ends with the request's id.
+	// FlagCommand of CursorDelete: the body ends with the request's id. It is always set.
 	FlagCommand uint8 = 1 << 1
 )
 
@@ -162,6 +162,13 @@ func ParseFrame(h Header, f Frame, body []byte) error {
 // flags rejects flags that this build does not know.
 func (c *cursor) flags(flags uint8) {
 	if flags&^c.typ.flags() != 0 {
+		c.fail(ErrValue)
+	}
+}
+
+// require rejects a frame without a flag that every sender sets.
+func (c *cursor) require(flags, flag uint8) {
+	if flags&flag == 0 {
 		c.fail(ErrValue)
 	}
 }

@@ -76,7 +76,7 @@ type GroupCommand struct {
 	HasSettings bool
 	Settings    batch.GroupSettings
 	// Keep lists the fields of Settings that a GroupUpdate ignores, so that it undoes no concurrent update of
-	// them. Flag FlagKeep, which requires [FeaturePartialUpdates].
+	// them. Flag FlagKeep.
 	Keep batch.GroupFields
 }
 

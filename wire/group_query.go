@@ -23,7 +23,7 @@ type GroupQuery struct {
 	Limit uint32 // 1 to MaxGroupInfos
 	// Look scans the backlog, so that the ready and delayed counts are exact.
 	Look bool
-	// CountBelow asks for [GroupInfos.Messages]. Flag FlagCount, unless it is zero; that requires [FeatureCount].
+	// CountBelow asks for [GroupInfos.Messages]. Flag FlagCount, unless it is zero.
 	CountBelow uint64
 }
 
@@ -89,7 +89,7 @@ type GroupInfos struct {
 	// unless it is zero.
 	Unmatched uint64
 	// Dropped counts the messages that the shard has ever dropped because no group selected them. Flag
-	// FlagDropped, unless it is zero; that requires [FeatureDropped].
+	// FlagDropped, unless it is zero.
 	Dropped uint64
 	// Counted is set if Messages and Exact are present (flag FlagCounted). A grant for some keys gets neither.
 	Counted bool

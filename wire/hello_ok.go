@@ -2,7 +2,11 @@
 
 package wire
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"margay.dev/wire/code"
+)
 
 // Limits are a broker's limits. [HelloOk] carries them so that a client can reject locally what the
 // broker would reject.
@@ -26,6 +30,14 @@ type HelloOk struct {
 }
 
 const helloOkFixed = 2 + 8 + 4*4 + 2 + 4 + 4 + 2*4
+
+// Check returns a fatal error if the broker is too old. The [Hello] must have offered [RetiredFeatures].
+func (f *HelloOk) Check() error {
+	if f.Features.Outdated() {
+		return code.New(code.Unsupported, "broker %s is too old for this client: upgrade the broker", f.Node)
+	}
+	return nil
+}
 
 // Type returns TypeHelloOk.
 func (*HelloOk) Type() Type { return TypeHelloOk }

@@ -9,7 +9,7 @@ import (
 )
 
 // HoleList asks the leader which offsets of a shard a repair, an accepted loss or one of its longest skips
-// has left empty. The response is [Holes]. Earlier releases refuse it as unsupported.
+// has left empty. The response is [Holes].
 type HoleList struct {
 	Log   batch.LogID
 	Shard uint32

@@ -9,7 +9,7 @@ import (
 )
 
 // Import appends a batch at the offsets that its records have in another log. The response is [Published].
-// It requires [FeatureImport], and a log that is being imported.
+// It requires a log that is being imported.
 //
 // If the shard does not end at End, it stores nothing. The error is then a conflict with the detail latest.
 // That makes a retry safe without a producer.

@@ -43,13 +43,11 @@ const (
 // Keep selects which records a log retains.
 type Keep uint8
 
-// The retention modes. KeepUnknown means that the broker does not report it.
+// The retention modes.
 const (
-	KeepUnknown Keep = 0
-	KeepAll     Keep = 1 // every record, within the retention limits
-	KeepNewest  Keep = 2 // the newest record of each key
-	// KeepUnsettled keeps a record until every group, and at least one, has settled it. Clients
-	// that did not offer FeatureQueues see KeepAll instead.
+	KeepAll    Keep = 1 // every record, within the retention limits
+	KeepNewest Keep = 2 // the newest record of each key
+	// KeepUnsettled keeps a record until every group, and at least one, has settled it.
 	KeepUnsettled Keep = 3
 )
 
@@ -80,8 +78,7 @@ type LogInfo struct {
 	MapVersion uint64
 	// Shards has one route for each shard, by its number.
 	Shards []Route
-	// Keep and DefaultTTL (microseconds, 0 for none) follow the list if Keep is known. Flag
-	// FlagKeys: only a client that offered FeatureCaches can read it.
+	// Keep and DefaultTTL (microseconds, 0 for none) follow the list. Flag FlagKeys.
 	Keep       Keep
 	DefaultTTL uint64
 	// Partitioner follows unless it is XXH64. Flag FlagPartitioner.
@@ -97,10 +94,8 @@ const routeMin = 1 + 8
 func (*LogInfo) Type() Type { return TypeLogInfo }
 
 // Flags returns the flags of the optional parts that follow the list.
-func (f *LogInfo) Flags() (flags uint8) {
-	if f.Keep != KeepUnknown {
-		flags |= FlagKeys
-	}
+func (f *LogInfo) Flags() uint8 {
+	flags := FlagKeys
 	if f.Partitioner != PartitionerXXH64 {
 		flags |= FlagPartitioner
 	}
@@ -112,10 +107,7 @@ func (f *LogInfo) Flags() (flags uint8) {
 
 // Size returns the size of the body.
 func (f *LogInfo) Size() int {
-	n := 16 + stringSize(f.Name) + 4 + 8 + routesSize(f.Shards)
-	if f.Keep != KeepUnknown {
-		n += 1 + 8
-	}
+	n := 16 + stringSize(f.Name) + 4 + 8 + routesSize(f.Shards) + 1 + 8
 	if f.Partitioner != PartitionerXXH64 {
 		n++
 	}
@@ -129,16 +121,14 @@ func (f *LogInfo) Append(dst []byte) []byte {
 	dst = append(dst, byte(f.Ack), byte(f.MinAck), byte(f.Fsync), byte(f.Storage))
 	dst = binary.LittleEndian.AppendUint64(dst, f.MapVersion)
 	dst = appendRoutes(dst, f.Shards)
-	if f.Keep != KeepUnknown {
-		dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Keep)), f.DefaultTTL)
-	}
+	dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Keep)), f.DefaultTTL)
 	if f.Partitioner != PartitionerXXH64 {
 		dst = append(dst, byte(f.Partitioner))
 	}
 	return appendShard(dst, f.FirstShards != 0, f.FirstShards)
 }
 
-// Parse reads a body without flags.
+// Parse fails, because the frame always has a flag.
 func (f *LogInfo) Parse(body []byte) error { return f.ParseFlags(0, body) }
 
 // ParseFlags reads the body.
@@ -153,13 +143,12 @@ func (f *LogInfo) ParseFlags(flags uint8, body []byte) error {
 	f.Storage = Storage(c.enum(uint8(StorageMemory)))
 	f.MapVersion = c.u64()
 	f.Shards = c.routes(f.Shards[:0])
-	f.Keep, f.DefaultTTL = KeepUnknown, 0
-	if flags&FlagKeys != 0 {
-		if f.Keep = Keep(c.enum(uint8(KeepUnsettled))); f.Keep == KeepUnknown {
-			c.fail(ErrValue)
-		}
-		f.DefaultTTL = c.u64()
+	c.require(flags, FlagKeys)
+	f.Keep = Keep(c.enum(uint8(KeepUnsettled)))
+	if f.Keep == 0 {
+		c.fail(ErrValue)
 	}
+	f.DefaultTTL = c.u64()
 	f.Partitioner = PartitionerXXH64
 	if flags&FlagPartitioner != 0 {
 		if f.Partitioner = Partitioner(c.enum(uint8(PartitionerMurmur2))); f.Partitioner == PartitionerXXH64 {

@@ -14,7 +14,7 @@ type Messages struct {
 	// Attempts lists the records that are past their first attempt, by ascending zero-based index.
 	Attempts []MessageAttempt
 	// Expiries says when the records expire for this group, by ascending index. The records' own TTLs
-	// may not apply, as after a redrive. Flag FlagExpiries, which requires [FeaturePrefetch].
+	// may not apply, as after a redrive. Flag FlagExpiries.
 	Expiries []MessageExpiry
 	// If Slice is set, Batch is a slice (batch.CheckSlice) of the delivered records. Otherwise it
 	// is a stored batch (batch.CheckStored), delivered in full. Flag FlagSlice.
@@ -32,7 +32,7 @@ type Messages struct {
 	// has sent the settlements of its finished ones. Flag FlagOnDemand, which requires FlagPrefetched.
 	OnDemand bool
 	// Throttled marks the messages of a group that has a throttle. The consumer should release those that it cannot
-	// start at once, and keep [Flow.Capacity] current. Flag FlagThrottled, which requires [FeatureCapacity].
+	// start at once, and keep [Flow.Capacity] current. Flag FlagThrottled.
 	Throttled bool
 }
 

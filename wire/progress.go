@@ -4,9 +4,8 @@ package wire
 
 import "encoding/binary"
 
-// Progress reports a subscriber's position when there is no delivery to do so. It is no keepalive: with
-// [FeatureQuietLanes], an idle subscription gets none. One with the shard [AllShards] is only a filler, and
-// means nothing.
+// Progress reports a subscriber's position when there is no delivery to do so. It is no keepalive: an idle
+// subscription gets none. One with the shard [AllShards] means nothing, and must be ignored.
 type Progress struct {
 	Shard uint32
 	// Next is the lowest offset that can still be delivered. Mark is the offset after the last

@@ -5,7 +5,7 @@ package wire
 import "encoding/binary"
 
 // ResponseLimit keeps large responses off a lane, where they would delay the small ones. It applies to every
-// read that the broker serves later, and has no response. It requires [FeatureResponseLimits].
+// read that the broker serves later, and has no response.
 type ResponseLimit struct {
 	// Bytes is the size of the largest response body. The broker sends [Oversized] instead of a larger one.
 	// Zero removes the limit.

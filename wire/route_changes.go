@@ -9,7 +9,7 @@ import (
 )
 
 // RouteChanges lists the shards of a followed log whose routes differ from those that the lane has
-// last reported. It follows a [Routes], and requires [FeatureRouteChanges].
+// last reported. It follows a [Routes].
 type RouteChanges struct {
 	Log        batch.LogID
 	MapVersion uint64

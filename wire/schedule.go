@@ -36,7 +36,7 @@ type ScheduleCommand struct {
 	Name     string
 	Settings batch.ScheduleSettings // only if Op has settings
 	// Keep lists the fields of Settings that a ScheduleUpdate ignores, so that it undoes no concurrent update
-	// of them. Flag FlagKeep, which requires [FeaturePartialUpdates].
+	// of them. Flag FlagKeep.
 	Keep batch.ScheduleFields
 }
 

@@ -29,12 +29,11 @@ const (
 	SettleNack    SettleOp = 2 // it failed: the attempt counts, and it is redelivered
 	SettleReject  SettleOp = 3 // it can never succeed: it becomes a dead letter
 	SettleRelease SettleOp = 4 // it was not started: it is redelivered, and no attempt counts
-	// SettlePostpone: it is redelivered after a delay, and no attempt counts. It requires [FeaturePostpone].
+	// SettlePostpone: it is redelivered after a delay, and no attempt counts.
 	SettlePostpone SettleOp = 5
-	// SettleReply is SettleAck of one message with a reply. It requires [FeatureCalls].
+	// SettleReply is SettleAck of one message with a reply.
 	SettleReply SettleOp = 6
 	// SettleErrorReply is SettleReply with an error. If no caller awaits the group's reply, it is SettleReject.
-	// It requires [FeatureErrorReplies].
 	SettleErrorReply SettleOp = 7
 )
 

@@ -5,7 +5,7 @@ package wire
 import "encoding/binary"
 
 // ShardTime gives a consumer a shard's time, by which [Messages.Expiries] are judged. The frame may have
-// been delayed, so it is a lower bound. It requires [FeaturePrefetch].
+// been delayed, so it is a lower bound.
 //
 // The broker sends one after [Consumed], with each [Progress], and before Messages that can expire.
 type ShardTime struct {

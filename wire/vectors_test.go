@@ -129,9 +129,9 @@ func samples() []sample {
 	moved := code.New(code.NotLeader, "shard 0 is led elsewhere").At("b2.example:7420", 9)
 	moved.RetryAfter = 250_000_000
 	return append([]sample{
-		{"hello", 1, &Hello{VersionMin: 1, VersionMax: 2, Features: FeatureStreams, Client: "margay-go/1.0"}},
+		{"hello", 1, &Hello{VersionMin: 1, VersionMax: 2, Features: 1, Client: "margay-go/1.0"}},
 		{"hello_ok", 1, &HelloOk{
-			Version: 1, Features: FeatureStreams, Limits: limits, KeepAliveMs: 5000, IdleMs: 30000, Node: "b1", Cluster: "main",
+			Version: 1, Features: 1, Limits: limits, KeepAliveMs: 5000, IdleMs: 30000, Node: "b1", Cluster: "main",
 		}},
 		{"auth", 2, &Auth{Token: strings.Repeat("t", 130)}},
 		{"auth_ok", 2, &AuthOk{Expires: 1_700_000_000_000_000, Subject: "svc/orders"}},
@@ -149,9 +149,9 @@ func samples() []sample {
 		{"pong", 3, &Pong{}},
 		{"goodbye", 0, &Goodbye{Code: code.ShuttingDown, Message: "rolling upgrade"}},
 		{"lookup", 4, &Lookup{Name: "acme/prod/orders"}},
-		{"log_info", 4, &LogInfo{
+		{"log_info_routes", 4, &LogInfo{
 			Log: log, Name: "acme/prod/orders", Ack: AckQuorum, MinAck: AckLeader, Fsync: FsyncAlways, Storage: StorageDisk,
-			MapVersion: 12, Shards: []Route{{"b1:7420", 7}, {"", 0}},
+			MapVersion: 12, Shards: []Route{{"b1:7420", 7}, {"", 0}}, Keep: KeepAll,
 		}},
 		{"log_info_keys", 4, &LogInfo{Log: log, Name: "acme/prod/meters", Keep: KeepNewest, DefaultTTL: 60_000_000}},
 		{"log_info_unsettled", 4, &LogInfo{Log: log, Name: "acme/prod/emails", Keep: KeepUnsettled}},
@@ -220,7 +220,6 @@ func samples() []sample {
 		{"cursor_list", 12, &CursorList{Log: log}},
 		{"cursor_list_shard", 12, &CursorList{Log: log, HasShard: true, Shard: 2}},
 		{"cursor_delete_id", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2, ID: [16]byte{1, 15: 2}}},
-		{"cursor_delete_shard", 13, &CursorDelete{Log: log, Name: "meter-7", HasShard: true, Shard: 2}},
 		{"follow", 0, &Follow{Log: log, Stop: true}},
 		{"routes", 0, &Routes{Log: log, MapVersion: 9, Shards: []Route{{"b1:7420", 3}, {"", 4}}}},
 		{"route_changes", 0, &RouteChanges{Log: log, MapVersion: 9, Changes: []RouteChange{{1, "b1:7420", 3}, {70, "", 4}}}},
@@ -229,7 +228,7 @@ func samples() []sample {
 			{"meter-7", 0, 2001, 7, 1_700_000_000_000_000, true}, {"n", 1, 0, 0, -1, false},
 		}}},
 		{"cursors_none", 12, &Cursors{}},
-		{"cursor_delete", 13, &CursorDelete{Log: log, Name: "meter-7"}},
+		{"cursor_delete_all", 13, &CursorDelete{Log: log, Name: "meter-7", ID: [16]byte{1, 15: 2}}},
 		{"done", 13, &Done{}},
 		{"producer_close", 14, &ProducerClose{Log: log, Shard: 1, Producer: 1 << 63}},
 		{"producer_state", 14, &ProducerState{Log: log, Shard: 1, Producer: 1 << 63}},
@@ -307,7 +306,7 @@ func samples() []sample {
 		{"counted", 20, &Counted{Shard: 1, Generation: 7, AsOf: 500, Count: 1 << 40}},
 		{"watch", 21, &Watch{Log: log, Shard: 1, ID: 1, Start: WatchSnapshot, Filter: Filter{FilterExact, "meter/7"}}},
 		{"watch_offset", 21, &Watch{Log: log, Shard: 1, ID: 1 << 63, Start: WatchOffset, Offset: 150, Generation: 6}},
-		{"watched", 21, &Watched{Shard: 1, ID: 1, Generation: 7, From: 500, How: HowReset}},
+		{"watched_reset", 21, &Watched{Shard: 1, ID: 1, Generation: 7, From: 500, How: HowReset, Now: 1}},
 		{"watched_state", 21, &Watched{ID: 1, Generation: 7, Now: 1_700_000_000_000_001, LastLoss: 5}},
 		{"watch_entries", 0, &WatchEntries{Shard: 1, ID: 1, Entries: []Entry{
 			value, {Kind: EntryDeleted, Key: value.Key, Offset: 501, Generation: 7, AppendTime: 1, Headers: value.Headers}, gone,
@@ -371,11 +370,7 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeSubscribed, FlagDurable, "durable"},
 		{TypePublish, FlagConditions, "conditions"},
 		{TypePublish, FlagDerive, "derives"},
-		{TypeWatched, FlagState, "now"},
-		{TypeWatched, FlagState, "last_loss"},
 		{TypePublished, FlagSums, "sums"},
-		{TypeLogInfo, FlagKeys, "keep"},
-		{TypeLogInfo, FlagKeys, "default_ttl"},
 		{TypeLogInfo, FlagPartitioner, "partitioner"},
 		{TypeLogInfo, FlagFirstShards, "first_shards"},
 		{TypeNewest, FlagShardCount, "shards"},
@@ -399,7 +394,6 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 		{TypeGroupInfos, FlagCounted, "exact"},
 		{TypeCursorList, FlagShard, "shard"},
 		{TypeCursorDelete, FlagShard, "shard"},
-		{TypeCursorDelete, FlagCommand, "id"},
 		{TypeBrowse, FlagHeader, "header"},
 		{TypeBrowse, FlagHeader, "header_value"},
 		{TypeBrowse, FlagLongestFirst, "after_rank"},

@@ -23,10 +23,9 @@ type Watched struct {
 	// From is the offset of the first live change. Live changes below it are not for this watch.
 	From uint64
 	How  WatchHow
-	// Now is the shard's time in Unix microseconds, or 0 if it is not reported. Flag FlagState.
+	// Now is the shard's time in Unix microseconds, and never 0. Flag FlagState.
 	Now int64
 	// LastLoss is the latest generation that may have begun without some committed records, or 0.
-	// It is sent only with Now.
 	LastLoss uint64
 }
 
@@ -34,20 +33,10 @@ type Watched struct {
 func (*Watched) Type() Type { return TypeWatched }
 
 // Size returns the size of the body.
-func (f *Watched) Size() int {
-	if f.Now != 0 {
-		return 4 + 5*8 + 1
-	}
-	return 4 + 3*8 + 1
-}
+func (*Watched) Size() int { return 4 + 5*8 + 1 }
 
-// Flags returns FlagState if Now is set.
-func (f *Watched) Flags() uint8 {
-	if f.Now != 0 {
-		return FlagState
-	}
-	return 0
-}
+// Flags returns FlagState.
+func (*Watched) Flags() uint8 { return FlagState }
 
 // Append appends the body.
 func (f *Watched) Append(dst []byte) []byte {
@@ -56,14 +45,11 @@ func (f *Watched) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
 	dst = binary.LittleEndian.AppendUint64(dst, f.From)
 	dst = append(dst, byte(f.How))
-	if f.Now != 0 {
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Now))
-		dst = binary.LittleEndian.AppendUint64(dst, f.LastLoss)
-	}
-	return dst
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Now))
+	return binary.LittleEndian.AppendUint64(dst, f.LastLoss)
 }
 
-// Parse reads a body without flags.
+// Parse fails, because the frame always has a flag.
 func (f *Watched) Parse(body []byte) error { return f.ParseFlags(0, body) }
 
 // ParseFlags reads the body.
@@ -75,11 +61,8 @@ func (f *Watched) ParseFlags(flags uint8, body []byte) error {
 	f.Generation = c.u64()
 	f.From = c.u64()
 	f.How = WatchHow(c.enum(uint8(HowReset)))
-	f.Now, f.LastLoss = 0, 0
-	if flags&FlagState != 0 {
-		if f.Now, f.LastLoss = int64(c.u64()), c.u64(); f.Now == 0 {
-			c.fail(ErrValue)
-		}
-	}
+	c.require(flags, FlagState)
+	f.Now = int64(c.id())
+	f.LastLoss = c.u64()
 	return c.done()
 }

@@ -169,11 +169,9 @@ func (f *feed) begin(x *watch, pos fanout.Position) {
 		x.how, x.from = wire.HowLive, x.offset
 	}
 	v := f.shard.View()
-	watched := &wire.Watched{Shard: f.id, ID: x.id, Generation: v.Generation, From: x.from, How: x.how}
-	if f.w.cfg.State {
-		watched.Now, watched.LastLoss = f.shard.Now(), v.LastLoss
-	}
-	f.add(x.corr, watched)
+	f.add(x.corr, &wire.Watched{
+		Shard: f.id, ID: x.id, Generation: v.Generation, From: x.from, How: x.how, Now: f.shard.Now(), LastLoss: v.LastLoss,
+	})
 	switch {
 	case x.how == wire.HowLive:
 		f.add(0, &wire.WatchDone{Shard: f.id, ID: x.id, From: x.from})

@@ -45,8 +45,6 @@ type Config struct {
 	Admit      func() *code.Error
 
 	Stats *Stats
-	// State is set if the client accepts [wire.FlagState].
-	State bool
 }
 
 // Watcher serves the watches of one lane, which all belong to one log. Watches on the same shard

@@ -197,10 +197,6 @@ func (f *outcomeFeed) outcome(x *awaited) (*wire.CallOutcome, error) {
 	if !found {
 		return nil, code.New(code.Internal, "batch %d does not hold the reply to message %d", o.Sequence, o.Offset)
 	}
-	if o.State == batch.CallErrored && !wire.Features(f.lane.conn.features.Load()).Has(wire.FeatureErrorReplies) {
-		// An earlier client cannot parse the state. A rejection is as final.
-		return &wire.CallOutcome{State: batch.CallRejected, Value: []byte(batch.ErrorText(reply.ErrorType, string(reply.Value)))}, nil
-	}
 	return &wire.CallOutcome{State: o.State, Value: reply.Value, ErrorType: reply.ErrorType}, nil
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"margay.dev/broker/host"
 	"margay.dev/broker/internal/memory"
 	"margay.dev/router"
 	"margay.dev/wire"
@@ -41,28 +40,27 @@ const linger = 100 * time.Millisecond
 
 // conn is one client connection. Its first lane is the control lane.
 type conn struct {
-	srv           *Server
-	c             session.Conn
-	addr          netip.Addr
-	id            string                      // identifies the connection in log lines
-	log           atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
-	inflight      *semaphore.Weighted
-	overdrawn     overdraft.Debt // bytes in flight beyond that budget
-	bodyReaders   atomic.Int64   // lanes that are reading a publish
-	bodyReads     atomic.Uint64  // reads that they have started
-	hello         atomic.Bool
-	offersRouting atomic.Bool
-	features      atomic.Uint64 // negotiated in the handshake
-	subs          atomic.Int64
-	async         atomic.Int64  // requests being served on their own goroutines
-	awaited       atomic.Int32  // requests for the outcomes of calls that have no response yet
-	watches       atomic.Int64  // number of watches on all of the connection's lanes
-	shardWatches  atomic.Int64  // the same, counted once for each shard
-	followed      atomic.Int64  // logs whose routes it follows
-	published     atomic.Uint64 // bytes that the connection has published
-	consumers     sync.Map      // the lanes that hold claims, as keys
-	connected     time.Time
-	entered       bool // it has passed [Server.enter]; guarded by the server's mu
+	srv          *Server
+	c            session.Conn
+	addr         netip.Addr
+	id           string                      // identifies the connection in log lines
+	log          atomic.Pointer[slog.Logger] // names the connection, and its subject once that is known
+	inflight     *semaphore.Weighted
+	overdrawn    overdraft.Debt // bytes in flight beyond that budget
+	bodyReaders  atomic.Int64   // lanes that are reading a publish
+	bodyReads    atomic.Uint64  // reads that they have started
+	hello        atomic.Bool
+	features     atomic.Uint64 // negotiated in the handshake
+	subs         atomic.Int64
+	async        atomic.Int64  // requests being served on their own goroutines
+	awaited      atomic.Int32  // requests for the outcomes of calls that have no response yet
+	watches      atomic.Int64  // number of watches on all of the connection's lanes
+	shardWatches atomic.Int64  // the same, counted once for each shard
+	followed     atomic.Int64  // logs whose routes it follows
+	published    atomic.Uint64 // bytes that the connection has published
+	consumers    sync.Map      // the lanes that hold claims, as keys
+	connected    time.Time
+	entered      bool // it has passed [Server.enter]; guarded by the server's mu
 
 	suspended atomic.Pointer[suspension] // nil unless the connection is suspended; written under mu
 
@@ -86,10 +84,6 @@ type conn struct {
 
 	token     string                    // kept only if publishes may have to be forwarded
 	upstreams map[string]*upstreamEntry // by address
-
-	oldRouter        atomic.Bool            // see [mayIgnoreRedirects]
-	ignoresRedirects atomic.Bool            // set by [conn.noteRefusal]
-	redirected       map[host.Ref]redirects // guarded by mu
 }
 
 func newConn(s *Server, c session.Conn) *conn {
@@ -104,7 +98,7 @@ func newConn(s *Server, c session.Conn) *conn {
 
 // servesKafka reports whether the client acts for Kafka's clients, as a listener does.
 func (c *conn) servesKafka() bool {
-	return wire.Features(c.features.Load()).Has(wire.FeatureKafkaProducers)
+	return c.agreed().Has(wire.FeatureKafkaProducers)
 }
 
 // addressOf returns the peer's IP address, for the per-address limit.
@@ -316,7 +310,7 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	c.setClaims(claims)
 	c.suspended.Store(nil)
 	c.checkRevoked() // CloseRevoked may have run since the verification
-	if c.cannotRoute() || c.srv.cfg.Peers != nil && c.oldRouter.Load() {
+	if c.cannotRoute() {
 		c.token = tok
 	}
 	for l, granted := range c.granted {

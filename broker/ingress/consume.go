@@ -40,8 +40,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	}
 	defer release()
 	defer l.conn.markConsumer(l.lane)()
-	defer l.endIfGrown(f.Log)()
-	features := wire.Features(l.conn.features.Load())
+	features := l.conn.agreed()
 	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
 			s, refused := l.led(l.conn.srv.cfg.Table.Load(), f.Log, n)
@@ -54,20 +53,15 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 			l.conn.srv.metrics.error(why.Code)
 			l.conn.subscriptionEnded(f.Log, &wire.End{Shard: n, Code: why.Code, Message: why.Message})
 		},
-		Stats:  &l.conn.srv.metrics.queues,
-		Quota:  l.conn.srv.account(f.Log),
-		Notify: features.Has(wire.FeatureGroupChanges),
-		Forks:  features.Has(wire.FeatureForks),
-		Keys:   patterns,
+		Stats:    &l.conn.srv.metrics.queues,
+		Quota:    l.conn.srv.account(f.Log),
+		Keys:     patterns,
+		Stopping: l.conn.srv.draining,
+		Notify:   features.Has(wire.FeatureGroupChanges),
+		Starts:   features.Has(wire.FeatureStarts),
+		Batches:  features.Has(wire.FeatureBatchConsumer),
 
-		Temporary: l.knows(wire.FeatureTemporaryGroups),
-		Stopping:  l.conn.srv.draining,
-
-		Expiries:  features.Has(wire.FeaturePrefetch),
-		Starts:    features.Has(wire.FeatureStarts),
-		Throttled: features.Has(wire.FeatureCapacity),
-		Batches:   features.Has(wire.FeatureBatchConsumer),
-		Quiet:     features.Has(wire.FeatureQuietLanes),
+		Forks: true, Expiries: true, Throttled: true, Quiet: true, Temporary: true,
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -77,7 +71,6 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	for _, p := range parts {
 		l.readFrom(p.Shard.(*host.Shard)) // consumed returns no other type
 	}
-	l.fillSilence()
 	x := &consuming{l, q}
 	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
 		q.Leave() // the consumer has received nothing

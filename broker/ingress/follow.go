@@ -153,16 +153,15 @@ func (r *routeFeed) changes() (out []byte, withheld bool) {
 			continue
 		}
 		r.logs[id] = next
-		out = wire.AppendFrame(out, 0, r.update(sent, next))
+		out = wire.AppendFrame(out, 0, routeUpdate(sent, next))
 	}
 	return out, withheld
 }
 
-// update returns the frame that takes the client from the routes sent, which may be nil, to next.
-func (r *routeFeed) update(sent, next *wire.Routes) wire.Frame {
-	merges := wire.Features(r.lane.conn.features.Load()).Has(wire.FeatureRouteChanges)
+// routeUpdate returns the frame that takes the client from the routes sent, which may be nil, to next.
+func routeUpdate(sent, next *wire.Routes) wire.Frame {
 	// Only Routes reports a log's number of shards, or its deletion.
-	if !merges || sent == nil || len(sent.Shards) != len(next.Shards) {
+	if sent == nil || len(sent.Shards) != len(next.Shards) {
 		return next
 	}
 	f := &wire.RouteChanges{Log: next.Log, MapVersion: next.MapVersion}

@@ -4,7 +4,6 @@ package ingress
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -67,36 +66,12 @@ func (l *lane) forwardProducerRequest(ctx context.Context, h wire.Header, body [
 	return true
 }
 
-// checkLeaderSupports refuses a publish that the leader at address is too old to parse. The leader would only
-// report a bad frame, and the client, which knows this broker's features, could not explain that.
-func (l *lane) checkLeaderSupports(ctx context.Context, f *wire.Publish, address string) *code.Error {
-	i := slices.IndexFunc(f.Derives, func(d wire.Derive) bool { return d.Op == wire.OpAddInitialTTL })
-	if i < 0 {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
-	defer cancel()
-	u, err := l.conn.upstreamTo(ctx, address)
-	if err != nil {
-		return errForward(f.Shard, address, err)
-	}
-	if u.agreed.Has(wire.FeatureInitialTTL) {
-		return nil
-	}
-	return code.New(code.Unsupported, "the leader of shard %d at %s does not support increments with an initial TTL: upgrade it",
-		f.Shard, address).With(code.DetailIndex, uint64(f.Derives[i].Record))
-}
-
-func errForward(shard uint32, address string, cause error) *code.Error {
-	return code.New(code.Unavailable, "forward to the leader of shard %d at %s: %s", shard, address, code.From(cause).Message).
-		Retry(retryOpening)
-}
-
 // forward sends a request to the leader at address. After an error, nothing was sent.
 func (l *lane) forward(ctx context.Context, ref host.Ref, address string, h wire.Header, body []byte) error {
 	r, err := l.relayTo(ctx, ref, address)
 	if err != nil {
-		return errForward(ref.Shard, address, err)
+		return code.New(code.Unavailable, "forward to the leader of shard %d at %s: %s", ref.Shard, address, code.From(err).Message).
+			Retry(retryOpening)
 	}
 	corr, ok := r.register(h.Corr)
 	if !ok {

@@ -99,10 +99,7 @@ func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCo
 	x := &shard.GroupCommand{}
 	x.Command = group.Command{
 		ID: f.ID, Op: group.CommandOp(f.Op), Name: f.Group, Group: f.GroupID, Offsets: f.Offsets, Rate: f.Rate, At: f.AtUs,
-		Keys:             patterns,
-		DropsFilter:      l.dropsSetting(wire.FeatureGroupFilters, f.Log),
-		DropsDeleteAfter: l.dropsSetting(wire.FeatureTemporaryGroups, f.Log),
-		DropsThrottle:    l.dropsSetting(wire.FeatureThrottles, f.Log),
+		Keys: patterns,
 	}
 	if copies := f.Op == wire.GroupCreate && f.GroupID != 0; !copies {
 		x.MinRunning = l.shardCount(f.Log)
@@ -123,6 +120,14 @@ func (l *lane) commandOf(f *wire.GroupCommand, patterns []string) *shard.GroupCo
 	case wire.PositionNone, wire.PositionEarliest, wire.PositionTime: // zero, or set by readFor
 	}
 	return x
+}
+
+// shardCount returns a log's number of shards, or 0 if the log has been deleted.
+func (l *lane) shardCount(id batch.LogID) uint32 {
+	if info := logOf(l.conn.srv.cfg.Table.Load(), id); info != nil {
+		return uint32(info.Shards)
+	}
+	return 0
 }
 
 // readFor performs the log reads that a command needs.
@@ -191,7 +196,6 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 			out.Messages, out.Exact, err = queue.Count(ctx, s, f.CountBelow)
 		}
 		if err == nil {
-			l.hideUnknown(f.Log, out)
 			err = l.checkSize(out)
 		}
 		return framed(out, err)

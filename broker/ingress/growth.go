@@ -9,7 +9,6 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -19,8 +18,7 @@ import (
 // the announcement on, a broker therefore:
 //
 //  1. treats the stream as scattered (see scatter.go), because a key's old records stay where they are;
-//  2. reports the number of shards with each Newest, so that a reader asks all of them;
-//  3. refuses clients without [wire.FeatureGrowth], which would never read the new shards.
+//  2. reports the number of shards with each Newest, so that a reader asks all of them.
 
 // keysMoved reports whether shards have been added to a log, or are about to be.
 func keysMoved(info *control.Log) bool { return info != nil && info.FirstShards != 0 }
@@ -29,20 +27,6 @@ func keysMoved(info *control.Log) bool { return info != nil && info.FirstShards 
 func logOf(m *router.Map, id batch.LogID) *control.Log {
 	rl, _ := m.ByID(router.LogID(id))
 	return infoOf(rl)
-}
-
-func (c *conn) followsGrowth() bool { return wire.Features(c.features.Load()).Has(wire.FeatureGrowth) }
-
-func errTooOldToGrow() *code.Error {
-	return code.New(code.Unsupported, "shards were added to the stream, and this client would not notice them: upgrade it")
-}
-
-// checkGrowth refuses a client that would overlook a log's added shards.
-func (c *conn) checkGrowth(m *router.Map, id batch.LogID) *code.Error {
-	if !c.followsGrowth() && keysMoved(logOf(m, id)) {
-		return errTooOldToGrow()
-	}
-	return nil
 }
 
 // shardsToAsk returns the value of [wire.Newest.Shards] for a read of s.
@@ -55,15 +39,6 @@ func (s *Server) shardsToAsk(read *host.Shard) (uint32, error) {
 	default:
 		return uint32(info.Shards), nil
 	}
-}
-
-// endIfGrown ends the lane's subscription or consumer once the log grows, if the client would not
-// notice that. The caller must call stop.
-func (l *lane) endIfGrown(id batch.LogID) (stop func()) {
-	if l.conn.followsGrowth() {
-		return func() {}
-	}
-	return l.conn.srv.onKeysMoved(id, func() { l.conn.cancelSubscription(l.lane, errTooOldToGrow()) })
 }
 
 // endWatchesIfGrown ends the lane's watches once the log grows. The caller must call stop.

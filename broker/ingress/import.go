@@ -33,13 +33,12 @@ func (l *lane) submitImport(ctx context.Context, h wire.Header, buf []byte) erro
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
 		ref := host.Ref{Log: f.Log, Shard: f.Shard}
-		l.conn.noteRefusal(ref, refused)
 		if l.mayForward(refused) {
 			return l.forward(ctx, ref, refused.Address, h, buf)
 		}
 		return refused
 	}
-	features := wire.Features(l.conn.features.Load())
+	features := l.conn.agreed()
 	p, err := ShardImport(&f, l.conn.srv.cfg.batchLimits(features), l.conn.srv.cfg.Wall)
 	if err != nil {
 		return err

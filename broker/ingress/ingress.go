@@ -74,7 +74,7 @@ type Config struct {
 	MaxSubscriptions   int           // per connection; default 4,096
 
 	// KafkaEnabled makes the first request by key search a log for keys that Kafka producers misplaced
-	// under an earlier release. It also lets Kafka producers exceed the default limits of keys and headers.
+	// without a Scatter. It also lets Kafka producers exceed the default limits of keys and headers.
 	KafkaEnabled bool
 	// GuardWrites, if set, checks the writes to shards in which other transactions are unfinished.
 	GuardWrites WriteGuard

@@ -293,45 +293,6 @@ func badFrame(err error) error {
 	return code.New(code.BadRequest, "the frame cannot be read: %w", err)
 }
 
-// served is the set of features that every broker supports.
-const served = wire.AllFeatures | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState | wire.FeatureConnections |
-	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureFiveRetries | wire.FeatureKafkaProducers | wire.FeatureScattered |
-	wire.FeatureGrowth | wire.FeatureStagedTimes | wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss |
-	wire.FeatureWaiting | wire.FeatureGroupFilters | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies |
-	wire.FeatureTemporaryGroups | wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch |
-	wire.FeatureLongestFirst |
-	wire.FeatureResponseLimits | wire.FeatureImport | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePartialUpdates |
-	wire.FeatureThrottles |
-	wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCapacity | wire.FeatureCredit | wire.FeatureRouteChanges
-
-func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
-	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
-		return nil, code.New(code.Unsupported, "the client supports protocol versions %d to %d, but this broker requires version %d", f.VersionMin, f.VersionMax, wire.Version)
-	}
-	agreed := f.Features & served
-	if l.conn.srv.cfg.Peers != nil {
-		agreed |= f.Features & wire.FeatureRouting
-	}
-	if l.conn.inProcess() {
-		agreed |= f.Features & (wire.FeatureSuspension | wire.FeatureBatchConsumer)
-	}
-	l.conn.features.Store(uint64(agreed))
-	l.conn.offersRouting.Store(f.Features.Has(wire.FeatureRouting))
-	l.conn.oldRouter.Store(mayIgnoreRedirects(f))
-	l.conn.hello.Store(true)
-	l.conn.setClient(f.Client)
-	cfg := &l.conn.srv.cfg
-	lim := cfg.Batch.Effective()
-	return &wire.HelloOk{
-		Version: wire.Version, Features: agreed, Node: cfg.Node, Cluster: cfg.Cluster,
-		Limits: wire.Limits{
-			MaxFrame: uint32(cfg.MaxFrame), MaxBatch: uint32(lim.Batch), MaxRecord: uint32(lim.Record), MaxKey: uint32(lim.Key),
-			MaxHeaderBytes: uint32(lim.HeaderBytes), MaxHeaders: uint16(lim.Headers), MaxInFlight: uint32(min(cfg.InFlightConnection, 1<<31)),
-		},
-		KeepAliveMs: uint32(cfg.KeepAlive.Milliseconds()), IdleMs: uint32(cfg.Idle.Milliseconds()),
-	}, nil
-}
-
 // allow checks the caller's grant on a log.
 func (l *lane) allow(rl *router.Log, found bool, action token.Action) error {
 	return l.allowed(l.conn.claims.Load(), rl, found, action)
@@ -397,24 +358,21 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	return code.New(code.PermissionDenied, "the token has no grant on %s: it needs %s", rl.Name, needs)
 }
 
-// logInfo describes a log to a client with the given features.
-func logInfo(rl *router.Log, agreed wire.Features) *wire.LogInfo {
+// logInfo describes a log to a client.
+func logInfo(rl *router.Log) *wire.LogInfo {
 	info := infoOf(rl)
 	out := &wire.LogInfo{
 		Log: info.ID, Name: rl.Name, Ack: wireAck(info.Ack), MinAck: wireAck(info.MinAck), Fsync: wireFsync(info.Fsync),
-		Storage: wire.StorageDisk,
+		Storage: wire.StorageDisk, Keep: wire.KeepAll, DefaultTTL: uint64(info.TTL.Microseconds()),
 	}
 	if info.Storage == control.StorageMemory {
 		out.Storage = wire.StorageMemory
 	}
-	if agreed.Has(wire.FeatureCaches) { // older clients cannot parse these fields
-		out.Keep, out.DefaultTTL = wire.KeepAll, uint64(info.TTL.Microseconds())
-		switch {
-		case info.Keep == control.KeepNewest:
-			out.Keep = wire.KeepNewest
-		case info.Keep == control.KeepUnsettled && agreed.Has(wire.FeatureQueues):
-			out.Keep = wire.KeepUnsettled
-		}
+	switch info.Keep {
+	case control.KeepNewest:
+		out.Keep = wire.KeepNewest
+	case control.KeepUnsettled:
+		out.Keep = wire.KeepUnsettled
 	}
 	if info.Partitioner == control.PartitionerMurmur2 && len(rl.Shards) > 1 {
 		out.Partitioner = wire.PartitionerMurmur2

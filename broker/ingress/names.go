@@ -24,14 +24,7 @@ func (l *lane) lookup(f *wire.Lookup) (wire.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	if refused := l.conn.checkGrowth(m, infoOf(rl).ID); refused != nil {
-		return nil, refused
-	}
-	agreed := wire.Features(l.conn.features.Load())
-	out := logInfo(rl, agreed)
-	if out.Partitioner != wire.PartitionerXXH64 && !agreed.Has(wire.FeaturePartitioner) {
-		return nil, code.New(code.Unsupported, "the log places keys by murmur2, so this client would use the wrong shards: upgrade it")
-	}
+	out := logInfo(rl)
 	out.MapVersion = m.Version()
 	return out, nil
 }

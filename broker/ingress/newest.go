@@ -61,9 +61,6 @@ func (l *lane) sendNewest(ctx context.Context, corr uint64, s *host.Shard, kind 
 		l.sendError(corr, code.From(err))
 		return
 	}
-	if !wire.Features(l.conn.features.Load()).Has(wire.FeatureStagedTimes) {
-		response.Staged = nil
-	}
 	l.conn.srv.metrics.countRead(kind, len(response.Entries))
 	_ = l.respond(corr, response) // fails only if the lane is broken
 }

@@ -67,21 +67,14 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	if err := l.mayPublish(m, f.Log); err != nil {
 		return err
 	}
-	if refused := l.conn.checkGrowth(m, f.Log); refused != nil {
-		return refused
-	}
 	s, refused := led(m, f.Log, f.Shard)
 	if refused != nil {
-		l.conn.noteRefusal(host.Ref{Log: f.Log, Shard: f.Shard}, refused)
 		if l.mayForward(refused) {
-			if err := l.checkLeaderSupports(ctx, &f, refused.Address); err != nil {
-				return err
-			}
 			return l.forward(ctx, host.Ref{Log: f.Log, Shard: f.Shard}, refused.Address, h, buf)
 		}
 		return refused
 	}
-	features := wire.Features(l.conn.features.Load())
+	features := l.conn.agreed()
 	b, err := batch.CheckProduced(f.Batch, l.conn.srv.cfg.batchLimits(features))
 	if err != nil {
 		return batchError(err)
@@ -140,7 +133,7 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	r.Publish.KeysChecked = checksKeys
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}
 	r.Publish.Connection = f.Connection
-	if f.Family != 0 || features.Has(wire.FeatureFiveRetries) {
+	if f.Family != 0 { // as in Kafka, only the last five batches count as retries
 		r.Publish.RetryWindow = 5
 	}
 	l.lane.SetGather(f.Shard != l.lastShard) // responses from several shards share writes
@@ -206,7 +199,7 @@ func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bo
 		return first
 	}
 	l.ok = Published(ack)
-	l.ok.HasEarliest = wire.Features(l.conn.features.Load()).Has(wire.FeatureKafkaProducers)
+	l.ok.HasEarliest = l.conn.agreed().Has(wire.FeatureKafkaProducers)
 	l.ok.Earliest = r.Publish.Earliest
 	l.out = wire.AppendFrame(l.out, r.Correlation, &l.ok)
 	return first

@@ -86,7 +86,7 @@ func (l *lane) mayAdd(m *router.Map, f *wire.Publish, b batch.Batch) error {
 		}
 		if d.Op.Adds() && !claims.AllowsKey(token.Subscribe, rl.Name, meta.Key) {
 			denied := code.New(code.PermissionDenied, "an increment returns the value, and the token does not grant reading the key %.100q of %s", meta.Key, rl.Name)
-			return l.blame(denied, uint64(d.Record), b.Count() > 1)
+			return blame(denied, uint64(d.Record), b.Count() > 1)
 		}
 	}
 	return nil
@@ -120,14 +120,13 @@ func (l *lane) mayPublishKeys(b batch.Batch) error {
 	if denied == nil {
 		return nil
 	}
-	return l.blame(denied, first, allowed)
+	return blame(denied, first, allowed)
 }
 
 // blame adds the index of a denied record if others may be allowed. The client then resends the
-// batch without it. Clients from before FeatureRouting would do so too, but their Flush would not
-// report the loss.
-func (l *lane) blame(denied *code.Error, index uint64, others bool) *code.Error {
-	if others && l.conn.offersRouting.Load() {
+// batch without it.
+func blame(denied *code.Error, index uint64, others bool) *code.Error {
+	if others {
 		return denied.With(code.DetailIndex, index)
 	}
 	return denied

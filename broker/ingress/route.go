@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/router"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
@@ -26,7 +27,7 @@ type Peers struct {
 	// within that time, and within TokenGrace, may open a connection. If it is nil, none may.
 	Outage func() time.Duration
 	// RelayToken returns the token with which another broker accepts Scatter and Survey from this one.
-	// It is empty if that broker runs an earlier release. met is false if that is not known yet.
+	// met is false until that broker has been reached.
 	RelayToken func(node string) (token string, met bool)
 	// InTransit reports whether a shard's batches wait for a link that makes progress. It may be nil.
 	InTransit func(shard host.Ref) bool
@@ -37,25 +38,17 @@ func (s *Server) catalogCurrent() bool {
 	return p == nil || p.CatalogCurrent == nil || p.CatalogCurrent()
 }
 
-// cannotRoute reports whether the client has reached a cluster without being able to follow routes.
+// cannotRoute reports whether the client has reached a cluster and has asked it to forward.
 func (c *conn) cannotRoute() bool {
-	return c.srv.cfg.Peers != nil && (!c.offersRouting.Load() || c.ignoresRedirects.Load())
+	return c.srv.cfg.Peers != nil && !c.agreed().Has(wire.FeatureRouting)
 }
 
 // led resolves a shard for a client's request. A client that cannot route would retry NotLeader
 // here forever, so it gets a fatal error instead.
 func (l *lane) led(m *router.Map, id batch.LogID, n uint32) (*host.Shard, *code.Error) {
-	if refused := l.conn.checkGrowth(m, id); refused != nil {
-		return nil, refused
-	}
 	s, err := led(m, id, n)
-	l.conn.noteRefusal(host.Ref{Log: id, Shard: n}, err)
 	if err != nil && err.Code == code.NotLeader && l.conn.cannotRoute() {
-		remedy := "upgrade"
-		if l.conn.ignoresRedirects.Load() {
-			remedy = "restart or upgrade"
-		}
-		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s: %s this client to use a cluster", n, err.Address, remedy).
+		return nil, code.New(code.Unsupported, "shard %d is led by the broker at %s, and only publishes are forwarded", n, err.Address).
 			At(err.Address, err.Generation).With(code.DetailShard, uint64(n))
 	}
 	return s, err

@@ -101,45 +101,19 @@ func TestPublishIsForwardedOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestOldClientIsToldToUpgrade(t *testing.T) {
+func TestOnlyPublishesAreForwarded(t *testing.T) {
 	f, _ := startFollower(t, start(t, nil))
 	c, _ := f.client()
 	for _, request := range []wire.Frame{
 		&wire.Offsets{Log: f.log.ID},
 		&wire.CursorList{Log: f.log.ID},
-		&wire.CursorDelete{Log: f.log.ID, Name: "d"},
+		&wire.CursorDelete{Log: f.log.ID, Name: "d", ID: [16]byte{1}},
 		&wire.Subscribe{Log: f.log.ID, Shards: []wire.Start{{}}},
 		&wire.Get{Log: f.log.ID, Keys: [][]byte{{'k'}}},
 	} {
-		if e := f.wantRefusal(f.lane(c), request, code.Unsupported); !strings.Contains(e.Message, "upgrade") {
+		if e := f.wantRefusal(f.lane(c), request, code.Unsupported); !strings.Contains(e.Message, "only publishes") {
 			t.Errorf("%s: %s", request.Type(), e.Message)
 		}
-	}
-}
-
-func TestClientThatIgnoresRedirectsIsForwardedOrToldToRestart(t *testing.T) {
-	var elapsed atomic.Int64
-	f, _ := startFollower(t, start(t, nil), func(c *ingress.Config) {
-		c.Wall = func() time.Time { return time.Now().Add(time.Duration(elapsed.Load())) }
-	})
-	publish := &wire.Publish{Log: f.log.ID, Batch: one(t, 10)}
-	redirected := func(features wire.Features) session.Conn {
-		c := f.dial()
-		l := f.lane(c)
-		f.want(l, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: "margay-go/0.2.0"}, &wire.HelloOk{})
-		f.want(l, &wire.Auth{Token: "good"}, &wire.AuthOk{})
-		for range 3 {
-			f.wantRefusal(f.lane(c), publish, code.NotLeader)
-			elapsed.Add(int64(time.Second))
-		}
-		return c
-	}
-	const released = wire.AllFeatures | wire.FeatureRouting
-	f.wantRefusal(f.lane(redirected(released|wire.FeatureGrowth)), publish, code.NotLeader)
-	c := redirected(released)
-	f.want(f.lane(c), publish, &wire.Published{})
-	if e := f.wantRefusal(f.lane(c), &wire.Offsets{Log: f.log.ID}, code.Unsupported); !strings.Contains(e.Message, "restart") {
-		t.Error(e.Message)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
+	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -31,8 +32,7 @@ import (
 //  4. A scattered shard refuses every request that assumes one shard per key.
 //  5. A client that is refused sends GetNewest or ListNewest to all shards, and compares the results.
 //
-// Release 0.7 skipped step 1. See survey.go for the logs that it has written, and place.go for an
-// operator's changes.
+// See stored_survey.go for the logs that were written without step 1, and place.go for an operator's changes.
 
 const (
 	// placementTimeout bounds a Scatter or Survey in the shards of one broker.
@@ -41,22 +41,55 @@ const (
 	relayTimeout = placementTimeout + 500*time.Millisecond
 )
 
+// Consequences of scattered keys, as errors state them.
+const (
+	noHomeReads = "this request would read only one of them, so read the newest record of all shards"
+	noWatches   = "a watch cannot order their changes, so subscribe with a key filter instead"
+	noFinds     = "a search for one key would read only one of them, so search by prefix instead"
+)
+
+// requireHome returns an error unless the shard holds all records of the keys whose home it is.
+func (l *lane) requireHome(ctx context.Context, s *host.Shard, consequence string) error {
+	if keysMoved(logOf(l.conn.srv.cfg.Table.Load(), s.Ref.Log)) {
+		return shard.ErrKeysMoved(consequence).With(code.DetailShard, uint64(s.Ref.Shard))
+	}
+	placement := s.Placement()
+	if placement == shard.PlacementUnknown && l.conn.srv.cfg.KafkaEnabled {
+		var pending bool
+		placement, pending = l.conn.surveyed(ctx, s)
+		if pending {
+			return code.New(code.Opening, "the log's shards are being searched for keys that Kafka producers have misplaced").Retry(retrySurvey)
+		}
+	}
+	if placement.Scattered() {
+		return shard.ErrScattered(consequence).With(code.DetailShard, uint64(s.Ref.Shard))
+	}
+	return nil
+}
+
+// homeIn returns the function that gives a key's home in a log.
+func homeIn(info *control.Log) func(key []byte) uint32 {
+	place := hash.Shard
+	if info.Partitioner == control.PartitionerMurmur2 {
+		place = hash.Murmur2Shard
+	}
+	return func(key []byte) uint32 { return place(key, info.Shards) }
+}
+
 // placementResult is the outcome of a Scatter or Survey in some shards.
 type placementResult struct {
 	wire.Placement
 	reading bool // a surveyed shard has not read all of its log yet
-	skipped bool // a leader runs an earlier release
 }
 
 func (r *placementResult) add(other placementResult) {
 	r.Scattered = r.Scattered || other.Scattered
 	r.Missing = append(r.Missing, other.Missing...)
 	r.reading = r.reading || other.reading
-	r.skipped = r.skipped || other.skipped
 }
 
 // complete reports whether every shard has done what was asked.
-func (r *placementResult) complete() bool { return len(r.Missing) == 0 && !r.reading && !r.skipped }
+func (r *placementResult) complete() bool { return len(r.Missing) == 0 && !r.reading }
 
 // canScatter reports whether Kafka producers can misplace a log's keys. They cannot see a log in
 // memory, and are refused by a cache that places keys by XXH64.
@@ -179,8 +212,6 @@ func (s *Server) atLeaders(ctx context.Context, rl *router.Log, work shardWork, 
 		}
 		switch err := s.callLeader(ctx, &rl.Shards[shards[0]], request(shards), &r.Placement); {
 		case err == nil:
-		case errors.Is(err, code.Unsupported):
-			r.skipped = true
 		case errors.Is(err, code.Opening):
 			r.reading = true
 		default:
@@ -190,19 +221,15 @@ func (s *Server) atLeaders(ctx context.Context, rl *router.Log, work shardWork, 
 	})
 }
 
-// callLeader sends one request to another broker, on a connection of its own. If that broker runs an
-// earlier release, the error is [code.Unsupported].
+// callLeader sends one request to another broker, on a connection of its own.
 func (s *Server) callLeader(ctx context.Context, route *router.Shard, request, response wire.Frame) error {
 	peers := s.cfg.Peers
 	if peers == nil || peers.Dial == nil || peers.RelayToken == nil {
 		return code.New(code.Unavailable, "this broker cannot connect to others")
 	}
 	relayToken, met := peers.RelayToken(route.Leader)
-	switch {
-	case !met:
+	if !met {
 		return code.New(code.Unavailable, "broker %s has not been reachable", route.Leader)
-	case relayToken == "":
-		return code.New(code.Unsupported, "broker %s runs an earlier release: upgrade it", route.Leader)
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
@@ -213,7 +240,7 @@ func (s *Server) callLeader(ctx context.Context, route *router.Shard, request, r
 	disconnect := func() { _ = conn.Close(code.Closed, "") } // the connection ends either way
 	defer disconnect()
 	defer context.AfterFunc(ctx, disconnect)()
-	u := &upstream{conn: conn, features: wire.FeatureScattered}
+	u := &upstream{conn: conn}
 	if err := u.authenticate(ctx, relayToken); err != nil {
 		return code.New(code.Unavailable, "authenticate at broker %s: %v", route.Leader, err) // its code is not the request's
 	}

@@ -11,7 +11,6 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -32,7 +31,6 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
 	defer release()
-	defer l.endIfGrown(f.Log)()
 	sub, ok, err := stream.Open(ctx, l.lane, &f, parts, l.conn.srv.cfg.Wall(), l.durable())
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -59,33 +57,15 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	return errLaneDone
 }
 
-// configure applies the log's quota and the connection's features to a subscription or a watch's feed.
+// configure applies the log's quota and the lane's priority to a subscription or a watch's feed.
 func (l *lane) configure(sub *stream.Subscription, log batch.LogID) {
 	sub.ChargeTo(l.conn.srv.account(log))
 	l.lane.ExpectBulk() // a replay must yield to responses from its first write on
-	if wire.Features(l.conn.features.Load()).Has(wire.FeatureQuietLanes) {
-		sub.OmitRepeatedProgress()
-	}
-	l.fillSilence()
-}
-
-// noProgress is a Progress of no shard. Subscribers, watchers and consumers ignore it.
-var noProgress = wire.AppendFrame(nil, 0, &wire.Progress{Shard: wire.AllShards})
-
-// fillSilence keeps proxies from closing the socket of a quiet lane. A client of 0.12 does not do that itself.
-func (l *lane) fillSilence() {
-	if wire.Features(l.conn.features.Load()).Has(wire.FeatureQuietLanes) {
-		l.lane.SetFiller(noProgress)
-	}
 }
 
 // parts resolves a subscription's shards, and rejects duplicates.
 func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 	if err := l.maySubscribe(m, f, l.conn.claims.Load()); err != nil {
-		return nil, err
-	}
-	rl, _ := m.ByID(router.LogID(f.Log)) // maySubscribe has found it
-	if err := mayRead(infoOf(rl), served, wire.Features(l.conn.features.Load())); err != nil {
 		return nil, err
 	}
 	if len(f.Shards) == 0 {
@@ -105,18 +85,6 @@ func (l *lane) parts(m *router.Map, f *wire.Subscribe) ([]stream.Part, error) {
 		parts = append(parts, stream.Part{Start: st, Shard: s, ForKafka: l.conn.servesKafka()})
 	}
 	return parts, nil
-}
-
-// mayRead rejects a log whose batches an older client would consider corrupt: expiry batches
-// without the caches feature, and priorities without the queues feature.
-func mayRead(info *control.Log, served, agreed wire.Features) error {
-	if info.Keep == control.KeepUnsettled && served.Has(wire.FeatureQueues) && !agreed.Has(wire.FeatureQueues) {
-		return code.New(code.Unsupported, "the log is a queue, which this client is too old to read: upgrade it")
-	}
-	if info.Keep == control.KeepNewest && served.Has(wire.FeatureCaches) && !agreed.Has(wire.FeatureCaches) {
-		return code.New(code.Unsupported, "the log keeps the newest record of each key, which this client is too old to read: upgrade it")
-	}
-	return nil
 }
 
 // maySubscribe authorizes a subscription and its filters.

@@ -22,7 +22,7 @@ type suspension struct {
 func (c *conn) inProcess() bool { return c.c.LocalAddr().Network() == "memory" }
 
 func (c *conn) maySuspend() bool {
-	return wire.Features(c.features.Load()).Has(wire.FeatureSuspension)
+	return c.agreed().Has(wire.FeatureSuspension)
 }
 
 // suspend ends the subscriptions, and refuses further requests until the client presents a valid token.

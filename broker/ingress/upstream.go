@@ -19,8 +19,6 @@ type upstream struct {
 	token   string
 	// features are the client's, because some of them change how the leader treats a publish.
 	features wire.Features
-	// agreed is the subset of features that the leader supports.
-	agreed wire.Features
 	// misdirected is set if the address has led to another broker. The next request dials again.
 	misdirected atomic.Bool
 }
@@ -52,7 +50,7 @@ func (c *conn) upstreamTo(ctx context.Context, address string) (*upstream, error
 		if err != nil {
 			return nil, err
 		}
-		cached.current = &upstream{conn: conn, features: wire.Features(c.features.Load())}
+		cached.current = &upstream{conn: conn, features: c.agreed()}
 	}
 	if err := cached.current.authenticate(ctx, token); err != nil {
 		cached.close()
@@ -75,7 +73,7 @@ func (u *upstream) authenticate(ctx context.Context, token string) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = u.conn.Close(code.Timeout, "authentication timed out") })()
 	if u.control == nil {
 		// FeatureRouting keeps the other broker from forwarding a second time.
-		u.control, u.agreed, err = session.Negotiate(ctx, u.conn, "margay-broker", u.features|wire.FeatureRouting)
+		u.control, err = session.Greet(ctx, u.conn, "margay-broker", u.features|wire.FeatureRouting)
 		if err != nil {
 			return err
 		}

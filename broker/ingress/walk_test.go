@@ -128,7 +128,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.Subscribe{Log: id, Shards: []wire.Start{{}}, Filters: []wire.Filter{filter}}, &wire.Subscribed{}, "subscribe", true},
 		{&wire.Subscribe{Log: id, Shards: []wire.Start{{}}, Filters: own, Durable: owner}, &wire.Subscribed{}, "subscribe", true},
 		{&wire.CursorList{Log: id}, &wire.Cursors{}, "subscribe manage", false},
-		{&wire.CursorDelete{Log: id, Name: owner}, &wire.Done{}, deleters, true},
+		{&wire.CursorDelete{Log: id, Name: owner, ID: batch.NewLogID()}, &wire.Done{}, deleters, true},
 		{&wire.Trim{Log: id, Kind: wire.StartOffset}, &wire.Trimmed{}, "manage", false},
 		{&wire.FindLoss{Log: id}, &wire.Loss{}, "manage", false},
 		{&wire.AcceptLoss{Log: id}, &wire.Done{}, "manage", false},

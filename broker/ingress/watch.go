@@ -58,7 +58,6 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			l.configure(feed, x.log)
 			return l.conn.srv.metrics.watch(feed)
 		},
-		State:      wire.Features(l.conn.features.Load()).Has(wire.FeatureShardState),
 		Held:       &l.conn.watches,
 		Registered: &l.conn.shardWatches,
 		Admit:      l.conn.srv.cfg.Memory.AdmitSubscription,

@@ -7,15 +7,11 @@ import (
 	"margay.dev/wire"
 )
 
-// OmitRepeatedProgress makes the subscription omit a Progress frame that equals the shard's previous one; see
-// [wire.FeatureQuietLanes]. Call it before the first Step.
-func (s *Subscription) OmitRepeatedProgress() { s.quiet = true }
-
-// report queues a Progress frame with the part's position.
+// report queues a Progress frame with the part's position, unless it equals the previous one.
 func (s *Subscription) report(p *part, v shard.View) {
 	f := wire.Progress{Shard: p.id, Next: p.next, Mark: v.Ceiling, Generation: v.Generation}
 	// The whole frame counts: a filtered subscriber learns its lag only from Mark.
-	if s.quiet && p.hasReported && f == p.reported {
+	if p.hasReported && f == p.reported {
 		return
 	}
 	p.reported = f

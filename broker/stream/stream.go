@@ -83,7 +83,6 @@ type Subscription struct {
 	byID  map[uint32]*part
 	ends  bool // stop at each part's until
 	feed  bool // see OpenFeed
-	quiet bool // see OmitRepeatedProgress
 	stop  fanout.Policy
 	out   []byte
 	taken fanout.Taken

@@ -6,24 +6,6 @@ package main
 func filterRules() []mutation {
 	return []mutation{
 		{
-			name: "filter-let-an-old-client-spread-the-group",
-			why:  "Q12: in the shards that it creates, the group would get every message.",
-			file: "broker/group/command.go",
-			old:  "if x.DropsFilter && g.settings.Filter.Len() > 0 {",
-			new:  "if false {",
-
-			caught: by("cluster/tests/queues", "TestClientWithoutFiltersCannotSpreadAFilteredGroup"),
-		},
-		{
-			name: "filter-let-an-old-client-restore-the-group",
-			why:  "Q12: in the shard that had lost it, the group would get every message.",
-			file: "broker/ingress/group_settings.go",
-			old:  "x.ID = group.HiddenID",
-			new:  "_ = group.Create",
-
-			caught: by("cluster/tests/queues", "TestClientWithoutFiltersRestoresOnlyPlainGroups"),
-		},
-		{
 			name: "filter-keep-following-through-a-reset",
 			why:  "Q12: after a rollback, the messages of that time would count as settled.",
 			file: "broker/group/group.go",

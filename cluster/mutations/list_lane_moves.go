@@ -96,15 +96,6 @@ func laneMoveRules() []mutation {
 			caught: by("wire/session", "TestFillersPassOnlyBetweenFrames"),
 		},
 		{
-			name: "filler-for-an-older-server",
-			why:  "A broker of 0.12 would respond to the filler with an error.",
-			file: "wire/session/tls_keepalive.go",
-			old:  "if socket.takesFillers {",
-			new:  "if !s.conn.isServer() {",
-
-			caught: by("wire/session", "TestOlderServerGetsNoFiller"),
-		},
-		{
 			name: "bulk-lane-starves",
 			why:  "Busy lanes would make a replay time out.",
 			file: "wire/session/quic_stream.go",

@@ -53,8 +53,6 @@ func (a *workerAlarm) set(at time.Time) {
 	})
 }
 
-const currentFeatures = wire.FeaturePrefetch | wire.FeatureStarts | wire.FeatureStrictStarts | wire.FeaturePostpone | wire.FeatureCapacity
-
 func newCurrentClient(process *competitor) *currentClient {
 	x := &currentClient{competitor: process, jobs: map[deliveryKey]*heldJob{}}
 	x.reader = workerAlarm{x: process, run: x.advance}
@@ -98,7 +96,7 @@ func (x *currentClient) joined(j *group.Joined) {
 		GroupID: j.ID, AckWaitUs: uint64(contestAckWait.Microseconds()),
 		Shards: []wire.Consuming{{Resets: j.Resets, Generation: x.session.generation}},
 	}
-	lane, err := x.core.Joined([]uint32{0}, &response, currentFeatures, x, x.w.wall())
+	lane, err := x.core.Joined([]uint32{0}, &response, x, x.w.wall())
 	x.check(err)
 	x.lane = lane
 	lane.Start(x.w.wall())

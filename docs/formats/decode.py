@@ -1078,6 +1078,7 @@ FRAMES[130] = ("call", [("keep_ms", "I"), ("group", "name_or_none")] + FRAMES[20
 # Flags that no field follows from: of messages, that the records are a slice, offered, prefetched, on demand or throttled;
 # of consume, that its starts are strict.
 OTHER_FLAGS = {"messages": 1 | 4 | 16 | 32 | 64, "consume": 1}
+REQUIRED_FLAGS = {"log_info": 1, "watched": 1, "cursor_delete": 2}
 # Which kinds of entry a frame has, and how many at least.
 FRAMES |= {92: ("get_newest", FRAMES[50][1]), 93: ("list_newest", FRAMES[52][1])}
 ENTRIES_OF = {"got": ((0, 1), 1), "listed": ((1, 4), 0), "watch_entries": ((1, 2, 3), 1), "newest": ((0, 1, 2, 4), 0)}
@@ -1275,6 +1276,7 @@ def read_body(name, flags, raw):
     fields = next(fields for other, fields in FRAMES.values() if other == name)
     known = sum({f[2] for f in fields if len(f) > 2 and isinstance(f[2], int)}) | OTHER_FLAGS.get(name, 0)
     need(flags & ~known == 0, "unsupported")
+    need(flags & REQUIRED_FLAGS.get(name, 0) == REQUIRED_FLAGS.get(name, 0), "value")
     need(name != "messages" or flags & (16 | 32) != 32, "value")
     c = Cursor(raw)
     deadlines = name == "call" and raw[:4] == bytes(4)

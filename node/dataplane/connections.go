@@ -101,7 +101,7 @@ func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string,
 	defer func() { _ = conn.Close(code.Closed, "") }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close(code.Timeout, "the request timed out") })()
 	conn.SetMaxFrame(wire.MaxFrame)
-	lane, err := session.Greet(ctx, conn, "margay-controlplane", wire.FeatureConnections)
+	lane, err := session.Greet(ctx, conn, "margay-controlplane", 0)
 	if err != nil {
 		return err
 	}

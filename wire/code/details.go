@@ -58,8 +58,7 @@ type Details struct {
 	Set                                                    DetailSet
 	Earliest, Latest, LastSequence, ResumeAt, Limit, Index uint64
 	Shard                                                  uint32
-	// Unmatched lists all records of a refused batch that no group selects. It has no bit in Set, and is empty
-	// if the broker is of release 0.11 or earlier.
+	// Unmatched lists all records of a refused batch that no group selects. It has no bit in Set.
 	Unmatched Indexes
 }
 

@@ -11,27 +11,25 @@ import (
 
 // Greet starts the protocol on a new connection, and returns its control lane. client names the
 // caller in the broker's logs. If ctx ends first, Greet closes the connection. The caller must
-// authenticate next, and close the connection after an error.
+// authenticate next, and close the connection after an error. Greet fails with [code.Unsupported] if either
+// side is too old for the other.
 func Greet(ctx context.Context, conn Conn, client string, offered wire.Features) (*Lane, error) {
-	control, _, err := Negotiate(ctx, conn, client, offered)
-	return control, err
-}
-
-// Negotiate is like [Greet], and also returns the features that the server has agreed to.
-func Negotiate(ctx context.Context, conn Conn, client string, offered wire.Features) (*Lane, wire.Features, error) {
 	// Reads of a lane take no context, so only closing interrupts them.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close(code.Timeout, "the handshake timed out") })
 	defer stop()
 	control, err := conn.OpenLane(ctx)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: client}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered | wire.RetiredFeatures, Client: client}
 	var ok wire.HelloOk
 	if err := control.Call(hello, &ok); err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	return control, ok.Features, nil
+	if err := ok.Check(); err != nil {
+		return nil, err
+	}
+	return control, nil
 }
 
 // Call sends a request and parses the next frame into response. If that frame is an error, Call

@@ -81,7 +81,8 @@ type Config struct {
 	// Stats receives the connections' counts (none).
 	Stats *Stats
 
-	// socketLanes makes a TLS listener or dialer speak only [ALPN], as release 0.11 does. Tests set it.
+	// socketLanes makes a TLS listener or dialer speak only [ALPN], and so use a socket for each lane, as brokers
+	// do among themselves. Tests set it.
 	socketLanes bool
 }
 

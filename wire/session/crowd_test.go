@@ -155,7 +155,7 @@ func (s *slowServer) visit(ctx context.Context, dialTimeout time.Duration) error
 	return err
 }
 
-// The clients dial as those of release 0.10 do: for 2 s, and again after a pause of up to 1 s.
+// The clients dial for 2 s, and again after a pause of up to 1 s.
 func TestCrowdIsAdmittedAtTheServersSpeed(t *testing.T) {
 	onSlowServer(t, Config{}, func(t *testing.T, s *slowServer) {
 		const clients = 200

@@ -85,7 +85,7 @@ var (
 			return DialTLS(ctx, nil, addr, client, cfg)
 		},
 	}
-	// overSockets is TLS to a listener of release 0.11, which has a socket for each lane.
+	// overSockets is TLS to a listener with a socket for each lane, as between brokers.
 	overSockets = transport{
 		name: "sockets",
 		bind: func(tb testing.TB, server *tls.Config, cfg Config) Listener {

@@ -3,7 +3,6 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"net"
 	"sync"
@@ -96,25 +95,6 @@ func TestFillersPassOnlyBetweenFrames(t *testing.T) {
 			})
 		}
 		lanes.Wait()
-	})
-}
-
-func TestOlderServerGetsNoFiller(t *testing.T) {
-	var stats Stats
-	overPipes(t, Config{Stats: &stats}, echo, func(t *testing.T, b *pipedBroker) {
-		c := b.connect(Config{socketLanes: true}).(*tlsConn)
-		open(t, c)
-		join := c.join
-		c.join = func(ctx context.Context, kind prefaceKind, number uint64) (*tlsSocket, error) {
-			socket, err := join(ctx, kind, number)
-			socket.takesFillers = false
-			return socket, err
-		}
-		open(t, c)
-		time.Sleep(maxSilence + time.Second)
-		if n := stats.BytesIn.Load(); n != wire.HeaderSize {
-			t.Errorf("the server read %d bytes, want the first lane's filler", n)
-		}
 	})
 }
 

@@ -161,8 +161,7 @@ func (d *tlsDialer) join(ctx context.Context, target string, p preface) (*tlsSoc
 		return nil, err
 	}
 	return s, s.step(ctx, func() error {
-		response, err := readAcceptance(s.tls)
-		s.takesFillers = response.lane&skipsFillers != 0
+		_, err := readAcceptance(s.tls)
 		return err
 	})
 }
@@ -176,8 +175,6 @@ func (e *unheardError) Unwrap() error { return e.error }
 type tlsSocket struct {
 	raw *rawConn
 	tls *tls.Conn
-	// takesFillers is set on a lane's socket if the server has announced [skipsFillers].
-	takesFillers bool
 }
 
 // connect dials and performs the TLS handshake.

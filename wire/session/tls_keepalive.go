@@ -12,14 +12,13 @@ import (
 
 // Proxies close a TCP connection that is silent for long, and TCP's own keepalives do not count there. The link
 // has Alive messages for that. A lane's socket carries only frames, so it needs a *filler*: a frame that the
-// peer ignores. A client's is fillerHeader, which the server's [Lane.ReadHeader] skips. A server's comes from
-// [Lane.SetFiller].
+// peer ignores. The client sends fillerHeader, which the server's [Lane.ReadHeader] skips.
 
 const (
 	// maxSilence is the longest time for which a socket carries nothing.
 	maxSilence = 18 * time.Second
-	// skipsFillers is a bit in the lane field of the Accepted on a lane's socket. A server without it would
-	// take a filler for a request.
+	// skipsFillers is a bit in the lane field of the Accepted on a lane's socket.
+	// Release 0.13 reads this; delete it in the next release.
 	skipsFillers = 1
 )
 
@@ -36,22 +35,8 @@ func (l *Lane) isFiller(h wire.Header) bool {
 
 // filler is the state of a lane's fillers. The stream's mu guards it.
 type filler struct {
-	lane  *Lane
-	frame []byte      // nil unless the lane sends fillers
+	lane  *Lane       // nil on a server, which sends none
 	timer *time.Timer // sends the next; nil until the lane has a socket
-}
-
-// SetFiller makes a server's lane send frame every 18 s while it has a TLS socket of its own, so that no proxy
-// closes that. The client must ignore the frame. Clients after 0.12 also send fillers themselves, on every lane.
-func (l *Lane) SetFiller(frame []byte) {
-	s, ok := l.stream.(*tlsStream)
-	if !ok {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.filler.lane, s.filler.frame = l, frame
-	s.startFillers()
 }
 
 // newClientLane returns the lane of a client's stream.
@@ -67,16 +52,13 @@ func (c *tlsConn) newClientLane(s *tlsStream) *Lane {
 // setSocket gives the lane its socket. The caller holds mu, unless the stream is new.
 func (s *tlsStream) setSocket(socket *tlsSocket) {
 	s.raw, s.tls = socket.raw, socket.tls
-	if socket.takesFillers {
-		s.filler.frame = wire.AppendHeader(nil, fillerHeader)
-	}
 	s.startFillers()
 }
 
-// startFillers does nothing until the lane has both a socket and a filler. The caller holds mu.
+// startFillers does nothing until a client's lane has a socket. The caller holds mu.
 func (s *tlsStream) startFillers() {
 	f := &s.filler
-	ready := s.raw != nil && f.lane != nil && f.frame != nil
+	ready := s.raw != nil && f.lane != nil
 	if ready && f.timer == nil && s.out == nil {
 		f.timer = time.AfterFunc(maxSilence, func() { s.conn.spawn(s.sendFiller) })
 	}
@@ -105,7 +87,7 @@ func (s *tlsStream) sendFiller() {
 		return
 	}
 	// After any other error, the lane's next write reports it.
-	if _, err := s.writeSocket(f.frame, false); errors.Is(err, errStandstill) {
+	if _, err := s.writeSocket(wire.AppendHeader(nil, fillerHeader), false); errors.Is(err, errStandstill) {
 		f.lane.writeFailed(err)
 	}
 }

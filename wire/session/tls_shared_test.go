@@ -27,11 +27,11 @@ func TestQuietLanesShareTheLinkIfBothSidesCan(t *testing.T) {
 		server, client Config
 		lanes, sockets int
 	}{
-		"both":           {lanes: 5, sockets: 1},
-		"many lanes":     {lanes: maxLinkLanes + 2, sockets: 3},
-		"older server":   {server: Config{socketLanes: true}, client: Config{Pipeline: true}, lanes: 5, sockets: 6},
-		"older client":   {client: Config{socketLanes: true}, lanes: 5, sockets: 6},
-		"another broker": {server: Config{ALPN: peerALPN}, client: Config{ALPN: peerALPN}, lanes: 2, sockets: 3},
+		"both":                   {lanes: 5, sockets: 1},
+		"many lanes":             {lanes: maxLinkLanes + 2, sockets: 3},
+		"server without sharing": {server: Config{socketLanes: true}, client: Config{Pipeline: true}, lanes: 5, sockets: 6},
+		"client without sharing": {client: Config{socketLanes: true}, lanes: 5, sockets: 6},
+		"another broker":         {server: Config{ALPN: peerALPN}, client: Config{ALPN: peerALPN}, lanes: 2, sockets: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			overPipes(t, tc.server, echo, func(t *testing.T, b *pipedBroker) {

@@ -269,12 +269,9 @@ func (b *Broker) Stop() {
 	_ = r.pc.Close()
 }
 
-// Lack makes later connections lack exactly these features, as those to an earlier release do. By
-// default the broker has every feature of a single node.
+// Lack makes later connections lack exactly these features. By default the broker has every feature of a
+// single node.
 func (b *Broker) Lack(features wire.Features) { b.lacks.Store(uint64(features)) }
-
-// Has reports whether later connections get the features.
-func (b *Broker) Has(features wire.Features) bool { return b.features().Has(features) }
 
 func (b *Broker) features() wire.Features {
 	return sessiontest.Features &^ wire.Features(b.lacks.Load())

@@ -57,12 +57,10 @@ type consumer struct {
 	limit  int
 	out    int
 	conc   uint32
-	begun  map[uint32]uint64
 	gone   bool
 	left   bool // it left gracefully
 	frames []byte
 
-	starts    bool   // the connection has [wire.FeatureStarts]
 	strict    bool   // [wire.Consume.StrictStarts]
 	window    int    // [wire.Flow.StartWindow]
 	byteLimit uint64 // [wire.Flow.ByteLimit]
@@ -178,7 +176,7 @@ func (b *Broker) joinGroup(lane *session.Lane, f *wire.Consume) (*consumer, *wir
 	}
 	k := &consumer{
 		b: b, l: l, g: g, lane: lane, shards: slices.Clone(f.Shards), name: f.Consumer, limit: int(f.MaxInFlight), conc: f.Concurrency,
-		begun: map[uint32]uint64{}, starts: b.Has(wire.FeatureStarts), strict: f.StrictStarts, window: int(f.Concurrency),
+		strict: f.StrictStarts, window: int(f.Concurrency),
 	}
 	ok := &wire.Consumed{GroupID: g.ID, AckWaitUs: g.Settings.AckWait}
 	for _, s := range f.Shards {
@@ -212,8 +210,6 @@ func (k *consumer) startRule(gs *GroupShard, offset uint64, ahead int) (prefetch
 	failed, limit := gs.Attempts[offset], k.g.Settings.MaxAttempts
 	isLast := func(failed uint32) bool { return limit > 0 && failed+1 >= limit }
 	switch {
-	case !k.starts:
-		return false, false
 	case isLast(failed) || gs.lost[offset]:
 		return true, true
 	case k.strict && (failed > 1 || isLast(failed+1)):
@@ -325,7 +321,7 @@ func (k *consumer) deliver(id uint32, gs *GroupShard, bt batch.Batch, keep []int
 // releaseAll releases every claim of the lane.
 func (k *consumer) releaseAll() {
 	k.gone = true
-	for id, gs := range k.g.Shards {
+	for _, gs := range k.g.Shards {
 		var out []uint64
 		for offset, c := range gs.out {
 			if c.lane == k {
@@ -333,9 +329,8 @@ func (k *consumer) releaseAll() {
 			}
 		}
 		slices.SortFunc(out, func(a, b uint64) int { return int(gs.out[a].deliveryID) - int(gs.out[b].deliveryID) })
-		for i, offset := range out {
-			mayHaveBegun := k.starts || gs.out[offset].deliveryID <= k.begun[uint32(id)] || i < int(k.conc)
-			gs.take(offset, !k.left && mayHaveBegun)
+		for _, offset := range out {
+			gs.take(offset, !k.left)
 		}
 		slices.Sort(gs.again)
 	}

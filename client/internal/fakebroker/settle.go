@@ -42,9 +42,6 @@ func (k *consumer) take(h wire.Header, body []byte) {
 				k.window = int(f.StartWindow)
 			}
 			b.flows = append(b.flows, f)
-			for _, x := range f.Begun {
-				k.begun[x.Shard] = x.HandOut
-			}
 		})
 	case wire.TypeLeave:
 		b.Change(func() {
@@ -154,20 +151,12 @@ func (k *consumer) settleOne(gs *GroupShard, f *wire.Settle, r *wire.SettleRun, 
 	case wire.SettleRelease:
 		gs.again = append(gs.again, offset)
 	case wire.SettlePostpone:
-		k.b.require(wire.FeaturePostpone, "a postponement")
 		gs.due[offset] = time.Now().Add(time.Duration(r.AfterUs) * time.Microsecond)
 		gs.again = append(gs.again, offset)
 	case wire.SettleErrorReply:
-		k.b.require(wire.FeatureErrorReplies, "an error reply")
 		gs.Settled[offset] = true
 	}
 	return true
-}
-
-func (b *Broker) require(feature wire.Features, request string) {
-	if !b.Has(feature) {
-		b.tb.Errorf("%s was sent to a broker that did not advertise the feature", request)
-	}
 }
 
 func (k *consumer) extend(f *wire.Extend) *wire.Extended {

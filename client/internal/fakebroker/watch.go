@@ -78,7 +78,7 @@ func (w *watcher) begin(f *wire.Watch) {
 	if _, on := w.feeds[f.Shard]; !on {
 		w.feeds[f.Shard] = s.next
 	}
-	ok := &wire.Watched{Shard: f.Shard, ID: f.ID, Generation: s.Generation, From: s.next}
+	ok := &wire.Watched{Shard: f.Shard, ID: f.ID, Generation: s.Generation, From: s.next, Now: time.Now().UnixMicro()}
 	if f.Start == wire.WatchOffset && f.Offset != s.next {
 		ok.How = wire.HowHistory
 		if _, err := s.place(wire.Start{Shard: f.Shard, Kind: wire.StartOffset, At: f.Offset, Generation: f.Generation}); err != nil {

@@ -142,8 +142,8 @@ func (c *Conn) greet(ctx context.Context) error {
 	if err := c.expect(&c.Hello); err != nil {
 		return err
 	}
-	if !c.Hello.Features.Has(wire.FeatureStreams) {
-		return code.New(code.Unsupported, "the broker does not serve streams")
+	if err := c.Hello.Check(); err != nil {
+		return err
 	}
 	var ok wire.AuthOk
 	if err := c.expect(&ok); err != nil {
@@ -359,10 +359,4 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureGroupChanges | wire.FeatureShardState |
-	wire.FeatureHolders | wire.FeaturePartitioner | wire.FeatureScattered | wire.FeatureGrowth | wire.FeatureStagedTimes |
-	wire.FeaturePostpone | wire.FeatureSchedules | wire.FeatureLoss | wire.FeatureWaiting | wire.FeatureGroupFilters |
-	wire.FeatureLongestFirst | wire.FeatureCalls | wire.FeatureForks | wire.FeatureErrorReplies | wire.FeatureTemporaryGroups |
-	wire.FeatureCallDeadlines | wire.FeatureDropped | wire.FeatureCount | wire.FeaturePrefetch | wire.FeatureResponseLimits |
-	wire.FeatureStrictStarts | wire.FeatureCapacity | wire.FeatureRouteChanges | wire.FeatureThrottles |
-	wire.FeatureStarts | wire.FeaturePartialUpdates | wire.FeatureQuietLanes | wire.FeatureInitialTTL | wire.FeatureCredit
+const offered = wire.RetiredFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts

@@ -30,8 +30,6 @@ func (l *Line[T]) Fence(ticket uint64, err *code.Error) *code.Error {
 	case it.unfenced == nil:
 	case wire.Fenced(err):
 		it.maybe = false
-	case err.Code == code.Unsupported: // a broker of an earlier release; the batch stays in doubt
-		return it.unfenced
 	}
 	return err
 }

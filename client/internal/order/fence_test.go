@@ -19,7 +19,6 @@ func TestConflictAfterALostAttemptNeedsAFence(t *testing.T) {
 		want      code.Code
 	}{
 		"fenced":         {newRig(true), []*code.Error{conflict(), conflict().With(code.DetailLastSequence, 1)}, code.Conflict},
-		"earlier broker": {newRig(true), []*code.Error{conflict(), code.New(code.Unsupported, "flags")}, code.OutcomeUnknown},
 		"named producer": {newNamed(nil), []*code.Error{conflict()}, code.OutcomeUnknown},
 	} {
 		r := x.rig

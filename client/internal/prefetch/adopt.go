@@ -54,11 +54,7 @@ func (b *Buffer) adoptClaims(d *delivery) (all bool) {
 		}
 	})
 	d.skipped = fresh
-	if err != nil || others || len(fresh) == 0 {
-		return false
-	}
-	d.reportStart(fresh[len(fresh)-1])
-	return true
+	return err == nil && !others && len(fresh) > 0
 }
 
 // mayAdopt reports whether a record of d with the claim's offset continues the claim's work.

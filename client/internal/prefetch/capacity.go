@@ -59,7 +59,7 @@ func (b *Buffer) startable() int {
 // capacityNow applies step 2.
 func (l *Lane) capacityNow(now time.Time) capacity {
 	b := l.b
-	if !b.throttled || !l.features.Has(wire.FeatureCapacity) {
+	if !b.throttled {
 		return capacity{}
 	}
 	claims := b.startable()

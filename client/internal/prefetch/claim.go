@@ -36,9 +36,6 @@ type Claim struct {
 // Token returns what identifies the claim to its broker.
 func (c *Claim) Token() (_ settle.Claims, deliveryID uint64) { return c.from.claims, c.deliveryID }
 
-// Features returns those of the broker that delivered the message.
-func (c *Claim) Features() wire.Features { return c.from.lane.features }
-
 // Suspect reports whether the message runs in isolation.
 func (c *Claim) Suspect() bool { return c.from.suspect }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 )
 
 // clockLag is the part of the elapsed time, as a divisor, by which a shard's time may fall behind this
@@ -38,16 +37,7 @@ func (c *shardClock) time(now time.Time) int64 {
 	return c.reading + elapsed - elapsed/clockLag
 }
 
-// expired reports whether rec, the next record of d, must no longer be started.
-func (d *delivery) expired(rec *batch.Record, now time.Time) bool {
-	if !d.lane.knowsByteLimits() {
-		// An older broker does not say how much of the TTL is left, or whether it still applies.
-		return rec.TTL > 0 && now.Sub(d.at) >= max(rec.TTL, surplusWait)
-	}
-	return d.nextExpired(now)
-}
-
-// nextExpired is like expired for a broker that sends expiries.
+// nextExpired reports whether the next record of d must no longer be started.
 func (d *delivery) nextExpired(now time.Time) bool {
 	for len(d.expiries) > 0 && int(d.expiries[0].Index) <= d.taken {
 		d.expires = d.expiries[0].At

@@ -21,18 +21,15 @@ const (
 
 // Shard is a consumer's state in one shard.
 type Shard struct {
-	id      uint32
-	lane    *Lane     // nil while there is none
-	joined  time.Time // when it last got a lane
-	claims  settle.Claims
-	fork    uint64        // first generation whose messages may reuse offsets, or 0
-	ackWait time.Duration // 0 until the shard is first joined
-	// begun is the highest delivery number that the application has received on this lane, and told
-	// the highest reported to the broker. Only a broker without [wire.FeatureStarts] gets such reports.
-	begun, told uint64
-	arrived     uint64 // the highest delivery number that this lane has read
-	clock       shardClock
-	extensions  []*Extension // requests that are still to be sent
+	id         uint32
+	lane       *Lane     // nil while there is none
+	joined     time.Time // when it last got a lane
+	claims     settle.Claims
+	fork       uint64        // first generation whose messages may reuse offsets, or 0
+	ackWait    time.Duration // 0 until the shard is first joined
+	arrived    uint64        // the highest delivery number that this lane has read
+	clock      shardClock
+	extensions []*Extension // requests that are still to be sent
 	// kept holds, by offset, the messages in progress whose claims were lost with a lane. See keep.
 	kept map[uint64]*Claim
 }
@@ -59,17 +56,15 @@ type LaneShell interface {
 
 // Lane is a consumer's state on one consume lane.
 type Lane struct {
-	b        *Buffer
-	shell    LaneShell
-	features wire.Features
-	shards   []*Shard
-	parted   bool // a shard has left, so unexpected responses are tolerated
+	b      *Buffer
+	shell  LaneShell
+	shards []*Shard
+	parted bool // a shard has left, so unexpected responses are tolerated
 
 	awake    bool     // the writer has been woken and has not looked yet
 	limit    uint32   // the in-flight limit last sent to the broker
 	capacity capacity // the capacity last sent to the broker
-	begun    bool     // a started message has not been reported yet
-	notedAt  time.Time
+	flowOwed bool     // the broker waits for a Flow after a GroupChanged
 
 	leaving  bool
 	leaveBy  time.Time // when to leave even if settlements are pending
@@ -83,12 +78,12 @@ type Lane struct {
 }
 
 // Joined takes a broker's response to the join of the given shards. The lane is unused until [Lane.Start].
-func (b *Buffer) Joined(shards []uint32, ok *wire.Consumed, features wire.Features, shell LaneShell, now time.Time) (*Lane, *code.Error) {
+func (b *Buffer) Joined(shards []uint32, ok *wire.Consumed, shell LaneShell, now time.Time) (*Lane, *code.Error) {
 	ackWait, err := parseAckWait(ok.AckWaitUs)
 	if err != nil {
 		return nil, err
 	}
-	l := &Lane{b: b, shell: shell, features: features, transit: transit{receiptAt: now}}
+	l := &Lane{b: b, shell: shell, transit: transit{receiptAt: now}}
 	for _, id := range shards {
 		i := slices.IndexFunc(ok.Shards, func(c wire.Consuming) bool { return c.Shard == id })
 		if i < 0 {
@@ -97,7 +92,7 @@ func (b *Buffer) Joined(shards []uint32, ok *wire.Consumed, features wire.Featur
 		s := b.shards[id]
 		s.claims = settle.Claims{Shard: id, Group: ok.GroupID, Resets: ok.Shards[i].Resets, Generation: ok.Shards[i].Generation}
 		s.ackWait = ackWait
-		s.begun, s.told, s.arrived = 0, 0, 0
+		s.arrived = 0
 		s.clock = shardClock{} // another leader's time may be behind
 		s.fork = 0
 		if at := slices.IndexFunc(ok.Forks, func(f wire.ShardFork) bool { return f.Shard == id }); at >= 0 {
@@ -141,10 +136,6 @@ func (l *Lane) shard(id uint32) *Shard {
 	}
 	return nil
 }
-
-func (l *Lane) knowsByteLimits() bool { return l.features.Has(wire.FeaturePrefetch) }
-
-func (l *Lane) knowsStarts() bool { return l.features.Has(wire.FeatureStarts) }
 
 func (l *Lane) wakeWriter() {
 	if !l.awake {
@@ -240,7 +231,7 @@ func (l *Lane) GroupChanged(f *wire.GroupChanged) *code.Error {
 		return nil
 	}
 	s.ackWait = ackWait
-	l.begin() // sends the Flow that the broker waits for
+	l.flowOwed = true
 	b.updateAckWait()
 	b.declineOffer(s)
 	for _, d := range b.queue.drop(func(d *delivery) bool { return d.shard == s }) {
@@ -248,7 +239,6 @@ func (l *Lane) GroupChanged(f *wire.GroupChanged) *code.Error {
 			b.release(d)
 		}
 	}
-	b.full = b.full && b.halfFull()
 	b.wakeWriters()
 	return nil
 }

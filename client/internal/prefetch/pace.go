@@ -82,7 +82,7 @@ func (l *Lane) startWindow() int {
 // startWindowDue reports whether the broker should learn of the start window without waiting for another Flow.
 func (l *Lane) startWindowDue() bool {
 	told, window := l.starts.window, l.startWindow()
-	if !l.knowsStarts() || window == told {
+	if window == told {
 		return false
 	}
 	// The pace varies, so only a doubling and the two ends of the range are worth a frame.

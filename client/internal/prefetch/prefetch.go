@@ -99,13 +99,12 @@ type Buffer struct {
 	starts    starts
 	isolation isolation
 
-	// full pauses the deliveries of older brokers until half the buffer is free. unread pauses all
-	// until the application reads again, after messages were released because it stopped.
-	full, unread bool
-	read         time.Time // when the application last asked for a message
-	draining     bool
-	throttled    bool        // the latest delivery was from a group with a throttle
-	err          *code.Error // why the consumer has ended, or nil
+	// unread pauses deliveries until the application reads again, after messages were released because it stopped.
+	unread    bool
+	read      time.Time // when the application last asked for a message
+	draining  bool
+	throttled bool        // the latest delivery was from a group with a throttle
+	err       *code.Error // why the consumer has ended, or nil
 }
 
 // New returns an empty buffer without shards.
@@ -207,13 +206,6 @@ func (b *Buffer) enqueue(d *delivery) {
 		b.shell.Declined()
 	case d.offer:
 		b.beginIsolation(d)
-	case !d.lane.knowsByteLimits() && b.queue.len() > 0 && b.queue.bytes+d.cost() > b.cfg.Bytes:
-		// The lane must still be read, because it also carries the responses to settlements.
-		if !b.full {
-			b.full = true
-			b.wakeWriters()
-		}
-		b.release(d)
 	case d.throttled:
 		b.enqueueStartable(d)
 	default:
@@ -297,9 +289,8 @@ func (b *Buffer) take(d *delivery, now time.Time, c *Claim, rec *Record) (usable
 	index := d.taken
 	deliveryID := d.first + uint64(index)
 	switch {
-	case d.skips(index):
-		d.reportStart(deliveryID)
-	case d.expired(&rec.Record, now):
+	case d.skips(index): // the application has it already, or its start was refused
+	case d.nextExpired(now):
 		// It expired while prefetched. The broker settles it as expired once it is released.
 		b.book.Add(d.claims, settle.Token{HandOut: deliveryID, Offset: rec.Offset, Op: wire.SettleRelease})
 		d.lane.wakeWriter()
@@ -311,24 +302,17 @@ func (b *Buffer) take(d *delivery, now time.Time, c *Claim, rec *Record) (usable
 		b.out++
 		b.running.add(c)
 		b.wakeIsolation()
-		d.reportStart(deliveryID)
 	}
 	d.taken++
 	return usable, nil
 }
 
-// remove removes the delivery at index i, and resumes deliveries if enough of the buffer is free.
+// remove removes the delivery at index i, and grants its bytes again.
 func (b *Buffer) remove(i int, now time.Time) {
 	l := b.queue.deliveries[i].lane
 	b.queue.remove(i)
 	l.grantBytes(now)
-	if b.full && !b.halfFull() {
-		b.full = false
-		b.wakeWriters()
-	}
 }
-
-func (b *Buffer) halfFull() bool { return b.queue.bytes > b.cfg.Bytes/2 }
 
 // front returns the index of the delivery to take from next, or -1. It passes over whole lanes whose brokers are
 // late, so each shard's messages stay in order.

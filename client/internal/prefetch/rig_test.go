@@ -11,7 +11,6 @@ import (
 	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/session/sessiontest"
 )
 
 const (
@@ -57,7 +56,7 @@ func newRig(t *testing.T, brokers, handlers int) *rig {
 	}
 	for _, k := range r.brokers {
 		ok := wire.Consumed{GroupID: 1, AckWaitUs: uint64(testAckWait.Microseconds()), Shards: []wire.Consuming{{Shard: k.id, Generation: 1}}}
-		lane, err := r.Joined([]uint32{k.id}, &ok, sessiontest.Features, k, r.now)
+		lane, err := r.Joined([]uint32{k.id}, &ok, k, r.now)
 		if err != nil {
 			t.Fatal(err)
 		}

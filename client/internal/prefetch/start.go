@@ -254,7 +254,7 @@ func (l *Lane) appendStarts(buf []byte, now time.Time) []byte {
 func (l *Lane) appendAllSettlements(buf []byte, now time.Time) []byte {
 	for _, s := range l.shards {
 		for f := l.b.book.TakeBeyondWindow(s.id, now); f != nil; f = l.b.book.TakeBeyondWindow(s.id, now) {
-			buf = l.appendSettle(buf, f)
+			buf = appendSettle(buf, f)
 		}
 	}
 	return buf
@@ -315,12 +315,4 @@ func (s *starts) observe(took time.Duration) {
 		s.roundTrip = took
 	}
 	s.roundTrip += (took - s.roundTrip) / 4
-}
-
-// reportStart tells an older broker, which guesses the rest, that a message of d has been started.
-func (d *delivery) reportStart(deliveryID uint64) {
-	if !d.lane.knowsStarts() {
-		d.shard.begun = deliveryID
-		d.lane.begin()
-	}
 }

@@ -49,7 +49,6 @@ func (b *Buffer) beginIsolation(d *delivery) {
 	b.isolation.suspect = d
 	b.isolation.enter(suspectOffered)
 	b.release(b.queue.empty()...)
-	b.full = false
 	b.wakeWriters()
 }
 

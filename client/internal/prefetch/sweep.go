@@ -35,7 +35,6 @@ func (b *Buffer) releaseOld(now time.Time) time.Time {
 			b.unread = true
 			b.release(b.queue.empty()...)
 		}
-		b.full = b.full && b.halfFull()
 		b.wakeWriters()
 	}
 	at := now.Add(max(maxAge, time.Millisecond)) // the earliest that a new delivery can be due

@@ -73,7 +73,7 @@ func (l *Lane) appendReceipt(buf []byte, now time.Time) []byte {
 	for _, s := range l.shards {
 		receipt.Begun = append(receipt.Begun, wire.Begun{Shard: s.id | wire.Receipt, HandOut: s.arrived})
 		if f := l.b.book.TakeBeyondWindow(s.id, now); f != nil {
-			buf = l.appendSettle(buf, f)
+			buf = appendSettle(buf, f)
 		}
 	}
 	l.repeatExtensions(now)

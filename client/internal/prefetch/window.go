@@ -73,12 +73,9 @@ func (l *Lane) windowShare(now time.Time) int64 {
 	return max(window/int64(max(len(b.lanes), 1)), 1)
 }
 
-// byteLimit returns the limit for the lane's next Flow, or 0 if its broker has no such limits. It also
-// reports whether the limit has risen enough to send a Flow for that alone.
+// byteLimit returns the limit for the lane's next Flow. It also reports whether the limit has risen enough
+// to send a Flow for that alone.
 func (l *Lane) byteLimit(now time.Time) (limit int64, due bool) {
-	if !l.knowsByteLimits() {
-		return 0, false
-	}
 	share := l.windowShare(now)
 	limit = l.bytes.received - l.bytes.buffered + share
 	return limit, limit-l.bytes.granted >= max(share/4, 1)

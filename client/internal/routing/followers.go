@@ -30,10 +30,8 @@ func (r *Router) wantedFollowers() int {
 		return maxFollowers
 	case r.Clustered():
 		return minFollowers
-	case r.addsShards.Load():
-		return 1
 	}
-	return 0
+	return 1 // a single node reports added shards and deletions
 }
 
 // startFollowers does nothing if they are running. The caller holds r.mu.

@@ -3,7 +3,6 @@
 package routing
 
 import (
-	"margay.dev/client/internal/link"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
@@ -74,18 +73,6 @@ func (r *Router) Outdated(info *wire.LogInfo) bool {
 	defer r.mu.Unlock()
 	l := r.logs[info.Log]
 	return r.Clustered() && l != nil && l.count > len(info.Shards) && l.version > info.MapVersion
-}
-
-// noticeGrowth starts to follow a single node that can add shards, perhaps only since an upgrade.
-func (r *Router) noticeGrowth(conn *link.Conn) {
-	if !conn.Hello.Features.Has(wire.FeatureGrowth) || r.Clustered() || r.addsShards.Swap(true) {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.watches) > 0 {
-		r.startFollowers()
-	}
 }
 
 // updateSingle applies the routes that a single node has pushed. Only their number matters. The

@@ -35,9 +35,8 @@ type Router struct {
 	hello  *wire.HelloOk // the broker's greeting on the first connection
 	scheme string        // URL scheme of the first connection; prefixed to the addresses that brokers report
 
-	grown      atomic.Bool // see [Router.notice]
-	reads      atomic.Bool // a leader has been used for more than publishing; written under mu
-	addsShards atomic.Bool // a single node has offered [wire.FeatureGrowth]
+	grown atomic.Bool // see [Router.notice]
+	reads atomic.Bool // a leader has been used for more than publishing; written under mu
 
 	ctx    context.Context //nolint:containedctx // the router's lifetime, ended by Close
 	cancel context.CancelFunc
@@ -79,7 +78,6 @@ func Connect(ctx context.Context, cfg link.Config) (*Router, error) {
 		return nil, err
 	}
 	r.hello = &conn.Hello
-	r.noticeGrowth(conn)
 	if scheme, _, ok := strings.Cut(conn.Address, "://"); ok {
 		r.scheme = scheme + "://"
 	}
@@ -137,7 +135,6 @@ func (r *Router) notice(conn *link.Conn) {
 		r.startFollowers()
 		r.mu.Unlock()
 	}
-	r.noticeGrowth(conn)
 }
 
 // Hello returns the features and limits of the seed broker.

@@ -104,24 +104,8 @@ func (b *Book) Ready(shard uint32, now time.Time) bool {
 	return l.hasDue(now) && !b.windowFull(l)
 }
 
-// errorWindows is the number of windows that frames with error replies may take in addition.
-const errorWindows = 15
-
-// windowFull reports whether a shard has too many unanswered frames. The first error replies wait for the
-// format version to rise, and must not hold back the other settlements.
-func (b *Book) windowFull(l *line) bool {
-	n := len(l.sent)
-	if n < b.window {
-		return false
-	}
-	withErrors := 0
-	for _, f := range l.sent {
-		if f.errors {
-			withErrors++
-		}
-	}
-	return n-min(withErrors, errorWindows*b.window) >= b.window
-}
+// windowFull reports whether a shard has too many unanswered frames.
+func (b *Book) windowFull(l *line) bool { return len(l.sent) >= b.window }
 
 // hasDue reports whether a frame waits for nothing but the window. l may be nil.
 func (l *line) hasDue(now time.Time) bool {

@@ -44,7 +44,6 @@ type Flight struct {
 	runs   int // an upper bound on the number of runs after sorting
 	bytes  int // size of its replies
 	rising bool
-	errors bool // it has an error reply
 	maybe  bool // an earlier attempt may have been applied
 	old    bool // predates the shard's current lane
 	cut    []wire.SettleRun
@@ -91,7 +90,6 @@ func (f *Flight) full() bool {
 func (f *Flight) add(t Token) uint32 {
 	i := uint32(len(f.tokens))
 	f.bytes += len(t.Reply)
-	f.errors = f.errors || t.Op == wire.SettleErrorReply
 	if i == 0 {
 		f.runs, f.rising = 1, true
 	} else {

@@ -11,11 +11,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/bubble"
-	"margay.dev/cluster/internal/trio"
-	"margay.dev/node"
-	"margay.dev/storage/vfs/faultfs"
-	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -79,33 +74,7 @@ func TestErrorReplyReachesItsCaller(t *testing.T) {
 	})
 }
 
-func TestEarlierClientGetsAnErrorReplyAsARejection(t *testing.T) {
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		w.serve(1, func(*client.Message) ([]byte, error) { return nil, errNoUser })
-		wantErrorReply(t, w.callFor(time.Minute, ""), errNoUser)
-		r := w.rawWithout(wire.FeatureErrorReplies)
-		var got wire.CallOutcome
-		w.must(roundTrip(r.lane(), &wire.AwaitCall{Log: r.log.Log}, &got))
-		if got.State != batch.CallRejected || string(got.Value) != "not_found: no user 7" {
-			t.Errorf("got %+v", got)
-		}
-	})
-}
-
-func TestErrorReplyIsARejectionWhileTheFormatVersionIsHeld(t *testing.T) {
-	trio.Skip(t, "the setting is a single node's")
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		w.serve(1, func(*client.Message) ([]byte, error) { return nil, errNoUser })
-		for range 2 {
-			wantCallState(t, w.callFor(5*time.Second, ""), client.CallRejected, "not_found: no user 7")
-		}
-		if dead := w.dead(); len(dead) > 0 {
-			t.Errorf("the dead letters are %+v", dead)
-		}
-	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatCalls })
-}
-
-func TestFirstErrorRepliesDelayNoOtherSettlementAndSurviveAFailover(t *testing.T) {
+func TestErrorRepliesSurviveAFailover(t *testing.T) {
 	bubble.Run(t, 1, func(t *testing.T, b *bubble.Bubble) {
 		const failures = 6 // more frames than a consumer's window
 		entry, brokers := b.StartBrokers()
@@ -121,9 +90,6 @@ func TestFirstErrorRepliesDelayNoOtherSettlementAndSurviveAFailover(t *testing.T
 		for range failures + 1 {
 			tickets = append(tickets, w.pushCall(nil, time.Hour))
 		}
-		for _, broker := range brokers { // recording the version takes longer than the ack wait
-			broker.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Rename}, Max: 1, Hook: func(faultfs.Call) { time.Sleep(700 * time.Millisecond) }})
-		}
 		messages := w.consume("worker").nextN(failures + 1)
 		var errorReplies []*client.Settlement
 		for _, m := range messages[:failures] {
@@ -131,11 +97,6 @@ func TestFirstErrorRepliesDelayNoOtherSettlementAndSurviveAFailover(t *testing.T
 			time.Sleep(5 * time.Millisecond)
 		}
 		w.must(messages[failures].Ack(t.Context()))
-		select {
-		case <-errorReplies[0].Done():
-			t.Error("the ack has waited for the format version")
-		default:
-		}
 		for _, s := range errorReplies {
 			w.must(s.Wait(t.Context()))
 		}

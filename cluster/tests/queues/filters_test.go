@@ -11,9 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
-	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
-	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -88,68 +86,6 @@ func TestFilterIsRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatTiering })
-}
-
-// After such a creation, a client copies the settings that it can see to the shards that lack the group.
-func TestClientWithoutFiltersCannotSpreadAFilteredGroup(t *testing.T) {
-	t.Parallel()
-	n := margaytest.Start(t)
-	for _, tc := range []struct {
-		queue   string
-		shards  int
-		filter  *client.KeyFilter
-		refused bool
-	}{
-		{"spread", 2, client.MatchKeys("eu/#"), true},
-		{"single", 1, client.MatchKeys("eu/#"), false},
-		{"unfiltered", 2, nil, false},
-	} {
-		hostileQueue(t, n, control.QueueSpec{Name: tc.queue, Shards: &tc.shards})
-		if err := n.Connect().Queue(tc.queue).Group("g").Ensure(t.Context(), client.GroupConfig{Filter: tc.filter}); err != nil {
-			t.Fatal(err)
-		}
-		old := newPeerWithoutFilters(t, n, tc.queue, 0)
-		lane := old.lane()
-		var page wire.GroupInfos
-		old.want(lane, &wire.GroupQuery{Log: old.log.Log, Group: "g", Limit: 1}, &page)
-		if len(page.Infos) != 1 || page.Infos[0].Settings.Filter != nil {
-			t.Errorf("%s: got %+v, want the group without its filter", tc.queue, page.Infos)
-		}
-		err := old.ask(lane, &wire.GroupCommand{Log: old.log.Log, ID: [16]byte{1}, Op: wire.GroupCreate, Group: "g"}, &wire.GroupDone{})
-		if tc.refused != (err != nil) || err != nil && err.Code != code.Unsupported {
-			t.Errorf("%s: got %v, want refused = %t", tc.queue, err, tc.refused)
-		}
-	}
-}
-
-// A consumer of 0.9 restores a group that a shard has lost from the listing of another shard.
-func TestClientWithoutFiltersRestoresOnlyPlainGroups(t *testing.T) {
-	t.Parallel()
-	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2)})
-	for name, filter := range map[string]*client.KeyFilter{"eu": client.MatchKeys("eu/#"), "plain": nil} {
-		if err := n.Connect().Queue("q").Group(name).Ensure(t.Context(), client.GroupConfig{Filter: filter}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	lister := newPeerWithoutFilters(t, n, "q", 1)
-	var page wire.GroupInfos
-	lister.want(lister.lane(), &wire.GroupQuery{Log: lister.log.Log, Shard: 1, Limit: 10}, &page)
-	if len(page.Infos) != 2 {
-		t.Fatalf("listed %+v", page.Infos)
-	}
-	old := newPeerWithoutFilters(t, n, "q", 0)
-	lane := old.lane()
-	for i := range page.Infos {
-		x := &page.Infos[i]
-		old.want(lane, &wire.GroupCommand{Log: old.log.Log, ID: [16]byte{1, byte(i)}, Op: wire.GroupDelete, Group: x.Name}, &wire.GroupDone{})
-		err := old.ask(lane, &wire.GroupCommand{
-			Log: old.log.Log, ID: [16]byte{2, byte(i)}, Op: wire.GroupCreate, Group: x.Name, GroupID: x.ID, HasSettings: true, Settings: x.Settings,
-		}, &wire.GroupDone{})
-		if (x.Name == "eu") != (err != nil) || err != nil && err.Code != code.Unsupported {
-			t.Errorf("restore %s: %v", x.Name, err)
-		}
-	}
 }
 
 // Programs that make no calls compare and encode an Ack as they did before it had a tag.

@@ -63,17 +63,10 @@ type peer struct {
 
 func newPeer(t testing.TB, n *margaytest.Node, log, tok string) *peer {
 	t.Helper()
-	return dialPeer(t, n, n.Address(), log, tok, sessiontest.Features)
+	return dialPeer(t, n, n.Address(), log, tok)
 }
 
-// newPeerWithoutFilters connects to the leader of a shard as a client that knows no group filters.
-func newPeerWithoutFilters(t testing.TB, n *margaytest.Node, log string, shard int) *peer {
-	t.Helper()
-	leader := newPeer(t, n, log, "").log.Shards[shard].Address
-	return dialPeer(t, n, leader, log, "", wire.AllFeatures&^wire.FeatureGroupFilters)
-}
-
-func dialPeer(t testing.TB, n *margaytest.Node, address, log, tok string, features wire.Features) *peer {
+func dialPeer(t testing.TB, n *margaytest.Node, address, log, tok string) *peer {
 	t.Helper()
 	pool := x509.NewCertPool()
 	cc := n.Context()
@@ -99,8 +92,7 @@ func dialPeer(t testing.TB, n *margaytest.Node, address, log, tok string, featur
 		tok = got.Token
 	}
 	first := p.lane()
-	features |= wire.FeaturePartitioner // or it could not look up a queue of several shards
-	p.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: features, Client: "peer"}, &wire.HelloOk{})
+	p.want(first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features, Client: "peer"}, &wire.HelloOk{})
 	p.want(first, &wire.Auth{Token: tok}, &wire.AuthOk{})
 	conn.SetMaxFrame(wire.MaxFrame)
 	p.want(first, &wire.Lookup{Name: control.FullName(cc.Tenant, cc.Namespace, log)}, &p.log)

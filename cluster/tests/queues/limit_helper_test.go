@@ -71,9 +71,8 @@ func (w *world) takes(d time.Duration, call func() error) error {
 type rawConn struct {
 	session.Conn
 
-	w     *world
-	log   wire.LogInfo  // description of the queue q
-	lacks wire.Features // features that its hello omits
+	w   *world
+	log wire.LogInfo // description of the queue q
 }
 
 func (w *world) dialRaw(address string) *rawConn {
@@ -86,18 +85,10 @@ func (w *world) anonymous() *rawConn { return w.dialRaw(bubble.NodeAddress().Str
 // raw returns an authenticated connection to the leader of q.
 func (w *world) raw() *rawConn {
 	w.t.Helper()
-	return w.rawWithout(0)
-}
-
-// rawWithout is like raw, for a client that lacks some features.
-func (w *world) rawWithout(features wire.Features) *rawConn {
-	w.t.Helper()
 	r := w.anonymous()
-	r.lacks = features
 	w.must(r.login())
 	if leader := r.log.Shards[0].Address; leader != r.RemoteAddr().String() {
 		r = w.dialRaw(leader)
-		r.lacks = features
 		w.must(r.login())
 	}
 	return r
@@ -111,7 +102,7 @@ func (r *rawConn) login() error {
 		return err
 	}
 	r.SetMaxFrame(wire.MaxFrame)
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features &^ r.lacks}
+	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features}
 	return errors.Join(roundTrip(l, hello, nil), roundTrip(l, &wire.Auth{Token: token.Token}, nil),
 		roundTrip(l, lookupOf("q"), &r.log))
 }

@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/margaytest"
-	"margay.dev/wire"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -130,53 +127,4 @@ func TestUpdatesKeepDeleteAfterUnlessTheyNameIt(t *testing.T) {
 			t.Errorf("the permanent group has DeleteAfter %v", got)
 		}
 	})
-}
-
-func TestReleasedClientListsButCannotCopyATemporaryGroup(t *testing.T) {
-	t.Parallel()
-	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2), Unmatched: new(control.UnmatchedDrop)})
-	q := n.Connect().Queue("q")
-	for _, key := range []string{"a", "b", "c", "d", "e", "f"} {
-		if _, err := q.Push(t.Context(), ofKey(key)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := q.Group("g").Ensure(t.Context(), client.GroupConfig{DeleteAfter: time.Hour}); err != nil {
-		t.Fatal(err)
-	}
-	leader := newPeer(t, n, "q", "").log.Shards[0].Address
-	old := dialPeer(t, n, leader, "q", "", wire.AllFeatures|wire.FeatureGroupFilters)
-	lane := old.lane()
-	var page wire.GroupInfos
-	old.want(lane, &wire.GroupQuery{Log: old.log.Log, Limit: 10}, &page)
-	if len(page.Infos) != 1 || page.Infos[0].Settings.DeleteAfter != nil || page.Dropped != 0 {
-		t.Fatalf("listed %+v", page)
-	}
-	command := wire.GroupCommand{Log: old.log.Log, Group: "g", HasSettings: true, Settings: page.Infos[0].Settings}
-	send := func(op wire.GroupOp, groupID uint64) *code.Error {
-		command.ID[0]++
-		command.Op, command.GroupID = op, groupID
-		return old.ask(lane, &command, &wire.GroupDone{})
-	}
-	if err := send(wire.GroupCreate, 0); err == nil || err.Code != code.Unsupported {
-		t.Errorf("spread the group: %v", err)
-	}
-	if err := send(wire.GroupUpdate, 0); err != nil {
-		t.Fatal(err)
-	}
-	if info, err := q.Group("g").Info(t.Context()); err != nil || info.Config.DeleteAfter != time.Hour {
-		t.Errorf("after an update: %+v, %v", info, err)
-	}
-	var joined wire.Consumed
-	old.want(old.lane(), &wire.Consume{Log: old.log.Log, Group: "g", Concurrency: 1, Shards: []uint32{0}}, &joined)
-	if joined.Flags()&wire.FlagTemporary != 0 {
-		t.Errorf("joined with %+v", joined)
-	}
-	if err := send(wire.GroupDelete, 0); err != nil {
-		t.Fatal(err)
-	}
-	if err := send(wire.GroupCreate, page.Infos[0].ID); err == nil || err.Code != code.Unsupported {
-		t.Errorf("restore the group: %v", err)
-	}
 }

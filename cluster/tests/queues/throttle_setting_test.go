@@ -9,10 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
-	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -133,64 +130,6 @@ func TestStreamMayOutgrowItsMaxRunning(t *testing.T) {
 			t.Errorf("a new limit below the shards: %v", err)
 		}
 	})
-}
-
-// The frames are those with which a client of 0.12 declares, reads, updates and restores a group.
-func TestReleasedClientKeepsButCannotCopyAThrottle(t *testing.T) {
-	t.Parallel()
-	n := margaytest.Start(t)
-	hostileQueue(t, n, control.QueueSpec{Name: "q", Shards: new(2)})
-	g := n.Connect().Queue("q").Group("g")
-	if err := g.Ensure(t.Context(), withMaxRunning(2)); err != nil {
-		t.Fatal(err)
-	}
-	var requests byte
-	ask := func(shard uint32, f wire.Frame, response wire.Frame) *code.Error {
-		leader := newPeer(t, n, "q", "").log.Shards[shard].Address
-		old := dialPeer(t, n, leader, "q", "", wire.AllFeatures|wire.FeatureGroupFilters|wire.FeatureTemporaryGroups)
-		switch f := f.(type) {
-		case *wire.GroupCommand:
-			requests++
-			f.ID, f.Log, f.Shard, f.Group = [16]byte{requests}, old.log.Log, shard, "g"
-		case *wire.GroupQuery:
-			f.Log, f.Shard, f.Limit = old.log.Log, shard, 1
-		}
-		return old.ask(old.lane(), f, response)
-	}
-	command := func(shard uint32, op wire.GroupOp, id uint64) (uint64, *code.Error) {
-		var done wire.GroupDone
-		err := ask(shard, &wire.GroupCommand{Op: op, GroupID: id, HasSettings: op != wire.GroupDelete, Settings: batch.DefaultGroupSettings()}, &done)
-		return done.GroupID, err
-	}
-
-	declared, err := command(0, wire.GroupCreate, 0)
-	if err != nil {
-		t.Fatalf("declare the group: %v", err)
-	}
-	if id, err := command(1, wire.GroupCreate, declared); err != nil || id != declared {
-		t.Errorf("declare it in the second shard: id %x, want %x: %v", id, declared, err)
-	}
-	if _, err := command(0, wire.GroupUpdate, 0); err != nil {
-		t.Errorf("update it: %v", err)
-	}
-	wantThrottle(t, g, "max_running 2")
-
-	if _, err := command(1, wire.GroupDelete, 0); err != nil {
-		t.Fatal(err)
-	}
-	ids := []uint64{declared}
-	for _, name := range []string{"g", ""} {
-		var page wire.GroupInfos
-		if err := ask(0, &wire.GroupQuery{Group: name}, &page); err != nil || page.Infos[0].Settings.Throttle != nil {
-			t.Fatalf("query %q: %+v, %v", name, page.Infos, err)
-		}
-		ids = append(ids, page.Infos[0].ID)
-	}
-	for _, id := range ids {
-		if _, err := command(1, wire.GroupCreate, id); err == nil || err.Code != code.Unsupported {
-			t.Errorf("copy the group with the id %x: %v, want a refusal", id, err)
-		}
-	}
 }
 
 func TestChangeAppliesAThrottleThatWasEditedInPlace(t *testing.T) {

@@ -342,5 +342,5 @@ func testCursorsNeedTheGrant(t *testing.T) {
 	r := dial(t, n).authenticate(n)
 	l := r.lane()
 	r.wantError(l, wire.AppendFrame(nil, 77, &wire.CursorList{Log: batch.NewLogID()}), code.NotFound)
-	r.wantError(l, wire.AppendFrame(nil, 77, &wire.CursorDelete{Log: batch.NewLogID(), Name: "ears"}), code.NotFound)
+	r.wantError(l, wire.AppendFrame(nil, 77, &wire.CursorDelete{Log: batch.NewLogID(), Name: "ears", ID: [16]byte{1}}), code.NotFound)
 }

@@ -15,9 +15,7 @@ import (
 
 // Features are the features of the native protocol that the listener offers. Without routing, the
 // broker would forward a publish to another leader instead of refusing it.
-const Features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureProducerClose | wire.FeatureShardState |
-	wire.FeaturePartitioner | wire.FeatureKafkaProducers | wire.FeatureGrowth | wire.FeatureImport | wire.FeatureGroupFilters |
-	wire.FeatureTemporaryGroups | wire.FeaturePartialUpdates | wire.FeatureThrottles
+const Features = wire.FeatureRouting | wire.FeatureKafkaProducers
 
 // Conn is a connection to a broker in Margay's own protocol.
 type Conn struct {
@@ -54,13 +52,13 @@ func Greet(ctx context.Context, conn session.Conn, client string, offered wire.F
 // GreetSuspendable is like [Greet] for a connection that outlives its token. The caller must resolve the
 // notices of s.
 func GreetSuspendable(ctx context.Context, conn session.Conn, client string, s *Suspension) (*Conn, error) {
-	return greet(ctx, conn, client, Features|wire.FeatureSuspension|wire.FeaturePrefetch|wire.FeatureBatchConsumer, s)
+	return greet(ctx, conn, client, Features|wire.FeatureSuspension|wire.FeatureBatchConsumer, s)
 }
 
 func greet(ctx context.Context, conn session.Conn, client string, offered wire.Features, s *Suspension) (*Conn, error) {
 	conn.SetMaxFrame(wire.MaxFrame)
 	n := &Conn{Session: conn, suspension: s}
-	lane, _, err := session.Negotiate(ctx, conn, client, offered)
+	lane, err := session.Greet(ctx, conn, client, offered)
 	if err != nil {
 		n.Close()
 		return nil, err

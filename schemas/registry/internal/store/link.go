@@ -27,7 +27,7 @@ const (
 	maxCalls = 16
 
 	// Without routing, a broker that has lost the lead would forward a write instead of refusing it.
-	features = wire.AllFeatures | wire.FeatureRouting | wire.FeatureShardState
+	features = wire.FeatureRouting
 )
 
 // Route locates the cache's leader.

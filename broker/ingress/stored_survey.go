@@ -12,7 +12,6 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/shard"
 	"margay.dev/router"
-	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -31,13 +30,6 @@ const (
 	surveyAgain = 10 * time.Second
 )
 
-// Consequences of scattered keys, as errors state them.
-const (
-	noHomeReads = "this request would read only one of them, so upgrade the client and read again"
-	noWatches   = "a watch cannot order their changes, so subscribe with a key filter instead"
-	noFinds     = "a search for one key would read only one of them, so search by prefix instead"
-)
-
 // surveys holds the latest survey of each log. The zero value is ready.
 type surveys struct {
 	mu    sync.Mutex
@@ -50,25 +42,6 @@ type survey struct {
 	repeat  bool // an incomplete survey had the same routes, so requests do not wait for this one
 	ended   time.Time
 	found   shard.Placement // unknown if it was incomplete
-}
-
-// requireHome returns an error unless the shard holds all records of the keys whose home it is.
-func (l *lane) requireHome(ctx context.Context, s *host.Shard, consequence string) error {
-	if keysMoved(logOf(l.conn.srv.cfg.Table.Load(), s.Ref.Log)) {
-		return shard.ErrKeysMoved(consequence).With(code.DetailShard, uint64(s.Ref.Shard))
-	}
-	placement := s.Placement()
-	if placement == shard.PlacementUnknown && l.conn.srv.cfg.KafkaEnabled {
-		var pending bool
-		placement, pending = l.conn.surveyed(ctx, s)
-		if pending {
-			return code.New(code.Opening, "the log's shards are being searched for keys that Kafka producers have misplaced").Retry(retrySurvey)
-		}
-	}
-	if placement.Scattered() {
-		return shard.ErrScattered(consequence).With(code.DetailShard, uint64(s.Ref.Shard))
-	}
-	return nil
 }
 
 // surveyed returns what the survey of a shard's log has found, and starts one if that is due.
@@ -140,15 +113,6 @@ func (s *Server) survey(ctx context.Context, rl *router.Log) shard.Placement {
 		wait.Sleep(ctx, retrySurvey)
 	}
 	return shard.PlacementUnknown
-}
-
-// homeIn returns the function that gives a key's home in a log.
-func homeIn(info *control.Log) func(key []byte) uint32 {
-	place := hash.Shard
-	if info.Partitioner == control.PartitionerMurmur2 {
-		place = hash.Murmur2Shard
-	}
-	return func(key []byte) uint32 { return place(key, info.Shards) }
 }
 
 // searchOf returns the work of a survey in one shard of a log.
