@@ -14,7 +14,7 @@ import (
 )
 
 // releasesPage has the table that maps each release to its commit.
-const releasesPage = "docs/guide/upgrade.md"
+const releasesPage = "CHANGELOG.md"
 
 var (
 	releaseRow = regexp.MustCompile("(?m)^\\| (\\d+\\.\\d+)[.\\d]* \\| `([0-9a-f]{7})[0-9a-f]*` \\|")
