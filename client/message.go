@@ -17,8 +17,8 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// MessageID identifies a message within its queue. If the queue loses messages, as by a restore, new ones
-// get their ids. Use [Message.DedupID] to deduplicate.
+// MessageID identifies a message within its queue. If the queue loses messages in a forced promotion or a
+// return to a snapshot, new ones get their ids. Use [Message.DedupID] to deduplicate.
 type MessageID struct {
 	Shard  uint32
 	Offset uint64
@@ -117,8 +117,8 @@ func (m *Message) Throttled() bool {
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
 // no duplicate. For several records, add a distinct suffix to each.
 //
-// Unlike [Message.ID], it is new for a message that reuses the offset of a lost one, as after a restore or
-// a forced promotion. That needs brokers of release 0.11 or later. The id has at most 85 bytes.
+// Unlike [Message.ID], it is new for a message that reuses the offset of a lost one. Its length varies, up
+// to 85 bytes.
 func (m *Message) DedupID() string {
 	m.g.mu.Lock()
 	claims, _ := m.claim.Token()

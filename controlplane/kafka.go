@@ -5,8 +5,6 @@ package controlplane
 import (
 	"context"
 
-	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
@@ -19,9 +17,6 @@ func (s *Server) CreateKafkaGroups(ctx context.Context) error { return s.logs.Cr
 func (s *Server) EnableKafkaTransactions(ctx context.Context) error {
 	return s.brokers.EnableTransactions(ctx)
 }
-
-// ExportHasTransactions reports whether an export is of a cluster that has used Kafka transactions.
-func ExportHasTransactions(e *control.CatalogExport) bool { return store.HasTransactions(e) }
 
 // FindLogin returns the SCRAM or certificate login with a name, or the zero value. It does no I/O.
 func (s *Server) FindLogin(name brokerapi.LoginName) brokerapi.Login {

@@ -4,10 +4,11 @@ package controlplane
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
@@ -16,75 +17,78 @@ import (
 
 const (
 	markName = "generation.mark"
-	// markLife is how long a mark is trusted. Rolling back a file-system or VM snapshot preserves
-	// inodes and their times, so only the clock can reveal it.
-	markLife = 5 * time.Minute
 	// minSkip covers generations that were granted in a burst, or while the clock stood still.
 	minSkip = 1000
 )
 
-// grantor grants the generations of a single node without reusing one after a restore.
+// grantor grants the generations of a single node without reusing one after its files have gone back in time.
 //
-// Clients detect lost records by the generation that comes with each offset. A restored catalog does
-// not know which generations were granted after the backup, but they rise by less than one per
-// millisecond. So unless the catalog is evidently the latest, the first grant after a start skips as
-// many generations as milliseconds have passed since the previous grant.
+// Clients detect lost records by the generation that comes with each offset, and a lock's fence begins with
+// it. A catalog that was rolled back does not know which generations were granted since, and a snapshot of a
+// file system looks like an ordinary restart. So generations follow the clock: the first grant after every
+// start raises them by the milliseconds since the previous start.
 //
-// The evidence is a mark: the inode number and change time of an empty file. Each grant touches the
-// file and stores the new mark in the catalog. Copying files cannot reproduce it.
-//
-// A mark that differs also shows that offsets may repeat, so the logs are recorded as forked. A mark
-// that is merely old does not: nearly every restart has one, and a fork changes the form of dedup ids.
+// A mark reveals the rollbacks that copy files. It is the inode number and change time of an empty file. Each
+// grant touches the file, and stores the new mark in the catalog. An operator who deletes the file declares a
+// rollback, and the logs then skip offsets. A mark that merely differs is no such proof: a move to another disk
+// changes it, and so does a volume that gets a new owner at each start.
 type grantor struct {
 	store  *store.Store
 	path   string
 	opened uint64 // version of the catalog at start
 
-	mu            sync.Mutex
-	forksRecorded bool
-	checked       bool
+	mu          sync.Mutex
+	markChecked bool
+	skipped     bool // the generations have followed the clock
 }
 
 func newGrantor(s *store.Store, dir string) *grantor {
 	return &grantor{store: s, path: filepath.Join(dir, markName), opened: s.Head().Version}
 }
 
-// recordForks sets [control.Log.Forked] in all logs if the directory is a copy, and reports whether the catalog
-// has changed. The server calls it before its broker reads the catalog. The caller holds mu, or is the only user.
-func (g *grantor) recordForks(ctx context.Context) (changed bool, err error) {
-	if g.forksRecorded {
+// checkMark audits a rollback that the mark reveals, and reports whether the logs have changed. The server calls
+// it before its broker reads the catalog. The caller holds mu, or is the only user.
+func (g *grantor) checkMark(ctx context.Context) (changed bool, err error) {
+	if g.markChecked {
 		return false, nil
 	}
 	err = g.store.Transact(ctx, func(tx *store.Tx) error {
-		if isCopy := tx.Meta.Mark != "" && tx.Meta.Mark != fileMark(g.path); isCopy {
-			changed = tx.ForkLogs()
-			tx.AuditRestore(nil)
+		if !g.isCopy(tx) {
+			return nil
+		}
+		tx.AuditRestore(nil)
+		if _, err := os.Stat(g.path); errors.Is(err, fs.ErrNotExist) {
+			changed = tx.SkipOffsets()
 		}
 		return nil
 	})
-	g.forksRecorded = err == nil
+	g.markChecked = err == nil
 	return changed, err
+}
+
+func (g *grantor) isCopy(tx *store.Tx) bool {
+	return tx.Meta.Mark != "" && tx.Meta.Mark != fileMark(g.path)
 }
 
 func (g *grantor) lead(ctx context.Context, node string, refs []control.ShardRef) (granted []control.Assignment, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	// A grant renews the mark, so it must wait if the start has failed to act on that, as with a full disk.
-	switch changed, err := g.recordForks(ctx); {
+	switch changed, err := g.checkMark(ctx); {
 	case err != nil:
 		return nil, err
 	case changed: // the broker would open the shards with the settings that it has already read
 		return nil, code.New(code.Unavailable, "assign leader generations: the logs have just changed, so read them again")
 	}
-	if !g.checked {
+	if !g.skipped {
 		if err := g.store.Transact(ctx, g.skip); err != nil {
 			return nil, err
 		}
-		g.checked = true
+		g.skipped = true
 	}
 	err = g.store.Transact(ctx, func(tx *store.Tx) error {
 		if granted = tx.Lead(node, refs); len(granted) > 0 {
-			g.stamp(tx)
+			g.stamp(tx, tx.Meta)
 		}
 		return nil
 	})
@@ -94,31 +98,36 @@ func (g *grantor) lead(ctx context.Context, node string, refs []control.ShardRef
 	return granted, nil
 }
 
+// skip raises the generations of the shards that existed at the start.
 func (g *grantor) skip(tx *store.Tx) error {
 	elapsed := tx.Now().Sub(tx.Meta.Granted)
-	if tx.Meta.Mark != "" && tx.Meta.Mark == fileMark(g.path) && elapsed.Abs() < markLife {
-		return nil
+	// Any addition to the elapsed time accumulates over restarts, and a rollback would take it back. So there
+	// is one only if the clock has gone back, or to give a copy a new Kafka epoch.
+	var extra uint64
+	if elapsed < 0 || g.isCopy(tx) {
+		extra = minSkip
 	}
 	skipped := false
 	for _, s := range tx.Shards {
 		if s.Version <= g.opened {
 			since := min(elapsed, tx.Now().Sub(tx.Logs[s.Log].CreatedAt))
-			s.Generation += minSkip + uint64(max(since.Milliseconds(), 0))
+			s.Generation += extra + uint64(max(since.Milliseconds()-1, 0)) // the grant adds one
 			tx.Assign(s.Assignment)
 			skipped = true
 		}
 	}
 	if skipped {
-		g.stamp(tx)
+		meta := tx.Meta
+		meta.Granted = tx.Now()
+		g.stamp(tx, meta)
 	}
 	return nil
 }
 
-// stamp renews the mark. If that fails, the next start merely skips. If only the file or only the catalog
-// keeps the new mark through a crash, it also forks the logs.
-func (g *grantor) stamp(tx *store.Tx) {
-	meta := tx.Meta
-	meta.Granted, meta.Mark = tx.Now(), ""
+// stamp renews the mark, and stores meta with it. If only the file or only the catalog keeps the new mark
+// through a crash, the next start takes the directory for a copy.
+func (g *grantor) stamp(tx *store.Tx, meta store.Meta) {
+	meta.Mark = ""
 	if os.WriteFile(g.path, nil, 0o600) == nil {
 		meta.Mark = fileMark(g.path)
 	}

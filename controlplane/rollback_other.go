@@ -4,5 +4,5 @@
 
 package controlplane
 
-// fileMark is unavailable on this system, so every start skips generations.
+// fileMark is unavailable on this system, so no copy is recognized.
 func fileMark(string) string { return "" }

@@ -3,11 +3,14 @@
 package controlplane
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 )
 
@@ -22,15 +25,7 @@ func TestRestoreNeverReusesGeneration(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		l, _, err := s.EnsureStream(t.Context(), "default", "default", control.StreamSpec{Name: "s"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		granted, err := s.Lead(t.Context(), "n1", []control.ShardRef{{Log: l.ID}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return granted[0].Generation
+		return leadStream(t, s, "s")
 	}
 	clone := func(from string) string {
 		to := t.TempDir()
@@ -43,8 +38,8 @@ func TestRestoreNeverReusesGeneration(t *testing.T) {
 	first := run(dir)
 	backup := clone(dir)
 	highest := run(dir)
-	if first != 1 || highest != 2 && fileMark(dir) != "" {
-		t.Errorf("generations %d and %d across a plain restart, want 1 and 2", first, highest)
+	if first != 1 || highest != 10_001 {
+		t.Errorf("generations %d and %d across a restart of 10 s, want 1 and 10001", first, highest)
 	}
 	above := func(what, dir string) {
 		t.Helper()
@@ -61,12 +56,80 @@ func TestRestoreNeverReusesGeneration(t *testing.T) {
 	}
 	above("only the catalog restored", dir)
 	above("a copy runs for a while", clone(dir))
-	now = now.Add(time.Hour)
 	above("untouched original, as after a snapshot rollback", dir)
 }
 
-// The broker has read the logs by the time of its first request, so a grant would open them without their forks.
-func TestGrantIsRefusedIfItHasToRecordForks(t *testing.T) {
+// A snapshot of a file system keeps the mark valid.
+func TestGenerationsRiseAcrossSnapshots(t *testing.T) {
+	for seed := range uint64(3) {
+		random, dir, now := rand.New(rand.NewPCG(seed, 0)), t.TempDir(), time.Now()
+		catalogFile := filepath.Join(dir, CatalogName)
+		var snapshots [][]byte
+		var highest uint64
+		for round := range 12 {
+			now = now.Add(10 * time.Millisecond << random.IntN(18))
+			if round > 0 && random.IntN(2) == 0 {
+				returnToSnapshot(t, dir, snapshots[random.IntN(len(snapshots))])
+			}
+			s, err := New(t.Context(), Config{Dir: dir, Node: "n1", Wall: func() time.Time { return now }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			generation := leadStream(t, s, "s")
+			if generation <= highest {
+				t.Errorf("seed %d, round %d: generation %d after %d", seed, round, generation, highest)
+			}
+			highest = generation
+			now = now.Add(time.Millisecond << random.IntN(18))
+			leadStream(t, s, fmt.Sprint("later", round)) // must not shorten the next skip
+			s.Close()
+			snapshot, err := os.ReadFile(catalogFile)
+			if err != nil {
+				t.Fatal(err)
+			}
+			snapshots = append(snapshots, snapshot)
+		}
+	}
+}
+
+// returnToSnapshot replaces the catalog, and makes its mark match as in a snapshot of the whole file system.
+func returnToSnapshot(t *testing.T, dir string, catalog []byte) {
+	t.Helper()
+	if err := os.WriteFile(filepath.Join(dir, CatalogName), catalog, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := (&instance{cfg: InstanceConfig{Dir: dir}}).openStore(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	err = s.Transact(t.Context(), func(tx *store.Tx) error {
+		meta := tx.Meta
+		meta.Mark = fileMark(filepath.Join(dir, markName))
+		tx.PutMeta(meta)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// leadStream creates a stream unless it exists, and returns the generation that its first shard is granted.
+func leadStream(t *testing.T, s *Server, name string) uint64 {
+	t.Helper()
+	l, _, err := s.EnsureStream(t.Context(), "default", "default", control.StreamSpec{Name: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	granted, err := s.Lead(t.Context(), "n1", []control.ShardRef{{Log: l.ID}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return granted[0].Generation
+}
+
+// The broker has read the logs by the time of its first request, so a grant would open them without their skips.
+func TestGrantIsRefusedIfTheLogsMustSkipFirst(t *testing.T) {
 	dir, ctx := t.TempDir(), t.Context()
 	if fileMark(dir) == "" {
 		t.Skip("this system has no marks")
@@ -92,8 +155,8 @@ func TestGrantIsRefusedIfItHasToRecordForks(t *testing.T) {
 	if granted, err := s.Lead(ctx, "n1", refs); err == nil {
 		t.Errorf("the first request was granted %v", granted)
 	}
-	if snap, err := s.store.Snapshot(ctx); err != nil || !snap.Logs[0].Forked {
-		t.Errorf("the log is not forked: %+v, %v", snap, err)
+	if snap, err := s.store.Snapshot(ctx); err != nil || snap.Logs[0].SkipTo == 0 {
+		t.Errorf("the log does not skip: %+v, %v", snap, err)
 	}
 	if granted, err := s.Lead(ctx, "n1", refs); len(granted) != 1 {
 		t.Errorf("the second request was granted %v: %v", granted, err)

@@ -115,7 +115,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if _, err := s.grantor.recordForks(ctx); err != nil {
+	if _, err := s.grantor.checkMark(ctx); err != nil {
 		s.cfg.Logger.Warn("recording that the data directory is a copy failed; the shards stay closed until that succeeds", "error", err)
 	}
 	hosts := s.cfg.Hosts

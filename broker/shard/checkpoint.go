@@ -94,7 +94,6 @@ func (c *Core) Replay(b batch.Batch) error {
 func (c *Core) Recovered(length, nextOffset uint64, needsCheckpoint bool) {
 	c.log.restore(length, nextOffset)
 	c.log.needsCheckpoint = needsCheckpoint
-	c.log.fork.due = c.log.fork.due || c.log.mayHaveLostTail()
 	c.lasts.allSilent()
 	c.schedules.recovered()
 	c.slots.releases.resume()

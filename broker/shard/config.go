@@ -42,8 +42,6 @@ type Config struct {
 	Replicas []string
 	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
 	Forced bool
-	// Forked means that the log may have lost records although its batches do not show that, as after a restore.
-	Forked bool
 	// SkipTo is the lowest offset of a new record. If the log ends before it, the shard skips there. Like
 	// Importing, it needs format version 8.
 	SkipTo uint64
@@ -167,7 +165,7 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.Unmatched = next.Unmatched
 	cfg.Shards = next.Shards
-	cfg.Importing = next.Importing
+	cfg.Importing, cfg.SkipTo = next.Importing, next.SkipTo
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 

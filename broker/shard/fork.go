@@ -7,8 +7,9 @@ import "margay.dev/wire/batch"
 // fork is the generation from which a shard's records may reuse offsets that consumers have seen with
 // other records. The dedup id of such a record includes its generation, and that of an older one does not.
 //
-// A shard has at most one, because generations tell the histories of all later losses apart. These rules
-// give a record the same id in every delivery:
+// No leader can tell a restart from a return to a snapshot, so each one but the first assumes a loss. A shard
+// has at most one fork, because generations and append times tell the histories of all later losses apart.
+// These rules give a record the same id in every delivery:
 //
 //   - A stored fork never changes.
 //   - A new fork is the leader's own generation, and is decided before any consumer joins.
@@ -28,9 +29,7 @@ func (seq *sequencer) forkGeneration() uint64 {
 	return seq.fork.stored
 }
 
-// A loss cannot wait for a format version, and release 0.10 refuses unknown entries. So a fork is stored
-// like a placement below version 4: as a producer that never becomes idle. Earlier releases copy it to their
-// checkpoints.
+// forkProducer is the id under which a fork is stored, as a producer that never becomes idle.
 const forkProducer = 0xffffffff_666f726b
 
 // forkEntries returns the entry of the shard's fork, if it has one.
@@ -52,16 +51,4 @@ func (f *fork) replay(e batch.Producer) bool {
 	}
 	f.stored = e.Window[0].Sequence
 	return true
-}
-
-// mayHaveLostTail reports whether a replayed log may lack records that an earlier leader has delivered.
-func (seq *sequencer) mayHaveLostTail() bool {
-	switch {
-	case seq.length == 0: // a leader delivers nothing before its opening is flushed
-		return false
-	case seq.needsCheckpoint: // a repair skips the offsets that it deletes, but may have deleted a fork too
-		return true
-	}
-	// The log does not show whether its last leader stopped in order.
-	return seq.cfg.hasWeakDurability()
 }

@@ -23,20 +23,14 @@ func (l *log) writeRecord() {
 	l.flush()
 }
 
-func TestForkBeginsWhereRecordsMayBeLost(t *testing.T) {
-	members := []string{"n1", "n2", "n3"}
+func TestForkBeginsWithTheSecondLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		cfg         shard.Config
 		first, next uint64
 	}{
-		"one copy":             {shard.Config{}, 0, 0},
-		"replicated":           {shard.Config{Replicas: members}, 0, 0},
-		"one copy, ack leader": {shard.Config{Rule: shard.AckLeader}, 0, 0},
-		"ack leader":           {shard.Config{Replicas: members, Rule: shard.AckLeader}, 0, 2},
-		"fsync never":          {shard.Config{Fsync: shard.FsyncNever}, 0, 2},
-		"forced":               {shard.Config{Replicas: members[:1], Forced: true}, 1, 1},
-		"restored":             {shard.Config{Forked: true}, 1, 1},
-		"restored, in memory":  {shard.Config{Forked: true, Memory: true}, 0, 0},
+		"one copy":   {shard.Config{}, 0, 2},
+		"replicated": {shard.Config{Replicas: []string{"n1", "n2", "n3"}}, 0, 2},
+		"in memory":  {shard.Config{Memory: true}, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLog(t, c.cfg)
@@ -49,20 +43,9 @@ func TestForkBeginsWhereRecordsMayBeLost(t *testing.T) {
 	}
 }
 
-func TestForkNeverMoves(t *testing.T) { checkForkNeverMoves(t, newLog(t, shard.Config{})) }
-
-func TestForkNeedsNoEntryOfFormat4(t *testing.T) {
-	l := newLog(t, shard.AtFormat(new(shard.FormatFields-1), shard.Config{}))
-	checkForkNeverMoves(t, l)
-	if types, _ := l.newEntries(0); len(types) > 0 {
-		t.Errorf("a fork has needed entries that earlier releases refuse: %v", types)
-	}
-}
-
-func checkForkNeverMoves(t *testing.T, l *log) {
-	t.Helper()
+func TestForkNeverMoves(t *testing.T) {
+	l := newLog(t, shard.Config{})
 	l.writeRecord()
-	l.cfg.Forked = true
 	l.reopen() // nothing is written, so no record has this generation
 	l.reopen()
 	l.wantFork(3)
@@ -72,7 +55,6 @@ func checkForkNeverMoves(t *testing.T, l *log) {
 	l.writeRecord()
 	l.core.Roll(l.now, 0, &l.eff)
 	l.flush()
-	l.cfg.Forked = false
 	l.reopen() // from the checkpoint
 	l.wantFork(3)
 
@@ -84,13 +66,11 @@ func checkForkNeverMoves(t *testing.T, l *log) {
 func TestForkSurvivesAFailedOpening(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.writeRecord()
-	l.cfg.Forked = true
 	l.reopen()
 	l.publish(9, 1, 0, 1)
 	l.eff.Reset()
 	l.step(shard.WriteFailed{Err: code.New(code.Unavailable, "the disk has failed")})
 	l.writeRecord()
-	l.cfg.Forked = false
 	l.reopen()
 	l.wantFork(2)
 }

@@ -83,7 +83,7 @@ func TestNoteKeepsAnnouncementsWhoseBatchesWereLost(t *testing.T) {
 		b.Assign(batch.Assigned{Sequence: uint64(i), Generation: 1, AppendTime: 1})
 	}
 	// A restored log gets its fork from its next leader, and not from a note.
-	c := fromNote(t, Config{Forked: true, Generation: 5}, log, len(log))
+	c := fromNote(t, Config{Generation: 5}, log, len(log))
 	if c.producers.announced != kafka || c.externals.announced != 4 || c.log.fork.stored != 0 {
 		t.Errorf("announced are %+v and %d, and the fork is %d", c.producers.announced, c.externals.announced, c.log.fork.stored)
 	}

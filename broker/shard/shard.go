@@ -313,7 +313,7 @@ func New(cfg Config) *Core {
 	cfg.setDefaults()
 	c := &Core{cfg: &cfg}
 	c.log = &sequencer{
-		cfg: c.cfg, tables: c, needsCheckpoint: true, fork: fork{due: cfg.Forked || cfg.Forced},
+		cfg: c.cfg, tables: c, needsCheckpoint: true, fork: fork{due: cfg.Generation > 1},
 		durable: durability{cfg: c.cfg, quorum: Quorum{Copies: len(cfg.Replicas)/2 + 1}},
 	}
 	c.replies = &responder{log: c.log}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
 
@@ -73,7 +74,7 @@ func (s *skipList) cut(end uint64, at int64) {
 	s.retryAt = at + skipRetry.Microseconds()
 }
 
-// entries returns the list for a checkpoint. A shard without skips stores none, so it needs no format version.
+// entries returns the list for a checkpoint. A shard without skips stores none.
 func (s *skipList) entries() []batch.Entry {
 	if len(s.ranges()) == 0 {
 		return nil
@@ -102,6 +103,13 @@ func skipsBelow(listed *batch.Skipped, end uint64) []batch.OffsetRange {
 // Skips returns the committed skips that the shard lists, in order; see [MaxListedSkips]. The caller must not
 // modify them.
 func (v View) Skips() []batch.OffsetRange { return skipsBelow(v.skips, v.Ceiling) }
+
+// Records counts the offsets of [from, to) that are in no listed skip.
+func (v View) Records(from, to uint64) uint64 { return withoutSkips(v.Skips(), from, to) }
+
+func withoutSkips(skips []batch.OffsetRange, from, to uint64) uint64 {
+	return (&wire.Holes{Ranges: skips}).Outside(from, to)
+}
 
 // MayHaveUnlistedSkips reports whether a count of the records from an offset on may include skips that
 // [View.Skips] omits. Such a count is an upper bound.

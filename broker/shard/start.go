@@ -25,6 +25,7 @@ const (
 type Move struct {
 	From, To LogStart
 	Cause    Cause
+	Records  uint64 // offsets between From and To, without the listed skips
 }
 
 // move is a pending change of the log's start, or of its local start.
@@ -104,7 +105,7 @@ func (c *Core) BeginAt(files LogStart) {
 
 // started applies a new start that is committed.
 func (c *compactor) started(to LogStart, eff *Effects) {
-	m := Move{From: c.log.start, To: to}
+	m := Move{From: c.log.start, To: to, Records: withoutSkips(c.log.skips.ranges(), c.log.start.Offset, to.Offset)}
 	if len(c.log.moves) > 0 { // always true, since this core appended it
 		m.Cause, c.log.horizon = c.log.moves[0].cause, c.log.moves[0].horizon
 		c.log.moves = c.log.moves[1:]

@@ -74,7 +74,7 @@ func TestTrimIsExactAndCommitted(t *testing.T) {
 	if len(l.drops) != 1 || l.drops[0] != at {
 		t.Errorf("dropped %v, want one drop below %d", l.drops, at)
 	}
-	if len(l.moves) != 1 || l.moves[0] != (shard.Move{To: want, Cause: shard.ByTrim}) {
+	if len(l.moves) != 1 || l.moves[0] != (shard.Move{To: want, Cause: shard.ByTrim, Records: want.Offset}) {
 		t.Errorf("moves %+v", l.moves)
 	}
 	l.reopen()

@@ -22,7 +22,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// shortID matches the dedup ids that release 0.10 formats.
+// shortID matches the dedup ids of the messages before a fork.
 var shortID = regexp.MustCompile(`^q[0-9a-f]{16}\.\d+\.\d+$`)
 
 // jobLedger uses the group "g" of the log "s", and requires that messages and dedup ids match one to one.
@@ -131,19 +131,21 @@ func (n *Node) copyDirectory(t *testing.T) (returnToCopy func()) {
 	}
 }
 
-func TestDedupIDsOfALogWithoutLossesStayShort(t *testing.T) {
+func TestDedupIDsOfStoredMessagesSurviveNewLeaders(t *testing.T) {
 	t.Run("single node", func(t *testing.T) {
 		Run(t, 1, func(t *testing.T, b *Bubble) {
 			j := singleNodeJobs(t, b, control.LogSpec{})
 			j.push("first")
 			j.node.Stop()
-			time.Sleep(time.Hour) // the node then skips generations
 			j.node.Boot()
 			j.push("after a stop")
 			j.node.PowerCut(nil)
 			j.node.Boot()
 			j.push("after a power cut")
-			j.wantShort(true, "first", "after a stop", "after a power cut")
+			j.wantShort(true, "first")
+			if j.offsets["after a power cut"] != 2 {
+				t.Errorf("a restart has skipped offsets: %v", j.offsets)
+			}
 		})
 	})
 	t.Run("cluster", func(t *testing.T) {
@@ -157,12 +159,12 @@ func TestDedupIDsOfALogWithoutLossesStayShort(t *testing.T) {
 			x.awaitLeaderAfter(generation)
 			leader.Boot()
 			j.push("after a failover")
-			j.wantShort(true, "first", "after a failover")
+			j.wantShort(true, "first")
 		})
 	})
 }
 
-// A standby's promotion writes its catalog in the same way.
+// The catalog is restored without a skip, as that of a log is which has reached the limit of skips.
 func TestDedupIDsAfterARestore(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		j := singleNodeJobs(t, b, control.LogSpec{})
@@ -192,7 +194,7 @@ func TestDedupIDsAfterARestore(t *testing.T) {
 		j.restart()
 		j.push("last")
 		j.wantReused("lost", "lost again", "new")
-		j.wantShort(true, "kept", "lost")
+		j.wantShort(true, "kept")
 	})
 }
 
@@ -209,24 +211,30 @@ func TestDedupIDsAfterAReturnToACopyOfTheDirectory(t *testing.T) {
 		j.restart() // the mark matches again, and the shard has written nothing yet
 		j.push("new")
 		j.wantReused("lost", "lost again", "new")
-		j.wantShort(true, "kept", "lost")
+		j.wantShort(true, "kept")
 	})
 }
 
 // Only the simulated disk goes back, so the mark stays as it would in a snapshot of the file system.
-func TestDedupIDsAfterASnapshotWhoseMarkIsDeleted(t *testing.T) {
+func TestDedupIDsAfterASnapshot(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		j := singleNodeJobs(t, b, control.LogSpec{})
 		j.push("kept")
 		putBack := j.node.keepDisk()
-		j.node.Boot()
-		j.push("lost")
-		j.node.Stop()
-		putBack()
+		for _, value := range []string{"lost", "lost again", "new"} {
+			j.node.Boot()
+			j.push(value)
+			j.node.Stop()
+			putBack()
+		}
+		j.wantReused("lost", "lost again", "new")
+
 		must(0, os.Remove(filepath.Join(j.node.cfg.Dir, "control", "generation.mark")))(t)
 		j.node.Boot()
-		j.push("new")
-		j.wantReused("lost", "new")
+		j.push("declared")
+		if j.offsets["declared"] <= j.offsets["new"] {
+			t.Errorf("an offset was reused although the mark was deleted: %v", j.offsets)
+		}
 	})
 }
 

@@ -5,94 +5,49 @@ package main
 func forkRules() []mutation {
 	return []mutation{
 		{
-			name: "fork-ignores-the-catalog",
-			why:  "Q20: after a restore, new jobs would have the dedup ids of lost ones.",
-			file: "broker/internal/leader/factory.go",
-			old:  "Forked: l.Forked,",
-			new:  "Forked: false,",
+			name: "restart-without-a-fork",
+			why:  "Q20: after a return to a snapshot, new jobs would have the dedup ids of lost ones.",
+			file: "broker/shard/shard.go",
+			old:  "due: cfg.Generation > 1",
+			new:  "due: cfg.Forced",
 
-			caught: by("cluster/bubble", "TestDedupIDsAfterARestore"),
+			caught: by("cluster/bubble", "TestDedupIDsAfterASnapshot"),
 		},
 		{
-			name: "restore-without-forks",
-			why:  "Q20: the same, also after a standby's promotion.",
-			file: "controlplane/restore.go",
-			old:  "l.Forked = true",
-			new:  "l.Forked = false",
-
-			caught: by("cluster/bubble", "TestDedupIDsAfterARestore"),
-		},
-		{
-			name: "copy-without-forks",
-			why:  "Q20: a node that returns to a copy of its directory would repeat dedup ids.",
+			name: "restart-ignores-the-clock",
+			why:  "After a return to a snapshot, a lock's fence would repeat.",
 			file: "controlplane/rollback.go",
-			old:  "changed = tx.ForkLogs()",
+			old:  "max(since.Milliseconds()-1, 0)",
+			new:  "min(since.Milliseconds(), 0)",
+
+			caught: by("controlplane", "TestGenerationsRiseAcrossSnapshots"),
+		},
+		{
+			name: "every-restart-adds-generations",
+			why:  "Quick restarts would outrun the clock, and fences would fall after a return to a snapshot.",
+			file: "controlplane/rollback.go",
+			old:  "elapsed < 0 || g.isCopy(tx)",
+			new:  "true",
+
+			caught: by("controlplane", "TestGenerationsRiseAcrossSnapshots"),
+		},
+		{
+			name: "declared-rollback-without-a-skip",
+			why:  "Versions would repeat although the operator has deleted the mark.",
+			file: "controlplane/rollback.go",
+			old:  "changed = tx.SkipOffsets()",
 			new:  "changed = false",
 
-			caught: by("cluster/bubble", "TestDedupIDsAfterAReturnToACopyOfTheDirectory"),
+			caught: by("cluster/bubble", "TestDedupIDsAfterASnapshot"),
 		},
 		{
-			name: "fork-at-every-start",
-			why:  "Q20: old and new workers would disagree on the ids of a log without losses.",
-			file: "controlplane/rollback.go",
-			old:  "tx.Meta.Mark != fileMark(g.path); isCopy",
-			new:  "true; isCopy",
-
-			caught: by("cluster/bubble", "TestDedupIDsOfALogWithoutLossesStayShort"),
-		},
-		{
-			name: "grant-with-unread-forks",
-			why:  "Q20: the broker would open the shard without its fork.",
+			name: "grant-with-unread-skips",
+			why:  "The broker would open the shard without its skip.",
 			file: "controlplane/rollback.go",
 			old:  "case changed:",
 			new:  "case changed && false:",
 
-			caught: by("controlplane", "TestGrantIsRefusedIfItHasToRecordForks"),
-		},
-		{
-			name: "stronger-settings-hide-a-loss",
-			why:  "Q20: a shard that reopens with stronger settings would overlook an earlier crash.",
-			file: "controlplane/internal/store/logs.go",
-			old:  "have.Forked || hasWeakDurability(&have) && !hasWeakDurability(&l)",
-			new:  "have.Forked",
-
-			caught: by("cluster/bubble", "TestDedupIDsAfterAPowerCutWithoutFlushes"),
-		},
-		{
-			name: "force-without-a-fork",
-			why:  "Q20: a forced promotion would repeat dedup ids.",
-			file: "broker/shard/shard.go",
-			old:  "cfg.Forked || cfg.Forced",
-			new:  "cfg.Forked",
-
-			caught: by("cluster/bubble", "TestDedupIDsAfterAForcedPromotion"),
-		},
-		{
-			name: "weak-failover-without-a-fork",
-			why:  "Q20: a crash with weak durability would repeat dedup ids.",
-			file: "broker/shard/fork.go",
-			old:  "return seq.cfg.hasWeakDurability()",
-			new:  "return false",
-
-			caught: by("broker/shard", "TestForkBeginsWhereRecordsMayBeLost"),
-		},
-		{
-			name: "repair-without-a-fork",
-			why:  "Q20: a repair could delete a fork, and dedup ids would repeat.",
-			file: "broker/shard/fork.go",
-			old:  "case seq.needsCheckpoint:",
-			new:  "case false:",
-
-			caught: by("cluster/bubble", "TestDedupIDsAfterARepairOfTheEnd"),
-		},
-		{
-			name: "recover-without-a-fork",
-			why:  "Q20: a recovery from the store would repeat dedup ids.",
-			file: "broker/shard/seed.go",
-			old:  "c.log.fork.due = true",
-			new:  "c.log.fork.due = false",
-
-			caught: by("cluster/bubble", "TestDedupIDsAfterARecoveryFromTheStore"),
+			caught: by("controlplane", "TestGrantIsRefusedIfTheLogsMustSkipFirst"),
 		},
 		{
 			name: "move-a-fork",

@@ -119,14 +119,76 @@ func skipRules() []mutation {
 			caught: by("cluster/bubble", "TestRecoveryOfSkipsRaisesTheFormat"),
 		},
 		{
-			name: "restore-skips-in-an-import", why: "The importer would pass records that it has never copied.",
-			file: "cmd/internal/backup/skip.go", old: "n == 0 || l.Importing() ||", new: "n == 0 ||",
+			name: "restore-skips-in-an-import",
+			why:  "The importer would pass records that it has never copied.",
+			file: "controlplane/offsets/offsets.go",
+			old:  "!l.Importing() && !l.System()",
+			new:  "!l.System()",
+
 			caught: by("cmd/internal/backup", "TestSkipOffsets"),
 		},
 		{
-			name: "repeated-promotion-forgets-its-skip", why: "Versions would repeat although the operator has asked for a skip.",
-			file: "cmd/internal/promote/promote.go", old: "max(p.SkipOffsets, earlier.SkipOffsets)", new: "p.SkipOffsets",
-			caught: by("cmd/internal/powercut", "TestRepeatedPromotionKeepsItsSkip"),
+			name: "restore-without-a-skip",
+			why:  "Versions and job ids would repeat after a restore.",
+			file: "cmd/internal/backup/skip.go",
+			old:  "return skip.Apply(b.logs, time.Now()), nil",
+			new:  "skip.Apply(b.logs, time.Now())\n\treturn b.logs, nil",
+
+			caught: by("cmd/internal/powercut", "TestNoVersionRepeatsAcrossRestoresAndPromotions"),
+		},
+		{
+			name: "promotion-without-a-skip",
+			why:  "The same, after a promotion.",
+			file: "cmd/internal/promote/promote.go",
+			old:  "p.Switch != nil && p.SkipOffsets == 0",
+			new:  "p.SkipOffsets == 0",
+
+			caught: by("cmd/internal/powercut", "TestNoVersionRepeatsAcrossRestoresAndPromotions"),
+		},
+		{
+			name: "skip-without-a-floor",
+			why:  "A newer backup would continue below an older one that was restored before it.",
+			file: "controlplane/offsets/offsets.go",
+			old:  "max(Floor(now), pastEnd)",
+			new:  "pastEnd",
+
+			caught: by("controlplane/offsets", "TestNoRestoreReturnsToAUsedOffset"),
+		},
+		{
+			name: "skip-without-a-limit",
+			why:  "Offsets would pass what JavaScript's numbers can hold.",
+			file: "controlplane/offsets/offsets.go",
+			old:  "pastEnd), Limit)",
+			new:  "pastEnd), 1<<62)",
+
+			caught: by("controlplane/offsets", "TestRestoresNeverExhaustTheOffsets"),
+		},
+		{
+			name: "restored-import-never-skips",
+			why:  "Versions would repeat if the lost node had finished the import.",
+			file: "controlplane/internal/store/logs.go",
+			old:  "tx.RaiseSkip(&l)",
+			new:  "_ = l",
+
+			caught: by("cmd/internal/powercut", "TestRestoredImportSkipsWhenItEnds"),
+		},
+		{
+			name: "open-shard-ignores-a-new-skip",
+			why:  "The same.",
+			file: "broker/shard/config.go",
+			old:  "next.Importing, next.SkipTo",
+			new:  "next.Importing, cfg.SkipTo",
+
+			caught: by("cmd/internal/powercut", "TestRestoredImportSkipsWhenItEnds"),
+		},
+		{
+			name: "standby-follows-an-old-primary",
+			why:  "The standby would run a format version that this release only reads.",
+			file: "cmd/internal/standby/check_primary.go",
+			old:  "version < control.FormatMinimum",
+			new:  "version < control.FormatBase",
+
+			caught: by("cmd/internal/promote", "TestOldPrimaryIsRefusedBeforeAnyWrite"),
 		},
 	}
 }

@@ -173,7 +173,7 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		DropOldest: l.OnFull == control.OnFullDropOldest, DedupWindow: l.DedupWindow, MaxDedupIDs: int(l.MaxDedupIDs),
 		KeepNewest: l.Keep == control.KeepNewest, MaxKeys: int(l.MaxKeys), KeepUnsettled: l.Keep == control.KeepUnsettled,
 		TombstoneRetention: l.TombstoneRetention, Cleanup: cleanupOf(l),
-		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes, Forked: l.Forked,
+		Tiered: l.Tiered, LocalMaxAge: l.LocalMaxAge, LocalMaxBytes: l.LocalMaxBytes,
 		Unmatched: unmatchedOf(l), Importing: l.Importing(), SkipTo: l.SkipTo,
 	}
 	c.Shards = uint32(max(l.Shards, l.NextShards)) // the existing shards give way before the new ones deliver

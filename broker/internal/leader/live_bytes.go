@@ -73,7 +73,7 @@ func retainedBytes(v *shard.View, log storage.Log) (retained int64) {
 		case from >= start:
 			retained += bytes
 		case to > start:
-			retained += int64(float64(bytes) * float64(to-start) / float64(to-from))
+			retained += int64(float64(bytes) * float64(v.Records(start, to)) / float64(max(v.Records(from, to), 1)))
 		}
 	}
 	if v.Tiered() {

@@ -51,7 +51,7 @@ func NewMetrics(on meter.Set, open func() []*Shard) *Metrics {
 
 func (m *Metrics) moved(v shard.Move) {
 	m.moves[v.Cause].Inc()
-	m.deletedRecords[v.Cause].Add(float64(v.To.Offset - v.From.Offset))
+	m.deletedRecords[v.Cause].Add(float64(v.Records))
 }
 
 // did counts the expiries, last wills and ticks of one step.

@@ -41,4 +41,13 @@ func (st *Store) FlushTogether(logs []*storage.Disk, done func(i int, err error)
 	}
 }
 
-func unflushedRecords(s storage.State) uint64 { return s.NextOffset - s.FlushedOffset }
+// maxFlushedRecords separates a flush of records from one that also has a restore's skip.
+const maxFlushedRecords = 1 << 22
+
+// unflushedRecords returns 0 if the log has an unflushed long skip, whose offsets would dominate the metric's sum.
+func unflushedRecords(s storage.State) uint64 {
+	if n := s.NextOffset - s.FlushedOffset; n <= maxFlushedRecords {
+		return n
+	}
+	return 0
+}

@@ -21,6 +21,9 @@ func (h *history) ownRecords(other *history) uint64 {
 	return h.skips.Outside(h.Fork(other.Lineage).Offset, h.End.Offset)
 }
 
+// records returns the number of h's offsets without its skips, which would make a restored history the longest.
+func (h *history) records() uint64 { return h.skips.Outside(0, h.End.Offset) }
+
 // lastWriter returns the generation of h's last record, or zero. A later one shows only that h was opened.
 func (h *history) lastWriter() uint64 {
 	for _, g := range slices.Backward(h.Openings) {
@@ -57,7 +60,7 @@ func choose(among []*history, wanted []string) *history {
 	case slices.Contains(wanted, control.HistoryNewest):
 		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.lastWriter(), b.lastWriter()) })
 	case slices.Contains(wanted, control.HistoryLongest):
-		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.End.Offset, b.End.Offset) })
+		return slices.MaxFunc(among, func(a, b *history) int { return cmp.Compare(a.records(), b.records()) })
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -102,20 +101,6 @@ func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	}
 	if first := diskID(); first == diskID() {
 		t.Errorf("both directories have the id %s", first)
-	}
-}
-
-func TestRestoreWithASkipSaysHowToRestoreAgain(t *testing.T) {
-	b := take(t, func(*admin.Client) error { return nil })
-	for _, n := range []uint64{0, 1000} {
-		var warnings string
-		to := Target{Dir: t.TempDir(), SkipOffsets: n, Warn: func(format string, args ...any) { warnings += fmt.Sprintf(format, args...) }}
-		if err := b.Restore(t.Context(), to, new(Progress), new(Progress)); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(warnings, fmt.Sprintf("add %d to the --skip-offsets", n)) != (n > 0) {
-			t.Errorf("a skip of %d offsets has the warnings %q", n, warnings)
-		}
 	}
 }
 

@@ -28,13 +28,9 @@ import (
 
 const (
 	manifestName = "MANIFEST"
-	format       = 1
-	// transactionsFormat replaces format if the logs may hold the entries of Kafka transactions.
-	transactionsFormat = 2
-	// versionedFormat replaces both if the cluster's format version, which the catalog states, is above
-	// [control.FormatTransactions].
-	versionedFormat = 3
-	// tieredFormat replaces all of them if a shard has objects.
+	// format is the version of a manifest whose catalog states the cluster's format version.
+	format = 3
+	// tieredFormat replaces format if a shard has objects.
 	tieredFormat = 4
 	headerFormat = "margay-backup %d %x"
 )
@@ -80,15 +76,10 @@ func shardDir(root string, ref control.ShardRef) string {
 	return filepath.Join(root, "shards", ref.Log.String(), strconv.Itoa(int(ref.Shard)))
 }
 
-// version returns the lowest version of the manifest whose readers can restore the logs.
+// version returns the version in the manifest's header.
 func (m *manifest) version() int {
-	switch {
-	case m.hasObjects():
+	if m.hasObjects() {
 		return tieredFormat
-	case controlplane.ExportFormat(&m.Catalog) > control.FormatTransactions:
-		return versionedFormat
-	case controlplane.ExportHasTransactions(&m.Catalog):
-		return transactionsFormat
 	}
 	return format
 }
@@ -141,7 +132,7 @@ func Open(fsys vfs.FS, dir string) (*Backup, error) {
 	if version > tieredFormat {
 		return nil, fmt.Errorf("the backup was %w: its format is %d", storage.ErrNewerFormat, version)
 	}
-	if sum := sha256.Sum256(body); err != nil || version < format || !bytes.Equal(sum[:], want) {
+	if sum := sha256.Sum256(body); err != nil || version < oldestFormat || !bytes.Equal(sum[:], want) {
 		return nil, fmt.Errorf("%w: %s does not match its checksum", ErrDamaged, manifestName)
 	}
 	b := &Backup{fsys: fsys, dir: dir, id: fmt.Sprintf("%x", want)}

@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cmd/internal/disk"
 	"margay.dev/controlplane"
+	"margay.dev/controlplane/offsets"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
@@ -40,8 +41,7 @@ type Target struct {
 	Broker   string // the broker whose directory to restore; if empty, the catalog is restored
 	Postgres string // for the catalog, instead of Dir
 
-	// SkipOffsets is the fewest offsets that each shard skips; see [SkipOffsets]. The restore of a broker does
-	// not use it.
+	// SkipOffsets is [Skip.Least]. The restore of a broker does not use it.
 	SkipOffsets uint64
 
 	NewTrust bool   // as in [controlplane.RestoreConfig]
@@ -77,8 +77,11 @@ func (to *Target) identity(plan *controlplane.RestorePlan) storage.Identity {
 	return storage.Identity{Node: to.Broker, Cluster: to.Cluster, Random: random}
 }
 
-// CheckClock refuses a copy that was taken in the future, because generations are derived from the clock.
+// CheckClock refuses a clock that is evidently wrong, because generations and offsets are derived from it.
 func CheckClock(what string, taken time.Time) error {
+	if now := time.Now(); offsets.Floor(now) == offsets.Limit {
+		return fmt.Errorf("this machine's clock shows the year %d: correct the clock", now.Year())
+	}
 	if time.Until(taken) > clockSlack {
 		return fmt.Errorf("%s was taken at %s, which is in the future: correct the clock", what, taken.Format(time.RFC3339))
 	}
@@ -110,15 +113,15 @@ func (b *Backup) Check(ctx context.Context, p *Progress) error {
 // empty. checked and written count the two phases.
 func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progress) error {
 	single := len(to.Brokers) == 0
-	logs, err := b.logsSkipping(to.SkipOffsets)
+	if err := CheckClock("the backup", b.manifest.Time); err != nil {
+		return err
+	}
+	logs, err := b.logsSkipping(&to)
 	if err != nil {
 		return err
 	}
 	plan, err := to.plan(b.id, &b.manifest.Catalog, logs)
 	if err != nil {
-		return err
-	}
-	if err := CheckClock("the backup", b.manifest.Time); err != nil {
 		return err
 	}
 	if to.Dir != "" {
@@ -148,8 +151,6 @@ func (b *Backup) Restore(ctx context.Context, to Target, checked, written *Progr
 		return err
 	}
 	b.claimStore(ctx, &to, ownerOf(plan, &to))
-	WarnOfImports(logs, to.SkipOffsets, to.warn)
-	warnOfRepeats(to.SkipOffsets, to.warn)
 	return nil
 }
 

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"margay.dev/controlplane/offsets"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
@@ -17,54 +19,37 @@ import (
 // This file keeps a restored log from reusing the offsets of the records that it has lost. It changes only the
 // catalog. Each shard's first leader appends the skip, so all copies agree, and a shard without files has it too.
 
-// MaxSkipOffsets is the most offsets that one restore may skip. JavaScript's numbers are exact up to nine
-// times as much.
+// MaxSkipOffsets is the highest value of [Skip.Least].
 const MaxSkipOffsets = 1_000_000_000_000_000
 
-// SkipOffsets returns copies of the logs whose shards skip at least n offsets. ends has the offset after the
-// last record of each log's longest shard. If n is zero, nothing changes.
-func SkipOffsets(logs []control.Log, ends map[batch.LogID]uint64, n uint64) ([]control.Log, error) {
+// Skip describes a copy whose logs are to skip offsets. Package [offsets] has the rule.
+type Skip struct {
+	Ends  map[batch.LogID]uint64 // offset after the last record of each log's longest shard
+	AsOf  time.Time              // time before which the copy lacks nothing
+	Least uint64                 // fewest offsets that each shard skips; usually zero
+	Warn  func(format string, args ...any)
+}
+
+// Apply returns copies of the logs with [control.Log.SkipTo] set.
+func (s Skip) Apply(logs []control.Log, now time.Time) []control.Log {
 	logs = slices.Clone(logs)
 	for i := range logs {
 		l := &logs[i]
-		// An import would lose its position. The offsets of a system log are no one's fencing tokens.
-		if n == 0 || l.Importing() || l.System() {
+		if !offsets.MaySkip(l) {
 			continue
 		}
-		end := max(ends[l.ID], l.SkipTo) // the copy may lack the skip of an earlier restore
-		if end > batch.MaxSkipEnd-min(n, batch.MaxSkipEnd) {
-			return nil, fmt.Errorf("log %s cannot skip %d offsets, because it ends at %d", l.FullName(), n, end)
+		end := max(s.Ends[l.ID], l.SkipTo) // the copy may lack the skip of an earlier restore
+		to := offsets.Copy{End: end, AsOf: s.AsOf}.SkipTo(now, s.Least)
+		if to == offsets.Limit {
+			s.Warn("%s may repeat offsets and versions, because no log skips beyond offset %d.", l.FullName(), to)
 		}
-		l.SkipTo = end + n
+		l.SkipTo = max(l.SkipTo, to)
 	}
-	return logs, nil
+	return logs
 }
 
-// WarnOfImports calls warn for each log that [SkipOffsets] leaves out because it is being imported. Its import may
-// have ended after the copy was taken.
-func WarnOfImports(logs []control.Log, n uint64, warn func(format string, args ...any)) {
-	for _, l := range logs {
-		if n > 0 && l.Importing() {
-			warn("%s skips no offsets, because it is being imported from Kafka. If it was written after `margay kafka-import finish`, "+
-				"finish the import again, keep its writers away, take a backup, and restore that with --skip-offsets.", l.FullName())
-		}
-	}
-}
-
-// warnOfRepeats tells how to restore a second time. The skip depends only on the backup and n, and a backup
-// cannot record that it has been restored: it may be read-only, or have copies.
-func warnOfRepeats(n uint64, warn func(format string, args ...any)) {
-	if n > 0 {
-		warn("Take a new backup before the next restore. This backup, or an older one, would repeat the new offsets and versions, "+
-			"unless you add %d to the --skip-offsets that you would otherwise choose.", n)
-	}
-}
-
-// logsSkipping returns the backup's logs as [SkipOffsets] does. The result is valid only if [Backup.Check] succeeds.
-func (b *Backup) logsSkipping(n uint64) ([]control.Log, error) {
-	if n == 0 {
-		return b.logs, nil
-	}
+// logsSkipping returns the backup's logs after their [Skip]. The result is valid only if [Backup.Check] succeeds.
+func (b *Backup) logsSkipping(to *Target) ([]control.Log, error) {
 	ends := map[batch.LogID]uint64{}
 	for ref, files := range b.shards {
 		end, err := b.endOf(ref, files)
@@ -73,7 +58,8 @@ func (b *Backup) logsSkipping(n uint64) ([]control.Log, error) {
 		}
 		ends[ref.Log] = max(ends[ref.Log], end)
 	}
-	return SkipOffsets(b.logs, ends, n)
+	skip := Skip{Ends: ends, AsOf: b.manifest.Time, Least: to.SkipOffsets, Warn: to.warn}
+	return skip.Apply(b.logs, time.Now()), nil
 }
 
 // endOf returns the offset at which a shard's copy ends.

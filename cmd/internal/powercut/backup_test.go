@@ -31,7 +31,7 @@ func restore(t *testing.T, fsys vfs.FS, dir string) {
 	t.Helper()
 	b, err := backup.Open(fsys, dir)
 	must(t, err)
-	must(t, b.Restore(t.Context(), backup.Target{Dir: restoredDir, SkipOffsets: skipOffsets}, new(backup.Progress), new(backup.Progress)))
+	must(t, b.Restore(t.Context(), backup.Target{Dir: restoredDir}, new(backup.Progress), new(backup.Progress)))
 }
 
 // whole is the promise of a backup that has succeeded.

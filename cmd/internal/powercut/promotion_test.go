@@ -78,7 +78,7 @@ type promoted struct {
 
 func promoteOnce(t *testing.T, d *memfs.FS) *promoted {
 	t.Helper()
-	report, err := promote.Run(t.Context(), importer{faultfs.Wrap(d), t}, standbyDir, promote.Options{SkipOffsets: skipOffsets})
+	report, err := promote.Run(t.Context(), importer{faultfs.Wrap(d), t}, standbyDir, promote.Options{})
 	must(t, err)
 	want := &promoted{t: t, report: report}
 	want.node, err = describeNode(d, standbyDir)
@@ -89,7 +89,7 @@ func promoteOnce(t *testing.T, d *memfs.FS) *promoted {
 // repeat promotes a directory again, and compares the report.
 func (want *promoted) repeat(fsys vfs.FS) error {
 	time.Sleep(time.Millisecond) // each run names its directory in lost/ after the time
-	r, err := promote.Run(want.t.Context(), fsys, standbyDir, promote.Options{SkipOffsets: skipOffsets})
+	r, err := promote.Run(want.t.Context(), fsys, standbyDir, promote.Options{})
 	if err != nil {
 		return fmt.Errorf("repeat the promotion: %w", err)
 	}
@@ -202,7 +202,7 @@ func testDrillLeavesTheStandbyAlone(t *testing.T) {
 		}
 		return err
 	})
-	_, err = promote.Drill(t.Context(), m, standbyDir, drillDir, promote.Options{SkipOffsets: skipOffsets})
+	_, err = promote.Drill(t.Context(), m, standbyDir, drillDir, promote.Options{})
 	must(t, err)
 	m.promise(check)
 

@@ -3,11 +3,9 @@
 package powercut
 
 import (
-	"errors"
 	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/margaytest"
-	"margay.dev/cmd/internal/promote"
+	"margay.dev/controlplane/offsets"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
@@ -29,9 +27,6 @@ import (
 	"margay.dev/wire/session"
 	"margay.dev/wire/session/sessiontest"
 )
-
-// skipOffsets is what the restores and promotions of this package skip. It does not fit 32 bits.
-const skipOffsets = 1 << 33
 
 // The imported logs of a primary.
 const (
@@ -371,10 +366,7 @@ var copyMethods = map[string]func(p *primary) (*memfs.FS, string){
 	},
 	"promotion": func(p *primary) (*memfs.FS, string) {
 		d := p.copyOnce()
-		warnings := strings.Join(promoteOnce(p.t, d).report.Warnings, "\n")
-		if !strings.Contains(warnings, gappedCache+" skips no offsets") || strings.Contains(warnings, "/"+cache+" skips") {
-			p.t.Errorf("the report does not name exactly the imported logs: %s", warnings)
-		}
+		promoteOnce(p.t, d)
 		return d, standbyDir
 	},
 }
@@ -390,7 +382,9 @@ func TestCopySkipsOffsets(t *testing.T) {
 					_, err := p.client.Publisher(stream).Publish(await.Within(t), client.Record{Key: []byte(keyAt(offset)), Value: []byte("v")})
 					must(t, err)
 				}
+				before := offsets.Floor(time.Now())
 				d, dir := takeCopy(p)
+				after := offsets.Floor(time.Now())
 				p.Stop()
 				p = startOn(t, d, dir)
 				p.checkImported() // an import must continue where it was
@@ -399,10 +393,12 @@ func TestCopySkipsOffsets(t *testing.T) {
 				version, err := c.Cache(cache).Put(await.Within(t), "k", []byte("v"))
 				must(t, err)
 				unwritten, err := c.Publisher(tiered).Publish(await.Within(t), client.Record{})
-				if must(t, err); version != 2+skipOffsets+1 || unwritten.Offset != skipOffsets {
+				must(t, err)
+				first := unwritten.Offset
+				if first < before || first > after || version != first+1 {
 					t.Fatalf("the first version is %d, and an empty log begins at %d", version, unwritten.Offset)
 				}
-				restored := &gapped{t: t, client: c, name: stream, records: []uint64{0, 1}, end: 2 + skipOffsets}
+				restored := &gapped{t: t, client: c, name: stream, records: []uint64{0, 1}, end: first}
 				restored.want("a replay", restored.read(client.FromEarliest()), restored.records)
 				for range 2 { // one of each key: a filtered subscription ends at its last record
 					_, err = c.Publisher(stream).Publish(await.Within(t), client.Record{Key: []byte(keyAt(restored.end)), Value: []byte("v")})
@@ -418,34 +414,5 @@ func TestCopySkipsOffsets(t *testing.T) {
 				restored.drain(group, restored.records, "a group")
 			})
 		})
-	}
-}
-
-func TestRepeatedPromotionKeepsItsSkip(t *testing.T) {
-	inVirtualTime(t, testRepeatedPromotionKeepsItsSkip)
-}
-
-func testRepeatedPromotionKeepsItsSkip(t *testing.T) {
-	p := startPrimary(t)
-	d := p.copyOnce()
-	p.Stop()
-	faults := faultfs.Wrap(d)
-	run := func(n uint64) error {
-		_, err := promote.Run(t.Context(), importer{faults, t}, standbyDir, promote.Options{SkipOffsets: n})
-		return err
-	}
-	isIdentity := func(name string) bool { return strings.HasPrefix(path.Base(name), "identity.json") }
-	faults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Create}, Path: isIdentity, Err: errors.New("killed")})
-	if run(skipOffsets) == nil {
-		t.Fatal("the first run has not failed")
-	}
-	faults.Clear()
-	must(t, run(0))
-	if err := run(skipOffsets + 1); !errors.Is(err, promote.ErrSkipTooLate) {
-		t.Errorf("a higher number after the promotion: %v", err)
-	}
-	ack, err := startOn(t, d, standbyDir).client.Publisher(stream).Publish(await.Within(t), client.Record{})
-	if err != nil || ack.Offset != skipOffsets {
-		t.Errorf("the first record has offset %d: %v", ack.Offset, err)
 	}
 }

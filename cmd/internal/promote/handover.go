@@ -53,8 +53,7 @@ func (h *handover) adopt(recorded control.Handover) error {
 // renew returns a request with a new id. It stores that id first, because the response may be lost.
 func (h *handover) renew() (control.HandoverRequest, error) {
 	id := rand.Text()
-	// The earlier ids stay. An instance of release 0.10 may have hidden the record, and a request of an
-	// earlier attempt may yet arrive.
+	// The earlier ids stay, because a request of an earlier attempt may yet arrive.
 	h.ids = append(h.ids, id)
 	request := control.HandoverRequest{ID: id, Replaces: h.held, Standby: h.name, Directory: h.location()}
 	return request, vfs.WriteFile(h.fs, filepath.Join(h.dir, handoverName), []byte(strings.Join(h.ids, "\n")+"\n"))

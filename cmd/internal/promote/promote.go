@@ -7,7 +7,8 @@
 //  2. It settles the files, and works out what is lost and what Kafka's state needs.
 //  3. It writes that report. From here on, no standby follows into the directory.
 //  4. It moves deleted logs to lost/, and appends Kafka's corrections and any missing trims.
-//  5. It restores the catalog in place. The identity file comes last, and lets a node start.
+//  5. It restores the catalog in place, with the offsets to skip. The identity file comes last, and lets a
+//     node start.
 //  6. It removes the standby's own files.
 //
 // Step 5 is rehearsed before the primary becomes read-only, or else before step 3.
@@ -34,9 +35,6 @@ import (
 // ErrIncomplete means that the promotion needs [Options.Force].
 var ErrIncomplete = errors.New("not every shard has a current copy")
 
-// ErrSkipTooLate means that [Options.SkipOffsets] was raised after the promotion had finished.
-var ErrSkipTooLate = errors.New("the promotion has finished already")
-
 // Options configure a promotion. The zero value is for a primary that is lost.
 type Options struct {
 	// Switch, if set, makes the promotion a planned switch.
@@ -47,8 +45,7 @@ type Options struct {
 	Certs string
 	// Deleted makes a [Drill] include the deleted logs that the standby still keeps.
 	Deleted bool
-	// SkipOffsets is the fewest offsets that each shard skips; see [backup.SkipOffsets]. A repeated run keeps
-	// the number of an earlier one, unless that is lower.
+	// SkipOffsets is [backup.Skip.Least]. A planned switch skips offsets only if it is set.
 	SkipOffsets uint64
 
 	drill    bool // set by Drill
@@ -117,9 +114,6 @@ func emptyDrill(fsys vfs.FS, dir string) error {
 
 // repeat applies the options to a directory whose promotion has finished.
 func (o *Options) repeat(ctx context.Context, fsys vfs.FS, dir string, done *Report) error {
-	if o.SkipOffsets > done.SkipOffsets {
-		return fmt.Errorf("%w, and skipped %d offsets instead of %d", ErrSkipTooLate, done.SkipOffsets, o.SkipOffsets)
-	}
 	if o.Switch != nil {
 		if err := o.Switch.repeat(ctx, done); err != nil {
 			return err
@@ -250,10 +244,7 @@ func (p *promotion) run(ctx context.Context) error {
 	}
 	p.report.Drill = p.drill || earlier != nil && earlier.Drill
 	p.report.noteRevivals(p.revivals)
-	logs, err := p.skipOffsets(earlier)
-	if err != nil {
-		return err
-	}
+	logs := p.logsSkipping()
 	p.report.checkObjects(ctx, p.fsys, p.dir, &p.state)
 	appends, err := p.planKafka(ctx)
 	if err != nil {
@@ -285,16 +276,17 @@ func (p *promotion) run(ctx context.Context) error {
 	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, logs, stored)
 }
 
-// skipOffsets returns the logs for step 5, and notes in the report what they skip.
-func (p *promotion) skipOffsets(earlier *Report) ([]control.Log, error) {
-	p.report.SkipOffsets = p.SkipOffsets
-	if earlier != nil { // an operator who repeats a killed run may forget the flag
-		p.report.SkipOffsets = max(p.SkipOffsets, earlier.SkipOffsets)
+// logsSkipping returns the logs for step 5.
+func (p *promotion) logsSkipping() []control.Log {
+	if p.Switch != nil && p.SkipOffsets == 0 { // nothing is lost
+		return p.state.Logs
 	}
-	backup.WarnOfImports(p.state.Logs, p.report.SkipOffsets, p.report.warn)
-	ends := map[batch.LogID]uint64{}
+	skip := backup.Skip{Ends: map[batch.LogID]uint64{}, AsOf: p.state.CatalogAsOf, Least: p.SkipOffsets, Warn: p.report.warn}
 	for _, s := range p.state.Shards {
-		ends[s.Ref.Log] = max(ends[s.Ref.Log], s.NextOffset)
+		skip.Ends[s.Ref.Log] = max(skip.Ends[s.Ref.Log], s.NextOffset)
+		if !s.AsOf.IsZero() && s.AsOf.Before(skip.AsOf) {
+			skip.AsOf = s.AsOf
+		}
 	}
-	return backup.SkipOffsets(p.state.Logs, ends, p.report.SkipOffsets)
+	return skip.Apply(p.state.Logs, time.Now())
 }

@@ -33,12 +33,11 @@ type Report struct {
 	// Planned is set if nothing is lost, because the primary has been read-only since ReadOnlyVersion.
 	Planned         bool      `json:"planned"`
 	ReadOnlyVersion uint64    `json:"read_only_version,omitempty"`
-	Handover        string    `json:"handover,omitempty"` // the id in the primary's record, if its release keeps one
+	Handover        string    `json:"handover,omitempty"` // the id in the primary's record
 	Logs            int       `json:"logs"`
 	CatalogAsOf     time.Time `json:"catalog_as_of"`
-	Verified        time.Time `json:"verified"`               // see [standby.State.Verified]
-	Shards          []Shard   `json:"shards"`                 // the one that is furthest behind comes first
-	SkipOffsets     uint64    `json:"skip_offsets,omitempty"` // see [Options.SkipOffsets]
+	Verified        time.Time `json:"verified"` // see [standby.State.Verified]
+	Shards          []Shard   `json:"shards"`   // the one that is furthest behind comes first
 	reconcile.Findings
 	Warnings []string `json:"warnings,omitempty"`
 	// Repeated is set if an earlier run had finished the promotion.
@@ -115,7 +114,7 @@ func (r *Report) noteRevivals(revivals []standby.Revival) {
 	for _, v := range revivals {
 		switch v.As {
 		case "":
-			r.warn("The deleted log %s is left out, because release 0.10 did not keep its settings: use `margay log replay`.", v.Name)
+			r.warn("The deleted log %s is left out, because the standby has not kept its settings: use `margay log replay`.", v.Name)
 		case v.Name:
 			r.warn("The deleted log %s is included.", v.Name)
 		default:

@@ -131,22 +131,17 @@ func (s *Switch) handOver(ctx context.Context, h *handover, version uint64) (con
 		return control.ReadOnly{}, err
 	}
 	request.NewSite, request.Version = s.NewSite, version
-	order, err := s.order(ctx, request)
-	if err == nil && order.Handover.ID == "" {
-		s.warn("The primary's release records no handover, so nothing has checked that this is the only switch. Promote no other standby.")
-	}
-	return order, err
+	return s.order(ctx, request)
 }
 
-// order sends a request. If that has no id, or the primary is of release 0.10, it only sets the mode.
+// order sends a request. One without an id only sets the mode: the stored report of a switch may have none.
 func (s *Switch) order(ctx context.Context, request control.HandoverRequest) (control.ReadOnly, error) {
 	rest := s.Follow.Source.REST
 	var status control.ReadOnlyStatus
 	err := s.retry(ctx, func() (err error) {
 		if request.ID != "" {
 			status, err = rest.HandOver(ctx, request)
-		}
-		if request.ID == "" || errors.Is(err, code.NotFound) {
+		} else {
 			status, err = rest.SetReadOnly(ctx, request.NewSite)
 		}
 		s.Fenced = s.Fenced || err == nil || code.From(err).Class != code.ClassFatal

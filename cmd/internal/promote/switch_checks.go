@@ -51,7 +51,7 @@ func (s *Switch) checkPrimary(ctx context.Context, d *standby.Dir, h *handover, 
 		return err
 	}
 	if order.Version != 0 && order.Handover.ID == "" {
-		s.warn("The primary has been read-only since %s, without a record of a switch. Release 0.10 leaves none, so check that no other standby was promoted.",
+		s.warn("The primary has been read-only since %s, without a record of a switch. Check that no other standby was promoted.",
 			order.Since.Format(time.RFC3339))
 	}
 	if err := s.retry(ctx, func() error { return s.checkStatus(ctx) }); err != nil {

@@ -127,30 +127,55 @@ func TestInterruptedSwitchIsRepeatedByOneDirectoryOnly(t *testing.T) {
 	}
 }
 
-func TestSwitchFromReleaseWithoutHandoversSaysSo(t *testing.T) {
+func TestSwitchFromAReadOnlyPrimaryWarns(t *testing.T) {
 	withPrimary(t, func(t *testing.T, r *switchRig) {
-		r.onRequest(func(_ http.ResponseWriter, request *http.Request) bool {
-			request.URL.Path = strings.Replace(request.URL.Path, "/handover", "/unknown", 1)
-			return false
-		})
-		dir := r.follow(t.TempDir())
-		report, err := r.promote(dir, r.planned("b"))
+		_, err := r.node.Control().SetReadOnly(t.Context(), "")
 		r.must(err)
-		if !strings.Contains(fmt.Sprint(report.Warnings), "records no handover") || r.order().NewSite != "b" {
-			t.Errorf("the order is %+v, and the report %+v", r.order(), report)
-		}
-		_, err = r.promote(dir, r.planned("b2"))
-		r.must(err)
-		if order := r.order(); order.NewSite != "b2" {
-			t.Errorf("after a repetition, the order is %+v", order)
-		}
-
-		r.intercept.Store(nil) // the primary is upgraded
-		report, err = r.promote(r.follow(t.TempDir()), r.planned("c"))
+		report, err := r.promote(r.follow(t.TempDir()), r.planned("b"))
 		r.must(err)
 		if !strings.Contains(fmt.Sprint(report.Warnings), "without a record of a switch") {
-			t.Errorf("the second switch has the warnings %q", report.Warnings)
+			t.Errorf("the switch has the warnings %q", report.Warnings)
 		}
+	})
+}
+
+func TestOnlyAPlannedSwitchSkipsNoOffsets(t *testing.T) {
+	withPrimary(t, func(t *testing.T, r *switchRig) {
+		for _, o := range []Options{{}, r.planned("b")} {
+			dir := r.follow(t.TempDir())
+			_, err := r.promote(dir, o)
+			r.must(err)
+			ack, err := startPrimary(t, dir).node.Connect().Publisher("s").Publish(t.Context(), client.Record{})
+			r.must(err)
+			if planned := o.Switch != nil; planned != (ack.Offset == 1) {
+				t.Errorf("planned is %t, and the first new offset %d", planned, ack.Offset)
+			}
+		}
+	})
+}
+
+func TestOldPrimaryIsRefusedBeforeAnyWrite(t *testing.T) {
+	withPrimary(t, func(t *testing.T, r *switchRig) {
+		followed, fresh := r.follow(t.TempDir()), filepath.Join(t.TempDir(), "standby")
+		export, err := r.node.Control().ExportCatalog(t.Context())
+		r.must(err)
+		export.Format = control.FormatMinimum - 1
+		r.respondWith(control.CatalogPath, export, func() bool { return true })
+		for _, dir := range []string{fresh, followed} {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			err := standby.Run(ctx, disk.OS(), dir, standby.Options{Source: r.source(r.node.Context().APIKey)})
+			cancel()
+			if !errors.Is(err, standby.ErrOldPrimary) {
+				t.Errorf("follow into %s: %v", dir, err)
+			}
+		}
+		if disk.Exists(disk.OS(), fresh) {
+			t.Error("the refused standby has created its directory")
+		}
+		if _, err := r.promote(followed, r.planned("b")); !errors.Is(err, standby.ErrOldPrimary) {
+			t.Errorf("switch: %v", err)
+		}
+		r.must(r.publish())
 	})
 }
 

@@ -28,8 +28,7 @@ type catalog struct {
 
 	logs []control.Log
 	// history is the primary's account of how an offered catalog relates to the one that the standby held.
-	// It is nil if the primary's release gives none.
-	history *control.CatalogHistory
+	history control.CatalogHistory
 }
 
 // DeletedLog is a log that the primary no longer lists, and whose files the standby still keeps.
@@ -39,7 +38,7 @@ type DeletedLog struct {
 	At   time.Time   `json:"at"`
 	// Marked is set if the primary has a mark of the deletion. Otherwise the files are never erased.
 	Marked bool `json:"marked,omitempty"`
-	// Row is the log's last row before the deletion. Release 0.10 neither writes nor keeps it.
+	// Row is the log's last row before the deletion. It may be missing; see [DeletedLog.Settings].
 	Row json.RawMessage `json:"row,omitempty"`
 }
 
@@ -105,10 +104,6 @@ func (c *catalog) divergence(next *catalog) string {
 		return "the primary was restored or promoted since the copy was made"
 	case next.Head.Version < c.Head.Version:
 		return fmt.Sprintf("the primary's catalog has version %d, which is older than the copy's %d", next.Head.Version, c.Head.Version)
-	case next.history == nil: // only the contents can show a fork
-		if len(c.logs) > 0 && !c.sharesID(next) {
-			return "the primary has none of the copy's logs and keys, so it may be another cluster of the same name"
-		}
 	case next.history.Forked:
 		return fmt.Sprintf("the primary's catalog has returned to a state before the copy's version %d", c.Head.Version)
 	default:
@@ -131,17 +126,6 @@ func (c *catalog) divergence(next *catalog) string {
 	return ""
 }
 
-// sharesID reports whether two catalogs have a log or an API key in common. Their ids are random.
-func (c *catalog) sharesID(other *catalog) bool {
-	ids := map[string]bool{}
-	for _, r := range c.Export.Rows {
-		if r.Kind == "log" || r.Kind == "api_key" {
-			ids[r.Key] = true
-		}
-	}
-	return slices.ContainsFunc(other.Export.Rows, func(r control.CatalogRow) bool { return ids[r.Key] })
-}
-
 // deletedBy returns the deleted logs of next. If next is of another history, it has deleted none of c's.
 func (c *catalog) deletedBy(next *catalog, sameHistory bool, now time.Time) []DeletedLog {
 	live := next.byID()
@@ -155,10 +139,8 @@ func (c *catalog) deletedBy(next *catalog, sameHistory bool, now time.Time) []De
 // dropped returns the logs with files that c lists and next does not.
 func (c *catalog) dropped(next *catalog, now time.Time) (dropped []DeletedLog) {
 	live, marked := next.byID(), map[batch.LogID]bool{}
-	if next.history != nil {
-		for _, id := range next.history.Deleted {
-			marked[id] = true
-		}
+	for _, id := range next.history.Deleted {
+		marked[id] = true
 	}
 	for _, l := range c.logs {
 		if live[l.ID] == nil && l.Storage != control.StorageMemory {

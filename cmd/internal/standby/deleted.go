@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"margay.dev/controlplane"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -32,18 +31,6 @@ func (c *catalog) rowOf(id batch.LogID) json.RawMessage {
 
 func isRowOf(r control.CatalogRow, id batch.LogID) bool {
 	return r.Kind == logKind && r.Key == id.String()
-}
-
-// Settings returns the log as it was before its deletion, or nil if release 0.10 has recorded that.
-func (d *DeletedLog) Settings() (*control.Log, error) {
-	if d.Row == nil {
-		return nil, nil
-	}
-	logs, err := controlplane.ExportedLogs(&control.CatalogExport{Rows: []control.CatalogRow{{Kind: logKind, Key: d.ID.String(), Value: d.Row}}})
-	if err != nil || len(logs) == 0 {
-		return nil, err
-	}
-	return &logs[0], nil
 }
 
 // Revival is the outcome of [Revive] for one log.

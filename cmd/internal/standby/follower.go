@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"margay.dev/cmd/internal/copies"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
 )
@@ -85,10 +84,8 @@ func Run(ctx context.Context, fsys vfs.FS, dir string, o Options) error {
 	if err := r.checkUsable(); err != nil {
 		return err
 	}
-	if !disk.Exists(fsys, r.own(catalogName)) {
-		if _, err := readHead(ctx, o.Source.REST); err != nil { // so that a wrong key leaves nothing behind
-			return err
-		}
+	if err := r.checkFirstContact(ctx, o.Source.REST); err != nil {
+		return err
 	}
 	if err := r.create(); err != nil {
 		return err

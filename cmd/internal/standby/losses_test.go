@@ -73,7 +73,7 @@ func TestStandbyKeepsASegmentThatARepairHasGivenUp(t *testing.T) {
 	})
 }
 
-// Earlier releases record no gap before the oldest segment, so only the leader's checkpoint shows the loss.
+// A stored shard may have no gap before the oldest segment, so only the leader's checkpoint shows the loss.
 func TestStandbyKeepsASegmentThatIsMissingWithoutAGap(t *testing.T) {
 	withSingleNode(t, func(p *pair, n singleNode) {
 		log := p.create(control.PresetStream)

@@ -28,23 +28,15 @@ const (
 type poll struct {
 	began   time.Time
 	head    control.CatalogHead
-	export  *control.CatalogExport  // nil if the contents are those of the previous poll
-	history *control.CatalogHistory // history of the export; nil if the primary's release has none
-	brokers []control.NodeDocument  // nil if they are unchanged
-}
-
-func readHead(ctx context.Context, rest *control.Client) (control.CatalogHead, error) {
-	head, err := rest.CatalogHead(ctx)
-	if errors.Is(err, code.NotFound) {
-		err = code.New(code.Unsupported, "the primary's release does not support a standby: upgrade it")
-	}
-	return head, err
+	export  *control.CatalogExport // nil if the contents are those of the previous poll
+	history control.CatalogHistory // history of the export
+	brokers []control.NodeDocument // nil if they are unchanged
 }
 
 // pollPrimary reads what has changed since the last poll. held is the head of the standby's catalog.
 func pollPrimary(ctx context.Context, rest *control.Client, last, held control.CatalogHead) (p poll, err error) {
 	p.began = time.Now()
-	if p.head, err = readHead(ctx, rest); err != nil {
+	if p.head, err = rest.CatalogHead(ctx); err != nil {
 		return p, err
 	}
 	if p.head.Placement != last.Placement {
@@ -59,36 +51,30 @@ func pollPrimary(ctx context.Context, rest *control.Client, last, held control.C
 	if err != nil {
 		return p, err
 	}
+	if err := checkPrimaryFormat(&export); err != nil {
+		return p, err
+	}
 	p.export = &export
 	// This follows the export, so that it has the mark of each log that the export lacks.
-	if p.history, err = readHistory(ctx, rest, held); err != nil {
+	if p.history, err = rest.CatalogHistory(ctx, held); err != nil {
 		return p, err
 	}
 	return p, checkUnreplaced(ctx, rest, &p)
 }
 
-// readHistory returns nil if the primary's release keeps no history.
-func readHistory(ctx context.Context, rest *control.Client, since control.CatalogHead) (*control.CatalogHistory, error) {
-	h, err := rest.CatalogHistory(ctx, since)
-	if errors.Is(err, code.NotFound) {
-		return nil, nil
-	}
-	return &h, err
-}
-
 // checkUnreplaced fails unless the catalog still has the history with which a poll began. An export does not
 // name its own.
 func checkUnreplaced(ctx context.Context, rest *control.Client, p *poll) error {
-	after, err := readHead(ctx, rest)
+	after, err := rest.CatalogHead(ctx)
 	if err != nil {
 		return err
 	}
-	since, err := readHistory(ctx, rest, p.head)
+	since, err := rest.CatalogHistory(ctx, p.head)
 	if err != nil {
 		return err
 	}
 	replaced := p.export.Cluster != p.head.Cluster || after.RestoredVersion != p.head.RestoredVersion
-	rolledBack := p.export.Version < p.head.Version || since != nil && since.Forked
+	rolledBack := p.export.Version < p.head.Version || since.Forked
 	if replaced || rolledBack {
 		return code.New(code.Unavailable, "the primary was replaced during the export of its catalog")
 	}
@@ -124,9 +110,9 @@ func (f *follower) watchCatalog(ctx context.Context) {
 }
 
 func (f *follower) onPollError(err error) error {
-	refused := errors.Is(err, code.Unauthenticated) || errors.Is(err, code.PermissionDenied) || errors.Is(err, code.Unsupported)
+	refused := errors.Is(err, code.Unauthenticated) || errors.Is(err, code.PermissionDenied)
 	// A key that has worked may work again, for example once a lost catalog is restored.
-	if refused && f.offered == nil {
+	if (refused && f.offered == nil) || errors.Is(err, ErrOldPrimary) {
 		return err
 	}
 	if f.unreachable == "" {

@@ -96,15 +96,16 @@ func TestOnlyALaterCatalogIsFollowed(t *testing.T) {
 			Export: control.CatalogExport{Rows: []control.CatalogRow{{Kind: "api_key", Key: key}}}, logs: logs,
 		}
 	}
-	held := at(10, 0, "k", log(1, 5))
-	for _, next := range []*catalog{held, at(11, 0, "k"), at(12, 0, "k", log(1, 11), log(2, 12))} {
+	held, deleted := at(10, 0, "k", log(1, 5)), at(11, 0, "k")
+	deleted.history.Deleted = []batch.LogID{{1}}
+	for _, next := range []*catalog{held, deleted, at(12, 0, "k", log(1, 11), log(2, 12))} {
 		if reason := held.divergence(next); reason != "" {
 			t.Errorf("version %d: %s", next.Head.Version, reason)
 		}
 	}
 	for name, next := range map[string]*catalog{
 		"older": at(9, 0, "k"), "restored": at(99, 98, "k"), "empty namesake": at(11, 0, "other"),
-		"unknown old log": at(11, 0, "k", log(2, 7)), "older settings": at(11, 0, "k", log(1, 4)),
+		"unknown old log": at(11, 0, "k", log(1, 5), log(2, 7)), "older settings": at(11, 0, "k", log(1, 4)),
 	} {
 		if held.divergence(next) == "" {
 			t.Errorf("%s: followed", name)
@@ -114,19 +115,18 @@ func TestOnlyALaterCatalogIsFollowed(t *testing.T) {
 
 func TestOnlyAMarkedLogCountsAsDeleted(t *testing.T) {
 	id := batch.LogID{1}
-	at := func(version uint64, history *control.CatalogHistory, logs ...control.Log) *catalog {
+	at := func(version uint64, history control.CatalogHistory, logs ...control.Log) *catalog {
 		rows := []control.CatalogRow{{Kind: "api_key", Key: "k"}}
 		return &catalog{Head: control.CatalogHead{Cluster: "c", Version: version}, Export: control.CatalogExport{Rows: rows}, logs: logs, history: history}
 	}
-	held := at(10, nil, control.Log{ID: id})
+	held := at(10, control.CatalogHistory{}, control.Log{ID: id})
 	for name, c := range map[string]struct {
-		history          *control.CatalogHistory
+		history          control.CatalogHistory
 		followed, marked bool
 	}{
-		"marked":             {&control.CatalogHistory{Deleted: []batch.LogID{id}}, true, true},
-		"another log's mark": {&control.CatalogHistory{Deleted: []batch.LogID{{2}}}, false, false},
-		"marked in a fork":   {&control.CatalogHistory{Forked: true, Deleted: []batch.LogID{id}}, false, true},
-		"an earlier release": {nil, true, false},
+		"marked":             {control.CatalogHistory{Deleted: []batch.LogID{id}}, true, true},
+		"another log's mark": {control.CatalogHistory{Deleted: []batch.LogID{{2}}}, false, false},
+		"marked in a fork":   {control.CatalogHistory{Forked: true, Deleted: []batch.LogID{id}}, false, true},
 	} {
 		next := at(11, c.history)
 		reason, dropped := held.divergence(next), held.dropped(next, time.Time{})

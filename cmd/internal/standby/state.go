@@ -22,7 +22,7 @@ type State struct {
 	CatalogDiverged bool
 	Shards          []Shard // shards of all Logs except memory logs
 	Deleted         []DeletedLog
-	KeepDeleted     time.Duration // setting of the last run; zero if that was of release 0.10
+	KeepDeleted     time.Duration // setting of the last run; zero if the ledger does not record it
 
 	// Verified is a time since which every byte has matched its checksum, on the disk or on arrival. That
 	// excludes the shards that have stopped.

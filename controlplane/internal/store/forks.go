@@ -2,7 +2,10 @@
 
 package store
 
-import "margay.dev/wire/control"
+import (
+	"margay.dev/controlplane/offsets"
+	"margay.dev/wire/control"
+)
 
 // hasWeakDurability reports whether a crash or a failover can remove records that a log's groups have
 // delivered. A log in memory has no groups.
@@ -13,16 +16,32 @@ func hasWeakDurability(l *control.Log) bool {
 	return l.Fsync != control.FsyncAlways || l.Replicas > 1 && l.Ack != control.AckQuorum
 }
 
-// ForkLogs sets [control.Log.Forked] in every log, and reports whether that has changed any. The logs
+// SkipOffsets makes the logs continue at [offsets.Floor], and reports whether that has changed any. The logs
 // keep their versions: no setting has changed, and a client may hold one for a conditional update.
-func (tx *Tx) ForkLogs() (changed bool) {
+func (tx *Tx) SkipOffsets() (changed bool) {
 	for _, l := range tx.Logs {
-		if l.Forked || l.Deleted {
-			continue
+		if !l.Deleted && tx.RaiseSkip(&l.Log) {
+			tx.PutLog(l)
+			changed = true
 		}
-		l.Forked = true
-		tx.PutLog(l)
-		changed = true
 	}
 	return changed
+}
+
+// RaiseSkip makes a log continue at [offsets.Floor], and reports whether that has changed it. The caller stores
+// the log.
+func (tx *Tx) RaiseSkip(l *control.Log) (changed bool) {
+	floor := offsets.Floor(tx.Now())
+	if !offsets.MaySkip(l) || l.SkipTo >= floor {
+		return false
+	}
+	l.SkipTo = floor
+	return true
+}
+
+// endsRestoredImport reports whether a change ends an import that a restore has brought back. The lost history
+// may have ended it too, and written more records.
+func (tx *Tx) endsRestoredImport(have, next *control.Log) bool {
+	restored := tx.Meta.RestoredVersion != 0 && have.Forked
+	return restored && have.Importing() && !next.Importing()
 }

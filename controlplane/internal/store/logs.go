@@ -70,8 +70,11 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 		if err := change(&l); err != nil {
 			return err
 		}
-		// A shard that is down, or has not been written since a crash, would reopen as if it had lost nothing.
+		// Release 0.13 reads this; delete it in the next release.
 		l.Forked = have.Forked || hasWeakDurability(&have) && !hasWeakDurability(&l)
+		if tx.endsRestoredImport(&have, &l) {
+			tx.RaiseSkip(&l)
+		}
 		if l == have {
 			return nil
 		}

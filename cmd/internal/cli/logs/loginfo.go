@@ -40,31 +40,37 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 				return err
 			}
 			a.conn.SkipUnavailable(args[0])
-			return a.printInfo(k, &d, usage, a.offsets(cmd.Context(), &d))
+			offsets, holes := a.offsets(cmd.Context(), &d, usage != nil && usage.SkippedOffsets > 0)
+			return a.printInfo(k, &d, usage, offsets, holes)
 		},
 	}
 }
 
-// offsets asks the broker for each shard's offsets. The settings are shown even if that fails.
-func (a *app) offsets(ctx context.Context, d *control.LogDocument) []client.Offsets {
+// offsets asks the broker for each shard's offsets, and for its holes if the log has any. The settings are shown
+// even if that fails.
+func (a *app) offsets(ctx context.Context, d *control.LogDocument, hasHoles bool) (all []client.Offsets, holes client.Holes) {
 	t, err := a.conn.Target()
 	if err != nil || len(t.Addresses) == 0 {
-		return nil
+		return nil, holes
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
 	defer cancel()
 	c, err := a.conn.Connect(ctx, t)
 	if err != nil {
 		a.Warn("cannot read the offsets: %s", command.Message(err))
-		return nil
+		return nil, holes
 	}
 	defer c.Close()
-	all, err := c.Offsets(ctx, control.FullName(d.Tenant, d.Namespace, d.Name))
+	name := control.FullName(d.Tenant, d.Namespace, d.Name)
+	all, err = c.Offsets(ctx, name)
+	if err == nil && hasHoles {
+		holes, err = c.Holes(ctx, name, all)
+	}
 	if err != nil {
 		a.Warn("cannot read the offsets: %s", command.Message(err))
-		return nil
+		return nil, holes
 	}
-	return all
+	return all, holes
 }
 
 // infoView is a log and what it holds, in JSON.
@@ -82,7 +88,7 @@ type offsetsView struct {
 	AppendTime time.Time `json:"append_time,omitzero"`
 }
 
-func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.LogUsage, offsets []client.Offsets) error {
+func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.LogUsage, offsets []client.Offsets, holes client.Holes) error {
 	if a.Format() == output.JSON {
 		v := infoView{usageView: viewUsage(d, usage)}
 		for _, o := range offsets {
@@ -94,7 +100,7 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 		return err
 	}
 	unit := " records"
-	if usage != nil && usage.SkippedOffsets > 0 { // the usage does not say which shards have the gaps
+	if usage != nil && usage.RecordsIsUpperBound { // the holes omit short skips
 		unit = " offsets"
 	}
 	var rows [][]string
@@ -105,7 +111,7 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 		}
 		rows = append(rows, []string{
 			"shard " + strconv.FormatUint(uint64(o.Shard), 10),
-			strconv.FormatUint(o.Latest-o.Earliest, 10) + unit,
+			strconv.FormatUint(holes.Records(o, o.Earliest, o.Latest), 10) + unit,
 			"offsets " + strconv.FormatUint(o.Earliest, 10) + " to " + strconv.FormatUint(o.Latest, 10) + " (exclusive)",
 			"generation " + strconv.FormatUint(o.Generation, 10),
 			"last append " + last,

@@ -49,17 +49,14 @@ A restore keeps the API keys, and a single node also gets the CA of the backup. 
 --new-trust, which keeps no CA, API key or single sign-on provider. A single node then creates its own CA
 and key. For --brokers, first create new certificates with "margay cert" in an empty directory.
 
-New records get the offsets of those that the backup lacks, so versions of keys repeat. If they serve
-as fencing tokens, give --skip-offsets a number above the records that a shard can have received
-since the backup. That raises the format version to 8. Two restores of one backup with the same number
-continue at the same offset, so add the numbers of all restores and promotions since the backup.
+Every shard skips offsets, so that no offset, version or job id of a lost record is used again. New
+offsets start at the time in microseconds, so this machine's clock must be correct.
 
 The objects of tiered streams go to the store that tier.url names, with the single node or the catalog.
 That store is changed only with --claim-store. A single node without tier.url gets them in its data
 directory.`,
 		Example: `  margay restore ./backup --check
   margay restore ./backup --data ./data
-  margay restore ./backup --data ./data --skip-offsets 1000000000
   margay restore ./backup --brokers b1,b2,b3 --catalog --postgres postgres://db.example.com/margay
   margay restore ./backup --brokers b1,b2,b3 --name b1 --data ./data`,
 		Args:        cobra.ExactArgs(1),
@@ -100,7 +97,7 @@ directory.`,
 
 // addSkipOffsets adds the flag that restore and promote share. The command must call checkSkipOffsets.
 func addSkipOffsets(flags *pflag.FlagSet, n *uint64) {
-	flags.Uint64Var(n, "skip-offsets", 0, "skip at least this many offsets in every shard, so that no lost record's offset or version is used again; unfinished imports from Kafka skip none")
+	flags.Uint64Var(n, "skip-offsets", 0, "skip at least this many offsets in every shard (default: enough that no lost offset is used again)")
 }
 
 func checkSkipOffsets(n uint64) error {

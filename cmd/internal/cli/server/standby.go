@@ -70,8 +70,7 @@ func (a *app) standbyCommand() *cobra.Command {
 stopped. The copy has the acks, dead letters, cursors and schedules, and the objects of tiered streams.
 Of a memory log it has only the settings. After a stop or a crash, the standby resumes.
 
-The key needs the grant backup. Keep the directory as secret as a backup. The first standby raises the
-primary's format version to 7, which closes the way back to release 0.9.`,
+The key needs the grant backup. Keep the directory as secret as a backup.`,
 		Example: "  margay standby --context primary.yaml --data standby\n  margay standby --context primary.yaml --data standby --name site-b --metrics 127.0.0.1:7425",
 		Args:    cobra.NoArgs,
 		// It acts by itself, although it has subcommands.
@@ -160,6 +159,8 @@ func (a *app) primaryOf(dir string) (*connect.Target, error) {
 	return t, nil
 }
 
+const oldPrimaryRemedy = "run `margay format raise 9` on the primary, or upgrade the primary first"
+
 func standbyFailure(err error) error {
 	if err == nil {
 		return nil
@@ -174,6 +175,8 @@ func standbyFailure(err error) error {
 		f.Data, f.Do = "nothing was changed", "check --data; a new standby needs a new or empty directory"
 	case errors.Is(err, standby.ErrOtherCluster):
 		f.Do = "check --context; another primary needs a directory of its own"
+	case errors.Is(err, standby.ErrOldPrimary):
+		f.Do = oldPrimaryRemedy
 	case errors.Is(err, storage.ErrNewerFormat):
 		f.Do = "upgrade the standby to the primary's release"
 	case errors.Is(err, shardcopy.ErrDamaged):

@@ -17,8 +17,8 @@ type deletedLog struct {
 	ID        batch.LogID `json:"id"`
 	Name      string      `json:"name"`
 	At        time.Time   `json:"at"`
-	KeptUntil time.Time   `json:"kept_until,omitzero"` // at least; zero if the last run was of release 0.10
-	// These two are unknown if release 0.10 has recorded the deletion.
+	KeptUntil time.Time   `json:"kept_until,omitzero"` // at least; zero if the directory does not record it
+	// These two are unknown if the directory lacks the log's settings.
 	Preset string `json:"preset,omitempty"`
 	Shards int    `json:"shards,omitempty"`
 }

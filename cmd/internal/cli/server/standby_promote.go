@@ -53,9 +53,7 @@ Without --planned, the primary is not contacted: make sure that it stays down. W
 operator's context, the copy is verified, the primary then becomes read-only, and no durable write
 is lost. The primary records that handover, and refuses a switch to another standby.
 
-New records get the offsets of lost ones, so versions of keys repeat. If they serve as fencing tokens,
-give --skip-offsets a number above the records that a shard can have lost. That raises the format
-version to 8.
+Unless the switch is planned, every shard skips offsets, so that no offset, version or job id repeats.
 
 --drill promotes a copy instead, while the standby keeps running. With --deleted, the copy also has the
 deleted logs that the standby still keeps.`,
@@ -120,7 +118,7 @@ func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(strin
 	return checkSkipOffsets(f.SkipOffsets)
 }
 
-// unusedFlags describes the flags that have no effect. They are not refused, because release 0.10 accepts them.
+// unusedFlags describes the flags that have no effect. They are not refused, so as not to delay a promotion.
 func (f *promoteFlags) unusedFlags(flags *pflag.FlagSet, getenv func(string) string) (warnings []string) {
 	for _, name := range []string{"context", "address", "token", "ca", "timeout"} {
 		variable := getenv(command.EnvName(name))
@@ -194,13 +192,13 @@ func (f *promoteFlags) failure(err error) error {
 	case errors.Is(err, promote.ErrHandedOver):
 		e.Data = "the primary is unchanged, and nothing that was copied has been deleted"
 		e.Do = "use the other site; only if that has taken no writes, run `margay read-only off` on the primary and repeat the command"
-	case errors.Is(err, promote.ErrSkipTooLate):
-		e.Data, e.Do = "nothing was changed", "keep the writers away, back up the promoted node, and restore that with --skip-offsets"
 	case errors.Is(err, promote.ErrNoLongerPlanned):
 		e.Do = "start a new standby, or accept the loss and repeat the command without --planned"
 	case f.Switch != nil && f.Switch.Fenced:
 		e.Data = "nothing is lost, but the primary may be read-only"
 		e.Do = "correct the cause and repeat the command, or abandon the switch with `margay read-only off`"
+	case errors.Is(err, standby.ErrOldPrimary):
+		e.Do = oldPrimaryRemedy
 	case errors.Is(err, promote.ErrBrokersDown):
 		e.Do = "start or reconnect those brokers, or stop and remove them; then repeat the command"
 	case errors.Is(err, standby.ErrOtherCluster):
@@ -243,9 +241,6 @@ func (a *app) printPromotion(r *promote.Report, dir string) error {
 	}
 	if !r.Planned && len(r.Shards) > 0 {
 		err = errors.Join(err, a.Table([]string{"LOG", "SHARD", "NEXT OFFSET", "COMPLETE AS OF"}, lossRows(r)))
-	}
-	if r.SkipOffsets > 0 {
-		lines = append(lines, fmt.Sprintf("Every shard skips at least %d offsets, except those of unfinished imports from Kafka.", r.SkipOffsets))
 	}
 	for _, o := range firstRows(r.Offsets) {
 		lines = append(lines, fmt.Sprintf("Kafka group %s: moved %s/%d back from %d to %d.", o.Group, o.Topic, o.Partition, o.From, o.To))

@@ -63,12 +63,28 @@ func (a *app) acceptLoss(ctx context.Context, stream string, f lossFlags) error 
 	if lost, err = f.selected(lost); err != nil {
 		return err
 	}
+	// This precedes the acceptance, which makes holes of the objects themselves.
+	skips, err := holesOf(ctx, c, full, lost)
+	if err != nil {
+		return aboutLoss(err, name)
+	}
 	if f.yes {
 		if err := c.AcceptLoss(ctx, full, lost); err != nil {
 			return aboutLoss(err, name)
 		}
 	}
-	return a.printLoss(full, lost, f.yes)
+	return a.printLoss(full, lost, skips, f.yes)
+}
+
+// holesOf returns the holes of the shards that have lost objects.
+func holesOf(ctx context.Context, c *client.Client, stream string, lost []client.LostObject) (client.Holes, error) {
+	var shards []client.Offsets
+	for _, o := range lost {
+		if shard := (client.Offsets{Shard: o.Shard}); !slices.Contains(shards, shard) {
+			shards = append(shards, shard)
+		}
+	}
+	return c.Holes(ctx, stream, shards)
 }
 
 // selected returns the objects that --object names, or all without it.
@@ -95,11 +111,12 @@ type lostObjectView struct {
 	Accepted bool   `json:"accepted"`
 }
 
-func (a *app) printLoss(stream string, lost []client.LostObject, accepted bool) error {
+func (a *app) printLoss(stream string, lost []client.LostObject, skips client.Holes, accepted bool) error {
 	records := 0
 	for _, o := range lost {
-		records += int(o.To - o.From)
-		if err := a.printLostObject(lostObjectView{stream, o.Shard, o.Name, o.From, o.To, o.Damaged, accepted}); err != nil {
+		n := int(skips.Records(client.Offsets{Shard: o.Shard, Latest: o.To}, o.From, o.To))
+		records += n
+		if err := a.printLostObject(lostObjectView{stream, o.Shard, o.Name, o.From, o.To, o.Damaged, accepted}, n); err != nil {
 			return err
 		}
 	}
@@ -114,7 +131,7 @@ func (a *app) printLoss(stream string, lost []client.LostObject, accepted bool) 
 	return a.Line("nothing was changed: put the objects back, or add --yes to accept the loss of %s", human.Count(records, "record"))
 }
 
-func (a *app) printLostObject(o lostObjectView) error {
+func (a *app) printLostObject(o lostObjectView, records int) error {
 	if a.Format() == output.JSON {
 		return a.JSON(o)
 	}
@@ -125,7 +142,7 @@ func (a *app) printLostObject(o lostObjectView) error {
 	if o.Damaged {
 		state = "damaged"
 	}
-	return a.Line("shard %d, %s from offset %d: %s is %s", o.Shard, human.Count(int(o.To-o.From), "record"), o.From, o.Name, state)
+	return a.Line("shard %d, %s from offset %d: %s is %s", o.Shard, human.Count(records, "record"), o.From, o.Name, state)
 }
 
 // aboutLoss replaces the stock advice for errors, which is about publishes.
