@@ -79,8 +79,8 @@ func (j *Journal) moveTo(kept string) error {
 	return d.fs.SyncDir(lost)
 }
 
-// markJournalLost durably marks the shards that have segments. An older release would ignore the
-// marks, so the identity file makes it refuse the directory.
+// markJournalLost durably marks the shards that have segments. The identity file records that
+// there may be marks.
 func (d *Dir) markJournalLost(refs []ShardRef) error {
 	if err := d.changeStamp(func(s *stamp) { s.JournalLost = true }); err != nil {
 		return err
@@ -118,7 +118,7 @@ func newestSegment(fsys vfs.FS, dir string) (newest uint64, found bool, err erro
 	return newest, found, err
 }
 
-// forgetJournalLost lets older releases open the directory again once no shard is marked.
+// forgetJournalLost removes that record from the identity file once no shard is marked.
 func (d *Dir) forgetJournalLost() error {
 	if !d.features().JournalLost {
 		return nil
@@ -128,7 +128,7 @@ func (d *Dir) forgetJournalLost() error {
 		return err
 	}
 	marked := func(r ShardRef) bool { return CheckJournalLost(d.fs, d.ShardDir(r.Log, r.Shard)) != nil }
-	if slices.ContainsFunc(refs, marked) { // an older release would serve that shard as if it were whole
+	if slices.ContainsFunc(refs, marked) {
 		return nil
 	}
 	return d.changeStamp(func(s *stamp) { s.JournalLost = false })

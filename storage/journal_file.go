@@ -214,8 +214,8 @@ func (j *Journal) grow(from, to, reserve uint64) error {
 	return err
 }
 
-// create makes an empty journal durable, and then records it in the identity file. From then on an
-// older release refuses the directory, and a missing journal is noticed.
+// create makes an empty journal durable, and then records it in the identity file. From then on a
+// missing journal is noticed.
 func (j *Journal) create(reserve uint64) error {
 	d := j.dir
 	if j.file == nil {

@@ -55,7 +55,7 @@ func (d *Dir) journalRemains(file []byte) map[journal.Key]*journal.Remains {
 		return nil // nothing is salvaged, so every shard is marked
 	}
 	remains := readable.Remains()
-	// If a later run continued the journal, that may have been an earlier release, which does not
+	// If a later run continued the journal, its bytes may be those of release 0.7, which did not
 	// maintain the filter.
 	if id != journalID(d.Disk(), d.journal.lastRun) {
 		return remains

@@ -39,8 +39,8 @@ func MissingAfterGap(dir string, last Gap, flushed uint64) *CorruptError {
 	}
 }
 
-// repairedAt reports whether a repair has set aside the segment with this base sequence. Repairs by
-// earlier releases record no gap before the first segment.
+// repairedAt reports whether a repair has set aside the segment with this base sequence. A stored repair
+// may have recorded no gap before the first segment.
 func repairedAt(fsys vfs.FS, dir string, base uint64) bool {
 	repairs, _ := fsys.List(path.Join(dir, LostName)) // without evidence of a repair, the loss is reported
 	return slices.ContainsFunc(repairs, func(repair string) bool {

@@ -21,8 +21,8 @@ import (
 //
 //   - A note covers only flushed batches. It is never evidence of a flush, so it changes no verdict on a tail.
 //   - A note is used only if the segment still has its last batch, with the same header at the same position.
-//     That batch's sequence and generation determine all earlier ones. Earlier releases truncate and repair a
-//     segment without knowing the note, so no removal can replace this check.
+//     That batch's sequence and generation determine all earlier ones. A stored note may be stale: release 0.12
+//     truncated and repaired segments without knowing it. So no removal can replace this check.
 //   - Damage before the note is not found by a replay. Whatever finds it must remove the note, so that the next
 //     opening reports it.
 
@@ -227,7 +227,7 @@ func (r *opening) usableNote(base, floor uint64) *loadedNote {
 }
 
 // intactFrom reports whether the batches of x are intact from the sequence proven on. They were flushed when the
-// note was made. But an earlier release may have truncated them, and lost power while it copied them again. A hole
+// note was made. But release 0.12 may have truncated them, and lost power while it copied them again. A hole
 // in them is then a torn tail, which only a full scan truncates.
 func intactFrom(f vfs.File, x *segment.Index, proven uint64) bool {
 	if proven >= x.Summary.Next {

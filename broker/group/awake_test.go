@@ -5,6 +5,7 @@ package group
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -26,8 +27,11 @@ type fleet struct {
 
 type ampleCredit struct{}
 
-func (ampleCredit) Take(n int) int { return n }
-func (ampleCredit) Give(int)       {}
+func (ampleCredit) Take(n int) int          { return n }
+func (ampleCredit) TakeStartable(n int) int { return n }
+func (ampleCredit) Suspend() bool           { return false }
+func (ampleCredit) StartWindow() int        { return math.MaxInt }
+func (ampleCredit) Give(int)                {}
 
 func deviceName(id uint64) string { return fmt.Sprint("device-", id) }
 
@@ -87,7 +91,7 @@ func (f *fleet) join(id uint64) {
 	if c := f.members[id]; c != nil && c.group != nil {
 		return
 	}
-	f.members[id] = &Consumer{Name: deviceName(id), Concurrency: 1, Credit: ampleCredit{}, Notify: true}
+	f.members[id] = &Consumer{Name: deviceName(id), Concurrency: 1, Credit: ampleCredit{}, Starts: ampleCredit{}, Notify: true, Offers: true}
 	f.step(func() { _, _ = f.s.Join(deviceName(id), f.members[id]) }) // the group may be deleted
 }
 

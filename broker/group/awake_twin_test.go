@@ -96,7 +96,7 @@ func (f *fleet) disturb(rng *rand.Rand, id uint64) {
 	case 0, 1, 2:
 		f.now += rng.Int64N(40_000_000)
 	case 3:
-		f.step(func() { f.s.Leave(f.members[id], true, 0, 0) })
+		f.step(func() { f.s.Leave(f.members[id], true, 0) })
 	case 4:
 		f.step(func() { f.s.View().Look(deviceName(id)) })
 	case 5, 6:

@@ -325,7 +325,7 @@ func (t *claimTable) timeOut() {
 		g.work.dispatcher.probe(c.to)
 		n++
 		g.keepSlot(&c)
-		if t.mayHaveBegun(&c, c.to.reach()) {
+		if t.mayHaveBegun(&c, c.to.delivered()) {
 			t.fail(offset, c, g.env.asOf, batch.DeadAttempts, claimTimedOut)
 			continue
 		}

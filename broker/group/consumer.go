@@ -9,15 +9,13 @@ type Credit interface {
 	// Take takes credit for up to n messages and returns the amount taken. After returning 0, the
 	// implementation must arrange for [Groups.CreditBack] when credit is available again.
 	Take(n int) int
-	Give(n int)
-}
-
-// ThrottledCredit is a [Credit] that knows how many messages its consumer can start, over all its shards. With any
-// other, a throttled group delivers up to [Consumer.Concurrency] messages in each shard.
-type ThrottledCredit interface {
-	Credit
-	// TakeStartable is like Take, and grants nothing that the consumer would only prefetch.
+	// TakeStartable is like Take, and grants nothing that the consumer would only prefetch. A throttled group
+	// calls it instead.
 	TakeStartable(n int) int
+	Give(n int)
+	// Suspend grants no credit to any shard until the consumer responds to a notice. It returns false if the
+	// credit was already suspended.
+	Suspend() bool
 }
 
 // Transit knows how long deliveries took to reach a consumer. That time is no part of the ack wait.
@@ -32,9 +30,8 @@ type Transit interface {
 
 // Progress knows how far a consumer has got with its deliveries.
 type Progress interface {
-	// Reached returns the highest delivery numbers that the consumer was sent, and that it has reported
-	// as started. It must not block.
-	Reached() (delivered, begun uint64)
+	// Delivered returns the highest delivery number that the consumer was sent. It must not block.
+	Delivered() uint64
 }
 
 // Starts is implemented by a consumer that starts no message before the group knows. See [Handed.Prefetched].
@@ -52,13 +49,10 @@ type Consumer struct {
 	Lane        any // opaque to this package
 	// Transit is asked before a claim expires. If it is nil, the ack wait counts from the assignment.
 	Transit Transit
-	// Progress is asked when a claim has expired. If it is nil, every such message counts as started.
+	// Progress is asked when a claim has expired. If it is nil, every message counts as sent.
 	Progress Progress
-	// Starts is nil for a consumer that reports its starts only afterwards, through Progress.
+	// Starts is nil for a consumer that starts messages without asking, like the Kafka listener; see ranking.go.
 	Starts Starts
-	// Strict is set if a start that never happened may cost a message only one attempt, and must leave it two.
-	// It applies only with Starts.
-	Strict bool
 	// Batches is set if the consumer takes messages in batches, and may fail a whole batch because of one.
 	// It narrows its batches down to the culprit itself, so it gets suspects like other messages.
 	Batches bool
@@ -67,10 +61,9 @@ type Consumer struct {
 	Notify bool
 	// Offers is set if the consumer supports [Hand.Offer].
 	Offers bool
-	// Keys points to the topic patterns to which the consumer's grant is limited, unless either is nil. The
-	// consumer is refused or removed if the group can deliver another key. A slice would make the type
-	// incomparable.
-	Keys *[]string
+	// Keys are the topic patterns to which the consumer's grant is limited, or nil. The consumer is refused or
+	// removed if the group can deliver another key.
+	Keys []string
 	// Err is why the consumer is listed in [Effects.Gone]. It is nil if the group was deleted.
 	Err *code.Error
 

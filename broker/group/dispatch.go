@@ -105,7 +105,7 @@ func (d *dispatcher) nextConsumer(turn *int, want int) (*Consumer, int) {
 // takeCredit takes a consumer's credit for up to n messages. A throttled group prefetches nothing.
 func (d *dispatcher) takeCredit(c *Consumer, n int) int {
 	if d.g.throttle != nil {
-		return c.takeStartable(n)
+		return c.Credit.TakeStartable(n)
 	}
 	return c.Credit.Take(n)
 }

@@ -159,22 +159,14 @@ func errTooWide(group string, patterns []string) *code.Error {
 		"the token grants only keys that match %q, and group %q can deliver others: use a group whose filter is within those keys", patterns, group)
 }
 
-// patterns returns the keys to which the consumer's grant is limited, or nil.
-func (c *Consumer) patterns() []string {
-	if c.Keys == nil {
-		return nil
-	}
-	return *c.Keys
-}
-
 // dismissUnpermitted removes the consumers whose grants do not cover the group's messages.
 func (d *dispatcher) dismissUnpermitted() {
 	for _, c := range slices.Clone(d.consumers) {
-		if d.g.permits(c.patterns()) {
+		if d.g.permits(c.Keys) {
 			continue
 		}
-		d.leave(c, true, 0, 0)
-		c.Err = errTooWide(d.g.name, c.patterns())
+		d.leave(c, true, 0)
+		c.Err = errTooWide(d.g.name, c.Keys)
 		d.g.env.fx.Gone = append(d.g.env.fx.Gone, c)
 	}
 }

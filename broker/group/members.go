@@ -58,14 +58,13 @@ func (s *Groups) CreditBack(c *Consumer) {
 
 // leave removes a consumer and ends its claims. An orderly leave releases them all. Otherwise an attempt
 // is counted for each message that may have been started; see unsettled.go.
-func (d *dispatcher) leave(c *Consumer, orderly bool, delivered, begun uint64) {
+func (d *dispatcher) leave(c *Consumer, orderly bool, delivered uint64) {
 	g, claims := d.g, &d.g.work.claims
-	r := reach{delivered: delivered, begun: begun}
 	c.group = nil
 	d.consumers = slices.DeleteFunc(d.consumers, func(x *Consumer) bool { return x == c })
 	var started, unstarted []ended
 	for _, h := range claims.heldBy(c) {
-		if orderly || !claims.mayHaveBegun(&h.claim, r) {
+		if orderly || !claims.mayHaveBegun(&h.claim, delivered) {
 			unstarted = append(unstarted, h)
 			continue
 		}

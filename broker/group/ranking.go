@@ -4,8 +4,8 @@ package group
 
 import "slices"
 
-// A consumer without [Consumer.Starts] reports a start only afterwards, and a message can crash it before the
-// report leaves. It starts messages in delivery order, so its first Concurrency claims count as started too.
+// A consumer without [Consumer.Starts] reports no start. It starts messages in delivery order, so its first
+// Concurrency claims count as started.
 
 // ranking remembers which claims were a consumer's first ones when it fell silent. Ranking them again for
 // each expiry would move every prefetched message to the front in its turn.
@@ -15,13 +15,12 @@ type ranking struct {
 }
 
 // guessBegun reports whether such a consumer may have started a message that it was sent.
-func (t *claimTable) guessBegun(c *claim, r reach) bool {
-	// Also for a reported claim, which occupies one of the first places until it ends.
+func (t *claimTable) guessBegun(c *claim) bool {
 	if c.deliveryID > c.to.ranking.upTo {
 		t.rank(c.to)
 	}
 	accepted := c.suspect && c.to.Offers
-	return accepted || c.deliveryID <= r.begun || c.deliveryID <= c.to.ranking.front
+	return accepted || c.deliveryID <= c.to.ranking.front
 }
 
 // rank ranks all of a consumer's claims.

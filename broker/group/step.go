@@ -51,11 +51,11 @@ func (s *Groups) Extend(x *Extension) ([]Failed, *code.Error) {
 }
 
 // Leave removes a consumer and ends its claims, within a step. Unless the leave is orderly,
-// delivered and begun are the highest delivery numbers that it was sent and had started.
-func (s *Groups) Leave(c *Consumer, orderly bool, delivered, begun uint64) {
+// delivered is the highest delivery number that it was sent.
+func (s *Groups) Leave(c *Consumer, orderly bool, delivered uint64) {
 	if g := c.group; g != nil && g.work != nil {
 		g.wake()
-		g.work.dispatcher.leave(c, orderly, delivered, begun)
+		g.work.dispatcher.leave(c, orderly, delivered)
 		s.groups.deactivate(g)
 	}
 }
@@ -346,7 +346,7 @@ func (s *Groups) Join(name string, c *Consumer) (*Joined, *code.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := g.checkPermits(c.patterns()); err != nil {
+	if err := g.checkPermits(c.Keys); err != nil {
 		return nil, err
 	}
 	if g.work != nil && len(g.work.dispatcher.consumers) >= s.env.limits.Consumers {

@@ -20,19 +20,11 @@ const (
 // it, a group with no limit of attempts would retry the messages around a culprit with it for ever.
 const maxSharedTimeouts = 9
 
-// SuspendableCredit is a [Credit] that can be withheld from a consumer that may have crashed.
-type SuspendableCredit interface {
-	Credit
-	// Suspend grants no credit to any shard until the consumer responds to a notice. It returns
-	// false if the credit was already suspended.
-	Suspend() bool
-}
-
 // probe stops delivery to a consumer whose claim timed out until it shows that it is alive. A crash
 // can go undetected for many ack waits, and each delivery meanwhile would waste an attempt.
 func (d *dispatcher) probe(c *Consumer) {
 	g := d.g
-	if credit, ok := c.Credit.(SuspendableCredit); ok && c.Notify && credit.Suspend() {
+	if c.Notify && c.Credit.Suspend() {
 		g.env.fx.Hands = append(g.env.fx.Hands, Hand{To: c, Group: g.id, Resets: g.resets, AckWait: c.ackWait})
 	}
 }

@@ -111,18 +111,6 @@ func (t *throttle) room() int {
 	return max(room, 0)
 }
 
-// takeStartable takes credit for up to n messages that the consumer can start at once.
-func (c *Consumer) takeStartable(n int) int {
-	if credit, ok := c.Credit.(ThrottledCredit); ok {
-		return credit.TakeStartable(n)
-	}
-	n = min(n, max(c.Concurrency, 1)-c.out)
-	if n <= 0 {
-		return 0
-	}
-	return c.Credit.Take(n)
-}
-
 // delivered counts the group's latest delivery.
 func (t *throttle) delivered(key uint64) {
 	g := t.g

@@ -20,8 +20,7 @@ import (
 //  4. So step 3 applies only if two attempts would remain, and costs a message at most one. Any other message is
 //     started on demand.
 //
-// Consumers of release 0.12 are not [Consumer.Strict]. They spare only a last attempt, and the one after a crash.
-// Consumers of release 0.11 and earlier start any message without asking; see ranking.go.
+// The Kafka listener starts any message without asking; see ranking.go.
 
 // startRule returns how a consumer may start a message that has failed so many attempts.
 func (g *Group) startRule(to *Consumer, failed uint32, lastError string) (prefetched, onDemand bool) {
@@ -31,7 +30,7 @@ func (g *Group) startRule(to *Consumer, failed uint32, lastError string) (prefet
 	if g.lastAttempt(failed) || lastError == consumerLost || lastError == claimTimedOut {
 		return true, true
 	}
-	if to.Strict && !g.canSpareAttempt(failed) {
+	if !g.canSpareAttempt(failed) {
 		return true, true
 	}
 	return to.out >= to.Starts.StartWindow(), false
@@ -58,26 +57,21 @@ func (s *state) lastAttempt(failed uint32) bool {
 // awaitsStart reports whether the consumer must still ask before it starts the message.
 func (c *claim) awaitsStart() bool { return c.prefetched || c.offered }
 
-// reach is how far a consumer has got, in delivery numbers.
-type reach struct {
-	delivered uint64 // the highest that it was sent
-	begun     uint64 // the highest that it has reported as started
-}
-
-func (c *Consumer) reach() reach {
+// delivered returns the highest delivery number that the consumer was sent.
+func (c *Consumer) delivered() uint64 {
 	if c.Progress == nil {
-		return reach{delivered: math.MaxUint64, begun: math.MaxUint64}
+		return math.MaxUint64
 	}
-	delivered, begun := c.Progress.Reached()
-	return reach{delivered: delivered, begun: begun}
+	return c.Progress.Delivered()
 }
 
-// mayHaveBegun reports whether the message of a claim may have been started. The claim must be in the table.
-func (t *claimTable) mayHaveBegun(c *claim, r reach) bool {
-	if c.awaitsStart() || c.deliveryID > r.delivered {
+// mayHaveBegun reports whether the message of a claim may have been started. delivered is the highest
+// delivery number that its consumer was sent. The claim must be in the table.
+func (t *claimTable) mayHaveBegun(c *claim, delivered uint64) bool {
+	if c.awaitsStart() || c.deliveryID > delivered {
 		return false
 	}
-	return c.to.Starts != nil || t.guessBegun(c, r)
+	return c.to.Starts != nil || t.guessBegun(c)
 }
 
 // withdraw makes a message ready again if its consumer has only prefetched it. The consumer's extension then

@@ -35,7 +35,7 @@ func (x *realLane) wantHeld(want int) {
 func TestThrottledShardsShareTheLanesCapacity(t *testing.T) {
 	onHost(t, func(_ *testing.T, r *onDisk) {
 		r.limitRunning(10)
-		x := r.worker(1, true)
+		x := r.worker(1)
 		x.wantHeld(1)
 		x.lane.Flow(&wire.Flow{MaxInFlight: 256, Capacity: 7, HasCapacity: true})
 		x.wantHeld(7)
@@ -49,18 +49,18 @@ func TestThrottledShardsShareTheLanesCapacity(t *testing.T) {
 func TestOnlyAConsumersOwnLeaveFreesItsSlots(t *testing.T) {
 	onHost(t, func(_ *testing.T, r *onDisk) {
 		r.limitRunning(5)
-		leaving := r.worker(8, true)
+		leaving := r.worker(8)
 		leaving.wantHeld(5)
 		leaving.lane.Leave()
 		<-leaving.over
 
-		dismissed := r.worker(8, true)
+		dismissed := r.worker(8)
 		dismissed.wantHeld(5)
 		dismissed.cancel(code.New(code.Unauthenticated, "the token has expired"))
 		<-dismissed.over
 		synctest.Wait()
 
-		x := r.worker(8, true)
+		x := r.worker(8)
 		x.wantHeld(0)
 		time.Sleep(34 * time.Second)
 		x.wantHeld(5)
@@ -70,7 +70,7 @@ func TestOnlyAConsumersOwnLeaveFreesItsSlots(t *testing.T) {
 func TestMetricsOfAThrottledGroup(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		r.limitRunning(5)
-		r.worker(8, true).wantHeld(5)
+		r.worker(8).wantHeld(5)
 		time.Sleep(time.Second)
 		got := r.scrape()
 		for name, want := range map[string]float64{"work": 5, "ready": 35, "throttled": realShards, "stalled_seconds": 0} {

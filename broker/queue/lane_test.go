@@ -296,8 +296,10 @@ func TestEndedShardDoesNotAffectOthers(t *testing.T) {
 // queueless is credit that belongs to no lane.
 type queueless struct{}
 
-func (queueless) Take(int) int { return 0 }
-func (queueless) Give(int)     {}
+func (queueless) Take(int) int          { return 0 }
+func (queueless) TakeStartable(int) int { return 0 }
+func (queueless) Suspend() bool         { return false }
+func (queueless) Give(int)              {}
 
 // Requests sent before a leave get their responses first, and no frame follows the end.
 func TestLeavingReleasesAllMessages(t *testing.T) {
@@ -326,11 +328,10 @@ func TestBrokenLaneReportsItsLastDelivery(t *testing.T) {
 		r := begin(t, 100, s)
 		s.values(8)
 		r.c.take()
-		r.lane.Flow(&wire.Flow{MaxInFlight: 100, Begun: []wire.Begun{{Shard: 0, HandOut: 3}, {Shard: 7, HandOut: 9}}})
 		r.cancel(nil) // as when the connection ends
 		<-r.over
 		synctest.Wait()
-		if len(s.left) != 1 || s.left[0].Orderly || s.left[0].Delivered != 8 || s.left[0].Begun != 3 {
+		if len(s.left) != 1 || s.left[0].Orderly || s.left[0].Delivered != 8 {
 			t.Fatalf("left %+v", s.left)
 		}
 	})

@@ -40,7 +40,6 @@ type member struct {
 	ended     bool // the lane no longer serves this shard
 	staying   bool // counted in Lane.staying
 	delivered uint64
-	begun     uint64
 	ackWait   time.Duration // the least that a new claim lasts
 	assigned  uint64        // the highest delivery number that was queued
 	renewals  []renewal     // oldest first
@@ -61,30 +60,23 @@ func newMember(l *Lane, p Part, f *wire.Consume) *member {
 	m.credit = l.pool.newShare(m.creditBack)
 	m.consumer = group.Consumer{
 		Name: f.Consumer, Concurrency: int(f.Concurrency), Credit: m.credit, Lane: m,
-		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Progress: m, Keys: &l.cfg.Keys,
+		Notify: l.cfg.Notify, Offers: l.cfg.Notify, Transit: m, Progress: m, Keys: l.cfg.Keys,
 		Batches: l.cfg.Batches,
 	}
 	if l.cfg.Starts {
 		m.consumer.Starts = m
-		m.consumer.Strict = f.StrictStarts
 	}
 	return m
 }
 
-// StartWindow implements [group.Starts]. The shards of a strict lane share one window.
-func (m *member) StartWindow() int {
-	window := int(m.lane.startWindow.Load())
-	if m.consumer.Strict {
-		return window - m.credit.elsewhere
-	}
-	return window
-}
+// StartWindow implements [group.Starts]. A lane's shards share one window.
+func (m *member) StartWindow() int { return int(m.lane.startWindow.Load()) - m.credit.elsewhere }
 
-// Reached implements [group.Progress].
-func (m *member) Reached() (delivered, begun uint64) {
+// Delivered implements [group.Progress].
+func (m *member) Delivered() uint64 {
 	m.lane.mu.Lock()
 	defer m.lane.mu.Unlock()
-	return m.delivered, m.begun
+	return m.delivered
 }
 
 // named adds the shard's ID to a copy of err, which may be shared.
@@ -229,7 +221,7 @@ func (m *member) leave(orderly bool, done func()) bool {
 		return true
 	}
 	m.left = true
-	ev := &shard.LeaveGroup{Consumer: &m.consumer, Orderly: orderly, Delivered: m.delivered, Begun: m.begun, Refused: l.refused}
+	ev := &shard.LeaveGroup{Consumer: &m.consumer, Orderly: orderly, Delivered: m.delivered, Refused: l.refused}
 	ev.Dismissed = !l.leaving
 	l.mu.Unlock()
 	var to host.Waiter

@@ -51,8 +51,7 @@ type pool struct {
 	throttle throttle
 }
 
-// creditShare is one shard's share of the pool. It implements [group.SuspendableCredit] and
-// [group.ThrottledCredit].
+// creditShare is one shard's share of the pool. It implements [group.Credit].
 type creditShare struct {
 	pool *pool
 	// wake tells the shard that credit is available, and calls over after it could take some.
@@ -79,7 +78,7 @@ func (p *pool) newShare(wake func(over func()) *code.Error) *creditShare {
 	return &creditShare{pool: p, wake: wake}
 }
 
-// Suspend implements [group.SuspendableCredit].
+// Suspend implements [group.Credit].
 func (s *creditShare) Suspend() bool {
 	p := s.pool
 	p.mu.Lock()
@@ -94,7 +93,7 @@ func (s *creditShare) Suspend() bool {
 // Take takes credit for up to n messages and returns the amount taken.
 func (s *creditShare) Take(n int) int { return s.take(n, false) }
 
-// TakeStartable implements [group.ThrottledCredit].
+// TakeStartable implements [group.Credit].
 func (s *creditShare) TakeStartable(n int) int { return s.take(n, true) }
 
 func (s *creditShare) take(n int, throttled bool) int {

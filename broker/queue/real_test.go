@@ -124,7 +124,7 @@ type realLane struct {
 
 func (r *onDisk) consume(inFlight uint32) *realLane {
 	r.t.Helper()
-	return r.consumeWith(wire.Consume{MaxInFlight: inFlight, Concurrency: 1, StrictStarts: true}, native())
+	return r.consumeWith(wire.Consume{MaxInFlight: inFlight, Concurrency: 1}, native())
 }
 
 // consumeWith opens a lane to all shards. It completes f and cfg.

@@ -220,7 +220,7 @@ func beginLane(t testing.TB, inFlight uint32, cfg queue.Config, shards ...*fake)
 	t.Helper()
 	r := &rig{t: t, shards: shards, c: newConsumer(t), over: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancelCause(t.Context())
-	f := &wire.Consume{Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 3, StrictStarts: cfg.Starts}
+	f := &wire.Consume{Group: "workers", Consumer: "me", MaxInFlight: inFlight, Concurrency: 3}
 	var parts []queue.Part
 	for _, s := range shards {
 		f.Shards = append(f.Shards, s.id)

@@ -199,16 +199,12 @@ func (l *Lane) Extend(ctx context.Context, corr uint64, f *wire.Extend) {
 	}
 }
 
-// Flow updates the consumer's limits, and the deliveries that it has received or started.
+// Flow updates the consumer's limits, and the deliveries that it has received.
 func (l *Lane) Flow(f *wire.Flow) {
 	l.mu.Lock()
 	for _, b := range f.Begun {
-		switch m := l.byShard[b.Shard&^wire.Receipt]; {
-		case m == nil:
-		case b.Shard&wire.Receipt != 0:
+		if m := l.byShard[b.Shard&^wire.Receipt]; m != nil && b.Shard&wire.Receipt != 0 {
 			m.receipt(b.HandOut)
-		default:
-			m.begun = max(m.begun, b.HandOut)
 		}
 	}
 	l.mu.Unlock()

@@ -16,10 +16,10 @@ import (
 	"margay.dev/wire/code"
 )
 
-// worker opens a lane whose start window is its concurrency. Unless it is strict, it is of release 0.12.
-func (r *onDisk) worker(concurrency uint32, strict bool) *realLane {
+// worker opens a lane whose start window is its concurrency.
+func (r *onDisk) worker(concurrency uint32) *realLane {
 	r.t.Helper()
-	return r.consumeWith(wire.Consume{MaxInFlight: 256, Concurrency: concurrency, StrictStarts: strict}, native())
+	return r.consumeWith(wire.Consume{MaxInFlight: 256, Concurrency: concurrency}, native())
 }
 
 func (r *onDisk) limitAttempts(limit uint32) {
@@ -52,21 +52,18 @@ func (x *realLane) only() message {
 func TestPresumedStartLeavesTwoAttempts(t *testing.T) {
 	for _, tc := range []struct {
 		limit    uint32
-		strict   bool
 		presumed []uint32 // the attempts that arrive as started, of the first four
 	}{
-		{limit: 1, strict: true},
-		{limit: 2, strict: true},
-		{limit: 3, strict: true, presumed: []uint32{1}},
-		{limit: 4, strict: true, presumed: []uint32{1, 2}},
-		{limit: 2, presumed: []uint32{1}},
-		{limit: 4, presumed: []uint32{1, 2, 3}},
+		{limit: 1},
+		{limit: 2},
+		{limit: 3, presumed: []uint32{1}},
+		{limit: 4, presumed: []uint32{1, 2}},
 	} {
-		t.Run(fmt.Sprintf("limit=%d,strict=%t", tc.limit, tc.strict), func(t *testing.T) {
+		t.Run(fmt.Sprintf("limit=%d", tc.limit), func(t *testing.T) {
 			onHost(t, func(t *testing.T, r *onDisk) {
 				r.limitAttempts(tc.limit)
 				r.pushJobs(0, 1)
-				x := r.worker(8, tc.strict)
+				x := r.worker(8)
 				var presumed []uint32
 				for range tc.limit {
 					m := x.only()
@@ -90,11 +87,11 @@ func TestPresumedStartsCostAtMostOneAttempt(t *testing.T) {
 		r.pushJobs(0, 1)
 		const rounds = 3
 		for range rounds {
-			crashing := r.worker(8, true)
+			crashing := r.worker(8)
 			crashing.only()
 			crashing.end()
 
-			failing := r.worker(8, true)
+			failing := r.worker(8)
 			failing.settle(wire.SettleNack, failing.only())
 			failing.lane.Leave()
 			failing.end()
@@ -107,27 +104,23 @@ func TestPresumedStartsCostAtMostOneAttempt(t *testing.T) {
 
 func TestShardsShareTheStartWindow(t *testing.T) {
 	const window, perShard = 8, 50
-	for strict, want := range map[bool]int{true: window, false: realShards * window} {
-		onHost(t, func(t *testing.T, r *onDisk) {
-			for n := range uint32(realShards) {
-				r.pushJobs(n, perShard)
-			}
-			held := r.worker(window, strict).poll()
-			presumed := slices.DeleteFunc(slices.Clone(held), func(m message) bool { return m.start != started })
-			if len(held) != realShards*perShard || len(presumed) != want {
-				t.Errorf("strict=%t: %d of %d messages arrived as started, want %d", strict, len(presumed), len(held), want)
-			}
-		})
-	}
+	onHost(t, func(t *testing.T, r *onDisk) {
+		for n := range uint32(realShards) {
+			r.pushJobs(n, perShard)
+		}
+		held := r.worker(window).poll()
+		presumed := slices.DeleteFunc(slices.Clone(held), func(m message) bool { return m.start != started })
+		if len(held) != realShards*perShard || len(presumed) != window {
+			t.Errorf("%d of %d messages arrived as started, want %d", len(presumed), len(held), window)
+		}
+	})
 }
 
-// One shard cannot tell that the consumer's only handler is busy with the message of another.
+// A shard cannot tell whether a handler has taken a job whose start is presumed.
 func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
-		r.pushJobs(0, 1)
-		x := r.worker(1, false) // a strict lane has one start window for all shards
-		x.only()
 		r.pushJobs(1, 1)
+		r.worker(1).only()
 		_, err := r.shard(1).Do(t.Context(), func(to any) shard.Event {
 			return &shard.GroupCommand{Command: group.Command{ID: [16]byte{9}, Op: group.Cancel, Name: "workers", Offsets: []uint64{0}, To: to}}
 		})
@@ -140,7 +133,7 @@ func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
 func TestStoppingBrokerDeliversNothing(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		stopping := make(chan struct{})
-		f, cfg := wire.Consume{MaxInFlight: 1, Concurrency: 1, StrictStarts: true}, native()
+		f, cfg := wire.Consume{MaxInFlight: 1, Concurrency: 1}, native()
 		cfg.Stopping = stopping
 		r.pushJobs(0, 1)
 		busy := r.consumeWith(f, cfg)

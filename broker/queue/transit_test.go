@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// Older consumers send no receipts. The ack wait of 30 s then counts from the end of the write.
+// The Kafka listener sends no receipts. The ack wait of 30 s then counts from the end of the write.
 func TestAckWaitStartsAfterTheWriteWithoutReceipts(t *testing.T) {
 	onHost(t, func(t *testing.T, r *onDisk) {
 		x := r.consume(10)

@@ -30,8 +30,8 @@ type Config struct {
 	MaxSchedules int
 	DropOldest   bool // on a full disk, or in a queue at MaxBytes, delete the oldest segments instead of refusing records
 
-	// Tiered permits the entries of tiering, which need format version 6. It cannot be unset, and a log that
-	// has such entries is tiered without it. MaxAge and MaxBytes then cover both tiers.
+	// Tiered permits the entries of tiering. It cannot be unset, and a log that has such entries is tiered
+	// without it. MaxAge and MaxBytes then cover both tiers.
 	Tiered bool
 	// LocalMaxAge and LocalMaxBytes limit the files of a tiered log. Zero means no limit.
 	LocalMaxAge   time.Duration
@@ -42,15 +42,10 @@ type Config struct {
 	Replicas []string
 	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
 	Forced bool
-	// SkipTo is the lowest offset of a new record. If the log ends before it, the shard skips there. Like
-	// Importing, it needs format version 8.
+	// SkipTo is the lowest offset of a new record. If the log ends before it, the shard skips there.
 	SkipTo uint64
 	// Importing lets only an [Import] take offsets.
 	Importing bool
-	// Floor is ignored.
-	//
-	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
-	Floor uint64
 
 	DedupWindow time.Duration
 	MaxDedupIDs int
@@ -74,20 +69,6 @@ type Config struct {
 	Unmatched     Unmatched // with KeepUnsettled
 	// Read returns a copy of a committed record, by the sequence of its batch and its offset. It never changes.
 	Read func(sequence, offset uint64) (batch.Record, error)
-	// Fields reports whether the cluster has reached format version 4, which permits real fields and entries
-	// for what earlier versions disguise. It may become true while the shard is open, and then stays true.
-	// Nil means false.
-	Fields func() bool
-	// Schedules is like Fields for format version 5, which permits creating a schedule.
-	Schedules func() bool
-	// Verdicts is like Fields for format version 7, which permits the entry [batch.Verdict].
-	Verdicts func() bool
-	// Filters is like Fields for format version 7, which permits a group with a filter, and calls.
-	Filters func() bool
-	// QueueRules is like Fields for format version 8, which permits error replies, temporary groups and dropped messages.
-	QueueRules func() bool
-	// Throttles is like Fields for format version 9, which permits a group with a throttle.
-	Throttles func() bool
 	// Zone returns the time zone with an IANA name, and must keep returning one that it has found. Nil
 	// means that no name is known.
 	Zone func(name string) (*time.Location, error)
@@ -95,16 +76,6 @@ type Config struct {
 	// block. Nil means no quotas.
 	Charge func(bytes int) *code.Error
 }
-
-// writesFields reports whether the shard may store what only format version 4 can read.
-func (cfg *Config) writesFields() bool { return cfg.Fields != nil && cfg.Fields() }
-
-// routes reports whether the shard may store filters and calls.
-func (cfg *Config) routes() bool { return cfg.Filters != nil && cfg.Filters() }
-
-func (cfg *Config) hasQueueRules() bool { return cfg.QueueRules != nil && cfg.QueueRules() }
-
-func (cfg *Config) hasThrottles() bool { return cfg.Throttles != nil && cfg.Throttles() }
 
 func (cfg *Config) replicated() bool { return len(cfg.Replicas) > 0 }
 

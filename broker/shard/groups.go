@@ -19,16 +19,15 @@ type JoinGroup struct {
 	To       any
 }
 
-// LeaveGroup removes a consumer. If Orderly is set, its claims are released. Otherwise Delivered
-// and Begun, the highest delivery numbers that it was sent and had started, determine which
-// attempts count.
+// LeaveGroup removes a consumer. If Orderly is set, its claims are released. Otherwise Delivered,
+// the highest delivery number that it was sent, determines which attempts count.
 type LeaveGroup struct {
-	Consumer         *group.Consumer
-	Orderly          bool
-	Delivered, Begun uint64
-	Dismissed        bool // with Orderly: the consumer has not asked to leave, so its jobs may still be running
-	Refused          bool // its join has failed in another shard; see [group.Groups.NoteUse]
-	To               any
+	Consumer  *group.Consumer
+	Orderly   bool
+	Delivered uint64
+	Dismissed bool // with Orderly: the consumer has not asked to leave, so its jobs may still be running
+	Refused   bool // its join has failed in another shard; see [group.Groups.NoteUse]
+	To        any
 }
 
 // Settle applies several settlements with one control batch. Each gets its own response, which
@@ -120,7 +119,7 @@ func (q *groupDriver) handle(now int64, ev Event, eff *Effects) {
 			if !ev.Orderly || ev.Dismissed {
 				q.groups.KeepSlots(ev.Consumer, ev.Delivered)
 			}
-			q.groups.Leave(ev.Consumer, orderly, ev.Delivered, ev.Begun)
+			q.groups.Leave(ev.Consumer, orderly, ev.Delivered)
 		})
 		if ev.To != nil {
 			q.replies.respondAfterPending(Answer{To: ev.To}, eff)

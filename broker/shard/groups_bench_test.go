@@ -13,8 +13,10 @@ import (
 // bounded is credit for a fixed number of messages.
 type bounded struct{ left int }
 
-func (b *bounded) Take(n int) int { n = min(n, b.left); b.left -= n; return n }
-func (b *bounded) Give(n int)     { b.left += n }
+func (b *bounded) Take(n int) int          { n = min(n, b.left); b.left -= n; return n }
+func (b *bounded) TakeStartable(n int) int { return b.Take(n) }
+func (*bounded) Suspend() bool             { return false }
+func (b *bounded) Give(n int)              { b.left += n }
 
 // BenchmarkWorkOff measures the core's cost of delivering and settling a message, with 4 consumers.
 func BenchmarkWorkOff(b *testing.B) {

@@ -21,7 +21,9 @@ func (f *few) Take(n int) int {
 	return n
 }
 
-func (f *few) Give(n int) { f.out -= n }
+func (f *few) TakeStartable(n int) int { return f.Take(n) }
+func (*few) Suspend() bool             { return false }
+func (f *few) Give(n int)              { f.out -= n }
 
 func (r *groupRig) joinFew(most int) *group.Consumer {
 	r.t.Helper()

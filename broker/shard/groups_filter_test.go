@@ -267,7 +267,7 @@ func TestUnroutedMessageIsLeftAlone(t *testing.T) {
 func TestKeyLimitedConsumerGetsOnlyItsKeys(t *testing.T) {
 	r := newFilterRig(t, Config{})
 	join := func() (*group.Consumer, *code.Error) {
-		c := native(group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine/#"}})
+		c := native(group.Consumer{Credit: &unlimited{}, Keys: []string{"mine/#"}})
 		r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 		return c, r.got[c].Err
 	}
@@ -301,7 +301,7 @@ func TestSeekDoesNotExposeDeadLettersOfAWiderFilter(t *testing.T) {
 	r.settle(group.Reject, r.wantOffsets(r.join(), 0)[0])
 	r.refilter("mine")
 	r.command(group.Command{Op: group.Seek, Name: "g", Cursor: group.CursorEnd})
-	c := native(group.Consumer{Credit: &unlimited{}, Keys: &[]string{"mine"}})
+	c := native(group.Consumer{Credit: &unlimited{}, Keys: []string{"mine"}})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	if err := r.got[c].Err; err == nil || err.Code != code.PermissionDenied {
 		t.Errorf("got %v, want PermissionDenied", err)

@@ -34,7 +34,7 @@ func TestReadOnlyShardNeitherDeliversNorCountsAttempts(t *testing.T) {
 	if done := r.command(group.Command{ID: [16]byte{1}, Op: group.Create, Name: "g"}); !done.Again {
 		t.Errorf("the retry of the group's creation got %+v", done)
 	}
-	r.step(&LeaveGroup{Consumer: dies, Delivered: orphan.HandOut, Begun: orphan.HandOut})
+	r.step(&LeaveGroup{Consumer: dies, Delivered: orphan.HandOut})
 	r.now += time.Hour.Microseconds()
 	r.step(CreditBack{Consumer: stays})
 	r.wantOffsets(stays)

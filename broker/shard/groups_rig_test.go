@@ -11,11 +11,13 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// unlimited is credit without a limit.
-type unlimited struct{ out int }
+// unlimited is credit without a limit, except for the handlers that a throttled group observes.
+type unlimited struct{ handlers, out int }
 
-func (u *unlimited) Take(n int) int { u.out += n; return n }
-func (u *unlimited) Give(n int)     { u.out -= n }
+func (u *unlimited) Take(n int) int          { u.out += n; return n }
+func (u *unlimited) TakeStartable(n int) int { return u.Take(max(min(n, max(u.handlers, 1)-u.out), 0)) }
+func (*unlimited) Suspend() bool             { return false }
+func (u *unlimited) Give(n int)              { u.out -= n }
 
 // groupRig drives a core as the host does. It writes and flushes appended batches at once, and
 // keeps them for a restart.
@@ -262,7 +264,7 @@ func (wideWindow) StartWindow() int { return math.MaxInt }
 
 // native returns c with the features of Margay's own clients. A consumer without them is one of the Kafka listener.
 func native(c group.Consumer) *group.Consumer {
-	c.Starts, c.Strict, c.Notify, c.Offers = wideWindow{}, true, true, true
+	c.Starts, c.Notify, c.Offers = wideWindow{}, true, true
 	return &c
 }
 

@@ -10,9 +10,9 @@ import (
 )
 
 // reached is a consumer's progress, as a test sets it.
-type reached struct{ delivered, begun uint64 }
+type reached struct{ delivered uint64 }
 
-func (p *reached) Reached() (delivered, begun uint64) { return p.delivered, p.begun }
+func (p *reached) Delivered() uint64 { return p.delivered }
 
 const defaultAckWait = 30_000_000 // us
 
@@ -40,14 +40,11 @@ func TestTimeoutCountsOnlyForMessagesThatMayHaveBegun(t *testing.T) {
 		concurrency int
 		failed      int
 	}{
-		"nothing sent":        {reached{}, 2, 0},
-		"one sent":            {reached{delivered: 1}, 2, 1},
-		"nothing reported":    {reached{delivered: 6}, 2, 2},
-		"one reported":        {reached{delivered: 6, begun: 1}, 2, 2},
-		"many reported":       {reached{delivered: 6, begun: 4}, 2, 4},
-		"a handler for each":  {reached{delivered: 6}, 6, 6},
-		"no stated handlers":  {reached{delivered: 6}, 0, 1},
-		"everything reported": {reached{delivered: 6, begun: 6}, 1, 6},
+		"nothing sent":       {reached{}, 2, 0},
+		"one sent":           {reached{delivered: 1}, 2, 1},
+		"all sent":           {reached{delivered: 6}, 2, 2},
+		"a handler for each": {reached{delivered: 6}, 6, 6},
+		"no stated handlers": {reached{delivered: 6}, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newGroupRig(t, Config{})
@@ -84,7 +81,7 @@ func TestDeathAfterATimeoutSparesPrefetchedMessages(t *testing.T) {
 	r.elapse(defaultAckWait - 1000)
 	r.wantOffsets(c, 0, 1, 0)
 
-	r.step(&LeaveGroup{Consumer: c, Delivered: 3, Begun: 2})
+	r.step(&LeaveGroup{Consumer: c, Delivered: 3})
 	next := r.join()
 	held := r.take(next)
 	if len(held) != 2 || held[0].Attempt != 2 || held[1].Attempt != 2 {

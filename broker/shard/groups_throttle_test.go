@@ -56,7 +56,7 @@ func (r *throttleRig) pushJobs(n int, key string) {
 
 func (r *throttleRig) worker(handlers int) *group.Consumer {
 	r.t.Helper()
-	c := native(group.Consumer{Credit: &unlimited{}, Concurrency: handlers})
+	c := native(group.Consumer{Credit: &unlimited{handlers: handlers}, Concurrency: handlers})
 	r.step(&JoinGroup{Group: "g", Consumer: c, To: c})
 	return c
 }

@@ -25,8 +25,8 @@ func replayAll(t *testing.T, c *Core, batches []batch.Batch) *Core {
 // fromNote returns a core that has replayed a note of the first n batches, and then the others.
 func fromNote(t *testing.T, cfg Config, batches []batch.Batch, n int) *Core {
 	t.Helper()
-	checkpoint, extra := replayAll(t, NewTestCore(cfg), batches[:n]).Note()
-	c := replayAll(t, NewTestCore(cfg), checkpoint)
+	checkpoint, extra := replayAll(t, New(cfg), batches[:n]).Note()
+	c := replayAll(t, New(cfg), checkpoint)
 	if err := c.RestoreNote(extra); err != nil {
 		t.Fatal(err)
 	}
@@ -40,10 +40,10 @@ func TestNoteKeepsCallsAndTheirDeadlines(t *testing.T) {
 	r.callWithin(time.Second, time.Hour)
 	r.callWithin(time.Minute)
 	r.pass(2 * time.Minute)
-	full := replayAll(t, NewTestCore(Config{}), r.log)
+	full := replayAll(t, New(Config{}), r.log)
 	want, _ := full.Note()
 	deadlines := full.queue.groups.AppendNote(nil)
-	if len(deadlines) <= len(NewTestCore(Config{}).queue.groups.AppendNote(nil)) {
+	if len(deadlines) <= len(New(Config{}).queue.groups.AppendNote(nil)) {
 		t.Fatal("the log has no deadlines")
 	}
 	for n := 2; n <= len(r.log); n++ {
@@ -64,13 +64,13 @@ func TestNoteKeepsCallsAndTheirDeadlines(t *testing.T) {
 func TestEveryAnnouncementIsRecognized(t *testing.T) {
 	kafka := batch.KafkaProducer{ID: 1, Family: 2, Epoch: 3}
 	for _, e := range []batch.Entry{
-		batch.Calls{Rows: []batch.Call{{Group: 1, Keep: 1}}}, batch.Dropped{}, batch.ExternalProducer{ID: 1}, kafka, appendFormat3(nil, kafka)[0],
+		batch.Calls{Rows: []batch.Call{{Group: 1, Keep: 1}}}, batch.Dropped{}, batch.ExternalProducer{ID: 1}, kafka, appendDisguised(nil, kafka)[0],
 	} {
-		if !NewTestCore(Config{}).Announces(batch.BuildControl(e)) {
+		if !New(Config{}).Announces(batch.BuildControl(e)) {
 			t.Errorf("%T is no announcement", e)
 		}
 	}
-	if NewTestCore(Config{}).Announces(batch.BuildControl(batch.Producer{ID: 1})) {
+	if New(Config{}).Announces(batch.BuildControl(batch.Producer{ID: 1})) {
 		t.Error("a producer's removal is an announcement")
 	}
 }

@@ -270,20 +270,6 @@ func TestPurgeFreesAQueueThatHasOnlyCopies(t *testing.T) {
 	}
 }
 
-// Release 0.10 could deliver a trimmed message, and then store its failure.
-func TestGroupLosesATrimmedMessageThatAnEarlierReleaseGaveIt(t *testing.T) {
-	r := relocatedQueue(t, "other", "other", "other")
-	r.step(&Trim{Offset: 2})
-	r.command(group.Command{Op: group.Create, Name: "later", Group: 9})
-	r.c.log.control(r.now, &r.eff, batch.Attempt{Group: 9, Offset: 0, Attempts: 1, Due: r.now},
-		batch.Dead{Group: 9, Offset: 1, Attempts: 1, Reason: batch.DeadRejected, At: r.now})
-	r.step(Time{})
-	r.failOver()
-	if got := r.waitingBelow("later", 3); !slices.Equal(got, []uint64{2}) {
-		t.Errorf("the group has %v, want only message 2", got)
-	}
-}
-
 func TestMessageThatALimitDeletesStaysDeletedDespiteAnUnfinishedCompaction(t *testing.T) {
 	for name, cfg := range map[string]Config{"age": {MaxAge: time.Hour}, "size": {MaxBytes: 16 << 10, DropOldest: true}} {
 		t.Run(name, func(t *testing.T) {

@@ -107,3 +107,24 @@ func TestDisguisedVerdictOutlastsANoteAndACheckpoint(t *testing.T) {
 		t.Errorf("the new entries by type are %v", types)
 	}
 }
+
+func TestRepairWritesOnlyWhatEveryVersionPermits(t *testing.T) {
+	for _, name := range []string{"format3_cache", "format6_verdict"} {
+		l, salvage := newLog(t, shard.Config{}).load(name), shard.NewSalvage(time.Hour)
+		for _, b := range l.batches {
+			if err := salvage.Replay(b); err != nil {
+				t.Fatal(err)
+			}
+		}
+		stored := l.entryTypes(0)
+		last := l.batches[len(l.batches)-1]
+		l.batches = salvage.Checkpoint(batch.Assigned{
+			Sequence: last.Sequence() + 2, BaseOffset: last.NextOffset(), Generation: 1, AppendTime: l.now,
+		})
+		for entryType := range l.entryTypes(0) {
+			if entryType > batch.TypeStaged && stored[entryType] == 0 {
+				t.Errorf("%s: the repair has added an entry of type %d", name, entryType)
+			}
+		}
+	}
+}

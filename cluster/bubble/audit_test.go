@@ -218,7 +218,6 @@ func TestReadOnlyClusterStoresTheBrokersEntries(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		o := startOutage(t, b, time.Hour)
 		c := connectAs(t, o.Node, "ann")
-		must(o.api.RaiseFormat(soon(t), control.FormatStandby))(t)
 		must(0, o.publish(c))(t)
 		o.begin()
 		must(c.Trim(soon(t), "s", client.TrimBeforeOffset(0, 1)))(t)

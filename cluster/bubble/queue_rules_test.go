@@ -186,8 +186,8 @@ func TestRestoreKeepsTheQueueRules(t *testing.T) {
 		q = n.Connect().Queue("s")
 		must(q.Push(ctx, keyRecord("us/2", "")))(t)
 		time.Sleep(deleteAfter / 2)
-		if dropped := must(q.Dropped(ctx))(t); dropped != 2 || shardsWithGroup(t, q) != 1 || export.Format != control.FormatThrottles {
-			t.Errorf("%d dropped, format version %d, and the group in %d shards", dropped, export.Format, shardsWithGroup(t, q))
+		if dropped := must(q.Dropped(ctx))(t); dropped != 2 || shardsWithGroup(t, q) != 1 {
+			t.Errorf("%d dropped, and the group in %d shards", dropped, shardsWithGroup(t, q))
 		}
 		if got := must(q.Group("g").Info(ctx))(t).Config.Throttle.String(); got != "max_running 2" {
 			t.Errorf("the throttle is %s", got)

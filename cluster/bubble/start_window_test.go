@@ -264,7 +264,7 @@ func TestStartWindowOpensInFewRoundTrips(t *testing.T) {
 	}
 }
 
-// With three attempts, a worker keeps the rate of release 0.12. With fewer, each handler runs a job per round trip.
+// With three attempts, a worker runs many jobs per round trip. With fewer, each handler runs a job per round trip.
 // The jobs take some time, or the rate would depend on how the scheduler batches their acks.
 func TestJobsPerSecondOfAFarWorker(t *testing.T) {
 	for _, tc := range []struct {

@@ -3,6 +3,7 @@
 package bubble
 
 import (
+	"reflect"
 	"testing"
 	"time"
 
@@ -74,5 +75,26 @@ func TestIdleGroupKeepsTheMessagesOfAFilledHole(t *testing.T) {
 		time.Sleep(90 * time.Second) // the leader searches for TTLs
 		must(0, a.fs.Rename(storeDir+"/aside", middle))(t)
 		a.wantDrained(a.wantState(control.RecoveryDone, control.RecoverRequest{}).ToOffset - 1)
+	})
+}
+
+func TestRecoveryKeepsTheSettingsOfAGroup(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		a := newArchive(t, b)
+		a.startNode()
+		a.claim()
+		a.create(control.LogSpec{})
+		must(0, a.client.Queue("s").Group("g").Ensure(t.Context(), client.GroupConfig{
+			Filter: client.MatchKeys("a"), DeleteAfter: time.Hour, Throttle: &client.Throttle{MaxRunning: 8},
+		}))(t)
+		settings := func() client.GroupConfig { return must(a.client.Queue("s").Group("g").Info(t.Context()))(t).Config }
+		want := settings()
+		a.write(0, 30)
+		a.stopNode()
+		a.startCluster()
+		a.wantUploaded(a.wantState(control.RecoveryDone, control.RecoverRequest{}), 0, 30)
+		if got := settings(); !reflect.DeepEqual(got, want) {
+			t.Errorf("the group has %+v, want %+v", got, want)
+		}
 	})
 }

@@ -60,30 +60,27 @@ func (a *archive) wantImported(offsets []uint64) {
 	}
 }
 
-func TestRecoveryOfSkipsRaisesTheFormat(t *testing.T) {
+func TestRecoveryKeepsSkips(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		a, offsets := importedNode(t, b)
 		a.update(control.LogPatch{ImportSource: new("")})
 		described := must(vfs.ReadFile(a.fs, path.Join(storeDir, a.id, "shard-0.json"), 1<<20))(t)
 		if !strings.HasPrefix(string(described), `{"format":2,`) {
-			t.Errorf("release 0.10 would accept the description %.20s", described)
+			t.Errorf("the description begins with %.20s, want format 2", described)
 		}
 
 		a.startNode()
 		a.claim()
 		a.wantState(control.RecoveryReady, control.RecoverRequest{DryRun: true})
-		a.wantFormat(control.FormatAutomatic)
 		a.wantImported(offsets)
-		a.wantFormat(control.FormatSkips)
 	})
 }
 
-func TestRecoveryOfAnUnfinishedImportRaisesTheFormat(t *testing.T) {
+func TestRecoveryKeepsAnUnfinishedImport(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		a, offsets := importedNode(t, b)
 		a.startNode()
 		a.claim()
 		a.wantImported(offsets)
-		a.wantFormat(control.FormatSkips)
 	})
 }

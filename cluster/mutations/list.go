@@ -69,5 +69,6 @@ func mutations() []mutation {
 	all = append(all, shareSessionRules()...)
 	all = append(all, startRules()...)
 	all = append(all, throttleRules()...)
+	all = append(all, storedShardRules()...)
 	return slices.Concat(all, sharingRules(), readOnlyRules(), spaceRules(), switchRules(), standbyDeletionRules(), copyFlushRules(), copyDeletionRules(), schemaRegistryRules(), kafkaLoginRules(), claimRules(), queueModelRules())
 }

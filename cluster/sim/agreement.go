@@ -70,7 +70,6 @@ func (l *ledger) noteCommitted(n *node, b batch.Batch) {
 	}
 	l.committed[b.Sequence()] = sum
 	l.noteDecision(b)
-	l.checkFormat(b)
 	if b.Sequence() >= l.tail.Length {
 		l.tail = control.Position{Generation: b.Generation(), Length: b.Sequence() + 1}
 	}

@@ -15,9 +15,9 @@ import (
 	"margay.dev/wire/code"
 )
 
-// drawCalls lets the pushers make calls, in a third of the plans whose format version permits that.
+// drawCalls lets the pushers make calls, in a third of the plans.
 func (p *plan) drawCalls(rng *rand.Rand) {
-	if p.fieldsAt != 0 || rng.IntN(3) > 0 {
+	if rng.IntN(3) > 0 {
 		return
 	}
 	for i := range p.logs {

@@ -43,7 +43,7 @@ func newCatalog(w *world) *catalog {
 		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
 		c.createLogs()
 	}
-	c.scheduleFormat()
+	c.snap.Format = control.NewestFormat()
 	c.scheduleTiering()
 	c.snap.Version, c.snap.Cluster = 1, clusterID
 	return c

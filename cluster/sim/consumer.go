@@ -226,12 +226,12 @@ func (c *consumer) work(m *message) {
 	}
 }
 
-// begin tells the broker that work on a message has started.
+// begin asks for the start of a prefetched message. A consumer that misbehaves does not wait for the response.
 func (c *consumer) begin(m *message) {
-	if c.conn == nil || c.w.chance(3) {
-		return
+	if m.prefetched {
+		m.prefetched = false
+		c.extend(m)
 	}
-	c.conn.toBroker(24, func() { m.membership.begun = max(m.membership.begun, m.deliveryID) })
 }
 
 var opsOf = map[historyqueue.Op]group.Op{

@@ -4,6 +4,7 @@ package sim
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"time"
 
@@ -99,7 +100,7 @@ func (x *sourceWorker) join() {
 		create.To = to
 		return &shard.GroupCommand{Command: create}
 	}, func() {
-		member := &group.Consumer{Name: x.name, Concurrency: 1, Credit: endlessCredit{}, Lane: sourceLane{x, x.proc}}
+		member := &group.Consumer{Name: x.name, Concurrency: 1, Credit: endlessCredit{}, Starts: endlessCredit{}, Lane: sourceLane{x, x.proc}}
 		x.post(func(to any) shard.Event { return &shard.JoinGroup{Group: x.name, Consumer: member, To: to} }, func() {})
 	})
 }
@@ -119,11 +120,14 @@ func (x *sourceWorker) inspect() {
 	})
 }
 
-// endlessCredit implements [group.Credit].
+// endlessCredit implements [group.Credit] and [group.Starts].
 type endlessCredit struct{}
 
-func (endlessCredit) Take(n int) int { return n }
-func (endlessCredit) Give(int)       {}
+func (endlessCredit) Take(n int) int          { return n }
+func (endlessCredit) TakeStartable(n int) int { return n }
+func (endlessCredit) Suspend() bool           { return false }
+func (endlessCredit) StartWindow() int        { return math.MaxInt }
+func (endlessCredit) Give(int)                {}
 
 // sourceLane is a worker's consumer in one process.
 type sourceLane struct {

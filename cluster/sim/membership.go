@@ -30,7 +30,6 @@ type membership struct {
 	credited  int  // the highest credit so far
 	starved   bool // the core asked for more credit than was left
 	delivered uint64
-	begun     uint64
 	over      bool
 }
 
@@ -42,6 +41,7 @@ type message struct {
 	offset     uint64
 	group      uint64
 	resets     uint32
+	prefetched bool // the consumer must extend its claim before it starts
 }
 
 // admit handles a join at the broker.
@@ -53,7 +53,10 @@ func (c *consumer) admit(cn *conn) {
 	}
 	c.life++
 	x := &membership{c: c, conn: cn, shard: s, name: fmt.Sprintf("%s.%d", c.name, c.life), gen: s.View().Generation, most: 1 + c.w.rng.IntN(6)}
-	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x}
+	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x, Progress: x}
+	if c.life%4 != 0 { // the others stand for the Kafka listener
+		x.member.Starts = x
+	}
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil { // the join may still have taken effect
 			cn.toClientRun(64, func() { c.refused(cn, a.Err) })
@@ -99,10 +102,19 @@ func (x *membership) limit(n int) {
 	x.wake()
 }
 
+// Delivered implements [group.Progress].
+func (x *membership) Delivered() uint64 { return x.delivered }
+
+// StartWindow implements [group.Starts]. The highest credits exceed it.
+func (x *membership) StartWindow() int { return 2 * x.member.Concurrency }
+
 // credit implements [group.Credit].
 type credit struct{ *membership }
 
 func (x credit) Take(n int) int { return x.take(n) }
+
+func (x credit) TakeStartable(n int) int { return x.Take(n) }
+func (credit) Suspend() bool             { return false }
 
 func (x credit) Give(n int) {
 	x.out -= n
@@ -146,7 +158,7 @@ func (x *membership) Take(_ *host.Shard, h *group.Hand) {
 		})
 		w.delivered++
 		w.debugf("%s is handed %d by hand-out %d of generation %d, attempt %d", x.name, it.Offset, it.HandOut, x.gen, it.Attempt)
-		all = append(all, &message{x, id, it.HandOut, it.Offset, h.Group, h.Resets})
+		all = append(all, &message{x, id, it.HandOut, it.Offset, h.Group, h.Resets, it.Prefetched})
 	}
 	if x.over {
 		return // the core will soon process the leave
@@ -230,7 +242,7 @@ func (x *membership) leave(orderly bool, done func(shard.Answer)) {
 	}
 	x.over = true
 	x.c.ledger.queue.Gone(x.c.group.name, x.name, orderly)
-	x.c.w.debugf("%s leaves: orderly %t, delivered %d, begun %d", x.name, orderly, x.delivered, x.begun)
+	x.c.w.debugf("%s leaves: orderly %t, delivered %d", x.name, orderly, x.delivered)
 	x.post(orderly, done)
 }
 
@@ -239,7 +251,7 @@ func (x *membership) post(orderly bool, done func(shard.Answer)) {
 	if p.dead {
 		return
 	}
-	ev := &shard.LeaveGroup{Consumer: &x.member, Orderly: orderly, Delivered: x.delivered, Begun: x.begun}
+	ev := &shard.LeaveGroup{Consumer: &x.member, Orderly: orderly, Delivered: x.delivered}
 	var to host.Waiter
 	if done != nil {
 		f := host.Func(done)

@@ -28,8 +28,6 @@ type plan struct {
 	aimed    bool          // fail the writes of selected requests; see failNextWrite
 	driven   bool          // a [queueDriver] is the only client, and injects the faults
 
-	oldWorkers bool // some competing workers imitate an earlier release
-
 	limits     shard.Limits
 	groupBytes int64
 	noteBytes  int64 // log bytes between two state notes; zero for the default, which no run reaches
@@ -39,9 +37,8 @@ type plan struct {
 	congested bool // the queues between brokers are sometimes full
 	chased    bool // new leaders often fail while they take over
 
-	fieldsAt   time.Duration // from then on, the format version is the newest instead of 3
-	outlasting bool          // an outage of the control plane outlasts the other faults
-	stall      stall         // see drawStall
+	outlasting bool  // an outage of the control plane outlasts the other faults
+	stall      stall // see drawStall
 	tiering    tieringPlan
 }
 
@@ -316,9 +313,6 @@ func (p *plan) String() string {
 	fmt.Fprintf(&b, " %d nodes, window %d, limits %+v, group memory %d;", p.nodes, p.window, p.limits, p.groupBytes)
 	if p.noteBytes != 0 {
 		fmt.Fprintf(&b, " notes every %d bytes;", p.noteBytes)
-	}
-	if p.fieldsAt != never {
-		fmt.Fprintf(&b, " newest format from %s;", p.fieldsAt)
 	}
 	for i := range p.logs {
 		l := &p.logs[i]

@@ -18,15 +18,13 @@ type competitorKind struct {
 	slot     int // index in contest.workers
 	handlers int
 	credit   int
-	window   int           // the fixed start window of release 0.12, including the running jobs
 	jobTime  time.Duration // the longest time that a job takes
 	linger   time.Duration // the longest time that a settlement waits to be sent
-	release  clientRelease
 }
 
 func (k *competitorKind) String() string {
-	return fmt.Sprintf("%s: %d handlers, credit %d, start window %d, jobs of %s, linger %s, release %s",
-		k.name, k.handlers, k.credit, k.window, k.jobTime, k.linger, k.release)
+	return fmt.Sprintf("%s: %d handlers, credit %d, jobs of %s, linger %s",
+		k.name, k.handlers, k.credit, k.jobTime, k.linger)
 }
 
 // competitor is one process of a worker: its handlers, and the client that feeds them.
@@ -35,7 +33,7 @@ type competitor struct {
 	c *contest
 	w *world
 
-	client  workerClient
+	client  *currentClient
 	session *competitorSession // nil while it has no leader
 	running []*heldJob
 
@@ -43,27 +41,6 @@ type competitor struct {
 	closing     bool
 	ended       bool
 	lost        workerLoss // why it has crashed
-}
-
-// workerClient is the library with which a [competitor] consumes.
-type workerClient interface {
-	// joined takes the response to the session's join.
-	joined(*group.Joined)
-	// disconnected forgets the session.
-	disconnected()
-	receive(jobs []*heldJob, offer bool)
-	groupChanged(resets uint32, ackWait int64)
-	// advance starts the jobs that may start, and ends a close that has nothing more to wait for.
-	advance()
-	settle(h *heldJob, op group.Op)
-	// nackInPanic fails the culprit and the running jobs.
-	nackInPanic(culprit *heldJob)
-	// drain releases the jobs that have not started, and takes no more.
-	drain()
-	// buffered returns the jobs that wait for a handler.
-	buffered() []*heldJob
-	// pending reports whether any settlement is still to be sent, and whether any is without a response.
-	pending() (unsent, unconfirmed bool)
 }
 
 // heldJob is a delivery to a [competitor].
@@ -79,19 +56,13 @@ type heldJob struct {
 	op        group.Op // how it is settled, or 0
 	reason    string   // the reason in its nack
 
-	claim    *simulate.Claim // used by a [currentClient]
-	arrived  time.Duration   // used by a [releasedClient], like mayStart
-	mayStart bool
+	claim *simulate.Claim
 }
 
 // launch starts a worker's process.
 func (c *contest) launch(kind competitorKind) {
 	x := &competitor{competitorKind: kind, c: c, w: c.d.w}
-	if kind.release == releaseCurrent {
-		x.client = newCurrentClient(x)
-	} else {
-		x.client = &releasedClient{competitor: x}
-	}
+	x.client = newCurrentClient(x)
 	c.workers[kind.slot] = x
 	x.connect()
 }
@@ -149,7 +120,7 @@ func (x *competitor) finish(h *heldJob) {
 	if !slices.Contains(x.running, h) { // a neighbour has panicked
 		return
 	}
-	if h.job.nature == crashes || (h.job.nature == panics && x.release == release011) {
+	if h.job.nature == crashes {
 		x.crash(lostToJob)
 		return
 	}
@@ -219,7 +190,7 @@ func (x *competitor) freeze() {
 // machine has died too, its latest writes are lost, and its claims time out before the broker notices.
 func (x *competitor) crash(why workerLoss) {
 	silent := x.w.chance(12)
-	unsent, unconfirmed := x.client.pending()
+	unsent, _ := x.client.pending()
 	x.w.logf("%s crashes, silently %t, with unsent settlements %t", x.name, silent, unsent)
 	if unsent {
 		x.c.d.count("crashes with unsent settlements")
@@ -232,7 +203,6 @@ func (x *competitor) crash(why workerLoss) {
 	}
 	for _, h := range s.open {
 		h.lostWith = max(h.lostWith, why)
-		h.hidden = x.release == release011 && unconfirmed && h.HandOut > s.begun
 	}
 	if !silent {
 		s.leave(false, 0)

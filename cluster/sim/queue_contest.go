@@ -80,13 +80,9 @@ func (c *contest) addGroup() {
 		kind := competitorKind{
 			name: fmt.Sprintf("worker %d of %s", i, g.name), group: g, slot: len(c.workers),
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
-			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), release: releaseCurrent,
-		}
-		if w.plan.oldWorkers && w.chance(2) {
-			kind.release = oneOf(w.rng, release011, release012)
+			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond),
 		}
 		kind.credit = kind.handlers + oneOf(w.rng, 0, 2, 16)
-		kind.window = kind.handlers + oneOf(w.rng, 0, 0, 2, 8)
 		w.logf("%s", &kind)
 		c.workers = append(c.workers, nil)
 		c.launch(kind)
@@ -166,7 +162,7 @@ func (c *contest) upsetWorker() {
 		case x.ended || x.frozen():
 		case w.chance(4):
 			x.close()
-		case w.chance(4) && x.release != release011: // such a worker would start its prefetched jobs when it wakes
+		case w.chance(4):
 			x.freeze()
 		default:
 			x.crash(lostToFault)

@@ -29,15 +29,6 @@ const (
 	crashes   nature = "crashes"    // its worker's process ends
 )
 
-// clientRelease is the release of a worker's client.
-type clientRelease string
-
-const (
-	release011     clientRelease = "0.11" // it does not ask before a start
-	release012     clientRelease = "0.12" // it may lose any attempt but the last without a handler
-	releaseCurrent clientRelease = "current"
-)
-
 // modelJob is a message of a group whose workers compete.
 type modelJob struct {
 	offset    int
@@ -65,7 +56,6 @@ const (
 type modelDelivery struct {
 	attempt  uint32
 	redrives int // the job's redrives before the delivery
-	release  clientRelease
 
 	prefetched bool // the worker was told to ask before it starts the job
 	demanded   bool // it has asked with a handler free
@@ -74,9 +64,6 @@ type modelDelivery struct {
 	failed     bool // its handler has nacked the job
 
 	handedBack bool // the broker has received a release or a postponement
-	// hidden is set if a 0.11 worker crashed before it had reported the start, and before its earlier
-	// settlements were confirmed. The broker cannot know of such a start.
-	hidden bool
 	// forgettable reports whether the leader has changed, or one of its writes has failed, since the delivery
 	// and before the end of its claim was committed.
 	forgettable func() bool
@@ -98,8 +85,8 @@ const (
 func (j *modelJob) String() string {
 	parts := []string{fmt.Sprintf("job %d with the key %q, which %s; its deliveries:", j.offset, j.key, j.nature)}
 	for _, x := range j.deliveries {
-		parts = append(parts, fmt.Sprintf("(attempt %d, client %s, prefetched %t, asked %t, demanded %t, started %t)",
-			x.attempt, x.release, x.prefetched, x.asked, x.demanded, x.started))
+		parts = append(parts, fmt.Sprintf("(attempt %d, prefetched %t, asked %t, demanded %t, started %t)",
+			x.attempt, x.prefetched, x.asked, x.demanded, x.started))
 	}
 	return strings.Join(parts, " ")
 }
@@ -123,22 +110,17 @@ func (j *modelJob) failsNow() bool {
 
 // mostFailures returns how many attempts a job can have used since its latest redrive.
 func (g *modelGroup) mostFailures(j *modelJob) int {
-	var run, ahead, aheadOf012 int
+	var run, ahead int
 	for _, x := range j.deliveries {
 		switch {
 		case x.redrives != j.redrives || x.onlyPrefetched():
-		case x.started || x.demanded || x.release == release011:
+		case x.started || x.demanded:
 			run++
-		case x.release == release012:
-			aheadOf012++
 		case x.attempt+2 <= g.maxAttempts:
 			ahead = 1
 		}
 	}
-	if j.nature == succeeds {
-		return run + min(ahead+aheadOf012, 1)
-	}
-	return run + ahead + aheadOf012
+	return run + ahead
 }
 
 // job returns the job at an offset, or nil.
@@ -193,7 +175,7 @@ func (g *modelGroup) start(j *modelJob, x *modelDelivery, now int64) error {
 	}
 	starts := 0
 	for _, y := range j.deliveries {
-		if y.redrives == x.redrives && y.started && !y.handedBack && !y.hidden && !y.forgettable() {
+		if y.redrives == x.redrives && y.started && !y.handedBack && !y.forgettable() {
 			starts++
 		}
 	}
@@ -225,7 +207,7 @@ func (g *modelGroup) mayLoseLastAttempt(j *modelJob, x *modelDelivery) bool {
 	case x.lostWith == notLost:
 		return false
 	case j.nature != succeeds || g.maxAttempts == 1: // with one attempt, promise 1 wins
-		return mayHaveRun || (x.release == release011 && !x.prefetched) // such a worker may start what it is sent
+		return mayHaveRun
 	default: // no neighbour may be the cause
 		return mayHaveRun && x.lostWith == lostToFault
 	}

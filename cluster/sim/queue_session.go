@@ -29,8 +29,8 @@ type competitorSession struct {
 	starved    bool // the group has found no credit
 	suspended  bool // the credit is withheld until the worker responds to a notice
 
-	delivered, begun uint64     // the highest delivery numbers that were sent, and reported as started
-	open             []*heldJob // deliveries whose end is not known to be committed
+	delivered uint64     // the highest delivery number that was sent
+	open      []*heldJob // deliveries whose end is not known to be committed
 }
 
 // orderedLink is one direction of a connection.
@@ -61,14 +61,9 @@ func newCompetitorSession(x *competitor, p *process, leader *host.Shard) *compet
 	s := &competitorSession{x: x, proc: p, shard: leader, generation: leader.View().Generation, capacity: x.handlers}
 	s.up = orderedLink{w: x.w, after: func(d time.Duration, run func()) { p.after(d, "request", run) }}
 	s.down = orderedLink{w: x.w, after: x.after}
-	s.member = group.Consumer{Name: x.name, Concurrency: x.handlers, Credit: sessionCredit{s}, Lane: s, Progress: s, Notify: true, Offers: true}
-	if x.release != release011 {
-		s.member.Starts = s
-	}
-	if x.release == releaseCurrent { // its first Flow grants credit
-		s.member.Strict = true
-	} else {
-		s.limit, s.window = x.credit, x.window
+	// It has no credit until its first Flow.
+	s.member = group.Consumer{
+		Name: x.name, Concurrency: x.handlers, Credit: sessionCredit{s}, Lane: s, Progress: s, Starts: s, Notify: true, Offers: true,
 	}
 	s.up.send(func() {
 		s.post(func(to any) shard.Event { return &shard.JoinGroup{Group: x.group.name, Consumer: &s.member, To: to} }, func(a shard.Answer) {
@@ -106,8 +101,8 @@ func (s *competitorSession) toWorker(run func()) {
 	})
 }
 
-// Reached implements [group.Progress].
-func (s *competitorSession) Reached() (delivered, begun uint64) { return s.delivered, s.begun }
+// Delivered implements [group.Progress].
+func (s *competitorSession) Delivered() uint64 { return s.delivered }
 
 // StartWindow implements [group.Starts].
 func (s *competitorSession) StartWindow() int { return s.window }
@@ -150,7 +145,7 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 func (s *competitorSession) newDelivery(it group.Handed, offer bool) *modelDelivery {
 	x, failed := s.x, s.proc.gate.failedWrites
 	return &modelDelivery{
-		attempt: it.Attempt, release: x.release, prefetched: it.Prefetched || offer, lostWith: x.lost, overslept: x.frozen(),
+		attempt: it.Attempt, prefetched: it.Prefetched || offer, lostWith: x.lost, overslept: x.frozen(),
 		forgettable: func() bool { return !s.leads() || s.proc.gate.failedWrites > failed },
 	}
 }
@@ -165,13 +160,6 @@ func (s *competitorSession) leads() bool {
 func (s *competitorSession) confirm(h *heldJob, forgotten bool) {
 	h.forgettable = func() bool { return forgotten }
 	s.open = slices.DeleteFunc(s.open, func(y *heldJob) bool { return y == h })
-}
-
-// report sends the highest delivery number that has started.
-func (s *competitorSession) report(begun uint64) {
-	if begun > s.begun {
-		s.up.send(func() { s.begun = max(s.begun, begun) })
-	}
 }
 
 // extend sends an extension. done runs in the worker.
@@ -228,7 +216,7 @@ func (s *competitorSession) settle(jobs []*heldJob, done func(shard.Answer)) {
 // leave ends the session after a delay, and after the frames in flight.
 func (s *competitorSession) leave(orderly bool, delay time.Duration) {
 	event := func(to any) shard.Event {
-		return &shard.LeaveGroup{Consumer: &s.member, Orderly: orderly, Delivered: s.delivered, Begun: s.begun, To: to}
+		return &shard.LeaveGroup{Consumer: &s.member, Orderly: orderly, Delivered: s.delivered, To: to}
 	}
 	done := func(a shard.Answer) {
 		s.x.w.debugf("%s has left, orderly %t: %v", s.x.name, orderly, a.Err)
@@ -244,7 +232,7 @@ func (s *competitorSession) leave(orderly bool, delay time.Duration) {
 	s.up.after(delay, func() { s.up.send(func() { s.post(event, done) }) })
 }
 
-// sessionCredit implements [group.SuspendableCredit] and [group.ThrottledCredit].
+// sessionCredit implements [group.Credit].
 type sessionCredit struct{ *competitorSession }
 
 func (s sessionCredit) Take(n int) int {
@@ -273,17 +261,6 @@ func (s sessionCredit) Suspend() bool {
 func (s *competitorSession) resume() {
 	s.suspended = false
 	s.wake()
-}
-
-// pause withdraws the worker's credit, or restores it.
-func (s *competitorSession) pause(paused bool) {
-	s.up.send(func() {
-		s.limit = s.x.credit
-		if paused {
-			s.limit = 0
-		}
-		s.wake()
-	})
 }
 
 // flow sends the worker's limits. That also shows that it is alive.

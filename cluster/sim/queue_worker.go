@@ -27,8 +27,8 @@ type queueWorker struct {
 	delivered uint64 // the highest delivery number that it has received
 }
 
-// Reached implements [group.Progress].
-func (x *queueWorker) Reached() (delivered, begun uint64) { return x.delivered, 0 }
+// Delivered implements [group.Progress].
+func (x *queueWorker) Delivered() uint64 { return x.delivered }
 
 // StartWindow implements [group.Starts]. All messages arrive prefetched, so the driver decides which start.
 func (x *queueWorker) StartWindow() int { return 0 }
@@ -42,7 +42,9 @@ func (x workerCredit) Take(n int) int {
 	return n
 }
 
-func (x workerCredit) Give(n int) { x.out -= n }
+func (x workerCredit) TakeStartable(n int) int { return x.Take(n) }
+func (workerCredit) Suspend() bool             { return false }
+func (x workerCredit) Give(n int)              { x.out -= n }
 
 // Take receives a delivery from the shard.
 func (x *queueWorker) Take(_ *host.Shard, h *group.Hand) {
@@ -59,7 +61,7 @@ func (x *queueWorker) Gone(*host.Shard, *group.Consumer) {}
 func (d *queueDriver) join(g *modelGroup) *queueWorker {
 	for d.awaitLeader(); d.workers[g] == nil; d.awaitLeader() {
 		x := &queueWorker{proc: d.proc, generation: d.shard.View().Generation, deliveries: map[int]uint64{}}
-		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x, Progress: x, Starts: x, Strict: true, Offers: true}
+		x.member = group.Consumer{Name: "worker", Concurrency: 1, Credit: workerCredit{x}, Lane: x, Progress: x, Starts: x, Offers: true}
 		d.workers[g] = x // a join without a result may have taken effect, and must be undone
 		a := d.post(func(to any) shard.Event { return &shard.JoinGroup{Group: g.name, Consumer: &x.member, To: to} })
 		if d.succeeded(a) {

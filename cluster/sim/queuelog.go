@@ -71,9 +71,9 @@ func (l *logPlan) refusesWhenFull() bool {
 // deletesUnsettled reports whether the log's size limit deletes messages.
 func (l *logPlan) deletesUnsettled() bool { return l.MaxBytes > 0 && !l.refusesWhenFull() }
 
-// drawFilters gives filters to most groups, in a third of the plans whose format version permits that.
+// drawFilters gives filters to most groups, in a third of the plans.
 func (p *plan) drawFilters(rng *rand.Rand) {
-	if p.fieldsAt != 0 || rng.IntN(3) > 0 {
+	if rng.IntN(3) > 0 {
 		return
 	}
 	for _, l := range p.logs {

@@ -18,7 +18,7 @@ import (
 
 // hasSchedules reports whether a log gets schedules.
 func (w *world) hasSchedules(l *logPlan) bool {
-	return w.seed%3 == 1 && l.pushers > 0 && l.Keep == control.KeepUnsettled && w.plan.fieldsAt != never
+	return w.seed%3 == 1 && l.pushers > 0 && l.Keep == control.KeepUnsettled
 }
 
 // scheduler creates one schedule, and sometimes pauses and resumes it. It repeats each command until it

@@ -41,9 +41,6 @@ type Options struct {
 	Queue bool
 	// Import selects the import workload, which copies a log with gaps in its offsets. It overrides Queue.
 	Import bool
-
-	oldFormat  bool // the mixed workload starts at format version 3
-	oldWorkers bool // in the queue workload, half of the competing workers imitate an earlier release
 }
 
 // Result is the outcome of one seed.
@@ -145,7 +142,6 @@ func newWorld(seed uint64, o Options) *world {
 		w.plan = drawImportPlan(w.rng, o.Cluster)
 	case o.Queue:
 		w.plan = drawQueuePlan(w.rng, o.Cluster)
-		w.plan.oldWorkers = o.oldWorkers
 	default:
 		w.drawPlan(o)
 	}
@@ -166,9 +162,6 @@ func newWorld(seed uint64, o Options) *world {
 func (w *world) drawPlan(o Options) {
 	w.plan = draw(w.rng, o)
 	w.plan.drawStall(rand.New(rand.NewPCG(w.seed, 0x7374616c6c)))
-	if o.oldFormat {
-		w.plan.drawOldFormat(rand.New(rand.NewPCG(w.seed, 0x666f726d6174)))
-	}
 	w.plan.drawTiering(rand.New(rand.NewPCG(w.seed, 0x74696572)))
 	w.plan.drawFilters(rand.New(rand.NewPCG(w.seed, 0x66696c746572)))
 	w.plan.drawCalls(rand.New(rand.NewPCG(w.seed, 0x63616c6c)))

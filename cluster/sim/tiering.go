@@ -32,9 +32,9 @@ type tieringPlan struct {
 	aimed bool          // brokers often die after an upload or a deletion
 }
 
-// drawTiering tiers the streams on disk in half of the plans that reach the newest format version.
+// drawTiering tiers the streams on disk in half of the plans.
 func (p *plan) drawTiering(rng *rand.Rand) {
-	if p.fieldsAt == never || rng.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		return
 	}
 	anytime := func() time.Duration { return time.Duration(rng.Int64N(int64(p.length))) }
@@ -53,7 +53,7 @@ func (p *plan) drawTiering(rng *rand.Rand) {
 	if !p.tiering.on {
 		return
 	}
-	p.tiering.at = max(p.fieldsAt, oneOf(rng, 0, 0, anytime()))
+	p.tiering.at = oneOf(rng, 0, 0, anytime())
 	p.tiering.aimed = rng.IntN(2) == 0
 	if p.replicated() && p.logs[0].tiered && rng.IntN(4) == 0 {
 		p.loseMajority(p.length/4 + anytime()/2)
@@ -95,7 +95,6 @@ func (c *catalog) scheduleTiering() {
 	}
 	c.w.after(t.at, "tiering", func() {
 		c.w.logf("tiering is switched on")
-		c.snap.Format = control.NewestFormat() // it may rise at the same time
 		c.snap.Logs = slices.Clone(c.snap.Logs)
 		for _, l := range c.w.ledgers {
 			if i := c.index(l.plan.ID); i >= 0 && l.plan.tiered {

@@ -35,7 +35,7 @@ func ParseName(name string) (base uint64, suffix string, ok bool) {
 	return base, suffix, err == nil
 }
 
-// timeIndexSuffix is unknown to [ParseName], so that its callers ignore these files like earlier releases.
+// timeIndexSuffix is unknown to [ParseName], so that its callers ignore these files.
 const timeIndexSuffix = ".tix"
 
 // TimeIndexName is the file name of a segment's index of record timestamps.

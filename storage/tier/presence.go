@@ -67,7 +67,7 @@ func EndPresence(ctx context.Context, s Store, owner Owner, broker string) error
 // AwaitOwnerStopped returns an error that matches [ErrOwnerRunning] if a broker still uses the store.
 // Unless all brokers have stopped cleanly, it calls waiting, and then takes up to [PresenceWait].
 //
-// It cannot see a broker of release 0.9, or one that cannot reach the store.
+// It cannot see a broker that cannot reach the store.
 func AwaitOwnerStopped(ctx context.Context, s Store, waiting func()) error {
 	present, err := s.List(ctx, PresencePrefix)
 	if err != nil {

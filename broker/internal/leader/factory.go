@@ -53,7 +53,6 @@ type Factory struct {
 	Sessions    *Sessions
 	Metrics     *Metrics
 	Time        *brokertime.Clock
-	Format      func() control.Format
 	Charge      func(log string, bytes int) *code.Error // counts a schedule against quotas; may be nil
 	Zones       *timetable.Zones
 	History     *historypool.Pool // pool for replays and background reads; nil in a simulation
@@ -146,12 +145,6 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 
 	s.cfg.Shard = ref.Shard
 	s.cfg.Read = s.log.ReadRecord
-	s.cfg.Fields = func() bool { return f.Format() >= control.FormatFields }
-	s.cfg.Schedules = func() bool { return f.Format() >= control.FormatSchedules }
-	s.cfg.Verdicts = func() bool { return f.Format() >= control.FormatVerdicts }
-	s.cfg.Filters = func() bool { return f.Format() >= control.FormatGroupFilters }
-	s.cfg.QueueRules = func() bool { return f.Format() >= control.FormatErrorReplies }
-	s.cfg.Throttles = func() bool { return f.Format() >= control.FormatThrottles }
 	s.cfg.Zone = f.Zones.Load
 	if name := l.FullName(); f.Charge != nil {
 		s.cfg.Charge = func(bytes int) *code.Error { return f.Charge(name, bytes) }
@@ -217,8 +210,5 @@ func (f *Factory) NewDetachedCore(l *control.Log) *shard.Core {
 	cfg.GroupMemory = group.NewBudget(math.MaxInt64)
 	cfg.SkipTo = 0 // left to the leader of the result
 	cfg.Zone = f.Zones.Load
-	// Tiering needs a later format version than these, although a new cluster has yet to choose one.
-	cfg.Fields = func() bool { return true }
-	cfg.Schedules = cfg.Fields
 	return shard.New(cfg)
 }

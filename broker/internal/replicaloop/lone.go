@@ -61,7 +61,7 @@ func (l *lone) open() error {
 			return err
 		}
 	}
-	l.markMade() // earlier releases did not record that the copy holds batches
+	l.markMade() // a stored copy may hold batches and lack the marker
 	l.generation.Store(s.View().Generation)
 	l.setShard(s)
 	l.wake.Signal()

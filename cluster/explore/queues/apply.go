@@ -87,7 +87,6 @@ func (w *World) join(i int) error {
 	c.member = &group.Consumer{Name: c.name, Concurrency: w.setup.Credit, Credit: c.credit}
 	if n := w.setup.StartWindow; n > 0 {
 		c.member.Concurrency, c.member.Starts = 1, startWindow(n)
-		c.member.Strict = w.setup.Strict
 	}
 	return w.step(&shard.JoinGroup{Group: groupName, Consumer: c.member, To: w.addRequest(request{what: doJoin})}, permits{})
 }

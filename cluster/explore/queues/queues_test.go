@@ -44,7 +44,7 @@ func keyed(b Budget) *Setup {
 // one of the last two attempts.
 func prefetching(b Budget) *Setup {
 	s := keyed(b)
-	s.StartWindow, s.Strict = 1, true
+	s.StartWindow = 1
 	s.Settings.MaxAttempts = 3 // with two, no start would be presumed
 	return s
 }

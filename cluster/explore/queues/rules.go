@@ -316,7 +316,7 @@ func (w *World) checkDelivery(h group.Hand, it group.Handed) error {
 		return fmt.Errorf("it is called attempt %d after %d have ended", it.Attempt, m.logged.attempts)
 	case w.setup.StartWindow > 0 && !it.Prefetched && (it.Attempt == w.setup.Settings.MaxAttempts || m.logged.crashed):
 		return errors.New("a crash could cost it its last attempt, or a second one, before it starts (Q2)")
-	case w.setup.StartWindow > 0 && w.setup.Strict && !it.Prefetched && it.Attempt+1 == w.setup.Settings.MaxAttempts:
+	case w.setup.StartWindow > 0 && !it.Prefetched && it.Attempt+1 == w.setup.Settings.MaxAttempts:
 		return errors.New("a crash before it starts would leave it only one attempt (Q2)")
 	}
 	if x := w.holder(it.Offset); x != nil {

@@ -92,7 +92,6 @@ type Setup struct {
 	// StartWindow is the number of claims from which a consumer's further messages are prefetched. If it is zero,
 	// the consumers ask for no start, and have a handler for each message that they hold.
 	StartWindow int
-	Strict      bool // with a StartWindow: the consumers are [group.Consumer.Strict]
 	Unsettled   bool // the log keeps messages until they are settled
 	Ready       bool // start with all messages committed and the first consumer joined
 	Faults      Budget

@@ -36,7 +36,6 @@ func wide(rng *rand.Rand) *Setup {
 		s.Faults[f] = uint8(rng.IntN(10))
 	}
 	s.StartWindow = rng.IntN(3)
-	s.Strict = true
 	return s
 }
 

@@ -74,7 +74,9 @@ func (c *credit) Take(n int) int {
 	return n
 }
 
-func (c *credit) Give(n int) { c.out -= n }
+func (c *credit) TakeStartable(n int) int { return c.Take(n) }
+func (*credit) Suspend() bool             { return false }
+func (c *credit) Give(n int)              { c.out -= n }
 
 // delivery is the consumer's record of a message that it received.
 type delivery struct {
@@ -107,11 +109,9 @@ type request struct {
 // New returns the initial state of a setup.
 func New(s *Setup) *World {
 	w := &World{setup: s, plain: kinds(), now: began, left: s.Faults}
-	newest := func() bool { return true }
 	w.cfg = shard.Config{
 		Node: "n1", Generation: 1, KeepUnsettled: s.Unsettled,
 		SegmentAge: time.Microsecond, // each Tick rolls a segment that has records
-		Fields:     newest, Schedules: newest, Verdicts: newest, Filters: newest, QueueRules: newest, Throttles: newest,
 	}
 	w.core = shard.New(w.cfg)
 	for i := range s.Consumers {

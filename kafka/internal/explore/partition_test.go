@@ -31,10 +31,8 @@ type partition struct {
 func (w *world) openShard(p *partition) {
 	p.generation++
 	p.now, p.reading = max(p.now, now.UnixMicro()), nil
-	newest := func() bool { return true }
 	p.core = shard.New(shard.Config{
 		Node: "n1", Generation: p.generation, MaxBytes: 1,
-		Fields: newest, Schedules: newest, Verdicts: newest, Filters: newest, QueueRules: newest, Throttles: newest,
 	})
 	w.late.forget(p.index)
 	segments := p.segments()

@@ -35,8 +35,8 @@ func filterChecksum(id uint64, sector int, bits []byte) uint32 {
 }
 
 // Spares reports whether the file of the journal with this id proves that a shard did not depend on
-// it. An earlier release ignores the filter, so only the run that created the journal may have added
-// entries to it.
+// it. Release 0.7 added entries without updating the filter, so only the run that created the
+// journal may have added any.
 func Spares(file []byte, id uint64, k Key) bool {
 	if len(file) < RingOffset {
 		return false
