@@ -3,7 +3,6 @@
 package group
 
 import (
-	"math"
 	"reflect"
 
 	"margay.dev/broker/internal/keyfilter"
@@ -29,10 +28,6 @@ const (
 	Reschedule CommandOp = 11
 )
 
-// HiddenID replaces a group's ID for a client that cannot read all of its settings. No shard creates a group with
-// this ID, so the client cannot copy the group with incomplete settings.
-const HiddenID = math.MaxUint64
-
 // Command changes a group. A retry with the same ID is not applied again.
 type Command struct {
 	ID       [16]byte
@@ -50,13 +45,6 @@ type Command struct {
 	Keys []string
 	// Keep lists the fields of Settings that an Update ignores.
 	Keep batch.GroupFields
-	// DropsFilter is set if the caller knows no filters, and copies an existing group's settings to the shards
-	// that lack it. Only Create observes it.
-	DropsFilter bool
-	// DropsDeleteAfter is like DropsFilter for a caller that knows no temporary groups.
-	DropsDeleteAfter bool
-	// DropsThrottle is like DropsFilter for a caller that knows no throttles, which gets [HiddenID].
-	DropsThrottle bool
 	// MinRunning is the lowest max_running that the command may give a throttle: the log's number of shards, or 0
 	// if the command copies a group from another shard.
 	MinRunning uint32
@@ -223,17 +211,6 @@ func (g *Group) declare(x *Command) (*Done, *code.Error) {
 	if err := g.checkPermits(x.Keys); err != nil {
 		return nil, err
 	}
-	if x.DropsFilter && g.settings.Filter.Len() > 0 { // the copies would get every message
-		return nil, code.New(code.Unsupported, "create group %q: it exists with a filter, which this client does not support: upgrade the client", x.Name)
-	}
-	if x.DropsDeleteAfter && g.settings.Temporary() { // the copies would be permanent
-		return nil, code.New(code.Unsupported, "create group %q: it exists as a temporary group, which this client does not support: upgrade the client", x.Name)
-	}
-	// A throttle is added to a group whose workers exist, and many of those declare the group when they start.
-	// With this ID, they succeed if every shard has the group, and create no copy that lacks the throttle.
-	if x.Group == HiddenID || (x.DropsThrottle && !g.settings.Throttle.IsZero()) {
-		return &Done{Group: HiddenID}, nil
-	}
 	return &Done{Group: g.id}, nil
 }
 
@@ -247,10 +224,6 @@ func (x *Command) checkSettings(current *batch.Throttle) *code.Error {
 
 // checkNew returns the settings and the cursor of a new group, or why it cannot be created.
 func (c *commands) checkNew(x *Command) (settings batch.GroupSettings, cursor uint64, _ *code.Error) {
-	if x.Group == HiddenID {
-		return settings, 0, code.New(code.Unsupported, "copy group %q to a shard that lacks it: it has a filter or a throttle, or is temporary, "+
-			"which this client does not support: upgrade the client", x.Name)
-	}
 	if len(c.groups.byID) >= c.env.limits.Groups {
 		return settings, 0, code.New(code.TooMany, "the log has reached its limit of %d groups: delete one", c.env.limits.Groups).
 			With(code.DetailLimit, uint64(c.env.limits.Groups))

@@ -60,8 +60,6 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Notify:   features.Has(wire.FeatureGroupChanges),
 		Starts:   features.Has(wire.FeatureStarts),
 		Batches:  features.Has(wire.FeatureBatchConsumer),
-
-		Forks: true, Expiries: true, Throttled: true, Quiet: true, Temporary: true,
 	})
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))

@@ -10,11 +10,8 @@ import (
 // A message can expire after it was assigned: here, on the link or in the consumer's buffer. Only the consumer
 // knows when it would start, so the lane sends each message's expiry, and the shard's time to judge it by.
 
-// appendTime appends the shard's time, if the consumer accepts it.
+// appendTime appends the shard's time.
 func (m *member) appendTime(dst []byte) []byte {
-	if !m.lane.cfg.Expiries {
-		return dst
-	}
 	return wire.AppendFrame(dst, 0, &wire.ShardTime{Shard: m.id, Now: m.shard.Now()})
 }
 

@@ -531,16 +531,13 @@ type forked struct{ queue.Shard }
 
 func (forked) View() shard.View { return shard.View{Generation: generation, Fork: generation} }
 
-// A released client refuses a frame with an unknown flag.
-func TestForksAreSentOnlyToConsumersThatAcceptThem(t *testing.T) {
+func TestConsumerIsToldOfForks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		for accepts, want := range map[bool][]wire.ShardFork{false: nil, true: {{Shard: 1, Generation: generation}}} {
-			parts := []queue.Part{{ID: 0, Shard: newFake(t, 0)}, {ID: 1, Shard: forked{newFake(t, 1)}}}
-			_, ok, err := queue.Open(t.Context(), newConsumer(t), &wire.Consume{Group: "g", MaxInFlight: 1, Concurrency: 1},
-				parts, queue.Config{Stats: &queue.Stats{}, Forks: accepts})
-			if err != nil || !slices.Equal(ok.Forks, want) {
-				t.Errorf("got %+v and %v, want the forks %v", ok, err, want)
-			}
+		parts := []queue.Part{{ID: 0, Shard: newFake(t, 0)}, {ID: 1, Shard: forked{newFake(t, 1)}}}
+		_, ok, err := queue.Open(t.Context(), newConsumer(t), &wire.Consume{Group: "g", MaxInFlight: 1, Concurrency: 1},
+			parts, queue.Config{Stats: &queue.Stats{}})
+		if want := []wire.ShardFork{{Shard: 1, Generation: generation}}; err != nil || !slices.Equal(ok.Forks, want) {
+			t.Errorf("got %+v and %v, want the forks %v", ok, err, want)
 		}
 	})
 }

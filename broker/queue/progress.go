@@ -17,7 +17,7 @@ func (l *Lane) progressIfDue() {
 	// A consumer judges the expiry of its buffered messages by the shard's time, which comes with each report.
 	// Its estimate would fall almost a second behind in a minute.
 	held, _ := l.pool.taken()
-	if l.cfg.Quiet && held == 0 && l.quietFor < quietProgressEvery {
+	if held == 0 && l.quietFor < quietProgressEvery {
 		return
 	}
 	l.quietFor = 0

@@ -26,7 +26,7 @@ import (
 const (
 	// ProgressEvery is the interval between Progress frames.
 	ProgressEvery = 5 * time.Second
-	// quietProgressEvery replaces it for a consumer that has [Config.Quiet] and holds no message.
+	// quietProgressEvery replaces it for a consumer that holds no message.
 	quietProgressEvery = time.Minute
 
 	joinWithin  = 10 * time.Second      // timeout for joining the group in all shards
@@ -70,20 +70,10 @@ type Config struct {
 	Stats *Stats
 	// Notify is set if the consumer accepts [wire.GroupChanged] and [wire.Messages.Offer].
 	Notify bool
-	// Forks is set if the consumer accepts [wire.Consumed.Forks].
-	Forks bool
-	// Expiries is set if the consumer accepts [wire.ShardTime] and [wire.Messages.Expiries].
-	Expiries bool
 	// Starts is set if the consumer accepts [wire.Messages.Prefetched].
 	Starts bool
-	// Throttled is set if the consumer accepts [wire.Messages.Throttled].
-	Throttled bool
 	// Batches is [group.Consumer.Batches].
 	Batches bool
-	// Quiet is set if the consumer has [wire.FeatureQuietLanes].
-	Quiet bool
-	// Temporary is set if the consumer accepts [wire.Consumed.Created].
-	Temporary bool
 	// Stopping is closed before a stopping broker ends its first lane. No message is written after that, because it
 	// may be one that such a lane has released while its job still runs. It may be nil.
 	Stopping <-chan struct{}
@@ -191,7 +181,7 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 		}
 		ok.GroupID, ok.AckWaitUs = m.joined.ID, uint64(m.joined.AckWait)
 		ok.Shards = append(ok.Shards, wire.Consuming{Shard: m.id, Generation: m.generation, Resets: m.joined.Resets})
-		if m.fork != 0 && l.cfg.Forks {
+		if m.fork != 0 {
 			ok.Forks = append(ok.Forks, wire.ShardFork{Shard: m.id, Generation: m.fork})
 		}
 	}
@@ -202,7 +192,7 @@ func (l *Lane) join(ctx context.Context) (*wire.Consumed, error) {
 // created returns [wire.Consumed.Created], once all members have joined.
 func (l *Lane) created() (times []int64) {
 	temporary := slices.ContainsFunc(l.members, func(m *member) bool { return m.joined.Created != 0 })
-	if !temporary || !l.cfg.Temporary {
+	if !temporary {
 		return nil
 	}
 	for _, m := range l.members {

@@ -212,7 +212,7 @@ func begin(t testing.TB, inFlight uint32, shards ...*fake) *rig {
 
 // native returns the configuration of a lane whose consumer is one of Margay's own clients.
 func native() queue.Config {
-	return queue.Config{Notify: true, Forks: true, Expiries: true, Starts: true, Throttled: true, Quiet: true, Temporary: true}
+	return queue.Config{Notify: true, Starts: true}
 }
 
 // beginLane is like begin, for a consumer with the features in cfg.

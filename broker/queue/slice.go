@@ -81,13 +81,11 @@ func (l *Lane) writeRun(h *delivery) (bytes int, err error) {
 	}
 	f := wire.Messages{
 		Shard: h.m.id, Generation: h.m.generation, Resets: h.Resets, HandOut: h.Items[0].HandOut, Attempts: c.attempts, Slice: slice, Batch: b,
-		Offer: h.Offer, Prefetched: h.Items[0].Prefetched, OnDemand: h.Items[0].OnDemand, Throttled: h.Throttled && l.cfg.Throttled,
+		Offer: h.Offer, Prefetched: h.Items[0].Prefetched, OnDemand: h.Items[0].OnDemand, Throttled: h.Throttled,
 	}
 	c.head = c.head[:0]
-	if l.cfg.Expiries {
-		c.expiries = appendExpiries(c.expiries[:0], h.Items[:n])
-		f.Expiries = c.expiries
-	}
+	c.expiries = appendExpiries(c.expiries[:0], h.Items[:n])
+	f.Expiries = c.expiries
 	if len(f.Expiries) > 0 {
 		c.head = h.m.appendTime(c.head)
 	}

@@ -104,5 +104,14 @@ func storedShardRules() []mutation {
 
 			caught: by("wire/batch", "TestMarksCountOnlyWhereNoOriginIsStated"),
 		},
+		{
+			name: "stored-failure-of-a-trimmed-message-stays",
+			why:  "Its group would wait for the message for ever.",
+			file: "broker/shard/stored_trim.go",
+			old:  "if c.trimChecked || ",
+			new:  "if true || ",
+
+			caught: by("broker/shard", "TestGroupLosesATrimmedMessageWithAStoredFailure"),
+		},
 	}
 }
