@@ -142,7 +142,7 @@ func (m *Message) Deadline() time.Time {
 
 // Expires returns when the message's TTL or its call's deadline ends, by this machine's clock. An application
 // that queues messages should release one instead of starting it later. The result is zero if neither applies
-// to this delivery, or if the broker is of release 0.10 or earlier.
+// to this delivery.
 func (m *Message) Expires() time.Time {
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()

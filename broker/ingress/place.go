@@ -72,7 +72,7 @@ func applyPlace(ctx context.Context, s *host.Shard, op wire.PlaceOp, home func(k
 }
 
 // declareAfterReview returns nil if a reviewed shard may store a Kafka producer's batch. The listener
-// cannot decide that: it may rely on a Scatter from before format version 4, which an undo erases.
+// cannot decide that: it may rely on a Scatter that an undo has erased since.
 func (s *Server) declareAfterReview(ctx context.Context, m *router.Map, target *host.Shard, b batch.Batch) error {
 	rl, found := m.ByID(router.LogID(target.Ref.Log))
 	if !found || keysMoved(infoOf(rl)) { // readers of a grown stream ask every shard anyway
