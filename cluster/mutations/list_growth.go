@@ -42,15 +42,6 @@ func growthRules() []mutation {
 			caught: by("client", "TestGetAsksShardsThatTheClientDidNotKnow"),
 		},
 		{
-			name: "growth-keep-old-subscribers",
-			why:  "A released client would silently miss the records of added shards.",
-			file: "broker/ingress/subscribe.go",
-			old:  "\tdefer l.endIfGrown(f.Log)()\n",
-			new:  "",
-
-			caught: by("broker/ingress", "TestOldClientEndsWhenShardsAreAnnounced"),
-		},
-		{
 			name: "growth-start-an-old-durable-name-at-the-end",
 			why:  "The subscription would skip what an added shard received while it was closed.",
 			file: "client/subscribe_growth.go",

@@ -17,7 +17,7 @@ func kafkaLoginRules() []mutation {
 		{
 			name: "kafka-suspend-a-remote-client",
 			why:  "Any client could keep its connection after its key is revoked.",
-			file: "broker/ingress/lane.go",
+			file: "broker/ingress/hello.go",
 			old:  "if l.conn.inProcess() {",
 			new:  "if true {",
 

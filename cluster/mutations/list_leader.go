@@ -50,14 +50,5 @@ func leaderRules() []mutation {
 
 			caught: by("storage", "TestFullMemoryAcceptsLeaderBatches"),
 		},
-		{
-			name: "deliver-expired-keys-to-old-clients",
-			why:  "They would report the batch as damaged.",
-			file: "broker/ingress/subscribe.go",
-			old:  "	if info.Keep == control.KeepNewest && served",
-			new:  "	if info.Keep == control.KeepNewest && false && served",
-
-			caught: by("broker/ingress", "TestOldClientsAreRefusedLogsTheyCannotParse"),
-		},
 	}
 }

@@ -16,7 +16,6 @@ import (
 	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/local"
 	"margay.dev/wire"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
@@ -136,13 +135,10 @@ func testCompactedTopicIsACacheForBothProtocols(t *testing.T) {
 	if got := c.configs("c")["cleanup.policy"]; got != "compact" {
 		t.Errorf("cleanup.policy %q", got)
 	}
-	if _, _, err := s.oldClientLookup("c"); !errors.Is(err, code.Unsupported) {
-		t.Errorf("lookup by a client that knows only XXH64: %v", err)
-	}
 }
 
-// oldClientLookup looks a log up without offering any feature, and returns the lane that it used.
-func (s *server) oldClientLookup(name string) (lane *session.Lane, info wire.LogInfo, err error) {
+// rawLookup looks a log up without the Go client, and returns the lane that it used.
+func (s *server) rawLookup(name string) (lane *session.Lane, info wire.LogInfo, err error) {
 	s.tb.Helper()
 	ctx := within(s.tb)
 	conn, err := scenario.Dial(ctx, s.node, s.tls(), session.Config{})

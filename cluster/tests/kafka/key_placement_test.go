@@ -196,7 +196,7 @@ func testKafkaProducerScattersDuringAnUndo(t *testing.T) {
 	}
 }
 
-// A listener remembers its Scatter. If it sent that before format version 4, an undo erases it.
+// A listener remembers its Scatter. An undo can erase the declaration that it relies on.
 func TestMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
 	simulate(t, testMisplacedKeyWithAnErasedDeclarationScattersAgain)
 }
@@ -209,7 +209,7 @@ func testMisplacedKeyWithAnErasedDeclarationScattersAgain(t *testing.T) {
 	must(t, s.setKeys("orders", control.KeysHome))
 
 	ctx := within(t)
-	_, info, err := s.oldClientLookup("orders")
+	_, info, err := s.rawLookup("orders")
 	must(t, err)
 	conn, err := scenario.Dial(ctx, s.node, s.tls(), session.Config{})
 	must(t, err)

@@ -60,7 +60,7 @@ func testRetriesGetTheirOriginalOffset(t *testing.T) {
 // seedProducer stores one batch natively, as if a Kafka producer had reached a sequence.
 func (s *server) seedProducer(topic string, id int64, sequence uint64) {
 	s.tb.Helper()
-	lane, info, err := s.oldClientLookup(topic)
+	lane, info, err := s.rawLookup(topic)
 	must(s.tb, err)
 	builder := batch.NewBuilder(batch.Limits{})
 	must(s.tb, builder.Add(batch.Record{}))

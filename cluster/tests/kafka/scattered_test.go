@@ -224,10 +224,10 @@ func testScatteredLogRefusesWhatNeedsOneShardPerKey(t *testing.T) {
 	expectScattered(t, "increment", err)
 	_, err = cache.Touch(ctx, "k", time.Hour)
 	expectScattered(t, "touch", err)
-	lane, info, err := s.oldClientLookup("orders")
+	lane, info, err := s.rawLookup("orders")
 	must(t, err)
 	get := &wire.Get{Log: info.Log, Shard: uint32(homeOf("k")), Keys: [][]byte{[]byte("k")}}
-	expectScattered(t, "get by a released client", lane.Call(get, &wire.Got{}))
+	expectScattered(t, "get from the home shard only", lane.Call(get, &wire.Got{}))
 	if !log.contains("scattered the log's keys") || !log.contains("murmur2_random") {
 		t.Error("the log lacks the state or its remedy")
 	}
