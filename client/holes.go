@@ -47,8 +47,9 @@ func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Hole
 	return h, nil
 }
 
-// minReserved is the fewest offsets that a repair reserves for an unknown number of records.
-const minReserved = 1 << 31
+// minHole is the backlog from which a subscription asks for holes. A repair reserves more offsets than this,
+// and so does a restore, unless it follows another within a second.
+const minHole = 1 << 20
 
 // awaitedHoleAttempts is the number of failed requests for a shard's holes that delay its records.
 const awaitedHoleAttempts = 5
@@ -69,7 +70,7 @@ func (s *subscribeLeg) learnHoles(ctx context.Context) {
 	}
 	var far []*shardState // usually empty, which saves a round trip
 	for _, sh := range s.shards {
-		if sh.mark.Load() >= sh.receive+minReserved {
+		if sh.mark.Load() >= sh.receive+minHole {
 			sh.needsHoles.Store(true)
 		}
 		// The leg may have passed a hole that the reader, from which the lag counts, has not.

@@ -16,6 +16,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/logs"
+	"margay.dev/controlplane/offsets"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -234,6 +235,10 @@ func (c *Coordinator) commitRecovery(ctx context.Context, r *streamRecovery) (er
 func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) error {
 	if r.log.CreatedAt.IsZero() {
 		r.log.CreatedAt = time.Now().UTC()
+	}
+	// This is a restore from the store, which lacks the records that were never uploaded.
+	if offsets.MaySkip(&r.log) {
+		r.log.SkipTo = max(r.log.SkipTo, offsets.Floor(time.Now()))
 	}
 	_, err := c.store.CreatePlaced(ctx, r.log, func(tx *store.Tx) error {
 		decisions, err := c.recoveredShards(tx, r)
