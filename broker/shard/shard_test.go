@@ -251,7 +251,7 @@ func TestRollAndCheckpoint(t *testing.T) {
 	was := l.core.View()
 	l.reopen()
 	is := l.core.View()
-	was.Generation, was.Start = is.Generation, is.Start
+	was.Generation, was.Fork, was.Start = is.Generation, is.Fork, is.Start
 	if was != is {
 		t.Fatalf("replayed %+v, was %+v", is, was)
 	}
