@@ -81,15 +81,6 @@ test("shows the jobs in flight with their workers, longest first", async () => {
   ui.expectClean();
 });
 
-test("says that an old broker reports no running times", async (t) => {
-  const items = [{ id: "0/0", value: "v", attempts: 0, attempt: 1, worker: "old" }];
-  t.after(() => ui.page.unrouteAll({ behavior: "ignoreErrors" }));
-  await ui.page.route(/\/jobs\?state/, (r) => r.fulfill({ json: { items, order: "offset" } }));
-  await ui.see("reports no running times");
-  await ui.cell(ui.rows("Jobs in flight"), "unknown");
-  ui.expectClean();
-});
-
 test("redrives and discards exactly the selected dead letters", async () => {
   for (let i = 0; i < 27; i++) await fail(`deploy/${i}`, `No column ${markup}`);
   for (const key of ["user/1", "user/10", "user/2", "user/3"]) await fail(key, "mailbox full");
@@ -186,23 +177,18 @@ test("lists the audit log newest first, and filters it", async () => {
   ui.expectClean();
 });
 
-test("shows an old control plane's entries oldest first, and their markup as text", async (t) => {
+test("shows the markup of audit entries as text", async (t) => {
   const fields = ["actor", "action", "resource", "result", "detail", "node"];
   const entry = { id: 1, time: new Date(), ...Object.fromEntries(fields.map((f) => [f, markup])) };
   t.after(() => ui.page.unrouteAll({ behavior: "ignoreErrors" }));
-  await ui.page.route(/v1\/audit/, (route) =>
-    route.request().url().includes("order=")
-      ? route.fulfill({ status: 422, json: { status: 422, detail: "unknown query parameter" } })
-      : route.fulfill({ json: { items: [entry] } }),
-  );
+  await ui.page.route(/v1\/audit/, (route) => route.fulfill({ json: { items: [entry] } }));
   await ui.go("audit");
-  await ui.see("the oldest entries come first");
   await ui.rows("Entries").getByTitle("Show details").click();
   await expectText("Entries");
   await ui.button("Close").click();
   await ui.go("");
   await ui.see("Shards serving");
-  ui.expectClean(/status of 422/);
+  ui.expectClean();
 });
 
 test("lists the jobs of a stream's group", async () => {

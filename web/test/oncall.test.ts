@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// States that could be taken for others, and a control plane of an earlier release.
+// States that could be taken for others.
 
-import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { Browser } from "./browser";
@@ -46,27 +45,4 @@ test("does not call a site healthy while it refuses keys, and leads to the cache
   await ui.follow("History");
   await ui.see("including those that are refused and retried");
   ui.expectClean();
-});
-
-test("works without a history if the control plane is of release 0.12", async (t) => {
-  t.after(() => ui.page.unrouteAll({ behavior: "ignoreErrors" }));
-  await ui.page.route(/v1\/(logs|consumers|traffic)\?/, (route) => {
-    const errors = [...new URL(route.request().url()).searchParams]
-      .filter((pair) => /^(history|name|node)=|^sort=(stuck|dead)$/.test(pair.join("=")))
-      .map(([name]) => ({ path: `query.${name}`, message: "unknown query parameter" }));
-    if (errors.length === 0) return route.continue();
-    return route.fulfill({ status: 422, json: { detail: "validation failed", errors } });
-  });
-  await ui.go("consumers?sort=stuck");
-  await ui.cell(ui.rows("All consumers"), "exporters");
-  for (const [path, text] of Object.entries({
-    "queues/default/default/exports/groups?group=archive": /^Ready 3$/,
-    "metrics?broker=b1": /only the sum of all brokers/,
-    "queues/default/default/exports/history": /reports no history/,
-  })) {
-    await ui.go(path);
-    await ui.see(text);
-    assert.equal(await ui.page.getByText("validation failed").count(), 0, path);
-  }
-  ui.expectClean(/status of 422/);
 });

@@ -16,11 +16,6 @@ export function hasStatus(error: unknown, ...statuses: number[]): error is ApiEr
   return error instanceof ApiError && statuses.includes(error.problem.status);
 }
 
-/** Reports whether the server has refused one of the query parameters. */
-export const refusesParameter = (error: unknown, ...names: string[]) =>
-  hasStatus(error, 422) &&
-  names.some((name) => error.problem.errors?.some(({ path }) => path === `query.${name}`));
-
 /** Reports whether repeating the request cannot help. */
 export const isPermanent = (error: unknown) => hasStatus(error, 400, 401, 403, 404, 410, 422);
 

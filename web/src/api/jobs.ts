@@ -29,7 +29,6 @@ export interface Job extends Content {
 export interface JobPage {
   items: Job[];
   next?: string;
-  order: "longest_first" | "offset";
   /** The gateway's time, because the browser's clock may be wrong. */
   now: string;
 }

@@ -2,12 +2,11 @@
 
 import { useState } from "preact/hooks";
 import { withQuery } from "../../api/client";
-import { refusesParameter } from "../../api/http";
 import type { Broker, Measure, Page, Traffic } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { useQuery } from "../../hooks/query";
 import { byteRate, cpu, latency, rate } from "../../text/format";
-import { Progress, Warning } from "../../ui/feedback";
+import { Progress } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { PageHeader } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
@@ -56,7 +55,6 @@ export function MetricsPage() {
   const node = useParams()("broker");
   const brokers = useQuery<Page<Broker>>("/v1/nodes", 10_000).data?.items ?? [];
   const traffic = useQuery<Traffic>(withQuery("/v1/traffic", { minutes: spans[span], node }));
-  const lacksBrokers = refusesParameter(traffic.error, "node");
   const { times, of } = timeline(traffic.data);
   return (
     <>
@@ -74,12 +72,7 @@ export function MetricsPage() {
         />
         <Select label="Time span" value={span} options={Object.keys(spans)} onChange={setSpan} />
       </PageHeader>
-      {lacksBrokers && (
-        <Warning>
-          The control plane reports only the sum of all brokers. Choose {allBrokers}.
-        </Warning>
-      )}
-      {traffic.error && !lacksBrokers && <Progress query={traffic} />}
+      {traffic.error && <Progress query={traffic} />}
       <div class="columns">
         <MainPlots traffic={traffic.data} />
         <Plot

@@ -2,7 +2,6 @@
 
 import { logAddress, withQuery } from "../../api/client";
 import type { Consumer, Page } from "../../api/types";
-import { readUsage } from "../../api/usage";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { usePages, useQuery } from "../../hooks/query";
@@ -155,7 +154,6 @@ export function ConsumersPage() {
   const consumers = usePages<Consumer, { incomplete?: string[] }>(
     withQuery("/v1/consumers", { search, kind, sort, history: trendMinutes }),
     undefined,
-    readUsage,
   );
   const incomplete = consumers.data?.incomplete ?? [];
   const choose = (label: string) =>

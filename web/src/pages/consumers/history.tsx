@@ -3,7 +3,6 @@
 import type { ComponentChildren } from "preact";
 import { type Params, withQuery } from "../../api/client";
 import type { Consumer, Page } from "../../api/types";
-import { readUsage } from "../../api/usage";
 import { useQuery } from "../../hooks/query";
 import { count, rate } from "../../text/format";
 import { isKept, timelineOf } from "../../text/history";
@@ -16,7 +15,6 @@ export const useHistories = (match: Params) =>
   useQuery<Page<Consumer>>(
     withQuery("/v1/consumers", { ...match, sort: "stuck", history: historyMinutes }),
     historyEveryMs,
-    readUsage,
   );
 
 /** The last hour of a consumer. Groups may receive the same message, so they are never added. */

@@ -66,8 +66,7 @@ function EditThrottle({ log, group }: { log: string; group: Group }) {
       {row(names.slice(0, 3))}
       {row(names.slice(3))}
       <small>
-        The limits cover all workers together, and the group's are divided among its shards. The
-        first throttle permanently raises the format version to 9.
+        The limits cover all workers together, and the group's are divided among its shards.
       </small>
     </Action>
   );

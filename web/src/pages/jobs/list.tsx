@@ -7,7 +7,7 @@ import type { Group, Log } from "../../api/types";
 import { useParams } from "../../hooks/browser";
 import { pageSize, usePager, useQuery } from "../../hooks/query";
 import { Data } from "../../ui/content";
-import { Empty, Warning } from "../../ui/feedback";
+import { Empty } from "../../ui/feedback";
 import { Field } from "../../ui/form";
 import { Card, Facts } from "../../ui/layout";
 import { QueryForm } from "../../ui/query";
@@ -77,7 +77,7 @@ export function JobList({ log, group, state }: { log: Log; group: Group; state: 
   const pagePath = withQuery(path, { limit: pageSize, cursor: pager.cursor });
   // A filter can read a large part of the queue.
   const query = useQuery(pagePath, filter.description ? 15_000 : 3000, readJobs);
-  const { items = [], next, order, now = "" } = query.data ?? {};
+  const { items = [], next, now = "" } = query.data ?? {};
   const selection = useSelection(pagePath, items);
   const dead = state === "dead";
 
@@ -111,12 +111,6 @@ export function JobList({ log, group, state }: { log: Log; group: Group; state: 
           <Field label="Error contains" name="error" placeholder="Any text" />
         )}
       </QueryForm>
-      {state === "in_flight" && order === "offset" && (
-        <Warning>
-          A broker runs release 0.12 or earlier, which reports no running times. The jobs are
-          therefore in the order of their ids.
-        </Warning>
-      )}
       <Table
         listing={{ ...query, pager }}
         id={(j) => j.id}

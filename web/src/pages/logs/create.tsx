@@ -20,8 +20,7 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
       shards: number("shards"),
       replicas: number("replicas"),
       partitioner: fields("partitioner"),
-      // The default is omitted, because earlier releases refuse the field.
-      unmatched: ["", "keep"].includes(fields("unmatched")) ? undefined : fields("unmatched"),
+      unmatched: fields("unmatched") || undefined,
       [preset === "cache" ? "ttl" : "max_age"]: fields("age").trim() || undefined,
     });
     location.hash = `#/${preset}s/${["tenant", "namespace", "name"].map(fields).join("/")}`;

@@ -153,7 +153,7 @@ function shards(log: Log, d: Settings): Setting[] {
   if (log.preset !== "stream" || d.keep !== "all" || d.storage !== "disk") return [];
   const risk = () =>
     "Keys move to other shards, so their order does not hold across the change. " +
-    "Conditions, counters and watches stop working, and clients of earlier releases are refused. " +
+    "Conditions, counters and watches stop working. " +
     "Shards cannot be removed.";
   const hint = "Can only rise";
   return [

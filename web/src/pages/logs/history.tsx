@@ -2,7 +2,6 @@
 
 import { withQuery } from "../../api/client";
 import type { Log, Page } from "../../api/types";
-import { readUsage } from "../../api/usage";
 import { useQuery } from "../../hooks/query";
 import { bytes, count, rate } from "../../text/format";
 import { isKept, timelineOf } from "../../text/history";
@@ -12,7 +11,7 @@ import { Plot } from "../../ui/plot";
 
 export function useLogHistory({ log }: Log) {
   const path = withQuery("/v1/logs", { log, history: historyMinutes });
-  const query = useQuery<Page<Log>>(path, historyEveryMs, readUsage);
+  const query = useQuery<Page<Log>>(path, historyEveryMs);
   return { query, history: query.data?.items?.[0]?.history };
 }
 

@@ -2,16 +2,16 @@
 
 import { useMemo } from "preact/hooks";
 import { tenantPath, withQuery } from "../../api/client";
-import { hasStatus, toError } from "../../api/http";
+import { toError } from "../../api/http";
 import type { Caller, Page } from "../../api/types";
 import { useParams } from "../../hooks/browser";
-import { pageSize, readJson, usePager, useQuery } from "../../hooks/query";
+import { pageSize, usePager, useQuery } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { count, timestamp } from "../../text/format";
 import { parseTime, seconds } from "../../text/units";
 import { Data } from "../../ui/content";
 import { openDialog } from "../../ui/dialog";
-import { Alert, Empty, Warning } from "../../ui/feedback";
+import { Alert, Empty } from "../../ui/feedback";
 import { Field } from "../../ui/form";
 import { Card, Facts, PageHeader } from "../../ui/layout";
 import { QueryForm } from "../../ui/query";
@@ -31,18 +31,6 @@ interface Entry {
   repeats?: number;
   node?: string;
   detail?: string;
-}
-
-type Entries = Page<Entry> & { oldestFirst?: boolean };
-
-/** Reads the newest entries first, unless the control plane refuses that order. */
-async function readEntries(path: string, signal: AbortSignal): Promise<Entries> {
-  try {
-    return await readJson<Entries>(withQuery(path, { order: "newest" }), signal);
-  } catch (error) {
-    if (!hasStatus(error, 422)) throw error;
-    return { ...(await readJson<Entries>(path, signal)), oldestFirst: true };
-  }
 }
 
 function showEntry(e: Entry) {
@@ -135,8 +123,8 @@ function AuditEntries({ caller }: { caller: Caller }) {
   const base = caller.operator ? "/v1" : tenantPath(caller.tenant);
   const path = withQuery(`${base}/audit`, { ...values, since: since.time });
   const pager = usePager(path);
-  const pagePath = withQuery(path, { limit: pageSize, cursor: pager.cursor });
-  const query = useQuery(since.error ? undefined : pagePath, 5000, readEntries);
+  const pagePath = withQuery(path, { order: "newest", limit: pageSize, cursor: pager.cursor });
+  const query = useQuery<Page<Entry>>(since.error ? undefined : pagePath, 5000);
   const filtered = Object.values(values).some(Boolean);
   return (
     <Card title="Entries">
@@ -147,12 +135,6 @@ function AuditEntries({ caller }: { caller: Caller }) {
         <Field label="Log" name="log" placeholder="orders" />
         <Field label="After ID" name="after" pattern="[0-9]+" />
       </QueryForm>
-      {query.data?.oldestFirst && (
-        <Warning>
-          The control plane runs release 0.12 or earlier, so the oldest entries come first. Use
-          Since to reach recent ones.
-        </Warning>
-      )}
       <Alert error={since.error} />
       {!since.error && (
         <Table
