@@ -11,6 +11,7 @@ set -eu
 release=${1:?usage: update.sh RELEASE [KUBECTL_FLAG...]}
 shift
 flags=$*
+min_format=9 # the lowest format version that this chart's release runs
 
 # kubectl's --request-timeout does not bound exec, and in a pod it disables the service account.
 limit=
@@ -49,6 +50,16 @@ healthy() {
   verdict=$(k exec "$first-0" -- margay status -o raw) || [ "$verdict" = healthy ]
 }
 
+# A new pod would exit, and the version cannot rise while one is down.
+check_format() {
+  version=$(k exec "$first-0" -- margay status | sed -n 's/^format  *version \([0-9]*\).*/\1/p')
+  if [ "${version:-$min_format}" -lt "$min_format" ]; then
+    echo "the cluster has format version $version: take a backup, and run this first:" >&2
+    echo "  kubectl exec $first-0 -- margay format raise $min_format --yes" >&2
+    exit 1
+  fi
+}
+
 evict() {
   healthy && printf '{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"%s"}}' "$1" |
     k create --raw "/api/v1/namespaces/$namespace/pods/$1/eviction" -f -
@@ -85,6 +96,7 @@ for pod in $pods; do
   [ "$have" != "$want" ] || continue
   # DNS caches must learn the last replaced pod's address, even if an earlier run replaced it.
   await "a healthy cluster before replacing $pod" healthy
+  check_format
   pause=$(field "$set" .spec.minReadySeconds)
   sleep "${pause:-0}"
   echo "replacing $pod"

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const releasedCommit = "6567854b"
+const releasedCommit = "28d84a4a"
 
 // image is a Margay image that the tests build.
 type image struct {

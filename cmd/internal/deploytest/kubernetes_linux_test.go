@@ -31,7 +31,6 @@ func TestKubernetes(t *testing.T) {
 		l.Run("Joined", func(t *testing.T) { testJoinedNodes(newInstallation(t, l, "joined", "margay-node-0")) })
 		l.Run("Upgrade", func(t *testing.T) { testUpgrade(newInstallation(t, l, "upgrade", "margay-controlplane-0"), l) })
 		l.Run("External", func(t *testing.T) { testExternalNames(newInstallation(t, l, "external", "margay-node-0")) })
-		l.Run("Notes", func(t *testing.T) { testNotes(newInstallation(t, l, "notes", "")) })
 	}, "-test.run=^TestKubernetes$/"+subtests, "-test.timeout=40m", "-test.v"))
 }
 
@@ -185,9 +184,8 @@ func testUpgrade(in *installation, l *lab) {
 	in.refuses("--reuse-values --set mode=joined", "installed with mode=separate")
 
 	in.step("upgrading")
-	if notes := in.helm("upgrade margay " + chart + " --reuse-values --set image=" + currentImage.name()); strings.Contains(notes, "release 0.6") {
-		in.Errorf("the notes warn of another release:\n%s", notes)
-	}
+	in.margay("format raise 9 --yes")
+	in.helm("upgrade margay " + chart + " --reuse-values --set image=" + currentImage.name())
 	if replaced := in.update(); replaced != 5 {
 		in.Errorf("the script has replaced %d pods", replaced)
 	}
@@ -197,18 +195,4 @@ func testUpgrade(in *installation, l *lab) {
 		in.Errorf("publishes have failed during the upgrade: %v", failures)
 	}
 	in.checkLanguages() // with the context from before the upgrade
-}
-
-// testNotes upgrades the chart of release 0.6. Its pods stay unscheduled, because the notes need none.
-func testNotes(in *installation) {
-	in.must("git -C " + checkout + " archive -o " + in.dir + "/chart.tar 161514a deploy/helm/margay")
-	in.must("tar -xf " + in.dir + "/chart.tar -C " + in.dir)
-	in.helm("install margay " + in.dir + "/deploy/helm/margay --set broker.storageClass=none" +
-		",controlplane.nodeSelector.no=node,gateway.replicas=0")
-	in.kubectl("patch statefulset margay-controlplane margay-broker -p", `{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}`)
-	for _, want := range []bool{true, false} {
-		if notes := in.helm("upgrade margay " + chart + " --reuse-values"); strings.Contains(notes, "release 0.6") != want {
-			in.Errorf("want a warning: %t, and the notes are:\n%s", want, notes)
-		}
-	}
 }

@@ -21,6 +21,7 @@ func TestUpdateStopsNoPodWhileAnotherIsUnhealthy(t *testing.T) {
 		{"unready", "m-broker-0\n", "", false},
 		{"joined", "", "m-node-2 m-node-1 m-node-0", true},
 		{"degraded", "", "", false},
+		{"format", "6; nothing has needed 9", "", false},
 		{"rolling", "", "", false},
 		{"breaks-m-broker-2", "", planes + " m-broker-2", false},
 	} {

@@ -1,7 +1,6 @@
-# Nodes of an earlier release, joined by invitation, with the names and volumes of deploy/joined.
+# Nodes of the previous release, joined by invitation, with the names and volumes of deploy/joined.
 x-node: &node
   image: ${RELEASED_IMAGE}
-  # That release has its gateway only at --http.
   entrypoint: [margay, serve, "--listen=0.0.0.0:7420", "--http=0.0.0.0:7421"]
 
 services:

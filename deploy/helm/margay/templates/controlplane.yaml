@@ -27,7 +27,7 @@ spec:
             - name: MARGAY_CONTEXT # for kubectl exec
               value: /run/margay/admin.yaml
             {{- if and .Values.gateway.replicas (not .Values.gateway.plainHTTP) }}
-            - name: MARGAY_GATEWAYS # not a flag, which the images of earlier releases would refuse
+            - name: MARGAY_GATEWAYS
               value: https://{{ include "margay.domain" (dict "root" . "role" "gateway") }}:7424
             {{- end }}
           args:
