@@ -87,7 +87,7 @@ func (m *Management) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case m.namesGateways && r.Header.Get(echoHeader) != "":
 		// Only those clients ask for an echo. They move to a gateway at the first 404, and so work even
-		// if the control plane cannot reach the brokers, and can repeat their commands.
+		// if the control plane cannot reach the brokers.
 		m.plane.ServeHTTP(w, r)
 	case isDocumentRequest(r.Method, path):
 		m.documents.ServeHTTP(w, r)
