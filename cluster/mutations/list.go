@@ -58,6 +58,7 @@ func mutations() []mutation {
 	all = append(all, fileReplacementRules()...)
 	all = append(all, postgresOutboxRules()...)
 	all = append(all, idleRules()...)
+	all = append(all, storedContextRules()...)
 	all = append(all, storedIngressRules()...)
 	all = append(all, lockRules()...)
 	all = append(all, stuckRules()...)
