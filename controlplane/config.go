@@ -91,7 +91,7 @@ func (c *Config) Validate() error {
 			fault("address: %w", err)
 		}
 	}
-	if err := validateMaxFormat(c.MaxFormat); err != nil {
+	if err := ValidateMaxFormat(c.MaxFormat); err != nil {
 		fault("max_format: %w", err)
 	}
 	for i, h := range c.Hosts {

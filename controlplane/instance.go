@@ -140,7 +140,7 @@ func (c *InstanceConfig) Validate() error {
 	if _, err := leaderrack.Parse(c.LeaderRacks); err != nil {
 		return fmt.Errorf("leader rack %w", err)
 	}
-	if err := validateMaxFormat(c.MaxFormat); err != nil {
+	if err := ValidateMaxFormat(c.MaxFormat); err != nil {
 		return err
 	}
 	return identity.CheckNode(c.Name)
@@ -323,7 +323,7 @@ func (in *instance) open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := checkCatalogFormat(ctx, in.store, in.cfg.MaxFormat); err != nil {
+	if err := in.migrateCatalog(ctx); err != nil {
 		return err
 	}
 	if err := in.store.Bind(ctx, in.info.Cluster); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/internal/audit"
 	"margay.dev/wire/code"
@@ -38,6 +39,8 @@ type front struct {
 	routes atomic.Pointer[http.ServeMux]
 	join   atomic.Pointer[http.Handler] // redeems invitations
 	fault  atomic.Pointer[error]        // why the catalog cannot be written
+
+	earlier migrate.Watch // sees the requests that arrive before the catalog is open
 }
 
 func (f *front) setFault(err error) {
@@ -70,6 +73,9 @@ func (f *front) readyz(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == brokerapi.RecoverPath {
+		w.Header().Set(brokerapi.MigratesHeader, "true")
+	}
 	if routes := f.routes.Load(); routes != nil {
 		if f.fault.Load() != nil {
 			w.Header().Set(control.StaleHeader, "true")
@@ -77,6 +83,7 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		routes.ServeHTTP(w, r)
 		return
 	}
+	f.earlier.Observe(r)
 	f.unavailable(w)
 }
 

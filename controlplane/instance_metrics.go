@@ -34,7 +34,6 @@ func (in *instance) registry(ctx context.Context, c *coordinator.Coordinator, st
 		emit(gauge, "certificate_expiry_timestamp_seconds", "When the certificate expires.", float64(in.cert.Expires().Unix()), nil)
 		emit(counter, "moves_completed_total", "Moves completed by this instance.", float64(c.Moved.Load()), nil)
 		emit(counter, "forced_promotions_total", "Promotions forced by this instance.", float64(c.Forced.Load()), nil)
-		emit(gauge, "unswitched_shards", "Shards whose leader the control plane still elects.", float64(c.Unswitched()), nil)
 		moves := map[string]float64{control.MoveRunning: 0, control.MovePending: 0}
 		for _, m := range c.Moves(ctx) {
 			moves[m.State]++

@@ -15,7 +15,6 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
-	"margay.dev/wire/control"
 )
 
 // peerOf describes the other side of a connection. The id is empty unless that has a member's
@@ -71,11 +70,11 @@ func (in *instance) verifyInstance(s tls.ConnectionState) error {
 }
 
 // recordKey stores the key of a member that was not admitted with one: a cluster's first node, or one
-// from before format version 4. It does nothing below that version.
+// that was stored before format version 4.
 func (in *instance) recordKey(ctx context.Context) error {
 	due := func(st *store.State) bool {
 		m := st.Member(in.cfg.Name)
-		return st.Format >= control.FormatFields && m.ID == in.cfg.Joined.Member.ID() && m.Key == ""
+		return m.ID == in.cfg.Joined.Member.ID() && m.Key == ""
 	}
 	var isDue bool
 	if in.store.Cached(func(st *store.State) { isDue = due(st) }); !isDue {

@@ -12,8 +12,7 @@ import (
 // CreateKafkaGroups creates the cache that holds Kafka consumer groups, unless it exists.
 func (s *Server) CreateKafkaGroups(ctx context.Context) error { return s.logs.CreateKafkaGroups(ctx) }
 
-// EnableKafkaTransactions permanently allows Kafka transactions. It fails if the format version is below
-// [control.FormatTransactions].
+// EnableKafkaTransactions permanently allows Kafka transactions.
 func (s *Server) EnableKafkaTransactions(ctx context.Context) error {
 	return s.brokers.EnableTransactions(ctx)
 }

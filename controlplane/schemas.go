@@ -4,6 +4,5 @@ package controlplane
 
 import "context"
 
-// CreateSchemas creates the cache of the schema registry, unless it exists. It permanently raises the format
-// version.
+// CreateSchemas creates the cache of the schema registry, unless it exists.
 func (s *Server) CreateSchemas(ctx context.Context) error { return s.logs.CreateSchemas(ctx) }

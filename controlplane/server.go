@@ -26,6 +26,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/controlplane/logs"
@@ -110,6 +111,10 @@ func (s *Server) open(ctx context.Context) (err error) {
 			return fmt.Errorf("the catalog %w node: %q, not %q", catalog.ErrForeign, n.ID, s.cfg.Node)
 		}
 	}
+	// The catalog's spare pages let this succeed on a full disk, as they do the grants of generations.
+	if err := migrate.Run(ctx, s.store, s.cluster); err != nil {
+		return err
+	}
 	if s.cfg.Address != "" || len(snap.Nodes) == 0 {
 		if err := s.store.SetNode(ctx, control.Node{ID: s.cfg.Node, Address: s.cfg.Address}); err != nil {
 			return err
@@ -131,7 +136,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if s.issuer, err = identity.NewIssuer(ctx, s.store, catalog.Issuer(s.cluster), s.cfg.Wall); err != nil {
 		return err
 	}
-	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall, Admit: s.store.Admit}
+	s.logs = &logs.Service{Store: s.store, Leader: s.cfg.Node, Wall: s.cfg.Wall}
 	s.tenancy = &tenancy.Service{
 		Store: s.store, Issuer: s.issuer, Logs: s.logs, Wall: s.cfg.Wall, Logger: s.cfg.Logger, AwaitBrokers: s.cfg.AwaitBroker,
 		BrokerTime: s.cfg.BrokerTime, Node: s.cfg.Node,
@@ -139,12 +144,11 @@ func (s *Server) open(ctx context.Context) (err error) {
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
 	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
 	cluster.Formats = control.SupportedFormats(s.cfg.MaxFormat)
-	cluster.AdvanceLocalFormat(ctx, s.cfg.RecordedFormat)
+	cluster.AdoptLocalFormat(ctx, s.cfg.RecordedFormat)
 	cluster.WithdrawAnnounced(ctx)
 	s.brokers, s.logs.Grow = cluster, cluster.Grow
 	cluster.LocalStoreJobs = s.cfg.StoreJobs
 	cluster.LocalTier, s.logs.CheckTier = s.cfg.Tier, cluster.CheckTier
-	s.logs.NeedFormat = cluster.NeedFormat
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,

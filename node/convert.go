@@ -15,7 +15,7 @@ import (
 )
 
 // This file converts the public types to those of the internal packages. They are not aliases, because
-// godoc and the comparison with earlier releases do not look into an alias of an internal type.
+// godoc does not look into an alias of an internal type.
 
 func (c *Config) internal() server.Config {
 	cfg := server.Config{

@@ -65,8 +65,8 @@ type Config struct {
 
 	// TimeZones is [broker.Config.TimeZones].
 	TimeZones string
-	// MaxFormat holds the format version of the node, or of its cluster, at or below this one. That keeps
-	// the way back to an earlier release open. Zero sets no limit.
+	// MaxFormat holds the format version of the node, or of its cluster, at or below this one. Zero sets no
+	// limit. The node does not start with a limit below [control.FormatMinimum].
 	MaxFormat control.Format
 
 	// NoHistory stops the node's control plane from measuring its logs every 10 s. They then have no hour of

@@ -4,21 +4,27 @@ package host
 
 import "margay.dev/wire/control"
 
-// Format returns the format version that the host may write. It never falls, and is zero if the control
-// plane has announced none. It is safe for concurrent use.
-func (h *Host) Format() control.Format { return control.Format(h.format.Load()) }
-
-// noteFormat adopts the catalog's format version, and records it in the data directory. It must precede
-// the opening of any shard of the change: an earlier release would take the new batches for damage, so it
-// has to refuse the directory. The next change of the catalog repeats a failed attempt.
-func (h *Host) noteFormat(change *control.Change) {
-	record := max(change.Format, change.NextFormat)
-	if change.Transactions { // a control plane without format versions announces only this
-		record = max(record, control.FormatTransactions)
-	}
-	if err := h.cfg.Dir.RaiseFormat(int(record)); err != nil {
-		h.log.Error("cannot record the format version in the data directory; do not start an earlier release on it",
-			"format", record, "error", err)
-	}
-	h.format.Store(int64(max(h.Format(), change.Format)))
+// Format returns the format version that the host may write. It never falls, and is safe for concurrent use.
+func (h *Host) Format() control.Format {
+	return max(control.Format(h.format.Load()), control.FormatMinimum)
 }
+
+// noteFormat adopts the catalog's format version, and records it or the next one in the data directory. If that
+// fails, the next change of the catalog tries again.
+func (h *Host) noteFormat(change *control.Change) {
+	h.format.Store(int64(max(h.Format(), change.Format)))
+	h.recordFormat(max(h.Format(), change.NextFormat))
+}
+
+// recordFormat records a version in the data directory, and logs the first of a series of failures.
+func (h *Host) recordFormat(version control.Format) {
+	err := h.cfg.Dir.RaiseFormat(int(version))
+	if err != nil && !h.formatFailed {
+		h.log.Error("cannot record the format version in the data directory; no shard opens without it", "format", version, "error", err)
+	}
+	h.formatFailed = err != nil
+}
+
+// formatUnrecorded reports whether the data directory lacks [Host.Format]. No shard may open until it has
+// it: a release without that version would open the directory, and take the new batches for damage.
+func (h *Host) formatUnrecorded() bool { return h.cfg.Dir.Format() < int(h.Format()) }

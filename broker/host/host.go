@@ -141,6 +141,8 @@ type Host struct {
 	workers sync.WaitGroup
 	health  health
 
+	formatFailed bool // the latest attempt to record a format version failed
+
 	format      atomic.Int64  // format version that the host may write
 	connections atomic.Uint64 // number of the latest Kafka connection
 

@@ -46,6 +46,9 @@ func (h *Host) applyChange(ctx context.Context, change *control.Change) {
 // apply reconciles the logs that changed with the catalog, and swaps the routing map.
 func (h *Host) apply(ctx context.Context) {
 	h.resolveUnvouched()
+	if h.formatUnrecorded() {
+		h.recordFormat(h.Format())
+	}
 	h.mergeAssignments()
 	for id, at := range h.retries {
 		if !h.cfg.Clock().Before(at) {
@@ -141,6 +144,8 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 	switch {
 	case !l.live():
 		s.close(code.New(code.Deleted, "the log was deleted"))
+	case h.formatUnrecorded() && !s.inUse():
+		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
 	case seed != nil: // first, so that the old files never serve the new generation
 		h.installSeed(ref, s, l.log, seed)
 	case assigned && a.Replication == nil && !s.member:

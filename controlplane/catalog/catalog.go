@@ -126,10 +126,9 @@ type APIKey struct {
 	Version    uint64        `json:"version,omitempty"` // version of the commit that created the key or changed its logins, if known
 	// Node names the node whose data directory holds the key, if it was created from format version 4 on.
 	// UsedElsewhere is set once such a key may have been used from another host.
-	Node          string `json:"node,omitempty"`
-	UsedElsewhere bool   `json:"used_elsewhere,omitempty"`
-	// Logins is zero below [control.FormatLogins].
-	Logins brokerapi.Logins `json:"logins,omitzero"`
+	Node          string           `json:"node,omitempty"`
+	UsedElsewhere bool             `json:"used_elsewhere,omitempty"`
+	Logins        brokerapi.Logins `json:"logins,omitzero"`
 }
 
 // Subject returns the subject of the key's tokens.

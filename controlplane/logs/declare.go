@@ -90,7 +90,7 @@ func withLasting(spec control.LogSpec, have *control.Log) control.LogSpec {
 	spec.Keep = cmp.Or(spec.Keep, &have.Keep)
 	spec.Tiered = cmp.Or(spec.Tiered, &have.Tiered)
 	spec.Partitioner = cmp.Or(spec.Partitioner, &have.Partitioner)
-	spec.Unmatched = cmp.Or(spec.Unmatched, &have.Unmatched) // a program of release 0.10 cannot state it
+	spec.Unmatched = cmp.Or(spec.Unmatched, &have.Unmatched) // a program that does not state it leaves it to the operator
 	spec.ImportSource = cmp.Or(spec.ImportSource, &have.ImportSource)
 	spec.KafkaName = cmp.Or(spec.KafkaName, &have.KafkaName)
 	spec.KafkaConfigs = cmp.Or(spec.KafkaConfigs, &have.KafkaConfigs)

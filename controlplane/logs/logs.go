@@ -32,11 +32,6 @@ type Service struct {
 	Grow func(ctx context.Context, n catalog.Name, version uint64, change func(*control.Log) error) (control.Log, error)
 	// CheckTier returns why no log can become tiered now, or nil. If it is nil, tiering is refused.
 	CheckTier func(context.Context) error
-	// NeedFormat permanently raises the format version for an action, or returns why it cannot. If it is nil,
-	// the settings that need a rise are refused.
-	NeedFormat func(ctx context.Context, needed control.Format, action string) error
-	// Admit returns why Store would refuse a new log, so that no rise precedes that. It may be nil.
-	Admit func(context.Context, *control.Log) error
 }
 
 // Create creates a log, or returns the existing one if it has the settings that spec gives. If the name is
@@ -68,9 +63,6 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 			return control.Log{}, false, err
 		}
 	}
-	if err := s.RaiseForCreate(ctx, &want); err != nil {
-		return control.Log{}, false, Coded(err)
-	}
 	want.OneCopy = oneCopy
 	want.ID, want.CreatedAt = batch.NewLogID(), s.Wall().UTC()
 	have, err := s.Store.Create(ctx, want, s.Leader)
@@ -85,7 +77,7 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	if differ := onlyGiven(control.SettingsDiffer(&have, &want), &given); len(differ) > 0 {
 		return control.Log{}, false, refuse(code.AlreadyExists, fmt.Sprintf("%s %s exists with other settings", preset, want.FullName()), differ)
 	}
-	if oneCopy && !have.OneCopy { // an earlier release created it, and the caller will ask the same again
+	if oneCopy && !have.OneCopy { // it has one copy by default, and the caller will ask the same again
 		if pinned, err := s.Update(ctx, preset, catalog.NameOf(&have), have.Version, control.LogPatch{Replicas: new(1)}); err == nil {
 			have = pinned
 		}
@@ -148,11 +140,6 @@ func (s *Service) Update(ctx context.Context, preset string, n catalog.Name, ver
 			err = s.AdmitTiered(ctx, n)
 		}
 		if err != nil {
-			return control.Log{}, Coded(err)
-		}
-	}
-	if patch.KafkaConfigs != nil || patch.Unmatched != nil && *patch.Unmatched != control.UnmatchedKeep {
-		if err := s.raiseForUpdate(ctx, n, version, change); err != nil {
 			return control.Log{}, Coded(err)
 		}
 	}

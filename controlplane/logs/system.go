@@ -16,13 +16,8 @@ func (s *Service) CreateKafkaGroups(ctx context.Context) error {
 	return s.createSystemCache(ctx, control.KafkaGroupsLog, control.KafkaGroupsShards)
 }
 
-// CreateSchemas creates [control.SchemasLog], unless it exists. It permanently raises the format version.
+// CreateSchemas creates [control.SchemasLog], unless it exists.
 func (s *Service) CreateSchemas(ctx context.Context) error {
-	if s.NeedFormat != nil {
-		if err := s.NeedFormat(ctx, control.FormatSchemas, "the schema registry"); err != nil {
-			return err
-		}
-	}
 	return s.createSystemCache(ctx, control.SchemasLog, 1)
 }
 

@@ -4,9 +4,9 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 )
 
 // Format is a version of what the processes of a cluster, or a single node, may store and send to each
@@ -14,7 +14,8 @@ import (
 // raises the version only if every process supports the higher one, and never lowers it.
 type Format int
 
-// The format versions. Each permits what the earlier ones do. Their numbers are stored.
+// The format versions. Each permits what the earlier ones do. Their numbers are stored. Those below
+// [FormatMinimum] occur only in stored data.
 const (
 	// FormatBase is served by every release.
 	FormatBase Format = 1
@@ -80,8 +81,8 @@ func NewestFormat() Format { return FormatMinimum }
 // ReadableFormats returns the versions of the catalogs, backups and standbys that this release can open.
 func ReadableFormats() FormatRange { return FormatRange{Min: FormatBase, Max: NewestFormat()} }
 
-// FormatRange is the range of versions that a process supports. An operator can lower Max, to hold the
-// cluster back. The zero value stands for a release that announces none.
+// FormatRange is the range of versions that a process can run. An operator can lower Max, to hold the
+// cluster back. The zero value supports no version.
 type FormatRange struct {
 	Min Format `json:"min"`
 	Max Format `json:"max"`
@@ -89,12 +90,12 @@ type FormatRange struct {
 	Held bool `json:"held,omitempty"`
 }
 
-// SupportedFormats returns this release's range, up to limit. A limit of zero means [NewestFormat].
+// SupportedFormats returns the versions that this release runs, up to limit. A limit of zero means [NewestFormat].
 func SupportedFormats(limit Format) FormatRange {
 	if limit == 0 || limit >= NewestFormat() {
-		return FormatRange{Min: FormatBase, Max: NewestFormat()}
+		return FormatRange{Min: FormatMinimum, Max: NewestFormat()}
 	}
-	return FormatRange{Min: FormatBase, Max: limit, Held: true}
+	return FormatRange{Min: FormatMinimum, Max: limit, Held: true}
 }
 
 // Check returns an error unless a process with this range can serve a version. The error's text
@@ -106,24 +107,34 @@ func (r FormatRange) Check(have Format) error {
 	case have > r.Max:
 		return fmt.Errorf("has format version %d, and this release supports up to %d: upgrade it", have, r.Max)
 	case have < r.Min:
-		return fmt.Errorf("has format version %d, and this release needs at least %d: upgrade to an earlier release first", have, r.Min)
+		return fmt.Errorf("has format version %d, and this release needs at least %d: run `margay format raise %[2]d`", have, r.Min)
 	}
 	return nil
+}
+
+// ErrEarlierFormat is wrapped by the error of a process that does not start, because other processes of its
+// cluster still run a version below [FormatMinimum].
+var ErrEarlierFormat = errors.New("the cluster still runs an earlier format version")
+
+// EarlierFormatError returns an error that wraps [ErrEarlierFormat], with its evidence and the remedy.
+func EarlierFormatError(evidence string) error {
+	return fmt.Errorf("%w: %s: run `margay format raise %d` with release 0.13 before you replace any process, "+
+		"or else stop all processes and then start all with this release", ErrEarlierFormat, evidence, FormatMinimum)
 }
 
 // StatusFormat reports the format version of a node or cluster.
 type StatusFormat struct {
 	Version   Format         `json:"version" doc:"The version that is written"`
 	Next      Format         `json:"next,omitempty" doc:"The version that it is rising to. Releases without that one are already refused"`
-	Newest    Format         `json:"newest" doc:"The highest version that is due: 6, or a higher one that a feature or an operator has asked for"`
+	Newest    Format         `json:"newest" doc:"The highest version that is due: 9, or a higher one that an operator has asked for"`
 	Supported Format         `json:"supported,omitempty" doc:"The highest version that the responding release supports"`
 	HeldBy    []FormatHolder `json:"held_by,omitempty" doc:"The processes that delay a rise that is due, or have max_format set"`
 }
 
 // NewStatusFormat returns this release's status at a version, without holders. next may be zero.
 func NewStatusFormat(version, next Format) StatusFormat {
-	// Scripts wait for Version to reach Newest, so Newest must not count versions that need a demand.
-	return StatusFormat{Version: version, Next: next, Newest: max(FormatAutomatic, version, next), Supported: NewestFormat()}
+	// Scripts wait for Version to reach Newest, so Newest must not count versions that need an operator.
+	return StatusFormat{Version: version, Next: next, Newest: max(FormatMinimum, version, next), Supported: NewestFormat()}
 }
 
 // FormatHolder is a process that keeps the format version from rising.
@@ -144,44 +155,4 @@ type FormatRaiseRequest struct {
 // holds the version back, the error names it. The call is idempotent, and for operators only.
 func (c *Client) RaiseFormat(ctx context.Context, version Format) (StatusFormat, error) {
 	return fetch[StatusFormat](ctx, c, http.MethodPost, FormatRaisePath, 0, FormatRaiseRequest{Version: version})
-}
-
-// Release 0.8 has no ranges. Its brokers announce [FormatTransactions] by [TransactionsPrefix], and
-// its control plane announces no version. The functions below are all that reads or writes that prefix.
-
-// TransactionsPrefix begins the [Incarnation.StartID] of a broker that tells release 0.8 that it
-// supports [FormatTransactions].
-const TransactionsPrefix = "e-t"
-
-// StartIDPrefix returns the text that must begin the start id of a broker with this range, whose data
-// directory has recorded a version. It is empty once release 0.8 can no longer be part of the cluster.
-func (r FormatRange) StartIDPrefix(recorded Format) string {
-	if r.Max < FormatTransactions || recorded > FormatTransactions {
-		return ""
-	}
-	return TransactionsPrefix
-}
-
-// KnowsTransactions reports whether the start id announces [FormatTransactions]. From [FormatFields] on,
-// brokers announce only their [FormatRange].
-func (i Incarnation) KnowsTransactions() bool {
-	return strings.HasPrefix(i.StartID, TransactionsPrefix)
-}
-
-// ServesFormat reports whether the brokers may use what a version permits. If the control plane is of an
-// earlier release, it knows that only of [FormatTransactions] and later versions.
-func (s *Snapshot) ServesFormat(f Format) bool {
-	if s.Format >= f || f > FormatTransactions {
-		return s.Format >= f
-	}
-	// A control plane of this release may have yet to raise the version of a cluster of release 0.8. Leader
-	// epochs must not fall back to -1 meanwhile. A restored broker has no start id until it registers.
-	announced := false
-	for _, n := range s.Nodes {
-		if run := n.Incarnation; run.StartID != "" && !run.KnowsTransactions() {
-			return false
-		}
-		announced = announced || n.Incarnation.StartID != ""
-	}
-	return announced || s.Format == 0
 }

@@ -70,8 +70,7 @@ type Snapshot struct {
 	Access *Access `json:",omitempty"`
 	// Transactions is set, permanently, once the cluster has been asked for a Kafka transaction.
 	Transactions bool `json:",omitempty"`
-	// Format is the version that may be written. It is zero if the control plane is of a release without
-	// format versions; see [Snapshot.ServesFormat].
+	// Format is the version that may be written. It is below [FormatMinimum] only in a saved catalog.
 	Format Format `json:",omitempty"`
 	// NextFormat is the version that the cluster is moving to, or zero. It becomes Format once every
 	// broker has recorded it in its data directory.

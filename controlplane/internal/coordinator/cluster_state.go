@@ -146,7 +146,7 @@ func (r *report) faults() (faults []string) {
 	}
 	if r.Status != nil {
 		for _, check := range r.Status.Checks {
-			if !check.OK && !isWarning(check) {
+			if !check.OK {
 				faults = append(faults, check.Reason)
 			}
 		}

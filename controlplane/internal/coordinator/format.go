@@ -5,8 +5,6 @@ package coordinator
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"strings"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
@@ -20,39 +18,33 @@ func (c *Coordinator) formatView(st *store.State) formatView {
 
 // advanceFormat takes the next step of a rise of the format version, if one is due.
 func (c *Coordinator) advanceFormat(ctx context.Context) error {
-	due := func(st *store.State) (version, next control.Format, ok bool) {
+	due := func(st *store.State) (step formatStep, ok bool) {
 		if st.Format >= c.Formats.Max { // also spares each heartbeat the copy of all reports
-			return 0, 0, false
+			return step, false
 		}
-		v := c.formatView(st)
-		version, next = v.decide()
-		return version, next, !v.isNew() && (version != st.Format || next != st.NextFormat)
+		step.version, step.next = c.formatView(st).decide()
+		step.cause = "the brokers already have it"
+		return step, step.version != st.Format || step.next != st.NextFormat
 	}
 	var ok bool
-	c.store.Cached(func(st *store.State) { _, _, ok = due(st) })
+	c.store.Cached(func(st *store.State) { _, ok = due(st) })
 	if !ok {
 		return nil
 	}
 	return c.commitFormat(ctx, func(st *store.State) (formatStep, error) {
-		version, next, ok := due(st)
-		if !ok {
-			return formatStep{}, nil
-		}
-		return automaticStep(version, next), nil
+		step, _ := due(st)
+		return step, nil
 	})
 }
 
-// AdvanceLocalFormat gives a single node the version that it reaches without a demand. Its data directory
-// has the version recorded. The broker records a higher one before it opens a shard.
-func (c *Coordinator) AdvanceLocalFormat(ctx context.Context, recorded control.Format) {
-	version := min(c.Formats.Max, max(control.FormatAutomatic, recorded))
-	err := c.commitFormat(ctx, func(st *store.State) (formatStep, error) {
-		step := automaticStep(version, 0)
-		step.quiet = formatView{st: st}.isNew()
-		return step, nil
+// AdoptLocalFormat raises a single node's catalog to the version that its data directory has recorded. The
+// catalog has a lower one if it was replaced with a copy from before a rise.
+func (c *Coordinator) AdoptLocalFormat(ctx context.Context, recorded control.Format) {
+	err := c.commitFormat(ctx, func(*store.State) (formatStep, error) {
+		return formatStep{version: recorded, cause: "the data directory already has it"}, nil
 	})
 	if err != nil { // a node must start on a full disk, so that its operator can free space
-		c.log.Warn("cannot raise the format version; keeping it until the next start", "format", version, "error", err)
+		c.log.Warn("cannot raise the format version; keeping it until the next start", "format", recorded, "error", err)
 	}
 }
 
@@ -60,16 +52,6 @@ func (c *Coordinator) AdvanceLocalFormat(ctx context.Context, recorded control.F
 type formatStep struct {
 	version, next control.Format // see [store.Tx.RaiseFormat]
 	cause         string
-	level         slog.Level // level of the line that reports the cause
-	quiet         bool       // a new node gets its first version, so there is nothing to report
-}
-
-func automaticStep(version, next control.Format) formatStep {
-	step := formatStep{version: version, next: next, cause: "every process supports it", level: slog.LevelInfo}
-	if max(version, next) > control.FormatAutomatic {
-		step.cause = "a data directory already has it"
-	}
-	return step
 }
 
 // commitFormat commits the step that decide returns, and reports it in the events and the log.
@@ -81,8 +63,8 @@ func (c *Coordinator) commitFormat(ctx context.Context, decide func(*store.State
 			return err
 		}
 		required := max(step.version, step.next)
-		closes = !step.quiet && required > tx.RequiredFormat()
-		rises = !step.quiet && step.version > tx.Format
+		closes = required > tx.RequiredFormat()
+		rises = step.version > tx.Format
 		tx.RaiseFormat(step.version, step.next)
 		if closes {
 			message := fmt.Sprintf("the way back to releases without format version %d is closed: %s", required, step.cause)
@@ -98,7 +80,7 @@ func (c *Coordinator) commitFormat(ctx context.Context, decide func(*store.State
 		return err
 	}
 	if closes {
-		c.log.Log(ctx, step.level, "raising the format version; the way back to releases without it is closed",
+		c.log.Warn("raising the format version; the way back to releases without it is closed",
 			"format", max(step.version, step.next), "cause", step.cause)
 	}
 	if rises {
@@ -107,56 +89,29 @@ func (c *Coordinator) commitFormat(ctx context.Context, decide func(*store.State
 	return nil
 }
 
-// formatForLog returns the version in which a transaction creates shards. With the first log, it sets
-// the version of a new cluster.
-func (c *Coordinator) formatForLog(tx *store.Tx) control.Format {
-	v := c.formatView(tx.State)
-	if !v.isNew() {
-		return tx.Format
-	}
-	version, _ := v.decide()
-	tx.RaiseFormat(version, 0)
-	return version
-}
-
-// requireFormat refuses an action that needs a higher version, and names the processes that prevent it.
-// It raises nothing, so a version above [control.FormatAutomatic] takes [Coordinator.NeedFormat].
-func (c *Coordinator) requireFormat(st *store.State, needed control.Format, action string) error {
-	if st.Format >= needed {
-		return nil
-	}
-	var causes []string
-	if c.local != nil {
-		causes = []string{"this node " + limitOf("", c.Formats).Reason}
-	} else {
-		for _, l := range c.formatView(st).limits() {
-			if l.max < needed {
-				causes = append(causes, l.Name+" "+l.Reason)
-			}
-		}
-	}
-	if len(causes) == 0 {
-		return code.New(code.Unavailable, "%s needs format version %d, which the cluster is about to reach", action, needed)
-	}
-	return code.New(code.Unsupported, "%s needs format version %d, and the version is %d: %s", action, needed, st.Format, strings.Join(causes, "; "))
-}
-
 // checkFormat refuses the registration of a broker that cannot serve the cluster's version.
 func checkFormat(st *store.State, r *brokerapi.Registration) error {
-	if err := brokerRange(r.Formats, r.Node.Incarnation, r.Elects).Check(st.RequiredFormat()); err != nil {
+	// A catalog that was just rolled back has a lower version, until the next round.
+	if err := r.Formats.Check(max(st.RequiredFormat(), control.FormatMinimum)); err != nil {
 		return code.New(code.PermissionDenied, "broker %s cannot register: the cluster %w", r.Node.ID, err)
 	}
 	return nil
 }
 
-// Unswitched counts the shards whose leaders the control plane still elects.
-func (c *Coordinator) Unswitched() (n int) {
-	c.store.Cached(func(st *store.State) {
-		for _, s := range st.Shards {
-			if !s.Elects() {
-				n++
-			}
-		}
-	})
-	return n
+// checkRecoveryFormat refuses the catalog of a broker that is running an earlier version. A merge needs no
+// registration, and could bring back what the cluster has since replaced.
+func checkRecoveryFormat(node string, r *brokerapi.Recovery) error {
+	if max(r.Formats.Min, r.Snapshot.Format, r.Snapshot.NextFormat) < control.FormatMinimum {
+		return code.New(code.PermissionDenied, "broker %s runs a format version below the cluster's: upgrade it", node)
+	}
+	return nil
+}
+
+// needFormat serves [brokerapi.NeedFormatPath].
+// Release 0.13 reads this; delete it in the next release.
+func (c *Coordinator) needFormat(_ context.Context, r brokerapi.NeedFormatRequest) (struct{}, error) {
+	if r.Version > control.FormatMinimum {
+		return struct{}{}, code.New(code.Unsupported, "format version %d needs `margay format raise`", r.Version)
+	}
+	return struct{}{}, nil
 }

@@ -18,22 +18,13 @@ import (
 // This file decides when the format version rises. That cannot be undone, and takes three steps:
 //
 //  1. Every broker registers its range of versions, and reports those of the instances.
-//  2. A commit announces a version that all support. From then on the catalog refuses a process without
-//     it. Above [control.FormatAutomatic], this step waits for a demand: a feature's or an operator's.
+//  2. When an operator asks, a commit announces a version that all support. From then on the catalog refuses
+//     a process without it.
 //  3. Every broker records that version in its data directory, and reports that. A second commit then
 //     permits its use.
 //
-// Without step 3, a follower could store a new leader's batches in a directory that an earlier release
-// still opens, and that release would take them for damage.
-//
-// Versions up to [control.FormatTransactions] skip it, because their releases take no part in it. So does
-// a new cluster, whose brokers hear of the version together with its first log. The version waits for that
-// log, so that a new cluster can be assembled from mixed releases.
-
-const (
-	brokerDown     = "is down: start or remove it"
-	instanceSilent = "has not responded: start it, or remove it from the brokers' settings"
-)
+// Without step 3, a follower could store a new leader's batches in a directory that a release without the
+// version still opens, and that release would take them for damage.
 
 // formatLimit is the highest version that one process allows.
 type formatLimit struct {
@@ -58,66 +49,30 @@ type formatView struct {
 	own  control.FormatRange // format versions that this instance supports
 }
 
-// isNew reports whether the cluster has yet to get its first log.
-func (v formatView) isNew() bool { return len(v.st.Logs) == 0 && v.st.Format == control.FormatBase }
-
-// brokerRange returns the range of a broker. The releases without ranges show theirs by what they announce.
-func brokerRange(announced control.FormatRange, run control.Incarnation, elects bool) control.FormatRange {
-	r := control.FormatRange{Min: control.FormatBase, Max: control.FormatBase}
-	switch {
-	case announced != control.FormatRange{}:
-		return announced
-	case run.KnowsTransactions():
-		r.Max = control.FormatTransactions
-	case elects:
-		r.Max = control.FormatElections
-	}
-	return r
+// absentLimit is the limit of a process that is not heard from. It could not record a version, and may be about
+// to return to another release.
+func (v formatView) absentLimit(name, reason string) formatLimit {
+	return formatLimit{FormatHolder: control.FormatHolder{Name: name, Reason: reason}, max: v.st.Format, absent: true}
 }
 
 func (v formatView) brokerLimit(n store.Node) formatLimit {
-	if n.Incarnation.StartID == "" {
-		// Only a restore by release 0.8 or later leaves elections enabled, and needs such a release.
-		limit := control.FormatBase
-		if v.st.Format >= control.FormatElections {
-			limit = control.FormatTransactions
-		}
-		holder := control.FormatHolder{Name: n.ID, Reason: "has not registered: start or remove it"}
-		return formatLimit{FormatHolder: holder, max: limit, absent: true}
-	}
-	// An instance of an earlier release stores no range, so the heartbeats repeat it.
 	r, up := v.live[n.ID]
-	limit := limitOf(n.ID, brokerRange(cmp.Or(n.Formats, r.Formats), n.Incarnation, n.Elects || r.Elects))
-	limit.absent = !up
 	switch {
 	case up:
-	case n.Formats == control.FormatRange{}:
-		// An earlier instance may have dropped its max_format. An upgrade without that would end the hold.
-		limit.Reason = "is down, and has either max_format set or an earlier release: start or remove it"
-	case v.isNew():
-		// The first log need not wait for it, but a demand must.
-		if limit.max > control.FormatAutomatic {
-			limit.max, limit.Reason = control.FormatAutomatic, brokerDown
-		}
-	case limit.max > control.FormatTransactions:
-		// It could not record the version, and may be about to return to its earlier release.
-		limit.max, limit.Reason = control.FormatTransactions, brokerDown
+		return limitOf(n.ID, r.Formats)
+	case n.Incarnation.StartID == "":
+		return v.absentLimit(n.ID, "has not registered: start or remove it")
+	case n.Formats.Held && n.Formats.Max == v.st.Format: // a lower limit is from before a migration
+		return limitOf(n.ID, n.Formats)
 	}
-	return limit
+	return v.absentLimit(n.ID, "is down: start or remove it")
 }
 
 func (v formatView) instanceLimit(in brokerapi.Instance) formatLimit {
-	limit := limitOf(in.URL, in.Formats)
-	limit.absent = !in.Responded
-	switch {
-	case !in.Responded && v.isNew(): // a log may be created before a broker's first heartbeats return
-		limit.max, limit.Reason = control.FormatAutomatic, instanceSilent
-	case !in.Responded:
-		limit.max, limit.Reason = control.FormatTransactions, instanceSilent
-	case in.Formats == control.FormatRange{}: // nothing shows which release it runs
-		limit.max, limit.Reason = v.st.Format, "runs an earlier release: upgrade it"
+	if !in.Responded {
+		return v.absentLimit(in.URL, "has not responded: start it, or remove it from the brokers' settings")
 	}
-	return limit
+	return limitOf(in.URL, in.Formats)
 }
 
 // limits returns the lowest limit of each process, in order of name.
@@ -144,10 +99,10 @@ func (v formatView) limits() []formatLimit {
 	return limits
 }
 
-// goal returns the version that the cluster rises to without a demand.
+// goal returns the version that the cluster rises to without an operator.
 func (v formatView) goal() control.Format {
-	goal := control.FormatAutomatic
-	// A catalog that was lost or rolled back may have forgotten a demand. The logs can already hold that
+	goal := control.FormatMinimum
+	// A catalog that was lost or rolled back may have forgotten a rise. The logs can already hold that
 	// version's entries, so backups and registrations must not pass for an earlier one.
 	for _, r := range v.live {
 		goal = max(goal, r.RecordedFormat)
@@ -157,9 +112,6 @@ func (v formatView) goal() control.Format {
 
 // common returns the highest version, up to the goal, that every process allows.
 func (v formatView) common() control.Format {
-	if len(v.st.Nodes) == 0 {
-		return control.FormatBase
-	}
 	common := min(v.own.Max, v.goal())
 	for _, l := range v.limits() {
 		common = min(common, l.max)
@@ -185,6 +137,8 @@ func (v formatView) unrecorded() (holders []control.FormatHolder) {
 func (v formatView) decide() (version, next control.Format) {
 	st := v.st
 	switch {
+	case st.Format < control.FormatMinimum: // it was lost or rolled back under running brokers, which have the version
+		return control.FormatMinimum, 0
 	case st.NextFormat != 0 && len(v.unrecorded()) > 0:
 		return st.Format, st.NextFormat
 	case st.NextFormat != 0:
@@ -192,20 +146,19 @@ func (v formatView) decide() (version, next control.Format) {
 	case st.Format >= min(v.own.Max, v.goal()): // the usual case, which must cost little
 		return st.Format, 0
 	}
-	common := max(v.common(), st.Format)
-	if v.isNew() || common <= control.FormatTransactions || common == st.Format {
-		return common, 0
+	if common := v.common(); common > st.Format {
+		return st.Format, common
 	}
-	return max(st.Format, control.FormatTransactions), common
+	return st.Format, 0
 }
 
-// checkDemand returns nil if every process allows a version. Otherwise the error names those that do not.
+// checkRise returns nil if every process allows a version. Otherwise the error names those that do not.
 // Its code is [code.Unavailable] if they only have to be heard from.
-func (v formatView) checkDemand(needed control.Format, action string) error {
+func (v formatView) checkRise(version control.Format) error {
 	var holders []control.FormatHolder
 	kind := code.Unavailable
 	for _, l := range v.limits() {
-		if l.max >= needed {
+		if l.max >= version {
 			continue
 		}
 		holders = append(holders, l.FormatHolder)
@@ -215,9 +168,9 @@ func (v formatView) checkDemand(needed control.Format, action string) error {
 	}
 	switch {
 	case len(holders) > 0:
-		return code.New(kind, "%s needs format version %d, and the version is %d: %s", action, needed, v.status().Version, holdersText(holders))
+		return code.New(kind, "raise the format version from %d to %d: %s", v.st.Format, version, holdersText(holders))
 	case len(v.st.Nodes) == 0:
-		return code.New(code.Unavailable, "%s needs format version %d, and no broker has registered", action, needed)
+		return code.New(code.Unavailable, "raise the format version to %d: no broker has registered", version)
 	}
 	return nil
 }
@@ -230,13 +183,10 @@ func holdersText(holders []control.FormatHolder) string {
 	return strings.Join(causes, "; ")
 }
 
-// status describes the version. For a new cluster, that is the one that its first log would get.
+// status describes the version, and the processes that hold it back.
 func (v formatView) status() control.StatusFormat {
-	version := v.st.Format
-	if v.isNew() {
-		version = v.common()
-	}
-	s := control.NewStatusFormat(version, v.st.NextFormat)
+	s := control.NewStatusFormat(v.st.Format, v.st.NextFormat)
+	s.Supported = max(s.Supported, v.own.Max)
 	switch {
 	case s.Version >= s.Supported:
 	case v.st.NextFormat != 0:

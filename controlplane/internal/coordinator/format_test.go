@@ -4,43 +4,60 @@ package coordinator
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
-// withReleasedCluster runs f with three brokers of release 0.8 and one log.
-func withReleasedCluster(t *testing.T, f func(*rig)) {
-	withFirstFormat(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+// nextFormat is a version that no release has yet.
+const nextFormat = control.FormatMinimum + 1
+
+var (
+	withNextFormat    = control.FormatRange{Min: control.FormatMinimum, Max: nextFormat}
+	withoutNextFormat = control.FormatRange{Min: control.FormatMinimum, Max: control.FormatMinimum}
+	heldBack          = control.FormatRange{Min: control.FormatMinimum, Max: control.FormatMinimum, Held: true}
+)
+
+// withNextRelease runs f with an instance and three brokers that support [nextFormat].
+func withNextRelease(t *testing.T, f func(*rig)) {
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+		r.Formats = withNextFormat
 		for node := range r.nodes {
-			r.must(r.downgrade(node))
+			r.must(r.restartWith(node, withNextFormat))
 		}
 		r.run(3)
-		r.expectFormat(control.FormatTransactions, "b1", "b2", "b3")
 		f(r)
 	})
 }
 
-// upgrade restarts brokers with this release and a limit on the version.
-func (r *rig) upgrade(limit control.Format, nodes ...string) {
-	r.t.Helper()
-	for _, node := range nodes {
-		r.nodes[node].formats, r.nodes[node].startPrefix = control.SupportedFormats(limit), control.TransactionsPrefix
-		r.must(r.restart(node))
-	}
-	r.run(3)
+func (r *rig) restartWith(node string, formats control.FormatRange) error {
+	r.nodes[node].formats = formats
+	return r.restart(node)
 }
 
-// downgrade restarts a broker with release 0.8.
-func (r *rig) downgrade(node string) error {
-	r.nodes[node].formats, r.nodes[node].startPrefix = control.FormatRange{}, control.TransactionsPrefix
-	return r.restart(node)
+// raise asks for [nextFormat] while the cluster runs.
+func (r *rig) raise() error {
+	result := make(chan error, 1)
+	go func() {
+		_, err := r.RaiseFormat(r.ctx, nextFormat)
+		result <- err
+	}()
+	time.Sleep(time.Millisecond) // so that no step coincides with the request's deadline
+	for len(result) == 0 {
+		r.run(1)
+		synctest.Wait()
+	}
+	return <-result
 }
 
 func (r *rig) expectFormat(version control.Format, holders ...string) {
@@ -55,141 +72,172 @@ func (r *rig) expectFormat(version control.Format, holders ...string) {
 	}
 }
 
-func TestFormatRisesWithTheLastBrokerAndThenKeepsEarlierReleasesOut(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
-		r.upgrade(0, "b1", "b2")
-		r.expectFormat(control.FormatTransactions, "b3")
-		r.upgrade(0, "b3")
-		r.expectFormat(control.FormatAutomatic)
-		events := r.Events(r.ctx, 0)
-		if !slices.ContainsFunc(events, func(e control.Event) bool {
-			return e.Kind == control.EventFormat && strings.HasSuffix(e.Message, "3 to 6")
-		}) {
+func TestFormatRisesOnlyWhenAnOperatorAsks(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		r.run(60)
+		r.must(r.restartWith("b1", withoutNextFormat))
+		r.must(r.restartWith("b1", withNextFormat))
+		r.run(3)
+		r.expectFormat(control.FormatMinimum)
+
+		r.must(r.raise())
+		r.must(r.raise())
+		r.expectFormat(nextFormat)
+		if events := r.Events(r.ctx, 0); !slices.ContainsFunc(events, func(e control.Event) bool { return strings.HasSuffix(e.Message, "9 to 10") }) {
 			r.t.Errorf("no event reports the new version: %+v", events)
 		}
-		r.refused(r.downgrade("b1"), code.PermissionDenied, "format version 6")
-		r.nodes["b1"].formats = control.SupportedFormats(control.FormatTransactions)
-		r.refused(r.restart("b1"), code.PermissionDenied, "max_format")
+		r.refused(r.restartWith("b1", withoutNextFormat), code.PermissionDenied, "format version 10")
+		r.refused(r.restartWith("b1", heldBack), code.PermissionDenied, "max_format")
+		_, err := r.RaiseFormat(r.ctx, control.FormatMinimum)
+		r.refused(err, code.BadRequest, "cannot be lowered")
+		_, err = r.RaiseFormat(r.ctx, nextFormat+1)
+		r.refused(err, code.BadRequest, "supports up to 10")
 	})
 }
 
-func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
-		r.nodes["b2"].readOnly = true
-		r.upgrade(0, "b1", "b2", "b3")
-		r.expectFormat(control.FormatTransactions, "b2")
-		r.refused(r.downgrade("b1"), code.PermissionDenied, "upgrade") // the others have recorded it
-		if s := r.Status(r.ctx).Format; s.Next != control.FormatAutomatic {
-			t.Errorf("the status hides that the way back is closed: %+v", s)
-		}
-		r.nodes["b2"].readOnly = false
-		r.upgrade(0, "b1")
-		r.expectFormat(control.FormatAutomatic)
-	})
-}
-
-func TestOneBrokerHoldsTheFormatBackEvenWhileItIsDown(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
-		r.upgrade(control.FormatTransactions, "b1")
-		r.upgrade(0, "b2", "b3")
-		r.expectFormat(control.FormatTransactions, "b1")
-		r.nodes["b1"].down = true
-		r.use(r.store)
-		r.run(5)
-		r.expectFormat(control.FormatTransactions, "b1")
-		r.must(r.downgrade("b2"))
-		r.upgrade(0, "b1", "b2")
-		r.expectFormat(control.FormatAutomatic)
-	})
-}
-
-// An instance of release 0.8 stores a registration without its range.
-func TestStoppedBrokerWithoutAStoredRangeIsNotCalledOld(t *testing.T) {
-	run := control.Incarnation{StartID: control.TransactionsPrefix + "1"}
-	v := formatView{st: &store.State{}}
-	v.st.Format = control.FormatTransactions
-	limit := v.brokerLimit(store.Node{Node: control.Node{ID: "b1", Incarnation: run}})
-	if limit.max != control.FormatTransactions || !strings.Contains(limit.Reason, "max_format") {
-		t.Errorf("its limit is %+v", limit)
-	}
-}
-
-func TestFormatWaitsForABrokerThatIsDown(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
-		r.upgrade(0, "b1", "b2")
-		r.nodes["b1"].down = true
-		r.run(3)
-		r.upgrade(0, "b3")
-		r.expectFormat(control.FormatTransactions, "b1")
-		r.must(r.downgrade("b1"))
-	})
-}
-
-func TestInstancesHoldTheFormatBack(t *testing.T) {
-	for name, other := range map[string]brokerapi.Instance{
-		"earlier release": {URL: "cp2", Responded: true},
-		"max_format":      {URL: "cp2", Responded: true, Formats: control.SupportedFormats(control.FormatTransactions)},
-		"silent":          {URL: "cp2"},
+func TestRefusedRiseNamesTheHolderAndLeavesNoTrace(t *testing.T) {
+	for text, c := range map[string]struct {
+		hold     func(*rig)
+		want     code.Code
+		inStatus []string
+	}{
+		"b2 runs a release":     {func(r *rig) { r.must(r.restartWith("b2", withoutNextFormat)) }, code.Unsupported, nil},
+		"b2 has max_format set": {func(r *rig) { r.must(r.restartWith("b2", heldBack)) }, code.Unsupported, []string{"b2"}},
+		"b2 has max_format set to 9": {func(r *rig) { // a stop does not end the hold
+			r.must(r.restartWith("b2", heldBack))
+			r.nodes["b2"].down = true
+		}, code.Unsupported, []string{"b2"}},
+		"b2 is down":            {func(r *rig) { r.nodes["b2"].down = true }, code.Unavailable, nil},
+		"cp2 has not responded": {func(r *rig) { r.instances = []brokerapi.Instance{{URL: "cp2"}} }, code.Unavailable, nil},
+		"cp2 runs a release": {func(r *rig) {
+			r.instances = []brokerapi.Instance{{URL: "cp2", Responded: true, Formats: withoutNextFormat}}
+		}, code.Unsupported, nil},
 	} {
-		t.Run(name, func(t *testing.T) {
-			withReleasedCluster(t, func(r *rig) {
-				r.instances = []brokerapi.Instance{other}
-				r.upgrade(0, "b1", "b2", "b3")
-				r.expectFormat(control.FormatTransactions, "cp2")
-				r.instances[0] = brokerapi.Instance{URL: "cp2", Responded: true, Formats: control.SupportedFormats(0)}
-				r.Formats = control.SupportedFormats(control.FormatTransactions)
+		t.Run(text, func(t *testing.T) {
+			withNextRelease(t, func(r *rig) {
+				c.hold(r)
 				r.run(3)
-				r.expectFormat(control.FormatTransactions, "this control plane instance")
-				r.use(r.store)
-				r.run(3)
-				r.expectFormat(control.FormatAutomatic)
+				r.refused(r.raise(), c.want, text)
+				r.expectFormat(control.FormatMinimum, c.inStatus...)
+				r.must(r.restartWith("b1", withoutNextFormat))
 			})
 		})
 	}
 }
 
-func TestNewClusterHasTheAutomaticFormatWithItsFirstLog(t *testing.T) {
-	runRig(t, func(*rig) {}, 3, control.Log{Replicas: 3}, func(r *rig) {
-		r.expectFormat(control.FormatAutomatic)
-		if events := r.Events(r.ctx, 0); slices.ContainsFunc(events, func(e control.Event) bool { return e.Kind == control.EventFormat }) {
-			r.t.Errorf("the first log began in an earlier version: %+v", events)
+func TestRiseDoesNotWaitForADeadBroker(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		r.nodes["b2"].down = true
+		r.run(3)
+		began := time.Now() // virtual
+		_, err := r.RaiseFormat(r.ctx, nextFormat)
+		r.refused(err, code.Unavailable, "b2 is down")
+		if waited := time.Since(began); waited > 0 {
+			r.t.Errorf("the refusal took %v", waited)
 		}
 	})
 }
 
-func TestTransactionsAndAddedShardsNeedTheirFormat(t *testing.T) {
-	withFirstFormat(t, 3, control.Log{Replicas: 3}, func(r *rig) {
-		r.upgrade(0, "b1", "b2")
-		r.upgrade(control.FormatElections, "b3")
-		r.expectFormat(control.FormatElections, "b3")
-		r.refused(r.EnableTransactions(r.ctx), code.Unsupported, "b3 has max_format set to 2")
-		_, err := r.Grow(r.ctx, orders, 0, func(l *control.Log) error {
-			l.Shards++
-			return nil
-		})
-		r.refused(err, code.Unsupported, "b3 has max_format set to 2")
-		if r.snapshot().Transactions {
-			r.t.Fatal("brokers are told to use transactions although b3 may return to a release without them")
+func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		r.nodes["b2"].readOnly = true
+		r.refused(r.raise(), code.Unavailable, "b2 has yet to record version 10")
+		r.expectFormat(control.FormatMinimum, "b2")
+		r.refused(r.restartWith("b1", withoutNextFormat), code.PermissionDenied, "upgrade") // it has recorded the version
+		if s := r.Status(r.ctx).Format; s.Next != nextFormat {
+			t.Errorf("the status hides that the way back is closed: %+v", s)
 		}
-
-		r.must(r.downgrade("b3"))
+		r.use(r.store) // the rise outlives its instance
+		r.Formats = withNextFormat
+		r.nodes["b2"].readOnly = false
 		r.run(3)
-		r.must(r.EnableTransactions(r.ctx))
-		if !r.snapshot().Transactions {
-			r.t.Error("brokers are not told to use transactions")
+		r.expectFormat(nextFormat)
+	})
+}
+
+func TestCatalogRisesToTheFormatOfADirectoryOnceEveryBrokerCan(t *testing.T) {
+	withNextRelease(t, func(r *rig) {
+		reportAhead := func() {
+			r.run(1)
+			ahead := r.fleet()["b1"]
+			ahead.RecordedFormat = nextFormat
+			r.receive(ahead)
+			r.must(r.advanceFormat(r.ctx))
+			r.run(3)
 		}
-		r.nodes["b3"].startPrefix = ""
-		r.refused(r.restart("b3"), code.PermissionDenied, "upgrade")
+		r.must(r.restartWith("b2", withoutNextFormat))
+		reportAhead()
+		r.expectFormat(control.FormatMinimum)
+		r.must(r.restartWith("b2", withNextFormat))
+		reportAhead()
+		r.expectFormat(nextFormat)
 	})
 }
 
 func TestCatalogFromBeforeARiseLearnsTheFormatFromABroker(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
+	withNextRelease(t, func(r *rig) {
 		later := r.snapshot()
-		later.Format = control.FormatAutomatic
+		later.Format = nextFormat
 		_, err := r.recover(r.ctx, caller{node: "b1", head: store.Head{Version: later.Version + 9, Tag: "lost"}}, brokerapi.Recovery{Snapshot: later})
 		r.must(err)
-		r.expectFormat(control.FormatAutomatic)
+		r.expectFormat(nextFormat)
+	})
+}
+
+func TestSingleNodeRisesInOneCommit(t *testing.T) {
+	withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
+		r.Coordinator = New(r.store, slog.New(slog.DiscardHandler), func() brokerapi.Report { return brokerapi.Report{} })
+		r.Formats = withNextFormat
+		before := r.store.Head().Version
+		_, err := r.RaiseFormat(r.ctx, nextFormat)
+		r.must(err)
+		if snap := r.snapshot(); snap.Format != nextFormat || snap.Version != before+1 {
+			t.Errorf("the format version is %d after %d commits", snap.Format, snap.Version-before)
+		}
+	})
+}
+
+func TestCatalogThatIsLostUnderARunningInstanceGetsItsFormat(t *testing.T) {
+	withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
+		empty, err := store.Open(r.ctx, noBackend{}, store.Options{})
+		r.must(err)
+		r.use(empty)
+		r.must(r.advanceFormat(r.ctx))
+		r.expectFormat(control.FormatMinimum)
+	})
+}
+
+func TestProcessFromBeforeAMigrationIsRefused(t *testing.T) {
+	withRig(t, 1, control.Log{Replicas: 1}, func(r *rig) {
+		earlier := control.FormatRange{Min: control.FormatBase, Max: 8}
+		paused := caller{node: "b1", incarnation: r.nodes["b1"].incarnation}
+		s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+		r.must(err)
+		r.must(s.Transact(r.ctx, func(tx *store.Tx) error {
+			tx.RaiseFormat(6, 0)
+			tx.PutNode(store.Node{Node: control.Node{ID: "b1", Incarnation: paused.incarnation}, Formats: earlier})
+			return nil
+		}))
+		saved, err := s.Snapshot(r.ctx)
+		r.must(err)
+		r.must(migrate.Run(r.ctx, s, ""))
+		r.use(s)
+
+		if _, err := r.heartbeat(r.ctx, paused, brokerapi.Report{}); !errors.Is(err, refusalError(brokerapi.Superseded)) {
+			t.Errorf("the heartbeat of a process that was paused got %v", err)
+		}
+		paused.head = store.Head{Version: 99, Tag: "lost"}
+		_, err = r.recover(r.ctx, paused, brokerapi.Recovery{Snapshot: saved})
+		r.refused(err, code.PermissionDenied, "upgrade it")
+		r.refused(r.restartWith("b1", earlier), code.PermissionDenied, "upgrade it")
+		r.refused(r.restartWith("b1", control.FormatRange{Min: control.FormatBase, Max: 6, Held: true}), code.PermissionDenied, "max_format")
+
+		// After its upgrade, the broker may restore a lost catalog from the same snapshot.
+		_, err = r.recover(r.ctx, paused, brokerapi.Recovery{Snapshot: saved, Formats: control.SupportedFormats(0)})
+		r.must(err)
+		r.must(r.restartWith("b1", control.SupportedFormats(0)))
+		_, err = r.heartbeat(r.ctx, caller{node: "b1", incarnation: r.nodes["b1"].incarnation}, brokerapi.Report{})
+		r.must(err)
 	})
 }
 
@@ -198,9 +246,4 @@ func TestExportOfALaterFormatIsRefused(t *testing.T) {
 	if _, err := store.ExportedLogs(&e); !errors.Is(err, catalog.ErrNewer) || !strings.Contains(err.Error(), "format version 99") {
 		t.Errorf("got %v, want a refusal that names the version", err)
 	}
-}
-
-// withFirstFormat is [withRig] with brokers that announce no format version.
-func withFirstFormat(t *testing.T, brokers int, l control.Log, f func(*rig)) {
-	runRig(t, func(r *rig) { r.elects = false }, brokers, l, f)
 }

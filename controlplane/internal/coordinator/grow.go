@@ -89,12 +89,6 @@ func (g *growth) announce(tx *store.Tx) error {
 	if err := tx.CheckWritable(); err != nil { // the store would refuse only step 3
 		return err
 	}
-	if err := g.c.requireFormat(tx.State, control.FormatTransactions, "adding shards"); err != nil {
-		return err
-	}
-	if err := tx.CheckSettings(&next); err != nil {
-		return err
-	}
 	if err := g.c.checkBrokers(tx.State, 0); err != nil {
 		return err
 	}

@@ -113,9 +113,6 @@ func TestInterruptedGrowthIsFinishedOrWithdrawn(t *testing.T) {
 		r.announce(4)
 		r.must(r.startGrowth(4)())
 		r.expectShards(2, 4, 0)
-		_, err := r.register(r.ctx, caller{node: "b4", incarnation: control.Incarnation{Disk: "d", Starts: 1, StartID: "s"}},
-			brokerapi.Registration{Node: control.Node{ID: "b4"}, Elects: true})
-		r.refused(err, code.PermissionDenied, "format version")
 	})
 }
 

@@ -46,10 +46,10 @@ func (from caller) check(st *store.State) error {
 		return refusalError(brokerapi.Removed)
 	case !st.Knows(from.head):
 		return refusalError(brokerapi.Diverged)
+	case slices.Contains(n.Former, from.incarnation.StartID): // first, because a migration lists the registered process
+		return refusalError(brokerapi.Superseded)
 	case n.Incarnation == from.incarnation:
 		return nil
-	case slices.Contains(n.Former, from.incarnation.StartID):
-		return refusalError(brokerapi.Superseded)
 	}
 	return refusalError(brokerapi.Unregistered)
 }
@@ -84,8 +84,7 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	mux.Handle("POST "+brokerapi.KafkaGroupsPath, handle(cluster, c.createKafkaGroups))
 	mux.Handle("POST "+brokerapi.KafkaTransactionsPath, handle(cluster, c.enableTransactions))
 	mux.Handle("POST "+brokerapi.SchemasPath, handle(cluster, c.createSchemas))
-	mux.Handle("POST "+brokerapi.RoutingPath, handle(cluster, c.enableRouting))
-	mux.Handle("POST "+brokerapi.NeedFormatPath, handle(cluster, c.needFormat))
+	mux.Handle("POST "+brokerapi.NeedFormatPath, ForBrokers(c, cluster, c.needFormat))
 	mux.Handle("POST "+brokerapi.KeysPath, handle(cluster, c.keys))
 	return mux
 }

@@ -17,7 +17,6 @@ func TestInstanceIsDownOnlyIfNoBrokerHearsFromIt(t *testing.T) {
 		return brokerapi.Instance{URL: url, Responded: true, Silence: &ago}
 	}
 	never := func(since time.Duration) brokerapi.Instance { return brokerapi.Instance{URL: url, Silence: &since} }
-	released := brokerapi.Instance{URL: url, Responded: true} // release 0.11 reports no silence
 	now := time.Now()
 	for name, c := range map[string]struct {
 		b1, b2 brokerapi.Instance
@@ -29,8 +28,6 @@ func TestInstanceIsDownOnlyIfNoBrokerHearsFromIt(t *testing.T) {
 		"a broker has just started": {heard(time.Hour), never(time.Second), control.InstanceDown},
 		"it never started":          {never(time.Minute), never(time.Minute), control.InstanceDown},
 		"all brokers have started":  {never(time.Second), never(time.Second), control.InstanceUnknown},
-		"the brokers are of 0.11":   {released, released, control.InstanceUnknown},
-		"one broker has an upgrade": {released, heard(time.Second), control.InstanceUp},
 	} {
 		reportOf := func(in brokerapi.Instance) report {
 			return report{received: now, Report: brokerapi.Report{Instances: []brokerapi.Instance{in}}}
@@ -43,7 +40,7 @@ func TestInstanceIsDownOnlyIfNoBrokerHearsFromIt(t *testing.T) {
 }
 
 func TestDeadInstanceIsAWarning(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		r.instances = []brokerapi.Instance{
 			{URL: "https://cp1", Responded: true, Silence: new(time.Second)},
 			{URL: "https://cp2", Responded: true, Silence: new(time.Minute)},

@@ -6,7 +6,6 @@ import (
 	"context"
 
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/control"
 )
 
 // enableTransactions serves a broker whose Kafka listener has been asked for the cluster's first transaction.
@@ -18,15 +17,9 @@ func (c *Coordinator) enableTransactions(ctx context.Context, from caller, _ str
 	return struct{}{}, err
 }
 
-// EnableTransactions permanently sets [control.Snapshot.Transactions], if the format version permits it.
+// EnableTransactions permanently sets [control.Snapshot.Transactions].
 func (c *Coordinator) EnableTransactions(ctx context.Context) error {
 	return c.store.Transact(ctx, func(tx *store.Tx) error {
-		// A transactional producer may be a new cluster's first client.
-		if c.local != nil || c.formatForLog(tx) < control.FormatTransactions {
-			if err := c.requireFormat(tx.State, control.FormatTransactions, "a Kafka transaction"); err != nil {
-				return err
-			}
-		}
 		tx.EnableTransactions()
 		return nil
 	})

@@ -27,7 +27,6 @@ const applyWait = 3 * time.Second
 func (c *Coordinator) Logs() *logs.Service {
 	return &logs.Service{
 		Store: clusterLogs{c.store, c}, Wall: time.Now, Brokers: c.brokers, Grow: c.Grow, CheckTier: c.CheckTier,
-		NeedFormat: c.NeedFormat, Admit: c.store.Admit,
 	}
 }
 
@@ -118,7 +117,6 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 			Overfull:   l.Storage != control.StorageMemory && c.disks.isOverfull(id),
 		})
 	}
-	c.formatForLog(tx)
 	view := election.NewView(tx.NodeList(), nil)
 	for i, set := range placement.Place(nodes, l.ID, l.Shards-first, l.Replicas) {
 		a := control.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}

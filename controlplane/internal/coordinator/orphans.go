@@ -59,9 +59,6 @@ func (c *Coordinator) Attach(ctx context.Context, l control.Log) (control.Log, e
 			holders[shard] = o.Node
 		}
 	}
-	if err := c.Logs().RaiseForCreate(ctx, &l); err != nil {
-		return l, err
-	}
 	all := c.fleet()
 	stored, err := c.store.CreatePlaced(ctx, l, func(tx *store.Tx) error {
 		if len(all.live(tx.State)) < len(tx.Nodes) {

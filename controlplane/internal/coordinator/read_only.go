@@ -44,9 +44,6 @@ func (c *Coordinator) beginReadOnly(ctx context.Context, newSite string, order f
 	if err := (control.ReadOnlyRequest{NewSite: newSite}).Validate(); err != nil {
 		return control.ReadOnlyStatus{}, err
 	}
-	if err := c.NeedFormat(ctx, control.FormatStandby, "the read-only mode"); err != nil {
-		return control.ReadOnlyStatus{}, err
-	}
 	if err := c.store.Transact(ctx, order); err != nil {
 		return control.ReadOnlyStatus{}, err
 	}

@@ -20,6 +20,9 @@ import (
 // the whole result. Until then the broker's other requests are refused, so it does not follow the
 // old state.
 func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Recovery) (out brokerapi.Changes, err error) {
+	if err := checkRecoveryFormat(from.node, &r); err != nil {
+		return out, err
+	}
 	var diverged bool
 	var merged store.Head
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
@@ -86,7 +89,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 			tx.RecoverReadOnly(snap.ReadOnly)
 		}
 	}
-	// The brokers' directories hold what that version permits, so an earlier release must stay out.
+	// The brokers' directories hold what that version permits, so a release without it must stay out.
 	tx.RaiseFormat(snap.Format, snap.NextFormat)
 	m.addedShards(snap)
 	if snap.Access != nil {

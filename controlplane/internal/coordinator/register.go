@@ -52,7 +52,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 			nameRestoredDisk(tx, from)
 		}
 		c.brokersChanged(tx)
-		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Elects: r.Elects, Formats: r.Formats}
+		n := store.Node{Node: r.Node, Registered: tx.Now(), Draining: ok && old.Draining, Formats: r.Formats}
 		if old.ID != "" {
 			n.Former = append([]string{old.Incarnation.StartID}, old.Former[:min(len(old.Former), maxFormer-1)]...)
 		}

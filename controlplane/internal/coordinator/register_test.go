@@ -18,7 +18,7 @@ func TestRegistrationRefusesCollidingKafkaID(t *testing.T) {
 		register := func(name, kafka string) error {
 			starts[name]++
 			from := caller{node: name, incarnation: control.Incarnation{Disk: name, Starts: starts[name], StartID: rand.Text()}}
-			_, err := r.register(r.ctx, from, brokerapi.Registration{Node: control.Node{ID: name, KafkaAddress: kafka}, Formats: r.formatsOf(&fakeNode{})})
+			_, err := r.register(r.ctx, from, brokerapi.Registration{Node: control.Node{ID: name, KafkaAddress: kafka}, Formats: control.SupportedFormats(0)})
 			return err
 		}
 		r.must(register(first, "one:9092"))

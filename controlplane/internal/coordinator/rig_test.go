@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
@@ -39,7 +40,6 @@ type rig struct {
 	elector   elector
 	away      []string
 	slow      bool                                    // learners never catch up
-	elects    bool                                    // the brokers run this release, and not one without elections among replicas
 	instances []brokerapi.Instance                    // as the brokers report them
 	known     map[control.ShardRef]control.Assignment // what those elections have decided
 
@@ -57,10 +57,9 @@ type fakeNode struct {
 	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
 	ahead                time.Duration // offset of its clock
 	unfit                string
-	formats              control.FormatRange // unless the rig's elects is set
+	formats              control.FormatRange // zero for this release's
 	tier                 *brokerapi.TierReport
 	drained              uint64 // its [control.Heartbeat.ReadOnly]
-	startPrefix          string
 	rack                 string
 	disk                 int64 // bytes above its reserve; zero if it reports no free space
 	readOnly             bool  // it records no format version
@@ -71,23 +70,12 @@ var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.Defa
 // withRig runs f with brokers b1, b2, ... and a log named orders. The cluster has the newest format
 // version, and the replicas elect their leaders.
 func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
-	raise := func(r *rig) {
-		r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
-			tx.RaiseFormat(control.NewestFormat(), 0)
-			return nil
-		}))
-	}
-	runRig(t, raise, brokers, l, f)
-}
-
-// runRig is [withRig] with another preparation, which runs before the first broker registers.
-func runRig(t *testing.T, prepare func(*rig), brokers int, l control.Log, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, elects: true, known: map[control.ShardRef]control.Assignment{}}
-		s, err := store.Open(r.ctx, noBackend{}, store.Options{})
+		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, known: map[control.ShardRef]control.Assignment{}}
+		s, err := store.Open(r.ctx, noBackend{}, store.Options{NewestFormat: nextFormat})
 		r.must(err)
+		r.must(migrate.Run(r.ctx, s, ""))
 		r.use(s)
-		prepare(r)
 		for i := range brokers {
 			r.wipe(fmt.Sprint("b", i+1))
 		}
@@ -131,20 +119,13 @@ func (r *rig) wipe(node string) {
 
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
-	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: n.startPrefix + rand.Text()}
-	registration := brokerapi.Registration{Node: control.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: r.formatsOf(n)}
+	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
+	registration := brokerapi.Registration{Node: control.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: cmp.Or(n.formats, control.SupportedFormats(0))}
 	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, registration)
 	if err == nil {
 		n.incarnation, n.down = next, false
 	}
 	return err
-}
-
-func (r *rig) formatsOf(n *fakeNode) control.FormatRange {
-	if r.elects {
-		return control.SupportedFormats(0)
-	}
-	return n.formats
 }
 
 func (r *rig) snapshot() control.Snapshot {
@@ -187,7 +168,7 @@ func (r *rig) beat() {
 			status := &control.Status{Time: time.Now().Add(n.ahead), Checks: n.checks, Warnings: n.warnings, Disk: r.diskOf(name, snap)}
 			beat := brokerapi.Report{
 				Heartbeat: h, ClockSkew: n.ahead, Status: status, Saved: cmp.Or(n.saved, snap.Version),
-				Formats: r.formatsOf(n), Instances: r.instances, Tier: n.tier,
+				Formats: cmp.Or(n.formats, control.SupportedFormats(0)), Instances: r.instances, Tier: n.tier,
 			}
 			if !n.readOnly {
 				beat.RecordedFormat = max(snap.Format, snap.NextFormat)

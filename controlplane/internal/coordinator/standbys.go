@@ -37,9 +37,6 @@ func (c *Coordinator) CatalogHistory(ctx context.Context, version uint64, tag st
 
 // ReportStandby stores a report, unless the stored one is recent and similar.
 func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.StandbyReport) error {
-	if err := c.NeedFormat(ctx, control.FormatStandby, "a standby's report"); err != nil {
-		return err
-	}
 	r.Stopped = max(r.Stopped, len(r.StoppedShards))
 	var heard heardReport
 	err := c.store.Transact(ctx, func(tx *store.Tx) error {

@@ -35,7 +35,7 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		for _, r := range s.live {
 			if r.Status != nil {
 				addStatus(&out, r.Status)
-				out.Warnings = append(out.Warnings, warningsOf(r.Status)...)
+				out.Warnings = append(out.Warnings, r.Status.Warnings...)
 			}
 		}
 		if !s.Joined() { // a joined node's instance runs in its broker's process
@@ -85,21 +85,6 @@ func (c *Coordinator) Status(ctx context.Context, checks ...control.StatusCheck)
 		}
 	}
 	return out
-}
-
-// isWarning reports whether a check is the form in which a broker of release 0.8 reports a warning.
-// Counting it as a fault would hold up the upgrade of that broker.
-func isWarning(c control.StatusCheck) bool { return c.Name == control.WarningKafkaTransactions }
-
-// warningsOf returns the warnings in a broker's status.
-func warningsOf(s *control.Status) []control.StatusWarning {
-	warnings := slices.Clone(s.Warnings)
-	for _, c := range s.Checks {
-		if !c.OK && isWarning(c) {
-			warnings = append(warnings, control.StatusWarning{Name: c.Name, Reason: c.Reason})
-		}
-	}
-	return warnings
 }
 
 func check(name string, advisory bool, prefix string, faults []string) control.StatusCheck {

@@ -10,14 +10,11 @@ import (
 )
 
 func TestTransactionThatHoldsRetentionLeavesTheClusterHealthy(t *testing.T) {
-	withReleasedCluster(t, func(r *rig) {
-		current := control.StatusWarning{Name: control.WarningKafkaTransactions, Log: "a/b/c", Reason: "of this release"}
-		released := control.StatusWarning{Name: "kafka_transactions", Reason: "of 6567854b"}
-		r.nodes["b1"].warnings = []control.StatusWarning{current}
-		r.nodes["b2"].checks = []control.StatusCheck{{Name: released.Name, Advisory: true, Reason: released.Reason}}
+	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
+		r.nodes["b1"].warnings = []control.StatusWarning{{Name: control.WarningKafkaTransactions, Log: "a/b/c", Reason: "is open"}}
 		r.beat()
 		s := r.Status(r.ctx)
-		if s.Verdict != control.Healthy || !slices.Equal(s.Warnings, []control.StatusWarning{released, current}) {
+		if s.Verdict != control.Healthy || !slices.Equal(s.Warnings, r.nodes["b1"].warnings) {
 			r.t.Errorf("the cluster is %s, with the warnings %+v and the checks %+v", s.Verdict, s.Warnings, s.Checks)
 		}
 	})

@@ -68,8 +68,8 @@ func (t *tierOrders) acquire(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// CheckTier returns an error unless the format version permits tiered logs, and every live broker can use
-// the same store. A broker that is down does not prevent tiering: its status reports a fault later.
+// CheckTier returns an error unless every live broker can use the same store. A broker that is down
+// does not prevent tiering: its status reports a fault later.
 func (c *Coordinator) CheckTier(ctx context.Context) error {
 	release, err := c.tier.acquire(ctx)
 	if err != nil {
@@ -87,44 +87,8 @@ func (c *Coordinator) CheckTier(ctx context.Context) error {
 	if err := tierFaults(action, c.orderTier(ctx, brokers, brokerapi.TierOrder{})); err != nil {
 		return err
 	}
-	// The tiered log may be a new cluster's first.
-	err = c.store.Transact(store.WithIntent(ctx, nil), func(tx *store.Tx) error {
-		if c.local == nil && c.formatForLog(tx) >= control.FormatTiering {
-			return nil
-		}
-		return c.requireFormat(tx.State, control.FormatTiering, "tiering")
-	})
-	if err == nil {
-		c.tier.passed = time.Now()
-	}
-	return err
-}
-
-// ClaimTier makes the cluster the owner of its brokers' store.
-func (c *Coordinator) ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error) {
-	release, err := c.tier.acquire(ctx)
-	if err != nil {
-		return control.TierClaim{}, err
-	}
-	defer release()
-	const action = "claim the store"
-	brokers, err := c.tierBrokers(ctx, action)
-	if err != nil {
-		return control.TierClaim{}, err
-	}
-	// Only the first broker ever writes the claim, and only if no broker sees one. If each has a private
-	// directory at the same path, the others then stay unclaimed, and a failover cannot strand objects.
-	outcomes := c.orderTier(ctx, brokers, brokerapi.TierOrder{})
-	if !slices.ContainsFunc(outcomes, func(o tierOutcome) bool { return o.Owned }) {
-		outcomes = c.orderTier(ctx, brokers[:1], brokerapi.TierOrder{Claim: true, Force: req.Force})
-		if outcomes[0].Problem == "" && len(brokers) > 1 {
-			outcomes = c.orderTier(ctx, brokers, brokerapi.TierOrder{})
-		}
-	}
-	if err := tierFaults(action, outcomes); err != nil {
-		return control.TierClaim{}, err
-	}
-	return control.TierClaim{Store: outcomes[0].store, Brokers: brokers}, nil
+	c.tier.passed = time.Now()
+	return nil
 }
 
 // tierBrokers returns the live brokers in order of name, if there are any and all name the same store.
@@ -136,17 +100,12 @@ func (c *Coordinator) tierBrokers(ctx context.Context, action string) (brokers [
 	err = c.store.View(ctx, func(st *store.State) error {
 		if c.local != nil {
 			brokers = slices.Collect(maps.Keys(st.Nodes))
-			return c.requireFormat(st, control.FormatTiering, "tiering")
-		}
-		v := c.formatView(st)
-		live = v.live
-		if len(live) == 0 {
-			return code.New(code.Unavailable, "%s: no broker is up", action)
-		}
-		if v.status().Version >= control.FormatTiering {
 			return nil
 		}
-		return c.requireFormat(st, control.FormatTiering, "tiering")
+		if live = c.fleet().live(st); len(live) == 0 {
+			return code.New(code.Unavailable, "%s: no broker is up", action)
+		}
+		return nil
 	})
 	if err != nil || c.local != nil {
 		return brokers, err

@@ -90,7 +90,7 @@ func (c *Coordinator) orderPrune(ctx context.Context, brokers []string, order br
 		case o.Problem != "":
 			return nil, tierFaults(pruneAction, outcomes)
 		case o.Prune == nil:
-			return nil, code.New(code.Unsupported, "%s: %s runs an earlier release; upgrade it", pruneAction, o.broker)
+			return nil, code.New(code.Internal, "%s: %s has reported no result", pruneAction, o.broker)
 		}
 		sum.add(o.broker, *o.Prune)
 	}

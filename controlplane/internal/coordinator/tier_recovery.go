@@ -15,7 +15,6 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
 	"margay.dev/controlplane/offsets"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -183,43 +182,11 @@ func (s *clusterState) newTargets(l *control.Log) (targets []brokerapi.ShardTarg
 	return targets, nil
 }
 
-// neededFormat returns the format version that the stream's settings and recovered shards need, or 0.
-func (r *streamRecovery) neededFormat() control.Format {
-	needed := logs.NeededFormat(&r.log)
-	if r.log.SkipTo > 0 {
-		needed = max(needed, control.FormatSkips)
-	}
-	for _, p := range r.plans {
-		needed = max(needed, p.Format)
-	}
-	return needed
-}
-
-// raiseForRecovery keeps out the releases that could not read the recovered stream. The rise is permanent, so
-// it follows the checks of a new stream.
-func (c *Coordinator) raiseForRecovery(ctx context.Context, r *streamRecovery) error {
-	needed := r.neededFormat()
-	if needed == 0 {
-		return nil
-	}
-	if !r.exists {
-		admitted := r.log
-		admitted.ImportSource, admitted.SkipTo = "", 0 // the catalog refuses them until the version has risen
-		if err := c.store.Admit(ctx, &admitted); err != nil {
-			return err
-		}
-	}
-	return c.NeedFormat(ctx, needed, "the recovery of "+r.log.FullName())
-}
-
 func (c *Coordinator) commitRecovery(ctx context.Context, r *streamRecovery) (err error) {
 	if !r.exists {
 		if err := c.CheckTier(ctx); err != nil {
 			return err
 		}
-	}
-	if err := c.raiseForRecovery(ctx, r); err != nil {
-		return err
 	}
 	if r.exists {
 		err = c.reassign(ctx, func(tx *store.Tx) ([]election.Decision, error) { return c.recoveredShards(tx, r) })

@@ -19,7 +19,7 @@ func (from caller) checkMember(st *store.State) error {
 		return refusalError(brokerapi.Removed)
 	case m.Key != "" && m.Key != from.key:
 		return code.New(code.PermissionDenied, "the certificate does not have the key with which node %s was admitted", from.node)
-	case m.ID == "" && st.Joined() && !registered: // release 0.8 registered such brokers, and they may hold last copies
+	case m.ID == "" && st.Joined() && !registered: // a stored catalog may list such brokers, and they may hold last copies
 		if st.Removed[from.node].Removed {
 			return refusalError(brokerapi.Removed)
 		}

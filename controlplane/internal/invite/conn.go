@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
 	"margay.dev/wire/control"
@@ -117,5 +118,9 @@ func (c *Conn) roundTrip(req *http.Request) (*http.Response, error) {
 func (c *Conn) Join(ctx context.Context, r Request) (w Welcome, err error) {
 	r.Formats = control.SupportedFormats(0)
 	_, err = c.Post(ctx, Path, r, &w)
+	// The member's own remedy, which is to upgrade this node to an earlier release, would mislead.
+	if err != nil && strings.Contains(err.Error(), "this release needs at least") {
+		return w, control.EarlierFormatError("its members have refused this node")
+	}
 	return w, err
 }

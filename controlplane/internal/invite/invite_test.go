@@ -42,10 +42,7 @@ type rig struct {
 	formats control.FormatRange // what a joining node announces
 }
 
-func newRig(t *testing.T) *rig { return newRigAt(t, control.NewestFormat(), 0) }
-
-// newRigAt returns a cluster that has a format version, and is rising to next unless that is zero.
-func newRigAt(t *testing.T, version, next control.Format) *rig {
+func newRig(t *testing.T) *rig {
 	r := &rig{t: t, certs: t.TempDir(), now: time.Now(), formats: control.SupportedFormats(0)}
 	_, err := identity.CreateCA(r.certs, "test")
 	must(t, err)
@@ -58,7 +55,7 @@ func newRigAt(t *testing.T, version, next control.Format) *rig {
 		Needing:   func(*store.State, string) string { return "" },
 	}
 	must(t, s.Transact(t.Context(), func(tx *store.Tx) error {
-		tx.RaiseFormat(version, next)
+		tx.RaiseFormat(control.FormatMinimum, 0)
 		tx.PutMember("a", store.Member{ID: "first", Address: "a.example:7423"})
 		return nil
 	}))
@@ -118,10 +115,10 @@ func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {
 }
 
 func TestReleaseThatCannotServeTheFormatIsNotAdmitted(t *testing.T) {
-	r := newRigAt(t, control.FormatTransactions, control.FormatFields)
-	r.formats = control.FormatRange{}
+	r := newRig(t)
+	r.formats = control.FormatRange{Min: control.FormatBase, Max: 8}
 	once := r.invite(1)
-	r.refuses("supports up to 3: upgrade it", once, "id1", "", "b.example")
+	r.refuses("supports up to 8: upgrade it", once, "id1", "", "b.example")
 	_, err := r.Redeem(t.Context(), Request{Secret: once.secret[:], ID: "id2", Address: "c.example:7423", Formats: control.SupportedFormats(0)})
 	must(t, err)
 }

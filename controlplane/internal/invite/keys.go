@@ -7,7 +7,6 @@ import (
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // Sponsor is the member that redeems invitations.
@@ -22,7 +21,7 @@ func (s *Service) enroll(tx *store.Tx, r Request, w *Welcome) (err error) {
 		return code.New(code.AlreadyExists, "a removed node had this node's id: start it again")
 	}
 	m := store.Member{ID: r.ID, Address: r.Address, PriorStart: tx.Nodes[w.Name].Incarnation.StartID}
-	if s.Sponsor != nil && tx.Format >= control.FormatFields {
+	if s.Sponsor != nil {
 		if _, err := trust.ParseKey(r.Key); err != nil {
 			return code.New(code.BadRequest, "the node's public key is missing or invalid: %w", err)
 		}

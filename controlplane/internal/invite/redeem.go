@@ -36,7 +36,7 @@ type Request struct {
 	ID      string `json:"id"`             // random, and new with each process
 	Name    string `json:"name,omitempty"` // if empty, the cluster chooses
 	Address string `json:"address"`        // address of the new member's instance
-	// Formats is the range of the node's release. It is zero in release 0.8, the first that can join.
+	// Formats is the range of the node's release.
 	Formats control.FormatRange `json:"formats,omitzero"`
 	// Key is the node's public key. It is required from format version 4.
 	Key string `json:"key,omitempty"`
@@ -147,8 +147,7 @@ func (s *Service) admitPeer(tx *store.Tx, r Request) (Welcome, error) {
 // admit adds a node whose credential has been checked.
 func (s *Service) admit(tx *store.Tx, r Request, credential string) (w Welcome, err error) {
 	// A member that cannot read the catalog would use up the invitation, and might replace a silent one.
-	formats := cmp.Or(r.Formats, control.FormatRange{Min: control.FormatBase, Max: control.FormatTransactions})
-	if err := formats.Check(tx.RequiredFormat()); err != nil {
+	if err := r.Formats.Check(tx.RequiredFormat()); err != nil {
 		return w, code.New(code.PermissionDenied, "the cluster %w", err)
 	}
 	if w.Name, err = s.chooseName(tx.State, r); err != nil {

@@ -98,7 +98,7 @@ func (s *Service) lagging(st *store.State) (pending, away []string) {
 func (s *Service) SilentMembers() (addresses []string) {
 	s.Store.Cached(func(st *store.State) {
 		for _, m := range st.Members() {
-			if st.Format >= control.FormatFields && s.Silent(st, m.Name) {
+			if s.Silent(st, m.Name) {
 				addresses = append(addresses, m.Address)
 			}
 		}
@@ -110,10 +110,6 @@ func (s *Service) SilentMembers() (addresses []string) {
 func checkStart(st *store.State) error {
 	if err := st.CheckWritable(); err != nil { // the store would refuse only after the signing key has changed
 		return err
-	}
-	if st.Format < control.FormatFields {
-		return code.New(code.Conflict, "a rotation of the CA needs format version %d, and the cluster has %d: "+
-			"upgrade every node and raise max_format; `margay status` shows what holds the version back", control.FormatFields, st.Format)
 	}
 	if a := st.Authority(); a.Step != 0 && a.Phase != control.CAStable {
 		return code.New(code.Conflict, "a rotation of the CA is in progress: see `margay ca status`, and end it with `margay ca finish`")
@@ -251,7 +247,7 @@ func (s *Service) Report(ctx context.Context, name, id string, applied trust.Aut
 	var due bool
 	check := func(st *store.State) {
 		m := st.Member(name)
-		due = st.Format >= control.FormatFields && m.ID == id && m.AuthorityStep < applied.Step
+		due = m.ID == id && m.AuthorityStep < applied.Step
 	}
 	if s.Store.Cached(check); !due {
 		return nil

@@ -154,17 +154,9 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	return tx.PutLog(Log{Log: l}), nil
 }
 
-// Admit returns the error with which the catalog's limits would refuse a new log now.
-func (s *Store) Admit(ctx context.Context, l *control.Log) error {
-	return s.View(ctx, func(st *State) error { return st.admitNew(l, 0) })
-}
-
 // admitNew checks a new log, which follows some earlier ones of its tenant in the same transaction.
 func (st *State) admitNew(l *control.Log, earlier int) error {
 	if err := st.CheckWritable(); err != nil { // creations share a commit, which has no intent
-		return err
-	}
-	if err := st.CheckSettings(l); err != nil {
 		return err
 	}
 	if err := st.admitScopes(l); err != nil {

@@ -10,14 +10,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Keys of the rows of kindFeature. A release refuses a catalog with a key that it does not know. The
-// versions up to [control.FormatTransactions] are stored in rows that their releases know, so that those
-// can still serve the catalog.
+// Keys of the rows of kindFeature. A release refuses a catalog with a key that it does not know.
 const (
-	featureElections    = "elections"    // implies [control.FormatElections]
-	featureGrowth       = "growth"       // implies [control.FormatTransactions]
-	featureTransactions = "transactions" // the same, and sets [State.Transactions]
-	featureFormat       = "format"       // holds any later version
+	featureTransactions = "transactions" // sets [State.Transactions]
+	featureFormat       = "format"       // holds the version
 )
 
 type featureRow struct {
@@ -28,19 +24,15 @@ type featureRow struct {
 }
 
 // formats returns the version and the next version that the row with a key implies.
-func (f featureRow) formats(key string) (version, next control.Format, err error) {
-	switch key {
-	case featureElections:
-		return control.FormatElections, 0, nil
-	case featureGrowth, featureTransactions:
-		return control.FormatTransactions, 0, nil
-	case featureFormat:
-		if err := control.ReadableFormats().Check(max(f.Version, f.Next)); err != nil {
-			return 0, 0, fmt.Errorf("%w: the catalog %w", catalog.ErrNewer, err)
-		}
-		return f.Version, f.Next, nil
+func (f featureRow) formats(key string, readable control.FormatRange) (version, next control.Format, err error) {
+	if key != featureFormat {
+		version, err = impliedFormat(key)
+		return version, 0, err
 	}
-	return 0, 0, catalog.ErrNewer
+	if err := readable.Check(max(f.Version, f.Next)); err != nil {
+		return 0, 0, fmt.Errorf("%w: the catalog %w", catalog.ErrNewer, err)
+	}
+	return f.Version, f.Next, nil
 }
 
 func (st *State) decodeFeature(r Row) (func(), error) {
@@ -50,7 +42,7 @@ func (st *State) decodeFeature(r Row) (func(), error) {
 		return nil, err
 	}
 	read()
-	version, next, err := row.formats(r.Key)
+	version, next, err := row.formats(r.Key, st.readable)
 	return func() {
 		st.Format = max(st.Format, version)
 		if r.Key == featureFormat {
@@ -79,19 +71,10 @@ func (tx *Tx) RaiseFormat(version, next control.Format) {
 	if version == tx.Format && next == tx.NextFormat {
 		return
 	}
-	// An export lacks the first row, and a cluster of release 0.8 may have the second without the first.
-	if version >= control.FormatElections {
-		tx.writes[rowID{kindFeature, featureElections}] = featureRow{Since: tx.now}
-	}
-	if version >= control.FormatTransactions {
-		tx.writes[rowID{kindFeature, featureGrowth}] = featureRow{Since: tx.now}
-	}
-	if max(version, next) > control.FormatTransactions {
-		tx.writes[rowID{kindFeature, featureFormat}] = featureRow{Since: tx.now, Version: version, Next: next}
-	}
+	tx.writes[rowID{kindFeature, featureFormat}] = featureRow{Since: tx.now, Version: version, Next: next}
 }
 
-// EnableTransactions sets [State.Transactions]. The caller has checked the format version.
+// EnableTransactions sets [State.Transactions].
 func (tx *Tx) EnableTransactions() {
 	if !tx.Transactions {
 		tx.writes[rowID{kindFeature, featureTransactions}] = featureRow{Since: tx.now}
@@ -100,15 +83,6 @@ func (tx *Tx) EnableTransactions() {
 
 // HasTransactions reports whether an export is of a cluster that has used Kafka transactions.
 func HasTransactions(e *control.CatalogExport) bool { return hasFeature(e, featureTransactions) }
-
-// ExportedFormat returns the version that a release must support to restore an export. The control
-// planes of earlier releases export only the rows that imply it.
-func ExportedFormat(e *control.CatalogExport) control.Format {
-	if hasFeature(e, featureGrowth) || HasTransactions(e) {
-		return max(e.Format, control.FormatTransactions)
-	}
-	return max(e.Format, control.FormatBase)
-}
 
 func hasFeature(e *control.CatalogExport, key string) bool {
 	for _, r := range e.Rows {

@@ -11,7 +11,7 @@ import (
 	"margay.dev/controlplane/internal/trust"
 )
 
-// Only a cluster of joined nodes has these kinds. Earlier releases refuse a catalog with them.
+// Only a cluster of joined nodes has these kinds.
 const (
 	kindMember     = "member"
 	kindInvitation = "invitation"

@@ -9,7 +9,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// kindReadOnly has one row while the cluster is read-only. It needs [control.FormatStandby].
+// kindReadOnly has one row while the cluster is read-only.
 const (
 	kindReadOnly = "read_only"
 	readOnlyName = "cluster"

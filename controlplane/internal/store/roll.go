@@ -8,7 +8,6 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/trust"
-	"margay.dev/wire/control"
 )
 
 // memberPrefix precedes the id of a removed or replaced member in the list of revocations. Brokers hold
@@ -33,9 +32,7 @@ func MemberKeyName(id string) string { return SingleKeyName + "-" + id[:min(len(
 
 // AddNodeKey adds or replaces the API key of a node's data directory.
 func (tx *Tx) AddNodeKey(k catalog.APIKey, node string) error {
-	if tx.Format >= control.FormatFields { // an earlier release would not record the hosts that use it
-		k.Node = node
-	}
+	k.Node = node
 	return tx.AddKey(k, true)
 }
 

@@ -232,10 +232,8 @@ type Node struct {
 	Former     []string // start ids of the processes that this one replaced, latest first
 	Draining   bool
 	Removed    bool // the row remains only to keep the data directory from rejoining
-	// Formats is the range of the registered process. It is zero if that process, or the instance that
-	// last wrote the row, is of a release without ranges. Elects serves those releases.
+	// Formats is the range of the registered process. It is zero if a merge or a restore has added the row.
 	Formats control.FormatRange
-	Elects  bool
 }
 
 type nodeRow struct {
@@ -249,7 +247,6 @@ type nodeRow struct {
 	Former       []string            `json:"former,omitempty"`
 	Draining     bool                `json:"draining,omitempty"`
 	Removed      bool                `json:"removed,omitempty"`
-	Elects       bool                `json:"elects,omitempty"`
 	Formats      control.FormatRange `json:"formats,omitzero"`
 }
 
@@ -257,13 +254,13 @@ func newNodeRow(n Node) nodeRow {
 	return nodeRow{
 		ID: n.ID, Address: n.Address, KafkaAddress: n.KafkaAddress, PeerAddress: n.PeerAddress, Rack: n.Rack,
 		Incarnation: n.Incarnation, Registered: n.Registered, Former: n.Former, Draining: n.Draining, Removed: n.Removed,
-		Elects: n.Elects, Formats: n.Formats,
+		Formats: n.Formats,
 	}
 }
 
 func (r *nodeRow) node() Node {
 	return Node{
-		Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Elects: r.Elects, Formats: r.Formats,
+		Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Formats: r.Formats,
 		Node: control.Node{
 			ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
 			PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,

@@ -8,7 +8,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// kindStandby has a row for each standby that has reported. It needs [control.FormatStandby].
+// kindStandby has a row for each standby that has reported.
 const kindStandby = "standby"
 
 // Standby is the latest stored report of a standby.

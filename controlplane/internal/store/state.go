@@ -33,6 +33,7 @@ type State struct {
 	Events        []control.Event // oldest first
 	// Format is the version that may be written, and NextFormat the one that brokers are recording, or zero.
 	Format, NextFormat control.Format
+	readable           control.FormatRange // versions that the rows may have
 	// Transactions is set, permanently, at the first use of Kafka transactions.
 	Transactions bool
 	tenancy
@@ -69,6 +70,7 @@ const (
 func newState(seal cipher.AEAD) *State {
 	st := &State{
 		Format:    control.FormatBase,
+		readable:  control.ReadableFormats(),
 		realNames: new(sync.Map),
 		deletions: deletions{},
 		Logs:      map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
@@ -56,6 +57,14 @@ type Options struct {
 	// Seal, if set, encrypts the seeds of signing keys. It must generate its own nonces.
 	Seal cipher.AEAD
 	Wall func() time.Time
+	// NewestFormat lets a test store a version above [control.NewestFormat].
+	NewestFormat control.Format
+}
+
+func (o Options) newState() *State {
+	st := newState(o.Seal)
+	st.readable.Max = max(st.readable.Max, o.NewestFormat)
+	return st
 }
 
 // Store is a catalog. It is safe for concurrent use.
@@ -91,7 +100,7 @@ func Open(ctx context.Context, b Backend, o Options) (*Store, error) {
 		o.Wall = time.Now
 	}
 	s := &Store{
-		backend: b, options: o, turn: make(chan struct{}, 1), state: newState(o.Seal), changed: make(chan struct{}),
+		backend: b, options: o, turn: make(chan struct{}, 1), state: o.newState(), changed: make(chan struct{}),
 	}
 	if err := s.load(ctx); err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -283,7 +292,7 @@ func (s *Store) load(ctx context.Context) error {
 func (s *Store) apply(rows []Row, full bool) error {
 	st := s.state
 	if full {
-		st = newState(s.options.Seal)
+		st = s.options.newState()
 	}
 	update, err := st.decode(rows)
 	if err != nil {

@@ -56,9 +56,6 @@ func (tx *Tx) PutLog(l Log) control.Log {
 	tx.scopeLog(&l.Log)
 	row := newLogRow(&l)
 	tx.writes[rowID{KindLog, l.ID.String()}] = row
-	if l.FirstShards != 0 && tx.Format < control.FormatTransactions { // a merge can add such a log at any version
-		tx.writes[rowID{kindFeature, featureGrowth}] = featureRow{Since: tx.now}
-	}
 	if l.Deleted {
 		tx.deleteShards(l.ID)
 	}

@@ -4,7 +4,6 @@ package tenancy
 
 import (
 	"context"
-	"errors"
 
 	"golang.org/x/sync/errgroup"
 
@@ -35,17 +34,7 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 			return control.Diff{}, err
 		}
 	}
-	var p *plan
-	err := s.withFormat(ctx, func() (err error) {
-		p, err = s.commitPlan(ctx, m, o)
-		return err
-	})
-	if errors.Is(err, errNeedsFormat) {
-		if err := s.Logs.RaiseFor(ctx, &p.neediest); err != nil {
-			return control.Diff{}, err
-		}
-		p, err = s.commitPlan(ctx, m, o)
-	}
+	p, err := s.commitPlan(ctx, m, o)
 	if err != nil {
 		return control.Diff{}, err
 	}
@@ -67,8 +56,6 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 	return p.diff(), nil
 }
 
-var errNeedsFormat = errors.New("the manifest needs a higher format version")
-
 // commitPlan validates a manifest, and commits everything but its logs.
 func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOptions) (*plan, error) {
 	var p *plan
@@ -79,13 +66,6 @@ func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOp
 		}
 		if o.Digest != "" && o.Digest != p.diff().Digest {
 			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
-		}
-		if err := p.need.check(tx.State); err != nil && !o.DryRun {
-			return err
-		}
-		// A log's own step would raise the version too, but a refusal would leave the manifest applied in part.
-		if !o.DryRun && tx.Format < logs.NeededFormat(&p.neediest) {
-			return errNeedsFormat
 		}
 		for _, step := range p.steps {
 			if step.write != nil && !o.DryRun {

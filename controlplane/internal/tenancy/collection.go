@@ -3,7 +3,6 @@
 package tenancy
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"path"
@@ -33,8 +32,6 @@ type Collection[Spec, Doc any] struct {
 	admit func(st *store.State, tenant string, specs []Spec) error
 	// release prepares a deletion. It fails if the resource is in use.
 	release func(tx *store.Tx, tenant, name string) error
-	// format returns the format version that storing a spec needs.
-	format func(Spec) formatNeed
 }
 
 // NameOf returns the name in a spec.
@@ -102,7 +99,7 @@ func (c Collection[Spec, Doc]) Create(ctx context.Context, tenant string, spec S
 		old, exists := c.table(tx.State).Of(tenant)[c.name(spec)]
 		if !exists || tx.Revoked(old.Source) { // a restore can bring back a revoked record
 			doc = c.document(c.put(tx, tenant, spec))
-			return cmp.Or(c.table(tx.State).Admit(tenant, 1), c.formatOf(spec).check(tx.State))
+			return c.table(tx.State).Admit(tenant, 1)
 		}
 		if fields := changedFields(old.Spec, spec); len(fields) > 0 {
 			return code.New(code.AlreadyExists, "%s %s exists with other settings: %s", c.kind, c.name(spec), strings.Join(fields, "; "))
@@ -110,7 +107,7 @@ func (c Collection[Spec, Doc]) Create(ctx context.Context, tenant string, spec S
 		doc = c.document(old)
 		return nil
 	}
-	err = c.service.withFormat(ctx, func() error { return c.service.Store.Transact(ctx, create) })
+	err = c.service.Store.Transact(ctx, create)
 	return doc, err
 }
 
@@ -131,9 +128,9 @@ func (c Collection[Spec, Doc]) Replace(ctx context.Context, tenant, name string,
 			return err
 		}
 		doc = c.document(c.put(tx, tenant, spec))
-		return c.formatOf(spec).check(tx.State)
+		return nil
 	}
-	err = c.service.withFormat(ctx, func() error { return c.service.change(ctx, replace) })
+	err = c.service.change(ctx, replace)
 	return doc, err
 }
 
@@ -161,13 +158,6 @@ func (c Collection[Spec, Doc]) validate(tenant string, spec Spec, hasRole func(s
 		return spec, invalid("%s %s/%s: %w", c.kind, tenant, c.name(spec), err)
 	}
 	return normal, nil
-}
-
-func (c Collection[Spec, Doc]) formatOf(spec Spec) formatNeed {
-	if c.format == nil {
-		return formatNeed{}
-	}
-	return c.format(spec)
 }
 
 func storedRoles(st *store.State, tenant string) func(string) bool {

@@ -27,7 +27,7 @@ func (c Keys) Update(ctx context.Context, tenant, name string, cond Condition, u
 	if err != nil {
 		return doc, err
 	}
-	err = c.changeKey(ctx, func(tx *store.Tx) error {
+	err = c.service.change(ctx, func(tx *store.Tx) error {
 		k, err := findKey(tx.State, tenant, name)
 		if err != nil {
 			return err
@@ -47,11 +47,6 @@ func (c Keys) Update(ctx context.Context, tenant, name string, cond Condition, u
 		return nil
 	})
 	return doc, err
-}
-
-// changeKey runs a transaction. It raises the format version if nothing else prevents the commit.
-func (c Keys) changeKey(ctx context.Context, f func(*store.Tx) error) error {
-	return c.service.withFormat(ctx, func() error { return c.service.change(ctx, f) })
 }
 
 // initialLogins returns the update that gives a new key its logins.
@@ -129,20 +124,7 @@ func (c loginChange) apply(tx *store.Tx, k *catalog.APIKey) error {
 	if err := c.applySCRAM(tx, k); err != nil {
 		return err
 	}
-	if err := c.applySubject(tx, k); err != nil {
-		return err
-	}
-	return loginFormat(k.Logins).check(tx.State)
-}
-
-func loginFormat(l brokerapi.Logins) formatNeed {
-	switch {
-	case l.Certificate != nil && brokerapi.IsAltName(l.Certificate.Subject):
-		return formatNeed{control.FormatAltNames, "an alternative name as a key's subject"}
-	case l != brokerapi.Logins{}:
-		return formatNeed{control.FormatLogins, "a key's SCRAM verifier or subject"}
-	}
-	return formatNeed{}
+	return c.applySubject(tx, k)
 }
 
 func (c loginChange) applySCRAM(tx *store.Tx, k *catalog.APIKey) error {

@@ -53,7 +53,7 @@ func (c Keys) Create(ctx context.Context, tenant string, spec control.APIKeySpec
 		return doc, err
 	}
 	bare := k
-	err = c.changeKey(ctx, func(tx *store.Tx) error {
+	err = c.service.change(ctx, func(tx *store.Tx) error {
 		k = bare // the transaction may run again
 		if err := requireTenant(tx.State, tenant); err != nil {
 			return err

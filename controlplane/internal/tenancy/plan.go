@@ -39,9 +39,6 @@ type plan struct {
 	newLogs  int             // number of logs that the plan creates for the current tenant
 	steps    []step
 	problems []*code.Error
-
-	neediest control.Log // the log of the steps that has the highest [logs.NeededFormat]
-	need     formatNeed  // the highest of the resources other than logs
 }
 
 // step is one change. It has either write or, for a log, run.
@@ -166,9 +163,6 @@ func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 			continue
 		}
 		valid = append(valid, spec)
-		if need := c.formatOf(spec); need.version > p.need.version {
-			p.need = need
-		}
 		old, exists := c.table(p.state).Of(tenant)[c.name(spec)]
 		var before any
 		if exists = exists && !p.state.Revoked(old.Source); exists {
@@ -217,8 +211,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 		if p.brokers == 0 {
 			return []control.Problem{{Path: "replicas", Message: "no broker accepts new shards"}}
 		}
-		l, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
-		p.noteFormat(&l)
+		_, problems := spec.LogFor(preset, name.Tenant, name.Namespace, p.brokers)
 		return append(problems, logs.ConfigProblems(spec.KafkaConfigs)...)
 	}
 	old := p.state.Logs[id].Log
@@ -238,22 +231,12 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
-		if patch.KafkaConfigs != nil || next.Unmatched != "" {
-			p.noteFormat(&next)
-		}
 		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
 			return err
 		}})
 	}
 	return problems
-}
-
-// noteFormat records that a step needs the format version of a log's settings.
-func (p *plan) noteFormat(l *control.Log) {
-	if logs.NeededFormat(l) > logs.NeededFormat(&p.neediest) {
-		p.neediest = *l
-	}
 }
 
 // changedFields describes the differences between two documents. If old is nil, it lists next.

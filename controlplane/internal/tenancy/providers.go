@@ -19,7 +19,7 @@ import (
 // Providers returns the collection of OpenID Connect providers.
 func (s *Service) Providers() Collection[control.ProviderSpec, control.Provider] {
 	return Collection[control.ProviderSpec, control.Provider]{
-		service: s, kind: "provider", normalize: normalizeProvider, covers: providerCovers, format: providerFormat,
+		service: s, kind: "provider", normalize: normalizeProvider, covers: providerCovers,
 		table: func(st *store.State) *store.Table[control.ProviderSpec] { return st.Providers },
 		name:  func(p control.ProviderSpec) string { return p.Name },
 		show: func(p control.ProviderSpec, rev control.Revision) control.Provider {
@@ -45,13 +45,6 @@ func providerCovers(next, old control.ProviderSpec) bool {
 	return next.Issuer == old.Issuer && next.Audience == old.Audience && next.CA == old.CA && next.IDClaim == old.IDClaim &&
 		(old.AudienceClaim == "" || next.AudienceClaim == old.AudienceClaim) &&
 		subset(old.Mappings, next.Mappings) && subset(next.Blocked, old.Blocked)
-}
-
-func providerFormat(p control.ProviderSpec) formatNeed {
-	if p.AudienceClaim == "" {
-		return formatNeed{}
-	}
-	return formatNeed{control.FormatAudienceClaim, "a provider's audience claim"}
 }
 
 // Identify verifies an ID token and returns its user's identity and roles. The error may describe

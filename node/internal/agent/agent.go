@@ -105,9 +105,7 @@ const (
 	maxBackoff = 500 * time.Millisecond
 )
 
-// Start registers the broker and fetches the catalog. If the control plane is unreachable, Start
-// falls back to the saved catalog; without one it keeps trying until ctx ends.
-func Start(ctx context.Context, cfg Config) (*Agent, error) {
+func newAgent(cfg Config) (*Agent, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -122,6 +120,16 @@ func Start(ctx context.Context, cfg Config) (*Agent, error) {
 	a.known.Store(&instances)
 	a.knownChanged = make(chan struct{}, 1)
 	a.sample.Store(&sample{})
+	return a, nil
+}
+
+// Start registers the broker and fetches the catalog. If the control plane is unreachable, Start falls back to
+// the saved catalog. Without one, or if it has an earlier format version, Start keeps trying until ctx ends.
+func Start(ctx context.Context, cfg Config) (*Agent, error) {
+	a, err := newAgent(cfg)
+	if err != nil {
+		return nil, err
+	}
 	a.loadContact()
 	a.loadKeys()
 	saved, err := a.load()

@@ -14,16 +14,14 @@ import (
 	"margay.dev/wire/control"
 )
 
-// releases is a transport to instances whose host names say what they run.
-type releases struct{ stored atomic.Int32 }
+// namedPlanes is a transport to instances whose host names say whether they are up.
+type namedPlanes struct{ stored atomic.Int32 }
 
-func (p *releases) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p *namedPlanes) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	switch r.URL.Host {
 	case "down":
 		return nil, errors.New("connection refused")
-	case "earlier":
-		http.NotFound(w, r)
 	default:
 		p.stored.Add(int32(strings.Count(string(must(io.ReadAll(r.Body))), `"key"`)))
 		_, _ = w.WriteString("{}")
@@ -31,15 +29,14 @@ func (p *releases) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestAuditEntriesWaitForInstancesOfAnEarlierRelease(t *testing.T) {
+func TestAuditEntriesReachOneInstanceThatIsUp(t *testing.T) {
 	l := newLab(t, "")
 	for urls, want := range map[string]int32{
-		"https://current,https://earlier": 0,
 		"https://down":                    0,
 		"https://down,https://current":    1,
 		"https://current,https://another": 1,
 	} {
-		a, plane := must(Start(t.Context(), l.config("b"+strings.NewReplacer("https://", "", ",", "").Replace(urls)))), &releases{}
+		a, plane := must(Start(t.Context(), l.config("b"+strings.NewReplacer("https://", "", ",", "").Replace(urls)))), &namedPlanes{}
 		a.http.CloseIdleConnections()
 		a.http = &http.Client{Transport: plane}
 		must(0, a.SetInstances([]string{urls}))

@@ -14,7 +14,7 @@ import (
 func (a *Agent) poll(ctx context.Context, in *instance) error {
 	head := a.catalog.position()
 	var changes catalogfeed.Changes
-	// A saved Access is no base for differences: an earlier release may have dropped fields of its quotas.
+	// A saved Access is no base for differences: the release that saved it may have dropped fields of its quotas.
 	request := catalogfeed.Request{AccessDiffs: a.accessReceived.Load()}
 	if err := a.call(ctx, in, brokerapi.ChangesPath, head, request, &changes); err != nil {
 		return err
@@ -43,7 +43,6 @@ func (a *Agent) resolve(ctx context.Context, in *instance, err error) error {
 
 func (a *Agent) register(ctx context.Context, in *instance) error {
 	r := brokerapi.Registration{Node: a.cfg.Node, Formats: a.cfg.Formats}
-	r.Elects, r.Grows = a.earlierAnnouncements()
 	for range 2 {
 		var out brokerapi.Registered
 		err := a.call(ctx, in, brokerapi.RegisterPath, a.catalog.position(), r, &out)
@@ -57,7 +56,7 @@ func (a *Agent) register(ctx context.Context, in *instance) error {
 
 // recover sends the broker's catalog to a control plane that has lost it.
 func (a *Agent) recover(ctx context.Context, in *instance) error {
-	var r brokerapi.Recovery
+	r := brokerapi.Recovery{Formats: a.cfg.Formats}
 	var head brokerapi.Head
 	head, r.Snapshot = a.catalog.snapshot()
 	var changes catalogfeed.Changes

@@ -25,7 +25,7 @@ type measurer interface {
 }
 
 // sendMeasurements reports usage whenever an instance asks for it. It ignores failures, as
-// [Agent.sendHeartbeats] does. An instance of an earlier release refuses every poll.
+// [Agent.sendHeartbeats] does.
 func (a *Agent) sendMeasurements(ctx context.Context, in *instance, m measurer) error {
 	var (
 		poll     brokerapi.MeasurePoll

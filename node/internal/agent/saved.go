@@ -35,7 +35,7 @@ type savedCatalog struct {
 
 const catalogFormat = "margay-catalog 1"
 
-// load reads the saved catalog and reports whether there is a usable one.
+// load reads the saved catalog and reports whether the broker may start from it.
 func (a *Agent) load() (bool, error) {
 	path := filepath.Join(a.cfg.Dir, FileName)
 	saved, file, err := readSaved(path)
@@ -54,7 +54,9 @@ func (a *Agent) load() (bool, error) {
 		return false, nil
 	}
 	a.catalog.apply(brokerapi.Head{}, saved.asChanges())
-	return true, nil
+	// An earlier version still serves as the base of changes and of a recovery. Only the control plane may
+	// migrate it: two brokers that converted a stale copy could hold elections in a replaced set.
+	return saved.Snapshot.Format >= control.FormatMinimum, nil
 }
 
 func (s *savedCatalog) asChanges() catalogfeed.Changes {

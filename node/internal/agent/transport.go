@@ -47,6 +47,8 @@ type instance struct {
 	vouched atomic.Pointer[contact] // the latest contact that [instance.vouch] has recorded
 	stale   atomic.Bool             // the instance's latest response had control.StaleHeader
 	rejects atomic.Bool             // the latest heartbeat to the instance failed with [ErrRejected]
+	// wontMigrate is set if the instance's latest response was 503 without [brokerapi.MigratesHeader].
+	wontMigrate atomic.Bool
 }
 
 // contact is the result of the latest heartbeat that an instance accepted.
@@ -136,6 +138,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 	}
 	defer res.Body.Close()
 	in.stale.Store(res.Header.Get(control.StaleHeader) != "")
+	in.wontMigrate.Store(res.StatusCode == http.StatusServiceUnavailable && res.Header.Get(brokerapi.MigratesHeader) == "")
 	if b, err = io.ReadAll(io.LimitReader(wait.Body(ctx, res.Body), brokerapi.MaxBody)); err != nil {
 		return err
 	}
@@ -143,7 +146,7 @@ func (a *Agent) call(ctx context.Context, in *instance, path string, head broker
 		var p control.ProblemDocument
 		switch {
 		case json.Unmarshal(b, &p) != nil:
-			return fmt.Errorf("%s%s: %w", in.url, path, statusError(res.StatusCode))
+			return fmt.Errorf("%s%s: %s", in.url, path, res.Status)
 		case res.StatusCode == http.StatusForbidden:
 			return fmt.Errorf("%w: %s", ErrRejected, p.Detail)
 		}

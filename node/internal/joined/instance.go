@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -127,6 +128,26 @@ func (j *Role) instanceURLs() []string {
 		}
 	}
 	return urls
+}
+
+// whileRunning calls f with a context that also ends with the instance, and then prefers the instance's error. A
+// broker that waits for the catalog's migration would otherwise outlive an instance that has refused it.
+func (in *runningInstance) whileRunning(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	var failure error
+	watcher.Go(func() {
+		select {
+		case <-in.ended:
+			failure = in.err
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	err := f(ctx)
+	cancel()
+	watcher.Wait()
+	return cmp.Or(failure, err)
 }
 
 func (in *runningInstance) errNoCatalog() *code.Error {

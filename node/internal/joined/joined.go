@@ -121,6 +121,17 @@ func (j *Role) Identify(stored storage.Identity) (storage.Identity, error) {
 	return j.Role.Identify(stored)
 }
 
+// CheckCluster asks the other members. It precedes the node's instance, whose first vote is a write.
+func (j *Role) CheckCluster(ctx context.Context) error {
+	var urls []string
+	for _, address := range j.dir.Addresses() {
+		if address != j.dir.Address() {
+			urls = append(urls, "https://"+address)
+		}
+	}
+	return j.CheckMembers(ctx, urls)
+}
+
 // Open starts the node's instance, and then opens the broker's side.
 func (j *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) error {
 	n := j.node
@@ -137,7 +148,7 @@ func (j *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 		}
 	}
 	j.ControlPlanes = j.instanceURLs()
-	return j.Role.Open(ctx, cfg, resetKey)
+	return j.instance.whileRunning(ctx, func(ctx context.Context) error { return j.Role.Open(ctx, cfg, resetKey) })
 }
 
 // Run runs the broker's agent and the node's upkeep. It fails if the instance does.

@@ -22,7 +22,7 @@ func (m *Role) ControlPlane() server.ControlPlane {
 	}
 	agent := m.cluster.Agent
 	return server.ControlPlane{
-		Client: rest, Kafka: agent, EnableRouting: agent.EnableRouting, NeedFormat: agent.NeedFormat, CreateSchemas: agent.CreateSchemas,
+		Client: rest, Kafka: agent, CreateSchemas: agent.CreateSchemas,
 		RecordAudit: agent.RecordAudit,
 	}
 }

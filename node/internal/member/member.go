@@ -173,11 +173,43 @@ func (m *Role) WildcardHost() string {
 	return ""
 }
 
+// CheckCluster implements [server.Role].
+func (m *Role) CheckCluster(ctx context.Context) error {
+	return agent.CheckCluster(ctx, m.agentConfig(m.ControlPlanes, m.instanceTLS()))
+}
+
+// CheckMembers is [Role.CheckCluster] for a joined node, given the URLs of the other members' instances.
+func (m *Role) CheckMembers(ctx context.Context, urls []string) error {
+	if len(urls) == 0 {
+		return nil
+	}
+	// The members' keys are in the catalog, which is not open yet. Every member's certificate has this name.
+	return agent.CheckCluster(ctx, m.agentConfig(urls, m.Cert.ClientTLS("localhost")))
+}
+
+// agentConfig returns the part of the agent's configuration that is known before the data directory is open.
+func (m *Role) agentConfig(urls []string, client *tls.Config) agent.Config {
+	n := m.node
+	cfg := agent.Config{
+		URLs:          urls,
+		TLS:           client,
+		Cluster:       n.ID.Cluster,
+		Dir:           n.Config.Dir,
+		Logger:        n.Config.Logger,
+		HostsInstance: m.verifyInstances != nil,
+		Formats:       n.Formats(),
+	}
+	if m.Dialer != nil {
+		cfg.Dial = m.Dialer.DialContext
+	}
+	return cfg
+}
+
 // Open listens for other brokers, and registers the broker with the control plane.
 func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte) error {
 	n := m.node
 	peers := &m.cluster.Peers
-	incarnation, err := host.NewIncarnation(n.Dir, n.Formats().StartIDPrefix(n.RecordedFormat())+randomid.Hex(8))
+	incarnation, err := host.NewIncarnation(n.Dir, randomid.Hex(8))
 	if err != nil {
 		return err
 	}
@@ -232,21 +264,13 @@ func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 // registration returns the configuration of the broker's agent.
 func (m *Role) registration(self control.Node) agent.Config {
 	n := m.node
-	cfg := agent.Config{
-		URLs:           m.ControlPlanes,
-		TLS:            m.instanceTLS(),
-		Cluster:        n.ID.Cluster,
-		Node:           self,
-		Dir:            n.Config.Dir,
-		Status:         n.Status,
-		Stored:         n.StoredShards,
-		Logger:         n.Config.Logger,
-		Wall:           n.Config.Wall,
-		HostsInstance:  m.verifyInstances != nil,
-		Formats:        n.Formats(),
-		RecordedFormat: n.RecordedFormat,
-		Outbox:         func() agent.Outbox { return n.Audit },
-	}
+	cfg := m.agentConfig(m.ControlPlanes, m.instanceTLS())
+	cfg.Node = self
+	cfg.Status = n.Status
+	cfg.Stored = n.StoredShards
+	cfg.Wall = n.Config.Wall
+	cfg.RecordedFormat = n.RecordedFormat
+	cfg.Outbox = func() agent.Outbox { return n.Audit }
 	if m.onRealDisk {
 		cfg.Volume = datadir.Volume(n.Config.Dir)
 	}
@@ -256,9 +280,6 @@ func (m *Role) registration(self control.Node) agent.Config {
 	if pruner := n.Tier.Pruner(); pruner != nil {
 		cfg.Tier = pruner
 		cfg.StoreJobs = n.Tier.StoreJob
-	}
-	if m.Dialer != nil {
-		cfg.Dial = m.Dialer.DialContext
 	}
 	return cfg
 }

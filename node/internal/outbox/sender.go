@@ -20,7 +20,7 @@ const (
 	sendTimeout  = 30 * time.Second
 	// lastSendTimeout bounds the attempt at a shutdown. A broker that is being removed has no later one.
 	lastSendTimeout = 500 * time.Millisecond
-	// maxDrainWait is how long a drain waits for sends that fail. An instance of release 0.11 never accepts them.
+	// maxDrainWait is how long a drain waits for sends that fail.
 	maxDrainWait = 30 * time.Second
 )
 

@@ -32,7 +32,7 @@ func Bind(ctx context.Context, network sockets.Network, address string, transpor
 	case transport == Default:
 		return sockets.Listen(ctx, network, address, false)
 	}
-	// QUIC is only for the peers that lack TLS. A broker starts without it, as earlier releases did.
+	// QUIC is only for the peers that lack TLS. A broker starts without it.
 	s = sockets.Pair{}
 	s.TCP, err = network.Listen(ctx, "tcp", address)
 	return s, err

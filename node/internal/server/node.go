@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"margay.dev/broker"
+	"margay.dev/controlplane"
 	"margay.dev/node/internal/datadir"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/filepool"
@@ -53,8 +54,10 @@ type Node struct {
 	// Address is advertised to clients. It is set before [Listener.Bind].
 	Address string
 
+	// ID is set before [Role.CheckCluster].
+	ID storage.Identity
+
 	// These fields are set before [Role.Open].
-	ID           storage.Identity
 	Dir          *storage.Dir
 	OperatorCert *keypair.Pair // the operator's own certificate for clients, or nil
 	Registry     *prometheus.Registry
@@ -85,6 +88,9 @@ type Node struct {
 // New applies the defaults and validates the configuration. It does no I/O.
 func New(cfg Config) (*Node, error) {
 	cfg.setDefaults()
+	if err := controlplane.ValidateMaxFormat(cfg.MaxFormat); err != nil {
+		return nil, err
+	}
 	if err := cfg.Tier.Validate(); err != nil {
 		return nil, err
 	}
@@ -111,7 +117,8 @@ func (n *Node) Run(ctx context.Context, role Role) error {
 	return errors.Join(err, n.close())
 }
 
-// open validates before it writes, so a busy port or a foreign catalog leaves the directory unchanged.
+// open validates before it writes, so a busy port, a foreign catalog or a cluster of an earlier format version
+// leaves the directory unchanged.
 func (n *Node) open(ctx context.Context) error {
 	id, err := storage.ReadIdentity(n.Config.FS, n.Config.Dir)
 	n.Fresh = errors.Is(err, storage.ErrNotExist)
@@ -131,6 +138,9 @@ func (n *Node) open(ctx context.Context) error {
 		if n.OperatorCert, err = keypair.Load(n.Config.TLS, hostport.Host(n.Address), n.Config.Wall); err != nil {
 			return err
 		}
+	}
+	if err := n.Role.CheckCluster(ctx); err != nil {
+		return err
 	}
 	n.files = filepool.New(n.Config.FS, n.Config.Logger)
 	if n.Dir, err = storage.OpenDir(n.files, n.Config.Dir, n.ID); err != nil {

@@ -20,13 +20,17 @@ import (
 
 // Role is the part of a node that differs between a single node, a cluster's broker and a joined node.
 //
-// The node calls Identify, WildcardHost, NewResetKey, Open and Run in that order. It always calls Close.
+// The node calls Identify, WildcardHost, CheckCluster, NewResetKey, Open and Run in that order. It always
+// calls Close.
 type Role interface {
 	// Identify returns the identity to open the directory with, given the stored one (zero if the
 	// directory is new). The directory is not yet locked.
 	Identify(stored storage.Identity) (storage.Identity, error)
 	// WildcardHost returns the host to advertise for a wildcard listener.
 	WildcardHost() string
+	// CheckCluster returns an error that wraps [control.ErrEarlierFormat] if other processes of the cluster
+	// still run an earlier format version. It writes nothing, and the directory is not yet locked.
+	CheckCluster(ctx context.Context) error
 	// NewResetKey returns the stateless reset key for a directory that has none.
 	NewResetKey() [32]byte
 	// Open connects to the control plane and completes the broker's configuration.
@@ -78,10 +82,6 @@ type ControlPlane struct {
 	CreateSchemas func(context.Context) error
 	// Local is the control plane of a single node. It is nil in a cluster.
 	Local LocalLogins
-	// EnableRouting is [broker.Config.EnableRouting].
-	EnableRouting func(context.Context) error
-	// NeedFormat is [broker.Config.NeedFormat].
-	NeedFormat func(ctx context.Context, needed control.Format, action string) error
 	// RecordAudit commits the entries of the node's audit outbox.
 	RecordAudit func(context.Context, []control.AuditEntry) error
 }

@@ -105,6 +105,9 @@ func checkCatalog(n *server.Node) error {
 		storage.ErrIncomplete, len(shards), datadir.Shards(n.Config.Dir), controlplane.CatalogName, datadir.Control(n.Config.Dir))
 }
 
+// CheckCluster returns nil: the lock of the data directory excludes every other process.
+func (*Role) CheckCluster(context.Context) error { return nil }
+
 // Open starts the embedded control plane. It returns [server.ErrRestart] if the node founds a cluster
 // of peers, or was stopped between its first invitation and becoming a cluster.
 func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err error) {
@@ -295,7 +298,7 @@ func (s *Role) ControlPlane() server.ControlPlane {
 			TLS:     &tls.Config{MinVersion: tls.VersionTLS13, ServerName: hostport.Host(n.Address)},
 			Dial:    sockets.DialerOf(n.Config.Sockets),
 		},
-		Kafka: s.control, Local: s.control, EnableRouting: s.control.EnableRouting, NeedFormat: s.control.NeedFormat,
+		Kafka: s.control, Local: s.control,
 		CreateSchemas: s.control.CreateSchemas, RecordAudit: s.control.RecordAudit,
 	}
 }

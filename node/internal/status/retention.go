@@ -18,10 +18,6 @@ const maxTopicsNamed = 10
 // retentionCheck names the topics whose retention has kept records because their origin is
 // unknown. It is not among [Node.checks], because it names logs and probes need no token.
 func (n *Node) retentionCheck() []control.StatusCheck {
-	// A rolling upgrade waits for a healthy status, and old brokers would ignore the operator's decision.
-	if n.Broker.Format() < control.FormatFields {
-		return nil
-	}
 	routes := n.Broker.Routes().Load()
 	kept := map[string]int64{}
 	for ref, records := range n.Broker.RecordsOfUnknownOrigin() {

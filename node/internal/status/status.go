@@ -127,11 +127,7 @@ func shardsOf(r host.Report) control.StatusShards {
 // formatStatus describes the version as this process sees it. Only a cluster's control plane knows the
 // other processes that hold it back.
 func (n *Node) formatStatus() control.StatusFormat {
-	version := n.Broker.Format()
-	if version == 0 { // the control plane is of an earlier release
-		version = control.Format(n.Dir.Format())
-	}
-	s := control.NewStatusFormat(version, 0)
+	s := control.NewStatusFormat(n.Broker.Format(), 0)
 	if r := n.Formats; r.Held {
 		s.HeldBy = []control.FormatHolder{{Name: n.ID.Node, Reason: fmt.Sprintf("has max_format set to %d", r.Max)}}
 	}

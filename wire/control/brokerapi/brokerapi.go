@@ -82,12 +82,7 @@ type Registration struct {
 	// Replaces is required if the incarnation does not continue the registered one. It names that
 	// one's StartID, so that a delayed request cannot mark a healthy broker's copies as lost.
 	Replaces string `json:"replaces,omitempty"`
-	// Elects announces that the broker takes part in elections among replicas.
-	Elects bool `json:"elects,omitempty"`
-	// Grows announces that the broker can serve streams with added shards.
-	Grows bool `json:"grows,omitempty"`
-	// Formats is the broker's range of format versions. If it is set, Elects and Grows only repeat it for
-	// instances of earlier releases.
+	// Formats is the broker's range of format versions.
 	Formats control.FormatRange `json:"formats,omitzero"`
 }
 
@@ -106,15 +101,11 @@ type Report struct {
 	Status    *control.Status  `json:"status,omitempty"`
 	Orphans   []control.Orphan `json:"orphans,omitempty"`
 	Usage     []Usage          `json:"usage,omitempty"`
-	// Elects repeats [Registration.Elects], which an instance of an earlier release does not store.
-	Elects bool `json:"elects,omitempty"`
 	// Measures announces that the broker sends a [MeasurePoll].
 	Measures bool `json:"measures,omitempty"`
-	// Grows repeats [Registration.Grows].
-	Grows bool `json:"grows,omitempty"`
 	// Saved is the version of the catalog that the broker would start from without a control plane.
 	Saved uint64 `json:"saved,omitempty"`
-	// Formats repeats [Registration.Formats], which an instance of an earlier release does not store.
+	// Formats repeats [Registration.Formats], which a catalog lacks after a merge.
 	Formats control.FormatRange `json:"formats,omitzero"`
 	// RecordedFormat is the format version that the broker's data directory has durably recorded.
 	RecordedFormat control.Format `json:"recorded_format,omitempty"`
@@ -128,9 +119,9 @@ type Report struct {
 	// StoreResults holds the outcomes of the jobs in the instance's last receipt that have ended.
 	StoreResults []StoreResult `json:"store_results,omitempty"`
 	// Volume names the file system of the data directory. Brokers with the same name share their free
-	// space. It is empty if it is unknown, and from brokers up to release 0.12.
+	// space. It is empty if it is unknown.
 	Volume string `json:"volume,omitempty"`
-	// AuditEntries counts the audit entries that a drain must wait for. Brokers up to release 0.12 leave it zero.
+	// AuditEntries counts the audit entries that a drain must wait for.
 	AuditEntries int `json:"audit_entries,omitempty"`
 }
 
@@ -140,7 +131,7 @@ type Instance struct {
 	// Responded is set once the instance has accepted a heartbeat of this broker process.
 	Responded bool `json:"responded,omitempty"`
 	// Silence is the time since the latest such heartbeat or, if there was none, since the broker learned
-	// of the instance. Brokers up to release 0.11 leave it nil.
+	// of the instance.
 	Silence *time.Duration `json:"silence,omitempty"`
 	// Formats is the latest [Receipt.Formats].
 	Formats control.FormatRange `json:"formats,omitzero"`
@@ -174,10 +165,13 @@ type Lead []control.ShardRef
 // Forget confirms that the broker has removed the data of deleted logs.
 type Forget []batch.LogID
 
-// Recovery gives a restored catalog what a broker knows.
+// Recovery gives a restored catalog what a broker knows. With the zero head and nothing to merge, it only
+// reads the catalog, and needs no registration.
 type Recovery struct {
 	// Snapshot is the catalog at the request's head. It is ignored if the catalog had that head.
 	Snapshot control.Snapshot `json:"snapshot"`
+	// Formats is the broker's range of format versions.
+	Formats control.FormatRange `json:"formats,omitzero"`
 	// Promises lists the promises that are above the generations in Snapshot.
 	Promises []control.Promise `json:"promises,omitempty"`
 }

@@ -3,9 +3,8 @@
 package brokerapi
 
 // KafkaGroupsPath creates the cache of Kafka consumer groups, unless it exists. Both bodies are
-// empty. Earlier releases respond with 404.
+// empty.
 const KafkaGroupsPath = Prefix + "kafka-groups"
 
-// KafkaTransactionsPath permanently enables Kafka transactions, if every broker can store them. Both
-// bodies are empty. Earlier releases respond with 404.
+// KafkaTransactionsPath permanently enables Kafka transactions. Both bodies are empty.
 const KafkaTransactionsPath = Prefix + "kafka-transactions"

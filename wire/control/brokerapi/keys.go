@@ -11,10 +11,9 @@ import (
 
 // KeysPath returns the [KeyChanges] for a [KeysRequest]. If there are none, the
 // control plane holds the request for [PollWait]. Only brokers that accept Kafka logins send it.
-// Earlier releases respond with 404.
 const KeysPath = Prefix + "keys"
 
-// KeysRequest describes the keys that a broker has. Earlier releases send and read only the head.
+// KeysRequest describes the keys that a broker has.
 type KeysRequest struct {
 	Head
 
@@ -33,8 +32,7 @@ type KeyChanges struct {
 	Roles        map[string]Role `json:"roles,omitempty"`
 	RemovedKeys  []string        `json:"removed_keys,omitempty"`
 	RemovedRoles []string        `json:"removed_roles,omitempty"`
-	// Providers holds all OpenID Connect providers, by "tenant/name". It is nil with SameProviders, and
-	// in the responses of earlier releases.
+	// Providers holds all OpenID Connect providers, by "tenant/name". It is nil with SameProviders.
 	Providers map[string]Provider `json:"providers,omitzero"`
 	// SameProviders reports that no provider has changed.
 	SameProviders bool `json:"same_providers,omitempty"`

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// The requests of a broker whose Kafka clients log in as an API key without sending it. Earlier releases
-// respond with 404.
+// The requests of a broker whose Kafka clients log in as an API key without sending it.
 const (
 	// LoginPath returns the current [Login] for a [LoginName], or the zero value.
 	LoginPath = Prefix + "login"

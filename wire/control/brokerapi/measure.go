@@ -56,7 +56,7 @@ type ShardUsage struct {
 	Skipped int64 `json:"skipped,omitempty"`
 	// Sparse is set if the shard may have more skipped offsets, which count as records and as depth.
 	Sparse bool `json:"sparse,omitempty"`
-	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it. Up to 0.12, it does not.
+	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it.
 	Progress bool `json:"progress,omitempty"`
 }
 

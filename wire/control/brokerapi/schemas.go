@@ -2,6 +2,5 @@
 
 package brokerapi
 
-// SchemasPath creates the cache of the schema registry, unless it exists. That permanently raises the format
-// version. Both bodies are empty. Releases up to 0.10 respond with 404.
+// SchemasPath creates the cache of the schema registry, unless it exists. Both bodies are empty.
 const SchemasPath = Prefix + "schemas"

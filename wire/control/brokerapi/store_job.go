@@ -24,7 +24,8 @@ type Preparation struct {
 	Request control.RecoverRequest `json:"request"`
 	Log     control.Log            `json:"log"`
 	Shards  []ShardTarget          `json:"shards"`
-	// RaisesFormat is set if the control plane acts on [PreparedShard.Format]. Release 0.10 ignores that field.
+	// RaisesFormat is always set.
+	// Release 0.13 reads this; delete it in the next release.
 	RaisesFormat bool `json:"raises_format,omitempty"`
 }
 

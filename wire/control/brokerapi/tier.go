@@ -9,7 +9,7 @@ type TierOrder struct {
 	Claim bool `json:"claim,omitempty"`
 	// Force makes a claim replace another owner.
 	Force bool `json:"force,omitempty"`
-	// Prune replaces the examination. A broker of release 0.9 ignores it.
+	// Prune replaces the examination.
 	Prune *PruneOrder `json:"prune,omitempty"`
 }
 
@@ -27,7 +27,7 @@ type TierReport struct {
 type StoreAccess string
 
 const (
-	// StoreUsable is also assumed of earlier releases, which do not report their access.
+	// StoreUsable means that the broker can use its store.
 	StoreUsable StoreAccess = ""
 	// StoreDoubtful means that the broker keeps its tiered shards, but others go first for new ones. Its store
 	// is untested, or has only just failed or recovered.

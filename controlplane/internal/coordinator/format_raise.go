@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package coordinator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+)
+
+// formatWait bounds an operator's wait for the brokers. A rise takes about one heartbeat. The limit is
+// below [control.DefaultTimeout], so that the operator learns which process is at fault.
+const formatWait = 3 * time.Second
+
+// RaiseFormat permanently raises the format version, and waits until the catalog has it. It refuses a version
+// below the cluster's.
+//
+// If a process lacks the version or has max_format set, the error is [code.Unsupported] and nothing changes. If
+// one stays down, or does not record the version in time, it is [code.Unavailable]. Both name the processes. A
+// rise that has begun completes without the caller.
+func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error) {
+	if newest := max(control.NewestFormat(), c.Formats.Max); version > newest {
+		return control.StatusFormat{}, code.New(code.BadRequest, "raise the format version to %d: this release supports up to %d", version, newest)
+	}
+	var reached bool
+	err := c.store.View(ctx, func(st *store.State) error {
+		if have := st.RequiredFormat(); have > version {
+			return code.New(code.BadRequest, "raise the format version to %d: it is %d, and cannot be lowered", version, have)
+		}
+		reached = st.Format == version
+		return nil
+	})
+	if err == nil && !reached {
+		err = c.awaitRise(ctx, version)
+	}
+	if err != nil {
+		return control.StatusFormat{}, err
+	}
+	return control.NewStatusFormat(version, 0), nil
+}
+
+func (c *Coordinator) awaitRise(ctx context.Context, version control.Format) error {
+	timeout := time.After(formatWait)
+	for {
+		heard, changed := c.nextHeartbeat(), c.store.Changed()
+		err := c.commitFormat(ctx, func(st *store.State) (formatStep, error) { return c.firstStep(st, version) })
+		if err == nil {
+			err = c.checkRisen(version)
+		}
+		if err == nil {
+			c.awaitHeadApplied(ctx)
+		}
+		if !errors.Is(err, code.Unavailable) {
+			return err
+		}
+		// A client tries each instance in turn, so their waits would add up to more than its timeout.
+		if c.anyBrokerIsDown() {
+			return err
+		}
+		select {
+		case <-heard:
+		case <-changed:
+		case <-timeout:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// anyBrokerIsDown reports whether a broker is silent and unreachable for most others, rather than late.
+func (c *Coordinator) anyBrokerIsDown() (down bool) {
+	reports := c.fleet()
+	c.store.Cached(func(st *store.State) {
+		live := reports.live(st)
+		for id, suspected := range live.suspects() {
+			n, registered := st.Nodes[id]
+			_, up := live[id]
+			if registered && suspected && !up && !c.expected(n) {
+				down = true
+			}
+		}
+	})
+	return down
+}
+
+// firstStep returns the first commit of a rise. [Coordinator.Run] adds the second.
+func (c *Coordinator) firstStep(st *store.State, version control.Format) (formatStep, error) {
+	step := formatStep{cause: "`margay format raise` has asked for it"}
+	switch {
+	case c.local != nil && version > c.Formats.Max:
+		return step, code.New(code.Unsupported, "raise the format version to %d: this node %s", version, limitOf("", c.Formats).Reason)
+	case c.local != nil:
+		// One commit is enough: the catalog is in the only data directory, and keeps other releases out.
+		step.version = version
+		return step, nil
+	case st.RequiredFormat() >= version:
+		return step, nil
+	}
+	step.next = version
+	return step, c.formatView(st).checkRise(version)
+}
+
+// checkRisen returns an error that names the brokers for which an announced version still waits.
+func (c *Coordinator) checkRisen(version control.Format) (err error) {
+	c.store.Cached(func(st *store.State) {
+		if st.Format >= version {
+			return
+		}
+		cause := "try again"
+		if holders := c.formatView(st).unrecorded(); len(holders) > 0 {
+			cause = holdersText(holders)
+		}
+		// The command line recognizes "whose rise has begun".
+		err = code.New(code.Unavailable, "the cluster has yet to reach format version %d, whose rise has begun and cannot be undone: %s", version, cause)
+	})
+	return err
+}
+
+// awaitHeadApplied waits, for a bounded time, until the brokers have applied the latest commit.
+func (c *Coordinator) awaitHeadApplied(ctx context.Context) {
+	switch version := c.store.Head().Version; {
+	case c.local == nil:
+		c.awaitApplied(ctx, version)
+	case c.AwaitLocal != nil:
+		c.AwaitLocal(ctx, version)
+	}
+}
