@@ -79,8 +79,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 	}
 	b.mesh = &peer.Mesh{
 		Self: peer.Hello{
-			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Fetch: true, Elections: true,
-			Pieces: true, Stalls: true, Relay: b.LocalToken("", b.cfg.PeerGrant),
+			Cluster: b.cfg.Cluster, Node: b.cfg.Node, Incarnation: p.Incarnation, Relay: b.LocalToken("", b.cfg.PeerGrant),
 		},
 		Cluster: cluster, Listeners: append([]session.Listener{p.Listener}, p.MoreListeners...),
 		Dial: p.Dial, Stalled: stalled, Logger: cmp.Or(b.cfg.Logger, slog.New(slog.DiscardHandler)),
@@ -103,9 +102,6 @@ func (b *Broker) HeartbeatChanged() <-chan struct{} { return b.host.HeartbeatCha
 func (b *Broker) ObserveClock(instance string, t time.Time, roundTrip time.Duration) (confirmed bool) {
 	return b.host.ObserveClock(instance, t, roundTrip)
 }
-
-// Promises returns the highest generation that this broker knows for each shard it holds.
-func (b *Broker) Promises() []control.Promise { return b.host.Promises() }
 
 // HandOver moves the lead of this broker's shards to other replicas; see [host.Cluster.HandOver]. Call
 // it before ending [Broker.Run]. It returns at once on a single node.

@@ -21,7 +21,7 @@ import (
 func (b *Broker) NextConnection() uint64 { return b.host.NextConnection() }
 
 // RelayToken returns the token with which another broker accepts the requests that only brokers may send.
-// It is empty if that broker has not been reachable, or runs an earlier release.
+// It is empty if that broker has not been reachable.
 func (b *Broker) RelayToken(node string) string {
 	if b.mesh == nil {
 		return ""

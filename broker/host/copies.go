@@ -5,7 +5,6 @@ package host
 import (
 	"margay.dev/broker/internal/replicaloop"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 // Copy is a log that this broker has open, as a leader or a follower. The caller may only read it,
@@ -24,6 +23,3 @@ func (h *Host) CopyCount() (n int) { return h.replicas.Len() }
 func (h *Host) ReportDamage(ref Ref, damage *storage.CorruptError) {
 	h.replicas.ReportDamage(ref, damage)
 }
-
-// Promises returns the highest generation that the host knows for each shard it holds.
-func (h *Host) Promises() []control.Promise { return h.replicas.Promises() }

@@ -13,9 +13,9 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file takes generations for lone copies, each of whose replicas leads a new one. If the shard's
-// assignment says so, the broker elects itself; otherwise it asks the control plane. Either way, the
-// shards that open together share one write.
+// This file takes generations for lone copies, each of whose replicas leads a new one. In a cluster, the
+// broker elects itself. A single node asks its control plane, and so does a broker whose shard has yet to be
+// switched to elections. Either way, the shards that open together share one write.
 
 var errNotGranted = errors.New("the control plane has not granted the shard to this node")
 

@@ -150,8 +150,6 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 		h.installSeed(ref, s, l.log, seed)
 	case assigned && a.Replication == nil && !s.member:
 		return h.reconcileLone(ref, s, l.log, a)
-	case assigned && h.appointedTooEarly(a):
-		h.retryAt(ref.Log, h.cfg.Clock().Add(brokertime.Poll))
 	case assigned && a.Replication != nil && s.member:
 		s.replica.Assign(l.log, a)
 	case s.inUse(): // it has left this broker, or changes between one copy and several
@@ -171,8 +169,15 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 
 // assigned reports whether this broker is to hold the shard.
 func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
-	if a.Replication != nil {
-		return l.live() && h.cluster != nil && a.Replication.Holds(h.cfg.Node)
+	switch {
+	case !l.live():
+		return false
+	case a.Replication == nil:
+		return a.Leader == h.cfg.Node
+	case !a.Elects():
+		// Only the control plane may convert an appointed set: a saved catalog may list one that has since
+		// been replaced. The files stay untouched until the catalog or a peer sends the converted set.
+		return false
 	}
-	return l.live() && a.Leader == h.cfg.Node
+	return h.cluster != nil && a.Replication.Holds(h.cfg.Node)
 }

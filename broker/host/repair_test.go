@@ -19,9 +19,6 @@ import (
 func newSegmentedTrio(t *testing.T) (*trio, []storage.SegmentInfo) {
 	t.Helper()
 	x := newTrio(t, func(l *control.Log) { l.SegmentBytes = 4 << 10 })
-	for _, m := range x.all() {
-		m.fetches = true
-	}
 	for range 100 {
 		x.publish(x.a)
 	}
@@ -108,10 +105,6 @@ func TestRepairWaitsForPeersAndThenStalls(t *testing.T) {
 func TestDamageBeyondRepairLetsTheCopyBeReplaced(t *testing.T) {
 	for name, damage := range map[string]func(*trio, []storage.SegmentInfo){
 		"newest segment": func(x *trio, all []storage.SegmentInfo) { x.flip(x.c, all[len(all)-1], 60) },
-		"older peers": func(x *trio, all []storage.SegmentInfo) {
-			x.a.fetches, x.b.fetches = false, false
-			x.flip(x.c, all[0], 2000)
-		},
 		"one batch of all copies": func(x *trio, all []storage.SegmentInfo) {
 			for _, m := range x.all() {
 				x.flip(m, all[0], 2000)

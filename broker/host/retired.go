@@ -36,13 +36,12 @@ func (h *Host) removeRetired(s *shardEntry, a control.Assignment) {
 	case s.removed:
 		h.cluster.ReportDeleted(a.Ref(), a.SetVersion())
 	case a.Replication.Changing: // the remaining members may not have everything yet
-	case allowed || !a.Elects():
+	case allowed && a.Elects(): // an appointed set waits for its conversion
 		l := h.catalog.logs[a.Log].log
 		h.changeClosed(s, a.Ref(), "removing a retired replica", func() error {
-			if a.Elects() { // the record keeps the broker from voting without its files
-				if err := h.cluster.StoreRecord(a.Ref(), record); err != nil {
-					return err
-				}
+			// The record keeps the broker from voting without its files.
+			if err := h.cluster.StoreRecord(a.Ref(), record); err != nil {
+				return err
 			}
 			return h.removeCopy(a, l)
 		}, shardEntry{removed: true})

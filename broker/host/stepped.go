@@ -49,7 +49,7 @@ func (x *Stepped) Again(ctx context.Context) error {
 // [Host.Run] does periodically in a cluster.
 func (x *Stepped) CheckSpace() {
 	x.h.space.Measure()
-	if c := x.h.cluster; c != nil && c.Elects() {
+	if c := x.h.cluster; c != nil {
 		x.jobs = append(x.jobs, c.SaveCounts)
 	}
 }

@@ -58,7 +58,6 @@ type member struct {
 	staleCatalog bool          // it receives no changes
 	unvouched    bool          // the control plane does not wait for it
 	slow         bool          // its replica is not stepped, but it responds to pings
-	fetches      bool          // it announces the messages that repair a segment
 	narrow       bool          // each of its connections queues one message with batches at a time
 }
 
@@ -155,8 +154,6 @@ type pipe struct {
 	drained  func()
 }
 
-func (p *pipe) CanFetch() bool { return p.to.fetches }
-
 func (p *pipe) HasCapacity(wake func()) bool {
 	p.drained = wake
 	return !p.full
@@ -172,7 +169,6 @@ func (p *pipe) drain() {
 func (p *pipe) Close() { p.broken = true }
 
 func (p *pipe) Send(m *replica.Message) bool {
-	p.x.want(m.Kind != replica.Fetch && m.Kind != replica.Supply || p.to.fetches, "%s did not announce messages of kind %d", p.to.node.ID, m.Kind)
 	if p.x.sending != nil {
 		p.x.sending(m)
 	}

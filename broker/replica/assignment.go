@@ -9,12 +9,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file keeps and stores the newest assignment of a shard whose replicas elect the leader.
+// This file keeps and stores the newest assignment of a shard.
 
 const releasedReason = "the log was in memory and has been released"
 
-// Assignment returns the assignment that the replica acts on. If the replicas elect the leader, it may
-// be newer than the last one passed to [Core.Assign], and may change in any call that takes an [Env].
+// Assignment returns the assignment that the replica acts on. It may be newer than the last one
+// passed to [Core.Assign], and may change in any call that takes an [Env].
 func (c *Core) Assignment() control.Assignment { return c.assigned }
 
 // restore starts from the record of an earlier replica, if there is one.
@@ -22,7 +22,6 @@ func (c *Core) restore(r Record) {
 	if !r.Assignment.Elects() {
 		return
 	}
-	c.mode = elected{}
 	c.record = r
 	c.assigned = r.Assignment.Expand()
 	c.generation = max(c.generation, r.Assignment.Generation)
@@ -41,8 +40,9 @@ func (c *Core) isAlone() bool {
 	return len(set.Members) == 1 && !set.Changing
 }
 
-// assign takes the plan from the catalog's assignment. The rest of that may be out of date.
-func (elected) assign(c *Core, env Env, a control.Assignment) {
+// Assign gives the replica the catalog's assignment, for which [control.Assignment.Elects] must be true.
+// The replica takes its plan, and keeps the rest of a newer assignment that it knows.
+func (c *Core) Assign(env Env, a control.Assignment) {
 	next, _ := a.Merge(c.assigned)
 	c.accept(env, next.Expand())
 }
@@ -54,13 +54,11 @@ func (c *Core) learn(env Env, seen control.Assignment) {
 	}
 }
 
-// accept switches to an assignment that someone else wrote, and which is no older than the current
-// one. The replicas elect the leader in that assignment.
+// accept switches to an assignment that someone else wrote, and which is no older than the current one.
 func (c *Core) accept(env Env, next control.Assignment) {
 	old := c.assigned
 	newer := next.Compare(old) > 0
 	c.fence(env, next.Generation)
-	c.mode = elected{}
 	c.assigned = next
 	if newer || !sameCopies(old.Replication, next.Replication) { // the plan alone is not stored
 		c.record.Assignment = next.WithoutPlan()
@@ -77,7 +75,7 @@ func (c *Core) accept(env Env, next control.Assignment) {
 	c.save(env)
 	if c.Leading() {
 		c.updateFollowers()
-		if newer { // the catalog has switched the shard to elections among its replicas
+		if newer { // a restored catalog has learned of a set that this leader did not write
 			c.beginAdoption(env)
 		}
 	}
@@ -97,15 +95,13 @@ func (c *Core) checkCopy(env Env) {
 		return
 	}
 	recorded := c.record.Copy != control.Copy{}
-	// A process that ended before it stored the switch to elections has left no record of its copy.
+	// An earlier process may have confirmed batches without a record of its copy, under an appointed leader.
 	released := c.cfg.Empty && c.cfg.Unregistered && !recorded && !set.Forced && !c.isAlone()
 	if isLater(expected, c.record.Copy) { // nothing has been confirmed for it yet
-		if recorded || set.Forced { // a loss concerned the earlier copy, or an operator has accepted it
-			c.lost = ""
-			c.diverged = false
-		}
+		c.lost = "" // a loss concerned an earlier copy, or an operator has accepted it
+		c.diverged = false
 		c.record.Copy = expected
-		c.record.Lost = c.lost
+		c.record.Lost = ""
 		c.unsaved = true
 	}
 	switch {
@@ -120,19 +116,13 @@ func (c *Core) checkCopy(env Env) {
 	}
 }
 
-func (elected) recordLoss(c *Core, env Env) {
-	c.record.Lost = c.lost
-	c.unsaved = true
-	c.save(env)
-}
-
 // save stores the record if it has changed, and reports whether it is durable. Until then, the replica
 // does not follow, vote or take the lead.
 func (c *Core) save(env Env) bool {
 	if !c.unsaved {
 		return true
 	}
-	if err := env.(Elector).Store(c.record); err != nil {
+	if err := env.Store(c.record); err != nil {
 		c.unfollow(env, DiskError)
 		return false
 	}
@@ -153,7 +143,7 @@ func (c *Core) retrySave(now time.Duration, env Env) {
 
 // mayFollow requires the leader's assignment to be stored. After a restart, the replica would otherwise
 // vote in a replaced set, and not know whose lease it had granted.
-func (elected) mayFollow(c *Core, generation uint64) bool {
+func (c *Core) mayFollow(generation uint64) bool {
 	return !c.unsaved && c.assigned.Generation == generation
 }
 
@@ -164,7 +154,7 @@ func (c *Core) write(env Env, generation uint64, set control.Replication) error 
 	record.Assignment = control.Assignment{
 		Log: c.cfg.Shard.Log, Shard: c.cfg.Shard.Shard, Leader: c.cfg.Node, Generation: generation, Replication: &set,
 	}.WithoutPlan()
-	if err := env.(Elector).Store(record); err != nil {
+	if err := env.Store(record); err != nil {
 		return err
 	}
 	c.record = record

@@ -8,8 +8,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// History is an optional part of [Env]. It makes the catch-up of a follower yield to live traffic, unless
-// writes wait for that follower.
+// History is the part of [Env] that makes the catch-up of a follower yield to live traffic, unless writes
+// wait for that follower.
 type History interface {
 	// MayReadHistory reports whether the leader may read its log for such a follower now. If it returns
 	// false, the owner of the [Core] must call [Core.Advance] once it may.
@@ -114,18 +114,17 @@ type readFunc func(sequence uint64) ([]batch.Batch, error)
 // readFor returns the function that reads a follower's next batches, or false if they must wait for live
 // traffic.
 func (c *Core) readFor(env Env, f *follower) (read readFunc, may bool) {
-	history, ok := env.(History)
-	if !ok || !f.catchUp.active || !c.commitsWithout(f) {
+	if !f.catchUp.active || !c.commitsWithout(f) {
 		return env.Read, true
 	}
-	if !history.HasLiveTraffic() {
-		return env.Read, history.MayReadHistory()
+	if !env.HasLiveTraffic() {
+		return env.Read, env.MayReadHistory()
 	}
 	if !f.catchUp.admits(f.sent - f.received) {
 		return nil, false
 	}
 	read = func(sequence uint64) ([]batch.Batch, error) {
-		return history.ReadUpTo(sequence, f.catchUp.appendBytes())
+		return env.ReadUpTo(sequence, f.catchUp.appendBytes())
 	}
-	return read, history.MayReadHistory()
+	return read, env.MayReadHistory()
 }

@@ -8,14 +8,15 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file is how an elected leader changes its replica set, in the order in which it happens.
+// This file is how a leader changes its replica set, in the order in which it happens.
 //
 //  1. The leader checks the control plane's proposal, and stores the next assignment.
 //  2. It announces that assignment. Each follower stores it and confirms.
 //  3. Once a majority has stored it and flushed all that the log held in step 1, the set is adopted.
 //     Only then may the members change again.
 
-func (elected) setChangeDue(c *Core) bool {
+// setChangeDue reports whether [Core.Advance] would change the replica set.
+func (c *Core) setChangeDue() bool {
 	set := c.assigned.Replication
 	return c.mayApply(set.Proposal) || set.Changing && c.leader.adopted
 }
@@ -127,7 +128,9 @@ func (l *leader) announceAgain() {
 	}
 }
 
-func (elected) announce(c *Core, env Env, f *follower) bool {
+// announce sends the assignment to a follower that may lack it. If it returns false, the leader must send
+// that follower nothing else.
+func (c *Core) announce(env Env, f *follower) bool {
 	if !f.announcedSet {
 		f.announcedSet = c.request(env, f, &Message{Kind: Announce, Election: &Election{Assignment: c.record.Assignment}})
 	}
@@ -147,7 +150,7 @@ func (c *Core) confirmStored(env Env, from Session, m *Message) {
 	if !saved { // after a restart, it would vote in the earlier set
 		return
 	}
-	self := env.(Elector).Broker(c.cfg.Node)
+	self := env.Broker(c.cfg.Node)
 	response := stored{
 		Election:   Election{Assignment: c.record.Assignment, Unfit: self.Unfit, Damaged: self.Damaged},
 		generation: m.Generation,
@@ -174,7 +177,7 @@ func (c *Core) noteStored(env Env, from Session, s stored) {
 
 // checkAdoption counts only the followers that have stored the set. Once it is adopted, no election
 // can succeed in an earlier set, and every majority of this one holds what earlier sets committed.
-func (elected) checkAdoption(c *Core, _ uint64) {
+func (c *Core) checkAdoption() {
 	l := &c.leader
 	if l.adopted {
 		return
@@ -208,6 +211,6 @@ func (c *Core) excludeLost(env Env) {
 }
 
 // reportsLoss keeps a member that the leader itself has excluded, because the catalog may not know yet.
-func (elected) reportsLoss(c *Core, f *follower) bool {
+func (c *Core) reportsLoss(f *follower) bool {
 	return f.lost != "" && slices.Contains(c.assigned.Replication.Members, f.node)
 }

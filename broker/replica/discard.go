@@ -13,16 +13,6 @@ import (
 // An election normally proves that they were never committed. It does not if it counted a voter that
 // had restarted, because that voter's files may have been rolled back. Such batches are in doubt.
 
-// Archive is an optional part of [Env] that preserves batches in doubt.
-type Archive interface {
-	// Keep durably stores the batches from a sequence onwards outside the log, and reports that to
-	// the operator. If it fails, the log is not truncated. If it keeps the whole log, it may erase it.
-	Keep(from uint64) error
-	// GenerationEnd returns the end of the latest generation, up to the given one, in the history of
-	// a leader's log, including its deleted part. It returns the zero position if that is unknown.
-	GenerationEnd(generation uint64) control.Position
-}
-
 // truncateTail discards the batches beyond the leader's limit, and reports the new position.
 func (c *Core) truncateTail(env Env, t truncateRequest) {
 	agreed, err := prefixWithin(env, t.limit)
@@ -56,7 +46,7 @@ func (c *Core) rebuild(env Env, r rebuildRequest) {
 // sharedHistory returns the length of a follower's log that the sender of a rebuild has deleted by a
 // committed decision. The batches after it were never part of that leader's log.
 func sharedHistory(log Log, r rebuildRequest, mark uint64) (uint64, error) {
-	if r.generationEnd == (control.Position{}) { // the leader does not know, or runs an earlier release
+	if r.generationEnd == (control.Position{}) { // the leader does not know
 		return r.start, nil
 	}
 	length, err := prefixWithin(log, r.generationEnd)
@@ -81,7 +71,7 @@ func (c *Core) discard(env Env, agreed, length, completeSince uint64) bool {
 		return false
 	}
 	if length <= env.State().Start {
-		length = 0 // whether or not the archive erases the log first
+		length = 0 // whether or not [Storage.Keep] erases the log first
 	}
 	// Without the promise, an older leader would take the shorter log for data loss after a restart.
 	err := env.Promise(c.generation)
@@ -99,10 +89,9 @@ func (c *Core) discard(env Env, agreed, length, completeSince uint64) bool {
 
 // keepIfInDoubt archives the batches from a sequence onwards, unless they were never committed.
 func keepIfInDoubt(env Env, from, completeSince uint64) error {
-	archive, ok := env.(Archive)
 	log := env.State()
 	from = max(from, log.Start)
-	if !ok || from >= log.End.Length {
+	if from >= log.End.Length {
 		return nil
 	}
 	if completeSince != 0 { // otherwise nothing is known about any election
@@ -114,5 +103,5 @@ func keepIfInDoubt(env Env, from, completeSince uint64) error {
 			return nil
 		}
 	}
-	return archive.Keep(from)
+	return env.Keep(from)
 }

@@ -64,8 +64,9 @@ type voter struct {
 // silentLeaderWait is how long a member waits for a live leader's probe before it asks that leader.
 const silentLeaderWait = 2 * time.Second
 
-// advance stores the assignment, and then does the work of the replica's role.
-func (elected) advance(c *Core, now time.Duration, env Env) (wake time.Duration) {
+// Advance does the work that is due: it stores the assignment, and then confirms, votes, takes the lead,
+// ships or commits. It returns the time at which it must be called again, or zero if it waits only for events.
+func (c *Core) Advance(now time.Duration, env Env) (wake time.Duration) {
 	c.election.timeWin(now)
 	c.retrySave(now, env)
 	if c.unsaved { // after a restart, it would not know the assignment that it had acted on
@@ -107,7 +108,8 @@ func (c *Core) seekLeader(now time.Duration, env Env) time.Duration {
 	return 0
 }
 
-func (elected) receiveElection(c *Core, now time.Duration, env Env, from Session, m *Message) {
+// receiveElection handles a message of elections, whose assignment has been merged.
+func (c *Core) receiveElection(now time.Duration, env Env, from Session, m *Message) {
 	switch m.Kind {
 	case Poll:
 		c.answerPoll(now, env, from, m.Election.Assignment)
@@ -155,7 +157,7 @@ func (c *Core) liveLeader(env Env) (Broker, bool) {
 	if c.leaderResigned() {
 		return Broker{}, false
 	}
-	b := env.(Elector).Broker(c.assigned.Leader)
+	b := env.Broker(c.assigned.Leader)
 	restarted := b.StartID != c.assigned.Replication.LeaderStart // only the elected process may lead
 	return b, b.Alive && !restarted
 }
@@ -193,7 +195,7 @@ func (c *Core) watchLeader(now time.Duration, env Env, leader Broker) time.Durat
 // awaitsCandidate reports whether a campaign that this replica has voted in may still succeed.
 func (c *Core) awaitsCandidate(now time.Duration, env Env) bool {
 	e := &c.election
-	return e.votedFor != "" && now < e.votedUntil && env.(Elector).Broker(e.votedFor).Alive
+	return e.votedFor != "" && now < e.votedUntil && env.Broker(e.votedFor).Alive
 }
 
 // ask sends a request with the assignment, and reports whether it did.
@@ -204,13 +206,6 @@ func (c *Core) ask(env Env, to Session, m *Message) bool {
 	m.Shard = c.cfg.Shard
 	m.Election = &Election{Assignment: c.record.Assignment}
 	return env.Send(to, m)
-}
-
-// report adds the log's position while the replica has no leader. A forced promotion compares those.
-func (elected) report(c *Core, hb *control.Heartbeat) {
-	if c.vote != (control.Vote{}) && c.vote.Generation == c.assigned.Generation && c.counts() {
-		hb.Votes = append(hb.Votes, c.vote)
-	}
 }
 
 // abandon ends the poll or the campaign.

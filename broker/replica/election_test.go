@@ -378,3 +378,14 @@ func TestPreferredMemberGoesFirstAfterTheWaitForABallot(t *testing.T) {
 		})
 	}
 }
+
+// The conversion retires a learner that has stored no record, and the planner may add it again.
+func TestBrokerThatDeletedAnUnrecordedCopyMayLearnAgain(t *testing.T) {
+	retired := elected("b", 2, 2, "bc")
+	retired.Replication.Retired = []string{"a"}
+	n := newNode(t)
+	n.record, _ = replica.Record{}.Retire("a", retired)
+	n.restart()
+	n.assign("b", 2, func(r *control.Replication) { r.Members, r.Learner, r.Version = []string{"b", "c"}, "a", 3 })
+	n.want(n.Lost() == "" && n.record.Lost == "", "a new copy without the loss of the old one")
+}

@@ -2,12 +2,6 @@
 
 package replica
 
-// Observer is an optional part of [Env]. It receives what an operator needs to explain a failover.
-type Observer interface {
-	// Observe must not block or call the [Core].
-	Observe(Event)
-}
-
 // Event is a change of a replica's role, or its response to a candidate.
 type Event struct {
 	Kind       EventKind
@@ -47,12 +41,6 @@ func (k EventKind) String() string {
 	return eventNames[k]
 }
 
-func observe(env Env, e Event) {
-	if o, ok := env.(Observer); ok {
-		o.Observe(e)
-	}
-}
-
 // whyLeaderless explains why [Core.liveLeader] finds no leader.
 func (c *Core) whyLeaderless(env Env) string {
 	a := &c.assigned
@@ -71,7 +59,7 @@ func (c *Core) whyLeaderless(env Env) string {
 		return "the leader has resigned"
 	case a.Generation < c.generation:
 		return "a later campaign has produced no leader"
-	case !env.(Elector).Broker(a.Leader).Alive:
+	case !env.Broker(a.Leader).Alive:
 		return "the leader is silent"
 	}
 	return "the leader has restarted"

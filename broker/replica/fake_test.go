@@ -151,6 +151,16 @@ func (n *node) LastPing(replica.Session) time.Duration { return n.lastPing }
 func (n *node) Pace(int) time.Duration                 { return n.now + n.pace }
 func (n *node) StopLeading()                           { n.serving = false }
 
+func (n *node) PastGap(i uint64) uint64               { return i }
+func (n *node) Keep(uint64) error                     { return nil }
+func (n *node) GenerationEnd(uint64) control.Position { return control.Position{} }
+func (n *node) MaySend(replica.Session) bool          { return true }
+func (n *node) MayReadHistory() bool                  { return true }
+func (n *node) HasLiveTraffic() bool                  { return false }
+func (n *node) Observe(replica.Event)                 {}
+
+func (n *node) ReadUpTo(i uint64, _ int) ([]batch.Batch, error) { return n.Read(i) }
+
 func (n *node) Append(batches []batch.Batch) error {
 	n.log = append(n.log, slices.Concat(batches...)...)
 	return nil

@@ -50,12 +50,12 @@ func (c *Core) follow(env Env, from Session, m *Message) {
 		env.Send(from, m.Refusal(Superseded, c.generation))
 		return
 	}
-	if !c.mode.mayFollow(c, m.Generation) {
+	if !c.mayFollow(m.Generation) {
 		env.Send(from, m.Refusal(DiskError, c.generation))
 		return
 	}
 	if m.Generation > max(c.following.generation, c.granted.generation) { // not just another round
-		observe(env, Event{Kind: BecameFollower, Generation: m.Generation, Peer: from.Peer})
+		env.Observe(Event{Kind: BecameFollower, Generation: m.Generation, Peer: from.Peer})
 	}
 	c.unfollow(env, Superseded)
 	c.election.resigned = 0 // the probe shows that the leader works

@@ -16,17 +16,14 @@ import (
 const cutOffWait = time.Second
 
 // Successor returns the member to which the leader should hand over, or "" if it should stay. That is
-// the catalog's choice. Without one, an elected leader chooses by itself if it is leaving or damaged, or
+// the catalog's choice. Without one, a leader chooses by itself if it is leaving or damaged, or
 // has lost the store.
-func (c *Core) Successor(env Env) string { return c.mode.successor(c, env) }
-
-func (elected) successor(c *Core, env Env) string {
+func (c *Core) Successor(env Env) string {
 	set := c.assigned.Replication
 	if set.Successor != "" && set.Successor != c.cfg.Node {
 		return set.Successor
 	}
-	brokers := env.(Elector)
-	self := brokers.Broker(c.cfg.Node)
+	self := env.Broker(c.cfg.Node)
 	mustGo := self.Leaving || self.Damaged
 	if !mustGo && !self.LostStore {
 		return ""
@@ -36,10 +33,10 @@ func (elected) successor(c *Core, env Env) string {
 		f := &c.leader.followers[i]
 		switch {
 		case !f.inSync || !set.Counts(f.node): // it could not win the election
-		case f.unfit || brokers.Broker(f.node).Unfit: // it would have to hand over again
-		case !mustGo && brokers.Broker(f.node).LacksStore: // it would do no better
+		case f.unfit || env.Broker(f.node).Unfit: // it would have to hand over again
+		case !mustGo && env.Broker(f.node).LacksStore: // it would do no better
 		case !mustGo && aboutToLeave(set, f.node): // it would have to hand the lead back
-		case best == "" || c.compareSuccessors(brokers, f.node, best) < 0:
+		case best == "" || c.compareSuccessors(env, f.node, best) < 0:
 			best = f.node
 		}
 	}
@@ -48,10 +45,10 @@ func (elected) successor(c *Core, env Env) string {
 
 // compareSuccessors orders two possible successors: those with the store come first, and then those that a
 // move keeps.
-func (c *Core) compareSuccessors(brokers Elector, x, y string) int {
+func (c *Core) compareSuccessors(env Env, x, y string) int {
 	move := cmp.Or(c.assigned.Replication.Move, &control.Move{})
 	return cmp.Or(
-		trueFirst(!brokers.Broker(x).LacksStore, !brokers.Broker(y).LacksStore),
+		trueFirst(!env.Broker(x).LacksStore, !env.Broker(y).LacksStore),
 		trueFirst(x == move.Leader, y == move.Leader),
 		trueFirst(slices.Contains(move.To, x), slices.Contains(move.To, y)),
 		cmp.Compare(c.hash(x), c.hash(y)),
@@ -74,13 +71,9 @@ func (c *Core) stepDown(env Env) {
 	env.StopLeading()
 	c.granted.released = max(c.granted.released, c.generation)
 	for i := range c.leader.followers {
-		c.request(env, &c.leader.followers[i], c.mode.release(c))
+		c.request(env, &c.leader.followers[i], &Message{Kind: Release, Election: &Election{Successor: c.election.successor}})
 	}
 	c.leader = leader{}
-}
-
-func (elected) release(c *Core) *Message {
-	return &Message{Kind: Release, Election: &Election{Successor: c.election.successor}}
 }
 
 // resignIfCutOff resigns if the leader reaches some members but no majority, because those members
@@ -115,7 +108,7 @@ func (c *Core) countReached(env Env) (reached, able int) {
 		case f.session == Session{}:
 		case f.node == set.Learner || slices.Contains(set.Lost, f.node): // it is in no majority
 		case f.refusing: // its copy may be lost without the leader knowing
-		case !f.inSync && env.(Elector).Broker(f.node).Hung: // it renews the lease and confirms nothing
+		case !f.inSync && env.Broker(f.node).Hung: // it renews the lease and confirms nothing
 			hung++
 		default:
 			reached++

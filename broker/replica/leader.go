@@ -34,7 +34,6 @@ type leader struct {
 	adoptAt   uint64   // length of the log when the replica set last changed
 	adopted   bool     // a majority of the current set has flushed that length
 
-	// Of an elected leader.
 	adopting control.Assignment // assignment that the majority must also have stored
 	wasAlone bool               // the set last adopted in this generation was the leader alone
 	resignAt time.Duration      // when the leader resigns unless it reaches a majority; zero if it does
@@ -89,7 +88,7 @@ func (f *follower) retry(now time.Duration) {
 	f.retryAt = now + f.backoff
 }
 
-// lead does an elected leader's work, and returns the time at which it must be called again.
+// lead does a leader's work, and returns the time at which it must be called again.
 func (c *Core) lead(now time.Duration, env Env) time.Duration {
 	c.excludeLost(env)
 	for c.Leading() {
@@ -118,7 +117,7 @@ func (c *Core) replicate(now time.Duration, env Env) (wake time.Duration) {
 	appended := log.Appended - l.log.Appended
 	earned := creditPerByte * appended
 	l.log = log
-	c.mode.checkAdoption(c, flushed)
+	c.checkAdoption()
 	for i := range l.followers {
 		f := &l.followers[i]
 		f.credit = min(f.credit+earned, maxCredit)
@@ -147,7 +146,7 @@ func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogSta
 	case f.session == Session{} || f.phase == probing:
 		return 0
 	case f.phase == streaming:
-		announced := c.mode.announce(c, env, f)
+		announced := c.announce(env, f)
 		if !announced {
 			return now + minBackoff
 		}
@@ -162,7 +161,7 @@ func (c *Core) serveFollower(now time.Duration, env Env, f *follower, log LogSta
 func (c *Core) probe(now time.Duration, env Env, f *follower) time.Duration {
 	f.round++
 	f.announcedSet = false
-	sent := c.mode.announce(c, env, f)
+	sent := c.announce(env, f)
 	if sent {
 		sent = c.request(env, f, &Message{Kind: Probe})
 	}
@@ -243,10 +242,7 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 	default: // they share no batch that the leader still has
 		f.next = log.Start
 		f.confirmed = 0 // otherwise an interrupted rebuild would pass for a loss
-		rebuild := rebuildRequest{start: log.Start, completeSince: completeSince}
-		if archive, ok := env.(Archive); ok {
-			rebuild.generationEnd = archive.GenerationEnd(theirs.Generation)
-		}
+		rebuild := rebuildRequest{start: log.Start, generationEnd: env.GenerationEnd(theirs.Generation), completeSince: completeSince}
 		sent := c.request(env, f, rebuild.message())
 		if !sent {
 			return false
@@ -289,8 +285,8 @@ func (c *Core) ship(now time.Duration, env Env, f *follower, log LogState) time.
 				return f.pacedUntil
 			}
 		}
-		if gate, ok := env.(Gate); ok && f.next < log.End.Length {
-			granted := gate.MaySend(f.session)
+		if f.next < log.End.Length {
+			granted := env.MaySend(f.session)
 			if !granted {
 				break
 			}
@@ -341,7 +337,8 @@ func (c *Core) readAppend(env Env, read readFunc, sequence uint64, log LogState,
 		a.start = log.Start
 	}
 	if sequence < log.End.Length {
-		skipGap(env, &a)
+		a.sequence = env.PastGap(sequence)
+		a.gap = a.sequence - sequence
 		a.batches, err = read(a.sequence)
 	}
 	return a, err

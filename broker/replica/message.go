@@ -30,8 +30,8 @@ const (
 	Refuse Kind = 10 // ends the round for a Reason; Position.Generation is the follower's generation
 )
 
-// Messages that repair a segment. They are sent like requests, between any two copies, and only to a
-// broker that has announced them. The [Core] ignores them. Both name a batch by its sequence
+// Messages that repair a segment. They are sent like requests, between any two copies.
+// The [Core] ignores them. Both name a batch by its sequence
 // (Position.Length), its segment's base (Start) and its byte position (Received). Mark is the base of
 // a later segment, and Generation is that of its first batch.
 const (
@@ -39,7 +39,7 @@ const (
 	Supply Kind = 12 // carries Batches, none at the segment's end, or the Reason Gap or DiskError
 )
 
-// Messages of shards whose replicas elect the leader. All but Resign carry an [Election].
+// Messages of elections. All but Resign carry an [Election].
 const (
 	Poll     Kind = 13 // asks whether the receiver would vote; changes no promise
 	Vote     Kind = 14 // asks for a vote in Generation, for a log that ends at Position

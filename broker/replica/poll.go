@@ -45,7 +45,7 @@ func (c *Core) poll(now time.Duration, env Env) time.Duration {
 		return e.pollAt
 	case now < at: // another member may go first
 		return min(at, e.pollAt)
-	case env.(Elector).Broker(c.cfg.Node).NotReady: // it would win and then not serve
+	case env.Broker(c.cfg.Node).NotReady: // it would win and then not serve
 		return e.pollAt
 	}
 	return c.beginCampaign(now, env, position)
@@ -57,7 +57,7 @@ func (c *Core) listVoters(env Env) {
 	if len(members) <= 1 {
 		return
 	}
-	observe(env, Event{Kind: LostLeader, Generation: c.assigned.Generation, Peer: c.assigned.Leader, Reason: c.whyLeaderless(env)})
+	env.Observe(Event{Kind: LostLeader, Generation: c.assigned.Generation, Peer: c.assigned.Leader, Reason: c.whyLeaderless(env)})
 	for _, node := range members {
 		if node != c.cfg.Node {
 			c.election.voters = append(c.election.voters, voter{node: node})
@@ -111,7 +111,7 @@ func (c *Core) answerPoll(now time.Duration, env Env, from Session, theirs contr
 		response.position, reason = c.prepareToVote(env)
 	}
 	if reason != "" {
-		observe(env, Event{Kind: DeclinedPoll, Generation: c.generation, Peer: from.Peer, Reason: reason})
+		env.Observe(Event{Kind: DeclinedPoll, Generation: c.generation, Peer: from.Peer, Reason: reason})
 	} else if v := e.voter(from.Peer); v != nil && !v.Granted && !v.asked {
 		e.pollAt = 0 // poll again at once: the sender may complete this replica's own majority
 	}
@@ -156,7 +156,7 @@ func (c *Core) prepareToVote(env Env) (_ control.Position, reason string) {
 
 // refusingBallot returns a ballot that does not grant a request for the given generation.
 func (c *Core) refusingBallot(now time.Duration, env Env, generation uint64) ballot {
-	self := env.(Elector).Broker(c.cfg.Node)
+	self := env.Broker(c.cfg.Node)
 	return ballot{
 		generation: generation,
 		promised:   c.generation,
@@ -175,7 +175,7 @@ func (c *Core) refusingBallot(now time.Duration, env Env, generation uint64) bal
 func (c *Core) peerHasStore(env Env) bool {
 	set := c.assigned.Replication
 	return slices.ContainsFunc(set.Members, func(node string) bool {
-		peer := env.(Elector).Broker(node)
+		peer := env.Broker(node)
 		return peer.Alive && set.Counts(node) && !peer.LacksStore && !peer.Unfit && !aboutToLeave(set, node)
 	})
 }

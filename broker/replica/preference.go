@@ -76,7 +76,7 @@ func (c *Core) turnToCampaign(now time.Duration, env Env, self voter) time.Durat
 	}
 	// Over slow links, a release reaches the members far apart in time. Until the last has it, this member
 	// seems to be the only one that can win.
-	if env.(Elector).Broker(c.cfg.Node).SlowLinks {
+	if env.Broker(c.cfg.Node).SlowLinks {
 		return e.majorityAt + betterWait + 2*tieWait
 	}
 	return e.majorityAt + c.campaignDelay(now, result, self)
@@ -94,7 +94,7 @@ func (c *Core) countPoll(env Env, self voter) pollResult {
 			if !v.asked && v.position.Compare(self.position) <= 0 {
 				result.support++
 			}
-		case v.asked && env.(Elector).Broker(v.node).Alive:
+		case v.asked && env.Broker(v.node).Alive:
 			result.outstanding = true
 			if v.node == c.assigned.Leader && noHandover {
 				result.leaderOutstanding = true

@@ -9,15 +9,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Elector is the part of [Env] that a shard needs once its replicas elect the leader.
-type Elector interface {
-	// Store durably replaces the shard's record, for [Config.Record].
-	Store(Record) error
-	// Broker describes a broker, which may be this one. The owner of the [Core] must call
-	// [Core.Advance] when the result changes.
-	Broker(node string) Broker
-}
-
 // Broker is what a replica knows about a broker.
 type Broker struct {
 	// Of a peer.
@@ -41,8 +32,8 @@ type Broker struct {
 	SlowLinks bool
 }
 
-// Record is what a broker stores about a shard whose replicas elect the leader. It outlives the
-// broker's copy, and goes only with the log.
+// Record is what a broker stores about a shard. It outlives the broker's copy, and goes only with
+// the log.
 type Record struct {
 	// Assignment is the newest that the broker has acted on. Its generation counts as promised.
 	Assignment control.Assignment `json:"assignment"`

@@ -26,9 +26,6 @@
 // assignment and flushed all that the log held at the change, and only then changes the members again.
 // A learner follows like a member but is in no majority.
 //
-// Until a cluster has been upgraded, the control plane collects the votes and writes the assignments;
-// see mode.go.
-//
 // Logs with weaker durability run the same protocol. They only acknowledge batches earlier than
 // [Core.Mark], which is what a failover can lose.
 package replica
@@ -52,9 +49,8 @@ type Config struct {
 	Promised uint64        // the last generation passed to [Storage.Promise]
 	Window   int           // bytes in flight to one follower; default [DefaultWindow]
 
-	// The remaining fields matter once the replicas elect the leader.
 	Disk   string // id of the data directory
-	Record Record // the last passed to [Elector.Store]
+	Record Record // the last passed to [Storage.Store]
 	Empty  bool   // the log is in memory, and starts without the batches of any earlier replica
 	// Unregistered means that the catalog does not list this process yet. A copy that it assigns to this
 	// broker then belongs to an earlier process.
@@ -66,7 +62,6 @@ type Config struct {
 // and after a change of an outbound session.
 type Core struct {
 	cfg        Config
-	mode       mode
 	assigned   control.Assignment
 	generation uint64 // highest generation seen; older ones are refused
 	mark       uint64 // length known to be committed
@@ -79,11 +74,9 @@ type Core struct {
 	granted   grant         // last lease that this replica granted
 
 	attempted uint64 // highest generation that this process has tried to lead
-	resigned  string // why this process does not lead that generation
 	leader    leader
 	following following
 
-	// Used once the replicas elect the leader.
 	record   Record
 	unsaved  bool          // record has yet to be stored
 	saveAt   time.Duration // time of the next attempt to store it
@@ -95,7 +88,7 @@ func New(cfg Config) *Core {
 	if cfg.Window <= 0 {
 		cfg.Window = DefaultWindow
 	}
-	c := &Core{cfg: cfg, mode: appointed{}, generation: cfg.Promised}
+	c := &Core{cfg: cfg, generation: cfg.Promised}
 	c.restore(cfg.Record)
 	return c
 }
@@ -107,10 +100,6 @@ func (c *Core) Clone() *Core {
 	d.election.voters = slices.Clone(c.election.voters)
 	return &d
 }
-
-// Assign gives the replica the catalog's assignment, which must be of a replicated shard. If the
-// replicas elect the leader, env must be an [Elector], and the replica keeps a newer one that it knows.
-func (c *Core) Assign(env Env, a control.Assignment) { c.mode.assign(c, env, a) }
 
 // Receive handles a message for this shard.
 func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
@@ -134,19 +123,11 @@ func (c *Core) Receive(now time.Duration, env Env, from Session, m *Message) {
 		if m.Election == nil {
 			return
 		}
-		// The sender's assignment may end this replica's role, exclude its copy or switch its mode.
+		// The sender's assignment may end this replica's role or exclude its copy.
 		c.learn(env, m.Election.Assignment)
-		c.mode.receiveElection(c, now, env, from, m)
+		c.receiveElection(now, env, from, m)
 	default:
 	}
-}
-
-// Advance does the work that is due: it confirms, votes, takes the lead, ships and commits. It
-// returns the time at which it must be called again, or zero if it waits only for events.
-//
-// Elections begin in [elected.advance].
-func (c *Core) Advance(now time.Duration, env Env) time.Duration {
-	return c.mode.advance(c, now, env)
 }
 
 // Ship is the part of [Core.Advance] that sends and commits a leader's batches. It never ends the
@@ -157,7 +138,7 @@ func (c *Core) Ship(now time.Duration, env Env) time.Duration {
 		return 0
 	}
 	wake := c.replicate(now, env)
-	if c.mode.setChangeDue(c) {
+	if c.setChangeDue() {
 		return now
 	}
 	if c.unsaved {
@@ -200,7 +181,7 @@ func (c *Core) Generation() uint64 { return c.generation }
 // Lost returns why the copy no longer counts, or "" if it does.
 func (c *Core) Lost() string { return c.lost }
 
-// Report adds the replica's vote, resignation, losses and lagging followers to a heartbeat.
+// Report adds the replica's vote, losses and lagging followers to a heartbeat.
 func (c *Core) Report(hb *control.Heartbeat) {
 	switch set := c.assigned.Replication; {
 	case c.lost != "":
@@ -212,8 +193,8 @@ func (c *Core) Report(hb *control.Heartbeat) {
 	case c.Leading():
 		c.reportFollowers(hb)
 		c.reportProgress(hb)
-	default:
-		c.mode.report(c, hb)
+	case c.vote != control.Vote{} && c.vote.Generation == c.assigned.Generation && c.counts():
+		hb.Votes = append(hb.Votes, c.vote) // it has no leader, and a forced promotion compares the positions
 	}
 }
 

@@ -67,13 +67,13 @@ func (c *Core) fence(env Env, generation uint64) {
 	}
 	const reason = "a later generation has begun"
 	if c.Leading() {
-		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
+		env.Observe(Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
 	}
 	// A leader stops first, because its own vote may be part of the next majority.
 	c.stepDown(env)
 	c.generation = generation
 	if c.election.campaign.generation != 0 {
-		observe(env, Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
+		env.Observe(Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
 		c.election.abandon()
 	}
 	// A vote must cover every confirmation, so a follower confirms nothing more.
@@ -84,8 +84,7 @@ func (c *Core) fence(env Env, generation uint64) {
 // leader resigns. A follower waits to be probed again.
 func (c *Core) Fail(env Env, reason string) {
 	if c.Leading() {
-		c.resigned = reason
-		observe(env, Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
+		env.Observe(Event{Kind: SteppedDown, Generation: c.generation, Reason: reason})
 	}
 	c.stepDown(env)
 	c.unfollow(env, DiskError)
@@ -98,5 +97,7 @@ func (c *Core) Lose(env Env, reason string) {
 	}
 	c.lost = reason
 	c.Fail(env, reason)
-	c.mode.recordLoss(c, env)
+	c.record.Lost = reason // so that the loss outlasts a restart
+	c.unsaved = true
+	c.save(env)
 }

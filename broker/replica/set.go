@@ -16,7 +16,7 @@ func (c *Core) updateFollowers() {
 	set, l := c.assigned.Replication, &c.leader
 	l.followers = slices.DeleteFunc(l.followers, func(f follower) bool {
 		// A lost copy will not vote, so what it confirms must not count.
-		return !set.Holds(f.node) && !c.mode.reportsLoss(c, &f)
+		return !set.Holds(f.node) && !c.reportsLoss(&f)
 	})
 	for _, node := range append(slices.Clone(set.Members), set.Learner) {
 		if node != "" && node != c.cfg.Node && set.Holds(node) && l.follower(node) == nil {

@@ -17,8 +17,7 @@ import (
 // appendRequest is an [Append].
 type appendRequest struct {
 	sequence uint64 // sequence of the first batch
-	// gap counts the sequences before that which a repair has deleted. Earlier releases ignore it, and
-	// so refuse the append as out of order.
+	// gap counts the sequences before that which a repair has deleted.
 	gap     uint64
 	batches []batch.Batch
 	mark    uint64 // the leader's committed length
@@ -61,7 +60,7 @@ func (a *appendRequest) end() uint64 { return a.sequence + uint64(len(a.batches)
 // truncateRequest is a [Truncate].
 type truncateRequest struct {
 	limit         control.Position // the follower keeps the longest prefix that exceeds neither part
-	completeSince uint64           // see [control.Replication]; earlier releases send zero
+	completeSince uint64           // see [control.Replication]
 }
 
 func (t truncateRequest) message() *Message {
@@ -76,7 +75,7 @@ func (m *Message) truncateRequest() truncateRequest {
 type rebuildRequest struct {
 	start uint64 // sequence of the leader's oldest batch
 	// generationEnd is where the follower's last generation, or the one before it, ended in the
-	// leader's log. It is zero if the leader does not know, or runs an earlier release.
+	// leader's log. It is zero if the leader does not know.
 	generationEnd control.Position
 	completeSince uint64 // as in a [truncateRequest]
 }

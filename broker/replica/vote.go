@@ -36,7 +36,7 @@ func (c *Core) beginCampaign(now time.Duration, env Env, position control.Positi
 	e := &c.election
 	c.fence(env, c.nextGeneration(position))
 	e.campaign = campaign{generation: c.generation, position: position, began: now, until: now + campaignTimeout}
-	observe(env, Event{Kind: Campaigning, Generation: c.generation})
+	env.Observe(Event{Kind: Campaigning, Generation: c.generation})
 	for i := range e.voters {
 		v := &e.voters[i]
 		v.session = env.Outbound(v.node)
@@ -46,7 +46,7 @@ func (c *Core) beginCampaign(now time.Duration, env Env, position control.Positi
 	// This promise is the candidate's own vote. It comes after the requests, so that all members
 	// write theirs concurrently.
 	if err := env.Promise(c.generation); err != nil {
-		observe(env, Event{Kind: LostCampaign, Generation: c.generation, Reason: err.Error()})
+		env.Observe(Event{Kind: LostCampaign, Generation: c.generation, Reason: err.Error()})
 		return c.failToLead(now)
 	}
 	return c.countVotes(now, env)
@@ -80,7 +80,7 @@ func (c *Core) considerVote(now time.Duration, env Env, request voteRequest) {
 		c.election.request = request
 		return
 	}
-	observe(env, Event{Kind: RefusedVote, Generation: request.generation, Peer: request.from.Peer, Reason: reason})
+	env.Observe(Event{Kind: RefusedVote, Generation: request.generation, Peer: request.from.Peer, Reason: reason})
 	response := c.refusingBallot(now, env, request.generation)
 	env.Send(request.from, response.message(c.cfg.Shard))
 }
@@ -106,7 +106,7 @@ func (c *Core) grantVote(now time.Duration, env Env) time.Duration {
 		e.votedFor = request.from.Peer
 		e.votedUntil = now + campaignTimeout
 	}
-	observe(env, event)
+	env.Observe(event)
 	env.Send(request.from, response.message(c.cfg.Shard))
 	return 0
 }
@@ -194,7 +194,7 @@ func (c *Core) countVotes(now time.Duration, env Env) time.Duration {
 }
 
 func (c *Core) loseCampaign(now time.Duration, env Env, reason string) time.Duration {
-	observe(env, Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
+	env.Observe(Event{Kind: LostCampaign, Generation: c.election.campaign.generation, Reason: reason})
 	c.election.abandon()
 	jitter := time.Duration(c.hash(c.cfg.Node)) % minPollPause // so that two candidates do not tie again
 	c.voteAfter = now + minPollPause + jitter

@@ -29,7 +29,7 @@ func (c *Core) win(now time.Duration, env Env, proven bool) time.Duration {
 		set.CompleteSince = c.assigned.Generation
 	}
 	if err := c.write(env, won.generation, set); err != nil {
-		observe(env, Event{Kind: LostCampaign, Generation: won.generation, Reason: err.Error()})
+		env.Observe(Event{Kind: LostCampaign, Generation: won.generation, Reason: err.Error()})
 		c.attempted = won.generation // the assignment may be on disk, but must never be acted on
 		return c.failToLead(now)
 	}
@@ -57,11 +57,11 @@ func (e *election) timeWin(now time.Duration) {
 
 // beginLeading makes a leader-elect the leader. If that fails, it lets the members elect another.
 func (c *Core) beginLeading(now time.Duration, env Env) time.Duration {
-	if env.(Elector).Broker(c.cfg.Node).NotReady {
+	if env.Broker(c.cfg.Node).NotReady {
 		return now + maxPollPause
 	}
 	generation := c.assigned.Generation
-	c.takeLead(now, env)
+	c.takeLead(env)
 	if c.Leading() {
 		// Each leader adopts the set again: its predecessor may have made a change that it never saw.
 		c.beginAdoption(env)
@@ -76,16 +76,11 @@ func (c *Core) beginLeading(now time.Duration, env Env) time.Duration {
 	return c.failToLead(now)
 }
 
-// takeLead appends the opening batch of the assignment's generation, unless the log or the process is
-// not the one that was elected. Both modes use it.
-func (c *Core) takeLead(now time.Duration, env Env) {
+// takeLead appends the opening batch of the assignment's generation, unless the log is not the one that
+// was elected.
+func (c *Core) takeLead(env Env) {
 	a := &c.assigned
-	c.attempted = a.Generation                      // even a failed attempt may have written, so there is only one
-	if a.Replication.LeaderStart != c.cfg.StartID { // the earlier process may have led this generation
-		c.resigned = "the broker restarted after it was elected"
-		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
-		return
-	}
+	c.attempted = a.Generation // even a failed attempt may have written, so there is only one
 	position, err := c.stablePosition(env)
 	switch {
 	case err != nil:
@@ -98,15 +93,12 @@ func (c *Core) takeLead(now time.Duration, env Env) {
 		err = env.StartLeading(a.Generation)
 	}
 	if err != nil {
-		c.resigned = err.Error()
-		c.voteAfter = max(c.voteAfter, now+retryDelay)
-		observe(env, Event{Kind: LostCampaign, Generation: a.Generation, Reason: c.resigned})
+		env.Observe(Event{Kind: LostCampaign, Generation: a.Generation, Reason: err.Error()})
 		return
 	}
-	end := env.State().End.Length
-	c.leader = leader{opened: end, adoptAt: end}
+	c.leader = leader{opened: env.State().End.Length}
 	c.updateFollowers()
-	observe(env, Event{Kind: BecameLeader, Generation: a.Generation})
+	env.Observe(Event{Kind: BecameLeader, Generation: a.Generation})
 }
 
 // failToLead ends a campaign that failed for a local reason, which would probably recur.

@@ -29,7 +29,7 @@ type catalog struct {
 	named      map[control.ShardRef]uint64 // the latest generation that got a leader
 
 	dumps   [][]control.Assignment                  // earlier states of snap.Assignments
-	seen    map[control.ShardRef]control.Assignment // the newest whose replicas elect the leader
+	seen    map[control.ShardRef]control.Assignment // the newest assignments of a cluster
 	tainted map[vote]bool                           // a copy that was silently rolled back has voted
 }
 

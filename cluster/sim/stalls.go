@@ -64,7 +64,7 @@ var stallOps = []faultfs.Op{
 	faultfs.Close,
 }
 
-// drawStall adds a lasting stall to a quarter of the plans whose replicas elect the leader.
+// drawStall adds a lasting stall to a quarter of the clusters' plans.
 func (p *plan) drawStall(rng *rand.Rand) {
 	if !p.replicated() || p.has(recreate) || rng.IntN(4) != 0 {
 		return
@@ -148,8 +148,8 @@ func (w *world) checkStalls() {
 	}
 	c, end := w.catalog, w.now+cutNoticed+stallBound+steadyTime+time.Second
 	defer func(downUntil time.Duration) { c.downUntil = downUntil }(c.downUntil)
-	// A leader that has not heard of the switch to elections still depends on the control plane.
-	if w.chance(2) && w.allKnowOfElections() {
+	// A broker that has yet to learn of the logs depends on the control plane.
+	if w.chance(2) && w.allKnowTheLogs() {
 		c.downUntil = max(c.downUntil, end)
 	}
 	cut := w.chance(2) && w.cutLastingly(end)
@@ -164,11 +164,9 @@ func (w *world) checkStalls() {
 	}
 }
 
-// allKnowOfElections reports whether every running broker's catalog says that the replicas elect.
-func (w *world) allKnowOfElections() bool {
-	return !slices.ContainsFunc(w.nodes, func(n *node) bool {
-		return n.proc.running() && !slices.ContainsFunc(n.saved.Assignments, control.Assignment.Elects)
-	})
+// allKnowTheLogs reports whether every running broker's catalog has an assignment.
+func (w *world) allKnowTheLogs() bool {
+	return !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.proc.running() && len(n.saved.Assignments) == 0 })
 }
 
 // awaitCommits writes to a log until it commits: steadily, or else once.

@@ -21,8 +21,7 @@ const (
 	forcedGap = 1 << 20
 )
 
-// assignments holds the newest assignment of each shard whose replicas elect the leader. One spreads
-// in these steps:
+// assignments holds the newest assignment of each shard. One spreads in these steps:
 //
 //  1. The leader stores it in its promise file, and announces it to every broker.
 //  2. Each broker merges it into known and wakes its host's loop.
@@ -44,7 +43,6 @@ func (c *Cluster) loadAssignments() {
 	for ref, e := range c.promises.All() {
 		if e.Assignment.Elects() {
 			c.known[ref] = e.Assignment
-			c.switched.Store(true)
 		}
 	}
 }
@@ -59,7 +57,6 @@ func (c *Cluster) learn(a control.Assignment) bool {
 		return false
 	}
 	c.known[ref] = merged.WithoutPlan()
-	c.switched.Store(true)
 	// Everyone relays a forced promotion, because the old majority may be unable to reach its leader.
 	forced := isForced(merged) || merged.Generation >= old.Generation+forcedGap
 	if merged.Compare(old) > 0 && (forced || merged.Leader == c.Node) {

@@ -41,6 +41,9 @@ const ReviewInterval = diskhealth.ReviewInterval
 // unfitReviews is for how many reviews elections avoid a broker after a disk error.
 const unfitReviews = 100
 
+// abandonedReviews is the interval between searches for shards that this process should lead and does not.
+const abandonedReviews = 10
+
 // ClusterConfig configures a [Cluster].
 type ClusterConfig struct {
 	Dir         *storage.Dir
@@ -68,15 +71,13 @@ type ClusterConfig struct {
 // link is congested or a follower lags.
 type Cluster struct {
 	cfg       ClusterConfig
-	Resources               // the broker's resources; set by [Cluster.Attach]
-	started   time.Duration // when this process opened the cluster, on the lease clock
+	Resources // the broker's resources; set by [Cluster.Attach]
 	promises  *promise.Store
 	witness   *lineage.Witness
 	changed   chan struct{} // a heartbeat is due
 	doubts                  // notes of the writes made in doubt; set by [Cluster.Attach]
 
 	catalogVersion atomic.Uint64 // latest catalog version that the host has received
-	switched       atomic.Bool   // some shard elects its leader
 	receivers      sync.Map      // the same as entries, for readers without mu
 	liveUntil      atomic.Int64  // time on the lease clock until which the broker counts as having live traffic
 
@@ -85,7 +86,6 @@ type Cluster struct {
 	entries    map[Ref]*Entry
 	reports    heartbeat.Reports
 	remnants   map[Ref]control.Remnant // what remains on disk of each copy that counts as lost
-	leaderless []control.Resignation   // shards whose leader is connected but does not replicate; see findLeaderless
 	kept       []keptReport            // recent additions to lost/
 	reviews    int                     // calls of Review so far
 	unfit      string                  // the last disk fault
@@ -132,7 +132,7 @@ func Open(cfg ClusterConfig) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{
-		cfg: cfg, started: cfg.Boot(), promises: promises, changed: make(chan struct{}, 1),
+		cfg: cfg, promises: promises, changed: make(chan struct{}, 1),
 		copyRate: cfg.CopyRate,
 		entries:  map[Ref]*Entry{},
 		remnants: map[Ref]control.Remnant{},
@@ -163,8 +163,7 @@ func (c *Cluster) Review() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reviews++
-	if c.reviews%leaderlessReviews == 0 {
-		c.findLeaderless()
+	if c.reviews%abandonedReviews == 0 {
 		c.resignAbandoned()
 	}
 	c.Time.Review(c.peers.Len())
@@ -213,13 +212,11 @@ func (c *Cluster) Boot() time.Duration { return c.cfg.Boot() }
 func (c *Cluster) Incarnation() control.Incarnation { return c.cfg.Incarnation }
 
 // ReplicaConfig returns the configuration of a replica's core, as far as the cluster knows it.
-func (c *Cluster) ReplicaConfig(a control.Assignment) replica.Config {
-	stored, started := c.promises.Get(a.Ref()), c.started
-	if a.Elects() {
-		started = c.Boot() // an earlier replica in this process may have granted a lease
-	}
+func (c *Cluster) ReplicaConfig(ref Ref) replica.Config {
+	stored := c.promises.Get(ref)
+	started := c.Boot() // an earlier replica in this process may have granted a lease
 	return replica.Config{
-		Shard: a.Ref(), Node: c.Node, StartID: c.cfg.Incarnation.StartID, Started: started, Window: c.cfg.Window,
+		Shard: ref, Node: c.Node, StartID: c.cfg.Incarnation.StartID, Started: started, Window: c.cfg.Window,
 		Disk: c.cfg.Incarnation.Disk, Promised: stored.Promised, Record: stored.Record,
 	}
 }

@@ -49,8 +49,8 @@ func (r Received) Release() {
 }
 
 // NewEntry returns the entry for a replica that is starting. name is the log's full name.
-func (c *Cluster) NewEntry(a control.Assignment, name string, wake shardloop.Waker) *Entry {
-	e := &Entry{ref: a.Ref(), cluster: c, wake: wake, watch: leaderWatch{name: name, elects: a.Elects()}}
+func (c *Cluster) NewEntry(ref Ref, name string, wake shardloop.Waker) *Entry {
+	e := &Entry{ref: ref, cluster: c, wake: wake, watch: leaderWatch{name: name}}
 	e.active.Store(true) // opening the log may take long
 	return e
 }
@@ -114,9 +114,8 @@ func (e *Entry) Deposed(generation uint64) bool { return e.stalledIn.Load() == g
 // Role is a replica's state at the end of a turn.
 type Role struct {
 	Assignment control.Assignment
-	Following  replica.Session // session of the leader that the replica follows, if any
-	Successor  string          // node to which the replica is handing over, if any
-	Serving    bool            // the replica leads, and its opening has committed
+	Successor  string // node to which the replica is handing over, if any
+	Serving    bool   // the replica leads, and its opening has committed
 }
 
 // Report publishes the replica's role, and replaces its part of the heartbeat. Only the replica calls it.

@@ -105,13 +105,11 @@ func (c *Cluster) reviewFitness() {
 	}
 }
 
-// wakeElectors wakes the replicas that elect their leader. Package peersession also calls it, through
+// wakeElectors wakes the replicas of replicated shards. Package peersession also calls it, through
 // [localBroker], if a peer's liveness changes. The caller holds mu.
 func (c *Cluster) wakeElectors() {
 	for _, entry := range c.entries {
-		if entry.watch.elects {
-			entry.wake.Signal()
-		}
+		entry.wake.Signal()
 	}
 }
 

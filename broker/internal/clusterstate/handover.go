@@ -18,9 +18,6 @@ const (
 // HandOver moves the lead of every shard away from this broker. It returns when that is done, when
 // the remaining shards have no replica that could take over, or when ctx ends.
 func (c *Cluster) HandOver(ctx context.Context) {
-	if current := c.cfg.CatalogCurrent; !c.switched.Load() && current != nil && !current() {
-		return // only the control plane could name successors
-	}
 	c.BeginHandOver()
 	for idle := time.Duration(0); idle < successorWait; idle += handoverPoll {
 		left, moving := c.stillLed()

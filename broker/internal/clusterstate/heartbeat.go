@@ -43,7 +43,6 @@ func (c *Cluster) Fill(hb *control.Heartbeat) {
 		}
 	}
 	c.reports.AppendTo(hb)
-	c.reportAbsentLeaders(hb)
 	hb.Remnants, hb.Assignments = c.reportRemnants(), c.reportAssignments()
 }
 

@@ -22,12 +22,5 @@ func (c *Cluster) Disown() error {
 	return c.witness.Disown()
 }
 
-// SaveCounts saves the write counters. It does nothing until replicas elect their leaders.
-func (c *Cluster) SaveCounts() {
-	if c.switched.Load() {
-		c.witness.Save(c.Disk.Writes(), c.Wall())
-	}
-}
-
-// Elects reports whether the replicas of any shard elect their leader.
-func (c *Cluster) Elects() bool { return c.switched.Load() }
+// SaveCounts saves the write counters.
+func (c *Cluster) SaveCounts() { c.witness.Save(c.Disk.Writes(), c.Wall()) }

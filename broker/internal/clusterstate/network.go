@@ -95,13 +95,8 @@ func (n Network) Pace(bytes int) time.Duration {
 	return c.copiedTill
 }
 
-// CanFetch implements [repair.Peers].
-func (n Network) CanFetch(node string) (connected, can bool) {
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
-	s := n.c.peers.Outbound(node)
-	return s != nil, s != nil && s.CanFetch()
-}
+// Connected implements [repair.Peers].
+func (n Network) Connected(node string) bool { return n.Outbound(node) != replica.Session{} }
 
 // Supplying implements [repair.Peers].
 func (n Network) Supplying(node string, ref Ref) bool {

@@ -157,7 +157,7 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 	}
 	pong := peersession.Pong{
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
-		Delay: c.pace.Delay(), HasDelay: true, Unfit: c.self.unfit, LacksStore: !c.self.hasStore,
+		Delay: c.pace.Delay(), Unfit: c.self.unfit, LacksStore: !c.self.hasStore,
 		LinkRate: uint64(c.links.judge.BestExcept(s.Peer().Name())),
 	}
 	pong.Wall, pong.Agreed = c.Time.ForPeer()
@@ -166,9 +166,7 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 
 func (c *Cluster) receivePong(s *peersession.Session, pong peersession.Pong) {
 	s.HearPong(pong)
-	if pong.Wall != 0 { // earlier releases send no clocks
-		c.Time.HearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
-	}
+	c.Time.HearPeer(s.Peer().Name(), pong.Wall, pong.Agreed, pong.Steady)
 	if !c.self.hasTime {
 		c.reviewFitness() // an election may be waiting for this clock, and the next review is later
 	}

@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file stores what a broker must remember about each shard whose replicas elect the leader.
+// This file stores what a broker must remember about each shard.
 
 // Record returns a shard's stored record and promise.
 func (c *Cluster) Record(ref Ref) promise.Entry { return c.promises.Get(ref) }

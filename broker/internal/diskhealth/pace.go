@@ -40,7 +40,7 @@ const (
 
 // PeerDisk is what a peer has reported about its disk.
 type PeerDisk struct {
-	Known bool // the peer has just reported its delay; earlier releases never do
+	Known bool // the peer has just reported its delay
 	Delay time.Duration
 	Unfit bool // the peer should lead only if no other broker can
 }

@@ -40,7 +40,6 @@ func (x *Reports) AppendTo(hb *control.Heartbeat) {
 	for _, ref := range slices.SortedFunc(maps.Keys(x.byShard), shardref.Compare) {
 		r := x.byShard[ref]
 		hb.Votes = append(hb.Votes, r.Votes...)
-		hb.Resignations = append(hb.Resignations, r.Resignations...)
 		hb.Losses = append(hb.Losses, r.Losses...)
 		hb.Degraded = append(hb.Degraded, r.Degraded...)
 		hb.Damaged = append(hb.Damaged, r.Damaged...)
@@ -51,14 +50,13 @@ func (x *Reports) AppendTo(hb *control.Heartbeat) {
 
 // IsEmpty reports whether a shard's report adds nothing to a heartbeat.
 func IsEmpty(r *control.Heartbeat) bool {
-	return len(r.Votes)+len(r.Resignations)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0
+	return len(r.Votes)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0
 }
 
 // sameDecisions reports whether the control plane would act alike on two reports. Lag and progress
 // figures are left out, because they change with every batch.
 func sameDecisions(a, b *control.Heartbeat) bool {
 	return slices.Equal(a.Votes, b.Votes) &&
-		slices.Equal(a.Resignations, b.Resignations) &&
 		slices.Equal(a.Losses, b.Losses) &&
 		slices.Equal(a.Deleted, b.Deleted) &&
 		slices.EqualFunc(a.Damaged, b.Damaged, sameRepair) &&

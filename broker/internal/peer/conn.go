@@ -35,18 +35,13 @@ type link struct {
 	control, data *session.Lane
 	cancel        context.CancelCauseFunc
 	peer          string // the other broker's name
-	watched       bool   // the session uses TLS, and the peer has announced [Hello.Stalls]
-	canFetch      bool
-	canElect      bool
+	watched       bool   // the session uses TLS
 	shards        shardChanges
-	outbox        *outbox  // nil unless this broker dialed, and the peer accepts pieces
+	outbox        *outbox  // nil unless this broker dialed
 	supplies      sync.Map // see [reader]
 }
 
 func (l *link) Send(m *replica.Message) bool {
-	if !l.canElect && needsElections(m) {
-		return false
-	}
 	lane := l.data
 	if m.Kind == replica.Ping || m.Kind.IsResponse() {
 		lane = l.control
@@ -67,9 +62,6 @@ func (l *link) Send(m *replica.Message) bool {
 	return err == nil
 }
 
-// CanFetch reports whether the peer accepts [replica.Fetch] and [replica.Supply].
-func (l *link) CanFetch() bool { return l.canFetch }
-
 // HasCapacity reports whether the data lane can take any message. If not, it calls wake once it can.
 func (l *link) HasCapacity(wake func()) bool {
 	if l.outbox != nil {
@@ -78,7 +70,7 @@ func (l *link) HasCapacity(wake func()) bool {
 	return l.data.HoldsAtMost(lowWater, wake)
 }
 
-// Outbox returns nil if the peer is of an earlier release.
+// Outbox returns nil if the peer has dialed the session.
 func (l *link) Outbox() peersession.Outbox {
 	if l.outbox == nil {
 		return nil
@@ -139,7 +131,7 @@ func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed
 	if dialed != "" {
 		open = conn.OpenLane
 	}
-	var peer Hello
+	var peer greeting
 	for _, lane := range []**session.Lane{&l.control, &l.data} {
 		if *lane, err = open(ctx); err != nil {
 			return nil, err
@@ -155,7 +147,7 @@ func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed
 }
 
 // connect checks a peer's hello and starts its session.
-func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*host.PeerSession, error) {
+func (m *Mesh) connect(conn session.Conn, l *link, peer greeting, dialed string) (*host.PeerSession, error) {
 	switch cert := session.PeerCertificate(conn); {
 	case cert == nil || cert.Subject.CommonName != peer.Node:
 		return nil, fmt.Errorf("broker %q did not present a certificate for that name", peer.Node)
@@ -163,12 +155,13 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 		return nil, fmt.Errorf("broker %q belongs to cluster %q, not %q", peer.Node, peer.Cluster, m.Self.Cluster)
 	case dialed != "" && peer.Node != dialed:
 		return nil, fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
+	case !peer.Stalls:
+		return nil, fmt.Errorf("broker %q does not support this release's peer protocol: upgrade it", peer.Node)
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
-	l.canFetch, l.canElect = peer.Fetch, peer.Elections
 	l.peer = peer.Node
-	l.watched = peer.Stalls && !usesQUIC(conn)
-	if peer.Pieces && dialed != "" {
+	l.watched = !usesQUIC(conn)
+	if dialed != "" {
 		l.outbox = newOutbox(l.writerTo(l.data), func(wake func()) bool { return l.data.HoldsAtMost(0, wake) })
 	}
 	s, err := m.Cluster.Connect(peer.Node, peer.Incarnation, dialed != "", l)
@@ -178,8 +171,8 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer Hello, dialed string) (*
 	return s, err
 }
 
-func exchange(lane *session.Lane, self Hello) (peer Hello, err error) {
-	body, err := json.Marshal(self)
+func exchange(lane *session.Lane, self Hello) (peer greeting, err error) {
+	body, err := json.Marshal(greeting{Hello: self, Stalls: true, Fetch: true, Elections: true, Pieces: true})
 	if err != nil {
 		return peer, err
 	}

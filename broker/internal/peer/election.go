@@ -37,11 +37,6 @@ func mayElect(k replica.Kind) bool {
 	return k == replica.Release || replica.Poll <= k && k <= replica.Stored && k != replica.Resign
 }
 
-// needsElections reports whether m would end the connection of a broker without [Hello.Elections].
-func needsElections(m *replica.Message) bool {
-	return m.Election != nil || m.Kind == replica.Resign
-}
-
 func (f *frame) parseElection(data []byte) error {
 	if len(data) == 0 && f.Kind == replica.Release {
 		return nil

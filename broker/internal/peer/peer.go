@@ -32,17 +32,21 @@ type Hello struct {
 	Cluster     string              `json:"cluster"`
 	Node        string              `json:"node"`
 	Incarnation control.Incarnation `json:"incarnation"`
-	// Fetch announces that the broker accepts the messages that repair a segment.
-	Fetch bool `json:"fetch,omitempty"`
-	// Elections announces that the broker accepts the messages by which replicas elect their leader.
-	Elections bool `json:"elections,omitempty"`
-	// Pieces announces that the broker accepts messages in pieces, and sends receipts for them.
-	Pieces bool `json:"pieces,omitempty"`
-	// Stalls announces that the broker accepts the frames that find a stalled data lane.
-	Stalls bool `json:"stalls,omitempty"`
 	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot and ListenerCall to
 	// the broker's client port. It grants nothing else but the broker's PeerGrant.
 	Relay string `json:"relay,omitempty"`
+}
+
+// greeting is a [Hello] as it is sent.
+type greeting struct {
+	Hello
+	// Stalls marks a broker that accepts every frame of the protocol. Any other is refused.
+	Stalls bool `json:"stalls"`
+
+	// Release 0.13 reads this; delete it in the next release.
+	Fetch     bool `json:"fetch"`
+	Elections bool `json:"elections"`
+	Pieces    bool `json:"pieces"`
 }
 
 // Mesh keeps a broker connected to its peers. All exported fields are required.
@@ -73,8 +77,8 @@ func (m *Mesh) InTransit(shard control.ShardRef) bool {
 	return false
 }
 
-// RelayToken returns the [Hello.Relay] of a peer, which is empty for an earlier release. met is false
-// until this process has had a session with the peer.
+// RelayToken returns the [Hello.Relay] of a peer. met is false until this process has had a session with
+// the peer.
 func (m *Mesh) RelayToken(node string) (token string, met bool) {
 	stored, met := m.relays.Load(node)
 	token, _ = stored.(string)

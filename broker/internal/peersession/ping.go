@@ -10,7 +10,7 @@ import (
 )
 
 // A ping and a pong reuse the fields of [replica.Message], as docs/formats/peer.md describes. Only
-// this file knows which. Earlier releases leave the later additions zero.
+// this file knows which.
 
 // flagSet is the Round of a ping that asks for a disk test, and of a pong whose sender is unfit. As a
 // pong's Position.Generation, it means that the sender lacks the store. As a ping's Generation, it asks
@@ -52,13 +52,12 @@ type Pong struct {
 	Agreed         int64         // the time that the sender's cluster agrees on, or zero
 	CatalogVersion uint64        // the latest that the sender has received
 	Delay          time.Duration // the longest recent wait for the sender's disk, in whole milliseconds
-	HasDelay       bool          // false for earlier releases
 	Unfit          bool          // the sender should lead only if no other broker can
 	LacksStore     bool          // the same holds for tiered shards
 	LinkRate       uint64        // bytes per second of the sender's best link to a third broker, or zero
 
 	// MissedCount is a write count that the receiver's directory reached and has lost. If it is set,
-	// no other field is, so the pong renews no lease.
+	// the other fields are zero, so the pong renews no lease.
 	MissedCount uint64
 }
 
@@ -70,7 +69,6 @@ func PongOf(m *replica.Message) Pong {
 		LacksStore: m.Position.Generation == flagSet, LinkRate: m.Generation,
 	}
 	if m.Position.Length > 0 {
-		p.HasDelay = true
 		millis := min(m.Position.Length-1, uint64(diskhealth.MaxDelay.Milliseconds())) // or it could overflow
 		p.Delay = time.Duration(millis) * time.Millisecond
 	}
@@ -83,9 +81,7 @@ func (p Pong) Message() *replica.Message {
 		Kind: replica.Pong, Sent: p.Sent, Mark: uint64(p.Steady), Start: uint64(p.Wall), Received: uint64(p.Agreed),
 		Written: p.CatalogVersion, FlushTo: p.MissedCount, Generation: p.LinkRate,
 	}
-	if p.HasDelay {
-		m.Position.Length = uint64(p.Delay.Milliseconds()) + 1 // zero means no report
-	}
+	m.Position.Length = uint64(p.Delay.Milliseconds()) + 1
 	if p.LacksStore {
 		m.Position.Generation = flagSet
 	}

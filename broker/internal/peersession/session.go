@@ -21,9 +21,6 @@ type Link interface {
 	Close()
 }
 
-// fetcher is implemented by a [Link] that knows whether its peer announced [replica.Fetch].
-type fetcher interface{ CanFetch() bool }
-
 // Session is one connection with a peer.
 type Session struct {
 	peer   *Peer
@@ -49,12 +46,6 @@ func (s *Session) Peer() *Peer { return s.peer }
 
 // Incarnation returns the latest accepted run of the peer.
 func (s *Session) Incarnation() control.Incarnation { return s.peer.incarnation }
-
-// CanFetch reports whether the peer takes part in repairs.
-func (s *Session) CanFetch() bool {
-	f, ok := s.link.(fetcher)
-	return ok && f.CanFetch()
-}
 
 func (s *Session) lock() *Mutex { return s.peer.table.cfg.Lock }
 
@@ -148,10 +139,8 @@ func (s *Session) HearPong(pong Pong) {
 	p.checkReachable()
 
 	hung := p.Disk().Hangs()
-	p.reportsDelay = pong.HasDelay
-	if pong.HasDelay {
-		p.delay = pong.Delay
-	}
+	p.hasPonged = true
+	p.delay = pong.Delay
 	if p.Disk().Hangs() != hung {
 		s.broker().WakeLeaders()
 	}

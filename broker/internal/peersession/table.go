@@ -91,7 +91,7 @@ type Peer struct {
 	hasStore       bool
 	catalogVersion uint64
 	delay          time.Duration
-	reportsDelay   bool
+	hasPonged      bool
 	linkRate       uint64
 }
 
@@ -110,7 +110,7 @@ func (p *Peer) Unreachable() bool { return p.unreachable }
 // Absent reports whether either direction has been silent for nine seconds, which is more than a pause.
 func (p *Peer) Absent() bool { return max(p.sincePing, p.sincePong) >= absentTicks }
 
-// CatalogVersion returns the version in the peer's last pong. Earlier releases send zero.
+// CatalogVersion returns the version in the peer's last pong.
 func (p *Peer) CatalogVersion() uint64 { return p.catalogVersion }
 
 // LacksStore reports whether the peer is not known to be able to use the store of tiered logs.
@@ -119,7 +119,7 @@ func (p *Peer) LacksStore() bool { return !p.hasStore }
 // Disk returns what the peer has reported about its disk.
 func (p *Peer) Disk() diskhealth.PeerDisk {
 	current := p.Outbound() != nil && !p.unreachable
-	return diskhealth.PeerDisk{Known: p.reportsDelay && current, Delay: p.delay, Unfit: p.unfit}
+	return diskhealth.PeerDisk{Known: p.hasPonged && current, Delay: p.delay, Unfit: p.unfit}
 }
 
 // Status returns the peer as an election sees it.

@@ -23,7 +23,7 @@ type Outbox interface {
 
 // interleaver is implemented by a [Link] that can pass messages in pieces.
 type interleaver interface {
-	// Outbox returns nil if the peer accepts no pieces.
+	// Outbox returns nil if the peer has dialed the session.
 	Outbox() Outbox
 	// Supplying reports whether batches for a shard's repair are arriving.
 	Supplying(control.ShardRef) bool

@@ -26,7 +26,7 @@ import (
 // minAppendSize is the least contents for which an append writes fewer blocks than a replacement.
 const minAppendSize = 4 * blockSize
 
-func takesAppends(data []byte) bool { return isPadded(data) && len(data) >= minAppendSize }
+func takesAppends(data []byte) bool { return len(data) >= minAppendSize }
 
 // image is what both files hold. It is kept because the checksum covers the header and all entries.
 type image struct {

@@ -75,8 +75,8 @@ func contents(t *testing.T, disk vfs.FS, name string) []byte {
 	return data
 }
 
-// readAsReleased reads a file as release 0.11 does, which knows no trailer. It returns nil for a damaged one.
-func readAsReleased(data []byte) promised {
+// readWithoutTrailer reads a file by its checksum alone. It returns nil for a damaged one.
+func readWithoutTrailer(data []byte) promised {
 	le, p, at := binary.LittleEndian, promised{}, 16
 	for range le.Uint32(data[12:]) {
 		if at+32 > len(data) {
@@ -133,15 +133,6 @@ func TestEachFileKeepsEveryPromiseThroughPowerLossInAnAppend(t *testing.T) {
 	faults.Add(rewrites)
 	faults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt, faultfs.Sync, faultfs.SyncDir, faultfs.Close}, Hook: func(c faultfs.Call) {
 		crashed := disk.Crash(rng)
-		released := 0
-		for _, name := range files {
-			if p.keptBy(readAsReleased(contents(t, crashed, name))) {
-				released++
-			}
-		}
-		if released == 0 {
-			t.Fatalf("power loss before %s %s: release 0.11 loses a promise", c.Op, c.Name)
-		}
 		for _, lost := range files {
 			left := crashed.Crash(nil)
 			check(t, left.Remove(lost))
@@ -159,7 +150,7 @@ func TestEachFileKeepsEveryPromiseThroughPowerLossInAnAppend(t *testing.T) {
 	}
 }
 
-func TestInterruptedAppendIsRepairedForEarlierReleases(t *testing.T) {
+func TestInterruptedAppendIsRepaired(t *testing.T) {
 	disk := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	faults := faultfs.Wrap(disk)
 	s, p := open(t, faults), promised{}
@@ -173,8 +164,8 @@ func TestInterruptedAppendIsRepairedForEarlierReleases(t *testing.T) {
 	check(t, promised{}.elect(s, 2, shard))
 	open(t, crashed)
 	for _, name := range files {
-		if !p.keptBy(readAsReleased(contents(t, crashed, name))) {
-			t.Errorf("release 0.11 cannot read %s", name)
+		if !p.keptBy(readWithoutTrailer(contents(t, crashed, name))) {
+			t.Errorf("%s still depends on its trailer", name)
 		}
 	}
 }
@@ -218,7 +209,7 @@ func TestAppendsSurviveAFailureOfAnyCall(t *testing.T) {
 				}
 				crashed := disk.Crash(rng)
 				for _, name := range files {
-					if got := readAsReleased(contents(t, crashed, name)); !p.keptBy(got) || got[shardsOfLogs(i, i+1)[0]] != 2 {
+					if got := readWithoutTrailer(contents(t, crashed, name)); !p.keptBy(got) || got[shardsOfLogs(i, i+1)[0]] != 2 {
 						t.Errorf("%v after %d calls: %s lacks a promise", fault, skip, name)
 					}
 				}

@@ -16,8 +16,7 @@ import (
 )
 
 const (
-	magicV1    = "MGP1" // promises only, which earlier releases can read
-	magicV2    = "MGP2"
+	magic      = "MGP2"
 	headerSize = 16 // magic, counter, number of entries
 	entrySize  = 28 // log, shard, generation
 	blockSize  = 4 << 10
@@ -47,7 +46,7 @@ func newRecord(e Entry) *record {
 	return r
 }
 
-// size returns the bytes that r takes in the second format. A nil record takes none.
+// size returns the bytes that r takes in a file. A nil record takes none.
 func (r *record) size() int {
 	if r == nil {
 		return 0
@@ -55,29 +54,23 @@ func (r *record) size() int {
 	return entrySize + 4 + len(r.state)
 }
 
-// encode uses the first format as long as it can hold the records.
 func encode(counter uint64, records map[control.ShardRef]*record) []byte {
-	magic, size := magicV1, headerSize+4
+	size := headerSize + 4
 	for _, r := range records {
-		if size += r.size(); r.state != nil {
-			magic = magicV2
-		}
+		size += r.size()
 	}
 	data := le.AppendUint32(le.AppendUint64(append(make([]byte, 0, paddedSize(size)), magic...), counter), uint32(len(records)))
 	return appendChecksum(appendEntries(data, records))
 }
 
-// appendEntries appends records to data, in the format of its header. A nil record becomes an empty entry,
-// which cancels an earlier one.
+// appendEntries appends records to data. A nil record becomes an empty entry, which cancels an earlier one.
 func appendEntries(data []byte, records map[control.ShardRef]*record) []byte {
 	for _, shard := range slices.SortedFunc(maps.Keys(records), func(a, b control.ShardRef) int {
 		return cmp.Or(bytes.Compare(a.Log[:], b.Log[:]), cmp.Compare(a.Shard, b.Shard))
 	}) {
 		r := cmp.Or(records[shard], &record{})
 		data = le.AppendUint64(le.AppendUint32(append(data, shard.Log[:]...), shard.Shard), r.Promised)
-		if isPadded(data) {
-			data = append(le.AppendUint32(data, uint32(len(r.state))), r.state...)
-		}
+		data = append(le.AppendUint32(data, uint32(len(r.state))), r.state...)
 	}
 	return data
 }
@@ -86,17 +79,11 @@ func appendChecksum(data []byte) []byte {
 	return le.AppendUint32(data, crc32.Checksum(data, castagnoli))
 }
 
-// isPadded reports whether data is in the format that allows any bytes after the checksum.
-func isPadded(data []byte) bool { return bytes.HasPrefix(data, []byte(magicV2)) }
-
 func paddedSize(n int) int { return (n+n/4)/blockSize*blockSize + 2*blockSize }
 
 // pad appends space into which the entries can grow on a full disk. A large file gets more, so that
 // appends pay for the next rewrite, and ends with a trailer.
 func pad(data []byte) []byte {
-	if !isPadded(data) {
-		return data
-	}
 	padded := append(data, make([]byte, fileSize(len(data))-len(data))...)
 	if takesAppends(data) {
 		sum := data[len(data)-4:]
@@ -105,7 +92,7 @@ func pad(data []byte) []byte {
 	return padded
 }
 
-// fileSize returns the size of a new file in the second format that has n bytes of contents.
+// fileSize returns the size of a new file that has n bytes of contents.
 func fileSize(n int) int {
 	if n < minAppendSize {
 		return paddedSize(n)
@@ -118,13 +105,15 @@ type version struct {
 	counter uint64
 	records map[control.ShardRef]*record // nil if the file is damaged
 	// interrupted is set if only the trailer vouches for the records, because an append has overwritten
-	// their checksum. Earlier releases take such a file for damaged.
+	// their checksum.
 	interrupted bool
 }
 
 func decode(data []byte) version {
-	padded := isPadded(data)
-	if len(data) < headerSize || !padded && string(data[:4]) != magicV1 {
+	if bytes.HasPrefix(data, []byte(magicV1)) {
+		return decodeV1(data)
+	}
+	if len(data) < headerSize || !bytes.HasPrefix(data, []byte(magic)) {
 		return version{}
 	}
 	v := version{counter: le.Uint64(data[4:]), records: map[control.ShardRef]*record{}}
@@ -135,10 +124,8 @@ func decode(data []byte) version {
 		}
 		shard := control.ShardRef{Log: batch.LogID(rest), Shard: le.Uint32(rest[16:])}
 		r := &record{Entry: Entry{Promised: le.Uint64(rest[20:])}}
-		v.records[shard] = r // a later entry replaces an earlier one, in every release
-		if rest = rest[entrySize:]; !padded {
-			continue
-		}
+		v.records[shard] = r // a later entry replaces an earlier one
+		rest = rest[entrySize:]
 		n := int64(le.Uint32(rest))
 		if rest = rest[4:]; n > int64(len(rest)) || n > 0 && json.Unmarshal(rest[:n], &r.Entry) != nil {
 			return version{}
@@ -149,7 +136,7 @@ func decode(data []byte) version {
 			delete(v.records, shard)
 		}
 	}
-	if len(rest) < 4 || !padded && len(rest) > 4 {
+	if len(rest) < 4 {
 		return version{}
 	}
 	sum := crc32.Checksum(data[:len(data)-len(rest)], castagnoli)

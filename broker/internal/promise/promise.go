@@ -27,7 +27,7 @@ var fileNames = [2]string{"promises.0", "promises.1"}
 type Entry struct {
 	// Promised is the generation below which the broker confirms nothing.
 	Promised uint64 `json:"-"`
-	// Record is zero until the shard's replicas elect their leader.
+	// Record is zero until the broker has stored an assignment.
 	replica.Record
 }
 
@@ -76,7 +76,7 @@ func Open(fs vfs.FS, dir string) (*Store, error) {
 		if v.counter > s.counter {
 			s.counter, s.stored = v.counter, v.records
 		}
-		if !v.interrupted { // otherwise it is rewritten, so that an earlier release can read it
+		if !v.interrupted { // otherwise it is rewritten, so that it does not depend on its trailer
 			s.intact[i], counters[i] = true, v.counter
 		}
 	}
@@ -245,7 +245,7 @@ func (s *Store) write(i int, data []byte) (inPlace bool, err error) {
 	if err == nil {
 		s.intact[i] = true
 	}
-	if !vfs.IsFull(err) || !s.intact[1-i] || !isPadded(data) {
+	if !vfs.IsFull(err) || !s.intact[1-i] {
 		return false, err
 	}
 	f, openErr := s.fs.OpenFile(name)

@@ -3,9 +3,11 @@
 package promise_test
 
 import (
+	"encoding/hex"
 	"errors"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 
 	"margay.dev/broker/internal/promise"
@@ -48,8 +50,8 @@ func TestOneIntactFileIsEnough(t *testing.T) {
 	disk := memfs.New(rand.New(rand.NewPCG(1, 1)))
 	open(t, disk).Raise(shard, 5)
 	damage := func(name string) {
-		data, _ := vfs.ReadFile(disk, name, 1<<10)
-		data[len(data)-12] ^= 1
+		data, _ := vfs.ReadFile(disk, name, 1<<20)
+		data[36] ^= 1 // the generation
 		vfs.WriteFile(disk, name, data)
 	}
 	for _, name := range []string{"promises.0", "promises.1"} { // opening repairs the first
@@ -76,21 +78,26 @@ func put(s *promise.Store, e promise.Entry) error {
 	return s.Update(func(_ control.ShardRef, old *promise.Entry) { *old = e }, shard)
 }
 
-func TestFirstAssignmentConvertsTheFiles(t *testing.T) {
+func TestPromisesOfAnMGP1FileOutlastItsReplacement(t *testing.T) {
+	const promises9 = "4d475031010000000000000001000000000000000000000000000000000000000100000009000000000000003fb268ab"
 	disk, other := memfs.New(rand.New(rand.NewPCG(1, 1))), control.ShardRef{Shard: 1}
-	wantMagic := func(want string) {
-		t.Helper()
-		if data, err := vfs.ReadFile(disk, "promises.1", 1<<20); err != nil || string(data[:4]) != want {
-			t.Fatalf("the file begins with %.4q, want %s; error %v", data, want, err)
-		}
-	}
-	open(t, disk).Raise(other, 9)
-	wantMagic("MGP1")
-	put(open(t, disk), entryAt(5))
-	wantMagic("MGP2")
+	data, err := hex.DecodeString(promises9)
+	check(t, err)
+	check(t, vfs.WriteFile(disk, "promises.0", data))
+	check(t, put(open(t, disk), entryAt(5)))
 	s := open(t, disk)
 	if got := s.Get(shard); !reflect.DeepEqual(got, entryAt(5)) || s.Get(other).Promised != 9 {
 		t.Fatalf("read %+v and %+v", got, s.Get(other))
+	}
+
+	flipped := slices.Clone(data)
+	flipped[36] ^= 1
+	for _, damaged := range [][]byte{data[:10], data[:len(data)-1], append(slices.Clone(data), 0), flipped} {
+		disk := memfs.New(rand.New(rand.NewPCG(1, 1)))
+		check(t, vfs.WriteFile(disk, "promises.0", damaged))
+		if _, err := promise.Open(disk, "/"); !errors.As(err, new(*storage.CorruptError)) {
+			t.Errorf("%x: got %v", damaged, err)
+		}
 	}
 }
 

@@ -45,8 +45,8 @@ type Log interface {
 
 // Peers reaches the other brokers.
 type Peers interface {
-	// CanFetch reports whether node is connected, and whether it takes part in repairs.
-	CanFetch(node string) (connected, can bool)
+	// Connected reports whether this broker has a session to node.
+	Connected(node string) bool
 	// Send sends a message on this broker's own session, whose data lane does not delay leases. The
 	// message may be lost.
 	Send(node string, m *replica.Message)
@@ -256,13 +256,12 @@ func (r *Repairer) sources(set *control.Replication) (sources []string, connecte
 		if node == "" || node == r.cfg.Node || !set.Holds(node) {
 			continue
 		}
-		up, can := r.cfg.Peers.CanFetch(node)
-		if !up {
+		if !r.cfg.Peers.Connected(node) {
 			absent++
 			continue
 		}
 		connected++
-		if can && r.refused[node] == 0 {
+		if r.refused[node] == 0 {
 			sources = append(sources, node)
 		}
 	}
@@ -315,7 +314,7 @@ func (r *Repairer) Receive(now time.Duration, from string, m *replica.Message) {
 
 // supply replies to a fetch. A damaged copy supplies its intact parts, even if its log cannot be opened.
 func (r *Repairer) supply(to string, fetch *replica.Message) {
-	if _, can := r.cfg.Peers.CanFetch(to); !can {
+	if !r.cfg.Peers.Connected(to) { // the reply would be dropped
 		return
 	}
 	reply, err := *fetch, storage.ErrNotHeld

@@ -87,14 +87,14 @@ func (c *cluster) run(d time.Duration) {
 	}
 }
 
-func (*broker) Opened() storage.Log          { return nil }
-func (*broker) Flawed() bool                 { return false }
-func (*broker) ReadFailed(error)             {}
-func (b *broker) Repaired(string)            { b.damaged = "" }
-func (*broker) CanFetch(string) (bool, bool) { return true, true }
-func (*broker) Pace(int) time.Duration       { return 0 }
-func (b *broker) Exhausted() bool            { return b.full }
-func (*broker) Wrote(int64)                  {}
+func (*broker) Opened() storage.Log    { return nil }
+func (*broker) Flawed() bool           { return false }
+func (*broker) ReadFailed(error)       {}
+func (b *broker) Repaired(string)      { b.damaged = "" }
+func (*broker) Connected(string) bool  { return true }
+func (*broker) Pace(int) time.Duration { return 0 }
+func (b *broker) Exhausted() bool      { return b.full }
+func (*broker) Wrote(int64)            {}
 
 func (*broker) Supplying(string, control.ShardRef) bool { return false }
 

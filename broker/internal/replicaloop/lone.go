@@ -34,7 +34,7 @@ type permanentLease struct{}
 func (permanentLease) Check() *code.Error { return nil }
 func (permanentLease) Admit() *code.Error { return nil }
 
-func (l *lone) start() { l.generation.Store(l.granted) }
+func (l *lone) start() {}
 
 // receive has nothing to take. [Replica.Assign] passes the settings to the shard, and the host closes the
 // replica if the assignment changes.
@@ -62,7 +62,6 @@ func (l *lone) open() error {
 		}
 	}
 	l.markMade() // a stored copy may hold batches and lack the marker
-	l.generation.Store(s.View().Generation)
 	l.setShard(s)
 	l.wake.Signal()
 	return nil

@@ -46,14 +46,13 @@ func newMember(r *Replica, a control.Assignment, registered bool) *member {
 	r.log.opts.MemoryBytes = 2 * storage.DefaultMemoryBytes // a follower deletes segments later than its leader
 	m := &member{Replica: r, cluster: c, coreLog: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics, basis: r.newestBasis}}
 	m.env = memberEnv{m.coreLog, c.Network(), m}
-	cfg := c.ReplicaConfig(a)
+	cfg := c.ReplicaConfig(a.Ref())
 	cfg.Empty = r.log.memory && r.log.stored == nil
 	cfg.Unregistered = !registered
 	m.core = replica.New(cfg)
 	m.repair = m.newRepairer()
 	m.catchUp = r.pool.cfg.Shards.History.Polling(r.next.settings.Tenant, historypool.Upkeep, r.wake.Signal)
-	m.entry = c.NewEntry(a, r.next.settings.FullName(), r.wake)
-	r.generation.Store(max(m.core.Generation(), a.Generation))
+	m.entry = c.NewEntry(a.Ref(), r.next.settings.FullName(), r.wake)
 	return m
 }
 
@@ -190,8 +189,7 @@ func (m *member) reportToCluster() {
 	if m.assigned.Leader != m.cluster.Node {
 		m.successor = ""
 	}
-	m.entry.Report(clusterstate.Role{Assignment: m.assigned, Following: m.core.Following(), Successor: m.successor, Serving: m.serving()}, &hb)
-	m.generation.Store(max(m.core.Generation(), m.coreLog.State().End.Generation))
+	m.entry.Report(clusterstate.Role{Assignment: m.assigned, Successor: m.successor, Serving: m.serving()}, &hb)
 }
 
 // measureLag adds to a leader's report how far its lagging followers are behind. A follower that

@@ -11,21 +11,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// memberEnv implements [replica.Env] and its optional parts. Only the member's core calls it.
+// memberEnv implements [replica.Env]. Only the member's core calls it.
 type memberEnv struct {
 	*memberLog
 	clusterstate.Network
 	m *member
 }
-
-var (
-	_ replica.Elector  = memberEnv{}
-	_ replica.Archive  = memberEnv{}
-	_ replica.History  = memberEnv{}
-	_ replica.Gaps     = memberEnv{}
-	_ replica.Gate     = memberEnv{}
-	_ replica.Observer = memberEnv{}
-)
 
 // StartLeading implements [replica.Env].
 func (e memberEnv) StartLeading(generation uint64) error { return e.m.beginTenure(generation) }
@@ -38,14 +29,14 @@ func (e memberEnv) Send(to replica.Session, message *replica.Message) bool {
 	return e.m.entry.Send(to, message)
 }
 
-// MaySend implements [replica.Gate]. An opening batch or a small write may overtake a backlog.
+// MaySend implements [replica.Network]. An opening batch or a small write may overtake a backlog.
 func (e memberEnv) MaySend(to replica.Session) bool {
 	size := (&replica.Message{Batches: e.recent}).Bytes()
 	little := !e.m.leadership.serving || 0 < size && size <= peersession.SmallAppend
 	return e.m.entry.MaySend(to, little)
 }
 
-// Store implements [replica.Elector].
+// Store implements [replica.Storage].
 func (e memberEnv) Store(record replica.Record) error {
 	m, a := e.m, record.Assignment
 	if a.Leader == m.cluster.Node {
@@ -60,7 +51,7 @@ func (e memberEnv) Store(record replica.Record) error {
 	return nil
 }
 
-// Broker implements [replica.Elector].
+// Broker implements [replica.Network].
 func (e memberEnv) Broker(node string) replica.Broker {
 	m := e.m
 	b := m.entry.Broker(node, m.passedToCore.assigned.Replication, m.settings.Tiered)
@@ -68,7 +59,7 @@ func (e memberEnv) Broker(node string) replica.Broker {
 	return b
 }
 
-// GenerationEnd implements [replica.Archive].
+// GenerationEnd implements [replica.Env].
 func (e memberEnv) GenerationEnd(generation uint64) control.Position {
 	return e.m.shard.GenerationEnd(generation)
 }
@@ -79,7 +70,7 @@ func (e memberEnv) MayReadHistory() bool { return e.m.catchUp.Try() }
 // HasLiveTraffic implements [replica.History].
 func (e memberEnv) HasLiveTraffic() bool { return e.cluster.HasLiveTraffic() }
 
-// Observe implements [replica.Observer].
+// Observe implements [replica.Env].
 func (e memberEnv) Observe(event replica.Event) {
 	m := e.m
 	// A member that is cut off from the leader polls every second, for as long as that lasts.

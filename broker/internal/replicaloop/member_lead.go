@@ -84,7 +84,7 @@ func (m *member) reviewTenure() {
 	m.successor = m.core.Successor(m.env)
 	if flaw := m.coreLog.foundDamage.Load(); flaw != nil && m.stuck() { // the followers may need the damaged part
 		m.core.Fail(m.env, m.store.FaultText(flaw))
-		m.wakeForElection()
+		m.wake.Signal() // for the election
 	}
 }
 
@@ -230,13 +230,7 @@ func (m *member) resignIfDue() {
 	default:
 		return
 	}
-	m.wakeForElection()
-}
-
-func (m *member) wakeForElection() {
-	if m.assigned.Elects() {
-		m.wake.Signal()
-	}
+	m.wake.Signal() // for the election
 }
 
 // endTenure closes the shard, and keeps its key index.

@@ -14,7 +14,7 @@ import (
 
 // This file keeps batches in doubt in lost/.
 
-// Keep implements [replica.Archive].
+// Keep implements [replica.Storage].
 func (l *memberLog) Keep(from uint64) error {
 	disk, onDisk := l.stored.(*storage.Disk)
 	if !onDisk { // a memory log promises nothing after a restart

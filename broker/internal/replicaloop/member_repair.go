@@ -103,7 +103,7 @@ func (m *member) reportDamage(hb *control.Heartbeat) {
 	}
 }
 
-// PastGap implements [replica.Gaps].
+// PastGap implements [replica.Log].
 func (l *memberLog) PastGap(sequence uint64) uint64 {
 	if disk, ok := l.stored.(*storage.Disk); ok {
 		return disk.PastGap(sequence)

@@ -163,16 +163,6 @@ func (p *Pool) Copies() (all []Copy) {
 	return all
 }
 
-// Promises returns the highest generation that each replica has seen.
-func (p *Pool) Promises() (all []control.Promise) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for ref, r := range p.replicas {
-		all = append(all, control.Promise{Shard: ref, Generation: r.generation.Load()})
-	}
-	return all
-}
-
 // ReportDamage records damage that was found in one of the [Pool.Copies].
 func (p *Pool) ReportDamage(ref control.ShardRef, damage *storage.CorruptError) {
 	p.mu.Lock()

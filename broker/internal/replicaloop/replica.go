@@ -5,7 +5,6 @@ package replicaloop
 import (
 	"cmp"
 	"sync"
-	"sync/atomic"
 
 	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/logstore"
@@ -19,13 +18,12 @@ import (
 // Replica is this broker's copy of one shard. It owns the log. While it leads, it also runs a
 // [leader.Loop], which is discarded when the generation ends.
 type Replica struct {
-	ref        control.ShardRef
-	pool       *Pool
-	store      *logstore.Store
-	task       *scheduler.Task // nil in a simulation
-	wake       shardloop.Waker
-	onStatus   func(Status)
-	generation atomic.Uint64 // highest generation that the replica has seen
+	ref      control.ShardRef
+	pool     *Pool
+	store    *logstore.Store
+	task     *scheduler.Task // nil in a simulation
+	wake     shardloop.Waker
+	onStatus func(Status)
 
 	// The turns write shard and shown under mu, and may read them without it.
 	mu     sync.Mutex

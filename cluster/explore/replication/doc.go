@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package replication explores the replication and election protocol of one shard. It consists of
-// tests only, and has two models. In an electorate, three to five brokers elect their leader, while
-// the catalog proposes any change and returns to earlier states. In a world, the control plane names
-// the leader of three brokers, as it does until a cluster has been upgraded. The files of that model
-// begin with "appointed", and the other model uses none of them.
+// tests only. In its model, an electorate, three to five brokers elect their leader, while the catalog
+// proposes any change and returns to earlier states. A run starts from a new shard, or from a stored one
+// that the catalog has converted.
 //
 // The tests run the shipped replica.Core, replica.Leases and election rules over a model of the
 // disks, the network and the clock. They check these guarantees in every state:

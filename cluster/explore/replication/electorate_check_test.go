@@ -91,6 +91,11 @@ func (w *electorate) hasMajority() bool {
 // Finish ends the faults. The replicas must elect a leader without the control plane. With it, any
 // move must then complete, and a new write must reach every replica.
 func (w *electorate) Finish() error {
+	for n := range w.size {
+		if w.waits(n) {
+			w.readCatalog(n)
+		}
+	}
 	w.divide(0)
 	if !w.run(15*time.Second, func() bool { return w.leader() >= 0 }) && w.hasMajority() {
 		return errors.New("liveness: the replicas elect no leader")

@@ -50,7 +50,8 @@ const (
 	replaceDisk
 	wipeDisk // the same, and the broker registers before it starts
 	failDisk
-	killProcess // unflushed batches survive
+	killProcess   // unflushed batches survive
+	revertCatalog // a power cut that also loses the catalog that the broker read last
 
 	numStepKinds
 )
@@ -59,7 +60,7 @@ var stepNames = [numStepKinds]string{
 	"deliver", "deliver all", "publish", "publish without a flush", "tick", "inquire", "report", "delete copy", "resign", "trim",
 	"publish a checkpoint", "flush", "receive", "advance", "ping", "report to a stalled planner", "decide", "hand over",
 	"campaign with side", "elect with side", "reconnect", "move to", "move to all, led by", "propose to change", "restore catalog",
-	"drop session", "power cut", "lose memory", "replace disk", "wipe", "disk error", "kill",
+	"drop session", "power cut", "lose memory", "replace disk", "wipe", "disk error", "kill", "power cut with an older catalog",
 }
 
 // allowance is how often each kind of step may happen.
@@ -303,6 +304,9 @@ func (w *electorate) inject(s step) {
 	case crash:
 		x.disk.Truncate(x.disk.flushed)
 		w.restart(n)
+	case revertCatalog:
+		x.catalog = x.saved
+		w.inject(step{kind: crash, node: n})
 	case killProcess:
 		w.restart(n)
 	case failDisk:
@@ -311,6 +315,7 @@ func (w *electorate) inject(s step) {
 		lost, _ := election.Wipe(w.catalog, brokerNames[n])
 		w.store(lost)
 		x.catalog = w.catalog
+		w.saveCatalog(n)
 		w.inject(step{kind: replaceDisk, node: n})
 	case loseMemory:
 		if set := x.core.Assignment().Replication; len(set.Members) == 1 && set.Counts(brokerNames[n]) {

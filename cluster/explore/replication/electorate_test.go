@@ -10,10 +10,11 @@ import (
 	"margay.dev/broker/replica"
 	"margay.dev/cluster/explore/deep"
 	"margay.dev/controlplane/election"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
-// This file models a shard whose replicas elect its leader.
+// This file models one shard.
 
 const most = 5 // brokers
 
@@ -28,6 +29,7 @@ type broker struct {
 	incarnation control.Incarnation
 	core        *replica.Core
 	catalog     control.Assignment // the latest that the broker has read
+	saved       control.Assignment // the one before, if a power cut may return to it
 	heartbeat   control.Heartbeat  // the latest that the control plane has received
 	due         time.Duration
 	leased      *control.Replication // the set that leaseEnd belongs to
@@ -67,6 +69,7 @@ func newElectorate(size int, left allowance) *electorate {
 	w.store(control.Assignment{Leader: "a", Generation: 1, Replication: set})
 	for n := range size {
 		w.brokers[n].incarnation.Disk, w.brokers[n].catalog = brokerNames[n], w.catalog
+		w.saveCatalog(n)
 		w.restart(n)
 	}
 	w.advanceAll()
@@ -111,7 +114,19 @@ func (w *electorate) newCore(n int, empty bool) {
 		Node: brokerNames[n], StartID: x.incarnation.StartID, Started: w.now, Promised: x.disk.promised,
 		Disk: x.incarnation.Disk, Record: x.record, Empty: empty,
 	})
-	x.core.Assign(w.env(n), x.catalog)
+	if known, _ := x.catalog.Merge(x.record.Assignment); known.Elects() {
+		x.core.Assign(w.env(n), known)
+	}
+}
+
+// waits reports whether a broker knows only an appointed set, for which the host starts no replica.
+func (w *electorate) waits(n int) bool { return !w.brokers[n].core.Assignment().Elects() }
+
+// saveCatalog makes a broker's catalog durable. Without the step that reverts it, that would only add states.
+func (w *electorate) saveCatalog(n int) {
+	if w.left[revertCatalog] > 0 {
+		w.brokers[n].saved = w.brokers[n].catalog
+	}
 }
 
 func (w *electorate) linked(n, peer int) bool { return w.side>>n&1 == w.side>>peer&1 }
@@ -130,6 +145,9 @@ func (w *electorate) divide(side uint8) {
 }
 
 func (w *electorate) advance(n int) {
+	if w.waits(n) {
+		return
+	}
 	x := &w.brokers[n]
 	x.due, x.received = x.core.Advance(w.now, w.env(n)), false
 	for sequence := uint64(len(w.committed)); sequence < x.core.Mark(); sequence++ {
@@ -189,6 +207,9 @@ func (w *electorate) receiveRequest(n, peer int) {
 	s := &w.sessions[n][peer]
 	m := s.requests[0]
 	s.requests, w.brokers[peer].received = s.requests[1:], true
+	if w.waits(peer) { // the host starts the replica with the assignment that it hears
+		w.brokers[peer].core.Assign(w.env(peer), m.Election.Assignment)
+	}
 	w.brokers[peer].core.Receive(w.now, w.env(peer), replica.Session{Peer: brokerNames[n], ID: s.id}, m)
 }
 
@@ -238,6 +259,7 @@ func (w *electorate) flush(n int) {
 }
 
 func (w *electorate) readCatalog(n int) {
+	w.saveCatalog(n)
 	x := &w.brokers[n]
 	x.catalog, x.deleted = w.catalog, x.deleted && slices.Contains(w.catalog.Replication.Retired, brokerNames[n])
 	x.core.Assign(w.env(n), x.catalog)
@@ -274,7 +296,7 @@ func (w *electorate) decide() {
 func (w *electorate) mayDelete(n int) bool {
 	x := &w.brokers[n]
 	_, ok := x.record.Retire(brokerNames[n], x.catalog)
-	return ok && !x.deleted
+	return ok && x.catalog.Elects() && !x.deleted
 }
 
 func (w *electorate) deleteCopy(n int) {
@@ -284,7 +306,7 @@ func (w *electorate) deleteCopy(n int) {
 	w.newCore(n, false)
 }
 
-// electorEnv implements [replica.Env] and [replica.Elector] for one broker.
+// electorEnv implements [replica.Env] for one broker.
 type electorEnv struct {
 	*disk
 	w    *electorate
@@ -351,3 +373,15 @@ func (e electorEnv) StartLeading(generation uint64) error {
 func (electorEnv) StopLeading() {}
 
 func (electorEnv) Pace(int) time.Duration { return 0 }
+
+// The model has no repairs, no lost/, no congestion and no other shards.
+
+func (electorEnv) PastGap(sequence uint64) uint64        { return sequence }
+func (electorEnv) Keep(uint64) error                     { return nil }
+func (electorEnv) GenerationEnd(uint64) control.Position { return control.Position{} }
+func (electorEnv) MaySend(replica.Session) bool          { return true }
+func (electorEnv) MayReadHistory() bool                  { return true }
+func (electorEnv) HasLiveTraffic() bool                  { return false }
+func (electorEnv) Observe(replica.Event)                 {}
+
+func (e electorEnv) ReadUpTo(sequence uint64, _ int) ([]batch.Batch, error) { return e.Read(sequence) }
