@@ -272,7 +272,8 @@ func TestTicketNamesItsCallAfterARestore(t *testing.T) {
 	h.serve()
 	successor := h.pushCall("successor")
 	h.ok("work", "jobs", "--group", "g", "--count", "2", "--reply", "--", "cat")
-	for ticket, want := range map[string]string{kept: "kept", successor: "successor", "0/1@any": "successor"} {
+	id, _, _ := strings.Cut(successor, "@")
+	for ticket, want := range map[string]string{kept: "kept", successor: "successor", id + "@any": "successor"} {
 		if got := h.ok("reply", "jobs", ticket, "-o", "raw"); got != want {
 			t.Errorf("%s: got %q, want %q", ticket, got, want)
 		}

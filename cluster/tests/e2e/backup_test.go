@@ -143,7 +143,7 @@ func staysConnected(t *testing.T, c *client.Client, live *client.Cache, restores
 	for round, restore := range slices.Insert(restores, 0, func() {}) {
 		restore()
 		want, cut := []string{"kept"}, false
-		for i := range round + 2 { // reuses the offsets of the round before
+		for i := range round + 2 {
 			key := fmt.Sprint("round", round, "-", i)
 			_, err := live.Put(within(t), key, []byte(key))
 			if i == 0 && errors.Is(err, code.OutcomeUnknown) { // first sent to a broker that had died
