@@ -27,7 +27,7 @@ func (g *Group) startRule(to *Consumer, failed uint32, lastError string) (prefet
 	if to.Starts == nil {
 		return false, false
 	}
-	if g.lastAttempt(failed) || lastError == consumerLost || lastError == claimTimedOut {
+	if lastError == consumerLost || lastError == claimTimedOut {
 		return true, true
 	}
 	if !g.canSpareAttempt(failed) {

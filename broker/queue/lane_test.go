@@ -486,11 +486,10 @@ func TestRefusedConsumerLeavesEveryShard(t *testing.T) {
 	})
 }
 
-// A consumer without the feature for quiet lanes may rely on its progress frames.
-func TestIdleConsumerGetsProgress(t *testing.T) {
+func TestIdleConsumerGetsProgressOfEachShard(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := beginLane(t, 1, queue.Config{}, newFake(t, 0), newFake(t, 1))
-		time.Sleep(3*queue.ProgressEvery + time.Second)
+		r := begin(t, 1, newFake(t, 0), newFake(t, 1))
+		time.Sleep(3*time.Minute + time.Second)
 		synctest.Wait()
 		if len(r.c.notes) != 6 {
 			t.Fatalf("got %v", r.c.notes)

@@ -70,22 +70,24 @@ func TestTimeoutCountsOnlyForMessagesThatMayHaveBegun(t *testing.T) {
 	}
 }
 
-// Q2: message 0 has timed out, and now waits behind message 1. It must not move up when the claim of that ends.
+// Q2: message 0 has timed out, and now waits behind the others. It must not move up when their claims end.
 func TestDeathAfterATimeoutSparesPrefetchedMessages(t *testing.T) {
 	r := newGroupRig(t, Config{})
 	r.create(nil)
-	c := r.joinAs(&group.Consumer{Concurrency: 1})
+	c := r.joinAs(&group.Consumer{Concurrency: 2})
 	r.push(batch.Record{})
 	r.elapse(1000)
-	r.push(batch.Record{})
+	r.push(batch.Record{}, batch.Record{})
 	r.elapse(defaultAckWait - 1000)
-	r.wantOffsets(c, 0, 1, 0)
+	r.wantOffsets(c, 0, 1, 2, 0)
 
-	r.step(&LeaveGroup{Consumer: c, Delivered: 3})
-	next := r.join()
-	held := r.take(next)
-	if len(held) != 2 || held[0].Attempt != 2 || held[1].Attempt != 2 {
-		t.Errorf("want both messages at attempt 2: %+v", held)
+	r.step(&LeaveGroup{Consumer: c, Delivered: 4})
+	var attempts [3]uint32
+	for _, h := range r.take(r.join()) {
+		attempts[h.Offset] = h.Attempt
+	}
+	if want := [3]uint32{2, 2, 1}; attempts != want {
+		t.Errorf("the messages are redelivered at the attempts %v, want %v", attempts, want)
 	}
 }
 

@@ -102,6 +102,7 @@ func TestDisguisedVerdictOutlastsANoteAndACheckpoint(t *testing.T) {
 	l := newLog(t, shard.Config{}).load("format6_verdict")
 	stored := len(l.batches)
 	l.reopenFromNote()
+	l.external(8, 1, 0) // a segment ends only after a write
 	eachRecovery(l, func() { wantCode(t, l.external(7, 1<<40, time.Second).Err, code.OutOfOrder) })
 	if types := l.entryTypes(stored); types[batch.TypeVerdict] == 0 || types[batch.TypeCursor] > 0 {
 		t.Errorf("the new entries by type are %v", types)

@@ -67,20 +67,11 @@ func callRules() []mutation {
 		{
 			name: "call-error-reply-without-a-caller-vanishes",
 			why:  "A failed job would leave neither a reply nor a dead letter.",
-			file: "broker/group/calls_reply.go",
-			old:  "	if awaited {\n",
-			new:  "	if awaited || ok {\n",
+			file: "broker/group/settle.go",
+			old:  "if t.Op == ErrorReply && !g.env.calls.awaits(g, t.Offset) {",
+			new:  "if false {",
 
 			caught: by("broker/shard", "TestErrorReplyWithoutACallerBecomesADeadLetter"),
-		},
-		{
-			name: "call-error-reply-ignores-the-format",
-			why:  "A replica of an earlier release could not read its log.",
-			file: "broker/shard/groups.go",
-			old:  "x.ErrorReplies = q.cfg.hasQueueRules()",
-			new:  "x.ErrorReplies = true",
-
-			caught: by("broker/shard", "TestErrorReplyBelowItsFormatVersionIsARejectionWithoutADeadLetter"),
 		},
 		{
 			name: "call-deadline-binds-every-group",

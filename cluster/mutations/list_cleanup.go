@@ -54,12 +54,6 @@ func cleanupRules() []mutation {
 			caught: by("broker/stream", "TestTTLOfANativeCacheExpiresOnlyLaterRecordsOfKafka"),
 		},
 		{
-			name: "origin-store-below-format-4",
-			why:  "An earlier release would take the batch for damage.",
-			file: "broker/shard/sequencer.go", old: "origin = batch.OriginUnknown", new: "_ = origin",
-			caught: by("broker/stream", "TestEachFormatStoresEitherMarksOrFields"),
-		},
-		{
 			name: "origin-drop-in-followers",
 			why:  "After a failover, the retention would expire nothing.",
 			file: "broker/internal/replicaloop/member_log.go", old: "Origin: b.Origin(),", new: "",

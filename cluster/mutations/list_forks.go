@@ -77,15 +77,6 @@ func forkRules() []mutation {
 			caught: by("broker/shard", "TestForkNeverMoves"),
 		},
 		{
-			name: "fork-for-old-clients",
-			why:  "A released client would refuse the response to its Consume.",
-			file: "broker/queue/queue.go",
-			old:  "m.fork != 0 && l.cfg.Forks",
-			new:  "m.fork != 0",
-
-			caught: by("broker/queue", "TestForksAreSentOnlyToConsumersThatAcceptThem"),
-		},
-		{
 			name: "fork-changes-older-ids",
 			why:  "Q20: the messages that survive a loss would run twice.",
 			file: "client/internal/prefetch/prefetch.go",

@@ -25,8 +25,8 @@ func groupRules() []mutation {
 			name: "count-an-offer-that-was-not-accepted",
 			why:  "Q2: a poison message would take the suspects that wait for it along to the dead letters.",
 			file: "broker/group/unsettled.go",
-			old:  "	if c.awaitsStart() || c.deliveryID > r.delivered {",
-			new:  "	if c.prefetched || c.deliveryID > r.delivered {",
+			old:  "	if c.awaitsStart() || c.deliveryID > delivered {",
+			new:  "	if c.prefetched || c.deliveryID > delivered {",
 
 			caught: by("cluster/tests/queues", "TestWaitingSuspectKeepsItsLastAttempt"),
 		},
@@ -179,7 +179,7 @@ func groupRules() []mutation {
 			name: "count-an-attempt-of-an-unsent-message",
 			why:  "A lost connection would make dead letters of messages that no consumer has seen.",
 			file: "broker/group/unsettled.go",
-			old:  "	if c.awaitsStart() || c.deliveryID > r.delivered {",
+			old:  "	if c.awaitsStart() || c.deliveryID > delivered {",
 			new:  "	if c.awaitsStart() {",
 
 			caught: by(groups, walks),

@@ -79,23 +79,5 @@ func placementRules() []mutation {
 
 			caught: by(tests, "TestMisplacedKeyWithAnErasedDeclarationScattersAgain"),
 		},
-		{
-			name: "placement-drop-flags-at-a-lagging-leader",
-			why:  "A new leader with an old catalog would forget a review or a declaration.",
-			file: "broker/shard/format3.go",
-			old:  "if provesFields(e) {",
-			new:  "if false {",
-
-			caught: by("broker/shard", "TestUndoSurvivesRecoveryAndLateSearches"),
-		},
-		{
-			name: "format-write-new-entries-too-early",
-			why:  "Release 0.8 could not open a log of a cluster that is held back.",
-			file: "broker/shard/format3.go",
-			old:  "if cfg.writesFields() {",
-			new:  "if true {",
-
-			caught: by("broker/shard", "TestEntriesFollowTheFormatVersion"),
-		},
 	}, growthRules()...)
 }

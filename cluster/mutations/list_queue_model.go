@@ -29,18 +29,12 @@ func queueModelRules() []mutation {
 		},
 		{
 			name: "simulated-started-claim-is-guessed", why: "Q2: a job that crashes its worker would start more often than its limit allows.",
-			file: "broker/group/unsettled.go", old: "return c.to.Starts != nil || t.guessBegun(c, r)", new: "return t.guessBegun(c, r)",
+			file: "broker/group/unsettled.go", old: "return c.to.Starts != nil || t.guessBegun(c)", new: "return t.guessBegun(c)",
 			caught: simulated,
 		},
 		{
-			name: "simulated-last-attempt-starts-at-delivery", why: "Q2: a job that never ran would become a dead letter.",
-			file: "broker/group/unsettled.go", old: "if g.lastAttempt(failed) || lastError", new: "if lastError",
-			// For a strict consumer, the next rule covers the last attempt too.
-			caught: by("cluster/sim", "TestQueueFollowsItsModelWithWorkersOfEarlierReleases"),
-		},
-		{
 			name: "simulated-job-starts-ahead-twice", why: "Q2: a crashing neighbour would use up the attempts of a job that never ran.",
-			file: "broker/group/unsettled.go", old: " || lastError == consumerLost || lastError == claimTimedOut {", new: " {",
+			file: "broker/group/unsettled.go", old: "if lastError == consumerLost || lastError == claimTimedOut {", new: "if false {",
 			caught: simulated,
 		},
 		{
@@ -55,7 +49,7 @@ func queueModelRules() []mutation {
 		},
 		{
 			name: "start-window-counts-for-each-shard", why: "A crash would cost the attempts of a window of jobs in every shard.",
-			file: "broker/queue/member.go", old: "return window - m.credit.elsewhere", new: "return window",
+			file: "broker/queue/member.go", old: " - m.credit.elsewhere }", new: " }",
 			caught: by("broker/queue", "TestShardsShareTheStartWindow"),
 		},
 		{

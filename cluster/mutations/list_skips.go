@@ -114,11 +114,6 @@ func skipRules() []mutation {
 			caught: by("storage/inspect", "TestRepairReusesNoOffsetAfterADamagedSkip"),
 		},
 		{
-			name: "skips-recovered-below-their-format", why: "An earlier release could be started on a log that it cannot read.",
-			file: "controlplane/internal/coordinator/tier_recovery.go", old: "needed = max(needed, p.Format)", new: "needed = min(needed, p.Format)",
-			caught: by("cluster/bubble", "TestRecoveryOfSkipsRaisesTheFormat"),
-		},
-		{
 			name: "restore-skips-in-an-import",
 			why:  "The importer would pass records that it has never copied.",
 			file: "controlplane/offsets/offsets.go",

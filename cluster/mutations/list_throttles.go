@@ -13,7 +13,7 @@ func throttleDeliveryRules() []mutation {
 			name: "throttle-prefetches",
 			why:  "Q26: prefetched jobs would take the slots of idle workers, and start together.",
 			file: "broker/group/dispatch.go",
-			old:  "		return c.takeStartable(n)\n",
+			old:  "		return c.Credit.TakeStartable(n)\n",
 			new:  "		return c.Credit.Take(n)\n",
 
 			caught: by("broker/shard", "TestThrottledGroupPrefetchesNothing"),

@@ -53,10 +53,7 @@ func (c *consumer) admit(cn *conn) {
 	}
 	c.life++
 	x := &membership{c: c, conn: cn, shard: s, name: fmt.Sprintf("%s.%d", c.name, c.life), gen: s.View().Generation, most: 1 + c.w.rng.IntN(6)}
-	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x, Progress: x}
-	if c.life%4 != 0 { // the others stand for the Kafka listener
-		x.member.Starts = x
-	}
+	x.member = group.Consumer{Name: c.name, Concurrency: 1 + c.w.rng.IntN(2), Credit: credit{x}, Lane: x, Starts: x}
 	to := host.Func(func(a shard.Answer) {
 		if a.Err != nil { // the join may still have taken effect
 			cn.toClientRun(64, func() { c.refused(cn, a.Err) })
@@ -101,9 +98,6 @@ func (x *membership) limit(n int) {
 	x.most = n
 	x.wake()
 }
-
-// Delivered implements [group.Progress].
-func (x *membership) Delivered() uint64 { return x.delivered }
 
 // StartWindow implements [group.Starts]. The highest credits exceed it.
 func (x *membership) StartWindow() int { return 2 * x.member.Concurrency }
@@ -154,7 +148,8 @@ func (x *membership) Take(_ *host.Shard, h *group.Hand) {
 	for _, it := range h.Items {
 		id := x.c.ledger.queue.HandOut(historyqueue.Claim{
 			Group: x.c.group.name, Consumer: x.name, Message: historyqueue.Message{Offset: it.Offset}, Resets: h.Resets, Generation: x.gen,
-			HandOut: it.HandOut, Attempt: it.Attempt, NotBefore: w.wallAtLeast(span{l.began, w.now}), NotAfter: w.wallAtMost(span{to: w.now}),
+			HandOut: it.HandOut, Attempt: it.Attempt, Prefetched: it.Prefetched,
+			NotBefore: w.wallAtLeast(span{l.began, w.now}), NotAfter: w.wallAtMost(span{to: w.now}),
 		})
 		w.delivered++
 		w.debugf("%s is handed %d by hand-out %d of generation %d, attempt %d", x.name, it.Offset, it.HandOut, x.gen, it.Attempt)

@@ -120,6 +120,9 @@ func (x *claim) accepted(ops ...Op) *settlement {
 	return nil
 }
 
+// mayBeUnstarted reports whether a timeout may have released the claim, instead of failing its attempt.
+func (x *claim) mayBeUnstarted() bool { return x.Prefetched && x.accepted(Extend) == nil }
+
 // redriven reports whether a message may have been redriven between two moments.
 func (l *line) redriven(after, before int) bool {
 	for _, o := range l.commands {
@@ -193,7 +196,7 @@ func (c *checker) checkAttempt(l *line, a, b *claim) {
 	}
 	counts := byNack | byTime | byDeath // also byReject and byAck, but no claim follows those
 	mustCount := byNack | byTime
-	if !l.Exact { // a real consumer's report that it has started the message may not have arrived
+	if !l.Exact || a.mayBeUnstarted() { // a real consumer's start may not have arrived
 		mustCount = byNack
 	}
 	kept := a.Generation == b.Generation && !l.WritesFail

@@ -68,6 +68,9 @@ func (c *checker) checkKeyPair(a, b *claim) {
 	if l.MaxAttempts > 0 && a.Attempt >= l.MaxAttempts {
 		ended |= byNack | byTime
 	}
+	if a.mayBeUnstarted() {
+		back |= byTime
+	}
 	// If the failed attempt could not be stored, the message is ready again, after the earlier ones of its key.
 	if l.WritesFail && b.Offset < a.Offset {
 		back |= byNack | byPostponing

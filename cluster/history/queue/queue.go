@@ -81,6 +81,8 @@ type Claim struct {
 	HandOut    uint64
 	Attempt    uint32
 	Body, Key  string // may be supplied later: see Got
+	// Prefetched is set if no attempt counts until the consumer has extended the claim.
+	Prefetched bool
 	// NotBefore is a lower bound on the time of the delivery, NotAfter an upper bound on its
 	// arrival.
 	NotBefore, NotAfter int64
