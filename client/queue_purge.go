@@ -89,15 +89,6 @@ func (p *PurgePlan) Run(ctx context.Context) error {
 	return nil
 }
 
-// PlanPurge is like [Queue.PreparePurge], and returns [PurgePlan.Shards] and [PurgePlan.Messages].
-func (q *Queue) PlanPurge(ctx context.Context) (shards []Offsets, n uint64, err error) {
-	plan, err := q.PreparePurge(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	return plan.Shards, plan.Messages, nil
-}
-
 // countBelow asks each shard for the number of messages below its end.
 func (q *Queue) countBelow(ctx context.Context, shards []Offsets) ([]wire.GroupInfos, error) {
 	r, err := q.resolve(ctx)

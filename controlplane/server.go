@@ -152,7 +152,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.handler, err = api.New(api.Config{
 		Tenancy: s.tenancy, Export: s.export, DataPlane: s.cfg.DataPlane,
 		Logs: s.logs, Issuer: s.issuer, Wall: s.cfg.Wall, Logger: s.cfg.Logger, Level: s.cfg.Level, Status: s.cfg.Status,
-		Cluster: cluster, Invitations: s.invitations(), Identity: s.store.Identity, Format: s.store.RequiredFormat,
+		Cluster: cluster, Invitations: s.invitations(), Identity: s.store.Identity,
 	})
 	return err
 }

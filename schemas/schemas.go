@@ -87,7 +87,7 @@ type Schema struct {
 	normal      string
 	fingerprint [sha256.Size]byte
 	context     string       // the start of normal: the format, the metadata and the references
-	references  *[]Reference // a pointer, because a released program may compare two Schemas
+	references  *[]Reference // a pointer, so that programs can compare two Schemas
 	textBytes   int          // including the references
 
 	// The field for the format is set.

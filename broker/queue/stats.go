@@ -16,14 +16,12 @@ import (
 // Stats holds counters shared by all lanes.
 type Stats struct {
 	Lanes      atomic.Int64
-	Messages   atomic.Uint64 // messages written
-	Frames     atomic.Uint64 // frames of messages written
-	Bytes      atomic.Uint64 // bytes of messages written
-	Unreadable atomic.Uint64 // messages released or rejected because they could not be read
-	Asked      [wire.SettleRelease + 1]atomic.Uint64
-	Postponed  atomic.Uint64 // continues Asked, whose length is part of the released API
-	Errored    atomic.Uint64 // error replies; likewise
-	Refused    atomic.Uint64 // messages settled after their claim had ended
+	Messages   atomic.Uint64                            // messages written
+	Frames     atomic.Uint64                            // frames of messages written
+	Bytes      atomic.Uint64                            // bytes of messages written
+	Unreadable atomic.Uint64                            // messages released or rejected because they could not be read
+	Asked      [wire.SettleErrorReply + 1]atomic.Uint64 // by op; see [Stats.Requested]
+	Refused    atomic.Uint64                            // messages settled after their claim had ended
 	// Waited and Worked observe, for a sample of messages, the seconds from ready to delivered and
 	// from delivered to settled. Either may be nil.
 	Waited, Worked prometheus.Observer
@@ -31,12 +29,6 @@ type Stats struct {
 
 // Requested returns the counter of the messages that consumers asked to settle with op.
 func (s *Stats) Requested(op wire.SettleOp) *atomic.Uint64 {
-	if op == wire.SettlePostpone {
-		return &s.Postponed
-	}
-	if op == wire.SettleErrorReply {
-		return &s.Errored
-	}
 	if op == wire.SettleReply {
 		op = wire.SettleAck
 	}

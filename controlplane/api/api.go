@@ -67,9 +67,6 @@ type Config struct {
 	// Identity returns the cluster's identity. If it is nil, there is no operation to ask.
 	Identity func() control.ClusterIdentity
 
-	// Format is unused.
-	Format func() control.Format
-
 	Gateways []string // URLs for [control.GatewaysHeader]; if empty, the header is omitted
 }
 

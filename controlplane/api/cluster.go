@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/history"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -19,6 +20,9 @@ import (
 type Cluster interface {
 	Mover
 	Overview
+	primary
+	measurer
+	streamRecoverer
 	Nodes(ctx context.Context) []control.NodeDocument
 	Shards(ctx context.Context, log catalog.Name) ([]control.ShardDocument, error)
 	Events(ctx context.Context, after uint64) []control.Event
@@ -27,16 +31,17 @@ type Cluster interface {
 	Attach(ctx context.Context, l control.Log) (control.Log, error)
 	// Drop deletes an orphan's data.
 	Drop(ctx context.Context, id batch.LogID) error
-}
-
-// catalogConfirmer is a [Cluster] whose status warns after the catalog was lost or rolled back.
-type catalogConfirmer interface {
+	// LogState identifies a log and the version of its settings. It fails if the log does not exist.
+	LogState(ctx context.Context, name catalog.Name) (string, error)
+	// SampleLogs measures all logs for the history.
+	SampleLogs(ctx context.Context) []history.Log
+	// ConfirmCatalog ends the warning that the catalog was lost or rolled back.
 	ConfirmCatalog(ctx context.Context) error
-}
-
-// tierClaimer is a [Cluster] whose brokers may have a store for tiered logs.
-type tierClaimer interface {
+	RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error)
+	// ClaimTier makes the cluster the owner of its brokers' store for tiered logs.
 	ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error)
+	// PruneTier lists or removes the unused objects in that store.
+	PruneTier(ctx context.Context, req control.TierPruneRequest) (control.TierPrune, error)
 }
 
 type itemsOutput[T any] struct{ Body control.Items[T] }
@@ -98,25 +103,19 @@ func (a *API) registerCluster() {
 		})
 	huma.Register(a.huma, op("attach-orphan", http.MethodPost, "/v1/orphans/{id}/attach", "Add an orphaned log to the catalog"), a.attach)
 	huma.Register(a.huma, op("drop-orphan", http.MethodDelete, "/v1/orphans/{id}", "Delete the data of an orphaned log"), a.drop)
-	if confirmer, ok := c.(catalogConfirmer); ok {
-		confirm := op("confirm-catalog", http.MethodPost, control.CatalogPath+"/confirm", "End the warning that the catalog was lost or rolled back")
-		registerAction(a, confirm, func(ctx context.Context, _ *struct{}) error { return confirmer.ConfirmCatalog(ctx) })
-	}
-	if claimer, ok := c.(tierClaimer); ok {
-		claim := op("claim-tier", http.MethodPost, control.TierClaimPath, "Make the cluster the owner of the store for tiered streams")
-		registerResult(a, claim, func(ctx context.Context, in *payload[control.TierClaimRequest]) (control.TierClaim, error) {
-			return claimer.ClaimTier(ctx, in.Body)
-		})
-	}
+	confirm := op("confirm-catalog", http.MethodPost, control.CatalogPath+"/confirm", "End the warning that the catalog was lost or rolled back")
+	registerAction(a, confirm, func(ctx context.Context, _ *struct{}) error { return c.ConfirmCatalog(ctx) })
+	claim := op("claim-tier", http.MethodPost, control.TierClaimPath, "Make the cluster the owner of the store for tiered streams")
+	registerResult(a, claim, func(ctx context.Context, in *payload[control.TierClaimRequest]) (control.TierClaim, error) {
+		return c.ClaimTier(ctx, in.Body)
+	})
 	a.registerTierPrune(c, op)
 	a.registerMoves(c, op)
 	a.registerRecovery(c, op)
 	a.registerFormat(c, op)
 	a.registerOverview(c)
-	if p, ok := c.(primary); ok {
-		a.registerStandbys(p)
-		a.registerReadOnly(p)
-	}
+	a.registerStandbys(c)
+	a.registerReadOnly(c)
 
 	shards := op("list-shards", http.MethodGet, namespacePath+"/logs/{name}/shards", "List the shards of a stream, cache or queue")
 	shards.Metadata = orBackup(onLog(token.Manage))

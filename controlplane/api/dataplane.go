@@ -143,26 +143,12 @@ type namesLog[In any] interface {
 	key() catalog.Name
 }
 
-// logStater is a [Cluster] that can tell one state of a log from another.
-type logStater interface {
-	LogState(ctx context.Context, name catalog.Name) (string, error)
-}
-
-// logState returns the value for [Brokers.LogState], or an error if the log does not exist.
-func (d dataRoutes) logState(ctx context.Context, name catalog.Name) (string, error) {
-	if c, ok := d.cfg.Cluster.(logStater); ok {
-		return c.LogState(ctx, name)
-	}
-	_, err := d.cfg.Cluster.Shards(ctx, name)
-	return "", err
-}
-
 // registerOnLog registers an operation on the readers of the log in its path.
 func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
 	someKeys := permissionOf(&op).someKeys
 	huma.Register(d.huma, d.operation(withIdempotencyKey(op)), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
-		state, err := d.logState(ctx, name)
+		state, err := d.cfg.Cluster.LogState(ctx, name)
 		if err != nil {
 			return nil, d.fail(ctx, err)
 		}

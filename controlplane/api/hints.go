@@ -43,7 +43,7 @@ func foreignNames() map[string]string {
 }
 
 // validationRemedy returns advice for the faults in a request's body, or "". The advice is not part of
-// their messages, because released clients compare those with the library's texts.
+// their messages, which stay the library's texts so that programs can compare them.
 func (a *API) validationRemedy(op *huma.Operation, faults []*huma.ErrorDetail) string {
 	if op.RequestBody == nil || op.RequestBody.Content[jsonType] == nil {
 		return ""

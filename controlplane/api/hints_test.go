@@ -38,7 +38,7 @@ func TestInvalidBodyGetsAHint(t *testing.T) {
 			t.Errorf("%s: the remedy is %q, want %q", field, p.Remedy, want)
 		}
 	}
-	// Released clients compare this text.
+	// Programs may compare this text.
 	p := l.do("POST", base, l.owner, `{"name":"s","partitions":3}`).problem(http.StatusUnprocessableEntity, "bad_request")
 	if p.Errors[0].Message != "unexpected property" {
 		t.Errorf("the errors are %+v", p.Errors)

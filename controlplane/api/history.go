@@ -15,11 +15,6 @@ import (
 // maxHistories bounds a page whose items each have a history.
 const maxHistories = 100
 
-// sampler is a [Cluster] that can measure all logs for the history.
-type sampler interface {
-	SampleLogs(ctx context.Context) []history.Log
-}
-
 // historyPage returns a smaller page if its items are to have a history of so many minutes.
 func historyPage(page PageInput, minutes int) PageInput {
 	if minutes > 0 {
@@ -31,8 +26,8 @@ func historyPage(page PageInput, minutes int) PageInput {
 // RecordHistory samples all logs and consumers until ctx ends. Without it, they have no history, and none is
 // marked as stuck. Call it once.
 func (a *API) RecordHistory(ctx context.Context) {
-	cluster, ok := a.cfg.Cluster.(sampler)
-	if !ok {
+	cluster := a.cfg.Cluster
+	if cluster == nil {
 		return
 	}
 	for interval := history.Step; ; {
@@ -48,7 +43,7 @@ func (a *API) RecordHistory(ctx context.Context) {
 	}
 }
 
-func (a *API) sample(ctx context.Context, cluster sampler) *history.Sample {
+func (a *API) sample(ctx context.Context, cluster Cluster) *history.Sample {
 	s := &history.Sample{}
 	var asking sync.WaitGroup // both may wait for a broker, and two waits would approach the interval
 	asking.Go(func() {

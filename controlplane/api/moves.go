@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 )
 
@@ -23,6 +24,8 @@ type Mover interface {
 	DrainProgress(ctx context.Context, node string) (control.Drain, error)
 	CancelDrain(ctx context.Context, node string) error
 	RemoveNode(ctx context.Context, node string) error
+	// RemoveNodeWith also calls a function in the transaction of the removal.
+	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error
 	Rebalance(ctx context.Context) error
 }
 

@@ -20,10 +20,7 @@ type Overview interface {
 	Traffic(ctx context.Context, span time.Duration) control.Traffic
 	AllShards(ctx context.Context) []control.ShardDocument
 	FindLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
-}
-
-// brokerTraffic is an [Overview] that also has the history of each broker.
-type brokerTraffic interface {
+	// BrokerTraffic is like Traffic, for one broker.
 	BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic
 }
 
@@ -79,11 +76,7 @@ func (a *API) registerOverview(o Overview) {
 		if in.Node == "" {
 			return respond(o.Traffic(ctx, span), nil)
 		}
-		brokers, ok := o.(brokerTraffic)
-		if !ok {
-			return nil, code.New(code.Unsupported, "this control plane does not record each broker's traffic")
-		}
-		return respond(brokers.BrokerTraffic(ctx, in.Node, span), nil)
+		return respond(o.BrokerTraffic(ctx, in.Node, span), nil)
 	})
 }
 

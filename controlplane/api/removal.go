@@ -16,20 +16,14 @@ import (
 	"margay.dev/wire/control"
 )
 
-// memberRemover is a [Mover] that can add to the transaction of a removal.
-type memberRemover interface {
-	RemoveNodeWith(ctx context.Context, node string, also func(*store.Tx) string) error
-}
-
 // removeNode removes a node together with the API keys of its data directory.
 func (a *API) removeNode(ctx context.Context, m Mover, node string) (out control.NodeRemoval, err error) {
 	of(ctx).intent.Entry.Action = "remove-node" // both routes are the same action
-	remover, ok := m.(memberRemover)
 	keys := a.cfg.Tenancy
-	if !ok || keys == nil {
+	if keys == nil {
 		return out, m.RemoveNode(ctx, node)
 	}
-	err = remover.RemoveNodeWith(ctx, node, func(tx *store.Tx) string {
+	err = m.RemoveNodeWith(ctx, node, func(tx *store.Tx) string {
 		out.Keys = keys.RetireNodeKeys(tx, node, claimsOf(ctx).Subject)
 		return describeKeys(out.Keys)
 	})

@@ -13,7 +13,7 @@ import (
 // reportStandbyID is the id of the operation that standbys call every few seconds.
 const reportStandbyID = "report-standby"
 
-// primary is a [Cluster] that standbys can follow and take over from.
+// primary is the part of [Cluster] that standbys follow and take over from.
 type primary interface {
 	CatalogHead(ctx context.Context) (control.CatalogHead, error)
 	CatalogHistory(ctx context.Context, version uint64, tag string) (control.CatalogHistory, error)

@@ -34,8 +34,8 @@ func (a *API) registerStatus() {
 			warnings := slices.Concat(status.Warnings, a.cfg.Tenancy.ExpiryWarnings(), a.schemaWarnings(ctx))
 			status.Warnings = warnings[:min(len(warnings), maxWarnings)]
 		}
-		if p, ok := a.cfg.Cluster.(primary); ok {
-			p.DescribeSite(&status, a.cfg.Wall())
+		if a.cfg.Cluster != nil {
+			a.cfg.Cluster.DescribeSite(&status, a.cfg.Wall())
 		}
 		return &statusOutput{Body: status}, nil
 	})

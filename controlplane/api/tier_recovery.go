@@ -11,7 +11,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// streamRecoverer is a [Cluster] that can bring streams back from its brokers' store.
+// streamRecoverer is the part of [Cluster] that brings streams back from its brokers' store.
 type streamRecoverer interface {
 	StoredStreams(ctx context.Context, attempt string) (control.StoredStreams, error)
 	RecoverStream(ctx context.Context, req control.RecoverRequest) (control.Recovery, error)
@@ -21,11 +21,7 @@ type storedStreamsInput struct {
 	Attempt string `query:"attempt" maxLength:"64" doc:"That of a pending response"`
 }
 
-func (a *API) registerRecovery(c Cluster, op func(id, method, path, summary string) huma.Operation) {
-	r, ok := c.(streamRecoverer)
-	if !ok {
-		return
-	}
+func (a *API) registerRecovery(r streamRecoverer, op func(id, method, path, summary string) huma.Operation) {
 	registerResult(a, op("list-stored-streams", http.MethodGet, control.TierStreamsPath, "List the streams in the store"),
 		func(ctx context.Context, in *storedStreamsInput) (control.StoredStreams, error) {
 			return r.StoredStreams(ctx, in.Attempt)

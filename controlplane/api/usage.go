@@ -20,7 +20,7 @@ import (
 // maxIncomplete bounds the logs that a page of consumers names as incomplete.
 const maxIncomplete = 100
 
-// measurer is a [Cluster] that can ask the brokers for the usage of their logs.
+// measurer is the part of [Cluster] that asks the brokers for the usage of their logs.
 type measurer interface {
 	MeasureLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
 	MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string)
@@ -45,8 +45,8 @@ type findConsumersInput struct {
 }
 
 func (a *API) registerUsage() {
-	m, ok := a.cfg.Cluster.(measurer)
-	if !ok {
+	m := a.cfg.Cluster
+	if m == nil {
 		return
 	}
 	serve(a, route{
@@ -84,8 +84,8 @@ func allowsWholeLog(claims *token.Claims, log string, actions ...token.Action) b
 
 // measureLogs returns the matching logs in the given order, with the usage that the token may see.
 func (a *API) measureLogs(ctx context.Context, match func(name, preset string) bool, order string) ([]control.LogSummary, error) {
-	m, ok := a.cfg.Cluster.(measurer)
-	if !ok {
+	m := a.cfg.Cluster
+	if m == nil {
 		return nil, code.New(code.Unsupported, "this control plane does not measure usage")
 	}
 	logs, claims := m.MeasureLogs(ctx, match), claimsOf(ctx)

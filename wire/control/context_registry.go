@@ -12,7 +12,7 @@ import (
 )
 
 // registryLine starts the line of a context file that holds its [SchemaRegistry], as JSON. The line is a
-// YAML comment, because released clients refuse a context with an unknown field or a second document.
+// YAML comment, because clients refuse a context with an unknown field or a second document.
 const registryLine = "#margay schema_registry:"
 
 // SchemaRegistry locates a schema registry that has Confluent's REST API. Printing it hides its URL.

@@ -77,7 +77,7 @@ type CatalogHistory struct {
 }
 
 // CatalogHistory reports whether the catalog descends from an earlier head, and which logs it has deleted
-// since. If the head has no tag, Forked is false. Releases up to 0.10 lack this call, and give heads no tag.
+// since. If the head has no tag, Forked is false.
 func (c *Client) CatalogHistory(ctx context.Context, since CatalogHead) (CatalogHistory, error) {
 	query := url.Values{"version": {strconv.FormatUint(since.Version, 10)}, "tag": {since.Tag}}
 	return fetch[CatalogHistory](ctx, c, http.MethodGet, CatalogHistoryPath+"?"+query.Encode(), 0, nil)

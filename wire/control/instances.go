@@ -14,7 +14,7 @@ const LocalHeader = "Margay-Local"
 
 // GatewaysHeader is set on a separate control plane's response to a path that it does not serve. It
 // holds the HTTPS URLs of the cluster's gateways, with commas between them. Contexts do not list
-// those, because released clients refuse a context with an unknown field.
+// those, because clients refuse a context with an unknown field.
 const GatewaysHeader = "Margay-Gateways"
 
 // maxInstances bounds the instances that a client knows, unless it was configured with more.

@@ -15,7 +15,7 @@ import (
 // registers, and the next start draws a new one. A directory that is restored from before a
 // registered run never draws that run's branch again.
 //
-// The lineage is part of [Incarnation.StartID], which earlier releases treat as opaque.
+// The lineage is part of [Incarnation.StartID].
 type Lineage struct {
 	Since  uint64 `json:"since"`  // start count of the branch's first run
 	Branch string `json:"branch"` // random

@@ -32,8 +32,8 @@ func TestFilteredGroupCountsShowsAndDeliversOnlyItsMessages(t *testing.T) {
 		if i := w.info(); i.Ready != 3 || !i.Exact {
 			t.Errorf("got %+v", i)
 		}
-		if _, n, err := w.q.PlanPurge(t.Context()); n != 6 || err != nil {
-			t.Errorf("a purge would count %d messages, %v; want 6", n, err)
+		if plan, err := w.q.PreparePurge(t.Context()); err != nil || plan.Messages != 6 {
+			t.Errorf("a purge's plan is %+v, %v; want 6 messages", plan, err)
 		}
 		var peeked []string
 		for m, err := range w.q.Find(t.Context(), client.OfGroup("g")) {

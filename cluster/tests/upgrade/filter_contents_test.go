@@ -154,7 +154,10 @@ func filtersHold(t *testing.T, s site, want *heldFilters) {
 	var err error
 	wait := await.Poll{Every: 20 * time.Millisecond, Explain: func() string { return fmt.Sprint(counted, err) }}
 	wait.True(t, fmt.Sprintf("a count of %d unmatched messages", len(unmatched)), func() bool {
-		_, counted, err = q.PlanPurge(t.Context())
+		var plan *client.PurgePlan
+		if plan, err = q.PreparePurge(t.Context()); err == nil {
+			counted = plan.Messages
+		}
 		return err == nil && counted == uint64(len(unmatched))
 	})
 	// This group also gets the settled messages that compaction has yet to remove.

@@ -91,6 +91,33 @@ func (c *Coordinator) CheckTier(ctx context.Context) error {
 	return nil
 }
 
+// ClaimTier makes the cluster the owner of its brokers' store.
+func (c *Coordinator) ClaimTier(ctx context.Context, req control.TierClaimRequest) (control.TierClaim, error) {
+	release, err := c.tier.acquire(ctx)
+	if err != nil {
+		return control.TierClaim{}, err
+	}
+	defer release()
+	const action = "claim the store"
+	brokers, err := c.tierBrokers(ctx, action)
+	if err != nil {
+		return control.TierClaim{}, err
+	}
+	// Only the first broker ever writes the claim, and only if no broker sees one. If each has a private
+	// directory at the same path, the others then stay unclaimed, and a failover cannot strand objects.
+	outcomes := c.orderTier(ctx, brokers, brokerapi.TierOrder{})
+	if !slices.ContainsFunc(outcomes, func(o tierOutcome) bool { return o.Owned }) {
+		outcomes = c.orderTier(ctx, brokers[:1], brokerapi.TierOrder{Claim: true, Force: req.Force})
+		if outcomes[0].Problem == "" && len(brokers) > 1 {
+			outcomes = c.orderTier(ctx, brokers, brokerapi.TierOrder{})
+		}
+	}
+	if err := tierFaults(action, outcomes); err != nil {
+		return control.TierClaim{}, err
+	}
+	return control.TierClaim{Store: outcomes[0].store, Brokers: brokers}, nil
+}
+
 // tierBrokers returns the live brokers in order of name, if there are any and all name the same store.
 func (c *Coordinator) tierBrokers(ctx context.Context, action string) (brokers []string, err error) {
 	if c.local == nil {

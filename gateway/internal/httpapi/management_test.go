@@ -94,7 +94,7 @@ func testControlPlaneCarriesNoRecords(t *testing.T) {
 		if slices.Contains(mounted, id) {
 			continue
 		}
-		// Released clients leave a server only after a 404 without these headers.
+		// The SDKs leave a server only after a 404 without these headers.
 		r := plane.want(404, parameter.ReplaceAllString(route, "q"), "", echoHeader, "1")
 		if r.header.Get(control.FeaturesHeader)+r.header.Get(echoHeader) != "" || !strings.Contains(r.body, "margay gateway") {
 			t.Errorf("%s: got %s with %v", id, r.body, r.header)

@@ -353,7 +353,7 @@ func viewOutcome(r callResult) (callOutcome, error) {
 	failed, stored := errors.AsType[*client.CallError](r.err)
 	switch {
 	case stored && failed.State == client.CallErrored:
-		// Released clients know no state for it. They take this one as final, and show the reason.
+		// The API has no state for it. A caller that ignores error_reply takes this one as final.
 		view.State, view.Reason = string(client.CallRejected), batch.ErrorText(failed.ErrorType, failed.Reason)
 		view.ErrorReply = &errorReply{failed.ErrorType, failed.Reason}
 	case stored:

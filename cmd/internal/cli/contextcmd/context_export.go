@@ -81,7 +81,7 @@ func (a *app) printContextFile(c control.Context) error {
 	if a.Format() != output.JSON {
 		return a.Raw(bytes.TrimSpace(text))
 	}
-	if c.SchemaRegistry != nil { // released clients would refuse a field for it
+	if c.SchemaRegistry != nil { // clients would refuse a field for it
 		a.Warn("warning: a context in JSON cannot name a schema registry; omit --output json to keep it")
 	}
 	var fields map[string]any // the type has no JSON names
