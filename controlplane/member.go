@@ -40,8 +40,7 @@ type memberState struct {
 	Name    string `json:"name"`
 	ID      string `json:"id"`
 	Address string `json:"address"`
-	// InterfaceHost is the advertised IP address if the machine had it at the last start. Release 0.8
-	// ignores it.
+	// InterfaceHost is the advertised IP address if the machine had it at the last start.
 	InterfaceHost string `json:"interface_host,omitempty"`
 	// Members are the addresses of all instances, as last known.
 	Members []string `json:"members"`

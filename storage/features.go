@@ -11,24 +11,19 @@ import (
 )
 
 const (
-	// featureFormat is the format version of a directory while it has any [features].
-	featureFormat = 2
-	// transactionsFormat replaces it once the logs may hold the entries of Kafka transactions.
-	transactionsFormat = 3
-	// newestFormat is the highest version that this release reads. Above transactionsFormat, a directory's
-	// version is that of its cluster, and no longer follows from its features.
+	// firstFormat is the format version of a new directory: the lowest that this release runs.
+	firstFormat = 9
+	// newestFormat is the highest version that this release reads.
 	newestFormat = 9
 )
 
-// features are the parts of the identity file that a release which reads only [DirFormat] would
-// misuse. Such a release opens the directory again once all are unset.
+// features are the optional parts of the identity file.
 type features struct {
 	// Journal is the id of a journal that may have entries.
 	Journal uint64 `json:"journal,omitempty"`
 	// JournalLost means that a shard may be marked as damaged because a journal was lost.
-	JournalLost  bool `json:"journal_lost,omitempty"`
-	Elections    bool `json:"elections,omitempty"`
-	Transactions bool `json:"transactions,omitempty"`
+	JournalLost bool `json:"journal_lost,omitempty"`
+	storedFeatures
 }
 
 // savedStamp is the identity file as the next start will read it.
@@ -37,13 +32,13 @@ type savedStamp struct {
 	stamp   stamp
 	unknown bool      // a write failed, so the file may hold another version
 	random  io.Reader // see [Identity.Random]
-	// format is stamp.clusterFormat, for readers that must not wait for a slow disk.
+	// format is stamp.FormatVersion, for readers that must not wait for a slow disk.
 	format atomic.Int64
 }
 
 func newSavedStamp(s stamp, random io.Reader) *savedStamp {
 	saved := &savedStamp{mu: newIOLock(), stamp: s, random: random}
-	saved.format.Store(int64(s.clusterFormat()))
+	saved.format.Store(int64(s.FormatVersion))
 	return saved
 }
 
@@ -53,35 +48,12 @@ func (d *Dir) features() features {
 	return d.saved.stamp.features
 }
 
-// formatVersion returns the lowest version whose releases can serve the directory.
-func (s *stamp) formatVersion() int {
-	switch {
-	case s.FormatVersion > transactionsFormat:
-		return s.FormatVersion
-	case s.Transactions:
-		return transactionsFormat
-	case s.features != (features{}):
-		return featureFormat
-	}
-	return DirFormat
-}
-
-// clusterFormat returns the cluster's format version as the stamp records it. It differs from
-// formatVersion while a journal, which ends with a clean stop, is the only feature.
-func (s *stamp) clusterFormat() int {
-	if s.FormatVersion == featureFormat && !s.Elections {
-		return DirFormat
-	}
-	return s.FormatVersion
-}
-
 // changeStamp durably changes the identity file. It writes nothing if the file is up to date.
 func (d *Dir) changeStamp(change func(*stamp)) error {
 	d.saved.mu.Lock()
 	defer d.saved.mu.Unlock()
 	s := d.saved.stamp
 	change(&s)
-	s.FormatVersion = s.formatVersion()
 	if s == d.saved.stamp && !d.saved.unknown {
 		return nil
 	}
@@ -90,7 +62,7 @@ func (d *Dir) changeStamp(change func(*stamp)) error {
 		return fmt.Errorf("update %s: %w", identityName, err)
 	}
 	d.saved.stamp = s
-	d.saved.format.Store(int64(s.clusterFormat()))
+	d.saved.format.Store(int64(s.FormatVersion))
 	return nil
 }
 
@@ -104,7 +76,7 @@ func ReadFormat(fsys vfs.FS, dir string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("read the format version of %s: %w", dir, err)
 	}
-	return s.clusterFormat(), nil
+	return s.FormatVersion, nil
 }
 
 // RaiseFormat durably and permanently records a format version of the cluster, unless a higher one is
@@ -116,24 +88,7 @@ func (d *Dir) RaiseFormat(version int) error {
 	if version > newestFormat {
 		return fmt.Errorf("record format version %d: this release supports up to %d", version, newestFormat)
 	}
-	return d.changeStamp(func(s *stamp) {
-		// Releases without format versions derive the number from these two whenever they write the file.
-		s.Elections = s.Elections || version >= featureFormat
-		s.Transactions = s.Transactions || version >= transactionsFormat
-		s.FormatVersion = max(s.FormatVersion, version)
-	})
-}
-
-// RequireElections durably and permanently makes releases in which brokers hold no elections refuse
-// the directory. It is idempotent and safe for concurrent use.
-func (d *Dir) RequireElections() error {
-	return d.RaiseFormat(featureFormat)
-}
-
-// RequireTransactions durably and permanently makes releases without Kafka transactions refuse the
-// directory. It is idempotent and safe for concurrent use.
-func (d *Dir) RequireTransactions() error {
-	return d.RaiseFormat(transactionsFormat)
+	return d.changeStamp(func(s *stamp) { s.FormatVersion = max(s.FormatVersion, version) })
 }
 
 // RenewDisk durably gives the directory a new disk id from the next start onwards. [Dir.Disk] does

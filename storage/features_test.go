@@ -12,16 +12,11 @@ import (
 	"margay.dev/storage/vfs/memfs"
 )
 
-func TestElectionsAndANewDiskIDSurviveAPowerCut(t *testing.T) {
+func TestNewDiskIDSurvivesAPowerCut(t *testing.T) {
 	mem := memfs.New(nil)
 	d := openDir(t, mem, "/data", node("b1"))
 	disk := d.Disk()
-	wantFormat(t, mem, "1")
 	if err := d.RenewDisk(); err != nil {
-		t.Fatal(err)
-	}
-	wantFormat(t, mem, "1")
-	if err := d.RequireElections(); err != nil {
 		t.Fatal(err)
 	}
 	mem = mem.Crash(nil)
@@ -30,24 +25,29 @@ func TestElectionsAndANewDiskIDSurviveAPowerCut(t *testing.T) {
 		t.Errorf("disk id %s became %s in the same run and %s in the next", disk, d.Disk(), next.Disk())
 	}
 	closeDir(t, next)
-	wantFormat(t, mem, "2")
+	wantFormat(t, mem, "9")
 }
 
-func TestFormatOnlyRisesAndSurvivesAPowerCut(t *testing.T) {
+func TestStoredFormatOnlyRisesAndSurvivesAPowerCut(t *testing.T) {
+	// Release 0.8 wrote these fields.
+	const stored = `{"format_version": 3, "node": "b1", "cluster": "CLUSTER", "disk": "00", "starts": 4, "elections": true, "transactions": true}`
 	mem := memfs.New(nil)
+	stamp := []byte(strings.Replace(stored, "CLUSTER", node("b1").Cluster, 1))
+	if err := errors.Join(mem.MkdirAll("/data"), vfs.WriteFile(mem, "/data/identity.json", stamp)); err != nil {
+		t.Fatal(err)
+	}
 	d := openDir(t, mem, "/data", node("b1"))
-	if err := errors.Join(d.RaiseFormat(4), d.RaiseFormat(3), d.RenewDisk()); err != nil {
+	wantFormat(t, mem, "3") // opening alone must leave the way back open
+	if err := errors.Join(d.RaiseFormat(9), d.RaiseFormat(3), d.RenewDisk()); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.RaiseFormat(99); err == nil {
 		t.Error("the directory recorded a version that this release would refuse")
 	}
 	mem = mem.Crash(nil)
-	if version, err := storage.ReadFormat(mem, "/data"); version != 4 || err != nil {
-		t.Errorf("ReadFormat returned %d, %v; want 4", version, err)
+	if version, err := storage.ReadFormat(mem, "/data"); version != 9 || err != nil {
+		t.Errorf("ReadFormat returned %d, %v; want 9", version, err)
 	}
-	closeDir(t, openDir(t, mem, "/data", node("b1")))
-	wantFormat(t, mem, "4")
 }
 
 func wantFormat(t *testing.T, fsys vfs.FS, version string) {

@@ -16,10 +16,6 @@ import (
 	"margay.dev/storage/vfs"
 )
 
-// DirFormat is the version of a new data directory's layout. A directory has a higher version while
-// it uses a feature that earlier releases lack; see [Dir.RaiseFormat].
-const DirFormat = 1
-
 // maxStamp limits the bytes read from an identity file.
 const maxStamp = 64 << 10
 
@@ -61,7 +57,7 @@ func newStamp(id Identity) (*stamp, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &stamp{FormatVersion: DirFormat, Node: id.Node, Cluster: id.Cluster, Disk: disk}, nil
+	return &stamp{FormatVersion: firstFormat, Node: id.Node, Cluster: id.Cluster, Disk: disk}, nil
 }
 
 func newDiskID(random io.Reader) (string, error) {

@@ -95,9 +95,9 @@ func savedCatalogRules() []mutation {
 			caught: by(pkg, "TestSavedCatalogStaysBoundedAndCurrent"),
 		},
 		{
-			name: "append-catalog-until-the-stop", why: "An earlier release could not start without the control plane.",
+			name: "append-catalog-until-the-stop", why: "Every start would replay the changes.",
 			file: pkg + "/saved.go", old: "if !whole && a.catalogFile.append(", new: "if a.catalogFile.append(",
-			caught: by(pkg, "TestEarlierReleaseReadsTheFilesAfterAStopAndNeverAnOutdatedCopy"),
+			caught: by(pkg, "TestCleanStopLeavesFilesWithoutChanges"),
 		},
 		{
 			name: "append-catalog-with-all-quotas", why: "One quota would cost as much as all.",
@@ -105,7 +105,7 @@ func savedCatalogRules() []mutation {
 			caught: by(pkg, "TestOneQuotaOrRevocationIsSentAndSavedAlone"),
 		},
 		{
-			name: "append-catalog-diff-for-an-earlier-release", why: "Its brokers would miss a revocation.",
+			name: "append-catalog-diff-without-a-base", why: "A broker's saved access rules may lack fields, and would keep lacking them.",
 			file: "controlplane/internal/coordinator/handler.go", old: "if r.AccessDiffs && ", new: "if ",
 			caught: by(pkg, "TestOneQuotaOrRevocationIsSentAndSavedAlone"),
 		},

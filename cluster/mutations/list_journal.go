@@ -284,14 +284,6 @@ func journalRules() []mutation {
 			caught: by(tests, "TestDamagedJournalMarksEveryCopy"),
 		},
 		{
-			name: "journal-is-hidden-from-older-releases", why: "An older release would drop the entries.",
-			file: "storage/features.go",
-			old:  "return featureFormat",
-			new:  "return DirFormat",
-
-			caught: by(tests, "TestOlderReleasesAreRefusedWhileThereIsAJournal"),
-		},
-		{
 			name: "simulated-journal-is-not-replayed", why: "S2: the simulator's power cuts reach the journal.",
 			file: "storage/journal_replay.go",
 			old:  "err = d.writeTail(k, t)",

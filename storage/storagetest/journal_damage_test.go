@@ -61,7 +61,7 @@ func TestDamagedJournalMarksEveryCopy(t *testing.T) {
 			r.openDir()
 			r.must(r.dir.Close())
 			r.cutPower()
-			r.wantFormat("2")
+			r.wantStamp(true)
 			lost, _ := r.mem.List("/data/lost")
 			kept := slices.ContainsFunc(lost, func(name string) bool { return strings.HasPrefix(name, "journal-") })
 			if damage != nil && !kept || !strings.Contains(r.logged.String(), "log repair") {
@@ -95,7 +95,7 @@ func (r *journalRig) checkRepair() {
 		}
 	}
 	r.stop()
-	r.wantFormat("1")
+	r.wantStamp(false)
 }
 
 // If damage to a void passed for a torn tail, the truncated batches would overwrite newer ones.

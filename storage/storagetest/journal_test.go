@@ -28,10 +28,11 @@ func (r *journalRig) segmentPath(s *rigShard) string {
 	return path.Join(r.dir.ShardDir(s.id, 0), segment.Name(0))
 }
 
-func (r *journalRig) wantFormat(version string) {
+// wantStamp checks whether the identity file records a journal, or its loss.
+func (r *journalRig) wantStamp(journal bool) {
 	r.t.Helper()
-	if b := r.read("/data/identity.json"); !bytes.Contains(b, []byte(`"format_version": `+version+",")) {
-		r.t.Fatalf("want format version %s in %s", version, b)
+	if b := r.read("/data/identity.json"); bytes.Contains(b, []byte(`"journal`)) != journal {
+		r.t.Fatalf("want a journal in the identity file: %v, got %s", journal, b)
 	}
 }
 
@@ -245,21 +246,21 @@ func TestFailedReplayAffectsOnlyItsShard(t *testing.T) {
 	r.publish(good, 1)
 	r.must(good.log.Close())
 	r.must(r.dir.Close())
-	r.wantFormat("2")
+	r.wantStamp(true)
 	r.checkPowerCut()
 }
 
-func TestOlderReleasesAreRefusedWhileThereIsAJournal(t *testing.T) {
+func TestIdentityFileRecordsAJournalUntilACleanStop(t *testing.T) {
 	r := newJournalRig(t, 1, 0)
-	r.wantFormat("1")
+	r.wantStamp(false)
 	r.publish(r.shards[0], 1)
 	r.cutPower()
-	r.wantFormat("2")
+	r.wantStamp(true)
 	r.restart()
-	r.wantFormat("1")
+	r.wantStamp(false)
 	r.publish(r.shards[0], 1)
 	r.stop()
-	r.wantFormat("1")
+	r.wantStamp(false)
 	if _, err := r.mem.Stat(journalPath); !errors.Is(err, storage.ErrNotExist) {
 		t.Errorf("a clean stop left the journal (%v)", err)
 	}

@@ -25,7 +25,8 @@ func (c *Cluster) Promise(ref Ref, generation uint64) error {
 
 // storeRecords durably applies edit to the records of some shards, and publishes their assignments.
 func (c *Cluster) storeRecords(edit func(Ref, *promise.Entry), refs ...Ref) error {
-	if err := c.cfg.Dir.RequireElections(); err != nil {
+	// A record may be stored before any shard opens, and a release without elections would ignore it.
+	if err := c.cfg.Dir.RaiseFormat(int(control.FormatMinimum)); err != nil {
 		return err
 	}
 	if err := c.Disk.CountWrite(c.promises.Update(edit, refs...)); err != nil {

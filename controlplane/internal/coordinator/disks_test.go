@@ -16,7 +16,7 @@ import (
 
 const gib = 1 << 30
 
-// diskOf returns what a broker with a disk of fixed size reports. Like one of 0.12, it names no volume.
+// diskOf returns what a broker with a disk of fixed size reports. It names no volume.
 func (r *rig) diskOf(node string, snap control.Snapshot) control.StatusDisk {
 	const reserve = 8 << 20
 	free := r.nodes[node].disk

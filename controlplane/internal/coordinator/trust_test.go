@@ -76,7 +76,7 @@ func TestCertificateFromTheCAIsNotEnoughToRegister(t *testing.T) {
 		t.Errorf("the brokers receive %+v", nodes)
 	}
 
-	r.must(r.store.SetNode(r.ctx, control.Node{ID: "x"})) // as release 0.8 allowed
+	r.must(r.store.SetNode(r.ctx, control.Node{ID: "x"})) // as a stored catalog may list it
 	r.must(r.registerAs(outsider))
 	r.store.Cached(func(st *store.State) {
 		if faults := uninvited(st); len(faults) != 1 {

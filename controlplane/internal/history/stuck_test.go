@@ -115,7 +115,7 @@ func TestStuckKafkaPartitions(t *testing.T) {
 	}
 }
 
-// A broker of 0.12 reports no progress, which must not look like none.
+// A report without the figures of progress must not look like no progress.
 func TestGroupOfAnEarlierBrokerIsNeverStuck(t *testing.T) {
 	var r Recorder
 	l := queue(logName, control.ConsumerGroup, usage{Lag: 9})

@@ -82,7 +82,7 @@ func (b *addressBook) noteFailure(m Member) {
 func (b *addressBook) noteReported(m Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if m.Address != "" { // release 0.8 reports none
+	if m.Address != "" {
 		b.reported[m.ID] = m.Address
 	}
 }

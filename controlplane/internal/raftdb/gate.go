@@ -25,7 +25,7 @@ import (
 // This file applies the rules of package trust to every connection between members.
 
 const (
-	// standingPath serves a [standing]. Release 0.8 lacks it.
+	// standingPath serves a [standing].
 	standingPath       = Prefix + "standing"
 	recoveredHeader    = "Margay-Recovered-By" // the id of the member that began the caller's era
 	introductionHeader = "Margay-Introduction" // the caller's, in JSON
@@ -233,7 +233,7 @@ type standing struct {
 	Introduction trust.Introduction `json:"introduction,omitempty"`
 	// Addresses maps ids to the addresses that the member has learned outside the catalog.
 	Addresses map[string]string `json:"addresses,omitempty"`
-	// DiskFull is set if the member has no space for its copy. Earlier releases never set it.
+	// DiskFull is set if the member has no space for its copy.
 	DiskFull bool `json:"disk_full,omitempty"`
 }
 

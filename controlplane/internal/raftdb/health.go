@@ -14,7 +14,7 @@ import (
 )
 
 // Behind returns the ids of the members that do not follow the leader. It returns none if the leader
-// cannot be asked, or is of an earlier release.
+// cannot be asked.
 func (db *DB) Behind(ctx context.Context) []string {
 	res, _ := db.attempt(ctx, request{Behind: true}) // a catalog without a leader is reported elsewhere
 	return res.Behind

@@ -193,7 +193,7 @@ type snapshot struct {
 	Index  uint64        `json:"index"`
 	Head   store.Head    `json:"head"`
 	Rows   []snapshotRow `json:"rows"`
-	// RecoveredBy is the id of the member that began the era. Release 0.8 drops it.
+	// RecoveredBy is the id of the member that began the era. A stored snapshot may lack it.
 	RecoveredBy string `json:"recovered_by,omitempty"`
 }
 

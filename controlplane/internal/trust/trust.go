@@ -83,14 +83,14 @@ func (r Roll) Admit(p Peer, in Introduction) error {
 }
 
 // AdmitRecovery returns an error unless p may replace this node's catalog with one that the member with
-// the id by has recovered. by is empty if p's release does not report it.
+// the id by has recovered. by is empty if p's snapshot does not record it.
 func (r Roll) AdmitRecovery(p Peer, in Introduction, by string) error {
 	switch err := r.Refutes(p); {
 	case err != nil:
 		return err
 	case r.Removed[by]: // p missed the removal, and has taken that node's catalog
 		return fmt.Errorf("its catalog was recovered by member %s: %w", by, ErrRemoved)
-	case len(r.Members) > 0 && !r.Lists(p.ID) && !r.accepts(p, in): // release 0.8 leaves no trace of a removal
+	case len(r.Members) > 0 && !r.Lists(p.ID) && !r.accepts(p, in): // a stored catalog may have no trace of a removal
 		return ErrUnknown
 	}
 	return nil

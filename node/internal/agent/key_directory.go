@@ -62,10 +62,7 @@ func (d *keyDirectory) apply(base brokerapi.Head, c *brokerapi.KeyChanges, at ti
 	for _, id := range c.RemovedKeys {
 		d.logins.Replace(id, d.keys[id], brokerapi.Key{})
 	}
-	// An earlier release does not report providers, so any of them may have been added or deleted. They
-	// become unknown, and the next request to an upgraded instance fetches them.
-	providersOutdated := d.providers != nil && c.Head != base && !c.SameProviders
-	providersChanged := c.Full || c.Providers != nil || providersOutdated
+	providersChanged := c.Full || c.Providers != nil
 	if providersChanged {
 		d.providers = c.Providers
 	}

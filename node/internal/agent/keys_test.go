@@ -76,7 +76,7 @@ func TestSavedKeysMustBeAboutAsRecentAsTheCatalog(t *testing.T) {
 	}
 }
 
-func TestProviderIsFetchedAfterAnEarlierReleaseHasReportedItsVersion(t *testing.T) {
+func TestProvidersAreFetchedIfTheSavedKeysLackThem(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "")
 	cfg := l.config("b1")
@@ -91,12 +91,11 @@ func TestProviderIsFetchedAfterAnEarlierReleaseHasReportedItsVersion(t *testing.
 	l.await("the provider", known)
 	b.stop()
 
-	// Replay that history, with the last change from an instance that does not report providers.
-	d, before := newKeyDirectory(), brokerapi.Head{Version: 1}
-	d.apply(brokerapi.Head{}, &brokerapi.KeyChanges{Head: before, Full: true, Providers: map[string]brokerapi.Provider{}}, time.Now())
-	d.apply(before, &brokerapi.KeyChanges{Head: b.keys.request().Head}, time.Now())
+	// A stored file may be current, and yet have no providers.
+	d := newKeyDirectory()
+	d.apply(brokerapi.Head{}, &brokerapi.KeyChanges{Head: b.keys.request().Head, Full: true}, time.Now())
 	if !d.request().NeedProviders {
-		t.Fatal("the broker trusts its outdated providers")
+		t.Fatal("the broker takes unknown providers for none")
 	}
 	must(0, new(savedFile).replace(filepath.Join(cfg.Dir, KeysFileName), keysFormat, savedKeys{"lab", d.takeWhole()}, func(string) {}))
 	b = l.start(b.cfg)

@@ -17,9 +17,7 @@ import (
 // may be followed by the changes since, so that a save costs what has changed. docs/formats/catalog.md
 // has the layout.
 //
-// Releases up to 0.11 take a file with changes for damaged, and wait for the control plane. That is why the
-// changes have no file of their own: such a release would start from the outdated copy. A clean stop
-// leaves a file without changes.
+// A clean stop leaves a file without changes.
 
 const (
 	// minAppendSize is the size of a copy from which changes are appended to it.
@@ -63,7 +61,7 @@ type savedFile struct {
 	changesSize int
 }
 
-// hasChanges reports whether the file may be unreadable for an earlier release.
+// hasChanges reports whether changes follow the file's copy.
 func (f *savedFile) hasChanges() bool { return f.changesSize > 0 }
 
 // append durably adds a backlog to the file, and then calls stamp. If it reports false, the caller must

@@ -36,8 +36,8 @@ func written(path string, f func()) int64 {
 	return after.Size()
 }
 
-// readAsReleased decodes a file as release 0.11 does, and reports whether that finds it intact.
-func readAsReleased(path, format string, into any) bool {
+// readCopyOnly decodes a file, and reports whether it is an intact copy without changes.
+func readCopyOnly(path, format string, into any) bool {
 	first, body, _ := bytes.Cut(must(os.ReadFile(path)), []byte("\n"))
 	return string(first) == fmt.Sprintf("%s %x", format, sha256.Sum256(body)) && json.Unmarshal(body, into) == nil
 }
@@ -146,7 +146,7 @@ func TestTornAppendLosesOnlyItselfAndDamageIsNoticed(t *testing.T) {
 	}
 }
 
-func TestEarlierReleaseReadsTheFilesAfterAStopAndNeverAnOutdatedCopy(t *testing.T) {
+func TestCleanStopLeavesFilesWithoutChanges(t *testing.T) {
 	a, path := agentWithLogs(t, 100)
 	keysPath := filepath.Join(a.cfg.Dir, KeysFileName)
 	addKeys := func(n int) (plain string) {
@@ -169,8 +169,8 @@ func TestEarlierReleaseReadsTheFilesAfterAStopAndNeverAnOutdatedCopy(t *testing.
 	must(a.save(false))
 	var saved savedCatalog
 	var keys savedKeys
-	if readAsReleased(path, catalogFormat, &saved) || readAsReleased(keysPath, keysFormat, &keys) {
-		t.Error("release 0.11 would start from an outdated copy")
+	if readCopyOnly(path, catalogFormat, &saved) || readCopyOnly(keysPath, keysFormat, &keys) {
+		t.Error("the changes were not appended")
 	}
 
 	restarted := offlineAgent(a.cfg.Dir) // as after a crash
@@ -182,11 +182,11 @@ func TestEarlierReleaseReadsTheFilesAfterAStopAndNeverAnOutdatedCopy(t *testing.
 	stop()
 	edits, _ := a.keys.state()
 	_, _ = a.keepSaved(stopped), a.keepKeysSaved(stopped, edits) // they return the context's error
-	if !readAsReleased(path, catalogFormat, &saved) || len(saved.Snapshot.Logs) != 101 {
-		t.Errorf("release 0.11 finds %d logs", len(saved.Snapshot.Logs))
+	if !readCopyOnly(path, catalogFormat, &saved) || len(saved.Snapshot.Logs) != 101 {
+		t.Errorf("the copy has %d logs", len(saved.Snapshot.Logs))
 	}
-	if !readAsReleased(keysPath, keysFormat, &keys) || len(keys.Keys) != 1001 {
-		t.Errorf("release 0.11 finds %d keys", len(keys.Keys))
+	if !readCopyOnly(keysPath, keysFormat, &keys) || len(keys.Keys) != 1001 {
+		t.Errorf("the copy has %d keys", len(keys.Keys))
 	}
 }
 
@@ -245,14 +245,14 @@ func TestOneQuotaOrRevocationIsSentAndSavedAlone(t *testing.T) {
 			t.Errorf("%s: %d bytes were sent and %d saved", c.name, sent, saved)
 		}
 
-		var released brokerapi.Changes // what a broker of release 0.11 gets
-		must(0, a.call(ctx, in, brokerapi.ChangesPath, base, struct{}{}, &released))
-		want := released.Change.Access
+		var whole brokerapi.Changes // what a broker gets with its first request
+		must(0, a.call(ctx, in, brokerapi.ChangesPath, base, struct{}{}, &whole))
+		want := whole.Change.Access
 		if want == nil {
-			t.Fatalf("%s: release 0.11 gets no access rules", c.name)
+			t.Fatalf("%s: the first request gets no access rules", c.name)
 		}
 		if !c.applied(want) || len(want.Quotas) != 3000 {
-			t.Errorf("%s: release 0.11 gets %d quotas and the revocations %v", c.name, len(want.Quotas), want.Revoked)
+			t.Errorf("%s: the first request gets %d quotas and the revocations %v", c.name, len(want.Quotas), want.Revoked)
 		}
 		if !reflect.DeepEqual(a.catalog.access(), want) || !reflect.DeepEqual(must(Saved(cfg.Dir)).Access, want) {
 			t.Errorf("%s: the broker's or the saved access rules differ from the control plane's", c.name)

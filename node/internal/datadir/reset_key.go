@@ -21,7 +21,7 @@ func ResetKey(fsys vfs.FS, dir string, key [32]byte) (*[32]byte, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("read reset key: %w", err)
 	}
-	// Earlier releases did not flush the file, so a power cut may have left it empty or full of zeros.
+	// A power cut before the flush may have left the file empty or full of zeros.
 	if len(b) == len(key) && [32]byte(b) != [32]byte{} {
 		return (*[32]byte)(b), nil
 	}

@@ -271,6 +271,8 @@ func controlPlaneRemedy(err error, name string) string {
 		return "stop the process that has the catalog open, or choose another directory with --data"
 	case errors.Is(err, controlplane.ErrMaxFormat):
 		return "start it without --max-format"
+	case errors.Is(err, control.ErrEarlierFormat):
+		return "follow the error's advice; the catalog is unchanged"
 	case errors.Is(err, catalog.ErrNewer):
 		return "run the release that wrote the catalog, or a newer one"
 	case errors.Is(err, catalog.ErrDamaged):

@@ -16,6 +16,8 @@ import (
 	"margay.dev/wire/control"
 )
 
+// This file reads the catalogs of releases before 0.6.
+
 // upgrade rewrites a file of schema 1, which has one bucket per kind of row and no checksum.
 func upgrade(tx *bolt.Tx) error {
 	if number(tx.Bucket(bucketMeta), keySchema) != 1 {
