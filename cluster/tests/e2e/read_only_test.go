@@ -19,7 +19,7 @@ import (
 
 func setReadOnly(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	await.Poll{}.NoError(t, "the order", func() error { // the format version waits for every broker's first report
+	await.Poll{}.NoError(t, "the order", func() error {
 		_, err := c.Control().SetReadOnly(within(t), "b.example")
 		return err
 	})
@@ -49,7 +49,7 @@ func liftReadOnly(t *testing.T, c *cluster.Cluster) {
 func TestReadOnlyAwaitsACutOffLeaderAndOutlastsTheControlPlane(t *testing.T) {
 	c := cluster.Start(t, cluster.Config{RebalanceAfter: "off"})
 	c.Create(control.PresetStream, control.LogSpec{Name: "s"})
-	setReadOnly(t, c) // raises the format version, which a cut-off broker would prevent
+	setReadOnly(t, c)
 	awaitReadOnly(t, c)
 	liftReadOnly(t, c)
 	conn, leader := c.Connect(), c.Leader("s", 0)

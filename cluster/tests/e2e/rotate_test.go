@@ -470,18 +470,12 @@ func TestCatalogRecoveredFromBeforeARotationGetsTheNewCA(t *testing.T) {
 
 func TestRotationIsRefusedWithItsCause(t *testing.T) {
 	t.Parallel()
-	a := newMember(t, "a", "--set", "max_format=3")
+	a := newMember(t, "a")
 	a.Start()
-	expect := func(cause string) {
-		t.Helper()
-		if r := a.Command(nil, "ca", "rotate"); r.Code != refused || !strings.Contains(r.Stderr, cause) {
-			t.Errorf("want %q, got %+v", cause, r)
-		}
-	}
-	expect("only joined nodes")
-	invitation(a)
 	signers := signingKeyIDs(a)
-	expect("needs format version 4")
+	if r := a.Command(nil, "ca", "rotate"); r.Code != refused || !strings.Contains(r.Stderr, "only joined nodes") {
+		t.Errorf("got %+v", r)
+	}
 	if now := signingKeyIDs(a); !slices.Equal(now, signers) {
 		t.Errorf("the refusal changed the signing keys from %v to %v", signers, now)
 	}

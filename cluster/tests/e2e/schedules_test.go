@@ -101,15 +101,6 @@ func TestScheduleCommandsAndBackup(t *testing.T) {
 	expect(5, "margay schedule list", "info", "jobs", "nightly")
 }
 
-func TestScheduleIsRefusedWhileTheFormatIsHeldBack(t *testing.T) {
-	t.Parallel()
-	p := process.Start(t, process.Config{Args: []string{"--max-format", "4"}})
-	operator.Run(t, p.Context(), 0, "queue", "create", "jobs")
-	if out := operator.Run(t, p.Context(), 4, "schedule", "create", "jobs", "s", "x", "--every", "1h"); !strings.Contains(out, "format version 5") {
-		t.Errorf("got %q", out)
-	}
-}
-
 func TestListOfAllSchedulesNamesAnUnreachableQueue(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, cluster.Config{})

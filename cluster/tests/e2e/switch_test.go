@@ -52,7 +52,7 @@ func TestSwitchAwaitsABrokerAndTakesForgottenFlagsLater(t *testing.T) {
 	c := cluster.Start(t, cluster.Config{Store: local.Embedded, RebalanceAfter: "off"})
 	cc := c.Context()
 	c.Create(control.PresetStream, control.LogSpec{Name: "s", Replicas: new(3)})
-	setReadOnly(t, c) // raises the format version, which a missing broker would prevent
+	setReadOnly(t, c)
 	liftReadOnly(t, c)
 	standby := startSite(t, "site-b", c.ContextFile())
 	standby.Kill()

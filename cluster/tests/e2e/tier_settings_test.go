@@ -35,7 +35,7 @@ func TestClusterTiersOnlyToAStoreThatItHasClaimed(t *testing.T) {
 			if err != nil || claim.Store != url || len(claim.Brokers) != 3 {
 				t.Fatalf("claim: %+v, %v", claim, err)
 			}
-			created := c.Create(control.PresetStream, spec) // the cluster's first log also sets its format version
+			created := c.Create(control.PresetStream, spec)
 			servers := c.ControlPlanes()
 			if store == local.Joined {
 				servers = c.Brokers()

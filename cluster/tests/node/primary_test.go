@@ -49,7 +49,7 @@ func TestBackupKeyFollowsTheCatalogAndChangesNothing(t *testing.T) {
 		return head.Contents
 	}
 
-	noError(t, standby.ReportStandby(ctx, "b", control.StandbyReport{})) // raises the format version
+	noError(t, standby.ReportStandby(ctx, "b", control.StandbyReport{}))
 	before := contents()
 	noError(t, errorOf(standby.ExportCatalog(ctx)))
 	noError(t, errorOf(standby.Nodes(ctx)))

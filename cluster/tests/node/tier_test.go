@@ -164,8 +164,3 @@ func TestSingleNodeTiersToS3(t *testing.T) {
 	})
 	wantRefusal(t, createTiered(t, start()), statusOf(t, n).Cluster)
 }
-
-func TestTieringNeedsItsFormatVersion(t *testing.T) {
-	n := margaytest.Start(t, margaytest.With(func(c *node.Config) { c.MaxFormat = control.FormatSchedules }))
-	wantRefusal(t, createTiered(t, n), "max_format")
-}

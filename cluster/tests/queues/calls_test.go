@@ -15,8 +15,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/bubble"
-	"margay.dev/cluster/internal/trio"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -228,15 +226,11 @@ func TestManyCallsShareTheirLanes(t *testing.T) {
 	})
 }
 
-func TestRefusedCallLeavesTheFormatVersion(t *testing.T) {
-	trio.Skip(t, "the setting is a single node's")
+func TestCallToAMissingGroupIsRefused(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
 		if _, err := w.q.Call(t.Context(), client.Record{}, client.ReplyFrom("missing")); !errors.Is(err, code.NotFound) {
 			t.Errorf("a call to no group: %v", err)
 		}
-		if _, err := w.q.Call(t.Context(), client.Record{}); !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") {
-			t.Errorf("got %v", err)
-		}
 		w.push("the publisher continues")
-	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatTiering })
+	})
 }

@@ -25,15 +25,6 @@ func wantErrorReply(t *testing.T, err error, want *client.ErrorReply) {
 	}
 }
 
-func (w *world) wantFormat(want control.Format) {
-	w.t.Helper()
-	status, err := w.n.API().Status(w.t.Context())
-	w.must(err)
-	if status.Format.Version != want {
-		w.t.Errorf("the format version is %d, want %d", status.Format.Version, want)
-	}
-}
-
 // Q17
 func TestErrorReplyReachesItsCaller(t *testing.T) {
 	run(t, nil, client.GroupConfig{MaxAttempts: 2}, func(t *testing.T, w *world) {
@@ -54,12 +45,10 @@ func TestErrorReplyReachesItsCaller(t *testing.T) {
 		if dead := w.dead(); len(dead) != 1 || dead[0].Error != "not_found: no user 7" {
 			t.Errorf("after a plain push, the dead letters are %+v", dead)
 		}
-		w.wantFormat(control.FormatAutomatic)
 
 		ticket := w.pushCall([]byte("first"), time.Hour)
 		_, ofOtherCall = w.q.Reply(t.Context(), ticket)
 		wantErrorReply(t, ofOtherCall, errNoUser)
-		w.wantFormat(control.FormatErrorReplies)
 		wantErrorReply(t, w.callFor(time.Minute, "long"),
 			&client.ErrorReply{Type: client.DefaultErrorType, Message: "x" + strings.Repeat("é", client.MaxErrorMessage/2-1)})
 		if i := w.info(); i.Dead != 1 || i.Totals.Acked != 2 {

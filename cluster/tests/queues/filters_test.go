@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/internal/trio"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -76,16 +74,6 @@ func TestDeclaringAGroupComparesItsFilter(t *testing.T) {
 			t.Errorf("a bad pattern: %v", err)
 		}
 	})
-}
-
-func TestFilterIsRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
-	trio.Skip(t, "the setting is a single node's")
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		err := w.g.Update(t.Context(), client.GroupConfig{Filter: client.MatchKeys("a")})
-		if !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") || w.info().Config.Filter != nil {
-			t.Errorf("got %v", err)
-		}
-	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatTiering })
 }
 
 // Programs that make no calls compare and encode an Ack as they did before it had a tag.

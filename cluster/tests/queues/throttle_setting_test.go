@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -63,7 +62,7 @@ func TestUpdatesKeepTheThrottleUnlessTheyNameIt(t *testing.T) {
 	})
 }
 
-func TestOnlyAStoredThrottleRaisesTheFormat(t *testing.T) {
+func TestRefusedThrottleIsNotStored(t *testing.T) {
 	run(t, &control.QueueSpec{Shards: new(3)}, client.GroupConfig{}, func(t *testing.T, w *world) {
 		ctx, other := t.Context(), w.q.Group("other")
 		w.must(w.g.Update(ctx, withMaxRunning(0)))
@@ -87,27 +86,13 @@ func TestOnlyAStoredThrottleRaisesTheFormat(t *testing.T) {
 			t.Errorf("%d groups: %v", len(groups), err)
 		}
 		wantThrottle(t, w.g, "none")
-		w.wantFormat(control.FormatAutomatic)
 
 		w.must(w.g.Update(ctx, withMaxRunning(3)))
-		w.wantFormat(control.FormatThrottles)
 		if err := w.g.Update(ctx, withMaxRunning(2)); !errors.Is(err, code.BadRequest) {
-			t.Errorf("below the shards, at version 9: %v", err)
+			t.Errorf("below the shards: %v", err)
 		}
 		wantThrottle(t, w.g, "max_running 3")
 	})
-}
-
-func TestMaxFormatRefusesAThrottle(t *testing.T) {
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		err := w.g.Update(t.Context(), withMaxRunning(1))
-		if err == nil || !strings.Contains(err.Error(), "throttle needs format version 9") || !strings.Contains(err.Error(), "max_format") {
-			t.Errorf("got %v, want the version and its holder", err)
-		}
-		w.must(w.g.Update(t.Context(), withMaxRunning(0)))
-		wantThrottle(t, w.g, "none")
-		w.wantFormat(control.FormatAutomatic)
-	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatThrottles - 1 })
 }
 
 func TestStreamMayOutgrowItsMaxRunning(t *testing.T) {

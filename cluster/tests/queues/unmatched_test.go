@@ -14,8 +14,6 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cluster/bubble"
-	"margay.dev/cluster/internal/trio"
-	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -27,13 +25,6 @@ func ofKey(key string) client.Record { return client.Record{Key: []byte(key), Va
 func (w *world) setUnmatched(rule string) error {
 	_, err := w.n.API().Logs(control.PresetQueue).Update(w.t.Context(), "default", "default", "q", 0, control.LogPatch{Unmatched: &rule})
 	return err
-}
-
-func (w *world) formatVersion() control.Format {
-	w.t.Helper()
-	status, err := w.n.API().Status(w.t.Context())
-	w.must(err)
-	return status.Format.Version
 }
 
 // Q21
@@ -147,16 +138,13 @@ func TestDroppedMessagesAreCountedAndNeverDelivered(t *testing.T) {
 		ctx := t.Context()
 		w.pushKeys("kept")
 		w.must(w.setUnmatched(control.UnmatchedKeep))
-		if got := w.formatVersion(); got >= control.FormatUnmatched {
-			t.Errorf("the rule keep has raised the format version to %d", got)
-		}
 		w.must(w.setUnmatched(control.UnmatchedDrop))
 		w.pushKeys("us/1", "eu/1", "us/2", "us/3")
 		_, err := w.consume("k").next().AckAndPublish(ctx, client.Record{Value: []byte("no key")})
 		w.must(err)
 		w.kill()
-		if n, err := w.q.Dropped(ctx); n != 4 || err != nil || w.formatVersion() != control.FormatUnmatched {
-			t.Errorf("%d dropped at format version %d, %v; want 4", n, w.formatVersion(), err)
+		if n, err := w.q.Dropped(ctx); n != 4 || err != nil {
+			t.Errorf("%d dropped, %v; want 4", n, err)
 		}
 		w.eventually("REST shows the count", func() bool {
 			for l, err := range w.n.API().LogUsage(ctx, control.UsageQuery{}) {
@@ -183,9 +171,6 @@ func TestRuleForUnmatchedMessagesIsASettingOfQueues(t *testing.T) {
 				t.Errorf("%s with %s: %v", preset, rule, err)
 			}
 		}
-		if got := w.formatVersion(); got >= control.FormatUnmatched {
-			t.Errorf("a refused request has raised the format version to %d", got)
-		}
 		queue := control.LogManifest{LogSpec: control.LogSpec{Name: "q", Unmatched: new(control.UnmatchedRefuse)}}
 		namespace := control.NamespaceManifest{Name: "default", Queues: []control.LogManifest{queue}}
 		manifest := control.Manifest{Tenants: []control.TenantManifest{{Name: "default", Namespaces: []control.NamespaceManifest{namespace}}}}
@@ -206,19 +191,4 @@ func TestRuleForUnmatchedMessagesIsASettingOfQueues(t *testing.T) {
 			t.Errorf("a declaration of keep gives %q, %v", d.Unmatched, err)
 		}
 	})
-}
-
-func TestQueueRulesAreRefusedWhileTheFormatVersionIsHeld(t *testing.T) {
-	trio.Skip(t, "the setting is a single node's")
-	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
-		for what, err := range map[string]error{
-			"unmatched":    w.setUnmatched(control.UnmatchedDrop),
-			"delete_after": w.g.Update(t.Context(), client.GroupConfig{DeleteAfter: time.Minute}),
-		} {
-			if !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "max_format") {
-				t.Errorf("%s: got %v", what, err)
-			}
-		}
-		w.must(w.g.Update(t.Context(), client.GroupConfig{DeleteAfter: client.Permanent}))
-	}, func(cfg *node.Config) { cfg.MaxFormat = control.FormatGroupFilters })
 }

@@ -71,7 +71,6 @@ func TestRolledBackCatalogLearnsTheReadOnlyModeFromABroker(t *testing.T) {
 
 func TestSiteIsHandedOverOnceUntilTheModeIsLifted(t *testing.T) {
 	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
-		r.permitStandbys()
 		handOver := func(request control.HandoverRequest) error {
 			_, err := r.HandOver(r.ctx, request)
 			return err

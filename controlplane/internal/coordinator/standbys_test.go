@@ -8,17 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
-
-func (r *rig) permitStandbys() {
-	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error {
-		tx.RaiseFormat(control.FormatStandby, 0)
-		return nil
-	}))
-}
 
 func (r *rig) expectStandby(state, warning string) {
 	r.t.Helper()
@@ -32,7 +24,6 @@ func (r *rig) expectStandby(state, warning string) {
 
 func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
-		r.permitStandbys()
 		report := func(s control.StandbyReport) { r.must(r.ReportStandby(r.ctx, "b", s)) }
 		before := r.store.Head().Version
 		for range 24 {
@@ -65,7 +56,6 @@ func TestStandbyThatIsSilentStoppedOrBehindIsAWarning(t *testing.T) {
 
 func TestLagIncludesTheAgeOfAnOverdueReport(t *testing.T) {
 	withRig(t, 1, control.Log{Shards: 1, Replicas: 1}, func(r *rig) {
-		r.permitStandbys()
 		first, second := r.Coordinator, New(r.store, r.log, nil)
 		expectLag := func(c *Coordinator, want float64) {
 			t.Helper()

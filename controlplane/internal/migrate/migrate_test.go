@@ -189,7 +189,7 @@ func TestStoredFeatureRowsImplyAVersion(t *testing.T) {
 		d := storedAt(t, 1, 0)
 		d.rows[[2]string{"feature", key}] = []byte(`{"since":"2026-01-02T03:04:05Z"}`)
 		s, err := store.Open(t.Context(), d, store.Options{})
-		if err != nil || s.RequiredFormat() != want {
+		if err != nil || must(s.Snapshot(t.Context())).Format != want {
 			t.Fatalf("%s: got %v, want version %d", key, err, want)
 		}
 		must(0, Run(t.Context(), s, "lab"))

@@ -55,12 +55,6 @@ func (st *State) decodeFeature(r Row) (func(), error) {
 // RequiredFormat returns the version that a process must support to take part in the cluster.
 func (st *State) RequiredFormat() control.Format { return max(st.Format, st.NextFormat) }
 
-// RequiredFormat is [State.RequiredFormat] of the cached state, and at least [control.FormatBase].
-func (s *Store) RequiredFormat() (version control.Format) {
-	s.Cached(func(st *State) { version = st.RequiredFormat() })
-	return max(version, control.FormatBase)
-}
-
 // RaiseFormat sets [State.Format] and [State.NextFormat] to at least the given versions. Pass zero to
 // leave either as it is. A transaction must call it at most once with effect.
 func (tx *Tx) RaiseFormat(version, next control.Format) {
