@@ -52,7 +52,8 @@ func (r *Replication) Copy(node string) Copy {
 	return Copy{}
 }
 
-// Elects reports whether the shard's replicas elect its leader. Otherwise the control plane does.
+// Elects reports whether the shard's replicas elect its leader. They do in a cluster. A single node
+// takes its generations from its catalog, and a replica set without copies waits for its conversion.
 func (a Assignment) Elects() bool {
 	if a.Replication == nil {
 		return a.Single != SingleCopy{}

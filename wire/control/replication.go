@@ -39,21 +39,20 @@ type Replication struct {
 	Lost []string `json:"lost,omitempty"`
 	// LeaderStart is the StartID of the process that was elected. No other process may lead.
 	LeaderStart string `json:"leader_start,omitempty"`
-	// Elected is the position that the leader voted with. A leader that holds less must resign.
+	// Elected is the position that the leader voted with. A leader that holds less has lost its copy.
 	Elected Position `json:"elected,omitzero"`
 	// CompleteSince is a generation after which no election has depended on a voter that had
 	// restarted. The leader holds every committed batch of it and of later ones. Zero means unknown.
 	CompleteSince uint64 `json:"complete_since,omitempty"`
 
-	// Copies identifies the copies of the members and the learner, in order of name. It is set if
-	// and only if the replicas elect the leader; see [Assignment.Elects].
+	// Copies identifies the copies of the members and the learner, in order of name. It is empty only
+	// in a stored set that the control plane has yet to convert; see [Assignment.Elects].
 	Copies []Copy `json:"copies,omitempty"`
-	// Proposal is the change that the control plane asks of an elected leader, if any. It is shared
+	// Proposal is the change that the control plane asks of the leader, if any. It is shared
 	// and must not be modified.
 	Proposal *Proposal `json:"proposal,omitempty"`
 
-	// Version counts the changes of Members and Learner. If the replicas elect the leader, it also
-	// rises when the leader unsets Changing.
+	// Version counts the changes of Members and Learner. It also rises when the leader unsets Changing.
 	Version uint64 `json:"version,omitempty"`
 	// Changing is set until a leader has adopted Version. Members cannot change again before that.
 	Changing bool `json:"changing,omitempty"`
@@ -94,7 +93,7 @@ func (r *Replication) Counts(node string) bool {
 }
 
 // Heartbeat is a broker's report to the control plane. It describes current state, not events: a
-// vote, resignation or loss is repeated until the assignment feed shows its result.
+// vote or a loss is repeated until the assignment feed shows its result.
 type Heartbeat struct {
 	Node        string      `json:"node"`
 	Incarnation Incarnation `json:"incarnation"`
@@ -103,10 +102,9 @@ type Heartbeat struct {
 	// Unreachable lists the registered brokers that have not responded to this one for a second.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Unfit, if set, is why the broker should lead only if no other can, such as a full disk.
-	Unfit        string        `json:"unfit,omitempty"`
-	Votes        []Vote        `json:"votes,omitempty"`
-	Resignations []Resignation `json:"resignations,omitempty"`
-	Losses       []Loss        `json:"losses,omitempty"`
+	Unfit  string `json:"unfit,omitempty"`
+	Votes  []Vote `json:"votes,omitempty"`
+	Losses []Loss `json:"losses,omitempty"`
 	// Degraded lists the replicated shards led by this broker that are not fully healthy.
 	Degraded []DegradedShard `json:"degraded,omitempty"`
 	// Stopping asks that other brokers take over the shards that this one leads.
@@ -152,11 +150,8 @@ type Progress struct {
 	Total  uint64 `json:"total,omitempty"`
 }
 
-// Vote is a replica's response to an election. The replica has durably promised to confirm nothing
-// for an earlier generation, and its log is flushed up to Position.
-//
-// If the replicas elect the leader, a Vote promises nothing. It reports that the replica has no live
-// leader in Generation, and where its log ends.
+// Vote reports that a replica has no live leader in Generation, and where its flushed log ends. It
+// promises nothing.
 type Vote struct {
 	Shard      ShardRef `json:"shard"`
 	Generation uint64   `json:"generation"`
@@ -164,14 +159,6 @@ type Vote struct {
 	// Restarted reports that this log has not caught up with a leader since the broker started.
 	// Recovery cannot detect every loss, such as a disk that was rolled back.
 	Restarted bool `json:"restarted,omitempty"`
-}
-
-// Resignation asks for an election because the leader of Generation does not serve the shard. It
-// comes from that leader, or from a follower that the leader has not contacted.
-type Resignation struct {
-	Shard      ShardRef `json:"shard"`
-	Generation uint64   `json:"generation"`
-	Reason     string   `json:"reason"`
 }
 
 // Loss reports that Node no longer has an intact copy of a shard. It comes from that broker or from
@@ -185,8 +172,7 @@ type Loss struct {
 	// Repairing, in [Heartbeat.Damaged], reports that the broker is fetching the damaged segment
 	// from other replicas.
 	Repairing bool `json:"repairing,omitempty"`
-	// Copy is the copy that the report is about, if the replicas elect the leader. A report may arrive
-	// after the broker has rebuilt that copy.
+	// Copy is the copy that the report is about. A report may arrive after the broker has rebuilt it.
 	Copy Copy `json:"copy,omitzero"`
 }
 
@@ -196,11 +182,4 @@ type DegradedShard struct {
 	Serving bool     `json:"serving"`
 	Lagging []string `json:"lagging,omitempty"` // followers that are disconnected or catching up
 	Behind  []uint64 `json:"behind,omitempty"`  // committed batches that each of them lacks
-}
-
-// Promise is the highest generation that a replica has voted in or holds a batch of. A control plane
-// that was restored from a backup must elect above every replica's promise.
-type Promise struct {
-	Shard      ShardRef `json:"shard"`
-	Generation uint64   `json:"generation"`
 }

@@ -19,7 +19,7 @@ type ShardRef struct {
 type Assignment struct {
 	Log        batch.LogID
 	Shard      uint32
-	Leader     string // empty during an election
+	Leader     string // empty if the only copy is lost, or a restored or forced set has yet to elect
 	Generation uint64
 	// Replication is nil for a shard with one copy. It is shared and must not be modified.
 	Replication *Replication `json:",omitempty"`

@@ -148,15 +148,11 @@ func (m *Mesh) handshake(ctx context.Context, conn session.Conn, l *link, dialed
 
 // connect checks a peer's hello and starts its session.
 func (m *Mesh) connect(conn session.Conn, l *link, peer greeting, dialed string) (*host.PeerSession, error) {
-	switch cert := session.PeerCertificate(conn); {
-	case cert == nil || cert.Subject.CommonName != peer.Node:
+	if cert := session.PeerCertificate(conn); cert == nil || cert.Subject.CommonName != peer.Node {
 		return nil, fmt.Errorf("broker %q did not present a certificate for that name", peer.Node)
-	case peer.Cluster != m.Self.Cluster:
-		return nil, fmt.Errorf("broker %q belongs to cluster %q, not %q", peer.Node, peer.Cluster, m.Self.Cluster)
-	case dialed != "" && peer.Node != dialed:
-		return nil, fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
-	case !peer.Stalls:
-		return nil, fmt.Errorf("broker %q does not support this release's peer protocol: upgrade it", peer.Node)
+	}
+	if err := m.Self.checkPeer(peer, dialed); err != nil {
+		return nil, err
 	}
 	conn.SetMaxFrame(wire.MaxFrame)
 	l.peer = peer.Node
@@ -172,7 +168,7 @@ func (m *Mesh) connect(conn session.Conn, l *link, peer greeting, dialed string)
 }
 
 func exchange(lane *session.Lane, self Hello) (peer greeting, err error) {
-	body, err := json.Marshal(greeting{Hello: self, Stalls: true, Fetch: true, Elections: true, Pieces: true})
+	body, err := json.Marshal(self.greeting())
 	if err != nil {
 		return peer, err
 	}

@@ -49,6 +49,23 @@ type greeting struct {
 	Pieces    bool `json:"pieces"`
 }
 
+func (h Hello) greeting() greeting {
+	return greeting{Hello: h, Stalls: true, Fetch: true, Elections: true, Pieces: true}
+}
+
+// checkPeer returns why this broker refuses a peer. dialed is the expected peer, or "" for any.
+func (h Hello) checkPeer(peer greeting, dialed string) error {
+	switch {
+	case peer.Cluster != h.Cluster:
+		return fmt.Errorf("broker %q belongs to cluster %q, not %q", peer.Node, peer.Cluster, h.Cluster)
+	case dialed != "" && peer.Node != dialed:
+		return fmt.Errorf("broker %q responded at the address of %q", peer.Node, dialed)
+	case !peer.Stalls:
+		return fmt.Errorf("broker %q does not support this release's peer protocol: upgrade it", peer.Node)
+	}
+	return nil
+}
+
 // Mesh keeps a broker connected to its peers. All exported fields are required.
 type Mesh struct {
 	Self      Hello

@@ -172,8 +172,6 @@ type Recovery struct {
 	Snapshot control.Snapshot `json:"snapshot"`
 	// Formats is the broker's range of format versions.
 	Formats control.FormatRange `json:"formats,omitzero"`
-	// Promises lists the promises that are above the generations in Snapshot.
-	Promises []control.Promise `json:"promises,omitempty"`
 }
 
 // CompareLogs orders log ids as in a snapshot.
