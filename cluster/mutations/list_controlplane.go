@@ -5,11 +5,10 @@ package main
 // controlPlaneRules are the rules of elections and of the catalog.
 func controlPlaneRules() []mutation {
 	const (
-		election = "controlplane/election/appointed.go"
 		view     = "controlplane/election/view.go"
 		internal = "controlplane/internal/"
 	)
-	elected, opens := by("controlplane/election", "TestChoiceOfLeader"), by("controlplane/election", "TestWhenElectionOpens")
+	due := by("controlplane/election", "TestWhenALeaderIsAboutToBeReplaced")
 	wiped := by("node/internal/agent", "TestWipedBrokerLosesItsCopies")
 	return append(plannerRules(), []mutation{
 		{
@@ -28,11 +27,6 @@ func controlPlaneRules() []mutation {
 			caught: by("controlplane/internal/coordinator", "TestPromotionIsRefusedWhileABrokerReachesAMajority"),
 		},
 		{
-			name: "switch-before-every-broker-can", why: "S2: an earlier release would vote through the control plane.",
-			file: internal + "coordinator/format_rules.go", old: "common = min(common, l.max)", new: "_ = l",
-			caught: by("controlplane/internal/coordinator", "TestClusterSwitchesOnceEveryBrokerCan"),
-		},
-		{
 			name: "use-a-format-that-is-not-recorded", why: "O6: an earlier release would open a directory with batches that it takes for damage.",
 			file: internal + "coordinator/format_rules.go", old: "v.live[n.ID].RecordedFormat < v.st.NextFormat", new: "false",
 			caught: by("controlplane/internal/coordinator", "TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt"),
@@ -49,42 +43,15 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",
-			file: view, old: "return n >= r.Majority()", new: "return n >= r.Majority()-1", caught: elected,
-		},
-		{
-			name: "elect-a-shorter-log", why: "S2: the leader holds at least as much as a majority.",
-			file: election, old: "return ok && p.Compare(own) <= 0", new: "return ok && p.Compare(own) <= 1",
-			caught: by("controlplane/election", "TestLeaderHoldsEveryCommittedRecord"),
-		},
-		{
-			name: "count-an-earlier-vote", why: "S2: a replica may have confirmed more since an earlier election.",
-			file: election, old: "if x.report.Generation == a.Generation && r.Counts", new: "if r.Counts", caught: elected,
-		},
-		{
-			name: "count-the-vote-of-a-lost-member", why: "S2: a wiped replica has forgotten what it confirmed.",
-			file: election, old: " && r.Counts(x.node) {", new: " {",
-			also: []edit{{view, "if r.Counts(m) && f(m) {", "if f(m) {"}}, caught: elected,
+			file: view, old: "return n >= r.Majority()", new: "return n >= r.Majority()-1", caught: due,
 		},
 		{
 			name: "count-an-unregistered-process", why: "S2: only registration checks that the disk is the same.",
-			file: view, old: "ok && registered == h.Incarnation", new: "ok || registered == h.Incarnation", caught: elected,
-		},
-		{
-			name: "keep-a-restarted-leader", why: "S1: after a restart, a generation comes only from an election.",
-			file: election, old: "if v.registered[a.Leader].StartID != r.LeaderStart {", new: "if false {", caught: opens,
-		},
-		{
-			name: "elect-at-the-same-generation", why: "S1: a generation has one leader.",
-			file: election, old: "max(a.Generation, above)+1", new: "max(a.Generation, above)", caught: opens,
+			file: view, old: "ok && registered == h.Incarnation", new: "ok || registered == h.Incarnation", caught: due,
 		},
 		{
 			name: "depose-a-silent-leader", why: "An outage of the control plane must not cause elections.",
-			file: "controlplane/election/due.go", old: " || !majority(r, v.Live) {", new: " {", caught: opens,
-		},
-		{
-			name: "resume-an-election-after-a-restore", why: "S1: the lost catalog may have named a leader.",
-			file: "controlplane/election/appointed.go", old: "a = Open(a, seen.Generation)", new: "a = seen",
-			caught: by("controlplane/election", "TestMergeAfterRestore"),
+			file: "controlplane/election/due.go", old: " || !majority(r, v.Live) {", new: " {", caught: due,
 		},
 		{
 			name: "trust-a-wiped-broker", why: "S2: an empty disk is not a copy.",
@@ -102,8 +69,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "promote-past-a-silent-majority", why: "S2: a broker without heartbeats may still be serving.",
-			file: internal + "coordinator/promote.go", old: "running := s.intact(a, mayRun)", new: "running := s.intact(a, isUp)",
-			also:   []edit{{internal + "coordinator/promote.go", "return mayRun(b) || s.reached(b.ID)", "return isUp(b)"}},
+			file: internal + "coordinator/promote.go", old: "return mayRun(b) || s.reached(b.ID)", new: "return isUp(b)",
 			caught: by(internal+"coordinator", "TestForcedPromotionChoosesLongestLog"),
 		},
 		{
@@ -117,12 +83,7 @@ func controlPlaneRules() []mutation {
 			caught: by(internal+"coordinator", "TestMemoryLogSurvivesRestarts"),
 		},
 		{
-			name: "recover-an-old-replica-set", why: "F8: brokers that left a set must not elect its leader.",
-			file: internal + "coordinator/recover.go", old: "newest && electsInOlderSet(stored, a)", new: "false",
-			caught: by(internal+"coordinator", "TestRecoveryKeepsLatestAppointedSet"),
-		},
-		{
-			name: "grant-a-replicated-generation", why: "S1: the leader of a replicated shard never appoints itself.",
+			name: "grant-a-replicated-generation", why: "S1: the leader of a replicated shard comes only from an election.",
 			file: internal + "store/feed.go", old: " && a.Replication == nil", new: "", caught: wiped,
 		},
 		{

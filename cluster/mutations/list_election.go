@@ -25,7 +25,7 @@ func electionRules() []mutation {
 			name:   "elect-act-on-an-unstored-assignment",
 			why:    "S2: after a restart the replica would vote in a replaced set.",
 			file:   "broker/replica/assignment.go",
-			old:    "env.(Elector).Store(c.record)",
+			old:    "env.Store(c.record)",
 			new:    "error(nil)",
 			caught: by("broker/replica", "TestAssignmentIsStoredBeforeItIsConfirmed"),
 		},
@@ -57,7 +57,7 @@ func electionRules() []mutation {
 			name:   "elect-apply-a-loss-to-a-rebuilt-copy",
 			why:    "A late heartbeat would exclude a healthy copy.",
 			file:   "controlplane/election/election.go",
-			old:    "return a.Elects() && l.Copy != control.Copy{}",
+			old:    "return l.Copy != control.Copy{}",
 			new:    "return false && l.Copy != control.Copy{}",
 			caught: by("controlplane/election", "TestLateReportDoesNotExcludeARebuiltCopy"),
 		},
@@ -80,9 +80,9 @@ func electionRules() []mutation {
 		{
 			name:   "elect-forget-a-loss-at-a-restart",
 			why:    "S2: the copy lacks batches that it confirmed.",
-			file:   "broker/replica/assignment.go",
-			old:    "c.record.Lost = c.lost\n\tc.unsaved = true\n\tc.save(env)",
-			new:    "c.unsaved = true\n\tc.save(env)",
+			file:   "broker/replica/role.go",
+			old:    "c.record.Lost = reason",
+			new:    "_ = reason",
 			caught: by("broker/replica", "TestCopyThatMayHaveForgottenDoesNotVote"),
 		},
 		{
@@ -107,7 +107,6 @@ func electionRules() []mutation {
 			file:   "broker/replica/role.go",
 			old:    "case a.Replication.LeaderStart != c.cfg.StartID:",
 			new:    "case false:",
-			also:   []edit{{"broker/replica/win.go", "a.Replication.LeaderStart != c.cfg.StartID", "false"}},
 			caught: by("broker/replica", "TestRestartedLeaderResigns"),
 		},
 		{

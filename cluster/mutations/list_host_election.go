@@ -10,7 +10,7 @@ func hostElectionRules() []mutation {
 		{
 			name: "host-deletes-by-a-restored-catalog", why: "F8: the copy may have been rebuilt in the same generation.",
 			file: assignments, old: "\t\t\tc.known[ref] = e.Assignment\n", new: "\t\t\t_ = ref\n",
-			also:   []edit{{host + "/retired.go", "case allowed || !a.Elects():", "case allowed || true:"}},
+			also:   []edit{{host + "/retired.go", "case allowed && a.Elects():", "case allowed || true:"}},
 			caught: by(host, "TestRestoredCatalogKeepsACopyRebuiltInTheSameGeneration"),
 		},
 		{

@@ -17,7 +17,7 @@ func simulatorRules() []mutation {
 		},
 		{
 			name: "simulated-rollback-discards-batches", why: "S11: the intact broker would truncate acknowledged records.",
-			file: "broker/replica/discard.go", old: "return archive.Keep(from)", new: "return archive.Keep(log.End.Length)",
+			file: "broker/replica/discard.go", old: "return env.Keep(from)", new: "return env.Keep(log.End.Length)",
 			caught: by(sim, "TestSilentRollbackKeepsCommittedBatches"),
 		},
 		{

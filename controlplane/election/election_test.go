@@ -71,6 +71,7 @@ func TestWhenALeaderIsAboutToBeReplaced(t *testing.T) {
 		{"healthy", "", func(*scene) {}},
 		{"leader is silent", "", func(s *scene) { s.silence("a") }},
 		{"all are silent", "", func(s *scene) { s.silence("abc") }},
+		{"three of four are silent", "", func(s *scene) { s.silence("acd").a = newScene("abcd").a }},
 		{"one link is down", "", func(s *scene) { s.cut("b", "a") }},
 		{"all links are down", "", func(s *scene) { s.cut("a", "bc").cut("b", "c") }},
 		{"leader is dead", "cannot reach a majority", func(s *scene) { s.silence("a").cut("b", "a").cut("c", "a") }},
@@ -79,6 +80,7 @@ func TestWhenALeaderIsAboutToBeReplaced(t *testing.T) {
 			s.nodes[0].Incarnation.StartID, s.beats["a"].Incarnation.StartID = "again", "again"
 		}},
 		{"leader resigned", "resigned", func(s *scene) { s.vote("a", 5, 1) }},
+		{"report of another process", "", func(s *scene) { s.vote("a", 5, 1).beats["a"].Incarnation.Starts++ }},
 		{"old resignation", "", func(s *scene) { s.vote("a", 4, 1).beats["a"].Votes[0].Generation = 4 }},
 		{"silent leader does not lead", "does not replicate the shard", func(s *scene) { s.silence("a").vote("b", 5, 1).vote("c", 5, 1) }},
 		{"silent leader leads one follower", "", func(s *scene) { s.silence("a").vote("b", 5, 1) }},
