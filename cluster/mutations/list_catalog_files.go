@@ -38,7 +38,7 @@ func promiseAppendRules() []mutation {
 	return []mutation{
 		{
 			name: "append-promises-never", why: "A vote would cost as much as all shards' records.",
-			file: appends, old: "return isPadded(data) && len(data) >= minAppendSize", new: "return false",
+			file: appends, old: "return len(data) >= minAppendSize", new: "return false",
 			caught: by(pkg, "TestUpdateCostsTheSameWithManyShards"),
 		},
 		{
@@ -62,9 +62,9 @@ func promiseAppendRules() []mutation {
 			caught: by(pkg, "TestAppendsSurviveAFailureOfAnyCall"),
 		},
 		{
-			name: "append-promises-left-interrupted", why: "An earlier release would have only one copy.",
+			name: "append-promises-left-interrupted", why: "Damage to the trailer would then lose the file.",
 			file: store, old: "if !v.interrupted {", new: "if true {",
-			caught: by(pkg, "TestInterruptedAppendIsRepairedForEarlierReleases"),
+			caught: by(pkg, "TestInterruptedAppendIsRepaired"),
 		},
 		{
 			name: "append-promises-into-the-reserve", why: "A shard must be able to elect its leader on a full disk.",
