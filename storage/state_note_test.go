@@ -244,7 +244,7 @@ func TestNoteThatAnEarlierReleaseHasIgnoredIsChecked(t *testing.T) {
 	}
 }
 
-// An earlier release has truncated the batches, and lost power while it copied the same ones again.
+// Release 0.12 has truncated the batches, and lost power while it copied the same ones again.
 func TestHoleInUnflushedBatchesBeforeTheNoteIsATornTail(t *testing.T) {
 	fs := newFS(t)
 	l, d := create(t, fs)

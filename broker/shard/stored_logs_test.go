@@ -129,3 +129,17 @@ func TestRepairWritesOnlyWhatEveryVersionPermits(t *testing.T) {
 		}
 	}
 }
+
+func TestDisguisedEntriesOutlastARecoveryFromTheStore(t *testing.T) {
+	seeded := func(name string) *log {
+		l := newLog(t, shard.Config{}).load(name)
+		seed, _ := l.core.Seed(l.now, shard.Seed{Generation: l.cfg.Generation})
+		l.batches = append(l.batches, seed...)
+		l.reopen()
+		return l
+	}
+	l := seeded("format3_cache")
+	l.wantPlacement("after the recovery", shard.PlacementHome)
+	wantCode(t, l.publishEpoch(7, 0, 1).Err, code.TakenOver)
+	wantCode(t, seeded("format6_verdict").external(7, 1<<40, time.Second).Err, code.OutOfOrder)
+}

@@ -22,7 +22,7 @@ func fill(t *testing.T, c *client.Client, n, size int) {
 	}
 }
 
-// The guide's loop, on a backlog beyond the 32 MiB that the client buffers for a broker of 0.12.
+// The guide's loop, on a backlog of more than 32 MiB.
 func TestCommitDoesNotWaitForTheBacklog(t *testing.T) {
 	for _, transport := range []string{"tls", "quic"} {
 		t.Run(transport, func(t *testing.T) {

@@ -249,7 +249,7 @@ type lateConn struct{ heldConn }
 
 func (c lateConn) Write(p []byte) (int, error) { return c.Conn.Write(p) }
 
-// A broker of 0.12 can queue a Pong behind megabytes.
+// A Pong can be queued behind megabytes.
 func TestDeliveriesAreASignOfLife(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := &farNode{Node: b.Start(), t: t, up: netem.NewPath(1), down: netem.NewPath(2)}

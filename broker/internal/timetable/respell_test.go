@@ -55,7 +55,7 @@ func TestMisleadingExpressionsAreRefused(t *testing.T) {
 	}
 }
 
-// Parse is what release 0.9 accepted.
+// Parse reads the expressions that release 0.9 has stored.
 func TestDaysThatWereAcceptedStillAre(t *testing.T) {
 	for days := range strings.FieldsSeq("* ? */2 */30 */2,L 1-7 1-28 1-7,L 15W 5,* 25-5/3") {
 		for weekdays := range strings.FieldsSeq("* ? mon */2 */7 */2,1,3 0-6 fri-tue/2 5L fri#3 1,*") {
@@ -72,7 +72,7 @@ func TestDaysThatWereAcceptedStillAre(t *testing.T) {
 	}
 }
 
-// These are the ticks of release 0.9. An upgrade of the cron library must not change them.
+// These are the ticks of stored expressions. An upgrade of the cron library must not change them.
 func TestStoredExpressionsKeepTheirTicksAndGetAWarning(t *testing.T) {
 	for _, c := range []struct{ stored, next, warning string }{
 		{"0 12 * * ? *", "2027-01-03T00:12:00Z", `would mean "0 12 * * *"`},
@@ -125,7 +125,7 @@ func FuzzRespellingTwiceChangesNothing(f *testing.F) {
 	})
 }
 
-// After going back, release 0.9 compares a declared expression with the stored one as text.
+// A declared expression should keep the text of the stored one.
 func TestExpressionThatEveryReleaseReadsAlikeKeepsItsSpelling(t *testing.T) {
 	var all []string
 	for days := range strings.FieldsSeq("* ? */1 */2 */31 1-31 1-7 5-6/2 31/2 25-5/3 1,* L") {
