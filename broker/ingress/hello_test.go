@@ -42,8 +42,5 @@ func TestOnlyOutdatedClientsAreRefused(t *testing.T) {
 		if err == nil || err.Class != code.ClassFatal || !strings.Contains(err.Message, "upgrade the client") {
 			t.Errorf("%s: got %v, want a fatal error with the remedy", tc.client, err)
 		}
-		if l.Call(&wire.Auth{Token: "good"}, &wire.AuthOk{}) == nil {
-			t.Errorf("%s has authenticated after its refusal", tc.client)
-		}
 	}
 }

@@ -63,11 +63,24 @@ func start(t testing.TB, edit func(*ingress.Config)) *front {
 // startWith is like start, with the given log settings.
 func startWith(t testing.TB, log control.Log, edit func(*ingress.Config)) *front {
 	t.Helper()
+	return openFront(t, log).serve(edit)
+}
+
+// openFront starts a host with the log, and no server yet.
+func openFront(t testing.TB, log control.Log) *front {
+	t.Helper()
 	f := &front{t: t, fs: faultfs.Wrap(memfs.New(mathrand.New(mathrand.NewPCG(1, 1)))), ended: make(chan struct{})}
 	f.log = log
 	f.log.Tenant, f.log.Namespace = "default", "default"
 	f.rig = hosttest.Start(t, f.fs, hosttest.NewPlane(f.log))
 	f.rig.Shard(f.log.ID, 0)
+	return f
+}
+
+// serve starts the server.
+func (f *front) serve(edit func(*ingress.Config)) *front {
+	t := f.t
+	t.Helper()
 	cfg := ingress.Config{Node: "n1", Cluster: "c1", Table: f.rig.Table, Verifier: anybody{}, Registerer: f.rig.Registry}
 	if edit != nil {
 		edit(&cfg)

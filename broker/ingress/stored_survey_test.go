@@ -17,18 +17,22 @@ import (
 	"margay.dev/wire/session"
 )
 
-// Release 0.7 stored a Kafka producer's key outside its home without a Scatter, as this test does.
+// Release 0.7 stored a Kafka producer's key outside its home without a Scatter, as this test does. Only a
+// shard that began below format version 4 is searched. The file has release 0.13's first batches at version 3.
 func TestSurveyFindsKeysThatWereMisplacedWithoutAScatter(t *testing.T) {
 	for _, misplaced := range []bool{false, true} {
 		log := hosttest.Log(func(l *control.Log) { l.Shards, l.Partitioner = 2, control.PartitionerMurmur2 })
-		f := startWith(t, log, func(c *ingress.Config) { c.KafkaEnabled = true })
+		f := openFront(t, log)
+		f.rig.Install(log.ID, "testdata/untracked.hex")
+		f.rig = hosttest.Start(t, f.rig.FS, f.rig.Plane)
+		f.rig.Shard(log.ID, 0)
 		f.rig.Shard(log.ID, 1)
+		f.serve(func(c *ingress.Config) { c.KafkaEnabled = true })
 		key := []byte("k")
-		home := hash.Murmur2Shard(key, 2)
-		stored := home
-		if misplaced {
-			stored = 1 - home
+		for (hash.Murmur2Shard(key, 2) != 0) != misplaced {
+			key = append(key, 'k')
 		}
+		home := hash.Murmur2Shard(key, 2)
 		listener, err := session.Greet(hosttest.Within(t), f.dial(), "listener", wire.FeatureKafkaProducers)
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +46,7 @@ func TestSurveyFindsKeysThatWereMisplacedWithoutAScatter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := listener.Call(&wire.Publish{Log: log.ID, Shard: stored, Batch: b}, &wire.Published{}); err != nil {
+		if err := listener.Call(&wire.Publish{Log: log.ID, Batch: b}, &wire.Published{}); err != nil {
 			t.Fatal(err)
 		}
 
