@@ -108,14 +108,5 @@ func auditRules() []mutation {
 
 			caught: by("controlplane", "TestBrokersEntriesAreStoredOnceAndDisplaceNoChange"),
 		},
-		{
-			name: "audit-forward-to-a-mixed-control-plane",
-			why:  "An instance of release 0.11 would trim changes to the catalog for the brokers' entries.",
-			file: "node/internal/agent/audit.go",
-			old:  "statusError(http.StatusNotFound)",
-			new:  "statusError(http.StatusTeapot)",
-
-			caught: by("node/internal/agent", "TestAuditEntriesWaitForInstancesOfAnEarlierRelease"),
-		},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/netdial"
 )
@@ -120,7 +121,7 @@ func (c *Conn) Join(ctx context.Context, r Request) (w Welcome, err error) {
 	_, err = c.Post(ctx, Path, r, &w)
 	// The member's own remedy, which is to upgrade this node to an earlier release, would mislead.
 	if err != nil && strings.Contains(err.Error(), "this release needs at least") {
-		return w, control.EarlierFormatError("its members have refused this node")
+		return w, code.New(code.PermissionDenied, "%w", control.EarlierFormatError("its members have refused this node"))
 	}
 	return w, err
 }

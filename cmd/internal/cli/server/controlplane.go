@@ -181,6 +181,9 @@ func (f *controlPlaneFlags) dataPlane() (*dataplane.Dialer, error) {
 
 func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	cfg, err := f.config(a)
+	if errors.Is(err, controlplane.ErrMaxFormat) { // as a broker reports it
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "the control plane did not start", Do: controlPlaneRemedy(err, cfg.Name)}
+	}
 	if err != nil {
 		return exit.Misuse("%w", err)
 	}
