@@ -27,19 +27,24 @@ func controlPlaneRules() []mutation {
 			caught: by("controlplane/internal/coordinator", "TestPromotionIsRefusedWhileABrokerReachesAMajority"),
 		},
 		{
-			name: "use-a-format-that-is-not-recorded", why: "O6: an earlier release would open a directory with batches that it takes for damage.",
+			name: "raise-a-format-before-every-broker-can", why: "O6: a running broker would be locked out.",
+			file: internal + "coordinator/format_rules.go", old: "common = min(common, l.max)", new: "_ = l",
+			caught: by("controlplane/internal/coordinator", "TestCatalogRisesToTheFormatOfADirectoryOnceEveryBrokerCan"),
+		},
+		{
+			name: "use-a-format-that-is-not-recorded", why: "O6: a release without it would open a directory with batches that it takes for damage.",
 			file: internal + "coordinator/format_rules.go", old: "v.live[n.ID].RecordedFormat < v.st.NextFormat", new: "false",
 			caught: by("controlplane/internal/coordinator", "TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt"),
 		},
 		{
-			name: "raise-a-format-without-a-demand", why: "O6: one start of a new release would close the way back.",
-			file: internal + "coordinator/format_rules.go", old: "goal := control.FormatAutomatic", new: "goal := control.NewestFormat()",
-			caught: by("controlplane/internal/coordinator", "TestFormatAbove6RisesOnlyOnDemand"),
+			name: "raise-a-format-without-an-operator", why: "O6: one start of a new release would close the way back.",
+			file: internal + "coordinator/format_rules.go", old: "goal := control.FormatMinimum", new: "goal := v.own.Max",
+			caught: by("controlplane/internal/coordinator", "TestFormatRisesOnlyWhenAnOperatorAsks"),
 		},
 		{
-			name: "demand-a-format-that-is-held", why: "O6: a demand would lock out a process of an earlier release.",
-			file: internal + "coordinator/format_demand.go", old: "return step, v.checkDemand(needed, action)", new: "return step, nil",
-			caught: by("controlplane/internal/coordinator", "TestRefusedFormatDemandNamesTheHolderAndLeavesNoTrace"),
+			name: "raise-a-format-that-is-held", why: "O6: the rise would lock out a process without it.",
+			file: internal + "coordinator/format_raise.go", old: "return step, c.formatView(st).checkRise(version)", new: "return step, nil",
+			caught: by("controlplane/internal/coordinator", "TestRefusedRiseNamesTheHolderAndLeavesNoTrace"),
 		},
 		{
 			name: "elect-with-a-minority", why: "S2: only a majority is sure to overlap with the one that acknowledged.",

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -19,6 +20,7 @@ func TestElectionIsShownAtOnceAndRecordedAfterAnOutage(t *testing.T) {
 		l, backend := r.snapshot().Logs[0], &switchedBackend{}
 		s, err := store.Open(r.ctx, backend, store.Options{Shared: true})
 		r.must(err)
+		r.must(migrate.Run(r.ctx, s, ""))
 		r.use(s)
 		for node := range r.nodes {
 			r.wipe(node)

@@ -270,7 +270,7 @@ func (r *rig) recoverEveryPairOfStates() {
 				r.must(err)
 				r.use(s)
 				for _, seen := range order {
-					_, err := r.recover(r.ctx, caller{head: seen.head}, brokerapi.Recovery{Snapshot: seen.snap})
+					_, err := r.recover(r.ctx, caller{head: seen.head}, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: seen.snap})
 					r.must(err)
 				}
 				got, want := store.Shard{Assignment: r.snapshot().Assignments[0]}, store.Shard{Assignment: later.snap.Assignments[0]}

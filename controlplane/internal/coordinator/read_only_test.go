@@ -60,7 +60,7 @@ func TestRolledBackCatalogLearnsTheReadOnlyModeFromABroker(t *testing.T) {
 	openEmpty()
 	r.orderReadOnly()
 	r.must(r.store.Transact(r.ctx, func(tx *store.Tx) error { return tx.HandOver(control.HandoverRequest{ID: "b"}) }))
-	broker, seen := caller{head: r.store.Head()}, brokerapi.Recovery{Snapshot: r.snapshot()}
+	broker, seen := caller{head: r.store.Head()}, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: r.snapshot()}
 	openEmpty()
 	merged, err := r.recover(r.ctx, broker, seen)
 	r.must(err)

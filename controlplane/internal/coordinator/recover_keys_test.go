@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/control"
 	"margay.dev/wire/control/brokerapi"
 )
 
@@ -29,7 +30,7 @@ func TestRestoreDoesNotReviveASigningKey(t *testing.T) {
 		tx.RemoveSigningKey(leaked.ID)
 		return nil
 	}))
-	broker, seen := caller{head: r.store.Head()}, brokerapi.Recovery{Snapshot: r.snapshot()}
+	broker, seen := caller{head: r.store.Head()}, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: r.snapshot()}
 
 	openBackup()
 	for range 2 { // each broker sends its copy

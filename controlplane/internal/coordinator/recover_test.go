@@ -39,7 +39,7 @@ func recoverWipedBroker(t *testing.T, only control.SingleCopy) []control.Assignm
 		snap.Assignments = append(snap.Assignments, control.Assignment{Log: l.ID, Leader: "b1", Generation: 1, Single: only})
 	}
 	from := caller{node: "b2", head: store.Head{Version: 9, Tag: "lost", Time: 1}}
-	out, err := New(s, slog.New(slog.DiscardHandler), nil).recover(t.Context(), from, brokerapi.Recovery{Snapshot: snap})
+	out, err := New(s, slog.New(slog.DiscardHandler), nil).recover(t.Context(), from, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: snap})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,7 @@ func TestRecoveryPrefersALaterAppointedSetToAConvertedOne(t *testing.T) {
 			seen.Leader, seen.Generation, seen.Replication = "b3", generation, &control.Replication{Members: []string{"b3", "b4", "b5"}}
 			snap.Assignments = []control.Assignment{seen}
 			head.Version, head.Tag = head.Version+10, "lost"
-			_, err = r.recover(r.ctx, caller{head: head}, brokerapi.Recovery{Snapshot: snap})
+			_, err = r.recover(r.ctx, caller{head: head}, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: snap})
 			r.must(err)
 			if a := r.assignment(); !a.Elects() || !slices.Equal(a.Replication.Members, want) {
 				r.t.Errorf("with a snapshot of generation %d: %+v", generation, a.Replication)

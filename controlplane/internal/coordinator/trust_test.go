@@ -41,7 +41,7 @@ func (r *rig) registerAs(from caller) error {
 
 func (r *rig) mergeAs(from caller, revoked ...string) error {
 	from.head = store.Head{Version: 1000, Tag: "another history"}
-	_, err := r.recover(r.ctx, from, brokerapi.Recovery{Snapshot: control.Snapshot{Access: &control.Access{Revoked: revoked}}})
+	_, err := r.recover(r.ctx, from, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: control.Snapshot{Access: &control.Access{Revoked: revoked}}})
 	return err
 }
 
