@@ -122,7 +122,7 @@ class Cluster(Server):
         context = self.run("key", "create", "app", "--grant", "*:*", "--context-out", "-")
         # On another host, the node's loopback port belongs to some other program.
         self._other = socket.create_server(("127.0.0.1", 0))
-        # Nodes of release 0.8 listed that port first.
+        # A stored context may list that port first.
         plain = f"http://127.0.0.1:{self._other.getsockname()[1]}"
         context, found = re.subn(r"http: (?=https:)", f"http: {plain},", context)
         assert (found, context.count("https://")) == (1, 3)
@@ -151,7 +151,6 @@ class Proxy:
 
     def __init__(self, url: str) -> None:
         self.lose: list[bytes] = []  # the next request with the first text loses its response
-        self.rewrite = (b"", b"")  # replaces a text in requests with another of the same length
         self.hang = False  # a lost response leaves its connection open
         self.hold: list[bytes] = []  # the next request with the first text is reset, and kept
         self.held: list[bytes] = []
@@ -186,7 +185,7 @@ class Proxy:
                 if self.lose and self.lose[0] in data:
                     self.lose.pop(0)
                     doomed.set()
-                far.sendall(data.replace(*self.rewrite))
+                far.sendall(data)
         _shut(near, far)
 
     def _responses(self, near: socket.socket, far: socket.socket, doomed: threading.Event) -> None:

@@ -173,16 +173,6 @@ def test_retried_call_is_stored_once(connect: Connect, name: str, proxy: Proxy) 
     assert (reply.text, seen, proxy.lose) == ("r", [reply.id], [])
 
 
-@pytest.mark.skipif(JOINED, reason="the proxy cannot read TLS")
-def test_worker_acks_if_its_gateway_lacks_replies(
-    connect: Connect, name: str, proxy: Proxy
-) -> None:
-    queue = create(connect(), name)
-    proxy.rewrite = b'"reply"', b'"newer"'
-    with working(connect(url=proxy.url).queue(name), lambda _: "r"):
-        assert queue.call("v", timeout=PATIENCE).state == "acked"
-
-
 def test_wait_outlasts_its_token(connect: Connect, serve: Serve) -> None:
     def respond(head: str) -> str:
         if "Bearer new" in head:

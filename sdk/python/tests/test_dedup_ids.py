@@ -1,23 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
-import pytest
 from conftest import Connect
 from harness import eventually
 from test_worker import create, running
 
-from margay import MargayError, Message, Retry
+from margay import Message, Retry
 
 DELIVERY = {"id": "0/7", "shard": 0, "offset": 7, "attempt": 1, "value": "job"}
 
 
 def test_dedup_id_is_the_gateways() -> None:
     assert Message({**DELIVERY, "dedup_id": "q1.0.7.g2.t3"}).dedup_id == "q1.0.7.g2.t3"
-
-
-def test_dedup_id_of_an_old_gateway_is_an_error() -> None:
-    message = Message(DELIVERY)
-    assert message.id == "0/7"
-    with pytest.raises(MargayError, match="unsupported"):
-        _ = message.dedup_id
 
 
 def test_result_of_a_redelivery_is_stored_once(connect: Connect, name: str) -> None:

@@ -156,25 +156,6 @@ def test_postponing_uses_no_attempt(connect: Connect, name: str) -> None:
     assert (attempts, state.state, state.attempts) == ([1, 1, 1], "delayed", 0)
 
 
-def test_refused_postponement_is_released_and_loses_no_ack(
-    connect: Connect, server: Server, proxy: Proxy, name: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    proxy.rewrite = (b'"postpone"', b'"unknown!"')  # as it is to an old gateway
-    queue = create(connect(url=proxy.url), name, max_attempts=1)
-    queue.push_batch(range(20))
-    seen: list[int] = []
-
-    def handle(message: Message) -> None:
-        seen.append(n := message.json())
-        if n % 2 and seen.count(n) == 1:
-            raise margay.Postpone(3600)
-
-    with running(queue.worker("g", handle, concurrency=20)):
-        eventually(lambda: server.group(name)["acked"] == 20)
-    assert (len(seen), server.group(name)["failed_attempts"]) == (30, 0)
-    assert "too old to postpone" in caplog.text
-
-
 def test_workers_have_their_own_names(connect: Connect, server: Server, name: str) -> None:
     queue = create(connect(), name)
     jobs = [queue.push(n).id for n in range(2)]

@@ -19,8 +19,6 @@ from margay._http import Response
 from margay._session import Session
 from margay._work import Job, Work
 
-FEATURES = "sequences,keep-alive"
-OLD_FEATURES = "sequences"
 TIMED_OUT = MargayError("outcome_unknown", "timed out", True, True)
 
 
@@ -37,13 +35,11 @@ class Rig:
         self.jobs |= {job.call.path.rpartition("/")[2]: job for job in self.work.due(now)}
         return "keep-alive" in self.jobs
 
-    def respond(
-        self, route: str, now: float, status: int = 200, features: str = FEATURES, **body: Any
-    ) -> None:
+    def respond(self, route: str, now: float, **body: Any) -> None:
         self.asks(now)
         job = self.jobs.pop(route)
-        headers, content = {"Margay-Features": features}, json.dumps(body).encode()
-        job.done(job.call.read(Response(self.session.address, status, headers, content, now)), now)
+        content = json.dumps(body).encode()
+        job.done(job.call.read(Response(self.session.address, 200, {}, content, now)), now)
 
     def fail(self, route: str, now: float, error: MargayError = TIMED_OUT) -> None:
         self.asks(now)
@@ -73,17 +69,14 @@ def test_keep_alive_while_the_gateway_is_frozen(during: str) -> None:
     assert rig.asks(12)
 
 
-@pytest.mark.parametrize(
-    ("status", "features", "lifetime_ms"),
-    [(200, FEATURES, 16_000), (200, FEATURES, 0), (404, OLD_FEATURES, 0)],
-)
-def test_receiving_worker_asks_once_a_minute(status: int, features: str, lifetime_ms: int) -> None:
+@pytest.mark.parametrize("lifetime_ms", [16_000, 0])
+def test_receiving_worker_asks_once_a_minute(lifetime_ms: int) -> None:
     rig, asked = Rig(), []
     for now in range(130):
         if rig.asks(now):
             asked.append(now)
-            rig.respond("keep-alive", now, status, features, delete_after_ms=lifetime_ms)
-        rig.respond("receive", now + 1, 200, features, items=[])
+            rig.respond("keep-alive", now, delete_after_ms=lifetime_ms)
+        rig.respond("receive", now + 1, items=[])
     assert asked == [0, 60, 120]
 
 
@@ -101,18 +94,6 @@ def test_first_keep_alive_is_repeated_with_backoff() -> None:
             asked.append(now)
             rig.fail("keep-alive", now)
     assert asked == [0, 1, 3, 7, 15]
-
-
-def test_server_without_the_route() -> None:
-    rig = Rig()
-    first, second = rig.session.addresses
-    rig.respond("keep-alive", 0, 404, OLD_FEATURES)
-    assert rig.session.address is first
-    rig.respond("receive", 1, items=[])  # from a newer one
-    rig.respond("keep-alive", 1, delete_after_ms=16_000)
-    rig.respond("keep-alive", 5, 404, OLD_FEATURES)
-    assert rig.session.address is second
-    assert rig.asks(6)
 
 
 def test_keep_alive_moves_to_the_next_gateway(connect: Connect, serve: Serve) -> None:

@@ -139,14 +139,12 @@ def test_copied_context_sends_no_key_to_the_loopback_port(serve: Serve, tmp_path
     assert seen == []
 
 
-@pytest.mark.parametrize(("node", "spares"), [("127.0.0.1", 1), ("192.0.2.1", 0)])
-def test_plain_port_is_a_spare_only_on_the_nodes_host(
-    tmp_path: Path, node: str, spares: int
-) -> None:
+@pytest.mark.parametrize("node", ["127.0.0.1", "192.0.2.1"])
+def test_plain_port_of_a_context_is_not_used(tmp_path: Path, node: str) -> None:
     urls = f"http://127.0.0.1:7421,https://{node}:7423"
     (tmp_path / "c").write_text(json.dumps({"http": urls, "api_key": "mgk_secret"}))
     config = resolve({"context": tmp_path / "c"})
-    assert (config.urls, len(config.spare)) == ([f"https://{node}:7423"], spares)
+    assert config.urls == [f"https://{node}:7423"]
 
 
 def test_request_costs_the_same_beside_a_hundred_connections(server: Server, name: str) -> None:

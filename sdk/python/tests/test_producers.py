@@ -3,7 +3,6 @@
 
 import asyncio
 import os
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 
@@ -118,32 +117,3 @@ def test_forked_children_number_their_own_writes(server: Server, name: str) -> N
                     os._exit(0)
             os.waitpid(pid, 0)
         assert stored(stream) == ["parent", "a", "b"]
-
-
-class HeldServer(Server):
-    """A node that may store only what the previous release can read."""
-
-    @property
-    def env(self) -> dict[str, str]:
-        return super().env | {"MARGAY_MAX_FORMAT": "3"}
-
-
-@pytest.fixture
-def held(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    server = HeldServer(tmp_path_factory.mktemp("held"))
-    yield server
-    server.kill()
-
-
-def test_earlier_format_still_protects_retries(held: Server, name: str) -> None:
-    proxy = Proxy(held.url)
-    with margay.connect(context=held.context, url=proxy.url) as client:
-        stream = client.stream(name)
-        with pytest.raises(MargayError, match="format version"):
-            stream.create(max_dedup_ids=5)
-        stream.create(shards=1)
-        stream.publish("a")
-        proxy.lose = [b"/records"]
-        assert stream.publish("b").duplicate
-        assert stored(stream) == ["a", "b"]
-    proxy.close()

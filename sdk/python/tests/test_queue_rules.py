@@ -7,7 +7,7 @@ import time
 
 import pytest
 from conftest import Connect
-from harness import PATIENCE, Proxy, Server, eventually
+from harness import PATIENCE, Server, eventually
 from stand_ins import response, serving
 from test_calls import create, failure, working
 from test_worker import running
@@ -33,17 +33,6 @@ def test_error_reply(connect: Connect, name: str) -> None:
     assert (long.error_type, long.reason) == ("error", "ö" * 2048)
     assert (invalid.state, invalid.error_type) == ("rejected", "")
     assert invalid.reason.endswith("without control characters: text")
-
-
-def test_old_gateway_gets_a_rejection(connect: Connect, proxy: Proxy, name: str) -> None:
-    def handle(_: Message) -> None:
-        raise ErrorReply("not_found", "no image")
-
-    queue = create(connect(url=proxy.url), name)
-    proxy.rewrite = b'"action": "error"', b'"action": "newer"'
-    with working(queue, handle):
-        error = failure(lambda: queue.call("v", timeout=PATIENCE))
-    assert (error.state, error.reason) == ("rejected", "not_found: no image")
 
 
 def test_timeout_has_the_last_error(connect: Connect, name: str) -> None:

@@ -3,10 +3,8 @@
 
 import json
 import socket
-import ssl
 import subprocess
 from collections.abc import Callable, Iterator
-from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
@@ -55,15 +53,6 @@ def test_context_alone_leads_to_the_gateway(tmp_path: Path, start: Start) -> Non
     )
     eventually(lambda: run("--context admin.yaml cache create c"))
 
-    def lists_commands() -> bool:
-        trust = ssl.create_default_context(cafile=tmp_path / "certs" / "ca.crt")
-        connection = HTTPSConnection(gateway["http"].removeprefix("https://"), context=trust)
-        connection.request("GET", "/v1/features")
-        listed = json.load(connection.getresponse())["features"]
-        connection.close()
-        return "commands" in listed
-
-    eventually(lists_commands)  # the control plane must confirm it
     assert run("--context admin.yaml key create app --grant *:* --context-out app.yaml")
     assert run("--context admin.yaml queue create q")
     with margay.connect(context=tmp_path / "app.yaml") as client, socket.socket() as closed:

@@ -34,7 +34,7 @@ def test_upload_that_progresses_does_not_time_out(
 
 
 class SlowQueue:
-    """Serves a worker in virtual time. Like a released gateway, it lets claims age in transit."""
+    """Serves a worker in virtual time. It lets claims age in transit."""
 
     ACK_WAIT = 30
 
@@ -51,7 +51,7 @@ class SlowQueue:
         """Returns when the response is complete, and the call's result."""
         now += self._round_trip
         if job.call.path.endswith("/keep-alive"):
-            return now, None  # a released gateway lacks the route
+            return now, 0.0  # the group is permanent
         if job.call.body:
             items = enumerate(json.loads(job.call.body)["items"])
             return now, {i: "no_longer_owner" for i, x in items if not self._settle(x, now)}

@@ -1,11 +1,9 @@
-import type { Features } from "./features.js";
 import type { Gateways } from "./gateways.js";
 import type { Call, Sender } from "./request.js";
 export declare const backoffMs: (failures: number) => number;
 /** What attempts need of their session. */
 export interface AttemptContext extends Pick<Sender, "renewsToken"> {
     readonly gateways: Gateways;
-    readonly features: Features;
 }
 /** The attempts of one call, or of one connection of a subscription. */
 export declare class Attempts {
@@ -21,6 +19,4 @@ export declare class Attempts {
     begin(): string;
     /** Returns the time to wait before the next attempt, or throws the call's error. */
     pauseMs(error: unknown): number;
-    /** Notes whether this attempt's gateway recognizes a repeat. If not, it must not get one. */
-    setRepeatable(repeatable: boolean): void;
 }

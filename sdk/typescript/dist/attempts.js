@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { blameOf, gatewaysOf, isFenced, MargayError, problemOf, refusesSequences, } from "./errors.js";
+import { blameOf, gatewaysOf, isFenced, MargayError, problemOf } from "./errors.js";
 export const backoffMs = (failures) => Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
 /** The attempts of one call, or of one connection of a subscription. */
 export class Attempts {
@@ -7,8 +7,7 @@ export class Attempts {
     call;
     #end;
     #failures = 0;
-    #doubts;
-    #once;
+    #doubt;
     #clockWasSet = false;
     #renewed = false;
     #url; // URL of the current attempt
@@ -22,12 +21,11 @@ export class Attempts {
         this.#url = connectedTo;
         this.#end = deadline;
         this.#pin = call.gateway;
-        this.#doubts = call.doubts ?? new Set();
-        this.#once = call.once ?? false;
+        this.#doubt = call.doubt ?? { exists: false };
     }
     /** Whether an earlier attempt may have been applied. */
     get inDoubt() {
-        return this.#doubts.size > 0;
+        return this.#doubt.exists;
     }
     /** Whether the next attempt is a retry. */
     get failed() {
@@ -49,7 +47,7 @@ export class Attempts {
         if (!this.call.command)
             error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
         const untried = this.#moveOn(error);
-        if (this.inDoubt && this.#once)
+        if (this.inDoubt && this.call.once)
             throw error;
         if (problemOf(error)?.status === 408 && refused && !this.#clockWasSet) {
             this.#clockWasSet = true; // by this response; the request only looked late
@@ -63,25 +61,14 @@ export class Attempts {
             throw error;
         return pause;
     }
-    /** Notes whether this attempt's gateway recognizes a repeat. If not, it must not get one. */
-    setRepeatable(repeatable) {
-        this.#once = !repeatable;
-        if (this.#once && this.inDoubt) {
-            throw new MargayError("outcome_unknown", `${this.#url} is too old to recognize a repeat`);
-        }
-    }
-    /** Updates the doubts. A refusal says nothing about earlier attempts, with two exceptions. */
+    /** Updates the doubt. A refusal says nothing about earlier attempts, unless it has fenced them. */
     #weigh(error) {
         if (error.mayHaveHappened) {
             if (this.call.method !== "GET")
-                this.#doubts.add(this.#url);
+                this.#doubt.exists = true;
         }
         else if (isFenced(error)) {
-            this.#doubts.clear();
-        }
-        else if (refusesSequences(error) && !this.session.features.knewSequences(this.#url)) {
-            // That gateway has refused the earlier ones too, unless its address leads to several releases.
-            this.#doubts.delete(this.#url);
+            this.#doubt.exists = false;
         }
     }
     /** Leaves a gateway that may be at fault. Reports whether the next is new to this call. */
@@ -96,21 +83,15 @@ export class Attempts {
             this.#distrust = error.message;
         else if (blame === "down" && this.#distrust)
             error.message += `; also ${this.#distrust}`;
-        if (blame === "no gateway") {
-            // The release that needs the spare has none of the features either.
-            if (error.code !== "unsupported")
-                gateways.addSpare();
-            // Only a verified server may decide where the key goes.
-            if (this.#url.startsWith("https:"))
-                gateways.direct(gatewaysOf(error));
-        }
+        // Only a verified server may decide where the key goes.
+        if (blame === "no gateway" && this.#url.startsWith("https:"))
+            gateways.direct(gatewaysOf(error));
         if (blame === "no gateway" || blame === "untrusted") {
             this.#misfits = (this.#misfits ?? new Set()).add(this.#url);
             error.retryable = gateways.anyBesides(this.#misfits);
         }
         if (blame !== "failing")
             this.#pin = undefined;
-        this.session.features.forget(this.#url);
         gateways.leave(this.#url);
         return !this.#failed.has(this.#pin ?? gateways.url);
     }

@@ -9,7 +9,7 @@ export interface PutOptions extends WriteOptions {
 export interface IncrementOptions extends PutOptions {
     /**
      * Instead of `ttlMs`: a lifetime that applies only if this increment creates the key, as a rate
-     * limit needs. A server of 0.11 or earlier refuses it.
+     * limit needs.
      */
     initialTtlMs?: number;
 }

@@ -69,8 +69,7 @@ export class Cache extends Log {
         checkOptions("increment", options, incrementNames, { version: true });
         const initialTtl = duration(options.initialTtlMs, "initialTtlMs");
         const query = [...keyQuery(key, options), ["delta", by], ["initial_ttl", initialTtl]];
-        const needs = initialTtl ? "initial-ttl" : undefined;
-        const call = { method: "POST", path: `${this.path}/increment`, query, needs };
+        const call = { method: "POST", path: `${this.path}/increment`, query };
         const reply = await this.write(call, options);
         const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
         if (typeof by === "bigint")

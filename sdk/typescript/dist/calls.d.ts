@@ -1,5 +1,4 @@
 import { type CallState, type Problem } from "./errors.js";
-import type { Feature } from "./features.js";
 import { CallReply, type StoredReply } from "./records.js";
 import type { CallOptions } from "./signals.js";
 export declare const defaultTimeoutMs = 30000;
@@ -24,8 +23,6 @@ export type Calling = Partial<Record<"keep_reply" | "reply_from", string>>;
 export type Countdown = () => string;
 export declare function countdownOf(totalMs: number, delayMs?: number): Countdown;
 export declare function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling | undefined;
-/** Returns the newest feature that a push needs, if any. */
-export declare function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined;
 export declare function checkTicket(ticket: unknown): asserts ticket is string;
 type StoredError = {
     type: string;

@@ -20,12 +20,6 @@ export function callingOf({ keepReplyMs, replyFrom }) {
     }
     return { keep_reply: duration(keepReplyMs, "keepReplyMs"), reply_from: replyFrom };
 }
-/** Returns the newest feature that a push needs, if any. */
-export function featureFor(calling, hasTime) {
-    if (calling)
-        return "calls";
-    return hasTime ? "at" : undefined;
-}
 // It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
 const ticketPattern = /^(0|[1-9]\d{0,8})\/(0|[1-9]\d{0,18})@(any|(0|[1-9]\d{0,18})-[\da-f]{8})$/;
 export function checkTicket(ticket) {

@@ -109,8 +109,6 @@ export interface Problem {
 export declare const problemOf: (error: MargayError) => Problem | undefined;
 /** Reports whether no attempt of the write is stored, or ever will be. */
 export declare function isFenced(error: MargayError): boolean;
-/** Reports whether a gateway has refused a write for having a sequence. */
-export declare const refusesSequences: (error: MargayError) => boolean;
 /** Gives an error another code, and puts a reason before its message. */
 export declare function recode(error: MargayError, code: string, reason: string): MargayError;
 /** Marks the error of a server that does not serve the call's path. */

@@ -111,8 +111,7 @@ export function duration(ms, name) {
 /** Formats a `ttlMs` for the gateway. */
 export const lifetime = (ms) => ms === "none" ? ms : duration(ms, "ttlMs");
 const noGatewayHint = "; the address may be a control plane's rather than a gateway's: pass a gateway" +
-    " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
-    "; or else the gateway is too old for this call";
+    " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
 const problems = new WeakMap();
 /** Returns the document of an error that came from a server, and not from a proxy or the network. */
 export const problemOf = (error) => problems.get(error);
@@ -121,8 +120,6 @@ export function isFenced(error) {
     const problem = problems.get(error);
     return problem?.fenced === true && problem.class !== "unknown";
 }
-/** Reports whether a gateway has refused a write for having a sequence. */
-export const refusesSequences = (error) => "query.sequence" in error.details;
 /** Gives an error another code, and puts a reason before its message. */
 export function recode(error, code, reason) {
     const recoded = new MargayError(code, `${reason} (${problems.get(error)?.detail})`);

@@ -1,9 +1,5 @@
-/**
- * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
- * value tells whether the context's node runs on this machine.
- */
+/** Marks the options of a client whose `url` is a context's, rather than one that the user named. */
 export declare const fromContext: unique symbol;
-export type Origin = "this machine" | "elsewhere";
 /** A client's gateways, and the one in use. */
 export declare class Gateways {
     #private;
@@ -14,12 +10,10 @@ export declare class Gateways {
     constructor(options: {
         url: string;
         allowPlain?: boolean;
-        [fromContext]?: Origin | undefined;
+        [fromContext]?: boolean;
     });
     /** Moves on from a gateway that failed, unless another request has done so. */
     leave(url: string): void;
-    /** Adds the loopback address of a joined node whose release has a gateway only there. */
-    addSpare(): void;
     /** Replaces the control plane's URLs with the gateways with TLS that it names, once. */
     direct(header: string): void;
     /** Reports whether some gateway is not among these. */

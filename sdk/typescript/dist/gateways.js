@@ -28,10 +28,7 @@ function namedGateways(header) {
         return []; // the caller reports the control plane's own error
     }
 }
-/**
- * Marks the options of a client whose `url` is a context's, rather than one that the user named. Its
- * value tells whether the context's node runs on this machine.
- */
+/** Marks the options of a client whose `url` is a context's, rather than one that the user named. */
 export const fromContext = Symbol("fromContext");
 /** A client's gateways, and the one in use. */
 export class Gateways {
@@ -39,20 +36,16 @@ export class Gateways {
     url;
     /** Whether one has responded. */
     reached = false;
-    /** For the case that none of the others is a gateway. */
-    #spare = [];
     /** Whether a control plane has replaced the URLs. */
     #directed = false;
     constructor(options) {
         const urls = [...new Set(parseUrls(options.url, options.allowPlain))];
         let plain = [];
         if (options[fromContext] && urls.some((url) => url.startsWith("https:"))) {
-            // An older node's context begins with its loopback port. The file may have been copied to this
+            // A stored context may begin with its node's plain port. The file may have been copied to this
             // host, where any program can listen on that port, and would receive the key.
             plain = urls.filter((url) => url.startsWith("http:") && isLoopback(new URL(url)));
         }
-        if (options[fromContext] === "this machine")
-            this.#spare = plain;
         this.urls = urls.filter((url) => !plain.includes(url));
         this.url = this.urls[0];
     }
@@ -61,10 +54,6 @@ export class Gateways {
         if (url !== this.url)
             return;
         this.url = this.urls[(this.urls.indexOf(url) + 1) % this.urls.length];
-    }
-    /** Adds the loopback address of a joined node whose release has a gateway only there. */
-    addSpare() {
-        this.urls.push(...this.#spare.splice(0));
     }
     /** Replaces the control plane's URLs with the gateways with TLS that it names, once. */
     direct(header) {

@@ -1,4 +1,3 @@
-import type { PushedBatch } from "./records.js";
 import type { Query } from "./request.js";
 import type { CallOptions } from "./signals.js";
 /** A message's state in a group. */
@@ -66,5 +65,3 @@ export declare function encodeSelection(ids: DeadLetterSelection): {
     all?: true;
     ids?: string[];
 };
-/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export declare function pushedBatch({ ids, tickets }: Partial<PushedBatch>): PushedBatch;

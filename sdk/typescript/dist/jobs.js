@@ -37,13 +37,3 @@ export function encodeSelection(ids) {
         throw new TypeError('want an array of message ids, or "all"');
     return { ids: ids.map(checkedId) };
 }
-/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export function pushedBatch({ ids, tickets }) {
-    if (ids)
-        return tickets ? { ids, tickets } : { ids };
-    const get = () => {
-        const message = "the batch is stored, but the gateway is too old to report its ids";
-        throw new MargayError("unsupported", message, { mayHaveHappened: true });
-    };
-    return Object.defineProperty({}, "ids", { get });
-}

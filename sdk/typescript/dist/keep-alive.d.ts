@@ -1,4 +1,3 @@
-import type { Reply } from "./reply.js";
 import type { Session } from "./session.js";
 /**
  * Keeps a worker's temporary group, also while its other requests hang at a frozen gateway.
@@ -19,7 +18,7 @@ export declare class KeepAlive {
     /** Tells a gateway that the worker exists. It never throws. */
     send(now: number): Promise<void>;
     /** Notes that a receive has succeeded. The worker was a consumer when it sent that. */
-    received(sent: number, reply: Reply): void;
+    received(sent: number): void;
     /** Aborts the request, which must not keep the process alive. */
     end(): void;
 }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
-import { networkInterfaces } from "node:os";
 import { createSecureContext, rootCertificates } from "node:tls";
 import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
@@ -44,8 +42,7 @@ export async function connect(options = {}) {
     }
     const tenant = options.tenant || context.tenant;
     const namespace = options.namespace || context.namespace;
-    const origin = address ? undefined : await originOf(url);
-    const resolved = { url, token, tenant, namespace, fetch, [fromContext]: origin };
+    const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
     const { context: _context, ca: _ca, ...others } = options;
     const openTelemetry = options.openTelemetry ?? (await installedOpenTelemetry());
     return new Client({ ...others, ...resolved, openTelemetry });
@@ -57,22 +54,6 @@ async function installedOpenTelemetry() {
     catch {
         return false;
     }
-}
-/** Tells where the node runs whose context has these URLs: its plain port, and then its instance. */
-async function originOf(urls) {
-    const [plain, instance] = urls.split(",");
-    if (!plain?.startsWith("http:") || !instance)
-        return "elsewhere";
-    try {
-        const { address } = await lookup(new URL(instance).hostname.replace(/^\[|\]$/g, ""));
-        const own = Object.values(networkInterfaces()).flat();
-        if (own.some((i) => i?.address === address))
-            return "this machine";
-    }
-    catch {
-        // The first request reports an address that is not valid.
-    }
-    return "elsewhere";
 }
 /** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */
 function extraCertificates() {

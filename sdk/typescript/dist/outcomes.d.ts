@@ -20,19 +20,10 @@ export interface Result {
     /** When its claim has ended for certain, by `performance.now`. */
     until: number;
 }
-/** Returns a result with another outcome. */
-export declare const instead: (result: Result, outcome: Outcome) => Result;
-export declare const isPostponement: (item?: Item) => boolean;
-export declare const isReply: (item?: Item) => boolean;
-export declare const isErrorReply: (item?: Item) => boolean;
-/** An old gateway refuses a whole batch for one action that it lacks, so those are sent apart. */
-export declare const shareRequest: (a: Result, b: Result) => boolean;
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
 export declare function fitting(results: Result[], most: number): number;
 /** Returns the settlement that replies with a handler's result, or throws as a handler would. */
 export declare function replyWith(result: unknown): Outcome;
-/** Returns the settlement that takes an error reply's text to a caller by an old gateway. */
-export declare function rejectionOf({ type, message }: Pick<Outcome, "type" | "message">): Outcome;
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export declare function outcomeOf(failure: unknown): Outcome;
 export declare function isDeliberate(failure: unknown): failure is Error;

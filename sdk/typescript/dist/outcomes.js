@@ -10,19 +10,6 @@ const maxReason = 256; // the broker keeps no more, and a batch must fit in a re
 const maxRepliesLength = 4 << 20; // characters of the replies in a request; half of the gateway's limit
 /** The worker failed, perhaps because of this message. By that reason, brokers make it a suspect. */
 export const lostOutcome = { action: "nack", reason: "its consumer was lost" };
-/** Returns a result with another outcome. */
-export const instead = (result, outcome) => ({
-    ...result,
-    item: { receipt: result.item.receipt, ...outcome },
-});
-export const isPostponement = (item) => item?.action === "postpone";
-export const isReply = (item) => item?.action === "reply";
-export const isErrorReply = (item) => item?.action === "error";
-/** An old gateway refuses a whole batch for one action that it lacks, so those are sent apart. */
-export const shareRequest = (a, b) => a.gateway === b.gateway &&
-    isPostponement(a.item) === isPostponement(b.item) &&
-    isReply(a.item) === isReply(b.item) &&
-    isErrorReply(a.item) === isErrorReply(b.item);
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
 export function fitting(results, most) {
     let length = 0;
@@ -43,11 +30,6 @@ export function replyWith(result) {
     }
     return { action: "reply", value: toBase64(bytes), encoding: "base64" };
 }
-/** Returns the settlement that takes an error reply's text to a caller by an old gateway. */
-export function rejectionOf({ type = "", message }) {
-    const reason = message ? `${type}: ${message}` : type;
-    return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
-}
 function errorReplyOf(error) {
     const type = String(error.type ?? "") || "error";
     const message = wellFormed(String(error.message).slice(0, maxErrorMessage));
@@ -57,7 +39,8 @@ function errorReplyOf(error) {
     // The gateway would refuse a whole batch for it, and a retry would not repair it.
     const quoted = JSON.stringify(type.slice(0, 40));
     const fault = `error type ${quoted}: want at most 128 bytes without control characters`;
-    return rejectionOf({ type: fault, message });
+    const reason = message ? `${fault}: ${message}` : fault;
+    return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
 }
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure) {

@@ -1,7 +1,5 @@
 import type { Reply } from "./reply.js";
 import type { Call, Query, Sender } from "./request.js";
-/** In a call's `doubts`, it stands for a gateway whose address is not known. */
-export declare const someGateway = "?";
 export interface Producer {
     readonly secret: string;
     next: number;
@@ -29,10 +27,11 @@ export declare const withKey: (call: Call, key: string) => Call;
 export declare class Producers {
     #private;
     private readonly session;
-    private readonly deduplicate;
-    constructor(session: Sender, deduplicate: boolean);
     /** Whether writes without an idempotency key get a sequence. */
-    get inUse(): boolean;
+    readonly deduplicate: boolean;
+    constructor(session: Sender, 
+    /** Whether writes without an idempotency key get a sequence. */
+    deduplicate: boolean);
     /** Returns a producer for one request. Release it, unless one of its writes stays in doubt. */
     acquire(): Producer;
     release(producer: Producer): void;

@@ -1,14 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // A shard stores each sequence of a producer once. A producer is a random secret, and serves one
 // request at a time, so a client has as many as it has had requests in flight.
-import { MargayError, refusesSequences } from "./errors.js";
+import { MargayError } from "./errors.js";
 // Copies of a machine's snapshot would number different writes alike, so an idle producer is dropped.
 const maxIdleMs = 30_000;
-const fallbackMs = 300_000; // how long a cluster is assumed to refuse sequences
 const maxGrownLogs = 1024;
 const repeatKey = /^margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)$/;
-/** In a call's `doubts`, it stands for a gateway whose address is not known. */
-export const someGateway = "?";
 /** Returns the idempotency key that repeats a write. */
 export const keyOf = ({ secret, sequence, shards, since }) => `margay:${secret}:${sequence}:${shards}:${since}`;
 function identityOf(key) {
@@ -22,8 +19,6 @@ export function randomHex() {
     const bytes = crypto.getRandomValues(new Uint8Array(16));
     return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
-/** Reports whether the gateway or the brokers may be too old for sequences. */
-const lacksSequences = (error) => error.code === "unsupported" || refusesSequences(error);
 const isConditional = ({ headers = {} }) => "If-Match" in headers || "If-None-Match" in headers;
 export function checkKey(key) {
     if (/^[!-~]([ -~]{0,253}[!-~])?$/.test(key))
@@ -40,15 +35,11 @@ export class Producers {
     deduplicate;
     #free = []; // the most recently used is last
     #shards = new Map(); // shard counts of grown logs, by path
-    #fallbackUntil = 0;
-    #keysAloneUntil = 0; // a write with the user's key then gets no sequence
-    constructor(session, deduplicate) {
+    constructor(session, 
+    /** Whether writes without an idempotency key get a sequence. */
+    deduplicate) {
         this.session = session;
         this.deduplicate = deduplicate;
-    }
-    /** Whether writes without an idempotency key get a sequence. */
-    get inUse() {
-        return this.deduplicate && performance.now() >= this.#fallbackUntil;
     }
     /** Returns a producer for one request. Release it, unless one of its writes stays in doubt. */
     acquire() {
@@ -102,65 +93,52 @@ export class Producers {
             return this.#writeWithKey(log, call, idempotencyKey);
         if (!this.deduplicate)
             return this.session.send({ ...call, once: true });
-        if (!this.inUse)
-            return this.session.send(withKey(call, randomHex()));
         const producer = this.acquire();
         return this.proceed(log, call, this.identify(producer, 1), () => this.release(producer));
     }
     /** Sends a numbered write. It calls `settled` unless the write ends in doubt. */
     async proceed(log, call, identity, settled) {
-        const deadline = performance.now() + (call.retryForMs ?? this.session.retryForMs);
         try {
             const reply = await this.#send(log, call, identity);
             settled?.();
             return reply;
         }
         catch (error) {
-            if (!(error instanceof MargayError) || error.mayHaveHappened)
-                throw error;
-            settled?.();
-            if (!lacksSequences(error))
-                throw error;
+            if (error instanceof MargayError && !error.mayHaveHappened)
+                settled?.();
+            throw error;
         }
-        const retryForMs = deadline - performance.now();
-        const reply = await this.session.send({ ...withKey(call, randomHex()), retryForMs });
-        this.#fallbackUntil = performance.now() + fallbackMs; // only now is the sequence proved at fault
-        return reply;
     }
     #writeWithKey(log, call, key) {
         const identity = identityOf(checkKey(key));
         if (identity)
-            return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
-        const numbered = isConditional(call) && this.inUse && performance.now() >= this.#keysAloneUntil;
+            return this.#send(log, { ...call, doubt: { exists: true } }, identity);
+        const numbered = isConditional(call) && this.deduplicate;
         return numbered ? this.#writeWithBoth(log, call, key) : this.session.send(withKey(call, key));
     }
     /** Sends a write with the user's key and a sequence, without which its refusal would fence nothing. */
     async #writeWithBoth(log, call, key) {
         const deadline = performance.now() + this.session.retryForMs;
         const producer = this.acquire();
-        const doubts = new Set();
+        const doubt = { exists: false };
         const query = [...(call.query ?? []), ["dedup_key", key]];
         try {
-            return await this.#send(log, { ...call, query, doubts }, this.identify(producer, 1));
+            return await this.#send(log, { ...call, query, doubt }, this.identify(producer, 1));
         }
         catch (error) {
             if (!(error instanceof MargayError))
                 throw error;
             error.idempotencyKey = key;
-            if (lacksSequences(error) || "query.dedup_key" in error.details) {
-                this.#keysAloneUntil = performance.now() + fallbackMs;
-            }
-            else if (error.code !== "out_of_order" && error.code !== "producers_full") {
+            if (error.code !== "out_of_order" && error.code !== "producers_full")
                 throw error;
-            }
         }
         finally {
-            if (doubts.size === 0)
+            if (!doubt.exists)
                 this.release(producer);
         }
         // The key makes the write safe to repeat in this form too.
         const retryForMs = deadline - performance.now();
-        return this.session.send({ ...withKey(call, key), doubts, retryForMs });
+        return this.session.send({ ...withKey(call, key), doubt, retryForMs });
     }
     async #send(log, call, identity) {
         const queryOf = (inDoubt) => [

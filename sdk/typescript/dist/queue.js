@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import { callingNames, callingOf, checkTicket, countdownOf, defaultKeepMs, defaultTimeoutMs, featureFor, replyOf, } from "./calls.js";
+import { callingNames, callingOf, checkTicket, countdownOf, defaultKeepMs, defaultTimeoutMs, replyOf, } from "./calls.js";
 import { CallError, MargayError } from "./errors.js";
-import { blameNewerSettings } from "./features.js";
-import { checkedId, encodeSelection, pushedBatch, rescheduleQuery, unmatchedOf, } from "./jobs.js";
+import { checkedId, encodeSelection, rescheduleQuery, unmatchedOf, } from "./jobs.js";
 import { appendNames, checkBatch, Log, postJson, writeNames } from "./log.js";
 import { checkMs, checkOptions, checkSignalOption, checkStrictly, signalOf } from "./options.js";
 import { DeadLetter, dueTime, dueTimeOf, encodeLine, } from "./records.js";
@@ -16,9 +15,6 @@ const pushNames = { ...appendNames, ...callingNames };
 const batchNames = { ...writeNames, ...callingNames, at: true };
 const replyNames = { ...callNames, timeoutMs: true };
 const { at: _, ...queueCallNames } = { ...pushNames, ...replyNames };
-/** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
-const ttlsUntil = new WeakMap();
-const oldGatewayForMs = 60_000;
 /** A log whose messages are shared among the workers of each group. */
 export class Queue extends Log {
     #tracing;
@@ -104,24 +100,9 @@ export class Queue extends Log {
         if (given !== undefined || timeoutMs === Infinity) {
             return this.#push(value, { ...options, ttlMs: given });
         }
-        const ttlMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
-        let { idempotencyKey } = options;
-        if (performance.now() >= (ttlsUntil.get(this.session) ?? 0)) {
-            try {
-                const deadline = countdownOf(ttlMs, options.delayMs);
-                return await this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
-            }
-            catch (error) {
-                if (!(error instanceof MargayError) || !("query.reply_within" in error.details))
-                    throw error;
-                if (error.mayHaveHappened && !error.idempotencyKey)
-                    throw error; // by another gateway
-                if (error.mayHaveHappened)
-                    idempotencyKey = error.idempotencyKey;
-                ttlsUntil.set(this.session, performance.now() + oldGatewayForMs);
-            }
-        }
-        return this.#push(value, { ...options, ttlMs, idempotencyKey });
+        const limitMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
+        const deadline = countdownOf(limitMs, options.delayMs);
+        return this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
     }
     /**
      * Waits for an outcome, by the `ticket` of a push with `keepReplyMs` or of an error. Without a reply, it
@@ -141,25 +122,25 @@ export class Queue extends Log {
         }
         const path = `${this.path}/reply`;
         const query = [["ticket", ticket]];
-        const response = await session.send({ method: "GET", path, query, needs: "calls", signal });
+        const response = await session.send({ method: "GET", path, query, signal });
         return replyOf(response.json());
     }
     async pushBatch(messages, options = {}) {
         checkBatch("pushBatch", messages, options, batchNames);
         if (messages.length === 0)
-            return pushedBatch({ ids: [] });
+            return { ids: [] };
         const { at } = options;
         const times = at
             ? messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at))
             : messages.map(dueTimeOf);
         const calling = callingOf(options);
-        const needs = featureFor(calling, times.some(Boolean));
         const query = Object.entries(calling ?? {});
         const reply = await this.#pushing((inject) => {
             const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
-            return this.appendLines("/messages", lines, options, { ids: true, needs, query });
+            return this.appendLines("/messages", lines, options, { ids: true, query });
         });
-        return pushedBatch(reply.json());
+        const { ids, tickets } = reply.json();
+        return (tickets ? { ids, tickets } : { ids });
     }
     /**
      * Removes every message that was pushed before the call, for all groups, and returns their number.
@@ -168,7 +149,7 @@ export class Queue extends Log {
     async purge(options = {}) {
         checkStrictly("purge", options, callNames); // a filter must not be ignored
         const { signal } = options;
-        const call = { method: "POST", path: `${this.path}/purge`, needs: "purge", signal };
+        const call = { method: "POST", path: `${this.path}/purge`, signal };
         // The second request names its offsets, so that a repeat or a late copy removes nothing newer.
         const plan = await this.session.send({ ...call, query: [["dry_run", "true"]] });
         const found = plan.json();
@@ -193,7 +174,7 @@ export class Queue extends Log {
     /** Iterates over the queue's schedules by name. */
     schedules(options) {
         const signal = signalOf("schedules", options);
-        return this.items({ path: `${this.path}/schedules`, needs: "schedules", signal }, scheduleOf);
+        return this.items({ path: `${this.path}/schedules`, signal }, scheduleOf);
     }
     /** Returns a schedule, or throws "not_found". */
     async getSchedule(name, options) {
@@ -216,7 +197,7 @@ export class Queue extends Log {
         checkOptions("runSchedule", given, writeNames);
         checkSignalOption("runSchedule", given);
         const path = `${schedulePath(this.path, name)}/run`;
-        const call = { method: "POST", path, needs: "schedules", signal: given.signal };
+        const call = { method: "POST", path, signal: given.signal };
         return (await this.session.keyed(call, given.idempotencyKey)).json().id;
     }
     /** Deletes a schedule, or throws "not_found". Its messages stay in the queue. */
@@ -228,7 +209,6 @@ export class Queue extends Log {
         const call = {
             method,
             path,
-            needs: "schedules",
             signal: signalOf(`schedule ${name}`, options),
         };
         return method === "GET" ? this.session.send(call) : this.session.command(call);
@@ -237,12 +217,12 @@ export class Queue extends Log {
         const { start, update, signal, ...settings } = encodeSettings("createGroup", options, groupNames);
         const accepts = (reply) => Boolean(update) && reply.error().code === "conflict";
         const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-        await this.session.command({ ...create, accepts, signal }).catch(blameNewerSettings);
+        await this.session.command({ ...create, accepts, signal });
         if (!update)
             return;
         // Update even without a conflict: an interrupted update may have reached only some shards.
         const set = postJson(`${this.#group(group)}/settings`, settings);
-        await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
+        await this.session.command({ ...set, method: "PUT", signal });
     }
     /**
      * Replaces the group's throttle, and keeps its other settings. `{}` removes the throttle. Running
@@ -253,7 +233,7 @@ export class Queue extends Log {
             throttle: encodeThrottle(throttle),
         });
         const signal = signalOf("setThrottle", options);
-        await this.session.command({ ...patch, method: "PATCH", needs: "throttles", signal });
+        await this.session.command({ ...patch, method: "PATCH", signal });
     }
     #group(name) {
         return `${this.path}/groups/${segment(name)}`;
@@ -262,7 +242,7 @@ export class Queue extends Log {
     async depth(group, options) {
         const path = `${this.#group(group)}/depth`;
         const signal = signalOf("depth", options);
-        const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+        const reply = await this.session.send({ method: "GET", path, signal });
         const { in_flight, ...rest } = reply.json();
         return { ...rest, inFlight: in_flight };
     }
@@ -292,7 +272,7 @@ export class Queue extends Log {
     async state(group, id, options) {
         const signal = signalOf("state", options);
         const path = `${this.#group(group)}/messages/${checkedId(id)}`;
-        const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+        const reply = await this.session.send({ method: "GET", path, signal });
         const { due, ...rest } = reply.json();
         return due ? { ...rest, due: new Date(due) } : rest;
     }
@@ -311,7 +291,7 @@ export class Queue extends Log {
     }
     #change(id, verb, query, { signal }) {
         const path = `${this.path}/messages/${checkedId(id)}/${verb}`;
-        return this.#count({ method: "POST", path, query, needs: "jobs", signal });
+        return this.#count({ method: "POST", path, query, signal });
     }
     /**
      * Returns a worker that calls the handler once you `run` it. If the handler resolves, the message
@@ -346,7 +326,6 @@ export class Queue extends Log {
         if (body.ids?.length === 0)
             return 0;
         const path = `${this.#group(group)}/dead-letters/${verb}`;
-        // At an old gateway, a repeat would also select the messages that have died since.
-        return this.#count({ ...postJson(path, body), once: true, signal });
+        return this.#count({ ...postJson(path, body), signal });
     }
 }

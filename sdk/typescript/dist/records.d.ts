@@ -56,7 +56,7 @@ export interface Pushed extends Ack {
 }
 /** Where the messages of a batch are stored. */
 export interface PushedBatch {
-    /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
+    /** The ids in the order of the batch. */
     readonly ids: string[];
     /** Only for calls: their tickets, in the same order. */
     readonly tickets?: string[];
@@ -123,7 +123,7 @@ export interface StoredMessage extends StoredRecord {
     id: string;
     attempt: number;
     receipt: string;
-    dedup_id?: string;
+    dedup_id: string;
     start_within_ms?: number;
 }
 /** A delivery of a queue's message. */
@@ -133,12 +133,12 @@ export declare class Message extends StreamRecord {
     readonly id: string;
     /** The number of this attempt, from 1. */
     readonly attempt: number;
-    constructor(data: StoredMessage, claim: AbortController);
     /**
      * The same in every delivery to this group, and new if `id` is reused. Use it as the
-     * `idempotencyKey` of a result. Throws if the gateway is of release 0.10 or earlier.
+     * `idempotencyKey` of a result.
      */
-    get dedupId(): string;
+    readonly dedupId: string;
+    constructor(data: StoredMessage, claim: AbortController);
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal(): AbortSignal;
 }

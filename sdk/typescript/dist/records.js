@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import { fromBase64, toBase64 } from "./base64.js";
-import { duration, lifetime, MargayError } from "./errors.js";
+import { duration, lifetime } from "./errors.js";
 import { checkOptions } from "./options.js";
 const encoder = new TextEncoder();
 // A value may begin with a byte order mark, which a decoder drops by default.
@@ -174,24 +174,18 @@ export class Message extends StreamRecord {
     id;
     /** The number of this attempt, from 1. */
     attempt;
-    #dedupId;
+    /**
+     * The same in every delivery to this group, and new if `id` is reused. Use it as the
+     * `idempotencyKey` of a result.
+     */
+    dedupId;
     #claim;
     constructor(data, claim) {
         super(data);
         this.id = data.id;
         this.attempt = data.attempt;
-        this.#dedupId = data.dedup_id;
+        this.dedupId = data.dedup_id;
         this.#claim = claim;
-    }
-    /**
-     * The same in every delivery to this group, and new if `id` is reused. Use it as the
-     * `idempotencyKey` of a result. Throws if the gateway is of release 0.10 or earlier.
-     */
-    get dedupId() {
-        if (this.#dedupId)
-            return this.#dedupId;
-        // A substitute would differ between gateways, or repeat after a loss.
-        throw new MargayError("unsupported", "the gateway reports no dedup ids: upgrade it");
     }
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal() {

@@ -54,7 +54,6 @@ export function storeSchedule(queue, name, value, options) {
     const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
     const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
     return {
-        needs: "schedules",
         signal: options.signal,
         method: update ? "PUT" : "POST",
         path: update ? schedulePath(queue, name) : `${queue}/schedules`,
@@ -65,7 +64,7 @@ export function storeSchedule(queue, name, value, options) {
 export async function* allSchedules(session, signal) {
     const [path] = session.locate("schedules", "");
     const missed = [];
-    for await (const page of session.pages({ path, needs: "all-schedules", signal })) {
+    for await (const page of session.pages({ path, signal })) {
         for (const item of page.items)
             yield { ...scheduleOf(item), queue: item.queue, withheld: true };
         missed.push(...page.unreachable.map(({ queue, error }) => `${queue} (${error})`));

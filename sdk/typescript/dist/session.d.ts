@@ -2,7 +2,6 @@ import { Awaiter } from "./awaiter.js";
 import { Combiner } from "./combiner.js";
 import { MargayError } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
-import { Features } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { type Names } from "./options.js";
 import { Producers } from "./producers.js";
@@ -31,7 +30,7 @@ export interface ClientOptions {
     retryForMs?: number;
     /**
      * If false, writes without an idempotency key are not repeated after an unknown outcome, and do not
-     * share requests. Only bulk loads into a cluster of an earlier release gain by it.
+     * share requests.
      */
     deduplicate?: boolean;
     /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
@@ -53,7 +52,6 @@ export declare class Session implements Sender {
     readonly producers: Producers;
     readonly combiner: Combiner;
     readonly awaiter: Awaiter;
-    readonly features: Features;
     constructor(options: ClientOptions);
     get retryForMs(): number;
     get timeoutMs(): number;

@@ -3,11 +3,11 @@ import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
 import { Awaiter } from "./awaiter.js";
 import { inBrowser } from "./browser.js";
+import { Clocks, timeHeader } from "./clocks.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
 import { blameOf, blameRoute, ConfigError, fromNetwork, MargayError, networkFailure, problemOf, } from "./errors.js";
 import { Exchange } from "./exchange.js";
-import { echoHeader, Features, mayLackRoute, orUnsupported, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";
@@ -31,6 +31,9 @@ const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and header
 const largeBody = 64 << 10;
 const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
 const maxCommandMs = 60_000; // the least time for which a shard remembers a command
+const echoHeader = "Margay-Echo";
+/** Reports whether a 404 may be from a control plane, which lacks a gateway's routes. */
+const mayLackRoute = ({ status, headers }) => status === 404 && !headers.has(timeHeader) && !headers.has("Margay-Version");
 /** Returns a name as one segment of a path. */
 export function segment(name) {
     // fetch would resolve these to another route.
@@ -74,7 +77,7 @@ export class Session {
     producers;
     combiner;
     awaiter = new Awaiter(this);
-    features = new Features();
+    #clocks = new Clocks();
     #slots = new Slots();
     #options; // private, so that logging a client does not show the token
     constructor(options) {
@@ -144,8 +147,6 @@ export class Session {
                 if (!call.bounded)
                     line = await this.#slot(call, call.retry || attempts.failed, deadline);
                 const gateway = attempts.begin();
-                if (call.ids || call.command)
-                    await this.#negotiate(call, attempts, gateway, token);
                 let query = call.queryOf?.(attempts.inDoubt) ?? call.query;
                 if (call.replyWithin)
                     query = [...(query ?? []), ["reply_within", call.replyWithin()]];
@@ -175,14 +176,14 @@ export class Session {
         const error = reply.error();
         if (problemOf(error) && mayLackRoute(reply) && (await this.#lacksRoute(call, reply)))
             blameRoute(error);
-        return orUnsupported(error, reply, call.needs);
+        return error;
     }
     async #lacksRoute({ path, signal }, { gateway, headers }) {
         if (headers.has("Margay-Gateways"))
             return true; // only a control plane names them
         const { timeoutMs } = this;
         try {
-            // Every release refuses OPTIONS with 404 only if it does not serve the path at all.
+            // A server refuses OPTIONS with 404 only if it does not serve the path at all.
             const reply = await this.#transmit({
                 gateway,
                 target: path,
@@ -218,31 +219,6 @@ export class Session {
             cursor = page.next;
         } while (cursor);
     }
-    /** Asks a gateway for its features, if they decide how the call is sent. */
-    async #negotiate(call, attempts, gateway, token) {
-        if (call.command && call.once) {
-            attempts.setRepeatable(supports(await this.#ask(call, gateway, token), "commands"));
-        }
-        else if (call.ids && !this.features.takesNewHeaders(gateway)) {
-            // An old gateway hides that response from a page. The call itself reports other failures.
-            await this.#ask(call, gateway, token).catch(() => { });
-        }
-    }
-    async #ask({ signal }, gateway, token) {
-        const request = this.#outgoing({ method: "GET", path: "/v1/features", signal }, [], gateway, token);
-        try {
-            const reply = await this.#transmit(request);
-            this.checkResponse(request, reply.headers);
-            if (reply.status >= 500)
-                throw reply.error();
-            return reply;
-        }
-        catch (failure) {
-            if (failure instanceof MargayError)
-                failure.mayHaveHappened = false; // the call is not sent yet
-            throw failure;
-        }
-    }
     #slot(call, retry, deadline) {
         checkSignal(call.signal);
         const log = logPath.exec(call.path)?.[0] ?? "";
@@ -253,12 +229,12 @@ export class Session {
     #outgoing(call, query, gateway, token) {
         const { method, body, signal } = call;
         const headers = { Authorization: `Bearer ${token}`, ...call.headers };
-        // An older gateway would refuse a page's preflight request for this header.
+        // A browser pairs responses with requests itself, and its cache may hold another request's echo.
         if (!inBrowser)
             headers[echoHeader] = Math.floor(Math.random() * 2 ** 30).toString(36);
-        if (method !== "GET" && this.features.takesNewHeaders(gateway)) {
+        if (method !== "GET") {
             // The gateway refuses a copy that arrives after the shard may have forgotten the call.
-            headers["Margay-Sent"] = String(this.features.timeAt(gateway));
+            headers["Margay-Sent"] = String(this.#clocks.timeAt(gateway));
             if (call.ids)
                 headers.Prefer = "return=representation";
         }
@@ -275,11 +251,11 @@ export class Session {
     /** Notes that a gateway has responded, and refuses a response to another request. */
     checkResponse(request, headers, arrived = performance.now()) {
         this.gateways.reached = true;
-        const echo = headers.get(echoHeader); // proxies and older gateways echo nothing
+        const echo = headers.get(echoHeader); // proxies echo nothing
         if (echo !== null && echo !== request.headers[echoHeader] && !inBrowser) {
             throw fromNetwork(networkFailure("the response belongs to another request"), request.gateway);
         }
-        this.features.note(request.gateway, headers, arrived);
+        this.#clocks.note(request.gateway, headers, arrived);
     }
     /** Returns an attempt of a call whose response is read as it arrives. */
     exchange(call, gateway, token) {

@@ -17,14 +17,13 @@ export declare class Write {
     private readonly resolve;
     sequence: number;
     flight?: Flight;
-    /** The gateways at which a finished attempt may have stored the record. */
-    doubts?: Set<string>;
+    /** Whether a finished attempt may have stored the record. */
+    inDoubt: boolean;
     /** Whether the call has its result, or continues alone. */
     done: boolean;
     constructor(line: string, alone: Call, deadline: number, resolve: (result: Ack | Promise<Ack>) => void);
     /** Returns the line for an attempt that begins now. */
     currentLine(): string;
-    get inDoubt(): boolean;
     finish(result: Ack | Promise<Ack>): void;
     fail(cause: MargayError): void;
 }

@@ -5,11 +5,11 @@ var _a;
 // 1. The writes get consecutive sequences of one producer, and are sent together.
 // 2. Those that may succeed later are repeated together, each until its own deadline. A request has
 //    one doubt for all its lines, so the writes in doubt part from the others.
-// 3. A write with any other failure continues in a request of its own. That gives it a new token, the
-//    fallback for old gateways, and the error of a lone call.
+// 3. A write with any other failure continues in a request of its own. That gives it a new token, and
+//    the error of a lone call.
 import { backoffMs } from "./attempts.js";
 import { copyOf, fromProblem, isFenced, MargayError } from "./errors.js";
-import { keyOf, randomHex, someGateway } from "./producers.js";
+import { keyOf, randomHex } from "./producers.js";
 import { cancelled, onAbort, sleep } from "./signals.js";
 /** One call's record. */
 export class Write {
@@ -19,8 +19,8 @@ export class Write {
     resolve;
     sequence = 0;
     flight;
-    /** The gateways at which a finished attempt may have stored the record. */
-    doubts;
+    /** Whether a finished attempt may have stored the record. */
+    inDoubt = false;
     /** Whether the call has its result, or continues alone. */
     done = false;
     #unlisten;
@@ -38,9 +38,6 @@ export class Write {
     currentLine() {
         const remaining = this.alone.replyWithin?.();
         return remaining ? `${this.line.slice(0, -1)},"reply_within":"${remaining}"}` : this.line;
-    }
-    get inDoubt() {
-        return !!this.doubts?.size;
     }
     finish(result) {
         this.done = true;
@@ -94,7 +91,7 @@ export class Flight {
             this.settled = false;
         if (!writes[0])
             return;
-        const doubts = new Set();
+        const doubt = { exists: false };
         const lines = () => writes.map((write) => write.currentLine()).join("\n");
         this.sending = true;
         try {
@@ -116,9 +113,9 @@ export class Flight {
                 retry: this.failures > 0,
                 token: target.token,
                 signal: this.#unwanted?.signal,
-                doubts,
+                doubt,
             });
-            doubts.add(someGateway); // in case the response is unreadable
+            doubt.exists = true; // in case the response is unreadable
             session.producers.learn(target.log, reply);
             const { results } = reply.json();
             if (results.length !== writes.length)
@@ -128,7 +125,7 @@ export class Flight {
         }
         catch (failure) {
             this.sending = false;
-            this.#failed(writes, failure, doubts);
+            this.#failed(writes, failure, doubt.exists);
         }
         target.failing = this.#again.length === writes.length;
     }
@@ -148,9 +145,9 @@ export class Flight {
     }
     #lineFailed(write, error) {
         if (error.mayHaveHappened)
-            write.doubts = new Set([someGateway]);
+            write.inDoubt = true;
         else if (isFenced(error))
-            write.doubts = undefined;
+            write.inDoubt = false;
         // A refused write keeps its sequence: a proxy may have repeated the request, and passed on only the
         // second response.
         if (error.retryable)
@@ -158,11 +155,11 @@ export class Flight {
         else
             this.#continueAlone(write, write.inDoubt);
     }
-    #failed(writes, failure, doubts) {
+    #failed(writes, failure, inDoubt) {
         const error = failure instanceof MargayError ? failure : undefined;
         this.#nextPauseMs = Math.max(error?.retryAfterMs ?? 0, backoffMs(this.failures + 1));
         for (const write of writes) {
-            write.doubts = new Set([...(write.doubts ?? []), ...doubts]);
+            write.inDoubt ||= inDoubt;
             // Until a gateway has responded, a lone call's rule decides whether the address is wrong.
             const decided = this.session.gateways.reached || performance.now() >= write.deadline;
             if (write.done)
@@ -186,7 +183,7 @@ export class Flight {
         const { producers } = this.session;
         const { log } = this.target;
         const retryForMs = write.deadline - performance.now();
-        const call = { ...write.alone, retryForMs, retry: true, doubts: write.doubts };
+        const call = { ...write.alone, retryForMs, retry: true, doubt: { exists: write.inDoubt } };
         if (keepsSequence)
             this.settled = false;
         const reply = keepsSequence

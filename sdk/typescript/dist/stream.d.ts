@@ -23,7 +23,7 @@ export declare class Stream extends Log {
     publish(value: Value, options?: RecordOptions & WriteOptions): Promise<Ack>;
     /**
      * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
-     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+     * within each shard, unless it has an `idempotencyKey`.
      */
     publishBatch(records: (NewRecord<Value> | Data)[], options?: WriteOptions): Promise<void>;
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */

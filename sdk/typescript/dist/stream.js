@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { callingNames, featureFor } from "./calls.js";
+import { callingNames } from "./calls.js";
 import { appendNames, checkBatch, Log, selection, selectorNames, } from "./log.js";
 import { checkOptions } from "./options.js";
 import { dueTime, dueTimeOf, encodeLine, StreamRecord, } from "./records.js";
@@ -15,7 +15,7 @@ export class Stream extends Log {
     }
     /**
      * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
-     * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+     * within each shard, unless it has an `idempotencyKey`.
      */
     async publishBatch(records, options = {}) {
         checkBatch("publishBatch", records, options);
@@ -23,14 +23,13 @@ export class Stream extends Log {
             return;
         const times = records.map(dueTimeOf);
         const lines = records.map((record, i) => encodeLine(record, undefined, times[i]));
-        const needs = featureFor(undefined, times.some(Boolean));
-        await this.appendLines("/records", lines, options, { needs });
+        await this.appendLines("/records", lines, options);
     }
     /** Returns an iterator over the records, which reconnects without gaps or repeats. */
     async subscribe(options = {}) {
         checkOptions("subscribe", options, subscribeNames);
         const { durable } = options;
-        // A gateway of 0.13 would start a new name at the latest record.
+        // Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
         const start = options.start ?? (durable === undefined ? "latest" : "earliest");
         const query = [...selection(options), ["from", start]];
         let commits;

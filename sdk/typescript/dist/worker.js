@@ -3,7 +3,7 @@ import { backoffMs } from "./attempts.js";
 import { blameOf, MargayError, recode } from "./errors.js";
 import { KeepAlive } from "./keep-alive.js";
 import { checkMs, checkOptions, signalOf } from "./options.js";
-import { failedItems, fitting, instead, isDeliberate, isErrorReply, isPostponement, isReply, lostOutcome, outcomeOf, rejectionOf, replyWith, shareRequest, } from "./outcomes.js";
+import { failedItems, fitting, isDeliberate, lostOutcome, outcomeOf, replyWith, } from "./outcomes.js";
 import { randomHex } from "./producers.js";
 import { Rate } from "./rate.js";
 import { Message, toBytes } from "./records.js";
@@ -24,9 +24,6 @@ const settleLingerMs = 50; // time that results wait for a settlement in flight
 const settleForMs = 10_000;
 const yieldEveryMs = 10; // handlers that never wait must not block the requests
 const suspectPollMs = 1000; // after which a busy worker checks whether another has taken a suspect
-const oldGatewayForMs = 60_000; // for which a worker omits the parameter that a gateway did not know
-const refusedPostponePauseMs = 1000; // without receives, because a released message returns at once
-const newerParameters = ["busy", "worker", "start_window", "strict_starts", "retry_key", "retry"];
 // A stopping worker waits for its receive. If it aborted that, the messages in the response would
 // stay claimed and lose an attempt.
 const receiveWait = "1s";
@@ -92,7 +89,6 @@ export class Worker {
     #active = { runners: 0, handlers: 0, receives: 0, settlements: 0, extensions: 0 };
     #at = { receive: 0, settled: 0, paced: 0, extend: Infinity, wake: Infinity };
     #pausedUntil = 0; // for a suspect; being idle ends the pause
-    #omitUntil = new Map(); // by parameter
     #pace = 0; // messages finished in about the last prefetchMs
     #backlog = false; // whether the latest receive got all that it asked for
     #successors = false; // whether step 4 applies
@@ -320,14 +316,12 @@ export class Worker {
             ["busy", this.#busy ? "true" : undefined],
             ["worker", this.#name],
             ["start_window", Math.min(Math.max(window, 0), max)],
+            // Release 0.13 reads this; delete it in the next release.
             ["strict_starts", "true"],
             ["retry_key", this.#retryKey],
         ];
         const sent = performance.now();
-        const queryOf = () => {
-            const numbered = [...query, ["retry", this.#retries++]];
-            return numbered.filter(([name]) => sent >= (this.#omitUntil.get(name) ?? 0));
-        };
+        const queryOf = () => [...query, ["retry", this.#retries++]];
         try {
             const reply = await this.#session.send({
                 method: "POST",
@@ -343,7 +337,7 @@ export class Worker {
             this.#failures = 0;
             this.#create = false; // a group that is deleted later must stay deleted
             this.#joined = true;
-            this.#keepAlive.received(sent, reply);
+            this.#keepAlive.received(sent);
         }
         catch (error) {
             this.#receiveFailed(error);
@@ -354,11 +348,6 @@ export class Worker {
     #receiveFailed(error) {
         if (error instanceof MargayError) {
             error.mayHaveHappened = false; // nothing was written
-            const unknown = newerParameters.filter((name) => `query.${name}` in error.details);
-            for (const name of unknown)
-                this.#omitUntil.set(name, performance.now() + oldGatewayForMs);
-            if (unknown.length > 0)
-                return; // the gateway is of an earlier release
             if (error.retryable && this.#session.gateways.reached) {
                 this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
                 const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
@@ -534,9 +523,9 @@ export class Worker {
     /** Removes and returns the results for one request. */
     #nextResults() {
         const batch = this.#results.splice(0, fitting(this.#results, maxBatch));
-        const first = batch[0];
-        this.#results = batch.filter((result) => !shareRequest(result, first)).concat(this.#results);
-        return batch.filter((result) => shareRequest(result, first));
+        const gateway = batch[0]?.gateway;
+        this.#results = batch.filter((result) => result.gateway !== gateway).concat(this.#results);
+        return batch.filter((result) => result.gateway === gateway);
     }
     /** Returns the prefetched messages to ask for, in order. */
     #dueStarts(now) {
@@ -589,23 +578,12 @@ export class Worker {
         try {
             const failed = await this.#send(gateway, items, settleForMs);
             failures = starts.map((_, i) => failed.get(sent.length + i));
-            const refused = sent.filter(({ item }, i) => isPostponement(item) && failed.get(i) === "unsupported");
-            if (refused.length > 0)
-                this.#releaseRefused(refused);
-            const size = failed.size - refused.length - failures.filter(Boolean).length;
+            const size = failed.size - failures.filter(Boolean).length;
             if (size > 0)
                 this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
         }
         catch (error) {
-            const malformed = error instanceof MargayError && error.code === "bad_request";
-            if (malformed && isPostponement(items[0]))
-                this.#releaseRefused(sent);
-            else if (malformed && isReply(items[0]))
-                this.#ackRefused(sent);
-            else if (malformed && isErrorReply(items[0]))
-                this.#rejectRefused(sent);
-            else
-                this.#settlementFailed(sent, error);
+            this.#settlementFailed(sent, error);
         }
         this.#window.settled(performance.now() - sentAt);
         for (const [i, claim] of starts.entries())
@@ -624,24 +602,6 @@ export class Worker {
         if (error.retryAfterMs >= settleForMs / 2)
             return;
         this.#results.push(...sent.filter(({ until }) => performance.now() < until));
-    }
-    /** Releases messages that an old gateway or broker did not postpone, so that no attempt counts. */
-    #releaseRefused(sent) {
-        this.#session.warn(`releasing ${sent.length} messages: the server is too old to postpone`);
-        for (const result of sent)
-            this.#results.push(instead(result, { action: "release" }));
-        this.#at.receive = Math.max(this.#at.receive, performance.now() + refusedPostponePauseMs);
-    }
-    /** Acks messages whose replies an old gateway has refused. Their work is done, and must not repeat. */
-    #ackRefused(sent) {
-        this.#session.warn(`acking ${sent.length} messages: the gateway is too old for replies`);
-        for (const result of sent)
-            this.#results.push(instead(result, { action: "ack" }));
-    }
-    #rejectRefused(sent) {
-        this.#session.warn(`rejecting ${sent.length} messages: the gateway is too old for errors`);
-        for (const result of sent)
-            this.#results.push(instead(result, rejectionOf(result.item)));
     }
     async #send(gateway, items, retryForMs) {
         const reply = await this.#session.send({

@@ -1,16 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import {
-  blameOf,
-  gatewaysOf,
-  isFenced,
-  MargayError,
-  problemOf,
-  refusesSequences,
-} from "./errors.js";
-import type { Features } from "./features.js";
+import { blameOf, gatewaysOf, isFenced, MargayError, problemOf } from "./errors.js";
 import type { Gateways } from "./gateways.js";
-import type { Call, Sender } from "./request.js";
+import type { Call, Doubt, Sender } from "./request.js";
 
 export const backoffMs = (failures: number) =>
   Math.min(50 * 2 ** failures, 2000) * (0.5 + Math.random() / 2);
@@ -18,15 +10,13 @@ export const backoffMs = (failures: number) =>
 /** What attempts need of their session. */
 export interface AttemptContext extends Pick<Sender, "renewsToken"> {
   readonly gateways: Gateways;
-  readonly features: Features;
 }
 
 /** The attempts of one call, or of one connection of a subscription. */
 export class Attempts {
   readonly #end: number;
   #failures = 0;
-  readonly #doubts: Set<string>;
-  #once: boolean;
+  readonly #doubt: Doubt;
   #clockWasSet = false;
   #renewed = false;
   #url: string; // URL of the current attempt
@@ -44,13 +34,12 @@ export class Attempts {
     this.#url = connectedTo;
     this.#end = deadline;
     this.#pin = call.gateway;
-    this.#doubts = call.doubts ?? new Set();
-    this.#once = call.once ?? false;
+    this.#doubt = call.doubt ?? { exists: false };
   }
 
   /** Whether an earlier attempt may have been applied. */
   get inDoubt() {
-    return this.#doubts.size > 0;
+    return this.#doubt.exists;
   }
 
   /** Whether the next attempt is a retry. */
@@ -73,7 +62,7 @@ export class Attempts {
     error.mayHaveHappened = this.inDoubt;
     if (!this.call.command) error.idempotencyKey = this.call.headers?.["Idempotency-Key"];
     const untried = this.#moveOn(error);
-    if (this.inDoubt && this.#once) throw error;
+    if (this.inDoubt && this.call.once) throw error;
     if (problemOf(error)?.status === 408 && refused && !this.#clockWasSet) {
       this.#clockWasSet = true; // by this response; the request only looked late
       return 0;
@@ -85,23 +74,12 @@ export class Attempts {
     return pause;
   }
 
-  /** Notes whether this attempt's gateway recognizes a repeat. If not, it must not get one. */
-  setRepeatable(repeatable: boolean) {
-    this.#once = !repeatable;
-    if (this.#once && this.inDoubt) {
-      throw new MargayError("outcome_unknown", `${this.#url} is too old to recognize a repeat`);
-    }
-  }
-
-  /** Updates the doubts. A refusal says nothing about earlier attempts, with two exceptions. */
+  /** Updates the doubt. A refusal says nothing about earlier attempts, unless it has fenced them. */
   #weigh(error: MargayError) {
     if (error.mayHaveHappened) {
-      if (this.call.method !== "GET") this.#doubts.add(this.#url);
+      if (this.call.method !== "GET") this.#doubt.exists = true;
     } else if (isFenced(error)) {
-      this.#doubts.clear();
-    } else if (refusesSequences(error) && !this.session.features.knewSequences(this.#url)) {
-      // That gateway has refused the earlier ones too, unless its address leads to several releases.
-      this.#doubts.delete(this.#url);
+      this.#doubt.exists = false;
     }
   }
 
@@ -114,18 +92,14 @@ export class Attempts {
     // A dead address must not hide that the live ones have another CA.
     if (blame === "untrusted") this.#distrust = error.message;
     else if (blame === "down" && this.#distrust) error.message += `; also ${this.#distrust}`;
-    if (blame === "no gateway") {
-      // The release that needs the spare has none of the features either.
-      if (error.code !== "unsupported") gateways.addSpare();
-      // Only a verified server may decide where the key goes.
-      if (this.#url.startsWith("https:")) gateways.direct(gatewaysOf(error));
-    }
+    // Only a verified server may decide where the key goes.
+    if (blame === "no gateway" && this.#url.startsWith("https:"))
+      gateways.direct(gatewaysOf(error));
     if (blame === "no gateway" || blame === "untrusted") {
       this.#misfits = (this.#misfits ?? new Set<string>()).add(this.#url);
       error.retryable = gateways.anyBesides(this.#misfits);
     }
     if (blame !== "failing") this.#pin = undefined;
-    this.session.features.forget(this.#url);
     gateways.leave(this.#url);
     return !this.#failed.has(this.#pin ?? gateways.url);
   }

@@ -129,7 +129,6 @@ class Polls {
       query: [["wait", `${Math.ceil(waitMs)}ms`]],
       body: JSON.stringify({ tickets }),
       headers: { "Content-Type": "application/json" },
-      needs: "calls",
       token: this.token,
       bounded: true,
       signal: this.#ended.signal,

@@ -24,7 +24,7 @@ export interface PutOptions extends WriteOptions {
 export interface IncrementOptions extends PutOptions {
   /**
    * Instead of `ttlMs`: a lifetime that applies only if this increment creates the key, as a rate
-   * limit needs. A server of 0.11 or earlier refuses it.
+   * limit needs.
    */
   initialTtlMs?: number;
 }
@@ -126,8 +126,7 @@ export class Cache extends Log {
     checkOptions("increment", options, incrementNames, { version: true });
     const initialTtl = duration(options.initialTtlMs, "initialTtlMs");
     const query: Query = [...keyQuery(key, options), ["delta", by], ["initial_ttl", initialTtl]];
-    const needs = initialTtl ? "initial-ttl" : undefined;
-    const call: Call = { method: "POST", path: `${this.path}/increment`, query, needs };
+    const call: Call = { method: "POST", path: `${this.path}/increment`, query };
     const reply = await this.write(call, options);
     const sum = BigInt(/"value":\s*(-?\d+)/.exec(toText(reply.body))?.[1] ?? "?"); // JSON.parse rounds
     if (typeof by === "bigint") return sum;

@@ -3,7 +3,6 @@
 // The options and outcomes of calls, which are messages whose publisher gets the worker's reply.
 
 import { CallError, type CallState, duration, fromProblem, type Problem } from "./errors.js";
-import type { Feature } from "./features.js";
 import { CallReply, type StoredReply } from "./records.js";
 import type { CallOptions } from "./signals.js";
 
@@ -44,12 +43,6 @@ export function callingOf({ keepReplyMs, replyFrom }: KeepReplyOptions): Calling
     throw new TypeError(`replyFrom "${replyFrom}": want the name of a group`);
   }
   return { keep_reply: duration(keepReplyMs, "keepReplyMs"), reply_from: replyFrom };
-}
-
-/** Returns the newest feature that a push needs, if any. */
-export function featureFor(calling: Calling | undefined, hasTime: boolean): Feature | undefined {
-  if (calling) return "calls";
-  return hasTime ? "at" : undefined;
 }
 
 // It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.

@@ -156,8 +156,7 @@ export interface Problem {
 
 const noGatewayHint =
   "; the address may be a control plane's rather than a gateway's: pass a gateway" +
-  " as url or MARGAY_ADDRESS, or start the control plane with --gateways" +
-  "; or else the gateway is too old for this call";
+  " as url or MARGAY_ADDRESS, or start the control plane with --gateways";
 
 const problems = new WeakMap<MargayError, Problem>();
 
@@ -169,9 +168,6 @@ export function isFenced(error: MargayError): boolean {
   const problem = problems.get(error);
   return problem?.fenced === true && problem.class !== "unknown";
 }
-
-/** Reports whether a gateway has refused a write for having a sequence. */
-export const refusesSequences = (error: MargayError) => "query.sequence" in error.details;
 
 /** Gives an error another code, and puts a reason before its message. */
 export function recode(error: MargayError, code: string, reason: string): MargayError {

@@ -4,7 +4,6 @@
 
 import { duration, MargayError } from "./errors.js";
 import { checkStrictly } from "./options.js";
-import type { PushedBatch } from "./records.js";
 import type { Query } from "./request.js";
 import type { CallOptions } from "./signals.js";
 
@@ -94,14 +93,4 @@ export function encodeSelection(ids: DeadLetterSelection): { all?: true; ids?: s
   if (ids === "all") return { all: true };
   if (!Array.isArray(ids)) throw new TypeError('want an array of message ids, or "all"');
   return { ids: ids.map(checkedId) };
-}
-
-/** Returns a batch's result. A caller that reads no ids must not fail with an old gateway. */
-export function pushedBatch({ ids, tickets }: Partial<PushedBatch>): PushedBatch {
-  if (ids) return tickets ? { ids, tickets } : { ids };
-  const get = () => {
-    const message = "the batch is stored, but the gateway is too old to report its ids";
-    throw new MargayError("unsupported", message, { mayHaveHappened: true });
-  };
-  return Object.defineProperty({} as PushedBatch, "ids", { get });
 }

@@ -1,16 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { MargayError } from "./errors.js";
-import { supports } from "./features.js";
-import type { Reply } from "./reply.js";
 import type { Session } from "./session.js";
 
 const recheckMs = 60_000; // a group's delete_after can change
 const retryMs = 1000;
 const minTimeoutMs = 1000;
 const maxTimeoutMs = 5000;
-
-const hasRoute = (reply: Reply) => supports(reply, "keep-alive");
 
 /**
  * Keeps a worker's temporary group, also while its other requests hang at a frozen gateway.
@@ -27,7 +23,6 @@ export class KeepAlive {
   #lifetimeMs?: number; // 0 if the group is permanent
   #sent = 0; // the latest keep-alive
   #retryMs = retryMs; // the next pause while the lifetime is unknown
-  #unsupported = false; // the latest keep-alive went to a server without the route
   readonly #ended = new AbortController();
 
   constructor(
@@ -43,7 +38,6 @@ export class KeepAlive {
   async send(now: number) {
     this.due = Infinity;
     this.#sent = now;
-    this.#unsupported = false;
     let transient = false;
     try {
       await this.#ask();
@@ -52,7 +46,7 @@ export class KeepAlive {
       transient = error instanceof MargayError && error.retryable;
     }
     let pauseMs = this.#intervalMs;
-    if (this.#lifetimeMs && (transient || this.#unsupported)) {
+    if (this.#lifetimeMs && transient) {
       pauseMs = Math.min(pauseMs, retryMs);
     } else if (this.#lifetimeMs === undefined && transient) {
       pauseMs = this.#retryMs;
@@ -69,24 +63,14 @@ export class KeepAlive {
       timeoutMs: Math.min(Math.max(this.#intervalMs, minTimeoutMs), maxTimeoutMs),
       bounded: true,
       signal: this.#ended.signal,
-      accepts: (reply) => [404, 405].includes(reply.status) && !hasRoute(reply),
     });
-    if (reply.ok) {
-      this.#lifetimeMs = reply.json<{ delete_after_ms: number }>().delete_after_ms;
-      return;
-    }
-    this.#unsupported = true;
-    if (this.#lifetimeMs) this.session.gateways.leave(reply.gateway); // another has the route
+    this.#lifetimeMs = reply.json<{ delete_after_ms: number }>().delete_after_ms;
   }
 
   /** Notes that a receive has succeeded. The worker was a consumer when it sent that. */
-  received(sent: number, reply: Reply) {
-    if (this.due === Infinity) return;
-    if (this.#lifetimeMs) {
-      this.due = Math.min(Math.max(this.due, sent + this.#intervalMs), this.#sent + recheckMs);
-    } else if (this.#unsupported && hasRoute(reply)) {
-      this.due = sent; // as after a control plane's redirection
-    }
+  received(sent: number) {
+    if (this.due === Infinity || !this.#lifetimeMs) return;
+    this.due = Math.min(Math.max(this.due, sent + this.#intervalMs), this.#sent + recheckMs);
   }
 
   /** Aborts the request, which must not keep the process alive. */

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Calling, type Countdown, callingNames, featureFor } from "./calls.js";
+import { type Calling, type Countdown, callingNames } from "./calls.js";
 import { maxSharedBytes } from "./combiner.js";
 import { duration, lifetime } from "./errors.js";
-import { blameNewerSettings } from "./features.js";
 import { checkOptions, type Names, realSignal } from "./options.js";
 import {
   type Ack,
@@ -105,10 +104,8 @@ export class Log {
   async create(settings: object = {}) {
     const { update, signal, ...spec } = encodeSettings("create", settings, logNames);
     const call = { ...postJson(this.#collection, { ...spec, name: this.name }), signal };
-    const sending = update
-      ? this.#set({ ...call, method: "PUT", path: this.path, needs: "ensure" })
-      : this.session.send(call);
-    await sending.catch(blameNewerSettings);
+    if (update) await this.#set({ ...call, method: "PUT", path: this.path });
+    else await this.session.send(call);
   }
 
   /** Replaces only the version that it has read, so that a late attempt undoes no later change. */
@@ -151,17 +148,15 @@ export class Log {
     // A character takes at most three bytes, so short text can share a request without being encoded.
     const short = typeof value === "string" && value.length * 3 <= maxSharedBytes;
     const body = short ? value : toBytes(value);
-    const needs = featureFor(calling, Boolean(at));
     const call: Call = {
       method: "POST",
       path: this.path + route,
       query,
       body,
-      needs,
       replyWithin,
       signal: realSignal(options),
     };
-    if (this.session.producers.inUse && body.length <= maxSharedBytes && mayShare(options)) {
+    if (this.session.producers.deduplicate && body.length <= maxSharedBytes && mayShare(options)) {
       return this.session.combiner.publish(this.path, lineOf(value, options, at, calling), call);
     }
     return this.write(call, options).then((reply) => reply.json<Ack>());

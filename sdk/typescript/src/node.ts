@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
-import { networkInterfaces } from "node:os";
 import { createSecureContext, rootCertificates } from "node:tls";
 import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
 import { connector } from "./dial.js";
 import { ConfigError } from "./errors.js";
-import { fromContext, type Origin } from "./gateways.js";
+import { fromContext } from "./gateways.js";
 import { checkOptions } from "./options.js";
 import { type ClientOptions, clientNames } from "./session.js";
 
@@ -63,8 +61,7 @@ export async function connect(options: ConnectOptions = {}): Promise<Client> {
   }
   const tenant = options.tenant || context.tenant;
   const namespace = options.namespace || context.namespace;
-  const origin = address ? undefined : await originOf(url);
-  const resolved = { url, token, tenant, namespace, fetch, [fromContext]: origin };
+  const resolved = { url, token, tenant, namespace, fetch, [fromContext]: !address };
   const { context: _context, ca: _ca, ...others } = options;
   const openTelemetry = options.openTelemetry ?? (await installedOpenTelemetry());
   return new Client({ ...others, ...resolved, openTelemetry });
@@ -76,20 +73,6 @@ async function installedOpenTelemetry(): Promise<object | false> {
   } catch {
     return false;
   }
-}
-
-/** Tells where the node runs whose context has these URLs: its plain port, and then its instance. */
-async function originOf(urls: string): Promise<Origin> {
-  const [plain, instance] = urls.split(",");
-  if (!plain?.startsWith("http:") || !instance) return "elsewhere";
-  try {
-    const { address } = await lookup(new URL(instance).hostname.replace(/^\[|\]$/g, ""));
-    const own = Object.values(networkInterfaces()).flat();
-    if (own.some((i) => i?.address === address)) return "this machine";
-  } catch {
-    // The first request reports an address that is not valid.
-  }
-  return "elsewhere";
 }
 
 /** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */

@@ -36,25 +36,6 @@ export interface Result {
   until: number;
 }
 
-/** Returns a result with another outcome. */
-export const instead = (result: Result, outcome: Outcome): Result => ({
-  ...result,
-  item: { receipt: result.item.receipt, ...outcome },
-});
-
-export const isPostponement = (item?: Item) => item?.action === "postpone";
-
-export const isReply = (item?: Item) => item?.action === "reply";
-
-export const isErrorReply = (item?: Item) => item?.action === "error";
-
-/** An old gateway refuses a whole batch for one action that it lacks, so those are sent apart. */
-export const shareRequest = (a: Result, b: Result) =>
-  a.gateway === b.gateway &&
-  isPostponement(a.item) === isPostponement(b.item) &&
-  isReply(a.item) === isReply(b.item) &&
-  isErrorReply(a.item) === isErrorReply(b.item);
-
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
 export function fitting(results: Result[], most: number): number {
   let length = 0;
@@ -76,12 +57,6 @@ export function replyWith(result: unknown): Outcome {
   return { action: "reply", value: toBase64(bytes), encoding: "base64" };
 }
 
-/** Returns the settlement that takes an error reply's text to a caller by an old gateway. */
-export function rejectionOf({ type = "", message }: Pick<Outcome, "type" | "message">): Outcome {
-  const reason = message ? `${type}: ${message}` : type;
-  return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
-}
-
 function errorReplyOf(error: ErrorReply): Outcome {
   const type = String(error.type ?? "") || "error";
   const message = wellFormed(String(error.message).slice(0, maxErrorMessage));
@@ -91,7 +66,8 @@ function errorReplyOf(error: ErrorReply): Outcome {
   // The gateway would refuse a whole batch for it, and a retry would not repair it.
   const quoted = JSON.stringify(type.slice(0, 40));
   const fault = `error type ${quoted}: want at most 128 bytes without control characters`;
-  return rejectionOf({ type: fault, message });
+  const reason = message ? `${fault}: ${message}` : fault;
+  return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
 }
 
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */

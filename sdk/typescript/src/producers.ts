@@ -3,18 +3,14 @@
 // A shard stores each sequence of a producer once. A producer is a random secret, and serves one
 // request at a time, so a client has as many as it has had requests in flight.
 
-import { MargayError, refusesSequences } from "./errors.js";
+import { MargayError } from "./errors.js";
 import type { Reply } from "./reply.js";
 import type { Call, Query, Sender } from "./request.js";
 
 // Copies of a machine's snapshot would number different writes alike, so an idle producer is dropped.
 const maxIdleMs = 30_000;
-const fallbackMs = 300_000; // how long a cluster is assumed to refuse sequences
 const maxGrownLogs = 1024;
 const repeatKey = /^margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)$/;
-
-/** In a call's `doubts`, it stands for a gateway whose address is not known. */
-export const someGateway = "?";
 
 export interface Producer {
   readonly secret: string;
@@ -53,10 +49,6 @@ export function randomHex(): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Reports whether the gateway or the brokers may be too old for sequences. */
-const lacksSequences = (error: MargayError) =>
-  error.code === "unsupported" || refusesSequences(error);
-
 const isConditional = ({ headers = {} }: Call) =>
   "If-Match" in headers || "If-None-Match" in headers;
 
@@ -74,18 +66,12 @@ export const withKey = (call: Call, key: string): Call => ({
 export class Producers {
   readonly #free: Producer[] = []; // the most recently used is last
   readonly #shards = new Map<string, number>(); // shard counts of grown logs, by path
-  #fallbackUntil = 0;
-  #keysAloneUntil = 0; // a write with the user's key then gets no sequence
 
   constructor(
     private readonly session: Sender,
-    private readonly deduplicate: boolean,
+    /** Whether writes without an idempotency key get a sequence. */
+    readonly deduplicate: boolean,
   ) {}
-
-  /** Whether writes without an idempotency key get a sequence. */
-  get inUse(): boolean {
-    return this.deduplicate && performance.now() >= this.#fallbackUntil;
-  }
 
   /** Returns a producer for one request. Release it, unless one of its writes stays in doubt. */
   acquire(): Producer {
@@ -138,33 +124,26 @@ export class Producers {
   async write(log: string, call: Call, idempotencyKey: string | undefined): Promise<Reply> {
     if (idempotencyKey !== undefined) return this.#writeWithKey(log, call, idempotencyKey);
     if (!this.deduplicate) return this.session.send({ ...call, once: true });
-    if (!this.inUse) return this.session.send(withKey(call, randomHex()));
     const producer = this.acquire();
     return this.proceed(log, call, this.identify(producer, 1), () => this.release(producer));
   }
 
   /** Sends a numbered write. It calls `settled` unless the write ends in doubt. */
   async proceed(log: string, call: Call, identity: Identity, settled?: () => void): Promise<Reply> {
-    const deadline = performance.now() + (call.retryForMs ?? this.session.retryForMs);
     try {
       const reply = await this.#send(log, call, identity);
       settled?.();
       return reply;
     } catch (error) {
-      if (!(error instanceof MargayError) || error.mayHaveHappened) throw error;
-      settled?.();
-      if (!lacksSequences(error)) throw error;
+      if (error instanceof MargayError && !error.mayHaveHappened) settled?.();
+      throw error;
     }
-    const retryForMs = deadline - performance.now();
-    const reply = await this.session.send({ ...withKey(call, randomHex()), retryForMs });
-    this.#fallbackUntil = performance.now() + fallbackMs; // only now is the sequence proved at fault
-    return reply;
   }
 
   #writeWithKey(log: string, call: Call, key: string): Promise<Reply> {
     const identity = identityOf(checkKey(key));
-    if (identity) return this.#send(log, { ...call, doubts: new Set([someGateway]) }, identity);
-    const numbered = isConditional(call) && this.inUse && performance.now() >= this.#keysAloneUntil;
+    if (identity) return this.#send(log, { ...call, doubt: { exists: true } }, identity);
+    const numbered = isConditional(call) && this.deduplicate;
     return numbered ? this.#writeWithBoth(log, call, key) : this.session.send(withKey(call, key));
   }
 
@@ -172,24 +151,20 @@ export class Producers {
   async #writeWithBoth(log: string, call: Call, key: string): Promise<Reply> {
     const deadline = performance.now() + this.session.retryForMs;
     const producer = this.acquire();
-    const doubts = new Set<string>();
+    const doubt = { exists: false };
     const query: Query = [...(call.query ?? []), ["dedup_key", key]];
     try {
-      return await this.#send(log, { ...call, query, doubts }, this.identify(producer, 1));
+      return await this.#send(log, { ...call, query, doubt }, this.identify(producer, 1));
     } catch (error) {
       if (!(error instanceof MargayError)) throw error;
       error.idempotencyKey = key;
-      if (lacksSequences(error) || "query.dedup_key" in error.details) {
-        this.#keysAloneUntil = performance.now() + fallbackMs;
-      } else if (error.code !== "out_of_order" && error.code !== "producers_full") {
-        throw error;
-      }
+      if (error.code !== "out_of_order" && error.code !== "producers_full") throw error;
     } finally {
-      if (doubts.size === 0) this.release(producer);
+      if (!doubt.exists) this.release(producer);
     }
     // The key makes the write safe to repeat in this form too.
     const retryForMs = deadline - performance.now();
-    return this.session.send({ ...withKey(call, key), doubts, retryForMs });
+    return this.session.send({ ...withKey(call, key), doubt, retryForMs });
   }
 
   async #send(log: string, call: Call, identity: Identity): Promise<Reply> {

@@ -9,13 +9,11 @@ import {
   countdownOf,
   defaultKeepMs,
   defaultTimeoutMs,
-  featureFor,
   type KeepReplyOptions,
   type ReplyOptions,
   replyOf,
 } from "./calls.js";
 import { CallError, MargayError } from "./errors.js";
-import { blameNewerSettings } from "./features.js";
 import {
   type CancelOptions,
   checkedId,
@@ -23,7 +21,6 @@ import {
   type Depth,
   encodeSelection,
   type MessageState,
-  pushedBatch,
   type RescheduleOptions,
   rescheduleQuery,
   type Unmatched,
@@ -80,10 +77,6 @@ export type QueueCallOptions = Omit<RecordOptions, "at"> &
   WriteOptions &
   KeepReplyOptions &
   ReplyOptions;
-
-/** Until when a client's calls have a TTL instead of a deadline, because a gateway was too old. */
-const ttlsUntil = new WeakMap<Session, number>();
-const oldGatewayForMs = 60_000;
 
 export interface BatchOptions<M> extends WriteOptions, KeepReplyOptions {
   /**
@@ -189,21 +182,9 @@ export class Queue extends Log {
     if (given !== undefined || timeoutMs === Infinity) {
       return this.#push(value, { ...options, ttlMs: given });
     }
-    const ttlMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
-    let { idempotencyKey } = options;
-    if (performance.now() >= (ttlsUntil.get(this.session) ?? 0)) {
-      try {
-        const deadline = countdownOf(ttlMs, options.delayMs);
-        return await this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
-      } catch (error) {
-        if (!(error instanceof MargayError) || !("query.reply_within" in error.details))
-          throw error;
-        if (error.mayHaveHappened && !error.idempotencyKey) throw error; // by another gateway
-        if (error.mayHaveHappened) idempotencyKey = error.idempotencyKey;
-        ttlsUntil.set(this.session, performance.now() + oldGatewayForMs);
-      }
-    }
-    return this.#push(value, { ...options, ttlMs, idempotencyKey });
+    const limitMs = Math.max(timeoutMs, 1); // a shorter one could be sent as 0, which means none
+    const deadline = countdownOf(limitMs, options.delayMs);
+    return this.#push(value, { ...options, ttlMs: undefined }, undefined, deadline);
   }
 
   /**
@@ -226,7 +207,7 @@ export class Queue extends Log {
     }
     const path = `${this.path}/reply`;
     const query: Query = [["ticket", ticket]];
-    const response = await session.send({ method: "GET", path, query, needs: "calls", signal });
+    const response = await session.send({ method: "GET", path, query, signal });
     return replyOf(response.json<CallOutcome>());
   }
 
@@ -238,19 +219,19 @@ export class Queue extends Log {
   ): Promise<BatchResult>;
   async pushBatch<M extends NewRecord<Value> | Data>(messages: M[], options: BatchOptions<M> = {}) {
     checkBatch("pushBatch", messages, options, batchNames);
-    if (messages.length === 0) return pushedBatch({ ids: [] }) as BatchResult;
+    if (messages.length === 0) return { ids: [] as string[] } as BatchResult;
     const { at } = options;
     const times = at
       ? messages.map((m, i) => dueTime(typeof at === "function" ? at(m, i) : at))
       : messages.map(dueTimeOf);
     const calling = callingOf(options);
-    const needs = featureFor(calling, times.some(Boolean));
     const query = Object.entries(calling ?? {});
     const reply = await this.#pushing((inject) => {
       const lines = messages.map((message, i) => encodeLine(message, inject, times[i]));
-      return this.appendLines("/messages", lines, options, { ids: true, needs, query });
+      return this.appendLines("/messages", lines, options, { ids: true, query });
     });
-    return pushedBatch(reply.json()) as BatchResult;
+    const { ids, tickets } = reply.json<PushedBatch>();
+    return (tickets ? { ids, tickets } : { ids }) as BatchResult;
   }
 
   /**
@@ -260,7 +241,7 @@ export class Queue extends Log {
   async purge(options: CallOptions = {}): Promise<number> {
     checkStrictly("purge", options, callNames); // a filter must not be ignored
     const { signal } = options;
-    const call: Call = { method: "POST", path: `${this.path}/purge`, needs: "purge", signal };
+    const call: Call = { method: "POST", path: `${this.path}/purge`, signal };
     // The second request names its offsets, so that a repeat or a late copy removes nothing newer.
     const plan = await this.session.send({ ...call, query: [["dry_run", "true"]] });
     const found = plan.json<{ count: number; count_is_estimate?: boolean; before: string }>();
@@ -288,7 +269,7 @@ export class Queue extends Log {
   /** Iterates over the queue's schedules by name. */
   schedules(options?: CallOptions): AsyncGenerator<Schedule, void> {
     const signal = signalOf("schedules", options);
-    return this.items({ path: `${this.path}/schedules`, needs: "schedules", signal }, scheduleOf);
+    return this.items({ path: `${this.path}/schedules`, signal }, scheduleOf);
   }
 
   /** Returns a schedule, or throws "not_found". */
@@ -315,7 +296,7 @@ export class Queue extends Log {
     checkOptions("runSchedule", given, writeNames);
     checkSignalOption("runSchedule", given);
     const path = `${schedulePath(this.path, name)}/run`;
-    const call: Call = { method: "POST", path, needs: "schedules", signal: given.signal };
+    const call: Call = { method: "POST", path, signal: given.signal };
     return (await this.session.keyed(call, given.idempotencyKey)).json<{ id: string }>().id;
   }
 
@@ -329,7 +310,6 @@ export class Queue extends Log {
     const call: Call = {
       method,
       path,
-      needs: "schedules",
       signal: signalOf(`schedule ${name}`, options),
     };
     return method === "GET" ? this.session.send(call) : this.session.command(call);
@@ -353,11 +333,11 @@ export class Queue extends Log {
     );
     const accepts = (reply: Reply) => Boolean(update) && reply.error().code === "conflict";
     const create = postJson(`${this.path}/groups`, { name: group, from: start, settings });
-    await this.session.command({ ...create, accepts, signal }).catch(blameNewerSettings);
+    await this.session.command({ ...create, accepts, signal });
     if (!update) return;
     // Update even without a conflict: an interrupted update may have reached only some shards.
     const set = postJson(`${this.#group(group)}/settings`, settings);
-    await this.session.command({ ...set, method: "PUT", signal }).catch(blameNewerSettings);
+    await this.session.command({ ...set, method: "PUT", signal });
   }
 
   /**
@@ -369,7 +349,7 @@ export class Queue extends Log {
       throttle: encodeThrottle(throttle),
     });
     const signal = signalOf("setThrottle", options);
-    await this.session.command({ ...patch, method: "PATCH", needs: "throttles", signal });
+    await this.session.command({ ...patch, method: "PATCH", signal });
   }
 
   #group(name: string) {
@@ -380,7 +360,7 @@ export class Queue extends Log {
   async depth(group: string, options?: CallOptions): Promise<Depth> {
     const path = `${this.#group(group)}/depth`;
     const signal = signalOf("depth", options);
-    const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+    const reply = await this.session.send({ method: "GET", path, signal });
     const { in_flight, ...rest } = reply.json<Omit<Depth, "inFlight"> & { in_flight: number }>();
     return { ...rest, inFlight: in_flight };
   }
@@ -414,7 +394,7 @@ export class Queue extends Log {
   async state(group: string, id: string, options?: CallOptions): Promise<MessageState> {
     const signal = signalOf("state", options);
     const path = `${this.#group(group)}/messages/${checkedId(id)}`;
-    const reply = await this.session.send({ method: "GET", path, needs: "jobs", signal });
+    const reply = await this.session.send({ method: "GET", path, signal });
     const { due, ...rest } = reply.json<Omit<MessageState, "due"> & { due?: string }>();
     return due ? { ...rest, due: new Date(due) } : rest;
   }
@@ -436,7 +416,7 @@ export class Queue extends Log {
 
   #change(id: string, verb: string, query: Query, { signal }: CallOptions) {
     const path = `${this.path}/messages/${checkedId(id)}/${verb}`;
-    return this.#count({ method: "POST", path, query, needs: "jobs", signal });
+    return this.#count({ method: "POST", path, query, signal });
   }
 
   /**
@@ -485,7 +465,6 @@ export class Queue extends Log {
     const body = { ...encodeSelection(ids), rate };
     if (body.ids?.length === 0) return 0;
     const path = `${this.#group(group)}/dead-letters/${verb}`;
-    // At an old gateway, a repeat would also select the messages that have died since.
-    return this.#count({ ...postJson(path, body), once: true, signal });
+    return this.#count({ ...postJson(path, body), signal });
   }
 }

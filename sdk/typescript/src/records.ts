@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { fromBase64, toBase64 } from "./base64.js";
-import { duration, lifetime, MargayError } from "./errors.js";
+import { duration, lifetime } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 
 /** A key, a value or a header's value. Text is stored as UTF-8. */
@@ -170,7 +170,7 @@ export interface Pushed extends Ack {
 
 /** Where the messages of a batch are stored. */
 export interface PushedBatch {
-  /** The ids in the order of the batch. If the gateway is too old to report them, this throws. */
+  /** The ids in the order of the batch. */
   readonly ids: string[];
   /** Only for calls: their tickets, in the same order. */
   readonly tickets?: string[];
@@ -268,7 +268,7 @@ export interface StoredMessage extends StoredRecord {
   id: string;
   attempt: number;
   receipt: string;
-  dedup_id?: string;
+  dedup_id: string;
   start_within_ms?: number;
 }
 
@@ -278,7 +278,7 @@ export class Message extends StreamRecord {
   readonly id: string;
   /** The number of this attempt, from 1. */
   readonly attempt: number;
-  readonly #dedupId: string | undefined;
+  readonly #dedupId: string; // no own property, which a push of the message would take for an option
   readonly #claim: AbortController;
 
   constructor(data: StoredMessage, claim: AbortController) {
@@ -291,12 +291,10 @@ export class Message extends StreamRecord {
 
   /**
    * The same in every delivery to this group, and new if `id` is reused. Use it as the
-   * `idempotencyKey` of a result. Throws if the gateway is of release 0.10 or earlier.
+   * `idempotencyKey` of a result.
    */
   get dedupId(): string {
-    if (this.#dedupId) return this.#dedupId;
-    // A substitute would differ between gateways, or repeat after a loss.
-    throw new MargayError("unsupported", "the gateway reports no dedup ids: upgrade it");
+    return this.#dedupId;
   }
 
   /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */

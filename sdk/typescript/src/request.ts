@@ -4,12 +4,16 @@
 // imports them. Each declares what else it needs of its session.
 
 import type { Countdown } from "./calls.js";
-import type { Feature } from "./features.js";
 import type { Data } from "./records.js";
 import type { Reply } from "./reply.js";
 
 /** Parameters that are undefined are left out. */
 export type Query = [name: string, value: Data | number | bigint | undefined][];
+
+/** Whether an attempt of a call may have been applied. */
+export interface Doubt {
+  exists: boolean;
+}
 
 export interface Call {
   method: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
@@ -25,14 +29,12 @@ export interface Call {
   headers?: Record<string, string>;
   /** Whether the call must not be repeated after an unknown outcome. */
   once?: boolean;
-  /** Set by `Session.command`. `once` then applies only to gateways that ignore the key. */
+  /** Set by `Session.command`. */
   command?: boolean;
-  /** The gateways at which an attempt may have been applied. The attempts update it. */
-  doubts?: Set<string>;
+  /** The attempts update it. */
+  doubt?: Doubt;
   /** Whether the first attempt is a retry already. */
   retry?: boolean;
-  /** The feature without which the call is "unsupported". */
-  needs?: Feature;
   /** Asks for the ids of a batch. */
   ids?: boolean;
   /** Instead of the client's. */

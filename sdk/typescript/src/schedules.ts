@@ -126,7 +126,6 @@ export function storeSchedule(
   const message = JSON.parse(encodeLine({ value: stable(value), headers, ttlMs, priority }));
   const settings = { ...message, cron, zone, every: duration(everyMs, "everyMs") };
   return {
-    needs: "schedules",
     signal: options.signal,
     method: update ? "PUT" : "POST",
     path: update ? schedulePath(queue, name) : `${queue}/schedules`,
@@ -151,7 +150,7 @@ export async function* allSchedules(
 ): AsyncGenerator<ListedSchedule, void> {
   const [path] = session.locate("schedules", "");
   const missed: string[] = [];
-  for await (const page of session.pages<SchedulePage>({ path, needs: "all-schedules", signal })) {
+  for await (const page of session.pages<SchedulePage>({ path, signal })) {
     for (const item of page.items) yield { ...scheduleOf(item), queue: item.queue, withheld: true };
     missed.push(...page.unreachable.map(({ queue, error }) => `${queue} (${error})`));
   }

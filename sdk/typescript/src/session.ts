@@ -4,6 +4,7 @@ import { dispatcherOf } from "./agents.js";
 import { Attempts } from "./attempts.js";
 import { Awaiter } from "./awaiter.js";
 import { inBrowser } from "./browser.js";
+import { Clocks, timeHeader } from "./clocks.js";
 import { Combiner } from "./combiner.js";
 import { dispatch } from "./dispatch.js";
 import {
@@ -16,7 +17,6 @@ import {
   problemOf,
 } from "./errors.js";
 import { Exchange, type Outgoing } from "./exchange.js";
-import { echoHeader, Features, mayLackRoute, orUnsupported, supports } from "./features.js";
 import { Gateways } from "./gateways.js";
 import { checkMs, checkOptions, type Names } from "./options.js";
 import { checkKey, Producers, randomHex, withKey } from "./producers.js";
@@ -49,7 +49,7 @@ export interface ClientOptions {
   retryForMs?: number;
   /**
    * If false, writes without an idempotency key are not repeated after an unknown outcome, and do not
-   * share requests. Only bulk loads into a cluster of an earlier release gain by it.
+   * share requests.
    */
   deduplicate?: boolean;
   /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
@@ -80,6 +80,11 @@ const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and header
 const largeBody = 64 << 10;
 const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
 const maxCommandMs = 60_000; // the least time for which a shard remembers a command
+const echoHeader = "Margay-Echo";
+
+/** Reports whether a 404 may be from a control plane, which lacks a gateway's routes. */
+const mayLackRoute = ({ status, headers }: Reply) =>
+  status === 404 && !headers.has(timeHeader) && !headers.has("Margay-Version");
 
 /** Returns a name as one segment of a path. */
 export function segment(name: string): string {
@@ -127,7 +132,7 @@ export class Session implements Sender {
   readonly producers: Producers;
   readonly combiner: Combiner;
   readonly awaiter = new Awaiter(this);
-  readonly features = new Features();
+  readonly #clocks = new Clocks();
   readonly #slots = new Slots();
   readonly #options: ClientOptions; // private, so that logging a client does not show the token
 
@@ -200,7 +205,6 @@ export class Session implements Sender {
         const token = call.token ?? (await this.token(call.signal));
         if (!call.bounded) line = await this.#slot(call, call.retry || attempts.failed, deadline);
         const gateway = attempts.begin();
-        if (call.ids || call.command) await this.#negotiate(call, attempts, gateway, token);
         let query = call.queryOf?.(attempts.inDoubt) ?? call.query;
         if (call.replyWithin) query = [...(query ?? []), ["reply_within", call.replyWithin()]];
         const current = call.bodyOf ? { ...call, body: call.bodyOf() } : call;
@@ -226,14 +230,14 @@ export class Session implements Sender {
     const error = reply.error();
     if (problemOf(error) && mayLackRoute(reply) && (await this.#lacksRoute(call, reply)))
       blameRoute(error);
-    return orUnsupported(error, reply, call.needs);
+    return error;
   }
 
   async #lacksRoute({ path, signal }: Call, { gateway, headers }: Reply): Promise<boolean> {
     if (headers.has("Margay-Gateways")) return true; // only a control plane names them
     const { timeoutMs } = this;
     try {
-      // Every release refuses OPTIONS with 404 only if it does not serve the path at all.
+      // A server refuses OPTIONS with 404 only if it does not serve the path at all.
       const reply = await this.#transmit({
         gateway,
         target: path,
@@ -272,34 +276,6 @@ export class Session implements Sender {
     } while (cursor);
   }
 
-  /** Asks a gateway for its features, if they decide how the call is sent. */
-  async #negotiate(call: Call, attempts: Attempts, gateway: string, token: string) {
-    if (call.command && call.once) {
-      attempts.setRepeatable(supports(await this.#ask(call, gateway, token), "commands"));
-    } else if (call.ids && !this.features.takesNewHeaders(gateway)) {
-      // An old gateway hides that response from a page. The call itself reports other failures.
-      await this.#ask(call, gateway, token).catch(() => {});
-    }
-  }
-
-  async #ask({ signal }: Call, gateway: string, token: string): Promise<Reply> {
-    const request = this.#outgoing(
-      { method: "GET", path: "/v1/features", signal },
-      [],
-      gateway,
-      token,
-    );
-    try {
-      const reply = await this.#transmit(request);
-      this.checkResponse(request, reply.headers);
-      if (reply.status >= 500) throw reply.error();
-      return reply;
-    } catch (failure) {
-      if (failure instanceof MargayError) failure.mayHaveHappened = false; // the call is not sent yet
-      throw failure;
-    }
-  }
-
   #slot(call: Call, retry: boolean, deadline: number) {
     checkSignal(call.signal);
     const log = logPath.exec(call.path)?.[0] ?? "";
@@ -311,11 +287,11 @@ export class Session implements Sender {
   #outgoing(call: Call, query: Query | undefined, gateway: string, token: string): Outgoing {
     const { method, body, signal } = call;
     const headers: Record<string, string> = { Authorization: `Bearer ${token}`, ...call.headers };
-    // An older gateway would refuse a page's preflight request for this header.
+    // A browser pairs responses with requests itself, and its cache may hold another request's echo.
     if (!inBrowser) headers[echoHeader] = Math.floor(Math.random() * 2 ** 30).toString(36);
-    if (method !== "GET" && this.features.takesNewHeaders(gateway)) {
+    if (method !== "GET") {
       // The gateway refuses a copy that arrives after the shard may have forgotten the call.
-      headers["Margay-Sent"] = String(this.features.timeAt(gateway));
+      headers["Margay-Sent"] = String(this.#clocks.timeAt(gateway));
       if (call.ids) headers.Prefer = "return=representation";
     }
     const target = call.path + encodeQuery(query);
@@ -333,11 +309,11 @@ export class Session implements Sender {
   /** Notes that a gateway has responded, and refuses a response to another request. */
   checkResponse(request: Outgoing, headers: Reply["headers"], arrived = performance.now()) {
     this.gateways.reached = true;
-    const echo = headers.get(echoHeader); // proxies and older gateways echo nothing
+    const echo = headers.get(echoHeader); // proxies echo nothing
     if (echo !== null && echo !== request.headers[echoHeader] && !inBrowser) {
       throw fromNetwork(networkFailure("the response belongs to another request"), request.gateway);
     }
-    this.features.note(request.gateway, headers, arrived);
+    this.#clocks.note(request.gateway, headers, arrived);
   }
 
   /** Returns an attempt of a call whose response is read as it arrives. */

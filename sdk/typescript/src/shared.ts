@@ -5,13 +5,13 @@
 // 1. The writes get consecutive sequences of one producer, and are sent together.
 // 2. Those that may succeed later are repeated together, each until its own deadline. A request has
 //    one doubt for all its lines, so the writes in doubt part from the others.
-// 3. A write with any other failure continues in a request of its own. That gives it a new token, the
-//    fallback for old gateways, and the error of a lone call.
+// 3. A write with any other failure continues in a request of its own. That gives it a new token, and
+//    the error of a lone call.
 
 import { backoffMs } from "./attempts.js";
 import { copyOf, fromProblem, isFenced, MargayError, type Problem } from "./errors.js";
 import type { Gateways } from "./gateways.js";
-import { type Identity, keyOf, type Producers, randomHex, someGateway } from "./producers.js";
+import { type Identity, keyOf, type Producers, randomHex } from "./producers.js";
 import type { Ack } from "./records.js";
 import type { Call, Sender } from "./request.js";
 import { cancelled, onAbort, sleep } from "./signals.js";
@@ -26,8 +26,8 @@ export interface FlightContext extends Sender {
 export class Write {
   sequence = 0;
   flight?: Flight;
-  /** The gateways at which a finished attempt may have stored the record. */
-  doubts?: Set<string>;
+  /** Whether a finished attempt may have stored the record. */
+  inDoubt = false;
   /** Whether the call has its result, or continues alone. */
   done = false;
   readonly #unlisten: () => void;
@@ -48,10 +48,6 @@ export class Write {
   currentLine() {
     const remaining = this.alone.replyWithin?.();
     return remaining ? `${this.line.slice(0, -1)},"reply_within":"${remaining}"}` : this.line;
-  }
-
-  get inDoubt() {
-    return !!this.doubts?.size;
   }
 
   finish(result: Ack | Promise<Ack>) {
@@ -114,7 +110,7 @@ export class Flight {
     const writes = this.writes.filter(({ done }) => !done);
     if (writes.length < this.writes.length) this.settled = false;
     if (!writes[0]) return;
-    const doubts = new Set<string>();
+    const doubt = { exists: false };
     const lines = () => writes.map((write) => write.currentLine()).join("\n");
     this.sending = true;
     try {
@@ -136,9 +132,9 @@ export class Flight {
         retry: this.failures > 0,
         token: target.token,
         signal: this.#unwanted?.signal,
-        doubts,
+        doubt,
       });
-      doubts.add(someGateway); // in case the response is unreadable
+      doubt.exists = true; // in case the response is unreadable
       session.producers.learn(target.log, reply);
       const { results } = reply.json<{ results: Result[] }>();
       if (results.length !== writes.length) throw new Error("results are missing");
@@ -146,7 +142,7 @@ export class Flight {
       this.#responded(writes, results);
     } catch (failure) {
       this.sending = false;
-      this.#failed(writes, failure, doubts);
+      this.#failed(writes, failure, doubt.exists);
     }
     target.failing = this.#again.length === writes.length;
   }
@@ -165,19 +161,19 @@ export class Flight {
   }
 
   #lineFailed(write: Write, error: MargayError) {
-    if (error.mayHaveHappened) write.doubts = new Set([someGateway]);
-    else if (isFenced(error)) write.doubts = undefined;
+    if (error.mayHaveHappened) write.inDoubt = true;
+    else if (isFenced(error)) write.inDoubt = false;
     // A refused write keeps its sequence: a proxy may have repeated the request, and passed on only the
     // second response.
     if (error.retryable) this.#repeat(write, error);
     else this.#continueAlone(write, write.inDoubt);
   }
 
-  #failed(writes: Write[], failure: unknown, doubts: Set<string>) {
+  #failed(writes: Write[], failure: unknown, inDoubt: boolean) {
     const error = failure instanceof MargayError ? failure : undefined;
     this.#nextPauseMs = Math.max(error?.retryAfterMs ?? 0, backoffMs(this.failures + 1));
     for (const write of writes) {
-      write.doubts = new Set([...(write.doubts ?? []), ...doubts]);
+      write.inDoubt ||= inDoubt;
       // Until a gateway has responded, a lone call's rule decides whether the address is wrong.
       const decided = this.session.gateways.reached || performance.now() >= write.deadline;
       if (write.done) this.settled = false;
@@ -199,7 +195,7 @@ export class Flight {
     const { producers } = this.session;
     const { log } = this.target;
     const retryForMs = write.deadline - performance.now();
-    const call = { ...write.alone, retryForMs, retry: true, doubts: write.doubts };
+    const call = { ...write.alone, retryForMs, retry: true, doubt: { exists: write.inDoubt } };
     if (keepsSequence) this.settled = false;
     const reply = keepsSequence
       ? producers.proceed(log, call, this.identityOf(write))

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { callingNames, featureFor } from "./calls.js";
+import { callingNames } from "./calls.js";
 import {
   appendNames,
   checkBatch,
@@ -55,7 +55,7 @@ export class Stream extends Log {
 
   /**
    * Stores up to 10,000 records or 8 MiB in one request, each once despite retries. A batch is atomic
-   * within each shard, unless it has an `idempotencyKey` or the cluster runs an earlier release.
+   * within each shard, unless it has an `idempotencyKey`.
    */
   async publishBatch(
     records: (NewRecord<Value> | Data)[],
@@ -65,15 +65,14 @@ export class Stream extends Log {
     if (records.length === 0) return;
     const times = records.map(dueTimeOf);
     const lines = records.map((record, i) => encodeLine(record, undefined, times[i]));
-    const needs = featureFor(undefined, times.some(Boolean));
-    await this.appendLines("/records", lines, options, { needs });
+    await this.appendLines("/records", lines, options);
   }
 
   /** Returns an iterator over the records, which reconnects without gaps or repeats. */
   async subscribe(options: SubscribeOptions = {}): Promise<Subscription<StreamRecord>> {
     checkOptions("subscribe", options, subscribeNames);
     const { durable } = options;
-    // A gateway of 0.13 would start a new name at the latest record.
+    // Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
     const start = options.start ?? (durable === undefined ? "latest" : "earliest");
     const query: Query = [...selection(options), ["from", start]];
     let commits: string | undefined;

@@ -137,14 +137,6 @@ test("a retried call is stored once", async (t) => {
   assert.deepEqual([seen, proxy.lose], [[id], []]);
 });
 
-test("a worker acks if its gateway lacks replies", async (t) => {
-  const queue = await create();
-  const old: typeof fetch = (url, init) =>
-    fetch(url, { ...init, body: init?.body && String(init.body).replace('"reply"', '"newer"') });
-  work(t, (await server.connect({ fetch: old })).queue(queue.name), () => "r");
-  assert.equal((await queue.call("v", patient)).state, "acked");
-});
-
 test("a wait outlasts its token", async () => {
   let token = "old";
   const expiring: typeof fetch = async (_, init) => {

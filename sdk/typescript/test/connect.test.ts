@@ -151,7 +151,7 @@ test("the built package works in a browser, from another origin", async (t) => {
     const seen = [await flags.get("../größe"), await flags.compareAndSet("../größe", "on", { version: 0 })];
     for await (const change of changes) if (seen.push(change.key)) break;
     await jobs.push(Uint8Array.of(255));
-    const fresh = new client.constructor(${JSON.stringify(options)}); // it knows no features yet
+    const fresh = new client.constructor(${JSON.stringify(options)}); // it knows no gateway's clock yet
     seen.push(...(await fresh.queue("jobs").pushBatch([{ value: "later", delayMs: 1e7 }])).ids);
     const handle = (message) => { seen.push(message.value[0]); worker.stop(); };
     const worker = jobs.worker("g", handle, { createGroup: true });

@@ -70,7 +70,7 @@ test("control planes alone fail at once", async (t) => {
   await assert.rejects(cache.get("k"), { code: "not_found", retryable: false });
 });
 
-test("an old gateway that lacks the log is not left", async (t) => {
+test("a control plane that has the route and lacks the log is not left", async (t) => {
   const missing = problem(404, "not_found", "fatal", "no such path is the name of this log");
   const routes: Respond[] = [
     (r) => r.writeHead(204).end(),
@@ -78,8 +78,8 @@ test("an old gateway that lacks the log is not left", async (t) => {
     (r) => r.destroy(),
   ];
   for (const route of routes) {
-    const old = await serve(t, (r) => (r.req.method === "OPTIONS" ? route(r) : missing(r)));
-    const cache = cacheAt(old, await serve(t, value("wrong")));
+    const plane = await serve(t, (r) => (r.req.method === "OPTIONS" ? route(r) : missing(r)));
+    const cache = cacheAt(plane, await serve(t, value("wrong")));
     await assert.rejects(cache.get("k"), /this log$/);
     await assert.rejects(cache.watch(), /this log$/);
   }
@@ -90,15 +90,12 @@ test("a write with its own key falls back, and keeps its doubt", async (t) => {
   const url = await serve(t, (r) => {
     if (keys.push(r.req.headers["idempotency-key"]) === 1) return r.destroy();
     if (!r.req.url?.includes("dedup_key=")) return problem(412, "conflict", "fatal", "")(r);
-    const errors = [{ path: "query.dedup_key", message: "" }];
-    const refusal = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
-    return r.writeHead(422).end(JSON.stringify(refusal));
+    return problem(409, "out_of_order", "fatal", "")(r);
   });
   const cache = cacheAt(url);
   const lock = () => cache.compareAndSet("k", "v", { version: 0, idempotencyKey: "job" });
   await assert.rejects(lock(), { code: "conflict", mayHaveHappened: true, idempotencyKey: "job" });
-  assert.equal(await lock(), undefined);
-  assert.deepEqual(keys.slice(2), ["job", "job"]);
+  assert.deepEqual(keys.slice(2), ["job"]);
 });
 
 test("every call takes a signal", async (t) => {
@@ -178,32 +175,14 @@ test("overdue calls do not each wait for a silent gateway", async (t) => {
   assert.equal(sent.length, 64);
 });
 
-test("an initial TTL is unsupported by an old gateway", async (t) => {
-  const cache = cacheAt(await serve(t, problem(422, "bad_request", "fatal", "unknown parameter")));
-  await assert.rejects(cache.increment("n", 1, { initialTtlMs: 1000 }), { code: "unsupported" });
-  await assert.rejects(cache.increment("n"), { code: "bad_request" });
-});
-
-test("a gateway that lists no features gets the fallback, or is too old", async (t) => {
-  let asked = 0;
-  const url = await serve(t, (r) => {
-    const path = String(r.req.url);
-    if (asked++ === 0 || path.endsWith("/redrive")) return r.destroy();
-    if (path.endsWith("/messages")) return r.end('{"shard":0,"offset":7}');
-    if (!path.includes("sequence=")) return problem(404, "not_found", "fatal", "any text")(r);
-    const errors = [{ path: "query.sequence", message: "" }];
-    const refusal = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
-    return r.writeHead(422).end(JSON.stringify(refusal));
-  });
-  const queue = new Client({ url, token: "t", retryForMs: Infinity }).queue("q");
-  assert.equal((await queue.push("job")).id, "0/7");
-  const calls = [queue.state("g", "0/7"), queue.depth("g"), queue.getSchedule("s"), queue.purge()];
-  await Promise.all(calls.map((call) => assert.rejects(call, { code: "unsupported" })));
-  const batch = await queue.pushBatch(["job"]);
-  assert.throws(() => batch.ids, { code: "unsupported" });
-  asked = 1;
-  await assert.rejects(queue.redrive("g", "all"), { code: "outcome_unknown" });
-  assert.equal(asked, 3, "want the question for the features, and one attempt");
+test("a redrive is repeated with its key", async (t) => {
+  const keys: unknown[] = [];
+  const url = await serve(t, (r) =>
+    keys.push(r.req.headers["idempotency-key"]) === 1 ? r.destroy() : r.end('{"count":7}'),
+  );
+  assert.equal(await new Client({ url, token: "t" }).queue("q").redrive("g", "all"), 7);
+  assert.ok(keys[0]);
+  assert.deepEqual(keys, [keys[0], keys[0]]);
 });
 
 for (const estimate of [false, true]) {

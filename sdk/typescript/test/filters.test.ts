@@ -100,10 +100,3 @@ test("a worker runs with a grant for some keys", async () => {
     await assert.rejects(worker.run(), { code: "permission_denied" });
   }
 });
-
-test("a filter is unsupported by an earlier release", async () => {
-  const errors = [{ path: "settings.filter", message: "unexpected property" }];
-  const problem = { status: 422, code: "bad_request", class: "fatal", detail: "invalid", errors };
-  const old = await server.connect({ fetch: async () => Response.json(problem, { status: 422 }) });
-  await assert.rejects(old.queue("q").createGroup("g", { filter: eu }), { code: "unsupported" });
-});

@@ -140,7 +140,7 @@ export class Cluster extends Server {
     const context = await this.run("key", "create", "app", "--grant", "*:*", "--context-out", "-");
     assert.match(context, /http: (,?https:[^,\s]+){3}/);
     this.context = join(this.home, "remote.yaml");
-    // Nodes of release 0.8 listed that port first.
+    // A stored context may list that port first.
     writeFileSync(this.context, context.replace("http: ", `http: ${other},`));
     return this;
   }

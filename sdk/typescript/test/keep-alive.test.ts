@@ -11,13 +11,12 @@ import { eventually, patienceMs } from "./harness.js";
 
 const [first, second] = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
 const options = { url: `${first},${second}`, token: "t", onWarning: () => {} };
-const features = "sequences,keep-alive";
 
-const respond = (body: object, status = 200, listed = features) =>
-  Response.json(body, { status, headers: { "Margay-Features": listed } });
+const respond = (body: object, status = 200) =>
+  Response.json(body, { status, headers: { "Margay-Time": String(Date.now()) } });
 
-const notFound = (listed = features) =>
-  respond({ status: 404, code: "not_found", class: "fatal", detail: "missing" }, 404, listed);
+const notFound = () =>
+  respond({ status: 404, code: "not_found", class: "fatal", detail: "missing" }, 404);
 
 for (const during of ["receive", "job", "settlement"]) {
   test(`a keep-alive moves on from a gateway that froze during a ${during}`, async (t) => {
@@ -55,7 +54,7 @@ for (const during of ["receive", "job", "settlement"]) {
 }
 
 test("when a keep-alive is due", async () => {
-  let next = () => notFound("sequences");
+  let next = notFound;
   const session = new Session({ ...options, fetch: async () => next() });
   const keepAlive = new KeepAlive(session, "/g");
   const dueAfter = async (now: number, response: () => Response) => {
@@ -63,29 +62,26 @@ test("when a keep-alive is due", async () => {
     await keepAlive.send(now);
     return keepAlive.due;
   };
-  const dueAfterReceive = async (sent: number, listed = features) => {
-    next = () => respond({}, 200, listed);
-    keepAlive.received(sent, await session.send({ method: "POST", path: "/g/receive" }));
+  const dueAfterReceive = (sent: number) => {
+    keepAlive.received(sent);
     return keepAlive.due;
   };
-  const old = () => notFound("sequences");
   const failing = () => new Response("bad gateway", { status: 502 });
 
-  assert.equal(await dueAfter(0, old), 60_000);
+  assert.equal(await dueAfter(0, notFound), 60_000);
   assert.equal(session.gateways.url, first);
-  assert.equal(await dueAfterReceive(1000, "sequences"), 60_000);
-  assert.equal(await dueAfterReceive(2000), 2000, "a newer gateway has responded");
+  assert.equal(dueAfterReceive(1000), 60_000);
   assert.equal(await dueAfter(2000, failing), 3000);
   assert.equal(await dueAfter(3000, failing), 5000);
 
   assert.equal(await dueAfter(5000, () => respond({ delete_after_ms: 0 })), 65_000);
-  assert.equal(await dueAfterReceive(6000), 65_000);
+  assert.equal(dueAfterReceive(6000), 65_000);
 
   assert.equal(await dueAfter(65_000, () => respond({ delete_after_ms: 16_000 })), 69_000);
-  assert.equal(await dueAfterReceive(68_000), 72_000);
-  assert.equal(await dueAfterReceive(124_000), 125_000, "the setting may have changed");
+  assert.equal(dueAfterReceive(68_000), 72_000);
+  assert.equal(dueAfterReceive(124_000), 125_000, "the setting may have changed");
   const used = session.gateways.url;
-  assert.equal(await dueAfter(125_000, old), 126_000);
+  assert.equal(await dueAfter(125_000, failing), 126_000);
   assert.notEqual(session.gateways.url, used);
 });
 

@@ -79,20 +79,3 @@ test("an error's key repeats one record of a shared request after shards were ad
   const acks = await Promise.all(keys.map((key) => stream.publish("v", { key })));
   assert.equal(new Set(acks.map(({ shard }) => shard)).size, 4);
 });
-
-test("retries stay protected if the gateway knows no sequences", async () => {
-  // A gateway of an earlier release refuses that parameter, as this one does a misspelled one.
-  const stream = await newStream({
-    url: proxy.url,
-    fetch: async (url, init) => {
-      if (!String(url).includes("sequence=")) return fetch(url, init);
-      const refusal = await fetch(String(url).replace("sequence=", "sekwence="), init);
-      const { status } = refusal;
-      return new Response((await refusal.text()).replaceAll("sekwence", "sequence"), { status });
-    },
-  });
-  await stream.publish("a");
-  proxy.lose = ["/records"];
-  assert.equal((await stream.publish("b")).duplicate, true);
-  assert.deepEqual(await stored(stream), ["a", "b"]);
-});

@@ -57,30 +57,6 @@ test("an error reply", async (t) => {
   await assert.rejects(queue.call(["a\nb", "text"], patient), invalid);
 });
 
-test("an old gateway gets a TTL and a rejection", async (t) => {
-  const old = await server.connect({
-    url: server.url,
-    fetch: (url, init) => {
-      const unknown = (text: string) =>
-        text.replace('"action":"error"', '"action":"newer"').replace('"reply_within"', '"newer"');
-      if (String(url).includes("reply_within")) {
-        const errors = [{ path: "query.reply_within", message: "unknown query parameter" }];
-        const problem = { status: 422, code: "bad_request", class: "fatal", detail: "", errors };
-        const headers = { "Margay-Features": "sequences,calls" };
-        return Promise.resolve(Response.json(problem, { status: 422, headers }));
-      }
-      const body = typeof init?.body === "string" ? unknown(init.body) : init?.body;
-      return fetch(url, { ...init, body });
-    },
-  });
-  const queue = await create({}, old);
-  const { ticket } = await failure(queue.call("unanswered", { timeoutMs: 2000 }));
-  await assert.rejects(queue.reply(ticket, patient), { state: "expired" });
-  work(t, queue, replyWithError);
-  const want = { state: "rejected", reason: "not_found: no image" };
-  await assert.rejects(queue.call(["not_found", "no image"], patient), want);
-});
-
 for (const idempotencyKey of [undefined, "alone"]) {
   test(`each attempt sends the rest of a deadline, with the key ${idempotencyKey}`, async (t) => {
     const sent: number[] = [];

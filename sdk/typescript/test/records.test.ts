@@ -18,9 +18,3 @@ test("a message's dedup id is the gateway's", () => {
   const message = new Message({ ...delivery, dedup_id: "q1.0.7.g2.t3" }, new AbortController());
   assert.equal(message.dedupId, "q1.0.7.g2.t3");
 });
-
-test("the dedup id of an old gateway is an error", () => {
-  const message = new Message(delivery, new AbortController());
-  assert.equal(message.id, "0/7");
-  assert.throws(() => message.dedupId, { code: "unsupported" });
-});

@@ -330,32 +330,6 @@ describe("workers and jobs", { concurrency: 5 }, () => {
     assert.throws(() => new Postpone(undefined as never), RangeError);
   });
 
-  test("a refused postponement is released, and loses no ack", async () => {
-    const { name } = await create(20, { max_attempts: 1 });
-    const warnings: string[] = [];
-    const client = await server.connect({
-      url: server.url,
-      onWarning: (text) => warnings.push(text),
-      // To an old gateway, the action is unknown.
-      fetch: (url, init) => {
-        const body =
-          typeof init?.body === "string" ? init.body.replaceAll("postpone", "x") : init?.body;
-        return fetch(url, { ...init, body });
-      },
-    });
-    const seen: number[] = [];
-    const handle = (message: Message) => {
-      const n = message.json<number>();
-      const first = !seen.includes(n);
-      seen.push(n);
-      if (n % 2 && first) throw new Postpone(3_600_000);
-    };
-    const worker = client.queue(name).worker("g", handle, { concurrency: 20 });
-    await runUntil(worker, async () => (await counts({ name })).acked === 20);
-    assert.deepEqual([seen.length, (await counts({ name })).failed_attempts], [30, 0]);
-    assert.match(warnings.join(), /too old to postpone/);
-  });
-
   test("workers have their own names", async () => {
     const queue = await create(0);
     for (const name of ["größe & 1", undefined]) {
@@ -395,7 +369,7 @@ describe("workers and jobs", { concurrency: 5 }, () => {
       at: (_, index) => [at, undefined, new Date(0)][index],
     });
     assert.deepEqual((await batch).ids, ["0/2", "0/3", "0/4"]);
-    await (batch satisfies Promise<void>); // its type in earlier releases
+    await (batch satisfies Promise<void>); // programs may return it as that
     for (const id of ["0/0", "0/1", "0/2"]) {
       const late = Number((await queue.state("g", id)).due) - Number(at);
       assert.ok(late >= 0 && late < patienceMs, `${id} is due ${late} ms late`);

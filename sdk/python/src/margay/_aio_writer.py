@@ -35,7 +35,7 @@ class Writer:
 
     async def send(self, call: Call[T]) -> T:
         """Sends any call of the user, and protects it against repeats if it is a write."""
-        if call.write and call.write.line and self._producers.in_use:
+        if call.write and call.write.line and self._producers.deduplicate:
             record = self._add(call)
             try:
                 await record.signal

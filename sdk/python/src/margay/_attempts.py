@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from ._config import named_gateways
 from ._errors import MargayError, blame_route, from_network, from_response, is_outage
-from ._gateway import features_of
+from ._gateway import is_gateway
 from ._http import Address, NetworkError, Request, Response
 from ._session import Call, Session, T, check
 
@@ -18,18 +18,17 @@ FAILURES = (MargayError, NetworkError)
 
 _MAX_TARGET = 96 << 10  # bytes; the largest valid key, shard key and headers take 72 KiB
 COMMAND_MEMORY = 60.0  # seconds for which even a busy server recognizes a command's repeat
-_NOT_UNDERSTOOD = (400, 404, 405, 422)  # the statuses for an unknown route, parameter or field
 
 
 class Asked(MargayError):
-    """Ends an attempt before or after a question about what the gateway supports."""
+    """Ends an attempt before a question about whether the server has the route."""
 
 
 class Attempts(Generic[T]):
     """The attempts of one call, or of one connection of a feed.
 
     An attempt whose outcome is unknown puts the call in doubt. It may still arrive, so a later
-    refusal ends the doubt only in the cases that `_resolve_doubts` lists.
+    refusal ends the doubt only in the cases that `_resolves_doubt` lists.
     """
 
     def __init__(
@@ -40,12 +39,8 @@ class Attempts(Generic[T]):
         self.end = now + (session.config.retry_for if call.retry_for is None else call.retry_for)
         self._began = now  # the current attempt did not begin earlier
         self._failures = 0
-        self._doubts = call.doubts
+        self._in_doubt = call.in_doubt
         self._renewed = self._redated = False
-        self._asking = False  # the current attempt asks for the features, instead of the call
-        # Whether each gateway recognizes a repeat. Only the list that a call has asked for takes
-        # the control plane's release into account.
-        self._confirmed: dict[str, bool] = {}
         # A "not_found" that may concern the route. The next attempt only asks whether that exists.
         self._unexplained: MargayError | None = None
         self._address = connected_to or session.address
@@ -66,13 +61,8 @@ class Attempts(Generic[T]):
             return Request(address, "OPTIONS", call.path, {}, b"")
         gateway = self._session.gateways[address.url]
         headers = {"Authorization": f"Bearer {call.token or self._session.token()}"}
-        self._asking = call.command and not call.repeatable and address.url not in self._confirmed
-        if self._asking:
-            return Request(address, "GET", "/v1/features", headers, b"")
-        if self._doubts and not call.repeatable and not self._recognized(frozenset([address.url])):
-            raise MargayError("outcome_unknown", f"{address.url} is too old to repeat the call")
         if call.prepare:
-            call.prepare(bool(self._doubts))
+            call.prepare(self._in_doubt)
         given = call.query
         if call.reply_within:
             given = [*given, ("reply_within", call.reply_within.remaining())]
@@ -89,19 +79,15 @@ class Attempts(Generic[T]):
     def read(self, response: Response) -> T:
         self._session.reached = True
         if self._unexplained:
-            # Every release refuses OPTIONS with 404 only if it does not serve the path at all.
-            if response.status_code == 404 and features_of(response) is not None:
+            # A server refuses OPTIONS with 404 only if it does not serve the path at all.
+            if response.status_code == 404 and _is_problem(response):
                 blame_route(self._unexplained)
             raise self._unexplained
-        gateway = self._session.gateways[response.address.url]
-        gateway.learn(response)
-        if self._asking:
-            if response.status_code >= 500:
-                check(response)
-            self._confirmed[response.address.url] = "commands" in (features_of(response) or ())
-            raise Asked("", "")
-        if not response.is_success:
-            self._check_refusal(response)
+        self._session.gateways[response.address.url].learn(response)
+        if self._in_doubt and not response.is_success:
+            self._in_doubt = not self._resolves_doubt(response)
+        if self._in_doubt and self._call.write and response.status_code == 412:
+            check(response)  # "not set" would be wrong if an earlier attempt still arrives
         try:
             return self._call.read(response)
         except MargayError as error:
@@ -116,39 +102,13 @@ class Attempts(Generic[T]):
             message = f"{response.address.url} did not respond as a gateway"
             raise MargayError("protocol", message, may_have_happened=True) from e
 
-    def _check_refusal(self, response: Response) -> None:
-        """Raises the errors that the call's own reader would misunderstand."""
-        if self._doubts:
-            self._resolve_doubts(response)
-        if self._doubts and self._call.write and response.status_code == 412:
-            check(response)  # "not set" would be wrong if an earlier attempt still arrives
-        if _lacks(response, self._call.needs):  # "not_found" would mean that a job is gone
-            error = from_response(response)
-            error.code = "unsupported"
-            error.message = f"the server lacks the feature {self._call.needs!r}: {error.message}"
-            error._misfit = True  # another gateway may be newer
-            if _may_lack_route(response):
-                blame_route(error)
-            raise error
-
-    def _resolve_doubts(self, response: Response) -> None:
-        error, url = from_response(response), response.address.url
+    def _resolves_doubt(self, refusal: Response) -> bool:
+        error = from_response(refusal)
         if error._fenced:
-            self._doubts = frozenset()
-        elif error.code in ("not_found", "conflict") and self._recognized(self._doubts | {url}):
-            self._doubts = frozenset()  # this is the result of the command's first attempt
-        elif self._call.numbered and _lacks(response, "sequences"):
-            # This server refuses every sequence, so it has stored none of the attempts it got.
-            never = "query.sequence" in error.details
-            if never and not self._session.gateways[url].had_sequences:
-                self._doubts -= {url}
-
-    def _recognized(self, urls: frozenset[str]) -> bool:
-        """Reports whether the call is a command whose id all of these gateways pass on."""
-        if not self._call.repeatable and not all(self._confirmed.get(url) for url in urls):
-            return False
-        gateways = self._session.gateways
-        return self._call.command and all(gateways[url].supports("commands") for url in urls)
+            return True
+        # This is the result of the command's first attempt. Another server may lack the route.
+        remembered = error.code in ("not_found", "conflict") and is_gateway(refusal)
+        return self._call.command and remembered
 
     def pause(self, failure: MargayError | NetworkError, now: float) -> float:
         """Returns the time to wait before the next attempt, or raises the call's error."""
@@ -162,10 +122,10 @@ class Attempts(Generic[T]):
         self._record_doubt(error)
         self._began = now
         untried = self._move_on(error, isinstance(failure, NetworkError) and refused)
-        if self._doubts and not self._call.repeatable and not self._recognized(self._doubts):
+        if self._in_doubt and not self._call.repeatable:
             raise error
         # However short the call's time is, neither a dead address nor a wrong clock may fail it.
-        forgotten = self._call.command and self._doubts and now > self.end
+        forgotten = self._call.command and self._in_doubt and now > self.end
         if untried and refused and error.retryable and not forgotten:
             return 0
         if error._expired and not self._redated and not forgotten:
@@ -188,12 +148,11 @@ class Attempts(Generic[T]):
     def _record_doubt(self, error: MargayError) -> None:
         """Notes an attempt's outcome, and makes its error describe the whole call."""
         call = self._call
-        if error.may_have_happened and call.method != "GET" and not self._asking:
-            self._doubts |= {self._address.url}
+        if error.may_have_happened and call.method != "GET":
+            self._in_doubt = True
             if call.command:
                 self.end = min(self.end, self._began + COMMAND_MEMORY)
-        error.may_have_happened = bool(self._doubts)
-        error._doubts = self._doubts
+        error.may_have_happened = self._in_doubt
         if not call.command:
             error.idempotency_key = call.headers.get("Idempotency-Key")
 
@@ -205,9 +164,6 @@ class Attempts(Generic[T]):
         self._failed.add(self._address)
         if error._misfit:
             self._misfits.add(self._address)
-            # Only a member without any features has its gateway at the loopback port alone.
-            if not unreachable and not session.gateways[self._address.url].features:
-                session.add_spare()
             if self._address.tls:  # only a verified server may decide where the key goes
                 session.direct(named_gateways(error._gateways))
             error.retryable = not self._misfits.issuperset(session.addresses)
@@ -229,18 +185,16 @@ class Attempts(Generic[T]):
         return error.retryable
 
 
+def _is_problem(response: Response) -> bool:
+    """Reports whether an error is from Margay, and not from a proxy."""
+    return response.headers.get("Content-Type", "").startswith("application/problem+json")
+
+
 def _may_lack_route(response: Response) -> bool:
-    """Reports whether a 404 is from a control plane, or from a gateway that lists no features."""
-    missing_key = "Margay-Version" in response.headers
-    return response.status_code == 404 and features_of(response) == frozenset() and not missing_key
-
-
-def _lacks(response: Response, feature: str) -> bool:
-    """Reports whether a server has refused a request, and does not support the feature."""
-    if not feature or response.status_code not in _NOT_UNDERSTOOD:
+    """Reports whether a 404 is from a control plane, which lacks a gateway's routes."""
+    if is_gateway(response) or "Margay-Version" in response.headers:  # the latter: a missing key
         return False
-    features = features_of(response)
-    return features is not None and feature not in features
+    return response.status_code == 404 and _is_problem(response)
 
 
 def _escape(value: str | bytes | int) -> str:

@@ -33,7 +33,7 @@ from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._pool import Connection, Pool
 from ._session import Call, Session, T
-from ._types import Ack, Message, Reply, Value
+from ._types import Message, Reply, Value
 from ._writer import Writer
 
 P = ParamSpec("P")
@@ -434,20 +434,13 @@ class Queue(_Handle):
         limit = _replies.limit_of(timeout)
         deadline = time.monotonic() + limit
         with _trace.pushing(self._log.given_name):
-            try:
-                ack = self._push_call(value, limit, options)
-            except MargayError as error:
-                _replies.fall_back(self._log, error, options)
-                ack = self._push_call(value, limit, options)
+            push = _replies.push(self._log, value, limit, **options)
+            push.retry_for = min(limit, self._log.session.config.retry_for)
+            ack = self._client._writer.send(push)
         try:
             return self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
             raise _replies.unfinished(ack.ticket, error) from error.__cause__
-
-    def _push_call(self, value: Value, limit: float, options: _replies.CallOptions) -> Ack:
-        push = _replies.push(self._log, value, limit, **options)
-        push.retry_for = min(limit, self._log.session.config.retry_for)
-        return self._client._writer.send(push)
 
     @checked
     def reply(self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT) -> Reply:

@@ -13,7 +13,7 @@ from typing import Generic
 from typing_extensions import Unpack
 
 from . import _trace
-from ._errors import MargayError, Seconds, duration, from_response, instant, seconds
+from ._errors import MargayError, Seconds, duration, instant, seconds
 from ._http import Response
 from ._options import LogSettings, encode_settings
 from ._session import Call, Countdown, Query, Session, T, Write, check, segment
@@ -39,13 +39,6 @@ _MAX_SHARED = 16 << 10
 
 # How often `create` tries to update a log that other callers keep changing.
 _MAX_SET_ROUNDS = 100
-
-_NEWER_SETTINGS = {
-    "filter": "a group's filter",
-    "delete_after": "temporary groups",
-    "throttle": "throttles",
-    "unmatched": "the setting unmatched",
-}
 
 
 def namespace_path(tenant: str, namespace: str) -> str:
@@ -100,22 +93,6 @@ def nothing(response: Response) -> None:
     check(response)
 
 
-def check_settings(response: Response) -> None:
-    """Raises the refusal of a log's or a group's settings."""
-    if response.is_success:
-        return
-    error = from_response(response)
-    # The control plane decides, so the gateway's features do not tell.
-    for name, what in _NEWER_SETTINGS.items():
-        if "unexpected property" in (
-            error.details.get(f"settings.{name}"),
-            error.details.get(name),
-        ):
-            error.code = "unsupported"
-            error.message = f"the server is too old for {what}: {error.message}"
-    raise error
-
-
 def post_json(path: str, body: Json, read: Callable[[Response], T]) -> Call[T]:
     headers = {"Content-Type": "application/json"}
     return Call("POST", path, read, body=json.dumps(body).encode(), headers=headers)
@@ -148,7 +125,7 @@ def create(log: Log, /, *, update: bool = False, **settings: Unpack[LogSettings]
     """
     spec = {**encode_settings("create", settings, LogSettings), "name": log.name}
     if not update:
-        return post_json(log.collection, spec, check_settings)
+        return post_json(log.collection, spec, nothing)
     return _set(log, spec, _MAX_SET_ROUNDS)
 
 
@@ -162,12 +139,10 @@ def _set(log: Log, spec: Json, rounds: int) -> Call[None]:
             replacement.headers["If-Match"] = f'"{check(response).json()["version"]}"'
 
     def replaced(response: Response) -> None:
-        if response.status_code == 405:
-            raise MargayError("unsupported", "create with update: upgrade the server")
         if response.status_code == 412 and rounds > 1:
             replacement.then = _set(log, spec, rounds - 1)
         else:
-            check_settings(response)
+            nothing(response)
 
     replacement = replace(post_json(log.path, spec, replaced), method="PUT")
     return Call("GET", log.path, found, then=replacement)
@@ -249,8 +224,7 @@ def publish(
             body if plain else NewRecord(body, key, headers, delay, ttl, priority, shard_key, at),
             calling,
         )
-    needs = "calls" if calling else "at" if at else ""
-    call = Call("POST", log.path + log.records, read, query, body, needs=needs)
+    call = Call("POST", log.path + log.records, read, query, body)
     call.reply_within = countdown
     return log.write(call, idempotency_key, line)
 
@@ -271,30 +245,25 @@ def publish_batch(
 ) -> Call[BatchAck]:
     """Stores up to 10,000 records or 8 MiB in one request, each once despite retries.
 
-    A batch is atomic within each shard, unless it has an `idempotency_key` or the cluster runs an
-    earlier release. `keep_reply` and `reply_from` make every record a call.
+    A batch is atomic within each shard, unless it has an `idempotency_key`. `keep_reply` and
+    `reply_from` make every record a call.
     """
     if isinstance(records, str | bytes | dict):
         raise TypeError("want a list of records, not one value")
     if log.traced and _trace.with_context(None):
         records = map(_traced, records)
-    lines, needs = [], ""
-    for record in records:  # each is encoded at once, because a generator may reuse its object
-        lines.append(encode_line(record))
-        if isinstance(record, NewRecord) and record.at:
-            needs = "at"
-    body = b"\n".join(lines)
+    # Each is encoded at once, because a generator may reuse its object.
+    body = b"\n".join(map(encode_line, records))
     query = list(_calling(keep_reply, reply_from).items())
-    needs = "calls" if query else needs
 
     def read(response: Response) -> BatchAck:
         if not body and response.status_code == 400:  # the gateway refuses an empty batch
             return BatchAck([])
         result = check(response).json()
-        return BatchAck(result.get("ids"), result.get("tickets"))
+        return BatchAck(result["ids"], result.get("tickets"))
 
     headers = {"Content-Type": "application/x-ndjson", "Prefer": "return=representation"}
-    call = Call("POST", log.path + log.records, read, query, body, headers, needs=needs)
+    call = Call("POST", log.path + log.records, read, query, body, headers)
     return log.write(call, idempotency_key)
 
 
@@ -383,7 +352,7 @@ def increment(
     """Adds to a key's number, once despite retries, and returns the sum. A missing key is 0.
 
     `ttl` restarts the key's lifetime. `initial_ttl` instead applies only if this increment creates
-    the key, as a rate limit needs. A server of 0.11 or earlier refuses it.
+    the key, as a rate limit needs.
     """
 
     def read(response: Response) -> int:
@@ -395,8 +364,7 @@ def increment(
         ("ttl", lifetime(ttl)),
         ("initial_ttl", _span(initial_ttl)),
     ]
-    needs = "" if initial_ttl is None else "initial-ttl"
-    call = Call("POST", log.path + "/increment", read, query, needs=needs)
+    call = Call("POST", log.path + "/increment", read, query)
     return log.write(call, idempotency_key)
 
 

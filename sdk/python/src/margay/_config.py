@@ -6,7 +6,6 @@ from __future__ import annotations
 import codecs
 import os
 import re
-import socket
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -42,8 +41,7 @@ class Options(TypedDict, total=False):
         retry_for: How long a failed request is repeated. The default is 60 s. Together with
             `timeout`, keep it below the `dedup_window` of your logs.
         deduplicate: If false, writes without an idempotency key are not repeated after an unknown
-            outcome, and do not share requests. Only bulk loads into a cluster of an earlier release
-            gain by it.
+            outcome, and do not share requests.
     """
 
     context: str | os.PathLike[str]
@@ -61,7 +59,6 @@ class Options(TypedDict, total=False):
 @dataclass(frozen=True)
 class Config:
     addresses: list[Address]
-    spare: list[Address]  # for the case that none of those is a gateway
     token: str | Callable[[], str] = field(repr=False)
     verify: ssl.SSLContext
     tenant: str
@@ -92,17 +89,12 @@ def resolve(options: Options) -> Config:
     # A context's CA signs the cluster's certificates, but another gateway may have a public one.
     public = not ca or (bool(address) and not ca_file)
     addresses = [_address(url) for url in urls]
-    spare = []
-    if not address and (own := next((a for a in addresses if a.tls), None)):
-        # An older node's context begins with its loopback port. The file may have been copied to
+    if not address and any(a.tls for a in addresses):
+        # A stored context may begin with its node's plain port. The file may have been copied to
         # this host, where any program can listen on that port, and would receive the key.
-        plain = [a for a in addresses if not a.tls and is_loopback(a.host)]
-        addresses = [a for a in addresses if a not in plain]
-        if plain and _is_this_machine(own.host):
-            spare = plain
+        addresses = [a for a in addresses if a.tls or not is_loopback(a.host)]
     return Config(
         addresses=addresses,
-        spare=spare,
         token=token,
         verify=_trust(ca, public and any(url.scheme == "https" for url in urls)),
         tenant=options.get("tenant") or context.get("tenant") or "default",
@@ -119,16 +111,6 @@ def named_gateways(header: str) -> list[Address]:
         return [_address(url) for url in _parse_urls(header, True) if url.scheme == "https"]
     except ConfigError:
         return []
-
-
-def _is_this_machine(host: str) -> bool:
-    try:
-        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.bind(address)
-    except OSError:
-        return False
-    return True
 
 
 def check_token(token: str) -> str:

@@ -41,14 +41,13 @@ class MargayError(Exception):
         self._misfit = False  # the address is not that of a usable gateway
         self._gateways = ""  # the URLs to which a control plane directs its clients
         self._expired = False  # the gateway refused the request's date, and has reported its clock
-        self._doubts: frozenset[str] = frozenset()  # see Call.doubts
         self._fenced = False  # no attempt so far was applied, or ever will be
 
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
         return f"{self.code}: {self.message}{doubt}"
 
-    def __repr__(self) -> str:  # `args` misses later corrections, such as to "unsupported"
+    def __repr__(self) -> str:  # `args` misses later corrections of the message
         return f"{type(self).__name__}({self.code!r}, {self.message!r})"
 
 
@@ -188,7 +187,6 @@ def blame_route(error: MargayError) -> None:
     error.message += (
         "; the address may be a control plane's rather than a gateway's: pass a gateway"
         " as url or MARGAY_ADDRESS, or start the control plane with --gateways"
-        "; or else the gateway is too old for this call"
     )
 
 

@@ -224,7 +224,8 @@ def subscribe(
     requested. Commits happen during the iteration and on closing, so a crash repeats the last
     records. If another reader takes the name, the iteration raises "taken_over".
     """
-    if start is None:  # a gateway of 0.13 would start a new name at the latest record
+    # Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
+    if start is None:
         start = "latest" if durable is None else "earliest"
     query = [
         ("from", start),

@@ -11,7 +11,7 @@ from datetime import datetime
 
 from typing_extensions import Unpack
 
-from ._calls import Log, Page, check_settings, nothing, pages, post_json
+from ._calls import Log, Page, nothing, pages, post_json
 from ._errors import MargayError, Seconds, duration, from_response, instant
 from ._http import Response
 from ._options import GroupSettings, Throttle, encode_settings, encode_throttle
@@ -44,16 +44,16 @@ def create_group(
     """
     encoded = encode_settings("create_group", settings, GroupSettings)
     spec = {"name": group, "from": start, "settings": encoded}
-    create = command(post_json(log.path + "/groups", spec, check_settings))
+    create = command(post_json(log.path + "/groups", spec, nothing))
     if not update:
         return create
 
     def exists(response: Response) -> None:
         if not response.is_success and from_response(response).code != "conflict":
-            check_settings(response)
+            nothing(response)
 
     # Update even without a conflict: an interrupted update may have reached only some shards.
-    put = replace(post_json(log.group(group) + "/settings", encoded, check_settings), method="PUT")
+    put = replace(post_json(log.group(group) + "/settings", encoded, nothing), method="PUT")
     return replace(create, read=exists, then=command(put))
 
 
@@ -63,8 +63,8 @@ def set_throttle(log: Log, /, group: str, **limits: Unpack[Throttle]) -> Call[No
     Without limits, it removes the throttle. Running workers follow from their next message on.
     """
     patch = {"throttle": encode_throttle(limits)}
-    call = post_json(log.group(group) + "/settings", patch, check_settings)
-    return command(replace(call, method="PATCH"), "throttles")
+    call = post_json(log.group(group) + "/settings", patch, nothing)
+    return command(replace(call, method="PATCH"))
 
 
 def unmatched(log: Log, /) -> Call[Unmatched]:
@@ -90,7 +90,7 @@ def depth(log: Log, /, group: str) -> Call[Depth]:
         d = check(response).json()
         return Depth(d["ready"], d["delayed"], d["in_flight"], d["dead"], d["exact"], d["paused"])
 
-    return Call("GET", log.group(group) + "/depth", read, needs="jobs")
+    return Call("GET", log.group(group) + "/depth", read)
 
 
 def pause(log: Log, /, group: str) -> Call[None]:
@@ -122,7 +122,7 @@ def state(log: Log, /, group: str, id: str) -> Call[MessageState]:
         worker, error = m.get("worker", ""), m.get("error", "")
         return MessageState(m["id"], m["state"], m["attempts"], due, worker, error)
 
-    return Call("GET", f"{log.group(group)}/messages/{checked_id(id)}", read, needs="jobs")
+    return Call("GET", f"{log.group(group)}/messages/{checked_id(id)}", read)
 
 
 def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
@@ -132,7 +132,7 @@ def cancel(log: Log, /, id: str, *, group: str | None = None) -> Call[int]:
     "not_found" once it is settled or dead.
     """
     path = f"{log.path}/messages/{checked_id(id)}/cancel"
-    return command(Call("POST", path, _count, [("group", group)]), "jobs")
+    return command(Call("POST", path, _count, [("group", group)]))
 
 
 def reschedule(
@@ -153,7 +153,7 @@ def reschedule(
     else:
         raise TypeError("reschedule: want either a delay, or at as a datetime with a time zone")
     path = f"{log.path}/messages/{checked_id(id)}/reschedule"
-    return command(Call("POST", path, _count, [*query, ("group", group)]), "jobs")
+    return command(Call("POST", path, _count, [*query, ("group", group)]))
 
 
 def purge(log: Log, /) -> Call[int]:
@@ -176,10 +176,10 @@ def purge(log: Log, /) -> Call[int]:
 
         # With fixed ends, a repeat or a late copy deletes no later message.
         ends = [("before", response.json()["before"])]
-        plan.then = Call("POST", path, purged, ends, needs="purge")
+        plan.then = Call("POST", path, purged, ends)
         return count
 
-    plan = Call("POST", path, counted, [("dry_run", "true")], needs="purge")
+    plan = Call("POST", path, counted, [("dry_run", "true")])
     return plan
 
 
@@ -200,8 +200,7 @@ def _change_dead(path: str, body: Json) -> Call[int]:
             return 0
         return _count(response)
 
-    # At an old server, a repeat would also select the dead letters that have appeared since.
-    return command(post_json(path, body, read), repeatable=False)
+    return command(post_json(path, body, read))
 
 
 def redrive(

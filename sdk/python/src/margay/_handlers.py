@@ -51,12 +51,6 @@ def replied(result: object) -> Outcome:
     return {"action": "reply", "value": base64.b64encode(value).decode(), "encoding": "base64"}
 
 
-def rejection_of(error_reply: Outcome) -> Outcome:
-    """Returns the settlement that takes an error reply's text to a caller by an old gateway."""
-    reason = error_text(error_reply["type"], error_reply["message"])
-    return {"action": "reject", "reason": reason[:_MAX_REASON]}
-
-
 def _error_reply(error: ErrorReply) -> Outcome:
     kind = (error.type if isinstance(error.type, str) else str(error.type)) or "error"
     kept = str(error.message).encode(errors="replace")[:_MAX_ERROR_MESSAGE]
@@ -64,7 +58,7 @@ def _error_reply(error: ErrorReply) -> Outcome:
     # The gateway would refuse a whole batch for it, and a retry would not repair it.
     if _NOT_IN_A_TYPE.search(kind) or len(kind.encode()) > _MAX_ERROR_TYPE:
         fault = f"error type {kind[:40]!r}: want at most 128 bytes without control characters"
-        return rejection_of({"type": fault, "message": message})
+        return {"action": "reject", "reason": error_text(fault, message)[:_MAX_REASON]}
     return {"action": "error", "type": kind, "message": message}
 
 

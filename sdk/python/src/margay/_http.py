@@ -114,7 +114,7 @@ class Request:
         return f"{start}\r\nUser-Agent: margay-python\r\n{lines}\r\n".encode() + self.body
 
     def check(self, response: Response) -> None:
-        """Refuses the response to another request. Proxies and older gateways echo nothing."""
+        """Refuses the response to another request. Proxies echo nothing."""
         echo = self.headers[ECHO]
         if response.headers.get(ECHO, echo) != echo:
             raise NetworkError("the response belongs to another request")

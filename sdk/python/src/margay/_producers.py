@@ -20,7 +20,6 @@ from ._session import Call, T
 
 # Copies of a machine's snapshot would number different writes alike, so idle producers are dropped.
 _MAX_IDLE = 30.0
-_FALLBACK = 300.0  # seconds for which a cluster is assumed to refuse sequences
 _MAX_GROWN_LOGS = 1024
 _REPEAT_KEY = re.compile(r"margay:([0-9a-f]{32}):(\d+):(\d+):(\d+)")
 
@@ -69,19 +68,9 @@ class Producers:
     """A client's producers. Its lists and dicts change atomically, so threads need no lock."""
 
     def __init__(self, deduplicate: bool) -> None:
-        self.deduplicate = deduplicate
+        self.deduplicate = deduplicate  # whether writes without an idempotency key get a sequence
         self._free: list[Producer] = []  # the most recently used is last
         self._shards: dict[str, int] = {}  # shard counts of the logs that have grown, by path
-        self._fallback_until = float("-inf")
-        self.keys_alone_until = float("-inf")  # a write with the user's key then gets no sequence
-
-    @property
-    def in_use(self) -> bool:
-        """Whether writes without an idempotency key get a sequence."""
-        return self.deduplicate and time.monotonic() >= self._fallback_until
-
-    def fall_back(self) -> None:
-        self._fallback_until = time.monotonic() + _FALLBACK
 
     def acquire(self) -> Producer:
         """Returns a producer for one request. Release it, unless a write of it stays in doubt."""
@@ -125,30 +114,28 @@ class Sending(Generic[T]):
         self._producer: Producer | None = None
         self._identity: Identity | None = None
         self._own_key: str | None = None  # the user's, if the write also has a sequence
-        self._fell_back = False
         self.call: Call[T]
         key = call.write.key
         if key is not None and (repeat := _REPEAT_KEY.fullmatch(key)):
             doubt = 0 if call.write.refused else 1
             self._number(Identity(repeat[1], int(repeat[2]), int(repeat[3]), int(repeat[4]), doubt))
-            self.call.doubts = call.write.doubts
-        elif key is None and producers.in_use:
+            self.call.in_doubt = call.write.in_doubt
+        elif key is None and producers.deduplicate:
             self._producer = producers.acquire()
             self._number(producers.identify(self._producer, self._log, 1))
         elif key is not None and self._gains_by_sequence():
             self._own_key = key
             self._producer = producers.acquire()
             self._number(producers.identify(self._producer, self._log, 1))
-        elif key is None and not producers.deduplicate:
+        elif key is None:
             self.call = replace(call, repeatable=False)
         else:
-            self.call = self._with_key(key or secrets.token_hex(16))
+            self.call = self._with_key(key)
 
     def _gains_by_sequence(self) -> bool:
         """Reports whether a write with the user's key is numbered too, to fence its refusal."""
         conditional = "If-Match" in self._plain.headers or "If-None-Match" in self._plain.headers
-        producers = self._producers
-        return conditional and producers.in_use and time.monotonic() >= producers.keys_alone_until
+        return conditional and self._producers.deduplicate
 
     def _with_key(self, key: str) -> Call[T]:
         return replace(self._plain, headers={**self._plain.headers, "Idempotency-Key": key})
@@ -172,13 +159,10 @@ class Sending(Generic[T]):
         self.call = self._with_key(identity.secret)
         self.call.prepare = prepare
         self.call.read = read
-        self.call.numbered = True
 
     def succeeded(self, result: T) -> T:
         if self._producer:
             self._producers.release(self._producer)
-        if self._fell_back:  # only now is the sequence proved to be at fault
-            self._producers.fall_back()
         return result
 
     def failed(self, error: MargayError) -> None:
@@ -195,10 +179,7 @@ class Sending(Generic[T]):
             self._producers.release(self._producer)
         self._producer = self._identity = None
         error.idempotency_key = secrets.token_hex(16)  # nothing is stored, so any key will do
-        if error.code != "unsupported" and "query.sequence" not in error.details:
-            raise error
-        self._fell_back = True  # the gateway or the brokers may be too old for sequences
-        self.call = self._with_key(error.idempotency_key)
+        raise error
 
     def _drop_sequence(self, key: str, error: MargayError) -> None:
         """Like `failed`, for a write that the user's key makes safe to repeat in any form."""
@@ -206,10 +187,7 @@ class Sending(Generic[T]):
             self._producers.release(self._producer)
         self._producer = self._identity = None
         error.idempotency_key = key
-        unknown_names = {"query.sequence", "query.dedup_key"} & error.details.keys()
-        if unknown_names or error.code == "unsupported":
-            self._producers.keys_alone_until = time.monotonic() + _FALLBACK
-        elif error.code not in ("out_of_order", "producers_full"):
+        if error.code not in ("out_of_order", "producers_full"):
             raise error
         self.call = self._with_key(key)
-        self.call.doubts = error._doubts
+        self.call.in_doubt = error.may_have_happened

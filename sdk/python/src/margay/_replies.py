@@ -30,7 +30,6 @@ _MAX_LONG_POLLS = 3
 _LONG_WAIT = 10.0  # seconds
 _SHORT_WAIT = 0.05  # seconds
 _MAX_PROBE_LEAD = 0.5  # seconds
-_OLD_GATEWAY_FOR = 60.0  # seconds
 # It is strict, because a ticket that the gateway cannot parse would fail the poll of the others.
 _NUMBER = "(0|[1-9][0-9]{0,18})"
 _TICKET = re.compile(f"(0|[1-9][0-9]{{0,8}})/{_NUMBER}@(any|{_NUMBER}-[0-9a-f]{{8}})")
@@ -68,22 +67,10 @@ def push(log: _calls.Log, value: Value, limit: float, **options: Unpack[CallOpti
         raise ValueError("call: the timeout is 0: to not wait, use push with keep_reply")
     if options.get("ttl") is None and limit < math.inf:
         ttl = max(limit, 1e-6)  # a shorter one would be sent as 0, which means none
-        old = time.monotonic() < log.session.ttls_until
-        options["ttl"] = ttl if old else _calls.Deadline(ttl)
+        options["ttl"] = _calls.Deadline(ttl)
     if options.get("keep_reply") is None:
         options["keep_reply"] = _DEFAULT_KEEP
     return _calls.publish(log, value, **options)
-
-
-def fall_back(log: _calls.Log, error: MargayError, options: CallOptions) -> None:
-    """Raises a push's error, unless the gateway is too old for a deadline. Then push again."""
-    if "query.reply_within" not in error.details:
-        raise error
-    if error.may_have_happened:  # by another gateway
-        if not error.idempotency_key:
-            raise error
-        options["idempotency_key"] = error.idempotency_key
-    log.session.ttls_until = time.monotonic() + _OLD_GATEWAY_FOR
 
 
 def checked_ticket(ticket: str) -> str:
@@ -98,7 +85,7 @@ def get(log: _calls.Log, ticket: str) -> Call[Json]:
     def read(response: Response) -> Json:
         return dict(check(response).json())
 
-    return Call("GET", log.path + "/reply", read, [("ticket", ticket)], needs="calls")
+    return Call("GET", log.path + "/reply", read, [("ticket", ticket)])
 
 
 def reply_of(outcome: Json) -> Reply:
@@ -251,7 +238,6 @@ class Polls(Generic[T]):
         call = _calls.post_json(self._path, {"tickets": tickets}, _read_outcomes)
         call.query = [("wait", f"{wait:.3f}s")]
         call.token = self._token
-        call.needs = "calls"
         return Poll(call, tickets, self._short)
 
     def done(self, poll: Poll, result: Mapping[str, Json] | Exception) -> list[Waiter[T]]:

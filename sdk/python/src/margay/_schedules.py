@@ -6,7 +6,6 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from datetime import datetime
 
 from ._attempts import COMMAND_MEMORY
@@ -114,19 +113,15 @@ def create_schedule(
         body["headers"] = [{"key": key, **_encoded(data)} for key, data in headers.items()]
     body = {field: given for field, given in body.items() if given is not None}
     if not update:
-        return command(
-            post_json(log.path + "/schedules", {**body, "name": name}, _reader(log)), "schedules"
-        )
+        return command(post_json(log.path + "/schedules", {**body, "name": name}, _reader(log)))
     call = post_json(_path(log, name), body, _reader(log))
     call.method = "PUT"
-    return command(call, "schedules")
+    return command(call)
 
 
 def schedules(log: Log, /) -> Call[Page[Schedule]]:
     """Iterates over the queue's schedules by name."""
-    return replace(
-        pages(log.path + "/schedules", (), lambda data: _of(log, data)), needs="schedules"
-    )
+    return pages(log.path + "/schedules", (), lambda data: _of(log, data))
 
 
 def all_schedules(
@@ -147,22 +142,22 @@ def all_schedules(
         return page
 
     path = namespace_path(session.config.tenant, session.config.namespace) + "/schedules"
-    return Call("GET", path, read, [("limit", 1000), ("cursor", cursor)], needs="all-schedules")
+    return Call("GET", path, read, [("limit", 1000), ("cursor", cursor)])
 
 
 def get_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Returns a schedule, or raises "not_found"."""
-    return Call("GET", _path(log, name), _reader(log), needs="schedules")
+    return Call("GET", _path(log, name), _reader(log))
 
 
 def pause_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Stops a schedule's ticks."""
-    return command(Call("POST", _path(log, name) + "/pause", _reader(log)), "schedules")
+    return command(Call("POST", _path(log, name) + "/pause", _reader(log)))
 
 
 def resume_schedule(log: Log, /, name: str) -> Call[Schedule]:
     """Resumes a schedule, without the ticks of its pause."""
-    return command(Call("POST", _path(log, name) + "/resume", _reader(log)), "schedules")
+    return command(Call("POST", _path(log, name) + "/resume", _reader(log)))
 
 
 def run_schedule(log: Log, /, name: str, *, idempotency_key: str | None = None) -> Call[str]:
@@ -175,7 +170,7 @@ def run_schedule(log: Log, /, name: str, *, idempotency_key: str | None = None) 
         return str(check(response).json()["id"])
 
     # It is no command, because a shard remembers only its success.
-    call = Call("POST", _path(log, name) + "/run", read, needs="schedules")
+    call = Call("POST", _path(log, name) + "/run", read)
     call.headers["Idempotency-Key"] = check_key(idempotency_key) or secrets.token_hex(16)
     call.retry_for = min(log.session.config.retry_for, COMMAND_MEMORY)
     return call
@@ -183,4 +178,4 @@ def run_schedule(log: Log, /, name: str, *, idempotency_key: str | None = None) 
 
 def delete_schedule(log: Log, /, name: str) -> Call[None]:
     """Deletes a schedule, or raises "not_found". Its messages stay in the queue."""
-    return command(Call("DELETE", _path(log, name), nothing), "schedules")
+    return command(Call("DELETE", _path(log, name), nothing))

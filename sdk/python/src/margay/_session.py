@@ -20,9 +20,6 @@ T = TypeVar("T")
 
 Query = Sequence[tuple[str, str | bytes | int | None]]
 
-ANYWHERE = frozenset({""})
-"""The doubts of a write whose earlier attempts went to unknown gateways."""
-
 
 def check(response: Response) -> Response:
     if not response.is_success:
@@ -50,7 +47,7 @@ class Write:
     key: str | None  # the user's idempotency key
     line: bytes = b""  # the record as NDJSON, if it may share a request
     refused: bool = False  # the key repeats a write that has only been refused so far
-    doubts: frozenset[str] = ANYWHERE  # those of the write that the key repeats
+    in_doubt: bool = True  # the write that the key repeats may have been applied
 
 
 @dataclass
@@ -73,21 +70,16 @@ class Call(Generic[T]):
     reply_within: Countdown | None = None  # is added to the query, or to the write's line
     # Updates the call before each attempt, given whether an earlier one may have been applied.
     prepare: Callable[[bool], None] | None = None
-    doubts: frozenset[str] = frozenset()  # the URLs at which earlier attempts may have been applied
-    numbered: bool = False  # it has a sequence
-    command: bool = False  # servers with the feature "commands" recognize its repeats
-    needs: str = ""  # a feature that earlier releases lack
+    in_doubt: bool = False  # an earlier attempt may have been applied
+    command: bool = False  # servers recognize its repeats by its key
     outages_only: bool = False  # other failures are not retried
     then: Call[T] | None = None  # is sent next, and gives the result instead
 
 
-def command(call: Call[T], needs: str = "", repeatable: bool = True) -> Call[T]:
-    """Gives a call an id, so that a repeat or a late copy changes nothing and has the same result.
-
-    If it is not `repeatable`, it is repeated only if the server supports such ids.
-    """
+def command(call: Call[T]) -> Call[T]:
+    """Gives a call an id, so that a repeat or a late copy only returns the first result."""
     headers = {**call.headers, "Idempotency-Key": secrets.token_hex(16)}
-    return replace(call, headers=headers, command=True, needs=needs, repeatable=repeatable)
+    return replace(call, headers=headers, command=True)
 
 
 def segment(name: str) -> str:
@@ -106,7 +98,6 @@ class Session:
         self.address = config.addresses[0]  # the one in use
         self.gateways: defaultdict[str, Gateway] = defaultdict(Gateway)  # by URL
         self.reached = False  # a gateway has responded
-        self.ttls_until = float("-inf")  # until then, calls have a TTL instead of a deadline
         self._directed = False  # a control plane has replaced the addresses
 
     def token(self) -> str:
@@ -119,11 +110,6 @@ class Session:
             addresses = self.addresses  # another thread may have replaced them
             index = addresses.index(address) if address in addresses else -1
             self.address = addresses[(index + 1) % len(addresses)]
-
-    def add_spare(self) -> None:
-        """Adds the loopback address of a joined node whose release has a gateway only there."""
-        if not self._directed:
-            self.addresses = self.config.addresses + self.config.spare
 
     def direct(self, gateways: list[Address]) -> None:
         """Replaces the control plane's addresses with the gateways that it names, once."""

@@ -17,7 +17,7 @@ from typing import Any, Generic
 from ._errors import MargayError, is_outage
 from ._http import Response
 from ._producers import Identity, Producers
-from ._session import ANYWHERE, Call, Session, T, Write, check
+from ._session import Call, Session, T, Write, check
 from ._types import Ack, ack_of
 
 MAX_REQUESTS = 4  # in flight for a log; further records wait, and so form larger requests
@@ -41,7 +41,7 @@ class Waiting(Generic[T]):
         # passed on only the second response.
         self.first: Identity | None = None  # identity of its first request
         self.index = 0  # in that request
-        self.doubts = ANYWHERE
+        self.in_doubt = True
         self.error: MargayError | None = None  # error of the whole request
         self.exhausted = False  # the request has used up the record's retries
         self._began = time.monotonic()
@@ -61,12 +61,12 @@ class Waiting(Generic[T]):
         """Returns the call that continues a record without an ack, or raises if its time is up."""
         left, first = self.time_left(session), self.first
         key = first.key(self.index) if first else None
-        if self.error and (self.exhausted or (self.doubts and not left)):
+        if self.error and (self.exhausted or (self.in_doubt and not left)):
             error = copy.copy(self.error)
-            error.idempotency_key = key if self.doubts else secrets.token_hex(16)
+            error.idempotency_key = key if self.in_doubt else secrets.token_hex(16)
             raise error from self.error.__cause__
-        refused = not self.doubts and not (first and first.doubt)
-        write = Write(self.write.log, key, refused=refused, doubts=self.doubts)
+        refused = not self.in_doubt and not (first and first.doubt)
+        write = Write(self.write.log, key, refused=refused, in_doubt=self.in_doubt)
         return replace(self.call, retry_for=left, write=write)
 
 
@@ -123,7 +123,6 @@ class Shared:
             retry_for=retry_for or 0,
             token=token,
             prepare=self._prepare,
-            numbered=True,
             outages_only=True,  # any other failure may be due to one of the records
         )
 
@@ -146,7 +145,7 @@ class Shared:
             if (error := result.get("error")) is None:
                 record.ack = ack_of(result)
             elif error["class"] != "unknown" and (error.get("fenced") or not self._in_doubt):
-                record.doubts = frozenset()
+                record.in_doubt = False
                 if error["class"] == "fatal":
                     record.first = None
         if all(record.ack or not record.first for record in self._records):
@@ -157,5 +156,5 @@ class Shared:
         if isinstance(error, MargayError):
             for record in self._records:
                 record.error = error
-                record.doubts = error._doubts
+                record.in_doubt = error.may_have_happened
                 record.exhausted = self._owns_retries and is_outage(error)

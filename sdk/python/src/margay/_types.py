@@ -13,7 +13,7 @@ from datetime import datetime
 from json.encoder import encode_basestring
 from typing import Any, Literal
 
-from ._errors import MargayError, Seconds, duration, instant
+from ._errors import Seconds, duration, instant
 
 Data = str | bytes
 """A key, a value or a header's value. Text is stored as UTF-8."""
@@ -134,22 +134,19 @@ def ack_of(result: Json) -> Ack:
 
 
 class BatchAck:
-    """The result of a batch that is stored. For calls, `tickets` has each one's `Ack.ticket`."""
+    """The result of a batch that is stored.
 
-    def __init__(self, ids: list[str] | None, tickets: list[str] | None = None) -> None:
-        self._ids = ids
+    Attributes:
+        ids: Each record's `Ack.id`, in the batch's order.
+        tickets: For calls, each one's `Ack.ticket`.
+    """
+
+    def __init__(self, ids: list[str], tickets: list[str] | None = None) -> None:
+        self.ids = ids
         self.tickets = tickets or []
 
-    @property
-    def ids(self) -> list[str]:
-        """Each record's `Ack.id`, in the batch's order. An old server makes it "unsupported"."""
-        if self._ids is None:
-            message = "the batch is stored, but the server is too old to report its ids"
-            raise MargayError("unsupported", message, may_have_happened=True)
-        return self._ids
-
     def __repr__(self) -> str:
-        return f"<BatchAck ids={reprlib.repr(self._ids)}>"
+        return f"<BatchAck ids={reprlib.repr(self.ids)}>"
 
 
 @dataclass(frozen=True)
@@ -297,13 +294,9 @@ class Message(Record):
     def dedup_id(self) -> str:
         """The same in every delivery to this group, and new if `id` is reused.
 
-        Use it as the `idempotency_key` of a result. Raises MargayError if the gateway is of release
-        0.10 or earlier.
+        Use it as the `idempotency_key` of a result.
         """
-        dedup_id: str | None = self._data.get("dedup_id")
-        if not dedup_id:  # a substitute would differ between gateways, or repeat after a loss
-            raise MargayError("unsupported", "the gateway reports no dedup ids: upgrade it")
-        return dedup_id
+        return str(self._data["dedup_id"])
 
 
 class Reply(_Content):

@@ -20,7 +20,7 @@ from . import _trace
 from ._attempts import backoff
 from ._calls import Log, post_json
 from ._errors import MargayError, Seconds, from_response
-from ._handlers import ACK, LOST, RELEASE, Outcome, rejection_of
+from ._handlers import LOST, RELEASE, Outcome
 from ._http import Address, Response
 from ._keep_alive import KeepAlive
 from ._prefetch import PREFETCH, Prefetch
@@ -54,11 +54,6 @@ _SETTLE_FOR = 10.0
 # A busy worker stops receiving while a suspect waits, but another worker may take that suspect. So
 # it checks again after this time.
 _SUSPECT_POLL = 1.0
-# An old gateway refuses these parameters. The worker then omits each for _OLD_GATEWAY_FOR.
-_NEWER_PARAMETERS = ("busy", "worker", "start_window", "strict_starts", "retry_key", "retry")
-_OLD_GATEWAY_FOR = 60.0
-# A message that cannot be postponed is released. It returns at once, so receives pause this long.
-_REFUSED_POSTPONE_PAUSE = 1.0
 # A stopping worker waits for its receive. If it aborted that, the messages in the response would
 # stay claimed and lose an attempt.
 _RECEIVE_WAIT = "1s"
@@ -96,9 +91,6 @@ class Result(NamedTuple):
     gateway: Address
     item: Json
     until: float  # when its claim has ended for certain
-
-    def instead(self, outcome: Outcome) -> Result:
-        return self._replace(item={"receipt": self.item["receipt"], **outcome})
 
 
 @dataclass
@@ -175,7 +167,6 @@ class Work:
         self._stale = 0  # claims that wait for an extension
         self._results: list[Result] = []
         self._paused_until = 0.0  # for a suspect; being idle ends the pause
-        self._omit_until: dict[str, float] = {}  # by parameter
         self._settled_at = self._receive_at = 0.0
         self._extend_at = self._abandon_at = math.inf
         self._settling = self._extending = self._failures = 0
@@ -183,7 +174,7 @@ class Work:
         self._batch = _MAX_BATCH  # the most messages to ask for; see _MAX_TRANSFER
         self._prefetch = Prefetch(concurrency)
         self._window = StartWindow(concurrency)
-        self._keep_alive = KeepAlive(log.session, self._path)
+        self._keep_alive = KeepAlive(self._path)
         self._joined = False  # a receive has succeeded, so the group has existed
         # Receives share a key until one succeeds, so the gateway releases what the others got.
         self._retry_key = ""
@@ -386,14 +377,13 @@ class Work:
             ("busy", "true" if self._busy else None),
             ("worker", self._name),
             ("start_window", min(max(window, 0), wanted)),
+            # Release 0.13 reads this; delete it in the next release.
             ("strict_starts", "true"),
             ("retry_key", self._retry_key),
         ]
-        omitted = {name for name, until in self._omit_until.items() if now < until}
-        query = [(name, value) for name, value in query if name not in omitted]
 
         def number(_: bool) -> None:
-            call.query = [*query, ("retry", None if "retry" in omitted else next(self._retries))]
+            call.query = [*query, ("retry", next(self._retries))]
 
         # The worker does the later retries, so that a stop need not wait for them.
         call = Call("POST", self._path + "/receive", _read_messages, query, retry_for=1)
@@ -414,7 +404,7 @@ class Work:
         self._retry_key = ""  # another receive with that key would release these messages
         self._create = False  # a group that is deleted later must stay deleted
         self._joined = True
-        self._keep_alive.received(sent, response)
+        self._keep_alive.received(sent)
         self._prefetch.received(len(result["items"]))
         if result["items"]:
             self._claim(response, result, sent, now)
@@ -459,9 +449,6 @@ class Work:
     def _receive_failed(self, error: Exception, now: float) -> None:
         if isinstance(error, MargayError):
             error.may_have_happened = False  # nothing was written
-            if unknown := [name for name in _NEWER_PARAMETERS if f"query.{name}" in error.details]:
-                self._omit_until |= dict.fromkeys(unknown, now + _OLD_GATEWAY_FOR)
-                return
             if error.retryable and self._session.reached:
                 logger.warning("receive from %s failed; retrying: %s", self._path, error)
                 self._failures += 1
@@ -531,9 +518,9 @@ class Work:
             return []
         count = _fitting(self._results)
         batch, rest = self._results[:count], self._results[count:]
-        first = _request_of(batch[0])
-        self._results = [result for result in batch if _request_of(result) != first] + rest
-        return [result for result in batch if _request_of(result) == first]
+        gateway = batch[0].gateway
+        self._results = [result for result in batch if result.gateway is not gateway] + rest
+        return [result for result in batch if result.gateway is gateway]
 
     def _due_starts(self, now: float) -> list[Claim]:
         """Returns the prefetched messages to ask for, in order."""
@@ -592,24 +579,10 @@ class Work:
     def _settled(self, sent: list[Result], failed: dict[int, str] | Exception, now: float) -> None:
         if self._unconfirmed:
             self._unconfirmed.difference_update(result.item["receipt"] for result in sent)
-        if _unknown_action("error", sent, failed):
-            logger.error("rejecting %d messages: the gateway is too old for errors", len(sent))
-            self._results += [result.instead(rejection_of(result.item)) for result in sent]
-            return
-        if _unknown_action("reply", sent, failed):  # their work is done, and must not repeat
-            logger.error("acking %d messages: the gateway is too old for replies", len(sent))
-            self._results += [result.instead(ACK) for result in sent]
-            return
-        refused = _refused_postponements(sent, failed)
-        if refused:
-            logger.error("releasing %d messages: the server is too old to postpone", len(refused))
-            self._results += [result.instead(RELEASE) for result in refused]
-            self._receive_at = max(self._receive_at, now + _REFUSED_POSTPONE_PAUSE)
         if isinstance(failed, Exception):
-            if not refused:
-                self._settlement_failed(sent, failed, now)
-        elif unconfirmed := len(failed) - len(refused):
-            logger.warning("unconfirmed settlements: %d; expect redeliveries", unconfirmed)
+            self._settlement_failed(sent, failed, now)
+        elif failed:
+            logger.warning("unconfirmed settlements: %d; expect redeliveries", len(failed))
 
     def _settlement_failed(self, sent: list[Result], error: Exception, now: float) -> None:
         logger.warning("settling failed, so messages may be redelivered: %s", error)
@@ -647,30 +620,6 @@ def _fitting(results: list[Result]) -> int:
         if size > _MAX_REPLIES:
             return count
     return min(len(results), _MAX_BATCH)
-
-
-def _request_of(result: Result) -> tuple[int, str]:
-    """Results may share a request if this is equal.
-
-    An old gateway refuses a whole batch for one action that it lacks, so those are sent apart.
-    """
-    action = result.item["action"]
-    return id(result.gateway), action if action in ("postpone", "reply", "error") else ""
-
-
-def _unknown_action(action: str, sent: list[Result], result: dict[int, str] | Exception) -> bool:
-    """Reports whether a request had that action, and a gateway does not know it."""
-    malformed = isinstance(result, MargayError) and result.code == "bad_request"
-    return malformed and sent[0].item["action"] == action
-
-
-def _refused_postponements(sent: list[Result], result: dict[int, str] | Exception) -> list[Result]:
-    """Returns the items that an old gateway or broker has left unsettled."""
-    if sent[0].item["action"] != "postpone":
-        return []
-    if isinstance(result, Exception):
-        return sent if isinstance(result, MargayError) and result.code == "bad_request" else []
-    return [sent[index] for index, code in result.items() if code == "unsupported"]
 
 
 def _read_messages(response: Response) -> tuple[Response, Json]:

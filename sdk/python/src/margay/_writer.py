@@ -42,7 +42,7 @@ class Writer:
         """Sends any call, and protects it against repeats if it is a write."""
         if call.write is None:
             return cast(T, self._send(call))
-        if call.write.line and self._producers.in_use:
+        if call.write.line and self._producers.deduplicate:
             record = Waiting(call, _Turn())
             self._share(record)
             if record.ack:

@@ -33,7 +33,7 @@ from ._attempts import FAILURES, Attempts
 from ._errors import MargayError, Seconds, seconds
 from ._options import checked
 from ._session import Call, Session, T
-from ._types import Ack, Message, Reply, Value
+from ._types import Message, Reply, Value
 
 __all__ = ["Cache", "Client", "Queue", "Stream", "Subscription", "Worker", "connect"]
 
@@ -486,7 +486,7 @@ class Queue(_Handle):
         limit = _replies.limit_of(timeout)
         deadline = time.monotonic() + limit
         with _trace.pushing(self._log.given_name):
-            sending = self._push_call(value, limit, options)
+            sending = self._client._writer.send(_replies.push(self._log, value, limit, **options))
             try:
                 ack = await asyncio.wait_for(sending, limit if limit < math.inf else None)
             except asyncio.TimeoutError:
@@ -496,14 +496,6 @@ class Queue(_Handle):
             return await self._client._awaiter.wait(self._log, ack.ticket, deadline)
         except MargayError as error:
             raise _replies.unfinished(ack.ticket, error) from error.__cause__
-
-    async def _push_call(self, value: Value, limit: float, options: _replies.CallOptions) -> Ack:
-        send = self._client._writer.send
-        try:
-            return await send(_replies.push(self._log, value, limit, **options))
-        except MargayError as error:
-            _replies.fall_back(self._log, error, options)
-        return await send(_replies.push(self._log, value, limit, **options))
 
     async def reply(
         self, ticket: str, *, timeout: Seconds | None = _replies.DEFAULT_TIMEOUT

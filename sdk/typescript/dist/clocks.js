@@ -1,0 +1,17 @@
+// SPDX-License-Identifier: Apache-2.0
+/** Every response of a gateway has this header, with its time in Unix milliseconds. */
+export const timeHeader = "Margay-Time";
+/** What each gateway's clock says, from the headers of its responses. */
+export class Clocks {
+    #offsets = new Map(); // each gateway's clock, less `performance.now`
+    note(gateway, headers, arrived) {
+        const time = Number(headers.get(timeHeader));
+        if (time)
+            this.#offsets.set(gateway, time - arrived);
+    }
+    /** Returns the gateway's time in Unix milliseconds. Before its first response, that is a guess. */
+    timeAt(gateway) {
+        const offset = this.#offsets.get(gateway);
+        return offset === undefined ? Date.now() : Math.round(offset + performance.now());
+    }
+}
