@@ -16,6 +16,8 @@ import (
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/controlplane"
+	"margay.dev/wire/control"
 )
 
 // configFlags are the configuration flags of `margay serve` and of the commands that inspect its
@@ -158,6 +160,10 @@ func (a *app) configCheckCommand() *cobra.Command {
 			r, err := a.loadOnce(cmd, &f)
 			if err != nil {
 				return err
+			}
+			// A start refuses this limit with another exit code, so the loader accepts it.
+			if err := controlplane.ValidateMaxFormat(control.Format(r.Config.MaxFormat)); err != nil {
+				return exit.Misuse("%v", err)
 			}
 			said := 0
 			for _, s := range r.Settings {

@@ -95,3 +95,13 @@ func TestConfigCheck(t *testing.T) {
 		t.Errorf("good: %+v", got)
 	}
 }
+
+func TestConfigCheckRefusesALimitWithWhichNoNodeStarts(t *testing.T) {
+	sh := clitest.Shell{Env: map[string]string{"HOME": "/srv/user"}}
+	if got := sh.Run(t.Context(), "config", "check", "--max-format", "6"); got.Code != 2 || !strings.Contains(got.Err, "remove the setting") {
+		t.Errorf("%+v", got)
+	}
+	if got := sh.Run(t.Context(), "config", "check", "--max-format", "9"); got.Code != 0 {
+		t.Errorf("%+v", got)
+	}
+}

@@ -323,7 +323,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, storage.ErrForeign), errors.Is(err, catalog.ErrForeign):
 		return refuse("start it with the name and certificates that it belongs to, or choose another directory with --data")
 	case errors.Is(err, controlplane.ErrMaxFormat):
-		return refuse("raise max_format to the stored version; only a backup from before the upgrade leads further back")
+		return refuse("start it without max_format")
 	case errors.Is(err, storage.ErrNewerFormat), errors.Is(err, catalog.ErrNewer):
 		return refuse("run the release that wrote it, or a newer one")
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
