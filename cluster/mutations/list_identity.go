@@ -60,7 +60,7 @@ func identityRules() []mutation {
 			name: "cli-give-a-copy-the-originals-members",
 			why:  "A command for a restored copy could delete a stream of the original.",
 			file: "cmd/internal/cli/connect/recall.go",
-			old:  "return own, own != unknown && slices.Contains(members, own)",
+			old:  "return own, slices.Contains(members, own)",
 			new:  "return unknown, true",
 
 			caught: by("cmd/internal/cli/connect", "TestContextOfACopyGetsNoMembersOfTheOriginal"),
@@ -87,8 +87,8 @@ func identityRules() []mutation {
 			name: "cli-take-a-running-originals-context",
 			why:  "Later commands would change the copy.",
 			file: "cmd/internal/cli/connect/save.go",
-			old:  "if reply == unknown || reply != id {",
-			new:  "if reply == unknown {",
+			old:  "if reply != id {",
+			new:  "if false && reply != id {",
 
 			caught: by("cmd/internal/cli/connect", "TestCopyTakesTheLocalContextOnlyFromAStoppedOriginal"),
 		},
