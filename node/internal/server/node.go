@@ -139,8 +139,11 @@ func (n *Node) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := n.Role.CheckCluster(ctx); err != nil {
-		return err
+	// The check may wait for the control plane, which must not delay the refusal of another node's directory.
+	if n.Fresh || (id.Node == n.ID.Node && id.Cluster == n.ID.Cluster) {
+		if err := n.Role.CheckCluster(ctx); err != nil {
+			return err
+		}
 	}
 	n.files = filepool.New(n.Config.FS, n.Config.Logger)
 	if n.Dir, err = storage.OpenDir(n.files, n.Config.Dir, n.ID); err != nil {
