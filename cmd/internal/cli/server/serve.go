@@ -322,6 +322,8 @@ func startFailure(err error, data string) error {
 		return refuse("stop the process that has the catalog open, or choose another directory with --data")
 	case errors.Is(err, storage.ErrForeign), errors.Is(err, catalog.ErrForeign):
 		return refuse("start it with the name and certificates that it belongs to, or choose another directory with --data")
+	case errors.Is(err, control.ErrEarlierFormat):
+		return refuse("follow the error's advice; the other processes are unaffected")
 	case errors.Is(err, controlplane.ErrMaxFormat):
 		return refuse("start it without max_format")
 	case errors.Is(err, storage.ErrNewerFormat), errors.Is(err, catalog.ErrNewer):
