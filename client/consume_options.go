@@ -32,7 +32,6 @@ type consumeConfig struct {
 	timeLimit   time.Duration // time limit of a call in Handle; zero for none
 	deferStarts bool          // see [DeferStarts]
 	startWindow int           // the argument of [DeferStarts]
-	strict      bool          // see [StrictStarts]
 	onStatus    func(Status)
 	onDeclined  func() // set if suspects are declined
 }
@@ -96,16 +95,11 @@ func DeclineSuspects(offered func()) ConsumeOption {
 // [Consumer.Messages] then returns a message before the broker has recorded its start, and
 // [Message.Prefetched] reports that. A crash or a timeout costs such a message no attempt.
 //
-// While the consumer holds fewer than window messages of a shard, further ones arrive as started, except those
+// While the consumer holds fewer than window messages of a broker, further ones arrive as started, except those
 // that are [Message.OnDemand]. [Consumer.Handle] refuses a consumer with this option.
 func DeferStarts(window int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.deferStarts, c.startWindow = true, window })
 }
-
-// StrictStarts makes a consumer with [DeferStarts] follow the rule of all other consumers. A message is then
-// [Message.OnDemand] unless it could lose an attempt without running, and still have two. At most one attempt of a
-// message is lost that way. The window counts the messages of each broker, not of each shard.
-func StrictStarts() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.strict = true }) }
 
 func (o statusOption) applyConsume(c *consumeConfig) { c.onStatus = o }
 

@@ -23,15 +23,14 @@ type Consume struct {
 	// reconnecting consumer with settlements to resend starts with 0, so that those messages are
 	// not redelivered before it has reported them.
 	MaxInFlight uint32
-	// Concurrency is how many messages the consumer processes at once, at least 1. If claims time
-	// out or the connection dies, attempts count for at most this many messages of a shard, plus those
-	// reported as begun. A throttled group lets the lane hold no more; see [Flow.Capacity].
+	// Concurrency is how many messages the consumer processes at once, at least 1. If the claims of a
+	// consumer without [FeatureStarts] time out, or its connection dies, attempts count for at most this many
+	// messages of a shard. A throttled group lets the lane hold no more; see [Flow.Capacity].
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
-	// StrictStarts applies [Flow.StartWindow] to all the lane's shards together. It also makes a message
-	// [Messages.OnDemand] unless two more attempts would remain, and no earlier one can have ended unsettled.
-	// Flag FlagStrictStarts, which requires [FeatureStarts].
+	// StrictStarts is always set, and has no effect. Flag FlagStrictStarts, which requires [FeatureStarts].
+	// Release 0.13 reads this; delete it in the next release.
 	StrictStarts bool
 }
 
@@ -207,14 +206,14 @@ func (f *Consumed) ParseFlags(flags uint8, body []byte) error {
 type Flow struct {
 	// MaxInFlight replaces the limit set by Consume, up to MaxInFlight. Zero stops deliveries.
 	MaxInFlight uint32
-	// Begun holds, for some shards, the highest delivery number that the consumer has started on.
+	// Begun holds, for some shards, a [Receipt]. The broker ignores any other entry.
 	Begun []Begun
 	// ByteLimit stops deliveries once the lane has carried so many bytes of [Messages.Batch] in all. The
 	// frame that crosses the limit is sent whole. Zero keeps the last limit, and at first there is none.
 	// Flag FlagByteLimit.
 	ByteLimit uint64
-	// StartWindow applies if HasStartWindow is set. While the consumer holds so many claims of a shard, or of the
-	// lane with [Consume.StrictStarts], further messages arrive as [Messages.Prefetched]. At first it is
+	// StartWindow applies if HasStartWindow is set. While the consumer holds so many claims in all the lane's
+	// shards, further messages arrive as [Messages.Prefetched]. At first it is
 	// [Consume.Concurrency]. Flag FlagStartWindow, which requires [FeatureStarts].
 	StartWindow    uint32
 	HasStartWindow bool

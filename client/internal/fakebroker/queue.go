@@ -61,7 +61,6 @@ type consumer struct {
 	left   bool // it left gracefully
 	frames []byte
 
-	strict    bool   // [wire.Consume.StrictStarts]
 	window    int    // [wire.Flow.StartWindow]
 	byteLimit uint64 // [wire.Flow.ByteLimit]
 	sent      uint64 // bytes that count towards byteLimit
@@ -176,7 +175,7 @@ func (b *Broker) joinGroup(lane *session.Lane, f *wire.Consume) (*consumer, *wir
 	}
 	k := &consumer{
 		b: b, l: l, g: g, lane: lane, shards: slices.Clone(f.Shards), name: f.Consumer, limit: int(f.MaxInFlight), conc: f.Concurrency,
-		strict: f.StrictStarts, window: int(f.Concurrency),
+		window: int(f.Concurrency),
 	}
 	ok := &wire.Consumed{GroupID: g.ID, AckWaitUs: g.Settings.AckWait}
 	for _, s := range f.Shards {
@@ -209,10 +208,7 @@ func (k *consumer) hasCredit() bool {
 func (k *consumer) startRule(gs *GroupShard, offset uint64, ahead int) (prefetched, onDemand bool) {
 	failed, limit := gs.Attempts[offset], k.g.Settings.MaxAttempts
 	isLast := func(failed uint32) bool { return limit > 0 && failed+1 >= limit }
-	switch {
-	case isLast(failed) || gs.lost[offset]:
-		return true, true
-	case k.strict && (failed > 1 || isLast(failed+1)):
+	if gs.lost[offset] || failed > 1 || isLast(failed+1) {
 		return true, true
 	}
 	return k.out+ahead >= k.window, false

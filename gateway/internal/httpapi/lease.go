@@ -55,9 +55,6 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName(in.Worker),
 		client.DeferStarts(window),
 	}
-	if in.reportsStarts {
-		opts = append(opts, client.StrictStarts())
-	}
 	if !in.Create {
 		opts = append(opts, client.MustExist())
 	}

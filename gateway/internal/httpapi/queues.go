@@ -178,7 +178,6 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 		return badRequest("receive: concurrency and worker_key are not supported: upgrade the client, or send start_window instead")
 	}
 	in.reportsStarts = c.r.URL.Query().Get("start_window") != ""
-	in.StrictStarts = in.StrictStarts && in.reportsStarts
 	waiting, cancel := c.lasting()
 	defer cancel()
 	// A broker that offers a suspect delivers nothing else, so an offer ends the wait.

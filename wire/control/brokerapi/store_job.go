@@ -60,9 +60,6 @@ type PreparedShard struct {
 	control.ShardRecovery
 	// Generation is set if the shard is ready. It is above all that the shard has had.
 	Generation uint64 `json:"generation,omitempty"`
-	// Format is the version that the cluster must have before the shard is recovered. It is zero if a cluster
-	// reaches that version by itself.
-	Format control.Format `json:"format,omitempty"`
 }
 
 // StoreJobs carries out jobs without blocking. It starts a job unless it is known, and returns its result if
