@@ -156,9 +156,7 @@ func (p idTokenProof) exchange(ctx context.Context, plane control.ClientConfig) 
 	defer client.Close()
 	t, err = client.Tenancy().ExchangeIDToken(ctx, p.ProviderTenant, p.Provider, p.Token)
 	switch {
-	case isUnauthenticated(err),
-		errors.Is(err, code.Overloaded),                     // follows many invalid tokens
-		errors.Is(err, code.BadRequest) && p.Provider == "": // release 0.10 selects no provider
+	case isUnauthenticated(err), errors.Is(err, code.Overloaded): // the second follows many invalid tokens
 		_, cause := p.check(ctx) // the control plane gives its callers no cause
 		if cause == nil && !isUnauthenticated(err) {
 			return t, err

@@ -144,11 +144,10 @@ func (s *server) rawLookup(name string) (lane *session.Lane, info wire.LogInfo, 
 	conn, err := scenario.Dial(ctx, s.node, s.tls(), session.Config{})
 	must(s.tb, err)
 	s.tb.Cleanup(func() { _ = conn.Close(0, "") })
-	lane, err = conn.OpenLane(ctx)
+	lane, err = session.Greet(ctx, conn, "test", 0)
 	must(s.tb, err)
 	token, err := s.control.Token(ctx)
 	must(s.tb, err)
-	must(s.tb, lane.Call(&wire.Hello{VersionMin: 1, VersionMax: 1}, &wire.HelloOk{}))
 	must(s.tb, lane.Call(&wire.Auth{Token: token.Token}, &wire.AuthOk{}))
 	err = lane.Call(&wire.Lookup{Name: defaultUser + "/" + name}, &info)
 	return lane, info, err

@@ -15,7 +15,6 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/local"
-	"margay.dev/node"
 	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/batch"
@@ -72,20 +71,6 @@ func expectHome(tb testing.TB, cache *client.Cache) {
 	must(tb, err)
 }
 
-// startHeldBack runs a node at format version 3. raise restarts it at the newest.
-func startHeldBack(t *testing.T, log *logBuffer) (s *server, raise func()) {
-	t.Helper()
-	var cfg *node.Config
-	s = startNode(t, local.KafkaDev, log.capture, func(c *node.Config) {
-		c.MaxFormat = control.FormatTransactions
-		cfg = c
-	})
-	return s, func() {
-		cfg.MaxFormat = 0
-		s.node.Restart()
-	}
-}
-
 func TestNativeRecordsNeverScatterALog(t *testing.T) {
 	s, c := startGroupCluster(t, "")
 	c.Create(control.PresetStream, control.LogSpec{Name: "orders", Shards: new(scatteredShards), Partitioner: new(control.PartitionerXXH64)})
@@ -102,69 +87,25 @@ func TestNativeRecordsNeverScatterALog(t *testing.T) {
 	expectHome(t, cache)
 }
 
-func TestOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
-	simulate(t, testOperatorDecidesAboutKeysOfUnknownOrigin)
-}
-
-func testOperatorDecidesAboutKeysOfUnknownOrigin(t *testing.T) {
-	var log logBuffer
-	s, raise := startHeldBack(t, &log)
-	s.createSharded(control.PresetStream, "orders")
-	s.misplaceNatively("orders")
-	cache := s.connect().Cache("orders")
-	expectGet(t, cache, "stray")
-	_, _, err := cache.Add(within(t), "counter", 1)
-	must(t, err)
-	if !log.contains("margay key-placement set default/default/orders scattered") {
-		t.Error("the log does not ask the operator")
-	}
-	found, err := s.control.KeyPlacement(within(t), "default", "default", "orders")
-	if want := (control.KeyPlacement{Keys: control.KeysHome, Unexplained: 4}); found != want || err != nil {
-		t.Errorf("placement %+v, %v; want %+v", found, err, want)
-	}
-
-	// This stores what the guess of release 0.8 did.
-	must(t, s.setKeys("orders", control.KeysScattered))
-	expectGet(t, cache, "stray")
-	if err := s.setKeys("orders", control.KeysHome); !errors.Is(err, code.Unsupported) || !strings.Contains(err.Error(), "format version 4") {
-		t.Errorf("undo at format version 3: %v", err)
-	}
-	raise()
-	expectGet(t, cache, "stray")
-	must(t, s.setKeys("orders", control.KeysHome))
-	expectGet(t, cache, "stray")
-
-	watch, err := cache.Watch(within(t), client.Key("k"))
-	must(t, err)
-	defer watch.Close()
-	expectHome(t, cache)
-	for _, err := range watch.Changes(within(t)) {
-		must(t, err)
-		break
-	}
-	s.node.Restart()
-	expectHome(t, cache)
-
-	s.writer("orders")(awayFromHome("k"), "k", "kafka")
-	expectGet(t, cache, "kafka")
-}
-
 func TestUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
 	simulate(t, testUndoIsRefusedAfterAKafkaProducerHasScattered)
 }
 
 func testUndoIsRefusedAfterAKafkaProducerHasScattered(t *testing.T) {
-	s, raise := startHeldBack(t, &logBuffer{})
-	for _, name := range []string{"before", "after"} {
-		s.createSharded(control.PresetStream, name)
-		s.misplaceNatively(name)
-		s.writer(name)(awayFromHome("k"), "k", "kafka")
-		raise()
-		if err := s.setKeys(name, control.KeysHome); !errors.Is(err, code.Conflict) {
-			t.Errorf("undo of a scatter %s format version 4: %v", name, err)
-		}
-		expectGet(t, s.connect().Cache(name), "kafka")
+	s := startNode(t, local.KafkaDev)
+	s.createSharded(control.PresetStream, "orders")
+	s.misplaceNatively("orders")
+	s.writer("orders")(awayFromHome("k"), "k", "kafka")
+	s.expectUndoRefused("orders")
+}
+
+// expectUndoRefused expects a log in which a Kafka producer has misplaced the key "k".
+func (s *server) expectUndoRefused(name string) {
+	s.tb.Helper()
+	if err := s.setKeys(name, control.KeysHome); !errors.Is(err, code.Conflict) {
+		s.tb.Errorf("undo of a Kafka producer's scatter: %v", err)
 	}
+	expectGet(s.tb, s.connect().Cache(name), "kafka")
 }
 
 func TestKafkaProducerScattersDuringAnUndo(t *testing.T) {

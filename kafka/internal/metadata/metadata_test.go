@@ -24,9 +24,8 @@ func TestUnreachableBrokerStaysListedUntilItIsAbsent(t *testing.T) {
 		absent func() []string
 		want   int
 	}{
-		"paused":          {func() []string { return nil }, 2},
-		"absent":          {func() []string { return []string{"b2"} }, 1},
-		"nobody can tell": {nil, 1},
+		"paused": {func() []string { return nil }, 2},
+		"absent": {func() []string { return []string{"b2"} }, 1},
 	} {
 		h := &Handler{Catalog: known, Absent: c.absent}
 		listed := h.DescribeCluster(t.Context(), &kmsg.DescribeClusterRequest{}).(*kmsg.DescribeClusterResponse).Brokers
