@@ -167,22 +167,29 @@ func (o *Operator) measureAll(ctx context.Context, g *groupstore.Group, rows map
 // measure completes a row with the bounds of its partition, if the leader responds.
 func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstore.Partition, row control.KafkaOffset) control.KafkaOffset {
 	row.Log, row.Shard = catalog.StoredName(row.Topic), p.Shard
-	bounds, err := o.boundsOf(ctx, logOf(g, row.Topic), p)
+	log := logOf(g, row.Topic)
+	bounds, err := o.boundsOf(ctx, log, p)
 	if err != nil {
 		return row
 	}
-	earliest, latest := int64(bounds.Earliest), int64(bounds.Latest)
-	row.Latest = &latest
-	from := earliest
+	var holes wire.Holes
+	if bounds.Latest > 0 {
+		// The holes come after the bounds, so they have every skip below the end.
+		holes, err = o.holesOf(ctx, log, p)
+		if err != nil { // a lag with the skip of a restore would be wrong by many orders of magnitude
+			return row
+		}
+	}
+	row.Latest = new(int64(bounds.Latest))
+	from := bounds.Earliest
 	if row.Offset != nil {
-		from = max(*row.Offset, earliest)
+		committed := uint64(*row.Offset)
+		row.SkippedOffsets = int64(committed - holes.Outside(0, committed))
+		from = max(from, committed)
 	}
-	left := max(latest-from, 0)
-	if left > 0 && o.isEmpty(ctx, logOf(g, row.Topic), p, uint64(from), bounds.Latest) {
+	left := int64(holes.Outside(from, bounds.Latest))
+	if left > 0 && o.isEmpty(ctx, log, p, from, bounds.Latest) {
 		left = 0 // most clients commit only after a record, so they would never catch up
-	}
-	if left > 0 {
-		left = int64(o.holesOf(ctx, logOf(g, row.Topic), p).Outside(uint64(from), bounds.Latest))
 	}
 	if row.Offset == nil {
 		row.Uncommitted = left
@@ -192,16 +199,11 @@ func (o *Operator) measure(ctx context.Context, g *groupstore.Group, p groupstor
 	return row
 }
 
-// holesOf returns no holes if the request fails.
-func (o *Operator) holesOf(ctx context.Context, log string, p groupstore.Partition) *wire.Holes {
-	holes, err := o.holes.Get(p, func() (holes wire.Holes, err error) {
+func (o *Operator) holesOf(ctx context.Context, log string, p groupstore.Partition) (wire.Holes, error) {
+	return o.holes.Get(p, func() (holes wire.Holes, err error) {
 		err = o.brokers.Call(ctx, log, p.Shard, &wire.HoleList{Log: p.Log, Shard: p.Shard}, &holes)
 		return holes, err
 	})
-	if err != nil {
-		return &wire.Holes{}
-	}
-	return &holes
 }
 
 // isEmpty reports whether the offsets [from, until) are known to have no record that a consumer would

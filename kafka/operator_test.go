@@ -73,3 +73,30 @@ func TestOperatorMeasuresManyPartitionsOfAFarBroker(t *testing.T) {
 		}
 	})
 }
+
+func TestLagIsUnknownWithoutTheListOfSkips(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broker := session.ListenMemory(session.Config{})
+		defer broker.Close()
+		log := batch.LogID{1}
+		go respondLate(t, broker, time.Millisecond, time.Millisecond, map[wire.Type]wire.Frame{
+			wire.TypeHello:      &wire.HelloOk{Version: wire.Version},
+			wire.TypeAuth:       &wire.AuthOk{},
+			wire.TypeLookup:     &wire.LogInfo{Log: log, Name: "a/b/t", Shards: []wire.Route{{Address: "b1:1", Generation: 1}}},
+			wire.TypeOffsets:    &wire.OffsetsOk{Latest: 1e15},
+			wire.TypeNextRecord: &wire.OffsetsOk{Latest: 1e15},
+			wire.TypeHoleList:   &wire.Done{}, // a response that the operator cannot use
+		})
+		o := NewOperator([]string{"b1:1"}, "token", func(ctx context.Context, _ string) (session.Conn, error) {
+			return broker.Dial(ctx, &net.TCPAddr{})
+		})
+		defer o.Close()
+		g := &groupstore.Group{
+			Name:    groupstore.Name{Tenant: "a", Namespace: "b"},
+			Offsets: map[groupstore.Partition]groupstore.Offset{{Log: log}: {Topic: "t", Offset: 5}},
+		}
+		if row := o.describe(t.Context(), g).Offsets[0]; row.Lag != nil || row.Latest != nil {
+			t.Errorf("the row is measured: %+v", row)
+		}
+	})
+}

@@ -65,6 +65,8 @@ func mutations() []mutation {
 	all = append(all, peerStallRules()...)
 	all = append(all, auditRules()...)
 	all = append(all, importerRules()...)
+	all = append(all, storedKafkaRules()...)
+	all = append(all, kafkaSkipRules()...)
 	all = append(all, laneMoveRules()...)
 	all = append(all, stateNoteRules()...)
 	all = append(all, schemaToolRules()...)

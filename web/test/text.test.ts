@@ -9,6 +9,7 @@ import { formatParts, hasParts, parseParts } from "../src/text/filters";
 import { bytes, latency, rate } from "../src/text/format";
 import { formatGrant, parseGrant } from "../src/text/grants";
 import { latestGrowth } from "../src/text/history";
+import { resetEffect } from "../src/text/offsets";
 import { exactBytes, parseBytes, parseCount, parseTime, seconds } from "../src/text/units";
 import { wildcardWarnings } from "../src/text/wildcards";
 
@@ -92,4 +93,14 @@ test("formats a running time in its two largest units", () => {
     elapsed(new Date(0).toISOString(), new Date(seconds * 1000).toISOString());
   const texts = [-1, 59.9, 60, 3599, 3600, 90_000].map(after);
   assert.deepEqual(texts, ["0s", "59s", "1m 0s", "59m 59s", "1h 0m", "1d 1h"]);
+});
+
+test("the preview of a reset counts no skipped offsets", () => {
+  const at = (offset: number, skipped_offsets?: number) => [
+    { log: "t", topic: "t", shard: 0, offset, skipped_offsets },
+  ];
+  const skip = 1.8e15;
+  assert.deepEqual(resetEffect(at(1), at(skip + 5, skip)), { skipped: 4, repeated: 0 });
+  assert.deepEqual(resetEffect(at(1000, 997), at(0)), { skipped: 0, repeated: 3 });
+  assert.deepEqual(resetEffect([], at(skip, skip)), { skipped: 0, repeated: 0 });
 });

@@ -59,11 +59,13 @@ type KafkaOffset struct {
 	Shard   uint32    `json:"shard"`
 	Offset  *int64    `json:"offset,omitempty" doc:"Committed offset of the next record to read; absent before the first commit"`
 	Latest  *int64    `json:"latest,omitempty" doc:"Offset after the shard's last record; absent if the shard did not respond"`
-	Lag     *int64    `json:"lag,omitempty" doc:"Retained offsets from offset to latest; absent if either is"`
+	Lag     *int64    `json:"lag,omitempty" doc:"Retained offsets from offset to latest, without those that a restore has skipped; absent if either is"`
 	Member  string    `json:"member,omitempty" doc:"Id of the member that the shard is assigned to"`
 	Updated time.Time `json:"updated,omitzero" doc:"Time of the commit"`
 
 	Uncommitted int64 `json:"uncommitted,omitempty" doc:"Before the first commit, the shard's retained offsets. The client's auto.offset.reset decides whether it reads them"`
+
+	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Offsets before offset that a restore, a repair or an import has left empty. Subtract them to count the records between two commits"`
 }
 
 // KafkaGroupPage is one page of a namespace's Kafka groups, in order of name.

@@ -72,11 +72,7 @@ func addQueueFigures(u *brokerapi.ShardUsage, c *shard.Core) {
 func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsage) {
 	v := c.View()
 	for _, x := range c.Cursors() {
-		all = append(all, brokerapi.ConsumerUsage{
-			Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
-			Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)), Sparse: v.MayHaveUnlistedSkips(x.Offset),
-			Done: x.Offset,
-		})
+		all = append(all, subscriptionUsage(x, v, holes))
 	}
 	for _, g := range c.GroupInfos() {
 		u := brokerapi.ConsumerUsage{
@@ -88,6 +84,14 @@ func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsag
 		all = append(all, u)
 	}
 	return all
+}
+
+func subscriptionUsage(x shard.Cursor, v shard.View, holes *wire.Holes) brokerapi.ConsumerUsage {
+	return brokerapi.ConsumerUsage{
+		Name: x.Name, Kind: control.ConsumerSubscription, Updated: time.UnixMicro(x.Updated).UTC(),
+		Lag: int64(holes.Outside(max(x.Offset, v.Start.Offset), v.Ceiling)), Sparse: v.MayHaveUnlistedSkips(x.Offset),
+		Done: holes.Outside(0, x.Offset), // passing a skip is no work
+	}
 }
 
 // addProgress sets the figures by which the control plane tells whether a group is stuck.

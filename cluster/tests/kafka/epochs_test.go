@@ -83,9 +83,7 @@ func expectRewind(t *testing.T, consumer *kgo.Client, offset int64) {
 // restoreNode replaces the node's data with a backup.
 func (s *server) restoreNode(backup string) {
 	s.tb.Helper()
-	s.node.Stop()
-	must(s.tb, os.RemoveAll(s.node.Dir()))
-	operator.Run(s.tb, s.context, 0, "restore", backup, "--data", s.node.Dir())
+	s.restoreStopped(backup)
 	s.node.StartAgain()
 }
 

@@ -100,7 +100,7 @@ func kafkaReadings(groups []control.KafkaGroup) map[string][]Reading {
 			r.Kind = control.ConsumerKafka
 			r.Active = o.Member != ""
 			if o.Offset != nil && o.Lag != nil {
-				r.Done = uint64(*o.Offset)
+				r.Done = uint64(*o.Offset - o.SkippedOffsets) // passing a skip is no work
 				r.Lag = *o.Lag
 			}
 			log := control.FullName(g.Tenant, g.Namespace, o.Log)

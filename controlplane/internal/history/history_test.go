@@ -140,3 +140,19 @@ func TestLargestBacklogsKeepTheirHistory(t *testing.T) {
 		t.Errorf("the intervals are %v and %v", large, small)
 	}
 }
+
+func TestKafkaGroupThatPassesASkipHasTheRateOfItsRecords(t *testing.T) {
+	const skip = 1e15
+	var r Recorder
+	for step, o := range []control.KafkaOffset{
+		{Offset: new(int64(100)), Lag: new(int64(50))},
+		{Offset: new(int64(100 + skip + 50)), Lag: new(int64(0)), SkippedOffsets: skip},
+	} {
+		o.Log, o.Latest = "q", new(int64(150+skip))
+		g := control.KafkaGroup{Tenant: "t", Namespace: "n", Name: "c", Offsets: []control.KafkaOffset{o}}
+		r.Add(&Sample{Time: at(step), Logs: []Log{{Name: logName}}, Kafka: []control.KafkaGroup{g}, KafkaComplete: true})
+	}
+	if got := series(r.OfConsumer(row(logName, control.ConsumerKafka), time.Hour), "done"); got != "[null,5]" {
+		t.Errorf("the rates are %s", got)
+	}
+}

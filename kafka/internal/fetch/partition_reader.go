@@ -32,6 +32,7 @@ type partitionReader struct {
 	converter *Converter
 	skipped   prometheus.Counter
 	epochs    epoch.History
+	skips     restoreSkips // as of the reader's opening
 	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
 	keepsAll bool
 	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
@@ -80,7 +81,15 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	if err != nil {
 		return nil, err
 	}
-	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
+	skips, err := fr.skipsAfter(ctx, t, shard, offset)
+	if err != nil {
+		return nil, err
+	}
+	start, err := skips.start(offset, bounds.Earliest, bounds.Latest)
+	if err != nil {
+		return nil, err
+	}
+	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: start}}}
 	sub, err := fr.user.Link.Subscribe(ctx, request, fr.FetchBytes, fr.wake)
 	if err != nil {
 		return nil, err
@@ -92,8 +101,8 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	}
 	return &partitionReader{
 		shard: control.ShardRef{Log: t.ID, Shard: shard}, converter: fr.Converter,
-		sub: sub, epochs: epochs, skipped: fr.Skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.Compacted(),
-		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.Started.Latest,
+		sub: sub, epochs: epochs, skips: skips, skipped: fr.Skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.Compacted(),
+		checked: time.Now(), sent: offset, next: start, earliest: bounds.Earliest, mark: sub.Started.Latest,
 	}, nil
 }
 
@@ -235,7 +244,8 @@ func (r *partitionReader) meetGap(gap *wire.Gap) error {
 	case r.compacted: // nothing that the consumer needs is missing, so it is not counted as skipped
 		r.next = gap.To
 	default: // a queue has deleted messages, as compaction would
-		r.pass(gap.To)
+		r.skipped.Add(float64(r.skips.holes.Outside(r.next, gap.To)))
+		r.next = gap.To
 	}
 	return nil
 }
@@ -245,13 +255,9 @@ func (r *partitionReader) atLoss() bool { return r.lostUntil != 0 && r.prepared 
 
 // passLoss continues after the lost offsets.
 func (r *partitionReader) passLoss() {
-	r.pass(r.lostUntil)
+	r.skipped.Add(float64(r.lostUntil - r.next))
+	r.next = r.lostUntil
 	r.lostUntil = 0
-}
-
-func (r *partitionReader) pass(until uint64) {
-	r.skipped.Add(float64(until - r.next))
-	r.next = until
 }
 
 // appendHole appends a batch without records that moves the consumer to the reader's position.

@@ -166,6 +166,7 @@ export interface KafkaOffset {
   latest?: number;
   lag?: number;
   uncommitted?: number;
+  skipped_offsets?: number;
   member?: string;
   updated?: string;
 }

@@ -6,6 +6,7 @@ import { setParams, useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { absent, capitalize, count, listSome, plural, sum } from "../../text/format";
+import { idOf, resetEffect } from "../../text/offsets";
 import { Data } from "../../ui/content";
 import { Action, type Review } from "../../ui/dialog";
 import { Ago, Badge, Empty, Progress, Warning } from "../../ui/feedback";
@@ -23,7 +24,6 @@ interface Props {
 }
 
 const allTopics = "All topics";
-const idOf = (o: KafkaOffset) => `${o.log}/${o.shard}`;
 
 const atLeast = (lag: number, lowerBound?: boolean) => `${lowerBound ? "≥ " : ""}${count(lag)}`;
 const lagOf = (g: KafkaGroup) => atLeast(g.lag, g.lag_is_lower_bound || g.incomplete);
@@ -46,14 +46,7 @@ function ResetOffsets({ path, group }: Props) {
     const body = { log, shard, to: to.kind === "offset" ? String(to.offset) : formatPosition(to) };
     const before = await get<KafkaGroup>(path);
     const after = await send<KafkaGroup>("POST", `${path}/reset`, { ...body, dry_run: true });
-    const committed = new Map(before.offsets.map((o) => [idOf(o), o.offset]));
-    const moves = after.offsets.map(
-      (o) => (o.offset ?? 0) - (committed.get(idOf(o)) ?? o.offset ?? 0),
-    );
-    const [skipped, repeated] = [
-      sum(moves, (n) => Math.max(n, 0)),
-      sum(moves, (n) => Math.max(-n, 0)),
-    ];
+    const { skipped, repeated } = resetEffect(before.offsets, after.offsets);
     const facts = {
       Group: name,
       Topics: log ?? listSome(logs),
