@@ -79,7 +79,7 @@ func (w *world) promptly() context.Context {
 var limitsTestedElsewhere = map[string]string{
 	"broker/shard TestShardListsItsLongestSkipsInCheckpoints":            "MaxListedSkips",
 	"cluster/tests/queues TestErrorReplyReachesItsCaller":                "MaxErrorMessage",
-	"client TestOldBrokerGetsAnErrorReplyAsARejection":                   "MaxErrorType",
+	"client TestInvalidErrorTypeLeavesTheMessageUnsettled":               "MaxErrorType",
 	"cluster/tests/queues TestCallReturnsItsReplyOrWhyItHasNone":         "MaxReply MaxKeepReply",
 	"wire/batch TestThrottleBounds":                                      "maxThrottleCount maxThrottleInterval minThrottlePeriod maxThrottlePeriod",
 	"wire/batch TestKeyFilterBounds":                                     "MaxFilterParts MaxFilterBytes",
