@@ -56,7 +56,6 @@ type consumer struct {
 	name   string
 	limit  int
 	out    int
-	conc   uint32
 	gone   bool
 	left   bool // it left gracefully
 	frames []byte
@@ -174,7 +173,7 @@ func (b *Broker) joinGroup(lane *session.Lane, f *wire.Consume) (*consumer, *wir
 		return nil, nil, code.New(code.NotFound, "no group %s", f.Group)
 	}
 	k := &consumer{
-		b: b, l: l, g: g, lane: lane, shards: slices.Clone(f.Shards), name: f.Consumer, limit: int(f.MaxInFlight), conc: f.Concurrency,
+		b: b, l: l, g: g, lane: lane, shards: slices.Clone(f.Shards), name: f.Consumer, limit: int(f.MaxInFlight),
 		window: int(f.Concurrency),
 	}
 	ok := &wire.Consumed{GroupID: g.ID, AckWaitUs: g.Settings.AckWait}
