@@ -3,7 +3,6 @@
 package host_test
 
 import (
-	"strings"
 	"syscall"
 	"testing"
 
@@ -27,17 +26,16 @@ func TestNoShardOpensBeforeTheDirectoryHasRecordedTheFormat(t *testing.T) {
 	failStamp := &faultfs.Rule{
 		Ops: []faultfs.Op{faultfs.Rename}, Path: func(name string) bool { return name == "/data/identity.json" },
 		Skip: 1, // the start's own write
-		Max:  3, Err: syscall.EIO,
+		Err:  syscall.EIO,
 	}
-	checkStamp := &faultfs.Rule{
-		Ops: []faultfs.Op{faultfs.MkdirAll, faultfs.Create}, Path: func(name string) bool { return strings.HasPrefix(name, "/data/shards/") },
-		Hook: func(c faultfs.Call) {
-			if version, err := storage.ReadFormat(mem, "/data"); version != int(control.FormatMinimum) {
-				t.Errorf("%s %s at format version %d (%v)", c.Op, c.Name, version, err)
-			}
-		},
+	faults, l := faultfs.Wrap(mem, failStamp), hosttest.Log(func(*control.Log) {})
+	r := hosttest.Start(t, faults, hosttest.NewPlane(l)) // it waits for the shards that are opening
+	if shards, err := r.Dir.List(); len(shards) > 0 || err != nil {
+		t.Errorf("the directory has the shards %v at format version %d (%v)", shards, r.Dir.Format(), err)
 	}
-	l := hosttest.Log(func(*control.Log) {})
-	r := hosttest.Start(t, faultfs.Wrap(mem, failStamp, checkStamp), hosttest.NewPlane(l))
+	faults.Clear()
 	r.Shard(l.ID, 0) // without another change of the catalog
+	if version, err := storage.ReadFormat(mem, "/data"); version != int(control.FormatMinimum) {
+		t.Errorf("the format version is %d (%v)", version, err)
+	}
 }
