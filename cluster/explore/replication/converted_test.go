@@ -3,6 +3,8 @@
 package replication
 
 import (
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -133,9 +135,40 @@ func (w *electorate) convert(a control.Assignment) control.Assignment {
 	return a
 }
 
-// TestConvertedShardKeepsItsCommits starts from each state in which an appointed set can have been stored.
-// The brokers learn of the conversion one by one, and may forget it in a power cut.
+// TestConvertedShardKeepsItsCommits holds the first election in each division of the network. One broker has
+// read the catalog, or all have.
 func TestConvertedShardKeepsItsCommits(t *testing.T) {
+	for name, s := range storedShards {
+		t.Run(name, func(t *testing.T) {
+			for _, informed := range append(slices.Clone(brokerNames), "abcde") {
+				for side := range 1 << (most - 1) {
+					w := s.start(allow(allowance{}, electOn))
+					w.divide(uint8(side))
+					for _, node := range nodes(informed) {
+						w.readCatalog(brokerIndex(node))
+					}
+					if err := w.electAndFinish(side); err != nil {
+						t.Fatalf("%s informed, side %v: %v", informed, brokersIn(side), err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// electAndFinish returns the violation with which the model would panic.
+func (w *electorate) electAndFinish(side int) (err error) {
+	defer func() {
+		if violation := recover(); violation != nil {
+			err = fmt.Errorf("%v", violation)
+		}
+	}()
+	w.Apply(step{kind: electOn, arg: side})
+	return errors.Join(w.Check(), w.Finish())
+}
+
+// TestWalksFromConvertedShards lets the brokers learn of the conversion one by one, and forget it in a power cut.
+func TestWalksFromConvertedShards(t *testing.T) {
 	for name, s := range storedShards {
 		t.Run(name, func(t *testing.T) {
 			a := allow(allowance{publish: 3, electOn: 3, campaignOn: 1, revertCatalog: 2, startMove: 1},

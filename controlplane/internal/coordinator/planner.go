@@ -156,8 +156,8 @@ func (c *Coordinator) brokersChanged(tx *store.Tx) {
 
 func start(g placement.Goal) election.Decision {
 	a := election.Start(g.Shard, g.To, g.Leader, g.Reason)
-	r := a.Replication
-	reason := fmt.Sprintf("%s: moving from %s to %s", g.Reason, strings.Join(r.Members, ","), strings.Join(r.Move.To, ","))
+	from, to := placement.Set(a).Members, slices.Sorted(slices.Values(g.To))
+	reason := fmt.Sprintf("%s: moving from %s to %s", g.Reason, strings.Join(from, ","), strings.Join(to, ","))
 	if g.Leader != "" {
 		reason += ", led by " + g.Leader
 	}
