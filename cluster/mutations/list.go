@@ -63,6 +63,7 @@ func mutations() []mutation {
 	all = append(all, storedContextRules()...)
 	all = append(all, storedIngressRules()...)
 	all = append(all, lockRules()...)
+	all = append(all, storedElectionRules()...)
 	all = append(all, stuckRules()...)
 	all = append(all, peerStallRules()...)
 	all = append(all, auditRules()...)
