@@ -361,7 +361,7 @@ func TestSubscriptionRetriesWithoutAResponse(t *testing.T) {
 	wantRun(t, take(t, s, 1), 1, 2)
 }
 
-// A broker of 0.13 would drop records for PolicyDefault, so the client must name the policy.
+// The client must name the policy, because a broker may drop records for PolicyDefault.
 func TestPlainSubscriptionAsksToCatchUp(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)

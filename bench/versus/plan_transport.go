@@ -32,7 +32,7 @@ func (p planner) betweenBrokers() []row {
 }
 
 // cpuTimes returns the rows whose value is the CPU time of the client and all servers for one request.
-// Their targets apply if the baseline is commit f98fa1d4.
+// Their targets apply to the baseline that docs/benchmarks names for them.
 func (p planner) cpuTimes() []row {
 	replicated := func(size, inFlight int) systems.Job {
 		// The brokers' time covers the driver's whole run, so there is no warm-up.

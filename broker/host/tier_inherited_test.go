@@ -78,8 +78,8 @@ func TestRowOfALostLeaderStaysTrue(t *testing.T) {
 	x.want(x.storedNames()[0] == left, "the objects are %q", x.storedNames())
 }
 
-// A prune of release 0.10 deletes an earlier leader's object even if its segment has no other.
-func TestLateDeletionByAnOlderReleaseLosesNothing(t *testing.T) {
+// An earlier leader's object is deleted although its segment has no other.
+func TestLateDeletionOfAnInheritedObjectLosesNothing(t *testing.T) {
 	x := newUploadingTrio(t)
 	left := x.cutOffDuringUpload()
 	x.storeFaults.Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Rename}, Err: syscall.EIO})

@@ -43,7 +43,7 @@ func bulkRules() []mutation {
 		},
 		{
 			name: "shortcut-accepts-a-padded-varint",
-			why:  "A leader would store a batch that the readers of earlier releases refuse.",
+			why:  "A leader would store a batch that its readers refuse.",
 			file: "wire/batch/simple.go",
 			old:  "if x == 0 && i > 0 {",
 			new:  "if x == 0 && i > 3 {",

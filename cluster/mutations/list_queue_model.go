@@ -2,8 +2,8 @@
 
 package main
 
-// queueModelRules show that the simulator's queue workload finds the faults of release 0.10 that the mixed one
-// missed, and each way to break the promises about attempts. The others guard the rules whose absence it has found.
+// queueModelRules show that the simulator's queue workload finds faults that the mixed one
+// misses, and each way to break the promises about attempts. The others guard the rules whose absence it has found.
 func queueModelRules() []mutation {
 	simulated := by("cluster/sim", "TestQueueFollowsItsModel")
 	return []mutation{

@@ -23,7 +23,7 @@ func secondCopyRules() []mutation {
 		{
 			name: "store-repeat-an-older-upload", why: "T4: a leader in between may have sent the object's deletion.",
 			file: write + "/inherited.go", old: "o.Generation+1 == wanted.Generation", new: "o.Generation < wanted.Generation",
-			caught: by(host, "TestLateDeletionByAnOlderReleaseLosesNothing"),
+			caught: by(host, "TestLateDeletionOfAnInheritedObjectLosesNothing"),
 		},
 		{
 			name: "store-repeat-after-a-fallback", why: "T4: the leader's own object would stay, and nothing would report it.",

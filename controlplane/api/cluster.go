@@ -152,8 +152,8 @@ func (a *API) attach(ctx context.Context, in *attachInput) (*logOutput[control.L
 	case in.Body.Spec.Shards == nil || l.Storage != control.StorageDisk:
 		err = code.New(code.BadRequest, "attaching requires the original number of shards and storage %q", control.StorageDisk)
 	case l.Shards > 1 && in.Body.Spec.Partitioner == nil: // the shards do not store it, and a wrong one would move every key
-		err = code.New(code.BadRequest, "attaching several shards requires the original partitioner (--partitioner): unless one was chosen, "+
-			"it is %s for a cache and for a log that release 0.13 or earlier created, and %s for other logs and for Kafka topics",
+		err = code.New(code.BadRequest, "attaching several shards requires the original partitioner (--partitioner): the defaults "+
+			"are %s for a cache, and %s for other logs and for Kafka topics; the changelog says which default a log had before an upgrade",
 			control.PartitionerXXH64, control.PartitionerMurmur2)
 	default:
 		l.ID, l.CreatedAt = id, a.cfg.Wall().UTC()

@@ -14,66 +14,19 @@ import (
 // raises the version only if every process supports the higher one, and never lowers it.
 type Format int
 
-// The format versions. Each permits what the earlier ones do. Their numbers are stored. Those below
-// [FormatMinimum] occur only in stored data.
+// The versions that stored data implies without naming a number. docs/formats/catalog.md lists all versions.
 const (
-	// FormatBase is served by every release.
+	// FormatBase is the version of data that records none.
 	FormatBase Format = 1
-	// FormatElections permits elections among replicas. Releases from 0.7 on serve it.
+	// FormatElections permits elections among replicas.
 	FormatElections Format = 2
-	// FormatTransactions permits Kafka's transactions, leader epochs and consumer protocol, and adding
-	// shards to a stream. Releases from 0.8 on serve it.
+	// FormatTransactions permits Kafka's transactions, and adding shards to a stream.
 	FormatTransactions Format = 3
-	// FormatFields permits the fields and entries that store a record's origin, a shard's placement of
-	// keys, a Kafka producer's epoch, a log's horizon and the members of Kafka's consumer protocol. It
-	// also permits the public keys of joined nodes, and a rotation of their CA.
-	FormatFields Format = 4
-	// FormatSchedules permits the schedules of queues.
-	FormatSchedules Format = 5
-	// FormatTiering permits tiered logs, and their entries for uploaded segments and the local start.
-	// Releases from 0.9 on serve it.
-	FormatTiering Format = 6
-	// FormatAwaitOpen permits the topic config [KafkaAwaitOpen].
-	FormatAwaitOpen Format = 7
-	// FormatVerdicts permits the entry of a verdict on a request. No request needs it, because shards store
-	// verdicts in an older form until then.
-	FormatVerdicts = FormatAwaitOpen
-	// FormatLogins permits the SCRAM verifiers and certificate subjects of API keys.
-	FormatLogins = FormatAwaitOpen
-	// FormatGroupFilters permits consumer groups that have a filter.
-	FormatGroupFilters = FormatAwaitOpen
-	// FormatCalls permits calls and their replies.
-	FormatCalls = FormatAwaitOpen
-	// FormatStandby permits the catalog's rows for the reports of standbys and for the read-only mode.
-	FormatStandby = FormatAwaitOpen
-	// FormatErrorReplies permits a call's outcome to be a worker's error.
-	FormatErrorReplies Format = 8
-	// FormatUnmatched permits a queue's rule for the messages that no group selects.
-	FormatUnmatched = FormatErrorReplies
-	// FormatTemporaryGroups permits consumer groups that are deleted after a time without a consumer.
-	FormatTemporaryGroups = FormatErrorReplies
-	// FormatAudienceClaim permits [ProviderSpec.AudienceClaim].
-	FormatAudienceClaim = FormatErrorReplies
-	// FormatAltNames permits a key's subject to be a certificate's alternative name.
-	FormatAltNames = FormatErrorReplies
-	// FormatSchemas permits the log [SchemasLog].
-	FormatSchemas = FormatErrorReplies
-	// FormatShareGroups permits Kafka's share groups in [KafkaGroupsLog].
-	FormatShareGroups = FormatErrorReplies
-	// FormatSkips permits the batches that skip offsets, and [Log.SkipTo].
-	FormatSkips = FormatErrorReplies
-	// FormatImport permits [Log.ImportSource].
-	FormatImport = FormatSkips
-	// FormatThrottles permits consumer groups that have a throttle.
-	FormatThrottles Format = 9
 )
 
 // FormatMinimum is the lowest version that this release runs. A new cluster starts at it, and the data of a
 // lower one is migrated to it. A higher version needs [Client.RaiseFormat].
 const FormatMinimum Format = 9
-
-// FormatAutomatic is [FormatMinimum].
-const FormatAutomatic = FormatMinimum
 
 // NewestFormat returns the highest version that this release supports.
 func NewestFormat() Format { return FormatMinimum }

@@ -1,7 +1,7 @@
 name: ci
 description: >-
   Runs .ci/run with the caches, and keeps the logs of a failure. It needs a checkout with the whole
-  history, because the tests build the earlier releases and install from a clone. The job's container
+  history, because the tests build the previous release and install from a clone. The job's container
   is Debian with Go. It needs --privileged for network namespaces and mounts, and --init to reap the
   orphans of the processes that tests kill.
 

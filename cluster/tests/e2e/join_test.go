@@ -282,7 +282,7 @@ func TestCopiedContextSendsNoKeyToAPlainPort(t *testing.T) {
 	// The node writes its context before it serves, and only then reports its plain port.
 	shows(t, a, "console -o raw", func(link string) bool { return strings.HasPrefix(link, a.HTTP()) })
 
-	// Nodes of release 0.8 listed their plain port first.
+	// A stored context may list a plain port first.
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("another program got %s", r.URL) }))
 	defer other.Close()
 	copied, file := a.Context(), filepath.Join(t.TempDir(), "copied.yaml")

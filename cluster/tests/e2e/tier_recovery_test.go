@@ -77,7 +77,7 @@ func TestRecoverAfterAnOlderBackup(t *testing.T) {
 	wantOutput(t, p, 0, "needs nothing more", "tier", "recover", "--all")
 	p.Stop()
 
-	// Release 0.9 writes the same store, without the descriptions.
+	// A store from before format version 7 has no descriptions.
 	described, _ := filepath.Glob(filepath.Join(store, "*", "shard-0.json"))
 	succeeds(t)(nil, os.Remove(described[0]))
 	id := filepath.Base(filepath.Dir(described[0]))
@@ -144,7 +144,7 @@ func TestRecoveryStopsAtTheLimitsOfAnOldDescription(t *testing.T) {
 	old.Start()
 	archive(t, old, old.Data(), archivedRecords)
 	old.Stop()
-	// As if release 0.9 had led since the restart, and had lifted this limit.
+	// As if a leader that stores no descriptions had lifted this limit.
 	limited := strings.Replace(string(stale), `"MaxBytes":0`, `"MaxBytes":16384`, 1)
 	succeeds(t)(nil, os.WriteFile(files[0], []byte(limited), 0o600))
 

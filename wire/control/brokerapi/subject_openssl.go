@@ -58,7 +58,7 @@ func splitPrinted(text string) (bare string, levels []string) {
 		bare, labelled = strings.CutPrefix(bare, "Subject:")
 	}
 	bare = strings.TrimLeft(bare, " ")
-	// Release 0.10 read every text in the order of RFC 2253, so one that may be meant thus must stay so.
+	// A text that may be meant in the order of RFC 2253 is read in that order, as stored subjects were.
 	if !labelled && !printedRoot.MatchString(bare) {
 		return bare, nil
 	}

@@ -37,6 +37,7 @@ func OfLogUpdate(from, to *control.LogDocument) string {
 		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
 	}
 	// A queue that refuses pushes is no exception, because a broker of release 0.13 deletes its messages.
+	// Make it one in the next release.
 	if Lowers(from.MaxBytes, to.MaxBytes) {
 		losses = append(losses, "deletes the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard, "+
 			"unless its broker refuses new ones instead")

@@ -51,8 +51,8 @@ Give the log's original kind and number of shards. A shard that never held a rec
 directory, so the number cannot be derived, and a wrong one sends keys to the wrong shards. If
 shards were added to the stream, also give --first-shards, or reads by key miss older records.
 
-Several shards also need the original --partitioner. Unless one was chosen, it is xxh64 for a cache
-and for a log that release 0.13 or earlier created, and murmur2 for other logs and for Kafka topics.`,
+Several shards also need the original --partitioner. The defaults are xxh64 for a cache, and murmur2
+for other logs and for Kafka topics. The changelog says which default a log had before an upgrade.`,
 		Example: "  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 orders --as stream --shards 4 --partitioner murmur2\n" +
 			"  margay shard attach 5f0c1e7a9b3d4c2e8a6f1b0d7c9e3a42 sessions --as cache --shards 1",
 		Args:        cobra.ExactArgs(2),
