@@ -133,12 +133,12 @@ export declare class Message extends StreamRecord {
     readonly id: string;
     /** The number of this attempt, from 1. */
     readonly attempt: number;
+    constructor(data: StoredMessage, claim: AbortController);
     /**
      * The same in every delivery to this group, and new if `id` is reused. Use it as the
      * `idempotencyKey` of a result.
      */
-    readonly dedupId: string;
-    constructor(data: StoredMessage, claim: AbortController);
+    get dedupId(): string;
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal(): AbortSignal;
 }

@@ -174,18 +174,21 @@ export class Message extends StreamRecord {
     id;
     /** The number of this attempt, from 1. */
     attempt;
-    /**
-     * The same in every delivery to this group, and new if `id` is reused. Use it as the
-     * `idempotencyKey` of a result.
-     */
-    dedupId;
+    #dedupId; // no own property, which a push of the message would take for an option
     #claim;
     constructor(data, claim) {
         super(data);
         this.id = data.id;
         this.attempt = data.attempt;
-        this.dedupId = data.dedup_id;
+        this.#dedupId = data.dedup_id;
         this.#claim = claim;
+    }
+    /**
+     * The same in every delivery to this group, and new if `id` is reused. Use it as the
+     * `idempotencyKey` of a result.
+     */
+    get dedupId() {
+        return this.#dedupId;
     }
     /** Aborts if the claim or the time limit has ended. Another worker may then have the message. */
     get signal() {
