@@ -80,12 +80,6 @@ type rig struct {
 // simulate skips a test without the build tag synctests. franz-go would stop virtual time.
 func simulate(t *testing.T, seed uint64, brokers int, test func(*rig), options ...kfake.Opt) {
 	t.Helper()
-	simulateWith(t, seed, brokers, func(*node.Config) {}, test, options...)
-}
-
-// simulateWith is like simulate, and edits the configuration of each of Margay's brokers.
-func simulateWith(t *testing.T, seed uint64, brokers int, edit func(*node.Config), test func(*rig), options ...kfake.Opt) {
-	t.Helper()
 	info, _ := debug.ReadBuildInfo()
 	if !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "-tags" && strings.Contains(s.Value, "synctests") }) {
 		t.Skip("needs -tags synctests")
@@ -99,9 +93,9 @@ func simulateWith(t *testing.T, seed uint64, brokers int, edit func(*node.Config
 			seeds = append(seeds, c.Kafka.Listen)
 		}
 		if brokers == 1 {
-			r.entry = b.Start(withKafka, edit)
+			r.entry = b.Start(withKafka)
 		} else {
-			r.entry, r.brokers = b.StartBrokers(withKafka, edit)
+			r.entry, r.brokers = b.StartBrokers(withKafka)
 		}
 		b.Network.SetWeather(bubble.Weather{Delay: time.Millisecond, TCPDelay: time.Millisecond})
 		login := kafkalogin.Login{Brokers: slices.Clone(seeds), SASL: plain.Auth{User: "default/default", Pass: r.entry.Context().APIKey}.AsMechanism()}
