@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire"
 	"margay.dev/wire/batch"
 )
 
@@ -108,7 +107,13 @@ func (v View) Skips() []batch.OffsetRange { return skipsBelow(v.skips, v.Ceiling
 func (v View) Records(from, to uint64) uint64 { return withoutSkips(v.Skips(), from, to) }
 
 func withoutSkips(skips []batch.OffsetRange, from, to uint64) uint64 {
-	return (&wire.Holes{Ranges: skips}).Outside(from, to)
+	n := to - min(from, to)
+	for _, r := range skips {
+		if begin, end := max(r.From, from), min(r.To, to); begin < end {
+			n -= end - begin
+		}
+	}
+	return n
 }
 
 // MayHaveUnlistedSkips reports whether a count of the records from an offset on may include skips that

@@ -65,8 +65,9 @@ func checkNoVersionRepeats(t *testing.T, random *rand.Rand) {
 		save := []func() savedCopy{p.saveBackup, p.saveStandby}[random.IntN(2)]
 		copies = append(copies, save())
 		write()
+		p.client.Close() // or it would keep dialing
 		p.Stop()
-		time.Sleep(time.Millisecond << random.IntN(32))
+		time.Sleep(time.Millisecond << random.IntN(12))
 		d, dir := copies[random.IntN(len(copies))]()
 		p = startOn(t, d, dir)
 	}

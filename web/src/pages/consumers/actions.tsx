@@ -69,12 +69,18 @@ function seekWarnings(group: Group, to: Position, queue: boolean): Review["warni
         throw new Error(`shard ${to.shard} has offsets ${shard.earliest} to ${shard.latest}`);
       return [
         to.offset > shard.next &&
-          `Up to ${plural(to.offset - shard.next, "earlier message")} ${skipped}`,
-        to.offset < shard.latest &&
-          `Up to ${plural(shard.latest - to.offset, "later message")} ${repeated}`,
+          `Up to ${plural(Math.min(to.offset - shard.next, lagOf(group)), "earlier message")} ${skipped}`,
+        to.offset < shard.latest && `${laterMessages(shard.latest - to.offset)} ${repeated}`,
       ];
     }
   }
+}
+
+/** A range of more offsets than this has the skip of a restore, and so is no useful bound. */
+const maxCounted = 2 ** 40;
+
+function laterMessages(offsets: number) {
+  return offsets > maxCounted ? "Later messages" : `Up to ${plural(offsets, "later message")}`;
 }
 
 export function SeekGroup({ log, name, queue }: Target & { queue: boolean }) {

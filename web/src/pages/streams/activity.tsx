@@ -19,6 +19,9 @@ import { ConsumerHistory } from "../consumers/history";
 import { useStuck } from "../consumers/stuck";
 import { useLogHistory } from "../logs/history";
 
+/** After a restore, the sum of a few shards' offsets would pass 2^53. Their remainders rise alike. */
+const offsetCycle = 2 ** 40;
+
 export function Activity({ log }: { log: Log }) {
   const offsets = useQuery<Page<Offsets>>(`${logPath(log, "streams")}/offsets`);
   const shards = useSlices(offsets);
@@ -29,7 +32,7 @@ export function Activity({ log }: { log: Log }) {
   // Without a history, the plot begins when the page opens.
   const times = lacksHistory ? live.times : recorded.times;
   const [label, values] = lacksHistory
-    ? ["Published", live.rates((page) => sum(page.items, (o) => o.latest))]
+    ? ["Published", live.rates((page) => sum(page.items, (o) => o.latest % offsetCycle))]
     : ["In (attempts)", recorded.of("records_in")];
   return (
     <>
