@@ -180,6 +180,22 @@ func TestRestoredShardSkipsOnceAndAfterItsOpening(t *testing.T) {
 	l.wantEnd(floor + 2)
 }
 
+func TestDeletedRecordsOmitASkip(t *testing.T) {
+	const floor = 1 << 50
+	l := newLog(t, shard.Config{})
+	l.publish(7, 1, 0, 3)
+	l.flush()
+	l.cfg.SkipTo = floor
+	l.reopen()
+	l.publish(7, 2, 1, 2)
+	l.flush()
+	l.trim(floor + 1)
+	l.flush()
+	if len(l.moves) != 1 || l.moves[0].Records != 4 {
+		t.Errorf("the moves are %+v, want one of 4 records", l.moves)
+	}
+}
+
 func TestLastWillOfARestoredShardFollowsTheSkip(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.step(&shard.SetLast{ID: 7, Grace: time.Second, Batch: records(t, 7, 1, 1)})

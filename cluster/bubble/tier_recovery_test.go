@@ -223,6 +223,9 @@ func TestRecoverIntoANewCluster(t *testing.T) {
 			t.Errorf("the group continues at offset %d", m.Offset)
 		}
 		a.wantState(control.RecoveryComplete, control.RecoverRequest{})
+		if ack := must(a.client.Publisher("s").Publish(ctx, client.Record{}))(t); ack.Offset < 1<<40 {
+			t.Errorf("a new record has offset %d, which the old cluster may have used", ack.Offset)
+		}
 		a.settle()
 		if warnings := must(a.api.Status(ctx))(t).Warnings; len(warnings) > 0 {
 			t.Errorf("the status warns: %+v", warnings)
@@ -396,7 +399,7 @@ func TestRecoverAnEmptiedStreamWhoseNameIsTaken(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		a.wantState(control.RecoveryDone, control.RecoverRequest{Name: "default/default/old"})
-		if ack := publish(t, a.client.Publisher("old"), client.Record{Value: []byte("v")}); ack.Offset != 60 {
+		if ack := publish(t, a.client.Publisher("old"), client.Record{Value: []byte("v")}); ack.Offset < 60 {
 			t.Errorf("the stream continues at offset %d", ack.Offset)
 		}
 		a.settle()

@@ -29,6 +29,8 @@ func TestOnlyTheOperatorChoosesBetweenRecords(t *testing.T) {
 	old, restored, written := line("old", 100, 1, 0, 2, 60), line("restored", 40, 1, 0, 9, 40), line("written", 41, 1, 0, 9, 40)
 	skipped := line("skipped", 1000, 1, 0, 9, 40)
 	skipped.skips.Ranges = []batch.OffsetRange{{From: 40, To: 1000}}
+	writtenAfterSkip := line("written after a skip", 1001, 1, 0, 9, 40)
+	writtenAfterSkip.skips = skipped.skips
 	for i, c := range []struct {
 		all    []*history
 		wanted []string
@@ -43,6 +45,7 @@ func TestOnlyTheOperatorChoosesBetweenRecords(t *testing.T) {
 		{[]*history{written, old}, []string{"unknown"}, nil},
 		{[]*history{written, old}, []string{"written", "old"}, nil},
 		{[]*history{written, old}, []string{"longest"}, old},
+		{[]*history{writtenAfterSkip, old}, []string{"longest"}, old},
 		{[]*history{written, old}, []string{"newest"}, written},
 		{[]*history{line("old, recovered", 100, 1, 0, 12, 100), written}, []string{"newest"}, written},
 		{[]*history{written, old}, []string{"newest", "old"}, old},

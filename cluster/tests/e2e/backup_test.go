@@ -186,6 +186,7 @@ func TestRestoreSingleNode(t *testing.T) {
 	staysConnected(t, conn, live, restore, restore)
 	check(p)
 	operator.Run(t, cc, 0, "shard", "verify", "compacted")
+	wantOutput(t, p, 0, " 1 records  ", "queue", "info", "unused") // without the skip
 }
 
 func TestRestoreCluster(t *testing.T) {
