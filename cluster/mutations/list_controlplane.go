@@ -103,7 +103,7 @@ func controlPlaneRules() []mutation {
 		},
 		{
 			name: "reuse-a-generation-after-a-restore", why: "S1: clients detect lost records by generation.",
-			file: "controlplane/rollback.go", old: "if !g.checked {", new: "if false {",
+			file: "controlplane/rollback.go", old: "if !g.skipped {", new: "if false {",
 			caught: by("controlplane", "TestRestoreNeverReusesGeneration"),
 		},
 		{
