@@ -2,7 +2,9 @@
 
 package main
 
-func backupRules() []mutation {
+func backupRules() []mutation { return append(copyRules(), storedCopyRules()...) }
+
+func copyRules() []mutation {
 	return []mutation{
 		{
 			name: "drop-segments-during-a-backup",

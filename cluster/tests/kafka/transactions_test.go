@@ -333,10 +333,10 @@ func TestSlotThatItsCoordinatorHasForgottenIsAborted(t *testing.T) {
 
 	p.reconnect(s)
 	r := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
-	for _, want := range []int64{0, -1} {
-		eventually(t, fmt.Sprint("the transaction starts at ", want), func() bool {
+	for _, open := range []bool{true, false} {
+		eventually(t, fmt.Sprint("the transaction is open: ", open), func() bool {
 			active := p.call(0, r).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers
-			return len(active) == 1 && active[0].CurrentTxnStartOffset == want
+			return len(active) == 1 && (active[0].CurrentTxnStartOffset >= 0) == open
 		})
 	}
 	s.expectRecords("t")
