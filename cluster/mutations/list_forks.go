@@ -29,7 +29,7 @@ func forkRules() []mutation {
 			old:  "elapsed < 0 || g.isCopy(tx)",
 			new:  "true",
 
-			caught: by("controlplane", "TestGenerationsRiseAcrossSnapshots"),
+			caught: by("controlplane", "TestRestoreNeverReusesGeneration"),
 		},
 		{
 			name: "declared-rollback-without-a-skip",

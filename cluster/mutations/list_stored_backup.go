@@ -11,8 +11,8 @@ func storedCopyRules() []mutation {
 			caught: by("cmd/internal/backup", "TestStoredBackupsAreIntact"),
 		},
 		{
-			name: "decode-a-deleted-log-without-a-row", why: "A drill would fail on a standby that has not kept a deleted log's settings.",
-			file: "cmd/internal/standby/stored_deleted.go", old: "if d.Row == nil {", new: "if false {",
+			name: "refuse-a-deleted-log-without-a-row", why: "A drill would fail on a standby that has not kept a deleted log's settings.",
+			file: "cmd/internal/standby/stored_deleted.go", old: "return nil, nil", new: "return nil, ErrNotStandby",
 			caught: by("cmd/internal/replay", "TestADrillBringsBackDeletedLogsWithTheirGroups"),
 		},
 	}
