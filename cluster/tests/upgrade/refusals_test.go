@@ -23,7 +23,7 @@ import (
 
 // The words that a refusal must have.
 const (
-	raiseRemedy     = "run `margay format raise 9` with release 0.13"
+	raiseRemedy     = "run `margay format raise 9`"
 	maxFormatRemedy = "remove the setting"
 )
 
