@@ -41,7 +41,8 @@ func inOwnNetwork(t *testing.T) bool {
 	if out, err := exec.Command("unshare", "-rn", "sh", "-ec", "ip link add lab type bridge; ip link add host type veth; nsenter -V").CombinedOutput(); err != nil {
 		t.Skipf("cannot create network namespaces: %v %s", err, out)
 	}
-	cmd := exec.CommandContext(t.Context(), "unshare", "-rn", os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$", "-test.timeout=6m",
+	pattern := "^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$"
+	cmd := exec.CommandContext(t.Context(), "unshare", "-rn", os.Args[0], "-test.v", "-test.run="+pattern, "-test.timeout=6m",
 		"-released", *released, "-fixtures", *writeFixtures)
 	cmd.Env = append(os.Environ(), ownNetworkVariable+"=1", "MARGAY_TEST_BINARY="+process.Binary(t))
 	out, err := cmd.CombinedOutput()
@@ -75,8 +76,6 @@ func newMachine(t *testing.T, n int) *machine {
 	shell(t, fmt.Sprintf(`ip link add host%d master lab up type veth peer name eth0 netns %d
 		%s sh -ec 'ip link set lo up; ip address add %s/24 dev eth0; ip link set eth0 up'`, n, holder.PID(), strings.Join(m.enter, " "), m.ip))
 	t.Cleanup(func() {
-		// The kernel removes a namespace's link only some time later, and the next subtest reuses its name and address.
-		shell(t, fmt.Sprintf("ip link delete host%d; ip neighbour flush dev lab", n))
 		if log, _ := os.ReadFile(filepath.Join(m.dir, "log")); t.Failed() {
 			t.Logf("log of %s:\n%s", m.ip, log[max(0, len(log)-12<<10):])
 		}

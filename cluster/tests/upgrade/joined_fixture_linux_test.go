@@ -121,14 +121,15 @@ func extendCA(t *testing.T, data string) []byte {
 
 func TestReleasedJoinedClusterOpens(t *testing.T) {
 	t.Parallel()
-	if !inOwnNetwork(t) {
-		return
-	}
 	for _, fixture := range fixturesOf(t, "joined") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
+			t.Parallel()
 			want := loadHeld(t, fixture)
 			if want.CA != nil && time.Until(want.CA.ExpiresAt) < 365*24*time.Hour {
 				t.Skip("a rotated CA is in the catalog, where it cannot be extended: write the fixture again")
+			}
+			if !inOwnNetwork(t) {
+				return
 			}
 			var store string
 			if want.Tiered > 0 {
