@@ -19,16 +19,16 @@ import (
 // it. The standby is upgraded last and returns first, and the release then promotes it. No publish may fail.
 func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
 	needReleased(t)
-	for name, order := range map[string][]string{
-		"postgres": {"cp1", "b1", "b2", "b3"},
-		"joined":   {"b1", "b2", "b3"},
+	for store, order := range map[string][]string{
+		local.Postgres: {"cp1", "b1", "b2", "b3"},
+		local.Joined:   {"b1", "b2", "b3"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			r := startRolling(t, order)
+			r := startRolling(t, store, order)
 			r.addTransactions()
 			var bulk *bulkStream
-			if name == "joined" {
+			if store == local.Joined {
 				bulk = r.addBulk()
 			}
 			r.addStandby()

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
@@ -116,7 +117,7 @@ func wantRefused(t *testing.T, name string, err error, log []byte, remedy string
 	wantText(t, "the refusal of "+name, string(log), remedy)
 }
 
-// awaitDown waits until the catalog has a stopped broker as down. It does nothing for another process.
+// awaitDown waits until the catalog has a stopped broker as down.
 func (r *rolling) awaitDown(name string) {
 	r.t.Helper()
 	await.True(r.t, name+" to be down", func() bool {
@@ -142,17 +143,20 @@ func (r *rolling) standbyRefuses() {
 // The operator forgets `margay format raise`, and replaces one process of a default cluster under load.
 func TestReleasedBinaryBelowTheNewestFormatIsLeftAlone(t *testing.T) {
 	needReleased(t)
-	for name, tc := range map[string]struct{ processes, replaced []string }{
-		"postgres": {[]string{"cp1", "cp2", "b1", "b2", "b3"}, []string{"b1", "cp2"}},
-		"joined":   {[]string{"b1", "b2", "b3"}, []string{"b1", "b2"}}, // the founder, and another
+	for store, tc := range map[string]struct{ processes, replaced []string }{
+		local.Embedded: {[]string{"cp1", "b1", "b2", "b3"}, []string{"cp1"}}, // only the brokers can reveal the release
+		local.Postgres: {[]string{"cp1", "cp2", "b1", "b2", "b3"}, []string{"b1", "cp2"}},
+		local.Joined:   {[]string{"b1", "b2", "b3"}, []string{"b1", "b2"}}, // the founder, and another
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			r := startRolling(t, tc.processes)
+			r := startRolling(t, store, tc.processes)
 			for _, name := range tc.replaced {
 				r.progress()
 				r.Stop(name)
-				r.awaitDown(name)
+				if slices.Contains(r.Brokers(), name) {
+					r.awaitDown(name)
+				}
 				r.refuses(name, raiseRemedy)
 				r.refuses(name, maxFormatRemedy, "--max-format", fmt.Sprint(releasedDefault))
 				r.use(name, *released)

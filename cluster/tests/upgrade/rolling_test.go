@@ -32,16 +32,13 @@ type rolling struct {
 	standby   *secondsite.Standby // nil without one
 }
 
-// startRolling starts a cluster of the named processes. Without a control plane, they are joined nodes.
-func startRolling(t *testing.T, names []string) *rolling {
+// startRolling starts a cluster of the release with three brokers. names lists all of its processes.
+func startRolling(t *testing.T, store string, names []string) *rolling {
 	t.Helper()
 	r := &rolling{installation: install(t, names...)}
 	// By default, a broker that has not stopped after 3 s exits with an error, as on a busy machine.
 	settings := []string{"shutdown.grace=30s", longSessionSetting, storeSetting(t.TempDir())}
-	cfg := cluster.Config{Binary: r.launcher, Store: local.Postgres, Kafka: local.KafkaDev, Settings: settings}
-	if cfg.ControlPlanes = len(names) - 3; cfg.ControlPlanes == 0 {
-		cfg.Store = local.Joined
-	}
+	cfg := cluster.Config{Binary: r.launcher, Store: store, ControlPlanes: len(names) - 3, Kafka: local.KafkaDev, Settings: settings}
 	r.Cluster = cluster.Start(t, cfg)
 	r.logs, r.workloads = startLoad(t, r.Cluster)
 	awaitFormat(t, r.Control(), releasedDefault)
@@ -129,8 +126,12 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := startRolling(t, order)
-			if name == "joined" { // in one cluster only, because a crash stalls transactions for seconds
+			store := local.Postgres
+			if name == local.Joined {
+				store = local.Joined
+			}
+			r := startRolling(t, store, order)
+			if store == local.Joined { // in one cluster only, because a crash stalls transactions for seconds
 				r.addTransactions()
 				r.addStandby()
 			}
