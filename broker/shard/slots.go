@@ -27,11 +27,7 @@ type ChangeSlot struct {
 	Epoch    uint16 // the producer's epoch from now on
 	Number   uint64 // rises with each transaction of the producer
 	State    batch.SlotState
-	// Floor is ignored.
-	//
-	// Deprecated: a slot refuses a connection only after it has seen its producer on a newer one.
-	Floor uint64
-	To    any
+	To       any
 }
 
 func (*ChangeSlot) shardEvent() {}

@@ -55,8 +55,6 @@ type Config struct {
 	// MaxWaiting limits the handshakes that wait for a listener's CPU time (4,096). Beyond it, the
 	// oldest is dropped. Each holds about 32 KiB over TLS, and 3 KiB over QUIC.
 	MaxWaiting int
-	// EarlyLanes is ignored.
-	EarlyLanes int
 	// Pipeline lets [DialTLS] return before the server has accepted the connection, which saves a round
 	// trip (false). The first lane's read may then report a refusal.
 	Pipeline bool
