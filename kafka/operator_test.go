@@ -13,6 +13,7 @@ import (
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
@@ -74,7 +75,9 @@ func TestOperatorMeasuresManyPartitionsOfAFarBroker(t *testing.T) {
 	})
 }
 
-func TestLagIsUnknownWithoutTheListOfSkips(t *testing.T) {
+// measureWithHoles returns the row of a commit at offset 5, in a partition that ends at 1e15+2. holes is the
+// leader's response to a request for its holes.
+func measureWithHoles(t *testing.T, holes wire.Frame) (row control.KafkaOffset) {
 	synctest.Test(t, func(t *testing.T) {
 		broker := session.ListenMemory(session.Config{})
 		defer broker.Close()
@@ -82,10 +85,10 @@ func TestLagIsUnknownWithoutTheListOfSkips(t *testing.T) {
 		go respondLate(t, broker, time.Millisecond, time.Millisecond, map[wire.Type]wire.Frame{
 			wire.TypeHello:      &wire.HelloOk{Version: wire.Version},
 			wire.TypeAuth:       &wire.AuthOk{},
-			wire.TypeLookup:     &wire.LogInfo{Log: log, Name: "a/b/t", Shards: []wire.Route{{Address: "b1:1", Generation: 1}}},
-			wire.TypeOffsets:    &wire.OffsetsOk{Latest: 1e15},
-			wire.TypeNextRecord: &wire.OffsetsOk{Latest: 1e15},
-			wire.TypeHoleList:   &wire.Done{}, // a response that the operator cannot use
+			wire.TypeLookup:     &wire.LogInfo{Log: log, Name: "a/b/t", Keep: wire.KeepAll, Shards: []wire.Route{{Address: "b1:1", Generation: 1}}},
+			wire.TypeOffsets:    &wire.OffsetsOk{Latest: 1e15 + 2},
+			wire.TypeNextRecord: &wire.OffsetsOk{Latest: 1e15 + 2},
+			wire.TypeHoleList:   holes,
 		})
 		o := NewOperator([]string{"b1:1"}, "token", func(ctx context.Context, _ string) (session.Conn, error) {
 			return broker.Dial(ctx, &net.TCPAddr{})
@@ -95,8 +98,20 @@ func TestLagIsUnknownWithoutTheListOfSkips(t *testing.T) {
 			Name:    groupstore.Name{Tenant: "a", Namespace: "b"},
 			Offsets: map[groupstore.Partition]groupstore.Offset{{Log: log}: {Topic: "t", Offset: 5}},
 		}
-		if row := o.describe(t.Context(), g).Offsets[0]; row.Lag != nil || row.Latest != nil {
-			t.Errorf("the row is measured: %+v", row)
+		if _, err := o.boundsOf(t.Context(), "a/b/t", groupstore.Partition{Log: log}); err != nil {
+			t.Fatal(err)
 		}
+		row = o.describe(t.Context(), g).Offsets[0]
 	})
+	return row
+}
+
+func TestLagIsUnknownWithoutTheListOfSkips(t *testing.T) {
+	listed := &wire.Holes{Ranges: []batch.OffsetRange{{From: 3, To: 1e15}}}
+	if row := measureWithHoles(t, listed); row.Lag == nil || *row.Lag != 2 {
+		t.Errorf("with the list, the row is %+v", row)
+	}
+	if row := measureWithHoles(t, &wire.Done{}); row.Lag != nil || row.Latest != nil {
+		t.Errorf("after a response that is no list, the row is measured: %+v", row)
+	}
 }
