@@ -60,7 +60,7 @@ type Link interface {
 // Peer is a connected broker.
 type Peer struct {
 	Name     string
-	Link     Link
+	Link     Link    // nil if the session cannot be tested, as in the simulator
 	Reported float64 // its latest [Judge.BestExcept]
 }
 
@@ -107,7 +107,9 @@ func (j *Judge) Tick(peers []Peer) (call bool) {
 		call = (suspicious || j.slow || j.contrary > 0) && j.ticks >= j.nextRound
 	case j.ticks == j.began+testTicks:
 		for _, p := range peers {
-			j.speeds[p.Name] = p.Link.EndTest()
+			if p.Link != nil {
+				j.speeds[p.Name] = p.Link.EndTest()
+			}
 		}
 	case j.ticks == j.began+roundTicks:
 		j.endRound(j.fails(peers))
@@ -124,7 +126,7 @@ func (j *Judge) Tick(peers []Peer) (call bool) {
 
 func (j *Judge) noteStrain(peers []Peer) {
 	for _, p := range peers {
-		if p.Link.Strained() {
+		if p.Link != nil && p.Link.Strained() {
 			j.strain = min(j.strain+2, 2*strainTicks)
 			return
 		}
@@ -140,7 +142,9 @@ func (j *Judge) beginRound(peers []Peer) {
 	j.strain = 0
 	j.speeds = map[string]Speed{} // an old rate would blame a peer if all links have become slow since
 	for _, p := range peers {
-		p.Link.BeginTest()
+		if p.Link != nil {
+			p.Link.BeginTest()
+		}
 	}
 }
 

@@ -42,6 +42,7 @@ func TestVerdicts(t *testing.T) {
 		"its processor is busy":    {at(3e6, 0), at(3e6, 0), 1e9, false},
 		"it is distant":            {at(300e3, 150*time.Millisecond), thin, 1e9, false},
 		"a peer's disk is blocked": {thin, at(0, 0), 1e9, false},
+		"a peer cannot be tested":  {thin, nil, 1e9, false},
 	} {
 		if n := ticksUntil(new(Judge), true, Peer{"a", tc.a, tc.others}, Peer{"b", tc.b, tc.others}); (n > 0) != tc.slow || n > 100 {
 			t.Errorf("%s: slow after %d ticks", name, n)
@@ -52,7 +53,7 @@ func TestVerdicts(t *testing.T) {
 func TestRoundsAreRare(t *testing.T) {
 	for idle, most := range map[bool]int{true: 0, false: 12} {
 		l := &fakeLink{speed: Speed{Rate: 1e5}, idle: idle}
-		ticksUntil(new(Judge), true, Peer{"a", l, 1e5}, Peer{"b", &fakeLink{idle: true}, 0})
+		ticksUntil(new(Judge), true, Peer{"a", l, 1e5}, Peer{Name: "b"})
 		if l.tests > most {
 			t.Errorf("idle %v: %d tests in ten minutes", idle, l.tests)
 		}
