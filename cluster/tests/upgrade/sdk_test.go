@@ -88,6 +88,8 @@ func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 		"--deselect", "tests/test_config.py::test_arguments_override_environment_overrides_context",
 		// A new durable name cannot start in the future. The case without a name runs.
 		"--deselect", "tests/test_feeds.py::test_future_start_outlasts_a_reconnect[blocking-d]",
+		// It starts a node with a max_format below 9.
+		"--deselect", "tests/test_producers.py::test_earlier_format_still_protects_retries",
 	)
 }
 
