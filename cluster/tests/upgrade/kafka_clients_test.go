@@ -168,7 +168,7 @@ func producersContinue(t *testing.T, s site, k *kgo.Client, producers []heldProd
 			t.Errorf("the retry of producer %d has offset %d, want %d: %v", i, offset, 3*i+1, err)
 		}
 		if offset, err := p.produce(t, k, epochsTopic, 1, "next"); err != nil || !s.continuesAt(offset, int64(records+i)) {
-			t.Errorf("the next record of producer %d has offset %d, want %d: %v", i, offset, records+i, err)
+			t.Errorf("the next record of producer %d has offset %d, after %d records: %v", i, offset, records+i, err)
 		}
 	}
 }
