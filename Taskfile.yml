@@ -15,13 +15,13 @@ vars:
   BENCH: "^margay.dev/bench/"
   # Nearly all tests of these packages start processes or run on the real clock, so `test-system` runs them.
   SYSTEM: "^margay.dev/(cluster(/(local|process|tests/(e2e|restapi|upgrade)))?|cmd/(margay|internal/deploytest)|examples/.*)$"
-  # The tests of cluster/bubble that need the most CPU. Only `test-system` runs them.
+  # The tests of cluster/tests/bubble that need the most CPU. Only `test-system` runs them.
   SLOW: "^Test(UnusedCursorsExpire|IdleProducersResume|RetentionByAgeOverDays|LastWills|StoreBill\
     |OutageOfTheWholeStoreMovesNoLeader|BrokerWithSlowLinksHandsOver|LeaderWhoseDiskKeepsStallingIsReplaced\
     |RepairedLogIsReplicated|EveryCopyDamagedInADifferentSegment|SlowTransferBetweenBrokersDoesNotTimeOut\
     |TokenGraceCoversOnlyTokensThatExpireInTheOutage)$"
   # At full length these compute for hours, and the race detector would multiply that.
-  SIMULATIONS: "^margay.dev/(broker/shard|cluster/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
+  SIMULATIONS: "^margay.dev/(broker/shard|cluster/tests/(bubble|explore|sim)|kafka/internal/explore|storage/storagetest)(/|$)"
   OVER_TLS: ./cluster/tests/node ./cluster/margaytest
   # Go reuses the results of TEST. docs/contributing/testing.md says why that is sound.
   TEST: "{{.ROOT_DIR}}/tools/test.sh"
@@ -83,11 +83,11 @@ tasks:
     env: { MARGAY_TEST_SKIP_PROCESSES: "1", GOGC: "400" } # small heaps would be collected constantly
     vars:
       # `go test` starts packages in the given order, so the longest comes first.
-      PACKAGES: "./cluster/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.SYSTEM}}|/tests/kafka$|/kafkaimport$') ./bench/internal/report"
+      PACKAGES: "./cluster/tests/bubble $(go list work | grep -vE '{{.QUICK}}|{{.BENCH}}|{{.SYSTEM}}|/tests/kafka$|/kafkaimport$') ./bench/internal/report"
     cmds:
       - tools/postgres.sh install
       - tools/postgres.sh run {{.TEST}} -skip '{{.SLOW}}' {{.PACKAGES}} {{.CLI_ARGS}}
-      - "{{.TEST}} -tags synctests ./cluster/tests/kafka ./cmd/internal/kafkaimport {{.CLI_ARGS}}"
+      - "{{.TEST}} -tags synctests ./cluster/tests/kafka ./transfer/kafkaimport {{.CLI_ARGS}}"
       - cd tools && GOWORK=off {{.FRESH}} ./... {{.CLI_ARGS}}
 
   test-processes:
@@ -116,7 +116,7 @@ tasks:
       - MARGAY_TEST_BINARY='{{.BINARY}}' tools/postgres.sh run {{.FRESH}} ./cluster/tests/e2e {{.PACKAGES}} {{.CLI_ARGS}}
       # These tests start their own binary as margay, and take MARGAY_TEST_BINARY for an earlier release.
       - tools/postgres.sh run {{.FRESH}} ./cmd/margay {{.CLI_ARGS}}
-      - "{{.TEST}} -run '{{.SLOW}}' ./cluster/bubble {{.CLI_ARGS}}"
+      - "{{.TEST}} -run '{{.SLOW}}' ./cluster/tests/bubble {{.CLI_ARGS}}"
 
   test-bench:
     desc: test the benchmark programs
@@ -129,7 +129,7 @@ tasks:
       # These packages and their tests start no goroutine, so the detector would only slow them down.
       SEQUENTIAL: "/(router/hash|broker/internal/(heartbeat|logread|timeindex|timekeeper|timetable)|client/internal/(contexts|fold|order|settle)|kafka/internal/(assignor|consumergroup|epoch|explore|topicconfig|txn))$"
       PACKAGES: >-
-        ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/queue ./broker/stream
+        ./broker ./broker/internal/... ./broker/cache ./broker/host ./broker/ingress ./broker/stream
         ./wire/session ./router/... ./client/... ./node/internal/filepool ./kafka/...
     cmds:
       - CGO_ENABLED=1 {{.TEST}} -race $(go list {{.PACKAGES}} | grep -vE '{{.SEQUENTIAL}}') {{.CLI_ARGS}}
@@ -160,7 +160,7 @@ tasks:
 
   web:
     desc: format the console's source and rebuild its embedded assets; needs Node.js
-    dir: web
+    dir: gateway/web
     cmds:
       - npm ci
       - npm run format
@@ -168,17 +168,17 @@ tasks:
 
   lint-web:
     desc: lint and type-check the console, and check that its assets are current; needs Node.js
-    dir: web
+    dir: gateway/web
     run: once
     cmds:
       - npm ci
       - npm run lint
-      - npm run build -- --outDir ../bin/console
-      - diff -rq ../bin/console ../gateway/internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
+      - npm run build -- --outDir ../../bin/console
+      - diff -rq ../../bin/console ../internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
 
   test-web:
     desc: run `lint-web`, and test the console in a browser; needs Node.js, Chromium and kcat
-    dir: web
+    dir: gateway/web
     deps: [build, lint-web]
     cmds:
       - npm test
@@ -226,7 +226,7 @@ tasks:
     env: { MARGAY_TEST_SWEEP: "1", MARGAY_TEST_PYTHON: "{{.PYTHON}}", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
       - tools/postgres.sh install
-      - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/signup ./cmd/internal/sweep {{.CLI_ARGS}}" # they mostly wait
+      - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/signup ./cluster/sweep {{.CLI_ARGS}}" # they mostly wait
 
   test-poison:
     desc: run a job that always fails through every kind of worker; needs Node.js and micromamba
@@ -351,14 +351,14 @@ tasks:
       - tools/seaweedfs.sh install
       - CGO_ENABLED=1 tools/seaweedfs.sh run tools/postgres.sh run go test -count=1 -race -timeout 120m $(go list work | grep -vE '{{.SIMULATIONS}}') {{.CLI_ARGS}}
       # These two simulations run the product's goroutines concurrently.
-      - CGO_ENABLED=1 go test -count=1 -race -short -timeout 120m ./cluster/bubble ./storage/storagetest {{.CLI_ARGS}}
+      - CGO_ENABLED=1 go test -count=1 -race -short -timeout 120m ./cluster/tests/bubble ./storage/storagetest {{.CLI_ARGS}}
 
   long-variants:
     desc: run the scenarios on real sockets, over TLS and on three brokers, the memory checks, the heaviest Kafka tests, `test-release`, `fuzz` and `peers`
     cmds:
       - MARGAY_TEST_SOCKETS=1 MARGAY_TEST_SKIP_PROCESSES=1 {{.FRESH}} ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/tenants ./gateway/internal/httpapi
       - CGO_ENABLED=1 MARGAY_TEST_SOCKETS=1 MARGAY_TEST_TRANSPORT=tls tools/postgres.sh run {{.FRESH}} -timeout 120m -race {{.OVER_TLS}} ./client ./cluster/tests/caches ./cluster/tests/streams ./cluster/tests/queues ./cluster/tests/tenants ./cluster/tests/e2e
-      - MARGAY_TEST_PEERS=quic tools/postgres.sh run {{.FRESH}} -short -timeout 60m ./cluster/bubble ./cluster/tests/e2e
+      - MARGAY_TEST_PEERS=quic tools/postgres.sh run {{.FRESH}} -short -timeout 60m ./cluster/tests/bubble ./cluster/tests/e2e
       # These skip under the race detector, whose own memory grows.
       - tools/postgres.sh run {{.FRESH}} -short=false -run 'TestBrokersLeakNothing|TestHugeMessagesAreNotHeld|Stays?With.*MemoryLimit' ./cluster/chaos ./cluster/tests/e2e ./cluster/tests/queues ./cmd/margay
       # These skip or shrink under the race detector, which would make their load time out.
@@ -534,12 +534,12 @@ tasks:
   mutations:
     desc: break each design rule in a copy of the tree, and check that its named test fails (`-- -only WORD`, `-- -list`)
     cmds:
-      - go run ./cluster/mutations {{.CLI_ARGS}}
+      - go run ./cluster/tests/mutations {{.CLI_ARGS}}
 
   explore:
     desc: model-check a shard with a consumer group under every pair of faults; slow (`./task explore -- -minutes 60`)
     cmds:
-      - go test ./cluster/explore/queues -count=1 -timeout 0 -v -run 'TestPairsOfFaults$|TestWalks' -states 20000000 -minutes 30 {{.CLI_ARGS}}
+      - go test ./cluster/tests/explore/queues -count=1 -timeout 0 -v -run 'TestPairsOfFaults$|TestWalks' -states 20000000 -minutes 30 {{.CLI_ARGS}}
 
   docs:
     desc: check links, the tests of the guarantees, import rules, comments and the Python format decoder

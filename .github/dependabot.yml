@@ -24,6 +24,7 @@ updates:
       - /router
       - /schemas
       - /storage
+      - /transfer
       - /wire
     schedule: { interval: weekly }
     allow:
@@ -64,7 +65,7 @@ updates:
 
   # The root's package.json repeats the TypeScript client's.
   - package-ecosystem: npm
-    directories: [/, /sdk/typescript, /web]
+    directories: [/, /sdk/typescript, /gateway/web]
     schedule: { interval: weekly }
     # The client's ranges bind its users, so they rise only if an update needs that.
     versioning-strategy: increase-if-necessary

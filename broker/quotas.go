@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const (

@@ -5,7 +5,7 @@ package broker
 import (
 	"context"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // SurveyTier searches the store for objects that belong to no shard, until ctx ends.

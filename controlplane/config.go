@@ -12,8 +12,8 @@ import (
 
 	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Config configures the control plane of a single node. Dir and Node are required.

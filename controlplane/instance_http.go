@@ -21,10 +21,10 @@ import (
 	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/raftdb"
 	"margay.dev/internal/audit"
+	"margay.dev/internal/brokerapi"
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
-	"margay.dev/wire/httpserver"
 )
 
 const (

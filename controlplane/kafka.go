@@ -5,7 +5,7 @@ package controlplane
 import (
 	"context"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/token"
 )
 

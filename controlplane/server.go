@@ -26,15 +26,15 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/tenancy"
-	"margay.dev/controlplane/logs"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/durable"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 

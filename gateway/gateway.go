@@ -16,9 +16,9 @@ import (
 
 	"margay.dev/gateway/internal/console"
 	"margay.dev/gateway/internal/httpapi"
+	"margay.dev/internal/httpserver"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 )
 
 // The defaults of [Config].

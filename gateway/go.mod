@@ -111,3 +111,5 @@ replace margay.dev/kafka => ../kafka
 replace margay.dev/schemas => ../schemas
 
 replace margay.dev/internal => ../internal
+
+ignore ./web

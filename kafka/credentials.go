@@ -13,11 +13,11 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/admission"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/sasl"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Every login takes the same steps:

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/sasl"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

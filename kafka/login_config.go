@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/sasl"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Logins selects how clients log in. The zero value admits only SASL/PLAIN.

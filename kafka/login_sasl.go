@@ -14,9 +14,9 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/sasl"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // graceSession is the session of a token that has expired, and that the token grace still admits. The grace lasts

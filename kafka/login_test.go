@@ -9,10 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/admission"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func noPlaces() places { return places{leaveAnonymous: func() {}, leaveOpen: func() {}} }

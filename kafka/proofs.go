@@ -10,10 +10,10 @@ import (
 	"fmt"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/sasl"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // proof is what a client has logged in with. A [credential] turns it into tokens.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/storage/internal/recovery"
 	"margay.dev/storage/internal/statenote"
-	"margay.dev/storage/recovery"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"margay.dev/storage/recovery"
+	"margay.dev/storage/internal/recovery"
 	"margay.dev/storage/segment"
 )
 

@@ -10,7 +10,7 @@ import (
 	"os"
 	"slices"
 
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // link reflects IPv4 packets through a path, which serves both directions.

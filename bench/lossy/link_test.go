@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // fakeDevice sends a packet each millisecond, with the time of sending as its payload.

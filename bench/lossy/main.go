@@ -35,7 +35,7 @@ import (
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/systems"
 	"margay.dev/bench/internal/tun"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // The node listens on nearAddress and advertises farAddress, which the link reflects back to it.

@@ -17,7 +17,7 @@ import (
 	"margay.dev/bench/internal/launch"
 	"margay.dev/bench/internal/proc"
 	"margay.dev/client"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )

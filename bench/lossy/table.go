@@ -19,7 +19,7 @@ import (
 	"margay.dev/bench/internal/linkrows"
 	"margay.dev/bench/internal/program"
 	"margay.dev/bench/internal/systems"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 	"margay.dev/wire/control"
 )
 

@@ -15,7 +15,7 @@ import (
 	"margay.dev/bench/internal/linkrows"
 	"margay.dev/client"
 	"margay.dev/cluster/local"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // spread is three brokers with a link between each two. Clients and the control plane are near all of them.

@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"margay.dev/bench/internal/launch"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 func (t *table) nats(args ...string) launch.Command {

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"margay.dev/bench/internal/program"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // shape is each direction of the link.

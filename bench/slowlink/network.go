@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/bench/internal/tun"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // routes sends locally created packets ("iif lo") to the device, before the local table can deliver

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/storage"

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/idletimer"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"

@@ -2,7 +2,7 @@
 
 package host
 
-import "margay.dev/wire/control/brokerapi"
+import "margay.dev/internal/brokerapi"
 
 // StoreChecker watches a broker's access to the store of tiered logs.
 type StoreChecker interface {

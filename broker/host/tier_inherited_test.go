@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/tier/tiertest"
 	"margay.dev/storage/vfs/faultfs"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // failUploadsAfterStoring has the store keep an object although its upload fails, and returns its name. The

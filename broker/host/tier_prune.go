@@ -7,7 +7,7 @@ import (
 
 	"margay.dev/broker/internal/leader"
 	"margay.dev/broker/internal/tierwrite"
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // SurveyTier searches the store for objects that belong to no shard, until ctx ends. [Host.TierStats]

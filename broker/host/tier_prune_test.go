@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier/tiertest"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func (x *trio) prune(m *member, order brokerapi.PruneOrder) []control.TierLeftover {

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/tierrecover"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // This file connects the host to package tierrecover.

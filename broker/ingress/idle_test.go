@@ -15,7 +15,7 @@ import (
 
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/internal/hosttest"
-	"margay.dev/broker/queue"
+	"margay.dev/broker/internal/queue"
 	"margay.dev/router"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire"

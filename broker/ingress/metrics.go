@@ -10,7 +10,7 @@ import (
 
 	"margay.dev/broker/cache"
 	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/queue"
+	"margay.dev/broker/internal/queue"
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

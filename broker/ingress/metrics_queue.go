@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/broker/internal/meter"
-	"margay.dev/broker/queue"
+	"margay.dev/broker/internal/queue"
 	"margay.dev/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// These tests are the shortest paths to bugs that cluster/explore/queues found.
+// These tests are the shortest paths to bugs that cluster/tests/explore/queues found.
 
 // few is a consumer's credit with a fixed limit.
 type few struct{ most, out int }

@@ -5,7 +5,7 @@ package stream
 import (
 	"sync"
 
-	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/logread"
 	"margay.dev/wire/batch"
 )

@@ -3,8 +3,8 @@
 package stream
 
 import (
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/code"

@@ -13,8 +13,8 @@ import (
 	"errors"
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/host"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/idletimer"
 	"margay.dev/broker/internal/tierread"

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/journal"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
+	"margay.dev/internal/child"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 	"margay.dev/wire/control"
 )
 

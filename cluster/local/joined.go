@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 	"margay.dev/internal/ports"
 	"margay.dev/node"
 	"margay.dev/wire/control"

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/relay"
+	"margay.dev/internal/child"
 	"margay.dev/internal/ports"
 	"margay.dev/node/faults"
 	"margay.dev/wire/code"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"margay.dev/cluster/internal/relay"
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 	"margay.dev/internal/ports"
 	"margay.dev/node/faults"
 )

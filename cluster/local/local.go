@@ -24,10 +24,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/relay"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/pgserver"
+	"margay.dev/internal/child"
 	"margay.dev/internal/ports"
 	"margay.dev/node/faults"
 	"margay.dev/wire/control"

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/relay"
+	"margay.dev/internal/child"
 	"margay.dev/internal/ports"
 )
 

@@ -35,8 +35,8 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
-	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session/sessiontest"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/internal/tap"
+	"margay.dev/cluster/internal/tap"
 	"margay.dev/wire/session"
 )
 

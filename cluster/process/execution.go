@@ -11,7 +11,7 @@ import (
 	"sync"
 	"syscall"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 )
 
 // execution is a node's process from one start to its exit.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 )
 
 // Start starts the node and waits until it is ready. It fails the test if the node does not start.

@@ -290,7 +290,7 @@ func TestSlowReadersStayWithinTheMemoryLimit(t *testing.T) {
 
 // The units do not restart after exit code 2, which the Go runtime uses by default for a crash.
 func TestCrashUnderSystemdIsNotAUsageError(t *testing.T) {
-	units, err := filepath.Glob("../../packaging/systemd/*.service")
+	units, err := filepath.Glob("../../deploy/packaging/systemd/*.service")
 	h := newHome(t)
 	h.must(err)
 	const setting = "GOTRACEBACK=crash"

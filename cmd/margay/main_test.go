@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 	"margay.dev/wire/control"
 )
 

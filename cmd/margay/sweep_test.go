@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/cmd/internal/sweep"
+	"margay.dev/cluster/sweep"
 )
 
 // newSweepHome returns a home in which scripts find this binary as $M.

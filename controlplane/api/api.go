@@ -23,9 +23,9 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/history"
 	"margay.dev/controlplane/internal/invite"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/rotation"
 	"margay.dev/controlplane/internal/tenancy"
-	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/controlplane/catalog/embedded"
 	"margay.dev/controlplane/identity"
-	"margay.dev/controlplane/logs"
+	"margay.dev/controlplane/internal/embedded"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/raftdb"
-	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

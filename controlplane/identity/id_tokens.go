@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/sso"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 

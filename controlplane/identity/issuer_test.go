@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/catalog/embedded"
+	"margay.dev/controlplane/internal/embedded"
 	"margay.dev/wire/code"
 	"margay.dev/wire/token"
 )

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"margay.dev/storage"
-	"margay.dev/storage/recovery"
+	"margay.dev/storage/internal/recovery"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/storage"
-	"margay.dev/storage/recovery"
+	"margay.dev/storage/internal/recovery"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
 )

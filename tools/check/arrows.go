@@ -34,22 +34,23 @@ var arrows = []arrow{
 	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
 	{"controlplane", []string{"internal", "wire", "router"}},
 	{"kafka", []string{"internal", "wire", "router"}},
-	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/explore"}}, // tests of both sides' cores
+	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/tests/explore"}}, // tests of both sides' cores
 	{"schemas", []string{"internal", "wire", "client"}},
 	{"schemas/internal/format", nil},
 	// level 2
 	{"gateway", []string{"internal", "client", "wire", "controlplane/api", "schemas"}},
 	{"node", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "kafka", "schemas"}},
 	{"cluster", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "schemas"}},
-	{"cluster/history", nil},
+	{"cluster/internal/history", nil},
 	{"cluster/load", nil}, // the same for all systems; adapters meet it, it meets none
 	{"cluster/load/margay", []string{"wire", "router", "client", "cluster"}},
 	{"cluster/load/disk", []string{"wire/batch", "storage", "cluster/load"}},
 	{"otelmargay", []string{"client"}},
 	// level 3
+	{"transfer", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "kafka/reconcile", "kafka/importapi", "schemas"}},
 	{"cmd", []string{
 		"wire", "router", "storage", "client", "broker", "controlplane", "node", "gateway", "cluster", "examples/data", "kafka/reconcile",
-		"kafka/importapi", "schemas", "internal",
+		"kafka/importapi", "transfer", "schemas", "internal",
 	}},
 	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
@@ -73,19 +74,19 @@ var bans = []ban{
 	},
 	{
 		folders: []string{"wire", "storage", "router"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/netdial"},
+		except:  []string{"wire/session", "wire/control", "wire/netdial"},
 		imports: []string{"net", "net/http"},
 		because: "formats and logs know no sockets",
 	},
 	{
 		folders: []string{"wire"},
-		except:  []string{"wire/session", "wire/control", "wire/httpserver", "wire/netdial", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
+		except:  []string{"wire/session", "wire/control", "wire/netdial", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
 	},
 	{
 		folders: []string{""},
-		except:  []string{"wire/session", "cluster/bubble", "bench"},
+		except:  []string{"wire/session", "cluster/tests/bubble", "bench"},
 		imports: []string{"github.com/quic-go/quic-go", "github.com/quic-go/quic-go/"},
 		because: "only wire/session speaks QUIC",
 	},

@@ -146,9 +146,9 @@ func (b *builder) writeArchive(t target, binary string) error {
 	return writeFile(name, out.Bytes())
 }
 
-// writeDeb writes the package that packaging/nfpm.yaml describes.
+// writeDeb writes the package that deploy/packaging/nfpm.yaml describes.
 func (b *builder) writeDeb(t target, binary string) error {
-	dir := filepath.Join(b.src.root, "packaging")
+	dir := filepath.Join(b.src.root, "deploy", "packaging")
 	vars := map[string]string{
 		"VERSION": b.src.version, "ARCH": t.arch, "BINARY": binary, "NOTICES": noticesOf(binary),
 		"COMPLETIONS": filepath.Join(b.work, "completions"),

@@ -13,7 +13,7 @@ import (
 // settings, which has no body.
 const WarningHeader = "Margay-Warning"
 
-// The console has the same rules, in web/src/text/wildcards.ts.
+// The console has the same rules, in gateway/web/src/text/wildcards.ts.
 
 // WildcardWarnings describes each part of a filter that seems to use a wildcard which is none there, such
 // as * or >. Such a part is valid, because a key may contain any character. f may be nil.

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 )
 
 const (

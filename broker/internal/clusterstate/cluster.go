@@ -26,9 +26,9 @@ import (
 	"margay.dev/broker/internal/rolelog"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Ref names a shard.

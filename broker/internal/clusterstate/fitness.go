@@ -8,8 +8,8 @@ import (
 
 	"margay.dev/broker/internal/shardref"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // This file tells the members which brokers are alive and fit to lead. Liveness is tracked per broker,

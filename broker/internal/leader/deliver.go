@@ -5,9 +5,9 @@ package leader
 import (
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/internal/compaction"
 	"margay.dev/broker/internal/expiry"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/shard"
 )
 

@@ -3,7 +3,7 @@
 package leader
 
 import (
-	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/internal/shardkeys"
 	"margay.dev/broker/internal/shardlog"

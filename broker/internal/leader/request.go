@@ -5,7 +5,7 @@ package leader
 import (
 	"time"
 
-	"margay.dev/broker/fanout"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/shard"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"margay.dev/broker/fanout"
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/groupread"
 	"margay.dev/broker/internal/logsearch"
 	"margay.dev/broker/internal/newestindex"

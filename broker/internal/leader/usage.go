@@ -8,10 +8,10 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/shard"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Usage measures the shard and its consumers, except whether a cursor is held. It waits for the

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const orders = "acme/prod/orders"

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // kind is one of a quota's limits. The rates come first, in the order of [brokerapi.Usage.Rates].

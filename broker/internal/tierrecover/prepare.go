@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/shard"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/quota"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // namedSeries is how many logs or cursors have a series of their own in each metric. The others are

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"margay.dev/broker/internal/quota"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // quotaUse adds up the fraction of each limit that this broker uses.

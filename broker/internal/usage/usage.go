@@ -12,8 +12,8 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/quota"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"margay.dev/broker/internal/quota"
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 func TestGaugesNameTheLargestAndSumTheRest(t *testing.T) {

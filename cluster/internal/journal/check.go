@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/cache"
 	"margay.dev/cluster/internal/workload"
 )
 

@@ -15,8 +15,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/cache"
 	"margay.dev/cluster/internal/workload"
 )
 

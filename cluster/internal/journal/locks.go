@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 )
 
 // The operations on a cache whose keys are locks. A key's value names one attempt to take it.

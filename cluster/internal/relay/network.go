@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 )
 
 // Clients is the name of all programs that are not servers of the network.

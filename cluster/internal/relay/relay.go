@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"margay.dev/cluster/netem"
+	"margay.dev/internal/netem"
 	"margay.dev/wire/wait"
 )
 

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"margay.dev/cluster/child"
+	"margay.dev/internal/child"
 	"margay.dev/wire/wait"
 )
 

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 )
 
 // Check compares the first n events with the stored records, which must have been read after those

@@ -3,7 +3,7 @@
 // Package topichistory records what Kafka clients observe of one topic, and compares it with the
 // records that the topic holds.
 //
-// Unlike [margay.dev/cluster/history], a [History] allows for producers that are not idempotent,
+// Unlike [margay.dev/cluster/internal/history], a [History] allows for producers that are not idempotent,
 // for compaction, and for a topic that is deleted and created again while its clients run.
 package topichistory
 

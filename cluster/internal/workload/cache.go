@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/cache"
 )
 
 // cacheKeyLife is the number of operations after which clients move to new keys. It bounds the

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 	"margay.dev/cluster/internal/topichistory"
 	"margay.dev/wire/wait"
 )

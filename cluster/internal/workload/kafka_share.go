@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/queue"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/queue"
 )
 
 // sharedGroup has a short ack wait, because franz-go abandons the locks of a partition that seems to have moved.

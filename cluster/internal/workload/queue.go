@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/queue"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/queue"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 )
 
 // Reader is the progress of a subscription to all shards of a stream.

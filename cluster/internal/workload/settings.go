@@ -9,7 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 	"margay.dev/wire/control"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 )
 
 // Stream is a set of publishers and readers of one stream. Its methods are for one goroutine.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
+	"margay.dev/cluster/internal/history"
 )
 
 // Config describes the clients of a workload.

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history"
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history"
+	"margay.dev/cluster/internal/history/cache"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/node"
 	"margay.dev/router/hash"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history/cache"
 	"margay.dev/cluster/internal/scenario"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/batch"

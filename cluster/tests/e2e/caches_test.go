@@ -5,7 +5,7 @@ package e2e_test
 import (
 	"testing"
 
-	"margay.dev/cluster/history/cache"
+	"margay.dev/cluster/internal/history/cache"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/process"
 	"margay.dev/wire/control"

@@ -34,11 +34,11 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/ports"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/session"
 	"margay.dev/wire/session/sessiontest"
 )

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/child"
 	"margay.dev/internal/ports"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/workload"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"

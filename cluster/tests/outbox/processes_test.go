@@ -22,10 +22,10 @@ import (
 
 	"margay.dev/client/outbox"
 	"margay.dev/cluster"
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/internal/child"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"

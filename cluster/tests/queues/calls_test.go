@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/wire/control"
 )
 

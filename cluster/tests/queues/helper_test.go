@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
 	"margay.dev/cluster/internal/trio"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/wire/session/sessiontest"
 )
 

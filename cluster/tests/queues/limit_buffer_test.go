@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -15,7 +15,7 @@ import (
 
 	"margay.dev/broker/cache"
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/node"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

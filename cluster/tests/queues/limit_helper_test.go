@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/cluster/bubble"
+	"margay.dev/cluster/tests/bubble"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"

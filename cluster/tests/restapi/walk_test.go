@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"margay.dev/client/admin"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 var pathParameter = regexp.MustCompile(`\{\w+\}`)

@@ -23,9 +23,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"margay.dev/client"
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/child"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )

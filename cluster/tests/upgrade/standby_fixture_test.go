@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	"margay.dev/client"
-	"margay.dev/cluster/child"
 	secondsite "margay.dev/cluster/internal/site"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/child"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"

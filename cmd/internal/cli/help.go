@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/arg"
 )
 
 // helpGroups arranges the top-level commands by task. The rest appear as additional commands.

@@ -7,10 +7,10 @@ import (
 	"regexp"
 	"strings"
 
+	"margay.dev/internal/httpserver"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 )
 
 // Gateway holds the settings of the HTTP gateway in `margay serve`.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/contexts"
+	"margay.dev/internal/arg"
 )
 
 const (

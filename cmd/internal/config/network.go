@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"margay.dev/internal/leaderrack"
+	"margay.dev/controlplane/leaderrack"
 	"margay.dev/wire/control"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/cmd/internal/arg"
+	"margay.dev/internal/arg"
 )
 
 // groupedDigits matches a number such as 20_000 or 20,000.

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 )
 
 // The types of settings. Each is parsed from text, whether from a file, a variable or a flag, and

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"margay.dev/cmd/internal/arg"
+	"margay.dev/internal/arg"
 	"margay.dev/internal/durable"
 	"margay.dev/wire/control"
 )

@@ -16,8 +16,8 @@ import (
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/examples/data"
+	"margay.dev/internal/tempnode"
 	"margay.dev/wire/control"
 )
 

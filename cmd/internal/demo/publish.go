@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/tempnode"
 	"margay.dev/examples/data"
+	"margay.dev/internal/tempnode"
 )
 
 const (

@@ -16,9 +16,9 @@ import (
 	"syscall"
 	"time"
 
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/child"
 	"margay.dev/storage/vfs"
 )
 

@@ -13,7 +13,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/internal/leaderrack"
+	"margay.dev/controlplane/leaderrack"
 	"margay.dev/wire/control"
 )
 

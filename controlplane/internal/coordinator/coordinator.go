@@ -20,9 +20,9 @@ import (
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/traffic"
-	"margay.dev/internal/leaderrack"
+	"margay.dev/controlplane/leaderrack"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Coordinator manages the brokers of one catalog. It is safe for concurrent use.

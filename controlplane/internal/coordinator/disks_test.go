@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/internal/leaderrack"
+	"margay.dev/controlplane/leaderrack"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const gib = 1 << 30

@@ -12,8 +12,8 @@ import (
 
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const retryPause = 250 * time.Millisecond

@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func (c *Coordinator) formatView(st *store.State) formatView {

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // This file decides when the format version rises. That cannot be undone, and takes three steps:

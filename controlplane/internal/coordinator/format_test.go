@@ -14,9 +14,9 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/migrate"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // nextFormat is a version that no release has yet.

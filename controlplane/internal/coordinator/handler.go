@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // caller is the broker that sent a request.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestInstanceIsDownOnlyIfNoBrokerHearsFromIt(t *testing.T) {

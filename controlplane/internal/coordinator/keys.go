@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // keys serves [brokerapi.KeysPath].

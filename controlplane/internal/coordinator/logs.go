@@ -10,12 +10,12 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/election"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // applyWait bounds the wait for brokers to apply a change. It is above a heartbeat's life, so a

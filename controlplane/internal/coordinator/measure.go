@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestRebalanceSurvivesRestartAndEnds(t *testing.T) {

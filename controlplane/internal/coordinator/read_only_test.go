@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func (r *rig) orderReadOnly() (version uint64) {

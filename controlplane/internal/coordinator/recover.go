@@ -11,9 +11,9 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // recover merges what a broker knows into a catalog that was restored from a backup, and returns

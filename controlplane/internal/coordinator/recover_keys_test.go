@@ -8,8 +8,8 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestRestoreDoesNotReviveASigningKey(t *testing.T) {

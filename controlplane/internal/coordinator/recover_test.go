@@ -9,9 +9,9 @@ import (
 
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // recoverWipedBroker returns the assignments of a memory log and a disk log, each with its only copy on

@@ -9,9 +9,9 @@ import (
 
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // maxFormer bounds the earlier processes that are remembered for each node.

@@ -6,9 +6,9 @@ import (
 	"crypto/rand"
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestRegistrationRefusesCollidingKafkaID(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"context"
 
 	"margay.dev/controlplane/internal/history"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // SampleLogs measures every log and its consumers for the history. On a single node, it also adds a sample

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

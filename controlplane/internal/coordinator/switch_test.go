@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // assign replaces the assignment of the only shard behind the coordinator's back.

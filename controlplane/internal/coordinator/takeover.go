@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // The control plane has no access to the store of tiered logs. It puts an order into the receipts of the

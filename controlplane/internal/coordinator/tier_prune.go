@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 const pruneAction = "prune the store"

@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestUnlistedObjectsNeedConsentTheCatalogAndEveryBroker(t *testing.T) {

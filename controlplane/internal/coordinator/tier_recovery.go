@@ -16,10 +16,10 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/offsets"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // streamRecovery is one request's view of a recovery. No instance remembers it, so the next request of the

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestBrokersMustNameOneStore(t *testing.T) {

@@ -4,8 +4,8 @@ package coordinator
 
 import (
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // checkMember refuses a caller that is not the member that the catalog lists under its name. With a

@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // joinedRig returns a rig without brokers whose catalog has the members a and b.

@@ -5,7 +5,7 @@ package coordinator
 import (
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // usageElsewhere returns the quota usage that brokers other than node have recently reported.

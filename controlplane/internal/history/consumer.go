@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Reading is the state of one consumer in one shard.

@@ -26,9 +26,9 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func must[T any](v T, err error) T {

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/net/netutil"
 
 	"margay.dev/controlplane/internal/coordinator"
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/code"
-	"margay.dev/wire/httpserver"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/catalog/catalogtest"
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/catalogtest"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/postgrestest"
 	"margay.dev/wire/batch"

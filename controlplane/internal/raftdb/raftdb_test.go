@@ -21,7 +21,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/catalog/catalogtest"
+	"margay.dev/controlplane/internal/catalogtest"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
 	poll "margay.dev/wire/await"

@@ -11,9 +11,9 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Since returns what changed after a version, at a cost proportional to the result. If the version

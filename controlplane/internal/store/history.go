@@ -6,9 +6,9 @@ import (
 	"context"
 	"slices"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // maxCarried bounds the deletions that outlive the row of their commit.

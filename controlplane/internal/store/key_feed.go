@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // KeysSince returns the API keys, roles and providers that changed after a head. If the head is zero, not part

@@ -23,8 +23,8 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Head identifies one state of the catalog.

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

@@ -14,9 +14,9 @@ import (
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // This file gives API keys their SCRAM verifiers and certificate subjects.

@@ -9,7 +9,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/token"
 )
 

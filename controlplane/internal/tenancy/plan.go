@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

@@ -11,8 +11,8 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/sso"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 

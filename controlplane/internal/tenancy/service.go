@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/controlplane/logs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"

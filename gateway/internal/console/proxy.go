@@ -18,9 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 	"margay.dev/wire/netdial"
 	"margay.dev/wire/wait"
 )

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // proxyTo returns a function that sends a request through a proxy and returns the response's body.

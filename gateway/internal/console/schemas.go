@@ -28,7 +28,7 @@ const (
 	schemasPath = prefix + "schemas/{tenant}/{namespace}/"
 
 	schemaMemory = 16 << 20
-	// A page sends at most this much in one request. web/src/api/schemas.ts has the same limits.
+	// A page sends at most this much in one request. gateway/web/src/api/schemas.ts has the same limits.
 	maxDecodeBody  = 2 << 20
 	maxDecodeItems = 100
 	// maxSubject bounds the subject of an item, which is a topic's name and a suffix.

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/httpserver"
 )
 
 // maxBody bounds a request's body, both as it is sent and after decoding.

@@ -17,9 +17,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
 
+	"margay.dev/internal/httpserver"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 	"margay.dev/wire/netdial"
 )
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package explore checks Kafka transactions with margay.dev/cluster/explore. Its tests drive the shipped
+// Package explore checks Kafka transactions with margay.dev/cluster/tests/explore. Its tests drive the shipped
 // cores of a coordinator, two shards and a group, inject every fault at every step, and judge what a
 // producer and the readers see.
 //

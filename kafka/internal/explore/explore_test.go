@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"margay.dev/cluster/explore"
+	"margay.dev/cluster/tests/explore"
 )
 
 var (

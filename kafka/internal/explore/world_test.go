@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"slices"
 
-	"margay.dev/cluster/explore/deep"
+	"margay.dev/cluster/tests/explore/deep"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/batch"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/xdg-go/scram"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 func noUsers(brokerapi.LoginName) *brokerapi.SCRAM { return nil }

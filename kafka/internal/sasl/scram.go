@@ -12,8 +12,8 @@ import (
 
 	"github.com/xdg-go/scram"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 var errSCRAMUser = errors.New("the SCRAM user name must be TENANT/NAMESPACE/NAME, with the name of the API key, such as default/default/shop")

@@ -18,9 +18,9 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

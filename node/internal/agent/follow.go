@@ -6,8 +6,8 @@ import (
 	"context"
 	"errors"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // poll waits for one change from an instance and applies it.

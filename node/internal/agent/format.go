@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // reportFormats adds to a heartbeat what the control plane needs to raise the format version.

@@ -5,7 +5,7 @@ package agent
 import (
 	"context"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // CreateKafkaGroups asks the control plane for the cache of Kafka consumer groups.

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/token"
 	"margay.dev/wire/wait"
 )

@@ -8,7 +8,7 @@ import (
 	"fmt"
 
 	"margay.dev/controlplane/identity"
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/token"
 )
 

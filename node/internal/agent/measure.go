@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 

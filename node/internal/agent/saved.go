@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // written returns the bytes that f adds to a file, or the file's size if f replaces it.

@@ -5,7 +5,7 @@ package agent
 import (
 	"context"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // CreateSchemas asks the control plane for the cache of the schema registry.

@@ -2,7 +2,7 @@
 
 package agent
 
-import "margay.dev/wire/control/brokerapi"
+import "margay.dev/internal/brokerapi"
 
 // runStoreJobs starts those of an instance's jobs that are new, and returns the results of those that have
 // ended. A result may be large, so it goes only to the instance that asks for it.

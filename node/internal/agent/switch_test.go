@@ -5,9 +5,9 @@ package agent
 import (
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 func TestCatalogRecordsTheGenerationOfAnOnlyCopy(t *testing.T) {

@@ -2,7 +2,7 @@
 
 package agent
 
-import "margay.dev/wire/control/brokerapi"
+import "margay.dev/internal/brokerapi"
 
 // Tier examines a broker's store for the control plane. Its methods must not block.
 type Tier interface {

@@ -19,8 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/netdial"
 	"margay.dev/wire/wait"
 )

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"sync"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

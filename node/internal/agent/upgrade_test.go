@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // dirWithCatalog returns a data directory whose saved catalog has a version.

@@ -2,7 +2,7 @@
 
 package agent
 
-import "margay.dev/wire/control/brokerapi"
+import "margay.dev/internal/brokerapi"
 
 // QuotaSharer is a [Broker] that divides quotas with the other brokers through its heartbeats.
 type QuotaSharer interface {

@@ -6,10 +6,10 @@ import (
 	"context"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/server"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 

@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/internal/audit"
+	"margay.dev/internal/httpserver"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/frontend"
@@ -27,7 +28,6 @@ import (
 	"margay.dev/node/internal/web"
 	"margay.dev/schemas/registry"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 	"margay.dev/wire/session"
 )
 

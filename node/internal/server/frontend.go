@@ -7,9 +7,9 @@ import (
 	"net"
 
 	"margay.dev/client"
+	"margay.dev/internal/httpserver"
 	"margay.dev/node/internal/descriptors"
 	"margay.dev/node/internal/frontend"
-	"margay.dev/wire/httpserver"
 	"margay.dev/wire/session"
 )
 

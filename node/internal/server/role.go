@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"margay.dev/broker"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/frontend"
 	"margay.dev/node/internal/peernet"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/token"
 )
 

@@ -18,6 +18,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/controlplane"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/dataplane"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/datadir"
@@ -28,7 +29,6 @@ import (
 	"margay.dev/node/internal/sockets"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // ErrEmpty is wrapped by the error of a node that [Config.NoCreate] keeps from starting.

@@ -5,7 +5,7 @@ package tiercheck
 import (
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // Brokers notice an outage of the whole store, and its end, at different times. These delays exceed the

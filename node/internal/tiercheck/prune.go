@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"margay.dev/wire/control/brokerapi"
+	"margay.dev/internal/brokerapi"
 )
 
 // PruneFunc carries out an order within [brokerapi.PruneTimeout].

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -19,8 +19,8 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier"
-	"margay.dev/wire/control/brokerapi"
 	"margay.dev/wire/wait"
 )
 

@@ -15,9 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/control/brokerapi"
 )
 
 var own = tier.Owner{Cluster: "own"}

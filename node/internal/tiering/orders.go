@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/internal/tiercheck"
 	"margay.dev/storage/tier"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // Pruner returns the executor of a cluster's orders, or nil if the node has no store.

@@ -16,10 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"margay.dev/broker"
+	"margay.dev/internal/httpserver"
 	"margay.dev/node/internal/randomid"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 	"margay.dev/wire/token"
 )
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
@@ -21,6 +20,7 @@ import (
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/arg"
 	"margay.dev/wire/control"
 )
 

@@ -15,8 +15,8 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
-	"margay.dev/wire/control/brokerapi"
 )
 
 // maxKeyInput bounds what is read from standard input, in bytes.

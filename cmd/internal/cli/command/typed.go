@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"margay.dev/cmd/internal/arg"
+	"margay.dev/internal/arg"
 	"margay.dev/wire/control"
 )
 

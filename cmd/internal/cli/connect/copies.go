@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/cmd/internal/copies"
+	"margay.dev/transfer/copies"
 )
 
 // WithCopies runs a command that reads the brokers' copies.

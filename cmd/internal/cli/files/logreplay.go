@@ -19,10 +19,10 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/promote"
-	"margay.dev/cmd/internal/replay"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/storage/vfs"
+	"margay.dev/transfer/promote"
+	"margay.dev/transfer/replay"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )

@@ -18,8 +18,8 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/transfer/kafkaimport"
 )
 
 // kafkaImport holds the flags that the kafka-import commands share.

@@ -17,11 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/kafkaimport/remote"
-	"margay.dev/cmd/internal/kafkalogin"
+	"margay.dev/internal/arg"
+	"margay.dev/transfer/kafkaimport/remote"
+	"margay.dev/transfer/kafkalogin"
 	"margay.dev/wire/control"
 )
 

@@ -19,9 +19,9 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/kafkaimport"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/kafka/importapi"
+	"margay.dev/transfer/kafkaimport"
 )
 
 func (k *kafkaImport) runCommand() *cobra.Command {

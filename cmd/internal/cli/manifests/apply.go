@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/terminal"
@@ -20,6 +19,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/internal/arg"
 	"margay.dev/wire/control"
 )
 

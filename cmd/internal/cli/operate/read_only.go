@@ -14,7 +14,7 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/promote"
+	"margay.dev/transfer/promote"
 	"margay.dev/wire/control"
 )
 

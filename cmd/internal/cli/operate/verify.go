@@ -18,8 +18,8 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/terminal"
-	"margay.dev/cmd/internal/copies"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/transfer/copies"
 	"margay.dev/wire/control"
 )
 

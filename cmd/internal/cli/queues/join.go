@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/arg"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

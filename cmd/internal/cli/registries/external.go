@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/arg"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/control"
 )

@@ -16,7 +16,7 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/tempnode"
+	"margay.dev/internal/tempnode"
 	"margay.dev/wire/control"
 )
 

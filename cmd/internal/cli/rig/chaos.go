@@ -16,12 +16,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/chaos"
-	"margay.dev/cluster/child"
 	"margay.dev/cluster/local"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/junit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/internal/child"
 )
 
 func (a *app) chaosCommand() *cobra.Command {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cluster/sim"
+	"margay.dev/cluster/tests/sim"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 )

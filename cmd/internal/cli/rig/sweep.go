@@ -14,13 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cluster/child"
+	"margay.dev/cluster/sweep"
+	"margay.dev/cluster/sweep/keeper"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/junit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/sweep"
-	"margay.dev/cmd/internal/sweep/keeper"
+	"margay.dev/internal/child"
 )
 
 const junitUsage = "also write the result to this file as JUnit XML"

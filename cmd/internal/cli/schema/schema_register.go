@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/arg"
 	"margay.dev/schemas"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"

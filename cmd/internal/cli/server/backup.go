@@ -11,13 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/copies"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/transfer/backup"
+	"margay.dev/transfer/copies"
+	"margay.dev/transfer/disk"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

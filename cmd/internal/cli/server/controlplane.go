@@ -23,11 +23,11 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
+	"margay.dev/controlplane/leaderrack"
 	"margay.dev/gateway"
-	"margay.dev/internal/leaderrack"
+	"margay.dev/internal/httpserver"
 	"margay.dev/node/dataplane"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 )
 
 type controlPlaneFlags struct {

@@ -26,10 +26,10 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
 	"margay.dev/gateway"
+	"margay.dev/internal/httpserver"
 	"margay.dev/node"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/httpserver"
 )
 
 // embeddedGateway returns the frontend of a single node. An external registry replaces the node's own.

@@ -14,13 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/config"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/arg"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )

@@ -13,14 +13,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/cmd/internal/arg"
-	"margay.dev/cmd/internal/backup"
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/arg"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
+	"margay.dev/transfer/backup"
+	"margay.dev/transfer/disk"
 	"margay.dev/wire/control"
 )
 

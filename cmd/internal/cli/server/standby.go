@@ -19,14 +19,14 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/copies"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/shardcopy"
-	"margay.dev/cmd/internal/standby"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
+	"margay.dev/transfer/copies"
+	"margay.dev/transfer/disk"
+	"margay.dev/transfer/shardcopy"
+	"margay.dev/transfer/standby"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

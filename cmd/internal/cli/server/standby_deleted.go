@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/standby"
+	"margay.dev/transfer/standby"
 	"margay.dev/wire/batch"
 )
 

@@ -14,17 +14,17 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/copies"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/promote"
-	"margay.dev/cmd/internal/standby"
+	"margay.dev/internal/arg"
 	"margay.dev/kafka/reconcile"
 	"margay.dev/storage/vfs"
+	"margay.dev/transfer/copies"
+	"margay.dev/transfer/disk"
+	"margay.dev/transfer/promote"
+	"margay.dev/transfer/standby"
 	"margay.dev/wire/code"
 )
 

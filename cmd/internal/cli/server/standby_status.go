@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/disk"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/cmd/internal/standby"
 	"margay.dev/storage/vfs"
+	"margay.dev/transfer/disk"
+	"margay.dev/transfer/standby"
 	"margay.dev/wire/control"
 )
 
