@@ -142,7 +142,7 @@ func (l *tlsListener) listen() {
 		if l.ctx.Err() != nil {
 			return
 		}
-		pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+		pause = wait.Double(pause, 5*time.Millisecond, time.Second)
 		l.cfg.Logger.Warn("cannot accept a TCP connection", "cause", err, "retry_in", pause)
 		if !wait.Sleep(l.ctx, pause) {
 			return

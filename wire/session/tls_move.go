@@ -117,7 +117,7 @@ func (s *tlsStream) move(ctx context.Context) {
 	m.cancel = nil
 	switch {
 	case err != nil:
-		m.pause = min(max(2*m.pause, minMovePause), maxMovePause)
+		m.pause = wait.Double(m.pause, minMovePause, maxMovePause)
 		m.notBefore = time.Now().Add(m.pause)
 	case m.over:
 		socket.raw.kill()

@@ -31,3 +31,15 @@ func TestSleepEndsWithItsTimeItsContextOrASignal(t *testing.T) {
 		}
 	})
 }
+
+func TestBackoffDoublesUpToItsMaximumUntilReset(t *testing.T) {
+	b := Backoff{First: 3, Max: 20}
+	for range 2 {
+		for i, want := range []time.Duration{3, 6, 12, 20, 20} {
+			if got := b.Next(); got != want {
+				t.Errorf("pause %d is %v, want %v", i, got, want)
+			}
+		}
+		b.Reset()
+	}
+}
