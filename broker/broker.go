@@ -2,6 +2,8 @@
 
 // Package broker runs one broker. It stores and replicates the shards that the catalog assigns to
 // it, and serves clients. No client request waits for the control plane.
+//
+// This package is not an API: it changes freely between releases.
 package broker
 
 import (

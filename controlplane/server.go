@@ -3,6 +3,8 @@
 // Package controlplane stores the catalog of logs, issues credentials and serves the REST API.
 // Records never pass through it. [New] opens the control plane of a single node, and [Run] serves
 // one instance of a cluster's.
+//
+// This package is not an API: it changes freely between releases.
 package controlplane
 
 import (

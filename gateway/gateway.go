@@ -5,6 +5,8 @@
 // the caller's token or API key.
 //
 // The package exists for the margay binary. Applications call the HTTP API.
+//
+// This package is not an API: it changes freely between releases.
 package gateway
 
 import (

@@ -9,6 +9,8 @@
 //
 // This package frames requests, logs clients in and dispatches. The packages under internal serve the
 // requests. To add one, write a method of the handler in such a package, and list it in newAPIs.
+//
+// This package is not an API: it changes freely between releases.
 package kafka
 
 import (

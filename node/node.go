@@ -31,6 +31,9 @@ import (
 )
 
 // Config configures a node. Dir is required. Empty addresses take free loopback ports.
+//
+// Only Dir, Listen, HTTP and Ready are kept from release to release. The other fields serve the margay
+// program and the test kit, and change freely.
 type Config struct {
 	Dir          string
 	Listen, HTTP string // the host:port for clients, and for HTTP; port 0 takes a free one

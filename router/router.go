@@ -2,6 +2,8 @@
 
 // Package router finds the broker that serves a shard. A [Map] is an immutable snapshot of the
 // assignments, and a [Table] swaps maps atomically, so lookups need no lock or I/O.
+//
+// This package is not an API: it changes freely between releases.
 package router
 
 import (

@@ -6,6 +6,8 @@
 // The package does no I/O, and treats every schema and record as untrusted: each operation has a
 // bound on its input, its work and its output. Its messages are single lines without control
 // characters.
+//
+// This package is not an API: it changes freely between releases.
 package schemas
 
 import (

@@ -15,6 +15,8 @@
 // Logs that flush at the same time can share one flush of a [Journal].
 //
 // The package does all I/O through [vfs.FS] and leaves no goroutine running when a call returns.
+//
+// This package is not an API: it changes freely between releases.
 package storage
 
 import (

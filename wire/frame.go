@@ -6,6 +6,8 @@
 //
 // The format is specified in docs/formats/frames.md, with golden vectors in
 // testdata/vectors/frames.
+//
+// This package is not an API: it changes freely between releases.
 package wire
 
 import (

@@ -2,6 +2,8 @@
 
 // Package cache serves gets, lists, counts and watches. It finds each key's latest record in the
 // shard's key index and reads the value from the log. Expired keys count as absent.
+//
+// This package is not an API: it changes freely between releases.
 package cache
 
 import (

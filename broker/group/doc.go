@@ -34,6 +34,8 @@
 //
 // The loaders, the router, the expiry scan and the two indexes each read the log through a scanner,
 // which requests one [Scan] at a time and backs off after a failure.
+//
+// This package is not an API: it changes freely between releases.
 package group
 
 import (

@@ -9,6 +9,8 @@
 //  2. [leader] serves one shard that this broker leads. [Shard] is its type.
 //  3. [clusterstate] holds what the replicas share in a cluster. [Cluster] wraps it.
 //  4. [logstore] opens, flushes and trims the logs in the data directory.
+//
+// This package is not an API: it changes freely between releases.
 package host
 
 import (

@@ -3,6 +3,8 @@
 // Package ingress serves client connections. It authenticates them, checks each request against the
 // token's grants, and passes it to the shard named by the routing table. In a cluster it also
 // pushes route changes to clients, and forwards the publishes of clients that cannot route.
+//
+// This package is not an API: it changes freely between releases.
 package ingress
 
 import (

@@ -28,6 +28,8 @@
 //
 // Logs with weaker durability run the same protocol. They only acknowledge batches earlier than
 // [Core.Mark], which is what a failover can lose.
+//
+// This package is not an API: it changes freely between releases.
 package replica
 
 import (

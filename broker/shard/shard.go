@@ -7,6 +7,8 @@
 //
 // Batches are numbered by sequence and records by offset. A batch that is appended but not
 // committed is pending. To flush is to fsync. [Core] explains how a batch commits.
+//
+// This package is not an API: it changes freely between releases.
 package shard
 
 import (

@@ -6,6 +6,8 @@
 // History is read in the broker's [historypool.Pool]. A subscription never blocks on the pool, because
 // its other shards may be live, and it holds no permit while it writes. Nor does it block on the object
 // store: a part that needs a fetch is left out until that has ended.
+//
+// This package is not an API: it changes freely between releases.
 package stream
 
 import (

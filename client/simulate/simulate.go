@@ -2,6 +2,8 @@
 
 // Package simulate exposes the client's state machines to the simulator, which steps them
 // without connections, clocks or goroutines. It is not meant for applications.
+//
+// This package is not an API: it changes freely between releases.
 package simulate
 
 import "margay.dev/client/internal/order"

@@ -4,6 +4,8 @@
 // through an adapter, so message generation, flow control and timing are the same for all.
 // Latencies are percentiles. At a fixed rate they are measured from the scheduled send time, which
 // avoids coordinated omission.
+//
+// This package is not an API: it changes freely between releases.
 package load
 
 import (

@@ -9,6 +9,8 @@
 //
 // A correct application must never fail. So a trial injects only what the guarantees permit, waits until the
 // applications have recovered, and blames no fault that it has not reached.
+//
+// This package is not an API: it changes freely between releases.
 package sweep
 
 import (

@@ -3,6 +3,8 @@
 // Package api serves the control plane's REST API and the OpenAPI document generated from its
 // handlers. Every request needs a token or an API key, except for the token exchange, the public
 // keys and the documentation.
+//
+// This package is not an API: it changes freely between releases.
 package api
 
 import (

@@ -5,6 +5,8 @@
 //
 // Every change is one transaction. It is durable when the call returns, and raises the catalog's
 // version by one. A method that fails has changed nothing, unless its error wraps [ErrUncertain].
+//
+// This package is not an API: it changes freely between releases.
 package catalog
 
 import (

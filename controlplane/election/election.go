@@ -14,6 +14,8 @@
 //
 // The caller must store each decision on the condition that the assignment and the registered nodes
 // have not changed.
+//
+// This package is not an API: it changes freely between releases.
 package election
 
 import (

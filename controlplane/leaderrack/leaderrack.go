@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package leaderrack parses the rules that name the rack in which a log's leaders should be.
+//
+// This package is not an API: it changes freely between releases.
 package leaderrack
 
 import (

@@ -8,6 +8,8 @@
 // of every earlier history, unless one has averaged a million records per second in a shard since its own skip.
 //
 // Restores do not add up, so their number cannot exhaust the offsets. See docs/design/backups.md.
+//
+// This package is not an API: it changes freely between releases.
 package offsets
 
 import (

@@ -4,6 +4,8 @@
 //
 // It differs from pgx in one default. Without an sslmode, pgx accepts any certificate, and sends the password
 // in clear if the server declines TLS. Here, each host other than loopback or a Unix socket gets verify-full.
+//
+// This package is not an API: it changes freely between releases.
 package pgconfig
 
 import (

@@ -3,6 +3,8 @@
 // Package pgserver runs a throwaway PostgreSQL server from installed binaries, for tests and
 // local clusters. The server listens on the loopback interface only. It runs without fsync, so it
 // survives being killed but not a power loss.
+//
+// This package is not an API: it changes freely between releases.
 package pgserver
 
 import (

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package postgrestest gives tests a throwaway PostgreSQL server or schema.
+//
+// This package is not an API: it changes freely between releases.
 package postgrestest
 
 import (

@@ -12,6 +12,8 @@
 // missing, so a retry is safe. Deleting the config ends the import permanently.
 //
 // An importer's commits are conditional; see [VersionKey].
+//
+// This package is not an API: it changes freely between releases.
 package importapi
 
 import (

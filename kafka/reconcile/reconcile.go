@@ -9,6 +9,8 @@
 //  4. It commits each open slot of a transaction that is known to have committed. The node would abort
 //     such a slot unless the coordinator's copy happens to end during that commit.
 //  5. It moves each offset that is beyond its partition's end back to that end.
+//
+// This package is not an API: it changes freely between releases.
 package reconcile
 
 import (

@@ -2,6 +2,8 @@
 
 // Package dataplane lets the control plane's REST API serve consumer groups, dead letters, cursors
 // and connections. It connects to the brokers as an ordinary client, when a request needs them.
+//
+// This package is not an API: it changes freely between releases.
 package dataplane
 
 import (

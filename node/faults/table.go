@@ -8,6 +8,8 @@
 //
 // The table has one byte for each port, because all processes of a local cluster share an address.
 // Every connection within a cluster is dialed by a broker, which filters both directions.
+//
+// This package is not an API: it changes freely between releases.
 package faults
 
 import (

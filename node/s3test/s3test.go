@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package s3test gives tests a throwaway S3 server on loopback.
+//
+// This package is not an API: it changes freely between releases.
 package s3test
 
 import (

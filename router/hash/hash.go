@@ -2,6 +2,8 @@
 
 // Package hash maps a key to a shard. Every client must use the same mapping, so that a key's
 // records stay in order.
+//
+// This package is not an API: it changes freely between releases.
 package hash
 
 import "github.com/cespare/xxhash/v2"

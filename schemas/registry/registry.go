@@ -6,6 +6,8 @@
 //
 // This package checks logins and grants, parses schemas, and speaks HTTP. Package state makes the decisions, and
 // package store keeps and mirrors their results.
+//
+// This package is not an API: it changes freely between releases.
 package registry
 
 import (

@@ -4,6 +4,8 @@
 // decodes records through a bounded cache, and copies one registry into another.
 //
 // The package exists for the margay binary. Applications use their serializer's own client.
+//
+// This package is not an API: it changes freely between releases.
 package rest
 
 import (

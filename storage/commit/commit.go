@@ -2,6 +2,8 @@
 
 // Package commit limits how many logs a process flushes at once, so that thousands of dirty shards
 // do not block thousands of threads. Flushes run in the calling goroutine.
+//
+// This package is not an API: it changes freely between releases.
 package commit
 
 import "margay.dev/storage"

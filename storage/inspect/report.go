@@ -2,6 +2,8 @@
 
 // Package inspect examines a shard's directory offline and reports its contents and any damage.
 // Only [Fetch] and [Repair] change files, and they back them up first.
+//
+// This package is not an API: it changes freely between releases.
 package inspect
 
 import (

@@ -3,6 +3,8 @@
 // Package segment encodes, parses and scans segment and index files through an io.ReaderAt. It
 // reports damage, and package recovery decides what to do about it. The format is described in
 // docs/formats/segment.md.
+//
+// This package is not an API: it changes freely between releases.
 package segment
 
 import (

@@ -4,6 +4,8 @@
 // and layout of its objects. See docs/formats/object.md.
 //
 // [Dir] is a store in a directory. Package tiertest has the tests that every store must pass.
+//
+// This package is not an API: it changes freely between releases.
 package tier
 
 import (

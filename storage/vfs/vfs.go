@@ -2,6 +2,8 @@
 
 // Package vfs defines the file system operations that a durable log needs. Flushing is explicit,
 // for file contents and for directory entries.
+//
+// This package is not an API: it changes freely between releases.
 package vfs
 
 import (

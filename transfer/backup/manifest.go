@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package backup takes online backups and restores them. docs/formats/backup.md describes the files.
+//
+// This package is not an API: it changes freely between releases.
 package backup
 
 import (

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package copies reads brokers' copies of shards over the client port, and compares them.
+//
+// This package is not an API: it changes freely between releases.
 package copies
 
 import (

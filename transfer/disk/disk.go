@@ -5,6 +5,8 @@
 //
 // The files that this package creates are for their owner alone. A function flushes only what its
 // comment says.
+//
+// This package is not an API: it changes freely between releases.
 package disk
 
 import (

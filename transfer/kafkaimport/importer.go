@@ -14,6 +14,8 @@
 //
 // Package rules makes the decisions, package records reads and writes batches, and package remote sends
 // the requests.
+//
+// This package is not an API: it changes freely between releases.
 package kafkaimport
 
 import (

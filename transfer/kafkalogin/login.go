@@ -5,6 +5,8 @@
 //
 // No setting is ignored silently. One that concerns security and is not understood is refused, and
 // any other is listed in [Login.Unused]. Errors never quote a value that may be a secret.
+//
+// This package is not an API: it changes freely between releases.
 package kafkalogin
 
 import (

@@ -14,6 +14,8 @@
 // Step 5 is rehearsed before the primary becomes read-only, or else before step 3.
 //
 // A run that was killed can be repeated. It keeps the first report, because step 4 removes the evidence.
+//
+// This package is not an API: it changes freely between releases.
 package promote
 
 import (

@@ -8,6 +8,8 @@
 //     which records are deleted or settled.
 //  3. A stream or queue gets the records from a named producer, so a repeated run stores none twice. A cache
 //     gets the newest record of each key that the target has not changed since.
+//
+// This package is not an API: it changes freely between releases.
 package replay
 
 import (

@@ -5,6 +5,8 @@
 // A [Writer] appends the leader's bytes unchanged, and flushes nothing. Its caller flushes the files, and
 // then records a [Range]. After a crash, [Trim] cuts the files back to the recorded ranges, so no recovery
 // reads a segment, and an idle shard needs no descriptor.
+//
+// This package is not an API: it changes freely between releases.
 package shardcopy
 
 import (

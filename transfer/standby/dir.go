@@ -4,6 +4,8 @@
 //
 // [Run] follows the primary. [Read], [Clone] and [Resync] work while it runs. A promotion uses [Open] and
 // [Dir.Settle]. The follower type explains the steps, and docs/formats/standby.md the files.
+//
+// This package is not an API: it changes freely between releases.
 package standby
 
 import (

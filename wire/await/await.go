@@ -2,6 +2,8 @@
 
 // Package await waits for conditions in the tests of every module. Its deadlines are generous enough
 // for slow machines, and a timeout names the condition. It works in virtual time too.
+//
+// This package is not an API: it changes freely between releases.
 package await
 
 import (

@@ -5,4 +5,6 @@
 // rejected.
 //
 // The package does no I/O, reads no clock and starts no goroutines.
+//
+// This package is not an API: it changes freely between releases.
 package batch

@@ -10,6 +10,8 @@
 //	null=INDEX        the header at this index after the first has a null value; ascending
 //
 // The list is empty if the header only keeps the next one from being the first.
+//
+// This package is not an API: it changes freely between releases.
 package kafkaextras
 
 import (

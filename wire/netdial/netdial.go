@@ -10,6 +10,8 @@
 //  3. Addresses are tried 250 ms apart, IPv4 first, and the first connection wins.
 //
 // The Python and TypeScript clients follow the same rule. The tests of all three read testdata/cases.json.
+//
+// This package is not an API: it changes freely between releases.
 package netdial
 
 import (

@@ -2,6 +2,8 @@
 
 // Package overdraft lets small requests pass a memory budget that a bulk transfer keeps full. On a thin
 // link they would otherwise wait until megabytes have been transferred.
+//
+// This package is not an API: it changes freely between releases.
 package overdraft
 
 import "sync/atomic"

@@ -6,6 +6,8 @@
 // stream of frames. The three behave alike on both transports, except that over TLS only the
 // dialing side opens lanes. Buffers are bounded, and handshakes, writes and partly received frames
 // time out. Early data (0-RTT) is disabled because it can be replayed.
+//
+// This package is not an API: it changes freely between releases.
 package session
 
 import (

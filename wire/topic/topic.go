@@ -8,6 +8,8 @@
 //
 // No pattern matches a record without a key. Callers must distinguish that from an empty key, which
 // is one empty level.
+//
+// This package is not an API: it changes freely between releases.
 package topic
 
 import (

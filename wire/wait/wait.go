@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package wait holds the ways in which the goroutines of every module pause and wake each other.
+//
+// This package is not an API: it changes freely between releases.
 package wait
 
 import (

@@ -2,6 +2,8 @@
 
 // Package yamltext prepares files that people write for the YAML parser, and explains the parser's
 // errors. Contexts, configuration files and manifests share it.
+//
+// This package is not an API: it changes freely between releases.
 package yamltext
 
 import (

@@ -3,6 +3,8 @@
 // Package disk benchmarks the storage engine against plain file writes of the same bytes, at the
 // same positions and with the same flushes. The two run in alternating rounds, so machine noise
 // affects both. It writes only under the given directory and removes its files afterwards.
+//
+// This package is not an API: it changes freely between releases.
 package disk
 
 import (

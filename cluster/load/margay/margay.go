@@ -2,6 +2,8 @@
 
 // Package margay adapts Margay to package load, using only the public Go and REST clients. Unless
 // it is given an existing log, it creates one for the run and deletes it afterwards.
+//
+// This package is not an API: it changes freely between releases.
 package margay
 
 import (

@@ -5,6 +5,8 @@
 //
 // A produce is a publish, a fetch with records is a delivery, and a share consumer's acknowledgement is an
 // ack. An offset commit and the commit of a transaction are commits.
+//
+// This package is not an API: it changes freely between releases.
 package kafkatap
 
 import (

@@ -9,6 +9,8 @@
 //
 // On Linux the keeper adopts orphans, so it finds even a process that has left its group and session. On
 // other systems it signals the command's process group.
+//
+// This package is not an API: it changes freely between releases.
 package keeper
 
 import (

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package tiertest tests an implementation of [tier.Store].
+//
+// This package is not an API: it changes freely between releases.
 package tiertest
 
 import (

@@ -2,6 +2,8 @@
 
 // Package faultfs wraps a file system and injects faults. A [Rule] fails, shortens, delays or
 // observes the calls that it matches. Nothing is random.
+//
+// This package is not an API: it changes freely between releases.
 package faultfs
 
 import (

@@ -2,6 +2,8 @@
 
 // Package memfs is an in-memory file system that simulates power loss. A crash keeps everything
 // that was flushed and a random part of the rest.
+//
+// This package is not an API: it changes freely between releases.
 package memfs
 
 import (

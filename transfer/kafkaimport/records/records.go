@@ -2,6 +2,8 @@
 
 // Package records reads the committed records of a Fetch response, and writes them as batches that keep
 // their offsets. It does no I/O.
+//
+// This package is not an API: it changes freely between releases.
 package records
 
 import (

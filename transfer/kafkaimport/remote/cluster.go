@@ -5,6 +5,8 @@
 // A [Cluster] can only read, and a [Target] can also write. Requests for one partition are made by that
 // partition's goroutine, and are merged into one request for each broker. They are not retried: the
 // caller asks for a new [Route], and decides again.
+//
+// This package is not an API: it changes freely between releases.
 package remote
 
 import (

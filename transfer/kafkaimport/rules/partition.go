@@ -3,6 +3,8 @@
 // Package rules holds the decisions of an import that could lose, repeat or shift a record. It does no I/O.
 //
 // The source is the Kafka cluster, and a copy is a topic or partition in Margay.
+//
+// This package is not an API: it changes freely between releases.
 package rules
 
 import (

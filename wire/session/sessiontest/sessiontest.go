@@ -2,6 +2,8 @@
 
 // Package sessiontest selects the transport that the tests of all modules use, from one environment
 // variable. An unknown value causes a panic.
+//
+// This package is not an API: it changes freely between releases.
 package sessiontest
 
 import (
