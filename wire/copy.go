@@ -3,6 +3,7 @@
 package wire
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 
 	"margay.dev/wire/batch"
@@ -101,4 +102,157 @@ func (f *CopyData) Parse(body []byte) error {
 	c := cursor{body: body, typ: TypeCopyData}
 	f.File, f.Data = c.string(), c.rest()
 	return c.done()
+}
+
+// CopyFrom adds a shard to the lane's feed, at the end of the client's copy. A feed keeps copies of
+// many shards current. The response is [Done]; the next [CopyRound] judges the position.
+type CopyFrom struct {
+	Log   batch.LogID
+	Shard uint32
+	ID    uint64 // repeated in the shard's events; zero removes the shard from the feed
+
+	Sequence, Offset uint64 // after the copy's last batch; zero if the copy is empty
+	Generation       uint64 // generation of that batch
+	Digest           uint64 // [BatchDigest] of that batch; zero if the copy ends in a gap
+}
+
+// BatchDigest identifies a stored batch, and is never zero. It leaves out the flushed length, because
+// each replica stamps its own. The header's checksum stands for the records.
+func BatchDigest(b batch.Batch) uint64 {
+	header := make([]byte, 0, batch.HeaderSize)
+	sum := sha256.Sum256(append(append(header, b[8:40]...), b[48:batch.HeaderSize]...))
+	return binary.LittleEndian.Uint64(sum[:]) | 1
+}
+
+// Type returns TypeCopyFrom.
+func (*CopyFrom) Type() Type { return TypeCopyFrom }
+
+// Size returns the size of the body.
+func (*CopyFrom) Size() int { return 16 + 4 + 5*8 }
+
+// Append appends the body.
+func (f *CopyFrom) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
+	for _, v := range [...]uint64{f.ID, f.Sequence, f.Offset, f.Generation, f.Digest} {
+		dst = binary.LittleEndian.AppendUint64(dst, v)
+	}
+	return dst
+}
+
+// Parse reads the body.
+func (f *CopyFrom) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeCopyFrom}
+	*f = CopyFrom{Log: c.logID(), Shard: c.u32(), ID: c.u64(), Sequence: c.u64(), Offset: c.u64(), Generation: c.u64(), Digest: c.u64()}
+	return c.done()
+}
+
+// CopyRound requests the changes to the shards of the lane's feed. The response is a series of
+// [CopyEvent] that ends with [FeedRoundEnd], or with [Error].
+type CopyRound struct {
+	Stamp  uint64 // the client's name for the round, such as the time of the request
+	Offers bool   // also list the led shards that are not in the feed
+}
+
+// Type returns TypeCopyRound.
+func (*CopyRound) Type() Type { return TypeCopyRound }
+
+// Size returns the size of the body.
+func (*CopyRound) Size() int { return 8 + 1 }
+
+// Append appends the body.
+func (f *CopyRound) Append(dst []byte) []byte {
+	return appendBool(binary.LittleEndian.AppendUint64(dst, f.Stamp), f.Offers)
+}
+
+// Parse reads the body.
+func (f *CopyRound) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeCopyRound}
+	*f = CopyRound{Stamp: c.u64(), Offers: c.bool()}
+	return c.done()
+}
+
+// FeedKind is the kind of a [CopyEvent].
+type FeedKind uint8
+
+// The kinds of [CopyEvent].
+const (
+	FeedRoundEnd   FeedKind = iota // shards without an event in the round were unchanged
+	FeedOffer                      // the broker leads the shard, in generation Value; Data has a [CopyOffer]
+	FeedRestart                    // the next batches are deleted; the oldest file follows
+	FeedBatches                    // Data has the next committed batches
+	FeedGap                        // Data has a range that a repair deleted, as in gaps.json
+	FeedObject                     // Data names the object of a new row, of Value bytes
+	FeedObjectGone                 // Data names the object of a removed row
+	FeedReached                    // all that was committed before round Stamp was sent; Value is the local start
+	FeedEnded                      // the shard has left the feed, for the reason in Data
+	FeedDiverged                   // like FeedEnded, because the shard's history does not continue the copy
+)
+
+// CopyEvent is one part of the response to a [CopyRound].
+type CopyEvent struct {
+	Log   batch.LogID
+	Shard uint32
+	ID    uint64 // id of the shard's [CopyFrom]
+	Kind  FeedKind
+	Stamp uint64 // stamp of a round, in [FeedRoundEnd] and [FeedReached]
+	Value uint64
+	Start uint64 // sequence of the log's start, in [FeedReached]
+	Data  []byte
+}
+
+// Type returns TypeCopyEvent.
+func (*CopyEvent) Type() Type { return TypeCopyEvent }
+
+// Size returns the size of the body.
+func (f *CopyEvent) Size() int { return 16 + 4 + 1 + 4*8 + blobSize(f.Data) }
+
+// Append appends the body.
+func (f *CopyEvent) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
+	dst = append(binary.LittleEndian.AppendUint64(dst, f.ID), byte(f.Kind))
+	for _, v := range [...]uint64{f.Stamp, f.Value, f.Start} {
+		dst = binary.LittleEndian.AppendUint64(dst, v)
+	}
+	return appendBlob(dst, f.Data)
+}
+
+// Parse reads the body; Data aliases it.
+func (f *CopyEvent) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeCopyEvent}
+	*f = CopyEvent{
+		Log: c.logID(), Shard: c.u32(), ID: c.u64(), Kind: FeedKind(c.enum(uint8(FeedDiverged))),
+		Stamp: c.u64(), Value: c.u64(), Start: c.u64(), Data: c.blob(),
+	}
+	return c.done()
+}
+
+// CopyOffer is the data of a [FeedOffer]: what a copy must know of a shard before it takes a batch.
+type CopyOffer struct {
+	Start, StartOffset uint64 // the committed start of the log
+	Earliest           uint64 // below StartOffset if compaction has relocated records from before the start
+	LastLoss           uint64 // the latest generation that may have begun without some committed records
+	// Repairs has the ranges of sequences that repairs have deleted, each end exclusive.
+	Repairs [][2]uint64
+}
+
+// Append appends the encoded offer to b.
+func (o *CopyOffer) Append(b []byte) []byte {
+	for _, v := range []uint64{o.Start, o.StartOffset, o.Earliest, o.LastLoss, uint64(len(o.Repairs))} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, r := range o.Repairs {
+		b = binary.AppendUvarint(b, r[0])
+		b = binary.AppendUvarint(b, r[1])
+	}
+	return b
+}
+
+// ParseCopyOffer decodes an offer. It ignores any bytes after it, so that later releases can add fields.
+func ParseCopyOffer(data []byte) (CopyOffer, error) {
+	c := cursor{body: data}
+	o := CopyOffer{Start: c.uvarint(), StartOffset: c.uvarint(), Earliest: c.uvarint(), LastLoss: c.uvarint()}
+	for n := c.uvarint(); n > 0 && c.err == nil; n-- {
+		o.Repairs = append(o.Repairs, [2]uint64{c.uvarint(), c.uvarint()})
+	}
+	return o, c.err
 }

@@ -4,8 +4,10 @@ package wire
 
 import (
 	"encoding/binary"
+	"strconv"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // Deliver carries whole stored batches, back to back, to a subscriber: one for a live delivery, or
@@ -48,5 +50,202 @@ func (f *Deliver) Parse(body []byte) error {
 	f.Shard = c.u32()
 	f.Mark = c.u64()
 	f.Batch = c.rest()
+	return c.done()
+}
+
+// DeliverSlice carries slices of stored batches, back to back, to a subscriber that receives only
+// some of their records. The client checks each (batch.CheckSlice) and skips records below its
+// position. A slice accounts for every offset of its source batch, including those it omits. The
+// correlation id is 0, as in [Deliver].
+type DeliverSlice struct {
+	Shard uint32
+	// Mark is the offset after the last committed record. The client measures its lag against it.
+	Mark uint64
+	// Slices take the rest of the body: one slice, or several back to back. Parse neither copies nor checks them.
+	Slices []byte
+}
+
+// Type returns TypeDeliverSlice.
+func (*DeliverSlice) Type() Type { return TypeDeliverSlice }
+
+// Size returns the size of the body.
+func (f *DeliverSlice) Size() int { return DeliverHead + len(f.Slices) }
+
+// Append appends the body.
+func (f *DeliverSlice) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Slices...) }
+
+// AppendHead appends the frame header and the body up to the slices, so that a writer can send them
+// without copying.
+func (f *DeliverSlice) AppendHead(dst []byte) []byte {
+	return f.appendFields(AppendHeader(dst, Header{Type: TypeDeliverSlice, Size: uint32(f.Size())}))
+}
+
+func (f *DeliverSlice) appendFields(dst []byte) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, f.Shard), f.Mark)
+}
+
+// Parse reads the body; Slices alias it.
+func (f *DeliverSlice) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeDeliverSlice}
+	f.Shard = c.u32()
+	f.Mark = c.u64()
+	f.Slices = c.rest()
+	return c.done()
+}
+
+// GapReason is the reason why a subscriber missed records.
+type GapReason uint8
+
+// The reasons of a gap.
+const (
+	// GapDropped: the subscriber's queue was full and its policy is to drop.
+	GapDropped GapReason = 1
+	// GapRetention: they were removed by retention before they were read.
+	GapRetention GapReason = 2
+	// GapCut: a failover truncated the log.
+	GapCut GapReason = 3
+	// GapAcceptedLoss: an operator accepted their loss, in a repair or with [AcceptLoss].
+	GapAcceptedLoss GapReason = 4
+	// GapUnreadable: the records cannot be decompressed.
+	GapUnreadable GapReason = 5
+)
+
+// String returns the reason as metrics and logs write it.
+func (r GapReason) String() string {
+	switch r {
+	case GapDropped:
+		return "dropped"
+	case GapRetention:
+		return "retention"
+	case GapCut:
+		return "cut"
+	case GapAcceptedLoss:
+		return "accepted_loss"
+	case GapUnreadable:
+		return "unreadable"
+	}
+	return "reason_" + strconv.Itoa(int(r))
+}
+
+// Gap reports that the records in [From, To) will not be delivered. It precedes the next delivery.
+type Gap struct {
+	Shard    uint32
+	From, To uint64
+	Reason   GapReason
+}
+
+// Type returns TypeGap.
+func (*Gap) Type() Type { return TypeGap }
+
+// Size returns the size of the body.
+func (*Gap) Size() int { return 4 + 2*8 + 1 }
+
+// Append appends the body.
+func (f *Gap) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
+	dst = binary.LittleEndian.AppendUint64(dst, f.From)
+	dst = binary.LittleEndian.AppendUint64(dst, f.To)
+	return append(dst, byte(f.Reason))
+}
+
+// Parse reads the body.
+func (f *Gap) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeGap}
+	f.Shard = c.u32()
+	f.From = c.u64()
+	f.To = c.u64()
+	f.Reason = GapReason(c.enum(uint8(GapUnreadable)))
+	if f.From >= f.To || f.Reason == 0 {
+		c.fail(ErrValue)
+	}
+	return c.done()
+}
+
+// Progress reports a subscriber's position when there is no delivery to do so. It is no keepalive: an idle
+// subscription gets none. One with the shard [AllShards] means nothing, and must be ignored.
+type Progress struct {
+	Shard uint32
+	// Next is the lowest offset that can still be delivered. Mark is the offset after the last
+	// committed record.
+	Next, Mark uint64
+	// Generation to resume with.
+	Generation uint64
+}
+
+// Type returns TypeProgress.
+func (*Progress) Type() Type { return TypeProgress }
+
+// Size returns the size of the body.
+func (*Progress) Size() int { return 4 + 3*8 }
+
+// Append appends the body.
+func (f *Progress) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
+	dst = binary.LittleEndian.AppendUint64(dst, f.Next)
+	dst = binary.LittleEndian.AppendUint64(dst, f.Mark)
+	return binary.LittleEndian.AppendUint64(dst, f.Generation)
+}
+
+// Parse reads the body.
+func (f *Progress) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeProgress}
+	f.Shard = c.u32()
+	f.Next = c.u64()
+	f.Mark = c.u64()
+	f.Generation = c.u64()
+	return c.done()
+}
+
+// AllShards in End.Shard ends the whole subscription.
+const AllShards = 0xffffffff
+
+// Resume is the position from which reading a shard can resume.
+type Resume struct {
+	Shard      uint32
+	Offset     uint64
+	Generation uint64
+}
+
+// End is the final response to [Subscribe], for one shard or for all.
+type End struct {
+	Shard uint32
+	// Code is the reason, or 0 for a requested end (UntilMark, Unsubscribe).
+	Code    code.Code
+	Message string
+	Resume  []Resume
+}
+
+const resumeSize = 4 + 2*8
+
+// Type returns TypeEnd.
+func (*End) Type() Type { return TypeEnd }
+
+// Size returns the size of the body.
+func (f *End) Size() int { return 4 + 2 + stringSize(f.Message) + 4 + resumeSize*len(f.Resume) }
+
+// Append appends the body.
+func (f *End) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
+	dst = binary.LittleEndian.AppendUint16(dst, uint16(f.Code))
+	dst = appendString(dst, f.Message)
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Resume)))
+	for i := range f.Resume {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Resume[i].Shard)
+		dst = binary.LittleEndian.AppendUint64(dst, f.Resume[i].Offset)
+		dst = binary.LittleEndian.AppendUint64(dst, f.Resume[i].Generation)
+	}
+	return dst
+}
+
+// Parse reads the body.
+func (f *End) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeEnd}
+	f.Shard = c.u32()
+	f.Code = code.Code(c.u16())
+	f.Message = c.string()
+	f.Resume = f.Resume[:0]
+	for n := c.count(resumeSize); n > 0 && c.err == nil; n-- {
+		f.Resume = append(f.Resume, Resume{Shard: c.u32(), Offset: c.u64(), Generation: c.u64()})
+	}
 	return c.done()
 }

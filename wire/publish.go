@@ -254,3 +254,243 @@ func (c *cursor) conditions(into []Condition) []Condition {
 	}
 	return into
 }
+
+// DeriveOp selects how the leader computes a record.
+type DeriveOp uint8
+
+// The operations. Each works on the newest value of the record's key, as it is when the batch is appended.
+const (
+	OpAdd   DeriveOp = 1 // the record's value is a decimal number to add to that of the key
+	OpTouch DeriveOp = 2 // the record, a tombstone as sent, gets the key's value and keeps its own time to live
+	// OpAddInitialTTL is OpAdd, except that the record's time to live applies only if the key is absent. An
+	// existing key keeps its expiry time, or its lack of one.
+	OpAddInitialTTL DeriveOp = 3
+)
+
+// Adds reports whether the operation is an increment, which has an entry in [Published.Sums].
+func (op DeriveOp) Adds() bool { return op == OpAdd || op == OpAddInitialTTL }
+
+// Derive names a record that the leader computes. The leader stores its own batch under the
+// producer's id and sequence, so a resent batch is applied once.
+type Derive struct {
+	// Record is the index of the record in the batch.
+	Record uint32
+	Op     DeriveOp
+}
+
+const deriveSize = 4 + 1
+
+func appendDerives(dst []byte, derives []Derive) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(derives)))
+	for _, x := range derives {
+		dst = append(binary.LittleEndian.AppendUint32(dst, x.Record), byte(x.Op))
+	}
+	return dst
+}
+
+// derives reads one or more entries in ascending record order, so that a set has one encoding.
+func (c *cursor) derives(into []Derive) []Derive {
+	n := c.count(deriveSize)
+	if n == 0 {
+		c.fail(ErrValue)
+	}
+	for ; n > 0 && c.err == nil; n-- {
+		x := Derive{Record: c.u32(), Op: DeriveOp(c.enum(uint8(OpAddInitialTTL)))}
+		if last := len(into) - 1; x.Op == 0 || last >= 0 && x.Record <= into[last].Record {
+			c.fail(ErrValue)
+		}
+		into = append(into, x)
+	}
+	return into
+}
+
+// Reached is a bit set of the durability levels that a batch had reached when it was acknowledged.
+type Reached uint8
+
+const (
+	// ReachedFlushed: it is flushed on the replicas that are counted.
+	ReachedFlushed Reached = 1 << 0
+	// ReachedCommitted: it is below the high-water mark.
+	ReachedCommitted Reached = 1 << 1
+	// ReachedDuplicate: it was already stored; offset and generation are those of the original.
+	ReachedDuplicate Reached = 1 << 2
+
+	reachedAll = ReachedFlushed | ReachedCommitted | ReachedDuplicate
+)
+
+// Has reports whether every bit of want is set.
+func (r Reached) Has(want Reached) bool { return r&want == want }
+
+// Published is the response to [Publish].
+type Published struct {
+	// BaseOffset is the offset of the batch's first record.
+	BaseOffset uint64
+	Generation uint64
+	// AppendTime in Unix microseconds.
+	AppendTime int64
+	// Count of records in the batch.
+	Count uint32
+	// Replicas that hold it, the leader included.
+	Replicas uint8
+	Reached  Reached
+	// Sums holds the result of each increment of the publish, in order. Flag FlagSums.
+	Sums []int64
+	// If HasEarliest is set, Earliest is the shard's earliest offset when it took the batch. Flag
+	// FlagEarliest.
+	HasEarliest bool
+	Earliest    uint64
+}
+
+// Type returns TypePublished.
+func (*Published) Type() Type { return TypePublished }
+
+// Flags returns the frame's flags, which mark the optional parts.
+func (f *Published) Flags() (flags uint8) {
+	if len(f.Sums) > 0 {
+		flags |= FlagSums
+	}
+	if f.HasEarliest {
+		flags |= FlagEarliest
+	}
+	return flags
+}
+
+// Size returns the size of the body.
+func (f *Published) Size() int {
+	n := 3*8 + 4 + 2
+	if len(f.Sums) > 0 {
+		n += 4 + 8*len(f.Sums)
+	}
+	if f.HasEarliest {
+		n += 8
+	}
+	return n
+}
+
+// Append appends the body.
+func (f *Published) Append(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, f.BaseOffset)
+	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.AppendTime))
+	dst = binary.LittleEndian.AppendUint32(dst, f.Count)
+	dst = append(dst, f.Replicas, byte(f.Reached))
+	if len(f.Sums) > 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Sums)))
+	}
+	for _, sum := range f.Sums {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(sum))
+	}
+	if f.HasEarliest {
+		dst = binary.LittleEndian.AppendUint64(dst, f.Earliest)
+	}
+	return dst
+}
+
+// Parse reads a body without flags.
+func (f *Published) Parse(body []byte) error { return f.ParseFlags(0, body) }
+
+// ParseFlags reads the body.
+func (f *Published) ParseFlags(flags uint8, body []byte) error {
+	c := cursor{body: body, typ: TypePublished}
+	c.flags(flags)
+	f.BaseOffset = c.u64()
+	f.Generation = c.u64()
+	f.AppendTime = int64(c.u64())
+	f.Count = c.u32()
+	f.Replicas = c.u8()
+	f.Reached = Reached(c.enum(uint8(reachedAll)))
+	f.Sums = f.Sums[:0]
+	if flags&FlagSums != 0 {
+		n := c.count(8)
+		if n == 0 {
+			c.fail(ErrValue)
+		}
+		for ; n > 0 && c.err == nil; n-- {
+			f.Sums = append(f.Sums, int64(c.u64()))
+		}
+	}
+	f.HasEarliest, f.Earliest = flags&FlagEarliest != 0, 0
+	if f.HasEarliest {
+		f.Earliest = c.u64()
+	}
+	return c.done()
+}
+
+// Waiting reports that a [Publish] has reached its shard and has no result yet. So have the lane's earlier
+// publishes to that shard. It has the publish's correlation id, and does not replace the response.
+type Waiting struct {
+	// Replicating is set if the shard's batches are moving over a slow link to another broker.
+	Replicating bool
+}
+
+// Type returns TypeWaiting.
+func (*Waiting) Type() Type { return TypeWaiting }
+
+// Size returns the size of the body.
+func (*Waiting) Size() int { return 1 }
+
+// Append appends the body.
+func (f *Waiting) Append(dst []byte) []byte { return appendBool(dst, f.Replicating) }
+
+// Parse reads the body.
+func (f *Waiting) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeWaiting}
+	f.Replicating = c.bool()
+	return c.done()
+}
+
+// Import appends a batch at the offsets that its records have in another log. The response is [Published].
+// It requires a log that is being imported.
+//
+// If the shard does not end at End, it stores nothing. The error is then a conflict with the detail latest.
+// That makes a retry safe without a producer.
+type Import struct {
+	Log   batch.LogID
+	Shard uint32
+	// End is the offset after the shard's last one, including batches that are not committed.
+	End uint64
+	// First is the offset of the batch's first record, from End to [batch.MaxSkipEnd]. The shard skips the
+	// offsets between End and First.
+	First uint64
+	// TimeoutMs is as in [Publish].
+	TimeoutMs uint32
+	// Batch takes the rest of the body, and has no producer. If it is empty, the shard only skips. Parse
+	// neither copies nor checks it.
+	Batch batch.Batch
+}
+
+// ImportHead is the size of the body before the batch.
+const ImportHead = 16 + 4 + 8 + 8 + 4
+
+// Type returns TypeImport.
+func (*Import) Type() Type { return TypeImport }
+
+// Size returns the size of the body.
+func (f *Import) Size() int { return ImportHead + len(f.Batch) }
+
+// Append appends the body.
+func (f *Import) Append(dst []byte) []byte { return append(f.appendFields(dst), f.Batch...) }
+
+// AppendHead is like [Publish.AppendHead].
+func (f *Import) AppendHead(dst []byte, corr uint64) []byte {
+	return f.appendFields(AppendHeader(dst, Header{Type: TypeImport, Size: uint32(f.Size()), Corr: corr}))
+}
+
+func (f *Import) appendFields(dst []byte) []byte {
+	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
+	dst = binary.LittleEndian.AppendUint64(dst, f.End)
+	dst = binary.LittleEndian.AppendUint64(dst, f.First)
+	return binary.LittleEndian.AppendUint32(dst, f.TimeoutMs)
+}
+
+// Parse reads the body. Batch aliases it.
+func (f *Import) Parse(body []byte) error {
+	c := cursor{body: body, typ: TypeImport}
+	f.Log = c.logID()
+	f.Shard = c.u32()
+	f.End = c.u64()
+	f.First = c.within(c.u64(), f.End, batch.MaxSkipEnd)
+	f.TimeoutMs = c.u32()
+	f.Batch = c.take(c.left()) // unlike that of a Publish, it may be empty
+	return c.done()
+}

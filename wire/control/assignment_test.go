@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control_test
+package control
 
 import (
 	"slices"
 	"testing"
-
-	"margay.dev/wire/control"
 )
 
 // restoredSet returns an assignment of the members a and b, which a restore added in generation 5.
-func restoredSet(generation uint64, diskOfB string, lost ...string) control.Assignment {
-	return control.Assignment{Generation: generation, Replication: &control.Replication{
+func restoredSet(generation uint64, diskOfB string, lost ...string) Assignment {
+	return Assignment{Generation: generation, Replication: &Replication{
 		Members: []string{"a", "b"}, Lost: lost,
-		Copies: []control.Copy{{Node: "a", Disk: "da", Generation: 5}, {Node: "b", Disk: diskOfB, Generation: 5}},
+		Copies: []Copy{{Node: "a", Disk: "da", Generation: 5}, {Node: "b", Disk: diskOfB, Generation: 5}},
 	}}
 }
 
@@ -21,7 +19,7 @@ func TestMergeCombinesTheDisksOfRestoredCopies(t *testing.T) {
 	rebuilt := restoredSet(6, "db")
 	rebuilt.Replication.Copies[1].Generation = 6
 	for name, c := range map[string]struct {
-		older, newer control.Assignment
+		older, newer Assignment
 		disk         string
 		lost         bool
 	}{
@@ -32,7 +30,7 @@ func TestMergeCombinesTheDisksOfRestoredCopies(t *testing.T) {
 		"two disks for one copy":    {older: restoredSet(5, "other"), newer: restoredSet(6, "db"), disk: "db", lost: true},
 		"the copy has been rebuilt": {older: restoredSet(5, "other", "b"), newer: rebuilt, disk: "db"},
 	} {
-		for _, pair := range [][2]control.Assignment{{c.older, c.newer}, {c.newer, c.older}} {
+		for _, pair := range [][2]Assignment{{c.older, c.newer}, {c.newer, c.older}} {
 			before := slices.Concat(c.older.Replication.Copies, c.newer.Replication.Copies)
 			merged, _ := pair[0].Merge(pair[1])
 			r := merged.Replication

@@ -4,7 +4,9 @@ package control
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -337,4 +339,75 @@ func responseError(r request, res *http.Response, b []byte) error {
 func firstLine(b []byte) string {
 	s, _, _ := strings.Cut(strings.TrimSpace(string(b[:min(len(b), 200)])), "\n")
 	return fmt.Sprintf("%q", s)
+}
+
+type idempotencyKey struct{}
+
+// WithIdempotencyKey returns a context in which changes of consumer groups and schedules, and deletions of
+// cursors, take effect once. If a change is repeated with the same key and target, by any process, it returns
+// its first result. Shards remember a key for an hour, or for at least a minute if they are busy. An empty key
+// removes the key. Over REST, a key must be valid as a header's value.
+func WithIdempotencyKey(ctx context.Context, key string) context.Context {
+	return context.WithValue(ctx, idempotencyKey{}, key)
+}
+
+// IdempotencyKey returns the key of [WithIdempotencyKey], or "".
+func IdempotencyKey(ctx context.Context) string {
+	key, _ := ctx.Value(idempotencyKey{}).(string)
+	return key
+}
+
+type commandKey struct{}
+
+// asCommand returns the context for a request that shards recognize by its key. Without the caller's, it has
+// a random one, so that a proxy's copy of the request is a repeat.
+func asCommand(ctx context.Context) context.Context {
+	return context.WithValue(ctx, commandKey{}, cmp.Or(IdempotencyKey(ctx), rand.Text()))
+}
+
+// setCommandKey adds the key of [asCommand], if there is one.
+func setCommandKey(ctx context.Context, h http.Header) {
+	if key, ok := ctx.Value(commandKey{}).(string); ok {
+		// With the canonical spelling, net/http would itself repeat the request after a lost response.
+		h["idempotency-key"] = []string{key}
+	}
+}
+
+// SentHeader dates a request, in Unix milliseconds by the server's clock. A proxy can deliver a request long
+// after its caller has moved on, when nothing remembers the retry, so servers refuse an old one.
+const SentHeader = "Margay-Sent"
+
+// requestLife is how far a request's date may be from the server's time.
+const requestLife = 30 * time.Second
+
+// CheckAge refuses a request whose [SentHeader] is too old, with [code.Timeout] of class refused. It also
+// refuses one from the future, which could otherwise arrive that much later. The server responds to that
+// error with status 408 and a [TimeHeader]. A request without a date does not expire.
+func CheckAge(h http.Header, now time.Time) *code.Error {
+	values := h[SentHeader]
+	if len(values) == 0 {
+		return nil
+	}
+	sent, err := strconv.ParseInt(values[0], 10, 64)
+	if err != nil || len(values) > 1 {
+		return code.New(code.BadRequest, "%s %.40q: want one time, in whole Unix milliseconds", SentHeader, values[0])
+	}
+	if age := now.Sub(time.UnixMilli(sent)).Abs(); age > requestLife {
+		return code.New(code.Timeout, "the request has expired: %s differs from the server's time by %v; send it again, dated by %s",
+			SentHeader, age.Round(time.Second), TimeHeader).WithClass(code.ClassRefused)
+	}
+	return nil
+}
+
+// serverTime estimates the server's time in Unix milliseconds.
+func (c *Client) serverTime() int64 { return time.Now().UnixMilli() + c.clockOffset.Load() }
+
+// learnTime corrects [Client.serverTime] if a server has refused a request's date, and reports whether it has.
+func (c *Client) learnTime(res *http.Response) bool {
+	now, err := strconv.ParseInt(res.Header.Get(TimeHeader), 10, 64)
+	if err != nil || res.StatusCode != http.StatusRequestTimeout {
+		return false
+	}
+	c.clockOffset.Store(now - time.Now().UnixMilli())
+	return true
 }

@@ -3,6 +3,12 @@
 package control
 
 import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"margay.dev/wire/token"
@@ -184,4 +190,98 @@ type DiffEntry struct {
 	Kind   string   `json:"kind"`
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty" doc:"Each changed field with its old and new value"`
+}
+
+// Access is what brokers need to enforce revocations and quotas offline. Tokens carry their grants,
+// so its size does not depend on the number of API keys. It is immutable. A nil Access is empty.
+type Access struct {
+	// Revoked lists, in sorted order, the token subjects and sources that were recently revoked.
+	Revoked []string `json:",omitempty"`
+	// Quotas are keyed by a tenant's name or a log's full name.
+	Quotas map[string]Quota `json:",omitempty"`
+	// Scrapers maps the hexadecimal SHA-256 of each metrics-only API key to its expiry, or to zero.
+	Scrapers map[string]time.Time `json:",omitempty"`
+}
+
+// Revokes reports whether the token with these claims has been revoked. It does not allocate.
+func (a *Access) Revokes(c *token.Claims) bool {
+	listed := func(id string) bool {
+		_, found := slices.BinarySearch(a.Revoked, id)
+		return found
+	}
+	return a != nil && (listed(c.Subject) || slices.ContainsFunc(c.Sources, listed))
+}
+
+// IsScraper reports whether apiKey is a metrics-only key that has not expired.
+func (a *Access) IsScraper(apiKey string, now time.Time) bool {
+	if a == nil {
+		return false
+	}
+	hash := sha256.Sum256([]byte(apiKey))
+	expires, ok := a.Scrapers[hex.EncodeToString(hash[:])]
+	return ok && (expires.IsZero() || now.Before(expires))
+}
+
+// Quota limits a tenant or a log across the whole cluster. A zero field means no limit.
+type Quota struct {
+	BytesIn     int64 `json:"bytes_in,omitempty" minimum:"0" doc:"Bytes written per second"`
+	RecordsIn   int64 `json:"records_in,omitempty" minimum:"0" doc:"Records written per second"`
+	BytesOut    int64 `json:"bytes_out,omitempty" minimum:"0" doc:"Bytes read per second"`
+	RecordsOut  int64 `json:"records_out,omitempty" minimum:"0" doc:"Records read per second"`
+	StoredBytes int64 `json:"stored_bytes,omitempty" minimum:"0" doc:"Bytes stored"`
+	Logs        int64 `json:"logs,omitempty" minimum:"0" doc:"Streams, caches and queues; only for a tenant"`
+	Connections int64 `json:"connections,omitempty" minimum:"0" doc:"Client connections; only for a tenant"`
+}
+
+// KeyLogins lists how Kafka clients may log in as an API key without sending it.
+type KeyLogins struct {
+	SCRAM            bool   `json:"scram,omitempty" doc:"Kafka clients may use the key as a SCRAM password"`
+	Subject          string `json:"subject,omitempty" doc:"The subject (RFC 2253) of the Kafka client certificates that act as this key; for those without one, URI:NAME or DNS:NAME. Only operators may set it"`
+	SubjectNamespace string `json:"subject_namespace,omitempty" doc:"The namespace of those clients. Default: the only one that the grants name, or else default"`
+}
+
+// KeyUpdate changes the [KeyLogins] of an API key. A nil field changes nothing.
+type KeyUpdate struct {
+	SCRAM            *bool   `json:"scram,omitempty" doc:"Add or remove the SCRAM verifiers"`
+	Secret           string  `json:"secret,omitempty" doc:"The key itself, which adding verifiers needs. It is not stored"`
+	Subject          *string `json:"subject,omitempty" doc:"The subject of client certificates, which only operators may set; empty removes it"`
+	SubjectNamespace string  `json:"subject_namespace,omitempty" doc:"With subject: the namespace of those clients. Default: the current one, or as for a new key"`
+}
+
+// UpdateKey changes an API key's logins, and ends the connections of one that it removes or replaces.
+func (t Tenancy) UpdateKey(ctx context.Context, tenant, name string, update KeyUpdate) (APIKey, error) {
+	return fetch[APIKey](ctx, t.client, http.MethodPatch, t.Keys(tenant).path+pathLevel(name), 0, update)
+}
+
+// SoleNamespace returns the one namespace that stored grants name, or else the default namespace.
+func SoleNamespace(grants []token.Grant) string {
+	var namespaces []string
+	for _, g := range grants {
+		if levels := strings.Split(g.Resource, "/"); len(levels) == 3 && levels[1] != "*" {
+			namespaces = append(namespaces, levels[1])
+		}
+	}
+	namespaces = slices.Compact(namespaces)
+	if len(namespaces) == 1 {
+		return namespaces[0]
+	}
+	return DefaultNamespace
+}
+
+// SoleTenant returns the tenant in which the holder of stored grants works by default. That is its own, unless
+// its grants on logs all name one other tenant.
+func SoleTenant(own string, grants []token.Grant) string {
+	onLogs := func(a token.Action) bool { return a != token.Admin && a != token.Metrics && a != token.Backup }
+	var tenants []string
+	for _, g := range grants {
+		if slices.ContainsFunc(g.Actions, onLogs) {
+			tenant, _, _ := strings.Cut(g.Resource, "/")
+			tenants = append(tenants, tenant)
+		}
+	}
+	tenants = slices.Compact(tenants)
+	if len(tenants) == 1 && tenants[0] != "*" {
+		return tenants[0]
+	}
+	return own
 }

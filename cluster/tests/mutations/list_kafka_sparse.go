@@ -8,7 +8,7 @@ func kafkaSparseRules() []mutation {
 		{
 			name: "kafka-import-source-set-later",
 			why:  "A broker that has not seen the change would give a producer the offsets of the source.",
-			file: "wire/control/import_source.go",
+			file: "wire/control/kafka.go",
 			old:  "\tcase *p.ImportSource == \"\":\n\t\tl.ImportSource = \"\"\n",
 			new:  "\tcase *p.ImportSource == \"\", !l.Importing():\n\t\tl.ImportSource = *p.ImportSource\n",
 

@@ -89,7 +89,7 @@ func lateRequestRules() []mutation {
 		{
 			name: "accept-an-expired-request",
 			why:  "R28: it could outlive its verdict.",
-			file: "wire/control/expiry.go",
+			file: "wire/control/client.go",
 			old:  "age > requestLife {",
 			new:  "false {",
 

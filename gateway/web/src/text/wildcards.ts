@@ -3,7 +3,7 @@
 import type { KeyFilter } from "../api/types";
 import { filterLists, formatPart } from "./filters";
 
-// The servers have the same rules, in wire/control/wildcards.go.
+// The servers have the same rules, in wire/control/name.go.
 
 const singular = { keys: "key", prefixes: "prefix", patterns: "pattern" };
 
