@@ -4,10 +4,14 @@ package client
 
 import (
 	"context"
+	"errors"
+	"strconv"
 	"time"
 
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/kafkaextras"
 )
 
 // Cache reads and writes the latest value of each key in a log. An acknowledged write is as durable
@@ -233,6 +237,177 @@ func checkTTL(d time.Duration) *Error {
 		return code.New(code.BadRequest, "TTL %v is negative", d)
 	case d > batch.MaxSchedule:
 		return code.New(code.BadRequest, "TTL %v exceeds the limit of %v: use NoTTL to keep a value forever", d, batch.MaxSchedule)
+	}
+	return nil
+}
+
+// Entry is one version of a key's value. Value and header values may be shared and must not be
+// modified.
+type Entry struct {
+	Key   string
+	Value []byte
+	// Headers were stored with the value.
+	Headers []Header
+	// Version can be passed to [IfVersion].
+	Version uint64
+	// Generation is the leader epoch in which the value was stored.
+	Generation uint64
+	AppendTime time.Time
+	// Expires is when the TTL ends, or zero if there is none.
+	Expires time.Time
+
+	stray *uint32 // shard in which a list found the key, if that is not the key's home
+}
+
+// Int64 parses the value as a decimal integer, as stored by [Cache.Add].
+func (e *Entry) Int64() (int64, error) {
+	n, err := strconv.ParseInt(string(e.Value), 10, 64)
+	if err != nil {
+		return 0, code.New(code.NotANumber, "the value of key %.200q is not a signed 64-bit decimal integer", e.Key)
+	}
+	return n, nil
+}
+
+// fill sets e from a wire entry, without copying the value.
+func (e *Entry) fill(key string, w *wire.Entry) *Error {
+	*e = Entry{
+		Key: key, Value: w.Value, Version: w.Version(), Generation: w.Generation,
+	}
+	if w.AppendTime != 0 { // absent with KeysOnly
+		e.AppendTime = time.UnixMicro(w.AppendTime)
+	}
+	if w.Kind == wire.EntryValue && e.Value == nil {
+		e.Value = []byte{}
+	}
+	if w.Expires != 0 {
+		e.Expires = time.UnixMicro(w.Expires)
+	}
+	if len(w.Headers) == 0 {
+		return nil
+	}
+	headers, err := batch.ParseHeaders(w.Headers, nil)
+	if err != nil {
+		return code.New(code.Protocol, "headers of key %.200q: %w", key, err)
+	}
+	if len(headers) > 0 && headers[0].Key == batch.DedupHeader {
+		headers = headers[1:] // it identifies one write, and a put of these headers would be refused
+	}
+	kafkaextras.Apply(headers)
+	if len(headers) > 0 {
+		e.Headers = headers
+	}
+	return nil
+}
+
+var errNoSum = errors.New("the increment was applied, but the broker did not return the sum")
+
+// Add atomically adds delta, which may be negative, to the number stored at key, and returns the
+// sum and its version. A missing key counts as 0. A retried increment counts once. If the value is
+// not a decimal integer or the sum overflows int64, Add returns [ErrNotANumber] and changes
+// nothing.
+//
+// If the response is lost and compaction removes the record before the retry arrives, the increment
+// counts, but Add returns its version with an error of class [Unknown] instead of the sum.
+//
+//	n, _, err := calls.Add(ctx, user, 1, client.InitialTTL(time.Minute))
+//	if n > 100 { ... }
+//
+// With [InitialTTL], only an increment that creates the key sets its lifetime. With [TTL], or if the
+// cache has a default TTL, each increment restarts the lifetime. Otherwise, and with [NoTTL], an existing
+// key keeps its expiry time, and a new key never expires.
+func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOption) (sum int64, version uint64, err error) {
+	var o putOptions
+	for _, opt := range opts {
+		opt.applyAdd(&o)
+	}
+	o.derive = wire.OpAdd
+	if o.lives == livesInitial {
+		o.derive = wire.OpAddInitialTTL
+	}
+	ack, sum, err := k.derive(ctx, &Record{Key: []byte(key), Value: strconv.AppendInt(nil, delta, 10), options: o.recordOptions}, &o)
+	switch {
+	case errors.Is(err, errNoSum):
+		return 0, ack.Version(), err
+	case err != nil:
+		return 0, 0, err
+	}
+	return sum, ack.Version(), nil
+}
+
+// Touch makes a key expire after ttl from now and returns its new version. If the key does not
+// exist, it returns [ErrNotFound].
+func (k *Cache) Touch(ctx context.Context, key string, ttl time.Duration) (version uint64, err error) {
+	return k.touch(ctx, key, putOptions{lives: livesGiven, ttl: ttl})
+}
+
+// Persist is like [Cache.Touch] but removes the key's TTL.
+func (k *Cache) Persist(ctx context.Context, key string) (version uint64, err error) {
+	return k.touch(ctx, key, putOptions{lives: livesForEver})
+}
+
+func (k *Cache) touch(ctx context.Context, key string, o putOptions) (uint64, error) {
+	o.derive = wire.OpTouch
+	ack, _, err := k.derive(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+	if e := code.From(err); e != nil && e.Code == code.TooLarge {
+		// The client does not know the sizes of the values, so a shared batch may overflow. Retry
+		// alone.
+		o.apart = true
+		ack, _, err = k.derive(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return ack.Version(), nil
+}
+
+// derive publishes a record whose value the leader computes. For an increment it also returns the
+// sum.
+func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, int64, error) {
+	var f Future
+	ack, err := byName(ctx, k.pub, func() (Ack, error) {
+		f = k.write(ctx, rec, o)
+		return f.Wait(ctx)
+	})
+	if err != nil || !o.derive.Adds() {
+		return ack, 0, err
+	}
+	sum, ok := f.f.sum(f.index)
+	if !ok {
+		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: %w", rec.Key, errNoSum)
+	}
+	return ack, sum, nil
+}
+
+// ID returns the id of the log that the cache's name refers to. A cache that is deleted and created
+// again has a new id, and its versions start over. The result is cached until an operation finds
+// that log deleted.
+func (k *Cache) ID(ctx context.Context) (batch.LogID, error) {
+	r, err := k.resolve(ctx)
+	if err != nil {
+		return batch.LogID{}, err
+	}
+	return r.info.Log, nil
+}
+
+// CacheCondition is a condition of [Cache.Put], [Cache.PutAsync] or [Cache.Delete].
+type CacheCondition interface {
+	PutOption
+	DeleteOption
+}
+
+// IfCacheID applies a write only to the cache with the given [Cache.ID]. If the name refers to another
+// cache, the write fails with [ErrDeleted] or [ErrNotFound]. Combine it with [IfVersion] if the version
+// may be from before the cache was recreated.
+func IfCacheID(id batch.LogID) CacheCondition {
+	return condition(func(o *recordOptions) { o.log = &id })
+}
+
+// checkLog refuses a record that is meant for another log than the lane's.
+func (l *lane) checkLog(rec *Record) *Error {
+	p, r := l.p, l.r
+	if id := rec.options.log; id != nil && *id != r.info.Log {
+		p.drop(r) // the route may be the older of the two
+		return code.New(code.Deleted, "write to %s: the write is for log %s, but the name refers to log %s", p.name, *id, r.info.Log)
 	}
 	return nil
 }

@@ -364,3 +364,47 @@ func TestGetAsksShardsThatTheClientDidNotKnow(t *testing.T) {
 		t.Errorf("got %v for a key that was deleted in the new shard", err)
 	}
 }
+
+// Callers that loop gather into shared frames. Those that cancel must not fail or strand the rest.
+func TestLoopingGetsSurviveCancelledCallers(t *testing.T) {
+	_, _, k := cached(t, 1)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for i := range 48 {
+		put(t, k, fmt.Sprint(i), fmt.Sprint(i))
+	}
+	for i := range 48 {
+		wg.Go(func() {
+			key, cancels := fmt.Sprint(i), i%4 == 0
+			for range 50 {
+				ctx, cancel := context.WithCancel(within(t))
+				if cancels {
+					wg.Go(cancel)
+				}
+				e, err := k.Get(ctx, key)
+				cancel()
+				if err != nil && !cancels || err == nil && string(e.Value) != key {
+					t.Errorf("get %s: %q, %v", key, e.Value, err)
+					return
+				}
+			}
+		})
+	}
+}
+
+func TestWriteForAnotherCacheIsRefused(t *testing.T) {
+	b := fakebroker.New(t)
+	l := b.AddCache(stream, 1)
+	k, other := connect(t, b).Cache("orders"), l.ID
+	other[0]++
+	_, err := k.Put(within(t), "k", []byte("wrong"), client.IfCacheID(other))
+	wantError(t, err, client.ErrDeleted, client.Fatal)
+	_, err = k.Delete(within(t), "k", client.IfCacheID(other), client.IfVersion(1))
+	wantError(t, err, client.ErrDeleted, client.Fatal)
+	if _, err := k.Put(within(t), "k", []byte("right"), client.IfCacheID(l.ID)); err != nil {
+		t.Fatal(err)
+	}
+	if got := b.Values(l, 0); len(got) != 1 || got[0] != "right" {
+		t.Errorf("stored %q", got)
+	}
+}

@@ -5,6 +5,12 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire"
@@ -301,4 +307,164 @@ func failedCall(queue string, t Ticket, state CallState, reason string) *CallErr
 		what += ": " + reason
 	}
 	return &CallError{ID: t.id, Ticket: t, State: state, Reason: reason, err: code.New(c, "call %s of %s %s", t, queue, what).WithClass(class)}
+}
+
+// Ticket names one call, for [Queue.Reply]. A message's id cannot: another call may take it after a restore,
+// a promotion or the loss of the message, and in a queue that is created again.
+//
+// To store a ticket, use [Ticket.String] and [ParseTicket], or JSON. The zero value names no call.
+type Ticket struct {
+	id         MessageID
+	generation uint64 // generation of the call's acknowledgement
+	logTag     uint32
+	anyCall    bool // only the id counts
+}
+
+// Ticket returns the ticket of a call's push. That of any other record names no call.
+func (a Ack) Ticket() Ticket {
+	return Ticket{id: MessageID{Shard: a.Shard, Offset: a.Offset}, generation: a.Generation, logTag: a.LogTag}
+}
+
+// tagOf abbreviates a log's random id. It is never zero, which marks a record that is no call.
+func tagOf(log batch.LogID) uint32 { return max(binary.BigEndian.Uint32(log[:]), 1) }
+
+// ID returns the id of the call's message.
+func (t Ticket) ID() MessageID { return t.id }
+
+// String returns the message's id, "@" and further text, such as 0/17@3-9f2c41ab.
+func (t Ticket) String() string {
+	if t.anyCall {
+		return t.id.String() + "@any"
+	}
+	return fmt.Sprintf("%s@%d-%08x", t.id, t.generation, t.logTag)
+}
+
+// ParseTicket reads the result of [Ticket.String]. For inspecting a queue, it also reads SHARD/OFFSET@any,
+// which names whichever call now has that id.
+func ParseTicket(s string) (Ticket, error) {
+	message, rest, _ := strings.Cut(s, "@")
+	generation, tag, _ := strings.Cut(rest, "-")
+	// A part that does not parse fails the comparison below. So does another spelling, which a gateway's
+	// client would not recognize in a list of outcomes.
+	t := Ticket{anyCall: rest == "any"}
+	t.id, _ = ParseMessageID(message)
+	t.generation, _ = strconv.ParseUint(generation, 10, 64)
+	logTag, _ := strconv.ParseUint(tag, 16, 32)
+	t.logTag = uint32(logTag)
+	if t.String() != s {
+		return Ticket{}, code.New(code.BadRequest, "ticket %.80q: want the ticket of a call's push, such as 0/17@3-9f2c41ab, "+
+			"or SHARD/OFFSET@any for whichever call now has that id", s)
+	}
+	return t, nil
+}
+
+// MarshalText is [Ticket.String].
+func (t Ticket) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
+
+// UnmarshalText is [ParseTicket].
+func (t *Ticket) UnmarshalText(text []byte) (err error) {
+	*t, err = ParseTicket(string(text))
+	return err
+}
+
+// A caller's deadline travels as its record's TTL, which a shard counts from the append. The clocks
+// of the client and the broker may differ, so the client subtracts the time that the record has
+// waited. It computes that time again for each attempt.
+
+// startDeadline notes when the publish of a record began, if its TTL is a caller's deadline and no earlier step
+// has done so. It must not be applied to the application's own record, which may be published again.
+func (o *recordOptions) startDeadline() {
+	if o.call.Deadlines && o.began.IsZero() {
+		o.began = time.Now()
+	}
+}
+
+// noteDeadline must be called for each record that is added to a flight. The records of a flight either all
+// have deadlines, or none has.
+func (f *flight) noteDeadline(rec *Record, now time.Time) {
+	switch o := &rec.options; {
+	case !o.call.Deadlines:
+	case o.began.IsZero(): // it has not waited for a lookup or for the buffer
+		f.began = append(f.began, now)
+	default:
+		f.began = append(f.began, o.began)
+	}
+}
+
+// withStartedDeadlines returns the records, or a copy of them if any has a deadline to start.
+func withStartedDeadlines(recs []Record) []Record {
+	if !slices.ContainsFunc(recs, func(r Record) bool { return r.options.call.Deadlines }) {
+		return recs
+	}
+	recs = slices.Clone(recs)
+	for i := range recs {
+		recs[i].options.startDeadline()
+	}
+	return recs
+}
+
+// batchToSend returns the encoded batch, in which each deadline is what remains of it at present.
+//
+// A call whose deadline has passed is still sent, and expires at once. An earlier attempt may be stored, and
+// other groups may want the record.
+func (f *flight) batchToSend() (batch.Batch, error) {
+	began := f.began
+	if len(began) == 0 {
+		return f.encoded, nil
+	}
+	now := time.Now()
+	return f.encoded.WithTTLs(func(_ uint64, m *batch.Meta) time.Duration {
+		waited := now.Sub(began[0])
+		began = began[1:]
+		if m.TTL == 0 {
+			return 0
+		}
+		return max(m.TTL-waited, m.Delay+time.Microsecond) // a TTL must exceed the delay
+	})
+}
+
+// maxPollLead is the longest time before a caller's deadline at which it asks for its call's last error.
+const maxPollLead = 500 * time.Millisecond
+
+// lastError is the error of a pending call's last failed attempt, as far as its caller knows. A call expires
+// just after its caller's deadline, so the outcome would report that error too late.
+type lastError struct{ text atomic.Pointer[string] }
+
+func (e *lastError) note(got *wire.CallOutcome) {
+	if got.State == batch.CallPending && len(got.Value) > 0 {
+		e.text.Store(new(string(got.Value)))
+	}
+}
+
+func (e *lastError) get() string {
+	if text := e.text.Load(); text != nil {
+		return *text
+	}
+	return ""
+}
+
+// pollBeforeDeadline asks for the error shortly before the deadline of ctx, unless stop is called first. The
+// request ends with ctx.
+func (e *lastError) pollBeforeDeadline(ctx context.Context, c *Client, ask wire.AwaitCall) (stop func() bool) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return func() bool { return false }
+	}
+	left := time.Until(deadline)
+	return time.AfterFunc(left-min(left/8, maxPollLead), func() {
+		poll := ask
+		poll.Wait = false
+		var got wire.CallOutcome
+		if c.awaits.call(ctx, &poll, &got) == nil {
+			e.note(&got)
+		}
+	}).Stop
+}
+
+// afterFailure returns the end of an error's text that reports a call's last error, if it has one.
+func afterFailure(reason string) string {
+	if reason == "" {
+		return ""
+	}
+	return "; its last attempt failed: " + reason
 }

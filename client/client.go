@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -368,3 +369,107 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 }
 
 func errClosed(what string) *Error { return code.New(code.Closed, "%s is closed", what) }
+
+// DefaultPort is the broker port used if an address has none.
+const DefaultPort = 7420
+
+// Address schemes: QUIC, and TLS over TCP for networks that block UDP.
+const (
+	schemeQUIC = "margay://"
+	schemeTLS  = "margay+tls://"
+)
+
+// parseAddress parses "margay://host:port[,host:port...]". Ports are optional. An address without a
+// scheme inherits the previous one. In the result, only TLS addresses keep their scheme.
+func parseAddress(s string) ([]string, *Error) {
+	scheme := ""
+	var addresses []string
+	for part := range strings.SplitSeq(strings.TrimSuffix(s, "/"), ",") {
+		part = strings.TrimSpace(part)
+		if rest, ok := strings.CutPrefix(part, schemeQUIC); ok {
+			scheme, part = "", rest
+		} else if rest, ok := strings.CutPrefix(part, schemeTLS); ok {
+			scheme, part = schemeTLS, rest
+		}
+		hostPort, why := parseHostPort(strings.TrimSuffix(part, "/"))
+		if why != "" {
+			return nil, code.New(code.BadRequest, "address %q: %s: want %[3]shost:port[,host:port], or %[4]s for TLS over TCP", s, why, schemeQUIC, schemeTLS)
+		}
+		addresses = append(addresses, scheme+hostPort)
+	}
+	return addresses, nil
+}
+
+func parseHostPort(s string) (hostPort, why string) {
+	if strings.Contains(s, "://") {
+		return "", "unknown scheme"
+	}
+	host, port, err := net.SplitHostPort(s)
+	if err != nil {
+		// Without a port: a name, an IPv4 address, or an IPv6 address with or without its brackets.
+		host, port = strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"), strconv.Itoa(DefaultPort)
+		if strings.Contains(host, ":") && net.ParseIP(host) == nil {
+			return "", "cannot tell host from port"
+		}
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return "", "port is not a number from 1 to 65535"
+	}
+	if host == "" || strings.ContainsAny(host, "/@?# ") {
+		return "", "no host"
+	}
+	return net.JoinHostPort(host, port), ""
+}
+
+// seedSourceTimeout leaves [Connect] time for the seeds if their source hangs.
+const seedSourceTimeout = 2 * time.Second
+
+// SeedSource returns the current addresses of a cluster's brokers, as host:port. It must be safe for
+// concurrent use.
+type SeedSource func(ctx context.Context) ([]string, error)
+
+// WithSeedSource sets where the client finds further seeds if none of its own responds. They use the
+// transport of the first seed. If the seeds and an API key come from [WithContext], the default is to
+// ask the control plane. Otherwise there is no source.
+func WithSeedSource(source SeedSource) Option {
+	return option(func(c *config) { c.seedSource = source })
+}
+
+// Brokers returns the addresses of the cluster's brokers, in the form that [Connect] takes. A connected
+// client keeps them current. It returns none for a single node.
+func (c *Client) Brokers() []string { return c.router.Brokers() }
+
+// moreSeeds returns the addresses from the seed source, in the form that [Client.dial] takes.
+func (c *Client) moreSeeds(ctx context.Context) (seeds []string) {
+	source := c.cfg.seedSource
+	if source == nil && c.cfg.contextSeeds && c.http != nil {
+		source = c.http.BrokerAddresses
+	}
+	if source == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, seedSourceTimeout)
+	defer cancel()
+	var addresses []string
+	var err error
+	c.callbacks.run(func() { addresses, err = source(ctx) })
+	if err != nil {
+		c.cfg.logger.Debug("cannot find further seeds", "error", err)
+		return nil
+	}
+	scheme := schemeQUIC
+	if strings.HasPrefix(c.cfg.addresses[0], schemeTLS) {
+		scheme = schemeTLS
+	}
+	for _, address := range addresses {
+		if !strings.Contains(address, "://") {
+			address = scheme + address
+		}
+		parsed, err := parseAddress(address)
+		if err != nil {
+			c.cfg.logger.Warn("ignoring a seed", "error", err)
+		}
+		seeds = append(seeds, parsed...)
+	}
+	return seeds
+}

@@ -5,13 +5,16 @@ package client
 import (
 	"context"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/link"
 	"margay.dev/client/internal/prefetch"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
 
@@ -236,4 +239,127 @@ func (g *Consumer) status(st Status) {
 	if g.cfg.onStatus != nil {
 		g.callbacks.notify(func() { g.cfg.onStatus(st) })
 	}
+}
+
+// newBuffer returns the consumer's state machine.
+func (g *Consumer) newBuffer() *prefetch.Buffer {
+	return prefetch.New(prefetch.Config{
+		MaxInFlight: g.cfg.maxInFlight, Bytes: g.cfg.buffer, Concurrency: g.cfg.concurrency,
+		DeferStarts: g.cfg.deferStarts, StartWindow: g.cfg.startWindow, DeclineSuspects: g.cfg.onDeclined != nil,
+		Bounded: g.cfg.deferStarts && g.cfg.declared, // a relay reads ahead of its workers
+		Backoff: g.c.backoff().After,
+	}, consumerShell{g})
+}
+
+// consumerShell implements [prefetch.Shell]. Its methods run with Consumer.mu held.
+type consumerShell struct{ g *Consumer }
+
+func (s consumerShell) WakeReader()     { wait.Signal(s.g.ready) }
+func (s consumerShell) WakeSweep()      { wait.Signal(s.g.resweep) }
+func (s consumerShell) Declined()       { s.g.callbacks.notify(s.g.cfg.onDeclined) }
+func (s consumerShell) Clustered() bool { return s.g.c.router.Clustered() }
+
+// WakeWriter implements [prefetch.LaneShell].
+func (l *consumeLane) WakeWriter() { wait.Signal(l.wake) }
+
+// Unreadable implements [prefetch.LaneShell].
+func (l *consumeLane) Unreadable(shard uint32, deliveryID uint64, err error) {
+	l.g.c.cfg.logger.Warn("failed to decode messages", "queue", l.g.q.name, "shard", shard, "error", err)
+	l.fail(code.New(code.CorruptBatch, "decode messages of shard %d from delivery %d: %w", shard, deliveryID, err))
+}
+
+// sweep calls [prefetch.Buffer.Sweep] whenever that is due, until the consumer ends.
+func (g *Consumer) sweep() {
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for {
+		g.mu.Lock()
+		at := g.buffer.Sweep(time.Now())
+		g.mu.Unlock()
+		resetTimer(timer, at)
+		select {
+		case <-timer.C:
+		case <-g.resweep:
+		case <-g.ctx.Done():
+			return
+		}
+	}
+}
+
+// sooner returns the earlier of two times, where zero means never.
+func sooner(a, b time.Time) time.Time {
+	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
+		return b
+	}
+	return a
+}
+
+// The first and the longest interval between two checks for damage.
+const (
+	firstDamageCheck = time.Second
+	maxDamageCheck   = time.Minute
+)
+
+// allDamaged reports whether every shard was last refused or ended as quarantined.
+func (g *Consumer) allDamaged() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !slices.ContainsFunc(g.shards, func(s *consumeShard) bool { return !s.damaged })
+}
+
+// nextOrDamage is next for an application that may wait for more messages before it settles any. A
+// broker reports damage only after the messages before it are settled, so the consumer has to ask.
+func (g *Consumer) nextOrDamage(ctx context.Context) (*Message, *Error) {
+	if ctx.Err() == nil {
+		if m, err := g.pull(time.Now()); m != nil || err != nil {
+			return m, err
+		}
+	}
+	for wait := firstDamageCheck; g.InFlight() > 0; wait = min(2*wait, maxDamageCheck) {
+		found := make(chan *Error, 1)
+		waiting, stop := context.WithCancel(ctx)
+		check := time.AfterFunc(wait, func() {
+			found <- g.findDamage(waiting)
+			stop()
+		})
+		m, err := g.next(waiting)
+		stop()
+		var damage *Error
+		if !check.Stop() {
+			damage = <-found
+		}
+		switch {
+		case m != nil || err.Code != code.Cancelled || ctx.Err() != nil:
+			return m, err
+		case damage != nil:
+			return nil, damage
+		case g.isOver():
+			return g.next(ctx)
+		}
+	}
+	return g.next(ctx)
+}
+
+// findDamage returns an error if the next ready message of every shard is in a damaged part of its log.
+func (g *Consumer) findDamage(ctx context.Context) (damage *Error) {
+	if held := g.InFlight(); held == 0 || held >= g.cfg.maxInFlight {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	g.mu.Lock()
+	shards := g.shards
+	g.mu.Unlock()
+	for _, s := range shards {
+		state, err := g.q.groupState(ctx, g.log, s.ID(), g.group)
+		if err == nil && state.Ready > 0 { // without one, browsing would read all delayed messages
+			f := findConfig{group: g.group, states: Ready, page: 1}
+			err = g.c.caller.call(ctx, f.request(g.log, s.ID()), &wire.Browsed{})
+		}
+		if err == nil || err.Code != code.Quarantined {
+			return nil
+		}
+		damage = err
+	}
+	return damage
 }

@@ -5,9 +5,11 @@ package client
 import (
 	"context"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
+	"time"
 
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
@@ -183,4 +185,166 @@ func (c *GroupConfig) named() []namedSetting {
 		{"delete_after", control.Duration(c.DeleteAfter).String()},
 		{"throttle", c.Throttle.String()},
 	}
+}
+
+// createMissing creates the group after a join failed with notFound. If a forced promotion may have
+// lost the group, the id and settings come from a shard that still has it. Otherwise, or if there is
+// no such shard, the settings are the defaults.
+func (g *Group) createMissing(ctx context.Context, notFound *Error) *Error {
+	if notFound.Generation == 0 {
+		return g.create(ctx, &GroupConfig{})
+	}
+	all, err := g.q.infos(ctx, "", false, nil)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(all, func(x *GroupInfo) bool { return x.Name == g.name })
+	if i < 0 {
+		g.q.c.cfg.logger.Warn("creating a group with default settings after a forced promotion", "queue", g.q.name, "group", g.name)
+		return g.create(ctx, &GroupConfig{})
+	}
+	f := wire.GroupCommand{Op: wire.GroupCreate, GroupID: all[i].ID, HasSettings: true, Position: PlaceEarliest().at}
+	if f.Settings, err = all[i].Config.settings(); err != nil {
+		return code.New(code.Protocol, "restore group %s of %s: %w", g.name, g.q.name, err)
+	}
+	f.Settings.Paused = all[i].Paused
+	_, err = g.runOnShards(ctx, &f)
+	return err
+}
+
+// KeyFilter selects the messages of a group: those whose key matches any of its parts. A message without a
+// key matches no part. A filter without parts selects every message.
+//
+// A filter has at most 64 parts, with 4 KiB of UTF-8 text in all. No part may be empty.
+type KeyFilter struct {
+	Keys     []string // whole keys
+	Prefixes []string // beginnings of keys
+	Patterns []string // topic patterns, such as "orders/eu/#"; see [Keys] for the syntax
+}
+
+// MatchKeys returns the filter of some topic patterns, for [GroupConfig.Filter].
+func MatchKeys(pattern string, more ...string) *KeyFilter {
+	return &KeyFilter{Patterns: append([]string{pattern}, more...)}
+}
+
+// String lists the filter's parts in a fixed order. The receiver may be nil.
+func (f *KeyFilter) String() string { return (*batch.KeyFilter)(f).String() }
+
+// presentFilter returns the filter of some settings, or nil. A broker reports a removed one as empty.
+func presentFilter(s *batch.GroupSettings) *batch.KeyFilter {
+	if s.Filter.Len() == 0 {
+		return nil
+	}
+	return s.Filter
+}
+
+// Throttle limits a group's deliveries over all its consumers. The broker withholds the other messages, which
+// costs them no attempt. A zero field sets no limit.
+//
+// The group's limits are divided among the shards, so they are reached only if every shard has messages. The
+// limits for each key are exact, and do not apply to messages without a key.
+type Throttle struct {
+	// MaxRunning is the number of messages that the consumers may hold at once. It must be at least the number of
+	// shards, and at most 1,000,000. With it, a group that has a backlog pauses after a change of leader, for up
+	// to 9/8 of [GroupConfig.AckWait] and at most a minute.
+	MaxRunning int `json:",omitempty"`
+	// Rate is the number of deliveries in a period, including redeliveries. They are evenly spaced, from 1 µs to
+	// 1 h apart.
+	Rate Rate `json:",omitzero"`
+	// Burst is the number of deliveries at once after a pause, up to 1,000,000. It needs Rate. The default is 1.
+	Burst int `json:",omitempty"`
+	// KeyMaxRunning is like MaxRunning, for each key.
+	KeyMaxRunning int `json:",omitempty"`
+	// KeyRate is like Rate, for each key.
+	KeyRate Rate `json:",omitzero"`
+	// KeyBurst is like Burst, for each key.
+	KeyBurst int `json:",omitempty"`
+}
+
+// Rate is a number of deliveries in a period, such as Rate{Count: 100, Per: time.Minute}.
+type Rate = control.Rate
+
+// String lists the limits by their names in the REST API, or returns "none". The receiver may be nil.
+func (t *Throttle) String() string { return (*control.Throttle)(t).String() }
+
+// Validate reports all limits that are out of bounds. It cannot check MaxRunning against the number of shards. The
+// receiver may be nil.
+func (t *Throttle) Validate() error {
+	_, err := (&GroupConfig{Throttle: t}).settings()
+	return orNil(err)
+}
+
+// wireForm converts a throttle, which may be nil. It reports the values that the wire form cannot hold, and
+// leaves the bounds to [batch.Throttle.Validate].
+func (t *Throttle) wireForm() (_ *batch.Throttle, faults []string) {
+	if t == nil {
+		return nil, nil
+	}
+	count := func(name string, n int) uint32 {
+		if n < 0 || int64(n) > math.MaxUint32 {
+			faults = append(faults, fmt.Sprintf("throttle's %s of %d is out of range: use 0 for no limit", name, n))
+			return 0
+		}
+		return uint32(n)
+	}
+	limits := func(prefix string, running int, rate Rate, burst int) batch.ThrottleLimits {
+		if rate.Per < 0 {
+			faults = append(faults, fmt.Sprintf("throttle's %srate has the negative period %v", prefix, rate.Per))
+		}
+		period := max(rate.Per, 0)
+		us := period / time.Microsecond
+		if period%time.Microsecond != 0 { // a shorter period would exceed the rate
+			us++
+		}
+		return batch.ThrottleLimits{
+			MaxRunning: count(prefix+"max_running", running), Rate: count(prefix+"rate", rate.Count), Period: uint64(us),
+			Burst: count(prefix+"burst", burst),
+		}
+	}
+	out := &batch.Throttle{
+		Group: limits("", t.MaxRunning, t.Rate, t.Burst),
+		Key:   limits("key_", t.KeyMaxRunning, t.KeyRate, t.KeyBurst),
+	}
+	return out, faults
+}
+
+// throttleOf converts a group's throttle. It returns nil if the group has none.
+func throttleOf(t *batch.Throttle) *Throttle {
+	if t.IsZero() {
+		return nil
+	}
+	rate := func(l batch.ThrottleLimits) Rate { return Rate{Count: int(l.Rate), Per: micros(l.Period)} }
+	return &Throttle{
+		MaxRunning: int(t.Group.MaxRunning), Rate: rate(t.Group), Burst: int(t.Group.Burst),
+		KeyMaxRunning: int(t.Key.MaxRunning), KeyRate: rate(t.Key), KeyBurst: int(t.Key.Burst),
+	}
+}
+
+// Place is a position at which a group starts or resumes. The zero value means the default.
+type Place struct {
+	shards []uint32 // none: all of them
+	at     wire.Position
+}
+
+// PlaceEarliest returns the position of the oldest retained message.
+func PlaceEarliest() Place { return Place{at: wire.Position{Kind: wire.PositionEarliest}} }
+
+// PlaceLatest returns the position after the newest message.
+func PlaceLatest() Place { return Place{at: wire.Position{Kind: wire.PositionLatest}} }
+
+// PlaceOffset returns the position of one message in one shard. Other shards are unaffected.
+func PlaceOffset(shard uint32, offset uint64) Place {
+	return Place{shards: []uint32{shard}, at: wire.Position{Kind: wire.PositionOffset, Offset: offset}}
+}
+
+// PlaceTime returns the position of the first message appended at or after t, by the broker's
+// clock.
+func PlaceTime(t time.Time) Place {
+	return Place{at: wire.Position{Kind: wire.PositionTime, Time: t.UnixMicro()}}
+}
+
+// InShard limits a position to one shard, for [Group.Seek]. Other shards are unaffected.
+func (p Place) InShard(shard uint32) Place {
+	p.shards = []uint32{shard}
+	return p
 }

@@ -3,7 +3,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -279,4 +281,111 @@ func (s *Settlement) Done() <-chan struct{} {
 	}
 	f, _ := s.m.claim.Settlement()
 	return f.Done
+}
+
+// Fence is a fencing token that orders a group's deliveries within a shard. A redelivery has a
+// greater fence. An external store can remember the greatest fence for a message and reject late
+// writes with a smaller one. Store it under [Message.DedupID]. If a restore undoes a reset of the group,
+// later fences are smaller until the group is reset again.
+type Fence struct {
+	Resets     uint32 // the number of times the group was reset
+	Generation uint64 // the shard's leader epoch
+	HandOut    uint64 // the delivery number, counted from 1 within the above
+}
+
+// Compare returns -1, 0 or 1 if f is before, equal to or after other.
+func (f Fence) Compare(other Fence) int {
+	return cmp.Or(cmp.Compare(f.Resets, other.Resets), cmp.Compare(f.Generation, other.Generation), cmp.Compare(f.HandOut, other.HandOut))
+}
+
+// Fence returns the fencing token of this delivery.
+func (m *Message) Fence() Fence {
+	m.g.mu.Lock() // a redelivery can replace the claim
+	defer m.g.mu.Unlock()
+	claims, deliveryID := m.claim.Token()
+	return Fence{Resets: claims.Resets, Generation: claims.Generation, HandOut: deliveryID}
+}
+
+// Extend makes the claim last until d from now, at most 12 hours. If d is zero, the group's ack
+// wait applies. [ErrNoLongerOwner] means that the claim has already ended: stop, because another
+// consumer may have the message.
+func (m *Message) Extend(ctx context.Context, d time.Duration) error {
+	if d < 0 || d > batch.MaxAckWait {
+		return code.New(code.BadRequest, "extend the claim of %s by %v: want 0 to %v", m.ID(), d, batch.MaxAckWait)
+	}
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	result := make(chan *Error, 1)
+	x := m.extend(d, false, func(err *Error) { result <- err })
+	select {
+	case err := <-result:
+		return orNil(err)
+	case <-ctx.Done():
+		if x != nil {
+			m.g.mu.Lock()
+			x.Withdraw()
+			m.g.mu.Unlock()
+		}
+		return m.g.explain(ended(ctx, Unknown, "extend the claim of %s", m.ID()), m.Shard)
+	}
+}
+
+// extend returns nil if it refuses the request itself. done receives the result with Consumer.mu held, and must not
+// block.
+func (m *Message) extend(d time.Duration, auto bool, done func(*Error)) *prefetch.Extension {
+	g := m.g
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case m.claim.Op != 0:
+		done(code.New(code.NoLongerOwner, "extend the claim of %s: the message is already settled", m.ID()))
+	case g.err != nil:
+		done(g.err)
+	default:
+		return g.buffer.Extend(&m.claim, d, auto, time.Now(), done)
+	}
+	return nil
+}
+
+// refusedPostponeWait is how long Handle holds a message whose delay is out of range.
+const refusedPostponeWait = time.Second
+
+// Postpone has the message redelivered after the given delay without counting an attempt. Use it if
+// the message cannot be processed yet. Its TTL keeps running. With [GroupConfig.OrderByKey], later
+// messages of its key wait for it.
+func (m *Message) Postpone(ctx context.Context, after time.Duration) error {
+	return m.PostponeAsync(after).Wait(ctx)
+}
+
+// PostponeAsync is like [Message.Postpone] but never blocks.
+func (m *Message) PostponeAsync(after time.Duration) *Settlement {
+	if after < 0 || after > batch.MaxSchedule {
+		return &Settlement{err: code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
+	}
+	return m.settle(wire.SettlePostpone, uint64((after+time.Microsecond-1)/time.Microsecond), "")
+}
+
+// PostponeError is the error that [PostponeMessage] returns.
+type PostponeError struct{ After time.Duration }
+
+func (p *PostponeError) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
+
+// PostponeMessage returns an error that makes [Consumer.Handle] call [Message.Postpone]. A negative
+// delay counts as zero. If the delay is too long, Handle logs the error, holds the message for a
+// second, and releases it. No attempt is counted then either.
+func PostponeMessage(after time.Duration) error { return &PostponeError{max(after, 0)} }
+
+// postpone settles the message if its handler asked for a postponement.
+func (h *handler) postpone(ctx context.Context, m *Message, result error) {
+	p, asked := errors.AsType[*PostponeError](result)
+	if !asked || m.Settled() {
+		return
+	}
+	refused := m.PostponeAsync(p.After).err
+	if refused == nil || refused.Code != code.BadRequest {
+		return
+	}
+	h.g.c.cfg.logger.Error("releasing a message instead of postponing it", "queue", h.g.q.name, "group", h.g.group, "error", refused)
+	wait.Sleep(ctx, refusedPostponeWait) // a release is redelivered at once
+	m.settle(wire.SettleRelease, 0, "")
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/link"
+	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -424,4 +425,16 @@ func (p *Publisher) stop() {
 	p.c.mu.Lock()
 	delete(p.c.publishers, p)
 	p.c.mu.Unlock()
+}
+
+// shardOfKey returns the shard of a log that holds a key.
+func shardOfKey(info *wire.LogInfo, key []byte) uint32 {
+	return shardAmong(info.Partitioner, key, len(info.Shards))
+}
+
+func shardAmong(p wire.Partitioner, key []byte, shards int) uint32 {
+	if p == wire.PartitionerMurmur2 {
+		return hash.Murmur2Shard(key, shards)
+	}
+	return hash.Shard(key, shards)
 }

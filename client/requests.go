@@ -4,6 +4,9 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +17,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/wait"
 )
@@ -470,4 +474,19 @@ func (l *requestLane) readAll() error {
 			w.onReply(l, r)
 		}
 	}
+}
+
+// commandKey returns the key of [control.WithIdempotencyKey], or else a random one.
+func commandKey(ctx context.Context) string {
+	if key := control.IdempotencyKey(ctx); key != "" {
+		return key
+	}
+	return rand.Text()
+}
+
+// commandID returns the id by which a shard recognizes the retries of a command. It covers the target, so
+// that one key serves all commands of a call. Gateways of all releases must agree on it.
+func commandID(key, kind string, op uint8, name string, offsets []uint64) [16]byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %d %q %d", key, kind, op, name, offsets))
+	return [16]byte(sum[:])
 }

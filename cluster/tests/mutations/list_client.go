@@ -27,7 +27,7 @@ func clientRules() []mutation {
 		{
 			name: "restart-a-deadline-with-each-attempt",
 			why:  "A call that has waited in the client would start after its caller has left.",
-			file: "client/call_deadline.go",
+			file: "client/call.go",
 			old:  "max(m.TTL-waited, ",
 			new:  "max(m.TTL-0*waited, ",
 
@@ -72,7 +72,7 @@ func clientRules() []mutation {
 		{
 			name: "move-a-batch-after-later-records",
 			why:  "S5: a shard stores each publisher's records in order.",
-			file: "client/publish_avoid.go",
+			file: "client/publish_failover.go",
 			old:  "(f.number > to.health.lastAdded || !f.unawaited.Load())",
 			new:  "(f.number > 0 || !f.unawaited.Load())",
 
@@ -144,7 +144,7 @@ func clientRules() []mutation {
 		{
 			name: "resume-from-the-original-start",
 			why:  "R1: each offset is delivered once, across reconnections.",
-			file: "client/shard_state.go",
+			file: "client/subscribe_shards.go",
 			old:  "	if !s.placed {\n		return s.start\n	}\n	return wire.Start{",
 			new:  "	if !s.placed || s.start.Kind == wire.StartEarliest {\n		return s.start\n	}\n	return wire.Start{",
 
@@ -153,7 +153,7 @@ func clientRules() []mutation {
 		{
 			name: "deliver-a-repeated-offset",
 			why:  "R1: each offset is delivered once.",
-			file: "client/shard_state.go",
+			file: "client/subscribe_shards.go",
 			old:  "	from, to := max(base, s.receive), next\n	if s.over || to <= s.receive {\n",
 			new:  "	from, to := base, next\n	if s.over {\n",
 
@@ -171,7 +171,7 @@ func clientRules() []mutation {
 		{
 			name: "skip-from-a-token-to-a-later-cursor",
 			why:  "R1: a reader whose database was restored would miss the records in between.",
-			file: "client/durable_start.go",
+			file: "client/position.go",
 			old:  "case sh.receive < cursor.Offset && !s.cfg.laterCursorWins:",
 			new:  "case false:",
 

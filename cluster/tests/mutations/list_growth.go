@@ -44,7 +44,7 @@ func growthRules() []mutation {
 		{
 			name: "growth-start-an-old-durable-name-at-the-end",
 			why:  "The subscription would skip what an added shard received while it was closed.",
-			file: "client/subscribe_growth.go",
+			file: "client/subscribe_shards.go",
 			old:  "\tif existed {",
 			new:  "\tif existed && false {",
 

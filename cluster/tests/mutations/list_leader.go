@@ -35,7 +35,7 @@ func leaderRules() []mutation {
 		{
 			name: "deliver-relocated-records-to-the-application",
 			why:  "R1: each record is delivered once, even if a broker sends a batch that takes no offsets.",
-			file: "client/shard_state.go",
+			file: "client/subscribe_shards.go",
 			old:  "	if !b.HasOffsets() {\n",
 			new:  "	if b.IsControl() {\n",
 

@@ -5,7 +5,7 @@ package main
 // lockRules are the rules of Cache.WithLock: a holder stops before its key can expire, and never
 // writes to the key of another.
 func lockRules() []mutation {
-	const file = "client/cache_lock_acquire.go"
+	const file = "client/cache_lock.go"
 	return []mutation{
 		{
 			name: "count-a-lock-from-the-acknowledgement",

@@ -53,7 +53,7 @@ func queueRules() []mutation {
 		{
 			name: "temporary-rejoin-a-recreated-group",
 			why:  "Q24: the consumer would not learn that it has missed messages.",
-			file: "client/consume_temporary.go",
+			file: "client/group_temporary.go",
 			old:  "case s.created != 0 && s.created != ok.Created[i]:",
 			new:  "case false:",
 

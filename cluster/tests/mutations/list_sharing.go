@@ -26,7 +26,7 @@ func sharingRules() []mutation {
 		{
 			name: "evacuate-before-following-widely",
 			why:  "If both followed brokers are dead, a push without a key would wait seconds for a route.",
-			file: "client/publish_monitor.go",
+			file: "client/publish_failover.go",
 			old:  "	if waited && m.p.c.router.Clustered() {",
 			new:  "	if stalled >= shardPatience && m.p.c.router.Clustered() {",
 
@@ -71,7 +71,7 @@ func sharingRules() []mutation {
 		{
 			name: "start-bulk-on-the-shared-connection",
 			why:  "Two connections would compete for a thin link, and a small publish could wait for seconds.",
-			file: "client/publish_bulk.go",
+			file: "client/publish_path.go",
 			old:  "	held := wantsBulk && s.awaitsBulk(now)\n",
 			new:  "	held := false\n",
 
@@ -80,7 +80,7 @@ func sharingRules() []mutation {
 		{
 			name: "keep-the-reservation-of-an-answered-batch",
 			why:  "A shard that has no bulk connection would stop permanently.",
-			file: "client/publish_bulk.go",
+			file: "client/publish_path.go",
 			old:  "		s.conn.ReleasePublish(m.reserved[i].size)\n",
 			new:  "",
 
@@ -98,7 +98,7 @@ func sharingRules() []mutation {
 		{
 			name: "stalled-publisher-follows-two-brokers",
 			why:  "If both are silent, the publisher would learn of a new leader seconds late.",
-			file: "client/publish_monitor.go",
+			file: "client/publish_failover.go",
 			old:  "		m.p.c.router.FollowWidely() //",
 			new:  "		//",
 

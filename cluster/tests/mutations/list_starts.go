@@ -107,7 +107,7 @@ func startRules() []mutation {
 		{
 			name: "go-start-is-released-by-a-panic",
 			why:  "Q2: a job would crash a worker with a deferred Close for ever.",
-			file: "client/consume_panic.go",
+			file: "client/consume_close.go",
 			old:  `function == "runtime.gopanic"`,
 			new:  `function == "none"`,
 
