@@ -21,7 +21,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 // Login is the way to a Kafka cluster.
@@ -36,7 +36,7 @@ type Login struct {
 // Load reads a file. If brokers is not empty, it replaces the file's bootstrap.servers. A later login
 // calls warn, on any goroutine, if it uses another identity than the user may have meant.
 func Load(path, brokers string, getenv func(string) string, warn func(format string, args ...any)) (*Login, error) {
-	text, err := arg.ReadText(path)
+	text, err := userinput.ReadText(path)
 	if err != nil {
 		return nil, err
 	}

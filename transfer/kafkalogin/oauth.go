@@ -19,7 +19,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 const tokenEndpoint = "sasl.oauthbearer.token.endpoint.url"
@@ -66,7 +66,7 @@ func (s *settings) tokenSource(j jaas) (func() (string, error), error) {
 	case err == nil && endpoint.Scheme == "file":
 		path := s.path(cmp.Or(endpoint.Opaque, endpoint.Path))
 		return func() (string, error) { // another program may renew the file
-			text, err := arg.ReadText(path)
+			text, err := userinput.ReadText(path)
 			return strings.TrimSpace(string(text)), err
 		}, nil
 	case err != nil || endpoint.Scheme != "https" && endpoint.Scheme != "http":

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 // settings are the contents of a file. Each remembers whether it has been read.
@@ -87,7 +87,7 @@ func (s *settings) check() error {
 		if slices.Contains(understood, name) {
 			continue
 		}
-		if near := arg.Nearest(strings.ToLower(name), understood); near != "" {
+		if near := userinput.Nearest(strings.ToLower(name), understood); near != "" {
 			return fmt.Errorf("unknown setting %q: did you mean %s?", name, near)
 		}
 		if concernsSecurity(name) && s.values[name] != "" {
@@ -127,7 +127,7 @@ func (s *settings) oneOf(names ...string) (string, error) {
 // path resolves a path from the file. As in Kafka's clients, a relative one starts at the working
 // directory. If nothing exists there, it starts at the file's directory.
 func (s *settings) path(given string) string {
-	path := arg.Path(given, s.getenv("HOME"))
+	path := userinput.ExpandHome(given, s.getenv("HOME"))
 	if _, err := os.Stat(path); err != nil && !filepath.IsAbs(path) {
 		return filepath.Join(s.dir, path)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 // helpGroups arranges the top-level commands by task. The rest appear as additional commands.
@@ -93,7 +93,7 @@ func suggestFlag(cmd *cobra.Command, err error) error {
 		}
 	})
 	typed := unknown.GetSpecifiedName()
-	near := arg.Nearest(cmp.Or(flagSynonyms[typed], typed), names)
+	near := userinput.Nearest(cmp.Or(flagSynonyms[typed], typed), names)
 	if near == "" {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"margay.dev/cmd/internal/contexts"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 const (
@@ -134,7 +134,7 @@ func newLoader(root any, in Input) *loader {
 		}
 	}
 	if l.in.File == "" {
-		l.in.File = arg.Path(l.env[FileVariable], l.env["HOME"])
+		l.in.File = userinput.ExpandHome(l.env[FileVariable], l.env["HOME"])
 	}
 	return l
 }
@@ -213,7 +213,7 @@ func (l *loader) readEnvironment() {
 	}
 	for name := range l.env {
 		if strings.HasPrefix(name, envPrefix) && !slices.Contains(known, name) {
-			if near := arg.Nearest(name, known); near != "" {
+			if near := userinput.Nearest(name, known); near != "" {
 				name += " (did you mean " + near + "?)"
 			}
 			l.unknown = append(l.unknown, name)
@@ -242,7 +242,7 @@ func (l *loader) unknownPath(path string) string {
 }
 
 func unknownKey(key string, names []string) string {
-	if near := arg.Nearest(key, names); near != "" {
+	if near := userinput.Nearest(key, names); near != "" {
 		return "no such key; did you mean " + near + "?"
 	}
 	return "no such key"

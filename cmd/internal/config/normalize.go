@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 )
 
 // groupedDigits matches a number such as 20_000 or 20,000.
@@ -35,7 +35,7 @@ func (f *field) normalize(text, home string) string {
 	case kind == reflect.Int && groupedDigits.MatchString(word):
 		return strings.NewReplacer("_", "", ",", "").Replace(word)
 	case f.value.Type() == reflect.TypeFor[string]():
-		return arg.Path(text, home)
+		return userinput.ExpandHome(text, home)
 	}
 	return strings.TrimSpace(text) // also the \r from an environment file saved on Windows
 }

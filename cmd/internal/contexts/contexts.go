@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"margay.dev/internal/arg"
 	"margay.dev/internal/durable"
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/control"
 )
 
@@ -81,7 +81,7 @@ func (s Store) Save(c *control.Context) error {
 // Current returns the name of the current context. It returns "" if there is none, or if its file
 // is missing.
 func (s Store) Current() (string, error) {
-	b, err := arg.ReadText(filepath.Join(s.dir, currentFile))
+	b, err := userinput.ReadText(filepath.Join(s.dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

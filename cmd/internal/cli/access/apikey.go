@@ -20,7 +20,7 @@ import (
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/control"
 )
 
@@ -69,7 +69,7 @@ holds the key of this name, the command succeeds and changes nothing, not even t
 
 // savedKey returns the key that c names, and whether file holds it.
 func savedKey(ctx context.Context, c connect.Call, file string) (control.APIKey, bool) {
-	text, _ := arg.ReadText(file) // an unreadable file holds no key
+	text, _ := userinput.ReadText(file) // an unreadable file holds no key
 	id, ok := identity.KeyID(strings.TrimSpace(string(text)))
 	if !ok {
 		return control.APIKey{}, false

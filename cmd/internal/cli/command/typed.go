@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/control"
 )
 
@@ -36,7 +36,7 @@ var pathFlags = []string{"ca", "config", "context", "context-out", "key-out", "i
 func (p *Process) ExpandPaths(flags *pflag.FlagSet) {
 	for _, name := range pathFlags {
 		if f := flags.Lookup(name); f != nil && f.Value.Type() == "string" {
-			_ = f.Value.Set(arg.Path(f.Value.String(), p.Getenv("HOME"))) // a string flag accepts any value
+			_ = f.Value.Set(userinput.ExpandHome(f.Value.String(), p.Getenv("HOME"))) // a string flag accepts any value
 		}
 	}
 }

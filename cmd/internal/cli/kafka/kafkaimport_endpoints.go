@@ -19,7 +19,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/transfer/kafkaimport/remote"
 	"margay.dev/transfer/kafkalogin"
 	"margay.dev/wire/control"
@@ -50,7 +50,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {
-	login, err := kafkalogin.Load(arg.Path(path, k.getenv("HOME")), brokers, k.getenv, k.Warn)
+	login, err := kafkalogin.Load(userinput.ExpandHome(path, k.getenv("HOME")), brokers, k.getenv, k.Warn)
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("%s: %w", flag, err)
 	}

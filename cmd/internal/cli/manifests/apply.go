@@ -19,7 +19,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/manifest"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/control"
 )
 
@@ -195,7 +195,7 @@ func (a *app) readManifest(name string) (manifest.File, error) {
 	case "-":
 		return manifest.Read(a.Streams.In)
 	}
-	f, err := os.Open(arg.Path(name, a.getenv("HOME")))
+	f, err := os.Open(userinput.ExpandHome(name, a.getenv("HOME")))
 	if err != nil {
 		return manifest.File{}, err
 	}

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/encode"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )

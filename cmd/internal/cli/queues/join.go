@@ -16,7 +16,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -115,7 +115,7 @@ func (a *app) warnOfSimilarGroup(ctx context.Context, q *queued, group string) {
 			names = append(names, g.Name)
 		}
 	}
-	if near := arg.Nearest(group, names); near != "" {
+	if near := userinput.Nearest(group, names); near != "" {
 		a.Warn("warning: %s is a new group, which gets every message too; if you meant %s, run `margay group delete %s %s`", group, near, q.full, group)
 	}
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/internal/arg"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )

@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"margay.dev/client"
+	"margay.dev/cmd/internal/arg"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/records"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/internal/arg"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/control"
 )
@@ -32,7 +32,7 @@ func (o *Opener) External(f Flags, passwordFile string) (*control.SchemaRegistry
 	if passwordFile == "" {
 		return f.Registry(home, nil)
 	}
-	password, err := arg.ReadText(arg.Path(passwordFile, home))
+	password, err := userinput.ReadText(userinput.ExpandHome(passwordFile, home))
 	if err != nil {
 		return nil, exit.Misuse("--password-file: %w", err)
 	}

@@ -15,7 +15,7 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/control"
 )
@@ -55,7 +55,7 @@ func (f *Flags) Registry(home string, fallback *control.SchemaRegistry) (*contro
 	}
 	r := &control.SchemaRegistry{URL: f.URL}
 	if f.CAFile != "" {
-		pem, err := identity.ReadPEM(arg.Path(f.CAFile, home))
+		pem, err := identity.ReadPEM(userinput.ExpandHome(f.CAFile, home))
 		if err != nil {
 			return nil, exit.Misuse("the schema registry's CA: %w", err)
 		}

@@ -19,7 +19,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/schemas"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
@@ -140,7 +140,7 @@ func (a *app) readSchema(ctx context.Context, c *rest.Client, file string, f *sc
 func (a *app) readSchemaFile(file string) (string, error) {
 	in := a.Streams.In
 	if file != "-" {
-		f, err := os.Open(arg.Path(file, a.process.Getenv("HOME")))
+		f, err := os.Open(userinput.ExpandHome(file, a.process.Getenv("HOME")))
 		if err != nil {
 			return "", err
 		}

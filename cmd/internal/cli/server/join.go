@@ -20,7 +20,7 @@ import (
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/node"
 	"margay.dev/wire/control"
 )
@@ -54,7 +54,7 @@ func (f *joinFlags) invitation(data, home string) (*controlplane.Invitation, err
 	case strings.Contains(f.file, control.InvitationPrefix):
 		return nil, exit.Misuse("--join-file takes a file: give a token with --join")
 	case f.file != "":
-		b, err := arg.ReadText(arg.Path(f.file, home))
+		b, err := userinput.ReadText(userinput.ExpandHome(f.file, home))
 		if _, absent := os.Stat(node.MemberDir(data)); errors.Is(err, os.ErrNotExist) && absent == nil {
 			return nil, nil // a member does not need the file any more
 		} else if err != nil {

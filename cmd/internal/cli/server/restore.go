@@ -16,7 +16,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/transfer/backup"
@@ -113,7 +113,7 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	if err := checkSkipOffsets(to.SkipOffsets); err != nil {
 		return err
 	}
-	if to.Dir = arg.Path(to.Dir, getenv("HOME")); f.catalog && to.Dir == "" {
+	if to.Dir = userinput.ExpandHome(to.Dir, getenv("HOME")); f.catalog && to.Dir == "" {
 		to.Postgres = cmp.Or(to.Postgres, getenv(command.EnvName("postgres")))
 	}
 	for _, broker := range f.brokers {
@@ -141,7 +141,7 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	case !f.catalog && !listed:
 		return fmt.Errorf("--name %s is not among --brokers", to.Broker)
 	}
-	to.Certs = arg.Path(f.certs, getenv("HOME"))
+	to.Certs = userinput.ExpandHome(f.certs, getenv("HOME"))
 	if to.Cluster, err = identity.ClusterName(to.Certs); err != nil {
 		return fmt.Errorf("--certs: %w", err)
 	}

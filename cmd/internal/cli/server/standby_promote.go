@@ -18,7 +18,7 @@ import (
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/internal/arg"
+	"margay.dev/internal/userinput"
 	"margay.dev/kafka/reconcile"
 	"margay.dev/storage/vfs"
 	"margay.dev/transfer/copies"
@@ -100,7 +100,7 @@ func (f *promoteFlags) resolve(changed func(flag string) bool, getenv func(strin
 	home := getenv("HOME")
 	// An operator who names the primary may expect a planned switch. A variable shows no such intent.
 	namesPrimary := changed("context") && getenv(command.EnvName("context")) == "" && f.drill == ""
-	f.data, f.drill, f.Certs = arg.Path(f.data, home), arg.Path(f.drill, home), arg.Path(f.Certs, home)
+	f.data, f.drill, f.Certs = userinput.ExpandHome(f.data, home), userinput.ExpandHome(f.drill, home), userinput.ExpandHome(f.Certs, home)
 	switch {
 	case f.data == "":
 		return errors.New("--data is required")

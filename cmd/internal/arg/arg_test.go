@@ -5,7 +5,7 @@ package arg_test
 import (
 	"testing"
 
-	"margay.dev/internal/arg"
+	"margay.dev/cmd/internal/arg"
 )
 
 func TestHeader(t *testing.T) {

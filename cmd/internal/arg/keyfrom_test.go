@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"margay.dev/internal/arg"
+	"margay.dev/cmd/internal/arg"
 )
 
 func TestKeyFrom(t *testing.T) {

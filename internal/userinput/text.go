@@ -1,29 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package arg
+package userinput
 
 import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"strings"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
-
-// Path replaces a leading "~" with home. Shells do not expand it in --flag=~/x, in quotes or in a
-// file. A path that exists as written is returned unchanged, so data kept there is still found.
-func Path(path, home string) string {
-	if home == "" || path != "~" && !strings.HasPrefix(path, "~/") {
-		return path
-	}
-	if _, err := os.Lstat(path); err == nil {
-		return path
-	}
-	return filepath.Join(home, path[1:])
-}
 
 // maxText bounds a text file. A larger one was named by mistake, and a device may never end.
 const maxText = 4 << 20

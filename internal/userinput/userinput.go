@@ -1,6 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package arg
+// Package userinput interprets what people type and save: text files in the encodings of editors and
+// shells, paths that begin with "~", and mistyped names.
+package userinput
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// ExpandHome replaces a leading "~" with home. Shells do not expand it in --flag=~/x, in quotes or
+// in a file. A path that exists as written is returned unchanged, so data kept there is still found.
+func ExpandHome(path, home string) string {
+	if home == "" || path != "~" && !strings.HasPrefix(path, "~/") {
+		return path
+	}
+	if _, err := os.Lstat(path); err == nil {
+		return path
+	}
+	return filepath.Join(home, path[1:])
+}
 
 // Nearest returns the name that is closest to a mistyped one, or "" if none is close.
 func Nearest(name string, names []string) string {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package arg parses command-line values: key rules, headers and paths.
+// Package arg parses the values of --header and --key-from.
 package arg
 
 import (
