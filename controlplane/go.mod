@@ -21,8 +21,9 @@ require (
 	golang.org/x/net v0.65.0
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
-	golang.org/x/text v0.45.0
 )
+
+require golang.org/x/text v0.45.0 // indirect
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -122,8 +122,5 @@ func FuzzRecord(f *testing.F) {
 				t.Fatalf("%q is not JSON", text)
 			}
 		}
-		if text, err := schemas.FileText(data); err == nil && !utf8.ValidString(text) {
-			t.Fatalf("%q is not UTF-8", text)
-		}
 	})
 }

@@ -45,7 +45,7 @@ type gatherer struct {
 
 func (g *gatherer) gather(source Source) (*format.File, error) {
 	g.textBytes += len(source.Text)
-	file := &format.File{Text: strings.TrimPrefix(source.Text, byteOrderMark)}
+	file := &format.File{Text: strings.TrimPrefix(source.Text, "\ufeff")}
 	if err := g.checkText(file.Text); err != nil {
 		return nil, invalid(err)
 	}

@@ -4,13 +4,11 @@ package schemas_test
 
 import (
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
-	"unicode/utf16"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -324,26 +322,5 @@ func TestWellKnownTypeCanBeRegistered(t *testing.T) {
 	s := parse(t, schemas.Protobuf, base64.StdEncoding.EncodeToString(raw))
 	if got := roundTrip(t, s, "", `{"a":[1,null]}`); got != `{"a":[1,null]}` {
 		t.Errorf("got %s", got)
-	}
-}
-
-func TestFileText(t *testing.T) {
-	const text = "{\"doc\": \"Café 🐆\"}\r\n"
-	wide := func(order binary.AppendByteOrder, s string) (data []byte) {
-		for _, unit := range utf16.Encode([]rune(s)) {
-			data = order.AppendUint16(data, unit)
-		}
-		return data
-	}
-	for _, mark := range []string{"", "\ufeff"} {
-		for _, data := range [][]byte{[]byte(mark + text), wide(binary.LittleEndian, mark+text), wide(binary.BigEndian, mark+text)} {
-			if got, err := schemas.FileText(data); got != text {
-				t.Errorf("%q: got %q, %v", data, got, err)
-			}
-		}
-	}
-	for _, data := range []string{"{\"Caf\xe9\"}", "\xff\xfe{\x00}", "\xff\xfe\x00\xd8{\x00", "\xff\xfe\x00\x00{\x00\x00\x00"} {
-		_, err := schemas.FileText([]byte(data))
-		wantError(t, err, "as UTF-8")
 	}
 }

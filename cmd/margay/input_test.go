@@ -30,7 +30,7 @@ func TestLinesAsPeopleSaveThem(t *testing.T) {
 		{"blank", "put", "hits\t5\n\nmode\tön\n  \n\n", clean, ""},
 		{"utf16le", "put", asUTF16(binary.LittleEndian, "hits\t5\r\nmode\tön\r\n"), clean, ""},
 		{"utf16be", "put", asUTF16(binary.BigEndian, clean), clean, ""},
-		{"latin1", "put", "a\t\xf6\n", "a\t\xf6\n", "not UTF-8"},
+		{"binary", "put --raw", "a\t\x00\xf6\n", "a\t\x00\xf6\n", ""},
 		{"raw", "put --raw", "a\t5\r\n", "a\t5\r\n", ""},
 		{"quoted", "put", "a\t\"5\"\nb\t\"6\"\n", "a\t\"5\"\nb\t\"6\"\n", "--format tsv"},
 		{"tsv", "put --format TSV", "\"hits\"\t\"5\"\n\"mode\"\t\"ön\"\n", clean, ""},
@@ -57,6 +57,10 @@ func TestLinesAsPeopleSaveThem(t *testing.T) {
 	got := h.run("a,\"1\n2\"\n\nb,\"3\n", "put", "csv", "--lines", "--format", "csv")
 	if got.code != 4 || !strings.Contains(got.err, "line 4") || !strings.Contains(got.err, "unclosed quote") {
 		t.Errorf("unclosed quote: %+v", got)
+	}
+	got = h.run("a\t\xf6\n", "put", "csv", "--lines")
+	if got.code != 4 || !strings.Contains(got.err, "line 1") || !strings.Contains(got.err, "not UTF-8") {
+		t.Errorf("Latin-1: %+v", got)
 	}
 }
 

@@ -14,10 +14,11 @@ import (
 
 func TestCertificatesAsEditorsSaveThem(t *testing.T) {
 	for name, save := range map[string]func(string) string{
-		"BOM and CRLF": func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
-		"CR":           func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
-		"indented":     func(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") },
-		"UTF-16":       func(s string) string { return "\xff\xfe" + strings.ReplaceAll(s, "", "\x00")[1:] },
+		"BOM and CRLF":    func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
+		"CR":              func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
+		"indented":        func(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") },
+		"Latin-1 comment": func(s string) string { return "friendlyName: caf\xe9\n" + s },
+		"UTF-16":          func(s string) string { return "\xff\xfe" + strings.ReplaceAll(s, "", "\x00")[1:] },
 	} {
 		dir := t.TempDir()
 		_, err := identity.CreateCA(dir, "c")

@@ -17,6 +17,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/kerberos"
+
+	"margay.dev/internal/userinput"
 )
 
 // kerberos logs in with a keytab, or else with the tickets that kinit has stored in a file.
@@ -58,7 +60,7 @@ func (s *settings) kerberos(j jaas) (sasl.Mechanism, error) {
 var canonicalization = regexp.MustCompile(`(?im)^[ \t]*dns_canonicalize_hostname[ \t]*=.*$`)
 
 func readRealms(path string) (*config.Config, error) {
-	text, err := os.ReadFile(path)
+	text, err := userinput.ReadText8Bit(path)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ type Login struct {
 // Load reads a file. If brokers is not empty, it replaces the file's bootstrap.servers. A later login
 // calls warn, on any goroutine, if it uses another identity than the user may have meant.
 func Load(path, brokers string, getenv func(string) string, warn func(format string, args ...any)) (*Login, error) {
-	text, err := userinput.ReadText(path)
+	text, err := userinput.ReadText8Bit(path)
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
 	"github.com/youmark/pkcs8"
+	"golang.org/x/text/encoding/unicode"
 	"software.sslmate.com/src/go-pkcs12"
 )
 
@@ -70,6 +71,7 @@ func TestFormatsGiveTheSameLogin(t *testing.T) {
 	for name, text := range map[string]string{
 		"client.properties":  java,
 		"windows.properties": "\ufeff" + strings.ReplaceAll(java, "\n", "\r\n"),
+		"utf16.properties":   must(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(java)),
 		"latin.properties":   strings.ReplaceAll(java, "é", "\xe9"),
 		"kcat.conf":          "metadata.broker.list=a:1,b\nsecurity.protocol=sasl_plaintext\nsasl.mechanisms=PLAIN\nsasl.username=007\nsasl.password=p\\n \"#é${x};\nacks=all",
 		"kafka.yaml":         "bootstrap.servers: [a:1, b]\nsecurity.protocol: SASL_PLAINTEXT\nacks: all\nsasl:\n  mechanism: PLAIN\n  username: 007\n  password: 'p\\n \"#é${x};'\n",

@@ -20,9 +20,6 @@ import (
 var settingName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*$`)
 
 func (s *settings) parse(text, extension string) error {
-	if strings.ContainsRune(text, 0) {
-		return errors.New("this is not a text file: want the client's settings, not its key store")
-	}
 	if !utf8.ValidString(text) { // Java's own encoding
 		text, _ = charmap.ISO8859_1.NewDecoder().String(text) // every byte is valid
 	}

@@ -106,7 +106,7 @@ func ReadContext(r io.Reader, path string) (*Context, error) {
 		return nil, fmt.Errorf("read context %s: larger than %d bytes", path, maxContextFile)
 	}
 	c := &Context{}
-	if err := c.parse(yamltext.Normalize(b)); err != nil {
+	if err := c.parse(b); err != nil {
 		// The error may quote the input, which may include the API key.
 		return nil, fmt.Errorf("read context %s: %s", path, maskSecret(err.Error()))
 	}
@@ -122,11 +122,16 @@ func ReadContext(r io.Reader, path string) (*Context, error) {
 	return c, nil
 }
 
-// parse reads the text of a context file into c.
-func (c *Context) parse(text []byte) error {
+// parse reads a context file into c.
+func (c *Context) parse(file []byte) error {
+	text, err := yamltext.Decode(file)
+	if err != nil {
+		return err
+	}
+	text = yamltext.Normalize(text)
 	var doc yaml.Node
 	if err := yaml.Unmarshal(text, &doc); err != nil {
-		return yamltext.Explain(text, err)
+		return err
 	}
 	if len(doc.Content) == 0 {
 		return errors.New("the file is empty")
@@ -144,7 +149,7 @@ func (c *Context) parse(text []byte) error {
 	}
 	var values map[string]yaml.Node
 	if err := root.Decode(&values); err != nil {
-		return yamltext.Explain(text, err)
+		return err
 	}
 	fields := map[string]any{
 		"name": &c.Name, "addresses": &c.Addresses, "http": &c.HTTP, "ca": &c.CA, "api_key": &c.APIKey,

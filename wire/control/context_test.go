@@ -40,16 +40,27 @@ func TestContextRoundTrip(t *testing.T) {
 	}
 }
 
+// The registry's line is a comment, which the YAML parser's own decoding of UTF-16 would not reveal.
+func TestContextAsPowerShellSavesIt(t *testing.T) {
+	const text = "addresses: [a:1]\r\n" + registryLine + ` {"url": "https://r"}` + "\r\n"
+	c, err := ReadContext(strings.NewReader("\xff\xfe"+strings.ReplaceAll(text, "", "\x00")[1:]), "c.yaml")
+	if err != nil || c.Addresses[0] != "a:1" || c.SchemaRegistry == nil || c.SchemaRegistry.URL != "https://r" {
+		t.Errorf("got %v, %v", c, err)
+	}
+}
+
 func TestContextErrorsNameTheCause(t *testing.T) {
 	dir := t.TempDir()
 	for name, tc := range map[string]struct{ body, say string }{
-		"empty":         {"", "empty"},
-		"unknown field": {"addresses: [a:1]\ncolour: red\n", `line 2: unknown field "colour": want one of addresses, api_key,`},
-		"tab":           {"addresses:\n\t- a:1\n", "line 2: the line is indented with a tab"},
-		"not a list":    {"addresses: a:1\n", "want a list"},
-		"no address":    {"name: x\n", "must set"},
-		"secret quoted": {"addresses: mgk_topsecretvalue\n", "mgk_..."},
-		"oversized":     {strings.Repeat("#", maxContextFile+1), "larger"},
+		"empty":           {"", "empty"},
+		"unknown field":   {"addresses: [a:1]\ncolour: red\n", `line 2: unknown field "colour": want one of addresses, api_key,`},
+		"tab":             {"addresses:\n\t- a:1\n", "line 2: found character that cannot start any token"},
+		"Latin-1":         {"addresses: [a:1]\nname: caf\xe9\n", "save it as UTF-8"},
+		"secret as alias": {"api_key: *mgk_topsecretvalue\n", "mgk_..."},
+		"not a list":      {"addresses: a:1\n", "want a list"},
+		"no address":      {"name: x\n", "must set"},
+		"secret quoted":   {"addresses: mgk_topsecretvalue\n", "mgk_..."},
+		"oversized":       {strings.Repeat("#", maxContextFile+1), "larger"},
 	} {
 		path := filepath.Join(dir, "c.yaml")
 		if err := os.WriteFile(path, []byte(tc.body), 0o600); err != nil {

@@ -3,6 +3,7 @@
 package yamltext
 
 import (
+	"errors"
 	"fmt"
 
 	"go.yaml.in/yaml/v3"
@@ -22,7 +23,7 @@ type Budget struct {
 	Bytes int // size of keys and values
 }
 
-// Spend subtracts the expanded size of n. It returns an [*Error] if that exceeds the budget, or if n
+// Spend subtracts the expanded size of n. It returns an error if that exceeds the budget, or if n
 // is nested too deeply.
 func (b *Budget) Spend(n *yaml.Node) error { return b.spend(n, 0) }
 
@@ -34,9 +35,9 @@ func (b *Budget) spend(n *yaml.Node, depth int) error {
 	b.Bytes -= len(n.Value)
 	switch {
 	case b.Nodes < 0 || b.Bytes < 0:
-		return &Error{Message: "the file is too large once its aliases are expanded"}
+		return errors.New("the file is too large once its aliases are expanded")
 	case depth > maxDepth:
-		return &Error{n.Line, "the value is nested too deeply, or contains its own alias"}
+		return fmt.Errorf("line %d: the value is nested too deeply, or contains its own alias", n.Line)
 	}
 	for _, child := range n.Content {
 		if err := b.spend(child, depth+1); err != nil {
@@ -46,17 +47,17 @@ func (b *Budget) spend(n *yaml.Node, depth int) error {
 	return nil
 }
 
-// CheckKeys returns an [*Error] if a mapping in n repeats a key or has too many. Call it before
+// CheckKeys returns an error if a mapping in n repeats a key or has too many. Call it before
 // decoding n: the decoder allocates a message for every pair of equal keys.
 func CheckKeys(n *yaml.Node) error {
 	if n.Kind == yaml.MappingNode {
 		if len(n.Content) > 2*maxKeys {
-			return &Error{n.Line, fmt.Sprintf("there are more than %d keys at one level", maxKeys)}
+			return fmt.Errorf("line %d: there are more than %d keys at one level", n.Line, maxKeys)
 		}
 		for i := 0; i < len(n.Content); i += 2 {
 			for j := 0; j < i; j += 2 {
 				if key, first := n.Content[i], n.Content[j]; key.Kind == first.Kind && key.Value == first.Value {
-					return &Error{key.Line, fmt.Sprintf("%.100q is already defined at line %d", key.Value, first.Line)}
+					return fmt.Errorf("line %d: %.100q is already defined at line %d", key.Line, key.Value, first.Line)
 				}
 			}
 		}

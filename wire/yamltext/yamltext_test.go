@@ -22,7 +22,7 @@ func TestValidJSONReadsAsYAML(t *testing.T) {
 		if err := json.Unmarshal([]byte(text), &want); err != nil {
 			t.Fatal(err)
 		}
-		normal := yamltext.Normalize([]byte("\ufeff" + text))
+		normal := yamltext.Normalize([]byte(text))
 		if err := yaml.Unmarshal(normal, &got); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %q, %v", text, got, err)
 		}
@@ -39,30 +39,20 @@ func TestNoBreakSpacesAreReplacedOutsideValues(t *testing.T) {
 	}
 }
 
-func TestErrorsAreExplained(t *testing.T) {
-	for text, want := range map[string]string{
-		"a:\n\tb: 1\n":             "line 2: the line is indented with a tab",
-		"a:\n  b: 1\n\n\n\tc: 1\n": "line 5: the line is indented with a tab",
-		"a:\n  - b: 1\n  \tc: 1\n": "line 3: the line is indented with a tab",
-		"a: 1\n  b: 2\n":           `line 2: unexpected ":"`,
-		"a:\n    b: 1\n  c: 2\n":   "not indented alike",
-		"a: 1\nb:2\nc: 3\n":        "with a space after the colon",
-		"a: [1, 2\nb: 3\n":         `closing "]"`,
-		"a: \"b\n":                 "a quote is not closed",
-		"a: \"C:\\margay\"\n":      "single quotes",
-		"a: \"C:\\Users\"\n":       "single quotes",
-		"a: 1\nb: */*\n":           "line 2: put a value that begins with *",
-		"```yaml\na: 1\n```\n":     "line 1: remove the Markdown",
-		"// note\n{\n\"a\": 1}\n":  "line 1: a comment must begin with #",
-		"a: @b\n":                  "begins with @",
-		"a: 1\nb: caf\xe9\n":       "line 2: the text is not valid UTF-8",
-		"a: 1\nb: 2\na: 3\n":       `line 3: "a" is already defined at line 1`,
+func TestDecodeGuessesNothing(t *testing.T) {
+	for file, want := range map[string]string{
+		"é🐆":                               "é🐆",
+		"\ufeffé🐆":                         "é🐆",
+		"\xff\xfe\xe9\x00\x3d\xd8\x06\xdc": "é🐆",
+		"\xfe\xff\x00\xe9\xd8\x3d\xdc\x06": "é🐆",
+		"caf\xe9":                          "", // Latin-1
+		"a\x00:\x00":                       "", // UTF-16 without a mark
+		"\xff\xfea\x00:":                   "", // half a character
+		"\xff\xfe\x3d\xd8a\x00":            "", // half a surrogate pair
+		"\xff\xfe\x00\x00a\x00\x00\x00":    "", // UTF-32
 	} {
-		err := yaml.Unmarshal([]byte(text), new(any))
-		if err == nil {
-			t.Errorf("%q is valid", text)
-		} else if got := yamltext.Explain([]byte(text), err).Error(); !strings.Contains(got, want) {
-			t.Errorf("%q: got %q for %q, want %q", text, got, err, want)
+		if got, err := yamltext.Decode([]byte(file)); string(got) != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q, %v; want %q", file, got, err, want)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/yamltext"
 )
 
@@ -30,15 +31,13 @@ func (l *loader) readFile(name string) {
 		fail(0, "%v", err)
 		return
 	}
-	b = yamltext.Normalize(b)
 	var doc, second yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(b))
+	dec := yaml.NewDecoder(bytes.NewReader(yamltext.Normalize(b)))
 	switch err := dec.Decode(&doc); {
 	case errors.Is(err, io.EOF):
 		return // the file is empty
 	case err != nil:
-		syntax := yamltext.Explain(b, err)
-		fail(syntax.Line, "invalid YAML: %s", syntax.Message)
+		fail(0, "invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: ")) // the message has the line
 		return
 	}
 	if err := dec.Decode(&second); !errors.Is(err, io.EOF) {
@@ -56,10 +55,13 @@ func read(name string) ([]byte, error) {
 	}
 	defer f.Close() //nolint:errcheck // only read
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
-	if err == nil && len(b) > maxFile {
-		err = fmt.Errorf("the file is larger than %d bytes", maxFile)
+	if err != nil {
+		return nil, err
 	}
-	return b, err
+	if len(b) > maxFile {
+		return nil, fmt.Errorf("the file is larger than %d bytes", maxFile)
+	}
+	return userinput.DecodeText(b)
 }
 
 // group loads the settings below a key. A key without a value sets nothing.

@@ -136,8 +136,10 @@ storage:
 
 func TestFilesThatCannotBeRead(t *testing.T) {
 	for text, want := range map[string]string{
-		"a: [":                               ":1: invalid YAML: ",
-		"log:\n\tlevel: info\n":              ":2: invalid YAML: ",
+		"a: [":                               "invalid YAML: line 1: ",
+		"log:\n\tlevel: info\n":              "invalid YAML: line 2: ",
+		"log:\n  level: \xe9":                "line 2: the text is not UTF-8",
+		"l\x00o\x00g\x00":                    "line 1: found a NUL byte",
 		"listen: \"127.0.0.1:0\"\n---\na: b": "more than one document",
 		"- listen":                           ":1: want a mapping",
 		"just words":                         ":1: want a mapping",

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/code"
 )
 
@@ -22,6 +23,7 @@ const (
 	// Raw splits at \n and keeps every other byte. An empty line is an empty value.
 	Raw Mode = iota
 	// Text removes byte order marks, decodes UTF-16, accepts LF, CRLF or CR, and skips blank lines.
+	// It refuses a line that fails [userinput.CheckLine].
 	Text
 	// Quoted is like Text, but a line break between double quotes does not end the line.
 	Quoted
@@ -32,8 +34,9 @@ const byteOrderMark = "\ufeff"
 // scanner reads numbered lines in a Mode.
 type scanner struct {
 	*splitter
-	mode Mode
-	line uint64 // lines read so far, including skipped ones
+	mode     Mode
+	line     uint64 // lines read so far, including skipped ones
+	wasUTF16 bool   // the input starts with a byte order mark of UTF-16
 }
 
 // newScanner may block until the first line has arrived.
@@ -41,7 +44,8 @@ func newScanner(in io.Reader, mode Mode, most int) *scanner {
 	if mode == Raw {
 		return &scanner{splitter: newSplitter(in, most)}
 	}
-	s := newSplitter(decode(in), most)
+	text, wasUTF16 := decode(in)
+	s := newSplitter(text, most)
 	// CR alone ends a line only in input without LF. Elsewhere it may be part of a value.
 	for {
 		_, err := s.r.Peek(s.r.Buffered() + 1)
@@ -56,21 +60,18 @@ func newScanner(in io.Reader, mode Mode, most int) *scanner {
 			break
 		}
 	}
-	return &scanner{splitter: s, mode: mode}
+	return &scanner{splitter: s, mode: mode, wasUTF16: wasUTF16}
 }
 
 // decode converts UTF-16 to UTF-8 if the input starts with its byte order mark. The reader that it
 // returns repeats its first error, so peeking cannot swallow one.
-func decode(in io.Reader) io.Reader {
+func decode(in io.Reader) (text io.Reader, wasUTF16 bool) {
 	r := bufio.NewReader(transform.NewReader(in, transform.Nop))
-	if head, _ := r.Peek(2); isUTF16(head) {
-		return unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(r)
+	// BOMOverride waits for three bytes, so it would hold back a first line of one character.
+	if head, _ := r.Peek(2); !userinput.IsUTF16(head) {
+		return r, false
 	}
-	return r
-}
-
-func isUTF16(b []byte) bool {
-	return bytes.HasPrefix(b, []byte("\xff\xfe")) || bytes.HasPrefix(b, []byte("\xfe\xff"))
+	return transform.NewReader(r, unicode.BOMOverride(transform.Nop)), true
 }
 
 // scan returns the next line. Its error is io.EOF after the last one.
@@ -83,6 +84,9 @@ func (s *scanner) scan() input {
 		}
 		if s.mode == Quoted {
 			in.text, in.err = s.closeQuotes(in.text)
+		}
+		if err := userinput.CheckLine(in.text, s.wasUTF16); err != nil {
+			in.err = code.New(code.BadRequest, "%w; save the input as UTF-8 text, or use --raw for binary data", err)
 		}
 		// Concatenated files have a byte order mark at the start of each part.
 		in.text = bytes.TrimRight(bytes.TrimPrefix(in.text, []byte(byteOrderMark)), "\r")
@@ -112,7 +116,7 @@ func (s *scanner) closeQuotes(text []byte) ([]byte, error) {
 // Artifact names the trace of a text editor in a Raw line, or returns "" if there is none.
 func Artifact(line []byte) string {
 	switch {
-	case isUTF16(line):
+	case userinput.IsUTF16(line):
 		return "a UTF-16 byte order mark"
 	case bytes.HasPrefix(line, []byte(byteOrderMark)):
 		return "a byte order mark"

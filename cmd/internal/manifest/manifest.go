@@ -91,7 +91,7 @@ func parse(text []byte) (m File, _ error) {
 			return m, nil
 		}
 		if err != nil {
-			return m, yamltext.Explain(text, err)
+			return m, err
 		}
 		if err := budget.Spend(&doc); err != nil {
 			return m, err

@@ -7,11 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
-	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
+	"margay.dev/internal/userinput"
 	"margay.dev/wire/yamltext"
 )
 
@@ -25,11 +22,11 @@ var (
 // toText converts a file to UTF-8 for the YAML parser. Unlike [yamltext.Normalize], it keeps no-break
 // spaces: only the parser knows whether one is part of a value, such as a schedule's message.
 func toText(file []byte) ([]byte, error) {
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file)
+	text, err := userinput.DecodeText(file)
 	if err != nil {
-		return nil, fmt.Errorf("decode the file: %w", err)
+		return nil, err
 	}
-	if json.Valid(text) && utf8.Valid(text) {
+	if json.Valid(text) {
 		return yamltext.Normalize(text), nil
 	}
 	return text, nil

@@ -5,13 +5,13 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"margay.dev/controlplane/pgconfig"
+	"margay.dev/internal/userinput"
 )
 
 // Source says where the connection string comes from. It is read for each new connection, together
@@ -28,12 +28,12 @@ type Source struct {
 func (s Source) config() (*pgx.ConnConfig, error) {
 	url := s.URL
 	if url == "" {
-		text, err := os.ReadFile(s.File)
+		text, err := userinput.ReadText(s.File)
 		if err != nil {
 			return nil, fmt.Errorf("read the Postgres URL: %w", err)
 		}
 		// An empty string would select the local default server.
-		if url = strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")); url == "" {
+		if url = strings.TrimSpace(string(text)); url == "" {
 			return nil, fmt.Errorf("read the Postgres URL: %s is empty", s.File)
 		}
 	}

@@ -47,9 +47,9 @@ After --ttl the key expires, and watchers are notified once. --ttl 0s means no e
 --ttl, the cache's default replaces any earlier TTL of the key.
 
 --lines reads KEY, a tab and VALUE from each line of standard input, as 'margay cache keys --values
--o raw' prints them. It accepts any line ending, a byte order mark and UTF-16, and skips blank
-lines. Use --raw to keep every byte, or --format for a spreadsheet export. If a line fails, the
-command stops and reports which lines were stored, which were not, and which are unknown.`,
+-o raw' prints them. The input is UTF-8, or UTF-16 with a byte order mark, with any line ending.
+Blank lines are skipped. Use --raw for binary data, or --format for a spreadsheet export. If a line
+fails, the command stops and reports which lines were stored, which were not, and which are unknown.`,
 		Example: `  margay put sessions user/1 token --ttl 30m
   margay put flags checkout/new on --if-version 7
   margay put flags --lines < flags.tsv`,

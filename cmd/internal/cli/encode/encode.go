@@ -15,6 +15,7 @@ import (
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/internal/userinput"
 	"margay.dev/schemas"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
@@ -125,11 +126,11 @@ func (e *Encoder) Text(input []byte) ([]byte, error) {
 	if e == nil {
 		return input, nil
 	}
-	converted, err := schemas.FileText(input)
+	text, err := userinput.DecodeText(input)
 	if err != nil {
 		return nil, e.refusal("value", err)
 	}
-	return []byte(converted), nil
+	return text, nil
 }
 
 // Value encodes a value. If e is nil, it returns the text unchanged.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql/driver"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"margay.dev/controlplane/pgconfig"
+	"margay.dev/internal/userinput"
 )
 
 // connectTimeout is the default time for each host. It leaves the relay time to try the next ones.
@@ -32,11 +32,11 @@ type database struct {
 func (d database) config() (_ *pgx.ConnConfig, searchPath string, _ error) {
 	url := d.url
 	if url == "" {
-		text, err := os.ReadFile(d.file)
+		text, err := userinput.ReadText(d.file)
 		if err != nil {
 			return nil, "", fmt.Errorf("read the Postgres URL: %w", err)
 		}
-		url = strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff"))
+		url = strings.TrimSpace(string(text))
 	}
 	if url == "" { // it would select the local default server
 		return nil, "", fmt.Errorf("read the Postgres URL: %s is empty", d.file)

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"strings"
 	"sync"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +78,7 @@ func (src *Source) PairLines(f *LineFlags) (lines.Mode, func(line []byte) (key, 
 	} else if f.format != "" {
 		mode = lines.Quoted
 	}
-	var quotes, encoding, spaces sync.Once
+	var quotes, spaces sync.Once
 	header := f.skipHeader
 	return mode, func(line []byte) (key, value []byte, err error) {
 		if mode == lines.Quoted && string(line) == "sep="+string(separators[f.format]) { // Excel's hint
@@ -107,9 +106,6 @@ func (src *Source) PairLines(f *LineFlags) (lines.Mode, func(line []byte) (key, 
 		}
 		if mode == lines.Text && src.encoders.Values == nil && (inQuotes(key) || inQuotes(value)) {
 			warn(&quotes, "has quotes, which are stored as data; use --format tsv to parse them, or --raw to silence this warning")
-		}
-		if !utf8.Valid(line) || bytes.IndexByte(key, 0) >= 0 {
-			warn(&encoding, "is not UTF-8 text and is stored unconverted; save the file as UTF-8, or use --raw for binary data")
 		}
 		if len(bytes.TrimSpace(key)) < len(key) || len(bytes.TrimSpace(value)) < len(value) {
 			warn(&spaces, "has white space around the key or value, which is stored as data")

@@ -154,10 +154,11 @@ func (a *app) readSchemaFile(file string) (string, error) {
 	if len(data) > maxSchemaFile {
 		return "", fmt.Errorf("%s is larger than the limit of %d bytes", file, schemas.MaxText)
 	}
-	text, err := schemas.FileText(data)
+	decoded, err := userinput.DecodeText(data)
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("read %s: %w", file, err)
 	}
+	text := string(decoded)
 	if strings.TrimSpace(text) == "" {
 		return "", fmt.Errorf("%s is empty", file)
 	}
