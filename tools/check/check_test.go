@@ -57,8 +57,11 @@ func TestChecks(t *testing.T) {
 			"docs/a.md": "## The *one* idea\n[up](../README.md)\n## The `one` idea\n<a id=\"x\"></a>[x](#x)\n", "docs/p.png": "",
 		}, nil},
 		"broken links": {checkLinks, map[string]string{
-			"README.md": "[a](gone.md)\n[b](docs/a.md#nothing)\n[c](/docs/a.md)\n[d]: ../up.md\n", "docs/a.md": "# A\n",
-		}, []string{"README.md:1: link gone.md", "README.md:2: link docs/a.md#nothing", "README.md:3: link /docs", "README.md:4: link ../up.md"}},
+			"README.md": "[a](gone.md)\n[b](docs/a.md#nothing)\n[c](/docs/a.md)\n\n[d]: ../up.md\n", "docs/a.md": "# A\n",
+		}, []string{"README.md:1: link gone.md", "README.md:2: link docs/a.md#nothing", "README.md:3: link /docs", "README.md:5: link ../up.md"}},
+		"links as they are rendered": {checkLinks, map[string]string{
+			"a.md": "`a span\n[over](lines)` [wrapped\ntext](gone.md)\n\n| ` | ` |\n| - | - |\n| ` | [cell](lost.md) ` |\n",
+		}, []string{"a.md:2: link gone.md", "a.md:7: link lost.md"}},
 		"snippets": {checkSnippets, map[string]string{
 			"a.md": "```go\npackage p\n\nvar x int\n```\n```go\nfunc f() {}\n```\n```go\nx := f()\n_ = x\n```\n```go\nx := := 1\n```\n```console\n$ x := :=\n```\n",
 		}, []string{"a.md:14: Go snippet"}},

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"go/parser"
 	"go/token"
@@ -10,67 +11,70 @@ import (
 	"regexp"
 	"strings"
 	"unicode"
+
+	"github.com/yuin/goldmark"
+	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/extension"
+	"github.com/yuin/goldmark/text"
 )
 
 // page is a parsed Markdown file.
 type page struct {
-	prose    []string // lines by number - 1, empty where a fence is
-	fences   []fence
+	links    []excerpt // destinations of links and images
+	snippets []excerpt // Go blocks
 	anchors  map[string]bool
-	headings []heading
 }
 
-type fence struct {
-	language string
-	line     int // number of the first line inside
-	text     string
-}
-
-type heading struct {
+// excerpt is a piece of a page, with the number of its first line.
+type excerpt struct {
 	line int
 	text string
 }
 
 var (
-	fenceLine   = regexp.MustCompile("^\\s*(```+|~~~+)\\s*([A-Za-z0-9_+-]*)")
-	headingLine = regexp.MustCompile(`^#{1,6}\s+(.*?)\s*#*$`)
-	anchorTag   = regexp.MustCompile(`<a\s+(?:id|name)="([^"]+)"`)
-	inlineLink  = regexp.MustCompile(`\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)`)
-	linkTarget  = regexp.MustCompile(`^\s*\[[^\]]+\]:\s+<?(\S+?)>?(?:\s|$)`)
-	codeSpan    = regexp.MustCompile("(``+|`)(.*?[^`])(``+|`)")
-	linkText    = regexp.MustCompile(`!?\[([^\]]*)\]\([^)]*\)`)
+	markdown  = goldmark.New(goldmark.WithExtensions(extension.Table)).Parser()
+	anchorTag = regexp.MustCompile(`<a\s+(?:id|name)="([^"]+)"`)
 )
 
-func parsePage(text string) page {
+func parsePage(content string) page {
+	source := []byte(content)
 	p := page{anchors: make(map[string]bool)}
-	var open string // the marker of the fence we are in
-	var inside []string
-	var f fence
-	for i, line := range strings.Split(text, "\n") {
-		m := fenceLine.FindStringSubmatch(line)
-		switch {
-		case open == "" && m != nil:
-			open, inside = m[1], nil
-			f = fence{language: m[2], line: i + 2}
-			line = ""
-		case open != "" && m != nil && strings.HasPrefix(m[1], open) && m[2] == "":
-			f.text = strings.Join(inside, "\n")
-			p.fences = append(p.fences, f)
-			open, line = "", ""
-		case open != "":
-			inside = append(inside, line)
-			line = ""
+	lineOf := func(n ast.Node) int { return 1 + bytes.Count(source[:n.Pos()], []byte("\n")) }
+	walk(markdown.Parse(text.NewReader(source)), func(n ast.Node) {
+		switch n := n.(type) {
+		case *ast.Link:
+			p.links = append(p.links, excerpt{lineOf(n), string(n.Destination)})
+		case *ast.Image:
+			p.links = append(p.links, excerpt{lineOf(n), string(n.Destination)})
+		case *ast.LinkReferenceDefinition:
+			p.links = append(p.links, excerpt{lineOf(n), string(n.Destination)})
+		case *ast.FencedCodeBlock:
+			if string(n.Language(source)) == "go" {
+				p.snippets = append(p.snippets, excerpt{lineOf(n) + 1, string(n.Lines().Value(source))})
+			}
+		case *ast.Heading:
+			p.anchors[p.freeAnchor(slug(n, source))] = true
+		case *ast.RawHTML:
+			p.addAnchorTags(n.Segments.Value(source))
+		case *ast.HTMLBlock:
+			p.addAnchorTags(n.Lines().Value(source))
 		}
-		p.prose = append(p.prose, line)
-		if h := headingLine.FindStringSubmatch(line); h != nil {
-			p.headings = append(p.headings, heading{i + 1, h[1]})
-			p.anchors[p.freeAnchor(slug(h[1]))] = true
-		}
-		for _, a := range anchorTag.FindAllStringSubmatch(line, -1) {
-			p.anchors[a[1]] = true
-		}
-	}
+	})
 	return p
+}
+
+// walk calls visit for n and the nodes below it, in the order of the page.
+func walk(n ast.Node, visit func(ast.Node)) {
+	visit(n)
+	for child := n.FirstChild(); child != nil; child = child.NextSibling() {
+		walk(child, visit)
+	}
+}
+
+func (p *page) addAnchorTags(html []byte) {
+	for _, tag := range anchorTag.FindAllSubmatch(html, -1) {
+		p.anchors[string(tag[1])] = true
+	}
 }
 
 // freeAnchor numbers headings of the same text, as the pages that render them do.
@@ -85,11 +89,16 @@ func (p *page) freeAnchor(s string) string {
 	}
 }
 
-// slug turns a heading into its anchor.
-func slug(heading string) string {
-	heading = linkText.ReplaceAllString(heading, "$1")
+// slug returns the anchor that GitHub gives a heading. The ids of goldmark differ from those.
+func slug(heading *ast.Heading, source []byte) string {
+	var title []byte
+	walk(heading, func(n ast.Node) {
+		if t, ok := n.(*ast.Text); ok {
+			title = append(title, t.Value(source)...)
+		}
+	})
 	var b strings.Builder
-	for _, r := range strings.ToLower(heading) {
+	for _, r := range strings.ToLower(string(title)) {
 		switch {
 		case r == ' ':
 			b.WriteByte('-')
@@ -108,14 +117,9 @@ func checkLinks(t *tree) []finding {
 		pages[name] = parsePage(t.files[name])
 	}
 	for _, name := range t.named(".md") {
-		for i, line := range pages[name].prose {
-			line = codeSpan.ReplaceAllString(line, "")
-			links := inlineLink.FindAllStringSubmatch(line, -1)
-			links = append(links, linkTarget.FindAllStringSubmatch(line, -1)...)
-			for _, l := range links {
-				if problem := t.checkLink(pages, name, l[1]); problem != "" {
-					found = append(found, finding{path: name, line: i + 1, message: problem})
-				}
+		for _, link := range pages[name].links {
+			if problem := t.checkLink(pages, name, link.text); problem != "" {
+				found = append(found, finding{path: name, line: link.line, message: problem})
 			}
 		}
 	}
@@ -151,10 +155,7 @@ func (t *tree) checkLink(pages map[string]page, from, link string) string {
 func checkSnippets(t *tree) []finding {
 	var found []finding
 	for _, name := range t.named(".md") {
-		for _, f := range parsePage(t.files[name]).fences {
-			if f.language != "go" {
-				continue
-			}
+		for _, f := range parsePage(t.files[name]).snippets {
 			if err := parseSnippet(f.text); err != nil {
 				found = append(found, finding{path: name, line: f.line, message: fmt.Sprintf("Go snippet: %v", err)})
 			}
@@ -163,18 +164,18 @@ func checkSnippets(t *tree) []finding {
 	return found
 }
 
-func parseSnippet(text string) error {
+func parseSnippet(code string) error {
 	fset := token.NewFileSet()
-	_, err := parser.ParseFile(fset, "", text, parser.SkipObjectResolution)
+	_, err := parser.ParseFile(fset, "", code, parser.SkipObjectResolution)
 	if err == nil {
 		return nil
 	}
-	if strings.HasPrefix(strings.TrimSpace(text), "package ") {
+	if strings.HasPrefix(strings.TrimSpace(code), "package ") {
 		return err
 	}
-	if _, err := parser.ParseFile(fset, "", "package p;"+text, parser.SkipObjectResolution); err == nil {
+	if _, err := parser.ParseFile(fset, "", "package p;"+code, parser.SkipObjectResolution); err == nil {
 		return nil
 	}
-	_, err = parser.ParseFile(fset, "", "package p;func _() {"+text+"\n}", parser.SkipObjectResolution)
+	_, err = parser.ParseFile(fset, "", "package p;func _() {"+code+"\n}", parser.SkipObjectResolution)
 	return err
 }

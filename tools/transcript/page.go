@@ -3,10 +3,15 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/yuin/goldmark"
+	"github.com/yuin/goldmark/ast"
+	"github.com/yuin/goldmark/text"
 )
 
 // step is one command of a page, with its expected result.
@@ -18,69 +23,59 @@ type step struct {
 	want       []string // lines of output, with wildcards
 }
 
-var (
-	opening   = regexp.MustCompile("^(```+)console\\s*$")
-	announced = regexp.MustCompile(`\s+# exits (\d+)\s*$`)
-)
+var announced = regexp.MustCompile(`\s+# exits (\d+)\s*$`)
 
-// parse returns the steps of a page. In each fenced console block, a line that starts with "$ " is
-// a command, directly following lines that start with "> " continue it, and other lines are its
-// output.
-func parse(text string) ([]step, error) {
+// parse returns the steps of a page's fenced console blocks.
+func parse(page string) ([]step, error) {
+	source := []byte(page)
 	var steps []step
-	fence := "" // the fence that closes the current block
-	continued := false
-	for i, line := range strings.Split(text, "\n") {
-		line = strings.TrimRight(line, " \t\r")
-		if fence == "" {
-			if m := opening.FindStringSubmatch(line); m != nil {
-				fence, continued = m[1], false
-				if len(steps) > 0 {
-					trimBlankEnd(&steps[len(steps)-1])
-				}
-				steps = append(steps, step{}) // collects the lines before the block's first command; dropped below
-			}
-			continue
+	root := goldmark.DefaultParser().Parse(text.NewReader(source))
+	err := ast.Walk(root, func(n ast.Node, entering bool) (ast.WalkStatus, error) {
+		block, ok := n.(*ast.FencedCodeBlock)
+		if !ok || !entering || string(block.Language(source)) != "console" {
+			return ast.WalkContinue, nil
 		}
-		last := &steps[len(steps)-1]
-		switch {
-		case line == fence:
-			fence = ""
-		case strings.HasPrefix(line, "$ "):
-			steps = append(steps, step{line: i + 1, command: line[2:]})
-			continued = true
-		case continued && (strings.HasPrefix(line, "> ") || line == ">"):
-			last.command += "\n" + strings.TrimPrefix(line[1:], " ")
-		case last.line == 0 && line != "":
-			return nil, fmt.Errorf("%d: output before the block's first command", i+1)
-		default:
-			continued = false
-			last.want = append(last.want, line)
-		}
-	}
-	if fence != "" {
-		return nil, fmt.Errorf("%d: console block is not closed", strings.Count(text, "\n")+1)
-	}
-	var out []step
-	for _, s := range steps {
-		if s.line > 0 {
-			trimBlankEnd(&s)
-			s.finish()
-			out = append(out, s)
-		}
-	}
-	return out, nil
+		more, err := parseBlock(block, source)
+		steps = append(steps, more...)
+		return ast.WalkContinue, err
+	})
+	return steps, err
 }
 
-// trimBlankEnd drops the blank lines after the output, which only separate commands visually.
-func trimBlankEnd(s *step) {
+// parseBlock returns the steps of a console block. A line that starts with "$ " is a command,
+// directly following lines that start with "> " continue it, and other lines are its output.
+func parseBlock(block *ast.FencedCodeBlock, source []byte) ([]step, error) {
+	var steps []step
+	for _, segment := range block.Lines().Sliced(0, block.Lines().Len()) {
+		number := 1 + bytes.Count(source[:segment.Start], []byte("\n"))
+		line := strings.TrimRight(string(segment.Value(source)), " \t\r\n")
+		last := len(steps) - 1
+		switch {
+		case segment.Stop == len(source): // Markdown allows that, but the block has swallowed the page
+			return nil, fmt.Errorf("%d: console block is not closed", number)
+		case strings.HasPrefix(line, "$ "):
+			steps = append(steps, step{line: number, command: line[2:]})
+		case last < 0 && line == "":
+		case last < 0:
+			return nil, fmt.Errorf("%d: output before the block's first command", number)
+		case len(steps[last].want) == 0 && (strings.HasPrefix(line, "> ") || line == ">"):
+			steps[last].command += "\n" + strings.TrimPrefix(line[1:], " ")
+		default:
+			steps[last].want = append(steps[last].want, line)
+		}
+	}
+	for i := range steps {
+		steps[i].finish()
+	}
+	return steps, nil
+}
+
+// finish reads the two marks that a command may end with. It drops the blank lines after the output,
+// which only separate commands visually.
+func (s *step) finish() {
 	for len(s.want) > 0 && s.want[len(s.want)-1] == "" {
 		s.want = s.want[:len(s.want)-1]
 	}
-}
-
-// finish reads the two marks that a command may end with.
-func (s *step) finish() {
 	if m := announced.FindStringSubmatch(s.command); m != nil {
 		s.exit, _ = strconv.Atoi(m[1]) // digits only; one too long for an int matches no exit code either
 		s.command = strings.TrimSuffix(s.command, m[0])
