@@ -59,14 +59,21 @@ var arrows = []arrow{
 	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest", "internal/ports"}},             // its test needs a Postgres and a port
 }
 
-// ban lists the external packages that non-test code below some folders may not import.
+// ban lists the external packages that the code below some folders may not import.
 type ban struct {
 	folders, except []string
 	imports         []string // a trailing slash bans all packages below
+	inTests         bool     // the ban applies to tests too
 	because         string
 }
 
 var bans = []ban{
+	{
+		folders: []string{""},
+		imports: []string{"math/rand"},
+		inTests: true,
+		because: "use math/rand/v2 with an injected *rand.Rand",
+	},
 	{
 		folders: []string{"router", "broker/shard", "broker/replica", "broker/group", "client/internal/prefetch"},
 		imports: []string{"net", "net/", "os", "os/", "sync", "context"},
@@ -75,7 +82,7 @@ var bans = []ban{
 	{
 		folders: []string{"wire", "storage", "router"},
 		except:  []string{"wire/session", "wire/control", "wire/netdial"},
-		imports: []string{"net", "net/http"},
+		imports: []string{"net", "net/http", "net/http/"},
 		because: "formats and logs know no sockets",
 	},
 	{
@@ -83,6 +90,11 @@ var bans = []ban{
 		except:  []string{"wire/session", "wire/control", "wire/netdial", "wire/await", "wire/wait", "wire/code"}, // code turns the errors of context and os into ours
 		imports: []string{"os", "os/", "context"},
 		because: "a format is bytes in, values out",
+	},
+	{
+		folders: []string{"wire/await", "wire/wait"},
+		imports: []string{"os", "os/"},
+		because: "waiting needs a context, but no files",
 	},
 	{
 		folders: []string{""},
@@ -123,9 +135,6 @@ func checkRequirements(t *tree) []finding {
 func checkArrows(t *tree) []finding {
 	var found []finding
 	for _, name := range t.named(".go") {
-		if inside(name, "tools") {
-			continue // outside the workspace, so no rule applies
-		}
 		fset := token.NewFileSet()
 		file, err := parser.ParseFile(fset, name, t.files[name], parser.ImportsOnly)
 		if err != nil {
@@ -148,6 +157,9 @@ func checkArrows(t *tree) []finding {
 func checkImport(file, imported string) string {
 	from := path.Dir(file)
 	if to, ok := strings.CutPrefix(imported, ours); ok {
+		if inside(from, "tools") {
+			return "" // outside the workspace, so no arrow applies
+		}
 		if strings.HasSuffix(file, "_test.go") && inside(from, "gateway") && (inside(to, "cluster") || to == "node" || to == "controlplane") {
 			return "" // the gateway's tests need servers
 		}
@@ -156,10 +168,10 @@ func checkImport(file, imported string) string {
 		}
 		return checkArrow(from, to)
 	}
-	if strings.HasSuffix(file, "_test.go") {
-		return ""
-	}
 	for _, b := range bans {
+		if strings.HasSuffix(file, "_test.go") && !b.inTests {
+			continue
+		}
 		if b.bans(from, imported) {
 			return fmt.Sprintf("imports %s: %s", imported, b.because)
 		}

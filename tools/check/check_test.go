@@ -119,6 +119,12 @@ func TestChecks(t *testing.T) {
 			"broker/b.go:2", "broker/b_test.go:2", "broker/q.go:2", "broker/shard/s.go:3", "broker/shard/s.go:4",
 			"broker/shard/s.go:5", "client/c.go:2", "cmd/x.go:2", "newdir/n.go:2", "router/r.go:2", "storage/s.go:2", "wire/w.go:2",
 		}},
+		"banned packages": {checkArrows, map[string]string{
+			"node/n_test.go": "package node\nimport (\n\"math/rand/v2\"\n\"math/rand\"\n)\n",
+			"tools/t/t.go":   "package t\nimport (\n\"margay.dev/tools/u\"\n\"math/rand\"\n)\n",
+			"wire/wait/w.go": "package wait\nimport (\n\"context\"\n\"os\"\n)\n",
+			"wire/w.go":      "package wire\nimport \"net/http/httptest\"\n",
+		}, []string{"node/n_test.go:4", "tools/t/t.go:4", "wire/wait/w.go:4", "wire/w.go:2"}},
 		"imports of the shared internal module": {checkArrows, map[string]string{
 			"node/n.go":         "package node\nimport \"margay.dev/internal/durable\"\n",
 			"client/c.go":       "package client\nimport \"margay.dev/internal/durable\"\n",
