@@ -59,6 +59,7 @@ updates:
       - dependency-name: github.com/golangci/golangci-lint/v2
       - dependency-name: github.com/oapi-codegen/oapi-codegen/v2
       - dependency-name: golang.org/x/vuln
+      - dependency-name: gotest.tools/gotestsum
     groups:
       go-tools: { patterns: ["*"] }
       go-tools-security: { applies-to: security-updates, patterns: ["*"] }

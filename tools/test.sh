@@ -3,15 +3,19 @@
 # output of `go test -json` there, for tools/testlog.
 set -euo pipefail
 tools=$(cd "$(dirname "$0")" && pwd)
-testlog=$(CGO_ENABLED=0 GOWORK=off go -C "$tools" tool -n testlog)
+gotestsum=$("$tools/path.sh" . gotestsum)
 
-events=/dev/null
+events=
 if [ -n "${MARGAY_TEST_EVENTS:-}" ]; then
   events=$(mktemp "$MARGAY_TEST_EVENTS/XXXXXX")
 fi
-verbose=false
+format=standard-quiet
+hidden=skipped
 for arg in "$@"; do
-  case $arg in -v | -bench | -bench=* | -list | -list=*) verbose=true ;; esac
+  case $arg in
+  -v | -list | -list=*) format=standard-verbose ;;
+  -bench | -bench=*) format=standard-verbose hidden=skipped,failed ;; # gotestsum lists every benchmark as failed
+  esac
 done
 
 # A test that reads this variable depends on more than Go can see, and so is never cached.
@@ -20,5 +24,5 @@ export MARGAY_TEST_RUN=$$.$RANDOM.$RANDOM
 export GOFLAGS="${GOFLAGS:-} -ldflags=-w"
 # The compiler is faster without collections, but that setting must not reach the tests. -exec could
 # remove it, but disables the test cache. The linter runs vet.
-go test -json -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -vet=off -short -timeout 25m "$@" |
-  tee "$events" | "$testlog" print -v=$verbose
+exec "$gotestsum" --format $format --hide-summary $hidden --jsonfile "$events" --raw-command -- \
+  go test -json -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' -vet=off -short -timeout 25m "$@"

@@ -3,11 +3,8 @@
 package main
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"os"
 	"strings"
 )
@@ -24,27 +21,6 @@ type event struct {
 // ends reports whether the event is the result of a test or package.
 func (e event) ends() bool { return e.Action == "pass" || e.Action == "fail" || e.Action == "skip" }
 
-// readEvents calls f for each line. A line that is no event counts as output of the build.
-func readEvents(in io.Reader, f func(event)) error {
-	lines := bufio.NewReader(in)
-	for {
-		line, err := lines.ReadString('\n')
-		if line != "" {
-			var e event
-			if json.Unmarshal([]byte(line), &e) != nil {
-				e = event{Action: "build-output", Output: line}
-			}
-			f(e)
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("read test events: %w", err)
-		}
-	}
-}
-
 // result is the outcome of a package or of a top-level test.
 type result struct {
 	folder  string // the package, relative to the repository
@@ -57,15 +33,11 @@ type result struct {
 func readResults(files []string) ([]result, error) {
 	var all []result
 	for _, name := range files {
-		f, err := os.Open(name)
+		events, err := os.ReadFile(name)
 		if err != nil {
 			return nil, err
 		}
-		results, err := resultsOf(f)
-		if err := errors.Join(err, f.Close()); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		all = append(all, results...)
+		all = append(all, resultsOf(events)...)
 	}
 	return all, nil
 }
@@ -89,16 +61,20 @@ func (s subtests) with(end event) subtests {
 func (s subtests) allSkipped() bool { return s.ended > 0 && s.skipped == s.ended }
 
 // resultsOf returns the results of the packages that have ended. It leaves out what was skipped.
-func resultsOf(in io.Reader) (all []result, err error) {
+func resultsOf(events []byte) (all []result) {
 	tests := map[string][]result{} // of the packages that are running
 	cached := map[string]bool{}
 	subtestsOf := map[[2]string]subtests{} // by package and top-level test
-	err = readEvents(in, func(e event) {
+	for line := range bytes.Lines(events) {
+		var e event
+		if json.Unmarshal(line, &e) != nil {
+			continue // a killed run leaves half a line
+		}
 		if e.Test == "" && strings.HasPrefix(e.Output, "ok ") {
 			cached[e.Package] = strings.Contains(e.Output, "(cached)")
 		}
 		if !e.ends() {
-			return
+			continue
 		}
 		top, sub, isSubtest := strings.Cut(e.Test, "/")
 		key := [2]string{e.Package, top}
@@ -106,12 +82,12 @@ func resultsOf(in io.Reader) (all []result, err error) {
 			if !strings.Contains(sub, "/") {
 				subtestsOf[key] = subtestsOf[key].with(e)
 			}
-			return
+			continue
 		}
 		subs := subtestsOf[key]
 		delete(subtestsOf, key)
 		if e.Action == "skip" || e.Action == "pass" && subs.allSkipped() {
-			return
+			continue
 		}
 		tests[e.Package] = append(tests[e.Package], result{
 			folder:  strings.TrimPrefix(e.Package, "margay.dev/"),
@@ -120,13 +96,13 @@ func resultsOf(in io.Reader) (all []result, err error) {
 			seconds: max(e.Elapsed, subs.seconds),
 		})
 		if e.Test != "" {
-			return
+			continue
 		}
 		for _, r := range tests[e.Package] {
 			r.cached = cached[e.Package]
 			all = append(all, r)
 		}
 		delete(tests, e.Package)
-	})
-	return all, err
+	}
+	return all
 }

@@ -39,9 +39,9 @@ func write(t *testing.T, path, text string) string {
 	return path
 }
 
-func testlog(input string, args ...string) (string, error) {
+func testlog(args ...string) (string, error) {
 	var out strings.Builder
-	err := run(args, strings.NewReader(input), &out)
+	err := run(args, &out)
 	return out.String(), err
 }
 
@@ -50,16 +50,20 @@ func TestOutputOfGoTest(t *testing.T) {
 	for name, text := range sample {
 		write(t, filepath.Join(dir, name), text)
 	}
-	cmd := exec.Command("go", "test", "-json", "-vet=off", "./...")
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off")
-	events, _ := cmd.Output() // it fails, as it should
-	log := write(t, filepath.Join(dir, "log.json"), string(events))
-
-	out, err := testlog(string(events), "print")
-	if !errors.Is(err, errFailed) || !strings.Contains(err.Error(), "margay.dev/bad TestFails/case") {
-		t.Errorf("got %v, want the name of the failed test", err)
+	script, err := filepath.Abs("../test.sh")
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, want := range []string{"ok  \tmargay.dev/good", "the cause", "panic: out of time", "undefinedName"} {
+	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see what the script reads
+	events := t.TempDir()
+	cmd := exec.Command(script, "./...")
+	cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK=off", "MARGAY_TEST_EVENTS="+events)
+	output, err := cmd.CombinedOutput()
+	out := string(output)
+	if err == nil {
+		t.Errorf("the script succeeded, although tests fail:\n%s", out)
+	}
+	for _, want := range []string{"ok  \tmargay.dev/good", "TestFails/case", "the cause", "panic: out of time", "undefinedName"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
@@ -67,8 +71,9 @@ func TestOutputOfGoTest(t *testing.T) {
 	if strings.Contains(out, "chatter") {
 		t.Errorf("the output has the log of a test that passed:\n%s", out)
 	}
-	if out, _ := testlog(string(events), "print", "-v"); !strings.Contains(out, "chatter") {
-		t.Errorf("the verbose output lacks the log of a test that passed:\n%s", out)
+	logs, err := filepath.Glob(filepath.Join(events, "*"))
+	if len(logs) != 1 {
+		t.Fatalf("got the event files %q and %v, want one", logs, err)
 	}
 
 	for _, c := range []struct{ list, flag, want string }{
@@ -80,17 +85,10 @@ func TestOutputOfGoTest(t *testing.T) {
 		{"", "-every=false", "no test"},
 		{"S1 TestPasses\n", "-every", "want SUBJECT FOLDER TEST"},
 	} {
-		_, err := testlog("", "require", c.flag, write(t, filepath.Join(dir, "list"), c.list), log)
+		_, err := testlog("require", c.flag, write(t, filepath.Join(dir, "list"), c.list), logs[0])
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q with %s: got %v, want %q", c.list, c.flag, err, c.want)
 		}
-	}
-}
-
-func TestInterruptedRunFails(t *testing.T) {
-	out, err := testlog(`{"Action":"output","Package":"p","Test":"TestA","Output":"last words\n"}`, "print")
-	if !errors.Is(err, errFailed) || out != "last words\n" {
-		t.Errorf("got %q, %v; want the output so far, and a failure", out, err)
 	}
 }
 
@@ -105,14 +103,14 @@ func TestSlowestAddsParallelSubtestsAndLeavesOutCachedResults(t *testing.T) {
 {"Action":"output","Package":"margay.dev/b","Output":"ok  \tmargay.dev/b\t(cached)\n"}
 {"Action":"pass","Package":"margay.dev/b","Elapsed":0}
 {"Action":"pass","Package":"margay.dev/a","Elapsed":5}
-`)
+{"Action":"pa`)
 	want := `the slowest of 1 packages (1 more were cached):
      5.0 s  a
 the slowest of 2 tests:
      4.0 s  a TestCases
      3.0 s  a TestPlain
 `
-	if out, err := testlog("", "slowest", log); out != want || err != nil {
+	if out, err := testlog("slowest", log); out != want || err != nil {
 		t.Errorf("got %v and\n%s\nwant\n%s", err, out, want)
 	}
 }
