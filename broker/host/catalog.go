@@ -103,23 +103,24 @@ type catalogFeed struct {
 // follow reads the feed until ctx ends. While the feed fails, the last state applies.
 func (f catalogFeed) follow(ctx context.Context, to chan<- *control.Change) error {
 	var version uint64
-	backoff := feedFirstBackoff
+	backoff := wait.Backoff{First: feedFirstBackoff, Max: feedMaxBackoff}
 	for {
 		change, err := f.next(ctx, version)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil {
-			if backoff == feedFirstBackoff {
+			pause := backoff.Next()
+			if pause == feedFirstBackoff { // warn once per outage
 				f.log.Warn("catalog watch failed; keeping the current state and retrying", "error", err)
 			}
-			if !wait.Sleep(ctx, backoff) {
+			if !wait.Sleep(ctx, pause) {
 				return ctx.Err()
 			}
-			backoff = min(backoff*2, feedMaxBackoff)
 			continue
 		}
-		version, backoff = change.Version, feedFirstBackoff
+		version = change.Version
+		backoff.Reset()
 		select {
 		case to <- &change:
 		case <-ctx.Done():

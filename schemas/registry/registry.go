@@ -144,7 +144,8 @@ func (s *Server) Run(ctx context.Context) {
 // createCache returns once the broker knows the cache, or ctx has ended.
 func (s *Server) createCache(ctx context.Context) {
 	reported := ""
-	for pause := minCreateRetry; ctx.Err() == nil; pause = min(2*pause, maxCreateRetry) {
+	backoff := wait.Backoff{First: minCreateRetry, Max: maxCreateRetry}
+	for ctx.Err() == nil {
 		if at, _ := s.cfg.Broker.Locate(); at != (Location{}) {
 			return
 		}
@@ -152,6 +153,7 @@ func (s *Server) createCache(ctx context.Context) {
 		failure := code.From(s.cfg.Broker.CreateCache(timed))
 		cancel()
 		s.createFailure.Store(failure)
+		pause := backoff.Next()
 		// The first attempts fail while the other brokers of a new cluster start.
 		if failure != nil && pause == maxCreateRetry && ctx.Err() == nil && failure.Message != reported {
 			reported = failure.Message

@@ -141,18 +141,20 @@ func Refused(err error) bool {
 	return stopped || responded && !code.Retriable
 }
 
+// firstPause and maxPause bound the pause after a failure, which doubles.
+const firstPause, maxPause = 100 * time.Millisecond, 1600 * time.Millisecond
+
 // retry repeats a step that can be repeated safely, until it succeeds, is refused, or patience runs out.
 func (im *Importer) retry(ctx context.Context, step func() error) error {
 	began := time.Now()
-	for failures := 0; ; failures++ {
+	backoff := wait.Backoff{First: firstPause, Max: maxPause}
+	for {
 		err := step()
-		if err == nil || Refused(err) || time.Since(began) >= im.cfg.Patience || !wait.Sleep(ctx, backoff(failures)) {
+		if err == nil || Refused(err) || time.Since(began) >= im.cfg.Patience || !backoff.Sleep(ctx) {
 			return err
 		}
 	}
 }
-
-func backoff(failures int) time.Duration { return 100 * time.Millisecond << min(failures, 4) }
 
 // each calls f concurrently for 0 to n-1, and returns the first error once all calls have returned.
 func each(n, limit int, f func(i int) error) error {

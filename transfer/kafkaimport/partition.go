@@ -47,10 +47,10 @@ type partition struct {
 	cancel atomic.Pointer[context.CancelFunc]
 
 	// The rest belongs to the partition's goroutine.
-	route        remote.Route // the copy's
-	epoch        int32        // the leader epoch of the last copied batch; -1 if unknown
-	afterEpoch   int64        // the offset after that batch
-	failures     int          // since the last progress
+	route        remote.Route  // the copy's
+	epoch        int32         // the leader epoch of the last copied batch; -1 if unknown
+	afterEpoch   int64         // the offset after that batch
+	pause        time.Duration // pause after the latest failure; progress sets it to zero
 	failingSince time.Time
 	lastLoss     string // so that the next attempt does not report it again
 }
@@ -66,15 +66,15 @@ func (p *partition) follow(ctx context.Context) {
 			p.run.stop(p.topic, stop)
 			return
 		}
-		if p.failures == 0 {
+		if p.pause == 0 {
 			p.failingSince = time.Now()
 		}
-		p.failures++
+		p.pause = wait.Double(p.pause, firstPause, maxPause)
 		// The next listing deals with a topic that has been cut over or deleted.
 		if !remote.HasCode(err, importapi.CodeNotImporting) {
 			p.run.failed(p.topic, p.failingSince, err)
 		}
-		wait.Sleep(ctx, backoff(p.failures-1))
+		wait.Sleep(ctx, p.pause)
 	}
 }
 
@@ -145,7 +145,7 @@ func (p *partition) attach(ctx context.Context) (s partitionPair, from int64, er
 	}
 	p.started.Store(true)
 	if from >= s.sourceBounds.Stable { // otherwise only copied records count as progress
-		p.failures = 0
+		p.pause = 0
 	}
 	return s, from, nil
 }
@@ -183,7 +183,7 @@ func (p *partition) copyRun(ctx context.Context, d *records.Decoder) error {
 	if damage != nil { // another replica may have the batch intact, once it leads
 		return fmt.Errorf("source: read %s: %w", p.route, damage)
 	}
-	p.failures = 0
+	p.pause = 0
 	return nil
 }
 

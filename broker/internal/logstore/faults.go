@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/internal/diskspace"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/wait"
 )
 
 // FaultText returns an error's text without the data directory's path, for clients.
@@ -49,7 +50,7 @@ type Retry struct {
 
 // Later records a failure, and schedules the next attempt at most limit from now.
 func (r *Retry) Later(now time.Time, limit time.Duration, why error) {
-	r.backoff = min(max(r.backoff*2, firstBackoff), limit)
+	r.backoff = wait.Double(r.backoff, firstBackoff, limit)
 	r.At = now.Add(r.backoff)
 	r.Err = why
 }

@@ -109,18 +109,17 @@ func (d *Describer) Failure() error {
 }
 
 func (d *Describer) run(ctx context.Context) {
-	pause := describePause
+	backoff := wait.Backoff{First: describePause, Max: maxDescribePause}
 	for ctx.Err() == nil {
 		if err := d.write(ctx); err != nil {
 			d.failure.Store(new(fmt.Errorf("describe the shard in the store: %w", err)))
 			wait.Sleep(ctx, describePause)
-			wait.SleepOrWake(ctx, pause-describePause, d.changed)
-			pause = min(2*pause, maxDescribePause)
+			wait.SleepOrWake(ctx, backoff.Next()-describePause, d.changed)
 			continue
 		}
 		d.failure.Store(nil)
-		pause = describePause
-		wait.Sleep(ctx, pause)
+		backoff.Reset()
+		wait.Sleep(ctx, describePause)
 		wait.SleepOrWake(ctx, describeEvery, d.changed)
 	}
 }

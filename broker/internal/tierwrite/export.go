@@ -87,9 +87,10 @@ func (s *Shard) exportError(ctx context.Context, row batch.TierRow, cause error)
 func getPatiently(ctx context.Context, store tier.Store, name string, at, length int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, exportPatience)
 	defer cancel()
-	for backoff := firstBackoff; ; backoff *= 2 {
+	backoff := wait.Backoff{First: firstBackoff, Max: exportPatience}
+	for {
 		data, err := tier.GetExact(ctx, store, name, at, length)
-		if err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) || errors.Is(err, tier.ErrArchived) || !wait.Sleep(ctx, backoff) {
+		if err == nil || errors.Is(err, tier.ErrNotFound) || errors.Is(err, tier.ErrDamaged) || errors.Is(err, tier.ErrArchived) || !backoff.Sleep(ctx) {
 			return data, err
 		}
 	}

@@ -5,6 +5,8 @@ package tierwrite
 import (
 	"math/rand/v2"
 	"time"
+
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -27,7 +29,7 @@ func (r *retry) record(now time.Time, err error, jitter *rand.PCG) {
 		return
 	}
 	r.err = err
-	r.backoff = min(max(2*r.backoff, firstBackoff), maxBackoff)
+	r.backoff = wait.Double(r.backoff, firstBackoff, maxBackoff)
 	r.at = now.Add(r.backoff - time.Duration(jitter.Uint64()%uint64(r.backoff/2)))
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/wire/control"
+	"margay.dev/wire/wait"
 )
 
 const (
@@ -106,7 +107,7 @@ func (d *disks) remember(cluster placement.Cluster, result placement.Result) {
 	maps.DeleteFunc(d.rests, func(_ string, r restPeriod) bool { return now.Sub(r.until) > maxRest })
 	for _, node := range result.Filled {
 		if last := d.rests[node]; !now.Before(last.until) { // several moves may end for one cause
-			length := min(max(2*last.length, minRest), maxRest)
+			length := wait.Double(last.length, minRest, maxRest)
 			d.rests[node] = restPeriod{now.Add(length), length}
 		}
 	}

@@ -243,7 +243,8 @@ func (db *DB) askLeader(ctx context.Context, req request) (res response, sent bo
 	if since := db.failingSince.Load(); since != nil && req.Load != nil {
 		began = *since
 	}
-	for attempt := 0; ctx.Err() == nil; attempt++ {
+	backoff := wait.Backoff{First: retryPause, Max: 4 * retryPause}
+	for ctx.Err() == nil {
 		tried := time.Now()
 		res, err = db.attempt(ctx, req)
 		if err == nil {
@@ -258,7 +259,7 @@ func (db *DB) askLeader(ctx context.Context, req request) (res response, sent bo
 			db.failingSince.Store(&began)
 			return res, sent, err
 		}
-		wait.Sleep(ctx, retryPause<<min(attempt, 2))
+		backoff.Sleep(ctx)
 	}
 	return res, sent, ctx.Err()
 }

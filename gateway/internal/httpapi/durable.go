@@ -63,7 +63,8 @@ func commitCursor(ctx context.Context, c *call, in *commitInput) error {
 func (in *readInput) atCursor(ctx context.Context, c *call, start client.SubscribeOption) (client.SubscribeOption, error) {
 	opts := in.options(start, client.Shards(in.Shards...), client.Durable(in.Durable), client.ManualCommit(),
 		client.SkipLost(), client.UntilMark(), client.ReceiveBuffer(1))
-	for pause := minTakeoverPause; ; pause = min(2*pause, maxTakeoverPause) {
+	backoff := wait.Backoff{First: minTakeoverPause, Max: maxTakeoverPause}
+	for {
 		sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
 		if err == nil {
 			position := sub.Position()
@@ -73,7 +74,7 @@ func (in *readInput) atCursor(ctx context.Context, c *call, start client.Subscri
 		if !errors.Is(err, code.TakenOver) {
 			return nil, err
 		}
-		if !wait.Sleep(ctx, rand.N(pause)) {
+		if !wait.Sleep(ctx, rand.N(backoff.Next())) {
 			return nil, err
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"margay.dev/kafka/internal/txnservice"
 	"margay.dev/router"
 	"margay.dev/wire/token"
-	"margay.dev/wire/wait"
 )
 
 // errZooKeeperOffsets refuses version 0 of OffsetCommit and OffsetFetch, whose offsets are stored in
@@ -252,7 +251,8 @@ func (h *Handler) awaitCommitted(ctx context.Context, shard *coordinator.Shard, 
 	}
 	limited, cancel := context.WithTimeout(ctx, protocol.EndPatience)
 	defer cancel()
-	for backoff := txnservice.MinSlotPoll; ; backoff = min(2*backoff, txnservice.MaxSlotPoll) {
+	backoff := txnservice.SlotBackoff()
+	for {
 		offsets, pending, code := shard.Offsets(ctx, name)
 		if code != errcode.None {
 			return nil, code
@@ -266,7 +266,7 @@ func (h *Handler) awaitCommitted(ctx context.Context, shard *coordinator.Shard, 
 		if !h.Transactions.AnyCommits(limited, open) {
 			return offsets, errcode.None
 		}
-		if !wait.Sleep(limited, backoff) {
+		if !backoff.Sleep(limited) {
 			return nil, errcode.CoordinatorLoadInProgress
 		}
 	}

@@ -150,12 +150,13 @@ func (pr *Producer) await(ctx context.Context, p *publish) {
 		return
 	}
 	resent := false
-	for backoff := minResendPause; p.refusal == nil; backoff = min(2*backoff, maxResendPause) {
+	backoff := wait.Backoff{First: minResendPause, Max: maxResendPause}
+	for p.refusal == nil {
 		if failure := p.receive(ctx); failure == nil {
 			break
 		}
 		pr.stalled.Store(true)
-		p.refusal = pr.prepareResend(ctx, p, backoff)
+		p.refusal = pr.prepareResend(ctx, p, backoff.Next())
 		if p.refusal == nil {
 			resent = true
 			p.refusal = pr.sendBatch(ctx, p)

@@ -202,7 +202,8 @@ func (a *actor) call(ctx context.Context, call txn.Call) {
 // so only an opening can be refused.
 func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct{}) {
 	warnAt := time.Now().Add(warnInterval)
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	backoff := wait.Backoff{First: minPause, Max: maxPause}
+	for {
 		select {
 		case attempts <- struct{}{}:
 		case <-ctx.Done():
@@ -223,7 +224,7 @@ func (a *actor) deliver(ctx context.Context, call txn.Call, attempts chan struct
 			a.warnOfCall("a Kafka transaction waits for a partition or group", call, err)
 			warnAt = time.Now().Add(warnInterval)
 		}
-		if !wait.Sleep(ctx, pause) {
+		if !backoff.Sleep(ctx) {
 			return
 		}
 	}

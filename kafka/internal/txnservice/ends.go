@@ -9,7 +9,6 @@ import (
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
-	"margay.dev/wire/wait"
 )
 
 // This file finds the end offsets of partitions with transactions. It changes no transaction.
@@ -55,8 +54,9 @@ func (t *Service) UncommittedEnd(ctx, forSlots context.Context, shard control.Sh
 // records that the end offset must include.
 func (t *Service) awaitSlots(ctx context.Context, shard control.ShardRef, open []openSlot, rule txn.EndWait) (bool, error) {
 	standings, err := t.standings(ctx, open)
-	for backoff := MinSlotPoll; err != nil; backoff = min(2*backoff, MaxSlotPoll) { // a coordinator may be moving
-		if !wait.Sleep(ctx, backoff) {
+	backoff := SlotBackoff()
+	for err != nil { // a coordinator may be moving
+		if !backoff.Sleep(ctx) {
 			return false, errTransactionPending
 		}
 		standings, err = t.standings(ctx, open)
@@ -72,7 +72,8 @@ func (t *Service) awaitSlots(ctx context.Context, shard control.ShardRef, open [
 	if len(awaited) == 0 {
 		return forgotten, nil
 	}
-	for backoff := MinSlotPoll; wait.Sleep(ctx, backoff); backoff = min(2*backoff, MaxSlotPoll) {
+	backoff.Reset()
+	for backoff.Sleep(ctx) {
 		remaining, err := t.stagingSlots(ctx, shard)
 		if err != nil || !slices.ContainsFunc(remaining, func(s openSlot) bool { return awaited[s] }) {
 			return true, err

@@ -11,7 +11,6 @@ import (
 
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/control"
-	"margay.dev/wire/wait"
 )
 
 // This file keeps writes from overtaking a commit that its producer has heard of, and that has not reached
@@ -49,13 +48,14 @@ func (t *Service) guardPublish(ctx context.Context, shard control.ShardRef) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishPatience)
 	defer cancel()
-	for backoff := MinSlotPoll; ; backoff = min(2*backoff, MaxSlotPoll) {
+	backoff := SlotBackoff()
+	for {
 		began := time.Now()
 		if t.awaitReportedCommits(ctx, shard) == nil {
 			t.clear.add(shard, began)
 			return nil
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if !backoff.Sleep(ctx) {
 			t.blocked.add(shard, time.Now())
 			return errTransactionPending
 		}

@@ -13,6 +13,7 @@ import (
 	"margay.dev/kafka/internal/coordinator"
 	"margay.dev/kafka/internal/txn"
 	"margay.dev/wire/code"
+	"margay.dev/wire/wait"
 )
 
 // A decision reaches a transaction's partitions and groups at different times, and its producer may hear
@@ -22,11 +23,14 @@ import (
 const (
 	// maxQuestions limits the concurrent questions to coordinators for one partition or group.
 	maxQuestions = 16
-	// MinSlotPoll and MaxSlotPoll bound the pause between two looks at open slots, which doubles.
-	MinSlotPoll, MaxSlotPoll = time.Millisecond, 50 * time.Millisecond
+	// minSlotPoll and maxSlotPoll bound the pause between two looks at open slots, which doubles.
+	minSlotPoll, maxSlotPoll = time.Millisecond, 50 * time.Millisecond
 )
 
-var errTransactionPending = code.New(code.Unavailable, "another producer's transaction has not ended yet").Retry(MaxSlotPoll)
+var errTransactionPending = code.New(code.Unavailable, "another producer's transaction has not ended yet").Retry(maxSlotPoll)
+
+// SlotBackoff returns the pauses of a caller that polls open slots.
+func SlotBackoff() wait.Backoff { return wait.Backoff{First: minSlotPoll, Max: maxSlotPoll} }
 
 // standings asks the coordinators of some slots, and returns the replies in the same order.
 func (t *Service) standings(ctx context.Context, slots []openSlot) ([]txn.Standing, error) {

@@ -234,7 +234,7 @@ func (a *Agent) retry(ctx context.Context, in *instance, step func() error, fina
 		case backoff == 0:
 			a.log.Warn("control-plane instance is unavailable; retrying", "url", in.url, "error", err)
 		}
-		backoff = min(max(2*backoff, minBackoff), maxBackoff)
+		backoff = wait.Double(backoff, minBackoff, maxBackoff)
 		wait.Sleep(ctx, backoff)
 		if err := ctx.Err(); err != nil {
 			return err

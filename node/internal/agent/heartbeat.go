@@ -132,7 +132,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 			wait.Sleep(ctx, minHeartbeatGap) // checked below
 		}
 		// A shard that has just opened recovers within milliseconds, which the broker does not signal.
-		if interval = min(2*interval, brokerapi.HeartbeatInterval); len(r.Degraded) > degraded {
+		interval = wait.Double(interval, minHeartbeatGap, brokerapi.HeartbeatInterval)
+		if len(r.Degraded) > degraded {
 			interval = minHeartbeatGap
 		}
 		if degraded = len(r.Degraded); degraded == 0 {

@@ -38,7 +38,8 @@ func CheckCluster(ctx context.Context, cfg Config) error {
 	if cfg.HostsInstance {
 		return a.checkMembers(ctx, unreadable == nil)
 	}
-	for backoff := minBackoff; ctx.Err() == nil; backoff = min(2*backoff, maxBackoff) {
+	backoff := wait.Backoff{First: minBackoff, Max: maxBackoff}
+	for ctx.Err() == nil {
 		served, errs := a.askForFormat(ctx)
 		if refusal := findError(errs, control.ErrEarlierFormat); refusal != nil {
 			return refusal
@@ -46,10 +47,11 @@ func CheckCluster(ctx context.Context, cfg Config) error {
 		if served || allRejected(errs) { // [Start] reports a rejection
 			return nil
 		}
-		if backoff == minBackoff {
+		pause := backoff.Next()
+		if pause == minBackoff { // warn once
 			a.log.Warn("the control plane is unavailable; waiting for it to confirm the format version", "error", errors.Join(errs...))
 		}
-		wait.Sleep(ctx, backoff)
+		wait.Sleep(ctx, pause)
 	}
 	return ctx.Err()
 }

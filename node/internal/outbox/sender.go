@@ -37,7 +37,8 @@ func (o *Outbox) runSender(ctx context.Context) (reachable bool) {
 				o.cfg.Logger.Warn("cannot forward audit entries; they wait in the outbox", "error", err)
 			}
 			o.noteFailedSend()
-			reachable, pause = false, min(2*pause, maxSendRetry)
+			reachable = false
+			pause = wait.Double(pause, sendPause, maxSendRetry)
 		case found:
 			reachable, pause = true, sendPause
 		default:
