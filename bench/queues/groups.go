@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"margay.dev/client"
 )
 
@@ -30,25 +32,13 @@ func (m *measurer) makeGroups(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var next atomic.Int64
-	errs := make([]error, makers)
-	var making sync.WaitGroup
-	for k := range makers {
-		making.Go(func() {
-			for errs[k] == nil {
-				i := int(next.Add(1)) - 1
-				if i >= m.groups {
-					return
-				}
-				errs[k] = m.group(ctx, name(i), fmt.Sprintf("group-%d", i))
-			}
-		})
+	making, untilFailure := errgroup.WithContext(ctx)
+	making.SetLimit(makers)
+	for i := range m.groups {
+		making.Go(func() error { return m.group(untilFailure, name(i), fmt.Sprintf("group-%d", i)) })
 	}
-	making.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
+	if err := making.Wait(); err != nil {
+		return err
 	}
 	after, err := m.node.Held(ctx)
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"margay.dev/wire/wait"
 )
 
@@ -75,26 +77,26 @@ func (o Order) run(ctx context.Context, clients []Publish, connect Connect) (r R
 		return clients[i](ctx)
 	}
 	var mu sync.Mutex
-	var all sync.WaitGroup
-	places := make(chan struct{}, o.AtOnce)
+	var all errgroup.Group
+	all.SetLimit(o.AtOnce)
 	for i := range clients {
-		places <- struct{}{}
-		all.Go(func() {
-			defer func() { <-places }()
+		all.Go(func() error {
 			err := try(i)
 			for err != nil && wait.Sleep(ctx, retryPause) {
 				err = try(i)
 			}
+			if err != nil {
+				return err
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil {
-				r.Error = err.Error()
-				return
-			}
 			r.Done++
 			r.Last = time.Now()
+			return nil
 		})
 	}
-	all.Wait()
+	if err := all.Wait(); err != nil {
+		r.Error = err.Error()
+	}
 	return r
 }

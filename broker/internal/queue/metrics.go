@@ -11,6 +11,7 @@ import (
 	"weak"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/host"
@@ -160,21 +161,17 @@ func (m *GroupMetrics) each(to chan<- prometheus.Metric, s *groupStats, now int6
 func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeWithin)
 	defer cancel()
-	var (
-		wg     sync.WaitGroup
-		open   = map[*host.Shard]bool{}
-		out    = map[*host.Shard][]groupStats{}
-		permit = make(chan struct{}, scrapeAtOnce)
-	)
+	open := map[*host.Shard]bool{}
+	out := map[*host.Shard][]groupStats{}
+	var scrapes errgroup.Group
+	scrapes.SetLimit(scrapeAtOnce)
 	for _, s := range m.shards() {
 		if s.View().Groups == 0 {
 			out[s] = nil
 			continue
 		}
 		open[s] = true
-		permit <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-permit }()
+		scrapes.Go(func() error {
 			list, err := shardStats(ctx, s)
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -184,9 +181,10 @@ func (m *GroupMetrics) ask() map[*host.Shard][]groupStats {
 			} else if list, ok := m.latest[key]; ok {
 				m.latest[key] = outdated(list)
 			}
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = scrapes.Wait() // a shard that fails keeps its previous values
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for key, list := range m.latest {

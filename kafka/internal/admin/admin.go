@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/protocol"
@@ -127,24 +129,20 @@ func (h *Handler) changeEach(ctx context.Context, n int, timeout time.Duration, 
 	defer plane.Close()
 	ctx, abandon := context.WithCancel(ctx)
 	defer abandon()
-	run := func(i int) {
-		timed, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		refusals[i] = change(timed, changer{h, plane}, i)
-		if refusals[i] != nil && timed.Err() != nil {
-			abandon()
-		}
-	}
-	var workers sync.WaitGroup
-	var taken atomic.Int64
-	for range min(n, concurrentChanges) {
-		workers.Go(func() {
-			for i := int(taken.Add(1)); i <= n; i = int(taken.Add(1)) {
-				run(i - 1)
+	var changes errgroup.Group
+	changes.SetLimit(concurrentChanges)
+	for i := range n {
+		changes.Go(func() error {
+			timed, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			refusals[i] = change(timed, changer{h, plane}, i)
+			if refusals[i] != nil && timed.Err() != nil {
+				abandon()
 			}
+			return nil
 		})
 	}
-	workers.Wait()
+	_ = changes.Wait() // each entry has its own refusal
 	return refusals
 }
 

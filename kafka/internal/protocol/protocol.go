@@ -5,9 +5,9 @@ package protocol
 
 import (
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"margay.dev/kafka/internal/groupstore"
 	"margay.dev/wire/control"
@@ -69,16 +69,15 @@ func Distinct[T comparable](all []T) []T {
 // a group takes a flushed write, and concurrent writes share a flush.
 func ForEachGroup[G, R any](groups []G, serve func(G) R) []R {
 	results := make([]R, len(groups))
-	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(len(groups), groupWorkers) {
-		workers.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(groups)); i = next.Add(1) - 1 {
-				results[i] = serve(groups[i])
-			}
+	var workers errgroup.Group
+	workers.SetLimit(groupWorkers)
+	for i, group := range groups {
+		workers.Go(func() error {
+			results[i] = serve(group)
+			return nil
 		})
 	}
-	workers.Wait()
+	_ = workers.Wait() // a result includes its failure
 	return results
 }
 

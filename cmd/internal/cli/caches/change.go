@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
@@ -99,16 +99,15 @@ func (f *delFlags) check(keys []string, given func(flag string) bool) error {
 // del deletes keys concurrently, so that many share a flush, and prints them in order.
 func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client.DeleteOption) error {
 	versions, errs := make([]uint64, len(keys)), make([]error, len(keys))
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, deletesInFlight)
+	var deletes errgroup.Group
+	deletes.SetLimit(deletesInFlight)
 	for i, key := range keys {
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
+		deletes.Go(func() error {
 			versions[i], errs[i] = k.Delete(ctx, key, options...)
+			return nil
 		})
 	}
-	wg.Wait()
+	_ = deletes.Wait() // errs has the error of each key
 	done := 0
 	var first error
 	for i, key := range keys {
