@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/placement"
+	"margay.dev/internal/bytesize"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -208,6 +209,6 @@ func (d *disks) warnings() []control.StatusWarning {
 		remedy += ", lower --local-max-bytes of the tiered streams"
 	}
 	reason := fmt.Sprintf("%s for disk space, with %s left to copy: %s, or raise --max-fill (cluster.max_fill on joined nodes); see `margay move list`",
-		subject, placement.RoundBytes(s.Bytes), remedy)
+		subject, bytesize.Round(s.Bytes), remedy)
 	return []control.StatusWarning{{Name: warningDiskSpace, Reason: reason}}
 }

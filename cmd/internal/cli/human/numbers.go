@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"margay.dev/internal/bytesize"
 	"margay.dev/wire/control"
 )
 
@@ -46,17 +47,7 @@ func Estimate(n uint64, exact bool) string {
 }
 
 // RoundSize formats a size for display.
-func RoundSize(n int64) string {
-	v, unit := float64(n), 0
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	for ; v >= 1024 && unit+1 < len(units); unit++ {
-		v /= 1024
-	}
-	if unit == 0 {
-		return strconv.FormatInt(n, 10) + " B"
-	}
-	return strconv.FormatFloat(v, 'f', 1, 64) + " " + units[unit]
-}
+func RoundSize(n int64) string { return bytesize.Round(n) }
 
 // ExactSize formats a size exactly, in the binary or decimal unit that is shortest to write.
 func ExactSize(n int64) string {
