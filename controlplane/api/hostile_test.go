@@ -212,25 +212,42 @@ func TestFailedLoginsAreLimitedPerAddress(t *testing.T) {
 func TestLimiterIsBounded(t *testing.T) {
 	l, now := newLimiter(), time.Unix(1000, 0)
 	for range loginBurst {
-		l.failed("first", now)
+		l.take("first", now)
 	}
 	if l.wait("first", now) == 0 {
 		t.Fatal("not limited")
 	}
 	for i := range loginAddresses {
-		l.failed(fmt.Sprint(i), now)
+		l.take(fmt.Sprint(i), now)
 	}
-	if len(l.known) != loginAddresses || l.order.Len() != loginAddresses {
-		t.Errorf("%d known, %d in order", len(l.known), l.order.Len())
+	if l.buckets.Len() != loginAddresses || l.wait("first", now) != 0 {
+		t.Errorf("%d addresses are known, and the first waits for %v", l.buckets.Len(), l.wait("first", now))
 	}
 	for range 3 * loginBurst {
-		l.failed("steady", now)
+		l.take("steady", now)
 	}
 	if w := l.wait("steady", now.Add(-time.Hour)); w != loginRefill {
 		t.Errorf("after the clock went back: %v", w)
 	}
 	if w := l.wait("steady", now.Add(time.Hour)); w != 0 {
 		t.Errorf("an hour later: %v", w)
+	}
+}
+
+func TestRefundRestoresOneAttemptUpToTheBurst(t *testing.T) {
+	l, now := newLimiter(), time.Unix(1000, 0)
+	l.take("a", now)
+	now = now.Add(time.Hour)
+	l.refund("a", now) // the bucket is full again already
+	for range loginBurst {
+		l.take("a", now)
+	}
+	if l.wait("a", now) == 0 {
+		t.Error("a refund has raised the burst")
+	}
+	l.refund("a", now)
+	if first, second := l.take("a", now), l.take("a", now); first != 0 || second != loginRefill {
+		t.Errorf("after a refund, the waits are %v and %v", first, second)
 	}
 }
 

@@ -87,7 +87,7 @@ func (a *API) redeem(w http.ResponseWriter, r *http.Request, attempts *limiter) 
 	}
 	welcome, err := a.cfg.Invitations.Redeem(store.WithIntent(r.Context(), &req.intent), in)
 	if err == nil || errors.Is(err, catalog.ErrUnavailable) { // an outage judges nothing
-		attempts.refund(req.address)
+		attempts.refund(req.address, a.cfg.Wall())
 	} else if refusal, ok := errors.AsType[*code.Error](err); ok {
 		entry := req.intent.Entry
 		entry.Result = refusal.Code.Error()

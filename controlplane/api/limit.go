@@ -3,9 +3,11 @@
 package api
 
 import (
-	"container/list"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/golang-lru/simplelru"
+	"golang.org/x/time/rate"
 )
 
 // Each address has loginBurst failed logins, and regains one every loginRefill. Keys cannot be
@@ -16,91 +18,54 @@ const (
 	loginAddresses = 4096
 )
 
-// limiter counts failures per address, for a bounded number of addresses: beyond it the one that failed longest ago is
-// forgotten. Safe for concurrent use.
+// limiter counts failures per address, for at most loginAddresses addresses. Beyond that, it forgets the
+// address whose latest failure is the oldest. It is safe for concurrent use.
 type limiter struct {
-	mu    sync.Mutex
-	known map[string]*list.Element
-	order *list.List // of *failures, the latest first
-}
-
-type failures struct {
-	address string
-	left    float64
-	at      time.Time
+	mu      sync.Mutex
+	buckets *simplelru.LRU // address to *rate.Limiter, with one token for each failure that remains
 }
 
 func newLimiter() *limiter {
-	return &limiter{known: map[string]*list.Element{}, order: list.New()}
+	buckets, _ := simplelru.NewLRU(loginAddresses, nil) // fails only for a size below one
+	return &limiter{buckets: buckets}
 }
 
-func (f *failures) refill(now time.Time) {
-	if d := now.Sub(f.at); d > 0 { // a clock that was set back gives nothing and takes nothing
-		f.left = min(loginBurst, f.left+float64(d)/float64(loginRefill))
+// bucket returns the address's bucket, or a full one that is not stored. The caller holds l.mu.
+func (l *limiter) bucket(address string) *rate.Limiter {
+	if bucket, ok := l.buckets.Peek(address); ok {
+		return bucket.(*rate.Limiter)
 	}
-	f.at = now
+	return rate.NewLimiter(rate.Every(loginRefill), loginBurst)
 }
 
 // wait returns how long the address must wait before its next login, or 0.
 func (l *limiter) wait(address string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.waitLocked(address, now)
+	return untilToken(l.bucket(address), now)
 }
 
 // take counts an attempt as failed, unless the address must wait. It returns that wait, or 0.
 func (l *limiter) take(address string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	wait := l.waitLocked(address, now)
-	if wait == 0 {
-		l.failedLocked(address, now)
+	bucket := l.bucket(address)
+	if !bucket.AllowN(now, 1) {
+		return untilToken(bucket, now)
 	}
-	return wait
+	l.buckets.Add(address, bucket)
+	return 0
 }
 
 // refund undoes [limiter.take] for an attempt that succeeded.
-func (l *limiter) refund(address string) {
+func (l *limiter) refund(address string, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e, ok := l.known[address]; ok {
-		f := e.Value.(*failures)
-		f.left = min(loginBurst, f.left+1)
-	}
+	l.bucket(address).AllowN(now, -1) // a [rate.Reservation] cannot be cancelled after its time
 }
 
-func (l *limiter) waitLocked(address string, now time.Time) time.Duration {
-	e, ok := l.known[address]
-	if !ok {
-		return 0
-	}
-	f := e.Value.(*failures)
-	f.refill(now)
-	if f.left >= 1 {
-		return 0
-	}
-	return time.Duration((1 - f.left) * float64(loginRefill))
-}
-
-func (l *limiter) failed(address string, now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.failedLocked(address, now)
-}
-
-func (l *limiter) failedLocked(address string, now time.Time) {
-	e, ok := l.known[address]
-	if !ok {
-		if l.order.Len() >= loginAddresses {
-			oldest := l.order.Back()
-			delete(l.known, oldest.Value.(*failures).address)
-			l.order.Remove(oldest)
-		}
-		e = l.order.PushFront(&failures{address: address, left: loginBurst, at: now})
-		l.known[address] = e
-	}
-	l.order.MoveToFront(e)
-	f := e.Value.(*failures)
-	f.refill(now)
-	f.left = max(0, f.left-1)
+// untilToken returns how long it takes until the bucket has a whole token.
+func untilToken(bucket *rate.Limiter, now time.Time) time.Duration {
+	missing := max(0, 1-bucket.TokensAt(now))
+	return time.Duration(missing * float64(loginRefill))
 }

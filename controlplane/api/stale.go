@@ -40,7 +40,7 @@ func (a *API) confirm(ctx context.Context, accept func() bool) error {
 		return code.New(code.Unavailable, "this instance does not know the credential, and cannot reach the catalog to check it")
 	}
 	if catalog.Head() == head || a.cfg.Issuer.Reload(ctx) != nil || !accept() {
-		a.refusals.failed(address, a.cfg.Wall())
+		a.refusals.take(address, a.cfg.Wall())
 	}
 	return nil
 }

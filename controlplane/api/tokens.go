@@ -153,10 +153,9 @@ func (a *API) refuseIDToken(ctx context.Context, r tokenRequest, cause error) er
 // failures are limited: valid credentials from the same address keep working.
 func (a *API) refuseLogin(ctx context.Context, credential string, cause error) error {
 	req, now := of(ctx), a.cfg.Wall()
-	if wait := a.logins.wait(req.address, now); wait > 0 {
+	if wait := a.logins.take(req.address, now); wait > 0 {
 		return code.New(code.Overloaded, "the %s is not valid, and %s", credential, tooManyFailures).Retry(wait)
 	}
-	a.logins.failed(req.address, now)
 	a.cfg.Logger.Warn("login failed", "request", req.id, "peer", req.address, "error", fmt.Sprintf("%.500s", cause))
 	return code.New(code.Unauthenticated, "the %s is not valid", credential)
 }
