@@ -107,39 +107,37 @@ func (b *Buffer) noteStart(c *Claim, now time.Time) {
 // requestStarts applies steps 2 and 3. It returns when a waiting reader must look again, or zero if only an event
 // can help it.
 func (b *Buffer) requestStarts(now time.Time) (recheck time.Time) {
-	s, q := &b.starts, &b.queue
-	if b.cfg.DeferStarts || (q.unrequested == 0 && s.readers == 0) {
+	if b.cfg.DeferStarts { // the application requests each start itself
 		return time.Time{}
 	}
-	// The first so many messages of the buffer may count as started.
-	needed := s.readers
-	if s.readers > 0 && !s.handled { // a handler may still be busy with a message that is settled
-		needed = max(s.readers, b.cfg.Concurrency-b.out)
+	q := &b.queue
+	if q.unrequested == 0 && b.starts.readers == 0 { // nothing to request, and no reader to wake
+		return time.Time{}
 	}
-	ahead := max(needed, b.startWindow()-len(b.running))
-	if wanted := len(b.running) + s.readers; q.unrequested > 0 && s.readers > 0 && wanted > max(s.mostHeld, b.cfg.Concurrency) {
-		// The application collects a larger batch than before, and may not wait for a response. Its next one can double.
-		s.mostHeld = wanted
-		ahead = b.startWindow()
-	}
-	s.untilNext = ahead / 4 // fewer and larger requests
+	needed := b.neededStarts()
+	ahead := b.advanceStartWindow(needed)
+	b.starts.untilNext = ahead / 4 // fewer and larger requests
 
 	var lateLanes []*Lane
-	for i, before := 0, 0; i < len(q.deliveries) && before < ahead; i++ {
+	before := 0 // messages that the application will receive before delivery i
+	// A request may split a delivery, so the length is read in each iteration.
+	for i := 0; i < len(q.deliveries) && before < ahead; i++ {
 		d := q.deliveries[i]
-		if d.left() == 0 || slices.Contains(lateLanes, d.lane) {
+		switch {
+		case d.left() == 0:
 			continue
-		}
-		if b.late(d, now) {
+		case slices.Contains(lateLanes, d.lane): // it stays behind the late delivery of its lane
+			continue
+		case b.late(d, now): // the messages of other lanes pass it
 			lateLanes = append(lateLanes, d.lane)
 			continue
 		}
 		if d.start == startUnrequested {
 			n := ahead - before
-			if d.onDemand {
+			if d.onDemand { // it cannot spare an attempt, so it starts only for a reader
 				n = needed - before
 			}
-			if n <= 0 {
+			if n <= 0 { // a later message must not overtake it
 				break
 			}
 			if until := b.awaitsOtherLanes(d, now); !until.IsZero() {
@@ -147,12 +145,35 @@ func (b *Buffer) requestStarts(now time.Time) (recheck time.Time) {
 			}
 			d = b.requestStart(i, n, now)
 		}
-		if d.start == startRequested && len(b.lanes) > 1 {
+		if d.start == startRequested && len(b.lanes) > 1 { // no event marks the moment at which it becomes late
 			recheck = sooner(recheck, d.neededAt.Add(b.lateAfter()))
 		}
 		before += d.left()
 	}
 	return recheck
+}
+
+// neededStarts returns how many messages the application would run at once if it received them now.
+func (b *Buffer) neededStarts() int {
+	s := &b.starts
+	if s.readers == 0 || s.handled { // a handler may still be busy with a message that is settled
+		return s.readers
+	}
+	return max(s.readers, b.cfg.Concurrency-b.out)
+}
+
+// advanceStartWindow returns how many of the buffer's first messages may count as started. It widens the start
+// window if the application asks for more messages at once than it ever has.
+func (b *Buffer) advanceStartWindow(needed int) (ahead int) {
+	s := &b.starts
+	wanted := len(b.running) + s.readers
+	waitsForStart := b.queue.unrequested > 0 && s.readers > 0
+	if waitsForStart && wanted > max(s.mostHeld, b.cfg.Concurrency) {
+		// The application collects a larger batch than before, and may not wait for a response. Its next one can double.
+		s.mostHeld = wanted
+		return b.startWindow()
+	}
+	return max(needed, b.startWindow()-len(b.running))
 }
 
 // awaitsOtherLanes returns until when the start of d waits for settlements, or zero if it need not. Those on its

@@ -81,7 +81,7 @@ func (p *planner) rebalance() {
 	}
 	// A copy that lacks space is not pending, or the rebalance would never end. But it may fit once
 	// the free space has settled.
-	p.Balanced = idle() && b.waiting == "" && p.running == 0 && !p.unsettled
+	p.Balanced = idle() && b.waiting == "" && p.running == 0 && !p.freeSpaceStale
 }
 
 // collect returns the shards that may move. It also reports whether the rebalance is still moving

@@ -134,8 +134,8 @@ type planner struct {
 	shards  []*shard
 	running int // moves that can make progress
 
-	unsettled   bool // a broker's free space is about to change, or to show a change
-	holdsTiered bool // tiered shards take disk space
+	freeSpaceStale bool // a broker's free space is about to change, or to show a change
+	holdsTiered    bool // tiered shards take disk space
 
 	copiesByLog map[batch.LogID]map[*broker]int // see [planner.logCopies]
 }

@@ -46,15 +46,19 @@ type volume struct {
 func (p *planner) openAccounts() {
 	named := map[string]*volume{}
 	for _, b := range p.brokers {
-		if named[b.Volume] == nil || b.Volume == "" {
+		if named[b.Volume] == nil || b.Volume == "" { // a broker that names no volume shares none
 			named[b.Volume] = &volume{}
 		}
 		v := named[b.Volume]
 		v.arrived += b.Arrived
 		v.left += b.Left
-		v.resting = v.resting || b.Resting
+		if b.Resting { // the disk that a move has filled is this whole volume's
+			v.resting = true
+		}
 		b.volume = v
-		p.unsettled = p.unsettled || b.FreeKnown && b.Arrived+b.Left > 0
+		if b.FreeKnown && b.Arrived+b.Left > 0 {
+			p.freeSpaceStale = true // its free space does not show these moves yet
+		}
 	}
 	p.estimateSizes()
 	for _, s := range p.shards {
@@ -82,13 +86,17 @@ func (p *planner) estimateSizes() {
 	}
 	for _, s := range p.shards {
 		if bytes, known := largest[s.Log]; known && s.Unmeasured {
-			s.Bytes, s.Unmeasured = bytes, false
+			s.Bytes = bytes
+			s.Unmeasured = false
 		}
 	}
 }
 
+// enter adds a shard's copies to the accounts of their volumes.
 func (p *planner) enter(s *shard) {
-	p.holdsTiered = p.holdsTiered || s.Tiered && s.Bytes > 0
+	if s.Tiered && s.Bytes > 0 {
+		p.holdsTiered = true // a lower local limit could free space
+	}
 	for _, b := range s.intact {
 		b.volume.held += s.Bytes
 		if !slices.Contains(s.target, b) {
@@ -98,14 +106,16 @@ func (p *planner) enter(s *shard) {
 	for _, b := range p.lookup(Set(s.Assignment).Retired) {
 		b.volume.held += s.Bytes
 		b.volume.departing += s.Bytes
-		p.unsettled = p.unsettled || b.FreeKnown && s.Bytes > 0
+		if b.FreeKnown && s.Bytes > 0 {
+			p.freeSpaceStale = true // the broker is about to delete this copy
+		}
 	}
 	for _, b := range s.target {
 		if b.Down || slices.Contains(s.intact, b) {
 			continue
 		}
 		b.volume.running += s.Bytes
-		if s.Unmeasured && s.move != nil && s.stalled() == "" {
+		if s.Unmeasured && s.move != nil && s.stalled() == "" { // a stalled move must not block others
 			b.volume.unsized++
 		}
 	}
@@ -233,7 +243,11 @@ func (p *planner) withdraw(s *shard, filled []*broker, reason string) {
 	// A member that has lost its copy comes last. It keeps the move a heal: with a short target, the
 	// next move would count as an added replica, and could fill a disk.
 	for _, b := range slices.Concat(s.intact, p.lookup(s.move.From)) {
-		if len(to) < len(s.target) && !slices.Contains(to, b) && (!b.Draining || slices.Contains(s.intact, b)) {
+		switch {
+		case len(to) >= len(s.target): // every place is taken
+		case slices.Contains(to, b):
+		case b.Draining && !slices.Contains(s.intact, b): // it may keep its copy, but gets no new one
+		default:
 			to = append(to, b)
 		}
 	}
@@ -253,7 +267,9 @@ func (p *planner) awaitSpace(s *shard, reason string) {
 	p.Shortage.Bytes += s.Bytes * int64(max(s.Replicas-len(staying), 1))
 	p.Shortage.Tiered = p.holdsTiered
 
-	ceiling, most, resting := p.ceiling(s), int64(0), ""
+	ceiling := p.ceiling(s)
+	var most int64     // the most bytes that a candidate can take
+	var resting string // note on the first candidate that rests
 	for _, b := range p.brokers {
 		if !b.Up || b.Draining || slices.Contains(s.target, b) {
 			continue
@@ -303,7 +319,12 @@ func (b *balancer) relieve(movable []*shard) {
 	bySize := slices.SortedStableFunc(slices.Values(movable), func(x, y *shard) int { return cmp.Compare(y.Bytes, x.Bytes) })
 	for _, s := range bySize {
 		for _, from := range s.target {
-			if s.planned || s.InMemory || s.Bytes == 0 || from.excess(b.MaxFill) <= 0 {
+			switch {
+			case s.planned: // a plan moves one copy of a shard
+				continue
+			case s.InMemory || s.Bytes == 0: // the move would free nothing
+				continue
+			case from.excess(b.MaxFill) <= 0: // the moves so far are enough
 				continue
 			}
 			allowed := func(n *peer) bool {
