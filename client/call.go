@@ -67,9 +67,6 @@ func ReplyWithin(d time.Duration) RecordOption {
 	})
 }
 
-// IsCall reports whether [Record.With] has made the record a call. It is false for a received record.
-func (r *Record) IsCall() bool { return r.options.isCall() }
-
 func (o *recordOptions) isCall() bool { return o.call.KeepMs != 0 }
 
 func (o *recordOptions) makeCall() {

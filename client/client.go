@@ -435,10 +435,6 @@ func WithSeedSource(source SeedSource) Option {
 	return option(func(c *config) { c.seedSource = source })
 }
 
-// Brokers returns the addresses of the cluster's brokers, in the form that [Connect] takes. A connected
-// client keeps them current. It returns none for a single node.
-func (c *Client) Brokers() []string { return c.router.Brokers() }
-
 // moreSeeds returns the addresses from the seed source, in the form that [Client.dial] takes.
 func (c *Client) moreSeeds(ctx context.Context) (seeds []string) {
 	source := c.cfg.seedSource

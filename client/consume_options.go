@@ -30,8 +30,8 @@ type consumeConfig struct {
 	buffer      int64
 	mergeAfter  time.Duration
 	timeLimit   time.Duration // time limit of a call in Handle; zero for none
-	deferStarts bool          // see [DeferStarts]
-	startWindow int           // the argument of [DeferStarts]
+	deferStarts bool          // see [hook.DeferStarts]
+	startWindow int           // the argument of [hook.DeferStarts]
 	onStatus    func(Status)
 	onDeclined  func() // set if suspects are declined
 }
@@ -69,7 +69,7 @@ func MustExist() ConsumeOption { return consumeOption(func(c *consumeConfig) { c
 // of those uses an attempt.
 //
 // If the group has a throttle, the consumer prefetches nothing. It holds at most n messages, and fetches a further one
-// only when an iteration waits for it, which takes a round trip. With [DeferStarts], it then never exceeds n.
+// only when an iteration waits for it, which takes a round trip.
 func Concurrency(n int) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.concurrency, c.declared = n, true })
 }
@@ -79,26 +79,6 @@ func Concurrency(n int) ConsumeOption {
 // application settles in a quarter of the ack wait, and at first 256 KiB.
 func ConsumeBuffer(bytes int64) ConsumeOption {
 	return consumeOption(func(c *consumeConfig) { c.buffer = bytes })
-}
-
-// DeclineSuspects makes the consumer release every suspect (see [Message.Suspect]) without starting
-// it, and call offered each time. It is for an application that has work in progress from another
-// consumer, which this one cannot wait for. Offered must not block or call the consumer.
-//
-// A broker may offer the suspect again at once, and deliver nothing else meanwhile. Close the
-// consumer after an offer, finish that work, and consume without this option.
-func DeclineSuspects(offered func()) ConsumeOption {
-	return consumeOption(func(c *consumeConfig) { c.onDeclined = offered })
-}
-
-// DeferStarts is for an application that passes messages on to workers elsewhere, and cannot tell when they start.
-// [Consumer.Messages] then returns a message before the broker has recorded its start, and
-// [Message.Prefetched] reports that. A crash or a timeout costs such a message no attempt.
-//
-// While the consumer holds fewer than window messages of a broker, further ones arrive as started, except those
-// that are [Message.OnDemand]. [Consumer.Handle] refuses a consumer with this option.
-func DeferStarts(window int) ConsumeOption {
-	return consumeOption(func(c *consumeConfig) { c.deferStarts, c.startWindow = true, window })
 }
 
 func (o statusOption) applyConsume(c *consumeConfig) { c.onStatus = o }

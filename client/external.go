@@ -26,8 +26,10 @@ const (
 )
 
 // External writes to a log on behalf of external producers: programs that number their own writes, and
-// may repeat them through another process. It is for gateways; applications use a [Publisher]. It is
-// safe for concurrent use, and ends with its client.
+// may repeat them through another process. It is safe for concurrent use, and ends with its client.
+//
+// External, [Attempt] and [ExternalWrite] are not an API. Margay's gateway uses them through [Internal],
+// and applications use a [Publisher].
 type External struct{ cache *Cache }
 
 // Attempt identifies one attempt of an external producer's write. A shard stores each sequence of a
@@ -40,7 +42,7 @@ type Attempt struct {
 	Sequence uint64
 	// Shards is the number of shards among which the write is placed, or 0 for the number that the log was
 	// created with. It must not change once an attempt may be stored. If it is out of date before that,
-	// the write fails, and [CurrentShards] returns the number to use.
+	// the write fails, and Internal.CurrentShards returns the number to use.
 	Shards int
 	// Doubt is the time since the first attempt, if an earlier attempt may be stored. Otherwise it is 0.
 	// It must rise by at least a millisecond with each attempt, because a shard that has seen one attempt
@@ -67,14 +69,6 @@ type ExternalWrite struct {
 	Err  error
 
 	flights []*flight // the batch of each element of Acks
-}
-
-// External returns a new writer for the named log. The name is not looked up until the first write.
-func (c *Client) External(name string) *External {
-	external := publisherOption(func(p *publisherConfig) { p.ack, p.anonymous, p.external = AckDefault, true, true })
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return &External{&Cache{c: c, name: name, pub: c.newPublisher(name, external)}}
 }
 
 // Cache returns the log as a cache whose writes each take an [Attempt].
@@ -228,16 +222,6 @@ func (p *Publisher) checkShards(ctx context.Context, r *route, a *Attempt, recs 
 	}
 	return code.New(code.Conflict, "write to %s: the log has %d shards: place the write among those", p.name, current).
 		WithClass(Refused).With(code.DetailShard, uint64(current))
-}
-
-// CurrentShards returns the log's number of shards, if a write failed because [Attempt.Shards] was another.
-func CurrentShards(err error) (shards int, ok bool) {
-	e := AsError(err)
-	if e == nil || e.Code != code.Conflict || e.Class != Refused {
-		return 0, false
-	}
-	n, ok := e.Details.Get(code.DetailShard)
-	return int(n), ok
 }
 
 // shardOf places a record of the write. It depends on nothing that can differ between attempts. Writes

@@ -90,31 +90,6 @@ func (m *Message) Suspect() bool {
 	return m.claim.Suspect()
 }
 
-// Prefetched reports whether the application must call [Message.Extend] before it starts the message, and drop
-// the message if that fails. That happens only with [DeferStarts].
-func (m *Message) Prefetched() bool {
-	m.g.mu.Lock()
-	defer m.g.mu.Unlock()
-	return m.claim.Prefetched()
-}
-
-// OnDemand reports whether a [Message.Prefetched] message should be extended only when a worker is ready to
-// start it, and has sent its earlier settlements. It cannot spare an attempt: for example, it is on its last
-// one, or its previous consumer was lost.
-func (m *Message) OnDemand() bool {
-	m.g.mu.Lock()
-	defer m.g.mu.Unlock()
-	return m.claim.OnDemand()
-}
-
-// Throttled reports whether the group had a throttle when it delivered the message. An application that passes
-// messages on should then take no more than its workers can start.
-func (m *Message) Throttled() bool {
-	m.g.mu.Lock()
-	defer m.g.mu.Unlock()
-	return m.claim.Throttled()
-}
-
 // DedupID returns an id that is the same for every delivery of the message to this group. Use it as
 // the [Record.DedupID] of a resulting record, so that reprocessing within the dedup window stores
 // no duplicate. For several records, add a distinct suffix to each.

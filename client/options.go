@@ -60,7 +60,7 @@ type SharedOption interface {
 }
 
 type config struct {
-	onMembers func(instances, brokers []string) // see [WithMemberObserver]
+	onMembers func(instances, brokers []string) // see [hook.WithMemberObserver]
 	onCA      func(pem []byte)                  // see [WithCAObserver]
 
 	addresses   []string
@@ -132,13 +132,6 @@ func WithTokenSource(source TokenSource) Option {
 // this exchange.
 func WithAPIKey(httpURL, key string) Option {
 	return option(func(c *config) { c.httpURL, c.apiKey, c.credential = httpURL, key, nil })
-}
-
-// WithMemberObserver sets a function that receives the URLs of the instances and the addresses of the
-// brokers, whenever a cluster of joined nodes exchanges the API key. A program can save them for its
-// next start. The function delays the exchange, so it must not block.
-func WithMemberObserver(observe func(instances, brokers []string)) Option {
-	return option(func(c *config) { c.onMembers = observe })
 }
 
 // WithCAObserver sets a function that receives the PEM certificates that replace those of [WithCA] when
@@ -220,24 +213,6 @@ func WithTCPConn(dial func(ctx context.Context, address string) (net.Conn, error
 // key for tokens. By default the client dials directly. See also [WithTCPConn].
 func WithHTTPConn(dial func(ctx context.Context, network, address string) (net.Conn, error)) Option {
 	return option(func(c *config) { c.httpConn = dial })
-}
-
-// WithLocalBroker connects to a broker in the same process with dial, instead of over the network.
-// The addresses, as host:port, are all those by which seeds and routes name that broker. It exists
-// for a node's own gateway; applications do not need it.
-func WithLocalBroker(dial func(context.Context) (session.Conn, error), addresses ...string) Option {
-	return option(func(c *config) {
-		c.local = map[string]func(context.Context) (session.Conn, error){}
-		for _, address := range addresses {
-			c.local[address] = dial
-		}
-	})
-}
-
-// WithRand takes producer ids, retry jitter and the first shard from rng. The caller must not use
-// rng afterwards.
-func WithRand(rng *rand.Rand) Option {
-	return option(func(c *config) { c.rng = rng })
 }
 
 // WithNamespace sets the tenant and namespace for short names. Both default to "default".

@@ -77,7 +77,7 @@ func (t *Tap) Connect(opts ...client.Option) *client.Client {
 		return t.listener.DialBuffered(ctx, net.UDPAddrFromAddrPort(netip.AddrPortFrom(loopback(), 0)))
 	}
 	addresses := append([]string{t.node.info.Address}, t.node.info.Context.Addresses...)
-	c := t.node.Connect(append(slices.Clip(opts), client.WithLocalBroker(dial, addresses...))...)
+	c := t.node.Connect(append(slices.Clip(opts), client.Internal.WithLocalBroker(dial, addresses...))...)
 	// This runs before the client is closed, which would wait for a held operation.
 	t.node.t.Cleanup(func() { t.releaseHeld(tap.Decision{}) })
 	return c

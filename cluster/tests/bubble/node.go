@@ -250,7 +250,7 @@ func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (
 	own := []client.Option{
 		client.WithCA([]byte(n.info.Context.CA)), client.WithTokenSource(tokens), client.WithPacketConn(sockets),
 		client.WithTCPConn(streams),
-		client.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
+		client.Internal.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
 	}
 	return client.Connect(ctx, n.scheme+cmp.Or(n.seed, address), append(own, opts...)...)
 }

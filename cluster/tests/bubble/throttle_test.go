@@ -106,11 +106,11 @@ func TestKeyAtItsLimitDelaysNoOtherKey(t *testing.T) {
 func TestLoopCollectsABatchFromAThrottledGroup(t *testing.T) {
 	inEachLayout(t, client.Throttle{Rate: perSecond(1000)}, func(t *testing.T, x *throttledQueue) {
 		x.push(100, "")
-		for _, options := range [][]client.ConsumeOption{nil, {client.DeferStarts(0)}} {
+		for _, options := range [][]client.ConsumeOption{nil, {client.Internal.DeferStarts(0)}} {
 			consumer := must(x.queue.Consume(t.Context(), "g", options...))(t)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			for m, err := range consumer.Messages(ctx) {
-				if must(0, err)(t); !m.Throttled() {
+				if must(0, err)(t); !client.Internal.Throttled(m) {
 					t.Error("the message is not marked")
 				}
 				if consumer.InFlight() == 20 {
@@ -132,7 +132,7 @@ func TestRelayGetsOnlyItsConcurrencyAndKeepsTheRate(t *testing.T) {
 	inEachLayout(t, client.Throttle{Rate: perSecond(20)}, func(t *testing.T, x *throttledQueue) {
 		x.push(100, "")
 		for range 5 {
-			consumer := must(x.queue.Consume(t.Context(), "g", client.DeferStarts(10), client.Concurrency(2)))(t)
+			consumer := must(x.queue.Consume(t.Context(), "g", client.Internal.DeferStarts(10), client.Concurrency(2)))(t)
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			var got []*client.Message
 			for m := range consumer.Messages(ctx) {
@@ -285,7 +285,7 @@ func TestGrownStreamDividesItsSlotsAgain(t *testing.T) {
 func TestClosedConsumerFreesItsSlotsAtOnce(t *testing.T) {
 	withThrottle(t, throttleLayout{1, 1}, client.Throttle{MaxRunning: 1}, func(t *testing.T, x *throttledQueue) {
 		x.push(10, "")
-		relay := must(x.queue.Consume(t.Context(), "g", client.DeferStarts(1), client.Concurrency(1)))(t)
+		relay := must(x.queue.Consume(t.Context(), "g", client.Internal.DeferStarts(1), client.Concurrency(1)))(t)
 		for m, err := range relay.Messages(soon(t)) {
 			must(0, err)(t)
 			x.noteStart(string(m.Key))

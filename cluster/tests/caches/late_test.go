@@ -210,7 +210,7 @@ func TestSlowAttemptIsAgedButNotPromoted(t *testing.T) {
 func testSlowAttemptIsAgedButNotPromoted(t *testing.T) {
 	ctx, node := within(t), margaytest.Start(t)
 	create(t, node, control.CacheSpec{Name: "locks", Shards: new(1)})
-	external := node.Connect().External("locks")
+	external := client.Internal.External(node.Connect(), "locks")
 	put := func(sequence uint64, doubt, transit time.Duration, opts ...client.PutOption) error {
 		a := client.Attempt{Producer: [16]byte{1}, Sequence: sequence, Doubt: doubt, Transit: transit}
 		_, err := external.Cache().Put(ctx, "lock", []byte("v"), append(opts, a)...)

@@ -88,7 +88,7 @@ func TestLoopThatCollectsABatchNeedsFewRoundTrips(t *testing.T) {
 func TestRefusedCancelNamesPrefetching(t *testing.T) {
 	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
 		ids := w.push("a", "b")
-		w.consume("relay", client.DeferStarts(2))
+		w.consume("relay", client.Internal.DeferStarts(2))
 		time.Sleep(soon)
 		if _, err := w.g.Cancel(t.Context(), ids[1]); err == nil || !strings.Contains(err.Error(), "prefetched") {
 			t.Errorf("got %v, want a refusal that names prefetching", err)

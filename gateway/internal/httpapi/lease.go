@@ -53,13 +53,13 @@ func openLease(ctx context.Context, c *call, in *receiveInput, declined func()) 
 	}
 	opts := []client.ConsumeOption{
 		client.MaxInFlight(in.Max), client.Concurrency(in.Max), client.ConsumeBuffer(maxPageBytes), client.ConsumerName(in.Worker),
-		client.DeferStarts(window),
+		client.Internal.DeferStarts(window),
 	}
 	if !in.Create {
 		opts = append(opts, client.MustExist())
 	}
 	if in.Busy {
-		opts = append(opts, client.DeclineSuspects(declined))
+		opts = append(opts, client.Internal.DeclineSuspects(declined))
 	}
 	consumer, err := c.session.queue(c.log).Consume(ctx, in.Group, opts...)
 	if err != nil {
@@ -139,7 +139,7 @@ func (l *lease) extendWhileSending(ctx context.Context, messages []*client.Messa
 		for len(messages) > 0 && wait.Sleep(ctx, l.consumer.AckWait()/4) {
 			var extensions sync.WaitGroup
 			for i, m := range messages {
-				if i > 0 && m.Prefetched() {
+				if i > 0 && client.Internal.Prefetched(m) {
 					continue
 				}
 				extensions.Go(func() { _ = m.Extend(ctx, 0) }) // the settlement reports a lost claim
@@ -188,5 +188,5 @@ func (c *call) authorizeBorrowed(ctx context.Context, receipts ...*receipt) erro
 	if len(shards) == 0 {
 		return nil
 	}
-	return c.session.queue(c.log).CheckGrant(ctx, shards...)
+	return client.Internal.CheckGrant(ctx, c.session.queue(c.log), shards...)
 }

@@ -261,7 +261,7 @@ func (s *session) external(log string) *client.External {
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
 	if s.externals[log] == nil {
-		s.externals[log] = s.client.External(log)
+		s.externals[log] = client.Internal.External(s.client, log)
 	}
 	return s.externals[log]
 }

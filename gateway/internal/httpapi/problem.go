@@ -73,7 +73,7 @@ func (c *call) problem(err error) *control.ProblemDocument {
 		c.g.cfg.Logger.Error("gateway request failed", "request", c.id, "error", err)
 		e = code.New(code.Internal, "internal error; search the gateway's log for the request id")
 	}
-	if shards, ok := client.CurrentShards(e); ok {
+	if shards, ok := client.Internal.CurrentShards(e); ok {
 		c.w.Header().Set("Margay-Shards", strconv.Itoa(shards))
 	}
 	doc := control.NewProblem(e, c.id)

@@ -148,7 +148,7 @@ func publish(ctx context.Context, c *call, in *publishInput) error {
 	if err != nil {
 		return err
 	}
-	c.calling = rec.IsCall()
+	c.calling = client.Internal.IsCall(&rec)
 	switch lines := isNDJSON(c.r.Header.Get("Content-Type")); {
 	case c.hasConditions():
 		return badRequest("a publish takes no If-Match or If-None-Match: use the parameter if_version")
@@ -278,7 +278,7 @@ func publishLines(ctx context.Context, c *call, defaults *client.Record, idempot
 		return err
 	}
 	result := batchAck{Count: len(b.records)}
-	if len(b.records) > 0 && b.records[0].IsCall() { // then all are
+	if len(b.records) > 0 && client.Internal.IsCall(&b.records[0]) { // then all are
 		result.Tickets = make([]string, len(b.records))
 	}
 	if c.prefersIDs() {

@@ -190,7 +190,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	var claimed []*client.Message
 	size, started := 0, 0
 	err = gather(gathering, l.consumer.Messages, max(wait, minWait), receiveLinger, func(m *client.Message) bool {
-		if !m.Prefetched() {
+		if !client.Internal.Prefetched(m) {
 			started++
 		}
 		if started > in.mostStarted() {
@@ -217,7 +217,7 @@ func receive(ctx context.Context, c *call, in *receiveInput) error {
 	}
 	list := messageList{Items: []message{}, AckWait: l.consumer.AckWait().Milliseconds()}
 	list.ExpiresIn = list.AckWait
-	list.HasThrottle = slices.ContainsFunc(claimed, (*client.Message).Throttled)
+	list.HasThrottle = slices.ContainsFunc(claimed, client.Internal.Throttled)
 	if declined {
 		list.Suspect = "waiting"
 	} else if len(claimed) > 0 && claimed[len(claimed)-1].Suspect() {
@@ -241,8 +241,8 @@ func viewMessage(m *client.Message, receipt string, arrived time.Time) message {
 		ID: m.ID().String(), Attempt: m.Attempt, Receipt: receipt, Deadline: m.Deadline().UTC(), DedupID: m.DedupID(),
 		Record: viewRecord(&m.Record),
 	}
-	if m.Prefetched() {
-		view.Prefetched, view.OnDemand = true, m.OnDemand()
+	if client.Internal.Prefetched(m) {
+		view.Prefetched, view.OnDemand = true, client.Internal.OnDemand(m)
 	}
 	if expires := m.Expires(); !expires.IsZero() {
 		within := max(expires.Sub(arrived).Milliseconds(), 0)

@@ -49,7 +49,7 @@ func (s *seeds) dial(ctx context.Context, credential string, opts []client.Optio
 	}
 	s.latest.Store(c)
 	// Seeds that are gone would delay every new client, and turn the refusal of a token into a timeout.
-	if current := c.Brokers(); unanswered.Load() && len(current) > 0 {
+	if current := client.Internal.Brokers(c); unanswered.Load() && len(current) > 0 {
 		s.replaced.Store(&current)
 	}
 	return c, nil
@@ -69,7 +69,7 @@ func dialRegistered(ctx context.Context, m *Management, opts []client.Option) (*
 func (s *seeds) others(ctx context.Context, credential string) []string {
 	var known []string
 	if c := s.latest.Load(); c != nil {
-		known = c.Brokers()
+		known = client.Internal.Brokers(c)
 	}
 	listed, err := s.askControlPlane(ctx, credential)
 	if err != nil {

@@ -135,7 +135,7 @@ func publishUnrelated(ctx context.Context, c *call, defaults *client.Record, att
 				continue
 			}
 		}
-		c.calling = records[i].IsCall()
+		c.calling = client.Internal.IsCall(&records[i])
 		status, results[i].Error = http.StatusMultiStatus, c.problem(err)
 	}
 	return c.encode(status, jsonType, outcomes{results})

@@ -39,7 +39,7 @@ func startAll(request context.Context, messages []*client.Message) ([]*client.Me
 	defer cancel()
 	var extensions sync.WaitGroup
 	for _, m := range messages {
-		if !m.Prefetched() {
+		if !client.Internal.Prefetched(m) {
 			continue
 		}
 		extensions.Go(func() {

@@ -48,5 +48,5 @@ func (n *Node) listenInMemory(seed string) client.Option {
 		// The listing of connections shows host:port for each.
 		return memory.DialBuffered(ctx, &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	}
-	return client.WithLocalBroker(dial, seed, n.Address)
+	return client.Internal.WithLocalBroker(dial, seed, n.Address)
 }

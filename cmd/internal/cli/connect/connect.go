@@ -44,7 +44,7 @@ func (conn *Connector) Connect(ctx context.Context, t *Target, options ...client
 	if conn.global.Address == "" { // the brokers may have been replaced since the context was written
 		options = append(options, client.WithSeedSource(conn.currentBrokers(t)))
 	}
-	options = append(options, client.WithMemberObserver(func(instances, brokers []string) { conn.rememberMembers(t, instances, brokers) }))
+	options = append(options, client.Internal.WithMemberObserver(func(instances, brokers []string) { conn.rememberMembers(t, instances, brokers) }))
 	options = append(options, client.WithCAObserver(conn.caSaver(t)))
 	if conn.Partial != nil {
 		options = append(options, conn.partialReads())

@@ -167,7 +167,7 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, settle
 	}
 	options := []client.ConsumeOption{client.MaxInFlight(most)}
 	if settle == nil { // no message counts as started, so not even a kill uses an attempt
-		options = append(options, client.DeferStarts(0))
+		options = append(options, client.Internal.DeferStarts(0))
 	}
 	// SIGPIPE would look like a crash to the broker, and cost the started messages an attempt.
 	if survive := a.process.SurviveClosedPipes; survive != nil {

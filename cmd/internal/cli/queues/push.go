@@ -146,7 +146,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 	}
 	rec = rec.With(options...)
 	ack, err := q.Push(cmd.Context(), rec)
-	if err != nil && rec.IsCall() {
+	if err != nil && client.Internal.IsCall(&rec) {
 		return q.aboutCall(err)
 	}
 	if err != nil {
@@ -162,7 +162,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 		due = ", due in " + control.Duration(rec.Delay.Round(time.Second)).String()
 	}
 	ticket := ""
-	if rec.IsCall() {
+	if client.Internal.IsCall(&rec) {
 		ticket = ", ticket " + ack.Ticket().String()
 	}
 	return a.Line("%s message %s%s%s%s", a.Bold(q.name), messageID(ack.Shard, ack.Offset), ticket, due, a.Dim(publish.ReachedByAck(ack)))
