@@ -315,7 +315,7 @@ func (g *Consumer) nextOrDamage(ctx context.Context) (*Message, *Error) {
 			return m, err
 		}
 	}
-	for wait := firstDamageCheck; g.InFlight() > 0; wait = min(2*wait, maxDamageCheck) {
+	for wait := firstDamageCheck; g.InFlight() > 0; wait = backoff.Doubled(wait, 1, maxDamageCheck) {
 		found := make(chan *Error, 1)
 		waiting, stop := context.WithCancel(ctx)
 		check := time.AfterFunc(wait, func() {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/client/internal/backoff"
 )
 
 const (
@@ -128,8 +129,9 @@ func (r *relay) poll(ctx context.Context) (pause time.Duration, done bool, _ err
 	return pause, r.once && len(names) == 0, nil
 }
 
-func doubled(backoff time.Duration) time.Duration {
-	return min(max(2*backoff, pollInterval), maxBackoff)
+// doubled returns the pause after one more failure. The previous one is zero after a success.
+func doubled(previous time.Duration) time.Duration {
+	return max(backoff.Doubled(previous, 1, maxBackoff), pollInterval)
 }
 
 // schedule makes the named logs ready, unless they are scheduled already or are backing off.
