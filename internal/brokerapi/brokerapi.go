@@ -153,12 +153,6 @@ type Receipt struct {
 	Draining bool `json:"draining,omitempty"`
 }
 
-// Changes is the response to a request for changes or to a [Recovery].
-type Changes struct {
-	Head   Head            `json:"head"`
-	Change *control.Change `json:"change,omitempty"` // nil if nothing changed
-}
-
 // Lead asks for new generations of one-copy shards. The response is a list of assignments.
 type Lead []control.ShardRef
 
@@ -194,3 +188,26 @@ func GroupOrphans(shards []control.ShardRef) (orphans []control.Orphan) {
 	}
 	return orphans
 }
+
+// NeedFormatPath succeeds if the cluster has the version of a [NeedFormatRequest]. The response is empty.
+// Release 0.13 reads this; delete it in the next release.
+const NeedFormatPath = Prefix + "need-format"
+
+// NeedFormatRequest asks whether the cluster has a format version.
+type NeedFormatRequest struct {
+	Version control.Format `json:"version"`
+}
+
+// MigratesHeader is in every response to a [Recovery]. If the instance cannot read its catalog yet, it shows
+// that the instance will migrate the catalog, and not run an earlier format version.
+const MigratesHeader = "Margay-Migrates"
+
+// KafkaGroupsPath creates the cache of Kafka consumer groups, unless it exists. Both bodies are
+// empty.
+const KafkaGroupsPath = Prefix + "kafka-groups"
+
+// KafkaTransactionsPath permanently enables Kafka transactions. Both bodies are empty.
+const KafkaTransactionsPath = Prefix + "kafka-transactions"
+
+// SchemasPath creates the cache of the schema registry, unless it exists. Both bodies are empty.
+const SchemasPath = Prefix + "schemas"

@@ -2,6 +2,13 @@
 
 package brokerapi
 
+import (
+	"time"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+)
+
 // TierOrder asks a broker to examine its store now. An instance repeats it until a [TierReport] has its id.
 type TierOrder struct {
 	ID string `json:"id"` // random
@@ -46,3 +53,82 @@ type TierResult struct {
 	// Prune is set if the broker has carried out a [PruneOrder].
 	Prune *PruneResult `json:"prune,omitempty"`
 }
+
+// PruneTimeout bounds a broker's work on a [PruneOrder].
+const PruneTimeout = 20 * time.Second
+
+// PruneOrder asks a broker for the unused objects of the shards that it leads, and for the objects of the
+// shards that its catalog lacks. It first removes those that the order selects.
+type PruneOrder struct {
+	Logs       []string `json:"logs,omitempty"` // ids; empty for the whole store
+	Duplicates bool     `json:"duplicates,omitempty"`
+	Strays     bool     `json:"strays,omitempty"`
+	// Unlisted has, by log id, the first shard to remove. Neither the committed catalog nor any disk has
+	// it or a later one.
+	Unlisted map[string]int `json:"unlisted,omitempty"`
+}
+
+// PruneResult lists what remains after a [PruneOrder].
+type PruneResult struct {
+	Leftovers []control.TierLeftover `json:"leftovers,omitempty"` // by log id and kind
+	Truncated bool                   `json:"truncated,omitempty"` // later logs are omitted
+}
+
+// StoreJob asks a broker to read its store for a recovery. It changes nothing. An instance repeats it until
+// a [Report] has its result.
+type StoreJob struct {
+	ID      string `json:"id"` // hash of the other fields
+	Attempt string `json:"attempt"`
+	// Only limits a listing to one log, unless it is zero.
+	Only batch.LogID `json:"only,omitzero"`
+	// Prepare replaces the listing, if it is set.
+	Prepare *Preparation `json:"prepare,omitempty"`
+}
+
+// Preparation asks a broker to plan the recovery of some shards, and to keep the results ready. It applies
+// one when the catalog gives it the shard at [PreparedShard.Generation].
+type Preparation struct {
+	Request control.RecoverRequest `json:"request"`
+	Log     control.Log            `json:"log"`
+	Shards  []ShardTarget          `json:"shards"`
+	// RaisesFormat is always set.
+	// Release 0.13 reads this; delete it in the next release.
+	RaisesFormat bool `json:"raises_format,omitempty"`
+}
+
+// ShardTarget is a shard as the catalog knows it, and the broker that is to recover it.
+type ShardTarget struct {
+	Shard      uint32 `json:"shard"`
+	Node       string `json:"node"`
+	Generation uint64 `json:"generation"`
+	Leads      bool   `json:"leads,omitempty"` // otherwise no broker does
+	Loss       string `json:"loss,omitempty"`  // describes copies that the recovery abandons
+}
+
+// StoreResult is the outcome of a [StoreJob].
+type StoreResult struct {
+	ID      string          `json:"id"`
+	Problem string          `json:"problem,omitempty"`
+	Logs    []StoredLog     `json:"logs,omitempty"`
+	Shards  []PreparedShard `json:"shards,omitempty"`
+}
+
+// StoredLog is what a store has of one log.
+type StoredLog struct {
+	ID       batch.LogID  `json:"id"`
+	Settings *control.Log `json:"settings,omitempty"` // nil without a readable description
+	Shards   int          `json:"shards"`
+	Objects  int          `json:"objects"`
+	Bytes    int64        `json:"bytes"`
+}
+
+// PreparedShard is the plan for one [ShardTarget].
+type PreparedShard struct {
+	control.ShardRecovery
+	// Generation is set if the shard is ready. It is above all that the shard has had.
+	Generation uint64 `json:"generation,omitempty"`
+}
+
+// StoreJobs carries out jobs without blocking. It starts a job unless it is known, and returns its result if
+// it has ended. Otherwise the call that starts it has ended called afterwards.
+type StoreJobs func(job StoreJob, ended func()) (result StoreResult, done bool)

@@ -3,6 +3,8 @@
 package importapi
 
 import (
+	"encoding/binary"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/kafka/internal/errcode"
@@ -31,4 +33,27 @@ func VersionIn(tags *kmsg.Tags) (version string, found bool) {
 		}
 	})
 	return version, found
+}
+
+// MovedKey is the number of the tagged field that records a group's move. Its value is the offset that the group
+// had in the source, or -1, as 8 bytes in big-endian order.
+//
+// The importer adds the field to the partitions of an OffsetCommit request. Later commits keep the record, and
+// deleting the offset deletes it. The response to an importer's OffsetFetch request has the field in each
+// partition with a record.
+const MovedKey = 0x4d49
+
+// SetMoved sets the field [MovedKey].
+func SetMoved(tags *kmsg.Tags, sourceOffset int64) {
+	tags.Set(MovedKey, binary.BigEndian.AppendUint64(nil, uint64(sourceOffset)))
+}
+
+// MovedIn returns the value of the field [MovedKey]. It is nil if the field is absent or malformed.
+func MovedIn(tags *kmsg.Tags) (sourceOffset *int64) {
+	tags.Each(func(key uint32, value []byte) {
+		if key == MovedKey && len(value) == 8 {
+			sourceOffset = new(int64(binary.BigEndian.Uint64(value)))
+		}
+	})
+	return sourceOffset
 }

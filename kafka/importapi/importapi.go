@@ -43,6 +43,19 @@ const (
 // CutOverConfigs returns the names of the topic configs that an importer sets when it ends the import.
 func CutOverConfigs() []string { return []string{"cleanup.policy", "retention.bytes", "retention.ms"} }
 
+// The topic configs that record a cut-over. An importer sets them in the request that ends the import.
+// A stored topic may lack them, although its import has ended.
+const (
+	// FinishedSourceConfig is the value that margay.import.source had.
+	FinishedSourceConfig = "margay.import.finished.source"
+	// FinishedOffsetsConfig is the sum of the end offsets of all partitions at the cut-over, which may wrap around.
+	FinishedOffsetsConfig = "margay.import.finished.offsets"
+)
+
+// MinCompressedRun is the size in bytes, as a native batch, below which the imported records between two skips
+// are stored uncompressed. Less would hardly shrink, and a reader sets up a decoder for each run.
+const MinCompressedRun = 256
+
 // AttrAppendTime is a bit in the attributes of an imported record, which Kafka leaves unused. It gives the
 // record the timestamp type LogAppendTime. The bit of the batch would not do, because it implies one timestamp.
 const AttrAppendTime = 1

@@ -10,9 +10,17 @@ import (
 	"net/url"
 	"slices"
 	"time"
-
-	"margay.dev/internal/registryroute"
 )
+
+// LocationPath is the route at which a node names its schema registry. A client asks the other nodes
+// if the registry in its context is down. Each node of a cluster serves the route on the control
+// plane's port. It needs no credential.
+const LocationPath = "/v1/schema-registry"
+
+// Location is the body of the response at [LocationPath].
+type Location struct {
+	URL string `json:"url"` // the registry's advertised base URL
+}
 
 // locateGrace is how long the other nodes may take once one has named a registry. One of them may be dead.
 const locateGrace = 200 * time.Millisecond
@@ -61,8 +69,8 @@ func (c *Client) registryOf(ctx context.Context, nodeURL string) *server {
 	if err != nil || !node.usesTLS() { // only the cluster's CA can vouch for a URL
 		return nil
 	}
-	res, body, err := c.exchange(ctx, node, request{method: http.MethodGet, path: registryroute.Path}, false)
-	var at registryroute.Location
+	res, body, err := c.exchange(ctx, node, request{method: http.MethodGet, path: LocationPath}, false)
+	var at Location
 	if err != nil || res.status != http.StatusOK || json.Unmarshal(body, &at) != nil {
 		return nil
 	}

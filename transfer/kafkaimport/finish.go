@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"margay.dev/internal/importwire"
+	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport/remote"
 	"margay.dev/transfer/kafkaimport/rules"
 	"margay.dev/wire/wait"
@@ -205,7 +205,7 @@ func (im *Importer) cutOver(ctx context.Context, p pair, rested []int64) error {
 
 // cutOverRecord returns the configs that record a cut-over at the given ends.
 func cutOverRecord(source string, ends []int64) remote.Configs {
-	return remote.Configs{importwire.FinishedSourceConfig: source, importwire.FinishedOffsetsConfig: strconv.FormatInt(sum(ends), 10)}
+	return remote.Configs{importapi.FinishedSourceConfig: source, importapi.FinishedOffsetsConfig: strconv.FormatInt(sum(ends), 10)}
 }
 
 // endImport lets producers in. The record is part of the same change, so a crash cannot separate the two.

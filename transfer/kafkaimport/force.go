@@ -8,7 +8,6 @@ import (
 	"errors"
 	"slices"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport/remote"
 	"margay.dev/transfer/kafkaimport/rules"
@@ -21,7 +20,7 @@ func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) 
 		return nil, err
 	}
 	names := selected(target, s)
-	described, err := im.target.Configs(ctx, names, importapi.SourceConfig, importwire.FinishedSourceConfig)
+	described, err := im.target.Configs(ctx, names, importapi.SourceConfig, importapi.FinishedSourceConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +33,7 @@ func (im *Importer) Force(ctx context.Context, s Selection) ([]Finished, error) 
 	origin := func(name string) rules.Origin {
 		id := cmp.Or(source.Topics[name], &remote.Topic{}).ID
 		configs := described[name].Configs
-		return rules.OriginOf(cmp.Or(configs[importapi.SourceConfig], configs[importwire.FinishedSourceConfig]), importapi.Source(source.ClusterID, id))
+		return rules.OriginOf(cmp.Or(configs[importapi.SourceConfig], configs[importapi.FinishedSourceConfig]), importapi.Source(source.ClusterID, id))
 	}
 	names = slices.DeleteFunc(names, func(name string) bool {
 		// A pattern must not reach the import from another cluster. A source that was rebuilt is one, too.

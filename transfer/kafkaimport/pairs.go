@@ -14,7 +14,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport/remote"
 	"margay.dev/transfer/kafkaimport/rules"
@@ -148,7 +147,7 @@ func (im *Importer) listPairs(ctx context.Context, s Selection) ([]pair, error) 
 		return nil, err
 	}
 	targetConfigs, err := im.target.Configs(ctx, inTarget, cleanupPolicy, importapi.SourceConfig, importapi.StartingConfig,
-		importwire.FinishedSourceConfig, importwire.FinishedOffsetsConfig)
+		importapi.FinishedSourceConfig, importapi.FinishedOffsetsConfig)
 	if err != nil {
 		return nil, err
 	}
@@ -162,8 +161,8 @@ func (im *Importer) listPairs(ctx context.Context, s Selection) ([]pair, error) 
 			copyCompacted: strings.Contains(here.Configs[cleanupPolicy], "compact"),
 			harmlessGaps:  rules.HarmlessGaps{Starting: here.Configs[importapi.StartingConfig] == "true", KeepsKeys: there.Configs[cleanupPolicy] == "compact"},
 		}
-		if sum, err := strconv.ParseInt(here.Configs[importwire.FinishedOffsetsConfig], 10, 64); err == nil {
-			p.finishedFrom, p.finishedAt = here.Configs[importwire.FinishedSourceConfig], sum
+		if sum, err := strconv.ParseInt(here.Configs[importapi.FinishedOffsetsConfig], 10, 64); err == nil {
+			p.finishedFrom, p.finishedAt = here.Configs[importapi.FinishedSourceConfig], sum
 		}
 		if p.source != nil {
 			p.identity, p.err = importapi.Source(source.ClusterID, p.source.ID), cmp.Or(p.err, p.source.Err)

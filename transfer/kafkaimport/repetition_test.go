@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport"
 )
@@ -118,7 +117,7 @@ func TestRecordOfACutOverElsewhereIsNoCutOver(t *testing.T) {
 		noError(r.t, r.copyOnce("t"))
 		same(r.t, r.finish("t"), "")
 		topic := kmsg.CreateTopicsRequestTopic{Topic: "t", NumPartitions: 1, ReplicationFactor: -1}
-		for _, name := range []string{importwire.FinishedSourceConfig, importwire.FinishedOffsetsConfig} {
+		for _, name := range []string{importapi.FinishedSourceConfig, importapi.FinishedOffsetsConfig} {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(r.target.config("t", name))})
 		}
 		r.target.deleteTopic("t")

@@ -14,7 +14,6 @@ import (
 	"margay.dev/controlplane/internal/logs"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -153,7 +152,7 @@ func (c *Coordinator) heartbeat(ctx context.Context, from caller, r brokerapi.Re
 	return out, err
 }
 
-func (c *Coordinator) changes(ctx context.Context, from caller, r catalogfeed.Request) (out catalogfeed.Changes, err error) {
+func (c *Coordinator) changes(ctx context.Context, from caller, r brokerapi.ChangesRequest) (out brokerapi.Changes, err error) {
 	timeout := time.After(brokerapi.PollWait)
 	for {
 		changed := c.store.Changed()

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"margay.dev/internal/catalogfeed"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -19,7 +19,7 @@ const kindScraper = "scraper"
 func reachesBrokers(kind string) bool { return kind == kindQuota || kind == kindRevocation }
 
 // AccessSince returns what changed in the Access after a version for which [State.Since] is not full.
-func (st *State) AccessSince(after uint64) *catalogfeed.AccessDiff {
+func (st *State) AccessSince(after uint64) *brokerapi.AccessDiff {
 	var changed []rowID
 	for _, d := range slices.Backward(st.journal) {
 		if d.to <= after {
@@ -31,8 +31,8 @@ func (st *State) AccessSince(after uint64) *catalogfeed.AccessDiff {
 }
 
 // accessDiff returns the current values of the entries that some rows stand for.
-func (st *State) accessDiff(rows []rowID) *catalogfeed.AccessDiff {
-	diff := &catalogfeed.AccessDiff{Revoked: map[string]bool{}, Quotas: map[string]*control.Quota{}, Scrapers: map[string]*time.Time{}}
+func (st *State) accessDiff(rows []rowID) *brokerapi.AccessDiff {
+	diff := &brokerapi.AccessDiff{Revoked: map[string]bool{}, Quotas: map[string]*control.Quota{}, Scrapers: map[string]*time.Time{}}
 	for _, row := range rows {
 		tenant, name, _ := strings.Cut(row.key, "/")
 		switch row.kind {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/internal/catalogfeed"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -56,7 +56,7 @@ func TestAccessDiffLeadsFromEveryVersionToTheCurrentRules(t *testing.T) {
 		}
 	}
 	for version, old := range history {
-		var diff catalogfeed.AccessDiff
+		var diff brokerapi.AccessDiff
 		text, err := json.Marshal(c.AccessSince(version))
 		if err != nil || json.Unmarshal(text, &diff) != nil || !reflect.DeepEqual(diff.Apply(old), c.access) {
 			t.Errorf("from version %d, %s leads to %v, want %v", version, text, diff.Apply(old), c.access)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupstore"
@@ -27,7 +26,7 @@ func (h *Handler) addVersion(ctx context.Context, result *kmsg.OffsetFetchRespon
 	return code
 }
 
-// addMoves adds the field [importwire.MovedKey] to each partition of a group's response that has such a record.
+// addMoves adds the field [importapi.MovedKey] to each partition of a group's response that has such a record.
 func (h *Handler) addMoves(ctx context.Context, result *kmsg.OffsetFetchResponseGroup) int16 {
 	shard, name, code := h.Coordinator(ctx, result.Group, token.Subscribe, token.Manage)
 	if code != errcode.None {
@@ -45,7 +44,7 @@ func (h *Handler) addMoves(ctx context.Context, result *kmsg.OffsetFetchResponse
 		for i := range topic.Partitions {
 			p := &topic.Partitions[i]
 			if o := offsets[groupstore.Partition{Log: t.ID, Shard: uint32(p.Partition)}]; o.MovedAt != nil {
-				importwire.SetMoved(&p.UnknownTags, *o.MovedAt)
+				importapi.SetMoved(&p.UnknownTags, *o.MovedAt)
 			}
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"margay.dev/internal/audit"
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/coordinator"
@@ -97,7 +96,7 @@ func (h *Handler) OffsetCommit(ctx context.Context, r *kmsg.OffsetCommitRequest)
 			code := cmp.Or(groupCode, topicCode)
 			if code == errcode.None {
 				o := groupstore.Offset{Offset: p.Offset, Metadata: protocol.OrEmpty(p.Metadata), Retention: offsetRetention(r.RetentionTimeMillis)}
-				o.MovedAt = importwire.MovedIn(&p.UnknownTags)
+				o.MovedAt = importapi.MovedIn(&p.UnknownTags)
 				code = offsets.Add(t, p.Partition, o, p.LeaderEpoch)
 			}
 			results.Partitions = append(results.Partitions, kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code})

@@ -3,7 +3,7 @@
 package records
 
 import (
-	"margay.dev/internal/importwire"
+	"margay.dev/kafka/importapi"
 	"margay.dev/kafka/internal/codec"
 	"margay.dev/kafka/internal/cursor"
 	"margay.dev/kafka/internal/errcode"
@@ -151,7 +151,7 @@ func (x *splitter) endRun() *errcode.Error {
 		return nil
 	}
 	compression := batch.None
-	if x.to.Compress && builder.Size() >= importwire.MinCompressedRun {
+	if x.to.Compress && builder.Size() >= importapi.MinCompressedRun {
 		compression = batch.Zstd
 	}
 	b, err := builder.BuildTo(x.spare, 0, 0, compression)

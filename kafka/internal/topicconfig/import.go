@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/wire/control"
 )
@@ -17,10 +16,10 @@ func importRows(others []row) []row {
 		name: importapi.StartingConfig, kind: boolean(), refuse: refuseWithoutImport,
 		doc: "Set by margay kafka-import until every partition has skipped to the source's start.",
 	}, {
-		name: importwire.FinishedSourceConfig, kind: source(), refuse: refuseDuringImport,
+		name: importapi.FinishedSourceConfig, kind: source(), refuse: refuseDuringImport,
 		doc: "Set by margay kafka-import finish: the Kafka topic that was imported into this one.",
 	}, {
-		name: importwire.FinishedOffsetsConfig, kind: long(math.MinInt64), refuse: refuseDuringImport,
+		name: importapi.FinishedOffsetsConfig, kind: long(math.MinInt64), refuse: refuseDuringImport,
 		doc: "Set by margay kafka-import finish: the sum of the partitions' end offsets at that time.",
 	}}
 	for _, r := range others {

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -54,7 +53,7 @@ func (c *catalog) access() *control.Access {
 }
 
 // apply applies the changes since base, unless another instance has delivered some first.
-func (c *catalog) apply(base brokerapi.Head, changes catalogfeed.Changes) {
+func (c *catalog) apply(base brokerapi.Head, changes brokerapi.Changes) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change := changes.Change

@@ -7,15 +7,14 @@ import (
 	"errors"
 
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 )
 
 // poll waits for one change from an instance and applies it.
 func (a *Agent) poll(ctx context.Context, in *instance) error {
 	head := a.catalog.position()
-	var changes catalogfeed.Changes
+	var changes brokerapi.Changes
 	// A saved Access is no base for differences: the release that saved it may have dropped fields of its quotas.
-	request := catalogfeed.Request{AccessDiffs: a.accessReceived.Load()}
+	request := brokerapi.ChangesRequest{AccessDiffs: a.accessReceived.Load()}
 	if err := a.call(ctx, in, brokerapi.ChangesPath, head, request, &changes); err != nil {
 		return err
 	}
@@ -59,7 +58,7 @@ func (a *Agent) recover(ctx context.Context, in *instance) error {
 	r := brokerapi.Recovery{Formats: a.cfg.Formats}
 	var head brokerapi.Head
 	head, r.Snapshot = a.catalog.snapshot()
-	var changes catalogfeed.Changes
+	var changes brokerapi.Changes
 	if err := a.call(ctx, in, brokerapi.RecoverPath, head, r, &changes); err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
@@ -59,8 +58,8 @@ func (a *Agent) load() (bool, error) {
 	return saved.Snapshot.Format >= control.FormatMinimum, nil
 }
 
-func (s *savedCatalog) asChanges() catalogfeed.Changes {
-	return catalogfeed.Changes{Changes: brokerapi.Changes{Head: s.Head, Change: &control.Change{Snapshot: s.Snapshot, Full: true}}}
+func (s *savedCatalog) asChanges() brokerapi.Changes {
+	return brokerapi.Changes{Head: s.Head, Change: &control.Change{Snapshot: s.Snapshot, Full: true}}
 }
 
 // Saved returns the catalog that a broker has last saved in its data directory.
@@ -75,7 +74,7 @@ func Saved(dir string) (control.Snapshot, error) {
 
 // readSaved returns the file's copy with its changes applied.
 func readSaved(path string) (saved savedCatalog, _ savedFile, _ error) {
-	changes, file, err := readFile[catalogfeed.Changes](path, catalogFormat, &saved)
+	changes, file, err := readFile[brokerapi.Changes](path, catalogFormat, &saved)
 	if err != nil || len(changes) == 0 {
 		return saved, file, err
 	}

@@ -20,7 +20,6 @@ import (
 
 	"margay.dev/controlplane/identity"
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -68,7 +67,7 @@ func addLogs(a *Agent, n int) {
 		change.Logs = append(change.Logs, control.Log{ID: id, Name: id.String(), Shards: 1})
 		change.Assignments = append(change.Assignments, control.Assignment{Log: id, Leader: "b1", Generation: 1})
 	}
-	a.catalog.apply(base, catalogfeed.Changes{Changes: brokerapi.Changes{Head: head, Change: change}})
+	a.catalog.apply(base, brokerapi.Changes{Head: head, Change: change})
 }
 
 func TestSavingANewLogCostsTheSameWithManyLogs(t *testing.T) {

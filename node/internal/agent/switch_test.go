@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"margay.dev/internal/brokerapi"
-	"margay.dev/internal/catalogfeed"
 	"margay.dev/wire/control"
 )
 
@@ -38,7 +37,7 @@ func TestNewLogIsSavedWithoutDelay(t *testing.T) {
 	c := newCatalog()
 	var change control.Change
 	change.Logs = []control.Log{{Name: "new"}}
-	c.apply(c.position(), catalogfeed.Changes{Changes: brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change}})
+	c.apply(c.position(), brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change})
 	if len(c.urgent) == 0 {
 		t.Error("the save would wait")
 	}

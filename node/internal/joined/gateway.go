@@ -8,11 +8,11 @@ import (
 	"net/http"
 	"strings"
 
-	"margay.dev/internal/registryroute"
 	"margay.dev/node/internal/frontend"
 	"margay.dev/node/internal/hostport"
 	"margay.dev/node/internal/server"
 	"margay.dev/node/internal/web"
+	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -54,7 +54,7 @@ func (j *Role) withGateway(instance http.Handler) http.Handler {
 			j.probe.ServeHTTP(w, r)
 		case path == "/readyz/replicas":
 			web.WriteProblem(w, code.New(code.Unavailable, "the node is starting"), "")
-		case path == registryroute.Path && j.serving.Load():
+		case path == rest.LocationPath && j.serving.Load():
 			j.locateRegistry(w)
 		case j.node.Config.Frontend == nil, !isData && !isFrontendPage(path):
 			instance.ServeHTTP(w, r)
@@ -81,7 +81,7 @@ func (j *Role) locateRegistry(w http.ResponseWriter) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(registryroute.Location{URL: info.SchemaRegistry}) // only the connection can fail
+	_ = json.NewEncoder(w).Encode(rest.Location{URL: info.SchemaRegistry}) // only the connection can fail
 }
 
 func fromThisHost(r *http.Request) bool {

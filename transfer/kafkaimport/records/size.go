@@ -5,7 +5,7 @@ package records
 import (
 	"github.com/twmb/franz-go/pkg/kbin"
 
-	"margay.dev/internal/importwire"
+	"margay.dev/kafka/importapi"
 	"margay.dev/wire/batch"
 )
 
@@ -16,7 +16,7 @@ func StoredSize(all []Record, compress bool) (size int) {
 	builder := batch.NewBuilder(batch.Limits{}.Widened())
 	endBatch := func() {
 		compression := batch.None
-		if compress && builder.Size() >= importwire.MinCompressedRun {
+		if compress && builder.Size() >= importapi.MinCompressedRun {
 			compression = batch.Zstd
 		}
 		built, _ := builder.Build(0, 0, compression) // it fails only without records, and is then empty

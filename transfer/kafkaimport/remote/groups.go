@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport/rules"
 )
@@ -125,7 +124,7 @@ func (c *Commits) add(g *kmsg.OffsetFetchResponseGroup) error {
 	for _, topic := range g.Topics {
 		for _, p := range topic.Partitions {
 			at := Partition{topic.Topic, p.Partition}
-			if source := importwire.MovedIn(&p.UnknownTags); source != nil {
+			if source := importapi.MovedIn(&p.UnknownTags); source != nil {
 				if c.moved[at.Topic] == nil {
 					c.moved[at.Topic] = map[int32]int64{}
 				}

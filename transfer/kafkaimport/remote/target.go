@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"margay.dev/internal/importwire"
 	"margay.dev/kafka/importapi"
 	"margay.dev/transfer/kafkaimport/rules"
 )
@@ -206,7 +205,7 @@ func (t *Target) commit(ctx context.Context, group string, read Commits, commits
 	for p, c := range commits {
 		one := kmsg.OffsetCommitRequestTopicPartition{Partition: p.Index, Offset: c.Offset, LeaderEpoch: -1, Metadata: &c.Metadata}
 		if movedFrom != nil {
-			importwire.SetMoved(&one.UnknownTags, movedFrom.At(p).Offset)
+			importapi.SetMoved(&one.UnknownTags, movedFrom.At(p).Offset)
 		}
 		byName[p.Topic] = append(byName[p.Topic], one)
 	}

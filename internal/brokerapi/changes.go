@@ -1,28 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalogfeed extends the brokers' poll for changes of the catalog, so that a change of one
-// quota, revocation or metrics key does not send all of them. A broker asks for that in its [Request].
-// Otherwise it gets the whole [control.Access].
-package catalogfeed
+package brokerapi
 
 import (
 	"maps"
 	"slices"
 	"time"
 
-	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
-// Request is the body of a request to [brokerapi.ChangesPath].
-type Request struct {
-	// AccessDiffs permits [Changes.AccessDiff] in the response.
+// ChangesRequest is the body of a request to [ChangesPath].
+type ChangesRequest struct {
+	// AccessDiffs permits [Changes.AccessDiff] in the response, so that a change of one quota,
+	// revocation or metrics key does not send all of them. Otherwise the broker gets the whole
+	// [control.Access].
 	AccessDiffs bool `json:"access_diffs,omitempty"`
 }
 
-// Changes is the response to a [Request].
+// Changes is the response to a [ChangesRequest] or to a [Recovery].
 type Changes struct {
-	brokerapi.Changes
+	Head   Head            `json:"head"`
+	Change *control.Change `json:"change,omitempty"` // nil if nothing changed
 	// AccessDiff, if set, takes the place of the change's Access.
 	AccessDiff *AccessDiff `json:"access_diff,omitempty"`
 }
