@@ -79,7 +79,7 @@ type Config struct {
 	Steady func() time.Time
 	// OnChange, if set, is called with each change of the catalog, before the routes reflect it. It
 	// must not block or modify the change.
-	OnChange func(*control.Change)
+	OnChange func(*brokerapi.Change)
 	// KafkaEnabled is [ingress.Config.KafkaEnabled]. Set it if the node serves Kafka clients.
 	KafkaEnabled bool
 	// GuardWrites, if set, may delay or refuse a write to a shard in which other transactions are
@@ -191,7 +191,7 @@ func (b *Broker) Ready() <-chan struct{} { return b.ready }
 func (b *Broker) Verify(tok string) (*token.Claims, error) { return b.keys.Verify(tok) }
 
 // Access returns the revocations and quotas of the newest catalog. It may be nil.
-func (b *Broker) Access() *control.Access { return b.keys.access() }
+func (b *Broker) Access() *brokerapi.Access { return b.keys.access() }
 
 // WaitApplied waits until the broker has applied this version of the catalog.
 func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
@@ -275,10 +275,10 @@ func (b *Broker) Run(ctx context.Context) error {
 }
 
 // follow takes the signing keys, revocations, quotas and the brokers' addresses from a new catalog.
-func (b *Broker) follow(s *control.Change) {
+func (b *Broker) follow(s *brokerapi.Change) {
 	if b.keys.follow(s) {
 		b.ingress.CloseRevoked()
-		b.quotas.Update(cmp.Or(b.Access(), &control.Access{}).Quotas)
+		b.quotas.Update(cmp.Or(b.Access(), &brokerapi.Access{}).Quotas)
 	}
 	b.ingress.SetBrokers(s.Nodes)
 	if b.cfg.OnChange != nil {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -42,11 +42,11 @@ func (k *keyring) ownKey() ed25519.PrivateKey {
 type trust struct {
 	issuer string
 	keys   map[string]ed25519.PublicKey
-	access *control.Access
+	access *brokerapi.Access
 }
 
 // follow applies a change. It reports whether the access rules changed or a signing key was removed.
-func (k *keyring) follow(c *control.Change) (changed bool) {
+func (k *keyring) follow(c *brokerapi.Change) (changed bool) {
 	next := &trust{issuer: c.Issuer, keys: make(map[string]ed25519.PublicKey, len(c.SigningKeys)), access: c.Access}
 	for _, key := range c.SigningKeys {
 		next.keys[key.ID] = key.Public
@@ -65,7 +65,7 @@ func (k *keyring) follow(c *control.Change) (changed bool) {
 	return changed || old.access != next.access
 }
 
-func (k *keyring) access() *control.Access {
+func (k *keyring) access() *brokerapi.Access {
 	if t := k.current.Load(); t != nil {
 		return t.access
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -13,7 +14,7 @@ import (
 func TestTokenMayEndWithALineBreak(t *testing.T) {
 	b := new(Broker)
 	b.keys.wall = time.Now
-	change := &control.Change{Full: true}
+	change := &brokerapi.Change{Full: true}
 	change.Issuer = "cluster"
 	b.keys.follow(change)
 	signed, err := b.SignLocally(token.Claims{Subject: "app", Tenant: control.DefaultTenant}, time.Hour)

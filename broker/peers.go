@@ -12,7 +12,7 @@ import (
 	"margay.dev/broker/internal/bootclock"
 	"margay.dev/broker/internal/meter"
 	"margay.dev/broker/internal/peer"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/session"
 )
 
@@ -22,14 +22,14 @@ const PeerALPN = "margay-peer/1"
 // Peers connects a broker to the other brokers of its cluster.
 type Peers struct {
 	// Incarnation identifies this process. It must be the one registered with the control plane.
-	Incarnation control.Incarnation
+	Incarnation brokerapi.Incarnation
 	// Listener accepts connections from other brokers. It must require a client certificate issued
 	// by the cluster's CA. The certificate's common name is the peer's node name.
 	Listener session.Listener
 	// MoreListeners are like Listener, for other transports.
 	MoreListeners []session.Listener
 	// Dial connects to a broker's peer address, presenting this broker's certificate.
-	Dial func(ctx context.Context, node control.Node) (session.Conn, error)
+	Dial func(ctx context.Context, node brokerapi.Node) (session.Conn, error)
 	// DialClient connects to a broker's client address, to forward publishes.
 	DialClient func(ctx context.Context, address string) (session.Conn, error)
 	// Stalled, if set, is called with a broker's name if a link over TLS between the two cannot carry
@@ -90,7 +90,7 @@ func (b *Broker) openCluster() (*host.Cluster, error) {
 }
 
 // Heartbeat returns the broker's current report to the control plane.
-func (b *Broker) Heartbeat() control.Heartbeat { return b.host.Heartbeat() }
+func (b *Broker) Heartbeat() brokerapi.Heartbeat { return b.host.Heartbeat() }
 
 // AbsentPeers returns the names of the other brokers that have been silent for nine seconds.
 func (b *Broker) AbsentPeers() []string { return b.host.AbsentPeers() }

@@ -13,7 +13,6 @@ import (
 	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -36,7 +35,7 @@ func (b *Broker) chargeSchedule(log string, bytes int) *code.Error {
 // storageMeter measures the shards that this broker leads and that have a quota of stored bytes.
 type storageMeter struct {
 	shards func() []*host.Shard
-	access func() *control.Access
+	access func() *brokerapi.Access
 	table  *router.Table
 	last   map[host.Ref]*shardSize // stands in for a shard that is too busy to respond
 }

@@ -52,7 +52,7 @@ type Config struct {
 	AwaitBroker func(ctx context.Context, version uint64)
 	// Stored lists the shards on the broker's disk, to find those that the catalog lacks. Optional.
 	Stored func() ([]control.ShardRef, error)
-	// ReadOnly returns the broker's [control.Heartbeat.ReadOnly]. If it is not set, the read-only mode
+	// ReadOnly returns the broker's [brokerapi.Heartbeat.ReadOnly]. If it is not set, the read-only mode
 	// never becomes complete.
 	ReadOnly func() uint64
 	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,

@@ -19,6 +19,7 @@ import (
 	"margay.dev/controlplane/internal/coordinator"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -32,8 +33,8 @@ func (s *Server) export(ctx context.Context) (control.CatalogExport, error) {
 // ExportedLogs checks that this release can read an export, and returns its logs in order of id.
 func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) { return store.ExportedLogs(e) }
 
-// ExportedScrapers returns the metrics keys of an export, as [control.Access.IsScraper] needs them.
-func ExportedScrapers(e *control.CatalogExport) (*control.Access, error) {
+// ExportedScrapers returns the metrics keys of an export, as [brokerapi.Access.IsScraper] needs them.
+func ExportedScrapers(e *control.CatalogExport) (*brokerapi.Access, error) {
 	return store.ExportedScrapers(e)
 }
 
@@ -44,7 +45,7 @@ type RestoreConfig struct {
 	Logs    []control.Log // those of [ExportedLogs] that the backup holds
 	Cluster string
 	// Brokers have an ID and optionally a Rack.
-	Brokers []control.Node
+	Brokers []brokerapi.Node
 	// Single is set if the only broker is a single node, which embeds its control plane.
 	Single bool
 	// Replicas replaces each log's number of replicas, unless it is zero.
@@ -172,7 +173,7 @@ func (p *RestorePlan) WriteCatalog(ctx context.Context, dir, postgresURL string)
 	return errors.Join(s.Transact(ctx, p.write), s.Close())
 }
 
-// RestoredVersion returns the [control.Snapshot.RestoredVersion] of the catalog, once
+// RestoredVersion returns the [brokerapi.Snapshot.RestoredVersion] of the catalog, once
 // [RestorePlan.WriteCatalog] has succeeded.
 func (p *RestorePlan) RestoredVersion() uint64 { return p.version }
 
@@ -223,15 +224,15 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 
 // firstAssignment returns a restored shard's assignment. In a cluster, its replicas elect the leader.
 // Their disks stay unnamed until each broker registers, because part of a disk's id is random.
-func (p *RestorePlan) firstAssignment(ref control.ShardRef, members []string, generation uint64) control.Assignment {
-	a := control.Assignment{Log: ref.Log, Shard: ref.Shard, Generation: generation}
+func (p *RestorePlan) firstAssignment(ref control.ShardRef, members []string, generation uint64) brokerapi.Assignment {
+	a := brokerapi.Assignment{Log: ref.Log, Shard: ref.Shard, Generation: generation}
 	if p.cfg.Single { // a single node has no elections
 		a.Leader = members[0]
 		return a
 	}
-	a.Replication = &control.Replication{Members: members}
+	a.Replication = &brokerapi.Replication{Members: members}
 	for _, node := range members {
-		a.Replication.Copies = append(a.Replication.Copies, control.Copy{Node: node, Generation: generation})
+		a.Replication.Copies = append(a.Replication.Copies, brokerapi.Copy{Node: node, Generation: generation})
 	}
 	return a.Collapse()
 }

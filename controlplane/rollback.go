@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -70,7 +71,7 @@ func (g *grantor) isCopy(tx *store.Tx) bool {
 	return tx.Meta.Mark != "" && tx.Meta.Mark != fileMark(g.path)
 }
 
-func (g *grantor) lead(ctx context.Context, node string, refs []control.ShardRef) (granted []control.Assignment, err error) {
+func (g *grantor) lead(ctx context.Context, node string, refs []control.ShardRef) (granted []brokerapi.Assignment, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	// A grant renews the mark, so it must wait if the start has failed to act on that, as with a full disk.

@@ -118,7 +118,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return err
 	}
 	if s.cfg.Address != "" || len(snap.Nodes) == 0 {
-		if err := s.store.SetNode(ctx, control.Node{ID: s.cfg.Node, Address: s.cfg.Address}); err != nil {
+		if err := s.store.SetNode(ctx, brokerapi.Node{ID: s.cfg.Node, Address: s.cfg.Address}); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 
 // report stands in for the heartbeat of the broker in the same process.
 func (s *Server) report() brokerapi.Report {
-	r := brokerapi.Report{Heartbeat: control.Heartbeat{Node: s.cfg.Node}, Measures: true}
+	r := brokerapi.Report{Heartbeat: brokerapi.Heartbeat{Node: s.cfg.Node}, Measures: true}
 	r.Saved = s.store.Head().Version // the broker starts from this catalog
 	if s.cfg.ReadOnly != nil {
 		r.ReadOnly = s.cfg.ReadOnly()
@@ -244,9 +244,9 @@ func (s *Server) ReloadCertificates() (bool, error) { return s.certs.Reload() }
 
 // Watch returns the catalog once its version is above after. If after is in the future, the catalog
 // was restored from an older copy, and Watch fails with code.Conflict.
-func (s *Server) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
+func (s *Server) Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, error) {
 	if _, err := s.store.Wait(ctx, after); err != nil {
-		return control.Snapshot{}, logs.Coded(err)
+		return brokerapi.Snapshot{}, logs.Coded(err)
 	}
 	snap, err := s.store.Snapshot(ctx)
 	return snap, logs.Coded(err)
@@ -254,14 +254,14 @@ func (s *Server) Watch(ctx context.Context, after uint64) (control.Snapshot, err
 
 // Changes waits until the catalog differs from version after and returns the difference. If after is
 // zero or unknown, the result is the whole catalog.
-func (s *Server) Changes(ctx context.Context, after uint64) (control.Change, error) {
+func (s *Server) Changes(ctx context.Context, after uint64) (brokerapi.Change, error) {
 	change, err := s.store.Changes(ctx, after)
 	return change, logs.Coded(err)
 }
 
 // Lead gives the node a new generation, durable on return, for each of the shards that are assigned to it, in order of
 // refs. A shard that is not, or was deleted, is left out.
-func (s *Server) Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
+func (s *Server) Lead(ctx context.Context, node string, refs []control.ShardRef) ([]brokerapi.Assignment, error) {
 	granted, err := s.grantor.lead(ctx, node, refs)
 	return granted, logs.Coded(err)
 }
@@ -277,7 +277,7 @@ func (s *Server) SetAddress(ctx context.Context, address string) error {
 	if err := checkAddress(address); err != nil {
 		return fmt.Errorf("set address: %w", err)
 	}
-	return logs.Coded(s.store.SetNode(ctx, control.Node{ID: s.cfg.Node, Address: address}))
+	return logs.Coded(s.store.SetNode(ctx, brokerapi.Node{ID: s.cfg.Node, Address: address}))
 }
 
 // EnsureStream creates a stream or returns an identical one. If the name is taken otherwise, it

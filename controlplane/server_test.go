@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -64,11 +65,11 @@ func TestBrokerFollowsAndLeads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	first, err := s.Watch(ctx, 0)
-	if err != nil || first.Cluster != "lab" || len(first.Nodes) != 1 || first.Nodes[0] != (control.Node{ID: "n1", Address: "127.0.0.1:7420"}) {
+	if err != nil || first.Cluster != "lab" || len(first.Nodes) != 1 || first.Nodes[0] != (brokerapi.Node{ID: "n1", Address: "127.0.0.1:7420"}) {
 		t.Fatalf("%+v, %v", first, err)
 	}
 	type result struct {
-		snap control.Snapshot
+		snap brokerapi.Snapshot
 		err  error
 	}
 	next := make(chan result, 1)

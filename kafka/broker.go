@@ -70,7 +70,7 @@ type Groups interface {
 
 // TransactionBroker is the part of a [Broker] that stores transactions.
 type TransactionBroker interface {
-	// EnableTransactions asks the control plane to set [control.Snapshot.Transactions].
+	// EnableTransactions asks the control plane to set [brokerapi.Snapshot.Transactions].
 	EnableTransactions(ctx context.Context) error
 	// NextConnection returns a number above all earlier ones; see [margay.dev/wire.Publish.Connection].
 	NextConnection() uint64

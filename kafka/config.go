@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"margay.dev/internal/audit"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/txn"
@@ -89,7 +90,7 @@ func (c *Config) Validate() error {
 	if c.Node == "" || c.Broker == nil || c.Groups == nil || c.ControlPlane.Address == "" {
 		errs = append(errs, errors.New("configure Kafka listener: Node, Broker, Groups and ControlPlane are required"))
 	}
-	if _, ok := catalog.NewBroker(control.Node{KafkaAddress: c.Address}); !ok {
+	if _, ok := catalog.NewBroker(brokerapi.Node{KafkaAddress: c.Address}); !ok {
 		errs = append(errs, fmt.Errorf("configure Kafka listener: address %q is not HOST:PORT", c.Address))
 	}
 	if plain := c.Plaintext || c.DevKey != ""; plain == (c.TLS != nil) {

@@ -5,6 +5,7 @@ package kafka
 import (
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/admin"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/fetch"
@@ -17,7 +18,6 @@ import (
 	"margay.dev/kafka/internal/sharefetch"
 	"margay.dev/kafka/internal/txnapi"
 	"margay.dev/kafka/internal/txnservice"
-	"margay.dev/wire/control"
 )
 
 // This file connects the packages that serve requests to each other, and to the broker.
@@ -38,7 +38,7 @@ type services struct {
 func (s *Server) newServices() services {
 	cfg := &s.cfg
 	var all services
-	all.catalog = catalog.New(control.Node{ID: cfg.Node, KafkaAddress: cfg.Address}, cfg.Broker)
+	all.catalog = catalog.New(brokerapi.Node{ID: cfg.Node, KafkaAddress: cfg.Address}, cfg.Broker)
 	all.groups = groupshards.New(groupshards.Config{
 		Catalog: all.catalog, Report: s.report, CreateCache: cfg.Groups.CreateCache, Open: s.openForGroups,
 		Limits: cfg.Limits, MaxTransactionTimeout: cfg.MaxTransactionTimeout,

@@ -26,6 +26,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/admission"
 	"margay.dev/kafka/internal/memory"
 	"margay.dev/kafka/internal/txn"
@@ -86,7 +87,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 // Follow applies a change of the catalog. It does not block.
-func (s *Server) Follow(change *control.Change) {
+func (s *Server) Follow(change *brokerapi.Change) {
 	s.catalog.Follow(change)
 	s.transactions.Follow(change)
 }

@@ -4,7 +4,7 @@ package host
 
 import (
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // mergeAssignments brings the catalog's entries up to date with the assignments that the cluster has
@@ -18,7 +18,7 @@ func (h *Host) mergeAssignments() {
 }
 
 // Listed implements [clusterstate.Catalog].
-func (c *catalog) Listed(ref Ref) (a control.Assignment, ok bool) {
+func (c *catalog) Listed(ref Ref) (a brokerapi.Assignment, ok bool) {
 	l := c.logs[ref.Log]
 	if l == nil || !l.live() || int(ref.Shard) >= len(l.listed) {
 		return a, false
@@ -27,14 +27,14 @@ func (c *catalog) Listed(ref Ref) (a control.Assignment, ok bool) {
 }
 
 // SetMerged implements [clusterstate.Catalog].
-func (c *catalog) SetMerged(ref Ref, a control.Assignment) {
+func (c *catalog) SetMerged(ref Ref, a brokerapi.Assignment) {
 	c.logs[ref.Log].assignments[ref.Shard] = a
 	c.dirty[ref.Log] = true
 }
 
 // recordLoss stores that a closed copy is lost, so that it does not vote after a restart with an older
 // catalog.
-func (h *Host) recordLoss(s *shardEntry, a control.Assignment) {
+func (h *Host) recordLoss(s *shardEntry, a brokerapi.Assignment) {
 	record := replica.Record{
 		Assignment: a.WithoutPlan(), Copy: a.Expand().Replication.Copy(h.cfg.Node), Lost: "the copy was excluded from the replica set",
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -34,20 +35,20 @@ type catalog struct {
 
 // catalogLog is one log and its assignments.
 type catalogLog struct {
-	log         *control.Log         // replaced, never modified
-	listed      []control.Assignment // assignments as the catalog lists them
-	assignments []control.Assignment // the catalog's assignments, merged with newer ones from leaders
-	absent      bool                 // the catalog no longer lists the log; this entry is removed once its shards are closed
-	deletedAt   uint64               // the first version that marks it as deleted, or zero
-	removed     bool                 // the log is deleted, and its files are gone
-	forgetDue   bool                 // the files are gone, and the control plane has not been told
+	log         *control.Log           // replaced, never modified
+	listed      []brokerapi.Assignment // assignments as the catalog lists them
+	assignments []brokerapi.Assignment // the catalog's assignments, merged with newer ones from leaders
+	absent      bool                   // the catalog no longer lists the log; this entry is removed once its shards are closed
+	deletedAt   uint64                 // the first version that marks it as deleted, or zero
+	removed     bool                   // the log is deleted, and its files are gone
+	forgetDue   bool                   // the files are gone, and the control plane has not been told
 	purge       purge
 }
 
 func (l *catalogLog) live() bool { return !l.absent && !l.log.Deleted }
 
 // merge applies a change and marks the logs that it affects.
-func (c *catalog) merge(change *control.Change) {
+func (c *catalog) merge(change *brokerapi.Change) {
 	c.version = change.Version
 	moved := false
 	for _, n := range change.Nodes {
@@ -77,7 +78,7 @@ func (c *catalog) merge(change *control.Change) {
 		}
 		l.log, l.absent, c.dirty[log.ID] = &log, false, true
 		for len(l.assignments) < log.Shards {
-			l.listed, l.assignments = append(l.listed, control.Assignment{}), append(l.assignments, control.Assignment{})
+			l.listed, l.assignments = append(l.listed, brokerapi.Assignment{}), append(l.assignments, brokerapi.Assignment{})
 		}
 	}
 	for _, a := range change.Assignments {
@@ -101,7 +102,7 @@ type catalogFeed struct {
 }
 
 // follow reads the feed until ctx ends. While the feed fails, the last state applies.
-func (f catalogFeed) follow(ctx context.Context, to chan<- *control.Change) error {
+func (f catalogFeed) follow(ctx context.Context, to chan<- *brokerapi.Change) error {
 	var version uint64
 	backoff := wait.Backoff{First: feedFirstBackoff, Max: feedMaxBackoff}
 	for {
@@ -129,10 +130,10 @@ func (f catalogFeed) follow(ctx context.Context, to chan<- *control.Change) erro
 	}
 }
 
-func (f catalogFeed) next(ctx context.Context, after uint64) (control.Change, error) {
+func (f catalogFeed) next(ctx context.Context, after uint64) (brokerapi.Change, error) {
 	if feed, ok := f.plane.(ChangeFeed); ok && !f.snapshots {
 		return feed.Changes(ctx, after)
 	}
 	s, err := f.plane.Watch(ctx, after)
-	return control.Change{Snapshot: s, Full: true}, err
+	return brokerapi.Change{Snapshot: s, Full: true}, err
 }

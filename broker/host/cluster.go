@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"margay.dev/broker/internal/clusterstate"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // TickInterval is how often [Cluster.Tick] must be called. Silence is counted in those calls, so a broker
@@ -40,11 +40,11 @@ func OpenCluster(cfg ClusterConfig) (*Cluster, error) {
 }
 
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
-func (c *Cluster) Undialed() (nodes []control.Node) { return c.state.Undialed() }
+func (c *Cluster) Undialed() (nodes []brokerapi.Node) { return c.state.Undialed() }
 
 // Connect starts a session with an authenticated peer, replacing any earlier one in that direction.
 // It refuses a peer that is not registered, or whose data directory was wiped or restored.
-func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound bool, link Link) (*PeerSession, error) {
+func (c *Cluster) Connect(node string, incarnation brokerapi.Incarnation, outbound bool, link Link) (*PeerSession, error) {
 	return c.state.Connect(node, incarnation, outbound, link)
 }
 

@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 func TestAppointedSetWaitsForItsConversion(t *testing.T) {
 	x := newBrokers(t, nil)
-	x.list(control.Assignment{
+	x.list(brokerapi.Assignment{
 		Log: x.catalog.Logs[0].ID, Leader: "a", Generation: 1,
-		Replication: &control.Replication{Members: []string{"a", "b"}, LeaderStart: "a", Retired: []string{"c"}},
+		Replication: &brokerapi.Replication{Members: []string{"a", "b"}, LeaderStart: "a", Retired: []string{"c"}},
 	})
 	x.run(10 * time.Second)
 	for _, m := range x.all() {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
@@ -101,7 +102,7 @@ func (h *Host) keepTail(ref Ref, l *control.Log, from uint64) error {
 		reason := fmt.Sprintf("%s was deleted while this broker had no contact with the control plane and acknowledged writes to it; %s",
 			l.FullName(), kept)
 		h.log.Warn(reason, "shard", ref.Shard)
-		c.ReportKept(control.Loss{Shard: ref, Node: h.cfg.Node, Reason: reason})
+		c.ReportKept(brokerapi.Loss{Shard: ref, Node: h.cfg.Node, Reason: reason})
 	}
 	if err := c.Unvouched().Remove(ref); err != nil { // a deletion must free space on a full disk
 		h.log.Warn("cannot record that records are kept", "error", err)

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -44,7 +45,7 @@ func TestWipedBrokerReportsALossThatTheCatalogHasForgotten(t *testing.T) {
 	x := newTrio(t, nil)
 	intact := x.catalog.Assignments[0]
 	x.c.cutOff = true
-	x.plan(func(r *control.Replication) { r.Lost = []string{"c"} })
+	x.plan(func(r *brokerapi.Replication) { r.Lost = []string{"c"} })
 	x.restart(&x.c, memfs.New(rand.New(rand.NewPCG(1, 1))))
 	x.run(time.Second)
 	x.list(intact)
@@ -146,7 +147,7 @@ func TestOnlyCopyElectsItself(t *testing.T) {
 func TestOnlyCopyGainsAReplica(t *testing.T) {
 	x := newTrioOn(t, nil, "a")
 	x.publish(x.a)
-	x.plan(func(r *control.Replication) { r.Move = &control.Move{From: []string{"a"}, To: []string{"a", "b"}} })
+	x.plan(func(r *brokerapi.Replication) { r.Move = &brokerapi.Move{From: []string{"a"}, To: []string{"a", "b"}} })
 	x.mergeReports()
 	x.propose(x.b, "a")
 	x.propose(nil, "a", "b")
@@ -161,7 +162,7 @@ func TestRestoredCatalogKeepsACopyRebuiltInTheSameGeneration(t *testing.T) {
 	x.propose(nil, "a", "b")
 	dump := x.catalog.Assignments[0]
 	x.want(!x.hasFiles(x.c) && len(x.c.Host().Heartbeat().Deleted) == 1, "c keeps its retired copy: %+v", dump.Replication)
-	x.plan(func(r *control.Replication) { r.Retired = nil })
+	x.plan(func(r *brokerapi.Replication) { r.Retired = nil })
 	x.propose(x.c, "a", "b")
 	x.propose(nil, "a", "b", "c")
 	x.want(x.hasFiles(x.c) && x.catalog.Assignments[0].Generation == dump.Generation, "c was not rebuilt in the same generation")
@@ -179,7 +180,7 @@ func TestLostCopyDoesNotVoteAfterARestartWithAnOlderCatalog(t *testing.T) {
 	x.publish(x.a)
 	old := x.catalog.Assignments[0]
 	x.a.cutOff, x.b.cutOff = true, true
-	x.plan(func(r *control.Replication) { r.Lost = []string{"c"} })
+	x.plan(func(r *brokerapi.Replication) { r.Lost = []string{"c"} })
 	x.restart(&x.c, nil)
 	x.list(old)
 	x.b.cutOff = false
@@ -192,8 +193,8 @@ func TestForcedPromotionIsRelayed(t *testing.T) {
 	x.a.staleCatalog, x.b.staleCatalog = true, true
 	a := x.catalog.Assignments[0]
 	a.Leader, a.Generation = "", 1<<40
-	a.Replication = &control.Replication{
-		Members: []string{"d"}, Copies: []control.Copy{{Node: "d", Disk: "d", Generation: a.Generation, Version: 1}}, Version: 1, Changing: true, Forced: true,
+	a.Replication = &brokerapi.Replication{
+		Members: []string{"d"}, Copies: []brokerapi.Copy{{Node: "d", Disk: "d", Generation: a.Generation, Version: 1}}, Version: 1, Changing: true, Forced: true,
 	}
 	x.list(a)
 	x.want(x.shard(x.a) == nil && x.hasFiles(x.a), "the old leader still serves, or lost its files")

@@ -2,7 +2,10 @@
 
 package host
 
-import "margay.dev/wire/control"
+import (
+	"margay.dev/internal/brokerapi"
+	"margay.dev/wire/control"
+)
 
 // Format returns the format version that the host may write. It never falls, and is safe for concurrent use.
 func (h *Host) Format() control.Format {
@@ -11,7 +14,7 @@ func (h *Host) Format() control.Format {
 
 // noteFormat adopts the catalog's format version, and records it or the next one in the data directory. If that
 // fails, the next change of the catalog tries again.
-func (h *Host) noteFormat(change *control.Change) {
+func (h *Host) noteFormat(change *brokerapi.Change) {
 	h.format.Store(int64(max(h.Format(), change.Format)))
 	h.recordFormat(max(h.Format(), change.NextFormat))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/leader"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -20,7 +21,7 @@ import (
 var errNotGranted = errors.New("the control plane has not granted the shard to this node")
 
 // reconcileLone applies a log's settings to its lone copy, and reports whether that needs a generation.
-func (h *Host) reconcileLone(ref Ref, s *shardEntry, l *control.Log, a control.Assignment) (due bool) {
+func (h *Host) reconcileLone(ref Ref, s *shardEntry, l *control.Log, a brokerapi.Assignment) (due bool) {
 	switch {
 	case s.replica != nil && leader.MustReopen(s.settings, l):
 		s.close(code.New(code.Opening, "shard %d is reopening because the log's settings changed", ref.Shard).Retry(50 * time.Millisecond))
@@ -44,7 +45,7 @@ func (h *Host) reconcileLone(ref Ref, s *shardEntry, l *control.Log, a control.A
 // takeGenerations takes a generation for each lone copy, and then starts their replicas.
 func (h *Host) takeGenerations(ctx context.Context, refs []Ref) {
 	var asking, electing []Ref
-	known := map[Ref]control.Assignment{}
+	known := map[Ref]brokerapi.Assignment{}
 	for _, ref := range refs {
 		if a := h.catalog.logs[ref.Log].assignments[ref.Shard]; a.Elects() && h.cluster != nil {
 			electing = append(electing, ref)
@@ -53,18 +54,18 @@ func (h *Host) takeGenerations(ctx context.Context, refs []Ref) {
 			asking = append(asking, ref)
 		}
 	}
-	h.startWith(ctx, asking, func(call context.Context) ([]control.Assignment, error) {
+	h.startWith(ctx, asking, func(call context.Context) ([]brokerapi.Assignment, error) {
 		led, err := h.cfg.ControlPlane.Lead(call, h.cfg.Node, asking)
 		if err != nil && ctx.Err() == nil {
 			h.log.Warn("the control plane did not assign leader generations; the shards stay closed", "shards", len(asking), "error", err)
 		}
 		return led, err
 	})
-	h.startWith(ctx, electing, func(context.Context) ([]control.Assignment, error) { return h.cluster.ElectSelf(electing, known) })
+	h.startWith(ctx, electing, func(context.Context) ([]brokerapi.Assignment, error) { return h.cluster.ElectSelf(electing, known) })
 }
 
 // startWith starts the lone copies for which lead returns a generation. It calls lead in the background.
-func (h *Host) startWith(ctx context.Context, refs []Ref, lead func(context.Context) ([]control.Assignment, error)) {
+func (h *Host) startWith(ctx context.Context, refs []Ref, lead func(context.Context) ([]brokerapi.Assignment, error)) {
 	if len(refs) == 0 {
 		return
 	}
@@ -75,7 +76,7 @@ func (h *Host) startWith(ctx context.Context, refs []Ref, lead func(context.Cont
 		if err == nil {
 			h.awaitTime(call)
 		}
-		granted := make(map[Ref]control.Assignment, len(led))
+		granted := make(map[Ref]brokerapi.Assignment, len(led))
 		for _, a := range led {
 			granted[a.Ref()] = a
 		}

@@ -5,13 +5,13 @@ package host
 import (
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/replicaloop"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Heartbeat returns the host's current report to the control plane. It does not touch the disk.
-func (h *Host) Heartbeat() control.Heartbeat {
+func (h *Host) Heartbeat() brokerapi.Heartbeat {
 	h.health.mu.Lock()
-	hb := control.Heartbeat{Node: h.cfg.Node, Applied: h.health.applied}
+	hb := brokerapi.Heartbeat{Node: h.cfg.Node, Applied: h.health.applied}
 	h.health.mu.Unlock()
 	hb.ReadOnly = h.replicas.Drained()
 	if h.space.KnownFull() {

@@ -37,6 +37,7 @@ import (
 	"margay.dev/broker/internal/tierwrite"
 	"margay.dev/broker/internal/timetable"
 	"margay.dev/broker/shard"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
@@ -52,9 +53,9 @@ type Ref = control.ShardRef
 // ControlPlane is the broker's view of the control plane. It is never called for a client request.
 type ControlPlane interface {
 	// Watch returns the catalog once its version is above after.
-	Watch(ctx context.Context, after uint64) (control.Snapshot, error)
+	Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, error)
 	// Lead takes a fresh generation for each shard, durable before it returns.
-	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error)
+	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]brokerapi.Assignment, error)
 	// Forget confirms that this broker has removed the data of deleted logs.
 	Forget(ctx context.Context, ids ...batch.LogID) error
 }
@@ -64,7 +65,7 @@ type ControlPlane interface {
 type ChangeFeed interface {
 	// Changes waits until the catalog differs from version after and returns the difference. If
 	// after is zero or unknown to the feed, the result is the whole catalog.
-	Changes(ctx context.Context, after uint64) (control.Change, error)
+	Changes(ctx context.Context, after uint64) (brokerapi.Change, error)
 }
 
 // CatalogSaver is a [ControlPlane] that saves the catalog for a start during an outage. The host keeps
@@ -102,9 +103,9 @@ type Config struct {
 	// after a replay that has succeeded, with the log, the core, and an empty core that has the same settings.
 	WatchReplay func(Ref, *control.Log) func(log storage.Log, replayed, empty *shard.Core)
 	// OnSnapshot is called with each version of the catalog that the host receives.
-	OnSnapshot func(control.Snapshot)
+	OnSnapshot func(brokerapi.Snapshot)
 	// OnChange is like OnSnapshot, but lets the host use a [ChangeFeed].
-	OnChange func(*control.Change)
+	OnChange func(*brokerapi.Change)
 	OnReady  func() // called once the shards with one copy have finished opening
 	// Steady is the clock on which the broker's time runs, so that a step of Wall expires nothing.
 	// The default is Clock. Outside a cluster, if only Wall is set, the default is Wall: a test
@@ -184,7 +185,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer h.shards.Archives.Close()
 	defer h.workers.Wait()
 	defer h.replicas.Close() // before that: a cycle's flush may start a worker
-	changes := make(chan *control.Change)
+	changes := make(chan *brokerapi.Change)
 	g, gctx := errgroup.WithContext(ctx)
 	feed := catalogFeed{plane: h.cfg.ControlPlane, snapshots: h.cfg.OnSnapshot != nil, log: h.log}
 	g.Go(func() error { return feed.follow(gctx, changes) })

@@ -4,8 +4,8 @@ package host
 
 import (
 	"margay.dev/broker/internal/lineage"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 // This file connects package [lineage] to the host's loop.
@@ -13,10 +13,10 @@ import (
 // ErrRolledBack ends [Host.Run] if a peer proves that the data directory has lost flushed writes.
 var ErrRolledBack = lineage.ErrRolledBack
 
-// NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
+// NewIncarnation returns the identity of this run on dir, with its [brokerapi.Lineage]. random must be
 // unique to the run and contain no dot or plus sign. It fails if the run cannot be recorded in dir,
 // unless the disk is full.
-func NewIncarnation(dir *storage.Dir, random string) (control.Incarnation, error) {
+func NewIncarnation(dir *storage.Dir, random string) (brokerapi.Incarnation, error) {
 	return lineage.NewIncarnation(dir, random)
 }
 

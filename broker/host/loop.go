@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // This file is the host's loop, the one goroutine that owns the catalog and the entries. It starts
@@ -17,7 +17,7 @@ import (
 
 // next waits for a catalog change, a background result or a retry, and then reconciles. It takes all
 // results that are ready, so that a thousand openings do not build a thousand routing maps.
-func (h *Host) next(ctx context.Context, changes <-chan *control.Change) error {
+func (h *Host) next(ctx context.Context, changes <-chan *brokerapi.Change) error {
 	if err := h.cluster.Disown(); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/hosttest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -50,13 +51,13 @@ func TestRetiredCopyIsRemoved(t *testing.T) {
 		x.b.slow = true
 		x.propose(nil, "a", "b")
 		x.want(x.hasFiles(x.c), "deleted before the new set was adopted")
-		x.plan(func(r *control.Replication) { r.Abandoned = abandoned })
+		x.plan(func(r *brokerapi.Replication) { r.Abandoned = abandoned })
 		x.b.slow = false
 		x.mergeReports()
 		kept, _ := x.c.disk.List("/data/lost")
 		x.want(!x.hasFiles(x.c) && len(x.c.Host().Heartbeat().Deleted) == 1 && len(kept) == len(abandoned), "set aside: %v", kept)
-		x.plan(func(r *control.Replication) {
-			r.Retired, r.Abandoned, r.Move = nil, nil, &control.Move{From: r.Members, To: []string{"a", "b", "c"}}
+		x.plan(func(r *brokerapi.Replication) {
+			r.Retired, r.Abandoned, r.Move = nil, nil, &brokerapi.Move{From: r.Members, To: []string{"a", "b", "c"}}
 		})
 		x.propose(x.c, "a", "b")
 		x.want(x.a.Host().Heartbeat().Progress[0].CaughtUp && len(x.c.Host().Heartbeat().Deleted) == 0, "c is not rebuilt")
@@ -68,7 +69,7 @@ func TestSavedCatalogDeletesNothing(t *testing.T) {
 	x := newTrio(t, nil)
 	d := x.add("d")
 	d.disk.MkdirAll(d.dir.ShardDir(x.catalog.Logs[0].ID, 0))
-	x.plan(func(r *control.Replication) { r.Retired = []string{"d"} })
+	x.plan(func(r *brokerapi.Replication) { r.Retired = []string{"d"} })
 	for _, start := range []string{"an earlier process", "d"} {
 		catalog := x.catalog
 		catalog.Nodes = slices.Clone(catalog.Nodes)
@@ -85,7 +86,7 @@ func TestHandoverWaitsForTheSuccessor(t *testing.T) {
 	})
 	x.b.slow, x.c.slow = true, true
 	x.want(x.acked(x.publish(x.a)), "ack leader waits for followers")
-	x.plan(func(r *control.Replication) { r.Successor = "b" })
+	x.plan(func(r *brokerapi.Replication) { r.Successor = "b" })
 	held := x.publish(x.a)
 	x.want(!x.acked(held) && x.shard(x.a) != nil, "the leader does not hold its requests")
 	x.b.slow = false
@@ -101,7 +102,7 @@ func TestLeaderResumesIfItsSuccessorStalls(t *testing.T) {
 	x := newTrio(t, nil)
 	x.b.slow = true
 	x.publish(x.a)
-	x.plan(func(r *control.Replication) { r.Successor = "b" })
+	x.plan(func(r *brokerapi.Replication) { r.Successor = "b" })
 	held := x.publish(x.a)
 	x.run(time.Second)
 	x.want(x.acked(held), "the request is still held")

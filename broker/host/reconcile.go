@@ -10,16 +10,16 @@ import (
 
 	"margay.dev/broker/internal/brokertime"
 	"margay.dev/broker/internal/clusterstate"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage/tier"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // This file decides which shards this broker holds.
 
-func (h *Host) applyChange(ctx context.Context, change *control.Change) {
+func (h *Host) applyChange(ctx context.Context, change *brokerapi.Change) {
 	h.resolveUnvouched() // first, because the change may delete a log that has been vouched for
 	h.catalog.merge(change)
 	h.noteFormat(change)
@@ -168,7 +168,7 @@ func (h *Host) reconcile(ref Ref, l *catalogLog) (open bool) {
 }
 
 // assigned reports whether this broker is to hold the shard.
-func (h *Host) assigned(l *catalogLog, a control.Assignment) bool {
+func (h *Host) assigned(l *catalogLog, a brokerapi.Assignment) bool {
 	switch {
 	case !l.live():
 		return false

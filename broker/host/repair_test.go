@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -127,7 +128,7 @@ func TestLeaderChecksItsLogBeforeCopiesAreDropped(t *testing.T) {
 	x.flip(x.a, segments[2], 2000)
 	x.b.cutOff, x.c.cutOff = true, true // so that a can neither repair its copy nor hand over
 	x.run(5 * time.Second)
-	x.plan(func(r *control.Replication) { r.Move = &control.Move{From: r.Members, To: []string{"a"}} })
+	x.plan(func(r *brokerapi.Replication) { r.Move = &brokerapi.Move{From: r.Members, To: []string{"a"}} })
 	x.run(time.Second)
 	hb := x.a.Host().Heartbeat()
 	x.want(hb.Progress[0].Unchecked && len(hb.Damaged) == 1, "heartbeat: %+v", hb)

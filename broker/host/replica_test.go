@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -196,12 +197,12 @@ func TestPeerWithAnotherDiskIsRefused(t *testing.T) {
 	x := newTrio(t, nil)
 	disk := x.b.node.Incarnation.Disk
 	for _, c := range []struct {
-		control.Incarnation
+		brokerapi.Incarnation
 		accepted bool
 	}{
-		{control.Incarnation{Disk: "other", Starts: 2, StartID: "wiped"}, false},
-		{control.Incarnation{Disk: disk, Starts: 2, StartID: "restarted"}, true},
-		{control.Incarnation{Disk: disk, Starts: 2, StartID: "restored"}, false},
+		{brokerapi.Incarnation{Disk: "other", Starts: 2, StartID: "wiped"}, false},
+		{brokerapi.Incarnation{Disk: disk, Starts: 2, StartID: "restarted"}, true},
+		{brokerapi.Incarnation{Disk: disk, Starts: 2, StartID: "restored"}, false},
 	} {
 		_, err := x.a.cluster.Connect("b", c.Incarnation, false, &pipe{broken: true})
 		x.want((err == nil) == c.accepted, "%s: %v", c.StartID, err)

@@ -7,6 +7,7 @@ import (
 
 	"margay.dev/broker/internal/logstore"
 	"margay.dev/broker/internal/replicaloop"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -19,19 +20,19 @@ import (
 //  4. [Host.noteStatus] learns that the shard serves, and the next routing map has it.
 
 // replicaSpec describes the next replica of a shard.
-func (h *Host) replicaSpec(s *shardEntry, l *control.Log, a control.Assignment) replicaloop.Spec {
+func (h *Host) replicaSpec(s *shardEntry, l *control.Log, a brokerapi.Assignment) replicaloop.Spec {
 	onStatus := func(status replicaloop.Status) {
 		h.inLoop(func() { h.noteStatus(a.Ref(), status) })
 	}
 	return replicaloop.Spec{Settings: l, Assignment: a, Leftover: s.leftover, OnStatus: onStatus}
 }
 
-func (h *Host) startMember(s *shardEntry, l *control.Log, a control.Assignment) {
+func (h *Host) startMember(s *shardEntry, l *control.Log, a brokerapi.Assignment) {
 	*s = shardEntry{replica: h.replicas.StartMember(h.replicaSpec(s, l, a), h.catalog.current), member: true}
 	h.reapWhenDone(a.Ref(), s.replica)
 }
 
-func (h *Host) startLone(s *shardEntry, a control.Assignment) {
+func (h *Host) startLone(s *shardEntry, a brokerapi.Assignment) {
 	s.replica = h.replicas.StartLone(h.replicaSpec(s, s.settings, a))
 	s.leftover = replicaloop.Leftover{}
 	h.reapWhenDone(a.Ref(), s.replica)

@@ -5,14 +5,15 @@ package host
 import (
 	"slices"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // noteRegistered allows retired copies and deleted logs to be removed once the catalog lists this
 // process. A catalog saved by an earlier process may call a copy retired that has since been rebuilt.
-func (h *Host) noteRegistered(nodes []control.Node) {
+func (h *Host) noteRegistered(nodes []brokerapi.Node) {
 	c := h.cluster
-	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n control.Node) bool { return n.Incarnation == c.Incarnation() }) {
+	if c == nil || h.catalog.current || !slices.ContainsFunc(nodes, func(n brokerapi.Node) bool { return n.Incarnation == c.Incarnation() }) {
 		return
 	}
 	h.catalog.current = true
@@ -24,13 +25,13 @@ func (h *Host) noteRegistered(nodes []control.Node) {
 
 // isRetired reports whether the catalog lists a broker's copy as retired, and no later assignment
 // is known. A catalog that was restored from a backup may list a copy that has been rebuilt since.
-func isRetired(node string, listed, newest control.Assignment) bool {
+func isRetired(node string, listed, newest brokerapi.Assignment) bool {
 	return listed.Replication != nil && slices.Contains(listed.Replication.Retired, node) && listed.Compare(newest) >= 0
 }
 
 // removeRetired deletes a closed copy that the catalog lists as retired, and then confirms that. A
 // copy that is merely not assigned to this broker is never deleted (S11).
-func (h *Host) removeRetired(s *shardEntry, a control.Assignment) {
+func (h *Host) removeRetired(s *shardEntry, a brokerapi.Assignment) {
 	record, allowed := h.cluster.Record(a.Ref()).Retire(h.cfg.Node, a)
 	switch {
 	case s.removed:
@@ -48,7 +49,7 @@ func (h *Host) removeRetired(s *shardEntry, a control.Assignment) {
 	}
 }
 
-func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
+func (h *Host) removeCopy(a brokerapi.Assignment, l *control.Log) error {
 	defer h.space.Measure()
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
@@ -60,7 +61,7 @@ func (h *Host) removeCopy(a control.Assignment, l *control.Log) error {
 
 // inDoubt reports whether a closed copy may hold acknowledged batches that an election has missed,
 // because it has not followed a leader since one that depended on a restarted voter.
-func (h *Host) inDoubt(a control.Assignment, l *control.Log) bool {
+func (h *Host) inDoubt(a brokerapi.Assignment, l *control.Log) bool {
 	if a.Replication.CompleteSince <= 1 || l.Storage == control.StorageMemory {
 		return false
 	}

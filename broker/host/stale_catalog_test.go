@@ -10,10 +10,10 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs/memfs"
-	"margay.dev/wire/control"
 )
 
 func TestSavedCatalogRemovesNoDeletedLog(t *testing.T) {
@@ -42,7 +42,9 @@ func TestDeletedLogIsKeptUntilTheCatalogIsSaved(t *testing.T) {
 	x := newTrio(t, nil)
 	plane := &saver{version: x.catalog.Version}
 	d := &member{table: router.NewTable("d"), disk: memfs.New(rand.New(rand.NewPCG(1, 1))), plane: plane}
-	x.boot(d, "d", func(dir *storage.Dir) control.Incarnation { return control.Incarnation{Disk: dir.Disk(), StartID: "d"} })
+	x.boot(d, "d", func(dir *storage.Dir) brokerapi.Incarnation {
+		return brokerapi.Incarnation{Disk: dir.Disk(), StartID: "d"}
+	})
 	x.want(d.disk.MkdirAll(d.dir.ShardDir(x.catalog.Logs[0].ID, 0)) == nil, "mkdir failed")
 	next := x.catalog
 	next.Logs, next.Nodes, next.Assignments = slices.Clone(next.Logs), append(slices.Clone(next.Nodes), d.node), nil
@@ -61,7 +63,7 @@ func TestCopyRetiredByARestoredCatalogIsSetAside(t *testing.T) {
 	x.a.cutOff, x.favored = true, x.c
 	x.sending = func(m *replica.Message) { x.b.cutOff = x.b.cutOff || m.Kind == replica.Vote }
 	x.await(10*time.Second, "the campaign", func() bool { return x.b.cutOff })
-	x.plan(func(r *control.Replication) {
+	x.plan(func(r *brokerapi.Replication) {
 		r.Version, r.Members, r.Copies, r.Retired = 2, r.Members[:2], r.Copies[:2], []string{"c"}
 	})
 	x.run(time.Second)

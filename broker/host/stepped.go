@@ -9,8 +9,8 @@ import (
 
 	"margay.dev/broker/internal/replicaloop"
 	"margay.dev/broker/internal/shardref"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 // Stepped is a host that a simulation drives from one goroutine, in any order. It runs the same
@@ -34,8 +34,8 @@ func NewStepped(cfg Config) *Stepped {
 func (x *Stepped) Host() *Host { return x.h }
 
 // Apply replaces the catalog.
-func (x *Stepped) Apply(ctx context.Context, s control.Snapshot) error {
-	x.h.applyChange(ctx, &control.Change{Snapshot: s, Full: true})
+func (x *Stepped) Apply(ctx context.Context, s brokerapi.Snapshot) error {
+	x.h.applyChange(ctx, &brokerapi.Change{Snapshot: s, Full: true})
 	return ctx.Err()
 }
 

@@ -10,23 +10,23 @@ import (
 
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs/memfs"
-	"margay.dev/wire/control"
 )
 
 // This file is the part of a [trio] that changes the shard's leader and its replica set.
 
 // place lists the shard's first assignment, in which a leads the given members.
 func (x *trio) place(members ...string) {
-	set := &control.Replication{Members: members, LeaderStart: "a"}
+	set := &brokerapi.Replication{Members: members, LeaderStart: "a"}
 	for _, m := range x.all() {
 		if slices.Contains(members, m.node.ID) {
-			set.Copies = append(set.Copies, control.Copy{Node: m.node.ID, Disk: m.dir.Disk(), Generation: 1})
+			set.Copies = append(set.Copies, brokerapi.Copy{Node: m.node.ID, Disk: m.dir.Disk(), Generation: 1})
 		}
 	}
-	x.list(control.Assignment{Log: x.catalog.Logs[0].ID, Leader: "a", Generation: 1, Replication: set}.Collapse())
+	x.list(brokerapi.Assignment{Log: x.catalog.Logs[0].ID, Leader: "a", Generation: 1, Replication: set}.Collapse())
 }
 
 // elect has the replicas elect m, at or above a generation, and lists the result. The last leader is
@@ -57,14 +57,14 @@ func (x *trio) makeUnfit(members ...*member) {
 }
 
 // list publishes a catalog with the given assignment.
-func (x *trio) list(a control.Assignment) {
+func (x *trio) list(a brokerapi.Assignment) {
 	x.catalog.Version++
-	x.catalog.Assignments = []control.Assignment{a}
+	x.catalog.Assignments = []brokerapi.Assignment{a}
 	x.run(0)
 }
 
 // plan changes the catalog's part of the assignment.
-func (x *trio) plan(edit func(*control.Replication)) {
+func (x *trio) plan(edit func(*brokerapi.Replication)) {
 	a := x.catalog.Assignments[0].Expand()
 	a.Replication = new(*a.Replication)
 	edit(a.Replication)
@@ -93,11 +93,11 @@ func (x *trio) mergeReports() {
 // propose asks the leader for another set, and waits for the catalog to learn the result.
 func (x *trio) propose(learner *member, members ...string) {
 	a := x.catalog.Assignments[0].Expand()
-	p := &control.Proposal{Generation: a.Generation, Version: a.Replication.Version, Members: members}
+	p := &brokerapi.Proposal{Generation: a.Generation, Version: a.Replication.Version, Members: members}
 	if learner != nil {
 		p.Learner, p.Disk = learner.node.ID, learner.dir.Disk()
 	}
-	x.plan(func(r *control.Replication) { r.Proposal = p })
+	x.plan(func(r *brokerapi.Replication) { r.Proposal = p })
 	x.mergeReports()
 }
 
@@ -109,7 +109,7 @@ func (x *trio) restart(m **member, disk *memfs.FS) {
 		disk = old.disk.Crash(rand.New(rand.NewPCG(1, 1)))
 	}
 	*m = &member{table: router.NewTable(old.node.ID), disk: disk}
-	x.boot(*m, old.node.ID, func(dir *storage.Dir) control.Incarnation {
+	x.boot(*m, old.node.ID, func(dir *storage.Dir) brokerapi.Incarnation {
 		run, err := host.NewIncarnation(dir, fmt.Sprint(int64(x.now)))
 		x.want(err == nil, "restart: %v", err)
 		return run

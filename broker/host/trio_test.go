@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/host"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage"
 	"margay.dev/storage/tier"
@@ -28,7 +29,7 @@ type trio struct {
 	t        *testing.T
 	now      time.Duration
 	a, b, c  *member
-	catalog  control.Snapshot
+	catalog  brokerapi.Snapshot
 	queue    []func() // messages in flight
 	full     []*pipe  // narrow pipes that wait for drain
 	answers  *hosttest.Answers
@@ -46,7 +47,7 @@ type trio struct {
 type member struct {
 	*host.Stepped
 	outOfContact bool // the broker does not reach the control plane
-	node         control.Node
+	node         brokerapi.Node
 	cluster      *host.Cluster
 	table        *router.Table
 	disk         *memfs.FS
@@ -101,8 +102,8 @@ func (x *trio) addStore() {
 
 func (x *trio) add(name string) *member {
 	m := &member{table: router.NewTable(name), disk: memfs.New(rand.New(rand.NewPCG(1, 1)))}
-	x.boot(m, name, func(dir *storage.Dir) control.Incarnation {
-		return control.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}
+	x.boot(m, name, func(dir *storage.Dir) brokerapi.Incarnation {
+		return brokerapi.Incarnation{Disk: dir.Disk(), Starts: 1, StartID: name}
 	})
 	x.catalog.Nodes = append(x.catalog.Nodes, m.node)
 	return m
@@ -120,7 +121,7 @@ func (f *forgetful) Forget(_ context.Context, ids ...batch.LogID) error {
 }
 
 // boot starts a host on m's disk.
-func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.Incarnation) {
+func (x *trio) boot(m *member, name string, identify func(*storage.Dir) brokerapi.Incarnation) {
 	if m.plane == nil {
 		m.plane = &forgetful{}
 	}
@@ -128,7 +129,7 @@ func (x *trio) boot(m *member, name string, identify func(*storage.Dir) control.
 	dir, err := storage.OpenDir(m.faults, "/data", storage.Identity{Node: name, Cluster: "c1"})
 	x.want(err == nil, "open: %v", err)
 	m.dir = dir
-	m.node = control.Node{ID: name, Incarnation: identify(dir)}
+	m.node = brokerapi.Node{ID: name, Incarnation: identify(dir)}
 	m.cluster, err = host.OpenCluster(host.ClusterConfig{
 		Dir: dir, Incarnation: m.node.Incarnation, Boot: func() time.Duration { return x.now },
 		CatalogCurrent: func() bool { return !m.outOfContact },
@@ -207,7 +208,7 @@ func (x *trio) run(d time.Duration) {
 		for _, m := range x.all() {
 			m.cluster.Tick()
 			for _, to := range x.all() {
-				if !m.cutOff && !to.cutOff && slices.ContainsFunc(m.cluster.Undialed(), func(n control.Node) bool { return n.ID == to.node.ID }) {
+				if !m.cutOff && !to.cutOff && slices.ContainsFunc(m.cluster.Undialed(), func(n brokerapi.Node) bool { return n.ID == to.node.ID }) {
 					out, back := &pipe{x: x, from: m, to: to}, &pipe{x: x, from: to, to: m}
 					out.remote, _ = to.cluster.Connect(m.node.ID, m.node.Incarnation, false, back)
 					if out.remote != nil {

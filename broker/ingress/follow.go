@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -24,7 +24,7 @@ const (
 )
 
 // SetBrokers sets the brokers that the next routing snapshot announces to clients.
-func (s *Server) SetBrokers(nodes []control.Node) {
+func (s *Server) SetBrokers(nodes []brokerapi.Node) {
 	var addresses []string
 	for i := range nodes {
 		if a := nodes[i].Address; a != "" {

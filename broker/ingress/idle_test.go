@@ -16,6 +16,7 @@ import (
 	"margay.dev/broker/ingress"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/internal/queue"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage/vfs/memfs"
 	"margay.dev/wire"
@@ -231,7 +232,7 @@ func TestCatalogChangeWakesOnlyTheFollowersOfChangedLogs(t *testing.T) {
 			return f.asked.Load()
 		}
 		all := asks(func() {
-			f.server.SetBrokers([]control.Node{{Address: "a:1"}})
+			f.server.SetBrokers([]brokerapi.Node{{Address: "a:1"}})
 			f.route("")
 		})
 		for _, l := range lanes {

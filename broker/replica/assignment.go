@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file keeps and stores the newest assignment of a shard.
@@ -15,7 +15,7 @@ const releasedReason = "the log was in memory and has been released"
 
 // Assignment returns the assignment that the replica acts on. It may be newer than the last one
 // passed to [Core.Assign], and may change in any call that takes an [Env].
-func (c *Core) Assignment() control.Assignment { return c.assigned }
+func (c *Core) Assignment() brokerapi.Assignment { return c.assigned }
 
 // restore starts from the record of an earlier replica, if there is one.
 func (c *Core) restore(r Record) {
@@ -26,7 +26,7 @@ func (c *Core) restore(r Record) {
 	c.assigned = r.Assignment.Expand()
 	c.generation = max(c.generation, r.Assignment.Generation)
 	// A memory log has lost what it confirmed. That is harmless only if no other member relied on it.
-	heldCopy := r.Copy != control.Copy{} && r.Lost == ""
+	heldCopy := r.Copy != brokerapi.Copy{} && r.Lost == ""
 	if c.cfg.Empty && heldCopy && !c.isAlone() {
 		c.record.Lost = releasedReason
 		c.unsaved = true
@@ -40,22 +40,22 @@ func (c *Core) isAlone() bool {
 	return len(set.Members) == 1 && !set.Changing
 }
 
-// Assign gives the replica the catalog's assignment, for which [control.Assignment.Elects] must be true.
+// Assign gives the replica the catalog's assignment, for which [brokerapi.Assignment.Elects] must be true.
 // The replica takes its plan, and keeps the rest of a newer assignment that it knows.
-func (c *Core) Assign(env Env, a control.Assignment) {
+func (c *Core) Assign(env Env, a brokerapi.Assignment) {
 	next, _ := a.Merge(c.assigned)
 	c.accept(env, next.Expand())
 }
 
 // learn merges an assignment that a peer sent.
-func (c *Core) learn(env Env, seen control.Assignment) {
+func (c *Core) learn(env Env, seen brokerapi.Assignment) {
 	if next, changed := c.assigned.Merge(seen); changed {
 		c.accept(env, next.Expand())
 	}
 }
 
 // accept switches to an assignment that someone else wrote, and which is no older than the current one.
-func (c *Core) accept(env Env, next control.Assignment) {
+func (c *Core) accept(env Env, next brokerapi.Assignment) {
 	old := c.assigned
 	newer := next.Compare(old) > 0
 	c.fence(env, next.Generation)
@@ -82,7 +82,7 @@ func (c *Core) accept(env Env, next control.Assignment) {
 }
 
 // sameCopies reports whether two sets of one version agree on their disks and losses.
-func sameCopies(a, b *control.Replication) bool {
+func sameCopies(a, b *brokerapi.Replication) bool {
 	return slices.Equal(a.Lost, b.Lost) && slices.Equal(a.Copies, b.Copies)
 }
 
@@ -90,11 +90,11 @@ func sameCopies(a, b *control.Replication) bool {
 func (c *Core) checkCopy(env Env) {
 	set := c.assigned.Replication
 	expected := set.Copy(c.cfg.Node)
-	if expected == (control.Copy{}) { // not a loss: a new leader may revoke the removal
+	if expected == (brokerapi.Copy{}) { // not a loss: a new leader may revoke the removal
 		c.unfollow(env, NotMember)
 		return
 	}
-	recorded := c.record.Copy != control.Copy{}
+	recorded := c.record.Copy != brokerapi.Copy{}
 	// An earlier process may have confirmed batches without a record of its copy, under an appointed leader.
 	released := c.cfg.Empty && c.cfg.Unregistered && !recorded && !set.Forced && !c.isAlone()
 	if isLater(expected, c.record.Copy) { // nothing has been confirmed for it yet
@@ -149,9 +149,9 @@ func (c *Core) mayFollow(generation uint64) bool {
 
 // write stores an assignment that this replica has made as the leader, and switches to it. After a
 // failure the assignment may still be on disk, so the caller must write no other in its generation.
-func (c *Core) write(env Env, generation uint64, set control.Replication) error {
+func (c *Core) write(env Env, generation uint64, set brokerapi.Replication) error {
 	record := c.record
-	record.Assignment = control.Assignment{
+	record.Assignment = brokerapi.Assignment{
 		Log: c.cfg.Shard.Log, Shard: c.cfg.Shard.Shard, Leader: c.cfg.Node, Generation: generation, Replication: &set,
 	}.WithoutPlan()
 	if err := env.Store(record); err != nil {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 const copiedBatch = 16 << 10
@@ -27,7 +27,7 @@ func (c *copying) Read(i uint64) ([]batch.Batch, error) { return c.ReadUpTo(i, c
 
 func (c *copying) ReadUpTo(uint64, int) ([]batch.Batch, error) { return []batch.Batch{c.batch}, nil }
 
-func newCopying(t *testing.T, batches int, edits ...func(*control.Replication)) *copying {
+func newCopying(t *testing.T, batches int, edits ...func(*brokerapi.Replication)) *copying {
 	t.Helper()
 	c := &copying{node: startNode(t, replica.DefaultWindow, nil), live: true, batch: make(batch.Batch, copiedBatch)}
 	for range batches {
@@ -38,7 +38,7 @@ func newCopying(t *testing.T, batches int, edits ...func(*control.Replication)) 
 	return c
 }
 
-func withLearner(r *control.Replication) { r.Learner = "d" }
+func withLearner(r *brokerapi.Replication) { r.Learner = "d" }
 
 // inFlight returns the bytes sent to a peer since the last call.
 func (c *copying) inFlight(peer string) (bytes int) {

@@ -5,7 +5,7 @@ package replica
 import (
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is how a leader changes its replica set, in the order in which it happens.
@@ -24,7 +24,7 @@ func (c *Core) setChangeDue() bool {
 // changeSet writes the leader's next assignment, if one is due, and reports whether it tried.
 func (c *Core) changeSet(env Env) bool {
 	set := c.assigned.Replication
-	var next control.Replication
+	var next brokerapi.Replication
 	switch {
 	case c.mayApply(set.Proposal):
 		next = applyProposal(*set, set.Proposal)
@@ -51,7 +51,7 @@ func (c *Core) changeSet(env Env) bool {
 
 // mayApply reports whether the leader may apply a proposal now. It does not trust the catalog, which
 // may have been restored from a backup.
-func (c *Core) mayApply(p *control.Proposal) bool {
+func (c *Core) mayApply(p *brokerapi.Proposal) bool {
 	if p == nil {
 		return false
 	}
@@ -79,7 +79,7 @@ func (c *Core) mayApply(p *control.Proposal) bool {
 	return c.leader.wasAlone && len(p.Members) == 1
 }
 
-func applyProposal(set control.Replication, p *control.Proposal) control.Replication {
+func applyProposal(set brokerapi.Replication, p *brokerapi.Proposal) brokerapi.Replication {
 	next := set
 	next.Members = slices.Compact(slices.Sorted(slices.Values(p.Members)))
 	next.Learner = p.Learner
@@ -91,10 +91,10 @@ func applyProposal(set control.Replication, p *control.Proposal) control.Replica
 	holders := append(slices.Clone(next.Members), next.Learner)
 	slices.Sort(holders)
 	for _, node := range holders {
-		if held := set.Copy(node); held != (control.Copy{}) {
+		if held := set.Copy(node); held != (brokerapi.Copy{}) {
 			next.Copies = append(next.Copies, held)
 		} else if node != "" { // a new learner
-			next.Copies = append(next.Copies, control.Copy{Node: node, Disk: p.Disk, Generation: p.Generation, Version: next.Version})
+			next.Copies = append(next.Copies, brokerapi.Copy{Node: node, Disk: p.Disk, Generation: p.Generation, Version: next.Version})
 		}
 	}
 	return next

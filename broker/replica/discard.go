@@ -5,7 +5,7 @@ package replica
 import (
 	"fmt"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file decides what a follower does with batches that its leader lacks.
@@ -46,7 +46,7 @@ func (c *Core) rebuild(env Env, r rebuildRequest) {
 // sharedHistory returns the length of a follower's log that the sender of a rebuild has deleted by a
 // committed decision. The batches after it were never part of that leader's log.
 func sharedHistory(log Log, r rebuildRequest, mark uint64) (uint64, error) {
-	if r.generationEnd == (control.Position{}) { // the leader does not know
+	if r.generationEnd == (brokerapi.Position{}) { // the leader does not know
 		return r.start, nil
 	}
 	length, err := prefixWithin(log, r.generationEnd)

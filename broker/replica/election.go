@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // election is a replica's state between two leaders. An election has five steps, and each file gives
@@ -55,10 +55,10 @@ type election struct {
 type voter struct {
 	Election
 	node     string
-	position control.Position // end of its log
-	session  Session          // session on which it was last asked
-	asked    bool             // a response is outstanding, so the ballot is an old one
-	askedAt  time.Duration    // time of the last poll
+	position brokerapi.Position // end of its log
+	session  Session            // session on which it was last asked
+	asked    bool               // a response is outstanding, so the ballot is an old one
+	askedAt  time.Duration      // time of the last poll
 }
 
 // silentLeaderWait is how long a member waits for a live leader's probe before it asks that leader.
@@ -130,7 +130,7 @@ func (c *Core) checkLeader(now time.Duration, env Env) time.Duration {
 	e := &c.election
 	if leader, ok := c.liveLeader(env); ok {
 		e.abandon()
-		c.vote = control.Vote{}
+		c.vote = brokerapi.Vote{}
 		return c.watchLeader(now, env, leader)
 	}
 	if c.following.active() && !c.leaderResigned() {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 func TestVoterGrantsOneCandidatePerGeneration(t *testing.T) {
@@ -69,7 +69,7 @@ func TestMemberAsksALeaderThatDoesNotProbe(t *testing.T) {
 	e.wait(0)
 	e.wait(2 * time.Second)
 	e.want(e.find("c", replica.Poll) != nil && e.find("b", replica.Poll) == nil, "a poll of the leader only")
-	e.from("c", *e.find("c", replica.Poll).Absence(control.Assignment{}))
+	e.from("c", *e.find("c", replica.Poll).Absence(brokerapi.Assignment{}))
 	e.wait(0)
 	e.want(e.find("b", replica.Poll) != nil, "a poll of all members")
 }
@@ -110,7 +110,7 @@ func TestCopyThatMayHaveForgottenDoesNotVote(t *testing.T) {
 			e.want(e.heartbeat().Losses[0].Copy == a.Replication.Copy("a"), "a report that names the copy")
 
 			rebuilt := elected("c", 3, 4, "abc")
-			rebuilt.Replication.Copies[0] = control.Copy{Node: "a", Disk: e.disk, Generation: 3, Version: 2}
+			rebuilt.Replication.Copies[0] = brokerapi.Copy{Node: "a", Disk: e.disk, Generation: 3, Version: 2}
 			e.want(e.grants("b", 4, at(0, 0), rebuilt), "a vote as a new copy")
 		})
 	}
@@ -148,7 +148,7 @@ func TestRestartedCandidateWaitsForLiveMembers(t *testing.T) {
 }
 
 func TestProposalAppliesToOneAssignment(t *testing.T) {
-	for _, p := range []control.Proposal{{Generation: 1, Version: 3}, {Generation: 2, Version: 2}} {
+	for _, p := range []brokerapi.Proposal{{Generation: 1, Version: 3}, {Generation: 2, Version: 2}} {
 		a := elected("a", 2, 3, "abc")
 		p.Members, a.Replication.Proposal = []string{"a", "b"}, &p
 		e := newElector(t, a)
@@ -223,7 +223,7 @@ func TestLeaderStopsIfItCannotStoreAChange(t *testing.T) {
 }
 
 func TestRetiredCopyIsDeletedByACurrentDecision(t *testing.T) {
-	retired := func(version uint64, changing bool) control.Assignment {
+	retired := func(version uint64, changing bool) brokerapi.Assignment {
 		a := elected("b", 1, version, "bc")
 		a.Replication.Retired, a.Replication.Changing = []string{"a"}, changing
 		return a
@@ -386,6 +386,6 @@ func TestBrokerThatDeletedAnUnrecordedCopyMayLearnAgain(t *testing.T) {
 	n := newNode(t)
 	n.record, _ = replica.Record{}.Retire("a", retired)
 	n.restart()
-	n.assign("b", 2, func(r *control.Replication) { r.Members, r.Learner, r.Version = []string{"b", "c"}, "a", 3 })
+	n.assign("b", 2, func(r *brokerapi.Replication) { r.Members, r.Learner, r.Version = []string{"b", "c"}, "a", 3 })
 	n.want(n.Lost() == "" && n.record.Lost == "", "a new copy without the loss of the old one")
 }

@@ -5,8 +5,8 @@ package replica
 import (
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // Env is everything outside the protocol. Its methods are synchronous and must not call the [Core].
@@ -23,17 +23,17 @@ type Env interface {
 	StopLeading()
 	// GenerationEnd returns the end of the latest generation, up to the given one, in the history of
 	// a leader's log, including its deleted part. It returns the zero position if that is unknown.
-	GenerationEnd(generation uint64) control.Position
+	GenerationEnd(generation uint64) brokerapi.Position
 	// Observe receives what an operator needs to explain a failover. It must not block.
 	Observe(Event)
 }
 
 // LogState describes a replica's log. Its positions are zero for an empty log.
 type LogState struct {
-	Start   uint64           // sequence of the oldest batch
-	End     control.Position // written, not necessarily flushed
-	Flushed uint64           // durable length; never inside a checkpoint
-	Lazy    bool             // the log is not flushed after every write
+	Start   uint64             // sequence of the oldest batch
+	End     brokerapi.Position // written, not necessarily flushed
+	Flushed uint64             // durable length; never inside a checkpoint
+	Lazy    bool               // the log is not flushed after every write
 	// Appended counts the bytes that the replica has appended as a leader. It never decreases.
 	Appended int64
 }
@@ -113,7 +113,7 @@ func truncate(env Env, length uint64) error {
 
 // prefixWithin returns the length of the longest prefix of the log that exceeds neither the
 // generation nor the length of limit. A result at or below the log's start means that none is kept.
-func prefixWithin(log Log, limit control.Position) (uint64, error) {
+func prefixWithin(log Log, limit brokerapi.Position) (uint64, error) {
 	state := log.State()
 	high := min(limit.Length, state.End.Length)
 	low := min(state.Start, high)

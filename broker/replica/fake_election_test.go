@@ -8,21 +8,21 @@ import (
 	"testing"
 
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is the part of a [node] that elections and changes of the replica set need.
 
 // elected returns an assignment of the members named by single letters.
-func elected(leader string, generation, version uint64, members string) control.Assignment {
-	set := &control.Replication{Members: strings.Split(members, ""), LeaderStart: "now", Version: version}
+func elected(leader string, generation, version uint64, members string) brokerapi.Assignment {
+	set := &brokerapi.Replication{Members: strings.Split(members, ""), LeaderStart: "now", Version: version}
 	addCopies(set)
-	return control.Assignment{Leader: leader, Generation: generation, Replication: set}
+	return brokerapi.Assignment{Leader: leader, Generation: generation, Replication: set}
 }
 
 // newElector returns replica a with an assignment, a minute after its start. It has yet to advance,
 // its window is the default, and no other broker is alive.
-func newElector(t *testing.T, a control.Assignment, log ...byte) *node {
+func newElector(t *testing.T, a brokerapi.Assignment, log ...byte) *node {
 	t.Helper()
 	n := startNode(t, 0, log)
 	n.Assign(n, a)
@@ -55,7 +55,7 @@ func (n *node) find(peer string, kind replica.Kind) *replica.Message {
 }
 
 // grants sends a poll, or a request for a vote in a generation, and reports whether it is granted.
-func (n *node) grants(peer string, generation uint64, position control.Position, a control.Assignment) bool {
+func (n *node) grants(peer string, generation uint64, position brokerapi.Position, a brokerapi.Assignment) bool {
 	m := replica.Message{Kind: replica.Vote, Generation: generation, Position: position, Election: &replica.Election{Assignment: a}}
 	if generation == 0 {
 		m.Kind = replica.Poll
@@ -72,7 +72,7 @@ func (n *node) granted(peer string) bool {
 }
 
 // support grants the poll, or the campaign of a generation.
-func (n *node) support(peer string, generation uint64, position control.Position, ballot replica.Election) {
+func (n *node) support(peer string, generation uint64, position brokerapi.Position, ballot replica.Election) {
 	ballot.Granted = true
 	n.from(peer, replica.Message{Kind: replica.Ballot, Generation: generation, Position: position, Election: &ballot})
 	n.wait(0)
@@ -103,7 +103,7 @@ func (n *node) adopt(peers ...string) {
 func (n *node) propose(members, learner string) {
 	a := n.Assignment()
 	set := *a.Replication
-	set.Proposal = &control.Proposal{
+	set.Proposal = &brokerapi.Proposal{
 		Generation: a.Generation, Version: set.Version, Members: strings.Split(members, ""), Learner: learner, Disk: learner,
 	}
 	a.Replication = &set

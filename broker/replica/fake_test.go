@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // node is replica "a" of the set a, b, c, with its environment. The test plays b and c. A batch is
@@ -63,8 +63,8 @@ func (n *node) reopen(empty bool) {
 }
 
 // assign gives the replica the assignment that a leader wrote when it won a generation. That leader is alive.
-func (n *node) assign(leader string, generation uint64, edits ...func(*control.Replication)) {
-	set := &control.Replication{Members: []string{"a", "b", "c"}, LeaderStart: "now"}
+func (n *node) assign(leader string, generation uint64, edits ...func(*brokerapi.Replication)) {
+	set := &brokerapi.Replication{Members: []string{"a", "b", "c"}, LeaderStart: "now"}
 	for _, edit := range edits {
 		edit(set)
 	}
@@ -72,15 +72,15 @@ func (n *node) assign(leader string, generation uint64, edits ...func(*control.R
 	if leader != "a" {
 		n.revive(leader)
 	}
-	n.Assign(n, control.Assignment{Leader: leader, Generation: generation, Replication: set})
+	n.Assign(n, brokerapi.Assignment{Leader: leader, Generation: generation, Replication: set})
 	n.wait(0)
 }
 
 // addCopies gives each member and the learner a copy, on a disk that has its broker's name.
-func addCopies(set *control.Replication) {
+func addCopies(set *brokerapi.Replication) {
 	for _, m := range append(slices.Clone(set.Members), set.Learner) {
 		if m != "" {
-			set.Copies = append(set.Copies, control.Copy{Node: m, Disk: m, Generation: 1})
+			set.Copies = append(set.Copies, brokerapi.Copy{Node: m, Disk: m, Generation: 1})
 		}
 	}
 }
@@ -114,13 +114,13 @@ func appendOf(generation, sequence uint64, batches ...byte) replica.Message {
 	return m
 }
 
-func at(generation, length uint64) control.Position {
-	return control.Position{Generation: generation, Length: length}
+func at(generation, length uint64) brokerapi.Position {
+	return brokerapi.Position{Generation: generation, Length: length}
 }
 
 func (n *node) last(peer string) replica.Message { return n.sent[peer][len(n.sent[peer])-1] }
 
-func (n *node) heartbeat() (hb control.Heartbeat) {
+func (n *node) heartbeat() (hb brokerapi.Heartbeat) {
 	n.Report(&hb)
 	return hb
 }
@@ -151,13 +151,13 @@ func (n *node) LastPing(replica.Session) time.Duration { return n.lastPing }
 func (n *node) Pace(int) time.Duration                 { return n.now + n.pace }
 func (n *node) StopLeading()                           { n.serving = false }
 
-func (n *node) PastGap(i uint64) uint64               { return i }
-func (n *node) Keep(uint64) error                     { return nil }
-func (n *node) GenerationEnd(uint64) control.Position { return control.Position{} }
-func (n *node) MaySend(replica.Session) bool          { return true }
-func (n *node) MayReadHistory() bool                  { return true }
-func (n *node) HasLiveTraffic() bool                  { return false }
-func (n *node) Observe(replica.Event)                 {}
+func (n *node) PastGap(i uint64) uint64                 { return i }
+func (n *node) Keep(uint64) error                       { return nil }
+func (n *node) GenerationEnd(uint64) brokerapi.Position { return brokerapi.Position{} }
+func (n *node) MaySend(replica.Session) bool            { return true }
+func (n *node) MayReadHistory() bool                    { return true }
+func (n *node) HasLiveTraffic() bool                    { return false }
+func (n *node) Observe(replica.Event)                   {}
 
 func (n *node) ReadUpTo(i uint64, _ int) ([]batch.Batch, error) { return n.Read(i) }
 

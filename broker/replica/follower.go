@@ -2,7 +2,7 @@
 
 package replica
 
-import "margay.dev/wire/control"
+import "margay.dev/internal/brokerapi"
 
 // following is a follower's state within one round of one leader. A round begins with a probe.
 type following struct {
@@ -142,9 +142,9 @@ func (c *Core) confirm(env Env) {
 	}
 	// Only the flushed length counts towards a commit: a power cut may take the rest.
 	log := env.State()
-	flushed := control.Position{Generation: log.End.Generation, Length: log.Flushed}
+	flushed := brokerapi.Position{Generation: log.End.Generation, Length: log.Flushed}
 	if log.Flushed <= log.Start {
-		flushed = control.Position{} // the first checkpoint is incomplete
+		flushed = brokerapi.Position{} // the first checkpoint is incomplete
 	}
 	c.respond(env, &Message{Kind: Ack, Position: flushed, Written: log.End.Length, Received: f.received})
 	c.mark = max(c.mark, min(f.mark, flushed.Length))

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is how a leader gives up the lead.
@@ -46,7 +46,7 @@ func (c *Core) Successor(env Env) string {
 // compareSuccessors orders two possible successors: those with the store come first, and then those that a
 // move keeps.
 func (c *Core) compareSuccessors(env Env, x, y string) int {
-	move := cmp.Or(c.assigned.Replication.Move, &control.Move{})
+	move := cmp.Or(c.assigned.Replication.Move, &brokerapi.Move{})
 	return cmp.Or(
 		trueFirst(!env.Broker(x).LacksStore, !env.Broker(y).LacksStore),
 		trueFirst(x == move.Leader, y == move.Leader),

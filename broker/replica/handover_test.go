@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // The members are a, b and c, and only b can use the store. The leader a hands over to b, unless the
@@ -30,7 +30,7 @@ func TestLeaderWithoutTheStoreSkipsAMemberThatIsAboutToLeave(t *testing.T) {
 			a := elected("a", 1, 0, "abc")
 			a.Replication.Learner = c.learner
 			if c.moveTo != "" {
-				a.Replication.Move = &control.Move{To: strings.Split(c.moveTo, "")}
+				a.Replication.Move = &brokerapi.Move{To: strings.Split(c.moveTo, "")}
 			}
 			e := newElector(t, a)
 			e.adopt("b", "c")

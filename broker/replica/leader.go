@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // DefaultWindow is the default for [Config.Window].
@@ -34,9 +34,9 @@ type leader struct {
 	adoptAt   uint64   // length of the log when the replica set last changed
 	adopted   bool     // a majority of the current set has flushed that length
 
-	adopting control.Assignment // assignment that the majority must also have stored
-	wasAlone bool               // the set last adopted in this generation was the leader alone
-	resignAt time.Duration      // when the leader resigns unless it reaches a majority; zero if it does
+	adopting brokerapi.Assignment // assignment that the majority must also have stored
+	wasAlone bool                 // the set last adopted in this generation was the leader alone
+	resignAt time.Duration        // when the leader resigns unless it reaches a majority; zero if it does
 }
 
 type phase uint8
@@ -218,7 +218,7 @@ func (c *Core) receiveResponse(now time.Duration, env Env, from Session, m *Mess
 // reconcile compares a follower's position with the log. It starts streaming if the follower holds a
 // prefix of the log, and otherwise asks it to truncate and report again. It reports whether the round
 // continues.
-func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control.Position) bool {
+func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs brokerapi.Position) bool {
 	if theirs.Length < f.confirmed { // its disk has lost flushed batches
 		f.lost = fmt.Sprintf("it has %d batches but had confirmed %d as flushed", theirs.Length, f.confirmed)
 		f.confirmed = 0
@@ -227,7 +227,7 @@ func (c *Core) reconcile(now time.Duration, env Env, f *follower, theirs control
 	}
 	log := env.State()
 	length, err := prefixWithin(env, theirs)
-	ours := control.Position{Length: length}
+	ours := brokerapi.Position{Length: length}
 	if err == nil && length > log.Start {
 		ours.Generation, err = env.GenerationAt(length - 1)
 	}

@@ -5,6 +5,7 @@ package replica
 import (
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -55,14 +56,14 @@ func (k Kind) IsResponse() bool { return Pong <= k && k <= Refuse || k == Ballot
 // Election is the part of a [Message] that concerns elections. It is shared and must not be modified.
 type Election struct {
 	// Assignment is the newest that the sender knows. A Release has none.
-	Assignment control.Assignment `json:"assignment,omitzero"`
+	Assignment brokerapi.Assignment `json:"assignment,omitzero"`
 	// Successor, in a Release, is the member that should campaign first.
 	Successor string `json:"successor,omitempty"`
 
 	// The remaining fields belong to a Ballot.
 	Granted   bool `json:"granted,omitempty"`   // the sender votes, or would vote
 	Absent    bool `json:"absent,omitempty"`    // the sender has no copy that counts
-	Restarted bool `json:"restarted,omitempty"` // see [control.Vote]
+	Restarted bool `json:"restarted,omitempty"` // see [brokerapi.Vote]
 	Unfit     bool `json:"unfit,omitempty"`     // see [Broker]
 	Damaged   bool `json:"damaged,omitempty"`   // see [Broker]
 }
@@ -89,7 +90,7 @@ type Message struct {
 	Generation uint64 // generation of the leader
 	// Round counts the leader's probes of this follower, so that stale messages can be ignored.
 	Round    uint32
-	Position control.Position
+	Position brokerapi.Position
 	Mark     uint64 // in an append: the leader's committed length
 	Start    uint64 // in an append or a rebuild: sequence of the leader's oldest batch
 	Received uint64 // in an ack: bytes of batches written in this round
@@ -122,7 +123,7 @@ func (m *Message) Refusal(reason Reason, generation uint64) *Message {
 
 // Absence returns the response to a Poll or a Vote from a broker that runs no replica of the shard.
 // known is the newest assignment that the broker knows, or the zero value.
-func (m *Message) Absence(known control.Assignment) *Message {
+func (m *Message) Absence(known brokerapi.Assignment) *Message {
 	return &Message{
 		Kind: Ballot, Shard: m.Shard, Generation: m.Generation, Round: m.Round,
 		Election: &Election{Assignment: known.WithoutPlan(), Absent: true},

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is step 2 of an [election]: a member polls, the others respond, and it notes their ballots.
@@ -97,7 +97,7 @@ func (c *Core) askVoter(env Env, v *voter, m *Message) {
 
 // answerPoll tells a member whether this replica would vote. A replica with a live leader declines,
 // so a member that was cut off cannot depose that leader when it returns.
-func (c *Core) answerPoll(now time.Duration, env Env, from Session, theirs control.Assignment) {
+func (c *Core) answerPoll(now time.Duration, env Env, from Session, theirs brokerapi.Assignment) {
 	e := &c.election
 	if from.Peer == c.assigned.Leader && theirs.Generation == c.assigned.Generation {
 		e.resigned = c.assigned.Generation // a leader does not poll
@@ -141,10 +141,10 @@ func (c *Core) declinePoll(now time.Duration, env Env) string {
 
 // prepareToVote stops following and flushes the log, so that a vote would report the same position.
 // It returns that position, or why the replica could not vote.
-func (c *Core) prepareToVote(env Env) (_ control.Position, reason string) {
+func (c *Core) prepareToVote(env Env) (_ brokerapi.Position, reason string) {
 	saved := c.save(env)
 	if !saved {
-		return control.Position{}, "it cannot store the assignment"
+		return brokerapi.Position{}, "it cannot store the assignment"
 	}
 	c.unfollow(env, Superseded)
 	position, err := c.stablePosition(env)
@@ -182,7 +182,7 @@ func (c *Core) peerHasStore(env Env) bool {
 
 // aboutToLeave reports whether a move is ready to remove a member. Its store must not win it the lead: the
 // control plane would order another handover at once, and the elections would never end.
-func aboutToLeave(set *control.Replication, node string) bool {
+func aboutToLeave(set *brokerapi.Replication, node string) bool {
 	if set.Move == nil || slices.Contains(set.Move.To, node) {
 		return false
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file decides which member campaigns first after a poll. Every member ranks the same ballots in
@@ -161,9 +161,9 @@ func (c *Core) bestCandidate(willing []voter) voter {
 // The opening batch of the current generation does not count, because it has none. Otherwise a leader
 // whose disk is too slow to replicate that batch would have the longest log, and win every election.
 // Positions identify only that one batch, so any other batch without records still counts.
-func (c *Core) mayHoldMore(x, y control.Position) bool {
+func (c *Core) mayHoldMore(x, y brokerapi.Position) bool {
 	elected := c.assigned.Replication.Elected
-	opening := control.Position{Generation: c.assigned.Generation, Length: elected.Length + 1}
+	opening := brokerapi.Position{Generation: c.assigned.Generation, Length: elected.Length + 1}
 	// Only within one generation does a longer log contain a shorter one. A log that ends in a later
 	// generation may have diverged before elected.
 	hasElected := y.Generation == elected.Generation && y.Length >= elected.Length
@@ -177,7 +177,7 @@ func (v voter) isFit() bool { return !v.Unfit && !v.Damaged }
 
 // countSupport counts the voters that would accept a log that ends at position, and those among them
 // that have not restarted.
-func countSupport(voters []voter, position control.Position) (votes, trusted int) {
+func countSupport(voters []voter, position brokerapi.Position) (votes, trusted int) {
 	for _, v := range voters {
 		if v.position.Compare(position) > 0 {
 			continue

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Broker is what a replica knows about a broker.
@@ -36,16 +36,16 @@ type Broker struct {
 // the log.
 type Record struct {
 	// Assignment is the newest that the broker has acted on. Its generation counts as promised.
-	Assignment control.Assignment `json:"assignment"`
+	Assignment brokerapi.Assignment `json:"assignment"`
 	// Copy is the latest copy that the broker has held.
-	Copy control.Copy `json:"copy,omitzero"`
+	Copy brokerapi.Copy `json:"copy,omitzero"`
 	// Lost, if set, is why Copy may lack batches that it has confirmed.
 	Lost string `json:"lost,omitempty"`
 }
 
 // Retire reports whether node may delete its copy, given the catalog's own assignment. If so, the
 // caller must store the returned record first.
-func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
+func (r Record) Retire(node string, catalog brokerapi.Assignment) (Record, bool) {
 	set := catalog.Replication
 	if set == nil || !slices.Contains(set.Retired, node) {
 		return r, false
@@ -64,7 +64,7 @@ func (r Record) Retire(node string, catalog control.Assignment) (Record, bool) {
 // ElectSelf returns the record with which the broker of a shard with one copy starts a generation,
 // above the given one. known is the newest assignment that the broker knows. The caller must store
 // the record before it opens the shard. ElectSelf reports false if the shard is not this broker's.
-func (r Record) ElectSelf(node, disk string, known control.Assignment, above uint64) (Record, bool) {
+func (r Record) ElectSelf(node, disk string, known brokerapi.Assignment, above uint64) (Record, bool) {
 	a, _ := known.Merge(r.Assignment)
 	only := a.Single.Copy
 	switch {
@@ -81,6 +81,6 @@ func (r Record) ElectSelf(node, disk string, known control.Assignment, above uin
 }
 
 // isLater reports whether a broker's copy a was added after its copy b, which may be the zero value.
-func isLater(a, b control.Copy) bool {
-	return b == control.Copy{} || cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.Version, b.Version)) > 0
+func isLater(a, b brokerapi.Copy) bool {
+	return b == brokerapi.Copy{} || cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.Version, b.Version)) > 0
 }

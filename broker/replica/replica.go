@@ -36,6 +36,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -64,16 +65,16 @@ type Config struct {
 // and after a change of an outbound session.
 type Core struct {
 	cfg        Config
-	assigned   control.Assignment
+	assigned   brokerapi.Assignment
 	generation uint64 // highest generation seen; older ones are refused
 	mark       uint64 // length known to be committed
 	caughtUp   bool   // see [Core.CaughtUp]
 	lost       string // why this copy no longer counts; empty if it does
 	diverged   bool   // the copy holds committed batches that a leader lacks
 
-	vote      control.Vote  // reported while its generation is current and has no known leader
-	voteAfter time.Duration // no vote before this time
-	granted   grant         // last lease that this replica granted
+	vote      brokerapi.Vote // reported while its generation is current and has no known leader
+	voteAfter time.Duration  // no vote before this time
+	granted   grant          // last lease that this replica granted
 
 	attempted uint64 // highest generation that this process has tried to lead
 	leader    leader
@@ -151,13 +152,13 @@ func (c *Core) Ship(now time.Duration, env Env) time.Duration {
 
 // stablePosition flushes the log and returns its end. It first removes an incomplete checkpoint,
 // which cannot be flushed and after which a new leader could not append.
-func (c *Core) stablePosition(env Env) (control.Position, error) {
+func (c *Core) stablePosition(env Env) (brokerapi.Position, error) {
 	if err := env.Flush(); err != nil {
-		return control.Position{}, err
+		return brokerapi.Position{}, err
 	}
 	if log := env.State(); log.Flushed < log.End.Length {
 		if err := truncate(env, log.Flushed); err != nil {
-			return control.Position{}, err
+			return brokerapi.Position{}, err
 		}
 	}
 	end := env.State().End
@@ -166,8 +167,8 @@ func (c *Core) stablePosition(env Env) (control.Position, error) {
 }
 
 // noteVote sets the vote that heartbeats report.
-func (c *Core) noteVote(position control.Position) {
-	c.vote = control.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
+func (c *Core) noteVote(position brokerapi.Position) {
+	c.vote = brokerapi.Vote{Shard: c.cfg.Shard, Generation: c.assigned.Generation, Position: position, Restarted: !c.caughtUp}
 }
 
 // Mark returns the length of the log that is known to be flushed on a majority.
@@ -184,18 +185,18 @@ func (c *Core) Generation() uint64 { return c.generation }
 func (c *Core) Lost() string { return c.lost }
 
 // Report adds the replica's vote, losses and lagging followers to a heartbeat.
-func (c *Core) Report(hb *control.Heartbeat) {
+func (c *Core) Report(hb *brokerapi.Heartbeat) {
 	switch set := c.assigned.Replication; {
 	case c.lost != "":
 		if set.Holds(c.cfg.Node) {
-			hb.Losses = append(hb.Losses, control.Loss{
+			hb.Losses = append(hb.Losses, brokerapi.Loss{
 				Shard: c.cfg.Shard, Node: c.cfg.Node, Copy: set.Copy(c.cfg.Node), Reason: c.lost, Diverged: c.diverged,
 			})
 		}
 	case c.Leading():
 		c.reportFollowers(hb)
 		c.reportProgress(hb)
-	case c.vote != control.Vote{} && c.vote.Generation == c.assigned.Generation && c.counts():
+	case c.vote != brokerapi.Vote{} && c.vote.Generation == c.assigned.Generation && c.counts():
 		hb.Votes = append(hb.Votes, c.vote) // it has no leader, and a forced promotion compares the positions
 	}
 }

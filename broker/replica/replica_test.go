@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -23,13 +24,13 @@ func TestGenerationIsLedOnce(t *testing.T) {
 
 func TestRestartedLeaderResigns(t *testing.T) {
 	n := newNode(t, 1)
-	n.assign("a", 2, func(r *control.Replication) { r.LeaderStart = "earlier" })
+	n.assign("a", 2, func(r *brokerapi.Replication) { r.LeaderStart = "earlier" })
 	n.want(n.openings == 0 && n.find("b", replica.Poll) != nil, "a poll and no opening")
 }
 
 func TestLeaderWithAShorterLogThanItsVoteDoesNotServe(t *testing.T) {
 	n := newNode(t, 1)
-	n.assign("a", 2, func(r *control.Replication) { r.Elected = at(1, 2) })
+	n.assign("a", 2, func(r *brokerapi.Replication) { r.Elected = at(1, 2) })
 	n.want(!n.serving && len(n.heartbeat().Losses) == 1, "a reported loss")
 }
 
@@ -45,7 +46,7 @@ func TestNothingCommitsBeforeTheOpeningBatch(t *testing.T) {
 
 func TestCommitNeedsTheLeaderAndAMajority(t *testing.T) {
 	n := newNode(t)
-	n.assign("a", 1, func(r *control.Replication) { r.Members = append(r.Members, "d", "e") })
+	n.assign("a", 1, func(r *brokerapi.Replication) { r.Members = append(r.Members, "d", "e") })
 	n.log = append(n.log, 1)
 	for i, peer := range []string{"b", "c"} {
 		n.reply(peer, replica.Report, 0, 0)
@@ -159,7 +160,7 @@ func TestLeaseCountsFromAdoptionUntilRefusal(t *testing.T) {
 
 func TestLostReplicaTakesNoPart(t *testing.T) {
 	n := newNode(t)
-	n.assign("b", 2, func(r *control.Replication) { r.Lost = []string{"a"} })
+	n.assign("b", 2, func(r *brokerapi.Replication) { r.Lost = []string{"a"} })
 	n.from("b", replica.Message{Kind: replica.Probe, Generation: 2})
 	granted := n.grants("c", 3, at(2, 1), n.Assignment())
 	n.want(!granted && n.promised == 0 && n.last("b").Kind == replica.Refuse, "no vote and no following")
@@ -168,7 +169,7 @@ func TestLostReplicaTakesNoPart(t *testing.T) {
 	n = newNode(t)
 	n.assign("a", 1)
 	n.reply("b", replica.Report, 0, 0)
-	n.assign("a", 1, func(r *control.Replication) { r.Lost = []string{"b"} })
+	n.assign("a", 1, func(r *brokerapi.Replication) { r.Lost = []string{"b"} })
 	n.reply("b", replica.Ack, 1, 1)
 	n.want(n.Mark() == 0, "no commit on a lost member's acknowledgement")
 }
@@ -266,7 +267,7 @@ func TestBacklogIsPacedUnlessAMajorityNeedsIt(t *testing.T) {
 func TestLearnerGetsTheCopyRatePlusTwiceTheWriteRate(t *testing.T) {
 	n := newNode(t, 1, 1, 1, 1, 1, 1, 1, 1, 1)
 	n.pace = time.Hour
-	n.assign("a", 2, func(r *control.Replication) { r.Learner = "d" })
+	n.assign("a", 2, func(r *brokerapi.Replication) { r.Learner = "d" })
 	n.reply("d", replica.Report, 0, 0)
 	for i := range uint64(8) { // to beyond the log's end when the copy began
 		n.want(n.last("d").Position.Length == 2*i, "one batch at the copy rate, and two for each write")

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is the leader's view of its replica set as a whole.
@@ -85,12 +85,12 @@ func (c *Core) FollowersFlushed() uint64 {
 	return length
 }
 
-func (c *Core) reportFollowers(hb *control.Heartbeat) {
-	shard := control.DegradedShard{Shard: c.cfg.Shard, Serving: c.Established()}
+func (c *Core) reportFollowers(hb *brokerapi.Heartbeat) {
+	shard := brokerapi.DegradedShard{Shard: c.cfg.Shard, Serving: c.Established()}
 	for i := range c.leader.followers {
 		f := &c.leader.followers[i]
 		if f.lost != "" {
-			hb.Losses = append(hb.Losses, control.Loss{Shard: c.cfg.Shard, Node: f.node, Copy: c.assigned.Replication.Copy(f.node), Reason: f.lost})
+			hb.Losses = append(hb.Losses, brokerapi.Loss{Shard: c.cfg.Shard, Node: f.node, Copy: c.assigned.Replication.Copy(f.node), Reason: f.lost})
 		}
 		if !f.inSync && c.assigned.Replication.Counts(f.node) {
 			shard.Lagging = append(shard.Lagging, f.node)
@@ -101,12 +101,12 @@ func (c *Core) reportFollowers(hb *control.Heartbeat) {
 	}
 }
 
-func (c *Core) reportProgress(hb *control.Heartbeat) {
+func (c *Core) reportProgress(hb *brokerapi.Heartbeat) {
 	set, l := c.assigned.Replication, &c.leader
 	if set.Move == nil && !set.Changing {
 		return
 	}
-	p := control.Progress{SetVersion: c.assigned.SetVersion(), Adopted: l.adopted}
+	p := brokerapi.Progress{SetVersion: c.assigned.SetVersion(), Adopted: l.adopted}
 	if f := l.follower(set.Learner); f != nil {
 		start := l.log.Start
 		p.CaughtUp = f.inSync

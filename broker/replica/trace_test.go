@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 var update = flag.Bool("update", false, "rewrite the traces in testdata")
@@ -167,7 +167,7 @@ func describe(m *replica.Message) string {
 	if m.Generation != 0 {
 		parts = append(parts, fmt.Sprint("generation=", m.Generation))
 	}
-	if m.Position != (control.Position{}) {
+	if m.Position != (brokerapi.Position{}) {
 		parts = append(parts, fmt.Sprintf("position=%d/%d", m.Position.Generation, m.Position.Length))
 	}
 	if len(m.Batches) > 0 {

@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -29,7 +30,7 @@ type appendRequest struct {
 func (a *appendRequest) message() *Message {
 	return &Message{
 		Kind:     Append,
-		Position: control.Position{Length: a.sequence},
+		Position: brokerapi.Position{Length: a.sequence},
 		Received: a.gap,
 		Batches:  a.batches,
 		Mark:     a.mark,
@@ -59,8 +60,8 @@ func (a *appendRequest) end() uint64 { return a.sequence + uint64(len(a.batches)
 
 // truncateRequest is a [Truncate].
 type truncateRequest struct {
-	limit         control.Position // the follower keeps the longest prefix that exceeds neither part
-	completeSince uint64           // see [control.Replication]
+	limit         brokerapi.Position // the follower keeps the longest prefix that exceeds neither part
+	completeSince uint64             // see [brokerapi.Replication]
 }
 
 func (t truncateRequest) message() *Message {
@@ -76,7 +77,7 @@ type rebuildRequest struct {
 	start uint64 // sequence of the leader's oldest batch
 	// generationEnd is where the follower's last generation, or the one before it, ended in the
 	// leader's log. It is zero if the leader does not know.
-	generationEnd control.Position
+	generationEnd brokerapi.Position
 	completeSince uint64 // as in a [truncateRequest]
 }
 
@@ -95,7 +96,7 @@ type refusal struct {
 }
 
 func (r refusal) message() *Message {
-	return &Message{Kind: Refuse, Reason: r.reason, Position: control.Position{Generation: r.seen}}
+	return &Message{Kind: Refuse, Reason: r.reason, Position: brokerapi.Position{Generation: r.seen}}
 }
 
 func (m *Message) refusal() refusal { return refusal{reason: m.Reason, seen: m.Position.Generation} }
@@ -103,9 +104,9 @@ func (m *Message) refusal() refusal { return refusal{reason: m.Reason, seen: m.P
 // voteRequest is a [Vote] that has been received.
 type voteRequest struct {
 	from       Session
-	generation uint64             // generation that the candidate wants to lead
-	position   control.Position   // end of the candidate's log
-	assignment control.Assignment // newest that the candidate knows
+	generation uint64               // generation that the candidate wants to lead
+	position   brokerapi.Position   // end of the candidate's log
+	assignment brokerapi.Assignment // newest that the candidate knows
 }
 
 func (m *Message) voteRequest(from Session) voteRequest {
@@ -118,9 +119,9 @@ const pollGeneration = 0
 // ballot is a [Ballot].
 type ballot struct {
 	Election
-	generation uint64           // generation of the request
-	promised   uint64           // highest generation that the voter has seen
-	position   control.Position // end of the voter's log; zero if it refused without reading it
+	generation uint64             // generation of the request
+	promised   uint64             // highest generation that the voter has seen
+	position   brokerapi.Position // end of the voter's log; zero if it refused without reading it
 }
 
 func (b ballot) message(shard control.ShardRef) *Message {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is step 3 of an [election]: a candidate asks for votes, the voters grant or refuse them,
@@ -25,14 +25,14 @@ const (
 
 // campaign is a request for votes that has yet to succeed or fail.
 type campaign struct {
-	generation uint64           // zero if there is no campaign
-	position   control.Position // end of the candidate's log
+	generation uint64             // zero if there is no campaign
+	position   brokerapi.Position // end of the candidate's log
 	began      time.Duration
 	until      time.Duration // when the candidate stops waiting for votes
 }
 
 // beginCampaign makes the replica a candidate, whose log ends at position.
-func (c *Core) beginCampaign(now time.Duration, env Env, position control.Position) time.Duration {
+func (c *Core) beginCampaign(now time.Duration, env Env, position brokerapi.Position) time.Duration {
 	e := &c.election
 	c.fence(env, c.nextGeneration(position))
 	e.campaign = campaign{generation: c.generation, position: position, began: now, until: now + campaignTimeout}
@@ -53,7 +53,7 @@ func (c *Core) beginCampaign(now time.Duration, env Env, position control.Positi
 }
 
 // nextGeneration returns a generation above every promise that the poll has shown.
-func (c *Core) nextGeneration(position control.Position) uint64 {
+func (c *Core) nextGeneration(position brokerapi.Position) uint64 {
 	e, set := &c.election, c.assigned.Replication
 	next := max(c.generation, e.promised) + 1
 	willing := slices.DeleteFunc(slices.Clone(e.voters), func(v voter) bool { return !v.Granted })
@@ -126,7 +126,7 @@ func (c *Core) refuseVote(request voteRequest) string {
 
 // promiseVote flushes the log and stores the promise, if the candidate's log is at least its own. It
 // returns the log's position, and the reason if the replica must not vote.
-func (c *Core) promiseVote(env Env, request voteRequest) (_ control.Position, reason string) {
+func (c *Core) promiseVote(env Env, request voteRequest) (_ brokerapi.Position, reason string) {
 	position, err := c.stablePosition(env)
 	if err != nil {
 		return position, cannotFlush

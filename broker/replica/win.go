@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file is steps 4 and 5 of an [election]: the winner stores its assignment, and opens its
@@ -36,7 +36,7 @@ func (c *Core) win(now time.Duration, env Env, proven bool) time.Duration {
 	c.election.abandon()
 	c.election.forgetLeader()
 	c.election.wonFrom = won.began
-	c.vote = control.Vote{}
+	c.vote = brokerapi.Vote{}
 	// Opening replays the log, which may take long. The voters must not start another election meanwhile.
 	for _, node := range set.Members {
 		if node != c.cfg.Node && set.Counts(node) {

@@ -80,16 +80,16 @@ type Logs interface {
 // Feed is the part of the catalog that brokers use.
 type Feed interface {
 	// Snapshot returns the state at the latest version.
-	Snapshot(ctx context.Context) (control.Snapshot, error)
+	Snapshot(ctx context.Context) (brokerapi.Snapshot, error)
 	// Wait returns the latest version once it is above after. If after is in the future, the
 	// catalog was restored, and Wait returns ErrVersion at once.
 	Wait(ctx context.Context, after uint64) (uint64, error)
 	// Lead increments the generation of each shard in refs that is assigned to the node, in one
 	// transaction. It returns those assignments in the order of refs, without duplicates. It omits
 	// shards that are assigned to another node or no longer exist.
-	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error)
+	Lead(ctx context.Context, node string, refs []control.ShardRef) ([]brokerapi.Assignment, error)
 	// SetNode stores a node's address.
-	SetNode(ctx context.Context, n control.Node) error
+	SetNode(ctx context.Context, n brokerapi.Node) error
 	// Bind stores the name of the catalog's cluster. If the catalog is bound to another cluster, it
 	// returns [ErrForeign].
 	Bind(ctx context.Context, cluster string) error

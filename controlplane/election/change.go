@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // change takes a shard that has a leader one step towards the goal of its move:
@@ -21,10 +21,10 @@ import (
 // overlaps every majority of the old one, whichever of the two the leader knows. And the next step
 // waits until the leader has adopted the new set, after which the old one no longer matters.
 type change struct {
-	control.Replication // the next state
-	v                   *View
-	a                   control.Assignment // the current state
-	steps               []string
+	brokerapi.Replication // the next state
+	v                     *View
+	a                     brokerapi.Assignment // the current state
+	steps                 []string
 }
 
 func (c *change) did(format string, args ...any) {
@@ -52,26 +52,26 @@ func (c *change) chooseSuccessor() {
 }
 
 // result returns the next assignment. A settled set of one becomes a shard with one copy again.
-func (c *change) result() control.Assignment {
+func (c *change) result() brokerapi.Assignment {
 	a := c.a
 	a.Replication = new(c.Replication)
 	return collapse(a)
 }
 
-func collapse(a control.Assignment) control.Assignment {
+func collapse(a brokerapi.Assignment) brokerapi.Assignment {
 	if a.Leader == "" || !isSingle(a.Replication) {
 		return a
 	}
 	return a.Collapse()
 }
 
-func isSingle(r *control.Replication) bool {
+func isSingle(r *brokerapi.Replication) bool {
 	return len(r.Members) == 1 && len(r.Lost)+len(r.Retired) == 0 && r.Move == nil && r.Proposal == nil && r.Learner == "" && !r.Changing
 }
 
 // isUnmoved reports whether a shard with one copy is to stay on its broker, and no other broker holds
 // any of it.
-func isUnmoved(r *control.Replication) bool {
+func isUnmoved(r *brokerapi.Replication) bool {
 	rest := *r
 	rest.Move = nil
 	return r.Move != nil && slices.Equal(r.Move.To, r.Members) && isSingle(&rest)
@@ -277,7 +277,7 @@ func (c *change) successor() string {
 
 // retire takes a member or the learner out of the set. A lost member leaves before a learner has read
 // the leader's log, so what remains of its copy may hold the only intact version of a segment.
-func retire(r *control.Replication, node string) {
+func retire(r *brokerapi.Replication, node string) {
 	if slices.Contains(r.Lost, node) {
 		r.Abandoned = with(r.Abandoned, node)
 	}

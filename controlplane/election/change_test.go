@@ -8,23 +8,24 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 func TestSteps(t *testing.T) {
 	const pending = "a has not yet applied the next change"
-	move := func(s *scene, to string) *control.Replication {
+	move := func(s *scene, to string) *brokerapi.Replication {
 		s.a = Start(s.a, strings.Split(to, ""), "", "test")
 		return s.a.Replication
 	}
 	replace := func(s *scene, to string) { move(s, to).Move.From = []string{"a", "b", "c"} }
 	damage := func(s *scene, nodes ...string) {
 		for _, n := range nodes {
-			s.beats[n].Damaged = []control.Loss{{Node: n, Reason: "checksum"}}
+			s.beats[n].Damaged = []brokerapi.Loss{{Node: n, Reason: "checksum"}}
 		}
 	}
 	check := func(s *scene, unchecked bool) {
-		s.beats["a"].Progress = []control.Progress{{SetVersion: s.a.SetVersion(), Unchecked: unchecked}}
+		s.beats["a"].Progress = []brokerapi.Progress{{SetVersion: s.a.SetVersion(), Unchecked: unchecked}}
 	}
 	for _, tc := range []struct {
 		members, step, blocked string
@@ -37,7 +38,7 @@ func TestSteps(t *testing.T) {
 		{"abc", "proposed: d stopped copying", pending, func(s *scene) { move(s, "abc").Learner = "d" }},
 		{"abcd", "", awaitAdoption, func(s *scene) {
 			move(s, "abd").Changing = true
-			s.beats["a"].Progress = []control.Progress{{SetVersion: control.SetVersion{Generation: 4}, Adopted: true}}
+			s.beats["a"].Progress = []brokerapi.Progress{{SetVersion: brokerapi.SetVersion{Generation: 4}, Adopted: true}}
 		}},
 		{"abcd", "proposed: c left the replica set", pending, func(s *scene) { replace(s, "abd") }},
 		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a") }},
@@ -57,7 +58,7 @@ func TestSteps(t *testing.T) {
 		{"abc", "a hands the lead to c", "", func(s *scene) { damage(s, "a", "b") }},
 		{"abc", "", "", func(s *scene) { damage(s, "a", "b", "c") }},
 		{"abc", "has a damaged copy: checksum", "", func(s *scene) { damage(s, "b", "c") }},
-		{"abc", "", "", func(s *scene) { s.beats["b"].Damaged = []control.Loss{{Node: "b", Repairing: true}} }},
+		{"abc", "", "", func(s *scene) { s.beats["b"].Damaged = []brokerapi.Loss{{Node: "b", Repairing: true}} }},
 	} {
 		s := newScene(tc.members)
 		tc.arrange(s)
@@ -79,7 +80,7 @@ func TestForcedMemberIsElectedAlone(t *testing.T) {
 	}
 	won := s.a.WithoutPlan()
 	won.Leader, won.Generation, won.Replication.LeaderStart = "c", won.Generation+1, "c"
-	s.beats["c"].Assignments = []control.Assignment{won}
+	s.beats["c"].Assignments = []brokerapi.Assignment{won}
 	a := s.decide().Assignment
 	if a.Leader != "c" || !a.Replication.Forced || !slices.Equal(a.Replication.Abandoned, []string{"a", "b"}) {
 		t.Errorf("%+v: %+v", a, a.Replication)
@@ -89,7 +90,7 @@ func TestForcedMemberIsElectedAlone(t *testing.T) {
 func TestHealingSetsALostCopyAside(t *testing.T) {
 	for _, diverged := range []bool{false, true} {
 		s := newScene("abc")
-		s.beats["c"].Losses = []control.Loss{{Node: "c", Diverged: diverged}}
+		s.beats["c"].Losses = []brokerapi.Loss{{Node: "c", Diverged: diverged}}
 		s.a = Start(s.decide().Assignment, []string{"a", "b", "c"}, "", control.MoveHeal)
 		p := s.step().Proposal
 		if p == nil || !slices.Equal(p.Members, []string{"a", "b"}) {
@@ -98,7 +99,7 @@ func TestHealingSetsALostCopyAside(t *testing.T) {
 		applied := s.a.WithoutPlan()
 		set := applied.Replication
 		set.Version, set.Changing, set.Members, set.Copies, set.Lost = set.Version+1, true, p.Members, set.Copies[:2], nil
-		s.beats["a"].Assignments, s.beats["c"].Losses = []control.Assignment{applied}, nil
+		s.beats["a"].Assignments, s.beats["c"].Losses = []brokerapi.Assignment{applied}, nil
 		r := s.step()
 		if !slices.Contains(r.Retired, "c") || !slices.Contains(r.Abandoned, "c") {
 			t.Errorf("diverged %t: %+v", diverged, r)

@@ -5,11 +5,11 @@ package election
 import (
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Due returns why the shard's leader is about to be replaced, or "" if it is not.
-func (v *View) Due(a control.Assignment) string {
+func (v *View) Due(a brokerapi.Assignment) string {
 	switch r := a.Replication; {
 	case r == nil || a.Leader == "":
 		return ""
@@ -26,14 +26,14 @@ func (v *View) Due(a control.Assignment) string {
 }
 
 // Leaderless reports whether node has voted, or has no live leader, in the shard's generation.
-func (v *View) Leaderless(a control.Assignment, node string) bool {
-	return slices.ContainsFunc(v.reports[a.Ref()].votes, func(x from[control.Vote]) bool {
+func (v *View) Leaderless(a brokerapi.Assignment, node string) bool {
+	return slices.ContainsFunc(v.reports[a.Ref()].votes, func(x from[brokerapi.Vote]) bool {
 		return x.node == node && x.report.Generation == a.Generation
 	})
 }
 
 // cutOff returns a reason if another member reaches a majority and the leader does not, or "".
-func (v *View) cutOff(a control.Assignment) string {
+func (v *View) cutOff(a brokerapi.Assignment) string {
 	r := a.Replication
 	// Without heartbeats from a majority an election could not finish, and the links between the
 	// silent brokers may well be up.

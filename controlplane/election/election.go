@@ -23,13 +23,13 @@ import (
 	"fmt"
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Decision is the next state of a shard.
 type Decision struct {
 	// Assignment is the assignment to store. It equals the input unless Changed is set.
-	Assignment control.Assignment
+	Assignment brokerapi.Assignment
 	Changed    bool
 	// Reason explains the change.
 	Reason string
@@ -38,7 +38,7 @@ type Decision struct {
 }
 
 // Decide returns the next state of a shard in a cluster.
-func (v *View) Decide(a control.Assignment) Decision {
+func (v *View) Decide(a brokerapi.Assignment) Decision {
 	if v.Latest(a).Elects() {
 		return v.follow(a)
 	}
@@ -53,25 +53,25 @@ func (v *View) Decide(a control.Assignment) Decision {
 //
 // It returns a and false if they already elect, or if the only copy is lost. Such a shard waits for
 // [View.Force].
-func (v *View) Switch(a control.Assignment) (control.Assignment, bool) {
+func (v *View) Switch(a brokerapi.Assignment) (brokerapi.Assignment, bool) {
 	switch {
 	case a.Replication != nil:
 		return v.Convert(a)
 	case a.Elects() || a.Leader == "":
 		return a, false
 	}
-	a.Single = control.SingleCopy{Copy: v.firstCopy(a.Leader, a.Generation, 0)}
+	a.Single = brokerapi.SingleCopy{Copy: v.firstCopy(a.Leader, a.Generation, 0)}
 	return a, true
 }
 
 // firstCopy returns a copy on the disk that its broker has registered. A broker that was restored, or has
 // founded the cluster, has no disk until it first registers. The coordinator then fills it in.
-func (v *View) firstCopy(node string, generation, version uint64) control.Copy {
-	return control.Copy{Node: node, Disk: v.registered[node].Disk, Generation: generation, Version: version}
+func (v *View) firstCopy(node string, generation, version uint64) brokerapi.Copy {
+	return brokerapi.Copy{Node: node, Disk: v.registered[node].Disk, Generation: generation, Version: version}
 }
 
 // applyLosses records the losses that brokers report, and describes each.
-func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons []string) {
+func (v *View) applyLosses(a brokerapi.Assignment) (_ brokerapi.Assignment, reasons []string) {
 	for _, l := range v.reports[a.Ref()].losses {
 		if l.node != l.report.Node && l.node != a.Leader {
 			continue
@@ -95,8 +95,8 @@ func (v *View) applyLosses(a control.Assignment) (_ control.Assignment, reasons 
 
 // isOfAnotherCopy reports whether a loss names a copy that a does not list. Either the copy has been
 // replaced, or a is out of date and the broker repeats the report.
-func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
-	return l.Copy != control.Copy{} && l.Copy != a.Replication.Copy(l.Node)
+func isOfAnotherCopy(l brokerapi.Loss, a brokerapi.Assignment) bool {
+	return l.Copy != brokerapi.Copy{} && l.Copy != a.Replication.Copy(l.Node)
 }
 
 // Lose records that node no longer has its copy, and reports whether the assignment changed. A
@@ -104,7 +104,7 @@ func isOfAnotherCopy(l control.Loss, a control.Assignment) bool {
 //
 // If a broker registers an incarnation that does not continue the stored one, the caller applies
 // Lose to every shard in the same transaction.
-func Lose(a control.Assignment, node string) (control.Assignment, bool) {
+func Lose(a brokerapi.Assignment, node string) (brokerapi.Assignment, bool) {
 	if !a.Elects() && a.Generation == 0 { // the shard has never been opened, so it had no records
 		return a, false
 	}
@@ -122,7 +122,7 @@ func Lose(a control.Assignment, node string) (control.Assignment, bool) {
 }
 
 // loseMember is [Lose] for a node that is not the learner.
-func loseMember(a control.Assignment, node string) (control.Assignment, bool) {
+func loseMember(a brokerapi.Assignment, node string) (brokerapi.Assignment, bool) {
 	if a.Replication == nil {
 		if a.Leader != node {
 			return a, false
@@ -140,7 +140,7 @@ func loseMember(a control.Assignment, node string) (control.Assignment, bool) {
 }
 
 // compareLeaders orders equally qualified members, the best first.
-func (v *View) compareLeaders(r *control.Replication, x, y string) int {
+func (v *View) compareLeaders(r *brokerapi.Replication, x, y string) int {
 	rank := func(m string) int {
 		switch {
 		case m == r.Successor:

@@ -7,35 +7,35 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // scene is one shard at generation 5 and the brokers a to d, which all have a fresh heartbeat.
 type scene struct {
-	a     control.Assignment
-	nodes []control.Node
-	beats map[string]*control.Heartbeat
+	a     brokerapi.Assignment
+	nodes []brokerapi.Node
+	beats map[string]*brokerapi.Heartbeat
 	leads map[string]int
 }
 
 // newScene returns a scene in which the members have elected a.
 func newScene(members string) *scene {
-	set := &control.Replication{Members: strings.Split(members, ""), LeaderStart: "a"}
-	s := &scene{beats: map[string]*control.Heartbeat{}, leads: map[string]int{}}
-	s.a = control.Assignment{Leader: "a", Generation: 5, Replication: set}
+	set := &brokerapi.Replication{Members: strings.Split(members, ""), LeaderStart: "a"}
+	s := &scene{beats: map[string]*brokerapi.Heartbeat{}, leads: map[string]int{}}
+	s.a = brokerapi.Assignment{Leader: "a", Generation: 5, Replication: set}
 	for _, node := range []string{"a", "b", "c", "d"} {
-		run := control.Incarnation{Disk: "disk of " + node, StartID: node}
-		s.nodes = append(s.nodes, control.Node{ID: node, Incarnation: run})
-		s.beats[node] = &control.Heartbeat{Node: node, Incarnation: run}
+		run := brokerapi.Incarnation{Disk: "disk of " + node, StartID: node}
+		s.nodes = append(s.nodes, brokerapi.Node{ID: node, Incarnation: run})
+		s.beats[node] = &brokerapi.Heartbeat{Node: node, Incarnation: run}
 		if slices.Contains(set.Members, node) {
-			set.Copies = append(set.Copies, control.Copy{Node: node, Disk: run.Disk, Generation: 5})
+			set.Copies = append(set.Copies, brokerapi.Copy{Node: node, Disk: run.Disk, Generation: 5})
 		}
 	}
 	return s
 }
 
 func (s *scene) vote(node string, generation, length uint64) *scene {
-	s.beats[node].Votes = []control.Vote{{Generation: 5, Position: control.Position{Generation: generation, Length: length}}}
+	s.beats[node].Votes = []brokerapi.Vote{{Generation: 5, Position: brokerapi.Position{Generation: generation, Length: length}}}
 	return s
 }
 
@@ -52,7 +52,7 @@ func (s *scene) silence(nodes string) *scene {
 }
 
 func (s *scene) view() *View {
-	var fresh []control.Heartbeat
+	var fresh []brokerapi.Heartbeat
 	for _, h := range s.beats {
 		fresh = append(fresh, *h)
 	}
@@ -84,8 +84,8 @@ func TestWhenALeaderIsAboutToBeReplaced(t *testing.T) {
 		{"old resignation", "", func(s *scene) { s.vote("a", 4, 1).beats["a"].Votes[0].Generation = 4 }},
 		{"silent leader does not lead", "does not replicate the shard", func(s *scene) { s.silence("a").vote("b", 5, 1).vote("c", 5, 1) }},
 		{"silent leader leads one follower", "", func(s *scene) { s.silence("a").vote("b", 5, 1) }},
-		{"leader lost its copy", "has no intact copy", func(s *scene) { s.beats["a"].Losses = []control.Loss{{Node: "a"}} }},
-		{"follower accuses leader", "", func(s *scene) { s.beats["b"].Losses = []control.Loss{{Node: "a"}} }},
+		{"leader lost its copy", "has no intact copy", func(s *scene) { s.beats["a"].Losses = []brokerapi.Loss{{Node: "a"}} }},
+		{"follower accuses leader", "", func(s *scene) { s.beats["b"].Losses = []brokerapi.Loss{{Node: "a"}} }},
 	} {
 		s := newScene("abc")
 		tc.arrange(s)
@@ -121,12 +121,12 @@ func TestLostOnlyCopyHasNoLeader(t *testing.T) {
 }
 
 func TestLaterAssignmentWinsAfterARestore(t *testing.T) {
-	at := func(generation uint64, leader string, lost ...string) control.Assignment {
+	at := func(generation uint64, leader string, lost ...string) brokerapi.Assignment {
 		a := newScene("abc").a
 		a.Leader, a.Generation, a.Replication.Lost = leader, generation, lost
 		return a
 	}
-	for name, pair := range map[string][2]control.Assignment{
+	for name, pair := range map[string][2]brokerapi.Assignment{
 		"later leader stays": {Merge(at(5, "a"), at(8, "b")), at(8, "b")},
 		"older snapshot":     {Merge(at(8, "b"), at(5, "a")), at(8, "b")},
 		"losses accumulate":  {Merge(at(5, "a", "c"), at(8, "b", "a")), at(8, "b", "a", "c")},

@@ -6,11 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // Latest returns a merged with the assignments that brokers report for its shard.
-func (v *View) Latest(a control.Assignment) control.Assignment {
+func (v *View) Latest(a brokerapi.Assignment) brokerapi.Assignment {
 	for _, seen := range v.reports[a.Ref()].assignments {
 		a, _ = a.Merge(seen)
 	}
@@ -18,7 +19,7 @@ func (v *View) Latest(a control.Assignment) control.Assignment {
 }
 
 // follow is [View.Decide] for a shard whose replicas elect its leader.
-func (v *View) follow(a control.Assignment) Decision {
+func (v *View) follow(a brokerapi.Assignment) Decision {
 	var reasons []string
 	if a.Replication != nil {
 		a, reasons = v.applyLosses(a)
@@ -39,7 +40,7 @@ func (v *View) follow(a control.Assignment) Decision {
 }
 
 // describe says what the replicas changed between two assignments.
-func describe(older, newer control.Assignment) string {
+func describe(older, newer brokerapi.Assignment) string {
 	var parts []string
 	if newer.Generation != older.Generation && newer.Leader != "" {
 		parts = append(parts, newer.Leader+" was elected")
@@ -83,7 +84,7 @@ func (c *change) plan() (blocked string) {
 		return noLeader
 	}
 	if c.Move == nil && c.Learner != "" { // the catalog was restored from before the move
-		c.Move = &control.Move{From: c.Members, To: c.Members, Reason: control.MoveCancel}
+		c.Move = &brokerapi.Move{From: c.Members, To: c.Members, Reason: control.MoveCancel}
 		c.did("%s is copying for an unknown move", c.Learner)
 	}
 	c.excludeDamaged()
@@ -112,7 +113,7 @@ func (c *change) propose() (blocked string) {
 		// The broker of a single copy starts a generation for the move, which would void the proposal.
 		return c.a.Leader + " has not yet reported on the move"
 	}
-	c.Proposal = &control.Proposal{Generation: c.a.Generation, Version: c.Version, Members: next.Members, Learner: next.Learner}
+	c.Proposal = &brokerapi.Proposal{Generation: c.a.Generation, Version: c.Version, Members: next.Members, Learner: next.Learner}
 	if next.Learner != "" && next.Learner != c.Learner {
 		c.Proposal.Disk = c.v.registered[next.Learner].Disk
 	}

@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // step stores the next decision, given that the leader reports on the current set.
-func (s *scene) step() *control.Replication {
-	s.beats["a"].Progress = []control.Progress{{SetVersion: s.a.SetVersion(), Adopted: true, CaughtUp: true}}
+func (s *scene) step() *brokerapi.Replication {
+	s.beats["a"].Progress = []brokerapi.Progress{{SetVersion: s.a.SetVersion(), Adopted: true, CaughtUp: true}}
 	s.a = s.decide().Assignment
 	return s.a.Replication
 }
@@ -22,10 +23,10 @@ func (s *scene) report(learner string, members ...string) {
 	a, r := s.a, *s.a.Replication
 	r.Version, r.Learner, r.Members = r.Version+1, learner, members
 	if r.Copy("d").Node == "" {
-		r.Copies = append(slices.Clone(r.Copies), control.Copy{Node: "d", Disk: "disk of d", Version: r.Version})
+		r.Copies = append(slices.Clone(r.Copies), brokerapi.Copy{Node: "d", Disk: "disk of d", Version: r.Version})
 	}
 	a.Replication = &r
-	s.beats["a"].Assignments = []control.Assignment{a}
+	s.beats["a"].Assignments = []brokerapi.Assignment{a}
 }
 
 func TestCatalogNeverReplacesAnElectedLeader(t *testing.T) {
@@ -81,20 +82,20 @@ func TestForcedGenerationIsFarAhead(t *testing.T) {
 }
 
 func TestLateReportDoesNotExcludeARebuiltCopy(t *testing.T) {
-	for name, report := range map[string]func(*scene, []control.Loss){
-		"own loss":      func(s *scene, l []control.Loss) { s.beats["d"].Losses = l },
-		"leader's loss": func(s *scene, l []control.Loss) { s.beats["a"].Losses = l },
-		"damage":        func(s *scene, l []control.Loss) { s.beats["d"].Damaged = l },
+	for name, report := range map[string]func(*scene, []brokerapi.Loss){
+		"own loss":      func(s *scene, l []brokerapi.Loss) { s.beats["d"].Losses = l },
+		"leader's loss": func(s *scene, l []brokerapi.Loss) { s.beats["a"].Losses = l },
+		"damage":        func(s *scene, l []brokerapi.Loss) { s.beats["d"].Damaged = l },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene("abc")
 			s.report("", "a", "b", "c", "d")
 			current := s.step().Copy("d")
-			report(s, []control.Loss{{Node: "d", Copy: control.Copy{Node: "d", Disk: current.Disk}}})
+			report(s, []brokerapi.Loss{{Node: "d", Copy: brokerapi.Copy{Node: "d", Disk: current.Disk}}})
 			if r := s.step(); !r.Counts("d") {
 				t.Fatalf("a report on an earlier copy excluded d: %+v", r)
 			}
-			report(s, []control.Loss{{Node: "d", Copy: current}})
+			report(s, []brokerapi.Loss{{Node: "d", Copy: current}})
 			if r := s.step(); r.Counts("d") {
 				t.Errorf("a report on the current copy was ignored: %+v", r)
 			}

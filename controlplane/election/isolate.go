@@ -5,7 +5,7 @@ package election
 import (
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // MoveIsolate is the reason of a move that reduces a shard to its leader, so that [View.ForceAt] loses nothing.
@@ -13,14 +13,14 @@ import (
 const MoveIsolate = "isolate"
 
 // Isolating reports whether a shard's move has the reason [MoveIsolate].
-func Isolating(a control.Assignment) bool {
+func Isolating(a brokerapi.Assignment) bool {
 	r := a.Replication
 	return r != nil && r.Move != nil && r.Move.Reason == MoveIsolate
 }
 
 // Isolated reports whether no broker but the leader can acknowledge a record until the catalog changes.
 // That holds even if elections have happened that no heartbeat has reported.
-func Isolated(a control.Assignment) bool {
+func Isolated(a brokerapi.Assignment) bool {
 	r := a.Replication
 	switch {
 	case r == nil:
@@ -47,4 +47,4 @@ func (c *change) keepRetired() {
 }
 
 // LeaderDamaged reports whether a shard's leader reports a damaged copy. No intact member leaves such a shard.
-func (v *View) LeaderDamaged(a control.Assignment) bool { return v.damaged(a.Ref(), a.Leader) }
+func (v *View) LeaderDamaged(a brokerapi.Assignment) bool { return v.damaged(a.Ref(), a.Leader) }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Start gives a shard a new goal, which [View.Decide] then works towards. Any goal is safe at any
@@ -15,13 +15,13 @@ import (
 //
 // The brokers in to must be distinct, and leader must be one of them or empty. A shard with one copy
 // becomes a replica set of one. It must have been through [View.Switch], or else Start returns it unchanged.
-func Start(a control.Assignment, to []string, leader, reason string) control.Assignment {
+func Start(a brokerapi.Assignment, to []string, leader, reason string) brokerapi.Assignment {
 	a = a.Expand()
 	if a.Replication == nil { // no broker would run a set without its copies
 		return a
 	}
 	r := *a.Replication
-	move := &control.Move{From: r.Members, To: slices.Sorted(slices.Values(to)), Leader: leader, Reason: reason}
+	move := &brokerapi.Move{From: r.Members, To: slices.Sorted(slices.Values(to)), Leader: leader, Reason: reason}
 	if r.Move != nil {
 		move.From = r.Move.From
 	}
@@ -39,21 +39,21 @@ const forcedSkip = 1 << 20
 //
 // The generation is at least now in microseconds, and so is also above those of forced promotions that
 // a restored catalog has forgotten.
-func (v *View) Force(a control.Assignment, node string, now time.Time) control.Assignment {
+func (v *View) Force(a brokerapi.Assignment, node string, now time.Time) brokerapi.Assignment {
 	known := max(v.Latest(a).Generation, v.highestWritten(a))
 	return v.ForceAt(a, node, max(known+forcedSkip, uint64(max(now.UnixMicro(), 0))))
 }
 
 // ForceAt is like [View.Force] at a given generation, which must be as far above all others.
-func (v *View) ForceAt(a control.Assignment, node string, generation uint64) control.Assignment {
+func (v *View) ForceAt(a brokerapi.Assignment, node string, generation uint64) brokerapi.Assignment {
 	a = abandonOthers(v.Latest(a).Expand(), node)
 	a.Leader, a.Generation = "", generation
-	a.Replication.Copies = []control.Copy{v.firstCopy(node, generation, a.Replication.Version)}
+	a.Replication.Copies = []brokerapi.Copy{v.firstCopy(node, generation, a.Replication.Version)}
 	return a
 }
 
-func abandonOthers(a control.Assignment, node string) control.Assignment {
-	r := control.Replication{Members: []string{a.Leader}}
+func abandonOthers(a brokerapi.Assignment, node string) brokerapi.Assignment {
+	r := brokerapi.Replication{Members: []string{a.Leader}}
 	if a.Replication != nil {
 		r = *a.Replication
 	}
@@ -63,7 +63,7 @@ func abandonOthers(a control.Assignment, node string) control.Assignment {
 		}
 	}
 	others := without(r.Abandoned, node)
-	a.Replication = &control.Replication{
+	a.Replication = &brokerapi.Replication{
 		Members: []string{node}, Version: r.Version + 1, Changing: true, Forced: true, Retired: others, Abandoned: others,
 	}
 	return a
@@ -71,7 +71,7 @@ func abandonOthers(a control.Assignment, node string) control.Assignment {
 
 // Forget stops waiting for a broker that has left the cluster to delete its retired copy. It reports
 // whether the assignment changed.
-func Forget(a control.Assignment, node string) (control.Assignment, bool) {
+func Forget(a brokerapi.Assignment, node string) (brokerapi.Assignment, bool) {
 	if a.Replication == nil || !slices.Contains(a.Replication.Retired, node) {
 		return a, false
 	}
@@ -83,7 +83,7 @@ func Forget(a control.Assignment, node string) (control.Assignment, bool) {
 
 // highestWritten returns the latest generation that a voter holds a batch of. It may be above the
 // assignment's if the catalog was restored from a backup.
-func (v *View) highestWritten(a control.Assignment) (generation uint64) {
+func (v *View) highestWritten(a brokerapi.Assignment) (generation uint64) {
 	for _, x := range v.reports[a.Ref()].votes {
 		generation = max(generation, x.report.Position.Generation)
 	}

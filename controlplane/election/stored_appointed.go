@@ -5,7 +5,7 @@ package election
 import (
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // This file reads appointed replica sets: those without Copies, whose leader the control plane named.
@@ -28,7 +28,7 @@ import (
 //     is among the lost members. If it has been wiped since, it finds another disk in the assignment.
 //
 // The move is cancelled and the learner is retired. The planner starts a move again if one is needed.
-func (v *View) Convert(a control.Assignment) (control.Assignment, bool) {
+func (v *View) Convert(a brokerapi.Assignment) (brokerapi.Assignment, bool) {
 	if a.Replication == nil || a.Elects() {
 		return a, false
 	}
@@ -51,7 +51,7 @@ func (v *View) Convert(a control.Assignment) (control.Assignment, bool) {
 // Supersedes reports whether an assignment from a broker's snapshot, whose replicas do not elect, is later
 // than the one in a restored catalog. [Merge] cannot tell, because the catalog's has been converted, and
 // would therefore win even with a replica set that has since been replaced.
-func Supersedes(seen, stored control.Assignment) bool {
+func Supersedes(seen, stored brokerapi.Assignment) bool {
 	switch {
 	case seen.Generation != stored.Generation:
 		return seen.Generation > stored.Generation

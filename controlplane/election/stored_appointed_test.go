@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"testing"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
-func parse(t *testing.T, text string) (a control.Assignment) {
+func parse(t *testing.T, text string) (a brokerapi.Assignment) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(text), &a); err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func parse(t *testing.T, text string) (a control.Assignment) {
 	return a
 }
 
-func encode(t *testing.T, a control.Assignment) string {
+func encode(t *testing.T, a brokerapi.Assignment) string {
 	t.Helper()
 	text, err := json.Marshal(a)
 	if err != nil {
@@ -62,7 +62,7 @@ func TestAppointedSetIsConverted(t *testing.T) {
 
 // A single node cannot open a shard whose replicas elect.
 func TestConversionLeavesAnOnlyCopyAlone(t *testing.T) {
-	a := control.Assignment{Leader: "a", Generation: 5}
+	a := brokerapi.Assignment{Leader: "a", Generation: 5}
 	if got, changed := newScene("a").view().Convert(a); changed || got != a {
 		t.Errorf("got %+v", got)
 	}
@@ -72,14 +72,14 @@ func TestConversionLeavesAnOnlyCopyAlone(t *testing.T) {
 }
 
 func TestOnlyALaterSnapshotSupersedesAConvertedSet(t *testing.T) {
-	at := func(generation, version uint64, members ...string) control.Assignment {
-		a := control.Assignment{Leader: "a", Generation: generation}
+	at := func(generation, version uint64, members ...string) brokerapi.Assignment {
+		a := brokerapi.Assignment{Leader: "a", Generation: generation}
 		if len(members) > 0 {
-			a.Replication = &control.Replication{Members: members, Version: version}
+			a.Replication = &brokerapi.Replication{Members: members, Version: version}
 		}
 		return a
 	}
-	history := []control.Assignment{at(4, 0, "a", "b", "c"), at(5, 0, "a", "b", "c"), at(5, 1, "a", "b"), at(5, 0), at(6, 0), at(7, 0, "a")}
+	history := []brokerapi.Assignment{at(4, 0, "a", "b", "c"), at(5, 0, "a", "b", "c"), at(5, 1, "a", "b"), at(5, 0), at(6, 0), at(7, 0, "a")}
 	for i, stored := range history {
 		stored, _ = newScene("abc").view().Switch(stored)
 		for k, seen := range history {

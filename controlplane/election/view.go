@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -22,20 +23,20 @@ type View struct {
 	// the leader then waits, instead of ending without it. Await must not stay true for long.
 	Await func(shard control.ShardRef, node string) bool
 
-	registered map[string]control.Incarnation
-	fresh      map[string]*control.Heartbeat
+	registered map[string]brokerapi.Incarnation
+	fresh      map[string]*brokerapi.Heartbeat
 	reports    map[control.ShardRef]reports
 }
 
 // reports holds what the heartbeats say about one shard.
 type reports struct {
-	votes       []from[control.Vote]
-	losses      []from[control.Loss]
-	damaged     []from[control.Loss]
-	degraded    []from[control.DegradedShard]
-	progress    []from[control.Progress]
-	deleted     []from[control.SetVersion]
-	assignments []control.Assignment
+	votes       []from[brokerapi.Vote]
+	losses      []from[brokerapi.Loss]
+	damaged     []from[brokerapi.Loss]
+	degraded    []from[brokerapi.DegradedShard]
+	progress    []from[brokerapi.Progress]
+	deleted     []from[brokerapi.SetVersion]
+	assignments []brokerapi.Assignment
 }
 
 type from[T any] struct {
@@ -46,11 +47,11 @@ type from[T any] struct {
 // NewView returns a view of the registered nodes and their fresh heartbeats, at most one per node.
 // The caller decides how long a heartbeat stays fresh. A heartbeat from a process other than the
 // registered one is ignored.
-func NewView(nodes []control.Node, fresh []control.Heartbeat) *View {
+func NewView(nodes []brokerapi.Node, fresh []brokerapi.Heartbeat) *View {
 	v := &View{
 		Leads:      map[string]int{},
-		registered: make(map[string]control.Incarnation, len(nodes)),
-		fresh:      make(map[string]*control.Heartbeat, len(fresh)),
+		registered: make(map[string]brokerapi.Incarnation, len(nodes)),
+		fresh:      make(map[string]*brokerapi.Heartbeat, len(fresh)),
 		reports:    map[control.ShardRef]reports{},
 	}
 	for _, n := range nodes {
@@ -65,7 +66,7 @@ func NewView(nodes []control.Node, fresh []control.Heartbeat) *View {
 	return v
 }
 
-func (v *View) add(h *control.Heartbeat) {
+func (v *View) add(h *brokerapi.Heartbeat) {
 	v.fresh[h.Node] = h
 	edit := func(shard control.ShardRef, f func(*reports)) {
 		r := v.reports[shard]
@@ -73,25 +74,25 @@ func (v *View) add(h *control.Heartbeat) {
 		v.reports[shard] = r
 	}
 	for _, x := range h.Votes {
-		edit(x.Shard, func(r *reports) { r.votes = append(r.votes, from[control.Vote]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.votes = append(r.votes, from[brokerapi.Vote]{h.Node, x}) })
 	}
 	for _, x := range h.Losses {
-		edit(x.Shard, func(r *reports) { r.losses = append(r.losses, from[control.Loss]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.losses = append(r.losses, from[brokerapi.Loss]{h.Node, x}) })
 	}
 	for _, x := range h.Damaged {
-		edit(x.Shard, func(r *reports) { r.damaged = append(r.damaged, from[control.Loss]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.damaged = append(r.damaged, from[brokerapi.Loss]{h.Node, x}) })
 	}
 	for _, x := range h.Degraded {
-		edit(x.Shard, func(r *reports) { r.degraded = append(r.degraded, from[control.DegradedShard]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.degraded = append(r.degraded, from[brokerapi.DegradedShard]{h.Node, x}) })
 	}
 	for _, x := range h.Progress {
-		edit(x.Shard, func(r *reports) { r.progress = append(r.progress, from[control.Progress]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.progress = append(r.progress, from[brokerapi.Progress]{h.Node, x}) })
 	}
 	for _, x := range h.Assignments {
 		edit(x.Ref(), func(r *reports) { r.assignments = append(r.assignments, x) })
 	}
 	for _, x := range h.Deleted {
-		edit(x.Shard, func(r *reports) { r.deleted = append(r.deleted, from[control.SetVersion]{h.Node, x}) })
+		edit(x.Shard, func(r *reports) { r.deleted = append(r.deleted, from[brokerapi.SetVersion]{h.Node, x}) })
 	}
 }
 
@@ -113,12 +114,12 @@ func (v *View) reportsDown(node, peer string) bool {
 
 // ReachesMajority reports whether node has links to a majority of the replica set. The node itself
 // counts; lost members do not.
-func (v *View) ReachesMajority(r *control.Replication, node string) bool {
+func (v *View) ReachesMajority(r *brokerapi.Replication, node string) bool {
 	return majority(r, func(m string) bool { return m == node || v.Linked(node, m) })
 }
 
 // majority reports whether the intact members that satisfy f are a majority of all members.
-func majority(r *control.Replication, f func(member string) bool) bool {
+func majority(r *brokerapi.Replication, f func(member string) bool) bool {
 	n := 0
 	for _, m := range r.Members {
 		if r.Counts(m) && f(m) {
@@ -147,32 +148,32 @@ func (v *View) fit(shard control.ShardRef, node string) bool {
 
 // WrongClock reports whether a broker is unfit to lead only because of its clock. Such a broker can
 // still hold copies. A broker reports its clock with these words, and only if it has no other fault.
-func WrongClock(h *control.Heartbeat) bool { return strings.HasPrefix(h.Unfit, "the clock differs") }
+func WrongClock(h *brokerapi.Heartbeat) bool { return strings.HasPrefix(h.Unfit, "the clock differs") }
 
 func (v *View) damaged(shard control.ShardRef, node string) bool {
-	return slices.ContainsFunc(v.reports[shard].damaged, func(x from[control.Loss]) bool { return x.node == node })
+	return slices.ContainsFunc(v.reports[shard].damaged, func(x from[brokerapi.Loss]) bool { return x.node == node })
 }
 
 // OnlyCopyDamaged reports whether a replica set has one member, and that member reports damage.
-func (v *View) OnlyCopyDamaged(a control.Assignment) bool {
+func (v *View) OnlyCopyDamaged(a brokerapi.Assignment) bool {
 	r := a.Replication
 	return r != nil && len(r.Members) == 1 && v.damaged(a.Ref(), r.Members[0])
 }
 
 // inSync reports whether node is live and, according to the shard's leader, keeps up with it.
-func (v *View) inSync(a control.Assignment, node string) bool {
+func (v *View) inSync(a brokerapi.Assignment, node string) bool {
 	return v.Live(node) && v.Live(a.Leader) && v.Linked(a.Leader, node) &&
-		!slices.ContainsFunc(v.reports[a.Ref()].degraded, func(x from[control.DegradedShard]) bool {
+		!slices.ContainsFunc(v.reports[a.Ref()].degraded, func(x from[brokerapi.DegradedShard]) bool {
 			return x.node == a.Leader && slices.Contains(x.report.Lagging, node)
 		})
 }
 
 // Progress returns the leader's report on the shard's current replica set, or the zero value.
-func (v *View) Progress(a control.Assignment) control.Progress {
+func (v *View) Progress(a brokerapi.Assignment) brokerapi.Progress {
 	for _, x := range v.reports[a.Ref()].progress {
 		if x.node == a.Leader && a.Replication != nil && x.report.SetVersion == a.SetVersion() {
 			return x.report
 		}
 	}
-	return control.Progress{}
+	return brokerapi.Progress{}
 }

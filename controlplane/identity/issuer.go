@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -47,7 +48,7 @@ type sharedCredentials interface {
 // directory is a catalog that also has roles and revocations.
 type directory interface {
 	RoleGrants(tenant string, roles []string) (grants []token.Grant, sources []string)
-	Access() *control.Access
+	Access() *brokerapi.Access
 }
 
 // versioned is a catalog that knows when logs were last created and deleted.
@@ -185,10 +186,10 @@ func (i *Issuer) sign(c token.Claims) (string, error) {
 }
 
 // PublicKeys returns the keys that verify tokens, oldest first.
-func (i *Issuer) PublicKeys() (keys []control.Key) {
+func (i *Issuer) PublicKeys() (keys []brokerapi.TokenKey) {
 	ring := i.ring.Load()
 	for _, k := range ring.keys {
-		keys = append(keys, control.Key{ID: k.ID, Public: slices.Clone(ring.public[k.ID])})
+		keys = append(keys, brokerapi.TokenKey{ID: k.ID, Public: slices.Clone(ring.public[k.ID])})
 	}
 	return keys
 }

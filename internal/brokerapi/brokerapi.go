@@ -3,6 +3,10 @@
 // Package brokerapi defines the requests that brokers send to the control plane. Each is an HTTP
 // POST with a JSON body, over mutual TLS. The common name of the client certificate identifies the
 // broker. Errors are problem documents, as in the REST API.
+//
+// It also defines the state that those requests carry: the catalog's [Snapshot], each shard's
+// [Assignment], and a broker's [Heartbeat]. The replication core uses these types, so the package
+// must do no I/O.
 package brokerapi
 
 import (
@@ -49,10 +53,10 @@ type Head struct {
 
 // Request is the body of every request.
 type Request[T any] struct {
-	Cluster     string              `json:"cluster"`
-	Incarnation control.Incarnation `json:"incarnation"`
-	Head        Head                `json:"head"` // head of the broker's copy of the catalog
-	Body        T                   `json:"body"`
+	Cluster     string      `json:"cluster"`
+	Incarnation Incarnation `json:"incarnation"`
+	Head        Head        `json:"head"` // head of the broker's copy of the catalog
+	Body        T           `json:"body"`
 }
 
 // Refusal tells a broker what it must do before its requests are served.
@@ -78,7 +82,7 @@ type Response[T any] struct {
 
 // Registration announces a broker process.
 type Registration struct {
-	Node control.Node `json:"node"`
+	Node Node `json:"node"`
 	// Replaces is required if the incarnation does not continue the registered one. It names that
 	// one's StartID, so that a delayed request cannot mark a healthy broker's copies as lost.
 	Replaces string `json:"replaces,omitempty"`
@@ -94,7 +98,7 @@ type Registered struct {
 
 // Report is a heartbeat with the broker's status.
 type Report struct {
-	control.Heartbeat
+	Heartbeat
 	// Sequence rises with each report to an instance, which ignores those that arrive late.
 	Sequence  uint64           `json:"sequence"`
 	ClockSkew time.Duration    `json:"clock_skew,omitempty"`
@@ -163,7 +167,7 @@ type Forget []batch.LogID
 // reads the catalog, and needs no registration.
 type Recovery struct {
 	// Snapshot is the catalog at the request's head. It is ignored if the catalog had that head.
-	Snapshot control.Snapshot `json:"snapshot"`
+	Snapshot Snapshot `json:"snapshot"`
 	// Formats is the broker's range of format versions.
 	Formats control.FormatRange `json:"formats,omitzero"`
 }

@@ -14,19 +14,19 @@ import (
 type ChangesRequest struct {
 	// AccessDiffs permits [Changes.AccessDiff] in the response, so that a change of one quota,
 	// revocation or metrics key does not send all of them. Otherwise the broker gets the whole
-	// [control.Access].
+	// [Access].
 	AccessDiffs bool `json:"access_diffs,omitempty"`
 }
 
 // Changes is the response to a [ChangesRequest] or to a [Recovery].
 type Changes struct {
-	Head   Head            `json:"head"`
-	Change *control.Change `json:"change,omitempty"` // nil if nothing changed
+	Head   Head    `json:"head"`
+	Change *Change `json:"change,omitempty"` // nil if nothing changed
 	// AccessDiff, if set, takes the place of the change's Access.
 	AccessDiff *AccessDiff `json:"access_diff,omitempty"`
 }
 
-// AccessDiff holds the current value of each entry of a [control.Access] that has changed. A nil value
+// AccessDiff holds the current value of each entry of a [Access] that has changed. A nil value
 // removes the entry. Applying it to a state that already has some of the values is harmless.
 type AccessDiff struct {
 	// Revoked is false for an id that is no longer listed.
@@ -37,11 +37,11 @@ type AccessDiff struct {
 
 // Apply returns a new Access, which shares its unchanged parts with old. It does not modify old, which
 // others may be reading, and which may be nil.
-func (d *AccessDiff) Apply(old *control.Access) *control.Access {
+func (d *AccessDiff) Apply(old *Access) *Access {
 	if old == nil {
-		old = &control.Access{}
+		old = &Access{}
 	}
-	return &control.Access{
+	return &Access{
 		Revoked: patchList(old.Revoked, d.Revoked), Quotas: patchMap(old.Quotas, d.Quotas), Scrapers: patchMap(old.Scrapers, d.Scrapers),
 	}
 }

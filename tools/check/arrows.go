@@ -30,7 +30,7 @@ var arrows = []arrow{
 	{"client", []string{"wire", "router"}},
 	{"broker", []string{"internal", "wire", "router", "storage"}},
 	{"broker/shard", []string{"wire/batch", "wire/code", "router", "storage/keyindex", "broker/group", "broker/internal/timetable"}},
-	{"broker/replica", []string{"wire/batch", "wire/control"}},
+	{"broker/replica", []string{"wire/batch", "wire/control", "internal/brokerapi"}},
 	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
 	{"controlplane", []string{"internal", "wire", "router"}},
 	{"kafka", []string{"internal", "wire", "router"}},
@@ -78,6 +78,11 @@ var bans = []ban{
 		folders: []string{"router", "broker/shard", "broker/replica", "broker/group", "client/internal/prefetch"},
 		imports: []string{"net", "net/", "os", "os/", "sync", "context"},
 		because: "a core is stepped by one goroutine and does no I/O",
+	},
+	{
+		folders: []string{"internal/brokerapi"},
+		imports: []string{"net", "net/http", "net/http/", "os", "os/", "context"},
+		because: "the core broker/replica imports this package, so it does no I/O",
 	},
 	{
 		folders: []string{"wire", "storage", "router"},

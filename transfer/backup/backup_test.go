@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/client/admin"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/transfer/copies"
@@ -88,7 +89,7 @@ func TestShardsAddedMeanwhileAreCopied(t *testing.T) {
 func TestEachRestoreIsAnotherDisk(t *testing.T) {
 	b := take(t, func(*admin.Client) error { return nil })
 	diskID := func() string {
-		to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []control.Node{{ID: "b1"}}, Broker: "b1"}
+		to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []brokerapi.Node{{ID: "b1"}}, Broker: "b1"}
 		if err := b.Restore(t.Context(), to, new(Progress), new(Progress)); err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +114,7 @@ func TestRepairedShardIsNotRestoredToReplicas(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.manifest.Logs[id][0] = append(b.manifest.Logs[id][0], w.files...)
-	to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []control.Node{{ID: "b1"}, {ID: "b2"}}, Replicas: 2}
+	to := Target{Dir: t.TempDir(), Cluster: "c", Brokers: []brokerapi.Node{{ID: "b1"}, {ID: "b2"}}, Replicas: 2}
 	err := b.Restore(t.Context(), to, new(Progress), new(Progress))
 	if err == nil || !strings.Contains(err.Error(), "--replicas 1") {
 		t.Fatalf("got %v, want a refusal", err)

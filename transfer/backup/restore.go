@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/offsets"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
@@ -36,7 +37,7 @@ type Target struct {
 	Dir string // the data directory to create
 
 	Cluster  string
-	Brokers  []control.Node
+	Brokers  []brokerapi.Node
 	Replicas int    // zero keeps each log's number
 	Broker   string // the broker whose directory to restore; if empty, the catalog is restored
 	Postgres string // for the catalog, instead of Dir
@@ -63,7 +64,7 @@ func (to *Target) plan(id string, catalog *control.CatalogExport, logs []control
 	single := len(to.Brokers) == 0
 	if single {
 		to.Cluster, to.Broker, to.Replicas = catalog.Cluster, "node-"+id[:8], 1
-		to.Brokers = []control.Node{{ID: to.Broker}}
+		to.Brokers = []brokerapi.Node{{ID: to.Broker}}
 	}
 	return controlplane.PlanRestore(controlplane.RestoreConfig{
 		Backup: id, Catalog: catalog, Logs: logs,

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/transfer/promote"
 	"margay.dev/wire/control"
 )
@@ -40,7 +41,7 @@ type job struct {
 // continued reports whether the target is the source's log, so that the two share their earlier offsets.
 func (j *job) continued() bool { return j.target.ID == j.source.id }
 
-func plan(src *source, target *control.Snapshot, o *Options) ([]*job, error) {
+func plan(src *source, target *brokerapi.Snapshot, o *Options) ([]*job, error) {
 	if err := checkSites(src.history, historyOf(target), o.After); err != nil {
 		return nil, err
 	}
@@ -106,7 +107,7 @@ func checkSites(source, target history, after *promote.Report) error {
 }
 
 // selectLogs returns the source's logs that the options select, in order of name.
-func selectLogs(src *source, target *control.Snapshot, o *Options) ([]*sourceLog, error) {
+func selectLogs(src *source, target *brokerapi.Snapshot, o *Options) ([]*sourceLog, error) {
 	all := slices.SortedFunc(maps.Values(src.logs), func(a, b *sourceLog) int {
 		return cmp.Or(cmp.Compare(a.label(), b.label()), cmp.Compare(a.id.String(), b.id.String()))
 	})
@@ -142,18 +143,18 @@ func selectLogs(src *source, target *control.Snapshot, o *Options) ([]*sourceLog
 	return selected, nil
 }
 
-func findLog(s *control.Snapshot, match func(control.Log) bool) *control.Log {
+func findLog(s *brokerapi.Snapshot, match func(control.Log) bool) *control.Log {
 	if i := slices.IndexFunc(s.Logs, match); i >= 0 {
 		return &s.Logs[i]
 	}
 	return nil
 }
 
-func byID(s *control.Snapshot, l *sourceLog) *control.Log {
+func byID(s *brokerapi.Snapshot, l *sourceLog) *control.Log {
 	return findLog(s, func(other control.Log) bool { return other.ID == l.id })
 }
 
-func byName(s *control.Snapshot, name string) *control.Log {
+func byName(s *brokerapi.Snapshot, name string) *control.Log {
 	return findLog(s, func(l control.Log) bool { return l.FullName() == name })
 }
 
@@ -166,7 +167,7 @@ func (j *job) selectAll() {
 }
 
 // planLost selects the records that a promotion lacks.
-func (j *job) planLost(target *control.Snapshot, after *promote.Report) {
+func (j *job) planLost(target *brokerapi.Snapshot, after *promote.Report) {
 	if j.target = byID(target, j.source); j.target == nil {
 		j.planUnknown(target, after)
 		return
@@ -208,7 +209,7 @@ func (j *job) checkCopies(ends map[uint32]promote.Shard) {
 }
 
 // planUnknown plans for a log whose id the promoted site lacks.
-func (j *job) planUnknown(target *control.Snapshot, after *promote.Report) {
+func (j *job) planUnknown(target *brokerapi.Snapshot, after *promote.Report) {
 	j.selectAll()
 	name := j.source.name
 	switch {
@@ -224,7 +225,7 @@ func (j *job) planUnknown(target *control.Snapshot, after *promote.Report) {
 }
 
 // planNamed selects a whole log, or the range of a repair.
-func (j *job) planNamed(target *control.Snapshot, o *Options) error {
+func (j *job) planNamed(target *brokerapi.Snapshot, o *Options) error {
 	name := cmp.Or(o.Into, j.source.name)
 	if name == "" {
 		return fmt.Errorf("%w: the directories do not have the name of log %s, so give --into", ErrMismatch, j.source.id)

@@ -5,6 +5,7 @@ package replay
 import (
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/transfer/promote"
 	"margay.dev/wire/control"
 )
@@ -27,7 +28,7 @@ func TestLostWritesNeedAMajorityOfTheCopies(t *testing.T) {
 			j.source.copies[0] = make([]shardCopy, c.copies)
 		}
 		report := promote.Report{Shards: []promote.Shard{{Log: log.FullName(), NextOffset: c.nextOffset}}}
-		j.planLost(&control.Snapshot{Logs: []control.Log{log}}, &report)
+		j.planLost(&brokerapi.Snapshot{Logs: []control.Log{log}}, &report)
 		if got := j.result.Problems; (len(got) > 0) != c.incomplete {
 			t.Errorf("%+v: the problems are %q", c, got)
 		}

@@ -19,6 +19,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/controlplane"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/transfer/promote"
@@ -114,17 +115,17 @@ func Run(ctx context.Context, target Target, o Options) ([]Result, error) {
 }
 
 // catalog returns the target's identity and logs.
-func (t Target) catalog(ctx context.Context) (control.Snapshot, error) {
+func (t Target) catalog(ctx context.Context) (brokerapi.Snapshot, error) {
 	head, err := t.REST.CatalogHead(ctx)
 	if err != nil {
-		return control.Snapshot{}, err
+		return brokerapi.Snapshot{}, err
 	}
 	export, err := t.REST.ExportCatalog(ctx)
 	if err != nil {
-		return control.Snapshot{}, err
+		return brokerapi.Snapshot{}, err
 	}
 	logs, err := controlplane.ExportedLogs(&export)
-	return control.Snapshot{Cluster: head.Cluster, RestoredVersion: head.RestoredVersion, Logs: logs}, err
+	return brokerapi.Snapshot{Cluster: head.Cluster, RestoredVersion: head.RestoredVersion, Logs: logs}, err
 }
 
 // logRun carries out one job.

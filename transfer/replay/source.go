@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node"
 	"margay.dev/storage"
 	"margay.dev/storage/inspect"
@@ -33,7 +34,7 @@ type history struct {
 	restored uint64
 }
 
-func historyOf(s *control.Snapshot) history { return history{s.Cluster, s.RestoredVersion} }
+func historyOf(s *brokerapi.Snapshot) history { return history{s.Cluster, s.RestoredVersion} }
 
 // sourceLog is a log that a catalog lists, or that has files.
 type sourceLog struct {
@@ -102,19 +103,19 @@ func (s *source) addCatalog(fsys vfs.FS, dir string) error {
 }
 
 // readStandby returns the catalog of a standby, and adds the deleted logs that it keeps.
-func (s *source) readStandby(fsys vfs.FS, dir string) (control.Snapshot, error) {
+func (s *source) readStandby(fsys vfs.FS, dir string) (brokerapi.Snapshot, error) {
 	state, err := standby.Read(fsys, dir)
 	if err != nil {
-		return control.Snapshot{}, err
+		return brokerapi.Snapshot{}, err
 	}
 	for _, d := range state.Deleted {
 		l := s.log(d.ID)
 		l.name, l.deleted = d.Name, true
 		if l.settings, err = d.Settings(); err != nil {
-			return control.Snapshot{}, err
+			return brokerapi.Snapshot{}, err
 		}
 	}
-	return control.Snapshot{Cluster: state.Catalog.Cluster, RestoredVersion: state.RestoredVersion, Logs: state.Logs}, nil
+	return brokerapi.Snapshot{Cluster: state.Catalog.Cluster, RestoredVersion: state.RestoredVersion, Logs: state.Logs}, nil
 }
 
 func (s *source) addShards(fsys vfs.FS, dataDir string) error {

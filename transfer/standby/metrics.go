@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"margay.dev/controlplane"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/httpserver"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -60,11 +61,11 @@ type scraperGuard struct {
 	next http.Handler
 
 	mu     sync.Mutex
-	keys   *control.Access // nil if the catalog could not be read
+	keys   *brokerapi.Access // nil if the catalog could not be read
 	readAt time.Time
 }
 
-func (g *scraperGuard) currentKeys() *control.Access {
+func (g *scraperGuard) currentKeys() *brokerapi.Access {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if time.Since(g.readAt) < keysMaxAge {

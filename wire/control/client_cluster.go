@@ -159,7 +159,7 @@ func (c *Client) ConfirmCatalog(ctx context.Context) error {
 	return c.do(ctx, http.MethodPost, CatalogPath+"/confirm", "", nil, nil)
 }
 
-// Values of [Move.Reason] and [MoveDocument.Reason].
+// Values of [MoveDocument.Reason].
 const (
 	MoveHeal      = "heal"      // a copy is lost, or its broker has been down for too long
 	MoveDrain     = "drain"     // a broker is being emptied

@@ -467,3 +467,9 @@ func (l *Log) validateUnmatched(ps *problems) {
 		ps.oneOf("unmatched", l.Unmatched, UnmatchedKeep, UnmatchedRefuse, UnmatchedDrop)
 	}
 }
+
+// ShardRef names one shard of one log.
+type ShardRef struct {
+	Log   batch.LogID
+	Shard uint32
+}

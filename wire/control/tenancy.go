@@ -4,8 +4,6 @@ package control
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"net/http"
 	"slices"
 	"strings"
@@ -190,36 +188,6 @@ type DiffEntry struct {
 	Kind   string   `json:"kind"`
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty" doc:"Each changed field with its old and new value"`
-}
-
-// Access is what brokers need to enforce revocations and quotas offline. Tokens carry their grants,
-// so its size does not depend on the number of API keys. It is immutable. A nil Access is empty.
-type Access struct {
-	// Revoked lists, in sorted order, the token subjects and sources that were recently revoked.
-	Revoked []string `json:",omitempty"`
-	// Quotas are keyed by a tenant's name or a log's full name.
-	Quotas map[string]Quota `json:",omitempty"`
-	// Scrapers maps the hexadecimal SHA-256 of each metrics-only API key to its expiry, or to zero.
-	Scrapers map[string]time.Time `json:",omitempty"`
-}
-
-// Revokes reports whether the token with these claims has been revoked. It does not allocate.
-func (a *Access) Revokes(c *token.Claims) bool {
-	listed := func(id string) bool {
-		_, found := slices.BinarySearch(a.Revoked, id)
-		return found
-	}
-	return a != nil && (listed(c.Subject) || slices.ContainsFunc(c.Sources, listed))
-}
-
-// IsScraper reports whether apiKey is a metrics-only key that has not expired.
-func (a *Access) IsScraper(apiKey string, now time.Time) bool {
-	if a == nil {
-		return false
-	}
-	hash := sha256.Sum256([]byte(apiKey))
-	expires, ok := a.Scrapers[hex.EncodeToString(hash[:])]
-	return ok && (expires.IsZero() || now.Before(expires))
 }
 
 // Quota limits a tenant or a log across the whole cluster. A zero field means no limit.

@@ -9,8 +9,8 @@ import (
 	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/internal/shardref"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -31,15 +31,15 @@ const (
 // A candidate has no assignment of its own, so its generation never reaches a routing map.
 // [Cluster.mu] guards the fields.
 type assignments struct {
-	known      map[Ref]control.Assignment
-	unmerged   map[Ref]bool               // shards whose assignment has changed since the host's loop last merged them
-	unreported map[Ref]control.Assignment // assignments to report, for shards whose copy this broker holds or has lost
-	reported   int                        // index of the next assignment to report
+	known      map[Ref]brokerapi.Assignment
+	unmerged   map[Ref]bool                 // shards whose assignment has changed since the host's loop last merged them
+	unreported map[Ref]brokerapi.Assignment // assignments to report, for shards whose copy this broker holds or has lost
+	reported   int                          // index of the next assignment to report
 }
 
 // loadAssignments starts from the records in the promise file.
 func (c *Cluster) loadAssignments() {
-	c.assignments = assignments{known: map[Ref]control.Assignment{}, unmerged: map[Ref]bool{}, unreported: map[Ref]control.Assignment{}}
+	c.assignments = assignments{known: map[Ref]brokerapi.Assignment{}, unmerged: map[Ref]bool{}, unreported: map[Ref]brokerapi.Assignment{}}
 	for ref, e := range c.promises.All() {
 		if e.Assignment.Elects() {
 			c.known[ref] = e.Assignment
@@ -49,7 +49,7 @@ func (c *Cluster) loadAssignments() {
 
 // learn merges an assignment into known, announces it if that is this broker's task, and reports
 // whether it was news. The caller holds mu.
-func (c *Cluster) learn(a control.Assignment) bool {
+func (c *Cluster) learn(a brokerapi.Assignment) bool {
 	ref := a.Ref()
 	old := c.known[ref]
 	merged, changed := old.Merge(a)
@@ -67,10 +67,10 @@ func (c *Cluster) learn(a control.Assignment) bool {
 	return true
 }
 
-func isForced(a control.Assignment) bool { return a.Replication != nil && a.Replication.Forced }
+func isForced(a brokerapi.Assignment) bool { return a.Replication != nil && a.Replication.Forced }
 
 // hear is learn for an assignment that the host's loop has not seen. The caller holds mu.
-func (c *Cluster) hear(a control.Assignment) {
+func (c *Cluster) hear(a brokerapi.Assignment) {
 	isNews := c.learn(a)
 	if isNews {
 		c.unmerged[a.Ref()] = true
@@ -112,9 +112,9 @@ func (c *Cluster) receiveAssignment(from *peersession.Peer, m *replica.Message) 
 // Catalog is the host's copy of the catalog. Its methods must not block or call the [Cluster].
 type Catalog interface {
 	// Listed returns a shard's assignment as the control plane lists it, if its log is live.
-	Listed(ref Ref) (a control.Assignment, ok bool)
+	Listed(ref Ref) (a brokerapi.Assignment, ok bool)
 	// SetMerged records the newest assignment of a shard that is listed.
-	SetMerged(ref Ref, a control.Assignment)
+	SetMerged(ref Ref, a brokerapi.Assignment)
 }
 
 // MergeAssignments is step 3 of [assignments]. It merges those of the shards that have changed in the
@@ -151,7 +151,7 @@ func (c *Cluster) MergeAssignments(catalog Catalog, changed []Ref) {
 
 // holdsOrLost reports whether this broker has a record of a shard, or is listed as having lost its copy.
 // A wiped broker has no record, but may be the only one that knows of its loss.
-func (c *Cluster) holdsOrLost(a control.Assignment) bool {
+func (c *Cluster) holdsOrLost(a brokerapi.Assignment) bool {
 	return c.promises.Get(a.Ref()).Assignment.Elects() || slices.Contains(a.Expand().Replication.Lost, c.Node)
 }
 
@@ -169,7 +169,7 @@ func (c *Cluster) ForgetAssignments(id batch.LogID, shards int, deleted bool) {
 }
 
 // reportAssignments returns the assignments for a heartbeat. The caller holds mu.
-func (c *Cluster) reportAssignments() (all []control.Assignment) {
+func (c *Cluster) reportAssignments() (all []brokerapi.Assignment) {
 	refs := slices.SortedFunc(maps.Keys(c.unreported), shardref.Compare)
 	if len(refs) <= maxReported {
 		c.reported = 0

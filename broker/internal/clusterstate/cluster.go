@@ -47,7 +47,7 @@ const abandonedReviews = 10
 // ClusterConfig configures a [Cluster].
 type ClusterConfig struct {
 	Dir         *storage.Dir
-	Incarnation control.Incarnation
+	Incarnation brokerapi.Incarnation
 	// Boot is the lease clock. It must be monotonic and positive, and count while the machine sleeps.
 	Boot func() time.Duration
 	// Window is the number of bytes in flight to one follower of one shard. The default is 4 MiB.
@@ -85,19 +85,19 @@ type Cluster struct {
 	peers      *peersession.Table
 	entries    map[Ref]*Entry
 	reports    heartbeat.Reports
-	remnants   map[Ref]control.Remnant // what remains on disk of each copy that counts as lost
-	kept       []keptReport            // recent additions to lost/
-	reviews    int                     // calls of Review so far
-	unfit      string                  // the last disk fault
-	unfitUntil int                     // the review at which that fault stops counting
-	stopping   bool                    // the broker is handing over its shards
-	copyRate   int64                   // current value of [ClusterConfig.CopyRate]
-	copiedTill time.Duration           // time on the lease clock until which the copy rate is used up
-	self       fitness                 // this broker's fitness to lead
-	needsTime  bool                    // a replica waits for the broker's first time
-	abandoned  map[Ref]bool            // shards that this process should lead and does not; see resignAbandoned
-	pace       *diskhealth.Pace        // compares the disk's waits with those of the peers
-	testDue    chan struct{}           // a disk test is due
+	remnants   map[Ref]brokerapi.Remnant // what remains on disk of each copy that counts as lost
+	kept       []keptReport              // recent additions to lost/
+	reviews    int                       // calls of Review so far
+	unfit      string                    // the last disk fault
+	unfitUntil int                       // the review at which that fault stops counting
+	stopping   bool                      // the broker is handing over its shards
+	copyRate   int64                     // current value of [ClusterConfig.CopyRate]
+	copiedTill time.Duration             // time on the lease clock until which the copy rate is used up
+	self       fitness                   // this broker's fitness to lead
+	needsTime  bool                      // a replica waits for the broker's first time
+	abandoned  map[Ref]bool              // shards that this process should lead and does not; see resignAbandoned
+	pace       *diskhealth.Pace          // compares the disk's waits with those of the peers
+	testDue    chan struct{}             // a disk test is due
 	links      linkState
 	assignments
 }
@@ -135,7 +135,7 @@ func Open(cfg ClusterConfig) (*Cluster, error) {
 		cfg: cfg, promises: promises, changed: make(chan struct{}, 1),
 		copyRate: cfg.CopyRate,
 		entries:  map[Ref]*Entry{},
-		remnants: map[Ref]control.Remnant{},
+		remnants: map[Ref]brokerapi.Remnant{},
 	}
 	c.testDue = make(chan struct{}, 1)
 	c.loadAssignments()
@@ -145,14 +145,14 @@ func Open(cfg ClusterConfig) (*Cluster, error) {
 }
 
 // SetNodes updates the peers from the catalog.
-func (c *Cluster) SetNodes(nodes []control.Node) {
+func (c *Cluster) SetNodes(nodes []brokerapi.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.peers.SetNodes(c.Node, nodes)
 }
 
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
-func (c *Cluster) Undialed() (nodes []control.Node) {
+func (c *Cluster) Undialed() (nodes []brokerapi.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peers.Undialed()
@@ -194,14 +194,14 @@ func (c *Cluster) wakeLeaders() {
 }
 
 // leaseEnd returns the time until which a majority will not replace the leader of a generation.
-func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *control.Replication) time.Duration {
+func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *brokerapi.Replication) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peers.LeaseEnd(ref, generation, set)
 }
 
 // FollowerSpace counts the connected followers with and without free disk space.
-func (c *Cluster) FollowerSpace(set *control.Replication) (free, full int) {
+func (c *Cluster) FollowerSpace(set *brokerapi.Replication) (free, full int) {
 	return c.peers.FollowerSpace(set)
 }
 
@@ -209,7 +209,7 @@ func (c *Cluster) FollowerSpace(set *control.Replication) (free, full int) {
 func (c *Cluster) Boot() time.Duration { return c.cfg.Boot() }
 
 // Incarnation returns the identity of this process.
-func (c *Cluster) Incarnation() control.Incarnation { return c.cfg.Incarnation }
+func (c *Cluster) Incarnation() brokerapi.Incarnation { return c.cfg.Incarnation }
 
 // ReplicaConfig returns the configuration of a replica's core, as far as the cluster knows it.
 func (c *Cluster) ReplicaConfig(ref Ref) replica.Config {

@@ -9,7 +9,7 @@ import (
 	"margay.dev/broker/internal/heartbeat"
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // Entry is the cluster's record of one replica of a replicated shard. The cluster queues the peers'
@@ -113,13 +113,13 @@ func (e *Entry) Deposed(generation uint64) bool { return e.stalledIn.Load() == g
 
 // Role is a replica's state at the end of a turn.
 type Role struct {
-	Assignment control.Assignment
+	Assignment brokerapi.Assignment
 	Successor  string // node to which the replica is handing over, if any
 	Serving    bool   // the replica leads, and its opening has committed
 }
 
 // Report publishes the replica's role, and replaces its part of the heartbeat. Only the replica calls it.
-func (e *Entry) Report(role Role, hb *control.Heartbeat) {
+func (e *Entry) Report(role Role, hb *brokerapi.Heartbeat) {
 	quiet := heartbeat.IsEmpty(hb)
 	if quiet && e.quietRole != nil && *e.quietRole == role {
 		return // most turns change nothing

@@ -9,7 +9,6 @@ import (
 	"margay.dev/broker/internal/shardref"
 	"margay.dev/broker/replica"
 	"margay.dev/internal/brokerapi"
-	"margay.dev/wire/control"
 )
 
 // This file tells the members which brokers are alive and fit to lead. Liveness is tracked per broker,
@@ -34,7 +33,7 @@ type describedBroker struct {
 
 // Broker describes a broker for an election of the member's shard. set is the shard's replica set. Only the
 // replica calls it, and asks about its leader in every turn.
-func (e *Entry) Broker(node string, set *control.Replication, tiered bool) replica.Broker {
+func (e *Entry) Broker(node string, set *brokerapi.Replication, tiered bool) replica.Broker {
 	c, last := e.cluster, &e.described
 	if last.node == node && last.tiered == tiered && c.mu.Unchanged(last.version) {
 		return last.result
@@ -49,7 +48,7 @@ func (e *Entry) Broker(node string, set *control.Replication, tiered bool) repli
 }
 
 // describe computes the result of [Entry.Broker]. The caller holds mu.
-func (c *Cluster) describe(node string, set *control.Replication, tiered bool) replica.Broker {
+func (c *Cluster) describe(node string, set *brokerapi.Replication, tiered bool) replica.Broker {
 	if node == c.Node {
 		return replica.Broker{
 			Unfit: c.self.unfit, Leaving: c.self.leaving, NotReady: !c.mayCampaign(set),
@@ -70,7 +69,7 @@ func (c *Cluster) describe(node string, set *control.Replication, tiered bool) r
 // mayCampaign reports whether the broker has a time by which to lead. The wait for other clocks
 // begins only once it could win in set, so that a broker that starts in isolation does not settle for its
 // own. The caller holds mu.
-func (c *Cluster) mayCampaign(set *control.Replication) bool {
+func (c *Cluster) mayCampaign(set *brokerapi.Replication) bool {
 	if c.self.hasTime {
 		return true
 	}
@@ -136,7 +135,7 @@ func (c *Cluster) resignAbandoned() {
 
 // sendResign reports to the members that the leader of an assignment does not work. If a message is
 // lost, [Cluster.resignAbandoned] repeats it. The caller holds mu.
-func (c *Cluster) sendResign(a control.Assignment) {
+func (c *Cluster) sendResign(a brokerapi.Assignment) {
 	for _, node := range a.Replication.Members {
 		if s := c.peers.Outbound(node); s != nil {
 			s.SendAfterUnlock(&replica.Message{Kind: replica.Resign, Shard: a.Ref(), Generation: a.Generation})

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/shardref"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 
@@ -19,7 +19,7 @@ const (
 )
 
 type keptReport struct {
-	control.Loss
+	brokerapi.Loss
 	at time.Duration // when the report was made, on the lease clock
 }
 
@@ -27,7 +27,7 @@ type keptReport struct {
 func (c *Cluster) Changed() chan struct{} { return c.changed }
 
 // Fill adds the reports of the members, and the state of the peers, to a heartbeat.
-func (c *Cluster) Fill(hb *control.Heartbeat) {
+func (c *Cluster) Fill(hb *brokerapi.Heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	hb.Incarnation, hb.Stopping, hb.Kept = c.cfg.Incarnation, c.stopping, c.recentlyKept()
@@ -59,7 +59,7 @@ func (c *Cluster) AbsentPeers() (names []string) {
 }
 
 // setReport replaces one shard's part of the heartbeat. The caller holds mu.
-func (c *Cluster) setReport(ref Ref, r *control.Heartbeat) {
+func (c *Cluster) setReport(ref Ref, r *brokerapi.Heartbeat) {
 	urgent := c.reports.Set(ref, r)
 	if urgent {
 		wait.Signal(c.changed)
@@ -68,14 +68,14 @@ func (c *Cluster) setReport(ref Ref, r *control.Heartbeat) {
 
 // ReportDeleted reports in heartbeats that a retired copy is deleted. Without a version, it withdraws the
 // report.
-func (c *Cluster) ReportDeleted(ref Ref, version ...control.SetVersion) {
+func (c *Cluster) ReportDeleted(ref Ref, version ...brokerapi.SetVersion) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setReport(ref, &control.Heartbeat{Deleted: version})
+	c.setReport(ref, &brokerapi.Heartbeat{Deleted: version})
 }
 
 // ReportKept adds an entry of lost/ to the next heartbeats.
-func (c *Cluster) ReportKept(loss control.Loss) {
+func (c *Cluster) ReportKept(loss brokerapi.Loss) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.kept = append(c.kept[max(len(c.kept)+1-maxKeptReports, 0):], keptReport{loss, c.cfg.Boot()})
@@ -83,7 +83,7 @@ func (c *Cluster) ReportKept(loss control.Loss) {
 }
 
 // recentlyKept returns the additions to lost/ that a heartbeat reports. The caller holds mu.
-func (c *Cluster) recentlyKept() (losses []control.Loss) {
+func (c *Cluster) recentlyKept() (losses []brokerapi.Loss) {
 	for _, k := range c.kept {
 		if c.cfg.Boot()-k.at < keptReportTime {
 			losses = append(losses, k.Loss)
@@ -102,21 +102,21 @@ func (c *Cluster) WantRemnant(ref Ref, wanted bool) (unread bool) {
 		return false
 	}
 	if _, ok := c.remnants[ref]; !ok {
-		c.remnants[ref] = control.Remnant{Shard: ref, Reading: true}
+		c.remnants[ref] = brokerapi.Remnant{Shard: ref, Reading: true}
 	}
 	return c.remnants[ref].Reading
 }
 
 // SetRemnant records where a lost copy's files end.
-func (c *Cluster) SetRemnant(ref Ref, end control.Position) {
+func (c *Cluster) SetRemnant(ref Ref, end brokerapi.Position) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.remnants[ref] = control.Remnant{Shard: ref, Position: end}
+	c.remnants[ref] = brokerapi.Remnant{Shard: ref, Position: end}
 	wait.Signal(c.changed)
 }
 
 // reportRemnants lists the lost copies that are not known to be empty. The caller holds mu.
-func (c *Cluster) reportRemnants() (all []control.Remnant) {
+func (c *Cluster) reportRemnants() (all []brokerapi.Remnant) {
 	for _, ref := range slices.SortedFunc(maps.Keys(c.remnants), shardref.Compare) {
 		if r := c.remnants[ref]; r.Reading || r.Position.Length > 0 {
 			all = append(all, r)

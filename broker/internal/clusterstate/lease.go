@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // Lease tracks whether the leader of a replicated shard may serve, for one generation. The replica
@@ -24,12 +24,12 @@ type Lease struct {
 // leasedSet is a replica set and the lease that it granted. The lease ends with the set: after two
 // changes, an election can do without the members that granted it.
 type leasedSet struct {
-	*control.Replication
+	*brokerapi.Replication
 	leaseEnd atomic.Int64 // when the lease ends on the lease clock, as last computed
 }
 
 // NewLease returns the lease of a generation that this broker is about to lead.
-func (c *Cluster) NewLease(ref Ref, generation uint64, set *control.Replication) *Lease {
+func (c *Cluster) NewLease(ref Ref, generation uint64, set *brokerapi.Replication) *Lease {
 	l := &Lease{ref: ref, generation: generation, cluster: c}
 	l.SetReplicas(set)
 	return l
@@ -45,10 +45,10 @@ func (l *Lease) SetStalled(stalled bool) { l.stalled.Store(stalled) }
 func (l *Lease) Stalled() bool { return l.stalled.Load() }
 
 // Replicas returns the replica set that grants the lease.
-func (l *Lease) Replicas() *control.Replication { return l.set.Load().Replication }
+func (l *Lease) Replicas() *brokerapi.Replication { return l.set.Load().Replication }
 
 // SetReplicas replaces the set. The lease that the old one granted ends at once.
-func (l *Lease) SetReplicas(set *control.Replication) { l.set.Store(&leasedSet{Replication: set}) }
+func (l *Lease) SetReplicas(set *brokerapi.Replication) { l.set.Store(&leasedSet{Replication: set}) }
 
 // Check returns a retryable error if another broker may have taken over the shard.
 func (l *Lease) Check() *code.Error {

@@ -7,7 +7,7 @@ import (
 
 	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 
@@ -35,7 +35,7 @@ type PeerSession struct {
 
 // Connect starts a session with an authenticated peer, replacing any earlier one in that direction.
 // It refuses a peer that is not registered, or whose data directory was wiped or restored.
-func (c *Cluster) Connect(node string, incarnation control.Incarnation, outbound bool, link Link) (*PeerSession, error) {
+func (c *Cluster) Connect(node string, incarnation brokerapi.Incarnation, outbound bool, link Link) (*PeerSession, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, err := c.peers.Admit(node, incarnation)
@@ -179,7 +179,7 @@ func (b localBroker) WakeLeaders()   { b.c.wakeLeaders() }
 func (b localBroker) WakeElectors()  { b.c.wakeElectors() }
 func (b localBroker) DiskFull() bool { return b.c.Space.KnownFull() }
 
-func (b localBroker) Assignment(ref Ref) (control.Assignment, bool) {
+func (b localBroker) Assignment(ref Ref) (brokerapi.Assignment, bool) {
 	a, ok := b.c.known[ref]
 	return a, ok
 }

@@ -9,6 +9,7 @@ import (
 
 	"margay.dev/broker/internal/promise"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -51,7 +52,7 @@ func (c *Cluster) StoreRecord(ref Ref, r replica.Record) error {
 
 // LostUnrecorded reports whether a lists this broker's copy as lost, and its record does not.
 // c may be nil.
-func (c *Cluster) LostUnrecorded(a control.Assignment) bool {
+func (c *Cluster) LostUnrecorded(a brokerapi.Assignment) bool {
 	if !a.Elects() || c == nil {
 		return false
 	}
@@ -64,7 +65,7 @@ func (c *Cluster) LostUnrecorded(a control.Assignment) bool {
 }
 
 // ElectSelf durably starts a generation of each shard that is still this broker's, in one write.
-func (c *Cluster) ElectSelf(refs []Ref, known map[Ref]control.Assignment) (led []control.Assignment, err error) {
+func (c *Cluster) ElectSelf(refs []Ref, known map[Ref]brokerapi.Assignment) (led []brokerapi.Assignment, err error) {
 	err = c.storeRecords(func(ref Ref, e *promise.Entry) {
 		if next, ok := e.ElectSelf(c.Node, c.cfg.Incarnation.Disk, known[ref], e.Promised); ok {
 			e.Record, led = next, append(led, next.Assignment)

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"margay.dev/broker/internal/linkhealth"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 
@@ -58,7 +58,7 @@ func (e *Entry) InTransit(nodes ...string) bool {
 }
 
 // OthersCanLead reports whether fit members form a majority without this broker.
-func (c *Cluster) OthersCanLead(set *control.Replication) bool {
+func (c *Cluster) OthersCanLead(set *brokerapi.Replication) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fit := 0

@@ -8,7 +8,7 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/wait"
 )
 
@@ -31,7 +31,7 @@ func (c *Cluster) reviewDisk() {
 // paceView implements [diskhealth.Cluster]. Its user holds Cluster.mu.
 type paceView struct{ c *Cluster }
 
-func (v paceView) Leads(ref Ref) (set *control.Replication, serving bool) {
+func (v paceView) Leads(ref Ref) (set *brokerapi.Replication, serving bool) {
 	entry, a := v.c.entries[ref], v.c.known[ref]
 	if entry == nil || !entry.active.Load() || !v.c.isLeaderOf(a) {
 		return nil, false
@@ -48,7 +48,7 @@ func (v paceView) PeerDisks() map[string]diskhealth.PeerDisk {
 }
 
 // isLeaderOf reports whether an assignment names this process, and not an earlier one on this broker.
-func (c *Cluster) isLeaderOf(a control.Assignment) bool {
+func (c *Cluster) isLeaderOf(a brokerapi.Assignment) bool {
 	return a.Replication != nil && a.Leader == c.Node && a.Replication.LeaderStart == c.cfg.Incarnation.StartID
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -31,8 +32,8 @@ func newRig() *rig {
 	return r
 }
 
-func (*rig) Leads(control.ShardRef) (*control.Replication, bool) {
-	return &control.Replication{Members: []string{"a", "b", "c"}}, true
+func (*rig) Leads(control.ShardRef) (*brokerapi.Replication, bool) {
+	return &brokerapi.Replication{Members: []string{"a", "b", "c"}}, true
 }
 
 func (r *rig) PeerDisks() map[string]PeerDisk { return map[string]PeerDisk{"b": r.peers, "c": r.peers} }

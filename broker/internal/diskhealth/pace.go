@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -55,7 +56,7 @@ func (p PeerDisk) keepsUp(took time.Duration) bool { return p.Known && p.Delay*s
 type Cluster interface {
 	// Leads returns a shard's replica set if the replicas have this process as their elected leader,
 	// and otherwise nil. serving means that the leader's opening has committed.
-	Leads(control.ShardRef) (set *control.Replication, serving bool)
+	Leads(control.ShardRef) (set *brokerapi.Replication, serving bool)
 	// PeerDisks returns the disk of each other registered broker, by name.
 	PeerDisks() map[string]PeerDisk
 }
@@ -186,7 +187,7 @@ func (p *Pace) reviewWaits(c Cluster, now time.Duration) (longest time.Duration,
 
 // isStall reports whether a majority of a set could do better than its leader, which has waited for
 // the given time.
-func isStall(took time.Duration, set *control.Replication, serving bool, peers map[string]PeerDisk) bool {
+func isStall(took time.Duration, set *brokerapi.Replication, serving bool, peers map[string]PeerDisk) bool {
 	// Thousands of elections may share the disk, so a leader has longer for its opening.
 	if took < stallAfter || took < HungAfter && !serving {
 		return false

@@ -9,23 +9,24 @@ import (
 	"slices"
 
 	"margay.dev/broker/internal/shardref"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // Reports holds the latest report of each replica that has one. Heartbeats repeat all of them, so a
 // lost heartbeat loses nothing. The zero value is empty. It is not safe for concurrent use.
 type Reports struct {
-	byShard map[control.ShardRef]control.Heartbeat
+	byShard map[control.ShardRef]brokerapi.Heartbeat
 }
 
 // Set replaces a shard's report, and reports whether a heartbeat should be sent without delay.
-func (x *Reports) Set(ref control.ShardRef, r *control.Heartbeat) (urgent bool) {
+func (x *Reports) Set(ref control.ShardRef, r *brokerapi.Heartbeat) (urgent bool) {
 	if IsEmpty(r) {
 		x.Delete(ref) // thousands of healthy shards cost a heartbeat nothing
 		return false
 	}
 	if x.byShard == nil {
-		x.byShard = map[control.ShardRef]control.Heartbeat{}
+		x.byShard = map[control.ShardRef]brokerapi.Heartbeat{}
 	}
 	old := x.byShard[ref]
 	x.byShard[ref] = *r
@@ -36,7 +37,7 @@ func (x *Reports) Set(ref control.ShardRef, r *control.Heartbeat) (urgent bool) 
 func (x *Reports) Delete(ref control.ShardRef) { delete(x.byShard, ref) }
 
 // AppendTo adds all reports to hb, in order of shard.
-func (x *Reports) AppendTo(hb *control.Heartbeat) {
+func (x *Reports) AppendTo(hb *brokerapi.Heartbeat) {
 	for _, ref := range slices.SortedFunc(maps.Keys(x.byShard), shardref.Compare) {
 		r := x.byShard[ref]
 		hb.Votes = append(hb.Votes, r.Votes...)
@@ -49,13 +50,13 @@ func (x *Reports) AppendTo(hb *control.Heartbeat) {
 }
 
 // IsEmpty reports whether a shard's report adds nothing to a heartbeat.
-func IsEmpty(r *control.Heartbeat) bool {
+func IsEmpty(r *brokerapi.Heartbeat) bool {
 	return len(r.Votes)+len(r.Losses)+len(r.Degraded)+len(r.Damaged)+len(r.Progress)+len(r.Deleted) == 0
 }
 
 // sameDecisions reports whether the control plane would act alike on two reports. Lag and progress
 // figures are left out, because they change with every batch.
-func sameDecisions(a, b *control.Heartbeat) bool {
+func sameDecisions(a, b *brokerapi.Heartbeat) bool {
 	return slices.Equal(a.Votes, b.Votes) &&
 		slices.Equal(a.Losses, b.Losses) &&
 		slices.Equal(a.Deleted, b.Deleted) &&
@@ -64,8 +65,8 @@ func sameDecisions(a, b *control.Heartbeat) bool {
 }
 
 // sameStep reports whether two reports differ in their figures at most.
-func sameStep(a, b control.Progress) bool {
+func sameStep(a, b brokerapi.Progress) bool {
 	return a.SetVersion == b.SetVersion && a.Adopted == b.Adopted && a.CaughtUp == b.CaughtUp && a.Unchecked == b.Unchecked
 }
 
-func sameRepair(a, b control.Loss) bool { return a.Repairing == b.Repairing }
+func sameRepair(a, b brokerapi.Loss) bool { return a.Repairing == b.Repairing }

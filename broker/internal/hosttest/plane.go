@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -13,7 +14,7 @@ import (
 // Plane is an in-memory control plane with one node. Its generations only increase.
 type Plane struct {
 	mu      sync.Mutex
-	snap    control.Snapshot
+	snap    brokerapi.Snapshot
 	changed chan struct{}
 	gens    map[control.ShardRef]uint64
 }
@@ -33,12 +34,12 @@ func (p *Plane) Set(logs ...control.Log) {
 	defer p.mu.Unlock()
 	p.snap.Version++
 	p.snap.Logs = logs
-	p.snap.Nodes = []control.Node{{ID: node, Address: "127.0.0.1:1"}}
+	p.snap.Nodes = []brokerapi.Node{{ID: node, Address: "127.0.0.1:1"}}
 	p.snap.Assignments = nil
 	for _, l := range logs {
 		for i := range l.Shards {
 			if !l.Deleted {
-				p.snap.Assignments = append(p.snap.Assignments, control.Assignment{Log: l.ID, Shard: uint32(i), Leader: node})
+				p.snap.Assignments = append(p.snap.Assignments, brokerapi.Assignment{Log: l.ID, Shard: uint32(i), Leader: node})
 			}
 		}
 	}
@@ -47,7 +48,7 @@ func (p *Plane) Set(logs ...control.Log) {
 }
 
 // Watch implements host.ControlPlane.
-func (p *Plane) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
+func (p *Plane) Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, error) {
 	for {
 		p.mu.Lock()
 		s, changed := p.snap, p.changed
@@ -58,19 +59,19 @@ func (p *Plane) Watch(ctx context.Context, after uint64) (control.Snapshot, erro
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return control.Snapshot{}, ctx.Err()
+			return brokerapi.Snapshot{}, ctx.Err()
 		}
 	}
 }
 
 // Lead implements host.ControlPlane.
-func (p *Plane) Lead(_ context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
+func (p *Plane) Lead(_ context.Context, node string, refs []control.ShardRef) ([]brokerapi.Assignment, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var out []control.Assignment
+	var out []brokerapi.Assignment
 	for _, r := range refs {
 		p.gens[r]++
-		out = append(out, control.Assignment{Log: r.Log, Shard: r.Shard, Leader: node, Generation: p.gens[r]})
+		out = append(out, brokerapi.Assignment{Log: r.Log, Shard: r.Shard, Leader: node, Generation: p.gens[r]})
 	}
 	return out, nil
 }

@@ -2,7 +2,7 @@
 
 package leader
 
-import "margay.dev/wire/control"
+import "margay.dev/internal/brokerapi"
 
 // This file has what only the leader of a replicated shard asks of its shard.
 
@@ -17,9 +17,9 @@ func (s *Loop) PrepareHandover(now, maxReplay int64) {
 }
 
 // GenerationEnd returns the end of the latest generation, up to the given one, in the log's history.
-func (s *Loop) GenerationEnd(generation uint64) control.Position {
+func (s *Loop) GenerationEnd(generation uint64) brokerapi.Position {
 	generation, length := s.core.GenerationEnd(generation)
-	return control.Position{Generation: generation, Length: length}
+	return brokerapi.Position{Generation: generation, Length: length}
 }
 
 // Repaired reports that a damaged segment has been replaced.

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -72,7 +72,7 @@ func countSuffix(dir *storage.Dir) string {
 }
 
 // countAtStart returns the count that a run announces, and reports whether there is one.
-func countAtStart(i control.Incarnation) (uint64, bool) {
+func countAtStart(i brokerapi.Incarnation) (uint64, bool) {
 	random, _, _ := strings.Cut(i.StartID, ".")
 	_, suffix, _ := strings.Cut(random, countPrefix)
 	count, err := strconv.ParseUint(suffix, 10, 64)

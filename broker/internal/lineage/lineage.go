@@ -5,7 +5,7 @@
 //
 // There are two independent detectors:
 //
-//   - [NewIncarnation] gives each run a [control.Lineage], by which the control plane and the peers
+//   - [NewIncarnation] gives each run a [brokerapi.Lineage], by which the control plane and the peers
 //     see whether it continues the run that they knew last.
 //   - A [Witness] exchanges write counters with the peers. It also finds a snapshot that was taken
 //     during the last run, and needs no control plane.
@@ -17,9 +17,9 @@ import (
 	"hash/crc32"
 	"path"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -29,41 +29,41 @@ const (
 
 // savedLineage is the content of the lineage file.
 type savedLineage struct {
-	control.Lineage
+	brokerapi.Lineage
 	Registered bool `json:"registered"` // the branch has ended
 	// Checksum covers the lineage, because a changed branch would make the directory count as wiped.
 	Checksum string `json:"checksum"`
 }
 
-func lineageChecksum(l control.Lineage) string {
+func lineageChecksum(l brokerapi.Lineage) string {
 	return fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(l.StartID(""))))
 }
 
-// NewIncarnation returns the identity of this run on dir, with its [control.Lineage]. random must be
+// NewIncarnation returns the identity of this run on dir, with its [brokerapi.Lineage]. random must be
 // unique to the run and contain no dot or plus sign.
 //
 // A missing or damaged lineage file starts a new branch. If the file cannot be written, NewIncarnation
 // fails, because a run without a lineage is judged by its start count alone. The exception is a full
 // disk, on which the broker must start to free space.
-func NewIncarnation(dir *storage.Dir, random string) (control.Incarnation, error) {
+func NewIncarnation(dir *storage.Dir, random string) (brokerapi.Incarnation, error) {
 	id := random + countSuffix(dir)
-	i := control.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: id}
+	i := brokerapi.Incarnation{Disk: dir.Disk(), Starts: dir.Starts(), StartID: id}
 	saved := readLineage(dir)
 	l := saved.Lineage
 	if saved.Registered {
-		l = control.Lineage{Since: i.Starts, Branch: random, Base: saved.Branch}
+		l = brokerapi.Lineage{Since: i.Starts, Branch: random, Base: saved.Branch}
 	}
 	// An open branch is written again, because the run that wrote it may have failed to flush it.
 	switch err := saveLineage(dir, l, false); {
 	case err == nil:
 		i.StartID = l.StartID(id)
 	case !vfs.IsFull(err):
-		return control.Incarnation{}, fmt.Errorf("record this start in the data directory: %w", err)
+		return brokerapi.Incarnation{}, fmt.Errorf("record this start in the data directory: %w", err)
 	}
 	return i, nil
 }
 
-func saveLineage(dir *storage.Dir, l control.Lineage, registered bool) error {
+func saveLineage(dir *storage.Dir, l brokerapi.Lineage, registered bool) error {
 	data, err := json.Marshal(savedLineage{Lineage: l, Registered: registered, Checksum: lineageChecksum(l)})
 	if err != nil {
 		return err
@@ -86,4 +86,4 @@ func readLineage(dir *storage.Dir) (saved savedLineage) {
 
 // EndBranch records that the control plane has registered a run with the given lineage. The next run
 // then starts a new branch.
-func EndBranch(dir *storage.Dir, l control.Lineage) error { return saveLineage(dir, l, true) }
+func EndBranch(dir *storage.Dir, l brokerapi.Lineage) error { return saveLineage(dir, l, true) }

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/lineage"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
-	"margay.dev/wire/control"
 )
 
 func TestLineageFaultsDoNotCountAsAWipe(t *testing.T) {
@@ -31,7 +31,7 @@ func TestLineageFaultsDoNotCountAsAWipe(t *testing.T) {
 		},
 	} {
 		disk := faultfs.Wrap(memfs.New(rand.New(rand.NewPCG(1, 1))))
-		var runs []control.Incarnation
+		var runs []brokerapi.Incarnation
 		for i := range 4 {
 			dir, err := storage.OpenDir(disk, "/data", storage.Identity{Node: "a", Cluster: "c1"})
 			if err == nil && i == 2 {
@@ -77,7 +77,7 @@ func TestRunDoesNotStartWithoutItsLineage(t *testing.T) {
 }
 
 // start begins a run of broker "a" on fs.
-func start(t *testing.T, fs vfs.FS, random string) (*lineage.Witness, control.Incarnation) {
+func start(t *testing.T, fs vfs.FS, random string) (*lineage.Witness, brokerapi.Incarnation) {
 	t.Helper()
 	dir, err := storage.OpenDir(fs, "/data", storage.Identity{Node: "a", Cluster: "c1"})
 	if err != nil {

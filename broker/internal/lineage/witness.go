@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
-	"margay.dev/wire/control"
 )
 
 // Witness is a broker's part in detecting a data directory that was rolled back to a snapshot:
@@ -29,7 +29,7 @@ import (
 // they hold no lock meanwhile.
 type Witness struct {
 	dir *storage.Dir
-	run control.Incarnation
+	run brokerapi.Incarnation
 
 	mu      sync.Mutex
 	counts  writeCounts // Own is durable
@@ -41,7 +41,7 @@ type Witness struct {
 }
 
 // OpenWitness reads the counts in dir, for the given run of this broker.
-func OpenWitness(dir *storage.Dir, run control.Incarnation) *Witness {
+func OpenWitness(dir *storage.Dir, run brokerapi.Incarnation) *Witness {
 	counts, ok := readCounts(dir)
 	return &Witness{dir: dir, run: run, counts: counts, unknown: !ok}
 }
@@ -55,7 +55,7 @@ func (w *Witness) Count() uint64 {
 }
 
 // SawPing records the count in a ping from a run of a peer.
-func (w *Witness) SawPing(node string, run control.Incarnation, count uint64) {
+func (w *Witness) SawPing(node string, run brokerapi.Incarnation, count uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.counts.Peers[node]
@@ -67,7 +67,7 @@ func (w *Witness) SawPing(node string, run control.Incarnation, count uint64) {
 
 // Missed returns the count that an earlier run of a peer reached, if the given run started below it.
 // Otherwise it returns zero.
-func (w *Witness) Missed(node string, run control.Incarnation) uint64 {
+func (w *Witness) Missed(node string, run brokerapi.Incarnation) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	seen := w.counts.Peers[node]

@@ -8,6 +8,7 @@ import (
 	"path"
 
 	"margay.dev/broker/internal/logread"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -16,14 +17,14 @@ import (
 // This file reads logs that no replica has open.
 
 // StoredEnd opens a closed copy and returns its end, which is zero if there is none.
-func (st *Store) StoredEnd(ref control.ShardRef, l *control.Log) (control.Position, error) {
+func (st *Store) StoredEnd(ref control.ShardRef, l *control.Log) (brokerapi.Position, error) {
 	d, _, err := st.Open(st.Options(ref, l), storage.Replayer{})
 	if d == nil {
-		return control.Position{}, err
+		return brokerapi.Position{}, err
 	}
 	defer st.Descriptors.Release()
 	state := d.State()
-	return control.Position{Generation: state.Generation, Length: state.Length}, d.Close()
+	return brokerapi.Position{Generation: state.Generation, Length: state.Length}, d.Close()
 }
 
 // CopyTail copies a closed shard's batches from a sequence on to lost/. It returns a description of the

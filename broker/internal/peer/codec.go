@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // The frame type of a message is typeHello plus its kind.
@@ -63,7 +63,7 @@ func (f *frame) Parse(body []byte) error {
 	}
 	*f = frame{
 		Kind: f.Kind, Shard: shardOf(body), Round: le.Uint32(body[20:]),
-		Generation: le.Uint64(body[24:]), Position: control.Position{Generation: le.Uint64(body[32:]), Length: le.Uint64(body[40:])},
+		Generation: le.Uint64(body[24:]), Position: brokerapi.Position{Generation: le.Uint64(body[32:]), Length: le.Uint64(body[40:])},
 		Mark: le.Uint64(body[48:]), Start: le.Uint64(body[56:]), Received: le.Uint64(body[64:]), Sent: time.Duration(le.Uint64(body[72:])),
 		FlushTo: le.Uint64(body[80:]), Written: le.Uint64(body[88:]),
 		Reason: replica.Reason(body[96]), DiskFull: body[97]&flagDiskFull != 0, Lazy: body[97]&flagLazy != 0,

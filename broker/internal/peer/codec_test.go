@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -18,7 +19,7 @@ func sample() *frame {
 	b.Assign(batch.Assigned{Sequence: 6, Generation: 4, AppendTime: 1})
 	return &frame{
 		Kind: replica.Append, Shard: control.ShardRef{Log: batch.LogID{1}, Shard: 2}, Round: 3, Generation: 4,
-		Position: control.Position{Generation: 5, Length: 6}, Mark: 7, Start: 8, Received: 9, Sent: 10, FlushTo: 11, Written: 12, Lazy: true,
+		Position: brokerapi.Position{Generation: 5, Length: 6}, Mark: 7, Start: 8, Received: 9, Sent: 10, FlushTo: 11, Written: 12, Lazy: true,
 		Reason: replica.Gap, DiskFull: true, Batches: []batch.Batch{b},
 	}
 }
@@ -62,8 +63,8 @@ func TestBadBatchesAreRefused(t *testing.T) {
 }
 
 func sampleVote() *replica.Message {
-	a := control.Assignment{Log: batch.LogID{1}, Shard: 2, Leader: "a", Generation: 3, Replication: &control.Replication{
-		Members: []string{"a"}, Copies: []control.Copy{{Node: "a", Disk: "9f2c"}},
+	a := brokerapi.Assignment{Log: batch.LogID{1}, Shard: 2, Leader: "a", Generation: 3, Replication: &brokerapi.Replication{
+		Members: []string{"a"}, Copies: []brokerapi.Copy{{Node: "a", Disk: "9f2c"}},
 	}}
 	return &replica.Message{Kind: replica.Vote, Shard: a.Ref(), Generation: 4, Election: &replica.Election{Assignment: a}}
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
@@ -29,9 +30,9 @@ const (
 
 // Hello identifies a broker process at the start of a connection.
 type Hello struct {
-	Cluster     string              `json:"cluster"`
-	Node        string              `json:"node"`
-	Incarnation control.Incarnation `json:"incarnation"`
+	Cluster     string                `json:"cluster"`
+	Node        string                `json:"node"`
+	Incarnation brokerapi.Incarnation `json:"incarnation"`
 	// Relay is a secret token with which the receiver may send Scatter, Survey, Slot and ListenerCall to
 	// the broker's client port. It grants nothing else but the broker's PeerGrant.
 	Relay string `json:"relay,omitempty"`
@@ -71,7 +72,7 @@ type Mesh struct {
 	Self      Hello
 	Cluster   *host.Cluster
 	Listeners []session.Listener
-	Dial      func(context.Context, control.Node) (session.Conn, error)
+	Dial      func(context.Context, brokerapi.Node) (session.Conn, error)
 	Stalled   func(node string) // reports that a link over TLS, in either direction, cannot carry batches
 	Logger    *slog.Logger
 	Refused   prometheus.Counter // accepted connections whose hello was refused
@@ -153,7 +154,7 @@ func (m *Mesh) tick(ctx context.Context, running *sync.WaitGroup) {
 	}
 }
 
-func (m *Mesh) dial(ctx context.Context, node control.Node) {
+func (m *Mesh) dial(ctx context.Context, node brokerapi.Node) {
 	attempt, cancel := context.WithTimeout(ctx, dialTimeout)
 	conn, err := m.Dial(attempt, node)
 	cancel()

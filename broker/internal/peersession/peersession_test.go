@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
-var firstRun = control.Incarnation{Disk: "d", Starts: 1, StartID: "1"}
+var firstRun = brokerapi.Incarnation{Disk: "d", Starts: 1, StartID: "1"}
 
 // rig is broker "a" with the registered peer "b".
 type rig struct {
@@ -23,7 +24,7 @@ type rig struct {
 func newRig() *rig {
 	r := &rig{now: time.Second}
 	r.Table = New(Config{Broker: r, Lock: new(Mutex), Boot: func() time.Duration { return r.now }})
-	r.SetNodes("a", []control.Node{{ID: "a"}, {ID: "b", Incarnation: firstRun}})
+	r.SetNodes("a", []brokerapi.Node{{ID: "a"}, {ID: "b", Incarnation: firstRun}})
 	return r
 }
 
@@ -32,8 +33,8 @@ func (*rig) WakeElectors()                    {}
 func (*rig) ReachabilityChanged(string, bool) {}
 func (*rig) DiskFull() bool                   { return false }
 
-func (*rig) Assignment(control.ShardRef) (control.Assignment, bool) {
-	return control.Assignment{}, true
+func (*rig) Assignment(control.ShardRef) (brokerapi.Assignment, bool) {
+	return brokerapi.Assignment{}, true
 }
 
 func (r *rig) connect(outbound bool) (*Session, *fakeLink) {
@@ -72,7 +73,7 @@ func (l *fakeLink) HasCapacity(wake func()) bool {
 func TestUnknownAndWipedPeersAreRefused(t *testing.T) {
 	r := newRig()
 	_, unknown := r.Admit("c", firstRun)
-	_, wiped := r.Admit("b", control.Incarnation{Disk: "other", Starts: 2, StartID: "2"})
+	_, wiped := r.Admit("b", brokerapi.Incarnation{Disk: "other", Starts: 2, StartID: "2"})
 	_, same := r.Admit("b", firstRun)
 	if unknown == nil || wiped == nil || same != nil {
 		t.Errorf("unknown: %v; wiped: %v; same: %v", unknown, wiped, same)
@@ -111,7 +112,7 @@ func TestDroppedResponseEndsTheSessionButNotItsLease(t *testing.T) {
 	if got := r.LastPing(in.ID()); got != time.Second {
 		t.Errorf("the last ping is at %v", got)
 	}
-	r.SetNodes("a", []control.Node{{ID: "a"}})
+	r.SetNodes("a", []brokerapi.Node{{ID: "a"}})
 	if got := r.LastPing(in.ID()); got != r.now {
 		t.Errorf("the last ping of a removed peer is at %v", got)
 	}
@@ -165,7 +166,7 @@ func TestPingAndPongKeepTheirFields(t *testing.T) {
 	}
 	pong := Pong{Sent: 1, Steady: 2, Wall: 3, Agreed: 4, CatalogVersion: 5, Delay: 6 * time.Millisecond, Unfit: true, LacksStore: true, MissedCount: 8}
 	want = &replica.Message{
-		Kind: replica.Pong, Sent: 1, Mark: 2, Start: 3, Received: 4, Written: 5, Position: control.Position{Generation: 1, Length: 7}, Round: 1, FlushTo: 8,
+		Kind: replica.Pong, Sent: 1, Mark: 2, Start: 3, Received: 4, Written: 5, Position: brokerapi.Position{Generation: 1, Length: 7}, Round: 1, FlushTo: 8,
 	}
 	if !reflect.DeepEqual(pong.Message(), want) || PongOf(want) != pong {
 		t.Errorf("pong: %+v", pong.Message())
@@ -204,7 +205,7 @@ func TestPingsAndPongsAreSentWithoutTheLock(t *testing.T) {
 
 func TestAckThatReportsAFullDiskNeedsTheLock(t *testing.T) {
 	s, _ := newRig().connect(true)
-	ack := &replica.Message{Kind: replica.Ack, Generation: 2, Position: control.Position{Generation: 2}, DiskFull: true}
+	ack := &replica.Message{Kind: replica.Ack, Generation: 2, Position: brokerapi.Position{Generation: 2}, DiskFull: true}
 	if s.HearAck(ack) {
 		t.Error("the ack was recorded without waking the other leaders")
 	}

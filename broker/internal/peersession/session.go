@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -45,7 +46,7 @@ func (s *Session) ID() replica.Session { return s.id }
 func (s *Session) Peer() *Peer { return s.peer }
 
 // Incarnation returns the latest accepted run of the peer.
-func (s *Session) Incarnation() control.Incarnation { return s.peer.incarnation }
+func (s *Session) Incarnation() brokerapi.Incarnation { return s.peer.incarnation }
 
 func (s *Session) lock() *Mutex { return s.peer.table.cfg.Lock }
 

@@ -26,6 +26,7 @@ import (
 
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -46,7 +47,7 @@ type Broker interface {
 	// DiskFull reports whether the broker's disk is down to its reserve. It is called without the lock.
 	DiskFull() bool
 	// Assignment returns the newest known assignment of a shard, for an announcement.
-	Assignment(control.ShardRef) (control.Assignment, bool)
+	Assignment(control.ShardRef) (brokerapi.Assignment, bool)
 }
 
 // Config configures a [Table]. All fields are required.
@@ -77,8 +78,8 @@ func (t *Table) publishPeers() { t.byName.Store(new(maps.Clone(t.peers))) }
 // Peer is the state of one other broker.
 type Peer struct {
 	table             *Table
-	node              control.Node
-	incarnation       control.Incarnation // the latest accepted
+	node              brokerapi.Node
+	incarnation       brokerapi.Incarnation // the latest accepted
 	outbound, inbound atomic.Pointer[Session]
 	earlierPing       time.Duration // last ping on any closed inbound session
 
@@ -158,7 +159,7 @@ func (t *Table) Outbound(node string) *Session {
 }
 
 // Undialed returns the peers to which this broker has no outbound session, in order of name.
-func (t *Table) Undialed() (nodes []control.Node) {
+func (t *Table) Undialed() (nodes []brokerapi.Node) {
 	for _, p := range t.Sorted() {
 		if p.Outbound() == nil {
 			nodes = append(nodes, p.node)
@@ -168,7 +169,7 @@ func (t *Table) Undialed() (nodes []control.Node) {
 }
 
 // SetNodes updates the peers from the catalog. self is the name of this broker.
-func (t *Table) SetNodes(self string, nodes []control.Node) {
+func (t *Table) SetNodes(self string, nodes []brokerapi.Node) {
 	defer t.publishPeers() // a new peer has no session yet, and a removed one no longer
 	for _, n := range nodes {
 		if n.ID == self {
@@ -190,7 +191,7 @@ func (t *Table) SetNodes(self string, nodes []control.Node) {
 	}
 	for _, p := range t.Sorted() {
 		if !slices.Contains(nodes, p.node) {
-			p.meet(control.Incarnation{})
+			p.meet(brokerapi.Incarnation{})
 			delete(t.peers, p.node.ID)
 		}
 	}
@@ -198,7 +199,7 @@ func (t *Table) SetNodes(self string, nodes []control.Node) {
 
 // Admit returns the peer if the given run of it may connect. It refuses a peer that is not registered,
 // or whose data directory was wiped or restored: that one has forgotten its logs and its promises.
-func (t *Table) Admit(node string, incarnation control.Incarnation) (*Peer, error) {
+func (t *Table) Admit(node string, incarnation brokerapi.Incarnation) (*Peer, error) {
 	p := t.peers[node]
 	if p == nil {
 		return nil, fmt.Errorf("broker %q is not registered with the control plane", node)
@@ -210,7 +211,7 @@ func (t *Table) Admit(node string, incarnation control.Incarnation) (*Peer, erro
 }
 
 // Connect starts a session with an admitted run of the peer, replacing any earlier one in that direction.
-func (p *Peer) Connect(incarnation control.Incarnation, outbound bool, link Link) *Session {
+func (p *Peer) Connect(incarnation brokerapi.Incarnation, outbound bool, link Link) *Session {
 	t := p.table
 	p.meet(incarnation)
 	t.sessions++ // an id is never reused, so nothing meant for an old session reaches this one
@@ -227,7 +228,7 @@ func (p *Peer) Connect(incarnation control.Incarnation, outbound bool, link Link
 }
 
 // meet records a peer's incarnation and ends the sessions with its previous process.
-func (p *Peer) meet(incarnation control.Incarnation) {
+func (p *Peer) meet(incarnation brokerapi.Incarnation) {
 	if incarnation == p.incarnation {
 		return
 	}
@@ -298,14 +299,14 @@ func (t *Table) LastPing(id replica.Session) time.Duration {
 }
 
 // LeaseEnd returns the time until which a majority will not replace the leader of a generation.
-func (t *Table) LeaseEnd(ref control.ShardRef, generation uint64, set *control.Replication) time.Duration {
+func (t *Table) LeaseEnd(ref control.ShardRef, generation uint64, set *brokerapi.Replication) time.Duration {
 	ends := make([]time.Duration, 0, 8)
 	t.eachFollower(set, func(s *Session) { ends = append(ends, s.leaseEnd(ref, generation)) })
 	return replica.Quorum(ends, set.Majority())
 }
 
 // FollowerSpace counts the connected followers with and without free disk space. It needs no lock.
-func (t *Table) FollowerSpace(set *control.Replication) (free, full int) {
+func (t *Table) FollowerSpace(set *brokerapi.Replication) (free, full int) {
 	t.eachFollower(set, func(s *Session) {
 		if s.diskFull.Load() {
 			full++
@@ -327,7 +328,7 @@ func (t *Table) AnyDiskFull() bool {
 }
 
 // eachFollower visits the outbound sessions to the members that count towards a majority.
-func (t *Table) eachFollower(set *control.Replication, visit func(*Session)) {
+func (t *Table) eachFollower(set *brokerapi.Replication, visit func(*Session)) {
 	for _, node := range set.Members {
 		if s := t.Outbound(node); s != nil && set.Counts(node) {
 			visit(s)

@@ -12,6 +12,7 @@ import (
 
 	"margay.dev/broker/internal/promise"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
@@ -69,8 +70,8 @@ func TestOneIntactFileIsEnough(t *testing.T) {
 }
 
 func entryAt(generation uint64) promise.Entry {
-	return promise.Entry{Promised: generation, Record: replica.Record{Lost: "damaged", Assignment: control.Assignment{
-		Log: shard.Log, Shard: shard.Shard, Leader: "a", Generation: generation, Replication: &control.Replication{Members: []string{"a", "b"}},
+	return promise.Entry{Promised: generation, Record: replica.Record{Lost: "damaged", Assignment: brokerapi.Assignment{
+		Log: shard.Log, Shard: shard.Shard, Leader: "a", Generation: generation, Replication: &brokerapi.Replication{Members: []string{"a", "b"}},
 	}}}
 }
 

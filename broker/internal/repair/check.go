@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/logread"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 var errRunChecked = errors.New("one run has been checked")
@@ -46,7 +46,7 @@ func (r *Repairer) Checked() bool { return r.check.forMove && !r.check.running }
 // AdvanceCheck reads the next run. move is the shard's move, or nil. A leader starts a check if its
 // shard is to have fewer copies: no learner reads the log in such a move, so damage could otherwise go
 // unnoticed until the intact copies are gone.
-func (r *Repairer) AdvanceCheck(move *control.Move, leading bool) {
+func (r *Repairer) AdvanceCheck(move *brokerapi.Move, leading bool) {
 	c := &r.check
 	if move == nil || len(move.To) >= len(move.From) {
 		c.forMove = false

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/wire/batch"
@@ -116,7 +117,7 @@ func (r *Repairer) Stalled() bool { return r.stalled }
 // Awaited reports whether a log that cannot be opened should stay in its replica set. If the repair
 // stalls, the control plane excludes the copy once the others can do without it. It cannot do that in
 // a set of two.
-func (r *Repairer) Awaited(set *control.Replication) bool {
+func (r *Repairer) Awaited(set *brokerapi.Replication) bool {
 	return r.job != nil && (!r.stalled || len(set.Members) > 2)
 }
 
@@ -144,7 +145,7 @@ func (r *Repairer) Close() {
 
 // Advance starts, continues or abandons a repair. damaged is the result of [SegmentOf], or "" if
 // nothing is to be repaired.
-func (r *Repairer) Advance(damaged string, set *control.Replication) {
+func (r *Repairer) Advance(damaged string, set *brokerapi.Replication) {
 	if damaged == "" && r.file == "" {
 		return
 	}
@@ -209,7 +210,7 @@ func (r *Repairer) stall(why error) {
 }
 
 // fetch asks a peer for the next piece.
-func (r *Repairer) fetch(now time.Duration, set *control.Replication) error {
+func (r *Repairer) fetch(now time.Duration, set *brokerapi.Replication) error {
 	if r.pending && r.cfg.Peers.Supplying(r.peer, r.cfg.Shard) { // asking again would only load a slow link
 		r.progress = now
 		r.due = now + fetchTimeout
@@ -251,7 +252,7 @@ func (r *Repairer) fetch(now time.Duration, set *control.Replication) error {
 
 // sources returns the peers that may have the wanted piece, and counts the connected and the absent
 // holders of a copy.
-func (r *Repairer) sources(set *control.Replication) (sources []string, connected, absent int) {
+func (r *Repairer) sources(set *brokerapi.Replication) (sources []string, connected, absent int) {
 	for _, node := range append(slices.Clone(set.Members), set.Learner) {
 		if node == "" || node == r.cfg.Node || !set.Holds(node) {
 			continue
@@ -281,7 +282,7 @@ func (r *Repairer) peerIsDamaged() bool {
 // fetchOf returns the [replica.Fetch] for a piece. It is the inverse of pieceOf.
 func fetchOf(ref control.ShardRef, p storage.Piece) *replica.Message {
 	return &replica.Message{
-		Kind: replica.Fetch, Shard: ref, Start: p.Base, Position: control.Position{Length: p.Sequence},
+		Kind: replica.Fetch, Shard: ref, Start: p.Base, Position: brokerapi.Position{Length: p.Sequence},
 		Received: uint64(p.Position), Mark: p.Anchor, Generation: p.Generation,
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -19,7 +20,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-var members = &control.Replication{Members: []string{"a", "b", "c"}}
+var members = &brokerapi.Replication{Members: []string{"a", "b", "c"}}
 
 // cluster is three brokers, each with a closed log of a sealed and an active segment.
 type cluster struct {

@@ -13,6 +13,7 @@ import (
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/internal/shardkeys"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -41,7 +42,7 @@ type member struct {
 	declined     []replica.Event  // last declined poll that was logged for each peer
 }
 
-func newMember(r *Replica, a control.Assignment, registered bool) *member {
+func newMember(r *Replica, a brokerapi.Assignment, registered bool) *member {
 	c := r.pool.cfg.Cluster
 	r.log.opts.MemoryBytes = 2 * storage.DefaultMemoryBytes // a follower deletes segments later than its leader
 	m := &member{Replica: r, cluster: c, coreLog: &memberLog{localLog: &r.log, cluster: c, metrics: &r.pool.metrics, basis: r.newestBasis}}
@@ -178,7 +179,7 @@ func (m *member) conclude() (end *code.Error) {
 
 // reportToCluster publishes the replica's role, and its part of the heartbeat.
 func (m *member) reportToCluster() {
-	var hb control.Heartbeat
+	var hb brokerapi.Heartbeat
 	m.core.Report(&hb)
 	m.reportDamage(&hb)
 	m.followCore()
@@ -194,7 +195,7 @@ func (m *member) reportToCluster() {
 
 // measureLag adds to a leader's report how far its lagging followers are behind. A follower that
 // has not responded in this generation is counted from the election.
-func (m *member) measureLag(d *control.DegradedShard) {
+func (m *member) measureLag(d *brokerapi.DegradedShard) {
 	mark := m.core.Mark()
 	for _, node := range d.Lagging {
 		confirmed, _ := m.core.Confirmed(node)

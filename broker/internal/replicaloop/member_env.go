@@ -8,7 +8,7 @@ import (
 	"margay.dev/broker/internal/clusterstate"
 	"margay.dev/broker/internal/peersession"
 	"margay.dev/broker/replica"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // memberEnv implements [replica.Env]. Only the member's core calls it.
@@ -60,7 +60,7 @@ func (e memberEnv) Broker(node string) replica.Broker {
 }
 
 // GenerationEnd implements [replica.Env].
-func (e memberEnv) GenerationEnd(generation uint64) control.Position {
+func (e memberEnv) GenerationEnd(generation uint64) brokerapi.Position {
 	return e.m.shard.GenerationEnd(generation)
 }
 

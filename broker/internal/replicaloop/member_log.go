@@ -16,9 +16,9 @@ import (
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -149,7 +149,7 @@ func (l *memberLog) State() replica.LogState {
 	}
 	s := l.stored.State()
 	return replica.LogState{
-		Start: s.StartSequence, End: control.Position{Generation: s.Generation, Length: s.Length},
+		Start: s.StartSequence, End: brokerapi.Position{Generation: s.Generation, Length: s.Length},
 		Flushed: s.Flushed, Lazy: l.lazy, Appended: l.appended,
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"path"
 
 	"margay.dev/broker/internal/logstore"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 // This file keeps batches in doubt in lost/.
@@ -47,6 +47,6 @@ func (l *memberLog) Keep(from uint64) error {
 	reason := fmt.Sprintf("%s of generation %d are missing from the leader's log and may have been acknowledged; they are kept in %s",
 		what, state.Generation, entry)
 	l.opts.Logger.Warn(reason, "shard", l.ref.Shard)
-	l.cluster.ReportKept(control.Loss{Shard: l.ref, Node: l.cluster.Node, Reason: reason})
+	l.cluster.ReportKept(brokerapi.Loss{Shard: l.ref, Node: l.cluster.Node, Reason: reason})
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"margay.dev/broker/internal/clusterstate"
 	"margay.dev/broker/internal/repair"
 	"margay.dev/broker/replica"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 // This file connects a member to its [repair.Repairer].
@@ -82,7 +82,7 @@ func (m *member) advanceRepair() {
 }
 
 // reportDamage adds the state of the repair and the check to a heartbeat.
-func (m *member) reportDamage(hb *control.Heartbeat) {
+func (m *member) reportDamage(hb *brokerapi.Heartbeat) {
 	var damage error
 	if flaw := m.coreLog.foundDamage.Load(); flaw != nil {
 		damage = flaw
@@ -93,7 +93,7 @@ func (m *member) reportDamage(hb *control.Heartbeat) {
 		// A reader may have found the damage after this turn's last look at the repair.
 		repairing := m.coreLog.damagedSegment() != "" && !m.repair.Stalled()
 		node := m.cluster.Node
-		hb.Damaged = []control.Loss{{
+		hb.Damaged = []brokerapi.Loss{{
 			Shard: m.ref, Node: node, Copy: m.core.Assignment().Replication.Copy(node),
 			Reason: m.store.FaultText(damage), Repairing: repairing,
 		}}

@@ -27,6 +27,7 @@ import (
 	"margay.dev/broker/internal/shardloop"
 	"margay.dev/broker/internal/shardref"
 	"margay.dev/broker/shard"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
 )
@@ -85,7 +86,7 @@ func (p *Pool) watchReplay(ref control.ShardRef, l *control.Log) (replayed func(
 // Spec describes a replica to start.
 type Spec struct {
 	Settings   *control.Log
-	Assignment control.Assignment
+	Assignment brokerapi.Assignment
 	Leftover   Leftover // what the shard's previous replica in this process has left
 	// OnStatus is called on the replica's turn if its status has changed. It may block.
 	OnStatus func(Status)

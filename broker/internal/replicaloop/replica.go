@@ -10,6 +10,7 @@ import (
 	"margay.dev/broker/internal/logstore"
 	"margay.dev/broker/internal/scheduler"
 	"margay.dev/broker/internal/shardloop"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -46,7 +47,7 @@ type Replica struct {
 // shardConfig is a shard's settings, leader and members, from the catalog or a peer.
 type shardConfig struct {
 	settings *control.Log
-	assigned control.Assignment
+	assigned brokerapi.Assignment
 }
 
 // Status is what the host needs to know for routing and health.
@@ -92,7 +93,7 @@ func (c Copy) DiskBytes() (n int64) {
 
 // Assign passes the newest settings and assignment to the replica. If it leads, the settings apply to
 // every request that arrives afterwards. Assign is safe for concurrent use, and does not block.
-func (r *Replica) Assign(l *control.Log, a control.Assignment) {
+func (r *Replica) Assign(l *control.Log, a brokerapi.Assignment) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := shardConfig{l, a}

@@ -26,7 +26,7 @@ const namedSeries = 1000
 type Collector struct {
 	meter                           *Meter
 	table                           *router.Table
-	access                          func() *control.Access
+	access                          func() *brokerapi.Access
 	quotas, names                   *prometheus.Desc
 	bytes, disk, records, keys, lag *prometheus.Desc
 	counters                        [4]*prometheus.Desc // in the order of quota.Traffic
@@ -38,7 +38,7 @@ type Collector struct {
 }
 
 // NewCollector returns a collector that measures with m during each scrape.
-func NewCollector(m *Meter, table *router.Table, access func() *control.Access) *Collector {
+func NewCollector(m *Meter, table *router.Table, access func() *brokerapi.Access) *Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"log"}, labels...), nil)
 	}

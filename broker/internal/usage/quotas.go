@@ -12,8 +12,8 @@ import (
 
 // quotaUse adds up the fraction of each limit that this broker uses.
 type quotaUse struct {
-	access *control.Access // may be nil
-	ratios gauge           // by scope and limit
+	access *brokerapi.Access // may be nil
+	ratios gauge             // by scope and limit
 }
 
 // each calls f with the quotas that apply to a log, or with that of a tenant.

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/controlplane"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -72,7 +73,7 @@ func TestAuditIDsDoNotRepeatAfterARestore(t *testing.T) {
 			return func() {
 				plan := must(controlplane.PlanRestore(controlplane.RestoreConfig{
 					Backup: "b", Catalog: &export, Logs: must(controlplane.ExportedLogs(&export))(t),
-					Cluster: export.Cluster, Brokers: []control.Node{{ID: name}}, Single: true,
+					Cluster: export.Cluster, Brokers: []brokerapi.Node{{ID: name}}, Single: true,
 				}))(t)
 				must(0, plan.WriteCatalog(t.Context(), dir, ""))(t)
 			}

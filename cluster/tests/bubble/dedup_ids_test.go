@@ -17,6 +17,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/controlplane"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/inspect"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/control"
@@ -180,7 +181,7 @@ func TestDedupIDsAfterARestore(t *testing.T) {
 			must(0, os.RemoveAll(dir))(t)
 			plan := must(controlplane.PlanRestore(controlplane.RestoreConfig{
 				Backup: "b", Catalog: &export, Logs: must(controlplane.ExportedLogs(&export))(t),
-				Cluster: export.Cluster, Brokers: []control.Node{{ID: name}}, Single: true,
+				Cluster: export.Cluster, Brokers: []brokerapi.Node{{ID: name}}, Single: true,
 			}))(t)
 			must(0, plan.WriteCatalog(ctx, dir, ""))(t)
 			n.Boot()

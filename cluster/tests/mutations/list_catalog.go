@@ -46,7 +46,7 @@ func catalogRules() []mutation {
 		},
 		{
 			name: "trust-a-higher-start-count", why: "F5: a restored directory reaches any start count.",
-			file: "wire/control/snapshot.go", old: "return other.Branch != own.Branch", new: "return false", caught: restored,
+			file: "internal/brokerapi/snapshot.go", old: "return other.Branch != own.Branch", new: "return false", caught: restored,
 		},
 		{
 			name: "start-without-a-lineage", why: "F5: a directory restored from before this run could pass as its successor.",

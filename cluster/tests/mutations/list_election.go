@@ -8,7 +8,7 @@ func electionRules() []mutation {
 		{
 			name:   "elect-order-assignments-by-version",
 			why:    "S2: a change that no majority stored could override a later leader's set.",
-			file:   "wire/control/assignment.go",
+			file:   "internal/brokerapi/assignment.go",
 			old:    "cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(a.version(), b.version()))",
 			new:    "cmp.Or(cmp.Compare(a.version(), b.version()), cmp.Compare(a.Generation, b.Generation))",
 			caught: by("broker/replica", "TestVoterRefusesAnOlderAssignment"),
@@ -16,10 +16,10 @@ func electionRules() []mutation {
 		{
 			name:   "elect-let-two-disks-share-a-restored-copy",
 			why:    "S2: a directory that was restored again has forgotten its votes and its batches.",
-			file:   "wire/control/assignment.go",
+			file:   "internal/brokerapi/assignment.go",
 			old:    "case r.Counts(own.Node):",
 			new:    "case false:",
-			caught: by("wire/control", "TestMergeCombinesTheDisksOfRestoredCopies"),
+			caught: by("internal/brokerapi", "TestMergeCombinesTheDisksOfRestoredCopies"),
 		},
 		{
 			name:   "elect-act-on-an-unstored-assignment",
@@ -57,8 +57,8 @@ func electionRules() []mutation {
 			name:   "elect-apply-a-loss-to-a-rebuilt-copy",
 			why:    "A late heartbeat would exclude a healthy copy.",
 			file:   "controlplane/election/election.go",
-			old:    "return l.Copy != control.Copy{}",
-			new:    "return false && l.Copy != control.Copy{}",
+			old:    "return l.Copy != brokerapi.Copy{}",
+			new:    "return false && l.Copy != brokerapi.Copy{}",
 			caught: by("controlplane/election", "TestLateReportDoesNotExcludeARebuiltCopy"),
 		},
 		{

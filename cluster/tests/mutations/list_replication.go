@@ -41,8 +41,8 @@ func replicationRules() []mutation {
 			name:   "replica-rebuild-over-batches-in-doubt",
 			why:    "S11: retention never covered records that the leader did not have.",
 			file:   "broker/replica/discard.go",
-			old:    "r.generationEnd == (control.Position{})",
-			new:    "r.generationEnd == (control.Position{}) || true",
+			old:    "r.generationEnd == (brokerapi.Position{})",
+			new:    "r.generationEnd == (brokerapi.Position{}) || true",
 			caught: by("cluster/tests/bubble", "TestRecordsMissedByAnElectionAreKeptThroughARebuild"),
 		},
 		{

@@ -22,7 +22,7 @@ func simulatorRules() []mutation {
 		},
 		{
 			name: "simulated-earlier-run-passes-as-current", why: "F5: a restored directory would vote.",
-			file: "wire/control/replication.go", old: " && !i.forksFrom(earlier)", new: "",
+			file: "internal/brokerapi/replication.go", old: " && !i.forksFrom(earlier)", new: "",
 			caught: by(sim, "TestDirectoryOfAnEarlierRunIsNoticed"),
 		},
 		{

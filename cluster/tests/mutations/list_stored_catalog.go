@@ -53,7 +53,7 @@ func migrationRules() []mutation {
 		},
 		{
 			name: "migrate-and-start-from-the-saved-catalog", why: "S2: the broker would serve without the migration's commit.",
-			file: "node/internal/agent/saved.go", old: "return saved.Snapshot.Format >= control.FormatMinimum, nil", new: "return true, nil",
+			file: "node/internal/agent/saved.go", old: "return saved.Snapshot.Format >= control.FormatMinimum, nil", new: "return saved.Snapshot.Format >= control.FormatMinimum || true, nil",
 			caught: by("node/internal/agent", "TestBrokerWaitsIfItsSavedCatalogHasAnEarlierFormat"),
 		},
 		{

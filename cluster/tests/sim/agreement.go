@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // This file holds the checks that compare the brokers of a cluster with each other.
@@ -71,7 +71,7 @@ func (l *ledger) noteCommitted(n *node, b batch.Batch) {
 	l.committed[b.Sequence()] = sum
 	l.noteDecision(b)
 	if b.Sequence() >= l.tail.Length {
-		l.tail = control.Position{Generation: b.Generation(), Length: b.Sequence() + 1}
+		l.tail = brokerapi.Position{Generation: b.Generation(), Length: b.Sequence() + 1}
 	}
 }
 

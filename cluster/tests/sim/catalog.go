@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/election"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -18,8 +19,8 @@ var errUnreachable = errors.New("the control plane is unreachable")
 // catalog is the control plane. It can be unreachable, and can return to earlier assignments.
 type catalog struct {
 	w         *world
-	snap      control.Snapshot // its slices are replaced, never modified
-	downUntil time.Duration    // unreachable until then
+	snap      brokerapi.Snapshot // its slices are replaced, never modified
+	downUntil time.Duration      // unreachable until then
 
 	created, deleted uint64 // the versions of the latest creation and deletion of a log
 
@@ -28,19 +29,19 @@ type catalog struct {
 	heartbeats map[*node]heartbeat
 	named      map[control.ShardRef]uint64 // the latest generation that got a leader
 
-	dumps   [][]control.Assignment                  // earlier states of snap.Assignments
-	seen    map[control.ShardRef]control.Assignment // the newest assignments of a cluster
-	tainted map[vote]bool                           // a copy that was silently rolled back has voted
+	dumps   [][]brokerapi.Assignment                  // earlier states of snap.Assignments
+	seen    map[control.ShardRef]brokerapi.Assignment // the newest assignments of a cluster
+	tainted map[vote]bool                             // a copy that was silently rolled back has voted
 }
 
 func newCatalog(w *world) *catalog {
 	c := &catalog{
 		w: w, heartbeats: map[*node]heartbeat{},
 		named: map[control.ShardRef]uint64{},
-		seen:  map[control.ShardRef]control.Assignment{}, tainted: map[vote]bool{},
+		seen:  map[control.ShardRef]brokerapi.Assignment{}, tainted: map[vote]bool{},
 	}
 	if !w.plan.replicated() {
-		c.snap.Nodes = []control.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
+		c.snap.Nodes = []brokerapi.Node{{ID: w.nodes[0].name, Address: "127.0.0.1:1"}}
 		c.createLogs()
 	}
 	c.snap.Format = control.NewestFormat()
@@ -58,9 +59,9 @@ func (c *catalog) createLogs() {
 
 func (c *catalog) create(l *logPlan) {
 	leader := oneOf(c.w.rng, c.snap.Nodes...)
-	a := control.Assignment{Log: l.ID, Leader: leader.ID}
+	a := brokerapi.Assignment{Log: l.ID, Leader: leader.ID}
 	if l.Replicas > 1 {
-		a.Generation, a.Replication = 1, &control.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
+		a.Generation, a.Replication = 1, &brokerapi.Replication{Members: c.drawSet(leader.ID, l.Replicas), LeaderStart: leader.Incarnation.StartID}
 	}
 	if c.w.plan.replicated() {
 		a, _ = election.NewView(c.snap.Nodes, nil).Switch(a)
@@ -71,17 +72,17 @@ func (c *catalog) create(l *logPlan) {
 
 // index returns the index of a log and of its assignment, or -1 if the log does not exist.
 func (c *catalog) index(id batch.LogID) int {
-	return slices.IndexFunc(c.snap.Assignments, func(a control.Assignment) bool { return a.Log == id })
+	return slices.IndexFunc(c.snap.Assignments, func(a brokerapi.Assignment) bool { return a.Log == id })
 }
 
 // incarnation returns the registered run of a node's broker.
-func (c *catalog) incarnation(n *node) control.Incarnation {
+func (c *catalog) incarnation(n *node) brokerapi.Incarnation {
 	for _, entry := range c.snap.Nodes {
 		if entry.ID == n.name {
 			return entry.Incarnation
 		}
 	}
-	return control.Incarnation{}
+	return brokerapi.Incarnation{}
 }
 
 // leader returns the node that was last named to lead a log, or nil.
@@ -159,14 +160,14 @@ func (p *process) followFeed() {
 	})
 }
 
-func (c *catalog) Watch(context.Context, uint64) (control.Snapshot, error) { return c.snap, nil }
+func (c *catalog) Watch(context.Context, uint64) (brokerapi.Snapshot, error) { return c.snap, nil }
 
-func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) ([]control.Assignment, error) {
+func (c *catalog) Lead(_ context.Context, node string, refs []control.ShardRef) ([]brokerapi.Assignment, error) {
 	unreachable := !c.reachable(c.w.nodeNamed(node))
 	if unreachable && c.w.chance(2) { // otherwise only the response is lost
 		return nil, errUnreachable
 	}
-	var granted []control.Assignment
+	var granted []brokerapi.Assignment
 	c.snap.Assignments = slices.Clone(c.snap.Assignments)
 	for i := range c.snap.Assignments {
 		if a := &c.snap.Assignments[i]; a.Replication == nil && !a.Elects() && a.Leader == node && slices.Contains(refs, a.Ref()) {

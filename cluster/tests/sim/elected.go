@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/replica"
 	"margay.dev/controlplane/election"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -28,7 +29,7 @@ type vote struct {
 }
 
 // newest returns the newest assignment of log i that has left any broker or the control plane.
-func (c *catalog) newest(i int) control.Assignment {
+func (c *catalog) newest(i int) brokerapi.Assignment {
 	a := c.snap.Assignments[i]
 	a, _ = a.Merge(c.seen[a.Ref()])
 	return a
@@ -51,12 +52,12 @@ func (c *catalog) overhear(l *link, m *replica.Message) {
 // unwitnessedBy reports whether n was rolled back to an earlier run and has not registered since, and
 // the peer's catalog lists none of the runs that were undone. Both then see an ordinary restart.
 func (n *node) unwitnessedBy(peer *node) bool {
-	return n.undone != control.Incarnation{} && n.undone == n.w.catalog.incarnation(n) &&
-		slices.ContainsFunc(peer.saved.Nodes, func(x control.Node) bool { return x.ID == n.name && x.Incarnation.Starts <= n.restoredTo })
+	return n.undone != brokerapi.Incarnation{} && n.undone == n.w.catalog.incarnation(n) &&
+		slices.ContainsFunc(peer.saved.Nodes, func(x brokerapi.Node) bool { return x.ID == n.name && x.Incarnation.Starts <= n.restoredTo })
 }
 
 // see checks an assignment that a broker has sent or the catalog has stored.
-func (c *catalog) see(a control.Assignment) {
+func (c *catalog) see(a brokerapi.Assignment) {
 	w, old := c.w, c.seen[a.Ref()]
 	next, changed := old.Merge(a)
 	i := c.index(a.Log)
@@ -88,8 +89,8 @@ func (c *catalog) see(a control.Assignment) {
 // restore, after which the brokers send the catalog that they last saw.
 func (c *catalog) restore() {
 	w := c.w
-	usable := slices.DeleteFunc(slices.Clone(c.dumps), func(dump []control.Assignment) bool {
-		return !slices.EqualFunc(dump, c.snap.Assignments, func(a, b control.Assignment) bool { return a.Log == b.Log })
+	usable := slices.DeleteFunc(slices.Clone(c.dumps), func(dump []brokerapi.Assignment) bool {
+		return !slices.EqualFunc(dump, c.snap.Assignments, func(a, b brokerapi.Assignment) bool { return a.Log == b.Log })
 	})
 	if len(usable) == 0 {
 		return
@@ -180,7 +181,7 @@ func (w *world) hasMajority(i int) bool {
 	var able []*node
 	for _, name := range a.Replication.Members {
 		n := w.nodeNamed(name)
-		if a.Replication.Counts(name) && !n.damaged && n.disk.stall == nil && n.proc.running() && slices.ContainsFunc(n.saved.Assignments, func(x control.Assignment) bool {
+		if a.Replication.Counts(name) && !n.damaged && n.disk.stall == nil && n.proc.running() && slices.ContainsFunc(n.saved.Assignments, func(x brokerapi.Assignment) bool {
 			return x.Log == a.Log
 		}) {
 			able = append(able, n)

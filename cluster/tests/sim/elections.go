@@ -8,20 +8,19 @@ import (
 
 	"margay.dev/controlplane/election"
 	"margay.dev/internal/brokerapi"
-	"margay.dev/wire/control"
 )
 
 // heartbeat is the last report that arrived from a node.
 type heartbeat struct {
-	control.Heartbeat
+	brokerapi.Heartbeat
 	at time.Duration
 }
 
 // register stores a broker's incarnation. The logs are created once all brokers have registered.
 func (c *catalog) register(p *process) {
 	name := p.node.name
-	entry := control.Node{ID: name, Address: name, PeerAddress: name, Incarnation: p.incarnation}
-	i := slices.IndexFunc(c.snap.Nodes, func(n control.Node) bool { return n.ID == name })
+	entry := brokerapi.Node{ID: name, Address: name, PeerAddress: name, Incarnation: p.incarnation}
+	i := slices.IndexFunc(c.snap.Nodes, func(n brokerapi.Node) bool { return n.ID == name })
 	switch {
 	case i < 0:
 		if c.snap.Nodes = append(c.snap.Nodes, entry); len(c.snap.Nodes) == len(c.w.nodes) {
@@ -67,7 +66,7 @@ func (p *process) sendHeartbeat() {
 // decide applies the election rules to every shard.
 func (c *catalog) decide() {
 	w := c.w
-	fresh := make([]control.Heartbeat, 0, len(w.nodes))
+	fresh := make([]brokerapi.Heartbeat, 0, len(w.nodes))
 	for _, n := range w.nodes {
 		if hb, ok := c.heartbeats[n]; ok && w.now-hb.at < brokerapi.HeartbeatLife {
 			fresh = append(fresh, hb.Heartbeat)
@@ -86,7 +85,7 @@ func (c *catalog) decide() {
 }
 
 // store replaces the assignment of log i.
-func (c *catalog) store(i int, a control.Assignment, reason string) {
+func (c *catalog) store(i int, a brokerapi.Assignment, reason string) {
 	w, old, name := c.w, c.snap.Assignments[i], c.snap.Logs[i].Name
 	w.logf("%s, generation %d: %s", name, a.Generation, reason)
 	c.dumps, c.snap.Assignments = append(c.dumps, c.snap.Assignments), slices.Clone(c.snap.Assignments)
@@ -96,7 +95,7 @@ func (c *catalog) store(i int, a control.Assignment, reason string) {
 }
 
 // redirect checks that a new leader's predecessor has no lease, and sends some clients to the new one.
-func (w *world) redirect(a control.Assignment) {
+func (w *world) redirect(a brokerapi.Assignment) {
 	for _, n := range w.nodes {
 		if n.proc.running() {
 			_, _ = n.proc.led(a.Log) // reports a lease that is still valid

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"margay.dev/controlplane/election"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/storage/vfs/faultfs"
-	"margay.dev/wire/control"
 )
 
 // This file holds the faults that destroy data on a minority of the brokers.
@@ -67,7 +67,7 @@ func (w *world) destroy(kind string, n *node) {
 
 // wipe gives a node whose broker is down an empty disk.
 func (n *node) wipe() {
-	n.disk, n.saved, n.previous = newDisk(n.w), control.Snapshot{}, control.Snapshot{}
+	n.disk, n.saved, n.previous = newDisk(n.w), brokerapi.Snapshot{}, brokerapi.Snapshot{}
 }
 
 // segmentsIn returns the paths of the segment files in a directory, oldest first.

@@ -8,10 +8,10 @@ import (
 	"path"
 	"slices"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // This file checks the one case in which guarantee F1 lets a log lose committed batches: a copy
@@ -23,8 +23,8 @@ const lostDir = dataDir + "/lost"
 // ballot is the result of an election.
 type ballot struct {
 	generation uint64
-	elected    control.Position // the leader's vote
-	rolledBack bool             // a voter's copy was silently rolled back
+	elected    brokerapi.Position // the leader's vote
+	rolledBack bool               // a voter's copy was silently rolled back
 }
 
 // checkBallot checks that a leader was elected with every batch that is committed.
@@ -42,7 +42,7 @@ func (l *ledger) checkBallot(b ballot) {
 	w.replication["elections after a silent rollback"]++
 	w.loss = &loss{ledger: l, generation: b.generation, missing: map[uint64]uint32{}}
 	for sequence, c := range l.committed {
-		end := control.Position{Generation: c.generation, Length: sequence + 1}
+		end := brokerapi.Position{Generation: c.generation, Length: sequence + 1}
 		if end.Compare(b.elected) > 0 && sequence >= l.decidedLocally() {
 			w.loss.missing[sequence] = c.digest
 		}

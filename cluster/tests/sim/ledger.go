@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/host"
 	historyqueue "margay.dev/cluster/internal/history/queue"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -21,7 +22,7 @@ type ledger struct {
 	gen       uint64
 	mark      uint64                    // the highest high-water mark of any leader
 	committed map[uint64]committedBatch // batches of a replicated log, by sequence
-	tail      control.Position          // the end of those batches
+	tail      brokerapi.Position        // the end of those batches
 	decided   uint64                    // the highest start sequence that one of them sets
 	retention retention
 	archive   archive
@@ -136,7 +137,7 @@ func (l *ledger) closed(s *host.Shard) {
 	l.tip, l.floor = max(l.tip, s.View().Ceiling), s.View().Ceiling
 	l.flushed = l.floor
 	if v := s.View(); l.plan.durable() && l.w.plan.replicated() && v.Mark > l.tail.Length { // it died before the turn was observed
-		l.tail = control.Position{Generation: v.Generation, Length: v.Mark}
+		l.tail = brokerapi.Position{Generation: v.Generation, Length: v.Mark}
 	}
 	if st, ok := s.LogState(); ok {
 		l.flushed = min(l.floor, st.FlushedOffset)

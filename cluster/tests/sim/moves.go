@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"margay.dev/controlplane/election"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // move gives a shard a random goal, whether or not it is already moving.
@@ -38,7 +38,7 @@ func (c *catalog) drawSet(first string, size int) []string {
 
 // commit stores a decision. A stalled planner does so late, on the condition that the assignment and
 // the registrations are unchanged; the reports that it acted on may be long out of date by then.
-func (c *catalog) commit(i int, next control.Assignment, reason string) {
+func (c *catalog) commit(i int, next brokerapi.Assignment, reason string) {
 	old, nodes := c.snap.Assignments[i], c.snap.Nodes
 	write := func() {
 		if slices.Contains(c.snap.Assignments, old) && slices.Equal(c.snap.Nodes, nodes) {
@@ -54,9 +54,9 @@ func (c *catalog) commit(i int, next control.Assignment, reason string) {
 }
 
 // observe checks and counts a change of a replica set, and may follow it with a fault.
-func (c *catalog) observe(log string, old, next control.Assignment, reason string) {
+func (c *catalog) observe(log string, old, next brokerapi.Assignment, reason string) {
 	w := c.w
-	was, is := cmp.Or(old.Replication, &control.Replication{}), cmp.Or(next.Replication, &control.Replication{})
+	was, is := cmp.Or(old.Replication, &brokerapi.Replication{}), cmp.Or(next.Replication, &brokerapi.Replication{})
 	w.checkLosses(log, next, reason)
 	for kind, happened := range map[string]bool{
 		"lost copies": len(is.Lost) > len(was.Lost),
@@ -72,8 +72,8 @@ func (c *catalog) observe(log string, old, next control.Assignment, reason strin
 	}
 }
 
-func (w *world) checkLosses(log string, a control.Assignment, reason string) {
-	for _, lost := range cmp.Or(a.Replication, &control.Replication{}).Lost {
+func (w *world) checkLosses(log string, a brokerapi.Assignment, reason string) {
+	for _, lost := range cmp.Or(a.Replication, &brokerapi.Replication{}).Lost {
 		n := w.nodeNamed(lost)
 		// The check of a log takes an injected EIO for an unreadable sector, as it must on a real disk.
 		if strings.Contains(reason, lost+" has a damaged copy") && strings.Contains(reason, syscall.EIO.Error()) {

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -25,11 +25,11 @@ type node struct {
 	w        *world
 	name     string
 	disk     *disk
-	dir      *storage.Dir     // as last opened
-	proc     *process         // nil while the broker is down
-	saved    control.Snapshot // the last catalog that the broker applied
-	previous control.Snapshot // the one before, which a crash may leave instead
-	damaged  bool             // a fault destroyed some of its data
+	dir      *storage.Dir       // as last opened
+	proc     *process           // nil while the broker is down
+	saved    brokerapi.Snapshot // the last catalog that the broker applied
+	previous brokerapi.Snapshot // the one before, which a crash may leave instead
+	damaged  bool               // a fault destroyed some of its data
 	// rolledBack is set if a copy lost its newest batches in a way that the broker cannot notice.
 	rolledBack  bool
 	unreadable  bool          // a copy was excluded because a read of it failed
@@ -37,8 +37,8 @@ type node struct {
 	downUntil   time.Duration // no start before this time
 	skew        time.Duration // deviation of its wall clock from true time
 
-	undone     control.Incarnation // the run that was registered at the latest rollback
-	restoredTo uint64              // the start count that this rollback restored
+	undone     brokerapi.Incarnation // the run that was registered at the latest rollback
+	restoredTo uint64                // the start count that this rollback restored
 
 	uptime time.Duration // reading of the lease clock when the run began
 	drift  int           // drift of the lease clock, in percent

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"margay.dev/broker/host"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // process is one run of a broker. It schedules the steps that the broker's goroutines would take.
@@ -41,7 +41,7 @@ type process struct {
 
 	// Set in a cluster only.
 	cluster     *host.Cluster
-	incarnation control.Incarnation
+	incarnation brokerapi.Incarnation
 	links       []*link
 	dialing     map[*node]time.Duration // when the last dial times out
 	ticks       int
@@ -64,7 +64,7 @@ func (p *process) check(err error) {
 }
 
 // apply gives the host a version of the catalog.
-func (p *process) apply(snap control.Snapshot) {
+func (p *process) apply(snap brokerapi.Snapshot) {
 	p.node.previous, p.node.saved = p.node.saved, snap
 	p.check(p.host.Apply(context.Background(), snap))
 	p.sync()

@@ -12,6 +12,7 @@ import (
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
 	"margay.dev/wire/await"
@@ -196,7 +197,7 @@ func awaitElections(t *testing.T, dirs []string) {
 	t.Helper()
 	for _, dir := range dirs {
 		await.True(t, "elected replica sets in "+dir, func() bool {
-			return !slices.ContainsFunc(savedCatalog(t, dir).Assignments, func(a control.Assignment) bool { return !a.Elects() })
+			return !slices.ContainsFunc(savedCatalog(t, dir).Assignments, func(a brokerapi.Assignment) bool { return !a.Elects() })
 		})
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"margay.dev/cluster/internal/workload"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 )
@@ -206,10 +207,10 @@ func awaitUsage(t *testing.T, c *cluster.Cluster) {
 }
 
 // savedCatalog returns the snapshot of the catalog in a broker's data directory.
-func savedCatalog(t *testing.T, data string) control.Snapshot {
+func savedCatalog(t *testing.T, data string) brokerapi.Snapshot {
 	t.Helper()
 	_, body, _ := bytes.Cut(readFile(t, data, "catalog.snapshot"), []byte("\n"))
-	var saved struct{ Snapshot control.Snapshot }
+	var saved struct{ Snapshot brokerapi.Snapshot }
 	must(t, json.Unmarshal(body, &saved))
 	return saved.Snapshot
 }

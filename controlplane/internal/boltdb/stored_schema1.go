@@ -12,8 +12,8 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // This file reads the catalogs of releases before 0.6.
@@ -74,14 +74,14 @@ func readSchema1(from *bolt.Tx) ([]store.Row, error) {
 				return err
 			}),
 			each("assignments", idSize+4, 8, func(k, v []byte) error {
-				to.Assign(control.Assignment{
+				to.Assign(brokerapi.Assignment{
 					Log: batch.LogID(k), Shard: binary.BigEndian.Uint32(k[idSize:]),
 					Generation: binary.BigEndian.Uint64(v), Leader: string(v[8:]),
 				})
 				return nil
 			}),
 			each("nodes", 1, 0, func(k, v []byte) error {
-				to.PutNode(store.Node{Node: control.Node{ID: string(k), Address: string(v)}})
+				to.PutNode(store.Node{Node: brokerapi.Node{ID: string(k), Address: string(v)}})
 				return nil
 			}),
 			each("api_keys", 1, 1, unchanged(store.KindAPIKey)),

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -35,7 +36,7 @@ func testLead(t *testing.T, o Opened) {
 		{Log: a.ID}, // named twice
 	}
 	got, err := s.Lead(t.Context(), "n1", refs)
-	want := []control.Assignment{{Log: a.ID, Shard: 1, Leader: "n1", Generation: 1}, {Log: a.ID, Leader: "n1", Generation: 1}}
+	want := []brokerapi.Assignment{{Log: a.ID, Shard: 1, Leader: "n1", Generation: 1}, {Log: a.ID, Leader: "n1", Generation: 1}}
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("got %+v, %v", got, err)
 	}
@@ -64,7 +65,7 @@ func testConcurrentLeads(t *testing.T, o Opened) {
 		refs = append(refs, control.ShardRef{Log: l.ID, Shard: i})
 	}
 	var mu sync.Mutex
-	seen := map[control.Assignment]bool{}
+	seen := map[brokerapi.Assignment]bool{}
 	var wg sync.WaitGroup
 	for range callers {
 		wg.Go(func() {
@@ -98,12 +99,12 @@ func testSnapshot(t *testing.T, o Opened) {
 	if err := s.Bind(t.Context(), "lab"); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range []control.Node{{ID: "n2", Address: "h2:7420"}, {ID: "n1", Address: "old:7420"}, {ID: "n1", Address: "h1:7420"}} {
+	for _, n := range []brokerapi.Node{{ID: "n2", Address: "h2:7420"}, {ID: "n1", Address: "old:7420"}, {ID: "n1", Address: "h1:7420"}} {
 		if err := s.SetNode(t.Context(), n); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := s.SetNode(t.Context(), control.Node{}); err == nil {
+	if err := s.SetNode(t.Context(), brokerapi.Node{}); err == nil {
 		t.Error("stored a node without an id")
 	}
 	a, b := mustCreate(t, s, newLog("default", "a", 2)), mustCreate(t, s, newLog("default", "b", 1))
@@ -111,7 +112,7 @@ func testSnapshot(t *testing.T, o Opened) {
 	if snap.Cluster != "lab" || snap.Issuer != catalog.Issuer("lab") || snap.Version != b.Version {
 		t.Errorf("snapshot %+v", snap)
 	}
-	if want := []control.Node{{ID: "n1", Address: "h1:7420"}, {ID: "n2", Address: "h2:7420"}}; !slices.Equal(snap.Nodes, want) {
+	if want := []brokerapi.Node{{ID: "n1", Address: "h1:7420"}, {ID: "n2", Address: "h2:7420"}}; !slices.Equal(snap.Nodes, want) {
 		t.Errorf("nodes %+v", snap.Nodes)
 	}
 	byID := func(x, y control.Log) int { return bytes.Compare(x.ID[:], y.ID[:]) }
@@ -128,7 +129,7 @@ func testSnapshot(t *testing.T, o Opened) {
 		t.Error("a snapshot is shared with the next one")
 	}
 	// A call that changes nothing keeps the version.
-	if err := errors.Join(s.Bind(t.Context(), "lab"), s.SetNode(t.Context(), control.Node{ID: "n1", Address: "h1:7420"})); err != nil {
+	if err := errors.Join(s.Bind(t.Context(), "lab"), s.SetNode(t.Context(), brokerapi.Node{ID: "n1", Address: "h1:7420"})); err != nil {
 		t.Fatal(err)
 	}
 	if again := mustSnapshot(t, s); again.Version != snap.Version {
@@ -244,7 +245,7 @@ func testSurvivesReopen(t *testing.T, o Opened) {
 	gone := mustCreate(t, s, newLog("default", "gone", 1))
 	if err := errors.Join(
 		s.Bind(t.Context(), "lab"),
-		s.SetNode(t.Context(), control.Node{ID: "n1", Address: "h:1"}),
+		s.SetNode(t.Context(), brokerapi.Node{ID: "n1", Address: "h:1"}),
 		s.Delete(t.Context(), name(gone), 0, nil),
 		s.AddSigningKey(t.Context(), catalog.SigningKey{ID: "k1", Seed: make([]byte, ed25519.SeedSize)}),
 		s.AddAPIKey(t.Context(), catalog.APIKey{ID: "i1", Name: "owner", Hash: []byte{1}}, false),

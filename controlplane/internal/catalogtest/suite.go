@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -95,7 +96,7 @@ func mustCreate(t *testing.T, s catalog.Store, l control.Log) control.Log {
 	return got
 }
 
-func mustSnapshot(t *testing.T, s catalog.Store) control.Snapshot {
+func mustSnapshot(t *testing.T, s catalog.Store) brokerapi.Snapshot {
 	t.Helper()
 	snap, err := s.Snapshot(t.Context())
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/leaderrack"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -25,7 +26,7 @@ type clusterState struct {
 	brokers     map[string]placement.Broker
 	all, live   fleet
 	view        *election.View
-	degraded    map[control.ShardRef]control.DegradedShard // degraded shards, as their leaders report them
+	degraded    map[control.ShardRef]brokerapi.DegradedShard // degraded shards, as their leaders report them
 	closed      map[replica]control.StatusShard
 	denials     map[string]string
 	voters      []string // see [Coordinator.Voters]
@@ -52,7 +53,7 @@ func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState
 func (c *Coordinator) newClusterState(st *store.State, all fleet) *clusterState {
 	s := &clusterState{
 		State: st, policy: c.Policy, all: all, live: all.live(st), denials: c.latestDenials(),
-		leaderRacks: c.LeaderRacks, degraded: map[control.ShardRef]control.DegradedShard{}, closed: map[replica]control.StatusShard{},
+		leaderRacks: c.LeaderRacks, degraded: map[control.ShardRef]brokerapi.DegradedShard{}, closed: map[replica]control.StatusShard{},
 	}
 	if c.Voters != nil {
 		s.voters = c.Voters()
@@ -184,7 +185,7 @@ func (s *clusterState) shard(a store.Shard) control.ShardDocument {
 		case slices.Contains(s.degraded[a.Ref()].Lagging, m):
 			faults, d.Lagging = append(faults, s.whyLagging(a.Leader, m)), append(d.Lagging, m)
 		}
-		if slices.ContainsFunc(s.live[m].Damaged, func(x control.Loss) bool { return x.Shard == a.Ref() }) {
+		if slices.ContainsFunc(s.live[m].Damaged, func(x brokerapi.Loss) bool { return x.Shard == a.Ref() }) {
 			faults = append(faults, m+" has a damaged copy")
 		}
 		available++
@@ -221,7 +222,7 @@ func (s *clusterState) onlyCopyDamaged(a store.Shard) bool {
 	return s.closed[replica{a.Leader, l.FullName(), a.Shard}].State == "quarantined"
 }
 
-func behind(d control.DegradedShard) map[string]uint64 {
+func behind(d brokerapi.DegradedShard) map[string]uint64 {
 	if len(d.Behind) == 0 || len(d.Behind) != len(d.Lagging) {
 		return nil
 	}

@@ -158,7 +158,7 @@ func (f fleet) live(st *store.State) fleet {
 }
 
 func (f fleet) view(st *store.State) *election.View {
-	beats := make([]control.Heartbeat, 0, len(f))
+	beats := make([]brokerapi.Heartbeat, 0, len(f))
 	for _, r := range f {
 		beats = append(beats, r.Heartbeat)
 	}

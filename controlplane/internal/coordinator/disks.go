@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/placement"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/bytesize"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -55,7 +56,7 @@ func newDisks() *disks {
 }
 
 // inTransit returns the brokers on which a copy of the shard is being written, or is to be deleted.
-func inTransit(r *control.Replication) []string {
+func inTransit(r *brokerapi.Replication) []string {
 	if r.Move == nil {
 		return r.Retired
 	}
@@ -121,7 +122,7 @@ func (d *disks) noteTransfers(shards []placement.Shard, started []placement.Goal
 			delete(d.transfers, ref)
 		}
 	}
-	note := func(a control.Assignment) {
+	note := func(a brokerapi.Assignment) {
 		for _, node := range inTransit(placement.Set(a)) {
 			if d.transfers[a.Ref()] == nil {
 				d.transfers[a.Ref()] = map[string]time.Time{}

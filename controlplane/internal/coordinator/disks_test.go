@@ -17,7 +17,7 @@ import (
 const gib = 1 << 30
 
 // diskOf returns what a broker with a disk of fixed size reports. It names no volume.
-func (r *rig) diskOf(node string, snap control.Snapshot) control.StatusDisk {
+func (r *rig) diskOf(node string, snap brokerapi.Snapshot) control.StatusDisk {
 	const reserve = 8 << 20
 	free := r.nodes[node].disk
 	if free == 0 {

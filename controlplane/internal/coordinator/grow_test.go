@@ -62,7 +62,7 @@ func TestAddedShardsEvenOutTheirLogsLeaders(t *testing.T) {
 		other := control.Log{ID: [16]byte{2}, Name: "other", Shards: 9}
 		other.SetDefaults()
 		idle := slices.DeleteFunc([]string{"b1", "b2", "b3"}, func(node string) bool {
-			return slices.ContainsFunc(r.snapshot().Assignments, func(a control.Assignment) bool { return a.Leader == node })
+			return slices.ContainsFunc(r.snapshot().Assignments, func(a brokerapi.Assignment) bool { return a.Leader == node })
 		})[0]
 		_, err := r.store.Create(r.ctx, other, idle) // which is now the busiest broker
 		r.must(err)
@@ -118,7 +118,7 @@ func TestInterruptedGrowthIsFinishedOrWithdrawn(t *testing.T) {
 
 func TestMergeOfARestoredCatalogLosesNoShard(t *testing.T) {
 	withRig(t, 3, control.Log{Shards: 2, Replicas: 3}, func(r *rig) {
-		merge := func(snap control.Snapshot, version uint64) {
+		merge := func(snap brokerapi.Snapshot, version uint64) {
 			r.t.Helper()
 			from := caller{node: "b1", head: store.Head{Version: version, Tag: "lost", Time: time.Now().UnixMicro()}}
 			_, err := r.recover(r.ctx, from, brokerapi.Recovery{Snapshot: snap})

@@ -21,7 +21,7 @@ import (
 // caller is the broker that sent a request.
 type caller struct {
 	node        string
-	incarnation control.Incarnation
+	incarnation brokerapi.Incarnation
 	head        store.Head
 	member      string // the id in the certificate of a joined node
 	key         string // the certificate's public key
@@ -179,7 +179,7 @@ func (c *Coordinator) changes(ctx context.Context, from caller, r brokerapi.Chan
 	}
 }
 
-func (c *Coordinator) lead(ctx context.Context, from caller, refs brokerapi.Lead) (granted []control.Assignment, err error) {
+func (c *Coordinator) lead(ctx context.Context, from caller, refs brokerapi.Lead) (granted []brokerapi.Assignment, err error) {
 	err = c.store.Transact(ctx, func(tx *store.Tx) error {
 		granted = tx.Lead(from.node, refs)
 		return from.check(tx.State)

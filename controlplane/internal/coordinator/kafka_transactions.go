@@ -17,7 +17,7 @@ func (c *Coordinator) enableTransactions(ctx context.Context, from caller, _ str
 	return struct{}{}, err
 }
 
-// EnableTransactions permanently sets [control.Snapshot.Transactions].
+// EnableTransactions permanently sets [brokerapi.Snapshot.Transactions].
 func (c *Coordinator) EnableTransactions(ctx context.Context) error {
 	return c.store.Transact(ctx, func(tx *store.Tx) error {
 		tx.EnableTransactions()

@@ -8,21 +8,22 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // keptEvents turns the brokers' reports of additions to lost/ into events. Heartbeats repeat each
 // report, so it remembers those that it has handled.
-type keptEvents struct{ handled map[control.Loss]bool }
+type keptEvents struct{ handled map[brokerapi.Loss]bool }
 
 func (k *keptEvents) record(ctx context.Context, c *Coordinator) error {
-	var fresh []control.Loss
-	var reported map[control.Loss]bool
+	var fresh []brokerapi.Loss
+	var reported map[brokerapi.Loss]bool
 	all := c.fleet()
 	for _, node := range slices.Sorted(maps.Keys(all)) {
 		for _, loss := range all[node].Kept {
 			if reported == nil {
-				reported = map[control.Loss]bool{}
+				reported = map[brokerapi.Loss]bool{}
 			}
 			loss.Node = node
 			if reported[loss] = true; !k.handled[loss] {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -46,7 +47,7 @@ func (s *clusterState) waitsFor(a store.Shard, node string) bool {
 }
 
 // lacksMajority reports whether a set has no majority because brokers other than node are dead.
-func (s *clusterState) lacksMajority(r *control.Replication, node string) bool {
+func (s *clusterState) lacksMajority(r *brokerapi.Replication, node string) bool {
 	alive := 0
 	for _, m := range r.Members {
 		if m == node || !s.witnessedDown(m, node) {

@@ -96,7 +96,7 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	if c.local != nil {
 		node := c.local().Node
 		for shard := first; shard < l.Shards; shard++ {
-			tx.Assign(control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: node, Generation: generation})
+			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: uint32(shard), Leader: node, Generation: generation})
 		}
 		return nil
 	}
@@ -119,11 +119,11 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	}
 	view := election.NewView(tx.NodeList(), nil)
 	for i, set := range placement.Place(nodes, l.ID, l.Shards-first, l.Replicas) {
-		a := control.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}
+		a := brokerapi.Assignment{Log: l.ID, Shard: uint32(first + i), Leader: set[0], Generation: generation}
 		if len(set) > 1 {
 			slices.Sort(set)
 			a.Generation = max(generation, 1)
-			a.Replication = &control.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
+			a.Replication = &brokerapi.Replication{Members: set, LeaderStart: tx.Nodes[a.Leader].Incarnation.StartID}
 		}
 		a, _ = view.Switch(a)
 		tx.Assign(a)

@@ -13,6 +13,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -71,7 +72,7 @@ func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool)
 	return moves, running + len(idle)
 }
 
-func (s *clusterState) runningMove(a control.Assignment) control.MoveDocument {
+func (s *clusterState) runningMove(a brokerapi.Assignment) control.MoveDocument {
 	l, m, progress := s.Logs[a.Log], a.Replication.Move, s.view.Progress(a)
 	return control.MoveDocument{
 		Log: l.FullName(), Shard: a.Shard, Reason: publicReason(m), State: control.MoveRunning, From: m.From, To: m.To, Leader: m.Leader,
@@ -189,7 +190,7 @@ func (c *Coordinator) CancelMove(ctx context.Context, log catalog.Name, shard ui
 }
 
 // publicReason returns one of the reasons that the API's clients know.
-func publicReason(m *control.Move) string {
+func publicReason(m *brokerapi.Move) string {
 	if m.Reason == election.MoveIsolate {
 		return control.MoveOperator
 	}

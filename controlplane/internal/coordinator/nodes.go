@@ -12,6 +12,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -113,7 +114,7 @@ func (c *Coordinator) CancelDrain(ctx context.Context, node string) error {
 }
 
 // onlyDrains reports whether a shard's move drains node without also raising the number of copies.
-func onlyDrains(r *control.Replication, node string) bool {
+func onlyDrains(r *brokerapi.Replication, node string) bool {
 	m := r.Move
 	return m != nil && m.Reason == control.MoveDrain && r.Counts(node) &&
 		!slices.Contains(m.To, node) && len(m.From) >= len(m.To)

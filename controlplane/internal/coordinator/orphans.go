@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -67,7 +68,7 @@ func (c *Coordinator) Attach(ctx context.Context, l control.Log) (control.Log, e
 		// The old generations are unknown, but none rises faster than one per millisecond.
 		generation := uint64(tx.Now().UnixMilli())
 		for shard, node := range holders {
-			tx.Assign(control.Assignment{Log: l.ID, Shard: uint32(shard), Leader: cmp.Or(node, copies[0].Node), Generation: generation})
+			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: uint32(shard), Leader: cmp.Or(node, copies[0].Node), Generation: generation})
 		}
 		return nil
 	})

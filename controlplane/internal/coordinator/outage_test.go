@@ -38,7 +38,7 @@ func TestInstanceThatHasJustStartedPlacesNoLogOnADownBroker(t *testing.T) {
 			created <- err
 		}()
 		for range 6 {
-			r.receive(report{Report: brokerapi.Report{Heartbeat: control.Heartbeat{Node: "b1", Incarnation: r.nodes["b1"].incarnation}}, received: time.Now()})
+			r.receive(report{Report: brokerapi.Report{Heartbeat: brokerapi.Heartbeat{Node: "b1", Incarnation: r.nodes["b1"].incarnation}}, received: time.Now()})
 			time.Sleep(time.Second)
 		}
 		r.must(<-created)

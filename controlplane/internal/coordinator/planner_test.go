@@ -247,7 +247,7 @@ func TestRecoveryKeepsLatestReplicaSet(t *testing.T) {
 func (r *rig) recoverEveryPairOfStates() {
 	type state struct {
 		head store.Head
-		snap control.Snapshot
+		snap brokerapi.Snapshot
 	}
 	var history []state
 	record := func() {

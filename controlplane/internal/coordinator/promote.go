@@ -15,6 +15,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -114,10 +115,10 @@ func (s *clusterState) survivor(a store.Shard) (best string) {
 	case len(up) == 1 && lost == "":
 		return up[0]
 	}
-	var furthest control.Position
+	var furthest brokerapi.Position
 	for _, node := range up {
 		votes := s.live[node].Votes
-		i := slices.IndexFunc(votes, func(v control.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
+		i := slices.IndexFunc(votes, func(v brokerapi.Vote) bool { return v.Shard == a.Ref() && v.Generation == a.Generation })
 		if i < 0 {
 			return ""
 		}

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -89,7 +90,7 @@ func (c *Coordinator) cachedReadOnly() (status control.ReadOnlyStatus) {
 }
 
 // readOnlyStatus takes step 5.
-func readOnlyStatus(order control.ReadOnly, nodes []control.Node, live fleet) control.ReadOnlyStatus {
+func readOnlyStatus(order control.ReadOnly, nodes []brokerapi.Node, live fleet) control.ReadOnlyStatus {
 	if order.Version == 0 {
 		return control.ReadOnlyStatus{}
 	}

@@ -31,7 +31,7 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 		}
 		m := merger{
 			tx: tx, seen: time.UnixMicro(from.head.Time),
-			exists: map[batch.LogID]bool{}, shards: map[control.ShardRef]control.Assignment{},
+			exists: map[batch.LogID]bool{}, shards: map[control.ShardRef]brokerapi.Assignment{},
 		}
 		if diverged = !tx.Knows(from.head); diverged {
 			m.snapshot(from, &r.Snapshot)
@@ -66,12 +66,12 @@ func (c *Coordinator) recover(ctx context.Context, from caller, r brokerapi.Reco
 // merger merges one broker's snapshot.
 type merger struct {
 	tx     *store.Tx
-	seen   time.Time                               // when the snapshot's head was committed
-	exists map[batch.LogID]bool                    // logs that the merge adds (true) or removes (false)
-	shards map[control.ShardRef]control.Assignment // merged assignments
+	seen   time.Time                                 // when the snapshot's head was committed
+	exists map[batch.LogID]bool                      // logs that the merge adds (true) or removes (false)
+	shards map[control.ShardRef]brokerapi.Assignment // merged assignments
 }
 
-func (m *merger) snapshot(from caller, snap *control.Snapshot) {
+func (m *merger) snapshot(from caller, snap *brokerapi.Snapshot) {
 	tx := m.tx
 	tx.SkipPast(from.head.Version)
 	tx.Record(control.Event{
@@ -123,7 +123,7 @@ func (m *merger) snapshot(from caller, snap *control.Snapshot) {
 // restarts maps each broker that has restarted to whether it was also wiped.
 type restarts map[string]bool
 
-func (r restarts) apply(a control.Assignment, storage string) control.Assignment {
+func (r restarts) apply(a brokerapi.Assignment, storage string) brokerapi.Assignment {
 	for _, node := range (store.Shard{Assignment: a}).Holders() {
 		if wiped, ok := r[node]; ok {
 			a, _ = afterRestart(a, storage, node, wiped)
@@ -132,7 +132,7 @@ func (r restarts) apply(a control.Assignment, storage string) control.Assignment
 	return a
 }
 
-func (m *merger) logs(snap *control.Snapshot) {
+func (m *merger) logs(snap *brokerapi.Snapshot) {
 	tx := m.tx
 	ids, names := map[batch.LogID]bool{}, map[catalog.Name]bool{}
 	for _, l := range snap.Logs {
@@ -171,7 +171,7 @@ func (m *merger) logs(snap *control.Snapshot) {
 
 // addedShards adopts the logs that have more shards in a snapshot than in the catalog. It does so even
 // if the catalog's version is higher, because those shards' records would otherwise be unreachable.
-func (m *merger) addedShards(snap *control.Snapshot) {
+func (m *merger) addedShards(snap *brokerapi.Snapshot) {
 	for _, l := range snap.Logs {
 		stored, known := m.tx.Logs[l.ID]
 		_, merged := m.exists[l.ID]
@@ -184,7 +184,7 @@ func (m *merger) addedShards(snap *control.Snapshot) {
 
 // nodes adopts later registrations. It returns the restarts that the snapshot does not know of, and
 // those that the catalog does not know of.
-func (m *merger) nodes(seen []control.Node) (sinceSnapshot, sinceBackup restarts) {
+func (m *merger) nodes(seen []brokerapi.Node) (sinceSnapshot, sinceBackup restarts) {
 	sinceSnapshot, sinceBackup = restarts{}, restarts{}
 	for _, n := range seen {
 		stored, ok := m.tx.Nodes[n.ID]
@@ -203,7 +203,7 @@ func (m *merger) nodes(seen []control.Node) (sinceSnapshot, sinceBackup restarts
 	return sinceSnapshot, sinceBackup
 }
 
-func (m *merger) assignment(ref control.ShardRef) (control.Assignment, bool) {
+func (m *merger) assignment(ref control.ShardRef) (brokerapi.Assignment, bool) {
 	if a, ok := m.shards[ref]; ok {
 		return a, true
 	}

@@ -72,7 +72,7 @@ func (c *Coordinator) register(ctx context.Context, from caller, r brokerapi.Reg
 }
 
 // checkKafkaID refuses a broker that Kafka clients would take for another.
-func checkKafkaID(st *store.State, n control.Node) error {
+func checkKafkaID(st *store.State, n brokerapi.Node) error {
 	if n.KafkaAddress == "" {
 		return nil
 	}
@@ -87,7 +87,7 @@ func checkKafkaID(st *store.State, n control.Node) error {
 
 // afterRestart returns a shard's assignment once node has restarted, and whether it changed. A memory
 // log loses its copy with every restart; if that was the only one, it simply starts empty.
-func afterRestart(a control.Assignment, storage, node string, wiped bool) (control.Assignment, bool) {
+func afterRestart(a brokerapi.Assignment, storage, node string, wiped bool) (brokerapi.Assignment, bool) {
 	switch memory := storage == control.StorageMemory; {
 	case memory && a.Replication != nil:
 		return election.Lose(a, node)

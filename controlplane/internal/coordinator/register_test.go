@@ -17,8 +17,8 @@ func TestRegistrationRefusesCollidingKafkaID(t *testing.T) {
 		starts := map[string]uint64{}
 		register := func(name, kafka string) error {
 			starts[name]++
-			from := caller{node: name, incarnation: control.Incarnation{Disk: name, Starts: starts[name], StartID: rand.Text()}}
-			_, err := r.register(r.ctx, from, brokerapi.Registration{Node: control.Node{ID: name, KafkaAddress: kafka}, Formats: control.SupportedFormats(0)})
+			from := caller{node: name, incarnation: brokerapi.Incarnation{Disk: name, Starts: starts[name], StartID: rand.Text()}}
+			_, err := r.register(r.ctx, from, brokerapi.Registration{Node: brokerapi.Node{ID: name, KafkaAddress: kafka}, Formats: control.SupportedFormats(0)})
 			return err
 		}
 		r.must(register(first, "one:9092"))

@@ -6,17 +6,18 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
 // remnant returns the end of the lost copy of a shard that node has on disk, or zero if it has none.
 // It reports false if node has yet to tell.
-func (s *clusterState) remnant(a store.Shard, node string) (end control.Position, known bool) {
+func (s *clusterState) remnant(a store.Shard, node string) (end brokerapi.Position, known bool) {
 	r, up := s.live[node]
 	if !up || r.Applied < a.Version {
 		return end, false
 	}
-	if i := slices.IndexFunc(r.Remnants, func(x control.Remnant) bool { return x.Shard == a.Ref() }); i >= 0 {
+	if i := slices.IndexFunc(r.Remnants, func(x brokerapi.Remnant) bool { return x.Shard == a.Ref() }); i >= 0 {
 		return r.Remnants[i].Position, !r.Remnants[i].Reading
 	}
 	return end, true
@@ -29,7 +30,7 @@ func (s *clusterState) hasRemnant(a store.Shard, node string) bool {
 
 // bestRemnant returns the lost member with the most recent copy on disk, or "" if none has a copy.
 // It reports false if a broker that may be running has yet to tell.
-func (s *clusterState) bestRemnant(a store.Shard) (best string, furthest control.Position, known bool) {
+func (s *clusterState) bestRemnant(a store.Shard) (best string, furthest brokerapi.Position, known bool) {
 	if a.Replication == nil || s.Logs[a.Log].Storage == control.StorageMemory {
 		return "", furthest, true
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // checkRestored refuses a broker whose directory does not belong to the catalog that
@@ -33,7 +33,7 @@ func (from caller) checkRestored(st *store.State) error {
 // which it first registers. That happens in the commit of the registration, so the broker never sees
 // them without a disk. If its directory is restored again, it has another disk and loses them.
 func nameRestoredDisk(tx *store.Tx, from caller) {
-	unnamed := func(c control.Copy) bool { return c.Node == from.node && c.Disk == "" }
+	unnamed := func(c brokerapi.Copy) bool { return c.Node == from.node && c.Disk == "" }
 	for _, shard := range tx.Shards {
 		a := shard.Assignment
 		switch {

@@ -39,9 +39,9 @@ type rig struct {
 	nodes     map[string]*fakeNode
 	elector   elector
 	away      []string
-	slow      bool                                    // learners never catch up
-	instances []brokerapi.Instance                    // as the brokers report them
-	known     map[control.ShardRef]control.Assignment // what those elections have decided
+	slow      bool                                      // learners never catch up
+	instances []brokerapi.Instance                      // as the brokers report them
+	known     map[control.ShardRef]brokerapi.Assignment // what those elections have decided
 
 	shardBytes int64 // size of every shard
 	measured   int   // number of measurements that the planner has asked for
@@ -51,7 +51,7 @@ type fakeNode struct {
 	checks   []control.StatusCheck
 	warnings []control.StatusWarning
 
-	incarnation          control.Incarnation
+	incarnation          brokerapi.Incarnation
 	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
 	length               uint64
 	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
@@ -59,7 +59,7 @@ type fakeNode struct {
 	unfit                string
 	formats              control.FormatRange // zero for this release's
 	tier                 *brokerapi.TierReport
-	drained              uint64 // its [control.Heartbeat.ReadOnly]
+	drained              uint64 // its [brokerapi.Heartbeat.ReadOnly]
 	rack                 string
 	disk                 int64 // bytes above its reserve; zero if it reports no free space
 	readOnly             bool  // it records no format version
@@ -71,7 +71,7 @@ var orders = catalog.Name{Tenant: control.DefaultTenant, Namespace: control.Defa
 // version, and the replicas elect their leaders.
 func withRig(t *testing.T, brokers int, l control.Log, f func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, known: map[control.ShardRef]control.Assignment{}}
+		r := &rig{t: t, ctx: t.Context(), nodes: map[string]*fakeNode{}, known: map[control.ShardRef]brokerapi.Assignment{}}
 		s, err := store.Open(r.ctx, noBackend{}, store.Options{NewestFormat: nextFormat})
 		r.must(err)
 		r.must(migrate.Run(r.ctx, s, ""))
@@ -119,8 +119,8 @@ func (r *rig) wipe(node string) {
 
 func (r *rig) restart(node string) error {
 	n := r.nodes[node]
-	next := control.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
-	registration := brokerapi.Registration{Node: control.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: cmp.Or(n.formats, control.SupportedFormats(0))}
+	next := brokerapi.Incarnation{Disk: n.incarnation.Disk, Starts: n.incarnation.Starts + 1, StartID: rand.Text()}
+	registration := brokerapi.Registration{Node: brokerapi.Node{ID: node, Rack: n.rack}, Replaces: n.incarnation.StartID, Formats: cmp.Or(n.formats, control.SupportedFormats(0))}
 	_, err := r.register(r.ctx, caller{node: node, incarnation: next}, registration)
 	if err == nil {
 		n.incarnation, n.down = next, false
@@ -128,7 +128,7 @@ func (r *rig) restart(node string) error {
 	return err
 }
 
-func (r *rig) snapshot() control.Snapshot {
+func (r *rig) snapshot() brokerapi.Snapshot {
 	snap, err := r.store.Snapshot(r.ctx)
 	r.must(err)
 	return snap
@@ -142,7 +142,7 @@ func (r *rig) beat() {
 		}
 	}
 	for name, n := range r.nodes {
-		h := control.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
+		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
 		for peer, p := range r.nodes {
 			if p.down {
 				h.Unreachable = append(h.Unreachable, peer)
@@ -157,9 +157,9 @@ func (r *rig) beat() {
 			case slices.Contains(set.Retired, name) && !set.Changing:
 				h.Deleted = append(h.Deleted, a.SetVersion())
 			case a.Leader == "" || !r.hasMajority(set):
-				h.Votes = append(h.Votes, control.Vote{Shard: a.Ref(), Generation: a.Generation, Position: control.Position{Length: n.length}})
+				h.Votes = append(h.Votes, brokerapi.Vote{Shard: a.Ref(), Generation: a.Generation, Position: brokerapi.Position{Length: n.length}})
 			case a.Leader == name && (set.Changing || set.Move != nil):
-				h.Progress = append(h.Progress, control.Progress{SetVersion: a.SetVersion(), Adopted: true, CaughtUp: !r.slow, Copied: 1, Total: 2})
+				h.Progress = append(h.Progress, brokerapi.Progress{SetVersion: a.SetVersion(), Adopted: true, CaughtUp: !r.slow, Copied: 1, Total: 2})
 			}
 		}
 		if !n.down && !n.mute {
@@ -178,16 +178,16 @@ func (r *rig) beat() {
 	}
 }
 
-func (r *rig) running(set *control.Replication) []string {
+func (r *rig) running(set *brokerapi.Replication) []string {
 	return slices.DeleteFunc(slices.Clone(set.Members), func(m string) bool { return !set.Counts(m) || r.nodes[m].down })
 }
 
-func (r *rig) hasMajority(set *control.Replication) bool {
+func (r *rig) hasMajority(set *brokerapi.Replication) bool {
 	return len(r.running(set)) >= set.Majority()
 }
 
 // stepReplicas returns a shard's assignment after one action of its replicas.
-func (r *rig) stepReplicas(catalog control.Assignment) control.Assignment {
+func (r *rig) stepReplicas(catalog brokerapi.Assignment) brokerapi.Assignment {
 	a, _ := catalog.Merge(r.known[catalog.Ref()])
 	if a.Replication == nil {
 		return a
@@ -204,9 +204,9 @@ func (r *rig) stepReplicas(catalog control.Assignment) control.Assignment {
 		set.Version, set.Changing, set.Members, set.Learner = set.Version+1, true, p.Members, p.Learner
 		gone := func(node string) bool { return node != p.Learner && !slices.Contains(p.Members, node) }
 		set.Lost = slices.DeleteFunc(slices.Clone(set.Lost), gone)
-		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c control.Copy) bool { return gone(c.Node) })
+		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c brokerapi.Copy) bool { return gone(c.Node) })
 		if p.Disk != "" {
-			set.Copies = append(set.Copies, control.Copy{Node: p.Learner, Disk: p.Disk, Generation: a.Generation, Version: set.Version})
+			set.Copies = append(set.Copies, brokerapi.Copy{Node: p.Learner, Disk: p.Disk, Generation: a.Generation, Version: set.Version})
 		}
 	}
 	a.Replication = &set

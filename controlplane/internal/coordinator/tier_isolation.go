@@ -10,6 +10,7 @@ import (
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -20,7 +21,7 @@ import (
 const isolationLife = time.Minute
 
 // isolate returns the decision that starts to reduce a shard to its leader, unless that is in progress.
-func isolate(a control.Assignment) []election.Decision {
+func isolate(a brokerapi.Assignment) []election.Decision {
 	if election.Isolating(a) && slices.Contains(a.Replication.Move.To, a.Leader) {
 		return nil
 	}

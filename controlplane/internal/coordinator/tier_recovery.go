@@ -236,7 +236,7 @@ func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decision
 			continue
 		}
 		node := r.targets[p.Shard].Node
-		a := control.Assignment{Log: r.log.ID, Shard: p.Shard, Leader: node, Generation: p.Generation}
+		a := brokerapi.Assignment{Log: r.log.ID, Shard: p.Shard, Leader: node, Generation: p.Generation}
 		if c.local == nil {
 			if r.exists {
 				a = s.view.Latest(tx.Shards[a.Ref()].Assignment)

@@ -31,17 +31,17 @@ func (r *rig) change(f func(*store.Tx)) {
 }
 
 func memberCaller(name string) caller {
-	return caller{node: name, member: "id-" + name, incarnation: control.Incarnation{Disk: name, Starts: 1, StartID: name}}
+	return caller{node: name, member: "id-" + name, incarnation: brokerapi.Incarnation{Disk: name, Starts: 1, StartID: name}}
 }
 
 func (r *rig) registerAs(from caller) error {
-	_, err := r.register(r.ctx, from, brokerapi.Registration{Node: control.Node{ID: from.node}, Formats: control.SupportedFormats(0)})
+	_, err := r.register(r.ctx, from, brokerapi.Registration{Node: brokerapi.Node{ID: from.node}, Formats: control.SupportedFormats(0)})
 	return err
 }
 
 func (r *rig) mergeAs(from caller, revoked ...string) error {
 	from.head = store.Head{Version: 1000, Tag: "another history"}
-	_, err := r.recover(r.ctx, from, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: control.Snapshot{Access: &control.Access{Revoked: revoked}}})
+	_, err := r.recover(r.ctx, from, brokerapi.Recovery{Formats: control.SupportedFormats(0), Snapshot: brokerapi.Snapshot{Access: &brokerapi.Access{Revoked: revoked}}})
 	return err
 }
 
@@ -76,7 +76,7 @@ func TestCertificateFromTheCAIsNotEnoughToRegister(t *testing.T) {
 		t.Errorf("the brokers receive %+v", nodes)
 	}
 
-	r.must(r.store.SetNode(r.ctx, control.Node{ID: "x"})) // as a stored catalog may list it
+	r.must(r.store.SetNode(r.ctx, brokerapi.Node{ID: "x"})) // as a stored catalog may list it
 	r.must(r.registerAs(outsider))
 	r.store.Cached(func(st *store.State) {
 		if faults := uninvited(st); len(faults) != 1 {

@@ -23,6 +23,7 @@ import (
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -90,7 +91,7 @@ func (r *rig) admits(want string, t Token, id, name, host string) {
 
 // register makes a member's broker run.
 func (r *rig) register(name, start string) {
-	must(r.t, r.Store.SetNode(r.t.Context(), control.Node{ID: name, Incarnation: control.Incarnation{StartID: start}}))
+	must(r.t, r.Store.SetNode(r.t.Context(), brokerapi.Node{ID: name, Incarnation: brokerapi.Incarnation{StartID: start}}))
 }
 
 func TestInterruptedJoinRepeatsButAWipedNodeNeedsANewInvitation(t *testing.T) {

@@ -90,12 +90,12 @@ func fill(t *testing.T, s *store.Store, version, next control.Format) {
 		tx.RaiseFormat(version, next)
 		members := []string{"b1", "b2", "b3"}
 		for _, id := range members {
-			tx.PutNode(store.Node{Node: control.Node{ID: id, Incarnation: control.Incarnation{Disk: "disk-" + id, Starts: 1, StartID: "run-" + id}}})
+			tx.PutNode(store.Node{Node: brokerapi.Node{ID: id, Incarnation: brokerapi.Incarnation{Disk: "disk-" + id, Starts: 1, StartID: "run-" + id}}})
 		}
 		l := control.Log{ID: batch.LogID{1}, Name: "orders", Shards: 1, Replicas: 3}
 		l.SetDefaults()
 		tx.PutLog(store.Log{Log: l})
-		tx.Assign(control.Assignment{Log: l.ID, Leader: "b1", Generation: 4, Replication: &control.Replication{Members: members}})
+		tx.Assign(brokerapi.Assignment{Log: l.ID, Leader: "b1", Generation: 4, Replication: &brokerapi.Replication{Members: members}})
 		return nil
 	}))
 }
@@ -148,7 +148,7 @@ func TestInstancesThatStartTogetherMigrateOnce(t *testing.T) {
 		must(0, Run(t.Context(), second, "lab"))
 		// A broker that has registered since must not be superseded by the first.
 		must(0, second.Transact(t.Context(), func(tx *store.Tx) error {
-			tx.PutNode(store.Node{Node: control.Node{ID: "b1", Incarnation: control.Incarnation{StartID: "new"}}})
+			tx.PutNode(store.Node{Node: brokerapi.Node{ID: "b1", Incarnation: brokerapi.Incarnation{StartID: "new"}}})
 			return nil
 		}))
 		return true, nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // create places a log as the coordinator does.
@@ -17,9 +17,9 @@ func (m *model) create(log batch.LogID, shards, replicas int) {
 		nodes = append(nodes, Node{ID: b.ID, Rack: b.Rack, Leads: b.leads, Copies: b.copies})
 	}
 	for shard, set := range Place(nodes, log, shards, replicas) {
-		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: control.Assignment{
+		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: brokerapi.Assignment{
 			Log: log, Shard: uint32(shard), Leader: set[0],
-			Replication: &control.Replication{Members: slices.Sorted(slices.Values(set))},
+			Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
 		}})
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // Policy sets when shards move, and how many at once.
@@ -58,7 +58,7 @@ type Broker struct {
 
 // Shard is a shard and the number of copies that it should have.
 type Shard struct {
-	control.Assignment
+	brokerapi.Assignment
 	Replicas int
 	Exempt   bool // a rebalance leaves it in place
 	Damaged  bool // it has one copy, which cannot be read in full
@@ -83,7 +83,7 @@ type Cluster struct {
 
 // Goal is a move that a shard needs.
 type Goal struct {
-	Shard          control.Assignment
+	Shard          brokerapi.Assignment
 	To             []string
 	Leader, Reason string
 	Waiting        string // why it cannot start yet
@@ -175,7 +175,7 @@ func (b *broker) usable() bool { return b.Up && !b.Unfit && !b.Draining }
 type shard struct {
 	Shard
 	order   uint64
-	move    *control.Move
+	move    *brokerapi.Move
 	members int
 	intact  []*broker // members that have their copy
 	target  []*broker // members once the running move has ended
@@ -228,14 +228,14 @@ func (p *planner) newShard(in Shard) *shard {
 
 // Set returns a shard's replica set, also if it has only one copy or has lost that one. The caller
 // must not modify the result.
-func Set(a control.Assignment) *control.Replication {
+func Set(a brokerapi.Assignment) *brokerapi.Replication {
 	switch {
 	case a.Replication != nil:
 		return a.Replication
 	case a.Leader == "":
-		return &control.Replication{}
+		return &brokerapi.Replication{}
 	}
-	return &control.Replication{Members: []string{a.Leader}}
+	return &brokerapi.Replication{Members: []string{a.Leader}}
 }
 
 func (p *planner) lookup(ids []string) []*broker {

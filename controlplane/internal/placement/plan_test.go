@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -33,8 +34,8 @@ func newModel(seed uint64, brokers, racks, shards, replicas int) *model {
 	}
 	log := batch.LogID{byte(seed)}
 	for i, set := range Place(nodes, log, shards, replicas) {
-		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: control.Assignment{
-			Log: log, Shard: uint32(i), Leader: set[0], Replication: &control.Replication{Members: slices.Sorted(slices.Values(set))},
+		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: brokerapi.Assignment{
+			Log: log, Shard: uint32(i), Leader: set[0], Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
 		}})
 	}
 	return m
@@ -57,7 +58,7 @@ func (m *model) settle(t *testing.T) (moves int) {
 		result := Plan(m.Cluster)
 		for _, g := range result.Start {
 			r := g.Shard.Replication
-			r.Move = &control.Move{From: r.Members, To: slices.Sorted(slices.Values(g.To)), Leader: g.Leader, Reason: g.Reason}
+			r.Move = &brokerapi.Move{From: r.Members, To: slices.Sorted(slices.Values(g.To)), Leader: g.Leader, Reason: g.Reason}
 		}
 		if moves += len(result.Start); moves > 10*len(m.Shards) {
 			t.Fatalf("still moving after %d moves", moves)
@@ -90,7 +91,7 @@ func (m *model) settle(t *testing.T) (moves int) {
 
 func endMove(s *Shard) {
 	move := s.Replication.Move
-	if s.Replication = (&control.Replication{Members: move.To}); move.Leader != "" {
+	if s.Replication = (&brokerapi.Replication{Members: move.To}); move.Leader != "" {
 		s.Leader = move.Leader
 	} else if !slices.Contains(move.To, s.Leader) {
 		s.Leader = move.To[0]
@@ -214,7 +215,7 @@ func TestRepairs(t *testing.T) {
 			s.Replicas = tc.replicas
 		}
 		if tc.movingTo != "" {
-			s.Replication.Move = &control.Move{To: strings.Split(tc.movingTo, ""), Reason: control.MoveOperator}
+			s.Replication.Move = &brokerapi.Move{To: strings.Split(tc.movingTo, ""), Reason: control.MoveOperator}
 		}
 		for i := range m.Brokers {
 			b := &m.Brokers[i]
@@ -285,7 +286,7 @@ func TestDamagedShardDoesNotHoldUpOthers(t *testing.T) {
 	for i := range 3 {
 		m.Shards[i].Damaged = true
 	}
-	m.Shards[0].Replication.Move = &control.Move{From: []string{"0"}, To: []string{"1"}, Reason: control.MoveRebalance}
+	m.Shards[0].Replication.Move = &brokerapi.Move{From: []string{"0"}, To: []string{"1"}, Reason: control.MoveRebalance}
 	if r := Plan(m.Cluster); len(r.Start) != 1 || r.Start[0].Shard.Shard != 3 || len(r.Pending) > 0 {
 		t.Errorf("got %+v, want a move of the intact shard only", r)
 	}

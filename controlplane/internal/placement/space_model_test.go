@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -106,7 +107,7 @@ func (m *diskModel) start(t *testing.T, g Goal) {
 		limit = 100
 	}
 	before := r.Move
-	r.Move = &control.Move{From: r.Members, To: slices.Sorted(slices.Values(g.To)), Leader: g.Leader, Reason: g.Reason}
+	r.Move = &brokerapi.Move{From: r.Members, To: slices.Sorted(slices.Values(g.To)), Leader: g.Leader, Reason: g.Reason}
 	m.progress[g.Shard.Shard] = 0
 	if len(g.To) != 3 {
 		t.Errorf("a move leaves shard %d with %v", g.Shard.Shard, g.To)

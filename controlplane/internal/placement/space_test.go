@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // scene is a cluster of the brokers a to e, each with a disk of 100 bytes.
@@ -34,8 +34,8 @@ func (c *scene) add(members string, bytes int64) *Shard {
 	for _, id := range set {
 		c.at(id).Free -= bytes
 	}
-	c.Shards = append(c.Shards, Shard{Replicas: len(set), Bytes: bytes, Assignment: control.Assignment{
-		Log: batch.LogID{byte(len(c.Shards))}, Leader: set[0], Replication: &control.Replication{Members: set},
+	c.Shards = append(c.Shards, Shard{Replicas: len(set), Bytes: bytes, Assignment: brokerapi.Assignment{
+		Log: batch.LogID{byte(len(c.Shards))}, Leader: set[0], Replication: &brokerapi.Replication{Members: set},
 	}})
 	return &c.Shards[len(c.Shards)-1]
 }
@@ -47,7 +47,7 @@ func (c *scene) ballast(d, e int64) {
 }
 
 func moving(s *Shard, from, to, reason string) {
-	s.Replication.Move = &control.Move{From: strings.Split(from, ""), To: strings.Split(to, ""), Reason: reason}
+	s.Replication.Move = &brokerapi.Move{From: strings.Split(from, ""), To: strings.Split(to, ""), Reason: reason}
 }
 
 func describe(r Result) string {

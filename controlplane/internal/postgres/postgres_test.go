@@ -22,6 +22,7 @@ import (
 	"margay.dev/controlplane/internal/catalogtest"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/postgrestest"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -110,7 +111,7 @@ func testStalledWriter(t *testing.T, url string) {
 	a, _ := open(t, url)
 	b, _ := open(t, url)
 	refs := []control.ShardRef{{Log: must(a.Create(t.Context(), newLog("'; --\x00"), "n1")).ID}}
-	var granted []control.Assignment
+	var granted []brokerapi.Assignment
 	overtake := sync.OnceFunc(func() { must(b.Lead(t.Context(), "n1", refs)) })
 	must(0, a.Transact(t.Context(), func(tx *store.Tx) error {
 		granted = tx.Lead("n1", refs)

@@ -17,7 +17,7 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // faultyDisk makes a member's writes hang or fail.
@@ -124,7 +124,7 @@ func TestOnlyVoterOutlastsASlowWrite(t *testing.T) {
 	s := l.store(h)
 	h.disk.hung.Store(true)
 	written := make(chan error, 1)
-	go func() { written <- s.SetNode(t.Context(), control.Node{ID: "a"}) }()
+	go func() { written <- s.SetNode(t.Context(), brokerapi.Node{ID: "a"}) }()
 	l.await("the write to stall", h.db.Load().disk.stalled)
 	if h.db.Load().transport.sidelined() {
 		t.Error("the only voter has stepped aside")
@@ -235,7 +235,7 @@ func TestFullDisksAreNamedAsTheCauseOfAnOutage(t *testing.T) {
 	for _, h := range l.hosts {
 		h.disk.full.Store(true)
 	}
-	if s.SetNode(t.Context(), control.Node{ID: "refused"}) == nil {
+	if s.SetNode(t.Context(), brokerapi.Node{ID: "refused"}) == nil {
 		t.Fatal("full disks have stored a change")
 	}
 	voters := l.hosts[0].db.Load().Voters()

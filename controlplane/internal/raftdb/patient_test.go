@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 type slowWrites struct {
@@ -31,7 +31,7 @@ func TestMemberCatchesUpOverASlowLink(t *testing.T) {
 	l := newLab(t, 3)
 	leader, others := l.split()
 	others[0].stop()
-	s, large := l.store(leader), control.Node{ID: "a", Address: strings.Repeat("x", 150_000)}
+	s, large := l.store(leader), brokerapi.Node{ID: "a", Address: strings.Repeat("x", 150_000)}
 	l.await("a write", func() bool { return s.SetNode(t.Context(), large) == nil })
 	for _, h := range l.hosts {
 		h.slow.Store(true)

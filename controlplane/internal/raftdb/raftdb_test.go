@@ -24,8 +24,8 @@ import (
 	"margay.dev/controlplane/internal/catalogtest"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/internal/trust"
+	"margay.dev/internal/brokerapi"
 	poll "margay.dev/wire/await"
-	"margay.dev/wire/control"
 )
 
 // host is an address at which members run, one after the other.
@@ -178,7 +178,7 @@ func (l *lab) leader() *host {
 
 func (l *lab) write(h *host, name string) {
 	s := l.store(h)
-	l.await("a write", func() bool { return s.SetNode(l.t.Context(), control.Node{ID: name}) == nil })
+	l.await("a write", func() bool { return s.SetNode(l.t.Context(), brokerapi.Node{ID: name}) == nil })
 }
 
 func (l *lab) expect(h *host, want ...string) {

@@ -12,10 +12,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// kindScraper takes the place of a row's kind for a metrics key, which [control.Access] lists by its hash.
+// kindScraper takes the place of a row's kind for a metrics key, which [brokerapi.Access] lists by its hash.
 const kindScraper = "scraper"
 
-// reachesBrokers reports whether a table is part of [control.Access].
+// reachesBrokers reports whether a table is part of [brokerapi.Access].
 func reachesBrokers(kind string) bool { return kind == kindQuota || kind == kindRevocation }
 
 // AccessSince returns what changed in the Access after a version for which [State.Since] is not full.

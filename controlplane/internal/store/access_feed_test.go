@@ -24,7 +24,7 @@ func TestAccessDiffLeadsFromEveryVersionToTheCurrentRules(t *testing.T) {
 	c := &storedCatalog{State: newState(nil), t: t, rows: map[rowID]Row{}}
 	c.write(func(tx *Tx) { tx.PutMeta(Meta{Cluster: "lab"}) })
 	quotas, revoked, scrapers := map[string]control.Quota{}, map[string]bool{}, map[string]time.Time{}
-	history := map[uint64]*control.Access{}
+	history := map[uint64]*brokerapi.Access{}
 	for range 120 {
 		history[c.Head.Version] = c.access
 		n := rng.IntN(4)

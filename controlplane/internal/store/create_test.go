@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -38,7 +39,7 @@ func TestConcurrentCreationsShareACommit(t *testing.T) {
 				l := control.Log{ID: batch.NewLogID(), Tenant: "acme", Namespace: "prod", Name: name, Shards: 1}
 				go func() {
 					_, err := s.CreatePlaced(WithIntent(t.Context(), &Intent{}), l, func(tx *Tx) error {
-						tx.Assign(control.Assignment{Log: l.ID, Leader: []string{"n1", "n2"}[tx.Leads["n1"]]})
+						tx.Assign(brokerapi.Assignment{Log: l.ID, Leader: []string{"n1", "n2"}[tx.Leads["n1"]]})
 						return nil
 					})
 					if !errors.Is(err, want) {

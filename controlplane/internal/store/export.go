@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -93,13 +94,13 @@ func ExportedLogs(e *control.CatalogExport) ([]control.Log, error) {
 	return slices.DeleteFunc(st.Since(0).Logs, func(l control.Log) bool { return l.Deleted }), nil
 }
 
-// ExportedScrapers returns the metrics keys of an export, as [control.Access.IsScraper] needs them.
-func ExportedScrapers(e *control.CatalogExport) (*control.Access, error) {
+// ExportedScrapers returns the metrics keys of an export, as [brokerapi.Access.IsScraper] needs them.
+func ExportedScrapers(e *control.CatalogExport) (*brokerapi.Access, error) {
 	st, err := exportedState(e)
 	if err != nil {
 		return nil, err
 	}
-	return &control.Access{Scrapers: st.scrapers}, nil
+	return &brokerapi.Access{Scrapers: st.scrapers}, nil
 }
 
 // WithoutTrust returns a copy of an export that lacks everything by which a caller or a server could

@@ -18,8 +18,8 @@ import (
 
 // Since returns what changed after a version, at a cost proportional to the result. If the version
 // is zero, in the future or older than the journal, it returns the whole catalog.
-func (st *State) Since(after uint64) control.Change {
-	c := control.Change{Snapshot: control.Snapshot{
+func (st *State) Since(after uint64) brokerapi.Change {
+	c := brokerapi.Change{Snapshot: brokerapi.Snapshot{
 		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
 		Transactions: st.Transactions, Format: st.Format, NextFormat: st.NextFormat, RestoredVersion: st.Meta.RestoredVersion,
 		ReadOnly: st.ReadOnly(),
@@ -28,7 +28,7 @@ func (st *State) Since(after uint64) control.Change {
 		c.Nodes[i].Key = st.Member(n.ID).Key
 	}
 	for _, k := range st.sortedSigningKeys() {
-		c.SigningKeys = append(c.SigningKeys, control.Key{ID: k.ID, Public: bytes.Clone(k.public)})
+		c.SigningKeys = append(c.SigningKeys, brokerapi.TokenKey{ID: k.ID, Public: bytes.Clone(k.public)})
 	}
 	var logs []batch.LogID
 	var shards []control.ShardRef
@@ -64,7 +64,7 @@ func (st *State) Since(after uint64) control.Change {
 }
 
 // Snapshot implements catalog.Feed.
-func (s *Store) Snapshot(ctx context.Context) (snap control.Snapshot, err error) {
+func (s *Store) Snapshot(ctx context.Context) (snap brokerapi.Snapshot, err error) {
 	err = s.View(ctx, func(st *State) error {
 		snap = st.Since(0).Snapshot
 		return nil
@@ -73,7 +73,7 @@ func (s *Store) Snapshot(ctx context.Context) (snap control.Snapshot, err error)
 }
 
 // Changes waits until the catalog's version differs from after and returns the difference.
-func (s *Store) Changes(ctx context.Context, after uint64) (c control.Change, err error) {
+func (s *Store) Changes(ctx context.Context, after uint64) (c brokerapi.Change, err error) {
 	if _, err := s.Wait(ctx, after); err != nil && !errors.Is(err, catalog.ErrVersion) {
 		return c, err
 	}
@@ -108,7 +108,7 @@ func (s *Store) Wait(ctx context.Context, after uint64) (uint64, error) {
 }
 
 // Lead implements catalog.Feed.
-func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) (granted []control.Assignment, err error) {
+func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) (granted []brokerapi.Assignment, err error) {
 	err = s.Transact(ctx, func(tx *Tx) error {
 		granted = tx.Lead(node, refs)
 		return nil
@@ -121,8 +121,8 @@ func (s *Store) Lead(ctx context.Context, node string, refs []control.ShardRef) 
 
 // Lead raises the generation of each one-copy shard in refs that is assigned to node, and returns
 // those assignments. Any other shard, and one that elects its own leader, gets none.
-func (tx *Tx) Lead(node string, refs []control.ShardRef) []control.Assignment {
-	granted := make([]control.Assignment, 0, len(refs))
+func (tx *Tx) Lead(node string, refs []control.ShardRef) []brokerapi.Assignment {
+	granted := make([]brokerapi.Assignment, 0, len(refs))
 	seen := make(map[control.ShardRef]bool, len(refs))
 	for _, ref := range refs {
 		a := tx.Shards[ref].Assignment
@@ -137,7 +137,7 @@ func (tx *Tx) Lead(node string, refs []control.ShardRef) []control.Assignment {
 }
 
 // SetNode implements catalog.Feed.
-func (s *Store) SetNode(ctx context.Context, n control.Node) error {
+func (s *Store) SetNode(ctx context.Context, n brokerapi.Node) error {
 	return wrap(s.Transact(ctx, func(tx *Tx) error {
 		if n.ID == "" {
 			return errors.New("an id is required")

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -21,7 +22,7 @@ func (s *Store) Create(ctx context.Context, l control.Log, leader string) (contr
 			return errors.New("a leader is required")
 		}
 		for shard := range uint32(l.Shards) {
-			tx.Assign(control.Assignment{Log: l.ID, Shard: shard, Leader: leader})
+			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: shard, Leader: leader})
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -168,7 +169,7 @@ func (r *logRow) log() Log {
 
 // Shard is a shard in the catalog.
 type Shard struct {
-	control.Assignment
+	brokerapi.Assignment
 	Version uint64 // version of the commit that changed it last
 	// LedSince is a version that has the current leader and generation, the first one if known.
 	LedSince uint64
@@ -209,25 +210,25 @@ func (s Shard) Lost() []string {
 }
 
 type shardRow struct {
-	Log         batch.LogID          `json:"log"`
-	Shard       uint32               `json:"shard"`
-	Version     uint64               `json:"version"`
-	Leader      string               `json:"leader"`
-	Generation  uint64               `json:"generation"`
-	Replication *control.Replication `json:"replication,omitempty"`
-	Single      control.SingleCopy   `json:"single,omitzero"`
-	LostBy      string               `json:"lost_by,omitempty"` // the broker that lost the only copy
+	Log         batch.LogID            `json:"log"`
+	Shard       uint32                 `json:"shard"`
+	Version     uint64                 `json:"version"`
+	Leader      string                 `json:"leader"`
+	Generation  uint64                 `json:"generation"`
+	Replication *brokerapi.Replication `json:"replication,omitempty"`
+	Single      brokerapi.SingleCopy   `json:"single,omitzero"`
+	LostBy      string                 `json:"lost_by,omitempty"` // the broker that lost the only copy
 }
 
 func (r *shardRow) shard() Shard {
-	return Shard{Version: r.Version, LedSince: r.Version, lostBy: r.LostBy, Assignment: control.Assignment{
+	return Shard{Version: r.Version, LedSince: r.Version, lostBy: r.LostBy, Assignment: brokerapi.Assignment{
 		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication, Single: r.Single,
 	}}
 }
 
 // Node is a broker in the catalog.
 type Node struct {
-	control.Node
+	brokerapi.Node
 	Registered time.Time
 	Former     []string // start ids of the processes that this one replaced, latest first
 	Draining   bool
@@ -237,17 +238,17 @@ type Node struct {
 }
 
 type nodeRow struct {
-	ID           string              `json:"id"`
-	Address      string              `json:"address"`
-	KafkaAddress string              `json:"kafka_address,omitempty"`
-	PeerAddress  string              `json:"peer_address,omitempty"`
-	Rack         string              `json:"rack,omitempty"`
-	Incarnation  control.Incarnation `json:"incarnation,omitzero"`
-	Registered   time.Time           `json:"registered,omitzero"`
-	Former       []string            `json:"former,omitempty"`
-	Draining     bool                `json:"draining,omitempty"`
-	Removed      bool                `json:"removed,omitempty"`
-	Formats      control.FormatRange `json:"formats,omitzero"`
+	ID           string                `json:"id"`
+	Address      string                `json:"address"`
+	KafkaAddress string                `json:"kafka_address,omitempty"`
+	PeerAddress  string                `json:"peer_address,omitempty"`
+	Rack         string                `json:"rack,omitempty"`
+	Incarnation  brokerapi.Incarnation `json:"incarnation,omitzero"`
+	Registered   time.Time             `json:"registered,omitzero"`
+	Former       []string              `json:"former,omitempty"`
+	Draining     bool                  `json:"draining,omitempty"`
+	Removed      bool                  `json:"removed,omitempty"`
+	Formats      control.FormatRange   `json:"formats,omitzero"`
 }
 
 func newNodeRow(n Node) nodeRow {
@@ -261,7 +262,7 @@ func newNodeRow(n Node) nodeRow {
 func (r *nodeRow) node() Node {
 	return Node{
 		Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Formats: r.Formats,
-		Node: control.Node{
+		Node: brokerapi.Node{
 			ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
 			PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 		},

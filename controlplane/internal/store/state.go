@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"margay.dev/controlplane/catalog"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -114,7 +115,7 @@ func (st *State) ShardsOf(id batch.LogID) iter.Seq[Shard] {
 }
 
 // NodeList returns the registered nodes in order of name.
-func (st *State) NodeList() (nodes []control.Node) {
+func (st *State) NodeList() (nodes []brokerapi.Node) {
 	for _, id := range slices.Sorted(maps.Keys(st.Nodes)) {
 		nodes = append(nodes, st.Nodes[id].Node)
 	}

@@ -5,16 +5,16 @@ package store
 import (
 	"slices"
 
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // StoredLogs returns the cluster, the restored version and the logs of a catalog's rows.
-func StoredLogs(rows []Row) (control.Snapshot, error) {
+func StoredLogs(rows []Row) (brokerapi.Snapshot, error) {
 	st := newState(nil)
 	apply, err := st.decode(slices.DeleteFunc(rows, func(r Row) bool { return r.Kind != KindMeta && r.Kind != KindLog }))
 	if err != nil {
-		return control.Snapshot{}, err
+		return brokerapi.Snapshot{}, err
 	}
 	apply()
-	return control.Snapshot{Cluster: st.Meta.Cluster, RestoredVersion: st.Meta.RestoredVersion, Logs: st.Since(0).Logs}, nil
+	return brokerapi.Snapshot{Cluster: st.Meta.Cluster, RestoredVersion: st.Meta.RestoredVersion, Logs: st.Since(0).Logs}, nil
 }

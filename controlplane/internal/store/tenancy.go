@@ -60,7 +60,7 @@ type tenancy struct {
 	logins    brokerapi.LoginIndex
 	scrapers  map[string]time.Time
 	logCounts map[string]int // by "tenant" and by "tenant/namespace"
-	access    *control.Access
+	access    *brokerapi.Access
 }
 
 type revocation struct {
@@ -71,7 +71,7 @@ type revocation struct {
 func (st *State) initTenancy() {
 	st.tenancy = tenancy{
 		tables: map[string]anyTable{}, keyIDs: map[string]map[string]string{}, logins: brokerapi.LoginIndex{},
-		scrapers: map[string]time.Time{}, logCounts: map[string]int{}, access: &control.Access{},
+		scrapers: map[string]time.Time{}, logCounts: map[string]int{}, access: &brokerapi.Access{},
 	}
 	st.Tenants = newTable[control.ScopeSpec](st, "tenant")
 	st.Namespaces = newTable[control.ScopeSpec](st, "namespace")
@@ -105,7 +105,7 @@ func (st *State) dropRow(kind, key string, d *delta) {
 }
 
 // Access returns the revocations, quotas and metrics keys as last loaded.
-func (s *Store) Access() (a *control.Access) {
+func (s *Store) Access() (a *brokerapi.Access) {
 	s.Cached(func(st *State) { a = st.access })
 	return a
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -79,7 +80,7 @@ func (tx *Tx) deleteShards(id batch.LogID) {
 }
 
 // Assign adds or replaces a shard's assignment.
-func (tx *Tx) Assign(a control.Assignment) {
+func (tx *Tx) Assign(a brokerapi.Assignment) {
 	row := shardRow{
 		Log: a.Log, Shard: a.Shard, Version: tx.next.Version,
 		Leader: a.Leader, Generation: a.Generation, Replication: a.Replication, Single: a.Single,

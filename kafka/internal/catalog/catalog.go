@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/router"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -30,7 +31,7 @@ type Broker struct {
 func BrokerID(name string) int32 { return control.KafkaBrokerID(name) }
 
 // NewBroker reports false if the broker has no Kafka listener.
-func NewBroker(n control.Node) (Broker, bool) {
+func NewBroker(n brokerapi.Node) (Broker, bool) {
 	host, text, _ := net.SplitHostPort(n.KafkaAddress) // after a failure, the port is empty
 	port, err := strconv.ParseUint(text, 10, 16)
 	return Broker{ID: BrokerID(n.ID), Name: n.ID, Host: host, Rack: n.Rack, Port: int32(port)}, err == nil
@@ -46,22 +47,22 @@ type Source interface {
 
 // Catalog holds what the routing table lacks: the brokers and the replica sets. It is safe for concurrent use.
 type Catalog struct {
-	self   control.Node
+	self   brokerapi.Node
 	source Source
 
 	mu          sync.Mutex
 	brokers     []Broker // the brokers with a Kafka listener; the slice is replaced, never modified
 	total       int      // number of brokers, including those without a Kafka listener
-	replicas    map[batch.LogID]map[uint32]*control.Replication
+	replicas    map[batch.LogID]map[uint32]*brokerapi.Replication
 	unreachable []string
 	probedAt    time.Time
 	readOnly    control.ReadOnly
 }
 
 // New returns the catalog of the broker self, whose Kafka address must be valid.
-func New(self control.Node, s Source) *Catalog {
+func New(self brokerapi.Node, s Source) *Catalog {
 	c := &Catalog{self: self, source: s}
-	c.Follow(&control.Change{Full: true})
+	c.Follow(&brokerapi.Change{Full: true})
 	return c
 }
 
@@ -79,18 +80,18 @@ func (c *Catalog) ReadOnly() *code.Error {
 }
 
 // Follow applies a change. It does not block.
-func (c *Catalog) Follow(change *control.Change) {
+func (c *Catalog) Follow(change *brokerapi.Change) {
 	brokers := c.listBrokers(change.Nodes)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readOnly = change.ReadOnly
 	c.brokers, c.total = brokers, max(len(change.Nodes), 1)
 	if change.Full {
-		c.replicas = map[batch.LogID]map[uint32]*control.Replication{}
+		c.replicas = map[batch.LogID]map[uint32]*brokerapi.Replication{}
 	}
 	for _, a := range change.Assignments {
 		if c.replicas[a.Log] == nil {
-			c.replicas[a.Log] = map[uint32]*control.Replication{}
+			c.replicas[a.Log] = map[uint32]*brokerapi.Replication{}
 		}
 		c.replicas[a.Log][a.Shard] = a.Replication
 	}
@@ -106,7 +107,7 @@ func (c *Catalog) Follow(change *control.Change) {
 
 // listBrokers returns the brokers with a Kafka listener, by id. A broker serves before it is
 // registered, so its id may collide with another's. The later name is then omitted.
-func (c *Catalog) listBrokers(nodes []control.Node) []Broker {
+func (c *Catalog) listBrokers(nodes []brokerapi.Node) []Broker {
 	self := c.self
 	var all []Broker
 	for _, n := range nodes {
@@ -147,7 +148,7 @@ func (c *Catalog) BrokerCount() int {
 }
 
 // Replication returns the replica set of a shard, or nil if it has one copy.
-func (c *Catalog) Replication(log batch.LogID, shard uint32) *control.Replication {
+func (c *Catalog) Replication(log batch.LogID, shard uint32) *brokerapi.Replication {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.replicas[log][shard]

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/epoch"
 	"margay.dev/router"
 	"margay.dev/wire/control"
@@ -18,7 +19,7 @@ func (memberBroker) Standalone() bool      { return false }
 func (memberBroker) Unreachable() []string { return nil }
 
 func TestCommittedEpochAboveTheLeadersIsDropped(t *testing.T) {
-	s := New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, memberBroker{})
+	s := New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, memberBroker{})
 	orders := Topic{Log: &control.Log{CreatedAt: time.Now()}, Routes: []router.Shard{{Generation: 3}}}
 	current := s.LeaderEpoch(orders, 0)
 	for committed, want := range map[int32]int32{0: 0, 7: 7, current + 1: epoch.None} {

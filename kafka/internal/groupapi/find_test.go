@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupshards"
@@ -16,7 +17,6 @@ import (
 	"margay.dev/kafka/internal/user"
 	"margay.dev/router"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -42,7 +42,7 @@ func (c *newCluster) EnableTransactions(context.Context) error {
 func TestOnlyAProducerEnablesTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &newCluster{routes: router.NewTable("b1")}
-		known, quiet := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, cluster), func(string, ...any) {}
+		known, quiet := catalog.New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, cluster), func(string, ...any) {}
 		groups := groupshards.New(groupshards.Config{Catalog: known, Report: quiet, CreateCache: cluster.CreateCache})
 		service := txnservice.New(txnservice.Config{Catalog: known, Groups: groups, Broker: cluster})
 		c := &Handler{User: user.New(known), Catalog: known, Groups: groups, Transactions: service}

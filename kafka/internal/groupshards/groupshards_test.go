@@ -8,11 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/router"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 type routes struct {
@@ -26,7 +26,7 @@ func TestFailedCreationOfTheCacheIsNotRepeatedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		attempts := 0
 		g := New(Config{
-			Catalog: catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: router.NewTable("b1")}),
+			Catalog: catalog.New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: router.NewTable("b1")}),
 			Report:  func(string, ...any) {},
 			CreateCache: func(context.Context) error {
 				attempts++

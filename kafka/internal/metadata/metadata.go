@@ -9,11 +9,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/kafka/internal/user"
-	"margay.dev/wire/control"
 )
 
 // Handler serves one user. Only CreateMissing may be nil.
@@ -184,7 +184,7 @@ func (v *topicView) describePartition(t catalog.Topic, partition int32) kmsg.Met
 
 // replicasOf lists a shard's replicas with the preferred leader first. That is the leader itself,
 // unless a move is about to replace it. The set is nil for a shard with one copy.
-func replicasOf(set *control.Replication, leader string) []string {
+func replicasOf(set *brokerapi.Replication, leader string) []string {
 	var members []string
 	preferred := leader
 	if set != nil {

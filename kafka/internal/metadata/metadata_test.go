@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
-	"margay.dev/wire/control"
 )
 
 // twoBrokers is the view of b1 while b2 does not respond.
@@ -18,8 +18,8 @@ type twoBrokers struct{ catalog.Source }
 func (twoBrokers) Unreachable() []string { return []string{"b2"} }
 
 func TestUnreachableBrokerStaysListedUntilItIsAbsent(t *testing.T) {
-	known := catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, twoBrokers{})
-	known.Follow(&control.Change{Snapshot: control.Snapshot{Nodes: []control.Node{{ID: "b2", KafkaAddress: "b2:9092"}}}})
+	known := catalog.New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, twoBrokers{})
+	known.Follow(&brokerapi.Change{Snapshot: brokerapi.Snapshot{Nodes: []brokerapi.Node{{ID: "b2", KafkaAddress: "b2:9092"}}}})
 	for name, c := range map[string]struct {
 		absent func() []string
 		want   int
@@ -36,7 +36,7 @@ func TestUnreachableBrokerStaysListedUntilItIsAbsent(t *testing.T) {
 }
 
 func TestReplicasBeginWithThePreferredLeader(t *testing.T) {
-	set := &control.Replication{Members: []string{"a", "b", "c"}}
+	set := &brokerapi.Replication{Members: []string{"a", "b", "c"}}
 	for leader, want := range map[string][]string{"": {"a", "b", "c"}, "c": {"c", "a", "b"}, "d": {"d", "a", "b", "c"}} {
 		if got := replicasOf(set, leader); !slices.Equal(got, want) {
 			t.Errorf("with the leader %q: got %v, want %v", leader, got, want)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/groupshards"
@@ -65,7 +66,7 @@ func New(cfg Config) *Service {
 func (t *Service) Close() { t.links.close() }
 
 // Follow applies a change of the catalog. It does not block.
-func (t *Service) Follow(change *control.Change) {
+func (t *Service) Follow(change *brokerapi.Change) {
 	if change.Transactions {
 		t.enabled.Store(true)
 	}

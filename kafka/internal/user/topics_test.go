@@ -5,6 +5,7 @@ package user
 import (
 	"testing"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/router"
@@ -28,7 +29,7 @@ func TestLookupRevealsNoTopicWithoutAGrant(t *testing.T) {
 	}
 	table := router.NewTable("b1")
 	table.Swap(router.New(1, "b1", logs))
-	u := New(catalog.New(control.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: table}))
+	u := New(catalog.New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, routes{table: table}))
 	u.Tenant, u.Namespace = "acme", "prod"
 	u.SetClaims(&token.Claims{Tenant: "acme", Grants: []token.Grant{{Actions: []token.Action{token.Subscribe}, Resource: "acme/prod/o*"}}})
 

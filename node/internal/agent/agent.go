@@ -38,7 +38,7 @@ type Config struct {
 	// TLS presents the broker's certificate and verifies the control plane's.
 	TLS     *tls.Config
 	Cluster string
-	Node    control.Node
+	Node    brokerapi.Node
 	// Dir is the broker's data directory, where the catalog is saved.
 	Dir string
 	// Volume is the [brokerapi.Report.Volume] of Dir.
@@ -69,7 +69,7 @@ type Config struct {
 
 // Broker is the source of an agent's reports. Its methods must be safe for concurrent use.
 type Broker interface {
-	Heartbeat() control.Heartbeat
+	Heartbeat() brokerapi.Heartbeat
 	HeartbeatChanged() <-chan struct{}
 }
 
@@ -244,24 +244,24 @@ func (a *Agent) retry(ctx context.Context, in *instance, step func() error, fina
 
 // Changes implements host.ChangeFeed. The result is incremental if after is the version that the
 // previous call returned.
-func (a *Agent) Changes(ctx context.Context, after uint64) (control.Change, error) {
+func (a *Agent) Changes(ctx context.Context, after uint64) (brokerapi.Change, error) {
 	if err := a.catalog.wait(ctx, after); err != nil {
-		return control.Change{}, err
+		return brokerapi.Change{}, err
 	}
 	return a.catalog.take(after), nil
 }
 
 // Watch implements host.ControlPlane.
-func (a *Agent) Watch(ctx context.Context, after uint64) (control.Snapshot, error) {
+func (a *Agent) Watch(ctx context.Context, after uint64) (brokerapi.Snapshot, error) {
 	if err := a.catalog.wait(ctx, after); err != nil {
-		return control.Snapshot{}, err
+		return brokerapi.Snapshot{}, err
 	}
 	_, snap := a.catalog.snapshot()
 	return snap, nil
 }
 
 // Lead implements host.ControlPlane. The certificate determines the node.
-func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (granted []control.Assignment, err error) {
+func (a *Agent) Lead(ctx context.Context, _ string, refs []control.ShardRef) (granted []brokerapi.Assignment, err error) {
 	err = a.anyInstance(func(in *instance) error {
 		return a.call(ctx, in, brokerapi.LeadPath, a.catalog.position(), brokerapi.Lead(refs), &granted)
 	})

@@ -21,9 +21,9 @@ type catalog struct {
 	urgent chan struct{}                  // signalled by changes that should be saved without delay
 
 	mu      sync.Mutex
-	common  control.Snapshot // the catalog without its logs and assignments
+	common  brokerapi.Snapshot // the catalog without its logs and assignments
 	logs    map[batch.LogID]control.Log
-	shards  map[control.ShardRef]control.Assignment
+	shards  map[control.ShardRef]brokerapi.Assignment
 	changed chan struct{} // closed and replaced on every change
 	unsaved backlog
 	growing map[batch.LogID]bool // the logs that are about to get more shards
@@ -37,7 +37,7 @@ type catalog struct {
 func newCatalog() *catalog {
 	c := &catalog{
 		urgent: make(chan struct{}, 1), changed: make(chan struct{}),
-		logs: map[batch.LogID]control.Log{}, shards: map[control.ShardRef]control.Assignment{},
+		logs: map[batch.LogID]control.Log{}, shards: map[control.ShardRef]brokerapi.Assignment{},
 		growing: map[batch.LogID]bool{},
 	}
 	c.head.Store(&brokerapi.Head{})
@@ -46,7 +46,7 @@ func newCatalog() *catalog {
 
 func (c *catalog) position() brokerapi.Head { return *c.head.Load() }
 
-func (c *catalog) access() *control.Access {
+func (c *catalog) access() *brokerapi.Access {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.common.Access
@@ -141,7 +141,7 @@ func (c *catalog) wait(ctx context.Context, after uint64) error {
 }
 
 // take returns what the host lacks if it is at version after.
-func (c *catalog) take(after uint64) (change control.Change) {
+func (c *catalog) take(after uint64) (change brokerapi.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if after == 0 || after != c.taken {
@@ -154,7 +154,7 @@ func (c *catalog) take(after uint64) (change control.Change) {
 	return change
 }
 
-func (c *catalog) snapshot() (brokerapi.Head, control.Snapshot) {
+func (c *catalog) snapshot() (brokerapi.Head, brokerapi.Snapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.position(), collect(c, c.logs, c.shards).Snapshot
@@ -168,7 +168,7 @@ func (c *catalog) takeUnsaved() (brokerapi.Head, backlog) {
 }
 
 // takeWhole is [catalog.snapshot] for a save. It drops the unsaved changes, which the result includes.
-func (c *catalog) takeWhole() (brokerapi.Head, control.Snapshot) {
+func (c *catalog) takeWhole() (brokerapi.Head, brokerapi.Snapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unsaved.take()
@@ -188,8 +188,8 @@ func (c *catalog) isAddingShards() bool {
 }
 
 // collect returns the current state of the logs and shards that are keys of the maps.
-func collect[L, S any](c *catalog, logs map[batch.LogID]L, shards map[control.ShardRef]S) control.Change {
-	change := control.Change{Snapshot: c.common}
+func collect[L, S any](c *catalog, logs map[batch.LogID]L, shards map[control.ShardRef]S) brokerapi.Change {
+	change := brokerapi.Change{Snapshot: c.common}
 	change.Nodes, change.SigningKeys = slices.Clone(change.Nodes), slices.Clone(change.SigningKeys)
 	for _, id := range slices.SortedFunc(maps.Keys(logs), brokerapi.CompareLogs) {
 		if l, ok := c.logs[id]; ok {
@@ -207,10 +207,10 @@ func collect[L, S any](c *catalog, logs map[batch.LogID]L, shards map[control.Sh
 }
 
 // lists reports whether the catalog includes the registration of n.
-func (c *catalog) lists(n control.Node) bool {
+func (c *catalog) lists(n brokerapi.Node) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.common.Nodes, func(m control.Node) bool { return m.ID == n.ID && m.Incarnation == n.Incarnation })
+	return slices.ContainsFunc(c.common.Nodes, func(m brokerapi.Node) bool { return m.ID == n.ID && m.Incarnation == n.Incarnation })
 }
 
 // unknown removes the shards of known logs from refs.
@@ -223,7 +223,7 @@ func (c *catalog) unknown(refs []control.ShardRef) []control.ShardRef {
 	})
 }
 
-// NodeKey returns a broker's [control.Node.Key], and whether the broker is registered.
+// NodeKey returns a broker's [brokerapi.Node.Key], and whether the broker is registered.
 func (a *Agent) NodeKey(node string) (key string, registered bool) {
 	a.catalog.mu.Lock()
 	defer a.catalog.mu.Unlock()

@@ -114,7 +114,7 @@ func (d *keyDirectory) takeWhole() brokerapi.KeyChanges {
 
 // claims returns the claims that the control plane would put in the key's token, with the key's own
 // expiry. It reports false alike for an unknown id, a wrong secret and a revoked key.
-func (d *keyDirectory) claims(apiKey string, access *control.Access) (token.Claims, bool) {
+func (d *keyDirectory) claims(apiKey string, access *brokerapi.Access) (token.Claims, bool) {
 	id, _ := identity.KeyID(apiKey)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -126,7 +126,7 @@ func (d *keyDirectory) claims(apiKey string, access *control.Access) (token.Clai
 }
 
 // login returns a login and the claims of its token, or zero values if it is unknown or revoked.
-func (d *keyDirectory) login(name brokerapi.LoginName, access *control.Access) (brokerapi.Login, token.Claims) {
+func (d *keyDirectory) login(name brokerapi.LoginName, access *brokerapi.Access) (brokerapi.Login, token.Claims) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	l := d.logins[name]
@@ -148,7 +148,7 @@ func (d *keyDirectory) provider(tenant, name string) (brokerapi.Provider, bool) 
 }
 
 // activeProviders returns the providers that are not revoked, by "tenant/name".
-func (d *keyDirectory) activeProviders(access *control.Access) iter.Seq2[string, control.ProviderSpec] {
+func (d *keyDirectory) activeProviders(access *brokerapi.Access) iter.Seq2[string, control.ProviderSpec] {
 	d.mu.Lock()
 	providers := d.providers
 	d.mu.Unlock()
@@ -162,7 +162,7 @@ func (d *keyDirectory) activeProviders(access *control.Access) iter.Seq2[string,
 }
 
 // userClaims completes the claims of a provider's user.
-func (d *keyDirectory) userClaims(user token.Claims, roles []string, access *control.Access) (token.Claims, bool) {
+func (d *keyDirectory) userClaims(user token.Claims, roles []string, access *brokerapi.Access) (token.Claims, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.withRoles(user, roles, access)
@@ -173,7 +173,7 @@ func ownClaims(id string, k brokerapi.Key) token.Claims {
 }
 
 // withRoles adds the grants of roles to claims, unless the claims are revoked. The caller holds mu.
-func (d *keyDirectory) withRoles(c token.Claims, roles []string, access *control.Access) (token.Claims, bool) {
+func (d *keyDirectory) withRoles(c token.Claims, roles []string, access *brokerapi.Access) (token.Claims, bool) {
 	// The catalog may be more recent than the directory, so its revocations come first.
 	if access.Revokes(&c) {
 		return token.Claims{}, false

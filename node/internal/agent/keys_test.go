@@ -33,10 +33,10 @@ func TestRevocationsOverrideAnOlderKeyDirectory(t *testing.T) {
 	if !ok || !c.AllowsKey(token.Publish, "acme/prod/t", []byte("d1/x")) || c.AllowsKey(token.Publish, "acme/prod/t", []byte("d2/x")) {
 		t.Fatalf("claims %+v, %v", c, ok)
 	}
-	if narrowed, ok := d.claims(plain, &control.Access{Revoked: []string{"role/1"}}); !ok || len(narrowed.Grants) > 0 {
+	if narrowed, ok := d.claims(plain, &brokerapi.Access{Revoked: []string{"role/1"}}); !ok || len(narrowed.Grants) > 0 {
 		t.Errorf("revoked role: %+v, %v", narrowed, ok)
 	}
-	if _, ok := d.claims(plain, &control.Access{Revoked: []string{c.Subject}}); ok {
+	if _, ok := d.claims(plain, &brokerapi.Access{Revoked: []string{c.Subject}}); ok {
 		t.Error("a revoked key was verified")
 	}
 	for _, wrong := range []string{"", "mgk_", plain + "a", plain[:len(plain)-1] + "0"} {

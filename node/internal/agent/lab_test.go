@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/controlplane"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -109,8 +110,8 @@ type fakeBroker struct {
 	changed chan struct{}
 
 	mu    sync.Mutex
-	beat  control.Heartbeat
-	votes map[control.ShardRef]control.Vote
+	beat  brokerapi.Heartbeat
+	votes map[control.ShardRef]brokerapi.Vote
 	fulls int
 }
 
@@ -119,7 +120,7 @@ func (l *lab) config(name string) Config {
 	must(0, identity.IssueNode(l.certs, name))
 	return Config{
 		URLs: l.urls, TLS: must(identity.LoadNode(l.certs, name)).ClientTLS(""), Cluster: "lab", Dir: l.TempDir(), Logger: l.logger(name),
-		Node:    control.Node{ID: name, Address: name + ":7420", Incarnation: control.Incarnation{Disk: rand.Text(), StartID: rand.Text()}},
+		Node:    brokerapi.Node{ID: name, Address: name + ":7420", Incarnation: brokerapi.Incarnation{Disk: rand.Text(), StartID: rand.Text()}},
 		Formats: control.SupportedFormats(0),
 	}
 }
@@ -130,7 +131,7 @@ func (l *lab) start(cfg Config) *fakeBroker {
 	ctx, cancel := context.WithTimeout(l.Context(), patience)
 	defer cancel()
 	b := &fakeBroker{
-		Agent: must(Start(ctx, cfg)), ended: make(chan error, 1), changed: make(chan struct{}, 1), votes: map[control.ShardRef]control.Vote{},
+		Agent: must(Start(ctx, cfg)), ended: make(chan error, 1), changed: make(chan struct{}, 1), votes: map[control.ShardRef]brokerapi.Vote{},
 	}
 	b.stop = l.spawn(b.follow, func(ctx context.Context) { b.ended <- b.Run(ctx, b) })
 	l.brokers[cfg.Node.ID] = b
@@ -187,19 +188,19 @@ func (b *fakeBroker) follow(ctx context.Context) {
 			}
 			for _, a := range c.Assignments {
 				if delete(b.votes, a.Ref()); a.Leader == "" {
-					b.votes[a.Ref()] = control.Vote{Shard: a.Ref(), Generation: a.Generation}
+					b.votes[a.Ref()] = brokerapi.Vote{Shard: a.Ref(), Generation: a.Generation}
 				}
 			}
 		})
 	}
 }
 
-func (b *fakeBroker) snapshot() control.Snapshot {
+func (b *fakeBroker) snapshot() brokerapi.Snapshot {
 	_, snap := b.catalog.snapshot()
 	return snap
 }
 
-func (b *fakeBroker) Heartbeat() control.Heartbeat {
+func (b *fakeBroker) Heartbeat() brokerapi.Heartbeat {
 	assignments := b.snapshot().Assignments
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -215,7 +216,7 @@ func (b *fakeBroker) Heartbeat() control.Heartbeat {
 }
 
 // step returns the assignment after the next action that this broker takes as a replica. The caller holds mu.
-func (b *fakeBroker) step(a control.Assignment) (_ control.Assignment, ok bool) {
+func (b *fakeBroker) step(a brokerapi.Assignment) (_ brokerapi.Assignment, ok bool) {
 	if a.Replication == nil {
 		return a, false
 	}
@@ -231,7 +232,7 @@ func (b *fakeBroker) step(a control.Assignment) (_ control.Assignment, ok bool) 
 		set.Version, set.Changing, set.Members = set.Version+1, true, p.Members
 		gone := func(node string) bool { return !slices.Contains(p.Members, node) }
 		set.Lost = slices.DeleteFunc(slices.Clone(set.Lost), gone)
-		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c control.Copy) bool { return gone(c.Node) })
+		set.Copies = slices.DeleteFunc(slices.Clone(set.Copies), func(c brokerapi.Copy) bool { return gone(c.Node) })
 	default:
 		return a, false
 	}
@@ -240,7 +241,7 @@ func (b *fakeBroker) step(a control.Assignment) (_ control.Assignment, ok bool) 
 }
 
 // wins reports whether a shard's replicas need a new leader, and would elect this broker. The caller holds mu.
-func (b *fakeBroker) wins(a control.Assignment) bool {
+func (b *fakeBroker) wins(a brokerapi.Assignment) bool {
 	set, self := a.Replication, b.cfg.Node
 	running := slices.DeleteFunc(slices.Clone(set.Members), func(m string) bool {
 		return !set.Counts(m) || slices.Contains(b.beat.Unreachable, m)

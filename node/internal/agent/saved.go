@@ -27,9 +27,9 @@ const (
 )
 
 type savedCatalog struct {
-	Head     brokerapi.Head   `json:"head"`
-	Disk     string           `json:"disk"`
-	Snapshot control.Snapshot `json:"snapshot"`
+	Head     brokerapi.Head     `json:"head"`
+	Disk     string             `json:"disk"`
+	Snapshot brokerapi.Snapshot `json:"snapshot"`
 }
 
 const catalogFormat = "margay-catalog 1"
@@ -59,15 +59,15 @@ func (a *Agent) load() (bool, error) {
 }
 
 func (s *savedCatalog) asChanges() brokerapi.Changes {
-	return brokerapi.Changes{Head: s.Head, Change: &control.Change{Snapshot: s.Snapshot, Full: true}}
+	return brokerapi.Changes{Head: s.Head, Change: &brokerapi.Change{Snapshot: s.Snapshot, Full: true}}
 }
 
 // Saved returns the catalog that a broker has last saved in its data directory.
-func Saved(dir string) (control.Snapshot, error) {
+func Saved(dir string) (brokerapi.Snapshot, error) {
 	path := filepath.Join(dir, FileName)
 	saved, _, err := readSaved(path)
 	if err != nil {
-		return control.Snapshot{}, fmt.Errorf("read %s: %w", path, err)
+		return brokerapi.Snapshot{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return saved.Snapshot, nil
 }

@@ -61,11 +61,11 @@ func agentWithLogs(t *testing.T, n int) (a *Agent, path string) {
 func addLogs(a *Agent, n int) {
 	base := a.catalog.position()
 	head := brokerapi.Head{Version: base.Version + 1}
-	change := &control.Change{Snapshot: control.Snapshot{Cluster: "lab", Version: head.Version}, Full: base.Version == 0}
+	change := &brokerapi.Change{Snapshot: brokerapi.Snapshot{Cluster: "lab", Version: head.Version}, Full: base.Version == 0}
 	for range n {
 		id := batch.NewLogID()
 		change.Logs = append(change.Logs, control.Log{ID: id, Name: id.String(), Shards: 1})
-		change.Assignments = append(change.Assignments, control.Assignment{Log: id, Leader: "b1", Generation: 1})
+		change.Assignments = append(change.Assignments, brokerapi.Assignment{Log: id, Leader: "b1", Generation: 1})
 	}
 	a.catalog.apply(base, brokerapi.Changes{Head: head, Change: change})
 }
@@ -225,12 +225,12 @@ func TestOneQuotaOrRevocationIsSentAndSavedAlone(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		change  func()
-		applied func(*control.Access) bool
+		applied func(*brokerapi.Access) bool
 	}{
-		{"a quota", func() { must(admin.SetQuota(ctx, "t1", 0, control.Quota{BytesIn: 5})) }, func(a *control.Access) bool {
+		{"a quota", func() { must(admin.SetQuota(ctx, "t1", 0, control.Quota{BytesIn: 5})) }, func(a *brokerapi.Access) bool {
 			return a.Quotas["t1"].BytesIn == 5
 		}},
-		{"a revocation", func() { must(0, admin.Keys("default").Delete(ctx, "k", 0)) }, func(a *control.Access) bool {
+		{"a revocation", func() { must(0, admin.Keys("default").Delete(ctx, "k", 0)) }, func(a *brokerapi.Access) bool {
 			return slices.Contains(a.Revoked, "key/"+key.ID)
 		}},
 	} {

@@ -28,14 +28,14 @@ func TestCatalogRecordsTheGenerationOfAnOnlyCopy(t *testing.T) {
 	}
 
 	a.Generation = 7
-	b.with(func() { b.beat.Assignments = []control.Assignment{a} })
+	b.with(func() { b.beat.Assignments = []brokerapi.Assignment{a} })
 	l.awaitShard("first", control.ShardOnline, a.Generation)
 	l.await("the catalog to record it", func() bool { return b.snapshot().Assignments[0] == a })
 }
 
 func TestNewLogIsSavedWithoutDelay(t *testing.T) {
 	c := newCatalog()
-	var change control.Change
+	var change brokerapi.Change
 	change.Logs = []control.Log{{Name: "new"}}
 	c.apply(c.position(), brokerapi.Changes{Head: brokerapi.Head{Version: 1}, Change: &change})
 	if len(c.urgent) == 0 {

@@ -29,7 +29,7 @@ func CheckCluster(ctx context.Context, cfg Config) error {
 	if unreadable == nil && saved.Snapshot.Format >= control.FormatMinimum {
 		return nil
 	}
-	cfg.Node.Incarnation = control.Incarnation{StartID: "format-check"} // every request needs one
+	cfg.Node.Incarnation = brokerapi.Incarnation{StartID: "format-check"} // every request needs one
 	a, err := newAgent(cfg)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ import (
 // dirWithCatalog returns a data directory whose saved catalog has a version.
 func dirWithCatalog(t *testing.T, version control.Format) string {
 	a := offlineAgent(t.TempDir())
-	saved := savedCatalog{Head: brokerapi.Head{Version: 1}, Snapshot: control.Snapshot{Cluster: "lab", Version: 1, Format: version}}
+	saved := savedCatalog{Head: brokerapi.Head{Version: 1}, Snapshot: brokerapi.Snapshot{Cluster: "lab", Version: 1, Format: version}}
 	a.catalog.apply(brokerapi.Head{}, saved.asChanges())
 	must(a.save(true))
 	return a.cfg.Dir

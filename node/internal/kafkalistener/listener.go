@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/broker"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/descriptors"
@@ -96,7 +97,7 @@ func (k *listener) Configure(d *descriptors.Budget, cfg *broker.Config) {
 	k.sockets = d.TakeSockets()
 	cfg.KafkaEnabled = true
 	// Open sets server before the broker calls these.
-	cfg.OnChange = func(change *control.Change) { k.server.Follow(change) }
+	cfg.OnChange = func(change *brokerapi.Change) { k.server.Follow(change) }
 	cfg.GuardWrites = func(ctx context.Context, shard control.ShardRef, producer int64) error {
 		return k.server.GuardWrite(ctx, shard, producer)
 	}

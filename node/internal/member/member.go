@@ -20,6 +20,7 @@ import (
 	"margay.dev/broker"
 	"margay.dev/broker/host"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/faults"
 	"margay.dev/node/internal/agent"
 	"margay.dev/node/internal/datadir"
@@ -225,7 +226,7 @@ func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 	if err != nil {
 		return fmt.Errorf("listen for other brokers (--peer-listen): %w", err)
 	}
-	a, err := agent.Start(ctx, m.registration(control.Node{
+	a, err := agent.Start(ctx, m.registration(brokerapi.Node{
 		ID:          m.Name,
 		Address:     n.Address,
 		Rack:        m.Rack,
@@ -262,7 +263,7 @@ func (m *Role) Open(ctx context.Context, cfg *broker.Config, resetKey *[32]byte)
 }
 
 // registration returns the configuration of the broker's agent.
-func (m *Role) registration(self control.Node) agent.Config {
+func (m *Role) registration(self brokerapi.Node) agent.Config {
 	n := m.node
 	cfg := m.agentConfig(m.ControlPlanes, m.instanceTLS())
 	cfg.Node = self

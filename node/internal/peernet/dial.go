@@ -10,13 +10,13 @@ import (
 	"net/http/httptrace"
 	"strings"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/node/internal/fallback"
-	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
 // DialPeer verifies the broker's name, not its host, so one broker cannot stand in for another.
-func (p *Network) DialPeer(ctx context.Context, to control.Node) (session.Conn, error) {
+func (p *Network) DialPeer(ctx context.Context, to brokerapi.Node) (session.Conn, error) {
 	t := p.Verify.AddTo(p.Cert.ClientTLS(to.ID))
 	if p.Transport == QUIC {
 		return p.dialQUIC(ctx, to.PeerAddress, t, p.session)

@@ -49,7 +49,7 @@ type Network struct {
 	sockets     sockets.Pair
 	memory      fallback.Memory
 	peerPorts   sync.Map // each dialed broker's address for clients, to its address for peers
-	dialed      sync.Map // each dialed broker's name, to its [control.Node]
+	dialed      sync.Map // each dialed broker's name, to its [brokerapi.Node]
 	forwarding  tlsConns
 }
 

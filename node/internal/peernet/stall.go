@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 )
 
@@ -18,7 +18,7 @@ func (p *Network) AvoidTLS(node string) {
 	if !known {
 		return
 	}
-	to := stored.(control.Node)
+	to := stored.(brokerapi.Node)
 	p.memory.NoteStall(to.PeerAddress)
 	for _, conn := range p.forwarding.take(to.Address) {
 		session.Abandon(conn, code.Unavailable, "the link between the brokers stalls over TCP") // its owner closes it

@@ -13,14 +13,14 @@ import (
 
 	"margay.dev/cluster/tests/explore"
 	"margay.dev/controlplane/election"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // storedShard is a shard with an appointed replica set, as the catalog and the brokers have stored it.
 type storedShard struct {
 	leader     string
 	generation uint64
-	set        control.Replication
+	set        brokerapi.Replication
 	logs       [most]string // one digit for the generation of each batch
 	committed  string
 	promised   [most]uint64
@@ -32,67 +32,67 @@ func nodes(names string) []string { return strings.Split(names, "") }
 
 var (
 	abc        = nodes("abc")
-	replacingC = &control.Move{From: abc, To: nodes("abd")}
+	replacingC = &brokerapi.Move{From: abc, To: nodes("abd")}
 	// The last committed batch is on a bare majority, and a has another one after it.
 	bareMajority = [most]string{"1222", "122", "1"}
 	movedAway    = storedShard{
-		leader: "c", generation: 3, set: control.Replication{Members: nodes("cde"), Version: 6, Retired: nodes("ab")},
+		leader: "c", generation: 3, set: brokerapi.Replication{Members: nodes("cde"), Version: 6, Retired: nodes("ab")},
 		logs: [most]string{"12", "12", "1233", "1233", "123"}, committed: "1233",
 	}
 )
 
 var storedShards = map[string]storedShard{
-	"serving": {leader: "a", generation: 2, set: control.Replication{Members: abc}, logs: bareMajority, committed: "122"},
+	"serving": {leader: "a", generation: 2, set: brokerapi.Replication{Members: abc}, logs: bareMajority, committed: "122"},
 	"open election": {
-		generation: 3, set: control.Replication{Members: abc, Successor: "c"}, logs: bareMajority, committed: "122", promised: [most]uint64{1: 3},
+		generation: 3, set: brokerapi.Replication{Members: abc, Successor: "c"}, logs: bareMajority, committed: "122", promised: [most]uint64{1: 3},
 	},
 	"named leader has yet to begin": {
-		leader: "b", generation: 3, set: control.Replication{Members: abc, LeaderStart: "1", Elected: control.Position{Generation: 2, Length: 3}},
+		leader: "b", generation: 3, set: brokerapi.Replication{Members: abc, LeaderStart: "1", Elected: brokerapi.Position{Generation: 2, Length: 3}},
 		logs: bareMajority, committed: "122", promised: [most]uint64{1: 3, 2: 3},
 	},
 	"longest log has diverged": {
-		generation: 4, set: control.Replication{Members: abc}, logs: [most]string{"12222", "123", "123"}, committed: "123",
+		generation: 4, set: brokerapi.Replication{Members: abc}, logs: [most]string{"12222", "123", "123"}, committed: "123",
 	},
 	"promises above the catalog": {
-		leader: "a", generation: 2, set: control.Replication{Members: abc},
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: abc},
 		logs: [most]string{"122", "1227", "1227"}, committed: "1227", promised: [most]uint64{1: 9, 2: 7},
 	},
 	"learner": {
-		leader: "a", generation: 2, set: control.Replication{Members: abc, Learner: "d", Version: 1, Move: replacingC},
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: abc, Learner: "d", Version: 1, Move: replacingC},
 		logs: [most]string{"1222", "122", "1", "1222"}, committed: "122",
 	},
 	"added member is not adopted": {
-		leader: "a", generation: 2, set: control.Replication{Members: nodes("abcd"), Version: 2, Changing: true, Move: replacingC},
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: nodes("abcd"), Version: 2, Changing: true, Move: replacingC},
 		logs: [most]string{"1222", "122", "1", "12"}, committed: "122",
 	},
 	"removed member is not adopted": {
-		generation: 3, set: control.Replication{Members: nodes("abd"), Version: 3, Changing: true, Retired: nodes("c"), Move: replacingC},
+		generation: 3, set: brokerapi.Replication{Members: nodes("abd"), Version: 3, Changing: true, Retired: nodes("c"), Move: replacingC},
 		logs: [most]string{"1222", "122", "122", "1"}, committed: "122",
 	},
 	"shrunk to the leader": {
-		leader: "a", generation: 2, set: control.Replication{Members: nodes("a"), Version: 2, Changing: true, Retired: nodes("bc")},
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: nodes("a"), Version: 2, Changing: true, Retired: nodes("bc")},
 		logs: bareMajority, committed: "122",
 	},
 	"only copy begins to move": {
-		generation: 3, set: control.Replication{Members: nodes("a"), Move: &control.Move{From: nodes("a"), To: nodes("b")}},
+		generation: 3, set: brokerapi.Replication{Members: nodes("a"), Move: &brokerapi.Move{From: nodes("a"), To: nodes("b")}},
 		logs: [most]string{"122"}, committed: "122",
 	},
 	"moved away": movedAway,
 	"lost member": {
-		leader: "a", generation: 2, set: control.Replication{Members: abc, Lost: nodes("b"), Abandoned: nodes("b")},
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: abc, Lost: nodes("b"), Abandoned: nodes("b")},
 		logs: [most]string{"122", "", "1"}, committed: "122", wiped: "b",
 	},
 	"member wiped since": {
-		leader: "a", generation: 2, set: control.Replication{Members: abc}, logs: [most]string{"122", "", "1"}, committed: "122", replaced: "b",
+		leader: "a", generation: 2, set: brokerapi.Replication{Members: abc}, logs: [most]string{"122", "", "1"}, committed: "122", replaced: "b",
 	},
 	"forced": {
 		generation: 3, logs: bareMajority, committed: "1",
-		set: control.Replication{Members: nodes("c"), Version: 1, Changing: true, Forced: true, Retired: nodes("ab"), Abandoned: nodes("ab")},
+		set: brokerapi.Replication{Members: nodes("c"), Version: 1, Changing: true, Forced: true, Retired: nodes("ab"), Abandoned: nodes("ab")},
 	},
 }
 
 // firstSet is the assignment that every broker has saved. It is the oldest that the shard has had.
-var firstSet = control.Assignment{Leader: "a", Generation: 1, Replication: &control.Replication{Members: abc}}
+var firstSet = brokerapi.Assignment{Leader: "a", Generation: 1, Replication: &brokerapi.Replication{Members: abc}}
 
 func entriesOf(log string) (entries []entry) {
 	for _, digit := range log {
@@ -116,7 +116,7 @@ func (s storedShard) start(left allowance) *electorate {
 		}
 		w.saveCatalog(n)
 	}
-	w.store(w.convert(control.Assignment{Leader: s.leader, Generation: s.generation, Replication: &s.set}))
+	w.store(w.convert(brokerapi.Assignment{Leader: s.leader, Generation: s.generation, Replication: &s.set}))
 	if s.replaced != "" {
 		w.brokers[brokerIndex(s.replaced)].incarnation.Disk += "'"
 	}
@@ -126,10 +126,10 @@ func (s storedShard) start(left allowance) *electorate {
 	return w
 }
 
-func (w *electorate) convert(a control.Assignment) control.Assignment {
-	var registered []control.Node
+func (w *electorate) convert(a brokerapi.Assignment) brokerapi.Assignment {
+	var registered []brokerapi.Node
 	for n, name := range brokerNames {
-		registered = append(registered, control.Node{ID: name, Incarnation: w.brokers[n].incarnation})
+		registered = append(registered, brokerapi.Node{ID: name, Incarnation: w.brokers[n].incarnation})
 	}
 	a, _ = election.NewView(registered, nil).Convert(a)
 	return a

@@ -9,7 +9,7 @@ import (
 
 	"margay.dev/broker/replica"
 	"margay.dev/controlplane/election"
-	"margay.dev/wire/control"
+	"margay.dev/internal/brokerapi"
 )
 
 // stepKind is a kind of action of an [electorate].
@@ -259,7 +259,7 @@ func (w *electorate) manage(s step) {
 	default:
 		w.catalog = w.dumps[len(w.dumps)-1-s.arg]
 		for i := range w.size {
-			w.brokers[i].heartbeat = control.Heartbeat{}
+			w.brokers[i].heartbeat = brokerapi.Heartbeat{}
 		}
 	}
 }
@@ -280,7 +280,7 @@ func (w *electorate) progress(k stepKind) (sum uint64) {
 func (w *electorate) propose(n int, nodes []string) {
 	a := w.brokers[n].core.Assignment()
 	set := *a.Replication
-	p := &control.Proposal{Generation: a.Generation, Version: set.Version, Members: slices.Clone(set.Members), Learner: set.Learner}
+	p := &brokerapi.Proposal{Generation: a.Generation, Version: set.Version, Members: slices.Clone(set.Members), Learner: set.Learner}
 	for _, node := range nodes {
 		switch i := slices.Index(p.Members, node); {
 		case i >= 0:

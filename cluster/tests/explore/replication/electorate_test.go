@@ -10,8 +10,8 @@ import (
 	"margay.dev/broker/replica"
 	"margay.dev/cluster/tests/explore/deep"
 	"margay.dev/controlplane/election"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // This file models one shard.
@@ -26,17 +26,17 @@ func brokerIndex(name string) int { return slices.Index(brokerNames, name) }
 type broker struct {
 	disk        disk
 	record      replica.Record
-	incarnation control.Incarnation
+	incarnation brokerapi.Incarnation
 	core        *replica.Core
-	catalog     control.Assignment // the latest that the broker has read
-	saved       control.Assignment // the one before, if a power cut may return to it
-	heartbeat   control.Heartbeat  // the latest that the control plane has received
+	catalog     brokerapi.Assignment // the latest that the broker has read
+	saved       brokerapi.Assignment // the one before, if a power cut may return to it
+	heartbeat   brokerapi.Heartbeat  // the latest that the control plane has received
 	due         time.Duration
-	leased      *control.Replication // the set that leaseEnd belongs to
-	leaseEnd    time.Duration        // cached as in the host, so it outlives the sessions
-	received    bool                 // it has received a request since it last advanced
-	harmed      bool                 // a fault has destroyed a copy of this broker
-	deleted     bool                 // it has removed its retired copy
+	leased      *brokerapi.Replication // the set that leaseEnd belongs to
+	leaseEnd    time.Duration          // cached as in the host, so it outlives the sessions
+	received    bool                   // it has received a request since it last advanced
+	harmed      bool                   // a fault has destroyed a copy of this broker
+	deleted     bool                   // it has removed its retired copy
 }
 
 // electorate is the explored system.
@@ -47,26 +47,26 @@ type electorate struct {
 	brokers  [most]broker
 	sessions [most][most]session // by dialing broker and peer
 	side     uint8               // one bit for each broker; those with equal bits reach each other
-	catalog  control.Assignment
-	dumps    []control.Assignment // every state that the catalog has had
+	catalog  brokerapi.Assignment
+	dumps    []brokerapi.Assignment // every state that the catalog has had
 	writes   byte
 	// arbitrary means that the catalog's proposals do not come from the control plane's rules.
 	arbitrary bool
 
 	// History for the checks.
 	led       []uint64
-	written   []control.Assignment // by leaders
+	written   []brokerapi.Assignment // by leaders
 	committed []commit
 }
 
 // newElectorate returns a shard on the first three brokers that have caught up with their leader, a.
 func newElectorate(size int, left allowance) *electorate {
 	w := &electorate{size: size, left: left, now: time.Hour, arbitrary: left[propose] > 0}
-	set := &control.Replication{Members: brokerNames[:3], LeaderStart: "1"}
+	set := &brokerapi.Replication{Members: brokerNames[:3], LeaderStart: "1"}
 	for _, name := range set.Members {
-		set.Copies = append(set.Copies, control.Copy{Node: name, Disk: name, Generation: 1})
+		set.Copies = append(set.Copies, brokerapi.Copy{Node: name, Disk: name, Generation: 1})
 	}
-	w.store(control.Assignment{Leader: "a", Generation: 1, Replication: set})
+	w.store(brokerapi.Assignment{Leader: "a", Generation: 1, Replication: set})
 	for n := range size {
 		w.brokers[n].incarnation.Disk, w.brokers[n].catalog = brokerNames[n], w.catalog
 		w.saveCatalog(n)
@@ -90,7 +90,7 @@ func (w *electorate) Clone() *electorate {
 
 func (w *electorate) Fingerprint() uint64 { return deep.Sum(kinds, w) }
 
-func (w *electorate) store(a control.Assignment) {
+func (w *electorate) store(a brokerapi.Assignment) {
 	if a = a.Expand(); a != w.catalog { // the model has no shards with one copy
 		w.catalog, w.dumps = a, push(w.dumps, a)
 	}
@@ -274,20 +274,20 @@ func (w *electorate) report(n int) {
 
 func (w *electorate) sendHeartbeat(n int) {
 	x := &w.brokers[n]
-	x.heartbeat = control.Heartbeat{Node: brokerNames[n], Incarnation: x.incarnation, Assignments: []control.Assignment{x.record.Assignment}}
+	x.heartbeat = brokerapi.Heartbeat{Node: brokerNames[n], Incarnation: x.incarnation, Assignments: []brokerapi.Assignment{x.record.Assignment}}
 	x.core.Report(&x.heartbeat)
 	x.heartbeat.Degraded = nil // safety must not depend on it
 	if x.deleted {
-		x.heartbeat.Deleted = []control.SetVersion{x.catalog.SetVersion()}
+		x.heartbeat.Deleted = []brokerapi.SetVersion{x.catalog.SetVersion()}
 	}
 }
 
 // decide stores the control plane's next decision.
 func (w *electorate) decide() {
-	var registered []control.Node
-	var heartbeats []control.Heartbeat
+	var registered []brokerapi.Node
+	var heartbeats []brokerapi.Heartbeat
 	for i := range w.size {
-		registered = append(registered, control.Node{ID: brokerNames[i], Incarnation: w.brokers[i].incarnation})
+		registered = append(registered, brokerapi.Node{ID: brokerNames[i], Incarnation: w.brokers[i].incarnation})
 		heartbeats = append(heartbeats, w.brokers[i].heartbeat)
 	}
 	w.store(election.NewView(registered, heartbeats).Decide(w.catalog).Assignment)
@@ -318,7 +318,7 @@ func (w *electorate) env(n int) electorEnv { return electorEnv{&w.brokers[n].dis
 func (e electorEnv) Store(r replica.Record) error {
 	w, a := e.w, r.Assignment
 	w.brokers[e.self].record = r
-	if i := slices.IndexFunc(w.written, func(x control.Assignment) bool { return x.Compare(a) == 0 }); i < 0 {
+	if i := slices.IndexFunc(w.written, func(x brokerapi.Assignment) bool { return x.Compare(a) == 0 }); i < 0 {
 		w.written = push(w.written, a)
 	} else if x := w.written[i]; x.Leader != a.Leader || !slices.Equal(x.Replication.Copies, a.Replication.Copies) {
 		panic(fmt.Sprintf("S1: two assignments have generation %d and version %d", a.Generation, a.Replication.Version))
@@ -376,12 +376,12 @@ func (electorEnv) Pace(int) time.Duration { return 0 }
 
 // The model has no repairs, no lost/, no congestion and no other shards.
 
-func (electorEnv) PastGap(sequence uint64) uint64        { return sequence }
-func (electorEnv) Keep(uint64) error                     { return nil }
-func (electorEnv) GenerationEnd(uint64) control.Position { return control.Position{} }
-func (electorEnv) MaySend(replica.Session) bool          { return true }
-func (electorEnv) MayReadHistory() bool                  { return true }
-func (electorEnv) HasLiveTraffic() bool                  { return false }
-func (electorEnv) Observe(replica.Event)                 {}
+func (electorEnv) PastGap(sequence uint64) uint64          { return sequence }
+func (electorEnv) Keep(uint64) error                       { return nil }
+func (electorEnv) GenerationEnd(uint64) brokerapi.Position { return brokerapi.Position{} }
+func (electorEnv) MaySend(replica.Session) bool            { return true }
+func (electorEnv) MayReadHistory() bool                    { return true }
+func (electorEnv) HasLiveTraffic() bool                    { return false }
+func (electorEnv) Observe(replica.Event)                   {}
 
 func (e electorEnv) ReadUpTo(sequence uint64, _ int) ([]batch.Batch, error) { return e.Read(sequence) }

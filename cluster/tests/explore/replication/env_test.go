@@ -9,8 +9,8 @@ import (
 
 	"margay.dev/broker/replica"
 	"margay.dev/cluster/tests/explore/deep"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/control"
 )
 
 // entry is a batch of the model.
@@ -35,7 +35,7 @@ func (d *disk) State() replica.LogState {
 	if len(d.entries) == 0 {
 		return replica.LogState{}
 	}
-	end := control.Position{Generation: uint64(d.at(d.length() - 1).generation), Length: d.length()}
+	end := brokerapi.Position{Generation: uint64(d.at(d.length() - 1).generation), Length: d.length()}
 	return replica.LogState{Start: d.start, End: end, Flushed: d.flushed}
 }
 

@@ -16,12 +16,12 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/internal/userinput"
 	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs"
 	"margay.dev/transfer/backup"
 	"margay.dev/transfer/disk"
-	"margay.dev/wire/control"
 )
 
 type restoreFlags struct {
@@ -118,9 +118,9 @@ func (f *restoreFlags) resolve(getenv func(string) string) (err error) {
 	}
 	for _, broker := range f.brokers {
 		name, rack, _ := strings.Cut(strings.TrimSpace(broker), "=")
-		to.Brokers = append(to.Brokers, control.Node{ID: name, Rack: rack})
+		to.Brokers = append(to.Brokers, brokerapi.Node{ID: name, Rack: rack})
 	}
-	listed := slices.ContainsFunc(to.Brokers, func(n control.Node) bool { return n.ID == to.Broker })
+	listed := slices.ContainsFunc(to.Brokers, func(n brokerapi.Node) bool { return n.ID == to.Broker })
 	switch {
 	case to.Postgres != "" && !f.catalog:
 		return errors.New("--postgres needs --catalog")

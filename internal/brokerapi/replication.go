@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control
+package brokerapi
 
 import (
 	"cmp"
 	"slices"
+
+	"margay.dev/wire/control"
 )
 
 // Incarnation identifies one run of a broker process on one data directory.
@@ -78,7 +80,7 @@ type Move struct {
 	From   []string `json:"from"`             // the members when the move began
 	To     []string `json:"to"`               // the members when it ends
 	Leader string   `json:"leader,omitempty"` // the member that should lead then; any if empty
-	Reason string   `json:"reason"`           // why it began, such as "drain"
+	Reason string   `json:"reason"`           // why it began, such as [control.MoveDrain]
 }
 
 // Holds reports whether node keeps an up-to-date copy, as a member or as the learner.
@@ -123,15 +125,15 @@ type Heartbeat struct {
 	// Assignments lists the assignments known to this broker that [Assignment.Merge] would add to
 	// its copy of the catalog.
 	Assignments []Assignment `json:"assignments,omitempty"`
-	// ReadOnly is the [ReadOnly.Version] under which all of this broker's shards have finished their writes.
+	// ReadOnly is the [control.ReadOnly.Version] under which all of this broker's shards have finished their writes.
 	ReadOnly uint64 `json:"read_only,omitempty"`
 }
 
 // SetVersion names one version of a shard's replica set in one generation.
 type SetVersion struct {
-	Shard      ShardRef `json:"shard"`
-	Generation uint64   `json:"generation"`
-	Version    uint64   `json:"version"`
+	Shard      control.ShardRef `json:"shard"`
+	Generation uint64           `json:"generation"`
+	Version    uint64           `json:"version"`
 }
 
 // Progress is a leader's report on a change of its replica set.
@@ -153,9 +155,9 @@ type Progress struct {
 // Vote reports that a replica has no live leader in Generation, and where its flushed log ends. It
 // promises nothing.
 type Vote struct {
-	Shard      ShardRef `json:"shard"`
-	Generation uint64   `json:"generation"`
-	Position   Position `json:"position"`
+	Shard      control.ShardRef `json:"shard"`
+	Generation uint64           `json:"generation"`
+	Position   Position         `json:"position"`
 	// Restarted reports that this log has not caught up with a leader since the broker started.
 	// Recovery cannot detect every loss, such as a disk that was rolled back.
 	Restarted bool `json:"restarted,omitempty"`
@@ -164,9 +166,9 @@ type Vote struct {
 // Loss reports that Node no longer has an intact copy of a shard. It comes from that broker or from
 // the shard's leader.
 type Loss struct {
-	Shard  ShardRef `json:"shard"`
-	Node   string   `json:"node"`
-	Reason string   `json:"reason"`
+	Shard  control.ShardRef `json:"shard"`
+	Node   string           `json:"node"`
+	Reason string           `json:"reason"`
 	// Diverged reports that the copy holds committed batches that its leader lacks.
 	Diverged bool `json:"diverged,omitempty"`
 	// Repairing, in [Heartbeat.Damaged], reports that the broker is fetching the damaged segment
@@ -178,17 +180,17 @@ type Loss struct {
 
 // DegradedShard is a leader's report on a shard that it cannot serve yet or whose followers lag.
 type DegradedShard struct {
-	Shard   ShardRef `json:"shard"`
-	Serving bool     `json:"serving"`
-	Lagging []string `json:"lagging,omitempty"` // followers that are disconnected or catching up
-	Behind  []uint64 `json:"behind,omitempty"`  // committed batches that each of them lacks
+	Shard   control.ShardRef `json:"shard"`
+	Serving bool             `json:"serving"`
+	Lagging []string         `json:"lagging,omitempty"` // followers that are disconnected or catching up
+	Behind  []uint64         `json:"behind,omitempty"`  // committed batches that each of them lacks
 }
 
 // Remnant describes the files that a lost member still has of a shard. They count for no majority,
 // but may be the best choice for a forced promotion.
 type Remnant struct {
-	Shard    ShardRef `json:"shard"`
-	Position Position `json:"position"`
+	Shard    control.ShardRef `json:"shard"`
+	Position Position         `json:"position"`
 	// Reading reports that Position is not known yet.
 	Reading bool `json:"reading,omitempty"`
 }

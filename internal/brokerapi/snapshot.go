@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package control
+package brokerapi
 
 import (
 	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
-
-// ShardRef names one shard of one log.
-type ShardRef struct {
-	Log   batch.LogID
-	Shard uint32
-}
 
 // Assignment records a shard's leader and the highest generation (leader epoch) issued for it.
 // Generation 0 means that the shard has never had a leader.
@@ -31,7 +31,7 @@ type Assignment struct {
 }
 
 // Ref returns the shard that the assignment is for.
-func (a Assignment) Ref() ShardRef { return ShardRef{Log: a.Log, Shard: a.Shard} }
+func (a Assignment) Ref() control.ShardRef { return control.ShardRef{Log: a.Log, Shard: a.Shard} }
 
 // SetVersion identifies the replica set of a replicated shard.
 func (a Assignment) SetVersion() SetVersion {
@@ -52,8 +52,8 @@ type Node struct {
 	Key string `json:",omitempty"`
 }
 
-// Key is the public half of a key that signs tokens.
-type Key struct {
+// TokenKey is the public half of a key that signs tokens.
+type TokenKey struct {
 	ID     string
 	Public ed25519.PublicKey
 }
@@ -65,24 +65,24 @@ type Snapshot struct {
 	Version     uint64
 	Cluster     string
 	Issuer      string // issuer of tokens
-	Logs        []Log
+	Logs        []control.Log
 	Assignments []Assignment
 	Nodes       []Node
-	SigningKeys []Key
+	SigningKeys []TokenKey
 	// Access is shared and must not be modified. In a [Change] that is not full, nil means unchanged.
 	Access *Access `json:",omitempty"`
 	// Transactions is set, permanently, once the cluster has been asked for a Kafka transaction.
 	Transactions bool `json:",omitempty"`
-	// Format is the version that may be written. It is below [FormatMinimum] only in a saved catalog.
-	Format Format `json:",omitempty"`
+	// Format is the version that may be written. It is below [control.FormatMinimum] only in a saved catalog.
+	Format control.Format `json:",omitempty"`
 	// NextFormat is the version that the cluster is moving to, or zero. It becomes Format once every
 	// broker has recorded it in its data directory.
-	NextFormat Format `json:",omitempty"`
+	NextFormat control.Format `json:",omitempty"`
 	// RestoredVersion differs after each `margay restore`, and is zero before the first. With Cluster, it
 	// identifies the owner of the store of tiered logs.
 	RestoredVersion uint64 `json:",omitempty"`
 	// ReadOnly is the zero value unless the shards must refuse changes.
-	ReadOnly ReadOnly `json:",omitzero"`
+	ReadOnly control.ReadOnly `json:",omitzero"`
 }
 
 // Change is the difference between two versions of the catalog. The receiver owns it.
@@ -139,4 +139,34 @@ func (i Incarnation) forksFrom(earlier Incarnation) bool {
 		return other.Branch != own.Base
 	}
 	return false // the control plane has judged a later run of this directory
+}
+
+// Access is what brokers need to enforce revocations and quotas offline. Tokens carry their grants,
+// so its size does not depend on the number of API keys. It is immutable. A nil Access is empty.
+type Access struct {
+	// Revoked lists, in sorted order, the token subjects and sources that were recently revoked.
+	Revoked []string `json:",omitempty"`
+	// Quotas are keyed by a tenant's name or a log's full name.
+	Quotas map[string]control.Quota `json:",omitempty"`
+	// Scrapers maps the hexadecimal SHA-256 of each metrics-only API key to its expiry, or to zero.
+	Scrapers map[string]time.Time `json:",omitempty"`
+}
+
+// Revokes reports whether the token with these claims has been revoked. It does not allocate.
+func (a *Access) Revokes(c *token.Claims) bool {
+	listed := func(id string) bool {
+		_, found := slices.BinarySearch(a.Revoked, id)
+		return found
+	}
+	return a != nil && (listed(c.Subject) || slices.ContainsFunc(c.Sources, listed))
+}
+
+// IsScraper reports whether apiKey is a metrics-only key that has not expired.
+func (a *Access) IsScraper(apiKey string, now time.Time) bool {
+	if a == nil {
+		return false
+	}
+	hash := sha256.Sum256([]byte(apiKey))
+	expires, ok := a.Scrapers[hex.EncodeToString(hash[:])]
+	return ok && (expires.IsZero() || now.Before(expires))
 }
