@@ -208,7 +208,7 @@ type LogUsage struct {
 	RemoteBytes  *int64 `json:"remote_bytes,omitempty" doc:"Size of a tiered log's segments in the store. The newest of them are also on the disks, and count in bytes"`
 	BacklogBytes *int64 `json:"backlog_bytes,omitempty" doc:"Size of a tiered log's sealed segments that await their upload"`
 
-	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Retained offsets that a repair, an accepted loss or one of the longest skips has left empty. They are not part of records"`
+	SkippedOffsets int64 `json:"skipped_offsets,omitempty" doc:"Retained offsets that a repair, an accepted loss or one of the longest skips has left empty, in the shard that has the most. They are not part of records"`
 
 	RecordsIsUpperBound bool `json:"records_is_upper_bound,omitempty" doc:"Whether records may include the offsets of shorter skips"`
 }

@@ -166,8 +166,8 @@ type Log struct {
 	// Forked is set if the log may have lost records in a way that its shards' files do not show, as by
 	// a restore. Their next leaders then give new messages other dedup ids. It cannot be unset.
 	Forked bool `json:",omitempty"`
-	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore or a
-	// promotion sets it, so that the offsets of lost records are not used again.
+	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore, a
+	// promotion or a recovery from the store sets it, so that the offsets of lost records are not used again.
 	SkipTo uint64 `json:",omitempty"`
 
 	CreatedAt time.Time

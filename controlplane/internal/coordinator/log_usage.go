@@ -59,7 +59,7 @@ func (s *measuredCluster) addLog(t *usageSum, id batch.LogID, each func(*brokera
 		t.dropped += u.Dropped
 		t.depthIsUpperBound = t.depthIsUpperBound || u.Unrouted || u.Expiring || u.Sparse
 		t.unmatchedIsEstimate = t.unmatchedIsEstimate || u.Recounting
-		t.skipped += u.Skipped
+		t.skipped = max(t.skipped, u.Skipped) // a sum would pass 2^53 after a restore of six shards
 		t.sparse = t.sparse || u.Sparse
 		t.scattered = t.scattered || u.Scattered
 		t.remoteBytes, t.backlogBytes = t.remoteBytes+u.RemoteBytes, t.backlogBytes+u.BacklogBytes
