@@ -96,6 +96,9 @@ func (f *front) whyUnavailable() string {
 	if fault := f.fault.Load(); fault != nil && errors.Is(*fault, raftdb.ErrDisksFull) {
 		return raftdb.ErrDisksFull.Error() + ": " + raftdb.SpaceAdvice
 	}
+	if f.earlier.Looking() {
+		return "the control plane is checking that no process runs an earlier format version, before it migrates the catalog"
+	}
 	if f.joined {
 		return "the node is waiting for a majority of the catalog's voters: " + raftdb.MajorityAdvice
 	}

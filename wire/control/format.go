@@ -60,7 +60,7 @@ func (r FormatRange) Check(have Format) error {
 	case have > r.Max:
 		return fmt.Errorf("has format version %d, and this release supports up to %d: upgrade it", have, r.Max)
 	case have < r.Min:
-		return fmt.Errorf("has format version %d, and this release needs at least %d: run `margay format raise %[2]d`", have, r.Min)
+		return fmt.Errorf("has format version %d, and this release needs at least %d: run `margay format raise %[2]d --yes`", have, r.Min)
 	}
 	return nil
 }
@@ -71,8 +71,8 @@ var ErrEarlierFormat = errors.New("the cluster still runs an earlier format vers
 
 // EarlierFormatError returns an error that wraps [ErrEarlierFormat], with its evidence and the remedy.
 func EarlierFormatError(evidence string) error {
-	return fmt.Errorf("%w: %s: run `margay format raise %d` with release 0.13 before you replace any process, "+
-		"or else stop all processes and then start all with this release", ErrEarlierFormat, evidence, FormatMinimum)
+	return fmt.Errorf("%w: %s: start any process that you have replaced with release 0.13 again, and run `margay format raise %d --yes`; "+
+		"or else stop all processes, and start all with this release", ErrEarlierFormat, evidence, FormatMinimum)
 }
 
 // StatusFormat reports the format version of a node or cluster.

@@ -24,7 +24,7 @@ import (
 
 // The words that a refusal must have.
 const (
-	raiseRemedy     = "run `margay format raise 9`"
+	raiseRemedy     = "run `margay format raise 9 --yes`"
 	maxFormatRemedy = "remove the setting"
 )
 

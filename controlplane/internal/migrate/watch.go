@@ -23,8 +23,12 @@ const WatchTime = 3 * time.Second
 // Watch finds the running processes of a cluster that has yet to be migrated. It relies on what they do, and
 // not on a stored lease, so a process stops counting as soon as it ends. The zero value is ready for use.
 type Watch struct {
-	broker atomic.Pointer[string] // name of a broker of an earlier version that has sent a request
+	broker  atomic.Pointer[string] // name of a broker of an earlier version that has sent a request
+	looking atomic.Bool
 }
+
+// Looking reports whether [Watch.CheckAlone] is waiting for evidence. It is safe for concurrent use.
+func (w *Watch) Looking() bool { return w.looking.Load() }
 
 // Observe examines a request that the instance cannot serve yet. It may consume the body, and is safe for
 // concurrent use.
@@ -81,6 +85,8 @@ func isDue(ctx context.Context, s *store.Store) (due bool, err error) {
 
 // look describes a process that was running during the call, or returns "" if it has found none.
 func (w *Watch) look(ctx context.Context, probe WriterProbe) (evidence string, err error) {
+	w.looking.Store(true)
+	defer w.looking.Store(false)
 	w.broker.Store(nil) // that broker may have stopped since
 	if probe == nil {
 		wait.Sleep(ctx, WatchTime)
