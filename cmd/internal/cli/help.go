@@ -17,15 +17,19 @@ import (
 	"margay.dev/internal/userinput"
 )
 
-// helpGroups arranges the top-level commands by task. The rest appear as additional commands.
+// setupGroup is the title of the group that also holds cobra's commands, help and completion.
+const setupGroup = "Set up the command line:"
+
+// helpGroups arranges the top-level commands by task. Every command that is not hidden needs a group.
 var helpGroups = []struct{ title, commands string }{
-	{"Run Margay:", "demo serve cluster broker controlplane cert config"},
+	{"Run Margay:", "demo serve cluster broker controlplane gateway cert config"},
 	{"Publish and subscribe (streams):", "stream pub sub trim schema"},
 	{"Read and write keys (caches):", "cache put get del incr touch watch lock"},
 	{"Distribute work (queues):", "queue push call reply consume work group deadletter schedule outbox"},
-	{"Monitor and repair:", "status top usage lag probe node shard move event catalog tier connection kafka-group kafka-import key-placement backup restore standby read-only log debug"},
+	{"Monitor and repair:", "status top console usage lag probe node shard move event catalog format tier connection kafka-group kafka-transaction kafka-import key-placement backup restore standby read-only log debug"},
 	{"Manage tenants and access:", "tenant namespace key role provider token signing-key ca quota audit export apply"},
-	{"Measure and test:", "bench sim"},
+	{"Measure performance:", "bench"},
+	{setupGroup, "context version"},
 }
 
 // synonyms lists, by command name, the words that other systems use for it.
@@ -47,6 +51,8 @@ func organizeHelp(root *cobra.Command) {
 			}
 		}
 	}
+	root.SetHelpCommandGroupID(setupGroup)
+	root.SetCompletionCommandGroupID(setupGroup)
 	addSynonyms(root)
 	showSwitchesPlainly(root)
 	// In "margay publish orders --key 1" the mistake is the command, not the flag.

@@ -98,6 +98,21 @@ func TestAliases(t *testing.T) {
 	}
 }
 
+func TestRootHelpGroupsEveryCommandAndHidesSim(t *testing.T) {
+	var help strings.Builder
+	root := newRoot()
+	root.SetOut(&help)
+	root.SetArgs([]string{"--help"})
+	if err := root.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	for _, unwanted := range []string{"Additional Commands:", "\n  sim "} {
+		if strings.Contains(help.String(), unwanted) {
+			t.Errorf("the help contains %q; see helpGroups:\n%s", unwanted, &help)
+		}
+	}
+}
+
 func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
 	for _, args := range [][]string{{"--help"}, {"stream", "delete", "--help"}, {"help", "queue", "purge"}} {
 		var help strings.Builder

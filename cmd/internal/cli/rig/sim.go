@@ -44,7 +44,8 @@ replay it and exits with code 1.`,
   margay sim --queue --seeds 500
   margay sim --seed 9 --trace
   margay sim --minutes 60 --from 100000`,
-		Args: cobra.NoArgs,
+		Args:   cobra.NoArgs,
+		Hidden: true, // only contributors run it; see docs/contributing/simulation.md
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.campaign.For = time.Duration(f.minutes * float64(time.Minute))
 			switch {
