@@ -31,35 +31,36 @@ import (
 
 // addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
 func (a *app) addFamilies(root *cobra.Command) {
-	term, conn, global, process := a.Terminal, a.conn, a.global, a.process
+	base := a.Base
+	term, conn, global, process := a.Terminal, a.Conn, a.Global, a.Process
 	opener := registries.NewOpener(conn, global, process.Getenv)
 	printer := records.NewPrinter(term, opener)
 	encoders := encode.NewSchemas(term, opener)
 	source := publish.NewSource(term, encoders)
 
 	root.AddCommand(logs.Commands(term, conn, global)...)
-	root.AddCommand(streams.Commands(term, conn, global, printer, encoders, source)...)
-	root.AddCommand(caches.Commands(term, conn, global, process, printer, encoders, source)...)
-	root.AddCommand(queues.Commands(term, conn, global, process, printer, encoders, source)...)
-	root.AddCommand(outbox.Commands(term, conn)...)
-	root.AddCommand(schema.Commands(term, conn, global, process, opener)...)
-	root.AddCommand(kafka.Commands(term, conn, global, process.Getenv)...)
-	root.AddCommand(access.Commands(term, conn)...)
-	root.AddCommand(manifests.Commands(term, conn, global, process.Getenv)...)
-	root.AddCommand(contextcmd.Commands(term, conn, global, process.Getenv, opener)...)
-	root.AddCommand(operate.Commands(term, conn, global, process.Getenv)...)
+	root.AddCommand(streams.Commands(base, printer, encoders, source)...)
+	root.AddCommand(caches.Commands(base, printer, encoders, source)...)
+	root.AddCommand(queues.Commands(base, printer, encoders, source)...)
+	root.AddCommand(outbox.Commands(base)...)
+	root.AddCommand(schema.Commands(base, opener)...)
+	root.AddCommand(kafka.Commands(base)...)
+	root.AddCommand(access.Commands(base)...)
+	root.AddCommand(manifests.Commands(base)...)
+	root.AddCommand(contextcmd.Commands(base, opener)...)
+	root.AddCommand(operate.Commands(base)...)
 	root.AddCommand(tier.Commands(term, conn, global)...)
-	root.AddCommand(debug.Commands(term, conn, process.Getenv)...)
-	root.AddCommand(files.Commands(term, conn, printer, server.StoreOpener(term, conn, global, process))...)
+	root.AddCommand(debug.Commands(base)...)
+	root.AddCommand(files.Commands(base, printer, server.StoreOpener(term, conn, global, process))...)
 	root.AddCommand(server.Commands(term, conn, global, process)...)
-	root.AddCommand(rig.Commands(term, conn, global, process)...)
+	root.AddCommand(rig.Commands(base)...)
 
 	// These subcommands belong to another family than their parents, and families do not import each other.
 	for preset, subcommands := range logs.Subcommands(term, conn, global) {
 		child(root, preset).AddCommand(subcommands...)
 	}
 	child(root, "node").AddCommand(server.RecoverCommand(term, conn, global, process))
-	child(root, "standby").AddCommand(operate.StandbyCommands(term, conn, global, process.Getenv)...)
+	child(root, "standby").AddCommand(operate.StandbyCommands(base)...)
 }
 
 // child returns the subcommand of that name. It panics if there is none, which any test would show.

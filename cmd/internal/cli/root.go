@@ -16,6 +16,7 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
@@ -23,10 +24,7 @@ import (
 
 // app is one run of the command line.
 type app struct {
-	*terminal.Terminal
-	conn    *connect.Connector
-	global  *command.Globals
-	process *command.Process
+	*family.Base
 
 	started bool // the command line was parsed, so later failures are not usage errors
 }
@@ -36,7 +34,7 @@ func newApp(p *command.Process) *app {
 	term := terminal.New(p.Streams)
 	global := &command.Globals{Output: output.Text}
 	conn := connect.New(term, global, p)
-	return &app{Terminal: term, conn: conn, global: global, process: p}
+	return &app{Base: &family.Base{Terminal: term, Conn: conn, Global: global, Process: p}}
 }
 
 // Main runs the command line until it is done or ctx ends, and returns the exit code.
@@ -49,11 +47,11 @@ func Main(ctx context.Context, p command.Process) int {
 	root.SetErr(p.Streams.Err)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		err = a.conn.Partial.Incomplete()
+		err = a.Conn.Partial.Incomplete()
 	}
 	if err != nil && !a.started {
 		err = misuse(cmd, err)
-		a.SetFormat(a.global.Output) // as far as the flags were understood
+		a.SetFormat(a.Global.Output) // as far as the flags were understood
 	}
 	if closed := a.Close(); err == nil && closed != nil && !output.ReaderLeft(closed) {
 		err = fmt.Errorf("write standard output: %w", closed)
@@ -67,7 +65,7 @@ func Main(ctx context.Context, p command.Process) int {
 	}
 	r := exit.Describe(err, effectOf(cmd))
 	adviseGrant(cmd, &r)
-	r.What, r.Coded, r.Do = a.conn.WithRealNames(r.What), a.conn.WithRealNames(r.Coded), a.conn.WithRealNames(r.Do)
+	r.What, r.Coded, r.Do = a.Conn.WithRealNames(r.What), a.Conn.WithRealNames(r.Coded), a.Conn.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit
 }
@@ -123,7 +121,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 	}
-	a.global.Define(root)
+	a.Global.Define(root)
 	a.addVersionFlag(root)
 	root.AddCommand(a.versionCommand())
 	a.addFamilies(root)
@@ -133,17 +131,17 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 
 // start runs once the command line was parsed, before the command.
 func (a *app) start(cmd *cobra.Command, _ []string) error {
-	if err := a.process.ReadEnvironment(cmd); err != nil {
+	if err := a.Process.ReadEnvironment(cmd); err != nil {
 		return err
 	}
-	a.process.ExpandPaths(cmd.Flags())
+	a.Process.ExpandPaths(cmd.Flags())
 	if cmd.Flags().Changed("tiered") { // the brokers first test their store
-		a.global.AllowMoreTime(cmd)
+		a.Global.AllowMoreTime(cmd)
 	}
-	if a.global.Timeout <= 0 {
-		return exit.Misuse("--timeout %v: must be above zero", a.global.Timeout)
+	if a.Global.Timeout <= 0 {
+		return exit.Misuse("--timeout %v: must be above zero", a.Global.Timeout)
 	}
-	a.SetFormat(a.global.Output)
+	a.SetFormat(a.Global.Output)
 	// A command with subcommands may also act by itself, as `node invite` does.
 	if cmd.HasSubCommands() && cmd.Annotations[command.EffectAnnotation] == "" {
 		return nil // only help or a misspelled command is left

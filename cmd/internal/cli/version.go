@@ -33,7 +33,7 @@ func (a *app) addVersionFlag(root *cobra.Command) {
 }
 
 func (a *app) printVersion() error {
-	v := a.process.Build()
+	v := a.Process.Build()
 	v.TimeZones = broker.ZoneRelease()
 	switch a.Format() {
 	case output.JSON:

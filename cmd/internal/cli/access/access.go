@@ -7,19 +7,14 @@ package access
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn *connect.Connector
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		a.tenantCommand(),
 		a.namespaceCommand(),

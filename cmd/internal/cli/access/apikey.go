@@ -146,7 +146,7 @@ func (a *app) signingKeyCommand() *cobra.Command {
 	show := func(keys ...control.SigningKey) error {
 		return terminal.PrintItems(a.Terminal, keys, "ID STATE ACTIVE-AT", func(k control.SigningKey) []any { return []any{k.ID, k.State, human.TimeOr(k.ActiveAt, "")} })
 	}
-	list := a.conn.OnCluster(&cobra.Command{
+	list := a.Conn.OnCluster(&cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the keys that sign and verify tokens", Args: cobra.NoArgs,
 		Example: command.Examples("signing-key list", "", "--output json"),
 	}, func(ctx context.Context, c connect.Call) error {
@@ -162,14 +162,14 @@ func (a *app) signingKeyCommand() *cobra.Command {
 	}
 	var delay control.Duration
 	rotate.Flags().Var((*command.Duration)(&delay), "delay", "time for verifiers to learn the key before it signs (default 1m)")
-	a.conn.OnCluster(rotate, func(ctx context.Context, c connect.Call) error {
+	a.Conn.OnCluster(rotate, func(ctx context.Context, c connect.Call) error {
 		key, err := c.RotateSigningKey(ctx, control.Rotation{Delay: command.Given(rotate.Flags(), "delay", delay)})
 		if err != nil {
 			return err
 		}
 		return show(key)
 	})
-	revoke := a.conn.OnCluster(&cobra.Command{
+	revoke := a.Conn.OnCluster(&cobra.Command{
 		Use: "revoke ID", Short: "Revoke a leaked signing key and all tokens that it signed", Args: cobra.ExactArgs(1), Annotations: command.Writes(),
 		Example: command.Examples("signing-key revoke 5f0c1e9a7b3d2c48", "", "--output json"),
 	}, func(ctx context.Context, c connect.Call) error {

@@ -38,7 +38,7 @@ func (a *app) auditListCommand() *cobra.Command {
 	flags.StringVar(&filter.Action, "action", "", "list only entries with this action, such as trim-records")
 	flags.StringVar(&filter.Log, "log", "", "list only entries about this log: NAME, NAMESPACE/NAME or TENANT/NAMESPACE/NAME")
 	flags.Var(sinceFlag{&filter.Since}, "since", "list only entries from this time on: a duration before now, such as 2h, or a time")
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		header := "ID TIME ACTOR ADDRESS ACTION RESOURCE RESULT"
 		forPeople := a.Format() == output.Text // scripts rely on the raw columns
 		if forPeople {
@@ -86,7 +86,7 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 	flags.Var((*command.Duration)(&typed.MaxAge), "max-age", "age at which entries are deleted: at least 1m")
 	flags.IntVar(&typed.MaxEntries, "max-entries", 0, "number of changes to keep, of refusals, and of brokers' entries: 100 to 1000000")
 	terminal.AddYesFlag(cmd)
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		old, err := c.AuditRetention(ctx)
 		r := control.AuditRetention{
 			MaxAge:     *cmp.Or(command.Given(flags, "max-age", typed.MaxAge), &old.MaxAge),

@@ -54,7 +54,7 @@ func (a *app) caCommand() *cobra.Command {
 		Use: "status", Short: "Show the trusted CAs and the progress of a rotation; --output raw prints their certificates",
 		Args: cobra.NoArgs, Example: command.Examples("ca status", "", "--output raw"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				s, err := c.CA(cmd.Context())
 				if err != nil {
 					return aboutCA(err)
@@ -72,7 +72,7 @@ replaced and all invitations revoked at once. Clients with an API key reconnect 
 token must be fetched again. The command lists what you must update by hand.`,
 		Args: cobra.NoArgs, Annotations: command.Writes(), Example: command.Examples("ca rotate", "", "--output json"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				return a.changeCA(cmd.Context(), c, c.RotateCA, afterRotate)
 			})
 		},
@@ -82,7 +82,7 @@ token must be fetched again. The command lists what you must update by hand.`,
 connection. A node that is down gets the new CA from the others when it returns.`,
 		Args: cobra.NoArgs, Annotations: command.Writes(), Example: command.Examples("ca finish", "", "--output json"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				return a.changeCA(cmd.Context(), c, c.FinishCARotation, afterFinish)
 			})
 		},

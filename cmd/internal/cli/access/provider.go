@@ -131,7 +131,7 @@ exchange the OpenID Connect ID token on standard input instead.`,
 	}
 	provider := cmd.Flags().String("provider", "", "TENANT/NAME of the provider that issued the ID token")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return a.conn.WithREST(func(c *control.Client) error {
+		return a.Conn.WithREST(func(c *control.Client) error {
 			res, err := a.exchange(cmd.Context(), c, *provider)
 			if err != nil {
 				return err

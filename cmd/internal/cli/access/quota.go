@@ -62,7 +62,7 @@ func (a *app) quotaCommand() *cobra.Command {
 			set.Flags().Int64Var(l.value, l.flag, 0, l.usage)
 		}
 	}
-	a.conn.OnCluster(set, func(ctx context.Context, c connect.Call) error {
+	a.Conn.OnCluster(set, func(ctx context.Context, c connect.Call) error {
 		doc, err := c.Quota(ctx, c.Name)
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (a *app) quotaCommand() *cobra.Command {
 		}
 		return a.printQuota(c.SetQuota(ctx, c.Name, doc.Version, doc.Quota))
 	})
-	info := a.conn.OnCluster(&cobra.Command{
+	info := a.Conn.OnCluster(&cobra.Command{
 		Use: "info TENANT[/NAMESPACE/LOG]", Short: "Show the quota of a tenant or a log, and how much of it is used", Args: cobra.ExactArgs(1),
 		Example: command.Examples("quota info", "acme", "acme/prod/orders --output json"),
 	}, a.quotaInfo)

@@ -20,7 +20,7 @@ import (
 // onTenant is like OnCluster, but the name is [TENANT/]NAME.
 func (a *app) onTenant(cmd *cobra.Command, run func(context.Context, connect.Call) error) *cobra.Command {
 	flag := cmd.Flags().String("tenant", "", "tenant (default: the context's)")
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		// An empty --tenant, as from an unset variable, must not select the operators' tenant.
 		explicit := cmd.Flags().Changed("tenant")
 		if c.Tenant = c.Target.Tenant; explicit {
@@ -115,7 +115,7 @@ func scopeCommand(k scopeKind) *cobra.Command {
 }
 
 func (a *app) tenantCommand() *cobra.Command {
-	return scopeCommand(scopeKind{app: a, noun: "tenant", sample: "acme", bind: a.conn.OnCluster, open: connect.Call.Tenants})
+	return scopeCommand(scopeKind{app: a, noun: "tenant", sample: "acme", bind: a.Conn.OnCluster, open: connect.Call.Tenants})
 }
 
 func (a *app) namespaceCommand() *cobra.Command {

@@ -9,36 +9,22 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
-	"margay.dev/cmd/internal/cli/terminal"
 )
 
-// app holds what the package's commands use.
 type app struct {
-	*terminal.Terminal
-	conn     *connect.Connector
-	global   *command.Globals
-	process  *command.Process
+	*family.Base
 	records  *records.Printer
 	encoders *encode.Schemas
 	source   *publish.Source
 }
 
 // Commands returns the package's top-level commands.
-func Commands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	process *command.Process,
-	records *records.Printer,
-	encoders *encode.Schemas,
-	source *publish.Source,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, process: process, records: records, encoders: encoders, source: source}
+func Commands(base *family.Base, records *records.Printer, encoders *encode.Schemas, source *publish.Source) []*cobra.Command {
+	a := &app{Base: base, records: records, encoders: encoders, source: source}
 	return []*cobra.Command{
 		a.cacheCommand(),
 		encoders.Encodable(a.putCommand()),

@@ -145,7 +145,7 @@ was when its page was read. --count queries each shard separately.`,
 		Example: `  margay cache keys sessions --prefix user/
   margay cache keys flags --values --output raw`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetCache),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetCache),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			selectors, err := f.Selectors(cmd.Flags().Changed)
 			if err != nil {
@@ -154,7 +154,7 @@ was when its page was read. --count queries each shard separately.`,
 			if f.count && (f.values || f.stale || cmd.Flags().Changed("after") || f.limit > 0) {
 				return exit.Misuse("--count can be combined only with --prefix or --pattern")
 			}
-			a.conn.ReportUnavailable(args[0])
+			a.Conn.ReportUnavailable(args[0])
 			if f.count {
 				return a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error { return a.countKeys(ctx, k, selectors) })
 			}

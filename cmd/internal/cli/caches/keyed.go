@@ -39,12 +39,12 @@ type keyed struct {
 
 // cacheWithin connects to a cache and runs do, which must be done within --timeout.
 func (a *app) cacheWithin(cmd *cobra.Command, cache string, do func(ctx context.Context, k *keyed) error) error {
-	k, err := a.openCache(cmd.Context(), cache, client.WithDeliveryTimeout(min(a.global.Timeout, client.MaxDeliveryTimeout)))
+	k, err := a.openCache(cmd.Context(), cache, client.WithDeliveryTimeout(min(a.Global.Timeout, client.MaxDeliveryTimeout)))
 	if err != nil {
 		return err
 	}
 	defer k.c.Close()
-	timeout := a.global.Timeout
+	timeout := a.Global.Timeout
 	if cmd.Annotations[command.EffectAnnotation] != "" {
 		// Prefer the client's own timeout error, which reports whether the write was stored, and
 		// why not.
@@ -63,16 +63,16 @@ func (a *app) readCache(ctx context.Context, cache string, do func(ctx context.C
 	}
 	defer k.c.Close()
 	// Without a deadline, the client's default would cut a longer --timeout short.
-	ctx, cancel := context.WithDeadline(ctx, time.Now().Add(a.global.Timeout).Add(maxTransfer))
+	ctx, cancel := context.WithDeadline(ctx, time.Now().Add(a.Global.Timeout).Add(maxTransfer))
 	defer cancel()
-	ctx, stop := wait.WithStallTimeout(ctx, a.global.Timeout)
+	ctx, stop := wait.WithStallTimeout(ctx, a.Global.Timeout)
 	defer stop()
 	return do(ctx, k)
 }
 
 // openCache connects to a cache. The caller closes the client.
 func (a *app) openCache(ctx context.Context, cache string, options ...client.Option) (*keyed, error) {
-	c, full, name, err := a.conn.ConnectTo(ctx, cache, options...)
+	c, full, name, err := a.Conn.ConnectTo(ctx, cache, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -159,13 +159,13 @@ func viewWritten(key string, version uint64) writtenView {
 // completeKeys offers the caches and, after a cache, its keys.
 func (a *app) completeKeys(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return a.conn.CompleteLogs(control.PresetCache)(cmd, args, word)
+		return a.Conn.CompleteLogs(control.PresetCache)(cmd, args, word)
 	}
 	const none = cobra.ShellCompDirectiveNoFileComp
-	if a.process.ReadEnvironment(cmd) != nil {
+	if a.Process.ReadEnvironment(cmd) != nil {
 		return nil, none
 	}
-	a.global.Timeout = min(a.global.Timeout, time.Second)
+	a.Global.Timeout = min(a.Global.Timeout, time.Second)
 	var keys []string
 	err := a.cacheWithin(cmd, args[0], func(ctx context.Context, k *keyed) error {
 		for e, err := range k.List(ctx, client.Prefix(word), client.KeysOnly()) {

@@ -85,8 +85,8 @@ The cache must be on disk, with --fsync always and --ack quorum, which are the d
 func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *lockFlags) error {
 	// A tenth of the TTL is the client's margin, so SIGKILL still precedes the key's expiry.
 	c := &work.Command{Argv: argv, Grace: time.Duration(f.ttl) / 10, Stdout: a.Streams.Out, Stderr: a.Streams.Err}
-	if a.process.Environ != nil {
-		c.Env = a.process.Environ()
+	if a.Process.Environ != nil {
+		c.Env = a.Process.Environ()
 	}
 	if err := c.Check(); err != nil {
 		return exit.Misuse("the lock was not taken: %w", err)
@@ -106,7 +106,7 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 	if f.noWait {
 		options = append(options, client.NoWait())
 		var cancel context.CancelFunc
-		waiting, cancel = context.WithTimeout(ctx, a.global.Timeout)
+		waiting, cancel = context.WithTimeout(ctx, a.Global.Timeout)
 		defer cancel()
 	}
 	// An interrupt or the timeout ends only the wait. Once the command runs, only a loss ends its context.
@@ -132,10 +132,10 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 }
 
 func (a *app) catchSignals() (signals <-chan os.Signal, stop func()) {
-	if a.process.Signals == nil {
+	if a.Process.Signals == nil {
 		return nil, func() {}
 	}
-	return a.process.Signals()
+	return a.Process.Signals()
 }
 
 // wrap runs the command, and returns an [exit.StatusError] if it fails.

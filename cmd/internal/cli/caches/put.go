@@ -127,14 +127,14 @@ func (a *app) put(cmd *cobra.Command, args []string, options []client.PutOption)
 	if err != nil {
 		return err
 	}
-	k, err := a.openCache(ctx, args[0], a.conn.DeliveryOptions(cmd, false)...)
+	k, err := a.openCache(ctx, args[0], a.Conn.DeliveryOptions(cmd, false)...)
 	if err != nil {
 		return err
 	}
 	defer k.c.Close()
 	ack, err := k.PutAsync(ctx, string(stored), value, options...).Wait(ctx)
 	if err != nil {
-		ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+		ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 		defer cancel()
 		return k.aboutKey(ctx, err, key)
 	}
@@ -176,7 +176,7 @@ func (a *app) putLines(cmd *cobra.Command, args []string, input *publish.LineFla
 	if len(args) > 1 {
 		return exit.Misuse("KEY and --lines cannot be used together")
 	}
-	k, err := a.openCache(cmd.Context(), args[0], a.conn.DeliveryOptions(cmd, true)...)
+	k, err := a.openCache(cmd.Context(), args[0], a.Conn.DeliveryOptions(cmd, true)...)
 	if err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ broker restarts, the command resumes and reports it on standard error.`,
 		Example: `  margay watch flags --prefix checkout/ --snapshot
   margay watch sessions --key user/1 --from 12 --output json`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetCache),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetCache),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.count == 0 && cmd.Flags().Changed("count") {
 				return exit.Misuse("--count 0: want at least one change")
@@ -98,13 +98,13 @@ func (f *watchFlags) options(given func(flag string) bool) ([]client.WatchOption
 }
 
 func (a *app) watch(ctx context.Context, cache string, f *watchFlags, options []client.WatchOption) error {
-	a.conn.SkipUnavailable(cache)
+	a.Conn.SkipUnavailable(cache)
 	k, err := a.openCache(ctx, cache)
 	if err != nil {
 		return err
 	}
 	defer k.c.Close()
-	setup, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if _, err := strconv.ParseUint(f.from, 10, 64); err == nil && f.Key == "" {
 		if info, err := k.c.Info(setup, k.full); err == nil && info.Shards > 1 {

@@ -60,7 +60,7 @@ func viewContext(c *control.Context, path string, current bool) contextView {
 }
 
 func (a *app) contextStore() (contexts.Store, error) {
-	store, err := contexts.Locate(a.getenv)
+	store, err := contexts.Locate(a.Process.Getenv)
 	if err != nil {
 		return store, exit.Misuse("%w", err)
 	}
@@ -137,7 +137,7 @@ func (a *app) contextUseCommand() *cobra.Command {
 				return err
 			}
 			if err := store.Use(args[0]); err != nil {
-				return a.conn.ContextError(args[0], err)
+				return a.Conn.ContextError(args[0], err)
 			}
 			a.Note("the current context is now %s", args[0])
 			return nil
@@ -155,9 +155,9 @@ func (a *app) contextShowCommand() *cobra.Command {
 		ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				a.global.Context = args[0]
+				a.Global.Context = args[0]
 			}
-			c, err := a.conn.ChosenContext()
+			c, err := a.Conn.ChosenContext()
 			if err != nil {
 				return err
 			}
@@ -167,8 +167,8 @@ func (a *app) contextShowCommand() *cobra.Command {
 					Do: "start a node with `margay serve`, or choose one with `margay context use NAME`",
 				}
 			}
-			path, current := a.global.Context, false
-			if store, err := contexts.Locate(a.getenv); err == nil && !strings.HasSuffix(path, ".yaml") {
+			path, current := a.Global.Context, false
+			if store, err := contexts.Locate(a.Process.Getenv); err == nil && !strings.HasSuffix(path, ".yaml") {
 				name, err := store.Current()
 				path, current = store.Path(c.Name), err == nil && name == c.Name
 			}
@@ -275,13 +275,13 @@ func (a *app) contextDeleteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.conn.ContextError(args[0], store.Delete(args[0]))
+			return a.Conn.ContextError(args[0], store.Delete(args[0]))
 		},
 	}
 }
 
 func (a *app) completeContexts(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	store, err := contexts.Locate(a.getenv)
+	store, err := contexts.Locate(a.Process.Getenv)
 	if err != nil || len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

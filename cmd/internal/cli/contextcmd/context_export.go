@@ -44,7 +44,7 @@ To use a node in a container from its host:
 			if await {
 				a.awaitContext(cmd.Context())
 			}
-			t, err := a.conn.Target()
+			t, err := a.Conn.Target()
 			if err != nil {
 				return err
 			}
@@ -64,7 +64,7 @@ func (a *app) awaitContext(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, contextWait)
 	defer cancel()
 	for {
-		c, err := a.conn.ChosenContext()
+		c, err := a.Conn.ChosenContext()
 		missing := c == nil && err == nil || errors.Is(err, fs.ErrNotExist)
 		if !missing || !wait.Sleep(ctx, contextPoll) {
 			return

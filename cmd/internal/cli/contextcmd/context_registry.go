@@ -40,7 +40,7 @@ other registry never gets it.
 		case external && (remove || builtin), remove && builtin:
 			return exit.Misuse("--builtin and --remove exclude each other, --registry-ca and --password-file")
 		case remove:
-			return a.conn.SetRegistry(nil)
+			return a.Conn.SetRegistry(nil)
 		}
 		flags.URL = args[0]
 		r, err := a.registries.External(flags, *passwordFile)
@@ -53,7 +53,7 @@ other registry never gets it.
 			return err
 		}
 		c.Close()
-		return a.conn.SetRegistry(r)
+		return a.Conn.SetRegistry(r)
 	}
 	return cmd
 }

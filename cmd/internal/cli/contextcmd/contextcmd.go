@@ -7,31 +7,17 @@ package contextcmd
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/registries"
-	"margay.dev/cmd/internal/cli/terminal"
 )
 
-// app holds what the package's commands use.
 type app struct {
-	*terminal.Terminal
-	conn       *connect.Connector
-	global     *command.Globals
-	getenv     func(string) string
+	*family.Base
 	registries *registries.Opener
 }
 
 // Commands returns the package's top-level commands.
-func Commands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	getenv func(string) string,
-	registries *registries.Opener,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, getenv: getenv, registries: registries}
-	return []*cobra.Command{
-		a.contextCommand(),
-	}
+func Commands(base *family.Base, registries *registries.Opener) []*cobra.Command {
+	a := &app{Base: base, registries: registries}
+	return []*cobra.Command{a.contextCommand()}
 }

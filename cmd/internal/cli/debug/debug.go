@@ -12,25 +12,18 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn   *connect.Connector
-	getenv func(string) string
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector, getenv func(string) string) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, getenv: getenv}
-	return []*cobra.Command{
-		a.debugCommand(),
-	}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
+	return []*cobra.Command{a.debugCommand()}
 }
 
 func (a *app) debugCommand() *cobra.Command {
@@ -81,7 +74,7 @@ func (a *app) debugLogLevel(ctx context.Context, node, level string) error {
 	if err != nil {
 		return err
 	}
-	c, err := a.conn.REST(t)
+	c, err := a.Conn.REST(t)
 	if err != nil {
 		return err
 	}

@@ -19,11 +19,11 @@ const profileOfBroker = "name a broker's HTTP port, as in MARGAY_TOKEN=$(margay 
 // debugTarget returns the target of a debug command. If node is not empty, the target leads only to that node.
 // A separate broker serves only profiles.
 func (a *app) debugTarget(ctx context.Context, node string, profile bool) (*connect.Target, error) {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil || node == "" {
 		return t, err
 	}
-	c, err := a.conn.REST(t)
+	c, err := a.Conn.REST(t)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (a *app) debugTarget(ctx context.Context, node string, profile bool) (*conn
 
 // localBrokerURL returns the HTTP port of a broker that `margay cluster up` runs in its default directory, or "".
 func (a *app) localBrokerURL(ctx context.Context, n *control.NodeDocument) string {
-	dir, err := contexts.ClusterDir(a.getenv)
+	dir, err := contexts.ClusterDir(a.Process.Getenv)
 	if err != nil {
 		return ""
 	}

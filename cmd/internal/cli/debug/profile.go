@@ -72,7 +72,7 @@ func (a *app) profile(ctx context.Context, node, kind string, f *profileFlags) e
 	if err != nil {
 		return err
 	}
-	c, err := a.conn.REST(t)
+	c, err := a.Conn.REST(t)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ could not be replayed, it says why and exits with code 4.`,
 		Args:        cobra.MinimumNArgs(1),
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, dirs []string) error {
-			t, err := a.conn.Target()
+			t, err := a.Conn.Target()
 			if err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ could not be replayed, it says why and exits with code 4.`,
 			if closer, ok := o.Store.(io.Closer); ok {
 				defer closer.Close() //nolint:errcheck // only idle connections
 			}
-			return a.replay(cmd.Context(), t, o, a.conn.DeliveryOptions(cmd, true))
+			return a.replay(cmd.Context(), t, o, a.Conn.DeliveryOptions(cmd, true))
 		},
 	}
 	flags := cmd.Flags()
@@ -143,12 +143,12 @@ func parseOffsets(text string) (*replay.Offsets, error) {
 }
 
 func (a *app) replay(ctx context.Context, t *connect.Target, o replay.Options, options []client.Option) error {
-	rest, err := a.conn.REST(t)
+	rest, err := a.Conn.REST(t)
 	if err != nil {
 		return err
 	}
 	defer rest.Close()
-	c, err := a.conn.Connect(ctx, t, options...)
+	c, err := a.Conn.Connect(ctx, t, options...)
 	if err != nil {
 		return err
 	}

@@ -7,27 +7,14 @@ package kafka
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn   *connect.Connector
-	global *command.Globals
-	getenv func(string) string
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	getenv func(string) string,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, getenv: getenv}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		a.kafkaGroupCommand(),
 		a.kafkaTransactionCommand(),

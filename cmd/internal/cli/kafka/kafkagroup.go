@@ -42,7 +42,7 @@ func (k *kafkaScope) run(cmd *cobra.Command, do func(c *control.Client, tenant, 
 	if cmd.Flags().Changed("namespace") && k.scope == "" {
 		return exit.Misuse("--namespace is empty: omit it to use the context's")
 	}
-	t, err := k.conn.Target()
+	t, err := k.Conn.Target()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (k *kafkaScope) run(cmd *cobra.Command, do func(c *control.Client, tenant, 
 	if !control.ValidName(tenant) || !control.ValidName(namespace) {
 		return exit.Misuse("--namespace %q: want NAMESPACE or TENANT/NAMESPACE, each %s", k.scope, control.NameRule)
 	}
-	return k.conn.WithREST(func(c *control.Client) error { return do(c, tenant, namespace) })
+	return k.Conn.WithREST(func(c *control.Client) error { return do(c, tenant, namespace) })
 }
 
 // logsWithoutQueueGroup returns the logs in which a share group's queue group has been deleted.
@@ -169,13 +169,13 @@ func (k *kafkaScope) print(g *control.KafkaGroup) error {
 		rows = slices.Concat(rows, g.Unassigned)
 	}
 	return terminal.PrintItems(k.Terminal, rows, "LOG SHARD OFFSET LATEST LAG MEMBER", func(o control.KafkaOffset) []any {
-		return []any{k.conn.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), human.Printable(o.Member)}
+		return []any{k.Conn.Shown(o.Log), o.Shard, known(o.Offset), known(o.Latest), known(o.Lag), human.Printable(o.Member)}
 	})
 }
 
 func (k *kafkaScope) printShare(g *control.KafkaGroup) error {
 	for _, log := range logsWithoutQueueGroup(g) {
-		if err := k.Line("It gets no records from %s, which has no queue group %s: restart a consumer to create that", k.conn.Shown(log), human.Printable(g.QueueGroup)); err != nil {
+		if err := k.Line("It gets no records from %s, which has no queue group %s: restart a consumer to create that", k.Conn.Shown(log), human.Printable(g.QueueGroup)); err != nil {
 			return err
 		}
 	}

@@ -112,7 +112,7 @@ func (k *kafkaImport) with(cmd *cobra.Command, effect string, step func(*kafkaim
 		return err
 	}
 	if cmd.Flags().Changed("timeout") { // its default is too short for a busy Kafka cluster
-		cfg.Source.Timeout, cfg.Target.Timeout = k.global.Timeout, k.global.Timeout
+		cfg.Source.Timeout, cfg.Target.Timeout = k.Global.Timeout, k.Global.Timeout
 	}
 	im, err := kafkaimport.Open(cfg)
 	if err != nil {

@@ -50,7 +50,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {
-	login, err := kafkalogin.Load(userinput.ExpandHome(path, k.getenv("HOME")), brokers, k.getenv, k.Warn)
+	login, err := kafkalogin.Load(userinput.ExpandHome(path, k.Process.Getenv("HOME")), brokers, k.Process.Getenv, k.Warn)
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("%s: %w", flag, err)
 	}
@@ -65,7 +65,7 @@ func (k *kafkaImport) target(ctx context.Context) (remote.Endpoint, error) {
 	if k.to != "" && !isAddress(k.to) {
 		return k.loadLogin("--to", k.to, "")
 	}
-	t, noContext := k.conn.Target()
+	t, noContext := k.Conn.Target()
 	addresses := k.to
 	if addresses == "" {
 		if noContext != nil {
@@ -124,7 +124,7 @@ func (k *kafkaImport) isDeveloperMode(ctx context.Context, brokers []string) boo
 			return false
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, k.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, k.Global.Timeout)
 	defer cancel()
 	for _, broker := range brokers {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", broker)

@@ -32,12 +32,12 @@ backup' saves those. If a log's groups or schedules cannot be read, the command 
 --timeout defaults to 1m.`,
 		Example: command.Examples("export", "", "--tenant acme"),
 		PreRun: func(cmd *cobra.Command, _ []string) {
-			a.global.AllowMoreTime(cmd)
+			a.Global.AllowMoreTime(cmd)
 		},
 	}
 	scope := connect.ScopeFlag(cmd)
 	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups and schedules, which take a request for each log and which the REST API's manifests lack")
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		catalog, err := c.Export(ctx, scope(c))
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ with 'filter: {}'. An invalid manifest changes nothing. If the command is interr
 		Example: command.Examples("apply", "-f acme.yaml --dry-run", "-f acme.yaml --yes"),
 		Args:    cobra.NoArgs, Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, _ []string) {
-			a.global.AllowMoreTime(cmd)
+			a.Global.AllowMoreTime(cmd)
 		},
 	}
 	var f applyFlags
@@ -100,7 +100,7 @@ with 'filter: {}'. An invalid manifest changes nothing. If the command is interr
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "only print the changes")
 	cmd.Flags().BoolVar(&f.moveKeys, "move-keys", false, command.MoveKeysHelp)
 	terminal.AddYesFlag(cmd)
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error { return a.applyManifest(ctx, cmd, c, f) })
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error { return a.applyManifest(ctx, cmd, c, f) })
 }
 
 func (a *app) applyManifest(ctx context.Context, cmd *cobra.Command, c connect.Call, f applyFlags) error {
@@ -195,7 +195,7 @@ func (a *app) readManifest(name string) (manifest.File, error) {
 	case "-":
 		return manifest.Read(a.Streams.In)
 	}
-	f, err := os.Open(userinput.ExpandHome(name, a.getenv("HOME")))
+	f, err := os.Open(userinput.ExpandHome(name, a.Process.Getenv("HOME")))
 	if err != nil {
 		return manifest.File{}, err
 	}

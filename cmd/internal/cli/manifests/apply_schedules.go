@@ -20,7 +20,7 @@ import (
 
 // readSchedules returns all schedules of a queue, within --timeout.
 func (a *app) readSchedules(ctx context.Context, c *client.Client, l manifest.PlacedLog) (all []manifest.Schedule, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	for x, err := range c.Queue(l.FullName()).Schedules(ctx, "") {
 		switch {
@@ -40,7 +40,7 @@ func (a *app) exportSchedules(ctx context.Context, t *connect.Target, f manifest
 	if len(queues) == 0 {
 		return nil
 	}
-	c, err := a.conn.Connect(ctx, t)
+	c, err := a.Conn.Connect(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (a *app) diffSchedules(ctx context.Context, t *connect.Target, f manifest.F
 	if len(queues) == 0 {
 		return nil, nil
 	}
-	c, err := a.conn.Connect(ctx, t)
+	c, err := a.Conn.Connect(ctx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (a *app) applySchedules(ctx context.Context, t *connect.Target, changes []s
 	if len(changes) == 0 {
 		return nil
 	}
-	c, err := a.conn.Connect(ctx, t) // only now, so that the brokers are asked for a catalog with the new queues
+	c, err := a.Conn.Connect(ctx, t) // only now, so that the brokers are asked for a catalog with the new queues
 	if err != nil {
 		return appliedInPart(err)
 	}
@@ -134,7 +134,7 @@ func (a *app) applySchedules(ctx context.Context, t *connect.Target, changes []s
 		}
 	}
 	// Only now, because a script parses the standard error of a failure as one JSON object.
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	for i := range changes {
 		x := &changes[i]

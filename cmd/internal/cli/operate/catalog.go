@@ -23,7 +23,7 @@ roles, providers or quotas. The status is then degraded. Restore what is missing
 		Annotations: command.Writes(),
 	}
 	return command.Parent("catalog", "Confirm a catalog that the brokers have restored",
-		a.conn.OnCluster(confirm, func(ctx context.Context, c connect.Call) error {
+		a.Conn.OnCluster(confirm, func(ctx context.Context, c connect.Call) error {
 			if err := c.Client.ConfirmCatalog(ctx); err != nil {
 				return err
 			}

@@ -17,14 +17,14 @@ func (a *app) connectionCommand() *cobra.Command {
 	var tenant string
 	// run passes on the tenant to act on. An operator's context stands for all tenants.
 	run := func(do func(c *control.Client, tenant string) error) error {
-		t, err := a.conn.Target()
+		t, err := a.Conn.Target()
 		if err != nil {
 			return err
 		}
 		if tenant == "" && t.Tenant != control.DefaultTenant {
 			tenant = t.Tenant
 		}
-		return a.conn.WithREST(func(c *control.Client) error { return do(c, tenant) })
+		return a.Conn.WithREST(func(c *control.Client) error { return do(c, tenant) })
 	}
 	list := &cobra.Command{
 		Use:     "list",

@@ -43,11 +43,11 @@ name a gateway with --gateway. That gateway receives the context's credential.`,
 }
 
 func (a *app) printConsoleLink(ctx context.Context, address string) error {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	roots := x509.NewCertPool()
 	// Unlike the cluster's servers, a gateway often has a public certificate.
@@ -79,10 +79,10 @@ func (a *app) printConsoleLink(ctx context.Context, address string) error {
 // findConsole returns the gateway's URL if t is a local cluster, and otherwise that of one of t's nodes.
 func (a *app) findConsole(ctx context.Context, t *connect.Target, roots *x509.CertPool) string {
 	var dirs []string
-	if filepath.Base(a.global.Context) == "context.yaml" {
-		dirs = append(dirs, filepath.Dir(a.global.Context))
+	if filepath.Base(a.Global.Context) == "context.yaml" {
+		dirs = append(dirs, filepath.Dir(a.Global.Context))
 	}
-	if data, err := contexts.DataDir(a.getenv); err == nil {
+	if data, err := contexts.DataDir(a.Process.Getenv); err == nil {
 		dirs = append(dirs, data+"-cluster")
 	}
 	for _, dir := range dirs {

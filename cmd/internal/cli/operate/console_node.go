@@ -25,7 +25,7 @@ func (a *app) nodeConsole(ctx context.Context, t *connect.Target, roots *x509.Ce
 		return urls[0]
 	}
 	for _, url := range urls {
-		brief, cancel := context.WithTimeout(ctx, a.global.Timeout/5) // a frozen node must leave time for the others
+		brief, cancel := context.WithTimeout(ctx, a.Global.Timeout/5) // a frozen node must leave time for the others
 		plain, local, err := askPlainPort(brief, url, roots)
 		cancel()
 		switch {

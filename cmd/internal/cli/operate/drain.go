@@ -53,7 +53,7 @@ func (a *app) withNodeName(node string, do func(*control.Client, string) error) 
 	if !control.ValidName(node) {
 		return exit.Misuse("broker %.100q is not a valid name: %s", node, control.NameRule)
 	}
-	return a.conn.WithREST(func(c *control.Client) error { return do(c, node) })
+	return a.Conn.WithREST(func(c *control.Client) error { return do(c, node) })
 }
 
 func (a *app) drainNode(ctx context.Context, c *control.Client, node string, wait bool) error {
@@ -141,7 +141,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				state, err := control.MoveRunning, c.Rebalance(cmd.Context())
 				if err == nil && wait {
 					state, err = control.MoveDone, a.awaitListed(cmd.Context(), c, func(control.MoveDocument) bool { return true })

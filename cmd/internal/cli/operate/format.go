@@ -32,7 +32,7 @@ It can be repeated. "margay status" shows the version.`,
 	}
 	raise.Flags().BoolVar(&yes, "yes", false, "confirm that releases without the version will refuse the data")
 	return command.Parent("format", "Raise the format version",
-		a.conn.OnCluster(raise, func(ctx context.Context, c connect.Call) error {
+		a.Conn.OnCluster(raise, func(ctx context.Context, c connect.Call) error {
 			version, err := strconv.Atoi(c.Name)
 			if err != nil || version < int(control.FormatBase) {
 				return exit.Misuse("%.40q is not a format version: want a number such as %d", c.Name, control.NewestFormat())

@@ -29,7 +29,7 @@ func (a *app) shardCommand() *cobra.Command {
 		Example: "  margay shard list orders\n  margay shard list orders --output json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				shards, err := c.Shards(cmd.Context(), tenant, namespace, name)
 				if err != nil {
 					return err
@@ -49,7 +49,7 @@ func (a *app) nodeCommand() *cobra.Command {
 		Example: "  margay node list\n  margay node list --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				nodes, err := c.Nodes(cmd.Context())
 				if err != nil {
 					return err
@@ -80,15 +80,15 @@ func (a *app) eventCommand() *cobra.Command {
 		Example: "  margay event list\n  margay event list --after 120",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				events, err := c.Events(cmd.Context(), after)
 				if err != nil {
 					return err
 				}
 				return terminal.PrintItems(a.Terminal, events, "ID TIME KIND SUBJECT MESSAGE", func(e control.Event) []any {
-					subject := cmp.Or(a.conn.Shown(e.Log), e.Node)
+					subject := cmp.Or(a.Conn.Shown(e.Log), e.Node)
 					if e.Shard != nil {
-						subject = fmt.Sprintf("%s shard %d generation %d", a.conn.Shown(e.Log), *e.Shard, e.Generation)
+						subject = fmt.Sprintf("%s shard %d generation %d", a.Conn.Shown(e.Log), *e.Shard, e.Generation)
 					}
 					return []any{e.ID, e.Time.Format(time.RFC3339), e.Kind, subject, e.Message}
 				})

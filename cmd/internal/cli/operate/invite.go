@@ -43,7 +43,7 @@ that did not ask for one replica get three copies.`,
 			if r.Count < 1 || r.TTL <= 0 {
 				return exit.Misuse("--count and --ttl must be above zero")
 			}
-			return a.conn.WithREST(func(c *control.Client) error { return a.invite(cmd.Context(), c, r) })
+			return a.Conn.WithREST(func(c *control.Client) error { return a.invite(cmd.Context(), c, r) })
 		},
 	}
 	cmd.Flags().IntVar(&r.Count, "count", 1, "number of nodes that may join")
@@ -114,7 +114,7 @@ func (a *app) inviteListCommand() *cobra.Command {
 		Use: "list", Aliases: []string{"ls"}, Short: "List the invitations, without their tokens", Args: cobra.NoArgs,
 		Example: command.Examples("node invite list", "", "--output json"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				all, err := c.Invitations(cmd.Context())
 				if err != nil {
 					return err
@@ -136,7 +136,7 @@ func (a *app) inviteRevokeCommand() *cobra.Command {
 			if strings.HasPrefix(id, control.InvitationPrefix) || !control.ValidName(id) { // the path is logged and audited
 				return exit.Misuse("want an id from `margay node invite list`, not a token")
 			}
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				if err := c.RevokeInvitation(cmd.Context(), id); err != nil {
 					return err
 				}

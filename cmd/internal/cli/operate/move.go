@@ -44,7 +44,7 @@ func (a *app) awaitMoves(ctx context.Context, poll func() (remaining int, moves 
 		case err != nil || remaining == 0:
 			return err
 		case len(moves) > 0:
-			line += fmt.Sprintf("; %s shard %d: %s", a.conn.Shown(moves[0].Log), moves[0].Shard, moveStatus(moves[0]))
+			line += fmt.Sprintf("; %s shard %d: %s", a.Conn.Shown(moves[0].Log), moves[0].Shard, moveStatus(moves[0]))
 		}
 		if err == nil {
 			responded = time.Now()
@@ -90,13 +90,13 @@ func (a *app) moveCommand() *cobra.Command {
 		Example: "  margay move list\n  margay move list --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				moves, err := c.Moves(cmd.Context())
 				if err != nil {
 					return err
 				}
 				return terminal.PrintItems(a.Terminal, moves, "LOG SHARD REASON STATE FROM TO LEADER WAITING", func(m control.MoveDocument) []any {
-					return []any{a.conn.Shown(m.Log), m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
+					return []any{a.Conn.Shown(m.Log), m.Shard, m.Reason, m.State, strings.Join(m.From, ","), strings.Join(m.To, ","), m.Leader, moveStatus(m)}
 				})
 			})
 		},
@@ -113,7 +113,7 @@ rebalance count only with --all.`,
 		Example: "  margay move wait\n  margay move wait --all",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				counts := func(m control.MoveDocument) bool { return all || m.Reason != control.MoveRebalance }
 				if err := a.awaitListed(cmd.Context(), c, counts); err != nil {
 					return err
@@ -140,12 +140,12 @@ starts no further moves. Healing cannot be cancelled. To stop a drain, use ` + "
 			if err != nil {
 				return err
 			}
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				if err := c.CancelMove(cmd.Context(), tenant, namespace, name, shard); err != nil {
 					return err
 				}
 				document := map[string]any{"log": control.FullName(tenant, namespace, name), "shard": shard, "cancelled": true}
-				return a.PrintOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", a.conn.Shown(name), shard))
+				return a.PrintOutcome(document, args[1], fmt.Sprintf("cancelled the move of %s shard %d", a.Conn.Shown(name), shard))
 			})
 		},
 	}
@@ -170,7 +170,7 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 			if r.To == "" && (r.From != "" || r.Leader == "") {
 				return exit.Misuse("give --to to move a copy, or only --leader to move the leadership")
 			}
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				m, err := c.MoveShard(cmd.Context(), tenant, namespace, name, shard, r)
 				if err == nil && wait {
 					err = a.awaitShardMove(cmd.Context(), c, m, tenant, namespace, name)
@@ -183,7 +183,7 @@ after the new one has caught up. A later rebalance may move the shard again.`,
 				if m.State == control.MoveDone {
 					verb = "is on"
 				}
-				return a.PrintOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", a.conn.Shown(name), shard, verb, placementText(m.To, m.Leader)))
+				return a.PrintOutcome(m, m.State, fmt.Sprintf("%s shard %d %s %s", a.Conn.Shown(name), shard, verb, placementText(m.To, m.Leader)))
 			})
 		},
 	}

@@ -8,27 +8,14 @@ package operate
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn   *connect.Connector
-	global *command.Globals
-	getenv func(string) string
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	getenv func(string) string,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, getenv: getenv}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		a.statusCommand(),
 		a.topCommand(),
@@ -45,12 +32,7 @@ func Commands(
 }
 
 // StandbyCommands returns the subcommands of `margay standby` that act on the primary.
-func StandbyCommands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	getenv func(string) string,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, getenv: getenv}
+func StandbyCommands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{a.standbyListCommand(), a.standbyForgetCommand()}
 }

@@ -25,7 +25,7 @@ in DATA/shards/ID.`,
 		Example: "  margay shard orphans\n  margay shard orphans --output json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				orphans, err := c.Orphans(cmd.Context())
 				if err != nil {
 					return err
@@ -61,7 +61,7 @@ for other logs and for Kafka topics. The changelog says which default a log had 
 			if preset = strings.ToLower(preset); !slices.Contains(presets, preset) || shards < 1 {
 				return exit.Misuse("--as stream|cache|queue and --shards are required")
 			}
-			return a.conn.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[1], func(c *control.Client, tenant, namespace, name string) error {
 				spec := control.LogSpec{Name: name, Shards: &shards, Partitioner: command.Given(cmd.Flags(), "partitioner", partitioner)}
 				d, err := c.AttachOrphan(cmd.Context(), args[0], control.Attachment{
 					Preset: preset, Tenant: tenant, Namespace: namespace, Spec: spec, FirstShards: firstShards,
@@ -92,7 +92,7 @@ func (a *app) dropCommand() *cobra.Command {
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id := args[0]
-			return a.conn.WithREST(func(c *control.Client) error {
+			return a.Conn.WithREST(func(c *control.Client) error {
 				if err := c.DropOrphan(cmd.Context(), id); err != nil {
 					return err
 				}

@@ -37,7 +37,7 @@ acknowledging writes, which later move to lost/. A warning names them.`,
 					return err
 				}
 			}
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				all, err := c.Shards(cmd.Context(), tenant, namespace, name)
 				if err != nil {
 					return err
@@ -91,7 +91,7 @@ func (a *app) promote(shards []uint32, force bool, send func(uint32) (control.Pr
 	for i, shard := range shards {
 		p, err := send(shard)
 		if err == nil {
-			err = a.PrintOutcome(p, p.Node, fmt.Sprintf(text, a.conn.Shown(p.Log), shard, p.Node, p.Loses))
+			err = a.PrintOutcome(p, p.Node, fmt.Sprintf(text, a.Conn.Shown(p.Log), shard, p.Node, p.Loses))
 		}
 		if err != nil && force && i > 0 {
 			return &exit.Error{Err: err, Data: fmt.Sprintf("shards %v were promoted before this failure", shards[:i])}

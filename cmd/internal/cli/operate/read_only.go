@@ -41,7 +41,7 @@ first if a broker is down.`,
 	newSite := cmd.Flags().String("new-site", "", "where clients should write instead; refusals include this text")
 	cmd.Flags().Var((*command.Duration)(&wait), "wait", "time allowed for all brokers to confirm")
 	cmd.Flags().BoolP("yes", "y", false, "do not ask if a broker is down")
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		if wait <= 0 {
 			return exit.Misuse("--wait %v: must be above zero", wait)
 		}
@@ -98,7 +98,7 @@ of a planned switch, so that another switch is possible.`,
 		Annotations: command.Writes(),
 	}
 	terminal.AddYesFlag(cmd)
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		status, err := c.Client.ReadOnly(ctx)
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (a *app) readOnlyStatusCommand() *cobra.Command {
 		Example: "  margay read-only status\n  margay read-only status --output raw",
 		Args:    cobra.NoArgs,
 	}
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		status, err := c.Client.ReadOnly(ctx)
 		if err != nil {
 			return err

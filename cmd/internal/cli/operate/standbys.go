@@ -23,7 +23,7 @@ func (a *app) standbyListCommand() *cobra.Command {
 		Example: "  margay standby list\n  margay standby list --output json",
 		Args:    cobra.NoArgs,
 	}
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		standbys, err := c.Client.Standbys(ctx)
 		if err != nil {
 			return err
@@ -43,7 +43,7 @@ func (a *app) standbyForgetCommand() *cobra.Command {
 		Args:        cobra.ExactArgs(1),
 		Annotations: command.Writes(),
 	}
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		if err := c.Client.ForgetStandby(ctx, c.Name); err != nil {
 			return err
 		}

@@ -50,11 +50,11 @@ otherwise. Raw output is the verdict alone.`,
 }
 
 func (a *app) status(ctx context.Context) error {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.conn.REST(t)
+	c, err := a.Conn.REST(t)
 	if err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func (a *app) printStatus(s control.Status) error {
 	}
 	var unwell [][]string
 	for _, u := range s.Shards.Unwell {
-		unwell = append(unwell, []string{u.State, fmt.Sprintf("%s shard %d", a.conn.Shown(u.Log), u.Shard), u.Reason})
+		unwell = append(unwell, []string{u.State, fmt.Sprintf("%s shard %d", a.Conn.Shown(u.Log), u.Shard), u.Reason})
 	}
 	if err := a.Table(nil, unwell); err != nil || s.Shards.More == 0 {
 		return err
@@ -199,7 +199,7 @@ func (a *app) formatRows(f control.StatusFormat) (rows [][]string) {
 		rows = append(rows, []string{"", fmt.Sprintf("rising to %d: releases without it are already refused", f.Next)})
 	}
 	for _, h := range f.HeldBy {
-		rows = append(rows, []string{"", "held back: " + a.conn.Shown(h.Name+" "+h.Reason)})
+		rows = append(rows, []string{"", "held back: " + a.Conn.Shown(h.Name+" "+h.Reason)})
 	}
 	return rows
 }

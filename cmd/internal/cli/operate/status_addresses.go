@@ -59,7 +59,7 @@ func (a *app) checkAddresses(ctx context.Context, t *connect.Target, s *control.
 // strangers describes the joined nodes that are down while another cluster's server has their address.
 // That is what a first node becomes without its volume.
 func (a *app) strangers(ctx context.Context, nodes []control.NodeDocument, tcp bool, trust *tls.Config) []string {
-	ctx, cancel := context.WithTimeout(ctx, min(a.global.Timeout/5, time.Second)) // usually nothing responds
+	ctx, cancel := context.WithTimeout(ctx, min(a.Global.Timeout/5, time.Second)) // usually nothing responds
 	defer cancel()
 	faults := make([]string, len(nodes))
 	var dialing sync.WaitGroup
@@ -86,7 +86,7 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 	if len(all) == 1 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout/5) // a frozen instance must not delay the status
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/5) // a frozen instance must not delay the status
 	defer cancel()
 	faults := make([]string, len(all))
 	var dialing sync.WaitGroup
@@ -118,7 +118,7 @@ func (a *app) instanceFaults(ctx context.Context, addresses string, trust *tls.C
 // brokerFaults describes the brokers that are not found at their advertised address. If none
 // responds, it warns instead.
 func (a *app) brokerFaults(ctx context.Context, nodes []control.NodeDocument, tcp bool, trust *tls.Config) []string {
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	faults, responded := make([]string, len(nodes)), make([]bool, len(nodes))
 	var dialing sync.WaitGroup

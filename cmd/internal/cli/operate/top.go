@@ -115,11 +115,11 @@ func rates(was, is control.Status) topView {
 }
 
 func (a *app) top(ctx context.Context, f *topFlags) error {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil {
 		return err
 	}
-	c, err := a.conn.REST(t)
+	c, err := a.Conn.REST(t)
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ The command needs all permissions on the cluster.`,
 		Example: "  margay shard verify orders\n  margay shard verify orders --wait 5m --output json",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.conn.WithCopies(wait, func(t *connect.Target, c *copies.Client) error {
+			return a.Conn.WithCopies(wait, func(t *connect.Target, c *copies.Client) error {
 				tenant, namespace, name, err := t.FullName(args[0])
 				if err != nil {
 					return err

@@ -15,21 +15,16 @@ import (
 	"margay.dev/client"
 	"margay.dev/client/outbox"
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn *connect.Connector
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		command.Parent("outbox", "Publish the rows that applications commit to a Postgres table", a.relayCommand(), a.schemaCommand()),
 	}
@@ -88,12 +83,12 @@ func (a *app) relay(ctx context.Context, from database, once bool) error {
 	if err != nil {
 		return exit.Misuse("%w", err)
 	}
-	target, err := a.conn.Target()
+	target, err := a.Conn.Target()
 	if err != nil {
 		return err
 	}
 	logger := a.logger()
-	c, err := a.conn.Connect(ctx, target, client.WithLogger(logger))
+	c, err := a.Conn.Connect(ctx, target, client.WithLogger(logger))
 	if err != nil {
 		return err
 	}

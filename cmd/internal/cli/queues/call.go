@@ -76,7 +76,7 @@ The call is refused if no group would receive it, or if several would and --repl
   margay call thumbnails --wait 2m -o raw < photo.jpg > small.jpg`,
 		Args:              cobra.RangeArgs(1, 2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.call(cmd, args, &f, time.Duration(wait))
 		},
@@ -98,7 +98,7 @@ func (a *app) call(cmd *cobra.Command, args []string, f *messageFlags, wait time
 	if cmd.Flags().Changed("ttl") { // 0s too
 		options = append(options, client.TTL(time.Duration(f.TTL)))
 	}
-	q, err := a.openQueue(cmd.Context(), args[0], a.conn.DeliveryOptions(cmd, false)...)
+	q, err := a.openQueue(cmd.Context(), args[0], a.Conn.DeliveryOptions(cmd, false)...)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ another call, even after a restore. SHARD/OFFSET@any means whichever call now ha
 		Example: `  margay reply reports 0/17@3-9f2c41ab --wait 10m
   margay reply reports 0/17@3-9f2c41ab --no-wait -o json`,
 		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if poll && cmd.Flags().Changed("wait") {
 				return exit.Misuse("--wait and --no-wait cannot be used together")
@@ -168,7 +168,7 @@ func (a *app) reply(ctx context.Context, args []string, wait time.Duration, poll
 	defer q.c.Close()
 	get := q.Reply
 	if poll {
-		get, wait = q.PollReply, a.global.Timeout
+		get, wait = q.PollReply, a.Global.Timeout
 	}
 	ctx, cancel := waitUpTo(ctx, wait)
 	defer cancel()

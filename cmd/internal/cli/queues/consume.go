@@ -69,7 +69,7 @@ the command releases its unsettled messages and exits with 0.`,
   margay consume shop --group tap --delete-after 1m --from latest --pattern 'orders/eu/#' --ack`,
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.checkJoin(cmd.Flags(), &f.joinFlags); err != nil {
 				return err
@@ -155,7 +155,7 @@ func (f *consumeFlags) settlement(given func(flag string) bool) settleFunc {
 }
 
 func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, settle settleFunc) error {
-	a.conn.SkipUnavailable(queue)
+	a.Conn.SkipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
@@ -170,7 +170,7 @@ func (a *app) consume(ctx context.Context, queue string, f *consumeFlags, settle
 		options = append(options, client.Internal.DeferStarts(0))
 	}
 	// SIGPIPE would look like a crash to the broker, and cost the started messages an attempt.
-	if survive := a.process.SurviveClosedPipes; survive != nil {
+	if survive := a.Process.SurviveClosedPipes; survive != nil {
 		survive()
 	}
 	g, err := a.join(ctx, q, &f.joinFlags, options...)
@@ -257,7 +257,7 @@ func (t *taker) awaitSettlements(left int) error {
 	if len(t.pending) <= left {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), t.a.global.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), t.a.Global.Timeout)
 	defer cancel()
 	for _, s := range t.pending[:len(t.pending)-left] {
 		if err := s.Wait(ctx); err != nil {

@@ -101,7 +101,7 @@ With --delete-after, the group is temporary.
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.conn.SkipUnavailable(args[0])
+			a.Conn.SkipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
 				return a.createGroup(ctx, cmd, q, g, &set, from)
 			})
@@ -173,7 +173,7 @@ group, if anything. "~" marks an estimate; --exact scans the backlog instead.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.conn.ReportUnavailable(args[0])
+			a.Conn.ReportUnavailable(args[0])
 			return a.queueWithin(cmd, args[0], func(ctx context.Context, q *queued) error {
 				all, err := q.Groups(ctx, countedOption(counted)...)
 				if err != nil {
@@ -211,7 +211,7 @@ func (a *app) groupInfoCommand() *cobra.Command {
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.conn.ReportUnavailable(args[0])
+			a.Conn.ReportUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, _ *queued, g *client.Group) error {
 				info, err := g.Info(ctx, countedOption(counted)...)
 				if err != nil {
@@ -245,7 +245,7 @@ new messages. To apply it to earlier ones too, run 'margay group seek'.
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
-			a.conn.SkipUnavailable(args[0])
+			a.Conn.SkipUnavailable(args[0])
 			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
 				return a.updateGroup(ctx, cmd, q, g, &set)
 			})
@@ -282,7 +282,7 @@ func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 // saveGroup updates and prints a group. It has a timeout of its own, because a person may have taken long
 // to confirm the change.
 func (a *app) saveGroup(ctx context.Context, q *queued, g *client.Group, from, to client.GroupConfig) error {
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if err := g.Change(ctx, from, to); err != nil {
 		return q.aboutMessage(ctx, g.Name(), err)
@@ -341,12 +341,12 @@ func (a *app) groupChanged(q *queued, g *client.Group, verb, done string) error 
 func (a *app) completeGroups(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	const none = cobra.ShellCompDirectiveNoFileComp
 	if len(args) == 0 {
-		return a.conn.CompleteLogs(control.PresetQueue)(cmd, args, word)
+		return a.Conn.CompleteLogs(control.PresetQueue)(cmd, args, word)
 	}
-	if len(args) > 1 || a.process.ReadEnvironment(cmd) != nil {
+	if len(args) > 1 || a.Process.ReadEnvironment(cmd) != nil {
 		return nil, none
 	}
-	a.global.Timeout = min(a.global.Timeout, time.Second)
+	a.Global.Timeout = min(a.Global.Timeout, time.Second)
 	var names []string
 	err := a.queueWithin(cmd, args[0], func(ctx context.Context, q *queued) error {
 		all, err := q.Groups(ctx)

@@ -25,9 +25,9 @@ func kafkaLookup(timeout time.Duration) time.Duration {
 // kafkaGroupsOf returns the Kafka groups that use a log, for a hint. It returns none if they cannot be read.
 // It warns only of a timeout, because a user of native groups may have no access to the control plane.
 func (a *app) kafkaGroupsOf(ctx context.Context, q *queued) (all []control.KafkaGroup, timedOut bool) {
-	ctx, cancel := context.WithTimeout(ctx, kafkaLookup(a.global.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, kafkaLookup(a.Global.Timeout))
 	defer cancel()
-	err := a.conn.WithREST(func(c *control.Client) error {
+	err := a.Conn.WithREST(func(c *control.Client) error {
 		tenant, namespace, name, err := control.SplitName(q.full, "", "")
 		if err == nil {
 			all, _, err = c.KafkaGroupsOf(ctx, tenant, namespace, name)

@@ -56,7 +56,7 @@ If the seek skips waiting messages, the command asks in a terminal, and otherwis
 
 // seek has a timeout of its own, because a person may have taken long to confirm it.
 func (a *app) seek(ctx context.Context, q *queued, g *client.Group, to *groupPlace) error {
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if err := g.Seek(ctx, to.place()); err != nil {
 		return q.aboutMessage(ctx, g.Name(), err)
@@ -70,7 +70,7 @@ func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) st
 		return ""
 	}
 	// A seek in one shard must work while others are down, so a failure only costs the figure.
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.global.Timeout/2)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout/2)
 	defer cancel()
 	skipped := "any waiting messages before " + to.typed
 	var options []client.InfoOption

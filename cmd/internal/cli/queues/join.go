@@ -65,7 +65,7 @@ func (a *app) checkJoin(flags *pflag.FlagSet, f *joinFlags) error {
 
 // join consumes from a group, and reports if it created the group. ctx bounds the set-up.
 func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...client.ConsumeOption) (*client.Consumer, error) {
-	setup, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	options = append(options, client.ConsumerName(cmp.Or(f.name, thisProcess())), client.OnStatus(a.records.ReportStatus(q.full, "")))
 	if f.config != nil {
@@ -81,7 +81,7 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 	if isNew && f.config == nil { // a group with settings is no typo
 		a.warnOfSimilarGroup(setup, q, f.group)
 	}
-	if len(a.conn.Partial.Shards()) > 0 && f.config == nil {
+	if len(a.Conn.Partial.Shards()) > 0 && f.config == nil {
 		// Other shards are served. The consumer waits briefly for the missing ones, and joins them later.
 		setup = ctx
 	}
@@ -102,10 +102,10 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 // warnOfSimilarGroup warns if a new group's name looks like a typo. Such a group runs every job again,
 // and later keeps the queue from deleting any.
 func (a *app) warnOfSimilarGroup(ctx context.Context, q *queued, group string) {
-	if len(a.conn.Partial.Shards()) > 0 { // the listing would wait for the missing shards
+	if len(a.Conn.Partial.Shards()) > 0 { // the listing would wait for the missing shards
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout/5)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout/5)
 	defer cancel()
 	groups, _ := q.Groups(ctx) // only for a hint
 	var names []string

@@ -84,7 +84,7 @@ which were not, and which are unknown.`,
   margay push emails --lines --key-from json:/to < letters.jsonl`,
 		Args:              cobra.RangeArgs(1, 2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.push(cmd, args, &f)
 		},
@@ -123,7 +123,7 @@ func (a *app) push(cmd *cobra.Command, args []string, f *messageFlags) error {
 	if err := f.OneSource(args, a.Streams.InTerminal); err != nil {
 		return err
 	}
-	q, err := a.openQueue(cmd.Context(), args[0], a.conn.DeliveryOptions(cmd, f.Lines)...)
+	q, err := a.openQueue(cmd.Context(), args[0], a.Conn.DeliveryOptions(cmd, f.Lines)...)
 	if err != nil {
 		return err
 	}
@@ -208,7 +208,7 @@ type queued struct {
 
 // openQueue connects to a queue. The caller closes the client.
 func (a *app) openQueue(ctx context.Context, queue string, options ...client.Option) (*queued, error) {
-	c, full, name, err := a.conn.ConnectTo(ctx, queue, options...)
+	c, full, name, err := a.Conn.ConnectTo(ctx, queue, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (a *app) queueWithin(cmd *cobra.Command, queue string, do func(ctx context.
 		return err
 	}
 	defer q.c.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), a.global.Timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout)
 	defer cancel()
 	return do(ctx, q)
 }

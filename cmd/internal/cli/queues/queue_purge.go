@@ -24,10 +24,10 @@ dead letters. Groups and schedules stay. This cannot be undone.`,
   margay queue purge shop/emails --yes --output json`,
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// Brokers let any log serve as a queue, so a mistaken name could empty a stream.
-			if err := a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			if err := a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				_, err := c.Logs(control.PresetQueue).Get(cmd.Context(), tenant, namespace, name)
 				return err
 			}); err != nil {

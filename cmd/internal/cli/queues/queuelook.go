@@ -138,7 +138,7 @@ newline. JSON output is one object per message.`,
 }
 
 func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobra.Command {
-	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), a.conn.CompleteLogs(control.PresetQueue)
+	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), a.Conn.CompleteLogs(control.PresetQueue)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		options, err := f.options(cmd.Flags().Changed)
 		if err != nil {
@@ -157,7 +157,7 @@ func (a *app) lookCommand(f *lookFlags, of *groupFlag, cmd *cobra.Command) *cobr
 
 // look prints messages, limited to most if that is positive. The timeout applies to each page.
 func (a *app) look(ctx context.Context, queue, group string, most int, options []client.FindOption) error {
-	a.conn.ReportUnavailable(queue)
+	a.Conn.ReportUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
@@ -284,7 +284,7 @@ Messages in flight are not affected. For dead letters, use 'margay deadletter di
   margay queue cancel emails 0/42 1/7 --group mailers`,
 		Args:              cobra.MinimumNArgs(2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.aboutMessages(cmd, args, of, "cancelled", "cancelled",
 				func(ctx context.Context, q *queued, ids []client.MessageID) (uint64, error) {
@@ -311,7 +311,7 @@ the count. --in 0s makes them due now. Messages in flight are not affected.`,
   margay queue reschedule emails 0/42 1/7 --at 2026-12-24T18:00:00Z`,
 		Args:              cobra.MinimumNArgs(2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			due := time.Now().Add(time.Duration(after))
 			switch given := cmd.Flags().Changed; {

@@ -8,20 +8,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/broker"
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/publish"
 	"margay.dev/cmd/internal/cli/records"
-	"margay.dev/cmd/internal/cli/terminal"
 )
 
-// app holds what the package's commands use.
 type app struct {
-	*terminal.Terminal
-	conn    *connect.Connector
-	global  *command.Globals
-	process *command.Process
+	*family.Base
 	records *records.Printer
 	source  *publish.Source
 
@@ -29,16 +23,8 @@ type app struct {
 }
 
 // Commands returns the package's top-level commands.
-func Commands(
-	term *terminal.Terminal,
-	conn *connect.Connector,
-	global *command.Globals,
-	process *command.Process,
-	records *records.Printer,
-	encoders *encode.Schemas,
-	source *publish.Source,
-) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, process: process, records: records, source: source}
+func Commands(base *family.Base, records *records.Printer, encoders *encode.Schemas, source *publish.Source) []*cobra.Command {
+	a := &app{Base: base, records: records, source: source}
 	return []*cobra.Command{
 		a.queueCommand(),
 		encoders.Encodable(a.pushCommand()),

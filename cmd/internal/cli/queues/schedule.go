@@ -85,7 +85,7 @@ func (a *app) scheduleAction(name, short string, do scheduleFunc) *cobra.Command
 		Example:           "  margay schedule " + name + " reports nightly\n  margay schedule " + name + " shop/reports nightly --output json",
 		Args:              cobra.ExactArgs(2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE:              func(cmd *cobra.Command, args []string) error { return a.withSchedule(cmd, args, do) },
 	}
 }
@@ -176,7 +176,7 @@ time, the tick comes the first time only. An expression that matches every hour 
   margay schedule create jobs sweep '{"task":"sweep"}' --every 5m --ttl 5m`,
 		Args:              quotedCron(cobra.ExactArgs(3)),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			flags := cmd.Flags()
 			if !flags.Changed("cron") && !flags.Changed("every") {
@@ -212,7 +212,7 @@ func (a *app) scheduleUpdateCommand() *cobra.Command {
   margay schedule update reports nightly weekly`,
 		Args:              quotedCron(cobra.RangeArgs(2, 3)),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			flags, given := cmd.Flags(), len(args) > 2
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { given = given || f.Changed })

@@ -29,7 +29,7 @@ command lists the others, names that queue, and fails.`,
 		Example: `  margay schedule list
   margay schedule list shop/reports --output json`,
 		Args:              cobra.MaximumNArgs(1),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			list := func(c *control.Client, tenant, namespace string) error {
 				return a.listAllSchedules(cmd.Context(), c, tenant, namespace)
@@ -38,9 +38,9 @@ command lists the others, names that queue, and fails.`,
 			case scoped && len(args) == 1:
 				return exit.Misuse("--namespace cannot be used with a queue: write NAMESPACE/QUEUE")
 			case scoped:
-				return a.conn.WithNamespace([]string{scope}, list)
+				return a.Conn.WithNamespace([]string{scope}, list)
 			case len(args) == 0:
-				return a.conn.WithNamespace(nil, list)
+				return a.Conn.WithNamespace(nil, list)
 			}
 			return a.queueWithin(cmd, args[0], a.listSchedules)
 		},

@@ -97,7 +97,7 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
 			return nil
 		},
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(control.PresetQueue),
+		ValidArgsFunction: a.Conn.CompleteLogs(control.PresetQueue),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.count == 0 && cmd.Flags().Changed("count") {
 				return exit.Misuse("--count 0: want at least one message")
@@ -139,8 +139,8 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
 
 func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlags) error {
 	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
-	if a.process.Environ != nil {
-		c.Env = work.Without(a.process.Environ())
+	if a.Process.Environ != nil {
+		c.Env = work.Without(a.Process.Environ())
 	}
 	if a.Format() == output.JSON {
 		c.Stdout = c.Stderr
@@ -151,7 +151,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	if err := c.Check(); err != nil {
 		return exit.Misuse("no message was consumed: %w", err)
 	}
-	a.conn.SkipUnavailable(queue)
+	a.Conn.SkipUnavailable(queue)
 	q, err := a.openQueue(ctx, queue)
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 	}
 	defer c.Reaper.Close()
 	// SIGPIPE would kill the running commands, and cost their messages an attempt.
-	if survive := a.process.SurviveClosedPipes; survive != nil {
+	if survive := a.Process.SurviveClosedPipes; survive != nil {
 		survive()
 	}
 	g, err := a.join(ctx, q, &f.joinFlags, client.Concurrency(f.concurrency), client.MaxInFlight(ahead(f)))

@@ -117,7 +117,7 @@ Otherwise it starts its own. Use --server to choose explicitly.`,
 		Example:           example,
 		Args:              cobra.MaximumNArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(preset),
+		ValidArgsFunction: a.Conn.CompleteLogs(preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.useJSON(f.json)
 			if err := f.check(args, cmd.Flags().Changed); err != nil {

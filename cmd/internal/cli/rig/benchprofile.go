@@ -44,7 +44,7 @@ func (a *app) benchProfiles(f *benchFlags, t *benchTarget) (*benchProfiles, erro
 	if err := os.MkdirAll(f.profile, 0o700); err != nil {
 		return nil, fmt.Errorf("--profile: %w", err)
 	}
-	c, err := a.conn.REST(&connect.Target{Context: t.cfg.Context, Token: t.cfg.Token})
+	c, err := a.Conn.REST(&connect.Target{Context: t.cfg.Context, Token: t.cfg.Token})
 	if err != nil {
 		return nil, err
 	}

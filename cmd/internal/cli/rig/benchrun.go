@@ -134,7 +134,7 @@ func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, 
 // benchStream creates or opens the stream, cache or queue, runs the workload, and deletes what it
 // created. If that cleanup fails, it returns both a result and an error.
 func (a *app) benchStream(ctx context.Context, cfg margay.Config, s *load.Spec, t *benchTarget, p *benchProfiles) (res *load.Result, err error) {
-	open, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	open, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	made, sys, err := openBench(open, &cfg, s)
 	if err != nil {
@@ -167,7 +167,7 @@ func (a *app) benchRun(ctx context.Context, sys load.System, s load.Spec, pid in
 
 // benchName describes the configuration that distinguishes this run from others.
 func (a *app) benchName(f *benchFlags, t *benchTarget, stream string) string {
-	parts := []string{"margay " + a.process.Build().Version, t.where, "QUIC"}
+	parts := []string{"margay " + a.Process.Build().Version, t.where, "QUIC"}
 	if strings.HasPrefix(t.cfg.Address, connect.SchemeTLS) {
 		parts[2] = "TLS over TCP"
 	}
@@ -231,7 +231,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, stream string) (*b
 
 // benchContext returns the node that other commands would use.
 func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil {
 		return nil, err
 	}
@@ -239,7 +239,7 @@ func (a *app) benchContext(f *benchFlags, stream string) (*benchTarget, error) {
 		return nil, exit.Misuse("no broker address: add one to --address, as in margay://HOST:7420,http://HOST:7421")
 	}
 	if stream == "" { // the control plane must create one
-		c, err := a.conn.REST(t)
+		c, err := a.Conn.REST(t)
 		if err != nil {
 			return nil, err
 		}
@@ -270,7 +270,7 @@ func over(transport string, addresses []string) string {
 
 // benchNode starts a node for the run.
 func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err error) {
-	if a.process.Executable == "" {
+	if a.Process.Executable == "" {
 		return nil, errors.New("bench: cannot start a node because the path of this binary is unknown; use --server context")
 	}
 	dir, err := os.MkdirTemp(parent, "margay-bench-")
@@ -284,7 +284,7 @@ func (a *app) benchNode(ctx context.Context, parent string) (t *benchTarget, err
 		}
 	}()
 	a.warnVolatile(dir)
-	if t.node, err = tempnode.Start(ctx, a.process.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
+	if t.node, err = tempnode.Start(ctx, a.Process.Executable, t.place, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"); err != nil {
 		return nil, err
 	}
 	k, err := control.LoadContext(t.place.Context())

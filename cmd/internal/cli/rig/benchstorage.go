@@ -52,7 +52,7 @@ needed, and all files are removed afterwards.`,
 			if err != nil {
 				return err
 			}
-			res.System = "margay " + a.process.Build().Version + ", storage alone"
+			res.System = "margay " + a.Process.Build().Version + ", storage alone"
 			return a.printBench(res, fmt.Sprintf("%.3f", res.Ratio), func(b *strings.Builder) error { return disk.Print(b, res) })
 		},
 	}

@@ -16,18 +16,18 @@ import (
 // checkUnused refuses a named log that is in use. A benchmark would overwrite, displace or ack its
 // records, and its readers would get the benchmark's.
 func (a *app) checkUnused(ctx context.Context, t *benchTarget, preset, name string) error {
-	target, err := a.conn.Target()
+	target, err := a.Conn.Target()
 	if err != nil {
 		return err
 	}
 	measured := *target
 	measured.Addresses = strings.Split(t.cfg.Address, ",") // only the chosen transport may be reachable
-	c, err := a.conn.Connect(ctx, &measured)
+	c, err := a.Conn.Connect(ctx, &measured)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	use, err := findUse(ctx, c, name)
 	if err != nil {

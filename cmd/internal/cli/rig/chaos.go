@@ -48,7 +48,7 @@ the program instead, and the history is optional.`,
 			if !cmd.Flag("seed").Changed {
 				cfg.Seed = rand.Uint64N(1e6)
 			}
-			cfg.Binary, cfg.Program, cfg.Duration = child.Self(a.process.Executable), args, time.Duration(minutes*float64(time.Minute))
+			cfg.Binary, cfg.Program, cfg.Duration = child.Self(a.Process.Executable), args, time.Duration(minutes*float64(time.Minute))
 			if err := cfg.Resolve(); err != nil {
 				return exit.Misuse("%w", err)
 			}

@@ -94,7 +94,7 @@ func (c *localCluster) command(use, short string, args cobra.PositionalArgs, run
 	cmd.Example = strings.Join(examples, "\n")
 	cmd.RunE = func(cmd *cobra.Command, names []string) (err error) {
 		if c.dir == "" {
-			if c.dir, err = contexts.ClusterDir(c.process.Getenv); err != nil {
+			if c.dir, err = contexts.ClusterDir(c.Process.Getenv); err != nil {
 				return exit.Misuse("%w: use --dir", err)
 			}
 		}
@@ -151,7 +151,7 @@ func (c *localCluster) upCommand() *cobra.Command {
 func (c *localCluster) contextFile() string { return filepath.Join(c.dir, "context.yaml") }
 
 func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
-	cfg.Binary, cfg.Dir, cfg.Gateway = c.process.Executable, c.dir, true
+	cfg.Binary, cfg.Dir, cfg.Gateway = c.Process.Executable, c.dir, true
 	if cfg.Brokers == 0 || cfg.ControlPlanes == 0 {
 		return exit.Misuse("--brokers and --control-planes must be at least 1")
 	}
@@ -170,17 +170,17 @@ func (c *localCluster) up(ctx context.Context, cfg local.Config) error {
 	if err != nil {
 		return err
 	}
-	_, use := c.conn.SaveLocal(cc, c.conn.Identify(cc), c.contextFile())
+	_, use := c.Conn.SaveLocal(cc, c.Conn.Identify(cc), c.contextFile())
 	if err := c.act(ctx, "status", nil); err != nil || c.Format() != output.Text {
 		return err
 	}
-	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.process.Self(), use)
+	return c.Line("The cluster is ready, with data and logs in %s. Try: %s status%s", c.dir, c.Process.Self(), use)
 }
 
 // editContext calls edit with the cluster's context if the user has a saved copy of it.
 func (c *localCluster) editContext(edit func(store contexts.Store, own, saved *control.Context) error) error {
 	own, ownErr := control.LoadContext(c.contextFile())
-	store, storeErr := contexts.Locate(c.process.Getenv)
+	store, storeErr := contexts.Locate(c.Process.Getenv)
 	if errors.Join(ownErr, storeErr) == nil && own.Name == "cluster" {
 		// A rotation replaces the saved CA, but not the key.
 		if saved, err := store.Load(own.Name); err == nil && (saved.CA == own.CA || saved.APIKey == own.APIKey) {

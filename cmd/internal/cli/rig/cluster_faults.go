@@ -81,7 +81,7 @@ func (c *localCluster) findLeader(ctx context.Context, shard string) (string, er
 		return "", err
 	}
 	defer api.Close()
-	ctx, cancel := context.WithTimeout(ctx, c.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Global.Timeout)
 	defer cancel()
 	shards, err := api.Shards(ctx, cc.Tenant, cc.Namespace, log)
 	if err != nil {

@@ -29,7 +29,7 @@ acknowledged record is stored once and unchanged.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return demo.Run(cmd.Context(), demo.Config{
-				Executable: a.process.Executable, Margay: a.process.Self(), Cluster: cluster, Stay: stay, TLS: tls, Printer: a.Printer,
+				Executable: a.Process.Executable, Margay: a.Process.Self(), Cluster: cluster, Stay: stay, TLS: tls, Printer: a.Printer,
 			})
 		},
 	}

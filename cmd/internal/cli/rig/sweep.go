@@ -50,7 +50,7 @@ See docs/guide/chaos.md.`,
 			if !cmd.Flag("seed").Changed {
 				cfg.Seed = rand.Uint64N(1e6)
 			}
-			cfg.Binary, cfg.Keeper = child.Self(a.process.Executable), []string{"cluster", "keep", "--"}
+			cfg.Binary, cfg.Keeper = child.Self(a.Process.Executable), []string{"cluster", "keep", "--"}
 			cfg.Test, cfg.Environ = args, a.environ()
 			cfg.Duration = time.Duration(minutes * float64(time.Minute))
 			if err := cfg.Validate(); err != nil {
@@ -97,10 +97,10 @@ func (a *app) keepCommand() *cobra.Command {
 
 // environ returns the environment with which the user has started this process.
 func (a *app) environ() []string {
-	if a.process.Environ == nil {
+	if a.Process.Environ == nil {
 		return nil
 	}
-	return a.process.Environ()
+	return a.Process.Environ()
 }
 
 // prepareOutputs creates a run's directory, and checks its JUnit file, which may be in there. Either may be empty.
@@ -134,7 +134,7 @@ func notStarted(err error) junit.Case {
 
 // commandLine returns the shell's text for margay with some arguments.
 func (a *app) commandLine(args []string) string {
-	words := []string{a.process.Self()}
+	words := []string{a.Process.Self()}
 	for _, arg := range args {
 		words = append(words, cmp.Or(command.QuoteForShell(arg), "''"))
 	}

@@ -74,9 +74,9 @@ func (a *app) onRegistry(cmd *cobra.Command, run func(ctx context.Context, c *re
 
 // warnOfMistypedNamespace asks the control plane, because the registry serves any namespace that a grant covers.
 func (a *app) warnOfMistypedNamespace(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.global.Timeout, scopeWait))
+	ctx, cancel := context.WithTimeout(ctx, min(a.Global.Timeout, scopeWait))
 	defer cancel()
-	_ = a.conn.WithLog(name+"/any", func(c *control.Client, tenant, namespace, _ string) error { // the command works without it
+	_ = a.Conn.WithLog(name+"/any", func(c *control.Client, tenant, namespace, _ string) error { // the command works without it
 		warn.OfMissingScope(ctx, a.Terminal, c, tenant, namespace)
 		return nil
 	})
@@ -100,10 +100,10 @@ func (a *app) registryOf(namespace string, given bool) (*rest.Client, error) {
 
 func (a *app) completeSubjects(namespace *string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 || a.process.ReadEnvironment(cmd) != nil {
+		if len(args) > 0 || a.Process.ReadEnvironment(cmd) != nil {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		a.global.Timeout = min(a.global.Timeout, time.Second)
+		a.Global.Timeout = min(a.Global.Timeout, time.Second)
 		c, err := a.registryOf(*namespace, *namespace != "")
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp

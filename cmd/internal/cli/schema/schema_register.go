@@ -140,7 +140,7 @@ func (a *app) readSchema(ctx context.Context, c *rest.Client, file string, f *sc
 func (a *app) readSchemaFile(file string) (string, error) {
 	in := a.Streams.In
 	if file != "-" {
-		f, err := os.Open(userinput.ExpandHome(file, a.process.Getenv("HOME")))
+		f, err := os.Open(userinput.ExpandHome(file, a.Process.Getenv("HOME")))
 		if err != nil {
 			return "", err
 		}

@@ -31,9 +31,9 @@ days is deleted only if its shard has no place for a new one.`,
 		Example: `  margay stream cursors orders
   margay stream cursors shop/orders --output json`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			a.conn.ReportUnavailable(args[0])
+			a.Conn.ReportUnavailable(args[0])
 			return a.withCursors(cmd.Context(), args[0], a.listCursors)
 		},
 	}
@@ -47,7 +47,7 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
   margay stream cursor-delete shop/orders reports`,
 		Args:              cobra.ExactArgs(2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withCursors(cmd.Context(), args[0], func(ctx context.Context, c *client.Client, full string) error {
 				return a.deleteCursor(ctx, c, full, args[1])
@@ -59,12 +59,12 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 
 // withCursors connects to the brokers of an existing stream.
 func (a *app) withCursors(ctx context.Context, stream string, do func(ctx context.Context, c *client.Client, full string) error) error {
-	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	c, full, name, err := a.Conn.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if _, err := c.Info(ctx, full); err != nil {
 		return connect.AboutStream(err, name)

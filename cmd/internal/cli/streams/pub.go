@@ -39,7 +39,7 @@ line number.`,
   margay pub orders '{"id":42}' --schema orders-value`,
 		Args:              cobra.RangeArgs(1, 2),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.pub(cmd, args, &f)
 		},
@@ -72,8 +72,8 @@ func (a *app) pub(cmd *cobra.Command, args []string, f *publish.Flags) error {
 	if err := f.OneSource(args, a.Streams.InTerminal); err != nil {
 		return err
 	}
-	options := append(a.conn.DeliveryOptions(cmd, f.Lines), client.WithAck(ack))
-	c, full, name, err := a.conn.ConnectTo(cmd.Context(), args[0], options...)
+	options := append(a.Conn.DeliveryOptions(cmd, f.Lines), client.WithAck(ack))
+	c, full, name, err := a.Conn.ConnectTo(cmd.Context(), args[0], options...)
 	if err != nil {
 		return err
 	}

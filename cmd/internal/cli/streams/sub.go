@@ -64,7 +64,7 @@ The command fails if retention or a trim has deleted the next records to print. 
   margay sub devices --pattern 'device/+/telemetry'
   margay sub orders --durable reports --end`,
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.count == 0 && cmd.Flags().Changed("count") {
 				return exit.Misuse("--count 0: want at least one record")
@@ -104,17 +104,17 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	// A reader that keeps running must not start without a shard, because it would never read it.
 	mayLeaveOut := f.end && f.durable == ""
 	if mayLeaveOut {
-		a.conn.ReportUnavailable(stream)
+		a.Conn.ReportUnavailable(stream)
 	} else {
-		a.conn.SkipUnavailable(stream)
+		a.Conn.SkipUnavailable(stream)
 	}
-	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	c, full, name, err := a.Conn.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 
-	setup, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	setup, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	info, err := c.Info(setup, full)
 	if err != nil {
@@ -151,7 +151,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if err := a.printRecords(ctx, sub, name, f.count, a.Flush); err != nil || ctx.Err() != nil {
 		return err
 	}
-	ctx, cancel = context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel = context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if err := sub.Commit(ctx); err != nil {
 		return subFailure(err, name)

@@ -42,7 +42,7 @@ object per shard.`,
   margay trim orders --before 120000 --shard 2`,
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.oneShard = cmd.Flags().Changed("shard")
 			return a.trim(cmd.Context(), args[0], &f)
@@ -79,16 +79,16 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 		return exit.Misuse("--before: %w", err)
 	}
 	if f.oneShard {
-		a.conn.SkipUnavailable(stream)
+		a.Conn.SkipUnavailable(stream)
 	} else {
-		a.conn.ReportUnavailable(stream)
+		a.Conn.ReportUnavailable(stream)
 	}
-	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	c, full, name, err := a.Conn.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	points, err := f.points(ctx, c, full, start)
 	if err != nil {
