@@ -195,10 +195,7 @@ class Pool:
             own.discard(connection)
             raise
         response.content = b"".join(parts)
-        if request.timeout:
-            own.discard(connection)
-        else:
-            own.put(request.address, connection)
+        own.release(request, connection)
         return response
 
     async def open(self, request: Request) -> tuple[Response, Connection]:
@@ -209,8 +206,7 @@ class Pool:
         if self._closed:
             raise RuntimeError("the client is closed")
         address = request.address
-        connection = None if request.timeout else own.take(address)
-        if connection is None:
+        if (connection := own.take(request)) is None:
             timeout = min(request.timeout or self._timeout, self._timeout)
             if address.proxy:
                 connection = AsyncProxiedConnection(address, self._trust, timeout, own.closing)

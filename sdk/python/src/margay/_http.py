@@ -187,9 +187,11 @@ class Connections(Generic[C]):
         self.open: set[C] = set()
         self._idle: defaultdict[Address, deque[tuple[float, C]]] = defaultdict(deque)
 
-    def take(self, address: Address) -> C | None:
+    def take(self, request: Request) -> C | None:
         """Returns the idle connection that was used last, so that any surplus expires."""
-        idle, oldest = self._idle[address], time.monotonic() - _IDLE_LIFE
+        if request.timeout:  # it needs a connection of its own
+            return None
+        idle, oldest = self._idle[request.address], time.monotonic() - _IDLE_LIFE
         try:
             while idle[0][0] < oldest:
                 self.discard(idle.popleft()[1])
@@ -199,8 +201,11 @@ class Connections(Generic[C]):
             return None
         return connection
 
-    def put(self, address: Address, connection: C) -> None:
-        self._idle[address].append((time.monotonic(), connection))
+    def release(self, request: Request, connection: C) -> None:
+        if request.timeout:  # the next request would inherit that timeout
+            self.discard(connection)
+        else:
+            self._idle[request.address].append((time.monotonic(), connection))
 
     def discard(self, connection: C) -> None:
         self.open.discard(connection)

@@ -128,10 +128,8 @@ class Pool:
         except BaseException:
             self.discard(connection)
             raise
-        if request.timeout:
-            self.discard(connection)
-        else:
-            self._own().put(request.address, connection)
+        if self.owns(connection):  # a signal handler may have forked, or closed the pool
+            self._own().release(request, connection)
         return response
 
     def open(self, request: Request) -> tuple[Response, Connection]:
@@ -139,8 +137,7 @@ class Pool:
         if self._closed:
             raise RuntimeError("the client is closed")
         address, own = request.address, self._own()
-        connection = None if request.timeout else own.take(address)
-        if connection is None:
+        if (connection := own.take(request)) is None:
             timeout = min(request.timeout or self._timeout, self._timeout)
             kind = ProxiedConnection if address.proxy else DirectConnection
             connection = kind(address, self._trust, timeout)
