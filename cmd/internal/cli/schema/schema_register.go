@@ -156,7 +156,7 @@ func (a *app) readSchemaFile(file string) (string, error) {
 	}
 	decoded, err := userinput.DecodeText(data)
 	if err != nil {
-		return "", fmt.Errorf("read %s: %w", file, err)
+		return "", err
 	}
 	text := string(decoded)
 	if strings.TrimSpace(text) == "" {
