@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"margay.dev/internal/bytesize"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -284,17 +285,7 @@ func (p *planner) awaitSpace(s *shard, reason string) {
 		limit = "above its reserve"
 	}
 	const format = "a copy needs %s of disk space, and no broker has more than %s %s%s"
-	p.postpone(s, reason, fmt.Sprintf(format, RoundBytes(s.Bytes), RoundBytes(most), limit, resting))
-}
-
-// RoundBytes formats a size with one decimal.
-func RoundBytes(n int64) string {
-	for i, suffix := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		if unit := int64(1) << (40 - 10*i); n >= unit {
-			return fmt.Sprintf("%.1f %s", float64(n)/float64(unit), suffix)
-		}
-	}
-	return fmt.Sprintf("%d B", n)
+	p.postpone(s, reason, fmt.Sprintf(format, bytesize.Round(s.Bytes), bytesize.Round(most), limit, resting))
 }
 
 // hasSpace reports whether a broker may take a copy that the shard does not need.
