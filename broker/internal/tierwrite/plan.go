@@ -41,6 +41,8 @@ type sweepPlan struct {
 	strays []string
 	// duplicates are earlier leaders' objects without a row, for segments that a row or a file holds.
 	duplicates []string
+	// recordless replaces strays if a sweep has read them; see [Shard.holdNoLostRecord].
+	recordless []string
 	// again is the lowest start at which another sweep would have a different result.
 	again  uint64
 	marked bool // some markers remain
@@ -138,11 +140,17 @@ func planDuplicate(v *shard.View, replicas replicaFacts, duplicate tier.Name) (b
 		return row, errors.New("the stream has no other object with its records")
 	case tier.NameOf(duplicate.Log, duplicate.Shard, row) == duplicate: // since the duplicates were chosen
 		return row, errors.New("the stream now uses it")
-	case replicas.flushed <= openingOf(v) || replicas.flushed < replicas.replaced:
-		// That replica may have an uncommitted or replaced row for it, which a forced promotion commits.
-		return row, errors.New("a replica is down or behind, and may still refer to it")
 	}
-	return row, nil
+	return row, replicas.check(v)
+}
+
+// check returns nil if no replica can refer to an object that has no row in v.
+func (replicas replicaFacts) check(v *shard.View) error {
+	if replicas.flushed <= openingOf(v) || replicas.flushed < replicas.replaced {
+		// That replica may have an uncommitted or replaced row for it, which a forced promotion commits.
+		return errors.New("a replica is down or behind, and may still refer to it")
+	}
+	return nil
 }
 
 // openingOf returns the sequence of the leader's opening. If that is not committed, it returns the

@@ -71,7 +71,7 @@ func (p *Prune) Run(ctx context.Context) (result brokerapi.PruneResult, err erro
 	}
 	reported := 0
 	for _, id := range sortedIDs(found) {
-		leftovers := p.describe(id, found[id])
+		leftovers := p.describe(ctx, id, found[id])
 		if len(leftovers) == 0 {
 			continue
 		}
@@ -86,12 +86,15 @@ func (p *Prune) Run(ctx context.Context) (result brokerapi.PruneResult, err erro
 }
 
 // describe returns a log's leftovers, one for each kind that it has.
-func (p *Prune) describe(id batch.LogID, stored map[uint32][]tier.Object) (all []control.TierLeftover) {
+func (p *Prune) describe(ctx context.Context, id batch.LogID, stored map[uint32][]tier.Object) (all []control.TierLeftover) {
 	name, shards := p.Orphans.listed(id)
 	var duplicates, strays, unlisted []tier.Object
 	for number, objects := range stored {
 		if led := p.Leader(control.ShardRef{Log: id, Shard: number}); led != nil {
 			d, s := led.unused(objects)
+			if led.holdNoLostRecord(ctx, s) {
+				d, s = append(d, s...), nil
+			}
 			duplicates, strays = append(duplicates, d...), append(strays, s...)
 		} else if int(number) >= shards {
 			unlisted = append(unlisted, objects...)
@@ -167,7 +170,15 @@ func (p *Prune) removeUnused(ctx context.Context, ref control.ShardRef, led *Sha
 			return err
 		}
 	}
-	if !p.Order.Strays {
+	if p.Order.Strays {
+		return p.removeWhile(ctx, strays, leads)
+	}
+	if !p.Order.Duplicates || !led.holdNoLostRecord(ctx, strays) {
+		return nil
+	}
+	v, replicas := led.replicaFacts()
+	if err := replicas.check(v); err != nil {
+		p.kept[ref.Log] = fmt.Sprintf("%s may still be needed: %v", strays[0].Name, err)
 		return nil
 	}
 	return p.removeWhile(ctx, strays, leads)
@@ -202,22 +213,24 @@ func (s *Shard) unused(objects []tier.Object) (duplicates, strays []tier.Object)
 	start := s.heldStart(v)
 	s.mu.Unlock()
 	duplicateNames, strayNames := planPrune(s.factsOf(v, files, start), v, objects)
+	return withNames(objects, duplicateNames), withNames(objects, strayNames)
+}
+
+// withNames returns the objects that have one of some sorted names.
+func withNames(objects []tier.Object, names []string) (found []tier.Object) {
 	for _, o := range objects {
-		if _, found := slices.BinarySearch(duplicateNames, o.Name); found {
-			duplicates = append(duplicates, o)
-		}
-		if _, found := slices.BinarySearch(strayNames, o.Name); found {
-			strays = append(strays, o)
+		if _, ok := slices.BinarySearch(names, o.Name); ok {
+			found = append(found, o)
 		}
 	}
-	return duplicates, strays
+	return found
 }
 
 // sweepIfGone ends the warnings of unused objects that something else has removed. objects are all that the
 // shard has in the store, sorted by name. Any goroutine may call it.
 func (s *Shard) sweepIfGone(objects []tier.Object) {
 	s.mu.Lock()
-	unused := slices.Concat(s.swept.duplicates, s.swept.strays)
+	unused := slices.Concat(s.swept.duplicates, s.swept.strays, s.swept.recordless)
 	s.mu.Unlock()
 	isGone := func(name string) bool {
 		_, found := slices.BinarySearchFunc(objects, name, func(o tier.Object, name string) int { return strings.Compare(o.Name, name) })
@@ -235,13 +248,18 @@ func (s *Shard) SetFollowersFlushed(length uint64) { s.followers.Store(length) }
 // object is intact.
 func (s *Shard) checkOriginal(ctx context.Context, duplicate tier.Object) error {
 	name, _ := tier.ParseName(duplicate.Name)
-	v := s.View.Load()
-	s.mu.Lock()
-	replicas := replicaFacts{flushed: s.followers.Load(), replaced: s.heal.replaced}
-	s.mu.Unlock()
+	v, replicas := s.replicaFacts()
 	row, err := planDuplicate(v, replicas, name)
 	if err != nil {
 		return err
 	}
 	return s.Writer.checkObject(ctx, s.nameOf(row), row.Size())
+}
+
+// replicaFacts loads the view, and then what is known of the replicas.
+func (s *Shard) replicaFacts() (*shard.View, replicaFacts) {
+	v := s.View.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return v, replicaFacts{flushed: s.followers.Load(), replaced: s.heal.replaced}
 }

@@ -293,6 +293,9 @@ func (s *Shard) runSweep(f sweepFacts) {
 		if err := w.deleteAll(s.ctx, plan.remove); err != nil {
 			return err
 		}
+		if s.holdNoLostRecord(s.ctx, withNames(objects, plan.strays)) {
+			plan.recordless, plan.strays = plan.strays, nil
+		}
 		s.noteSwept(plan, f.start)
 		return nil
 	})
@@ -314,7 +317,7 @@ func (s *Shard) noteSwept(plan sweepPlan, start uint64) {
 		every = recheckEvery
 	}
 	was := s.swept
-	s.swept = sweepPlan{missing: plan.missing, strays: plan.strays, duplicates: plan.duplicates}
+	s.swept = sweepPlan{missing: plan.missing, strays: plan.strays, duplicates: plan.duplicates, recordless: plan.recordless}
 	s.sweepAt, s.sweepFrom, s.marked = now.Add(every), plan.again, plan.marked
 	s.mu.Unlock()
 	if len(plan.missing) > len(was.missing) {

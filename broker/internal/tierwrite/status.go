@@ -59,6 +59,10 @@ func (s *Shard) Warnings() (all []string) {
 		all = append(all, fmt.Sprintf("objects in %s are unused second copies of segments (%s): remove them with `margay tier prune --yes`",
 			s.Writer.store, sample(duplicates)))
 	}
+	if len(swept.recordless) > 0 {
+		all = append(all, fmt.Sprintf("objects in %s are unused, and hold no record that the log lacks (%s): remove them with `margay tier prune --yes`",
+			s.Writer.store, sample(swept.recordless)))
+	}
 	if len(swept.strays) > 0 {
 		all = append(all, straysText(s.Writer.store, swept.strays))
 	}

@@ -24,7 +24,8 @@ func (a *app) tierPruneCommand() *cobra.Command {
 		Short: "List or remove the objects in the store that no stream uses",
 		Long: `Without --yes, the command only lists the unused objects of the given logs, or of the whole store.
 
-  duplicate  A second copy of a segment, such as a former leader's upload that arrived late.
+  duplicate  A second copy of a segment, such as a former leader's upload that arrived late, or an
+             unused object without a record of its own, such as the skip of a restore.
   stray      Records that their stream has lost by a forced promotion, a repair or a restore.
   unlisted   Objects of a stream or shard that is not in the catalog.
 
