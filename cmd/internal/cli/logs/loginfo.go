@@ -40,15 +40,16 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 				return err
 			}
 			a.conn.SkipUnavailable(args[0])
-			offsets, holes := a.offsets(cmd.Context(), &d, usage != nil && usage.SkippedOffsets > 0)
+			offsets, holes := a.offsets(cmd.Context(), &d)
 			return a.printInfo(k, &d, usage, offsets, holes)
 		},
 	}
 }
 
-// offsets asks the broker for each shard's offsets, and for its holes if the log has any. The settings are shown
-// even if that fails.
-func (a *app) offsets(ctx context.Context, d *control.LogDocument, hasHoles bool) (all []client.Offsets, holes client.Holes) {
+// offsets asks the broker for each shard's offsets and holes. The settings are shown even if that fails.
+//
+// The log's usage cannot show whether there are holes: it omits those before a compacted shard's oldest segment.
+func (a *app) offsets(ctx context.Context, d *control.LogDocument) (all []client.Offsets, holes client.Holes) {
 	t, err := a.conn.Target()
 	if err != nil || len(t.Addresses) == 0 {
 		return nil, holes
@@ -63,12 +64,18 @@ func (a *app) offsets(ctx context.Context, d *control.LogDocument, hasHoles bool
 	defer c.Close()
 	name := control.FullName(d.Tenant, d.Namespace, d.Name)
 	all, err = c.Offsets(ctx, name)
-	if err == nil && hasHoles {
+	if err == nil {
 		holes, err = c.Holes(ctx, name, all)
 	}
 	if err != nil {
 		a.Warn("cannot read the offsets: %s", command.Message(err))
 		return nil, holes
+	}
+	for i, o := range all {
+		whole := client.Offsets{Shard: o.Shard, Latest: o.Latest}
+		if holes.Records(whole, 0, o.Latest) == 0 { // the time is that of a skip, or of another control batch
+			all[i].AppendTime = time.Time{}
+		}
 	}
 	return all, holes
 }
@@ -105,7 +112,7 @@ func (a *app) printInfo(k collection, d *control.LogDocument, usage *control.Log
 	}
 	var rows [][]string
 	for _, o := range offsets {
-		last := "never"
+		last := "none"
 		if !o.AppendTime.IsZero() {
 			last = o.AppendTime.Local().Format(time.RFC3339)
 		}

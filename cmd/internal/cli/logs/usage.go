@@ -380,7 +380,7 @@ func (k collection) usageRows(u *control.LogUsage) [][]string {
 		rows = append(rows, unmatchedRows(u)...)
 	}
 	if u != nil && u.SkippedOffsets > 0 {
-		rows = append(rows, []string{"gaps", fmt.Sprintf("%d offsets are empty after an import, a restore, a repair or an accepted loss", u.SkippedOffsets)})
+		rows = append(rows, []string{"offsets", "not consecutive, as is normal after a restore or an import (also after a repair or an accepted loss)"})
 	}
 	if u != nil && u.Scattered {
 		rows = append(rows, []string{"placement", "scattered by a Kafka producer: no conditions, counters or watches; key order only within a shard"})
