@@ -218,13 +218,13 @@ func (p *process) await(r *record, text string) {
 }
 
 // serve starts a node on free ports and returns once it is ready. A restart reuses the ports.
-func (h *home) serve() *process {
+func (h *home) serve(flags ...string) *process {
 	h.t.Helper()
 	listen, http := "127.0.0.1:0", "127.0.0.1:0"
 	if c, err := control.LoadContext(h.path(".local/share/margay/context.yaml")); err == nil {
 		listen, http = c.Addresses[0], strings.TrimPrefix(c.HTTP, "https://")
 	}
-	p := h.start("serve", "--listen", listen, "--http", http)
+	p := h.start(append([]string{"serve", "--listen", listen, "--http", http}, flags...)...)
 	p.await(p.out, "margay serves at")
 	return p
 }

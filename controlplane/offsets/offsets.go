@@ -55,3 +55,12 @@ func (c Copy) SkipTo(now time.Time, extra uint64) uint64 {
 	pastEnd := min(c.End, Limit) + min(extra, Limit) + uint64(margin.Microseconds())
 	return min(max(Floor(now), pastEnd), Limit)
 }
+
+// After returns the offset at which a log continues if it has just been seen to end at an offset, and then loses
+// records. It exceeds [Floor] only if the log is ahead of the clock.
+func After(end uint64, now time.Time) uint64 {
+	if floor := Floor(now); floor > end {
+		return floor
+	}
+	return min(min(end, Limit)+uint64(blindMargin.Microseconds()), Limit)
+}

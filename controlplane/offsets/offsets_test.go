@@ -70,3 +70,19 @@ func TestRestoresNeverExhaustTheOffsets(t *testing.T) {
 		t.Errorf("the log continues at %d", end)
 	}
 }
+
+func TestAfterPassesTheEndAndGainsNoLead(t *testing.T) {
+	now := today
+	floor := Floor(now)
+	if got := After(floor-1, now); got != floor {
+		t.Errorf("a log behind the clock continues at %d, want %d", got, floor)
+	}
+	for _, end := range []uint64{floor, 2 * floor} {
+		if got := After(end, now); got <= end {
+			t.Errorf("a log that ends at %d continues at %d", end, got)
+		}
+	}
+	if got := After(1<<64-1, now); got != Limit {
+		t.Errorf("a log continues at %d", got)
+	}
+}

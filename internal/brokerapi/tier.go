@@ -127,6 +127,10 @@ type PreparedShard struct {
 	control.ShardRecovery
 	// Generation is set if the shard is ready. It is above all that the shard has had.
 	Generation uint64 `json:"generation,omitempty"`
+	// KeepsLog is set if a ready shard only regains objects, so that it need not skip offsets.
+	KeepsLog bool `json:"keeps_log,omitempty"`
+	// End is the end of the log that a ready shard has served so far, or 0.
+	End uint64 `json:"end,omitempty"`
 }
 
 // StoreJobs carries out jobs without blocking. It starts a job unless it is known, and returns its result if

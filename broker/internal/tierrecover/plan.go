@@ -27,7 +27,7 @@ func (h *history) records() uint64 { return h.skips.Outside(0, h.End.Offset) }
 // lastWriter returns the generation of h's last record, or zero. A later one shows only that h was opened.
 func (h *history) lastWriter() uint64 {
 	for _, g := range slices.Backward(h.Openings) {
-		if g.Offset < h.End.Offset {
+		if h.skips.Outside(g.Offset, h.End.Offset) > 0 {
 			return g.Generation
 		}
 	}

@@ -51,6 +51,8 @@ func (s *Service) prepare(ctx context.Context, order *brokerapi.Preparation) ([]
 		plans[i].ShardRecovery = p.plan
 		if p.plan.State == control.RecoveryReady && !order.Request.DryRun {
 			plans[i].Generation = p.seed.generation
+			plans[i].KeepsLog = p.seed.batches == nil
+			plans[i].End = p.end
 			p.seed.plan = p.plan
 			seeds[p.ref] = p.seed
 		}
@@ -66,7 +68,8 @@ type preparation struct {
 	ref     control.ShardRef
 
 	plan control.ShardRecovery
-	seed *Seed // nil if the shard stays as it is
+	seed *Seed  // nil if the shard stays as it is
+	end  uint64 // see [brokerapi.PreparedShard.End]
 }
 
 func (p *preparation) newCore() *shard.Core { return p.service.cfg.NewCore(&p.order.Log) }
@@ -92,6 +95,7 @@ func (p *preparation) run(ctx context.Context) (err error) {
 	case own.View != nil:
 		found.current = newHistory(fmt.Sprint(p.ref.Shard, "-current"), own.View)
 		found.histories = append(found.histories, found.current)
+		p.end = found.current.End.Offset
 	case own.Damaged:
 		p.lose("its damaged files may have records that were never uploaded, which `margay log fetch` and `margay log repair` keep")
 	case p.target.Loss != "":
@@ -175,7 +179,7 @@ func (p *preparation) newSeed(found *storedShard, known uint64) *Seed {
 	for _, o := range found.objects {
 		known = max(known, o.name.Generation)
 	}
-	return &Seed{generation: nextGeneration(known, p.service.cfg.Now())}
+	return &Seed{generation: nextGeneration(known, p.service.cfg.Now()), newCore: p.newCore}
 }
 
 // fillHoles plans to keep the current log, and to add the objects of its holes.
@@ -191,7 +195,6 @@ func (p *preparation) fillHoles(ctx context.Context, found *storedShard) error {
 		seed.rows = append(seed.rows, rows...)
 	}
 	if len(withRows(h.manifest, seed.rows)) > len(h.manifest.Rows) {
-		seed.newCore = p.newCore
 		p.seed = seed
 	}
 	return nil

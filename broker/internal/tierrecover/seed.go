@@ -19,13 +19,13 @@ type Seed struct {
 	generation uint64
 	plan       control.ShardRecovery
 	taken      bool // guarded by [Service.mu]
+	newCore    func() *shard.Core
 
 	batches  []batch.Batch // replace the files
 	onlyUpTo *uint64       // if set, files with a record at this offset stay
 	setAside bool          // the old files have left the shard's directory
 
-	rows    []batch.TierRow // join the manifest in the files
-	newCore func() *shard.Core
+	rows []batch.TierRow // join the manifest in the files
 
 	installed, overtaken atomic.Bool
 }
@@ -81,14 +81,18 @@ func (s *Seed) isOvertaken(opts storage.Options) (bool, error) {
 	if s.onlyUpTo == nil {
 		return false, nil
 	}
-	log, _, err := storage.Open(opts, nil)
+	core := s.newCore()
+	log, _, err := storage.Open(opts, core.Replay)
 	if errors.Is(err, storage.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	overtaken := log.State().NextOffset > *s.onlyUpTo
+	// A skip is no record. The recovery of another shard of the log causes one.
+	end := log.State()
+	core.Recovered(end.Length, end.NextOffset, end.NeedsCheckpoint)
+	overtaken := core.View().Records(*s.onlyUpTo, end.NextOffset) > 0
 	return overtaken, log.Close()
 }
 

@@ -3,7 +3,6 @@
 package bubble
 
 import (
-	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -347,12 +346,12 @@ func TestDedupIDsAfterARecoveryFromTheStore(t *testing.T) {
 		a.write(60, 80) // the store then knows the group
 		j.push("lost")
 		a.loseFiles()
-		end := a.wantState(control.RecoveryDone, control.RecoverRequest{}).ToOffset
-		for offset := end; offset < j.offsets["lost"]; offset++ {
-			j.push(fmt.Sprint("filler ", offset))
-		}
+		a.wantState(control.RecoveryDone, control.RecoverRequest{})
 		j.push("new")
-		j.wantReused("lost", "new")
+		j.wantShort(false, "new")
+		if j.offsets["new"] <= j.offsets["lost"] {
+			t.Errorf("the recovery has skipped no offsets: %v", j.offsets)
+		}
 	})
 }
 

@@ -33,10 +33,12 @@ type archive struct {
 	api    *control.Client
 	client *client.Client
 	id     string
+	// numbers has the number of the value that [archive.write] has stored at each offset after a skip.
+	numbers map[uint64]uint64
 }
 
 func newArchive(t *testing.T, b *Bubble) *archive {
-	a := &archive{t: t, b: b, fs: faultfs.Wrap(memfs.New(b.Rand("store")))}
+	a := &archive{t: t, b: b, fs: faultfs.Wrap(memfs.New(b.Rand("store"))), numbers: map[uint64]uint64{}}
 	must(0, a.fs.MkdirAll(storeDir))(t)
 	return a
 }
@@ -102,9 +104,19 @@ func (a *archive) settle() { time.Sleep(3100 * time.Millisecond) }
 func (a *archive) write(from, to int) {
 	p := a.client.Publisher("s")
 	for i := from; i < to; i++ {
-		publish(a.t, p, client.Record{Value: segmentedValue(i)})
+		if ack := publish(a.t, p, client.Record{Value: segmentedValue(i)}); ack.Offset > 1<<40 {
+			a.numbers[ack.Offset] = uint64(i)
+		}
 	}
 	a.settle()
+}
+
+// unskipped returns the offset that a record would have without the skips of recoveries.
+func (a *archive) unskipped(offset uint64) uint64 {
+	if number, ok := a.numbers[offset]; ok {
+		return number
+	}
+	return offset
 }
 
 // objects returns the paths of the segments in the store, in order.
@@ -140,7 +152,7 @@ func (a *archive) wantState(state string, req control.RecoverRequest) control.Sh
 	return r.Shards[0]
 }
 
-// replay returns the offsets of all records, each of which must have its first value, and the number of gaps.
+// replay returns the unskipped offsets of all records, each of which must have its first value, and the number of gaps.
 func (a *archive) replay() (offsets []uint64, gaps int) {
 	a.t.Helper()
 	ctx := timeout(a.t, patience)
@@ -150,10 +162,10 @@ func (a *archive) replay() (offsets []uint64, gaps int) {
 		if r.Gap != nil {
 			gaps++
 		}
-		if err != nil || string(r.Value) != string(segmentedValue(int(r.Offset))) {
+		if err != nil || string(r.Value) != string(segmentedValue(int(a.unskipped(r.Offset)))) {
 			a.t.Fatalf("offset %d has another value, or %v", r.Offset, err)
 		}
-		offsets = append(offsets, r.Offset)
+		offsets = append(offsets, a.unskipped(r.Offset))
 	}
 	return offsets, gaps
 }
@@ -168,6 +180,7 @@ func (a *archive) wantRecords(from, to uint64) {
 // wantUploaded requires that a shard has all of the written records except those of one open segment.
 func (a *archive) wantUploaded(s control.ShardRecovery, from, written uint64) {
 	a.t.Helper()
+	s.ToOffset = a.unskipped(s.ToOffset-1) + 1
 	if s.FromOffset != from || s.ToOffset+8 < written {
 		a.t.Fatalf("recovered %+v, want the offsets from %d to nearly %d", s, from, written)
 	}
@@ -268,6 +281,9 @@ func TestRecoverAfterAForcedPromotion(t *testing.T) {
 		s := a.wantState(control.RecoveryDone, first)
 		a.wantUploaded(s, 3, 60)
 		a.write(int(s.ToOffset), 100)
+		if len(a.numbers) == 0 {
+			t.Error("new records have the offsets of replaced ones")
+		}
 		a.wantState(control.RecoveryComplete, first)
 		x.awaitThreeCopies()
 		x.leader().Kill()
@@ -297,7 +313,7 @@ func TestRecoverAShardWhoseBrokerIsDown(t *testing.T) {
 		// It has read records that were never uploaded.
 		a.write(int(s.ToOffset), 70)
 		r, err, _ := next()
-		if r.Gap == nil || r.Gap.Reason != client.GapCut || r.Offset != s.ToOffset {
+		if r.Gap == nil || r.Gap.Reason != client.GapCut || a.unskipped(r.Offset) != s.ToOffset {
 			t.Errorf("the reader got offset %d, gap %v, %v; want a cut at offset %d", r.Offset, r.Gap, err, s.ToOffset)
 		}
 	})

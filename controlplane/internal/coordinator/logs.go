@@ -85,6 +85,9 @@ func (c *Coordinator) placeFrom(tx *store.Tx, l *control.Log, first int) error {
 	// An added shard may have existed before a restore, which has raised the other shards' generations
 	// above all that clients have seen. Starting from those, it repeats none either.
 	var generation uint64
+	if first == 0 {
+		generation = tx.FirstGeneration(l)
+	}
 	logLeads, logCopies := map[string]int{}, map[string]int{}
 	for s := range tx.ShardsOf(l.ID) {
 		generation = max(generation, s.Generation)

@@ -221,7 +221,8 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 }
 
 // recoveredShards returns the assignments that make the brokers install what they have prepared. For a
-// shard that still has followers, it starts the move that removes them.
+// shard that still has followers, it starts the move that removes them. If a shard's files are replaced, it
+// also makes the log skip offsets.
 func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decisions []election.Decision, _ error) {
 	s := c.newClusterState(tx.State, c.fleet())
 	now, err := c.recoveryTargets(s, r)
@@ -231,6 +232,8 @@ func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decision
 	if !slices.Equal(now, r.targets) { // another leader may have records that the plans do not know of
 		return nil, errPending
 	}
+	var replaces bool
+	var end uint64
 	for _, p := range r.plans {
 		if p.State != control.RecoveryReady {
 			continue
@@ -255,6 +258,16 @@ func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decision
 		}
 		reason := fmt.Sprintf("%s recovers it from the store, up to offset %d", node, p.ToOffset)
 		decisions = append(decisions, election.Decision{Assignment: a, Reason: reason})
+		replaces = replaces || !p.KeepsLog
+		end = max(end, p.End, p.ToOffset)
+		for _, h := range p.Histories {
+			end = max(end, h.ToOffset)
+		}
+	}
+	// The replaced files may have used the offsets after the log's last skip. The new skip must share the commit
+	// of the generation: the old files would otherwise skip too, and use the offsets after the new one.
+	if r.exists && replaces {
+		tx.SkipOffsetsAfter(r.log.ID, end)
 	}
 	return decisions, nil
 }

@@ -4,6 +4,7 @@ package store
 
 import (
 	"margay.dev/controlplane/offsets"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -37,6 +38,29 @@ func (tx *Tx) RaiseSkip(l *control.Log) (changed bool) {
 	}
 	l.SkipTo = floor
 	return true
+}
+
+// SkipOffsetsAfter makes a log continue after an offset that it has used, and after any that it may have used since.
+func (tx *Tx) SkipOffsetsAfter(id batch.LogID, end uint64) {
+	l := tx.Logs[id]
+	if !offsets.MaySkip(&l.Log) {
+		return
+	}
+	l.SkipTo = max(l.SkipTo, offsets.After(max(end, l.SkipTo), tx.Now()))
+	l.Version = tx.next.Version
+	tx.PutLog(l)
+}
+
+// FirstGeneration returns the generation from which a new log's shards count.
+//
+// A lock's fence begins with the generation. A cache of the same name may have existed, even in a history that a
+// restore has lost, so a cache starts at the time in microseconds. Such a generation keeps its Kafka epoch across
+// elections, so a cache with Kafka's partitioner, such as a compacted topic, counts from zero like other logs.
+func (tx *Tx) FirstGeneration(l *control.Log) uint64 {
+	if l.Keep != control.KeepNewest || l.System() || l.Partitioner == control.PartitionerMurmur2 {
+		return 0
+	}
+	return uint64(max(tx.Now().UnixMicro(), 0))
 }
 
 // endsRestoredImport reports whether a change ends an import that a restore has brought back. The lost history

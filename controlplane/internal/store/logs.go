@@ -22,7 +22,7 @@ func (s *Store) Create(ctx context.Context, l control.Log, leader string) (contr
 			return errors.New("a leader is required")
 		}
 		for shard := range uint32(l.Shards) {
-			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: shard, Leader: leader})
+			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: shard, Leader: leader, Generation: tx.FirstGeneration(&l)})
 		}
 		return nil
 	})

@@ -97,7 +97,7 @@ directory.`,
 
 // addSkipOffsets adds the flag that restore and promote share. The command must call checkSkipOffsets.
 func addSkipOffsets(flags *pflag.FlagSet, n *uint64) {
-	flags.Uint64Var(n, "skip-offsets", 0, "skip at least this many offsets in every shard (default: enough that no lost offset is used again)")
+	flags.Uint64Var(n, "skip-offsets", 0, "skip at least this many offsets in every shard, up to 10^15 (default: enough that no lost offset is used again)")
 }
 
 func checkSkipOffsets(n uint64) error {
