@@ -243,7 +243,8 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 
 // Message returns a message with its state in the group, without claiming it. If the message is
 // settled (acked, cancelled, discarded, expired or deleted), it returns nil and no error. If the
-// queue never had the message, the error is [ErrNotFound]. It requires the consume grant.
+// queue never had the message, or has lost it in a restore, a repair or an accepted loss, the error
+// is [ErrNotFound]. It requires the consume grant.
 func (g *Group) Message(ctx context.Context, id MessageID) (*QueueRecord, error) {
 	m, err := g.message(ctx, id)
 	return m, orNil(err)
@@ -278,6 +279,15 @@ func (g *Group) message(ctx context.Context, id MessageID) (*QueueRecord, *Error
 	}
 	if id.Offset >= state.End {
 		return nil, code.New(code.NotFound, "queue %s has no message %s", g.q.name, id)
+	}
+	var holes wire.Holes
+	err = g.q.c.caller.call(ctx, &wire.HoleList{Log: r.info.Log, Shard: id.Shard}, &holes)
+	// Release 0.13 refuses the consume grant here; delete the exception in the next release.
+	if err != nil && err.Code != code.PermissionDenied {
+		return nil, err
+	}
+	if holes.Outside(id.Offset, id.Offset+1) == 0 {
+		return nil, code.New(code.NotFound, "queue %s has no message %s: its offset was skipped, or the message was lost", g.q.name, id)
 	}
 	// The first request also misses a message that was committed or relocated while it ran.
 	return g.unsettled(ctx, r, id)

@@ -100,9 +100,12 @@ func (f *feed) checkOffsets(ctx context.Context, adds []*watch) error {
 		return nil
 	}
 	how := make([]wire.WatchHow, len(resumed))
+	var start uint64
 	err := f.shard.Ask(ctx, func(c *shard.Core) {
+		start = c.View().Start.Offset
 		for i, x := range resumed {
-			if how[i] = wire.HowHistory; c.CheckResume(x.offset, x.gen) != nil {
+			how[i] = wire.HowHistory
+			if c.CheckRestored(x.offset, x.gen) != nil || c.CheckResume(x.offset, x.gen) != nil {
 				how[i] = wire.HowReset
 			}
 		}
@@ -112,6 +115,9 @@ func (f *feed) checkOffsets(ctx context.Context, adds []*watch) error {
 	}
 	for i, x := range resumed {
 		x.how = how[i]
+		if x.how == wire.HowHistory {
+			x.offset = max(x.offset, start) // passes deleted skips
+		}
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ type logView struct {
 
 	listed        []batch.OffsetRange // see [Groups.NoteSkips]
 	skips         ranges              // the offsets in listed
+	restoreSkips  []batch.OffsetRange // see [Groups.NoteRestoreSkips]
 	unlistedBelow uint64              // see [Groups.NoteUnlistedSkips]
 
 	tiered      bool
@@ -41,6 +42,9 @@ func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
 		return l.end, nil
 	case cursor > l.end:
 		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: the log holds offsets %d up to %d", cursor, first, l.end).
+			With(code.DetailEarliest, first).With(code.DetailLatest, l.end)
+	case cursor > first && l.insideRestoreSkip(cursor): // a mistyped offset would settle every restored message
+		return 0, code.New(code.OutOfRange, "a group cannot begin at offset %d: a restore or promotion has skipped it", cursor).
 			With(code.DetailEarliest, first).With(code.DetailLatest, l.end)
 	case cursor >= first || l.relocated == nil:
 		return max(cursor, first), nil

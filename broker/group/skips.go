@@ -27,6 +27,14 @@ func (s *Groups) NoteSkips(skips []batch.OffsetRange) {
 	log.addSkips()
 }
 
+// NoteRestoreSkips replaces the skips that cover the offsets of lost messages. It keeps the slice.
+func (s *Groups) NoteRestoreSkips(skips []batch.OffsetRange) { s.env.log.restoreSkips = skips }
+
+// insideRestoreSkip reports whether a position follows a message that a restore may have lost.
+func (l *logView) insideRestoreSkip(position uint64) bool {
+	return slices.ContainsFunc(l.restoreSkips, func(r batch.OffsetRange) bool { return r.From < position && position < r.To })
+}
+
 // NoteUnlistedSkips sets the offset at or before which every skip ends that the shard does not list.
 func (s *Groups) NoteUnlistedSkips(below uint64) { s.env.log.unlistedBelow = below }
 

@@ -21,7 +21,7 @@ func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 }
 
 func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
-	s, err := l.mayMeasure(f.Log, f.Shard)
+	s, err := l.mayListHoles(f.Log, f.Shard)
 	if err != nil {
 		return nil, err
 	}
@@ -30,6 +30,21 @@ func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
 		return nil, err
 	}
 	return holes, nil
+}
+
+// mayListHoles also admits a consumer of any key, which needs the holes to tell a lost message from a settled one.
+func (l *lane) mayListHoles(log batch.LogID, shard uint32) (*host.Shard, error) {
+	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
+	rl, found := m.ByID(router.LogID(log))
+	consumes := found && (claims.Allows(token.Consume, rl.Name) || claims.ConsumeLimits(rl.Name) != nil)
+	if !consumes {
+		return l.mayMeasure(log, shard)
+	}
+	s, refused := l.led(m, log, shard)
+	if refused != nil {
+		return nil, refused
+	}
+	return s, nil
 }
 
 // nextRecord is like offsets, but moves Earliest past the offsets that have no record to deliver.

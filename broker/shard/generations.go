@@ -63,13 +63,14 @@ func (g *generations) entry() batch.Generations {
 
 // CheckResume returns an error if a reader cannot resume at offset, which it learned in generation
 // gen (0 if unknown). The offset may be deleted, beyond the end, or in that generation's lost tail.
+// An offset below the log's start is valid if only a restore's skip was deleted after it; see [View.Misses].
 func (c *Core) CheckResume(offset, gen uint64) *code.Error {
 	if cut := c.log.cutOf(gen); offset > cut {
 		return code.New(code.Cut, "offset %d of generation %d was lost: that generation was truncated at %d", offset, gen, cut).
 			With(code.DetailResumeAt, cut).At("", c.cfg.Generation)
 	}
-	if offset < c.log.start.Offset || offset > c.log.nextOffset {
-		return c.View().OutOfRange(offset)
+	if v := c.View(); v.Misses(offset, v.Start.Offset) || offset > v.NextOffset {
+		return v.OutOfRange(offset)
 	}
 	return nil
 }

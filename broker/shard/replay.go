@@ -179,7 +179,7 @@ func (c *Core) CheckReplay(offset, gen uint64) *code.Error {
 		return refused
 	}
 	v := c.View()
-	if offset < v.Start.Offset && (c.cfg.KeepNewest || offset >= v.Earliest) {
+	if offset < v.Start.Offset && (c.cfg.KeepNewest || !v.Misses(offset, v.Earliest)) {
 		return c.checkRelocated()
 	}
 	v.Start.Offset = v.Earliest

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // A skip is a control batch that takes offsets; see [batch.BuildSkip]. An [Import] appends one for a gap in
@@ -106,6 +107,18 @@ func (v View) Skips() []batch.OffsetRange { return skipsBelow(v.skips, v.Ceiling
 // Records counts the offsets of [from, to) that are in no listed skip.
 func (v View) Records(from, to uint64) uint64 { return withoutSkips(v.Skips(), from, to) }
 
+// Misses reports whether a reader misses anything if the offsets [from, to) are deleted before it reads them. It
+// does not if they are only skips, up to the end of a restore's. That is usual in a quiet shard, whose readers
+// stop after its last record.
+//
+// In a log that was never restored, an import's skip counts as missed, because its offset is out of range in Kafka.
+func (v View) Misses(from, to uint64) bool {
+	if from >= to {
+		return false
+	}
+	return to > v.skipTo || v.Records(from, to) > 0
+}
+
 func withoutSkips(skips []batch.OffsetRange, from, to uint64) uint64 {
 	n := to - min(from, to)
 	for _, r := range skips {
@@ -120,6 +133,44 @@ func withoutSkips(skips []batch.OffsetRange, from, to uint64) uint64 {
 // [View.Skips] omits. Such a count is an upper bound.
 func (v View) MayHaveUnlistedSkips(from uint64) bool {
 	return max(from, v.Start.Offset) < min(v.unlistedBelow, v.Ceiling)
+}
+
+// minClockSkip is the year 2000 in microseconds. A restore skips at least to the time, which the offsets of a
+// Kafka topic do not reach.
+const minClockSkip = 946_684_800_000_000
+
+// restoreSkips returns the listed skips of restores and promotions. Unlike an import's, they cover the offsets
+// of lost records.
+//
+// A skip does not store its cause, so its end must show it. If an import's skip is mistaken for one, a reader
+// inside it gets a false gap, but the same records.
+func (seq *sequencer) restoreSkips() (skips []batch.OffsetRange) {
+	for _, r := range seq.skips.ranges() {
+		newest := r.To == seq.cfg.SkipTo
+		earlier := minClockSkip <= r.To && r.To < seq.cfg.SkipTo
+		if newest || earlier {
+			skips = append(skips, r)
+		}
+	}
+	return skips
+}
+
+// CheckRestored returns [code.Cut] if a reader's position follows a record that a restore may have lost. It
+// completes [Core.CheckResume] for a position without a generation. A reader at a skip's start has lost nothing.
+func (c *Core) CheckRestored(offset, gen uint64) *code.Error {
+	if gen != 0 { // the generation tells exactly
+		return nil
+	}
+	if offset == c.log.start.Offset { // a trim may end inside a skip, and readers are sent there
+		return nil
+	}
+	for _, r := range c.log.restoreSkips() {
+		if r.From < offset && offset < r.To {
+			return code.New(code.Cut, "offset %d was lost: a restore or promotion truncated the log at %d", offset, r.From).
+				With(code.DetailResumeAt, r.From).At("", c.cfg.Generation)
+		}
+	}
+	return nil
 }
 
 // skipTo appends a skip that ends at an offset above the log's end. The generation must be open.
@@ -151,5 +202,6 @@ func (seq *sequencer) skipIfDue(now int64, eff *Effects) {
 // noteSkips tells the groups which committed offsets never had a message.
 func (q *groupDriver) noteSkips() {
 	q.groups.NoteSkips(skipsBelow(q.log.skips.listed, q.log.ceiling))
+	q.groups.NoteRestoreSkips(q.log.restoreSkips())
 	q.groups.NoteUnlistedSkips(q.log.skips.unlistedBelow)
 }

@@ -41,6 +41,7 @@ type View struct {
 	openings      *batch.Generations // see [View.Lineage]
 	skips         *batch.Skipped     // see [View.Skips]
 	unlistedBelow uint64             // see [View.MayHaveUnlistedSkips]
+	skipTo        uint64             // see [View.Misses]
 }
 
 // View returns the shard's state.
@@ -63,6 +64,7 @@ func (c *Core) View() View {
 		openings:      c.log.sharedOpenings(),
 		skips:         c.log.skips.listed,
 		unlistedBelow: c.log.skips.unlistedBelow,
+		skipTo:        c.cfg.SkipTo,
 	}
 }
 

@@ -89,7 +89,10 @@ func sameBatch(records []keyindex.Relocated) []keyindex.Relocated {
 
 // missed reports whether the reader must be told of the hole from its position up to an offset.
 func (p *part) missed(until uint64) bool {
-	return p.next < until && p.replay.page.Missed(p.next, p.replay.since)
+	if p.next >= until || !p.replay.page.Missed(p.next, p.replay.since) {
+		return false
+	}
+	return p.shard.View().Misses(p.next, until) // a skip hides no deletion
 }
 
 // passHole moves the position over offsets that have no records. A gap covers no record that can

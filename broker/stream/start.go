@@ -102,7 +102,15 @@ func (x *part) startFresh(ctx context.Context, from uint64, start shard.LogStart
 
 func (s *Subscription) startAt(ctx context.Context, x *part, offset, generation uint64) error {
 	var refused *code.Error
-	if err := x.shard.Ask(ctx, func(c *shard.Core) { refused = c.CheckReplay(offset, generation) }); err != nil {
+	check := func(c *shard.Core) {
+		if !x.kafka { // a Kafka consumer could only reset, and so miss the records after the skip
+			refused = c.CheckRestored(offset, generation)
+		}
+		if refused == nil {
+			refused = c.CheckReplay(offset, generation)
+		}
+	}
+	if err := x.shard.Ask(ctx, check); err != nil {
 		return err
 	}
 	if refused != nil {
@@ -122,7 +130,7 @@ func (x *part) checkTrimmed() error {
 		return nil
 	}
 	v := x.shard.View()
-	if x.next >= v.Trimmed {
+	if !v.Misses(x.next, v.Trimmed) {
 		return nil
 	}
 	v.Start.Offset = v.Earliest

@@ -320,6 +320,11 @@ func (s *Subscription) gap(p *part, from, to uint64, why wire.GapReason) {
 	if to <= from {
 		return
 	}
+	if why == wire.GapRetention && !p.shard.View().Misses(from, to) {
+		p.next = to
+		p.skipped = true
+		return
+	}
 	s.out = wire.AppendFrame(s.out, 0, &wire.Gap{Shard: p.id, From: from, To: to, Reason: why})
 	s.tally.gap(why, p.shard.Unreserved(from, to))
 	p.next = to

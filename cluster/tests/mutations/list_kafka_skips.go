@@ -10,25 +10,25 @@ func kafkaSkipRules() []mutation {
 			name: "kafka-skip-refuse-a-lost-offset-before-the-skip",
 			why:  "A running consumer would reset to the end, and could miss the first records after a restore.",
 			file: skips,
-			old:  "case offset > latest:",
-			new:  "case offset > latest && latest > s.end:",
+			old:  "if latest < offset && offset <= s.end {",
+			new:  "if latest < offset && offset <= s.end && latest > s.end {",
 
 			caught: by(tests, "TestFetchOfALostOffsetWaitsForTheSkip"),
 		},
 		{
 			name: "kafka-skip-refuse-a-commit-before-a-deleted-skip",
 			why:  "A group that had read every record would reset to the end, and miss the new ones.",
-			file: skips,
-			old:  "		return earliest, nil\n",
-			new:  "",
+			file: "broker/shard/skips.go",
+			old:  "return to > v.skipTo || v.Records(from, to) > 0",
+			new:  "return true",
 
 			caught: by(tests, "TestCommitBeforeADeletedSkipStaysInRange"),
 		},
 		{
 			name: "kafka-skip-pass-deleted-records",
 			why:  "A consumer would not learn that retention has deleted records that it has yet to read.",
-			file: skips,
-			old:  " && s.holes.Outside(offset, earliest) == 0",
+			file: "broker/shard/skips.go",
+			old:  " || v.Records(from, to) > 0",
 			new:  "",
 
 			caught: by(tests, "TestCommitBeforeADeletedSkipStaysInRange"),

@@ -85,11 +85,10 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	if err != nil {
 		return nil, err
 	}
-	start, err := skips.start(offset, bounds.Earliest, bounds.Latest)
-	if err != nil {
+	if err := skips.checkSkipped(offset, bounds.Latest); err != nil {
 		return nil, err
 	}
-	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: start}}}
+	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
 	sub, err := fr.user.Link.Subscribe(ctx, request, fr.FetchBytes, fr.wake)
 	if err != nil {
 		return nil, err
@@ -102,7 +101,7 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	return &partitionReader{
 		shard: control.ShardRef{Log: t.ID, Shard: shard}, converter: fr.Converter,
 		sub: sub, epochs: epochs, skips: skips, skipped: fr.Skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.Compacted(),
-		checked: time.Now(), sent: offset, next: start, earliest: bounds.Earliest, mark: sub.Started.Latest,
+		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.Started.Latest,
 	}, nil
 }
 

@@ -29,18 +29,11 @@ func (fr *Fetcher) skipsAfter(ctx context.Context, t catalog.Topic, shard uint32
 	return skips, err
 }
 
-// start returns the offset at which to subscribe for a fetch at offset, in a log with the given bounds.
-func (s *restoreSkips) start(offset, earliest, latest uint64) (uint64, error) {
-	switch {
-	case offset > s.end:
-		return offset, nil
-	case offset > latest:
-		// The consumer has read records that are lost, and the shard has yet to commit the skip over them.
-		return 0, code.New(code.Unavailable, "the shard has not skipped the offsets of its lost records yet")
-	case offset < earliest && earliest <= s.end && s.holes.Outside(offset, earliest) == 0:
-		// Retention has deleted a skip, but no record that the consumer has yet to read. That is usual in a
-		// quiet partition, because most clients commit only after a record.
-		return earliest, nil
+// checkSkipped refuses a fetch after lost records while the shard, which ends at latest, has yet to commit the
+// skip over them. The broker accepts an offset before a deleted skip, as it does for any reader.
+func (s *restoreSkips) checkSkipped(offset, latest uint64) error {
+	if latest < offset && offset <= s.end {
+		return code.New(code.Unavailable, "the shard has not skipped the offsets of its lost records yet")
 	}
-	return offset, nil
+	return nil
 }
