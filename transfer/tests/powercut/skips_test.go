@@ -42,6 +42,8 @@ type gapped struct {
 	name    string
 	records []uint64 // their offsets
 	end     uint64
+
+	skipHasLosses bool // starts omits the offsets inside skips
 }
 
 // importedOffsets begin after a gap. They fill several segments, so that some skips are first or last in theirs.
@@ -96,7 +98,10 @@ func (g *gapped) starts() (offsets []uint64) {
 	var from uint64
 	for _, to := range append(slices.Clone(g.records), g.end) {
 		if from < to {
-			offsets = append(offsets, from, from+1, from+(to-from)/2, to-1, to)
+			offsets = append(offsets, from, to)
+			if !g.skipHasLosses {
+				offsets = append(offsets, from+1, from+(to-from)/2, to-1)
+			}
 		}
 		from = to + 1
 	}
@@ -306,7 +311,7 @@ func (g *gapped) checkSkipNote(dir string) {
 // checkImported runs every kind of reader on the logs of importLogs.
 func (p *primary) checkImported() {
 	p.t.Helper()
-	log := func(name string) *gapped { return &gapped{p.t, p.client, name, importedOffsets, importedEnd} }
+	log := func(name string) *gapped { return &gapped{t: p.t, client: p.client, name: name, records: importedOffsets, end: importedEnd} }
 	for _, name := range []string{gappedStream, gappedTiered} {
 		log(name).checkSubscriptions()
 		log(name).checkFetches(p)
@@ -406,8 +411,9 @@ func TestCopySkipsOffsets(t *testing.T) {
 					restored.records = append(restored.records, restored.end)
 					restored.end++
 				}
-				restored.checkSubscriptions()
 				restored.checkFetches(p)
+				restored.skipHasLosses = true // only Kafka's consumers start inside it without being told
+				restored.checkSubscriptions()
 				restored.checkWatches()
 				group := c.Queue(stream).Group("g")
 				must(t, group.Ensure(await.Within(t), client.GroupConfig{From: client.PlaceEarliest()}))
