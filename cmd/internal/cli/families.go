@@ -32,13 +32,12 @@ import (
 // addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
 func (a *app) addFamilies(root *cobra.Command) {
 	base := a.Base
-	term, conn, global, process := a.Terminal, a.Conn, a.Global, a.Process
-	opener := registries.NewOpener(conn, global, process.Getenv)
-	printer := records.NewPrinter(term, opener)
-	encoders := encode.NewSchemas(term, opener)
-	source := publish.NewSource(term, encoders)
+	opener := registries.NewOpener(a.Conn, a.Global, a.Process.Getenv)
+	printer := records.NewPrinter(a.Terminal, opener)
+	encoders := encode.NewSchemas(a.Terminal, opener)
+	source := publish.NewSource(a.Terminal, encoders)
 
-	root.AddCommand(logs.Commands(term, conn, global)...)
+	root.AddCommand(logs.Commands(base)...)
 	root.AddCommand(streams.Commands(base, printer, encoders, source)...)
 	root.AddCommand(caches.Commands(base, printer, encoders, source)...)
 	root.AddCommand(queues.Commands(base, printer, encoders, source)...)
@@ -49,17 +48,17 @@ func (a *app) addFamilies(root *cobra.Command) {
 	root.AddCommand(manifests.Commands(base)...)
 	root.AddCommand(contextcmd.Commands(base, opener)...)
 	root.AddCommand(operate.Commands(base)...)
-	root.AddCommand(tier.Commands(term, conn, global)...)
+	root.AddCommand(tier.Commands(base)...)
 	root.AddCommand(debug.Commands(base)...)
-	root.AddCommand(files.Commands(base, printer, server.StoreOpener(term, conn, global, process))...)
-	root.AddCommand(server.Commands(term, conn, global, process)...)
+	root.AddCommand(files.Commands(base, printer, server.StoreOpener(base))...)
+	root.AddCommand(server.Commands(base)...)
 	root.AddCommand(rig.Commands(base)...)
 
 	// These subcommands belong to another family than their parents, and families do not import each other.
-	for preset, subcommands := range logs.Subcommands(term, conn, global) {
+	for preset, subcommands := range logs.Subcommands(base) {
 		child(root, preset).AddCommand(subcommands...)
 	}
-	child(root, "node").AddCommand(server.RecoverCommand(term, conn, global, process))
+	child(root, "node").AddCommand(server.RecoverCommand(base))
 	child(root, "standby").AddCommand(operate.StandbyCommands(base)...)
 }
 

@@ -32,7 +32,7 @@ func (l *logChange) about(ctx context.Context, err error) error {
 // lossOfDeletion describes what a deletion loses. If a person is asked, it pins l to the log that it
 // describes, because another one may have the name by the time of the response.
 func (a *app) lossOfDeletion(cmd *cobra.Command, l *logChange) (string, error) {
-	lost := fmt.Sprintf("deletes the %s %s with all its records and consumers", l.kind.preset, a.conn.Shown(l.fullName()))
+	lost := fmt.Sprintf("deletes the %s %s with all its records and consumers", l.kind.preset, a.Conn.Shown(l.fullName()))
 	if !a.Asks(cmd) {
 		return lost, nil
 	}

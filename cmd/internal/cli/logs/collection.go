@@ -61,7 +61,7 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 			if renamed && !topic {
 				return refuseTopicName(args[0])
 			}
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				noTenant, noNamespace := warn.MissingScope(cmd.Context(), c, tenant, namespace)
 				spec := set.spec(cmd.Flags(), name)
 				if renamed {
@@ -106,7 +106,7 @@ func (a *app) logListCommand(k collection) *cobra.Command {
 		Example: k.examples("list", "list shop --output json"),
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.conn.WithNamespace(args, func(c *control.Client, tenant, namespace string) error {
+			return a.Conn.WithNamespace(args, func(c *control.Client, tenant, namespace string) error {
 				return a.listLogs(cmd, k, c, tenant, namespace)
 			})
 		},
@@ -167,12 +167,12 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 		Example:           k.examples("update "+k.name+" "+k.changed, "update "+k.name+" --fsync always --if-version 7"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(k.preset),
+		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !set.any(cmd.Flags()) {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, set.patch(cmd.Flags()))
 			})
 		},
@@ -206,9 +206,9 @@ func (a *app) logDeleteCommand(k collection) *cobra.Command {
 		Example:           k.examples("delete "+k.name, "rm shop/"+k.name+" --if-version 7"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteLogs(k.preset),
+		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
+			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				return a.deleteLog(cmd, &logChange{c, k, tenant, namespace, name, version})
 			})
 		},
@@ -227,7 +227,7 @@ func (a *app) deleteLog(cmd *cobra.Command, l *logChange) error {
 		if err := l.client.Logs(l.kind.preset).Delete(cmd.Context(), l.tenant, l.namespace, l.name, l.version); err != nil {
 			return l.about(cmd.Context(), err)
 		}
-		text := l.kind.preset + " " + a.Bold(a.conn.Shown(l.fullName())) + " and all of its records were deleted"
+		text := l.kind.preset + " " + a.Bold(a.Conn.Shown(l.fullName())) + " and all of its records were deleted"
 		return a.PrintOutcome(map[string]string{"deleted": l.fullName()}, l.name, text)
 	})
 }

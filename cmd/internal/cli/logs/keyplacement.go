@@ -59,7 +59,7 @@ available; after a failure, run the command again.`,
 
 // onKeyPlacement prints a log's placement, after setting it unless keys is empty.
 func (a *app) onKeyPlacement(ctx context.Context, name, keys string) error {
-	return a.conn.WithLog(name, func(c *control.Client, tenant, namespace, log string) error {
+	return a.Conn.WithLog(name, func(c *control.Client, tenant, namespace, log string) error {
 		ask := func() (control.KeyPlacement, error) {
 			if keys == "" {
 				return c.KeyPlacement(ctx, tenant, namespace, log)

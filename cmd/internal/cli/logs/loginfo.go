@@ -24,11 +24,11 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 		Short:             "Show a " + k.preset + "'s settings, size and traffic, and each shard's offsets",
 		Example:           k.examples("info "+k.name, "info shop/"+k.name+" --output json"),
 		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.conn.CompleteLogs(k.preset),
+		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var d control.LogDocument
 			var usage *control.LogUsage
-			err := a.conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) (err error) {
+			err := a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) (err error) {
 				if d, err = c.Logs(k.preset).Get(cmd.Context(), tenant, namespace, name); err != nil {
 					return aboutLog(cmd.Context(), k, c, err, tenant, namespace, name)
 				}
@@ -39,7 +39,7 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			a.conn.SkipUnavailable(args[0])
+			a.Conn.SkipUnavailable(args[0])
 			offsets, holes := a.offsets(cmd.Context(), &d)
 			return a.printInfo(k, &d, usage, offsets, holes)
 		},
@@ -50,13 +50,13 @@ func (a *app) logInfoCommand(k collection) *cobra.Command {
 //
 // The log's usage cannot show whether there are holes: it omits those before a compacted shard's oldest segment.
 func (a *app) offsets(ctx context.Context, d *control.LogDocument) (all []client.Offsets, holes client.Holes) {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil || len(t.Addresses) == 0 {
 		return nil, holes
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	c, err := a.conn.Connect(ctx, t)
+	c, err := a.Conn.Connect(ctx, t)
 	if err != nil {
 		a.Warn("cannot read the offsets: %s", command.Message(err))
 		return nil, holes

@@ -7,21 +7,14 @@ package logs
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn   *connect.Connector
-	global *command.Globals
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.Globals) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		a.usageCommand(),
 		a.lagCommand(),
@@ -31,8 +24,8 @@ func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.
 
 // Subcommands returns create, list, info, update and delete for each preset. A preset's name is also that of
 // their parent command.
-func Subcommands(term *terminal.Terminal, conn *connect.Connector, global *command.Globals) map[string][]*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global}
+func Subcommands(base *family.Base) map[string][]*cobra.Command {
+	a := &app{Base: base}
 	byPreset := map[string][]*cobra.Command{}
 	for _, k := range collections() {
 		byPreset[k.preset] = a.collectionCommands(k)

@@ -86,17 +86,17 @@ func (a *app) noteUnmatched(logs []control.LogSummary) {
 			if u.UnmatchedIsEstimate {
 				kept = "about " + kept
 			}
-			a.Warn("%s keeps %s that no group's filter selects", a.conn.Shown(l.Log), kept)
+			a.Warn("%s keeps %s that no group's filter selects", a.Conn.Shown(l.Log), kept)
 		}
 		if u.Dropped > 0 {
-			a.Warn("%s has dropped %s that no group's filter selected", a.conn.Shown(l.Log), human.Count(int(u.Dropped), "message"))
+			a.Warn("%s has dropped %s that no group's filter selected", a.Conn.Shown(l.Log), human.Count(int(u.Dropped), "message"))
 		}
 	}
 }
 
 func (a *app) usageRow(l control.LogSummary) []any {
 	u := l.Usage
-	row := []any{a.conn.Shown(l.Log), l.Preset, a.Size(u.Bytes), human.Figure(u.Records), "", "", human.Unknown, human.Unknown, human.Unknown, human.Unknown, u.State}
+	row := []any{a.Conn.Shown(l.Log), l.Preset, a.Size(u.Bytes), human.Figure(u.Records), "", "", human.Unknown, human.Unknown, human.Unknown, human.Unknown, u.State}
 	if u.RecordsIsUpperBound && a.Format() == output.Text { // raw output stays a number
 		row[3] = "<=" + human.Figure(u.Records)
 	}
@@ -150,7 +150,7 @@ func (a *app) printLag(ctx context.Context, c *control.Client, q control.UsageQu
 	}
 	if len(incomplete) > 0 {
 		slices.Sort(incomplete)
-		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", a.conn.WithRealNames(human.FirstFew(slices.Compact(incomplete))))
+		a.Warn("some shards did not report, so consumers may be missing or out of date: %s", a.Conn.WithRealNames(human.FirstFew(slices.Compact(incomplete))))
 	}
 	if len(all) == 0 {
 		if q.Log != "" { // it may be misspelled
@@ -215,7 +215,7 @@ func (a *app) lagRow(x control.ConsumerLag) []any {
 	if x.LagIsUpperBound && a.Format() == output.Text {
 		lag = "<=" + lag
 	}
-	return []any{a.conn.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
+	return []any{a.Conn.Shown(x.Log), x.Name, x.Kind, lag, dead, reader, x.State}
 }
 
 func (a *app) delayedLagRow(x control.ConsumerLag) []any {
@@ -236,7 +236,7 @@ func (a *app) warnOfUpperBounds(consumers []control.ConsumerLag) {
 	var groups []string
 	for _, x := range consumers {
 		if x.LagIsUpperBound {
-			groups = append(groups, x.Name+" of "+a.conn.Shown(x.Log))
+			groups = append(groups, x.Name+" of "+a.Conn.Shown(x.Log))
 		}
 	}
 	if len(groups) > 0 {
@@ -250,7 +250,7 @@ func (a *app) measuring(cmd *cobra.Command, run func(context.Context, *control.C
 	cmd.Flags().StringVar(&q.Prefix, "prefix", "", "only logs whose full name starts with this, such as acme/ or acme/prod/")
 	cmd.Args = cobra.MaximumNArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := a.conn.Target()
+		t, err := a.Conn.Target()
 		if err != nil {
 			return err
 		}
@@ -264,7 +264,7 @@ func (a *app) measuring(cmd *cobra.Command, run func(context.Context, *control.C
 			}
 			q.Log = control.FullName(tenant, namespace, name)
 		}
-		c, err := a.conn.REST(t)
+		c, err := a.Conn.REST(t)
 		if err != nil {
 			return err
 		}
@@ -315,9 +315,9 @@ func (a *app) warnUnlessExact(logs []control.LogSummary) {
 	var faults []string
 	for _, l := range logs {
 		if l.Usage.State != control.UsageCurrent {
-			faults = append(faults, human.Measurement(a.conn.Shown(l.Log), l.Usage.Measurement))
+			faults = append(faults, human.Measurement(a.Conn.Shown(l.Log), l.Usage.Measurement))
 		} else if l.Usage.DepthIsUpperBound {
-			faults = append(faults, "the depth of "+a.conn.Shown(l.Log)+" "+isUpperBound)
+			faults = append(faults, "the depth of "+a.Conn.Shown(l.Log)+" "+isUpperBound)
 		}
 	}
 	if len(faults) > 0 {

@@ -14,7 +14,7 @@ import (
 // It warns if the log has one replica, unless the caller chose that.
 func (a *app) replicaNote(ctx context.Context, c *control.Client, d *control.LogDocument, chosen bool) string {
 	if d.Replicas == 1 {
-		t, err := a.conn.Target()
+		t, err := a.Conn.Target()
 		if err != nil {
 			return ""
 		}

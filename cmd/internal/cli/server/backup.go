@@ -50,7 +50,7 @@ that of a single node includes the CA's private key.`,
 					return backupFailure(fmt.Errorf("--base: %w", err), "no backup was written")
 				}
 			}
-			return a.conn.WithCopies(wait, func(t *connect.Target, c *copies.Client) error {
+			return a.Conn.WithCopies(wait, func(t *connect.Target, c *copies.Client) error {
 				for i, log := range o.Exclude {
 					tenant, namespace, name, err := t.FullName(strings.TrimSpace(log))
 					if err != nil {

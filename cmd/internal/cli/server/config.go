@@ -101,8 +101,8 @@ func (a *app) configuration(cmd *cobra.Command, f *configFlags) (func() (*config
 
 // environ is the environment that configuration is read from.
 func (a *app) environ() []string {
-	if a.process.Environ != nil {
-		return a.process.Environ()
+	if a.Process.Environ != nil {
+		return a.Process.Environ()
 	}
 	return nil
 }

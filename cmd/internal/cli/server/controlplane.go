@@ -119,7 +119,7 @@ func (f *controlPlaneFlags) config(a *app) (controlplane.InstanceConfig, error) 
 	if _, err := leaderrack.Parse(cfg.LeaderRacks); err != nil {
 		return cfg, fmt.Errorf("--leader-rack: %w", err)
 	}
-	cfg.Version, cfg.Level = a.process.Build().Version, new(slog.LevelVar)
+	cfg.Version, cfg.Level = a.Process.Build().Version, new(slog.LevelVar)
 	var err error
 	if cfg.Logger, err = a.serverLogger(cfg.Level, f.level, f.format); err != nil {
 		return cfg, err

@@ -160,7 +160,7 @@ func (f *gatewayFlags) check(a *app) (err error) {
 func (f *gatewayFlags) locateCluster(a *app) (err error) {
 	t := &connect.Target{}
 	if len(f.cfg.Brokers) == 0 {
-		t, err = a.conn.Target()
+		t, err = a.Conn.Target()
 	} else {
 		err = t.Redirect(strings.ReplaceAll(strings.Join(f.cfg.Brokers, ","), " ", ""))
 		t.HTTP = strings.ReplaceAll(strings.Join(f.cfg.ControlPlanes, ","), " ", "")
@@ -175,14 +175,14 @@ func (f *gatewayFlags) locateCluster(a *app) (err error) {
 	if _, err := control.NewClient(t.Client()); err != nil {
 		return fmt.Errorf("--controlplane: %w", err)
 	}
-	if f.cfg.SchemaRegistry, err = f.registry.Registry(a.process.Getenv("HOME"), t.SchemaRegistry); err != nil {
+	if f.cfg.SchemaRegistry, err = f.registry.Registry(a.Process.Getenv("HOME"), t.SchemaRegistry); err != nil {
 		return err
 	}
 	if f.builtinRegistry {
 		f.cfg.SchemaRegistry.Builtin = true
 	}
-	if a.global.Ca != "" {
-		f.cfg.CA, err = identity.ReadPEM(a.global.Ca)
+	if a.Global.Ca != "" {
+		f.cfg.CA, err = identity.ReadPEM(a.Global.Ca)
 	}
 	return err
 }
@@ -207,7 +207,7 @@ func (f *gatewayFlags) server(a *app) (s *gateway.Server, err error) {
 	if err := f.check(a); err != nil {
 		return nil, err
 	}
-	registry := node.NewRegistry(a.process.Build().Version)
+	registry := node.NewRegistry(a.Process.Build().Version)
 	s, f.cfg.Registerer = &gateway.Server{Metrics: registry, ShutdownDelay: f.shutdownDelay}, registry
 	if f.certFile != "" {
 		s.Ready = func() error {

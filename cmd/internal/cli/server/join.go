@@ -90,7 +90,7 @@ func (a *app) membership(r *config.Result, f *joinFlags) (m *node.Membership, er
 	}
 	m.DefaultListen = slices.ContainsFunc(r.Settings, func(s config.Setting) bool { return s.Path == "listen" && s.From == config.Default })
 	m.NoCreate = f.noCreate
-	m.Invitation, err = f.invitation(r.Config.Data, a.process.Getenv("HOME"))
+	m.Invitation, err = f.invitation(r.Config.Data, a.Process.Getenv("HOME"))
 	if err == nil && len(m.Peers) > 0 {
 		err = checkPeers(r.Config, m)
 	}

@@ -32,20 +32,20 @@ context and no proxy. For HTTPS, name the cluster's ca.crt with --ca.`,
 }
 
 func (a *app) probe(ctx context.Context, url string) error {
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil || req.URL.Host == "" || req.URL.Scheme != "http" && req.URL.Scheme != "https" {
 		return exit.Misuse("%.100q: want a URL such as http://127.0.0.1:7421/readyz", url)
 	}
 	trust := &tls.Config{}
-	if a.global.Ca != "" {
-		pem, err := identity.ReadPEM(a.global.Ca)
+	if a.Global.Ca != "" {
+		pem, err := identity.ReadPEM(a.Global.Ca)
 		if err != nil {
 			return exit.Misuse("--ca: %w", err)
 		}
 		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(pem) {
-			return exit.Misuse("--ca: %s contains no PEM certificate", a.global.Ca)
+			return exit.Misuse("--ca: %s contains no PEM certificate", a.Global.Ca)
 		}
 	}
 	res, err := (&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}).RoundTrip(req)

@@ -60,10 +60,10 @@ func (s *serving) setCopyRate(bytesPerSecond int64) {
 
 // hangups returns the signals that request a reload.
 func (a *app) hangups() (<-chan os.Signal, func()) {
-	if a.process.Hangups == nil {
+	if a.Process.Hangups == nil {
 		return nil, func() {}
 	}
-	return a.process.Hangups()
+	return a.Process.Hangups()
 }
 
 // reload rereads the configuration and certificates. Invalid input changes nothing, so a typo

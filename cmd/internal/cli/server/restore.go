@@ -65,7 +65,7 @@ directory.`,
 			if cmd.Flags().Changed("replicas") && f.to.Replicas < 1 {
 				return exit.Misuse("--replicas must be at least 1")
 			}
-			if err := f.resolve(a.process.Getenv); err != nil {
+			if err := f.resolve(a.Process.Getenv); err != nil {
 				return exit.Misuse("%w", err)
 			}
 			if f.to.Dir == "" && !f.catalog && !f.check {

@@ -128,7 +128,7 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 	defer cancel(nil)
 	openShards := make(chan int, 1)
 	cfg := node.Config{
-		Logger: s.log, Level: &s.level, Version: a.process.Build().Version,
+		Logger: s.log, Level: &s.level, Version: a.Process.Build().Version,
 		Stopping: func(shards int) { openShards <- shards },
 		Ready: func(info node.Info) {
 			s.setReady(info)
@@ -139,7 +139,7 @@ func (a *app) runNode(ctx context.Context, s *serving, m *node.Membership, fault
 	}
 	r.Config.Apply(&cfg)
 	registry := registries.Flags{URL: r.Config.Gateway.Registry, CAFile: r.Config.Gateway.RegistryCA}
-	external, err := registry.Registry(a.process.Getenv("HOME"), nil)
+	external, err := registry.Registry(a.Process.Getenv("HOME"), nil)
 	if err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func warnOfUnused(log *slog.Logger, r *config.Result) {
 // fitRuntime tunes the garbage collector to a memory limit in bytes, or to none if that is 0.
 func (a *app) fitRuntime(limit int64) (undo func()) {
 	before := debug.SetMemoryLimit(-1)
-	if limit > 0 && a.process.Getenv("GOMEMLIMIT") == "" {
+	if limit > 0 && a.Process.Getenv("GOMEMLIMIT") == "" {
 		// The rest is for the executable, the kernel's buffers and allocation during a collection.
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
@@ -229,7 +229,7 @@ const ballastBytes = 32 << 20
 // it uses no physical memory, but it lets garbage, and so a busy node's memory, grow by its size.
 // Setting GOGC or GOMEMLIMIT disables it.
 func (a *app) ballast() []byte {
-	if a.process.Getenv("GOGC") != "" || a.process.Getenv("GOMEMLIMIT") != "" {
+	if a.Process.Getenv("GOGC") != "" || a.Process.Getenv("GOMEMLIMIT") != "" {
 		return nil
 	}
 	return make([]byte, ballastBytes)
@@ -384,12 +384,12 @@ func (a *app) saveContexts(info node.Info, data string) (file, where, use string
 	}
 	// Unlike other copies, a drill must not get the commands for a primary that has stopped.
 	if promote.IsDrill(disk.OS(), data) {
-		a.conn.RecordIdentity(&c, info.Identity)
+		a.Conn.RecordIdentity(&c, info.Identity)
 		use = " --context " + command.QuoteForShell(file)
 		a.Warn("this node is a drill, so commands reach it only with%s", use)
 		return file, file, use, nil
 	}
-	where, use = a.conn.SaveLocal(&c, info.Identity, file)
+	where, use = a.Conn.SaveLocal(&c, info.Identity, file)
 	return file, where, use, nil
 }
 
@@ -406,7 +406,7 @@ func (a *app) printServing(info node.Info, data, file, where, use string) error 
 		return a.Raw([]byte(address))
 	case output.Text: // handled below
 	}
-	margay := a.process.Self()
+	margay := a.Process.Self()
 	err := a.Line("margay serves at %s, control plane %s, data in %s", both, info.HTTP, data)
 	if err == nil && info.Kafka != "" {
 		err = a.Line("Kafka clients connect to %s", a.Bold(info.Kafka))

@@ -6,23 +6,15 @@ package server
 import (
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/connect"
-	"margay.dev/cmd/internal/cli/terminal"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/storage/tier"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn    *connect.Connector
-	global  *command.Globals
-	process *command.Process
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, process: process}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
 	return []*cobra.Command{
 		a.serveCommand(),
 		a.brokerCommand(),
@@ -38,13 +30,13 @@ func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.
 }
 
 // RecoverCommand returns `margay node recover`.
-func RecoverCommand(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) *cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global, process: process}
+func RecoverCommand(base *family.Base) *cobra.Command {
+	a := &app{Base: base}
 	return a.recoverCommand()
 }
 
 // StoreOpener returns a function that opens the object store of a node's configuration, for `margay log`.
-func StoreOpener(term *terminal.Terminal, conn *connect.Connector, global *command.Globals, process *command.Process) func(cmd *cobra.Command, configFile string) (tier.Store, error) {
-	a := &app{Terminal: term, conn: conn, global: global, process: process}
+func StoreOpener(base *family.Base) func(cmd *cobra.Command, configFile string) (tier.Store, error) {
+	a := &app{Base: base}
 	return a.openStore
 }

@@ -128,9 +128,9 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 	}
 	f.Trust = &standby.Trust{Given: t.CA}
 	t.OnCA = f.Trust.Learn
-	return a.conn.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
+	return a.Conn.WithCopiesOf(t, time.Minute, func(c *copies.Client) error {
 		if f.metrics != "" {
-			stop, err := standby.ServeMetrics(ctx, f.metrics, secure, disk.OS(), f.dir, node.NewRegistry(a.process.Build().Version), f.Logger)
+			stop, err := standby.ServeMetrics(ctx, f.metrics, secure, disk.OS(), f.dir, node.NewRegistry(a.Process.Build().Version), f.Logger)
 			if err != nil {
 				return &exit.Error{Err: err, Code: exit.Refused, Do: "choose another address with --metrics"}
 			}
@@ -151,7 +151,7 @@ func (a *app) runStandby(ctx context.Context, f *standbyFlags) (err error) {
 
 // primaryOf resolves the target, with the CAs that the standby in dir has learned in rotations.
 func (a *app) primaryOf(dir string) (*connect.Target, error) {
-	t, err := a.conn.Target()
+	t, err := a.Conn.Target()
 	if err != nil {
 		return nil, err
 	}

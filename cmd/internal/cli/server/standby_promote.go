@@ -63,10 +63,10 @@ deleted logs that the standby still keeps.`,
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.resolve(cmd.Flags().Changed, a.process.Getenv); err != nil {
+			if err := f.resolve(cmd.Flags().Changed, a.Process.Getenv); err != nil {
 				return exit.Misuse("%w", err)
 			}
-			f.unused = f.unusedFlags(cmd.Flags(), a.process.Getenv)
+			f.unused = f.unusedFlags(cmd.Flags(), a.Process.Getenv)
 			if !f.planned {
 				return a.promote(cmd.Context(), &f)
 			}
@@ -74,7 +74,7 @@ deleted logs that the standby still keeps.`,
 			if err != nil {
 				return err
 			}
-			return a.conn.WithCopiesOf(t, f.wait, func(c *copies.Client) error {
+			return a.Conn.WithCopiesOf(t, f.wait, func(c *copies.Client) error {
 				f.Switch = &promote.Switch{
 					Follow:  standby.Options{Source: c},
 					NewSite: f.newSite, Step: func(what string) { a.Note("%s", what) },
@@ -175,7 +175,7 @@ func (a *app) promote(ctx context.Context, f *promoteFlags) (err error) {
 	if r.Drill {
 		addresses = "--listen 127.0.0.1:8420 --http 127.0.0.1:8421"
 	}
-	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s %s", a.process.Self(), command.QuoteForShell(dir), addresses))
+	return errors.Join(a.Line("%s", advice), a.Line("next: %s serve --data %s %s", a.Process.Self(), command.QuoteForShell(dir), addresses))
 }
 
 func isStandby(dir string) bool {

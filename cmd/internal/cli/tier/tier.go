@@ -13,26 +13,19 @@ import (
 
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
-// app holds what the package's commands use.
-type app struct {
-	*terminal.Terminal
-	conn   *connect.Connector
-	global *command.Globals
-}
+type app struct{ *family.Base }
 
 // Commands returns the package's top-level commands.
-func Commands(term *terminal.Terminal, conn *connect.Connector, global *command.Globals) []*cobra.Command {
-	a := &app{Terminal: term, conn: conn, global: global}
-	return []*cobra.Command{
-		a.tierCommand(),
-	}
+func Commands(base *family.Base) []*cobra.Command {
+	a := &app{Base: base}
+	return []*cobra.Command{a.tierCommand()}
 }
 
 func (a *app) tierCommand() *cobra.Command {
@@ -50,12 +43,12 @@ deletes objects by its own retention.`,
 		Example:     command.Examples("tier claim", "", "--force"),
 		Args:        cobra.NoArgs,
 		Annotations: command.Writes(),
-		PreRun:      func(cmd *cobra.Command, _ []string) { a.global.AllowMoreTime(cmd) },
+		PreRun:      func(cmd *cobra.Command, _ []string) { a.Global.AllowMoreTime(cmd) },
 	}
 	claim.Flags().BoolVar(&req.Force, "force", false, "take the store from another owner, or begin an empty one although streams are tiered")
 	return command.Parent("tier", "Manage the store of tiered streams, and recover from it",
 		a.tierListCommand(), a.tierRecoverCommand(), a.acceptLossCommand(), a.tierPruneCommand(),
-		a.conn.OnCluster(claim, func(ctx context.Context, c connect.Call) error {
+		a.Conn.OnCluster(claim, func(ctx context.Context, c connect.Call) error {
 			claimed, err := c.Client.ClaimTier(ctx, req)
 			if errors.Is(err, code.BadRequest) { // the brokers test the store after the claim
 				return &exit.Error{

@@ -39,7 +39,7 @@ Raw output is each object's name. JSON output is one object for each.`,
 		Example:           command.Examples("tier accept-loss", "events", "events --yes"),
 		Args:              cobra.ExactArgs(1),
 		Annotations:       command.Writes(),
-		ValidArgsFunction: a.conn.CompleteStreams,
+		ValidArgsFunction: a.Conn.CompleteStreams,
 		RunE:              func(cmd *cobra.Command, args []string) error { return a.acceptLoss(cmd.Context(), args[0], f) },
 	}
 	cmd.Flags().StringArrayVar(&f.objects, "object", nil, "only the object with this `name`, as the preview lists it; repeatable")
@@ -48,13 +48,13 @@ Raw output is each object's name. JSON output is one object for each.`,
 }
 
 func (a *app) acceptLoss(ctx context.Context, stream string, f lossFlags) error {
-	a.conn.ReportUnavailable(stream)
-	c, full, name, err := a.conn.ConnectTo(ctx, stream)
+	a.Conn.ReportUnavailable(stream)
+	c, full, name, err := a.Conn.ConnectTo(ctx, stream)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	lost, err := c.LostObjects(ctx, full)
 	if err != nil {

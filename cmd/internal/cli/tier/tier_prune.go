@@ -38,12 +38,12 @@ leader are skipped. The command can be repeated.`,
 		Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, args []string) {
 			req.Logs = args
-			a.global.AllowMoreTime(cmd)
+			a.Global.AllowMoreTime(cmd)
 		},
 	}
 	prune.Flags().BoolVar(&req.Remove, "yes", false, "remove the duplicates")
 	prune.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "with --yes, also remove stray and unlisted objects permanently")
-	return a.conn.OnCluster(prune, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(prune, func(ctx context.Context, c connect.Call) error {
 		result, err := pruneAll(ctx, c.Client, req)
 		if err != nil {
 			return err

@@ -26,7 +26,7 @@ import (
 )
 
 func (a *app) tierListCommand() *cobra.Command {
-	return a.conn.OnCluster(&cobra.Command{
+	return a.Conn.OnCluster(&cobra.Command{
 		Use:   "list",
 		Short: "List the streams in the store, whether or not the cluster has them",
 		Long: `A broker lists the store in its tier.url, which the cluster need not own. A stream whose settings are
@@ -91,7 +91,7 @@ as it is, and exits with code 4.`,
 	f.IntVar(&req.FirstShards, "first-shards", 0, "if the store has no settings, and shards were added: their original number")
 	f.StringVar(&req.Partitioner, "partitioner", "", "if the store has no settings: the stream's partitioner (default xxh64)")
 	command.Complete(cmd, "history", control.HistoryLongest, control.HistoryNewest)
-	return a.conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
+	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
 		streams, err := c.Client.StoredStreams(ctx)
 		if err != nil {
 			return err
@@ -199,11 +199,11 @@ func (a *app) recoverStream(ctx context.Context, c *control.Client, s control.St
 // settleLostObjects accepts the loss of the objects that a stream still lacks, or else reports them as an error.
 // A shard that keeps its files in a recovery also keeps the rows of such objects, and readers would stop there.
 func (a *app) settleLostObjects(ctx context.Context, stream string, accept bool) error {
-	c, full, _, err := a.conn.ConnectTo(ctx, stream)
+	c, full, _, err := a.Conn.ConnectTo(ctx, stream)
 	var lost []client.LostObject
 	if err == nil {
 		defer c.Close()
-		search, cancel := context.WithTimeout(ctx, a.global.Timeout)
+		search, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 		defer cancel()
 		lost, err = c.LostObjects(search, full)
 	}
@@ -219,7 +219,7 @@ func (a *app) settleLostObjects(ctx context.Context, stream string, accept bool)
 			Code: exit.Refused, Data: "everything else is recovered", Do: "put the objects back, or add --accept-loss",
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.global.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
 	if err := c.AcceptLoss(ctx, full, lost); err != nil {
 		return aboutLoss(err, stream)
