@@ -74,7 +74,10 @@ func TestInfoAfterARestore(t *testing.T) {
 // restoreOlderArchive returns a node that owns the store of the tiered stream "t", and lacks its last record.
 func restoreOlderArchive(t *testing.T) (h *home, awaitUploaded func(text string)) {
 	old, h := newHome(t), newHome(t)
-	store := t.TempDir()
+	store := h.path("store")
+	if err := os.Mkdir(store, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	config := filepath.Join(t.TempDir(), "margay.yaml")
 	if err := os.WriteFile(config, fmt.Appendf(nil, "tier:\n  url: file://%s\n", store), 0o600); err != nil {
 		t.Fatal(err)
@@ -141,5 +144,35 @@ func TestUploadedSkipIsNoLoss(t *testing.T) {
 	}
 	if got := h.ok("sub", "t", "--from", "earliest", "--end", "-o", "raw"); got != "saved\nonly-in-the-store\n" {
 		t.Errorf("the stream has %q", got)
+	}
+}
+
+func TestUploadedSkipStaysIfItMayBeTheOnlyCopy(t *testing.T) {
+	t.Parallel()
+	h, _ := restoreOlderArchive(t)
+	h.ok("tier", "recover", "t")
+	// objects returns those that contain the first text, and lack the second.
+	objects := func(with, without string) (found []string) {
+		files, _ := filepath.Glob(filepath.Join(h.path("store"), "*", "0", "0*"))
+		for _, file := range files {
+			if data, _ := os.ReadFile(file); strings.Contains(string(data), with) && !strings.Contains(string(data), without) {
+				found = append(found, file)
+			}
+		}
+		return found
+	}
+	copies := objects("saved", "only-in-the-store")
+	originals := objects("only-in-the-store", "no such text")
+	if len(copies) == 0 || len(originals) == 0 {
+		t.Fatalf("the store has the copies %q and the originals %q", copies, originals)
+	}
+	for _, file := range originals {
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h.run("", "tier", "prune", "--yes")
+	if len(objects("saved", "only-in-the-store")) == 0 {
+		t.Error("the prune has removed the only copy of a record")
 	}
 }

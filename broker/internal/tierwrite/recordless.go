@@ -56,6 +56,7 @@ func (s *Shard) hasRecordsOf(ctx context.Context, v *shard.View, o tier.Object) 
 		return false
 	}
 	history := v.Lineage()
+	originals := map[batch.TierRow]bool{}
 	visit := func(b batch.Batch, _ int64) error {
 		if b.IsControl() {
 			return nil
@@ -65,9 +66,20 @@ func (s *Shard) hasRecordsOf(ctx context.Context, v *shard.View, o tier.Object) 
 		if inHole || b.Sequence() < v.Start.Sequence || !history.Holds(b.Generation(), end) {
 			return errLostRecord
 		}
+		if row, uploaded := v.Manifest.Row(b.Sequence()); uploaded {
+			originals[row] = true
+		}
 		return nil
 	}
 	// The scan ends at the indexes that follow the last batch.
 	scan, err := segment.Read(bytes.NewReader(data), o.Size, segment.Options{Base: name.From, Visit: visit})
-	return err == nil && scan.Cursor.Sequence == name.To
+	if err != nil || scan.Cursor.Sequence != name.To {
+		return false
+	}
+	for row := range originals { // if the log's own object is missing or damaged, this may be the only copy
+		if s.Writer.checkObject(ctx, s.nameOf(row), row.Size()) != nil {
+			return false
+		}
+	}
+	return true
 }
