@@ -10,7 +10,7 @@ import (
 )
 
 func TestStoredBackupsAreIntact(t *testing.T) {
-	manifests, _ := filepath.Glob("../../../cluster/testdata/releases/*/*/data/" + manifestName)
+	manifests, _ := filepath.Glob("../../cluster/testdata/releases/*/*/data/" + manifestName)
 	if len(manifests) == 0 {
 		t.Fatal("found no fixture")
 	}
