@@ -51,6 +51,33 @@ func startRules() []mutation {
 			caught: by("cluster/tests/sim", "TestQueueFollowsItsModel"),
 		},
 		{
+			name: "go-suspect-runs-with-the-jobs-of-other-shards",
+			why:  "Q2: a suspect's crash would take attempts from other jobs.",
+			file: "client/internal/prefetch/suspect.go",
+			old:  "b.release(b.queue.empty()...)",
+			new:  "b.release(b.queue.drop(func(other *delivery) bool { return other.shard == d.shard })...)",
+
+			caught: byLong("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
+		},
+		{
+			name: "go-handler-takes-over-the-claim-of-another-shard",
+			why:  "Q1: a handler would ack a job that it has not run, because the offsets are equal.",
+			file: "client/internal/prefetch/adopt.go",
+			old:  "c.from.shard != s || c.Op != 0",
+			new:  "c.Op != 0",
+
+			caught: byLong("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
+		},
+		{
+			name: "go-each-shard-gets-the-whole-limit",
+			why:  "Q5: a consumer would hold its limit once for each shard.",
+			file: "client/internal/prefetch/gather.go",
+			old:  "share += (total + n - 1 - int(s.id)) / n",
+			new:  "share += (total*n + n - 1 - int(s.id)) / n",
+
+			caught: by("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
+		},
+		{
 			name: "go-start-before-the-acks-of-its-lane",
 			why:  "Q2: a crash would take the last attempt of a job that had finished.",
 			file: "client/internal/prefetch/start.go",

@@ -24,6 +24,8 @@ type Campaign struct {
 	Queue bool
 	// Import sets [Options.Import] for every seed.
 	Import bool
+	// Sharded sets [Options.Sharded] for every seed.
+	Sharded bool
 }
 
 // Summary is the outcome of a [Campaign].
@@ -68,7 +70,7 @@ func (c Campaign) Run(ctx context.Context) Summary {
 				if !ok {
 					return
 				}
-				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import})
+				r := Run(seed, Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded})
 				mu.Lock()
 				s.add(r)
 				if c.Each != nil {

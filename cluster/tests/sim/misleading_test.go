@@ -44,7 +44,8 @@ func runSeedsOf(t *testing.T, o Options, n int, matches func(*plan) bool, wanted
 			counts[kind] += count
 		}
 		if len(r.Violations) > 0 {
-			t.Errorf("margay sim --cluster=%t --queue=%t --import=%t --seed %d:\n%s", o.Cluster, o.Queue, o.Import, seed, strings.Join(r.Violations[:1], "\n"))
+			t.Errorf("margay sim --cluster=%t --queue=%t --import=%t --sharded=%t --seed %d:\n%s",
+				o.Cluster, o.Queue, o.Import, o.Sharded, seed, strings.Join(r.Violations[:1], "\n"))
 		}
 	}
 	t.Log(counts)

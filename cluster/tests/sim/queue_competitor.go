@@ -14,8 +14,8 @@ import (
 // competitorKind is what a worker of the [contest] keeps across its restarts.
 type competitorKind struct {
 	name     string
-	group    *modelGroup
-	slot     int // index in contest.workers
+	groups   []*modelGroup // its group in each shard
+	slot     int           // index in contest.workers
 	handlers int
 	credit   int
 	jobTime  time.Duration // the longest time that a job takes
@@ -34,8 +34,11 @@ type competitor struct {
 	w *world
 
 	client  *currentClient
-	session *competitorSession // nil while it has no leader
+	lanes   []*competitorLane
 	running []*heldJob
+
+	lastChange time.Duration // when a handler last started or finished a job
+	parted     bool          // a shard has left a lane that still serves others
 
 	frozenUntil time.Duration
 	closing     bool
@@ -56,7 +59,11 @@ type heldJob struct {
 	op        group.Op // how it is settled, or 0
 	reason    string   // the reason in its nack
 
+	extending bool // an extension of its claim is in flight
+	offered   bool // it was offered as a suspect
+
 	claim *simulate.Claim
+	next  *heldJob // the redelivery whose claim its handler has taken over, or nil
 }
 
 // launch starts a worker's process.
@@ -82,44 +89,112 @@ func (x *competitor) after(d time.Duration, run func()) {
 
 func (x *competitor) frozen() bool { return x.w.now < x.frozenUntil }
 
-// connect joins the leader, unless the worker has done so. Jobs that are running go on.
+// connect joins the leaders that the worker has not joined. Jobs that are running go on.
 func (x *competitor) connect() {
-	p, s := x.w.leading(x.c.d.plan)
-	if x.ended || x.frozen() || s == nil || x.session != nil && x.session.shard == s {
-		return
+	var opened []*competitorLane
+	changed := false
+	for _, d := range x.c.drivers {
+		p, leader := x.w.leading(d.plan)
+		old := x.session(d.shardID)
+		if x.ended || x.frozen() || leader == nil || (old != nil && old.shard == leader) {
+			continue
+		}
+		changed = true
+		if old != nil {
+			x.endSession(old)
+		}
+		if x.closing {
+			continue
+		}
+		i := slices.IndexFunc(opened, func(l *competitorLane) bool { return l.proc == p && x.c.lanes.shares(l.first, d.shardID) })
+		if i < 0 {
+			i = len(opened)
+			opened = append(opened, newCompetitorLane(x, p, d.shardID))
+		}
+		opened[i].addSession(d, leader)
 	}
-	x.disconnect()
-	if !x.closing {
-		x.session = newCompetitorSession(x, p, s)
+	for _, l := range opened {
+		x.lanes = append(x.lanes, l)
+		l.join()
 	}
-	x.client.advance()
+	if changed {
+		x.client.advance()
+	}
 }
 
-func (x *competitor) disconnect() {
-	x.session = nil
-	x.client.disconnected()
+// sessions returns the sessions of all lanes.
+func (x *competitor) sessions() (all []*competitorSession) {
+	for _, l := range x.lanes {
+		all = append(all, l.sessions...)
+	}
+	return all
+}
+
+// session returns a shard's session, or nil.
+func (x *competitor) session(shard uint32) *competitorSession {
+	for _, s := range x.sessions() {
+		if s.d.shardID == shard {
+			return s
+		}
+	}
+	return nil
+}
+
+// endSession ends a session whose leader has been replaced. Its lane stays if it can serve other shards.
+func (x *competitor) endSession(s *competitorSession) {
+	l := s.lane
+	switch {
+	case len(l.sessions) == 1 || l.proc.dead:
+		x.disconnect(l)
+	case l.core == nil: // the join is in flight
+		l.leave(true, 0)
+		x.disconnect(l)
+	default:
+		x.c.d.count("shards that left a lane")
+		x.parted = true
+		l.sessions = slices.DeleteFunc(l.sessions, func(other *competitorSession) bool { return other == s })
+		l.lastChange = x.w.now
+		l.wake()
+		x.client.shardEnded(s)
+	}
+}
+
+func (x *competitor) disconnect(l *competitorLane) {
+	x.lanes = slices.DeleteFunc(x.lanes, func(other *competitorLane) bool { return other == l })
+	x.client.disconnected(l)
 }
 
 // run gives a job to a free handler.
 func (x *competitor) run(h *heldJob) {
+	g := h.session.group
 	x.w.logf("%s starts %d, attempt %d", x.name, h.Offset, h.Attempt)
+	x.w.debugf("it is of shard %d", h.session.d.shardID)
 	x.c.d.count("started jobs")
-	x.c.report(x.group.start(h.job, h.modelDelivery, x.c.d.now()))
+	x.c.report(g.start(h.job, h.modelDelivery, x.c.d.now()))
+	x.c.report(x.checkStart(h))
 	x.running = append(x.running, h)
-	x.c.report(x.c.checkRunning(x.group, h))
+	x.lastChange = x.w.now
+	x.c.report(x.c.checkRunning(g, h))
 	jobTime := x.jobTime
-	if x.group.throttle != nil {
+	if g.throttle != nil {
 		x.c.throttledStart = x.w.now
 		jobTime = oneOf(x.w.rng, jobTime, jobTime, jobTime, longJob)
+	} else if every := x.c.lanes.slowEvery; every > 0 && x.w.chance(every) {
+		jobTime = slowJob
+		x.client.extender.set(x.w.wall())
 	}
 	x.after(x.w.between(0, jobTime), func() { x.finish(h) })
 }
 
 // finish ends a handler's run.
 func (x *competitor) finish(h *heldJob) {
-	if !slices.Contains(x.running, h) { // a neighbour has panicked
+	for h.next != nil {
+		h = h.next
+	}
+	if !slices.Contains(x.running, h) { // a neighbour has panicked, or the handler was cancelled
 		return
 	}
+	x.lastChange = x.w.now
 	if h.job.nature == crashes {
 		x.crash(lostToJob)
 		return
@@ -136,7 +211,7 @@ func (x *competitor) finish(h *heldJob) {
 		h.failed = true
 		x.client.settle(h, group.Nack)
 	default:
-		if h.job.nature == failsOnce && h.attempt == x.group.maxAttempts {
+		if h.job.nature == failsOnce && h.attempt == h.session.group.maxAttempts {
 			x.c.d.count("jobs that needed their last attempt")
 		}
 		x.client.settle(h, group.Ack)
@@ -164,8 +239,8 @@ func (x *competitor) closeInPanic(culprit *heldJob) {
 
 // exit ends an orderly close.
 func (x *competitor) exit() {
-	if x.session != nil {
-		x.session.leave(true, 0)
+	for _, l := range x.lanes {
+		l.leave(true, 0)
 	}
 	x.end()
 }
@@ -178,11 +253,8 @@ func (x *competitor) freeze() {
 	for _, h := range x.running { // some may be from an earlier session
 		h.frozen = true
 	}
-	if x.session == nil {
-		return
-	}
-	for _, h := range x.session.open {
-		h.lostWith, h.overslept = lostToFault, true
+	for _, l := range x.lanes {
+		l.cutOff()
 	}
 }
 
@@ -190,26 +262,26 @@ func (x *competitor) freeze() {
 // machine has died too, its latest writes are lost, and its claims time out before the broker notices.
 func (x *competitor) crash(why workerLoss) {
 	silent := x.w.chance(12)
-	unsent, _ := x.client.pending()
+	unsent := x.client.hasUnsent()
 	x.w.logf("%s crashes, silently %t, with unsent settlements %t", x.name, silent, unsent)
 	if unsent {
 		x.c.d.count("crashes with unsent settlements")
 	}
 	x.lost = why
 	x.end()
-	s := x.session
-	if s == nil {
-		return
+	for _, s := range x.sessions() {
+		for _, h := range s.open {
+			h.lostWith = max(h.lostWith, why)
+		}
 	}
-	for _, h := range s.open {
-		h.lostWith = max(h.lostWith, why)
+	for _, l := range x.lanes {
+		var unnoticed time.Duration
+		if silent {
+			l.up.cut()
+			unnoticed = x.w.between(contestAckWait/2, 2*contestAckWait)
+		}
+		l.leave(false, unnoticed)
 	}
-	if !silent {
-		s.leave(false, 0)
-		return
-	}
-	s.up.cut()
-	s.leave(false, x.w.between(contestAckWait/2, 2*contestAckWait))
 }
 
 // end ends the process, and starts its successor.

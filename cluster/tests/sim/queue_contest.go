@@ -25,10 +25,12 @@ const (
 
 // contest is the state of that phase.
 type contest struct {
-	d           *queueDriver
-	workers     []*competitor // the running process of each worker, or its latest
-	poisonEvery int           // jobs, on average
-	ttlEvery    int           // jobs, on average
+	drivers     []*queueDriver // by shard
+	d           *queueDriver   // the driver of the current step
+	lanes       laneMix        // zero with one shard
+	workers     []*competitor  // the running process of each worker, or its latest
+	poisonEvery int            // jobs, on average
+	ttlEvery    int            // jobs, on average
 	over        bool
 
 	throttledStart time.Duration // when a job of a throttled group last started
@@ -36,12 +38,21 @@ type contest struct {
 
 // compete runs the contest. The model's entries stay as they are from here on, so [queueDriver.check] must not run.
 func (d *queueDriver) compete() {
-	w := d.w
 	for len(d.model.groups) > 0 {
 		d.deleteGroup(d.model.groups[0])
 	}
 	d.setRule(keepUnmatched)
-	c := &contest{d: d, poisonEvery: oneOf(w.rng, 6, 15, 40), ttlEvery: oneOf(w.rng, 3, 10, 1000)}
+	newContest(d.w, d).run()
+}
+
+func newContest(w *world, drivers ...*queueDriver) *contest {
+	return &contest{drivers: drivers, d: drivers[0], poisonEvery: oneOf(w.rng, 6, 15, 40), ttlEvery: oneOf(w.rng, 3, 10, 1000)}
+}
+
+func (c *contest) sharded() bool { return len(c.drivers) > 1 }
+
+func (c *contest) run() {
+	w := c.d.w
 	for range oneOf(w.rng, 1, 1, 2) {
 		c.addGroup()
 	}
@@ -53,7 +64,13 @@ func (d *queueDriver) compete() {
 			steps = append(steps, step)
 		}
 	}
+	steps = append(steps, c.lanes.steps...)
 	for range 10 + w.rng.IntN(20) {
+		if c.sharded() { // a draw would change the schedules of the queue workload
+			c.d = oneOf(w.rng, c.drivers...)
+			c.d.begin("turn to shard %d", c.d.shardID)
+		}
+		d := c.d
 		if d.mix.faultEvery > 0 && w.chance(d.mix.faultEvery) {
 			d.scheduleFault()
 		}
@@ -74,11 +91,17 @@ func (c *contest) addGroup() {
 		g.throttle = drawThrottle(w.rng)
 	}
 	d.begin("create %s with %d attempts, key order %t, the filter %s and the throttle %+v", g.name, g.maxAttempts, g.byKey, &f.filter, g.throttle)
-	d.command(group.Command{Op: group.Create, Name: g.name, Group: w.rng.Uint64() | 1, Cursor: uint64(d.model.end()), Settings: contestSettings(g, f)})
-	d.model.create(g, d.model.end())
+	id := w.rng.Uint64() | 1
+	var groups []*modelGroup
+	for _, d := range c.drivers {
+		part := *g
+		d.command(group.Command{Op: group.Create, Name: g.name, Group: id, Cursor: uint64(d.model.end()), Settings: contestSettings(g, f)})
+		d.model.create(&part, d.model.end())
+		groups = append(groups, &part)
+	}
 	for i := range 1 + w.rng.IntN(3) {
 		kind := competitorKind{
-			name: fmt.Sprintf("worker %d of %s", i, g.name), group: g, slot: len(c.workers),
+			name: fmt.Sprintf("worker %d of %s", i, g.name), groups: groups, slot: len(c.workers),
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
 			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond),
 		}
@@ -170,12 +193,17 @@ func (c *contest) upsetWorker() {
 	})
 }
 
+// buffered returns the jobs of the current step's shard that wait in a worker's buffer.
+func (c *contest) buffered(x *competitor) []*heldJob {
+	return slices.DeleteFunc(slices.Clone(x.client.waiting), func(h *heldJob) bool { return h.session.d != c.d })
+}
+
 // drawJob draws a job that waits in a worker's buffer, or else one of the worker's group. It returns nil if there is none.
 func (c *contest) drawJob(x *competitor) *modelJob {
-	w, jobs := c.d.w, x.group.jobs
+	w, jobs := c.d.w, x.groups[c.d.shardID].jobs
 	switch {
-	case len(x.client.buffered()) > 0 && !w.chance(4):
-		return oneOf(w.rng, x.client.buffered()...).job
+	case len(c.buffered(x)) > 0 && !w.chance(4):
+		return oneOf(w.rng, c.buffered(x)...).job
 	case len(jobs) > 0:
 		return oneOf(w.rng, jobs[max(len(jobs)-8, 0):]...)
 	}
@@ -185,11 +213,11 @@ func (c *contest) drawJob(x *competitor) *modelJob {
 // cancel cancels a job, whatever its state.
 func (c *contest) cancel() {
 	d, x := c.d, oneOf(c.d.w.rng, c.workers...)
-	if len(x.client.buffered()) == 0 && d.w.chance(2) {
+	if len(c.buffered(x)) == 0 && d.w.chance(2) {
 		c.push()
-		d.waitFor(10*time.Millisecond, func() bool { return len(x.client.buffered()) > 0 })
+		d.waitFor(10*time.Millisecond, func() bool { return len(c.buffered(x)) > 0 })
 	}
-	g, j := x.group, c.drawJob(x)
+	g, j := x.groups[d.shardID], c.drawJob(x)
 	if j == nil {
 		return
 	}
@@ -294,6 +322,14 @@ func (c *contest) judge(l *queueListing) (open *modelJob) {
 
 // finish waits until every job has ended, and stops the workers.
 func (c *contest) finish() {
+	for _, c.d = range c.drivers {
+		c.finishShard()
+	}
+	c.over = true
+}
+
+// finishShard waits until every job of the current step's shard has ended.
+func (c *contest) finishShard() {
 	d := c.d
 	d.begin("let the workers finish")
 	l := d.list()
@@ -305,7 +341,6 @@ func (c *contest) finish() {
 		d.sleep((d.w.now-d.began)/4 + 20*time.Millisecond)
 		l = d.list()
 	}
-	c.over = true
 	for _, g := range d.model.groups {
 		c.report(g.checkStarts())
 		dead := slices.DeleteFunc(slices.Clone(g.jobs), func(j *modelJob) bool { return l.groups[g.name].messages[j.offset].State != group.StateDead })

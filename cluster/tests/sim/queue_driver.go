@@ -54,10 +54,12 @@ func drawQueuePlan(rng *rand.Rand, cluster bool) plan {
 // queueDriver is the client of the queue workload. Its methods run the world's events while they wait. At a
 // violation they end the run with an [unwind].
 type queueDriver struct {
-	w     *world
-	plan  *logPlan
-	model queueModel
-	mix   queueMix
+	w    *world
+	plan *logPlan
+	// shardID is the number by which the workers of a [contest] know the log.
+	shardID uint32
+	model   queueModel
+	mix     queueMix
 
 	proc      *process
 	shard     *host.Shard // the latest leader

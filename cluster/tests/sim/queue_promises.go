@@ -61,13 +61,14 @@ type modelDelivery struct {
 	demanded   bool // it has asked with a handler free
 	asked      bool // the worker has asked to start the job
 	started    bool
+	continued  bool // a handler that was running the job has taken over this claim
 	failed     bool // its handler has nacked the job
 
 	handedBack bool // the broker has received a release or a postponement
 	// forgettable reports whether the leader has changed, or one of its writes has failed, since the delivery
 	// and before the end of its claim was committed.
 	forgettable func() bool
-	// overslept is set if the worker froze while it held the claim, and so may act after the claim's end.
+	// overslept is set if the worker froze or was cut off while it held the claim, and so may act after the claim's end.
 	overslept bool
 
 	lostWith workerLoss
@@ -79,7 +80,7 @@ type workerLoss uint8
 const (
 	notLost     workerLoss = iota
 	lostToJob              // a job crashed it
-	lostToFault            // it was killed, or it froze
+	lostToFault            // it was killed, it froze, or its lane failed
 )
 
 func (j *modelJob) String() string {
@@ -175,7 +176,7 @@ func (g *modelGroup) start(j *modelJob, x *modelDelivery, now int64) error {
 	}
 	starts := 0
 	for _, y := range j.deliveries {
-		if y.redrives == x.redrives && y.started && !y.handedBack && !y.forgettable() {
+		if y.redrives == x.redrives && y.started && !y.continued && !y.handedBack && !y.forgettable() {
 			starts++
 		}
 	}

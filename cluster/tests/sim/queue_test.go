@@ -41,3 +41,12 @@ func TestReplicatedQueueFollowsItsModel(t *testing.T) {
 	counts := runSeedsOf(t, Options{Queue: true, Cluster: true}, queueSeeds(4, 500), anyPlan)
 	wantCounts(t, counts, "changed filters", "listings with relocated messages", "elections by replicas", "started jobs")
 }
+
+func TestShardedWorkersKeepTheirPromises(t *testing.T) {
+	runSeedsOf(t, Options{Sharded: true}, queueSeeds(10, 1000), anyPlan,
+		"stalled lanes", "broken lanes", "lanes that were left", "extended claims")
+}
+
+func TestShardedWorkersOfAClusterKeepTheirPromises(t *testing.T) {
+	runSeedsOf(t, Options{Sharded: true, Cluster: true}, queueSeeds(1, 300), anyPlan, "started jobs")
+}

@@ -47,10 +47,13 @@ func (c *contest) checkRunning(g *modelGroup, started *heldJob) error {
 	g.starts = append(g.starts, started)
 	var all, ofKey int
 	for _, x := range c.workers {
-		if x.group != g || x.ended {
+		if x.ended {
 			continue
 		}
 		for _, h := range x.running {
+			if h.session.group != g {
+				continue
+			}
 			if h.overslept || h.frozen { // its worker was cut off for longer than its claim
 				continue
 			}
@@ -75,7 +78,7 @@ func (c *contest) checkRunning(g *modelGroup, started *heldJob) error {
 // noteLateAck applies Q25's exception for a worker that was cut off, whose ack reaches another leader.
 func (s *competitorSession) noteLateAck(h *heldJob) {
 	if h.op == group.Ack && h.session.shard != s.shard && s.x.c.d.now()-h.sentAt > contestAckWait.Microseconds() {
-		s.x.group.excusedUntil = s.x.w.now + contestAckWait
+		s.group.excusedUntil = s.x.w.now + contestAckWait
 	}
 }
 

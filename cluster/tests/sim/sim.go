@@ -18,6 +18,7 @@
 //
 // The queue workload, [Options.Queue], has a single client instead, and checks each result against a model.
 // It ends with competing workers, whose starts are checked against the promises about attempts.
+// The sharded workload, [Options.Sharded], has only such workers, and gives each several shards and lanes.
 // The import workload, [Options.Import], checks each result against its source.
 package sim
 
@@ -41,6 +42,8 @@ type Options struct {
 	Queue bool
 	// Import selects the import workload, which copies a log with gaps in its offsets. It overrides Queue.
 	Import bool
+	// Sharded selects the sharded workload, whose workers consume several shards. It overrides Queue.
+	Sharded bool
 }
 
 // Result is the outcome of one seed.
@@ -140,6 +143,8 @@ func newWorld(seed uint64, o Options) *world {
 	switch {
 	case o.Import:
 		w.plan = drawImportPlan(w.rng, o.Cluster)
+	case o.Sharded:
+		w.plan = drawShardedPlan(w.rng, o.Cluster)
 	case o.Queue:
 		w.plan = drawQueuePlan(w.rng, o.Cluster)
 	default:
@@ -172,6 +177,10 @@ func (w *world) play() {
 	w.logf("plan %s", &w.plan)
 	for _, n := range w.nodes {
 		n.boot()
+	}
+	if w.plan.driven && len(w.plan.logs) > 1 {
+		w.playSharded()
+		return
 	}
 	if w.plan.driven {
 		w.playQueue()

@@ -53,6 +53,8 @@ replay it and exits with code 1.`,
 				return exit.Misuse("--workers %d: want 1 to 4096", f.campaign.Workers)
 			case f.campaign.Queue && f.campaign.Import:
 				return exit.Misuse("--queue and --import exclude each other")
+			case f.campaign.Sharded && (f.campaign.Queue || f.campaign.Import):
+				return exit.Misuse("--sharded excludes --queue and --import")
 			case f.minutes < 0:
 				return exit.Misuse("--minutes %v: must not be below zero", f.minutes)
 			case cmd.Flags().Changed("seed"):
@@ -74,6 +76,7 @@ replay it and exits with code 1.`,
 	fl.BoolVar(&f.campaign.Cluster, "cluster", false, "simulate three or five brokers with replicated logs")
 	fl.BoolVar(&f.campaign.Queue, "queue", false, "run one queue, and compare its deliveries, listings, counts and disk use with a model")
 	fl.BoolVar(&f.campaign.Import, "import", false, "import a log with gaps in its offsets, and compare what readers and groups get with it")
+	fl.BoolVar(&f.campaign.Sharded, "sharded", false, "run workers that consume several shards over several lanes, and check the promises about their jobs")
 	fl.BoolVar(&f.trace, "trace", false, "with --seed: print every event")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("seed", "from")
@@ -109,7 +112,7 @@ func (a *app) sim(ctx context.Context, c sim.Campaign) error {
 }
 
 func simOptions(c sim.Campaign) sim.Options {
-	return sim.Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import}
+	return sim.Options{Cluster: c.Cluster, Queue: c.Queue, Import: c.Import, Sharded: c.Sharded}
 }
 
 // simReplay returns the command that replays a seed.
@@ -120,6 +123,9 @@ func simReplay(o sim.Options, seed any) string {
 	}
 	if o.Queue {
 		command += " --queue"
+	}
+	if o.Sharded {
+		command += " --sharded"
 	}
 	if o.Import {
 		command += " --import"
