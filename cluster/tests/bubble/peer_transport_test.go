@@ -57,7 +57,7 @@ func (x *watchedBrokers) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// startWatched starts brokers with a replicated stream. If onlyQUIC is set, they behave as those of release 0.11.
+// startWatched starts brokers with a replicated stream. If onlyQUIC is set, they neither dial nor accept TLS.
 func startWatched(t *testing.T, b *Bubble, onlyQUIC bool, edits ...func(*node.Config)) *watchedBrokers {
 	x := &watchedBrokers{onlyQUIC: map[string]bool{"b1": onlyQUIC, "b2": onlyQUIC, "b3": onlyQUIC}}
 	x.brokers = startBrokers(t, b, append(edits, func(cfg *node.Config) {
