@@ -71,10 +71,12 @@ func TestIdleGroupKeepsTheMessagesOfAFilledHole(t *testing.T) {
 		a.loseFiles()
 		middle := a.objects()[3]
 		must(0, a.fs.Rename(middle, storeDir+"/aside"))(t)
-		a.wantState(control.RecoveryDone, control.RecoverRequest{AcceptLoss: true})
-		time.Sleep(90 * time.Second) // the leader searches for TTLs
+		end := a.wantState(control.RecoveryDone, control.RecoverRequest{AcceptLoss: true}).ToOffset // a skip follows
+		// The leader searches for TTLs.
+		time.Sleep(90 * time.Second)
 		must(0, a.fs.Rename(storeDir+"/aside", middle))(t)
-		a.wantDrained(a.wantState(control.RecoveryDone, control.RecoverRequest{}).ToOffset - 1)
+		a.wantState(control.RecoveryDone, control.RecoverRequest{})
+		a.wantDrained(end - 1)
 	})
 }
 

@@ -27,7 +27,7 @@ func (g *Gateway) registerFeatures() {
 		Extensions: map[string]any{"x-permission": "none"},
 		Responses:  map[string]*huma.Response{"200": {Description: "OK", Content: g.content(bodies{jsonType: featureList{}})}},
 	})
-	g.router.Get(control.FeaturesPath, func(w http.ResponseWriter, r *http.Request) {
+	g.router.Get(control.FeaturesPath, func(_ http.ResponseWriter, r *http.Request) {
 		_ = callOf(r.Context()).ok(featureList{strings.Split(features, ",")}) // the list always encodes
 	})
 }

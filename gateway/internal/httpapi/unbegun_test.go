@@ -66,7 +66,7 @@ func TestWorkerThatFetchesAheadWithoutAWindowIsRefused(t *testing.T) {
 func testWorkerThatFetchesAheadWithoutAWindowIsRefused(t *testing.T) {
 	f := startWithJobs(t, 2, 2)
 	for _, query := range []string{"concurrency=1", "concurrency=1&worker_key=0123456789abcdef"} {
-		refusal := string(f.want(400, "POST /queues/q/groups/g/receive?max=2&"+query, "").body)
+		refusal := f.want(400, "POST /queues/q/groups/g/receive?max=2&"+query, "").body
 		if !strings.Contains(refusal, "upgrade the client") || strings.Contains(refusal, "query.") {
 			t.Errorf("%s: %s", query, refusal)
 		}

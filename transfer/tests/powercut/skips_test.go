@@ -311,7 +311,9 @@ func (g *gapped) checkSkipNote(dir string) {
 // checkImported runs every kind of reader on the logs of importLogs.
 func (p *primary) checkImported() {
 	p.t.Helper()
-	log := func(name string) *gapped { return &gapped{t: p.t, client: p.client, name: name, records: importedOffsets, end: importedEnd} }
+	log := func(name string) *gapped {
+		return &gapped{t: p.t, client: p.client, name: name, records: importedOffsets, end: importedEnd}
+	}
 	for _, name := range []string{gappedStream, gappedTiered} {
 		log(name).checkSubscriptions()
 		log(name).checkFetches(p)
