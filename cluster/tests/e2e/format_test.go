@@ -32,7 +32,7 @@ func TestFormatVersionCannotBeChanged(t *testing.T) {
 	}
 	expect(2, "format raise seven --yes", "not a format version")
 	expect(4, "format raise 99 --yes", "supports")
-	expect(4, "format raise 5 --yes", "cannot be lowered")
+	expect(0, "format raise 7 --yes --output text", "the format version is 9")
 	expect(0, "format raise 9 --yes --output text", "the format version is 9")
 	// Scripts take the equality of the first two for the end of an upgrade.
 	expect(0, "status --output json", `"version":9,"newest":9,"supported":9`)

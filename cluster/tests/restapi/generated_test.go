@@ -276,7 +276,7 @@ func (d *driver) driveCluster() {
 		200 export-catalog
 		204 confirm-catalog
 		200 raise-format {"version":7}
-		400 raise-format {"version":6}
+		400 raise-format {"version":99}
 		200 get-catalog-head
 		200 get-catalog-history
 		204 report-standby b {"lag_seconds":0.5,"shards":1}

@@ -30,10 +30,10 @@ func TestReleasedBinaryPassesSkips(t *testing.T) {
 	loss := regexp.MustCompile(`(?i)gap|lost|reset`)
 	for _, s := range []step{
 		{command: "sub s --from earliest --end", want: "a"},
-		{command: "sub s --from 7 --end"},
+		{command: "sub s --from 1 --end"},
 		{command: "pub s b"},
 		{command: "sub s --from earliest --end", want: "a b"},
-		{command: "sub s --from 7 --end", want: "b"},
+		{command: "sub s --from 1 --end", want: "b"},
 		{command: "sub s --durable reader --end", want: "b"},
 		{command: "put c k b"},
 		{command: "watch c --key k --from 1 --count 1", want: "b"},
@@ -44,5 +44,9 @@ func TestReleasedBinaryPassesSkips(t *testing.T) {
 		if warnings := s.run(t, *released, p.ContextFile(), "margay://"+p.Address()); loss.MatchString(warnings) {
 			t.Errorf("margay %s: %s", s.command, warnings)
 		}
+	}
+	inSkip := step{command: "sub s --from 7 --end", want: "b"} // its reader has seen records that are lost
+	if warnings := inSkip.run(t, *released, p.ContextFile(), "margay://"+p.Address()); !loss.MatchString(warnings) {
+		t.Errorf("margay %s reported no gap: %q", inSkip.command, warnings)
 	}
 }

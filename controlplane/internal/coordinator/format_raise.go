@@ -16,8 +16,8 @@ import (
 // below [control.DefaultTimeout], so that the operator learns which process is at fault.
 const formatWait = 3 * time.Second
 
-// RaiseFormat permanently raises the format version, and waits until the catalog has it. It refuses a version
-// below the cluster's.
+// RaiseFormat permanently raises the format version, and waits until the catalog has it. If the cluster
+// already has that version or a higher one, it changes nothing, and returns the cluster's.
 //
 // If a process lacks the version or has max_format set, the error is [code.Unsupported] and nothing changes. If
 // one stays down, or does not record the version in time, it is [code.Unavailable]. Both name the processes. A
@@ -26,21 +26,18 @@ func (c *Coordinator) RaiseFormat(ctx context.Context, version control.Format) (
 	if newest := max(control.NewestFormat(), c.Formats.Max); version > newest {
 		return control.StatusFormat{}, code.New(code.BadRequest, "raise the format version to %d: this release supports up to %d", version, newest)
 	}
-	var reached bool
+	var have control.Format
 	err := c.store.View(ctx, func(st *store.State) error {
-		if have := st.RequiredFormat(); have > version {
-			return code.New(code.BadRequest, "raise the format version to %d: it is %d, and cannot be lowered", version, have)
-		}
-		reached = st.Format == version
+		have = st.Format
 		return nil
 	})
-	if err == nil && !reached {
+	if err == nil && have < version {
 		err = c.awaitRise(ctx, version)
 	}
 	if err != nil {
 		return control.StatusFormat{}, err
 	}
-	return control.NewStatusFormat(version, 0), nil
+	return control.NewStatusFormat(max(have, version), 0), nil
 }
 
 func (c *Coordinator) awaitRise(ctx context.Context, version control.Format) error {

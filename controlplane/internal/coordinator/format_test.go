@@ -88,9 +88,10 @@ func TestFormatRisesOnlyWhenAnOperatorAsks(t *testing.T) {
 		}
 		r.refused(r.restartWith("b1", withoutNextFormat), code.PermissionDenied, "format version 10")
 		r.refused(r.restartWith("b1", heldBack), code.PermissionDenied, "max_format")
-		_, err := r.RaiseFormat(r.ctx, control.FormatMinimum)
-		r.refused(err, code.BadRequest, "cannot be lowered")
-		_, err = r.RaiseFormat(r.ctx, nextFormat+1)
+		if status, err := r.RaiseFormat(r.ctx, control.FormatMinimum); err != nil || status.Version != nextFormat {
+			r.t.Errorf("a rise to a version that is already passed: %+v, %v", status, err)
+		}
+		_, err := r.RaiseFormat(r.ctx, nextFormat+1)
 		r.refused(err, code.BadRequest, "supports up to 10")
 	})
 }
