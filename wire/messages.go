@@ -244,6 +244,20 @@ type Browse struct {
 	AfterRank    int64
 }
 
+// Lookup reports whether the request asks for the state of one message, and returns its offset. Such a request
+// selects every state of a group, has a limit of 1 and no filter, and starts at that offset. If the offset is in
+// one of the shard's [Holes], the response is the error not_found. A listing must not have this form.
+func (f *Browse) Lookup() (offset uint64, ok bool) {
+	const unsettled = MessageReady | MessageDelayed | MessageInFlight | MessageDead
+	if f.States != unsettled || f.Limit != 1 || f.Filter.Kind != FilterAll || f.HasHeader {
+		return 0, false
+	}
+	if !f.HasAfter {
+		return 0, true
+	}
+	return f.After + 1, f.After+1 != 0
+}
+
 // Type returns TypeBrowse.
 func (*Browse) Type() Type { return TypeBrowse }
 

@@ -207,7 +207,7 @@ type ShardRecovery struct {
 	Shard      uint32 `json:"shard"`
 	State      string `json:"state" doc:"complete, ready, undecided, lossy or recovered"`
 	FromOffset uint64 `json:"from_offset" doc:"The shard's first offset afterwards"`
-	ToOffset   uint64 `json:"to_offset" doc:"The offset after its last record"`
+	ToOffset   uint64 `json:"to_offset" doc:"The offset after its last record or skip"`
 
 	Histories []ShardHistory `json:"histories,omitempty" doc:"The choices, if there are several"`
 	Losses    []string       `json:"losses,omitempty" doc:"What accept_loss gives up"`
@@ -220,7 +220,7 @@ type ShardHistory struct {
 	ID         string    `json:"id"`
 	Current    bool      `json:"current,omitempty" doc:"The shard serves it now"`
 	ForkOffset uint64    `json:"fork_offset" doc:"From here on, no other history has its records"`
-	ToOffset   uint64    `json:"to_offset" doc:"The offset after its last record"`
+	ToOffset   uint64    `json:"to_offset" doc:"The offset after its last record or skip"`
 	LastAppend time.Time `json:"last_append"`
 }
 
