@@ -249,7 +249,7 @@ func (f *flight) leaveOut(err *Error, pool *builders) bool {
 // holds mu.
 func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 	outOfOrder := err.Code == code.OutOfOrder || err.Code == code.ProducerUnknown
-	if !outOfOrder || err.Details.Unmatched.Empty() {
+	if !outOfOrder || err.Details.Refused.Empty() {
 		return false
 	}
 	var whole *Error // set if no record remains
@@ -279,7 +279,7 @@ func unmatchedIn(b batch.Batch, err *Error) []*Error {
 		if more, _ := metas.Next(&m); !more { // this client encoded the batch
 			return refusals
 		}
-		if err.Details.Unmatched.Has(i) {
+		if err.Details.Refused.Has(i) {
 			refusals[i] = errUnmatched(m.Key, i)
 		}
 	}

@@ -342,7 +342,7 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 		}
 	}
 	if (abandon || err.Class == Fatal) && l.line.Amend(ticket, func(f *flight) bool { return f.leaveOut(err, l.r.builders) }) {
-		if err.Details.Unmatched.Empty() { // each refused record costs a resend of its batch
+		if err.Details.Refused.Empty() { // each refused record costs a resend of its batch
 			l.maxBatchBytes = min(l.maxBatchBytes, cacheBatchBytes)
 		}
 		l.wakeIfReady()

@@ -142,6 +142,9 @@ const (
 	// FeatureBatchConsumer: the client's consumers take messages in batches, and may fail a whole batch because
 	// of one message. The broker grants this only to clients in its own process.
 	FeatureBatchConsumer Features = 1 << 47
+	// FeatureRefusals: [Publish.Passable], and [code.Details.Refused] for keys that do not fit in a cache.
+	// A broker does not grant this if it forwards the client's publishes, because the leader may lack it.
+	FeatureRefusals Features = 1 << 60
 )
 
 // RetiredFeatures are the bits of requests and fields that every peer has. Each Hello offers them, and a broker

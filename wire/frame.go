@@ -317,17 +317,17 @@ type Error struct {
 // maxMessage bounds the text of an error: a message is for a person to read.
 const maxMessage = 1024
 
-// Each word of [code.Details.Unmatched] that is not zero travels as a detail.
+// Each word of [code.Details.Refused] that is not zero travels as a detail.
 const (
-	firstUnmatchedKey = 64
-	unmatchedWords    = 160 // enough for the records of a batch
+	firstRefusedKey = 64
+	refusedWords    = 160 // enough for the records of a batch
 )
 
-// unmatchedDetails yields the keys and values that encode the set.
-func unmatchedDetails(set code.Indexes) iter.Seq2[byte, uint64] {
+// refusedDetails yields the keys and values that encode the set.
+func refusedDetails(set code.Indexes) iter.Seq2[byte, uint64] {
 	return func(yield func(byte, uint64) bool) {
 		for n, word := range set.Words() {
-			if n >= unmatchedWords || !yield(byte(firstUnmatchedKey+n), word) {
+			if n >= refusedWords || !yield(byte(firstRefusedKey+n), word) {
 				return
 			}
 		}
@@ -337,7 +337,7 @@ func unmatchedDetails(set code.Indexes) iter.Seq2[byte, uint64] {
 // detailCount returns the number of encoded details.
 func (f *Error) detailCount() int {
 	n := f.Details.Len()
-	for range unmatchedDetails(f.Details.Unmatched) {
+	for range refusedDetails(f.Details.Refused) {
 		n++
 	}
 	return n
@@ -392,7 +392,7 @@ func (f *Error) Append(dst []byte) []byte {
 			dst = binary.LittleEndian.AppendUint64(append(dst, byte(k)), v)
 		}
 	}
-	for k, v := range unmatchedDetails(f.Details.Unmatched) {
+	for k, v := range refusedDetails(f.Details.Refused) {
 		dst = binary.LittleEndian.AppendUint64(append(dst, k), v)
 	}
 	return dst
@@ -413,7 +413,7 @@ func (f *Error) Parse(body []byte) error {
 	f.Message = c.string()
 	f.Details = code.Details{}
 	last := code.Detail(0)
-	var unmatched []uint64
+	var refused []uint64
 	for n := c.u8(); n > 0 && c.err == nil; n-- {
 		k, v := code.Detail(c.u8()), c.u64()
 		if k <= last || (k == code.DetailShard && v > 1<<32-1) {
@@ -421,11 +421,11 @@ func (f *Error) Parse(body []byte) error {
 		}
 		last = k
 		f.Details.Put(k, v)
-		if word := int(k) - firstUnmatchedKey; word >= len(unmatched) && word < unmatchedWords {
-			unmatched = append(unmatched, make([]uint64, word-len(unmatched))...)
-			unmatched = append(unmatched, v)
+		if word := int(k) - firstRefusedKey; word >= len(refused) && word < refusedWords {
+			refused = append(refused, make([]uint64, word-len(refused))...)
+			refused = append(refused, v)
 		}
 	}
-	f.Details.Unmatched = code.IndexesOf(unmatched)
+	f.Details.Refused = code.IndexesOf(refused)
 	return c.done()
 }

@@ -258,7 +258,7 @@ func TestErrorRoundTrip(t *testing.T) {
 		With(code.DetailLimit, 100)
 	words := make([]uint64, batch.MaxRecords/64+1)
 	words[1], words[len(words)-1] = 0b101, 1
-	sent.Details.Unmatched = code.IndexesOf(words)
+	sent.Details.Refused = code.IndexesOf(words)
 	var f Error
 	if err := f.Parse(NewError(sent).Append(nil)); err != nil {
 		t.Fatal(err)

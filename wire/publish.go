@@ -16,6 +16,9 @@ type Publish struct {
 	// Previous is the producer sequence that the client considers its last before this batch.
 	Previous uint64
 	Ack      Ack
+	// Passable lets the shard store the batch's successors if this batch is a duplicate by its dedup id, or
+	// fails a condition. It shares a byte with Ack, and requires [FeatureRefusals].
+	Passable bool
 	// TimeoutMs is how long the client waits for the response; 0 for as long as the broker allows.
 	TimeoutMs uint32
 	// Conditions must all hold, or none of the batch is stored. They are in ascending record order.
@@ -59,6 +62,7 @@ type Condition struct {
 const (
 	conditionSize = 4 + 8
 	epochSize     = 8 + 2
+	passableBit   = 1 << 2 // in the byte of the ack level, because Publish has no free flag
 )
 
 // PublishHead is the size of the body before the batch when it has no flags; see Head.
@@ -146,7 +150,11 @@ func (f *Publish) appendFields(dst []byte) []byte {
 	dst = append(dst, f.Log[:]...)
 	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
 	dst = binary.LittleEndian.AppendUint64(dst, f.Previous)
-	dst = append(dst, byte(f.Ack))
+	ack := byte(f.Ack)
+	if f.Passable {
+		ack |= passableBit
+	}
+	dst = append(dst, ack)
 	dst = binary.LittleEndian.AppendUint32(dst, f.TimeoutMs)
 	if len(f.Conditions) > 0 {
 		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Conditions)))
@@ -196,7 +204,8 @@ func (f *Publish) parseFrom(c *cursor, flags uint8) error {
 	f.Log = c.logID()
 	f.Shard = c.u32()
 	f.Previous = c.u64()
-	f.Ack = Ack(c.enum(uint8(AckQuorum)))
+	ack := c.enum(uint8(AckQuorum) | passableBit)
+	f.Ack, f.Passable = Ack(ack&^passableBit), ack&passableBit != 0
 	f.TimeoutMs = c.u32()
 	f.Conditions = f.Conditions[:0]
 	if flags&FlagConditions != 0 {

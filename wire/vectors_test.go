@@ -120,7 +120,7 @@ func samples() []sample {
 	conflict := code.New(code.Conflict, "publish shard 3: the key has another version").
 		With(code.DetailLatest, 1<<40).With(code.DetailShard, 3).With(code.DetailIndex, 2)
 	unmatched := code.New(code.NotFound, "no group selects the key").With(code.DetailIndex, 1)
-	unmatched.Details.Unmatched = code.IndexesOf([]uint64{0b1010, 0, 1 << 63})
+	unmatched.Details.Refused = code.IndexesOf([]uint64{0b1010, 0, 1 << 63})
 	value := Entry{
 		Kind: EntryValue, Key: []byte("meter/7"), Offset: 499, Generation: 6, AppendTime: 1_700_000_000_000_001,
 		Expires: 1_700_000_060_000_001, Value: []byte("42"), Headers: []byte("\x01\x04unit\x03kWh"),
@@ -267,6 +267,7 @@ func samples() []sample {
 			{Kind: EntryKey, Key: value.Key, Offset: value.Offset, Generation: 6, AppendTime: value.AppendTime},
 		}}},
 		{"listed_none", 19, &Listed{Shard: 1, Generation: 7}},
+		{"publish_passable", 6, &Publish{Log: log, Previous: 4, Ack: AckLeader, Passable: true, Batch: batch.Batch("\x01")}},
 		{"publish_attempt", 6, &Publish{Log: log, Previous: 4, Attempt: 2, Batch: batch.Batch("\x01")}},
 		{"publish_external", 6, &Publish{Log: log, External: External{Secret: [16]byte{1, 15: 9}, DoubtMs: 1500}, Probe: 4, Batch: batch.Batch("\x01")}},
 		{"publish_staged", 6, &Publish{Log: log, Family: 8, Epoch: 3, Connection: 77, Batch: batch.Batch("\x01")}},
@@ -417,6 +418,9 @@ func dropUnflagged(body map[string]any, t Type, flags uint8) {
 	if publish, ok := body["publish"].(map[string]any); ok {
 		dropUnflagged(publish, TypePublish, flags)
 	}
+	if body["passable"] == false {
+		delete(body, "passable")
+	}
 	if t == TypePublished && flags&FlagEarliest == 0 {
 		delete(body, "earliest")
 	}
@@ -449,7 +453,7 @@ func plain(v reflect.Value) any {
 		m := map[string]any{}
 		var unmatched []int
 		for i := range batch.MaxRecords {
-			if x.Unmatched.Has(i) {
+			if x.Refused.Has(i) {
 				unmatched = append(unmatched, i)
 			}
 		}

@@ -41,7 +41,7 @@ func (q *groupDriver) checkUnmatched(b batch.Batch) *code.Error {
 	}
 	err := q.groups.CheckSelected(b, q.log.nextOffset)
 	if err != nil { // with only the first, a client would resend the batch once for each
-		err.Details.Unmatched = q.groups.Unselected(b, q.log.nextOffset)
+		err.Details.Refused = q.groups.Unselected(b, q.log.nextOffset)
 	}
 	return err
 }
@@ -56,8 +56,8 @@ func (q *groupDriver) listUnmatched(p *Publish, err *code.Error) bool {
 	if !refuses || !outOfOrder || err.Class == code.ClassUnknown || p.Call != nil {
 		return false
 	}
-	err.Details.Unmatched = q.groups.Unselected(p.Batch, q.log.nextOffset)
-	return !err.Details.Unmatched.Empty()
+	err.Details.Refused = q.groups.Unselected(p.Batch, q.log.nextOffset)
+	return !err.Details.Refused.Empty()
 }
 
 // dropUnmatched precedes the append of a batch of records. It drops those that no group selects, if that is the

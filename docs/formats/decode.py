@@ -909,7 +909,7 @@ FRAMES = {
     13: ("offsets_ok", [("shard", "I"), ("generation", "Q"), ("earliest", "Q"), ("latest", "Q"), ("append_time", "q")]),
     20: (
         "publish",
-        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 3), ("timeout_ms", "I")]
+        [("log", "log"), ("shard", "I"), ("previous", "Q"), ("ack", 7), ("timeout_ms", "I")]
         + [("conditions", CONDITION, 1), ("generations", "generations", 4), ("derives", DERIVE, 2)]
         + [("family", "Q", 8), ("epoch", "H", 8), ("connection", "Q", 16)]
         + [("external", "external", 32), ("probe", "I", 64), ("attempt", "I", 128), ("batch", "rest")],
@@ -1287,6 +1287,8 @@ def read_body(name, flags, raw):
     if name == "call_outcome" and out["state"] == 8:
         out["error_type"] = read_error_type(c)
     c.end()
+    if name in ("publish", "call") and out["ack"] & 4:
+        out |= {"ack": out["ack"] & 3, "passable": True}
     if name == "hello":
         need(out["version_min"] <= out["version_max"], "value")
     elif name == "hello_ok":

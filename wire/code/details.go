@@ -58,8 +58,9 @@ type Details struct {
 	Set                                                    DetailSet
 	Earliest, Latest, LastSequence, ResumeAt, Limit, Index uint64
 	Shard                                                  uint32
-	// Unmatched lists all records of a refused batch that no group selects. It has no bit in Set.
-	Unmatched Indexes
+	// Refused lists all records of a batch that the error applies to. If the batch is out of order, those
+	// are the records that no group selects. It has no bit in Set.
+	Refused Indexes
 }
 
 // DetailSet is a bit set of details: bit n for Detail n.

@@ -94,8 +94,9 @@ const (
 	DefaultDedupWindow = 2 * time.Minute
 
 	// MaxMaxDedupIDs bounds a shard's checkpoint, which holds every id and is written in one step.
-	MaxMaxDedupIDs     = 2_000_000
-	DefaultMaxDedupIDs = 100_000
+	MaxMaxDedupIDs = 2_000_000
+	// DefaultMaxDedupIDs allows 5,000 ids a second with the default window.
+	DefaultMaxDedupIDs = 600_000
 )
 
 // Log is a log's entry in the catalog, with defaults applied.

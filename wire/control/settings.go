@@ -34,7 +34,7 @@ type LogSpec struct {
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
-	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 100000"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 600000"`
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: what happens to a new message that no group selects. keep stores it for a later group, refuse fails the push, and drop acknowledges and counts it but never delivers it. Default keep"`
 
@@ -123,7 +123,7 @@ type LogPatch struct {
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
-	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 100000. Lowering it forgets no ids"`
+	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 600000. Lowering it forgets no ids"`
 
 	Unmatched *string `json:"unmatched,omitempty" doc:"With keep unsettled: keep, refuse or drop. Applies to the messages that are pushed from now on"`
 
@@ -249,7 +249,7 @@ type LogDocument struct {
 	CompactionLag      Duration `json:"compaction_lag,omitempty" doc:"The least time for which compaction keeps a replaced record; absent if 0s"`
 	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
-	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 100000"`
+	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 600000"`
 
 	Unmatched string `json:"unmatched,omitempty" doc:"A queue's rule for a new message that no group selects: refuse or drop; absent for keep"`
 
