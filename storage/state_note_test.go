@@ -211,8 +211,8 @@ func TestUnusableNoteCostsOneFullScan(t *testing.T) {
 	}
 }
 
-// Release 0.12 changes the segments as this one does, but leaves the note.
-func TestNoteThatAnEarlierReleaseHasIgnoredIsChecked(t *testing.T) {
+// A stored note may be older than any change to the segments.
+func TestStaleNoteIsUsedOnlyIfTheSegmentsMatch(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*leader)
 		used   bool

@@ -13,8 +13,8 @@ import (
 	"margay.dev/wire/batch"
 )
 
-// This file recognizes strays that are no loss. A restored shard uploads its skip even if nobody writes, and a
-// recovery then replaces that history.
+// This file recognizes the stray objects that hold no lost record. A restored shard uploads its skip even if it gets
+// no new records. If a recovery then replaces the shard's history, that object becomes a stray.
 
 // Strays beyond these bounds are not read, and so may hold records.
 const (

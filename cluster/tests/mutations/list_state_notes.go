@@ -13,7 +13,7 @@ func stateNoteRules() []mutation {
 			old:  " || !bytes.Equal(last, n.Last)",
 			new:  " || len(last) == 0",
 
-			caught: by("storage", "TestNoteThatAnEarlierReleaseHasIgnoredIsChecked"),
+			caught: by("storage", "TestStaleNoteIsUsedOnlyIfTheSegmentsMatch"),
 		},
 		{
 			name: "state-note-without-its-checksum",
