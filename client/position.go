@@ -235,7 +235,8 @@ func (c *Client) checkFutureStart(ctx context.Context, stream string, cfg *subsc
 // CommitPosition is like [Subscription.Commit], but stores a token that [Subscription.Position]
 // returned earlier. Use it if records are processed after the reader has moved on. It may be called
 // from any goroutine, and never moves the cursor back. If another subscription has taken the name,
-// the error is [ErrTakenOver].
+// the error is [ErrTakenOver]. If the token follows records that a restore has lost, and this subscription
+// has not reported that as a [Gap], the error is [ErrCut].
 func (s *Subscription) CommitPosition(ctx context.Context, token string) error {
 	p, err := parsePosition(token)
 	switch {

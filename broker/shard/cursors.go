@@ -216,7 +216,7 @@ func (v *cursorVersion) moves(now int64, offset uint64) bool {
 	return offset > v.value.Offset || now-v.value.Updated >= CursorTouch.Microseconds()
 }
 
-// checkCommit refuses a commit from an earlier holder or beyond the committed records.
+// checkCommit refuses a commit from an earlier holder, beyond the committed records, or after lost ones.
 func (t *cursors) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
 	if t.log.lost != nil {
 		return nil, t.log.lost
@@ -230,6 +230,11 @@ func (t *cursors) checkCommit(m *CursorCommit) (*cursorVersion, *code.Error) {
 	case m.Offset > t.log.ceiling:
 		return nil, code.New(code.OutOfRange, "cursor %q cannot move to offset %d: the log holds records up to %d", m.Name, m.Offset, t.log.ceiling).
 			With(code.DetailEarliest, t.log.start.Offset).With(code.DetailLatest, t.log.ceiling)
+	case m.Offset > v.value.Offset:
+		// A subscription that resumes at its cursor gets no gap, so the committer must learn of the loss.
+		if err := t.log.checkRestored(m.Offset); err != nil {
+			return nil, err
+		}
 	}
 	return (*cursorVersion)(&v), nil
 }
@@ -307,6 +312,12 @@ func (c *Core) Cursors() []Cursor {
 		}
 	}
 	return list
+}
+
+// CursorReached reports whether a cursor exists, and is at or after an offset. Pending commits count.
+func (c *Core) CursorReached(name string, offset uint64) bool {
+	v, ok := c.cursors.get(name)
+	return ok && v.value.Offset >= offset
 }
 
 func (x *Cursor) entry() batch.Cursor {

@@ -138,3 +138,17 @@ func TestCountWithUnlistedSkipsIsNotExact(t *testing.T) {
 		})
 	}
 }
+
+func TestAckInsideARestoresSkipIsRefused(t *testing.T) {
+	r := newGroupRig(t, Config{KeepUnsettled: true})
+	r.create(nil)
+	survives := len(r.log)
+	r.push(batch.Record{})
+	lost := r.wantOffsets(r.join(), 0)
+	r.log, r.cfg.SkipTo = r.log[:survives], restoredSkip
+	r.open()
+	r.push(batch.Record{})
+	if r.settleAt(1, group.Ack, lost[0]) == nil {
+		t.Error("the ack was accepted")
+	}
+}

@@ -161,13 +161,18 @@ func (c *Core) CheckRestored(offset, gen uint64) *code.Error {
 	if gen != 0 { // the generation tells exactly
 		return nil
 	}
-	if offset == c.log.start.Offset { // a trim may end inside a skip, and readers are sent there
+	return c.log.checkRestored(offset)
+}
+
+// checkRestored returns [code.Cut] if a position is inside the skip of a restore.
+func (seq *sequencer) checkRestored(offset uint64) *code.Error {
+	if offset == seq.start.Offset { // a trim may end inside a skip, and readers are sent there
 		return nil
 	}
-	for _, r := range c.log.restoreSkips() {
+	for _, r := range seq.restoreSkips() {
 		if r.From < offset && offset < r.To {
 			return code.New(code.Cut, "offset %d was lost: a restore or promotion truncated the log at %d", offset, r.From).
-				With(code.DetailResumeAt, r.From).At("", c.cfg.Generation)
+				With(code.DetailResumeAt, r.From).At("", seq.cfg.Generation)
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -112,11 +113,18 @@ func (s *Subscription) place(ctx context.Context, x *part, st wire.Start, now ti
 // checkCut detects that records a resuming subscriber has read were since truncated. The subscriber
 // can be past the truncation point even though its cursor is not.
 func (s *Subscription) checkCut(ctx context.Context, x *part, st wire.Start) error {
-	if st.Kind != wire.StartOffset || st.Generation == 0 {
+	if st.Kind != wire.StartOffset {
 		return nil
 	}
 	var refused *code.Error
-	if err := x.shard.Ask(ctx, func(c *shard.Core) { refused = c.CheckResume(st.At, st.Generation) }); err != nil {
+	check := func(c *shard.Core) {
+		// An application may pass the same plain offset at every start. It applies only until the cursor reaches it.
+		if st.Generation == 0 && c.CursorReached(s.durable.name, st.At) {
+			return
+		}
+		refused = cmp.Or(c.CheckRestored(st.At, st.Generation), c.CheckResume(st.At, st.Generation))
+	}
+	if err := x.shard.Ask(ctx, check); err != nil {
 		return err
 	}
 	if refused != nil && refused.Code == code.Cut {

@@ -4,6 +4,7 @@ package main
 
 // skipRules cover the skips of offsets, and the imports and restores that write them.
 func skipRules() []mutation {
+	const restores = "transfer/tests/powercut"
 	simulated := by("cluster/tests/sim", "TestImportSurvivesRestarts")
 	writers := by("broker/shard", "TestImportingLogRefusesOtherWritersUntilTheImportEnds")
 	tombstones := by("broker/shard", "TestImportingCacheAppendsNoTombstones")
@@ -175,6 +176,114 @@ func skipRules() []mutation {
 			new:  "next.Importing, cfg.SkipTo",
 
 			caught: by("transfer/tests/powercut", "TestRestoredImportSkipsWhenItEnds"),
+		},
+		{
+			name: "recovery-without-a-skip",
+			why:  "T8: new records would get the offsets of those that a recovery has replaced.",
+			file: "controlplane/internal/coordinator/tier_recovery.go",
+			old:  "tx.SkipOffsetsAfter(r.log.ID, end)",
+			new:  "_ = end",
+
+			caught: by(restores, "TestRecoverySkipsTheOffsetsOfReplacedRecords"),
+		},
+		{
+			name: "recovered-stream-without-a-skip",
+			why:  "T8: new records would get the offsets of those that were never uploaded.",
+			file: "controlplane/internal/coordinator/tier_recovery.go",
+			old:  "max(r.log.SkipTo, offsets.Floor(time.Now()))",
+			new:  "min(r.log.SkipTo, offsets.Floor(time.Now()))",
+
+			caught: by("cluster/tests/bubble", "TestRecoverIntoANewCluster"),
+		},
+		{
+			name: "uploaded-skip-goes-without-its-original",
+			why:  "T4: a prune would remove the only copy of the records before the skip.",
+			file: "broker/internal/tierwrite/recordless.go",
+			old:  "originals[row] = true",
+			new:  "_ = row",
+
+			caught: by(restores, "TestUploadedSkipStaysIfItMayBeTheOnlyCopy"),
+		},
+		{
+			name: "subscription-passes-a-lost-offset",
+			why:  "A reader of lost records would get no gap.",
+			file: "broker/stream/start.go",
+			old:  "refused = c.CheckRestored(offset, generation)",
+			new:  "refused = nil",
+
+			caught: by(restores, "TestReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "watch-passes-a-lost-version",
+			why:  "A watch would keep the values that a restore has lost.",
+			file: "broker/cache/admit.go",
+			old:  "c.CheckRestored(x.offset, x.gen) != nil || ",
+			new:  "",
+
+			caught: by(restores, "TestReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "durable-reader-passes-a-lost-offset",
+			why:  "A reader whose token has no generation would get no gap.",
+			file: "broker/stream/durable.go",
+			old:  "st.Generation == 0 && c.CursorReached(s.durable.name, st.At)",
+			new:  "st.Generation == 0",
+
+			caught: by(restores, "TestDurableReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "cursor-moves-into-a-skip",
+			why:  "Neither the committer nor the cursor's next holder would learn of the loss.",
+			file: "broker/shard/cursors.go",
+			old:  "case m.Offset > v.value.Offset:",
+			new:  "case false:",
+
+			caught: by(restores, "TestDurableReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "start-of-a-skip-is-a-loss",
+			why:  "A reader that had caught up at the backup would be refused forever.",
+			file: "broker/shard/skips.go",
+			old:  "r.From < offset &&",
+			new:  "r.From <= offset &&",
+
+			caught: by(restores, "TestDurableReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "passed-loss-is-reported-again",
+			why:  "A durable reader with a fixed start would get a false gap at every restart.",
+			file: "broker/shard/cursors.go",
+			old:  "return ok && v.value.Offset >= offset",
+			new:  "return ok && v.value.Offset == offset",
+
+			caught: by(restores, "TestDurableReaderInsideARestoresSkipIsTold"),
+		},
+		{
+			name: "imported-skip-is-a-loss",
+			why:  "A reader inside an import's skip would get a false gap.",
+			file: "broker/shard/skips.go",
+			old:  "minClockSkip <= r.To && ",
+			new:  "",
+
+			caught: by(restores, "TestImportedSkipIsNoLossAfterARestore"),
+		},
+		{
+			name: "deleted-skip-is-a-gap",
+			why:  "R2: a reader that had caught up would get a false gap.",
+			file: "broker/stream/stream.go",
+			old:  "!p.shard.View().Misses(from, to)",
+			new:  "false",
+
+			caught: by(restores, "TestDeletedSkipIsNoGap"),
+		},
+		{
+			name: "watch-stays-before-a-deleted-skip",
+			why:  "A watch that had caught up would fail once the skip is deleted.",
+			file: "broker/cache/admit.go",
+			old:  "max(x.offset, start)",
+			new:  "max(x.offset, start&0)",
+
+			caught: by(restores, "TestWatchPassesADeletedSkip"),
 		},
 		{
 			name: "standby-follows-an-old-primary",

@@ -325,9 +325,10 @@ func (p *primary) checkImported() {
 }
 
 // startOn starts a node on a copy of a directory.
-func startOn(t *testing.T, fsys vfs.FS, dir string) *primary {
+func startOn(t *testing.T, fsys vfs.FS, dir string, opts ...margaytest.Option) *primary {
 	t.Helper()
-	p := &primary{Node: margaytest.Start(t, withKafka, func(cfg *node.Config) { export(t, fsys, dir, cfg.Dir) }), t: t}
+	opts = append(opts, withKafka, func(cfg *node.Config) { export(t, fsys, dir, cfg.Dir) })
+	p := &primary{Node: margaytest.Start(t, opts...), t: t}
 	p.connect()
 	return p
 }
