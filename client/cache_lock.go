@@ -26,9 +26,9 @@ const (
 
 // LockFence identifies one holding of a lock. It is the generation and the version of the put that
 // won the key, and is higher than the fence of each earlier holder of that key. That also holds if
-// the cache is created again, unless it has the partitioner murmur2 or the server's clock has gone back.
+// the cache is created again, unless the server's clock has gone back.
 type LockFence struct {
-	// Generation is compared first, because versions repeat after a restore or a forced promotion.
+	// Generation is compared first, because versions repeat after a forced promotion.
 	Generation uint64
 	Version    uint64
 }

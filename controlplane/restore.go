@@ -48,6 +48,9 @@ type RestoreConfig struct {
 	Brokers []brokerapi.Node
 	// Single is set if the only broker is a single node, which embeds its control plane.
 	Single bool
+	// Complete is set if Catalog is the old cluster's last state, as in a planned switch. Otherwise logs may be
+	// lost, so every new log skips offsets.
+	Complete bool
 	// Replicas replaces each log's number of replicas, unless it is zero.
 	Replicas int
 	// NewTrust leaves out the backup's CA, API keys and single sign-on providers. No backup has signing
@@ -218,8 +221,12 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 		return err
 	}
 	tx.AuditRestore(e.Rows)
-	tx.RaiseFormat(p.Format(), 0) // last, so that it replaces an exported raise that was unfinished
-	return nil
+	tx.RaiseFormat(p.Format(), 0) // after the exported rows, so that it replaces a raise that was unfinished
+	lostEarlier, err := store.HasLostLogs(e)
+	if lostEarlier || !p.cfg.Complete {
+		tx.NoteLostLogs()
+	}
+	return err
 }
 
 // firstAssignment returns a restored shard's assignment. In a cluster, its replicas elect the leader.

@@ -20,6 +20,8 @@ const (
 	markName = "generation.mark"
 	// minSkip covers generations that were granted in a burst, or while the clock stood still.
 	minSkip = 1000
+	// minTimeGeneration separates the generations that are times in microseconds from those that count.
+	minTimeGeneration = 100_000_000_000_000
 )
 
 // grantor grants the generations of a single node without reusing one after its files have gone back in time.
@@ -31,8 +33,8 @@ const (
 //
 // A mark reveals the rollbacks that copy files. It is the inode number and change time of an empty file. Each
 // grant touches the file, and stores the new mark in the catalog. An operator who deletes the file declares a
-// rollback, and the logs then skip offsets. A mark that merely differs is no such proof: a move to another disk
-// changes it, and so does a volume that gets a new owner at each start.
+// rollback, and all logs then skip offsets, also new ones. A mark that merely differs is no such proof: a move to
+// another disk changes it, and so does a volume that gets a new owner at each start.
 type grantor struct {
 	store  *store.Store
 	path   string
@@ -60,6 +62,7 @@ func (g *grantor) checkMark(ctx context.Context) (changed bool, err error) {
 		tx.AuditRestore(nil)
 		if _, err := os.Stat(g.path); errors.Is(err, fs.ErrNotExist) {
 			changed = tx.SkipOffsets()
+			tx.NoteLostLogs()
 		}
 		return nil
 	})
@@ -113,6 +116,11 @@ func (g *grantor) skip(tx *store.Tx) error {
 		if s.Version <= g.opened {
 			since := min(elapsed, tx.Now().Sub(tx.Logs[s.Log].CreatedAt))
 			s.Generation += extra + uint64(max(since.Milliseconds()-1, 0)) // the grant adds one
+			// A generation that is a time gets another Kafka epoch only if it becomes a later time. A system
+			// log has no epoch, and its coordinators would take the jump for a restore.
+			if l := tx.Logs[s.Log]; s.Generation >= minTimeGeneration && !l.System() {
+				s.Generation = max(s.Generation, uint64(max(tx.Now().UnixMicro(), 0)))
+			}
 			tx.Assign(s.Assignment)
 			skipped = true
 		}

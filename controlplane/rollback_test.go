@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"margay.dev/controlplane/internal/store"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -160,5 +161,32 @@ func TestGrantIsRefusedIfTheLogsMustSkipFirst(t *testing.T) {
 	}
 	if granted, err := s.Lead(ctx, "n1", refs); len(granted) != 1 {
 		t.Errorf("the second request was granted %v: %v", granted, err)
+	}
+	if l, _, err := s.EnsureStream(ctx, "default", "default", control.StreamSpec{Name: "lost"}); err != nil || l.SkipTo == 0 {
+		t.Errorf("a new log does not skip: %+v, %v", l, err)
+	}
+}
+
+// The fences of a cache begin with its generation, and its Kafka epoch is that time in half seconds.
+func TestGenerationsOfACacheFollowTheClock(t *testing.T) {
+	dir, ctx, now := t.TempDir(), t.Context(), time.Now()
+	l := control.Log{ID: batch.NewLogID(), Name: "c", Preset: control.PresetCache, Partitioner: control.PartitionerMurmur2, CreatedAt: now}
+	l.SetDefaults()
+	for start := range 3 {
+		s, err := New(ctx, Config{Dir: dir, Node: "n1", Wall: func() time.Time { return now }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if start == 0 {
+			if _, err := s.store.Create(ctx, l, "n1"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		granted, err := s.Lead(ctx, "n1", []control.ShardRef{{Log: l.ID}})
+		if want := uint64(now.UnixMicro()) + 1; err != nil || granted[0].Generation != want {
+			t.Errorf("start %d was granted %+v, %v; want generation %d", start, granted, err, want)
+		}
+		s.Close()
+		now = now.Add(time.Second)
 	}
 }

@@ -43,6 +43,7 @@ type Config struct {
 	// Forced marks the opening batch as lossy: an operator promoted this replica without a majority.
 	Forced bool
 	// SkipTo is the lowest offset of a new record. If the log ends before it, the shard skips there.
+	// If it is set, an empty shard in memory raises it to the time in microseconds.
 	SkipTo uint64
 	// Importing lets only an [Import] take offsets.
 	Importing bool
@@ -136,7 +137,8 @@ func (cfg *Config) Update(next Config) {
 	cfg.MaxDedupIDs = next.MaxDedupIDs
 	cfg.Unmatched = next.Unmatched
 	cfg.Shards = next.Shards
-	cfg.Importing, cfg.SkipTo = next.Importing, next.SkipTo
+	cfg.Importing = next.Importing
+	cfg.SkipTo = max(cfg.SkipTo, next.SkipTo) // a shard in memory may have raised it
 	cfg.TombstoneRetention, cfg.Cleanup = next.TombstoneRetention, next.Cleanup
 }
 

@@ -95,13 +95,20 @@ func (a *segmentStats) grow(b batch.Batch) {
 // at returns the shard's time, which never decreases. A record appended now would get this time.
 func (seq *sequencer) at(now int64) int64 { return max(now, seq.lastAppend, seq.notBefore) }
 
+// maxClockSkip keeps the offsets after a skip exact in JavaScript, whatever the clock shows.
+const maxClockSkip = 1<<53 - 1<<50
+
 // open prepares the log for any append. The skip follows the opening, so that a reader whose position was
 // lost with an earlier generation is still told of that.
 func (seq *sequencer) open(now int64, eff *Effects) {
 	seq.appendOpening(now, eff)
-	if seq.mustSkip() {
-		seq.skipTo(now, seq.cfg.SkipTo, eff)
+	if !seq.mustSkip() {
+		return
 	}
+	if seq.cfg.Memory && seq.nextOffset == 0 { // an earlier process may have used the offsets after SkipTo
+		seq.cfg.SkipTo = max(seq.cfg.SkipTo, uint64(min(max(now, 0), maxClockSkip)))
+	}
+	seq.skipTo(now, seq.cfg.SkipTo, eff)
 }
 
 // appendOpening appends this generation's opening batch if it is missing, after a checkpoint if the log

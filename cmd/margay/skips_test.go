@@ -19,7 +19,7 @@ func TestFenceRisesInACacheThatARestoreHasLost(t *testing.T) {
 	old.serve()
 	old.ok("backup", h.path("saved"))
 	fence := func(h *home) string {
-		h.ok("cache", "create", "locks")
+		h.ok("cache", "create", "locks", "--partitioner", "murmur2")
 		return h.ok("lock", "locks", "L", "--", "sh", "-c", "echo $MARGAY_FENCE")
 	}
 	lost := fence(old)
@@ -58,7 +58,7 @@ func TestInfoAfterARestore(t *testing.T) {
 	if info := h.ok("stream", "info", "empty"); strings.Contains(info, "gaps") || strings.Contains(info, "last append 2") {
 		t.Errorf("a stream that never had a record:\n%s", info)
 	}
-	if got := h.ok("pub", "volatile", "v"); !strings.Contains(got, "offset 0 ") {
+	if got := h.ok("pub", "volatile", "v"); strings.Contains(got, "offset 0 ") {
 		t.Errorf("a stream in memory: %s", got)
 	}
 

@@ -19,14 +19,16 @@ import (
 )
 
 // RestoreInPlace makes a single node of a directory that already has the shards and objects where a node
-// keeps them. The caller holds its lock. An interrupted call can be repeated.
+// keeps them. The caller holds its lock. An interrupted call can be repeated. complete is
+// [margay.dev/controlplane.RestoreConfig.Complete].
 func RestoreInPlace(
 	ctx context.Context, fsys vfs.FS, dir string, catalog *control.CatalogExport, logs []control.Log, shards []storage.ShardRef,
+	complete bool,
 ) error {
 	if _, err := storage.ReadIdentity(fsys, dir); !errors.Is(err, storage.ErrIncomplete) {
 		return errors.Join(fmt.Errorf("%s may be a node's directory: %w", dir, storage.ErrExist), err)
 	}
-	to := &Target{Dir: dir}
+	to := &Target{Dir: dir, complete: complete}
 	plan, err := to.plan(strings.ToLower(rand.Text()), catalog, logs)
 	if err != nil {
 		return err

@@ -57,6 +57,8 @@ type Target struct {
 	ForceClaim bool
 	// Warn, if set, is told what the operator has yet to do.
 	Warn func(format string, args ...any)
+
+	complete bool // as in [controlplane.RestoreConfig]
 }
 
 // plan places the logs on the target's brokers. If it has none, plan names a single node after id.
@@ -69,7 +71,7 @@ func (to *Target) plan(id string, catalog *control.CatalogExport, logs []control
 	return controlplane.PlanRestore(controlplane.RestoreConfig{
 		Backup: id, Catalog: catalog, Logs: logs,
 		Cluster: to.Cluster, Brokers: to.Brokers, Single: single, Replicas: to.Replicas,
-		NewTrust: to.NewTrust, Certs: to.Certs,
+		NewTrust: to.NewTrust, Certs: to.Certs, Complete: to.complete,
 	})
 }
 

@@ -275,7 +275,7 @@ func (p *promotion) run(ctx context.Context) error {
 			stored = append(stored, storage.ShardRef{Log: s.Ref.Log, Shard: s.Ref.Shard})
 		}
 	}
-	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, logs, stored)
+	return backup.RestoreInPlace(ctx, p.fsys, p.dir, &p.state.Catalog, logs, stored, p.Switch != nil)
 }
 
 // logsSkipping returns the logs for step 5.

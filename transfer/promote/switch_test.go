@@ -145,13 +145,46 @@ func TestOnlyAPlannedSwitchSkipsNoOffsets(t *testing.T) {
 			dir := r.follow(t.TempDir())
 			_, err := r.promote(dir, o)
 			r.must(err)
-			ack, err := startPrimary(t, dir).node.Connect().Publisher("s").Publish(t.Context(), client.Record{})
+			promoted := startPrimary(t, dir)
+			ack, err := promoted.node.Connect().Publisher("s").Publish(t.Context(), client.Record{})
 			r.must(err)
-			if planned := o.Switch != nil; planned != (ack.Offset == 1) {
+			planned := o.Switch != nil
+			if planned != (ack.Offset == 1) {
 				t.Errorf("planned is %t, and the first new offset %d", planned, ack.Offset)
+			}
+			if first := promoted.firstOffsetOfANewLog(); planned != (first == 0) {
+				t.Errorf("planned is %t, and a new log starts at %d", planned, first)
 			}
 		}
 	})
+}
+
+func TestPlannedSwitchRemembersAnEarlierLoss(t *testing.T) {
+	withPrimary(t, func(t *testing.T, r *switchRig) {
+		for _, planned := range []bool{false, true} {
+			var o Options
+			if planned {
+				o = r.planned("b")
+			}
+			dir := r.follow(t.TempDir())
+			_, err := r.promote(dir, o)
+			r.must(err)
+			r = startPrimary(t, dir)
+		}
+		if r.firstOffsetOfANewLog() == 0 {
+			t.Error("a log that the first promotion may have lost starts at 0")
+		}
+	})
+}
+
+func (r *switchRig) firstOffsetOfANewLog() uint64 {
+	r.t.Helper()
+	cc := r.node.Context()
+	_, err := r.node.Control().CreateStream(r.t.Context(), cc.Tenant, cc.Namespace, control.StreamSpec{Name: "new"})
+	r.must(err)
+	ack, err := r.node.Connect().Publisher("new").Publish(r.t.Context(), client.Record{})
+	r.must(err)
+	return ack.Offset
 }
 
 func TestOldPrimaryIsRefusedBeforeAnyWrite(t *testing.T) {

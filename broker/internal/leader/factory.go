@@ -179,9 +179,6 @@ func (f *Factory) config(l *control.Log, generation uint64) shard.Config {
 		c.Fsync = shard.FsyncNever
 	}
 	if c.Memory {
-		if l.Replicas <= 1 { // it would repeat the offsets after a skip at each restart
-			c.SkipTo = 0
-		}
 		if c.MaxBytes <= 0 || c.MaxBytes > memoryKept {
 			c.MaxBytes = memoryKept
 		}

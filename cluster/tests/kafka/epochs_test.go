@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -97,6 +98,7 @@ func TestRelocatedRecordsKeepTheirEpoch(t *testing.T) {
 	}
 	overwrite()
 	must(t, producer.ProduceSync(within(t), kgo.KeyStringRecord("cold", "v")).FirstErr())
+	time.Sleep(time.Second) // a cache's epoch is a time, so the restore must be in a later tick than its creation
 	before, backup := s.dial().leaderEpoch(), filepath.Join(t.TempDir(), "backup")
 	operator.Run(t, s.context, 0, "backup", backup)
 	s.restoreNode(backup)

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -122,6 +123,25 @@ func TestPausedMemberReadsAllOfATopicThatWasCreatedAgain(t *testing.T) {
 
 	eventually(t, "the old position is refused", func() bool { return raw.commit("t", 0, 20) == kerr.UnknownMemberID.Code })
 	raw.expectOffsets("")
+}
+
+func TestRestartKeepsTheMembersOfACompactedTopicAndRaisesItsEpoch(t *testing.T) {
+	simulate(t, testRestartKeepsTheMembersOfACompactedTopicAndRaisesItsEpoch)
+}
+
+func testRestartKeepsTheMembersOfACompactedTopicAndRaisesItsEpoch(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 4, "cleanup.policy", "compact")
+	g, before := s.group("g"), s.dial().leaderEpoch()
+	g.joinAndAssign("t")
+	expectCode(t, "commit", g.commit("t", 0, 0), nil)
+	s.node.Stop()
+	time.Sleep(time.Second) // two ticks of an epoch
+	s.node.StartAgain()
+	g.kgo = s.group("").kgo
+	expectCode(t, "commit after the restart", g.commit("t", 0, 0), nil)
+	expectCode(t, "heartbeat after the restart", g.heartbeat(), nil)
+	eventually(t, "the epoch rises", func() bool { return s.dial().leaderEpoch() > before })
 }
 
 func TestPausedMemberResumesFromTheRestoredCommit(t *testing.T) {

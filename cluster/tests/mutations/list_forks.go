@@ -50,6 +50,51 @@ func forkRules() []mutation {
 			caught: by("controlplane", "TestGrantIsRefusedIfTheLogsMustSkipFirst"),
 		},
 		{
+			name: "lost-log-starts-at-zero",
+			why:  "D6: a log that is created again would repeat the versions and job ids of the lost one.",
+			file: "controlplane/internal/store/create.go",
+			old:  "if tx.LostLogs {",
+			new:  "if false {",
+
+			caught: by("transfer/tests/powercut", "TestLostLogsRepeatNothingWhenCreatedAgain"),
+		},
+		{
+			name: "restored-memory-log-repeats-its-skip",
+			why:  "D6: each restart would repeat the offsets after the restore's skip.",
+			file: "broker/shard/sequencer.go",
+			old:  "if seq.cfg.Memory && seq.nextOffset == 0 {",
+			new:  "if false {",
+
+			caught: by("transfer/tests/powercut", "TestLostLogsRepeatNothingWhenCreatedAgain"),
+		},
+		{
+			name: "switch-forgets-lost-logs",
+			why:  "D6: a lost log would start at 0 after a later planned switch.",
+			file: "controlplane/restore.go",
+			old:  "lostEarlier || !p.cfg.Complete",
+			new:  "lostEarlier && false || !p.cfg.Complete",
+
+			caught: by("transfer/promote", "TestPlannedSwitchRemembersAnEarlierLoss"),
+		},
+		{
+			name: "snapshot-forgets-lost-logs",
+			why:  "A log that is newer than the snapshot would start at 0 again.",
+			file: "controlplane/rollback.go",
+			old:  "tx.NoteLostLogs()",
+			new:  "_ = tx",
+
+			caught: by("controlplane", "TestGrantIsRefusedIfTheLogsMustSkipFirst"),
+		},
+		{
+			name: "cache-generation-lags-the-clock",
+			why:  "R22: a cache would keep its Kafka epoch across a power cut.",
+			file: "controlplane/rollback.go",
+			old:  "s.Generation >= minTimeGeneration",
+			new:  "false",
+
+			caught: by("controlplane", "TestGenerationsOfACacheFollowTheClock"),
+		},
+		{
 			name: "move-a-fork",
 			why:  "Q20: a message would have another dedup id after a restart.",
 			file: "broker/shard/fork.go",

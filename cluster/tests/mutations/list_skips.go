@@ -101,7 +101,7 @@ func skipRules() []mutation {
 		},
 		{
 			name: "restored-will-precedes-the-skip", why: "A record would get the offset of a lost one.",
-			file: "broker/shard/sequencer.go", old: "if seq.mustSkip() {", new: "if seq.mustSkip() && seq.length < 2 {",
+			file: "broker/shard/sequencer.go", old: "if !seq.mustSkip() {", new: "if !seq.mustSkip() || seq.length >= 2 {",
 			caught: by("broker/shard", "TestLastWillOfARestoredShardFollowsTheSkip"),
 		},
 		{
@@ -172,8 +172,8 @@ func skipRules() []mutation {
 			name: "open-shard-ignores-a-new-skip",
 			why:  "The same.",
 			file: "broker/shard/config.go",
-			old:  "next.Importing, next.SkipTo",
-			new:  "next.Importing, cfg.SkipTo",
+			old:  "max(cfg.SkipTo, next.SkipTo)",
+			new:  "max(cfg.SkipTo, 0)",
 
 			caught: by("transfer/tests/powercut", "TestRestoredImportSkipsWhenItEnds"),
 		},

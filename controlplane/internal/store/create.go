@@ -150,6 +150,9 @@ func (tx *Tx) create(c *creation, earlier int) (control.Log, error) {
 	if c.intent != nil {
 		tx.Audit(c.intent.Entry)
 	}
+	if tx.LostLogs { // clients may hold offsets of a lost log with this name
+		tx.RaiseSkip(&l)
+	}
 	l.Version, l.Deleted = tx.next.Version, false
 	return tx.PutLog(Log{Log: l}), nil
 }

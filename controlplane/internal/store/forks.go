@@ -54,18 +54,17 @@ func (tx *Tx) SkipOffsetsAfter(id batch.LogID, end uint64) {
 // FirstGeneration returns the generation from which a new log's shards count.
 //
 // A lock's fence begins with the generation. A cache of the same name may have existed, even in a history that a
-// restore has lost, so a cache starts at the time in microseconds. Such a generation keeps its Kafka epoch across
-// elections, so a cache with Kafka's partitioner, such as a compacted topic, counts from zero like other logs.
+// restore has lost, so a cache starts at the time in microseconds. Other logs count from zero, because an election
+// does not raise the Kafka epoch of a generation that is a time.
 func (tx *Tx) FirstGeneration(l *control.Log) uint64 {
-	if l.Keep != control.KeepNewest || l.System() || l.Partitioner == control.PartitionerMurmur2 {
+	if l.Keep != control.KeepNewest || l.System() {
 		return 0
 	}
 	return uint64(max(tx.Now().UnixMicro(), 0))
 }
 
-// endsRestoredImport reports whether a change ends an import that a restore has brought back. The lost history
-// may have ended it too, and written more records.
+// endsRestoredImport reports whether a change ends an import in a cluster that may have lost logs. The lost
+// history may have ended the same import, and written more records.
 func (tx *Tx) endsRestoredImport(have, next *control.Log) bool {
-	restored := tx.Meta.RestoredVersion != 0 && have.Forked
-	return restored && have.Importing() && !next.Importing()
+	return tx.LostLogs && have.Importing() && !next.Importing()
 }

@@ -16,11 +16,16 @@ const (
 	featureFormat       = "format"       // holds the version
 )
 
+var formatRowID = rowID{kindFeature, featureFormat}
+
 type featureRow struct {
 	Since time.Time `json:"since"`
 	// Version and Next are [State.Format] and [State.NextFormat], in the row featureFormat only.
 	Version control.Format `json:"version,omitempty"`
 	Next    control.Format `json:"next,omitempty"`
+	// LostLogs is [State.LostLogs], in the row featureFormat only. Unlike [Meta], that row is exported, and
+	// a release that lacks the field does not rewrite it in normal operation.
+	LostLogs bool `json:"lost_logs,omitempty"`
 }
 
 // formats returns the version and the next version that the row with a key implies.
@@ -47,6 +52,7 @@ func (st *State) decodeFeature(r Row) (func(), error) {
 		st.Format = max(st.Format, version)
 		if r.Key == featureFormat {
 			st.NextFormat = next
+			st.LostLogs = row.LostLogs
 		}
 		st.Transactions = st.Transactions || r.Key == featureTransactions
 	}, err
@@ -65,7 +71,26 @@ func (tx *Tx) RaiseFormat(version, next control.Format) {
 	if version == tx.Format && next == tx.NextFormat {
 		return
 	}
-	tx.writes[rowID{kindFeature, featureFormat}] = featureRow{Since: tx.now, Version: version, Next: next}
+	tx.writes[formatRowID] = featureRow{Since: tx.now, Version: version, Next: next, LostLogs: tx.LostLogs}
+}
+
+// NoteLostLogs sets [State.LostLogs]. If the transaction calls [Tx.RaiseFormat], it must do that first.
+func (tx *Tx) NoteLostLogs() {
+	row, raised := tx.writes[formatRowID].(featureRow)
+	if !raised {
+		row = featureRow{Since: tx.now, Version: tx.Format, Next: tx.NextFormat}
+	}
+	row.LostLogs = true
+	tx.writes[formatRowID] = row
+}
+
+// HasLostLogs returns [State.LostLogs] of the catalog that an export describes.
+func HasLostLogs(e *control.CatalogExport) (bool, error) {
+	st, err := exportedState(e)
+	if err != nil {
+		return false, err
+	}
+	return st.LostLogs, nil
 }
 
 // EnableTransactions sets [State.Transactions].

@@ -10,9 +10,12 @@ import (
 	"margay.dev/wire/control"
 )
 
+// Standalone reports whether this broker is a single node, whose restarts skip generations.
+func (c *Catalog) Standalone() bool { return c.source.Standalone() }
+
 // Scale returns the mapping from a topic's generations to leader epochs.
 func (c *Catalog) Scale(t Topic) epoch.Scale {
-	return epoch.NewScale(t.CreatedAt, c.source.Standalone())
+	return epoch.NewScale(t.CreatedAt, c.Standalone())
 }
 
 // LeaderEpoch returns the current epoch of a partition that exists, as far as this broker knows.

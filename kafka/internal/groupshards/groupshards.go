@@ -225,10 +225,11 @@ func (g *Shards) topic(n groupstore.Name, topicName string) consumergroup.Topic 
 	if !found {
 		return consumergroup.Topic{}
 	}
-	if t, visible := catalog.TopicOf(l); !visible || t.TopicName != topicName { // no client could resolve or fetch it
+	t, visible := catalog.TopicOf(l)
+	if !visible || t.TopicName != topicName { // no client could resolve or fetch it
 		return consumergroup.Topic{}
 	}
-	return consumergroup.Topic{History: HistoryOf(batch.LogID(l.ID), l.Shards), Partitions: len(l.Shards)}
+	return consumergroup.Topic{History: HistoryOf(g.Catalog, t), Partitions: len(l.Shards)}
 }
 
 // leaders implements [coordinator.Leaders].
@@ -244,11 +245,15 @@ func (g *Shards) leaders(n groupstore.Name, topicName string) []string {
 	return leaders
 }
 
-// HistoryOf returns the current history of a log.
-func HistoryOf(log batch.LogID, shards []router.Shard) group.History {
-	h := group.History{Log: log}
-	for i := range shards {
-		h.Era += group.Era(shards[i].Generation)
+// HistoryOf returns the current history of a topic.
+func HistoryOf(c *catalog.Catalog, t catalog.Topic) group.History {
+	h := group.History{Log: t.ID}
+	// On a single node, every known loss leaves a skip. Without one, only a restart can have raised a cache's era.
+	if c.Standalone() && t.SkipTo == 0 {
+		return h
+	}
+	for i := range t.Routes {
+		h.Era += group.Era(t.Routes[i].Generation)
 	}
 	return h
 }

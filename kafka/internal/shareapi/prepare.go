@@ -28,7 +28,7 @@ func (q queueGroup) prepare(ctx context.Context, g coordinated, stored *group.Sh
 	if refusal := sharegroup.CheckTopic(stored, q.topic.TopicName); refusal != nil {
 		return refusal
 	}
-	found := sharegroup.Finding{Current: groupshards.HistoryOf(q.topic.ID, q.topic.Routes), Shards: len(states), Exists: cmp.Or(states...) != nil}
+	found := sharegroup.Finding{Current: groupshards.HistoryOf(q.leaders.h.Catalog, q.topic), Shards: len(states), Exists: cmp.Or(states...) != nil}
 	entry := group.ShareTopic{Name: q.topic.TopicName, History: found.Current, Catalog: q.leaders.h.Catalog.Routes().Load().Version()}
 	if i := slices.IndexFunc(stored.Topics, func(t group.ShareTopic) bool { return t.Log == q.topic.ID }); i >= 0 {
 		found.Recorded = &stored.Topics[i]

@@ -83,7 +83,7 @@ func testFilesOfOthersStay(t *testing.T) {
 
 	promoteOnce(t, copied)
 	before = fingerprint(copied, standbyDir)
-	err = backup.RestoreInPlace(t.Context(), failing(copied), standbyDir, &state.Catalog, state.Logs, nil)
+	err = backup.RestoreInPlace(t.Context(), failing(copied), standbyDir, &state.Catalog, state.Logs, nil, false)
 	if !errors.Is(err, storage.ErrExist) || fingerprint(copied, standbyDir) != before {
 		t.Errorf("a restore around a node's files: got %v, want a refusal and no change", err)
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"margay.dev/client"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/storage/vfs/memfs"
@@ -72,6 +74,84 @@ func checkNoVersionRepeats(t *testing.T, random *rand.Rand) {
 		p = startOn(t, d, dir)
 	}
 	write()
+}
+
+// An application creates its logs at each start, and every copy is older than they are.
+func TestLostLogsRepeatNothingWhenCreatedAgain(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		p := startPrimary(t, withKafka)
+		p.create(control.PresetStream, "memory", control.LogSpec{Storage: new(control.StorageMemory)})
+		copies := []savedCopy{p.saveBackup(), p.saveStandby()}
+		next := map[string]uint64{} // the lowest unused offset of each log
+		write := func(logs ...string) {
+			for _, log := range logs {
+				ack, err := p.client.Publisher(log).Publish(await.Within(t), client.Record{Key: []byte("k"), Value: []byte("v")})
+				must(t, err)
+				if last, written := next[log]; ack.Offset < last || !written && ack.Offset != 0 {
+					t.Fatalf("%s has a record at offset %d, after its end at %d", log, ack.Offset, last)
+				}
+				next[log] = ack.Offset + 1
+			}
+		}
+		start := func() {
+			p.create(control.PresetCache, "new-cache", control.LogSpec{})
+			p.create(control.PresetQueue, "new-queue", control.LogSpec{})
+			p.create(control.PresetStream, "new-tiered", control.LogSpec{Tiered: new(true)})
+			p.createTopic("new-topic")
+			write("new-cache", "new-queue", "new-tiered", "new-topic", "memory")
+		}
+		replace := func(saved savedCopy) {
+			p.client.Close() // or it would keep dialing
+			p.Stop()
+			time.Sleep(time.Second)
+			d, dir := saved()
+			p = startOn(t, d, dir)
+		}
+		start()
+		for _, saved := range append(copies, copies[0]) {
+			replace(saved)
+			start()
+		}
+		time.Sleep(time.Second)
+		p.Restart()
+		write("memory")
+
+		replace(p.saveStandby())
+		first := next["new-topic"] - 1
+		topic := &gapped{t: t, client: p.client, name: "new-topic", records: []uint64{first}, end: first + 1}
+		topic.want("a replay", topic.read(client.FromEarliest()), topic.records)
+		topic.want("a Kafka fetch from the start", topic.fetch(p, 0), topic.records)
+		topic.want("a Kafka fetch after a lost record", topic.fetch(p, 1), topic.records)
+	})
+}
+
+func (p *primary) createTopic(name string) {
+	p.t.Helper()
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Version = 4
+	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}
+	if response := p.askKafka(request).(*kmsg.CreateTopicsResponse).Topics[0]; response.ErrorCode != 0 {
+		p.t.Fatalf("create topic %s: %+v", name, response)
+	}
+}
+
+func TestShardsThatARestoreHasLostRepeatNoOffsetWhenAddedAgain(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		p := startPrimary(t)
+		saved := p.saveBackup()
+		p.Stop()
+		d, dir := saved()
+		p = startOn(t, d, dir)
+		streams := p.source.REST.Logs(control.PresetStream)
+		_, err := streams.Update(t.Context(), control.DefaultTenant, control.DefaultNamespace, stream, 0, control.LogPatch{Shards: new(2), MoveKeys: true})
+		must(t, err)
+		time.Sleep(upkeepTime)
+		ends, err := p.client.Offsets(await.Within(t), stream)
+		must(t, err)
+		if len(ends) != 2 || ends[0].Latest == 0 || ends[1].Latest != ends[0].Latest {
+			t.Errorf("the shards have the offsets %+v, want the same skip in both", ends)
+		}
+	})
 }
 
 // The lost node has finished the import, and written more.
