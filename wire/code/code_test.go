@@ -41,13 +41,18 @@ func TestUnknownCodeHasUnknownClass(t *testing.T) {
 }
 
 func TestErrorText(t *testing.T) {
-	err := New(NotFound, "lookup %s", "a/b/c")
-	const want = "not_found: lookup a/b/c (check the name and the tenant)"
-	if err.Error() != want {
-		t.Errorf("got %q, want %q", err.Error(), want)
-	}
-	if got := (&Error{Code: Closed}).Error(); got != "closed (open a new one)" {
-		t.Errorf("without a message: %q", got)
+	missing := New(NotFound, "there is no such log").InLog("a/b/c")
+	for want, err := range map[string]*Error{
+		"not_found: lookup a/b/c (check the name and the tenant)":                New(NotFound, "lookup %s", "a/b/c"),
+		"not_found: a/b/c: there is no such log (check the name and the tenant)": missing,
+		"conflict: a/b/c: save: not_found: there is no such log":                 New(Conflict, "save: %w", missing),
+		"cancelled: consume c: stopped":                                          New(Cancelled, "consume c: stopped").InLog("a/b/c"),
+		"unavailable (try again later)":                                          {Code: Unavailable},
+		"closed":                                                                 {Code: Closed},
+	} {
+		if err.Error() != want {
+			t.Errorf("got %q, want %q", err.Error(), want)
+		}
 	}
 }
 

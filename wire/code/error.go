@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 )
@@ -25,6 +26,7 @@ type Error struct {
 	Details    Details
 
 	cause error
+	log   string // name of the log that the error concerns, or ""; it stays in this process
 }
 
 // New makes an error of code c with its default class. The format may wrap a cause with %w; the
@@ -38,7 +40,11 @@ func New(c Code, format string, args ...any) *Error {
 			message = shorten(message, cause, c)
 		}
 	}
-	return &Error{Code: c, Class: c.Class(), Message: message, cause: errors.Unwrap(err)}
+	e := &Error{Code: c, Class: c.Class(), Message: message, cause: errors.Unwrap(err)}
+	if inner, ok := e.cause.(*Error); ok && inner != nil { //nolint:errorlint // a deeper cause may concern another log
+		e.log = inner.log
+	}
+	return e
 }
 
 // shorten removes from message the remedy of each Error in cause, and its code if that is outer.
@@ -64,12 +70,39 @@ func shorten(message string, cause error, outer Code) string {
 	return message
 }
 
-// Error returns "name: message (remedy)".
+// Error returns "name: log: message (remedy)". It omits a log that the message names, and a remedy
+// that would add nothing to the message.
 func (e *Error) Error() string {
-	if e.Message == "" {
-		return e.Code.Error() + " (" + e.Remedy() + ")"
+	text := e.Code.Error()
+	if e.log != "" && !namesLog(e.Message, e.log) {
+		text += ": " + e.log
 	}
-	return e.Code.Error() + ": " + e.Message + " (" + e.Remedy() + ")"
+	if e.Message != "" {
+		text += ": " + e.Message
+	}
+	switch e.Code {
+	case BadRequest, Cancelled, Closed, Conflict: // only the message can give specific advice
+		return text
+	default:
+		return text + " (" + e.Remedy() + ")"
+	}
+}
+
+// namesLog reports whether the last part of the log's name is a word of the message.
+func namesLog(message, log string) bool {
+	words := strings.FieldsFunc(message, func(r rune) bool { return strings.ContainsRune(` /:;,"`, r) })
+	return slices.Contains(words, log[strings.LastIndex(log, "/")+1:])
+}
+
+// InLog returns a copy of e whose text names the log. Message stays as it is, for reports that name
+// the log themselves. If e is nil or has a log, InLog returns e.
+func (e *Error) InLog(name string) *Error {
+	if e == nil || e.log != "" || name == "" {
+		return e
+	}
+	named := *e
+	named.log = name
+	return &named
 }
 
 // Remedy is like [Code.Remedy], but takes the details into account.

@@ -33,7 +33,7 @@ var table = [...]struct {
 	ProducersFull:    {"producers_full", ClassRefused, "The shard has reached its limit of producers.", "try again later or publish with fewer producers"},
 	OutcomeUnknown:   {"outcome_unknown", ClassUnknown, "The request was sent, but its response was lost.", "send it again with the same producer and sequence"},
 	Timeout:          {"timeout", ClassUnknown, "The deadline passed before the outcome was known.", "allow more time; a request that changes data may have been applied"},
-	Cancelled:        {"cancelled", ClassUnknown, "The caller canceled the request before the outcome was known.", "nothing to do"},
+	Cancelled:        {"cancelled", ClassUnknown, "The caller canceled the request before the outcome was known.", "repeat it if it is still wanted; a request that changes data may have been applied"},
 	SlowConsumer:     {"slow_consumer", ClassRefused, "The subscriber's queue overflowed, and its policy is to disconnect.", "read faster, choose another policy, or resume at the offset in the details"},
 	Protocol:         {"protocol", ClassFatal, "The peer violated the protocol, and the connection was closed.", "check that the other end speaks margay, and report it"},
 	Conflict:         {"conflict", ClassFatal, "A comparison failed: the state is not what the request expected.", "read the current state and decide again"},
