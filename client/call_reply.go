@@ -118,9 +118,9 @@ func (m *Message) ReplyErrorAsync(errorType, message string) *Settlement {
 }
 
 // replyErrorOrReject settles a message with its handler's error reply. A retry would not repair an invalid one.
-func (m *Message) replyErrorOrReject(e *ErrorReply) {
+func (h *handler) replyErrorOrReject(m *Message, e *ErrorReply) {
 	if err := e.check(); err != nil {
-		m.RejectAsync(err.Message + ": " + e.Message)
+		h.reject(m, errors.New(err.Message+": "+e.Message))
 		return
 	}
 	m.ReplyErrorAsync(e.Type, e.Message)

@@ -8,7 +8,6 @@ import (
 	crand "crypto/rand"
 	"crypto/tls"
 	"errors"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -25,7 +24,9 @@ import (
 	"margay.dev/client/internal/backoff"
 	"margay.dev/client/internal/contexts"
 	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/logs"
 	"margay.dev/client/internal/routing"
+	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -55,6 +56,7 @@ type Client struct {
 	cfg  config
 	rng  *backoff.Rand
 	http *control.Client
+	logs *logs.Limiter // bounds cfg.logger
 
 	router *routing.Router
 	// retryCap is the longest pause between two attempts of an operation.
@@ -96,8 +98,10 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 	if err != nil {
 		return nil, err
 	}
+	limiter := logs.New(cfg.logger)
+	cfg.logger = limiter.Logger()
 	c := &Client{
-		cfg: *cfg, rng: backoff.NewRand(cfg.rng), budget: publishBuffer{Weighted: semaphore.NewWeighted(cfg.bufferBytes)},
+		cfg: *cfg, logs: limiter, rng: backoff.NewRand(cfg.rng), budget: publishBuffer{Weighted: semaphore.NewWeighted(cfg.bufferBytes)},
 		publishers: map[*Publisher]struct{}{}, subscriptions: map[*Subscription]struct{}{},
 		wills:     map[*LastRecord]struct{}{},
 		consumers: map[*Consumer]struct{}{}, watchLanes: map[batch.LogID]*watchLane{},
@@ -118,6 +122,7 @@ func Connect(ctx context.Context, address string, opts ...Option) (*Client, erro
 		Client: clientName, Pacer: link.NewPacer(cfg.dialTimeout, c.rng), Rand: c.rng, Logger: cfg.logger,
 	})
 	if err != nil {
+		limiter.Close()
 		return nil, c.blameControlPlane(err)
 	}
 	c.retryCap = backoff.Cap
@@ -153,8 +158,8 @@ func ConnectDefault(ctx context.Context, opts ...Option) (*Client, error) {
 
 func newConfig(address string, opts []Option) (*config, error) {
 	cfg := &config{
-		bufferBytes: DefaultBufferBytes, logger: slog.New(slog.DiscardHandler),
-		tenant: control.DefaultTenant, namespace: control.DefaultNamespace,
+		bufferBytes: DefaultBufferBytes,
+		tenant:      control.DefaultTenant, namespace: control.DefaultNamespace,
 		publisher: publisherConfig{deliveryTimeout: DefaultDeliveryTimeout}, subscribeTimeout: DefaultRequestTimeout,
 		dialTimeout: DefaultDialTimeout,
 	}
@@ -281,6 +286,15 @@ func (o ownedConn) Close(c code.Code, msg string) error {
 	return errors.Join(o.Conn.Close(c, msg), o.pc.Close())
 }
 
+// Ping returns nil once any broker has responded on an authenticated connection. It needs no grant, and serves
+// a readiness probe. It reconnects and retries until ctx ends, or for [DefaultRequestTimeout] if ctx has no
+// deadline. It does not check that a shard has a leader.
+func (c *Client) Ping(ctx context.Context) error {
+	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
+	defer cancel()
+	return orNil(c.caller.call(ctx, &wire.Ping{}, &wire.Pong{}))
+}
+
 // Close closes the client and waits for its goroutines. Subscriptions and consumers end with
 // [ErrClosed]. Further calls do nothing.
 //
@@ -333,6 +347,7 @@ func (c *Client) Close() {
 	if c.http != nil {
 		c.http.Close()
 	}
+	c.logs.Close()
 }
 
 func (c *Client) livePublishers() []*Publisher {

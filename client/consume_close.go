@@ -26,8 +26,8 @@ func (g *Consumer) fail(err *Error) {
 	if g.err != nil {
 		return
 	}
-	g.err = err
-	g.buffer.Fail(err, "the consumer of "+g.q.name+" ended: "+err.Message)
+	g.err = err.InLog(g.q.name)
+	g.buffer.Fail(g.err, "the consumer of "+g.q.name+" ended: "+err.Message)
 	g.finish()
 }
 
@@ -44,11 +44,9 @@ func (g *Consumer) Drain(ctx context.Context) error {
 	}
 	defer g.c.abortAfter(ctx, g.cancel)()
 	noteUnwinding(g)
-	g.mu.Lock()
-	g.buffer.Drain()
-	g.mu.Unlock()
+	g.stopReceiving()
 	g.nackFailed(false)
-	for wait.Signal(g.ready); ; {
+	for {
 		g.mu.Lock()
 		left := g.buffer.Out()
 		g.mu.Unlock()
@@ -69,6 +67,14 @@ func (g *Consumer) Drain(ctx context.Context) error {
 		return nil // already reported through the Settlement
 	}
 	return err
+}
+
+// stopReceiving releases the prefetched messages, and ends the readers when they ask for another.
+func (g *Consumer) stopReceiving() {
+	g.mu.Lock()
+	g.buffer.Drain()
+	g.mu.Unlock()
+	wait.Signal(g.ready)
 }
 
 func (g *Consumer) isOver() bool {

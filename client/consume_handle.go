@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -17,13 +18,17 @@ import (
 	"margay.dev/wire/wait"
 )
 
+// Handler processes one message. Its result settles the message; see [Consumer.Handle]. A middleware is a
+// func(Handler) Handler. To test a handler without a broker, use [margay.dev/client/clienttest].
+type Handler = func(ctx context.Context, m *Message) error
+
 // rejection is the error returned by RejectMessage.
 type rejection struct{ err error }
 
 func (r *rejection) Error() string { return "reject: " + r.err.Error() }
 func (r *rejection) Unwrap() error { return r.err }
 
-// RejectMessage returns an error that makes [Consumer.Handle] dead-letter the message at once, with
+// RejectMessage returns an error with which a [Handler] dead-letters the message at once, with
 // the text of err as the reason.
 func RejectMessage(err error) error {
 	if err == nil {
@@ -41,7 +46,7 @@ type retry struct {
 func (r *retry) Error() string { return fmt.Sprintf("retry after %v: %v", r.after, r.err) }
 func (r *retry) Unwrap() error { return r.err }
 
-// RetryAfter returns an error that makes [Consumer.Handle] nack the message with the given delay
+// RetryAfter returns an error with which a [Handler] nacks the message with the given delay
 // instead of the group's backoff.
 func RetryAfter(after time.Duration, err error) error {
 	if err == nil {
@@ -51,12 +56,12 @@ func RetryAfter(after time.Duration, err error) error {
 }
 
 // Handle calls fn for each message, on n goroutines, until ctx or the consumer ends. It returns the
-// reason after all calls have returned.
+// reason after all calls have returned. Most programs use [Queue.Work], which also drains.
 //
 // Unless fn settles the message itself, its result does: nil acks it, and an error nacks it with
 // the group's backoff. See also [RejectMessage], [RetryAfter], [PostponeMessage] and [ErrorReply].
-// A panic is logged and treated as an error. A call that fails because ctx ended does not count as an
-// attempt.
+// A panic is treated as an error. Failures are logged; see [WithLogger]. A call that fails because ctx
+// ended does not count as an attempt.
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
 // to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
@@ -70,7 +75,7 @@ func RetryAfter(after time.Duration, err error) error {
 //
 // n should not exceed [MaxInFlight]. If n exceeds the consumer's [Concurrency] and no message is in
 // progress, the consumer rejoins to report the new value.
-func (g *Consumer) Handle(ctx context.Context, n int, fn func(ctx context.Context, m *Message) error) error {
+func (g *Consumer) Handle(ctx context.Context, n int, fn Handler) error {
 	if n < 1 || fn == nil {
 		return code.New(code.BadRequest, "handle %s with %d handlers: want at least one handler and a non-nil function", g.q.name, n)
 	}
@@ -143,7 +148,7 @@ func (g *Consumer) recheckClaims() {
 type handler struct {
 	g          *Consumer
 	ctx, asked context.Context //nolint:containedctx // contexts of the calls: both live as long as Handle
-	fn         func(context.Context, *Message) error
+	fn         Handler
 	recheck    chan struct{} // the ack wait changed
 
 	mu     sync.Mutex
@@ -174,7 +179,7 @@ func (h *handler) one(m *Message) {
 	err := h.callWithinLimit(ctx, m)
 	if claimLost(ctx) {
 		// The call was told to stop, so nil need not mean success. A new leader would accept that ack (Q1).
-		m.settle(wire.SettleRelease, 0, "")
+		h.releaseLost(m)
 	}
 	h.postpone(ctx, m, err) // while the claim is still extended
 	h.mu.Lock()
@@ -184,15 +189,23 @@ func (h *handler) one(m *Message) {
 	h.settle(m, err)
 }
 
+// releaseLost releases a message whose claim has ended, unless its handler has settled it. An extension
+// that overlaps the handler's own settlement fails too, and that is no loss.
+func (h *handler) releaseLost(m *Message) {
+	if !m.Settled() {
+		h.noteLostClaim(m)
+		m.settle(wire.SettleRelease, 0, "")
+	}
+}
+
 // claimLost reports whether a handler's context has ended because its claim is lost.
 func claimLost(ctx context.Context) bool { return errors.Is(context.Cause(ctx), code.NoLongerOwner) }
 
 func (h *handler) call(ctx context.Context, m *Message) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
-			h.g.c.cfg.logger.Error("message handler panicked", "queue", h.g.q.name, "group", h.g.group, "message", m.ID().String(),
-				"attempt", m.Attempt, "panic", p, "stack", string(debug.Stack()))
+			err = panicError{p}
+			h.log(slog.LevelError, "message handler panicked", m, "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
 	return h.fn(ctx, m)
@@ -208,11 +221,11 @@ func (h *handler) settle(m *Message, err error) {
 		return
 	}
 	if r, ok := errors.AsType[*rejection](err); ok {
-		m.RejectAsync(r.err.Error())
+		h.reject(m, r.err)
 		return
 	}
 	if e := errorReplyIn(err); e != nil {
-		m.replyErrorOrReject(e)
+		h.replyErrorOrReject(m, e)
 		return
 	}
 	if h.asked.Err() != nil && errors.Is(err, h.asked.Err()) {
@@ -223,8 +236,24 @@ func (h *handler) settle(m *Message, err error) {
 	if r, ok := errors.AsType[*retry](err); ok {
 		after, err = r.after, r.err
 	}
-	if s := m.NackAsync(after, err.Error()); s.err != nil && s.err.Code == code.BadRequest {
-		m.NackAsync(0, err.Error()) // the RetryAfter delay was out of range
+	h.nack(m, after, err)
+}
+
+// nack fails the message's attempt, and logs that.
+func (h *handler) nack(m *Message, after time.Duration, cause error) {
+	s := m.NackAsync(after, cause.Error())
+	if s.err != nil && s.err.Code == code.BadRequest {
+		s = m.NackAsync(0, cause.Error()) // the RetryAfter delay was out of range
+	}
+	if s.err == nil { // otherwise the consumer has ended, and released the message
+		h.logFailedAttempt(m, cause)
+	}
+}
+
+// reject makes the message a dead letter, and logs that.
+func (h *handler) reject(m *Message, cause error) {
+	if m.RejectAsync(cause.Error()).err == nil {
+		h.logDeadLetter(m, cause)
 	}
 }
 
@@ -300,7 +329,7 @@ func (h *handler) extended(m *Message, err *Error) {
 	}
 }
 
-// TimeLimit limits each call of a handler in [Consumer.Handle]. Zero, the default, sets no limit.
+// TimeLimit limits each call of a [Handler]. Zero, the default, sets no limit.
 //
 // The limit is the deadline of the handler's context. At that time the message is nacked, which counts as a
 // failed attempt, and the handler's result is ignored. A handler that ignores its context occupies one of
@@ -327,16 +356,22 @@ func (h *handler) callWithinLimit(ctx context.Context, m *Message) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, exceeded)
 	defer cancel()
 	// This has its own timer, because a handler may still hang after ctx was cancelled.
-	fail := sync.OnceFunc(func() {
+	failed := make(chan struct{})
+	fail := func() {
+		defer close(failed)
 		if !m.Settled() {
-			m.NackAsync(0, exceeded.Error())
+			h.nack(m, 0, exceeded)
 		}
-	})
+	}
 	timer := time.AfterFunc(limit, fail)
 	err := h.call(ctx, m)
-	if timer.Stop() && time.Now().Before(deadline) {
+	switch {
+	case !timer.Stop():
+		<-failed
+	case time.Now().Before(deadline):
 		return err
+	default:
+		fail() // the handler has seen its deadline before the timer fired
 	}
-	fail() // the handler may have seen its deadline before the timer fired
 	return exceeded
 }

@@ -36,6 +36,7 @@ func (q *Queue) consume(ctx context.Context, group string, opts []ConsumeOption)
 		ready: make(chan struct{}, 1), kick: make(chan struct{}, 1), rest: make(chan struct{}, 1), over: make(chan struct{}),
 		resweep: make(chan struct{}, 1), callbacks: callbacks{client: &q.c.callbacks},
 		lanes: map[*consumeLane]struct{}{}, handlers: map[*handler]struct{}{}, wait: q.c.backoff(),
+		attempts: attemptLimit{gate: make(chan struct{}, 1)},
 	}
 	for _, o := range opts {
 		o.applyConsume(&g.cfg)

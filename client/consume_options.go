@@ -30,6 +30,7 @@ type consumeConfig struct {
 	buffer      int64
 	mergeAfter  time.Duration
 	timeLimit   time.Duration // time limit of a call in Handle; zero for none
+	grace       time.Duration // see [GracePeriod]
 	deferStarts bool          // see [hook.DeferStarts]
 	startWindow int           // the argument of [hook.DeferStarts]
 	onStatus    func(Status)
@@ -37,7 +38,10 @@ type consumeConfig struct {
 }
 
 func defaultConsumeConfig() consumeConfig {
-	return consumeConfig{maxInFlight: DefaultMaxInFlight, concurrency: 1, buffer: DefaultConsumeBuffer, mergeAfter: mergeAfter}
+	return consumeConfig{
+		maxInFlight: DefaultMaxInFlight, concurrency: 1, buffer: DefaultConsumeBuffer, mergeAfter: mergeAfter,
+		grace: DefaultGracePeriod,
+	}
 }
 
 type consumeOption func(c *consumeConfig)
@@ -46,7 +50,7 @@ func (o consumeOption) applyConsume(c *consumeConfig) { o(c) }
 
 // MaxInFlight limits the consumer's unsettled messages across all shards, including prefetched
 // ones. A higher limit gives more throughput; a lower one spreads long jobs more evenly over
-// consumers. The default is [DefaultMaxInFlight].
+// consumers. The default is [DefaultMaxInFlight]. [Queue.Work] raises it to the [Concurrency].
 //
 // In a cluster, the limit is divided among the brokers that lead the queue's shards, but each may
 // deliver at least [Concurrency] messages. The total can then exceed the limit. The surplus is
@@ -63,7 +67,9 @@ func ConsumerName(name string) ConsumeOption {
 // MustExist makes [Queue.Consume] return [ErrNotFound] instead of creating a missing group.
 func MustExist() ConsumeOption { return consumeOption(func(c *consumeConfig) { c.mustExist = true }) }
 
-// Concurrency declares how many messages the application processes at once. The default is 1.
+// Concurrency sets how many jobs [Queue.Work] runs at once. The default is 1.
+//
+// For [Queue.Consume], it declares how many messages the application processes at once.
 // [Consumer.Handle] sets it automatically; concurrent iterations, and loops that collect a batch, do not. The
 // consumer has the start of so many messages recorded at once. If the process dies or stalls, each
 // of those uses an attempt.
@@ -96,6 +102,8 @@ func (c *consumeConfig) check(queue, group string) *Error {
 		return fail("a start window of %d: want at least 0", c.startWindow)
 	case c.timeLimit < 0:
 		return fail("the time limit %v is negative", c.timeLimit)
+	case c.grace <= 0:
+		return fail("a grace period of %v: want a positive time", c.grace)
 	case c.mustExist && c.ensure != nil:
 		return fail("MustExist cannot be combined with EnsureGroup")
 	case c.buffer < 1:

@@ -56,6 +56,8 @@ type Consumer struct {
 	resweep           chan struct{} // wakes sweep
 	ending            sync.Once
 
+	attempts attemptLimit
+
 	firstJoin link.Attempts
 	creation  link.Attempts // bounds attempts to create the group in any shard
 
@@ -73,6 +75,9 @@ type Consumer struct {
 	crashing bool     // it is being closed because of a panic
 	spare    *Message // the next message, if a pull has found nothing to put in it
 	handlers map[*handler]struct{}
+
+	unsettled *Error    // the first failure to settle a message since draining began
+	detached  *detached // set if the consumer has no broker; see [hook.DetachedMessage]
 }
 
 // consumeShard is a consumer's state in one shard. Consumer.mu guards it.
@@ -99,6 +104,7 @@ func (g *Consumer) addShard(mayLackGroup bool) {
 func (g *Consumer) finish() {
 	done := g.buffer.Finished()
 	for _, f := range done {
+		g.noteRefusals(f)
 		close(f.Done)
 	}
 	if len(done) > 0 {
@@ -232,7 +238,7 @@ func (g *Consumer) Flush(ctx context.Context) error {
 			first = e
 		}
 	}
-	return orNil(first)
+	return orNil(first.InLog(g.q.name))
 }
 
 func (g *Consumer) status(st Status) {

@@ -45,7 +45,7 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	lists := make([]wire.Cursors, len(shards))
 	if e := together(len(lists), func(i int) *Error {
 		request := &wire.CursorList{Log: info.Log, HasShard: c.router.Clustered(), Shard: shards[i]}
-		return c.caller.call(ctx, request, &lists[i])
+		return c.caller.call(ctx, request, &lists[i]).InLog(stream)
 	}); e != nil {
 		return nil, e
 	}
@@ -99,7 +99,7 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	var missing atomic.Int64
 	e = changeShards(firstShards(n), func(i int) *Error {
 		request := &wire.CursorDelete{Log: info.Log, Name: name, HasShard: c.router.Clustered(), Shard: uint32(i), ID: id}
-		e := c.caller.call(ctx, request, &wire.Done{})
+		e := c.caller.call(ctx, request, &wire.Done{}).InLog(stream)
 		if e != nil && e.Code == ErrNotFound && missing.Add(1) < int64(n) {
 			return nil // an error only if no shard has the cursor
 		}

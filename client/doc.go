@@ -4,17 +4,18 @@
 //
 //   - As a stream, with [Client.Publisher] and [Client.Subscribe].
 //   - As a cache of the latest value per key, with [Client.Cache]. [Cache.WithLock] uses a key as a lock.
-//   - As a work queue with consumer groups, with [Client.Queue].
+//   - As a work queue with consumer groups, with [Client.Queue]. [Queue.Work] runs a worker.
 //
 // To create logs or change their settings, use [margay.dev/client/admin]. To publish as part of a
-// Postgres transaction, use [margay.dev/client/outbox]. To run a node inside a test,
-// use [margay.dev/cluster/margaytest].
+// Postgres transaction, use [margay.dev/client/outbox]. To test a handler, use
+// [margay.dev/client/clienttest]. To run a node inside a test, use [margay.dev/cluster/margaytest].
 //
 // # Connecting
 //
 // Create one [Client] with [Connect] or [ConnectNamed] and share it among goroutines. Addresses
 // with the scheme margay:// use QUIC. On networks that block UDP, margay+tls:// uses TLS over TCP.
 // [Client.Drain] finishes pending work and closes the client; [Client.Close] closes it at once.
+// The client logs failures that no call returns to [log/slog.Default]; see [WithLogger].
 //
 // # Shards and failover
 //

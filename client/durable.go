@@ -64,14 +64,15 @@ func ManualCommit() SubscribeOption {
 // Resumed reports whether a durable subscription's name had a cursor when the subscription started.
 func (s *Subscription) Resumed() bool { return s.resumed }
 
-// Commit durably stores the position after the last record returned by [Subscription.Records]. Call
-// it from the reading goroutine, after processing that record. It takes a round trip and a flush.
+// Commit durably stores the position after the last record returned by [Subscription.Records] or
+// [Subscription.Batches]. Call it from the reading goroutine, after processing that record.
+// It takes a round trip and a flush.
 func (s *Subscription) Commit(ctx context.Context) error {
 	if s.cfg.durable == "" {
 		return code.New(code.BadRequest, "commit %s: the subscription is not durable", s.name)
 	}
 	if err := s.store(ctx, s.readPositions(false)); err != nil {
-		return err
+		return err.InLog(s.name)
 	}
 	return nil
 }
@@ -119,11 +120,10 @@ type pendingCommit struct {
 	done   chan *Error // nil for an automatic commit
 }
 
-// holding is the record that an iteration has returned but that does not count as read yet.
+// holding is the record or batch that an iteration has returned but that does not count as read yet.
 type holding struct {
-	shard  *shardState
-	offset uint64
-	over   bool // the iteration has ended; any later read marks the record as read
+	from map[uint32]uint64 // the lowest offset in each shard
+	over bool              // the iteration has ended; any later read marks the records as read
 }
 
 // markReturned records that an iteration has returned a record. The caller holds s.turn.
@@ -131,15 +131,19 @@ func (s *Subscription) markReturned(h *holding, rec *Record) {
 	if s.cfg.durable == "" {
 		return
 	}
-	h.shard = findShard(s.shards, rec.Shard)
-	h.offset = rec.Offset
+	if h.from == nil {
+		h.from = map[uint32]uint64{}
+	}
+	if from, held := h.from[rec.Shard]; !held || rec.Offset < from { // offsets fall after a truncation
+		h.from[rec.Shard] = rec.Offset
+	}
 	if s.holdings == nil {
 		s.holdings = map[*holding]struct{}{}
 	}
 	s.holdings[h] = struct{}{}
 }
 
-// asked marks the iteration's previous record as read.
+// asked marks the iteration's previous record or batch as read.
 func (s *Subscription) asked(mine *holding) {
 	if s.cfg.durable == "" {
 		return
@@ -151,6 +155,7 @@ func (s *Subscription) asked(mine *holding) {
 			delete(s.holdings, h)
 		}
 	}
+	clear(mine.from)
 }
 
 // leave ends an iteration. Its last record stays unread until another record is requested.
@@ -172,8 +177,8 @@ func (s *Subscription) readPositions(read bool) []readPosition {
 	for _, sh := range s.shards {
 		offset := sh.next
 		for h := range s.holdings {
-			if read && h.shard == sh {
-				offset = min(offset, h.offset)
+			if from, held := h.from[sh.id]; read && held {
+				offset = min(offset, from)
 			}
 		}
 		at = append(at, readPosition{wire.Committing{Shard: sh.id, Offset: offset}, sh.cutsPassed})
@@ -381,7 +386,7 @@ func (s *Subscription) autoCommit() {
 			}
 			withheld++
 			if withheld == maxQuietWithheld {
-				s.c.cfg.lossLogger().Error("a cursor is not committed, because an asynchronous publish has failed; call Flush for its error",
+				s.c.cfg.logger.Error("a cursor is not committed, because an asynchronous publish has failed; call Flush for its error",
 					"stream", s.name, "durable", s.cfg.durable)
 			}
 		case <-s.gone:

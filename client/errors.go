@@ -65,6 +65,14 @@ func AsError(err error) *Error {
 	return e
 }
 
+// inLog is [code.Error.InLog] for a result of type error.
+func inLog(err error, name string) error {
+	if e, ok := err.(*Error); ok { //nolint:errorlint // a copy of a wrapped one would lose its wrapper
+		return e.InLog(name)
+	}
+	return err
+}
+
 // ended converts the error of an ended context into an error of the given class.
 func ended(ctx context.Context, class Class, format string, args ...any) *Error {
 	c := code.Cancelled
@@ -93,11 +101,11 @@ func (p *Publisher) explain(err *Error) *Error {
 	if len(routes) == 0 {
 		return err
 	}
-	return p.c.explain(err, link.Publishing, routes[len(routes)-1].info.Log)
+	return p.c.explain(err, link.Publishing, routes[len(routes)-1].info.Log).InLog(p.name)
 }
 
 func (g *Consumer) explain(err *Error, shards ...uint32) *Error {
-	return g.c.explain(err, link.Consuming, g.log, shards...)
+	return g.c.explain(err, link.Consuming, g.log, shards...).InLog(g.q.name)
 }
 
 func (s *Subscription) explain(err *Error) *Error {

@@ -156,15 +156,19 @@ func micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/int64(time.Microsecond)))) * time.Microsecond
 }
 
-// Ensure creates the group, or verifies that it has the given settings, ignoring From and zero fields.
-// If they differ it returns [ErrConflict]; use [Group.Set] to change them. It also completes a group
-// that exists in only some shards.
+// Ensure leaves omitted settings as they are, and changes no existing group. It creates a missing group, with
+// defaults for zero fields. Otherwise it verifies the other fields, except From, and returns [ErrConflict] if
+// one differs. It also completes a group that exists in only some shards.
+//
+// A service calls it at each start, and omits the settings that operators tune. To overwrite settings, use
+// [Group.Set].
 func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
 	_, err := g.Declare(ctx, cfg)
 	return err
 }
 
-// Declare is like [Group.Ensure], and also reports whether this call created the group.
+// Declare leaves omitted settings as they are: it is [Group.Ensure], and also reports whether this call
+// created the group.
 func (g *Group) Declare(ctx context.Context, cfg GroupConfig) (created bool, _ error) {
 	created, refused := g.createIfMissing(ctx, &cfg)
 	if refused != nil {
@@ -176,13 +180,16 @@ func (g *Group) Declare(ctx context.Context, cfg GroupConfig) (created bool, _ e
 	}
 	want, _ := cfg.settings() // validated by createIfMissing
 	if differences := info.Config.differences(configOf(&want), &cfg); len(differences) > 0 {
-		return created, code.New(code.Conflict, "group %s of %s already exists with different settings: %s",
+		return created, code.New(code.Conflict, "group %s of %s already exists with different settings: %s; "+
+			"omit those settings to keep the group's values, or change the group with Group.Set or `margay group update`",
 			g.name, g.q.name, strings.Join(differences, "; "))
 	}
 	return created, nil
 }
 
-// Set is like [Group.Update], but creates a missing group, which starts at From.
+// Set resets omitted settings to their defaults, which undoes an operator's tuning. Only an omitted
+// [GroupConfig.Filter], [GroupConfig.DeleteAfter] or [GroupConfig.Throttle] is kept. It creates a missing group,
+// which starts at From. To change only some settings, use [Group.Change].
 func (g *Group) Set(ctx context.Context, cfg GroupConfig) error {
 	if err := g.create(ctx, &cfg); err != nil {
 		return err
@@ -221,6 +228,9 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 	if err != nil {
 		return false, err
 	}
+	if first.Created { // a mistyped name runs every job again
+		g.q.c.cfg.logger.Info("created a group", "queue", g.q.name, "group", g.name)
+	}
 	f.GroupID = first.GroupID
 	if !first.Created && len(cmd.r.lanes) > 1 { // an earlier or concurrent call chose the settings
 		have, err := cmd.state(0)
@@ -245,10 +255,9 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 	})
 }
 
-// Update replaces all settings with those of cfg. Zero fields revert to their defaults, except
-// [GroupConfig.Filter], [GroupConfig.DeleteAfter] and [GroupConfig.Throttle], and From is ignored. If concurrent
-// updates all succeed, every shard ends with the settings of the same one. That also holds for [Group.Pause] and
-// [Group.Resume]. To change only some settings, use [Group.Change].
+// Update resets omitted settings to their defaults, unlike `margay group update`. It is [Group.Set] for a group
+// that must exist, and ignores From. If concurrent updates all succeed, every shard ends with the settings of
+// the same one. That also holds for [Group.Pause] and [Group.Resume].
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
@@ -380,7 +389,7 @@ func (c *command) ask(shard uint32, f *wire.GroupCommand) (*wire.GroupDone, *Err
 		if err.Class != Fatal && !atLimit(err) {
 			err.Class = Unknown // an earlier attempt may have succeeded
 		}
-		return nil, err
+		return nil, err.InLog(c.g.q.name)
 	}
 	return done, nil
 }

@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Change is like [Group.Update], but applies only the settings in which to differs from from. Pass the
+// Change keeps every setting in which to equals from, and applies the others as [Group.Set] would. Pass the
 // [GroupInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
 // are then kept. The throttle counts as one setting. If from was read from the broker, you may edit
 // the [Throttle] that the copy shares with it. Filter and Backoff are shared too, and need new values.
@@ -136,7 +136,7 @@ func (c *command) state(shard uint32) (*wire.GroupInfo, *Error) {
 func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, group string) (*wire.GroupInfo, *Error) {
 	var page wire.GroupInfos
 	if err := q.c.caller.call(ctx, &wire.GroupQuery{Log: log, Shard: shard, Group: group, Limit: 1}, &page); err != nil {
-		return nil, err
+		return nil, err.InLog(q.name)
 	}
 	if len(page.Infos) == 0 {
 		return nil, code.New(code.NotFound, "queue %s has no group %s in shard %d", q.name, group, shard)

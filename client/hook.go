@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -18,6 +19,12 @@ var Internal hook
 
 // hook is unexported so that the package's documentation leaves out its methods.
 type hook struct{}
+
+// Connect is [Connect] for Margay's own servers, commands and benchmarks. They report failures themselves, and
+// [slog.Default] is not theirs, so the client logs nothing unless opts has [WithLogger].
+func (hook) Connect(ctx context.Context, address string, opts ...Option) (*Client, error) {
+	return Connect(ctx, address, append([]Option{WithLogger(slog.New(slog.DiscardHandler))}, opts...)...)
+}
 
 // WithLocalBroker connects to a broker in the same process with dial, instead of over the network.
 // The addresses, as host:port, are all those by which seeds and routes name that broker. It exists

@@ -57,7 +57,7 @@ func (c *Client) lookup(ctx context.Context, name string) (*wire.LogInfo, *Error
 	defer cancel()
 	info := &wire.LogInfo{}
 	if e := c.caller.call(ctx, &wire.Lookup{Name: full}, info); e != nil {
-		return nil, e
+		return nil, e.InLog(name)
 	}
 	if len(info.Shards) == 0 {
 		return nil, code.New(code.Protocol, "lookup %s: the response lists no shards", full)
@@ -95,7 +95,7 @@ func (c *Client) Offsets(ctx context.Context, name string) ([]Offsets, error) {
 		shard := shards[s]
 		var ok wire.OffsetsOk
 		if err := c.caller.call(ctx, &wire.Offsets{Log: i.Log, Shard: shard}, &ok); err != nil {
-			return err
+			return err.InLog(name)
 		}
 		all[s] = Offsets{Shard: shard, Generation: ok.Generation, Earliest: ok.Earliest, Latest: ok.Latest}
 		if ok.AppendTime != 0 {

@@ -37,7 +37,7 @@ func (c *Client) Holes(ctx context.Context, name string, shards []Offsets) (Hole
 	defer cancel()
 	lists := make([]wire.Holes, len(shards))
 	err = inWaves(len(shards), func(i int) *Error {
-		return c.caller.call(ctx, &wire.HoleList{Log: info.Log, Shard: shards[i].Shard}, &lists[i])
+		return c.caller.call(ctx, &wire.HoleList{Log: info.Log, Shard: shards[i].Shard}, &lists[i]).InLog(name)
 	})
 	if err != nil {
 		return Holes{}, err
@@ -148,7 +148,7 @@ func (c *Client) LostObjects(ctx context.Context, stream string) ([]LostObject, 
 		request := wire.FindLoss{Log: info.Log, Shard: uint32(i)}
 		for page := (wire.Loss{More: true}); page.More; {
 			if err := c.caller.call(ctx, &request, &page); err != nil {
-				return err
+				return err.InLog(stream)
 			}
 			for _, o := range page.Objects {
 				lost[i] = append(lost[i], LostObject{Shard: request.Shard, Name: o.Name, From: o.From, To: o.To, Damaged: o.Damaged})
@@ -185,6 +185,7 @@ func (c *Client) AcceptLoss(ctx context.Context, stream string, objects []LostOb
 		for page := range slices.Chunk(names[shard], wire.MaxLostObjects) {
 			request := &wire.AcceptLoss{Log: info.Log, Shard: shard, Objects: page}
 			err := c.caller.callAndNote(ctx, request, &wire.Done{}, func(*Error) { changed = true }) // an attempt may have succeeded
+			err = err.InLog(stream)
 			if err != nil && changed {
 				return err.WithClass(Unknown)
 			}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"time"
@@ -53,6 +54,8 @@ func ParseMessageID(s string) (MessageID, error) {
 // claim ends with its connection, so that may be too late; but after a restart or failover an ack
 // still counts unless the message has been redelivered. A late settlement fails with
 // ErrNoLongerOwner, of class [Unknown] if an earlier attempt may have succeeded.
+//
+// A test builds a Message with [margay.dev/client/clienttest.NewMessage].
 type Message struct {
 	Record
 	// Attempt is the number of this delivery, starting at 1. Released and postponed deliveries do
@@ -188,9 +191,12 @@ func (m *Message) settleWith(t settle.Token) *Settlement {
 	case m.claim.Op == opPublished && op == wire.SettleAck:
 		return &Settlement{} // it is done
 	case m.claim.Op != 0:
-		return &Settlement{err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())}
+		return &Settlement{err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID()).InLog(g.q.name)}
 	case g.err != nil:
-		return &Settlement{err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message)}
+		return &Settlement{err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message).InLog(g.q.name)}
+	case g.detached != nil:
+		m.claim.Op, g.detached.settlement = op, t
+		return &m.settlement
 	}
 	g.buffer.Settle(&m.claim, t)
 	g.returned()
@@ -244,7 +250,7 @@ func (s *Settlement) result() error {
 	}
 	e := *err
 	e.Message = "settle message " + s.m.ID().String() + ": " + e.Message
-	return &e
+	return e.InLog(s.m.g.q.name)
 }
 
 // Done returns a channel that is closed when the result is available.
@@ -294,7 +300,7 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 	x := m.extend(d, false, func(err *Error) { result <- err })
 	select {
 	case err := <-result:
-		return orNil(err)
+		return orNil(err.InLog(m.g.q.name))
 	case <-ctx.Done():
 		if x != nil {
 			m.g.mu.Lock()
@@ -316,6 +322,8 @@ func (m *Message) extend(d time.Duration, auto bool, done func(*Error)) *prefetc
 		done(code.New(code.NoLongerOwner, "extend the claim of %s: the message is already settled", m.ID()))
 	case g.err != nil:
 		done(g.err)
+	case g.detached != nil:
+		done(nil)
 	default:
 		return g.buffer.Extend(&m.claim, d, auto, time.Now(), done)
 	}
@@ -345,7 +353,7 @@ type PostponeError struct{ After time.Duration }
 
 func (p *PostponeError) Error() string { return fmt.Sprintf("postponed for %v", p.After) }
 
-// PostponeMessage returns an error that makes [Consumer.Handle] call [Message.Postpone]. A negative
+// PostponeMessage returns an error with which a [Handler] has [Message.Postpone] called. A negative
 // delay counts as zero. If the delay is too long, Handle logs the error, holds the message for a
 // second, and releases it. No attempt is counted then either.
 func PostponeMessage(after time.Duration) error { return &PostponeError{max(after, 0)} }
@@ -360,7 +368,7 @@ func (h *handler) postpone(ctx context.Context, m *Message, result error) {
 	if refused == nil || refused.Code != code.BadRequest {
 		return
 	}
-	h.g.c.cfg.logger.Error("releasing a message instead of postponing it", "queue", h.g.q.name, "group", h.g.group, "error", refused)
+	h.log(slog.LevelError, "releasing a message instead of postponing it", m, "error", refused)
 	wait.Sleep(ctx, refusedPostponeWait) // a release is redelivered at once
 	m.settle(wire.SettleRelease, 0, "")
 }

@@ -66,8 +66,7 @@ type config struct {
 	addresses   []string
 	credential  credential
 	tls         *tls.Config
-	logger      *slog.Logger
-	ownLogger   bool // the application has chosen logger
+	logger      *slog.Logger // nil for the default, until Connect replaces it with a limited one
 	bufferBytes int64
 	dialTimeout time.Duration
 	packetConn  func(ctx context.Context, address string) (net.PacketConn, error)
@@ -153,19 +152,19 @@ func WithTLSConfig(cfg *tls.Config) Option {
 	return option(func(c *config) { c.tls = cfg.Clone() })
 }
 
-// WithLogger logs events that no call returns, such as failed token renewals and data lost by a
-// shard. By default only the records that [Client.Close] cannot store are logged, to [slog.Default].
+// WithLogger sets the logger for events that no call returns. The default is [slog.Default]. To log nothing,
+// pass slog.New(slog.DiscardHandler).
+//
+// The client logs a [Handler]'s failed attempts, panics and dead letters, lost claims, groups that it has
+// created, a broker that is unreachable for 10 s, failed token renewals, and lost records. It logs no keys,
+// values or headers, but it does log the text of a handler's error. It writes at most 10 lines of one kind in
+// 10 s, and then the number of the others.
 func WithLogger(l *slog.Logger) Option {
-	return option(func(c *config) { c.logger, c.ownLogger = l, true })
+	return option(func(c *config) { c.logger = l })
 }
 
-// lossLogger returns the logger for lost records, which an application that sets nothing must see.
-func (c *config) lossLogger() *slog.Logger {
-	if c.ownLogger {
-		return c.logger
-	}
-	return slog.Default()
-}
+// lossLogger returns the logger for lost records.
+func (c *config) lossLogger() *slog.Logger { return c.logger }
 
 // WithBufferBytes limits the memory for unacknowledged records across all publishers. At the limit,
 // publishing blocks unless [FailWhenFull] is set. Publishers with few pending records share another

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"margay.dev/client/internal/settle"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -20,8 +21,7 @@ import (
 //	emails := c.Queue("emails")
 //	_, err := emails.Push(ctx, client.Record{Value: letter}, client.Delay(5*time.Minute))
 //
-//	workers, err := emails.Consume(ctx, "workers")
-//	err = workers.Handle(ctx, 8, func(ctx context.Context, m *client.Message) error { return send(ctx, m.Value) })
+//	err = emails.Work(ctx, "mailers", client.JSON(send), client.Concurrency(8))
 //
 // Delivery is at least once. Work is repeated if a consumer dies or loses its claim before
 // settling, if a push with an unknown outcome is repeated, or if a failure beyond the queue's
@@ -149,6 +149,11 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	case g.err != nil:
 		g.mu.Unlock()
 		return nil, g.err
+	case g.detached != nil:
+		m.claim.Op = opPublished
+		*g.detached = detached{settle.Token{Op: wire.SettleAck}, slices.Clone(recs)}
+		g.mu.Unlock()
+		return make([]Ack, len(recs)), nil
 	}
 	m.claim.Op = opPublishing
 	c, deliveryID := m.claim.Token()

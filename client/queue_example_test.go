@@ -73,8 +73,8 @@ func ExampleConsumer_Messages() {
 	}
 }
 
-// Process eight messages at a time. On shutdown, finish those in progress and release the rest.
-func ExampleConsumer_Handle() {
+// Process eight messages at a time. On SIGTERM, finish those in progress and release the rest.
+func ExampleQueue_Work() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	c, err := client.ConnectNamed(ctx, "local")
@@ -83,29 +83,18 @@ func ExampleConsumer_Handle() {
 	}
 	defer c.Close()
 
-	workers, err := c.Queue("emails").Consume(ctx, "workers", client.Concurrency(8))
-	if err != nil {
-		log.Fatal(err)
-	}
-	context.AfterFunc(ctx, func() {
-		late, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-		defer cancel()
-		if err := workers.Drain(late); err != nil {
-			log.Print(err)
+	type Email struct{ To string }
+	mail := func(ctx context.Context, m *client.Message, e Email) error {
+		if e.To == "" {
+			return client.RejectMessage(errors.New("no address")) // retrying would not help
 		}
-	})
-	errNoAddress := errors.New("no such address")
-	err = workers.Handle(context.Background(), 8, func(ctx context.Context, m *client.Message) error {
 		err := send(ctx, m) // the claim is extended automatically; ctx ends if it is lost
-		switch {
-		case errors.Is(err, errNoAddress):
-			return client.RejectMessage(err) // retrying would not help
-		case errors.Is(err, client.ErrOverloaded):
+		if errors.Is(err, client.ErrOverloaded) {
 			return client.RetryAfter(time.Minute, err)
 		}
 		return err // nil acks the message; an error or panic nacks it
-	})
-	if !errors.Is(err, client.ErrClosed) {
+	}
+	if err := c.Queue("emails").Work(ctx, "mailers", client.JSON(mail), client.Concurrency(8)); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -20,16 +20,17 @@ func byName[T any](ctx context.Context, p *Publisher, op func() (T, error)) (T, 
 	cached := p.route.Load()
 	v, err := op()
 	if err != nil && p.recreated(ctx, cached, err) {
-		return op()
+		v, err = op()
 	}
-	return v, err
+	return v, inLog(err, p.name)
 }
 
 // writeByName is byName for a write. One that expects a version is not repeated, because that
 // version belongs to the deleted log.
 func writeByName(ctx context.Context, p *Publisher, o *recordOptions, write func() (Ack, error)) (Ack, error) {
 	if o.version != 0 {
-		return write()
+		ack, err := write()
+		return ack, inLog(err, p.name)
 	}
 	return byName(ctx, p, write)
 }
@@ -44,7 +45,7 @@ func iterateByName[T any](ctx context.Context, p *Publisher, seq iter.Seq2[T, er
 				return
 			}
 			cached = nil
-			if !yield(v, err) {
+			if !yield(v, inLog(err, p.name)) {
 				return
 			}
 		}

@@ -259,6 +259,9 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 }
 
 func (c *caller) exchange(ctx context.Context, attempt int, target *routing.Target, request, response wire.Frame) *Error {
+	if request.Type() == wire.TypePing { // brokers accept it only on the control lane
+		return code.From(target.Open(ctx, link.Requests, func(conn *link.Conn) error { return conn.AwaitPong(ctx) }))
+	}
 	r := c.ask(ctx, target, request, attempt > 1)
 	if r.err != nil {
 		return code.From(r.err)

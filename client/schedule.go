@@ -253,7 +253,7 @@ func (q *Queue) withSchedules(ctx context.Context, request func(context.Context,
 	if q.pub.recreated(ctx, r, err) {
 		return q.withSchedules(ctx, request)
 	}
-	return err
+	return err.InLog(q.name)
 }
 
 // Info describes the schedule. It needs the grant to publish, consume or manage; see also

@@ -97,7 +97,7 @@ func (c *Client) Subscribe(ctx context.Context, name string, opts ...SubscribeOp
 	if e != nil {
 		s.cancel()
 		s.wg.Wait()
-		return nil, e
+		return nil, e.InLog(name)
 	}
 	c.mu.Lock()
 	if c.closed {
@@ -137,7 +137,7 @@ func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 			var rec Record
 			ok, err := s.read(ctx, &rec, given)
 			if err != nil {
-				yield(Record{}, err)
+				yield(Record{}, err.InLog(s.name))
 				return
 			}
 			if !ok || !yield(rec, nil) {
@@ -145,6 +145,46 @@ func (s *Subscription) Records(ctx context.Context) iter.Seq2[Record, error] {
 			}
 		}
 	}
+}
+
+// Batches is like [Subscription.Records], but yields the records that have arrived, from 1 to limit, without
+// waiting for more. [Subscription.Position] is then the token after the batch, so a read model can store both
+// in one transaction. With [Durable], a batch counts as read when the next is requested. Each batch is a new
+// slice.
+func (s *Subscription) Batches(ctx context.Context, limit int) iter.Seq2[[]Record, error] {
+	return func(yield func([]Record, error) bool) {
+		if limit < 1 {
+			yield(nil, code.New(code.BadRequest, "read %s in batches of %d records: want at least 1", s.name, limit))
+			return
+		}
+		given := &holding{}
+		defer s.leave(given)
+		for {
+			s.asked(given)
+			var first Record
+			ok, err := s.read(ctx, &first, given)
+			if err != nil {
+				yield(nil, err.InLog(s.name))
+				return
+			}
+			if !ok || !yield(s.appendArrived([]Record{first}, limit, given), nil) {
+				return
+			}
+		}
+	}
+}
+
+// appendArrived appends received records until recs has limit of them.
+func (s *Subscription) appendArrived(recs []Record, limit int, given *holding) []Record {
+	for len(recs) < limit {
+		var rec Record
+		// The position includes recs, so they must precede an error. The next pull returns it again.
+		if ok, _ := s.pull(&rec, given); !ok {
+			break
+		}
+		recs = append(recs, rec)
+	}
+	return recs
 }
 
 // read fills rec, which must be zero, with the next record. ok is false at the requested end.

@@ -58,7 +58,7 @@ func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]T
 	starts, errs := make([]wire.Trimmed, len(shards)), make([]*Error, len(shards))
 	err = changeShards(shards, func(i int) *Error {
 		errs[i] = c.caller.call(ctx, &wire.Trim{Log: info.Log, Shard: shards[i], Kind: before.kind, At: before.at}, &starts[i])
-		return errs[i]
+		return errs[i].InLog(stream)
 	})
 	done := make([]Trimmed, 0, len(shards))
 	for i, s := range shards {

@@ -182,7 +182,7 @@ func (w *Watch) Changes(ctx context.Context) iter.Seq2[Change, error] {
 		for {
 			var ch Change
 			if err := w.next(ctx, &ch, nil); err != nil {
-				yield(Change{}, err)
+				yield(Change{}, err.InLog(w.k.name))
 				return
 			}
 			if !yield(ch, nil) {

@@ -102,7 +102,7 @@ func (s *sites) connect(ctx context.Context, data string) (*client.Client, error
 	if err != nil {
 		return nil, err
 	}
-	c, err := client.Connect(ctx, bypass(k.Addresses[0]), client.WithContext(*k))
+	c, err := client.Internal.Connect(ctx, bypass(k.Addresses[0]), client.WithContext(*k))
 	if err == nil {
 		s.cleanup = append(s.cleanup, c.Close)
 	}

@@ -63,7 +63,7 @@ func connectMargay(ctx context.Context, api *control.Client, transport, address 
 	if transport == "tls" {
 		address = "margay+tls://" + address
 	}
-	c, err := client.Connect(ctx, address, opts...)
+	c, err := client.Internal.Connect(ctx, address, opts...)
 	return &margayClient{Client: c, api: api, publishers: map[string]*client.Publisher{}, caches: map[string]*client.Cache{}}, err
 }
 

@@ -121,5 +121,5 @@ func (b *bench) connect(ctx context.Context) (*client.Client, error) {
 			cc.Addresses[i] = "margay+tls://" + address
 		}
 	}
-	return client.Connect(ctx, "", client.WithContext(cc))
+	return client.Internal.Connect(ctx, "", client.WithContext(cc))
 }

@@ -117,7 +117,7 @@ func (r *run) sampleUsage(ctx context.Context) error {
 
 // visit connects, subscribes and disconnects without ending the subscription.
 func (r *run) visit(ctx context.Context) error {
-	c, err := client.Connect(ctx, "", client.WithContext(r.cluster.Context()))
+	c, err := client.Internal.Connect(ctx, "", client.WithContext(r.cluster.Context()))
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func connect(ctx context.Context, c *local.Cluster, transport string, opts ...cl
 	if transport == overTLS {
 		address = "margay+tls://" + strings.Join(cc.Addresses, ",")
 	}
-	return client.Connect(ctx, address, append(opts, client.WithContext(cc))...)
+	return client.Internal.Connect(ctx, address, append(opts, client.WithContext(cc))...)
 }
 
 // start starts the clients. It arranges for stop to be called if the program ends.

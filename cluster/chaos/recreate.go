@@ -67,7 +67,7 @@ func (t target) publishAsNewcomers(ctx context.Context) []error {
 		wg.Go(func() {
 			cc := t.Context()
 			cc.Addresses = seeds[i]
-			c, err := client.Connect(ctx, "", client.WithContext(cc))
+			c, err := client.Internal.Connect(ctx, "", client.WithContext(cc))
 			if err == nil {
 				defer c.Close()
 				_, err = c.Publisher(recreatedLog).Publish(ctx, client.Record{Key: fmt.Append(nil, i), Value: []byte("new")})
@@ -85,7 +85,7 @@ func (t target) checkNewcomers(ctx context.Context, results []error) error {
 	if _, err := t.Await(ctx, recreatedLog, local.Online); err != nil {
 		return err
 	}
-	c, err := client.Connect(ctx, "", client.WithContext(t.Context()))
+	c, err := client.Internal.Connect(ctx, "", client.WithContext(t.Context()))
 	if err != nil {
 		return err
 	}

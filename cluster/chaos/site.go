@@ -131,7 +131,7 @@ func (r *run) checkPromoted(ctx context.Context, dir string, report *site.Report
 			return err
 		}
 		cc.APIKey = r.cluster.Context().APIKey
-		promoted, err := client.Connect(ctx, "", client.WithContext(*cc))
+		promoted, err := client.Internal.Connect(ctx, "", client.WithContext(*cc))
 		if err != nil {
 			return err
 		}

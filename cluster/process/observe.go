@@ -18,7 +18,7 @@ func (p *Process) Connect(opts ...client.Option) *client.Client {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
 	defer cancel()
-	c, err := client.Connect(ctx, "", append([]client.Option{client.WithContext(p.Context())}, opts...)...)
+	c, err := client.Internal.Connect(ctx, "", append([]client.Option{client.WithContext(p.Context())}, opts...)...)
 	if err != nil {
 		p.t.Fatalf("connect: %v", err)
 	}

@@ -76,7 +76,7 @@ func (t *trial) openGauge(ctx context.Context) (g gauge, err error) {
 	if g.api, err = control.NewClient(t.context.Client()); err != nil {
 		return g, err
 	}
-	if g.client, err = client.Connect(ctx, "", client.WithContext(t.context)); err != nil {
+	if g.client, err = client.Internal.Connect(ctx, "", client.WithContext(t.context)); err != nil {
 		g.api.Close()
 	}
 	return g, err

@@ -86,7 +86,7 @@ func (d *Dialer) connect(ctx context.Context, b api.Brokers) (*client.Client, er
 	if d.Dial != nil {
 		opts = append(opts, client.WithTCPConn(d.dialTCP))
 	}
-	return client.Connect(ctx, strings.Join(seeds, ","), opts...)
+	return client.Internal.Connect(ctx, strings.Join(seeds, ","), opts...)
 }
 
 func (d *Dialer) dialTCP(ctx context.Context, address string) (net.Conn, error) {

@@ -146,6 +146,11 @@ func TestChecks(t *testing.T) {
 		"B-trees in fields": {checkSource, map[string]string{
 			"a/a.go": spdx + "// Package a does.\npackage a\ntype t struct {\n\trows *btree.Map[int, int]\n}\ntype bare btree.Map[int, int]\n",
 		}, []string{"a/a.go:6: a field has a type of package btree"}},
+		"clients that log to slog.Default": {checkSource, map[string]string{
+			"a/a.go":        spdx + "// Package a calls client.Connect(ctx).\npackage a\nvar _, _ = client.Connect(ctx)\n",
+			"a/b.go":        spdx + "package a\nvar _, _ = client.Internal.Connect(ctx)\n",
+			"examples/e.go": spdx + "// Package e does.\npackage e\nvar _, _ = client.Connect(ctx)\n",
+		}, []string{"a/a.go:5: this client would log"}},
 		"comments that are fragments": {checkComments, map[string]string{
 			"a.go": `package a
 type t struct {

@@ -37,10 +37,14 @@ var (
 	longReason = regexp.MustCompile(`(?m)^// Long: \S`)
 	btreeField = regexp.MustCompile(`struct \{\n(?:\t.*\n|\n)*?\t\w+ +\*?btree\.`)
 	readsEnv   = regexp.MustCompile(`\bos\.(Getenv|LookupEnv|Environ)\(`)
+	connects   = regexp.MustCompile(`(?m)^[^/\n]*\bclient\.Connect(Named|Default)?\(`)
 )
 
-// checkSource requires a package comment, refuses B-trees as fields, and warns of long files and of
-// environment reads outside cmd.
+// connectsAsApplication lists the code whose clients are an application's, and so may log to slog.Default.
+var connectsAsApplication = []string{"examples/", "cluster/cluster.go", "cluster/margaytest/"}
+
+// checkSource requires a package comment, refuses B-trees as fields and clients that log to slog.Default, and
+// warns of long files and of environment reads outside cmd.
 func checkSource(t *tree) []finding {
 	var found []finding
 	documented := make(map[string]bool)
@@ -65,6 +69,13 @@ func checkSource(t *tree) []finding {
 			found = append(found, finding{
 				path: name, line: 1 + strings.Count(text[:at[1]], "\n"),
 				message: "a field has a type of package btree, which slows down every build: see broker/group/tree.go",
+			})
+		}
+		isApplication := slices.ContainsFunc(connectsAsApplication, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		if at := connects.FindStringIndex(text); at != nil && !isApplication {
+			found = append(found, finding{
+				path: name, line: 1 + strings.Count(text[:at[0]], "\n"),
+				message: "this client would log to slog.Default: use client.Internal.Connect",
 			})
 		}
 		if !slices.ContainsFunc([]string{"cmd", "tools", "bench", "cluster"}, func(d string) bool { return inside(name, d) }) {

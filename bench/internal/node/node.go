@@ -49,7 +49,7 @@ func (n *Node) Close() { n.api.Close() }
 
 // Connect dials over quic or tls.
 func (n *Node) Connect(ctx context.Context, transport string, more ...client.Option) (*client.Client, error) {
-	return client.Connect(ctx, n.address(transport), append([]client.Option{client.WithContext(n.context)}, more...)...)
+	return client.Internal.Connect(ctx, n.address(transport), append([]client.Option{client.WithContext(n.context)}, more...)...)
 }
 
 func (n *Node) address(transport string) string {

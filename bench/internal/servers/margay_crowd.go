@@ -41,7 +41,7 @@ func ServeCrowd(ctx context.Context, args []string, in io.Reader, out io.Writer)
 		options = []client.Option{client.WithCA([]byte(k.CA)), client.WithToken(args[3])}
 	}
 	return crowd.Serve(ctx, in, out, func(connecting context.Context, number int) (crowd.Publish, error) {
-		c, err := client.Connect(connecting, address, options...)
+		c, err := client.Internal.Connect(connecting, address, options...)
 		if err != nil {
 			return nil, err
 		}

@@ -75,6 +75,9 @@ func (l *Link) dialOf(ctx context.Context, c candidate, connect connectFunc) *di
 		conn, err := l.cfg.Pacer.dial(dialing, c.address, l.Searching, connect)
 		cancel()
 		spare := l.endDial(c, d, conn, err)
+		if conn != nil {
+			l.noteConnected(c.address)
+		}
 		if l.cfg.DialEnded != nil {
 			l.cfg.DialEnded()
 		}

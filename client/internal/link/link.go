@@ -64,6 +64,7 @@ type Link struct {
 	wg     sync.WaitGroup
 	// established starts as Config.Established, and is set by the first connection.
 	established atomic.Bool
+	outage      outage
 
 	mu      sync.Mutex
 	current *Conn
@@ -118,7 +119,9 @@ func (l *Link) await(ctx context.Context, oneRound bool) (*Conn, error) {
 	case <-failed:
 		return nil, l.leave(s, errOneRound)
 	case <-ctx.Done():
-		return nil, l.leave(s, ctx.Err())
+		err := l.leave(s, ctx.Err())
+		l.noteFailure(err) // callers may all leave before a round of dials has failed
+		return nil, err
 	}
 }
 

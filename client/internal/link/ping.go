@@ -120,6 +120,25 @@ func (c *Conn) Ping() {
 	}
 }
 
+// maxPongCheck is the longest interval at which [Conn.AwaitPong] looks for its pong.
+const maxPongCheck = 50 * time.Millisecond
+
+// AwaitPong pings, and waits for the next pong.
+func (c *Conn) AwaitPong(ctx context.Context) error {
+	c.Ping()
+	sent := c.pinged.Load() // a pong resets it, and a later ping sets another time
+	for n := 0; sent != 0 && c.pinged.Load() == sent; n++ {
+		select {
+		case <-time.After(backoff.Doubled(time.Millisecond, n, maxPongCheck)):
+		case <-c.Done():
+			return code.New(code.Unavailable, "ping %s: the connection was lost", c.Address)
+		case <-ctx.Done():
+			return code.New(code.Unavailable, "ping %s: no response: %w", c.Address, ctx.Err())
+		}
+	}
+	return nil
+}
+
 // Silence returns how long the oldest unanswered ping has waited, or zero if there is none. See also
 // [Conn.SilentFor].
 func (c *Conn) Silence() time.Duration {

@@ -102,6 +102,7 @@ func (l *Link) runSearch(ctx context.Context, s *search) *code.Error {
 		if err.Class == code.ClassFatal || !l.report(ctx, s, err) {
 			return err
 		}
+		l.noteFailure(err)
 		l.cfg.Logger.Debug("no connection to a broker", "try", round+1, "error", err)
 		// After a dial, the pacer delays the next one.
 		if !dialed && !wait.Sleep(ctx, max(retry.Next(), err.RetryAfter)) {

@@ -142,3 +142,10 @@ func (r *runningClaims) prune(now time.Time) (until time.Time) {
 	}
 	return until
 }
+
+// DetachedClaim returns a claim that no buffer has, for a message in an application's unit test. It must not be
+// passed to a [Buffer].
+func DetachedClaim(shard uint32, now time.Time, wait time.Duration) Claim {
+	claims := settle.Claims{Shard: shard, Group: 1, Generation: 1}
+	return Claim{from: &delivery{shard: &Shard{id: shard}, claims: claims, at: now, wait: wait}, deliveryID: 1}
+}

@@ -50,6 +50,8 @@ type Flight struct {
 	failed []fault
 	err    *code.Error
 
+	results int // tokens other than releases
+
 	readOnly atomic.Pointer[code.Error] // latest refusal by a read-only site; waiters read it without the book's lock
 }
 
@@ -68,8 +70,9 @@ type indexed struct {
 }
 
 type fault struct {
-	index uint32
-	code  code.Code
+	index   uint32
+	code    code.Code
+	release bool // the token is a release
 }
 
 // Len is the number of its tokens.
@@ -90,6 +93,9 @@ func (f *Flight) full() bool {
 func (f *Flight) add(t Token) uint32 {
 	i := uint32(len(f.tokens))
 	f.bytes += len(t.Reply)
+	if t.Op != wire.SettleRelease {
+		f.results++
+	}
 	if i == 0 {
 		f.runs, f.rising = 1, true
 	} else {
@@ -153,6 +159,24 @@ func (f *Flight) First() *code.Error {
 	return nil
 }
 
+// LostResults returns the number of failed tokens and the first one's error, once the flight has ended. It omits
+// releases, because the end of a claim returns its message too.
+func (f *Flight) LostResults() (n int, first *code.Error) {
+	if f.err != nil {
+		return f.results, f.err
+	}
+	for _, x := range f.failed {
+		if x.release {
+			continue
+		}
+		if n == 0 {
+			first = f.refusal(x.code)
+		}
+		n++
+	}
+	return n, first
+}
+
 func (f *Flight) refusal(c code.Code) *code.Error {
 	e := code.New(c, "a message of shard %d", f.Shard)
 	if c == code.StorageFull { // only a reply is refused so
@@ -175,7 +199,8 @@ func (f *Flight) fail(failed []wire.SettleFailed) *code.Error {
 		if int64(x.Run) >= int64(len(f.cut)) || x.Index >= f.cut[x.Run].Count {
 			return code.New(code.Protocol, "invalid settlement response: range %d of the request has no claim token %d", x.Run, x.Index)
 		}
-		f.failed = append(f.failed, fault{f.tokens[first[x.Run]+int(x.Index)].index, x.Code})
+		t := &f.tokens[first[x.Run]+int(x.Index)]
+		f.failed = append(f.failed, fault{t.index, x.Code, t.Op == wire.SettleRelease})
 	}
 	slices.SortFunc(f.failed, func(a, b fault) int { return cmp.Compare(a.index, b.index) })
 	return nil

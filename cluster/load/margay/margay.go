@@ -171,7 +171,7 @@ func (s *System) connect(ctx context.Context) (*client.Client, error) {
 	if s.cfg.BufferBytes > 0 {
 		options = append(options, client.WithBufferBytes(s.cfg.BufferBytes))
 	}
-	return client.Connect(ctx, s.cfg.Address, append(options, s.cfg.Options...)...)
+	return client.Internal.Connect(ctx, s.cfg.Address, append(options, s.cfg.Options...)...)
 }
 
 // Subscribe subscribes to all shards. A slow subscriber catches up and loses nothing.

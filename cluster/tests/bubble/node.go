@@ -252,5 +252,5 @@ func (n *Node) dial(ctx context.Context, at netip.Addr, opts ...client.Option) (
 		client.WithTCPConn(streams),
 		client.Internal.WithRand(n.b.Rand(fmt.Sprint("client", n.b.clients.Add(1)))), // two that drew alike would be one producer
 	}
-	return client.Connect(ctx, n.scheme+cmp.Or(n.seed, address), append(own, opts...)...)
+	return client.Internal.Connect(ctx, n.scheme+cmp.Or(n.seed, address), append(own, opts...)...)
 }

@@ -208,10 +208,37 @@ func clientRules() []mutation {
 			name: "commit-past-the-current-record",
 			why:  "R13: a record counts as read only when the next one is requested.",
 			file: "client/durable.go",
-			old:  "			if read && h.shard == sh {\n",
-			new:  "			if read && h.shard == sh && false {\n",
+			old:  "; read && held {\n",
+			new:  "; read && held && false {\n",
 
 			caught: by("cluster/tests/streams", "TestPositionsAreCommittedAutomatically"),
+		},
+		{
+			name: "commit-into-the-current-batch",
+			why:  "R13: a batch counts as read only when the next one is requested.",
+			file: "client/durable.go",
+			old:  "!held || rec.Offset < from {",
+			new:  "!held || rec.Offset != from {",
+
+			caught: by("cluster/tests/queues", "TestBatchCountsAsReadWhenTheNextIsRequested"),
+		},
+		{
+			name: "cancel-running-jobs-at-a-signal",
+			why:  "Each deploy would interrupt the running jobs.",
+			file: "client/consume_work.go",
+			old:  "g.Handle(jobs, ",
+			new:  "g.Handle(ctx, ",
+
+			caught: by("cluster/tests/queues", "TestSignalDuringShortJobsRunsEachOnce"),
+		},
+		{
+			name: "report-a-clean-end-despite-a-lost-job",
+			why:  "Work would return nil although a job runs again.",
+			file: "client/consume_work.go",
+			old:  "case g.unsettled != nil:",
+			new:  "case false:",
+
+			caught: by("cluster/tests/queues", "TestWorkReportsAJobThatIsLostWhileItDrains"),
 		},
 		{
 			name: "never-renew-the-token",

@@ -154,7 +154,7 @@ func (d *demo) connect(ctx context.Context) (err error) {
 			cc.Addresses = append(cc.Addresses, "margay+tls://"+address)
 		}
 	}
-	d.client, err = client.Connect(ctx, "", client.WithContext(cc))
+	d.client, err = client.Internal.Connect(ctx, "", client.WithContext(cc))
 	return err
 }
 

@@ -43,7 +43,7 @@ func (s *seeds) dial(ctx context.Context, credential string, opts []client.Optio
 		unanswered.Store(true)
 		return s.others(ctx, credential), nil
 	})
-	c, err := client.Connect(ctx, strings.Join(first, ","), append(opts, source)...)
+	c, err := client.Internal.Connect(ctx, strings.Join(first, ","), append(opts, source)...)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func dialRegistered(ctx context.Context, m *Management, opts []client.Option) (*
 		return nil, errors.New("no broker is registered")
 	}
 	source := client.WithSeedSource(func(context.Context) ([]string, error) { return *m.brokers.Load(), nil })
-	return client.Connect(ctx, strings.Join(first, ","), append(opts, source)...)
+	return client.Internal.Connect(ctx, strings.Join(first, ","), append(opts, source)...)
 }
 
 // others returns every address at which a broker may be.

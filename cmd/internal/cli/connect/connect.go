@@ -49,11 +49,10 @@ func (conn *Connector) Connect(ctx context.Context, t *Target, options ...client
 	if conn.Partial != nil {
 		options = append(options, conn.partialReads())
 	}
-	quiet := client.WithLogger(slog.New(slog.DiscardHandler)) // a command reports its own failures
-	options = append([]client.Option{client.WithContext(where), quiet}, options...)
+	options = append([]client.Option{client.WithContext(where)}, options...)
 	ctx, cancel := context.WithTimeout(ctx, conn.global.Timeout)
 	defer cancel()
-	c, err := client.Connect(ctx, address, options...)
+	c, err := client.Internal.Connect(ctx, address, options...)
 	if plane, ok := errors.AsType[controlPlaneError](err); ok {
 		do := controlPlaneAdvice(plane.ControlPlane()) + "; a new client needs it for a token"
 		return nil, exit.NoAnswerWithAdvice(err, "the control plane at "+plane.ControlPlane(), do)

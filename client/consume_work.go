@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"reflect"
+	"time"
+
+	"margay.dev/wire"
+	"margay.dev/wire/code"
+)
+
+// DefaultGracePeriod is the default for [GracePeriod]. It ends before the 30 s that Kubernetes allows a pod.
+const DefaultGracePeriod = 25 * time.Second
+
+// GracePeriod sets how long [Queue.Work] lets running jobs finish after its context has ended. It must be
+// positive. The default is [DefaultGracePeriod].
+func GracePeriod(d time.Duration) ConsumeOption {
+	return consumeOption(func(c *consumeConfig) { c.grace = d })
+}
+
+// Work runs a worker until ctx ends. It joins the group as [Queue.Consume] does, and calls h for each
+// message, on [Concurrency] goroutines. The result of h settles the message: nil acks it, and an error or
+// a panic fails the attempt. [Consumer.Handle] has the details. Failures are logged; see [WithLogger].
+//
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
+//	return c.Queue("emails").Work(ctx, "mailers", client.JSON(send), client.Concurrency(8))
+//
+// When ctx ends, Work releases the prefetched jobs, and lets the running ones finish. A handler's context
+// has the values of ctx, but ends only after the [GracePeriod], at the [TimeLimit], or with its claim. Work
+// returns nil if all of those jobs are durably settled, and their handlers have returned. After the grace
+// period it releases the rest, and returns [ErrTimeout] without waiting for their handlers.
+//
+// Work outlasts restarts and failovers. It returns an error before ctx ends only if it cannot join the
+// group, or if the consumer ends, as when the group is deleted or the client is closed.
+func (q *Queue) Work(ctx context.Context, group string, h Handler, opts ...ConsumeOption) error {
+	if h == nil {
+		return code.New(code.BadRequest, "work on %s: the handler is nil", q.name)
+	}
+	g, err := q.Consume(ctx, group, fitConcurrency(opts)...)
+	if err != nil {
+		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+			return nil // no job has started
+		}
+		return err
+	}
+	jobs := context.WithoutCancel(ctx)
+	handled := make(chan struct{})
+	var handleErr error
+	go func() { // it outlives Work only if a handler outlives the grace period
+		defer close(handled)
+		handleErr = g.Handle(jobs, g.cfg.concurrency, h)
+	}()
+	var failure error // why the worker stops before ctx has ended
+	select {
+	case <-ctx.Done():
+	case <-g.over:
+		failure = g.endedBy()
+	case <-handled:
+		failure = handleErr
+	}
+	grace, cancel := context.WithTimeout(jobs, g.cfg.grace)
+	defer cancel()
+	err = g.finishJobs(grace, handled)
+	if failure != nil {
+		return failure
+	}
+	return err
+}
+
+// fitConcurrency raises the default of [MaxInFlight] to the concurrency, which it would otherwise limit.
+func fitConcurrency(opts []ConsumeOption) []ConsumeOption {
+	cfg := defaultConsumeConfig()
+	for _, o := range opts {
+		o.applyConsume(&cfg)
+	}
+	limit := min(max(cfg.concurrency, DefaultMaxInFlight), wire.MaxInFlight)
+	return append([]ConsumeOption{MaxInFlight(limit)}, opts...)
+}
+
+// finishJobs drains and closes a worker's consumer. handled is closed when all handlers have returned.
+func (g *Consumer) finishJobs(grace context.Context, handled <-chan struct{}) error {
+	// Drain would end the context of a handler that has settled its own message, so it has to wait.
+	g.stopReceiving()
+	var late *Error
+	select {
+	case <-handled:
+	case <-grace.Done():
+		late = ended(grace, Refused, "work on %s: a handler was still running after the grace period of %v", g.q.name, g.cfg.grace)
+	}
+	if err := g.Drain(grace); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.buffer.Out() > 0: // the consumer has ended before its jobs
+		return g.err
+	case g.unsettled != nil: // Drain leaves these to callers that hold the Settlement
+		return g.unsettled
+	default:
+		return orNil(late)
+	}
+}
+
+// endedBy returns the error that has ended the consumer.
+func (g *Consumer) endedBy() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return orNil(g.err)
+}
+
+// JSON returns a handler that decodes the message's value with [json.Unmarshal], and calls fn. If the value
+// does not decode, the message is rejected at once, and the dead letter has the decoder's message.
+func JSON[T any](fn func(ctx context.Context, m *Message, value T) error) Handler {
+	if fn == nil {
+		return nil // Work and Handle refuse it before any attempt fails
+	}
+	return func(ctx context.Context, m *Message) error {
+		var value T
+		if err := json.Unmarshal(m.Value, &value); err != nil {
+			return RejectMessage(&decodeError{err, reflect.TypeFor[T]()})
+		}
+		return fn(ctx, m, value)
+	}
+}
+
+// decodeError is the failure of [JSON] to decode a value.
+type decodeError struct {
+	err  error
+	into reflect.Type
+}
+
+func (e *decodeError) Error() string { return e.err.Error() }
+func (e *decodeError) Unwrap() error { return e.err }
+
+// LogValue omits the decoder's message, which may quote the value.
+func (e *decodeError) LogValue() slog.Value {
+	return slog.StringValue("the value is not JSON for " + e.into.String() + "; the dead letter has the reason")
+}
