@@ -201,9 +201,14 @@ func (b *Broker) WaitApplied(ctx context.Context, version uint64) error {
 // Report returns the health of the broker's shards.
 func (b *Broker) Report() host.Report { return b.host.Report() }
 
-// Measure returns the size, traffic and consumer lag of the shards that the broker leads. It waits
-// up to a second for busy shards, and then omits them.
-func (b *Broker) Measure(ctx context.Context) *brokerapi.Measurements { return b.usage.Measure(ctx) }
+// Unwell is like the field of [Broker.Report], for some shards.
+func (b *Broker) Unwell(shards []control.ShardRef) []host.Unwell { return b.host.Unwell(shards) }
+
+// Measure returns the size, traffic and consumer lag of the ordered logs, in the shards that the broker
+// leads. It waits up to a second for busy shards, and then omits them.
+func (b *Broker) Measure(ctx context.Context, order brokerapi.MeasureOrder) *brokerapi.Measurements {
+	return b.usage.Measure(ctx, order)
+}
 
 // Time returns the time by which records are stamped and expire; see [host.Host.Time].
 func (b *Broker) Time() time.Time { return b.host.Time() }

@@ -55,9 +55,11 @@ type Config struct {
 	// ReadOnly returns the broker's [brokerapi.Heartbeat.ReadOnly]. If it is not set, the read-only mode
 	// never becomes complete.
 	ReadOnly func() uint64
-	// Measure returns the usage of the broker's logs within a bounded time, or nil. If it is not set,
+	// Measure returns the usage of the ordered logs within a bounded time, or nil. If it is not set,
 	// the API reports all usage as unknown.
-	Measure func(context.Context) *brokerapi.Measurements
+	Measure func(context.Context, brokerapi.MeasureOrder) *brokerapi.Measurements
+	// Unwell returns those of the shards that are not open or cannot write. Optional.
+	Unwell func([]control.ShardRef) []control.StatusShard
 	// Tier has the broker examine or claim its store, within a bounded time. If it is not set, logs cannot
 	// become tiered.
 	Tier func(context.Context, brokerapi.TierOrder) brokerapi.TierReport

@@ -145,6 +145,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	cluster := coordinator.New(s.store, s.cfg.Logger, s.report)
 	cluster.MeasureLocal, cluster.AwaitLocal = s.cfg.Measure, s.cfg.AwaitBroker
+	cluster.LocalUnwell, cluster.LocalOrphans = s.cfg.Unwell, s.orphans
 	cluster.Formats = control.SupportedFormats(s.cfg.MaxFormat)
 	cluster.AdoptLocalFormat(ctx, s.cfg.RecordedFormat)
 	cluster.WithdrawAnnounced(ctx)
@@ -169,14 +170,19 @@ func (s *Server) report() brokerapi.Report {
 	if s.cfg.Status != nil {
 		r.Status = new(s.cfg.Status())
 	}
-	if s.cfg.Stored != nil {
-		stored, err := s.cfg.Stored()
-		if err != nil {
-			s.cfg.Logger.Warn("cannot list the shards on disk", "error", err)
-		}
-		r.Orphans = brokerapi.GroupOrphans(stored) // the coordinator skips those in the catalog
-	}
 	return r
+}
+
+// orphans lists all logs on the broker's disk. The coordinator skips those in the catalog.
+func (s *Server) orphans() []control.Orphan {
+	if s.cfg.Stored == nil {
+		return nil
+	}
+	stored, err := s.cfg.Stored()
+	if err != nil {
+		s.cfg.Logger.Warn("cannot list the shards on disk", "error", err)
+	}
+	return brokerapi.GroupOrphans(stored)
 }
 
 func (s *Server) bind(ctx context.Context) (string, error) {

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/internal/leader"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -38,6 +39,11 @@ type Unwell struct {
 	Log    string // the log's full name
 	State  State
 	Reason string
+}
+
+// Status returns u as the API shows it.
+func (u Unwell) Status() control.StatusShard {
+	return control.StatusShard{Log: u.Log, Shard: u.Ref.Shard, State: u.State.String(), Reason: u.Reason}
 }
 
 // Report is the host's health, for readiness and status.
@@ -82,28 +88,55 @@ func (h *Host) Report() Report {
 	for ref, s := range h.health.shards {
 		if open := h.health.open[ref]; open != nil {
 			r.ClockSkew = max(r.ClockSkew, open.Skew())
-			if err := leader.Damage(open); err != nil {
-				s.State, s.Reason = Quarantined, h.store.FaultText(err)
-			}
 		}
+		unwell := h.examine(&s, r.Unwritable)
 		r.Shards[s.State]++
 		switch s.State {
 		case Open:
-			s.Reason = r.Unwritable[ref]
-			if s.Reason == "" {
-				continue
-			}
 		case Quarantined: // waiting would not help, so it does not delay readiness
 			r.Quarantined[ref] = s.Reason
 		default:
 			r.Ready = false
 		}
-		r.Unwell = append(r.Unwell, s)
+		if unwell {
+			r.Unwell = append(r.Unwell, s)
+		}
 	}
 	slices.SortFunc(r.Unwell, func(a, b Unwell) int {
 		return cmp.Or(cmp.Compare(b.State, a.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Ref.Shard, b.Ref.Shard))
 	})
 	return r
+}
+
+// Unwell returns those of the shards that are not open or cannot write.
+func (h *Host) Unwell(shards []Ref) (found []Unwell) {
+	unwritable := h.disk.Unwritable()
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	for _, ref := range shards {
+		s, known := h.health.shards[ref]
+		if !known {
+			continue
+		}
+		if unwell := h.examine(&s, unwritable); unwell {
+			found = append(found, s)
+		}
+	}
+	return found
+}
+
+// examine adds the faults of an open shard to its published state. The caller holds health.mu.
+func (h *Host) examine(s *Unwell, unwritable map[Ref]string) (unwell bool) {
+	if open := h.health.open[s.Ref]; open != nil {
+		if err := leader.Damage(open); err != nil {
+			s.State, s.Reason = Quarantined, h.store.FaultText(err)
+		}
+	}
+	if s.State != Open {
+		return true
+	}
+	s.Reason = unwritable[s.Ref]
+	return s.Reason != ""
 }
 
 // noteHealth publishes the state of one shard.
@@ -182,4 +215,16 @@ func (h *Host) Shards() []*Shard {
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	return slices.Collect(maps.Values(h.health.open))
+}
+
+// ShardsAmong returns those of the shards that are open for clients.
+func (h *Host) ShardsAmong(refs []Ref) (shards []*Shard) {
+	h.health.mu.Lock()
+	defer h.health.mu.Unlock()
+	for _, ref := range refs {
+		if s := h.health.open[ref]; s != nil {
+			shards = append(shards, s)
+		}
+	}
+	return shards
 }

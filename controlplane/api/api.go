@@ -84,6 +84,10 @@ type API struct {
 	schemas schemaSurvey
 	history history.Recorder
 
+	rankedLogs      rankings[control.LogSummary, struct{}]
+	rankedShards    rankings[control.ShardDocument, struct{}]
+	rankedConsumers rankings[control.ConsumerLag, consumerSummary]
+
 	refusals  *limiter        // limits the refusals that were confirmed with the database
 	refreshes *pacedRefreshes // for the addresses that refusals limits
 }

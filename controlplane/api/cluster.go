@@ -24,6 +24,8 @@ type Cluster interface {
 	measurer
 	streamRecoverer
 	Nodes(ctx context.Context) []control.NodeDocument
+	// Addresses is like Nodes, with only the names and addresses. It is cheaper on a single node.
+	Addresses(ctx context.Context) []control.NodeDocument
 	Shards(ctx context.Context, log catalog.Name) ([]control.ShardDocument, error)
 	Events(ctx context.Context, after uint64) []control.Event
 	Orphans(ctx context.Context) []control.Orphan
@@ -86,7 +88,7 @@ func (a *API) registerCluster() {
 	seeds.Metadata = anyToken() // brokers give the same list to every client
 	huma.Register(a.huma, seeds, func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
 		var addresses []string
-		for _, n := range c.Nodes(ctx) {
+		for _, n := range c.Addresses(ctx) {
 			if n.PeerAddress != "" { // a single node has no successor to look for
 				addresses = append(addresses, n.Address)
 			}

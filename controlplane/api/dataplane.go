@@ -30,7 +30,7 @@ type DataPlane interface {
 	SchemaPlane
 }
 
-// Brokers lists the brokers in order of name, with a token for one request to them.
+// Brokers lists the brokers' addresses in order of name, with a token for one request to them.
 type Brokers struct {
 	Nodes []control.NodeDocument
 	Token string
@@ -114,7 +114,7 @@ func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func
 	}
 	tok, err := d.cfg.Issuer.IssueOnBehalf("control-plane", of(ctx).callerForBrokers(), grants, d.cfg.Wall().Add(brokerTokenLife))
 	if err == nil {
-		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Nodes(ctx), Token: tok})
+		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Addresses(ctx), Token: tok})
 	}
 	switch e := code.From(err); {
 	case e == nil:

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/control"
 )
 
@@ -48,14 +49,15 @@ func lagByLog(g *control.KafkaGroup) (all []control.ConsumerLag) {
 	return all
 }
 
-// consumers returns the Kafka groups of the logs that match accepts. If a coordinator does not respond,
+// consumers returns the Kafka groups of the selected logs. If a coordinator does not respond,
 // all of those logs are incomplete.
-func (k kafkaRoutes) consumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string) {
+func (k kafkaRoutes) consumers(ctx context.Context, q catalog.Query) (all []control.ConsumerLag, incomplete []string) {
 	if !k.inUse(ctx) {
 		return nil, nil
 	}
 	presets, namespaces := map[string]string{}, map[string]bool{}
-	for _, l := range k.cfg.Cluster.FindLogs(ctx, func(name, _ string) bool { return match(name) }) {
+	logs, _ := k.cfg.Cluster.FindLogs(ctx, q, catalog.Window{})
+	for _, l := range logs {
 		presets[l.Log], namespaces[l.Log[:strings.LastIndex(l.Log, "/")]] = l.Preset, true
 	}
 	// The lag of the other readers must still reach the caller in time.

@@ -217,34 +217,32 @@ func (k collection[Spec, Patch, Doc, List]) get(ctx context.Context, in *conditi
 	return out, nil
 }
 
-// listLogs reads pages from the store until its own page is full. It skips logs that the token may
-// not manage, and those of another preset.
+// listLogs skips the logs that the token may not manage.
 func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *listInput) (*listOutput[List], error) {
 	after, err := parseCursor(in.Cursor)
 	if err != nil {
 		return nil, k.api.fail(ctx, err)
 	}
 	claims := claimsOf(ctx)
-	items, last := []Doc{}, ""
-	for {
-		page, err := k.api.cfg.Logs.List(ctx, in.Tenant, in.Namespace, after, in.Limit+1)
-		if err != nil {
-			return nil, k.api.fail(ctx, err)
-		}
-		for i := range page {
-			if page[i].Preset != k.preset || !claims.Allows(token.Manage, page[i].FullName()) {
-				continue
-			}
-			if len(items) == in.Limit {
-				return &listOutput[List]{Body: k.list(items, cursor(last))}, nil
-			}
-			items, last = append(items, k.show(&page[i])), page[i].Name
-		}
-		if len(page) <= in.Limit {
-			return &listOutput[List]{Body: k.list(items, "")}, nil
-		}
-		after = page[len(page)-1].Name
+	q := catalog.Query{
+		Class:  catalog.Class(k.preset),
+		Prefix: control.FullName(in.Tenant, in.Namespace, ""),
+		Match:  func(log string) bool { return claims.Allows(token.Manage, log) },
 	}
+	page, err := k.api.cfg.Logs.List(ctx, q, q.Prefix+after, in.Limit+1)
+	if err != nil {
+		return nil, k.api.fail(ctx, err)
+	}
+	next := ""
+	if len(page) > in.Limit {
+		page = page[:in.Limit]
+		next = cursor(page[in.Limit-1].Name)
+	}
+	items := make([]Doc, len(page))
+	for i := range page {
+		items[i] = k.show(&page[i])
+	}
+	return &listOutput[List]{Body: k.list(items, next)}, nil
 }
 
 func (k collection[Spec, Patch, Doc, List]) update(ctx context.Context, in *updateInput[Patch]) (*logOutput[Doc], error) {

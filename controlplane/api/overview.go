@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -18,8 +19,8 @@ import (
 // Overview describes all logs and brokers at once, for dashboards.
 type Overview interface {
 	Traffic(ctx context.Context, span time.Duration) control.Traffic
-	AllShards(ctx context.Context) []control.ShardDocument
-	FindLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
+	FindShards(ctx context.Context, q catalog.Query) []control.ShardDocument
+	FindLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int)
 	// BrokerTraffic is like Traffic, for one broker.
 	BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic
 }
@@ -29,10 +30,6 @@ type SearchInput struct {
 	PageInput
 	Search string `query:"search" maxLength:"400" doc:"Text that the log's full name must contain, in any case"`
 	Log    string `query:"log" maxLength:"400" doc:"The log's exact full name"`
-}
-
-func (a *API) searchMatches(in *SearchInput, log string) bool {
-	return (in.Log == "" || control.StoredName(in.Log) == log) && a.nameContains(log, in.Search)
 }
 
 type findLogsInput struct {
@@ -64,10 +61,7 @@ func (a *API) registerOverview(o Overview) {
 	serve(a, route{
 		id: "find-shards", method: http.MethodGet, path: "/v1/shards", tag: "cluster", needs: orBackup(nil),
 		summary: "Search the shards of all logs. Those in the worst state come first.",
-	}, func(ctx context.Context, in *SearchInput) (*payload[control.Matches[control.ShardDocument]], error) {
-		found := slices.DeleteFunc(o.AllShards(ctx), func(s control.ShardDocument) bool { return !a.searchMatches(in, s.Log) })
-		return respond(pageOf(found, in.PageInput))
-	})
+	}, a.findShards)
 	serve(a, route{
 		id: "get-traffic", method: http.MethodGet, path: "/v1/traffic", tag: "cluster",
 		summary: "Get recent throughput and publish latency. Rates are per second and latencies in seconds.",
@@ -92,22 +86,62 @@ func describeCaller(ctx context.Context, _ *struct{}) (*payload[control.Caller],
 	return respond(out, nil)
 }
 
+func (a *API) findShards(ctx context.Context, in *SearchInput) (*payload[control.Matches[control.ShardDocument]], error) {
+	q := catalog.Query{Class: catalog.WithSystem, Log: control.StoredName(in.Log)}
+	q.Match = func(log string) bool { return a.nameContains(log, in.Search) }
+	page, _, err := a.rankedShards.page(ctx, [2]string{in.Log, in.Search}, in.PageInput, func() ([]control.ShardDocument, struct{}) {
+		return a.cfg.Cluster.FindShards(ctx, q), struct{}{}
+	})
+	return respond(page, err)
+}
+
+// logsQuery selects the logs of a search, among those on which the token has a grant.
+func (a *API) logsQuery(claims *token.Claims, in *findLogsInput) catalog.Query {
+	granted := func(log string) bool {
+		return slices.ContainsFunc(logActions(), func(action token.Action) bool { return claims.Allows(action, log) })
+	}
+	q := a.query(claims, logFilter{prefix: in.Prefix, log: in.Log, search: in.Search, granted: granted})
+	q.Class = catalog.Class(in.Preset)
+	switch {
+	case in.Renamed && in.Preset == "":
+		q.Class = catalog.Renamed
+	case in.Renamed: // a query has one class
+		others := q
+		q.Match = func(log string) bool { return a.kafkaNameOf(log) != "" && others.Accepts(log) }
+	}
+	return q
+}
+
+// pageOfLogs describes, and perhaps measures, a page of logs. In order of name, it examines no others.
+func (a *API) pageOfLogs(ctx context.Context, in *findLogsInput) (control.Matches[control.LogSummary], error) {
+	q, paging := a.logsQuery(claimsOf(ctx), in), historyPage(in.PageInput, in.History)
+	if in.Sort != "name" {
+		query := *in
+		query.PageInput = PageInput{}
+		page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
+			logs, _ := a.measureLogs(ctx, q, catalog.Window{})
+			slices.SortStableFunc(logs, func(a, b control.LogSummary) int {
+				return cmp.Compare(b.Usage.Figure(in.Sort), a.Usage.Figure(in.Sort))
+			})
+			return logs, struct{}{}
+		})
+		return page, err
+	}
+	window, err := paging.window()
+	if err != nil {
+		return control.Matches[control.LogSummary]{}, err
+	}
+	find := a.cfg.Cluster.FindLogs
+	if in.Usage || in.History > 0 {
+		find = a.measureLogs
+	}
+	logs, total := find(ctx, q, window)
+	return matches(logs, window, total), nil
+}
+
 func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control.Matches[control.LogSummary]], error) {
 	claims := claimsOf(ctx)
-	match := func(name, preset string) bool {
-		if in.Renamed && a.kafkaNameOf(name) == "" || in.Preset != "" && in.Preset != preset {
-			return false
-		}
-		return a.nameStartsWith(name, in.Prefix) && a.searchMatches(&in.SearchInput, name) && len(actionsOn(claims, name)) > 0
-	}
-	var found []control.LogSummary
-	var err error
-	if !in.Usage && in.Sort == "name" && in.History == 0 {
-		found = a.cfg.Cluster.FindLogs(ctx, match)
-	} else if found, err = a.measureLogs(ctx, match, in.Sort); err != nil {
-		return nil, err
-	}
-	page, err := pageOf(found, historyPage(in.PageInput, in.History))
+	page, err := a.pageOfLogs(ctx, in)
 	for i := range page.Items {
 		l := &page.Items[i]
 		l.KafkaName = a.kafkaNameOf(l.Log)
@@ -120,8 +154,12 @@ func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control
 	return respond(page, err)
 }
 
+func logActions() []token.Action {
+	return []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage}
+}
+
 func actionsOn(claims *token.Claims, log string) (granted []token.Action) {
-	for _, a := range []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage} {
+	for _, a := range logActions() {
 		if claims.Allows(a, log) {
 			granted = append(granted, a)
 		}
@@ -129,17 +167,29 @@ func actionsOn(claims *token.Claims, log string) (granted []token.Action) {
 	return granted
 }
 
-// pageOf returns one page of results. The cursor is an index, because their order can change.
-func pageOf[T any](all []T, in PageInput) (control.Matches[T], error) {
-	page := control.Matches[T]{Total: len(all)}
+// window returns the results that a page has if its cursor is an index.
+func (in PageInput) window() (catalog.Window, error) {
 	start, err := strconv.Atoi(cmp.Or(in.Cursor, "0"))
 	if err != nil || start < 0 {
-		return page, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
+		return catalog.Window{}, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 	}
-	rest := all[min(start, len(all)):]
-	if len(rest) > in.Limit {
-		rest, page.Next = rest[:in.Limit], strconv.Itoa(start+in.Limit)
+	return catalog.Window{Skip: start, Limit: in.Limit}, nil
+}
+
+// matches returns a page with a copy of the items in a window.
+func matches[T any](items []T, w catalog.Window, total int) control.Matches[T] {
+	page := control.Matches[T]{Items: append([]T{}, items...), Total: total}
+	if total-w.Skip > w.Limit {
+		page.Next = strconv.Itoa(w.Skip + w.Limit)
 	}
-	page.Items = append([]T{}, rest...)
-	return page, nil
+	return page
+}
+
+// pageOf returns one page of results. The cursor is an index, because their order can change.
+func pageOf[T any](all []T, in PageInput) (control.Matches[T], error) {
+	w, err := in.window()
+	if err != nil {
+		return control.Matches[T]{}, err
+	}
+	return matches(catalog.Cut(all, w), w, len(all)), nil
 }

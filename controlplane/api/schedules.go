@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -62,27 +63,23 @@ func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listin
 		x.After = schedule
 		listings = append(listings, x)
 	}
-	const catalogPage = 1000
-	for after := queue; ; {
-		page, err := d.cfg.Logs.List(ctx, in.Tenant, in.Namespace, after, catalogPage)
-		if err != nil {
-			return nil, "", err
-		}
-		for i := range page {
-			x, ok := scheduleListing(claims, page[i].FullName())
-			if !ok || page[i].Keep != control.KeepUnsettled {
-				continue
-			}
-			if len(listings) == queuesPerSchedulePage {
-				return listings, path.Base(listings[len(listings)-1].Queue), nil
-			}
-			listings = append(listings, x)
-		}
-		if len(page) < catalogPage {
-			return listings, "", nil
-		}
-		after = page[len(page)-1].Name
+	q := catalog.Query{Class: catalog.Unsettled, Prefix: control.FullName(in.Tenant, in.Namespace, "")}
+	q.Match = func(log string) bool {
+		_, allowed := scheduleListing(claims, log)
+		return allowed
 	}
+	page, err := d.cfg.Logs.List(ctx, q, q.Prefix+queue, queuesPerSchedulePage+1)
+	if err != nil {
+		return nil, "", err
+	}
+	for i := range page {
+		if len(listings) == queuesPerSchedulePage {
+			return listings, path.Base(listings[len(listings)-1].Queue), nil
+		}
+		x, _ := scheduleListing(claims, page[i].FullName())
+		listings = append(listings, x)
+	}
+	return listings, "", nil
 }
 
 // scheduleListing applies the brokers' rule: a consumer or a manager sees all of a queue's schedules, and a

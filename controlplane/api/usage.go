@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -22,8 +21,8 @@ const maxIncomplete = 100
 
 // measurer is the part of [Cluster] that asks the brokers for the usage of their logs.
 type measurer interface {
-	MeasureLogs(ctx context.Context, match func(name, preset string) bool) []control.LogSummary
-	MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string)
+	MeasureLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int)
+	MeasureConsumers(ctx context.Context, q catalog.Query) (all []control.ConsumerLag, incomplete []string)
 	MeasureQuota(ctx context.Context, target catalog.Name) control.QuotaUsage
 }
 
@@ -82,20 +81,16 @@ func allowsWholeLog(claims *token.Claims, log string, actions ...token.Action) b
 	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsKey(a, log, nil) })
 }
 
-// measureLogs returns the matching logs in the given order, with the usage that the token may see.
-func (a *API) measureLogs(ctx context.Context, match func(name, preset string) bool, order string) ([]control.LogSummary, error) {
-	m := a.cfg.Cluster
-	if m == nil {
-		return nil, code.New(code.Unsupported, "this control plane does not measure usage")
-	}
-	logs, claims := m.MeasureLogs(ctx, match), claimsOf(ctx)
+// measureLogs returns a window of the selected logs with the usage that the token may see, and counts them all.
+func (a *API) measureLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int) {
+	claims := claimsOf(ctx)
+	logs, total = a.cfg.Cluster.MeasureLogs(ctx, q, w)
 	for i := range logs {
 		if !allowsWholeLog(claims, logs[i].Log, token.Subscribe, token.Consume, token.Read, token.Manage) {
-			logs[i].Usage = nil // before sorting, which would reveal it
+			logs[i].Usage = nil // before any sorting, which would reveal it
 		}
 	}
-	slices.SortStableFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(b.Usage.Figure(order), a.Usage.Figure(order)) })
-	return logs, nil
+	return logs, total
 }
 
 // maySeeConsumers reports whether the token may see a log's consumers of a kind, or of some kind if
@@ -110,12 +105,33 @@ func maySeeConsumers(claims *token.Claims, log, kind string) bool {
 	return allowsWholeLog(claims, log, token.Subscribe, token.Manage)
 }
 
+// consumerSummary is the part of a page of consumers that describes all pages.
+type consumerSummary struct {
+	incomplete []string
+	totals     *control.ConsumerTotals
+}
+
 func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersInput) (control.ConsumerPage, error) {
-	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
-	matching := func(kind string) func(log string) bool {
-		return func(log string) bool {
-			return a.nameStartsWith(log, in.Prefix) && (in.Log == "" || control.StoredName(in.Log) == log) && maySeeConsumers(claims, log, kind)
+	query := *in
+	query.PageInput = PageInput{}
+	page, summary, err := a.rankedConsumers.page(ctx, query, historyPage(in.PageInput, in.History),
+		func() ([]control.ConsumerLag, consumerSummary) { return a.rankConsumers(ctx, m, in) })
+	for i := range page.Items {
+		c := &page.Items[i]
+		c.KafkaName = a.kafkaNameOf(c.Log)
+		if in.History > 0 {
+			c.History = a.history.OfConsumer(c, time.Duration(in.History)*time.Minute)
 		}
+	}
+	return control.ConsumerPage{Matches: page, Incomplete: summary.incomplete, Totals: summary.totals}, err
+}
+
+// rankConsumers measures all consumers that a search selects, and sorts them.
+func (a *API) rankConsumers(ctx context.Context, m measurer, in *findConsumersInput) ([]control.ConsumerLag, consumerSummary) {
+	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
+	matching := func(kind string) catalog.Query {
+		granted := func(log string) bool { return maySeeConsumers(claims, log, kind) }
+		return a.query(claims, logFilter{prefix: in.Prefix, log: in.Log, granted: granted})
 	}
 	var all, kafka []control.ConsumerLag
 	var incomplete, kafkaIncomplete []string
@@ -139,16 +155,8 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 		all[i].Stuck = a.history.Stuck(&all[i])
 	}
 	sortConsumers(all, in.Sort)
-	page, err := pageOf(all, historyPage(in.PageInput, in.History))
-	for i := range page.Items {
-		c := &page.Items[i]
-		c.KafkaName = a.kafkaNameOf(c.Log)
-		if in.History > 0 {
-			c.History = a.history.OfConsumer(c, time.Duration(in.History)*time.Minute)
-		}
-	}
 	listed := append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)
-	return control.ConsumerPage{Matches: page, Incomplete: listed, Totals: totalsOf(all, len(incomplete) == 0)}, err
+	return all, consumerSummary{incomplete: listed, totals: totalsOf(all, len(incomplete) == 0)}
 }
 
 func sortConsumers(all []control.ConsumerLag, order string) {

@@ -61,9 +61,8 @@ type Logs interface {
 	Create(ctx context.Context, l control.Log, leader string) (control.Log, error)
 	// Log returns the log with the name, or [ErrNotFound].
 	Log(ctx context.Context, n Name) (control.Log, error)
-	// List returns up to limit logs of a namespace whose names sort after the given one, in order
-	// of name.
-	List(ctx context.Context, tenant, namespace, after string, limit int) ([]control.Log, error)
+	// List returns up to limit of the selected logs whose full names sort after the given one.
+	List(ctx context.Context, q Query, after string, limit int) ([]control.Log, error)
 	// Update calls change on the log and stores the result. If version is neither zero nor the
 	// log's, it returns ErrVersion. If change fails, the log is untouched. change may run more than
 	// once. If it changes nothing, the version stays.

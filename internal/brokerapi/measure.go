@@ -3,20 +3,62 @@
 package brokerapi
 
 import (
+	"encoding/json"
 	"time"
 
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
 // MeasurePoll delivers a broker's measurements and waits until the instance wants new ones. The
-// response is the instance's latest round, which rises whenever a user asks for usage.
+// response is a [MeasureOrder].
 type MeasurePoll struct {
-	// Round is the response to the previous poll. Report was measured after it arrived.
+	// Round is that of the previous poll's order. Report was measured after the order arrived.
 	Round  uint64        `json:"round"`
 	Report *Measurements `json:"report,omitempty"`
+	// ReadsOrders is set by every broker but those of release 0.13, which get only the order's round, and
+	// measure all logs. Release 0.13 omits this; delete it in the next release.
+	ReadsOrders bool `json:"reads_orders,omitempty"`
 }
 
-// Measurements is the usage of the shards that one broker leads.
+// MeasureOrder names the logs that the instance's pending requests need.
+type MeasureOrder struct {
+	// Round rises whenever a user asks for usage.
+	Round uint64 `json:"round"`
+	// All orders every log, and Logs is then empty.
+	All  bool         `json:"all,omitempty"`
+	Logs []OrderedLog `json:"logs,omitempty"`
+}
+
+// UnmarshalJSON also accepts a bare round, which orders all logs. Release 0.13 sends this; delete it in
+// the next release.
+func (o *MeasureOrder) UnmarshalJSON(text []byte) error {
+	if json.Unmarshal(text, &o.Round) == nil {
+		o.All = true
+		return nil
+	}
+	type fields MeasureOrder // without this method
+	return json.Unmarshal(text, (*fields)(o))
+}
+
+// OrderedLog is a log that brokers are to measure.
+type OrderedLog struct {
+	ID     batch.LogID `json:"id"`
+	Name   string      `json:"name"` // the full name
+	Shards int         `json:"shards"`
+}
+
+// ShardsOf returns the shards of the logs.
+func ShardsOf(logs []OrderedLog) (shards []control.ShardRef) {
+	for _, l := range logs {
+		for shard := range uint32(l.Shards) {
+			shards = append(shards, control.ShardRef{Log: l.ID, Shard: shard})
+		}
+	}
+	return shards
+}
+
+// Measurements is the usage of the ordered logs, in the shards that one broker leads.
 type Measurements struct {
 	// Shards omits the shards that could not be measured.
 	Shards []ShardUsage `json:"shards,omitempty"`

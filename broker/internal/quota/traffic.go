@@ -78,13 +78,26 @@ func (s *Set) SampleTraffic(ctx context.Context, exists func(log string) bool) {
 
 // Traffic returns the logs that have had traffic, by full name.
 func (s *Set) Traffic() map[string]Traffic {
+	var logs []string
+	for key := range s.traffic.Range {
+		log, _ := key.(string)
+		logs = append(logs, log)
+	}
+	return s.TrafficOf(logs)
+}
+
+// TrafficOf is like [Set.Traffic], for the logs with the given full names.
+func (s *Set) TrafficOf(logs []string) map[string]Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	window := (trafficSamples-1)*trafficInterval + time.Since(s.sampled)
 	all := map[string]Traffic{}
-	for key := range s.traffic.Range {
-		log, _ := key.(string)
-		t := s.trafficOf(log)
+	for _, log := range logs {
+		counted, ok := s.traffic.Load(log)
+		if !ok {
+			continue
+		}
+		t := counted.(*logTraffic)
 		out := Traffic{Totals: t.load()}
 		for k, n := range out.Totals {
 			out.Rates[k] = float64(n-t.earlier[0][k]) / window.Seconds()

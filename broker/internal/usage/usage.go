@@ -32,12 +32,22 @@ type Meter struct {
 }
 
 // Measure returns the report for the control plane.
-func (m *Meter) Measure(ctx context.Context) *brokerapi.Measurements {
-	out := &brokerapi.Measurements{
-		Shards: m.measure(ctx, m.Host.Shards()), Rates: map[string][4]float64{}, Connections: m.Quotas.Connections(),
+func (m *Meter) Measure(ctx context.Context, order brokerapi.MeasureOrder) *brokerapi.Measurements {
+	out := &brokerapi.Measurements{Rates: map[string][4]float64{}, Connections: m.Quotas.Connections()}
+	var traffic map[string]quota.Traffic
+	if order.All {
+		out.Shards = m.measure(ctx, m.Host.Shards())
+		traffic = m.Quotas.Traffic()
+	} else {
+		out.Shards = m.measure(ctx, m.Host.ShardsAmong(brokerapi.ShardsOf(order.Logs)))
+		names := make([]string, len(order.Logs))
+		for i, l := range order.Logs {
+			names[i] = l.Name
+		}
+		traffic = m.Quotas.TrafficOf(names)
 	}
 	truncate(out.Shards, maxReported)
-	for log, t := range m.Quotas.Traffic() {
+	for log, t := range traffic {
 		if t.Rates != [4]float64{} {
 			out.Rates[log] = t.Rates
 		}

@@ -2,7 +2,7 @@
 
 package main
 
-// stuckRules decide which consumers are marked as stuck, and who sees a history.
+// stuckRules decide which consumers are marked as stuck, and who sees a history or a listing.
 func stuckRules() []mutation {
 	return []mutation{
 		{
@@ -31,6 +31,24 @@ func stuckRules() []mutation {
 			new:  "if in.History > 0 {",
 
 			caught: by("cluster/tests/tenants", "TestUsageFollowsGrants"),
+		},
+		{
+			name: "listing-ignores-a-narrow-grant",
+			why:  "A key for one log would see all logs of its namespace.",
+			file: "controlplane/api/log_query.go",
+			old:  ` || !f.granted(everyLog) {`,
+			new:  ` || everyLog == "" {`,
+
+			caught: by("controlplane", "TestLogSearchAgreesWithTheGrants"),
+		},
+		{
+			name: "listing-shares-a-ranking-between-grants",
+			why:  "A later page would show the logs of whoever had asked for the first.",
+			file: "controlplane/api/rankings.go",
+			old:  `claimsOf(ctx).Grants, query)`,
+			new:  `"", query)`,
+
+			caught: by("controlplane", "TestOnlyLaterPagesReuseARanking"),
 		},
 	}
 }

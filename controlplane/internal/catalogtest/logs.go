@@ -106,7 +106,7 @@ func testList(t *testing.T, o Opened) {
 	mustCreate(t, s, almost)
 	var all []string
 	for after := ""; ; {
-		page, err := s.List(t.Context(), "default", "default", after, 2)
+		page, err := s.List(t.Context(), catalog.Query{Prefix: "default/default/"}, after, 2)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func testList(t *testing.T, o Opened) {
 		for _, l := range page {
 			all = append(all, l.Name)
 		}
-		after = page[len(page)-1].Name
+		after = page[len(page)-1].FullName()
 	}
 	if got, want := fmt.Sprint(all), "[a a-b a.b ab b c]"; got != want {
 		t.Fatalf("listed %s, want %s", got, want)
@@ -125,7 +125,7 @@ func testList(t *testing.T, o Opened) {
 	if err := s.Delete(t.Context(), catalog.Name{Tenant: "default", Namespace: "default", Name: "ab"}, 0, nil); err != nil {
 		t.Fatal(err)
 	}
-	page, err := s.List(t.Context(), "default", "default", "ab", 1)
+	page, err := s.List(t.Context(), catalog.Query{Prefix: "default/default/"}, "default/default/ab", 1)
 	if err != nil || len(page) != 1 || page[0].Name != "b" {
 		t.Fatalf("after a deleted one: %v, %v", page, err)
 	}
@@ -285,7 +285,7 @@ func testTenants(t *testing.T, o Opened) {
 	if got, err := s.Log(t.Context(), name(b)); err != nil || got != b {
 		t.Fatalf("the other tenant's: %+v, %v", got, err)
 	}
-	if page, err := s.List(t.Context(), "t1", "default", "", 10); err != nil || len(page) != 0 {
+	if page, err := s.List(t.Context(), catalog.Query{Prefix: "t1/default/"}, "", 10); err != nil || len(page) != 0 {
 		t.Fatalf("%v, %v", page, err)
 	}
 }

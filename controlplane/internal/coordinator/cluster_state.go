@@ -40,13 +40,29 @@ type replica struct {
 // refreshWait bounds the wait for the database before a description falls back to the cached state.
 const refreshWait = 250 * time.Millisecond
 
-// withClusterState calls f with the best available state. It works while the database is down,
-// which is when operators need it most.
-func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState)) {
+// refresh loads the latest catalog if the database responds promptly. Descriptions thus work while the
+// database is down, which is when operators need them most.
+func (c *Coordinator) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, refreshWait)
 	defer cancel()
 	_ = c.store.Refresh(ctx)
-	all := c.fleet()
+}
+
+// withCatalog calls f with the best available catalog.
+func (c *Coordinator) withCatalog(ctx context.Context, f func(*store.State)) {
+	c.refresh(ctx)
+	c.store.Cached(f)
+}
+
+// withClusterState calls f with the best available state of the whole cluster. On a single node, its
+// cost rises with the number of shards, so a request about some logs uses [Coordinator.fleetFor].
+func (c *Coordinator) withClusterState(ctx context.Context, f func(*clusterState)) {
+	c.refresh(ctx)
+	c.describe(c.fleet(), f)
+}
+
+// describe calls f with the cached catalog and the given reports.
+func (c *Coordinator) describe(all fleet, f func(*clusterState)) {
 	c.store.Cached(func(st *store.State) { f(c.newClusterState(st, all)) })
 }
 
@@ -80,13 +96,19 @@ func (c *Coordinator) Nodes(ctx context.Context) (nodes []control.NodeDocument) 
 	return nodes
 }
 
-// Shards describes the shards of a log.
-func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []control.ShardDocument, err error) {
-	c.withClusterState(ctx, func(s *clusterState) {
-		for shard := range s.ShardsOf(s.Names[name]) {
-			shards = append(shards, s.shard(shard))
+// Addresses is like [Coordinator.Nodes], with only the brokers' names and addresses.
+func (c *Coordinator) Addresses(ctx context.Context) (nodes []control.NodeDocument) {
+	c.withCatalog(ctx, func(st *store.State) {
+		for _, n := range st.NodeList() {
+			nodes = append(nodes, control.NodeDocument{Name: n.ID, Address: n.Address, PeerAddress: n.PeerAddress})
 		}
 	})
+	return nodes
+}
+
+// Shards describes the shards of a log.
+func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) ([]control.ShardDocument, error) {
+	shards := c.describeShards(ctx, catalog.Query{Class: catalog.WithSystem, Log: name.String()})
 	if len(shards) == 0 {
 		return nil, fmt.Errorf("log %s: %w", name, catalog.ErrNotFound)
 	}
@@ -95,8 +117,8 @@ func (c *Coordinator) Shards(ctx context.Context, name catalog.Name) (shards []c
 
 // LogState returns a text that changes if the log is created again, updated or given more shards.
 func (c *Coordinator) LogState(ctx context.Context, name catalog.Name) (state string, err error) {
-	c.withClusterState(ctx, func(s *clusterState) {
-		if l, ok := s.Logs[s.Names[name]]; ok {
+	c.withCatalog(ctx, func(st *store.State) {
+		if l, ok := st.Logs[st.Names[name]]; ok {
 			state = fmt.Sprint(l.ID, l.Version, l.Shards)
 		}
 	})
@@ -108,8 +130,8 @@ func (c *Coordinator) LogState(ctx context.Context, name catalog.Name) (state st
 
 // Events returns the retained events whose ID is above after, oldest first.
 func (c *Coordinator) Events(ctx context.Context, after uint64) (events []control.Event) {
-	c.withClusterState(ctx, func(s *clusterState) {
-		events = slices.DeleteFunc(slices.Clone(s.Events), func(e control.Event) bool { return e.ID <= after })
+	c.withCatalog(ctx, func(st *store.State) {
+		events = slices.DeleteFunc(slices.Clone(st.Events), func(e control.Event) bool { return e.ID <= after })
 	})
 	return events
 }

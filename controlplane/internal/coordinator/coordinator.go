@@ -38,7 +38,11 @@ type Coordinator struct {
 	// Formats is this instance's range of format versions. It may be changed before the first use.
 	Formats control.FormatRange
 	// MeasureLocal measures the broker of a single node. It must be set before the first use, if at all.
-	MeasureLocal func(context.Context) *brokerapi.Measurements
+	MeasureLocal func(context.Context, brokerapi.MeasureOrder) *brokerapi.Measurements
+	// LocalUnwell returns those of a single node's shards that are not open or cannot write, and
+	// LocalOrphans the logs on its disk. They are set with MeasureLocal.
+	LocalUnwell  func([]control.ShardRef) []control.StatusShard
+	LocalOrphans func() []control.Orphan
 	// AwaitLocal waits until the broker of a single node has applied a version of the catalog. It must be
 	// set before the first use, if at all.
 	AwaitLocal func(ctx context.Context, version uint64)
@@ -134,6 +138,7 @@ func (c *Coordinator) nextHeartbeat() <-chan struct{} {
 // fleet is the latest report of each broker.
 type fleet map[string]report
 
+// fleet returns the reports. A single node creates its own now, and examines all its shards for that.
 func (c *Coordinator) fleet() fleet {
 	if c.local != nil {
 		r := c.local()
@@ -143,6 +148,41 @@ func (c *Coordinator) fleet() fleet {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.reports)
+}
+
+// fleetFor is like fleet, but a single node's report has only the faults of the given logs.
+func (c *Coordinator) fleetFor(logs []brokerapi.OrderedLog) fleet {
+	if c.local == nil {
+		return c.fleet()
+	}
+	r := report{Report: brokerapi.Report{Measures: true, Status: &control.Status{}}, received: time.Now()}
+	if c.LocalUnwell != nil {
+		r.Status.Shards.Unwell = c.LocalUnwell(brokerapi.ShardsOf(logs))
+	}
+	r.Node = c.localNode()
+	return fleet{r.Node: r}
+}
+
+// localNode returns the name of a single node's broker.
+func (c *Coordinator) localNode() (name string) {
+	c.store.Cached(func(st *store.State) {
+		for node := range st.Nodes { // there is one
+			name = node
+		}
+	})
+	return name
+}
+
+// fleetWithOrphans is like fleet, and has a single node list its disk for its report.
+func (c *Coordinator) fleetWithOrphans() fleet {
+	all := c.fleet()
+	if c.LocalOrphans != nil {
+		for node, r := range all {
+			r.Orphans = c.LocalOrphans()
+			all[node] = r
+		}
+	}
+	return all
 }
 
 // live returns the reports that are fresh and come from registered processes that follow this

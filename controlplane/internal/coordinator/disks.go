@@ -67,7 +67,9 @@ func inTransit(r *brokerapi.Replication) []string {
 
 // addSizes completes the planner's input with the last known sizes and with what c.disks remembers.
 func (c *Coordinator) addSizes(cluster *placement.Cluster) {
-	known, _ := c.measurements.snapshot()
+	c.measurements.mu.RLock()
+	defer c.measurements.mu.RUnlock()
+	known := &c.measurements.known
 	d := c.disks
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -38,8 +38,7 @@ func (r *rig) reportSizes() {
 	for _, a := range r.snapshot().Assignments {
 		m.Shards = append(m.Shards, brokerapi.ShardUsage{Shard: a.Ref(), Bytes: r.shardBytes})
 	}
-	round, _ := r.measurements.currentRound()
-	r.store.Cached(func(st *store.State) { r.measurements.add(st, "b1", round, &m) })
+	r.store.Cached(func(st *store.State) { r.measurements.add(st, "b1", r.measurements.order(st, "b1").Round, &m) })
 }
 
 // withDisks runs f with four brokers, of which b4 is empty, and ten shards of 1 GiB on disks of 20 GiB.

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -20,7 +19,7 @@ import (
 // measuredCluster is a [clusterState] with the result of one round of measurements.
 type measuredCluster struct {
 	*clusterState
-	known measured
+	known *measured
 	round uint64
 }
 
@@ -139,33 +138,33 @@ func (t *usageSum) logUsage(preset string) *control.LogUsage {
 }
 
 // MeasureLogs is like [Coordinator.FindLogs], and adds each log's usage.
-func (c *Coordinator) MeasureLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
-	c.measure(ctx, func(s *measuredCluster) {
-		logs = s.findLogs(match, func(id batch.LogID, d *control.LogSummary) {
+func (c *Coordinator) MeasureLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int) {
+	selected, total := c.selectLogs(ctx, q, w)
+	c.measure(ctx, selected, func(s *measuredCluster) {
+		for l := range s.remaining(selected) {
 			var t usageSum
-			s.addLog(&t, id, nil)
+			s.addLog(&t, l.ID, nil)
+			d := s.summary(l)
 			d.Usage = t.logUsage(d.Preset)
-		})
+			logs = append(logs, d)
+		}
 	})
-	return logs
+	return logs, total
 }
 
-// MeasureConsumers returns the groups and durable subscriptions of the logs that match accepts, in
-// no particular order. Incomplete names the logs that may have more, in order.
-func (c *Coordinator) MeasureConsumers(ctx context.Context, match func(log string) bool) (all []control.ConsumerLag, incomplete []string) {
-	c.measure(ctx, func(s *measuredCluster) {
-		for _, id := range s.Names {
-			l := s.Logs[id]
-			if !match(l.FullName()) {
-				continue
-			}
-			found, complete := s.consumers(id, control.ConsumerLag{Log: l.FullName(), Preset: l.Preset})
-			if all = append(all, found...); !complete {
-				incomplete = append(incomplete, l.FullName())
+// MeasureConsumers returns the groups and durable subscriptions of the selected logs, in no particular
+// order. Incomplete names the logs that may have more, in order.
+func (c *Coordinator) MeasureConsumers(ctx context.Context, q catalog.Query) (all []control.ConsumerLag, incomplete []string) {
+	selected, _ := c.selectLogs(ctx, q, catalog.Window{})
+	c.measure(ctx, selected, func(s *measuredCluster) {
+		for l := range s.remaining(selected) {
+			found, complete := s.consumers(l.ID, control.ConsumerLag{Log: l.Name, Preset: s.Logs[l.ID].Preset})
+			all = append(all, found...)
+			if !complete {
+				incomplete = append(incomplete, l.Name)
 			}
 		}
 	})
-	slices.Sort(incomplete)
 	return all, incomplete
 }
 
@@ -206,14 +205,17 @@ func (s *measuredCluster) consumers(id batch.LogID, blank control.ConsumerLag) (
 // MeasureQuota returns the usage of a log, or of a tenant if target has no name. It does not set the
 // limits.
 func (c *Coordinator) MeasureQuota(ctx context.Context, target catalog.Name) (out control.QuotaUsage) {
-	c.measure(ctx, func(s *measuredCluster) {
+	q := catalog.Query{Class: catalog.WithSystem, Prefix: target.Tenant + "/"}
+	if target.Name != "" {
+		q.Log = target.String()
+	}
+	selected, _ := c.selectLogs(ctx, q, catalog.Window{})
+	c.measure(ctx, selected, func(s *measuredCluster) {
 		var t usageSum
 		var logs int64
-		for name, id := range s.Names {
-			if name == target || target.Name == "" && name.Tenant == target.Tenant {
-				s.addLog(&t, id, nil)
-				logs++
-			}
+		for l := range s.remaining(selected) {
+			s.addLog(&t, l.ID, nil)
+			logs++
 		}
 		u := t.logUsage("")
 		out.Measurement, out.Used.StoredBytes = u.Measurement, u.LiveBytes

@@ -16,7 +16,8 @@ import (
 
 // Orphans returns the logs that are on a live broker's disk but not in the catalog.
 func (c *Coordinator) Orphans(ctx context.Context) (orphans []control.Orphan) {
-	c.withClusterState(ctx, func(s *clusterState) {
+	c.refresh(ctx)
+	c.describe(c.fleetWithOrphans(), func(s *clusterState) {
 		for node, r := range s.live {
 			for _, o := range r.Orphans {
 				id, err := batch.ParseLogID(o.ID)

@@ -3,13 +3,15 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"time"
 
-	"margay.dev/wire/batch"
+	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/internal/store"
+	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/control"
 )
 
@@ -46,49 +48,73 @@ func (c *Coordinator) BrokerTraffic(ctx context.Context, node string, span time.
 	return out
 }
 
-// AllShards describes the shards of every log, worst state first and then by name.
-func (c *Coordinator) AllShards(ctx context.Context) (shards []control.ShardDocument) {
-	c.withClusterState(ctx, func(s *clusterState) {
-		for _, id := range s.Names {
-			for shard := range s.ShardsOf(id) {
+// selectLogs returns a window of the logs that q selects, and the number of all.
+func (c *Coordinator) selectLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []brokerapi.OrderedLog, total int) {
+	c.withCatalog(ctx, func(st *store.State) {
+		all := st.Select(q)
+		total = len(all)
+		for _, l := range catalog.Cut(all, w) {
+			logs = append(logs, brokerapi.OrderedLog{ID: l.ID, Name: l.Name, Shards: st.Logs[l.ID].Shards})
+		}
+	})
+	return logs, total
+}
+
+// remaining iterates over those of the selected logs that have not been deleted since.
+func (s *clusterState) remaining(selected []brokerapi.OrderedLog) iter.Seq[brokerapi.OrderedLog] {
+	return func(yield func(brokerapi.OrderedLog) bool) {
+		for _, l := range selected {
+			if now, ok := s.Logs[l.ID]; !ok || now.Deleted {
+				continue
+			}
+			if !yield(l) {
+				return
+			}
+		}
+	}
+}
+
+// FindShards describes the shards of the selected logs, worst state first and then by name.
+func (c *Coordinator) FindShards(ctx context.Context, q catalog.Query) []control.ShardDocument {
+	shards := c.describeShards(ctx, q)
+	slices.SortStableFunc(shards, func(a, b control.ShardDocument) int { return compareStates(a.State, b.State) })
+	return shards
+}
+
+// describeShards returns the shards of the selected logs, in order of name and number.
+func (c *Coordinator) describeShards(ctx context.Context, q catalog.Query) (shards []control.ShardDocument) {
+	selected, _ := c.selectLogs(ctx, q, catalog.Window{})
+	c.describe(c.fleetFor(selected), func(s *clusterState) {
+		for l := range s.remaining(selected) {
+			for shard := range s.ShardsOf(l.ID) {
 				shards = append(shards, s.shard(shard))
 			}
 		}
 	})
-	slices.SortFunc(shards, func(a, b control.ShardDocument) int {
-		return cmp.Or(compareStates(a.State, b.State), cmp.Compare(a.Log, b.Log), cmp.Compare(a.Shard, b.Shard))
-	})
 	return shards
 }
 
-// FindLogs describes the logs that match accepts, in order of full name.
-func (c *Coordinator) FindLogs(ctx context.Context, match func(name, preset string) bool) (logs []control.LogSummary) {
-	c.withClusterState(ctx, func(s *clusterState) { logs = s.findLogs(match, nil) })
-	return logs
+// FindLogs describes a window of the logs that q selects, and counts them all.
+func (c *Coordinator) FindLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int) {
+	selected, total := c.selectLogs(ctx, q, w)
+	c.describe(c.fleetFor(selected), func(s *clusterState) {
+		for l := range s.remaining(selected) {
+			logs = append(logs, s.summary(l))
+		}
+	})
+	return logs, total
 }
 
-// findLogs lets extend, which may be nil, add to the description of each log.
-func (s *clusterState) findLogs(match func(name, preset string) bool, extend func(batch.LogID, *control.LogSummary)) (logs []control.LogSummary) {
-	for _, id := range s.Names {
-		l := s.Logs[id]
-		d := control.LogSummary{
-			Log: l.FullName(), Preset: l.Preset, Shards: l.Shards, Replicas: l.Replicas, State: control.ShardOnline,
+// summary describes a log without its usage.
+func (s *clusterState) summary(log brokerapi.OrderedLog) control.LogSummary {
+	l := s.Logs[log.ID]
+	d := control.LogSummary{Log: log.Name, Preset: l.Preset, Shards: l.Shards, Replicas: l.Replicas, State: control.ShardOnline}
+	for shard := range s.ShardsOf(log.ID) {
+		if state := s.shard(shard).State; compareStates(state, d.State) < 0 {
+			d.State = state
 		}
-		if !match(d.Log, d.Preset) {
-			continue
-		}
-		for shard := range s.ShardsOf(id) {
-			if state := s.shard(shard).State; compareStates(state, d.State) < 0 {
-				d.State = state
-			}
-		}
-		if extend != nil {
-			extend(id, &d)
-		}
-		logs = append(logs, d)
 	}
-	slices.SortFunc(logs, func(a, b control.LogSummary) int { return cmp.Compare(a.Log, b.Log) })
-	return logs
+	return d
 }
 
 // compareStates orders shard states, worst first.

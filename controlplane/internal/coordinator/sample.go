@@ -5,6 +5,7 @@ package coordinator
 import (
 	"context"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/history"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
@@ -14,10 +15,12 @@ import (
 // SampleLogs measures every log and its consumers for the history. On a single node, it also adds a sample
 // to the traffic.
 func (c *Coordinator) SampleLogs(ctx context.Context) (logs []history.Log) {
-	c.measure(ctx, func(s *measuredCluster) {
-		logs = make([]history.Log, 0, len(s.Names))
-		for _, id := range s.Names {
-			logs = append(logs, s.sampleLog(id))
+	_ = c.fleet() // adds the sample to the traffic
+	selected, _ := c.selectLogs(ctx, catalog.Query{Class: catalog.WithSystem}, catalog.Window{})
+	c.measure(ctx, selected, func(s *measuredCluster) {
+		logs = make([]history.Log, 0, len(selected))
+		for l := range s.remaining(selected) {
+			logs = append(logs, s.sampleLog(l.ID))
 		}
 	})
 	return logs

@@ -101,7 +101,7 @@ func (c *Coordinator) prepareRecovery(ctx context.Context, r *streamRecovery) er
 			r.log, err = recoveredLog(st, &stored, &r.req)
 		}
 		if err == nil {
-			r.targets, err = c.recoveryTargets(c.newClusterState(st, c.fleet()), r)
+			r.targets, err = c.recoveryTargets(c.newClusterState(st, c.fleetWithOrphans()), r)
 		}
 		return err
 	})
@@ -224,7 +224,7 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 // shard that still has followers, it starts the move that removes them. If a shard's files are replaced, it
 // also makes the log skip offsets.
 func (c *Coordinator) recoveredShards(tx *store.Tx, r *streamRecovery) (decisions []election.Decision, _ error) {
-	s := c.newClusterState(tx.State, c.fleet())
+	s := c.newClusterState(tx.State, c.fleetWithOrphans())
 	now, err := c.recoveryTargets(s, r)
 	if err != nil {
 		return nil, err

@@ -97,9 +97,9 @@ func (s *Service) Get(ctx context.Context, preset string, n catalog.Name) (contr
 	return l, nil
 }
 
-// List gets a page of the logs of all presets.
-func (s *Service) List(ctx context.Context, tenant, namespace, after string, limit int) ([]control.Log, error) {
-	page, err := s.Store.List(ctx, tenant, namespace, after, limit)
+// List gets a page of the selected logs; see [catalog.Logs].
+func (s *Service) List(ctx context.Context, q catalog.Query, after string, limit int) ([]control.Log, error) {
+	page, err := s.Store.List(ctx, q, after, limit)
 	return page, Coded(err)
 }
 

@@ -3,7 +3,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,21 +42,24 @@ func (s *Store) Log(ctx context.Context, n catalog.Name) (l control.Log, err err
 }
 
 // List implements catalog.Logs.
-func (s *Store) List(ctx context.Context, tenant, namespace, after string, limit int) (logs []control.Log, err error) {
+func (s *Store) List(ctx context.Context, q catalog.Query, after string, limit int) (logs []control.Log, err error) {
 	err = s.View(ctx, func(st *State) error {
-		var names []catalog.Name
-		for n := range st.Names {
-			if n.Tenant == tenant && n.Namespace == namespace && n.Name > after {
-				names = append(names, n)
-			}
+		candidates := st.index.candidates(&q)
+		first, found := findName(candidates, after)
+		if found {
+			first++
 		}
-		slices.SortFunc(names, func(a, b catalog.Name) int { return cmp.Compare(a.Name, b.Name) })
-		for _, n := range names[:min(len(names), max(limit, 0))] {
-			logs = append(logs, st.Logs[st.Names[n]].Log)
+		for _, l := range candidates[first:] {
+			if len(logs) >= limit {
+				break
+			}
+			if q.Accepts(l.Name) {
+				logs = append(logs, st.Logs[l.ID].Log)
+			}
 		}
 		return nil
 	})
-	return logs, wrap(err, "list logs of %s/%s", tenant, namespace)
+	return logs, wrap(err, "list the logs in %s", q.Prefix)
 }
 
 // Update implements catalog.Logs.

@@ -39,6 +39,7 @@ type State struct {
 	Transactions bool
 	tenancy
 
+	index       nameIndex
 	realNames   *sync.Map // see [Store.RealName]
 	audit       auditLog
 	seal        cipher.AEAD
@@ -72,6 +73,7 @@ func newState(seal cipher.AEAD) *State {
 	st := &State{
 		Format:    control.FormatBase,
 		readable:  control.ReadableFormats(),
+		index:     nameIndex{},
 		realNames: new(sync.Map),
 		deletions: deletions{},
 		Logs:      map[batch.LogID]Log{}, Names: map[catalog.Name]batch.LogID{}, Shards: map[control.ShardRef]Shard{},
@@ -234,9 +236,12 @@ func (st *State) putLog(l Log, d *delta) {
 		st.removeShards(l.ID)
 	} else {
 		st.created = max(st.created, l.Version)
-		if _, taken := st.Names[catalog.NameOf(&l.Log)]; !taken {
+		if previous, taken := st.Names[catalog.NameOf(&l.Log)]; taken {
+			st.index.remove(new(st.Logs[previous].Log)) // the row of its deletion has yet to be applied
+		} else {
 			st.countLog(&l.Log, 1)
 		}
+		st.index.add(&l.Log)
 		st.Names[catalog.NameOf(&l.Log)] = l.ID
 		st.addRealName(&l.Log)
 	}
@@ -247,6 +252,7 @@ func (st *State) putLog(l Log, d *delta) {
 func (st *State) removeName(id batch.LogID) {
 	if l, ok := st.Logs[id]; ok && st.Names[catalog.NameOf(&l.Log)] == id {
 		st.countLog(&l.Log, -1)
+		st.index.remove(&l.Log)
 		delete(st.Names, catalog.NameOf(&l.Log))
 		st.realNames.Delete(l.FullName())
 	}

@@ -134,6 +134,7 @@ func (s *Role) Open(ctx context.Context, cfg *broker.Config, _ *[32]byte) (err e
 		BrokerTime:     s.brokerTime,
 		ReadOnly:       s.readOnly,
 		Measure:        s.measure,
+		Unwell:         s.unwell,
 		MaxFormat:      n.Config.MaxFormat,
 		Tier:           n.Tier.Examine,
 		StoreJobs:      n.Tier.StoreJob,
@@ -204,11 +205,18 @@ func (s *Role) readOnly() uint64 {
 	return s.node.Broker.Heartbeat().ReadOnly
 }
 
-func (s *Role) measure(ctx context.Context) *brokerapi.Measurements {
+func (s *Role) measure(ctx context.Context, order brokerapi.MeasureOrder) *brokerapi.Measurements {
 	if !s.running.Load() {
 		return nil
 	}
-	return s.node.Broker.Measure(ctx)
+	return s.node.Broker.Measure(ctx, order)
+}
+
+func (s *Role) unwell(shards []control.ShardRef) (found []control.StatusShard) {
+	for _, u := range s.node.Broker.Unwell(shards) {
+		found = append(found, u.Status())
+	}
+	return found
 }
 
 // makeContext reuses the API key in the directory's context if it is valid, or else creates one.

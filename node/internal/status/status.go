@@ -114,12 +114,7 @@ func shardsOf(r host.Report) control.StatusShards {
 			s.More = len(r.Unwell) - maxUnwell
 			break
 		}
-		s.Unwell = append(s.Unwell, control.StatusShard{
-			Log:    u.Log,
-			Shard:  u.Ref.Shard,
-			State:  u.State.String(),
-			Reason: u.Reason,
-		})
+		s.Unwell = append(s.Unwell, u.Status())
 	}
 	return s
 }
