@@ -46,14 +46,15 @@ func (s *Server) newServices() services {
 	all.transactions = txnservice.New(txnservice.Config{
 		Catalog: all.catalog, Groups: all.groups, Report: s.report, Broker: cfg.Broker, Dial: s.openForTransactions,
 	})
+	converter := fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted)
 	all.produce = &produce.Service{
-		Catalog: all.catalog, Report: s.report,
+		Catalog: all.catalog, Report: s.report, KeepOriginal: converter.KeepOriginal,
 		Transcoder: records.NewTranscoder(cfg.Limits), TranscodeBytes: semaphore.NewWeighted(cfg.RequestBytes),
 	}
 	all.fetch = &fetch.Service{
 		Catalog: all.catalog, Report: s.report, Ends: all.transactions, Broker: cfg.Broker,
 		FetchBytes: s.fetchBytes, Skipped: s.metrics.skipped,
-		Converter: fetch.NewConverter(int(cfg.RequestBytes/8), s.metrics.converted),
+		Converter: converter,
 		Sessions:  fetch.SessionLimit{Bytes: semaphore.NewWeighted(cfg.RequestBytes / 8), Open: s.metrics.sessions},
 	}
 	all.shareFetch = &sharefetch.Service{Catalog: all.catalog, FetchBytes: s.fetchBytes, Report: s.report}

@@ -29,7 +29,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "margay_kafka_connections_refused_total", Help: "Kafka connections closed because of a limit, a failed login or a bad request.",
 		}, []string{"reason"}),
 		converted: f.NewCounterVec(prometheus.CounterOpts{
-			Name: "margay_kafka_converted_batches_total", Help: "Batches decompressed or compressed for Kafka consumers. With cache=hit, another fetch had done the work.",
+			Name: "margay_kafka_converted_batches_total", Help: "Batches decompressed or compressed for Kafka consumers. With cache=hit, another fetch had done the work. With cache=original, the producer's bytes were sent.",
 		}, []string{"codec", "cache"}),
 		skipped: f.NewCounter(prometheus.CounterOpts{
 			Name: "margay_kafka_skipped_offsets_total", Help: "Lost or unreadable offsets that Kafka consumers passed.",

@@ -38,6 +38,7 @@ type options struct {
 	linger      time.Duration
 	compression string
 	json, kcat  bool
+	restart     bool
 	crashes     int
 	profile     string
 }
@@ -57,6 +58,7 @@ func parse(args []string, errOut io.Writer) (o options, err error) {
 	fs.StringVar(&o.compression, "compression", "none", "none, snappy, lz4, gzip or zstd")
 	fs.BoolVar(&o.json, "json", false, "fill the records with JSON events, which compress, instead of random bytes")
 	fs.BoolVar(&o.kcat, "kcat", false, "consume with kcat instead of franz-go")
+	fs.BoolVar(&o.restart, "restart", false, "with sub: restart the brokers that -margay starts before reading, so that they forget the producer's bytes")
 	fs.IntVar(&o.crashes, "crashes", 0, "with work: how many members first fetch the whole backlog, and lose their connection")
 	fs.StringVar(&o.profile, "profile", "", "an existing directory for a CPU profile of each broker that -margay starts")
 	if err := fs.Parse(args); err != nil {
@@ -142,13 +144,27 @@ func run(ctx context.Context, args []string, out, errOut io.Writer) (err error) 
 
 func (s *system) measure(ctx context.Context) (*load.Result, error) {
 	if !s.spec.Workload.HasQueue() {
-		return load.Run(ctx, s, *s.spec, load.Options{})
+		return load.Run(ctx, s, *s.spec, load.Options{BeforeReplay: s.restartBrokers})
 	}
 	g := shareGroup{s}
 	if err := g.create(ctx); err != nil {
 		return nil, fmt.Errorf("create the share group: %w", err)
 	}
 	return load.Run(ctx, load.Queued(g), *s.spec, load.Options{})
+}
+
+// restartBrokers carries out -restart.
+func (s *system) restartBrokers(ctx context.Context) error {
+	if !s.restart || s.local == nil {
+		return nil
+	}
+	if err := s.local.Stop(ctx, s.local.Brokers()...); err != nil {
+		return err
+	}
+	if err := s.local.Start(ctx, s.local.Brokers()...); err != nil {
+		return err
+	}
+	return s.local.Settle(ctx, s.topic)
 }
 
 // brokerCPU returns the CPU time of all brokers so far, or zero if another program has started them.

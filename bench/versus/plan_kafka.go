@@ -83,7 +83,7 @@ func (p planner) kafkaFetchedBytes() row {
 	}
 	var cells []cell
 	for _, codec := range []string{"zstd", "lz4"} {
-		cells = append(cells, p.kafkaCost(codec, "Margay, "+codec, "times", ratio, l, "-json", "-kcat", "-linger", "5ms", "-compression", codec))
+		cells = append(cells, p.kafkaCost(codec, "Margay, "+codec, "times", ratio, l, "-json", "-kcat", "-restart", "-linger", "5ms", "-compression", codec))
 		r.Claims = append(r.Claims, table.Claim{
 			What: "fetched over produced, " + codec, Of: []table.Operand{{Cell: r.ID + "/" + codec}}, Number: 1, AtMost: 1.5,
 		})

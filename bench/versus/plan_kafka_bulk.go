@@ -40,7 +40,8 @@ func (p planner) kafkaInBulk() []row {
 		p.bulkRow("kafka-bulk-1k", "Produce 1 KiB, 12 partitions", bulkTarget{quic: 0.7, tls: 0.9}, produce(12, 1024)),
 		p.bulkRow("kafka-bulk-zstd", "Produce 1 KiB of JSON with zstd, 12 partitions", near, produce(12, 1024), zstd...),
 		p.bulkRow("kafka-bulk-consume", "Consume 128 B, 12 partitions", near, consume(128, 2_000_000)),
-		p.bulkRow("kafka-bulk-unzstd", "Consume 1 KiB of JSON with zstd, 12 partitions", near, consume(1024, 400_000), zstd...),
+		p.bulkRow("kafka-bulk-unzstd", "Consume 1 KiB of JSON with zstd, 12 partitions", near, consume(1024, 400_000), append(zstd, "-restart")...),
+		p.bulkRow("kafka-bulk-recent", "Consume the same while the brokers have the producer's bytes", near, consume(1024, 400_000), zstd...),
 	}
 }
 

@@ -54,6 +54,11 @@ func (r *run) replay(ctx context.Context) (*Result, error) {
 			return nil, fmt.Errorf("prepare: %w", err)
 		}
 	}
+	if r.o.BeforeReplay != nil {
+		if err := r.o.BeforeReplay(ctx); err != nil {
+			return nil, fmt.Errorf("prepare: %w", err)
+		}
+	}
 	r.acked.Store(0)
 	reading, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)

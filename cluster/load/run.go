@@ -40,6 +40,8 @@ type Options struct {
 	Progress func(Progress)
 	// Grace is how long a run may stall before it abandons the messages in flight. Default 30 s.
 	Grace time.Duration
+	// BeforeReplay, if set, is called once the records of [Sub] are stored. Its time is not measured.
+	BeforeReplay func(context.Context) error
 
 	sleeper func(context.Context) sleeper // for tests in virtual time
 }

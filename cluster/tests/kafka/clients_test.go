@@ -47,6 +47,12 @@ func keysOf(codec string) (keys []string) {
 // checkExchange creates the topic, and runs an exchange. configs holds names and values in turn.
 func (s *server) checkExchange(t *testing.T, topic string, run exchange, configs ...string) {
 	t.Helper()
+	s.checkExchangeAfter(t, topic, func(own *server) { own.writeInEveryCodec(topic, keysOf("given")) }, run, configs...)
+}
+
+// checkExchangeAfter is like checkExchange, but give writes the records that the topic starts with.
+func (s *server) checkExchangeAfter(t *testing.T, topic string, give func(*server), run exchange, configs ...string) {
+	t.Helper()
 	own := *s
 	own.tb = t
 	_, err := s.control.Logs(control.PresetStream).Create(within(t), "default", "default", control.LogSpec{Name: topic, Shards: new(partitions)})
@@ -54,10 +60,16 @@ func (s *server) checkExchange(t *testing.T, topic string, run exchange, configs
 	for pair := range slices.Chunk(configs, 2) {
 		expectCode(t, "alter", own.dial().alter(topic, pair[0], pair[1]), nil)
 	}
-	own.writeInEveryCodec(topic, keysOf("given"))
-	codecs, read := run(t, &own, topic)
+	give(&own)
 	var want, stored []string
-	for _, codec := range append(codecs, "given") {
+	for _, r := range own.stored(topic) {
+		want = append(want, string(r.Key)+"="+string(r.Key)+filler)
+	}
+	if len(want) != perCodec {
+		t.Fatalf("the topic starts with %d records", len(want))
+	}
+	codecs, read := run(t, &own, topic)
+	for _, codec := range codecs {
 		for _, key := range keysOf(codec) {
 			want = append(want, key+"="+key+filler)
 		}

@@ -65,8 +65,11 @@ func testConsumersGetOnlyCodecsThatTheyHave(t *testing.T) {
 		version           int16
 		want              string // for a batch that was produced with lz4, and for an uncompressed one
 	}{
-		{"", "kgo", 12, "zstd none"},
-		{"", "kgo", 9, "gzip none"},
+		{"", "kgo", 12, "lz4 none"},
+		{"", "kafka-python", 10, "gzip none"},
+		{"message.timestamp.type=LogAppendTime", "kgo", 12, "zstd none"},
+		{"margay.consumer.codecs=zstd", "kgo", 12, "zstd none"},
+		{"margay.consumer.codecs=zstd", "kgo", 9, "gzip none"},
 		{"", "librdkafka", 11, "lz4 none"},
 		{"", "unheard-of", 12, "none none"},
 		{"compression.type=uncompressed", "kgo", 12, "none none"},
@@ -186,15 +189,16 @@ func testConsumerInsideABatchShortensItForNoOther(t *testing.T) {
 	}
 }
 
+const convertedMetric = "margay_kafka_converted_batches_total"
+
 func TestConsumersShareAConversion(t *testing.T) { simulate(t, testConsumersShareAConversion) }
 
 func testConsumersShareAConversion(t *testing.T) {
 	s := startNode(t, local.KafkaDev)
 	s.createTopic("t", 1)
-	s.produceFilled("t", 1000, "lz4")
+	s.produceFilled("t", 1000, "zstd")
 	for range 5 {
-		s.dialWith("kgo").fetchCodecs(12, "t", 0, 1)
+		s.dialWith("librdkafka").fetchCodecs(11, "t", 0, 1)
 	}
-	const metric = "margay_kafka_converted_batches_total"
-	s.awaitMetrics(metric+`{cache="miss",codec="zstd"} 1`, metric+`{cache="hit",codec="zstd"} 4`)
+	s.awaitMetrics(convertedMetric+`{cache="miss",codec="lz4"} 1`, convertedMetric+`{cache="hit",codec="lz4"} 4`)
 }

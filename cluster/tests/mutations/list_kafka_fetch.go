@@ -33,6 +33,168 @@ func kafkaFetchRules() []mutation {
 			caught: by("kafka/internal/fetch", "TestCacheTellsBatchesAndFormatsApart"),
 		},
 		{
+			name: "kafka-original-of-another-log",
+			why:  "A tenant could learn what another has produced.",
+			file: "kafka/internal/fetch/originals.go",
+			old:  "originalKey{shard: shard, header",
+			new:  "originalKey{header",
+
+			caught: by("kafka/internal/fetch", "TestOriginalServesOnlyItsOwnBatch"),
+		},
+		{
+			name: "kafka-original-by-its-checksum",
+			why:  "A writer could show consumers records that were never stored.",
+			file: "kafka/internal/fetch/originals.go",
+			old:  "maphash.Bytes(c.seed, produced)",
+			new:  "maphash.Bytes(c.seed, nil)",
+
+			caught: by("kafka/internal/fetch", "TestOriginalServesOnlyItsOwnBatch"),
+		},
+		{
+			name: "kafka-original-in-a-missing-codec",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/fetch/originals.go",
+			old:  "!found || !accepted.Has(o.Codec)",
+			new:  "!found",
+
+			caught: by("kafka/internal/fetch", "TestOriginalServesOnlyItsOwnBatch"),
+		},
+		{
+			name: "kafka-original-with-attributes",
+			why:  "Consumers at the tail would get other bytes than those of a backlog.",
+			file: "kafka/internal/records/original.go",
+			old:  "case head.attributes != 0:",
+			new:  "case false:",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-offset-gaps",
+			why:  "Consumers would see offsets that the log has not assigned.",
+			file: "kafka/internal/records/original.go",
+			old:  "case head.offsetDelta != l.count:",
+			new:  "case false:",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-a-first-time-delta",
+			why:  "Consumers would see shifted timestamps.",
+			file: "kafka/internal/records/original.go",
+			old:  "case head.timeDelta != millis-l.firstTime:",
+			new:  "case false:",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-padded-varints",
+			why:  "Consumers at the tail would get other bytes than those of a backlog.",
+			file: "kafka/internal/records/original.go",
+			old:  "case l.size != len(plain):",
+			new:  "case false:",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-extras",
+			why:  "Consumers at the tail would get other bytes than those of a backlog.",
+			file: "kafka/internal/records/produced.go",
+			old:  "s.likeness.differs = true",
+			new:  "s.likeness.differs = false",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-replaced-timestamps",
+			why:  "Consumers at the tail would get other bytes than those of a backlog.",
+			file: "kafka/internal/records/original.go",
+			old:  "case to.Timestamps.Replace:",
+			new:  "case to == nil:",
+
+			caught: by("kafka/internal/records", "TestOnlyRecordsThatAFetchWouldRepeatHaveAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-s2",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/decompress.go",
+			old:  "d.lenient = true // it may be a block",
+			new:  "d.lenient = false // it may be a block",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-a-newer-xerial",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/decompress.go",
+			old:  "string(versions) != xerialVersions",
+			new:  "versions == nil",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-two-gzip-members",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/decompress.go",
+			old:  "d.lenient = true // some libraries",
+			new:  "d.lenient = false // some libraries",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-two-zstd-frames",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "c.Done() // some libraries ignore a second",
+			new:  "!c.Bad // some libraries ignore a second",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-a-wide-window",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "case h.WindowSize > maxWindow, ",
+			new:  "case ",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-without-its-size",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "!h.HasFCS && plainSize > maxUnsized",
+			new:  "plainSize < 0*maxUnsized",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-two-lz4-frames",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "c.Done() // some libraries ignore another",
+			new:  "!c.Bad // some libraries ignore another",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-in-linked-blocks",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "flags&^optional != lz4Version1|lz4Independent",
+			new:  "flags&^optional|lz4Independent != lz4Version1|lz4Independent",
+
+			caught: by("kafka/internal/records", "TestOnlyFramingThatEveryLibraryReadsHasAnOriginal"),
+		},
+		{
+			name: "kafka-original-with-a-short-lz4-ending",
+			why:  "A consumer would stop at a batch that its library cannot read.",
+			file: "kafka/internal/records/portable.go",
+			old:  "(match == 0 || hasEnding)",
+			new:  "(match >= 0 || hasEnding)",
+
+			caught: by("kafka/internal/records", "TestLZ4BlockMustEndAsLiblz4Expects"),
+		},
+		{
 			name: "kafka-fetch-a-cached-part-of-a-batch",
 			why:  "A consumer would skip the records before the offset at which another one began.",
 			file: "kafka/internal/fetch/partition_reader.go",

@@ -121,6 +121,8 @@ type Choice struct {
 	// Hurried replaces Compressed while the consumer waits for the broker's encoder. It differs only if
 	// the topic's configs say nothing about codecs.
 	Hurried Codec
+	// Originals holds the codecs in which the consumer gets a batch as its producer has compressed it.
+	Originals Set
 }
 
 // firstZstdFetch is the version of Fetch from which a response may hold zstd (KIP-110).
@@ -135,12 +137,16 @@ func (r Rule) Choose(known Set, version int16) Choice {
 	best := usable.Best()
 	switch {
 	case !r.Fixed && r.Declared == 0: // the log does not record the producer's codec
-		return Choice{Compressed: best, Hurried: usable.quickest()}
+		return Choice{Compressed: best, Hurried: usable.quickest(), Originals: usable}
 	case !r.Fixed: // the owner has listed codecs so that the best is used
-		return Choice{Compressed: best, Hurried: best}
+		return Choice{Compressed: best, Hurried: best, Originals: SetOf(best)}
 	case r.Codec == None, usable.Has(r.Codec):
-		return Choice{Compressed: r.Codec, Plain: r.Codec, Level: r.Level, Hurried: r.Codec}
+		choice := Choice{Compressed: r.Codec, Plain: r.Codec, Level: r.Level, Hurried: r.Codec}
+		if r.Level == 0 { // the producer's level is unknown
+			choice.Originals = SetOf(r.Codec)
+		}
+		return choice
 	default: // the consumer is not known to have the topic's codec
-		return Choice{Compressed: best, Plain: best, Hurried: best}
+		return Choice{Compressed: best, Plain: best, Hurried: best, Originals: SetOf(best)}
 	}
 }

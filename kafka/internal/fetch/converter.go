@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"hash/maphash"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -49,20 +50,44 @@ func (b *batches) take(from *batches) {
 }
 
 // Converter converts stored batches for all connections. It keeps the latest results that were
-// costly, so that consumers near each other in a partition share the work. It is safe for concurrent
-// use.
+// costly, so that consumers near each other in a partition share the work. It also keeps the latest
+// batches as their producers have compressed them; see originals.go. It is safe for concurrent use.
 //
 // A reader asks only for a batch that its own subscription has delivered. The cache therefore needs
 // no checks of grants, and no invalidation: a batch that is deleted or rolled back is never asked for.
 type Converter struct {
-	limit      int
 	counted    *prometheus.CounterVec
 	compressor records.Compressor
+	seed       maphash.Seed // for the keys of originals
 
-	mu      sync.Mutex
-	entries map[cacheKey]*cacheEntry
-	order   []*cacheEntry // the finished entries, oldest first; consumers move on, so a hit renews none
-	used    int           // the cost of the entries in order
+	mu          sync.Mutex
+	conversions queuedMap[cacheKey, *cacheEntry] // only finished entries are queued
+	originals   queuedMap[originalKey, records.Original]
+}
+
+// queuedMap is a map that drops its oldest entries at a limit. Consumers move on, so a hit renews none.
+type queuedMap[K comparable, V any] struct {
+	entries     map[K]V
+	queue       []queued[K] // oldest first
+	used, limit int         // the cost of the queued entries, and its bound
+}
+
+type queued[K any] struct {
+	key  K
+	cost int
+}
+
+// enqueue counts an entry with so many bytes of data, and drops the oldest ones beyond the limit.
+func (m *queuedMap[K, V]) enqueue(key K, size int) {
+	const overhead = 512 // an entry's share of the map and the queue
+	m.queue = append(m.queue, queued[K]{key, size + overhead})
+	m.used += size + overhead
+	for m.used > m.limit {
+		oldest := m.queue[0]
+		m.queue = m.queue[1:]
+		m.used -= oldest.cost
+		delete(m.entries, oldest.key)
+	}
 }
 
 type cacheKey struct {
@@ -76,7 +101,6 @@ type cacheKey struct {
 
 // cacheEntry is the result of a conversion. Only once writes its fields.
 type cacheEntry struct {
-	key   cacheKey
 	once  sync.Once
 	data  []byte
 	saved int
@@ -84,12 +108,14 @@ type cacheEntry struct {
 	err   error
 }
 
-// cost returns the entry's memory in bytes, including its share of the map and the queue.
-func (e *cacheEntry) cost() int { return cap(e.data) + 512 }
-
-// NewConverter returns a converter whose cache holds limit bytes. counted has the labels codec and cache.
+// NewConverter returns a converter that keeps limit bytes of conversions, and as many of originals. counted
+// has the labels codec and cache.
 func NewConverter(limit int, counted *prometheus.CounterVec) *Converter {
-	return &Converter{limit: limit, counted: counted, entries: map[cacheKey]*cacheEntry{}}
+	return &Converter{
+		counted: counted, seed: maphash.MakeSeed(),
+		conversions: queuedMap[cacheKey, *cacheEntry]{limit: limit, entries: map[cacheKey]*cacheEntry{}},
+		originals:   queuedMap[originalKey, records.Original]{limit: limit, entries: map[originalKey]records.Original{}},
+	}
 }
 
 // convert appends the result of a job to out, and returns the offset after its last record. If
@@ -120,7 +146,8 @@ func (c *Converter) compress(out *batches, start int, f format) {
 // convertShared is like convert, for a job that includes every record of b. If another connection is
 // converting b, it waits for that result. The wait is short, because a conversion never blocks.
 func (c *Converter) convertShared(out *batches, job conversion, shard control.ShardRef, b batch.Batch) (sent uint64, err error) {
-	e := c.entry(cacheKey{shard, [batch.HeaderSize]byte(b), job.format})
+	key := cacheKey{shard, [batch.HeaderSize]byte(b), job.format}
+	e := c.entry(key)
 	result := "hit"
 	e.once.Do(func() {
 		result = "miss"
@@ -129,7 +156,9 @@ func (c *Converter) convertShared(out *batches, job conversion, shard control.Sh
 		e.sent, e.err = c.convert(&own, job)
 		e.data = append(e.data, own.Slice()...)
 		e.saved = own.saved
-		c.keep(e)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.conversions.enqueue(key, cap(e.data))
 	})
 	c.counted.WithLabelValues(job.codec.String(), result).Inc()
 	buf := out.Grow(len(e.data))
@@ -142,27 +171,12 @@ func (c *Converter) convertShared(out *batches, job conversion, shard control.Sh
 func (c *Converter) entry(key cacheKey) *cacheEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.entries[key]
+	e := c.conversions.entries[key]
 	if e == nil {
-		e = &cacheEntry{key: key}
-		c.entries[key] = e
+		e = &cacheEntry{}
+		c.conversions.entries[key] = e
 	}
 	return e
-}
-
-// keep counts a finished entry, and drops the oldest ones beyond the limit.
-func (c *Converter) keep(e *cacheEntry) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.order = append(c.order, e)
-	c.used += e.cost()
-	for c.used > c.limit {
-		oldest := c.order[0]
-		c.order[0] = nil // the array would keep the data alive
-		c.order = c.order[1:]
-		c.used -= oldest.cost()
-		delete(c.entries, oldest.key)
-	}
 }
 
 // markAppendTime gives fetched batches the timestamp type LogAppendTime if the listener set their

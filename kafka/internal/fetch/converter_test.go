@@ -106,7 +106,7 @@ func TestCacheDropsItsOldestResults(t *testing.T) {
 		convertsAt(offset)
 	}
 	held := 0
-	for _, e := range c.entries {
+	for _, e := range c.conversions.entries {
 		held += len(e.data)
 	}
 	if held > limit || convertsAt(count-1) || !convertsAt(0) {

@@ -349,7 +349,7 @@ func (r *partitionReader) convert(out *batches, job conversion, generation uint6
 	r.endMerge(out)
 	start := out.Size()
 	if shared != nil {
-		sent, err = r.converter.convertShared(out, job, r.shard, shared)
+		sent, err = r.convertWhole(out, job, shared)
 	} else {
 		sent, err = r.converter.convert(out, job)
 	}
@@ -359,4 +359,14 @@ func (r *partitionReader) convert(out *batches, job conversion, generation uint6
 	// A relocated record keeps its generation, so epochs rise with the offsets.
 	records.SetLeaderEpoch(out.Slice()[start:], r.epochs.Of(generation))
 	return sent, nil
+}
+
+// convertWhole appends all records of b to out, as their producer has compressed them if it can.
+func (r *partitionReader) convertWhole(out *batches, job conversion, b batch.Batch) (sent uint64, err error) {
+	if !job.appendTime { // whether a batch gets that mark depends on its records
+		if appended := r.converter.appendOriginal(out, r.shard, b, r.codecs.Originals); appended {
+			return b.NextOffset(), nil
+		}
+	}
+	return r.converter.convertShared(out, job, r.shard, b)
 }

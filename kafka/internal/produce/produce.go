@@ -28,7 +28,9 @@ import (
 	"margay.dev/kafka/internal/records"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -45,6 +47,8 @@ type Service struct {
 	Transcoder     *records.Transcoder
 	TranscodeBytes *semaphore.Weighted // bounds the memory for transcoding
 	Report         protocol.Report
+	// KeepOriginal offers a batch's original to the fetches.
+	KeepOriginal func(control.ShardRef, batch.Batch, records.Original)
 }
 
 // Producer is the produce state of a connection.
@@ -248,7 +252,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	}
 	p.applyTimestampRules(&to)
 	to.Compress = p.compresses()
-	b, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
+	b, original, refusal := pr.Transcoder.Transcode(*buf, p.records, to)
 	kept := min(int64(len(b)), working) // the transcoded batch stays in memory while its write waits, as for a quota
 	pr.TranscodeBytes.Release(working - kept)
 	defer pr.TranscodeBytes.Release(kept)
@@ -259,6 +263,7 @@ func (pr *Producer) sendBatch(ctx context.Context, p *publish) *errcode.Error {
 	if refusal := pr.placeKeys(ctx, p.topic, p.shard, b); refusal != nil {
 		return refusal
 	}
+	pr.KeepOriginal(control.ShardRef{Log: p.topic.ID, Shard: p.shard}, b, original)
 	request := &wire.Publish{Log: p.topic.ID, Shard: p.shard, Previous: p.numbering.follows(), Batch: b, TimeoutMs: timeLeft(ctx)}
 	if p.chain.idempotent {
 		request.Family = uint64(p.records.ProducerID()) + 1 // 0 is a valid id

@@ -26,8 +26,12 @@ const maxPlain = batch.MaxBatch + 1<<20
 // small the input is.
 const maxZstdWindow = 1 << 31
 
-// xerialMagic starts the snappy framing of the Java client. Two 32-bit versions follow it.
-const xerialMagic = "\x82SNAPPY\x00"
+const (
+	// xerialMagic starts the snappy framing of the Java client. Two 32-bit versions follow it.
+	xerialMagic = "\x82SNAPPY\x00"
+	// xerialVersions are the only versions that every library reads.
+	xerialVersions = "\x00\x00\x00\x01\x00\x00\x00\x01"
+)
 
 var errPlainTooLarge = errors.New("the decompressed records exceed the limit")
 
@@ -38,11 +42,14 @@ type decompressor struct {
 	gzip   gzip.Reader
 	lz4    *lz4.Reader
 	zstd   *zstd.Decoder
+	// lenient is set if the latest gzip or snappy input has a form that some libraries do not read.
+	lenient bool
 }
 
 // decompress returns at most maxPlain bytes, which are valid until the next call.
 func (d *decompressor) decompress(with codec.Codec, src []byte) ([]byte, *errcode.Error) {
 	d.plain = d.plain[:0]
+	d.lenient = false
 	d.source.Reset(src)
 	defer d.source.Reset(nil)
 	var err error
@@ -50,10 +57,7 @@ func (d *decompressor) decompress(with codec.Codec, src []byte) ([]byte, *errcod
 	case codec.None:
 		return src, nil
 	case codec.Gzip:
-		err = d.gzip.Reset(&d.source)
-		if err == nil {
-			err = d.readAll(&d.gzip)
-		}
+		err = d.gunzip()
 	case codec.Snappy:
 		err = d.unsnappy(src)
 	case codec.LZ4:
@@ -100,6 +104,23 @@ func (d *decompressor) readAll(r io.Reader) error {
 	}
 }
 
+// gunzip decodes all members of a gzip file.
+func (d *decompressor) gunzip() error {
+	for {
+		if err := d.gzip.Reset(&d.source); err != nil {
+			return err
+		}
+		d.gzip.Multistream(false)
+		if err := d.readAll(&d.gzip); err != nil {
+			return err
+		}
+		if d.source.Len() == 0 {
+			return nil
+		}
+		d.lenient = true // some libraries ignore a second member
+	}
+}
+
 // unzstd decodes straight into d.plain, whose capacity is the limit. Reading a stream instead would
 // allocate the whole window that the frame declares.
 func (d *decompressor) unzstd(src []byte) (err error) {
@@ -131,7 +152,9 @@ func (d *decompressor) unsnappy(src []byte) error {
 		return d.snappyBlock(src)
 	}
 	c := cursor.Cursor{Rest: src}
-	c.Bytes(int64(len(xerialMagic)) + 8)
+	c.Bytes(int64(len(xerialMagic)))
+	versions := c.Bytes(int64(len(xerialVersions)))
+	d.lenient = string(versions) != xerialVersions
 	for !c.Done() {
 		if err := d.snappyBlock(c.Bytes(c.Length())); err != nil { // a missing block is corrupt
 			return err
@@ -151,6 +174,10 @@ func (d *decompressor) snappyBlock(src []byte) error {
 	}
 	d.grow(n)
 	d.plain = d.plain[:at+n]
+	if _, err := snappy.DecodeStrict(d.plain[at:], src); err == nil {
+		return nil
+	}
+	d.lenient = true // it may be a block of S2, which extends snappy
 	_, err = snappy.Decode(d.plain[at:], src)
 	return err
 }

@@ -113,7 +113,7 @@ func TestEveryInvalidRecordIsNamed(t *testing.T) {
 		},
 	}
 	keyed := kmsg.Record{Key: []byte("k")}
-	_, refusal := NewTranscoder(batch.Limits{}).Transcode(nil, wrap(0, 4, encode(keyed, kmsg.Record{}, keyed, kmsg.Record{})), to)
+	_, _, refusal := NewTranscoder(batch.Limits{}).Transcode(nil, wrap(0, 4, encode(keyed, kmsg.Record{}, keyed, kmsg.Record{})), to)
 	if refusal == nil || !slices.Equal(named, []int32{1, 3}) {
 		t.Errorf("got %v for the records %v", refusal, named)
 	}

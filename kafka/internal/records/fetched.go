@@ -126,13 +126,18 @@ func (h *header) seal(out []byte) {
 	be.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], castagnoli))
 }
 
-func appendRecord(dst []byte, r *batch.Record, timeDelta, offsetDelta int64) []byte {
-	headers := r.Headers
+// recordSize returns the size of a Kafka record, without the length that precedes it.
+func recordSize(r *batch.Record, timeDelta, offsetDelta int64) int {
 	size := 1 + varintSize(timeDelta) + varintSize(offsetDelta) + fieldSize(len(r.Key)) + fieldSize(len(r.Value)) +
-		varintSize(int64(len(headers)))
-	for i := range headers {
-		size += fieldSize(len(headers[i].Key)) + fieldSize(len(headers[i].Value))
+		varintSize(int64(len(r.Headers)))
+	for i := range r.Headers {
+		size += fieldSize(len(r.Headers[i].Key)) + fieldSize(len(r.Headers[i].Value))
 	}
+	return size
+}
+
+func appendRecord(dst []byte, r *batch.Record, timeDelta, offsetDelta int64) []byte {
+	headers, size := r.Headers, recordSize(r, timeDelta, offsetDelta)
 	dst = append(binary.AppendVarint(dst, int64(size)), 0)
 	dst = binary.AppendVarint(binary.AppendVarint(dst, timeDelta), offsetDelta)
 	dst = appendNullable(appendNullable(dst, r.Key), r.Value)

@@ -133,6 +133,8 @@ type scratch struct {
 	builder *batch.Builder
 	headers []batch.Header // the first is kept free for kafkaextras.Header
 	extras  []byte
+
+	likeness likeness
 }
 
 // NewTranscoder returns a transcoder that enforces a broker's limits on batches and records.
@@ -143,20 +145,21 @@ func NewTranscoder(limits batch.Limits) *Transcoder {
 }
 
 // Transcode returns the records of p as one Margay batch, in buf if that is large enough. If p is
-// compressed, the result is compressed with zstd.
-func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, *errcode.Error) {
+// compressed, the result is compressed with zstd. The original, if p has one, refers to p.
+func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, Original, *errcode.Error) {
 	if int(p.Count()) > t.limits.Records {
-		return nil, errcode.New(errcode.MessageTooLarge, "the batch has %d records, and the limit is %d: lower batch.size", p.Count(), t.limits.Records)
+		return nil, Original{}, errcode.New(errcode.MessageTooLarge, "the batch has %d records, and the limit is %d: lower batch.size", p.Count(), t.limits.Records)
 	}
 	s := t.pool.Get().(*scratch)
 	defer t.pool.Put(s)
 	defer s.builder.Clear()
 	plain, refusal := s.decompress(p.codec(), p[headerSize:])
 	if refusal != nil {
-		return nil, refusal
+		return nil, Original{}, refusal
 	}
+	s.likeness = likeness{}
 	if refusal := t.addAll(s, p, plain, &to); refusal != nil {
-		return nil, refusal
+		return nil, Original{}, refusal
 	}
 	compression := batch.Zstd
 	if p.codec() == codec.None && !to.Compress {
@@ -164,9 +167,9 @@ func (t *Transcoder) Transcode(buf []byte, p Produced, to Target) (batch.Batch, 
 	}
 	b, err := s.builder.BuildTo(buf, to.Producer, to.Sequence, compression)
 	if err != nil {
-		return nil, errcode.New(errcode.InvalidRecord, "%v", err)
+		return nil, Original{}, errcode.New(errcode.InvalidRecord, "%v", err)
 	}
-	return b, nil
+	return b, s.original(p, plain, &to), nil
 }
 
 // addAll decodes the records of p from plain into the builder, and returns the first refusal. It
@@ -219,10 +222,9 @@ func (s *scratch) readHeaders(c *cursor.Cursor, count int) (headers []batch.Head
 // add decodes one record into the builder. first is the batch's base timestamp.
 func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *errcode.Error {
 	c := cursor.Cursor{Rest: encoded}
-	c.Bytes(1) // attributes, of which Kafka defines none
-	appended := to.Imported && !c.Bad && encoded[0]&importapi.AttrAppendTime != 0
-	millis := first + c.Varint()
-	c.Varint() // the offset delta; the shard assigns consecutive offsets
+	head := recordHead{attributes: byte(littleEndian(&c, 1)), timeDelta: c.Varint(), offsetDelta: c.Varint()}
+	appended := to.Imported && head.attributes&importapi.AttrAppendTime != 0 // Kafka defines no attributes
+	millis := first + head.timeDelta
 	r := batch.Record{Key: c.Bytes(c.Varint()), Value: c.Bytes(c.Varint()), Timestamp: to.Now}
 	count := c.Varint()
 	if most := t.limits.Headers - 1; count > int64(most) { // one is for kafkaextras.Header
@@ -243,9 +245,11 @@ func (t *Transcoder) add(s *scratch, encoded []byte, first int64, to *Target) *e
 		r.Timestamp = millis * 1000
 	}
 	r.Headers = headers
+	s.likeness.add(head, millis, &r)
 	var needed bool
 	s.extras, needed = appendExtras(s.extras[:0], millis, appended, headers)
 	if needed {
+		s.likeness.differs = true // whether a fetch restores the record exactly is not checked
 		s.headers[0] = batch.Header{Key: kafkaextras.Header, Value: s.extras}
 		r.Headers = s.headers[:1+len(headers)]
 	}

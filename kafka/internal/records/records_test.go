@@ -55,7 +55,7 @@ func codecs() []encoding {
 		})},
 		{"snappy", codec.Snappy, func(b []byte) []byte { return snappy.Encode(nil, b) }},
 		{"xerial", codec.Snappy, func(b []byte) []byte {
-			out := []byte(xerialMagic + "\x00\x00\x00\x01\x00\x00\x00\x01")
+			out := []byte(xerialMagic + xerialVersions)
 			for part := range slices.Chunk(b, 32<<10) {
 				block := snappy.Encode(nil, part)
 				out = append(be.AppendUint32(out, uint32(len(block))), block...)
@@ -89,7 +89,8 @@ func transcode(t *Transcoder, data []byte) (batch.Batch, *errcode.Error) {
 	if refusal != nil {
 		return nil, refusal
 	}
-	return t.Transcode(nil, p, Target{Producer: 1, Sequence: 1, Now: 7000})
+	b, _, refusal := t.Transcode(nil, p, Target{Producer: 1, Sequence: 1, Now: 7000})
+	return b, refusal
 }
 
 func sample() []kmsg.Record {
@@ -231,6 +232,7 @@ func TestConversionsDoNotAllocatePerRecord(t *testing.T) {
 func FuzzTranscode(f *testing.F) {
 	for _, c := range codecs() {
 		f.Add(int16(c.attribute), int32(3), c.compress(encode(sample()[1:]...)))
+		f.Add(int16(c.attribute), int32(3), c.compress(encode(compressible()...)))
 	}
 	f.Add(int16(0), int32(1), binary.AppendVarint(nil, math.MinInt64))
 	tc := NewTranscoder(batch.Limits{})
@@ -250,5 +252,8 @@ func FuzzTranscode(f *testing.F) {
 		if _, refusal := transcode(tc, out); refusal != nil {
 			t.Fatalf("the fetched batch cannot be produced again: %v", refusal)
 		}
+		hasOriginal(t, tc, wrap(codec.Codec(attributes), count, body), Target{})
+		// Few changes of compressed bytes leave them valid, so the body also stands for the records.
+		hasOriginal(t, tc, wrap(codec.Snappy, count, snappy.Encode(nil, body)), Target{})
 	})
 }
