@@ -3,13 +3,17 @@
 package httpapi
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/coder/websocket"
 
 	"margay.dev/client"
 	"margay.dev/cluster/process"
@@ -116,4 +120,40 @@ func BenchmarkReaders(b *testing.B) {
 	b.ReportMetric(p99(alone), "alone-p99-ms")
 	b.ReportMetric(p99(idle)/p99(alone), "idle-p99-ratio")
 	b.ReportMetric(p99(active)/p99(alone), "active-p99-ratio")
+}
+
+// BenchmarkReplay alternates between SSE and WebSocket, each of which replays 100,000 records of 100 bytes.
+func BenchmarkReplay(b *testing.B) {
+	const records = 100_000
+	p, api := serve(b)
+	publisher := p.Connect().Publisher("s")
+	for range records {
+		publisher.PublishAsync(b.Context(), client.Record{Value: []byte(strings.Repeat("x", 100))})
+	}
+	must(0, publisher.Flush(b.Context()))
+	url := api.base + "/streams/s/records?from=earliest&access_token=" + must(p.Control().Token(b.Context())).Token
+	var sse, socket time.Duration
+	for b.Loop() {
+		began := time.Now()
+		request := must(http.NewRequest(http.MethodGet, url, nil))
+		request.Header.Set("Accept", eventsType)
+		response := must(api.http.Do(request))
+		for lines, events := bufio.NewScanner(response.Body), 0; events <= records && lines.Scan(); {
+			if len(lines.Bytes()) == 0 {
+				events++
+			}
+		}
+		response.Body.Close()
+		sse, began = sse+time.Since(began), time.Now()
+		conn, _, err := websocket.Dial(b.Context(), url, nil) //nolint:bodyclose // the library closes it
+		must(0, err)
+		for range 1 + records {
+			_, _, err := conn.Read(b.Context())
+			must(0, err)
+		}
+		socket += time.Since(began)
+		conn.CloseNow()
+	}
+	b.ReportMetric(float64(b.N*records)/socket.Seconds(), "websocket-records/s")
+	b.ReportMetric(socket.Seconds()/sse.Seconds(), "times-sse")
 }

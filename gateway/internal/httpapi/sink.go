@@ -33,14 +33,15 @@ func openSink(c *call, left func()) sink {
 		return openEventStream(c)
 	}
 	// The origin was checked before authentication.
-	conn, err := websocket.Accept(c.w, c.r, &websocket.AcceptOptions{InsecureSkipVerify: true})
+	writer := &socketWriter{}
+	conn, err := websocket.Accept(socketResponse{c.w, writer}, c.r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
 		c.status = http.StatusBadRequest
 		return nil
 	}
 	c.status = http.StatusSwitchingProtocols
 	context.AfterFunc(conn.CloseRead(c.g.aborted), left)
-	return socket{c.g, conn}
+	return socket{c.g, conn, writer}
 }
 
 // eventStream writes server-sent events. JSON has no raw line breaks, so data cannot end an event.
@@ -90,20 +91,32 @@ func (eventStream) close() {}
 
 // socket writes each event as a WebSocket text message.
 type socket struct {
-	g    *Gateway
-	conn *websocket.Conn
+	g      *Gateway
+	conn   *websocket.Conn
+	writer *socketWriter
 }
 
 func (s socket) send(events ...event) error {
 	ctx, cancel := wait.WithStallTimeout(s.g.aborted, s.g.cfg.StallTimeout)
 	defer cancel()
 	defer s.g.memory.writing(cancel)()
-	for _, e := range events {
-		b, err := json.Marshal(e)
-		if err == nil {
-			err = s.write(ctx, b)
+	messages := make([][]byte, len(events))
+	for i, e := range events {
+		var err error
+		if messages[i], err = json.Marshal(e); err != nil {
+			return err
 		}
-		if err != nil {
+	}
+	joined := 0
+	for i, message := range messages {
+		joined += len(message)
+		// A longer write would make a slow caller look stalled.
+		hold := i+1 < len(messages) && joined+len(messages[i+1]) <= writeChunk
+		if !hold {
+			joined = 0
+		}
+		s.writer.hold.Store(hold)
+		if err := s.write(ctx, message); err != nil {
 			return err
 		}
 	}
