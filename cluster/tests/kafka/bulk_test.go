@@ -61,7 +61,8 @@ func testConsumerThatWaitsForTheEncoderGetsAQuickerCodec(t *testing.T) {
 		"fixed":    {"compression.type=zstd", "kgo", "zstd zstd zstd zstd zstd"},
 		"declared": {"margay.consumer.codecs=zstd", "librdkafka", "zstd zstd zstd zstd zstd"},
 	} {
-		expectCode(t, "create", s.dial().createWith(topic, c.configs).ErrorCode, nil)
+		const withoutOriginals = "message.timestamp.type=LogAppendTime " // every batch is then converted
+		expectCode(t, "create", s.dial().createWith(topic, withoutOriginals+c.configs).ErrorCode, nil)
 		consumer := s.dialWith(c.software)
 		send := func(offset int64) *kmsg.FetchRequest {
 			r := fetchRequest(topic, offset, patience)
