@@ -141,13 +141,8 @@ func (c *conn) serve(ctx context.Context) {
 		}
 		c.open[l] = struct{}{}
 		c.mu.Unlock()
-		c.lanes.Go(func() {
-			ln := &lane{conn: c, lane: l, control: first, lists: make(chan struct{}, laneLists)}
-			ln.serve(ctx)
-			c.mu.Lock()
-			delete(c.open, l)
-			c.mu.Unlock()
-		})
+		ln := &lane{conn: c, lane: l, control: first, lists: make(chan struct{}, laneLists)}
+		c.lanes.Go(func() { ln.serve(ctx) })
 	}
 	c.mu.Lock()
 	c.expiry.Stop()

@@ -38,8 +38,7 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	defer release()
-	defer l.conn.markConsumer(l.lane)()
+	unmark := l.conn.markConsumer(l.lane)
 	features := l.conn.agreed()
 	q, ok, err := queue.Open(ctx, l.lane, &f, parts, queue.Config{
 		Resolve: func(n uint32) (queue.Shard, *code.Error) {
@@ -62,10 +61,11 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		Batches:  features.Has(wire.FeatureBatchConsumer),
 	})
 	if err != nil {
+		unmark()
+		release()
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	defer l.conn.srv.metrics.consumes(q)()
-	defer l.stopReading()
+	uncount := l.conn.srv.metrics.consumes(q)
 	for _, p := range parts {
 		l.readFrom(p.Shard.(*host.Shard)) // consumed returns no other type
 	}
@@ -75,14 +75,25 @@ func (l *lane) consume(ctx context.Context, h wire.Header, body []byte) error {
 		l.conn.cancelSubscription(l.lane, nil)
 	}
 	l.conn.lanes.Go(func() { x.read(ctx) })
-	if end := q.Serve(ctx); end != nil {
-		if end.Code != 0 {
-			l.conn.srv.metrics.error(end.Code)
-			l.conn.subscriptionEnded(f.Log, &wire.End{Shard: end.Shard, Code: end.Code, Message: end.Message})
+	l.dedicated = func() {
+		defer release()
+		defer unmark()
+		defer uncount()
+		defer l.stopReading()
+		if end := q.Serve(ctx); end != nil {
+			x.sendEnd(h.Corr, f.Log, end)
 		}
-		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // fails only if the lane is broken
 	}
-	return errLaneDone
+	return nil
+}
+
+// sendEnd sends the consumer's last frame.
+func (x *consuming) sendEnd(corr uint64, log batch.LogID, end *wire.ConsumeEnd) {
+	if end.Code != 0 {
+		x.conn.srv.metrics.error(end.Code)
+		x.conn.subscriptionEnded(log, &wire.End{Shard: end.Shard, Code: end.Code, Message: end.Message})
+	}
+	_ = x.lane.lane.Write(wire.AppendFrame(nil, corr, end)) // fails only if the lane is broken
 }
 
 // read processes the consumer's frames until the lane ends.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/internal/brokerapi"
@@ -35,10 +36,13 @@ func (s *Server) SetBrokers(nodes []brokerapi.Node) {
 	s.brokers.Store(&addresses)
 }
 
-// routeFeed pushes route changes to one lane.
+// routeFeed pushes route changes to one lane. It has a goroutine only while it has work, because routes
+// rarely change.
 type routeFeed struct {
-	lane *lane
-	wake chan struct{}
+	lane    *lane
+	start   func()        // starts the goroutine
+	due     chan struct{} // has an element if the routes must be compared again
+	running atomic.Bool   // the goroutine exists, or has ended with the lane
 
 	mu      sync.Mutex
 	logs    map[batch.LogID]*wire.Routes // routes last sent for each log; the map is nil once the feed has ended
@@ -52,8 +56,11 @@ func (l *lane) follow(ctx context.Context, h wire.Header, body []byte) error {
 		return l.lane.Send(l.frameError(h.Corr, badFrame(err)))
 	}
 	if l.routes == nil {
-		l.routes = &routeFeed{lane: l, wake: make(chan struct{}, 1), logs: map[batch.LogID]*wire.Routes{}}
-		l.conn.lanes.Go(func() { l.routes.run(ctx) })
+		r := &routeFeed{lane: l, due: make(chan struct{}, 1), logs: map[batch.LogID]*wire.Routes{}}
+		r.start = func() { l.conn.lanes.Go(func() { r.run(ctx) }) }
+		l.routes = r
+		l.conn.srv.followers.join(r)
+		r.wake()
 	}
 	if err := l.routes.apply(&f); err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
@@ -70,7 +77,7 @@ func (r *routeFeed) apply(f *wire.Follow) error {
 		followers.unfollow(r, f.Log)
 		followed.Add(-1)
 	}
-	if f.Stop || f.Log == (batch.LogID{}) || r.logs == nil {
+	if f.Stop || f.Log == (batch.LogID{}) {
 		return nil
 	}
 	if followed.Add(1) > maxFollowed {
@@ -81,37 +88,56 @@ func (r *routeFeed) apply(f *wire.Follow) error {
 	}
 	r.logs[f.Log] = nil
 	followers.follow(r, f.Log)
-	wait.Signal(r.wake)
+	r.wake()
 	return nil
 }
 
+// wake makes the feed compare the routes. It does not block.
+func (r *routeFeed) wake() {
+	wait.Signal(r.due)
+	if wasRunning := r.running.Swap(true); !wasRunning {
+		r.start()
+	}
+}
+
+// run sends changes until none is due.
 func (r *routeFeed) run(ctx context.Context) {
-	srv := r.lane.conn.srv
-	srv.followers.join(r)
-	defer r.end()
+	var changed <-chan struct{}
 	for {
-		changed := srv.cfg.Table.Changed()
-		out, withheld := r.changes()
-		if r.lane.lane.Write(out) != nil {
-			return
-		}
-		if !withheld {
-			changed = nil // followers wakes the feed if its routes change
-		}
-		pause := time.After(followPause)
 		select {
 		case <-changed:
-		case <-r.wake:
+		case <-r.due:
 		case <-r.lane.lane.Done():
 			return
 		case <-ctx.Done():
 			return
 		}
-		<-pause
+		changed = r.lane.conn.srv.cfg.Table.Changed()
+		out, withheld := r.changes()
+		if r.lane.lane.Write(out) != nil {
+			return
+		}
+		time.Sleep(followPause)
+		if !withheld { // followers wakes the feed if its routes change
+			changed = nil
+			if rests := r.rest(); rests {
+				return
+			}
+		}
 	}
 }
 
-// end stops following all logs.
+// rest reports whether the goroutine must end, because nothing is due or another goroutine has started.
+func (r *routeFeed) rest() bool {
+	r.running.Store(false) // first, so that a later wake starts a goroutine
+	if len(r.due) == 0 {
+		return true
+	}
+	return r.running.Swap(true)
+}
+
+// end stops following all logs. The lane must call it before its goroutine ends: nothing wakes the feed
+// afterwards, so no goroutine starts once the connection has waited for all.
 func (r *routeFeed) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

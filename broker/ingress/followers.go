@@ -9,7 +9,6 @@ import (
 
 	"margay.dev/router"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/wait"
 )
 
 // followers wakes the route feeds that a new routing map concerns. Most changes of the catalog concern
@@ -31,7 +30,7 @@ type feedSet map[*routeFeed]struct{}
 
 func (s feedSet) wake() {
 	for r := range s {
-		wait.Signal(r.wake)
+		r.wake()
 	}
 }
 

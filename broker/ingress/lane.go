@@ -41,6 +41,7 @@ type lane struct {
 	copies    *copyfeed.Feed
 	relays    map[host.Ref]*relay
 	overQuota overQuota
+	dedicated func() // serves the lane after a subscription, a watch or a consumer has taken it
 	lastShard uint32 // shard of the previous publish
 
 	mu      sync.Mutex
@@ -50,25 +51,38 @@ type lane struct {
 }
 
 // serve reads frames until the lane ends.
+//
+// Most lanes are idle, and their stacks are much of a client's memory. The runtime shrinks a stack to 4 KiB
+// only if its frames take less than about 1,200 bytes, so keep those that are live during a wait small.
 func (l *lane) serve(ctx context.Context) {
-	defer func() { _ = l.lane.Close() }() // the peer's half may be gone already
-	defer l.closeRelays()
+	defer l.end()
 	for {
 		h, err := l.lane.ReadHeader()
-		if err != nil {
-			l.broken(err)
-			return
+		if err == nil {
+			err = l.frame(ctx, h)
 		}
-		if err := l.frame(ctx, h); err != nil {
-			if !errors.Is(err, errLaneDone) {
-				l.broken(err)
-			}
+		switch {
+		case l.dedicated != nil:
+			l.dedicated() // from here, where the stack is shallow
+			return
+		case err != nil:
+			l.broken(err)
 			return
 		}
 	}
 }
 
-var errLaneDone = errors.New("lane done")
+// end closes the lane, and removes it from its connection.
+func (l *lane) end() {
+	if l.routes != nil {
+		l.routes.end()
+	}
+	l.closeRelays()
+	_ = l.lane.Close() // the peer's half may be gone already
+	l.conn.mu.Lock()
+	defer l.conn.mu.Unlock()
+	delete(l.conn.open, l.lane)
+}
 
 // broken closes the connection after a protocol error. Other errors end only the lane.
 func (l *lane) broken(err error) {

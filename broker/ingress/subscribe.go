@@ -30,31 +30,41 @@ func (l *lane) subscribe(ctx context.Context, h wire.Header, body []byte) error 
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	defer release()
 	sub, ok, err := stream.Open(ctx, l.lane, &f, parts, l.conn.srv.cfg.Wall(), l.durable())
 	if err != nil {
+		release()
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
-	defer sub.Close()
-	defer l.stopReading()
 	for _, p := range parts {
 		l.readFrom(p.Shard)
 	}
 	l.configure(sub, f.Log)
-	if err := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok)); err != nil {
-		return err
-	}
-	l.conn.lanes.Go(func() { l.watch(ctx, sub) })
-	defer l.conn.srv.metrics.watch(sub)()
-	if end := sub.Serve(ctx); end != nil {
-		l.conn.srv.metrics.error(end.Code)
-		l.conn.subscriptionEnded(f.Log, end)
-		_ = l.lane.Write(wire.AppendFrame(nil, h.Corr, end)) // fails only if the lane is broken
-		if f.Durable != "" && end.Code == 0 {
-			sub.Settle(ctx)
+	opened := l.lane.Write(wire.AppendFrame(nil, h.Corr, ok))
+	l.dedicated = func() {
+		defer release()
+		defer sub.Close()
+		defer l.stopReading()
+		if opened != nil {
+			l.broken(opened)
+			return
+		}
+		l.conn.lanes.Go(func() { l.watch(ctx, sub) })
+		defer l.conn.srv.metrics.watch(sub)()
+		if end := sub.Serve(ctx); end != nil {
+			l.endSubscription(ctx, h.Corr, &f, sub, end)
 		}
 	}
-	return errLaneDone
+	return nil
+}
+
+// endSubscription sends a subscription's last frame.
+func (l *lane) endSubscription(ctx context.Context, corr uint64, f *wire.Subscribe, sub *stream.Subscription, end *wire.End) {
+	l.conn.srv.metrics.error(end.Code)
+	l.conn.subscriptionEnded(f.Log, end)
+	_ = l.lane.Write(wire.AppendFrame(nil, corr, end)) // fails only if the lane is broken
+	if f.Durable != "" && end.Code == 0 {
+		sub.Settle(ctx)
+	}
 }
 
 // configure applies the log's quota and the lane's priority to a subscription or a watch's feed.

@@ -43,10 +43,7 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 	if refused != nil {
 		return l.lane.Send(l.frameError(h.Corr, refused))
 	}
-	defer release()
-	defer l.endWatchesIfGrown(f.Log)()
-	defer l.stopReading()
-	defer x.forgetShards()
+	ignoreGrowth := l.endWatchesIfGrown(f.Log)
 	w := cache.NewWatcher(ctx, l.lane, cache.Config{
 		Resolve: x.resolve,
 		Refuse:  func(corr uint64, why error) { l.sendError(corr, code.From(why)) },
@@ -70,8 +67,14 @@ func (l *lane) watchLane(ctx context.Context, h wire.Header, body []byte) error 
 			x.read(ctx)
 		}
 	})
-	w.Wait()
-	return errLaneDone
+	l.dedicated = func() {
+		defer release()
+		defer ignoreGrowth()
+		defer l.stopReading()
+		defer x.forgetShards()
+		w.Wait()
+	}
+	return nil
 }
 
 // resolve returns a shard for a new feed.
