@@ -12,6 +12,7 @@ import (
 	"margay.dev/cmd/internal/cli/contextcmd"
 	"margay.dev/cmd/internal/cli/debug"
 	"margay.dev/cmd/internal/cli/encode"
+	"margay.dev/cmd/internal/cli/family"
 	"margay.dev/cmd/internal/cli/files"
 	"margay.dev/cmd/internal/cli/kafka"
 	"margay.dev/cmd/internal/cli/logs"
@@ -29,18 +30,28 @@ import (
 	"margay.dev/cmd/internal/cli/tier"
 )
 
+// recordFamily returns the commands of a family that reads and writes records.
+type recordFamily func(*family.Base, *records.Printer, *encode.Schemas, *publish.Source) []*cobra.Command
+
 // addFamilies adds the commands of each family to root, and passes each the shared parts that it uses.
-func (a *app) addFamilies(root *cobra.Command) {
+//
+// If first, the first argument, names a command for records, such as get, it adds no further families.
+// Scripts run those in loops, and building all the others takes about a tenth of their time.
+func (a *app) addFamilies(root *cobra.Command, first string) {
 	base := a.Base
 	opener := registries.NewOpener(a.Conn, a.Global, a.Process.Getenv)
 	printer := records.NewPrinter(a.Terminal, opener)
 	encoders := encode.NewSchemas(a.Terminal, opener)
 	source := publish.NewSource(a.Terminal, encoders)
 
+	for _, commands := range []recordFamily{caches.Commands, streams.Commands, queues.Commands} {
+		root.AddCommand(commands(base, printer, encoders, source)...)
+		// A command with subcommands may get more of them from another family.
+		if slices.ContainsFunc(root.Commands(), func(cmd *cobra.Command) bool { return cmd.Name() == first && !cmd.HasSubCommands() }) {
+			return
+		}
+	}
 	root.AddCommand(logs.Commands(base)...)
-	root.AddCommand(streams.Commands(base, printer, encoders, source)...)
-	root.AddCommand(caches.Commands(base, printer, encoders, source)...)
-	root.AddCommand(queues.Commands(base, printer, encoders, source)...)
 	root.AddCommand(outbox.Commands(base)...)
 	root.AddCommand(schema.Commands(base, opener)...)
 	root.AddCommand(kafka.Commands(base)...)

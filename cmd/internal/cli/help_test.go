@@ -127,3 +127,18 @@ func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
 		}
 	}
 }
+
+// A run builds only some families if its command needs no others.
+func TestChosenCommandIsTheSameAsInTheWholeTree(t *testing.T) {
+	unset := func(string) string { return "" }
+	whole := newApp(&command.Process{Getenv: unset}).root()
+	for _, want := range whole.Commands() {
+		root := newApp(&command.Process{Getenv: unset, Args: []string{want.Name()}}).root()
+		if got := child(root, want.Name()); got.UsageString() != want.UsageString() {
+			t.Errorf("%s has the usage\n%s\nwant\n%s", want.Name(), got.UsageString(), want.UsageString())
+		}
+		if built := len(root.Commands()); want.Name() == "get" && built > len(whole.Commands())/3 {
+			t.Errorf("get builds %d commands", built)
+		}
+	}
+}

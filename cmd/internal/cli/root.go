@@ -124,7 +124,11 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 	a.Global.Define(root)
 	a.addVersionFlag(root)
 	root.AddCommand(a.versionCommand())
-	a.addFamilies(root)
+	first := ""
+	if len(a.Process.Args) > 0 {
+		first = a.Process.Args[0]
+	}
+	a.addFamilies(root, first)
 	organizeHelp(root)
 	return root
 }

@@ -59,14 +59,15 @@ type (
 	LeaderRacks []string
 )
 
-var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+// hostName has no bound on the length, because compiling that would slow the start of every command.
+var hostName = regexp.MustCompile(`^[\w.-]+$`)
 
 func checkHost(host string) error {
 	ip := net.ParseIP(host)
 	switch {
 	case ip.IsUnspecified():
 		return fmt.Errorf("%q is a wildcard: want a host that others can dial", host)
-	case ip == nil && !hostName.MatchString(host):
+	case ip == nil && (len(host) > 253 || !hostName.MatchString(host)):
 		return fmt.Errorf("%.100q: want a host name or an IP address", host)
 	}
 	return nil

@@ -49,10 +49,11 @@ func WithPort(address, other string) string {
 	return net.JoinHostPort(Host(address), port)
 }
 
-var hostName = regexp.MustCompile(`^[\w.-]{1,253}$`)
+// hostName has no bound on the length, because compiling that would slow the start of every command.
+var hostName = regexp.MustCompile(`^[\w.-]+$`)
 
 // IsName reports whether text can be a host name in a certificate.
-func IsName(text string) bool { return hostName.MatchString(text) }
+func IsName(text string) bool { return len(text) <= 253 && hostName.MatchString(text) }
 
 // MachineHosts returns this machine's name and interface addresses, as far as they are available.
 func MachineHosts() []string {
