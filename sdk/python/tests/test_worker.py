@@ -18,6 +18,7 @@ from harness import BINARY, PATIENCE, Proxy, Server, eventually
 import margay
 from margay import MargayError, Message, NewRecord
 from margay._config import read_context
+from margay._worker_log import WorkerLog
 
 
 def create(client: margay.Client, name: str, **settings: Any) -> margay.Queue:
@@ -63,6 +64,50 @@ def test_outcomes(connect: Connect, server: Server, name: str) -> None:
     ]
     info = json.loads(server.run("group", "info", name, "g", "--output", "json"))  # it is exact
     assert (info["totals"]["acked"], info["delayed"], info["in_flight"]) == (2, 2, 0)
+
+
+def test_failures_are_logged_without_values(
+    connect: Connect, server: Server, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = create(connect(), name, max_attempts=2)
+    queue.push_batch(["secret"] * 5)
+    failures = {
+        1: margay.Reject("no address"),
+        2: margay.Retry(0.001, "busy"),
+        3: margay.ErrorReply("bad", "nobody awaits this"),
+    }
+
+    def handle(message: Message) -> None:
+        if message.offset in failures:
+            raise failures[message.offset]
+        if message.offset == 4:
+            raise OSError("no disk")
+
+    with running(queue.worker("g", handle)):
+        eventually(lambda: len(list(queue.dead_letters("g"))) == 4)
+    prefix = f"queue {name}, group g: "
+    assert sorted(m.removeprefix(prefix) for m in caplog.messages if m.startswith(prefix)) == [
+        "attempt 1 of 0/2 failed: busy",
+        "attempt 1 of 0/4 failed: OSError: no disk",
+        "attempt 2 of 0/2 failed: busy",
+        "attempt 2 of 0/4 failed: OSError: no disk",
+        "message 0/1 is a dead letter after attempt 1: no address",
+        "message 0/2 is a dead letter after attempt 2: busy",
+        "message 0/3 is a dead letter after attempt 1: bad: nobody awaits this",
+        "message 0/4 is a dead letter after attempt 2: OSError: no disk",
+    ]
+    assert "secret" not in caplog.text
+
+
+def test_flood_has_a_bounded_log(caplog: pytest.LogCaptureFixture) -> None:
+    log = WorkerLog("q", "g")
+    for tick in range(2000):  # for 20 s
+        log.write(logging.ERROR, "failure %d", tick)
+        log.advance(tick / 100, final=tick == 1999)
+        if tick == 500:
+            log.write(logging.ERROR, "another kind")
+    suppressed = [int(m.split()[5]) for m in caplog.messages if "suppressed" in m]
+    assert (len(caplog.messages), sum(suppressed)) == (23, 1980)
 
 
 def test_group_is_created_only_on_request(connect: Connect, server: Server, name: str) -> None:

@@ -19,6 +19,9 @@ export interface Result {
     item: Item;
     /** When its claim has ended for certain, by `performance.now`. */
     until: number;
+    /** The delivery, without its contents. */
+    id: string;
+    attempt: number;
 }
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */
 export declare function fitting(results: Result[], most: number): number;

@@ -11,6 +11,7 @@ import { encodeSettings, encodeThrottle, groupNames, } from "./settings.js";
 import { after, callNames, checkSignal, onAbort } from "./signals.js";
 import { Tracing } from "./tracing.js";
 import { Worker } from "./worker.js";
+import { WorkerLog } from "./worker-log.js";
 const pushNames = { ...appendNames, ...callingNames };
 const batchNames = { ...writeNames, ...callingNames, at: true };
 const replyNames = { ...callNames, timeoutMs: true };
@@ -301,7 +302,8 @@ export class Queue extends Log {
      */
     worker(group, handler, options = {}) {
         const span = this.#tracing?.processing.bind(this.#tracing, group);
-        return new Worker(this.session, this.#group(group), handler, options, span);
+        const log = new WorkerLog(this.session, this.name, group);
+        return new Worker(this.session, this.#group(group), log, handler, options, span);
     }
     /** Iterates over the messages that the group no longer delivers. */
     deadLetters(group, options) {

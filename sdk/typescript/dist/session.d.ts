@@ -33,7 +33,7 @@ export interface ClientOptions {
      * share requests.
      */
     deduplicate?: boolean;
-    /** Receives failures that are retried, and handlers' exceptions. The default is console.warn. */
+    /** Receives retried failures, failed attempts and dead letters. The default is console.warn. */
     onWarning?: (message: string, cause?: unknown) => void;
     fetch?: typeof fetch;
     /**

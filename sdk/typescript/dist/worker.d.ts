@@ -1,6 +1,7 @@
 import { Message } from "./records.js";
 import type { Session } from "./session.js";
 import { type CallOptions } from "./signals.js";
+import { type WorkerLog } from "./worker-log.js";
 export type Handler = (message: Message) => unknown;
 export interface WorkerOptions {
     /** The number of handlers that run at once. The default is 1. */
@@ -33,7 +34,7 @@ type Span = (message: Message, handle: () => unknown) => unknown;
 /** Calls a handler for a group's messages. See `Queue.worker`. */
 export declare class Worker {
     #private;
-    constructor(session: Session, path: string, handler: Handler, options: WorkerOptions, span?: Span);
+    constructor(session: Session, path: string, log: WorkerLog, handler: Handler, options: WorkerOptions, span?: Span);
     /** Works until {@link stop}, a signal or a lasting error, and then stops cleanly. */
     run(options?: CallOptions): Promise<void>;
     /**

@@ -11,6 +11,7 @@ import { groupNames } from "./settings.js";
 import { after, onAbort, sleep } from "./signals.js";
 import { StartWindow } from "./starts.js";
 import { uncaughtExceptions } from "./uncaught.js";
+import { DeadLetters } from "./worker-log.js";
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
 const maxNameBytes = 64;
@@ -70,6 +71,8 @@ const extensionOf = ({ receipt }) => ({ receipt, action: "extend" });
 export class Worker {
     #session;
     #path;
+    #log;
+    #dead;
     #handler;
     #concurrency;
     #name;
@@ -101,7 +104,7 @@ export class Worker {
     #error; // why the worker stopped by itself
     #running;
     #wake = () => { };
-    constructor(session, path, handler, options, span) {
+    constructor(session, path, log, handler, options, span) {
         checkOptions("worker", options, workerNames);
         for (const [name, value] of Object.entries(options)) {
             if (value !== undefined && Object.hasOwn(groupNames, name) && !(name in workerNames)) {
@@ -110,6 +113,8 @@ export class Worker {
         }
         this.#session = session;
         this.#path = path;
+        this.#log = log;
+        this.#dead = new DeadLetters(session, path, log);
         this.#keepAlive = new KeepAlive(session, path);
         this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;
         this.#name = options.name ?? processName();
@@ -202,8 +207,14 @@ export class Worker {
             const wanted = Math.min(this.#wanted(), this.#startable(now));
             if (wanted > 0 && this.#reached(this.#at.receive, now))
                 void this.#receive(wanted);
+            if (this.#reached(this.#dead.due(this.#stopping), now)) {
+                void this.#dead.check(now).then(() => this.#wake());
+            }
+            if (this.#reached(this.#log.periodEnd, now))
+                this.#log.endPeriod();
             const requests = active.receives + active.settlements + active.extensions;
-            if (this.#stopping && this.#claims.size + this.#results.length + requests === 0)
+            const unfinished = this.#claims.size + this.#results.length + requests;
+            if (this.#stopping && unfinished === 0 && !this.#dead.busy)
                 break;
             if (this.#reached(this.#keepAlive.due, now)) {
                 void this.#keepAlive.send(now).then(() => this.#wake());
@@ -214,6 +225,7 @@ export class Worker {
             clearTimeout(timer);
         }
         this.#keepAlive.end();
+        this.#log.endPeriod();
         if (this.#error)
             throw this.#error;
     }
@@ -230,7 +242,8 @@ export class Worker {
             return; // the claim was lost
         const { gateway, receipt } = claim;
         const until = performance.now() + 3 * claim.extendEveryMs;
-        this.#results.push({ gateway, item: { receipt, ...outcome }, until });
+        const { id, attempt } = claim.message;
+        this.#results.push({ gateway, item: { receipt, ...outcome }, until, id, attempt });
     }
     /** Returns the next message to start, if any. It releases those that are too late. */
     #take() {
@@ -264,7 +277,7 @@ export class Worker {
         if (!this.#reached(this.#abandonAt ?? Infinity, now))
             return;
         for (const claim of this.#claims.values()) {
-            this.#session.warn(`stopping without the handler of message ${claim.message.id}`);
+            this.#log.write("lost claims", `stopping without the handler of message ${claim.message.id}`);
             const suspected = (claim.uncaught ?? Infinity) < uncaughtExceptions();
             this.#record(claim, suspected ? lostOutcome : { action: "release" });
             claim.lost.abort();
@@ -349,7 +362,7 @@ export class Worker {
         if (error instanceof MargayError) {
             error.mayHaveHappened = false; // nothing was written
             if (error.retryable && this.#session.gateways.reached) {
-                this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
+                this.#log.write("failed requests", `receive failed; retrying: ${error}`);
                 const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
                 this.#at.receive = performance.now() + pause;
                 return;
@@ -432,10 +445,11 @@ export class Worker {
                 outcome = replyWith(result);
         }
         catch (failure) {
-            if (!isDeliberate(failure) && !message.signal.aborted) {
-                this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
-            }
             outcome = outcomeOf(failure);
+            // A rejection is logged as a dead letter once it is stored, and a lost claim has been logged.
+            if (outcome.action === "nack" && !message.signal.aborted) {
+                this.#logFailure(message, outcome.reason, isDeliberate(failure) ? undefined : failure);
+            }
         }
         clearTimeout(timer);
         const tookMs = performance.now() - began;
@@ -454,13 +468,16 @@ export class Worker {
         if (results <= 1 || results === maxBatch || this.#wanted() > 0)
             this.#wake();
     }
+    #logFailure({ id, attempt }, reason, cause) {
+        this.#log.write("failed attempts", `attempt ${attempt} of ${id} failed: ${reason}`, cause);
+    }
     /** Fails the attempt of a handler that has exceeded its time limit. */
     #overrun(claim) {
         if (!this.#claims.has(claim.receipt))
             return;
         const ms = this.#timeLimitMs;
         const reason = `the handler exceeded its time limit of ${ms < 1000 ? `${ms}ms` : `${ms / 1000}s`}`;
-        this.#session.warn(`attempt ${claim.message.attempt} of ${claim.message.id} failed: ${reason}`);
+        this.#logFailure(claim.message, reason);
         this.#record(claim, { action: "nack", reason });
         claim.lost.abort(new DOMException(reason, "TimeoutError"));
         this.#wake();
@@ -487,12 +504,12 @@ export class Worker {
                 // A claim that is no longer held was settled meanwhile.
                 if (code !== "no_longer_owner" || !claim || !this.#claims.delete(claim.receipt))
                     continue;
-                this.#session.warn(`lost the claim of message ${claim.message.id}`);
+                this.#log.write("lost claims", `lost the claim of message ${claim.message.id}`);
                 claim.lost.abort();
             }
         }
         catch (error) {
-            this.#session.warn(`extending ${claims.length} claims failed: ${error}`);
+            this.#log.write("failed requests", `extending ${claims.length} claims failed: ${error}`);
         }
         this.#active.extensions--;
         this.#wake();
@@ -579,8 +596,13 @@ export class Worker {
             const failed = await this.#send(gateway, items, settleForMs);
             failures = starts.map((_, i) => failed.get(sent.length + i));
             const size = failed.size - failures.filter(Boolean).length;
-            if (size > 0)
-                this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
+            if (size > 0) {
+                this.#log.write("lost claims", `unconfirmed settlements: ${size}; expect redeliveries`);
+            }
+            for (const [index, result] of sent.entries()) {
+                if (!failed.has(index))
+                    this.#dead.settled(result);
+            }
         }
         catch (error) {
             this.#settlementFailed(sent, error);
@@ -595,7 +617,7 @@ export class Worker {
         this.#wake();
     }
     #settlementFailed(sent, error) {
-        this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+        this.#log.write("failed requests", `settling failed, so messages may be redelivered: ${error}`);
         if (!(error instanceof MargayError) || !error.retryable || this.#stopping)
             return;
         // A request that is asked for a longer pause fails at once, so its repeats would not pause.

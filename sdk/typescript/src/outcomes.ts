@@ -34,6 +34,9 @@ export interface Result {
   item: Item;
   /** When its claim has ended for certain, by `performance.now`. */
   until: number;
+  /** The delivery, without its contents. */
+  id: string;
+  attempt: number;
 }
 
 /** Returns how many of the first results, up to `most`, fit in one request. The first always does. */

@@ -65,6 +65,7 @@ import {
 import { after, type CallOptions, callNames, checkSignal, onAbort } from "./signals.js";
 import { type Inject, Tracing } from "./tracing.js";
 import { type Handler, Worker, type WorkerOptions } from "./worker.js";
+import { WorkerLog } from "./worker-log.js";
 
 const pushNames = { ...appendNames, ...callingNames } as const;
 const batchNames = { ...writeNames, ...callingNames, at: true } as const;
@@ -427,7 +428,8 @@ export class Queue extends Log {
    */
   worker(group: string, handler: Handler, options: WorkerOptions = {}): Worker {
     const span = this.#tracing?.processing.bind(this.#tracing, group);
-    return new Worker(this.session, this.#group(group), handler, options, span);
+    const log = new WorkerLog(this.session, this.name, group);
+    return new Worker(this.session, this.#group(group), log, handler, options, span);
   }
 
   /** Iterates over the messages that the group no longer delivers. */

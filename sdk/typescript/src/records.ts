@@ -211,7 +211,13 @@ class Content {
 
   /** Parses the value as JSON. It does not check the type. */
   json<T = unknown>(): T {
-    return JSON.parse(this.text);
+    const { text } = this;
+    try {
+      return JSON.parse(text);
+    } catch {
+      // The parser's message quotes the value, and workers log their handlers' exceptions.
+      throw new SyntaxError("the value is not valid JSON");
+    }
   }
 
   /** The headers. If a name is repeated, its last value counts. */

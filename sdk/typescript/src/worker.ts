@@ -25,6 +25,7 @@ import { groupNames } from "./settings.js";
 import { after, type CallOptions, onAbort, sleep } from "./signals.js";
 import { StartWindow } from "./starts.js";
 import { uncaughtExceptions } from "./uncaught.js";
+import { DeadLetters, type WorkerLog } from "./worker-log.js";
 
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
@@ -148,6 +149,8 @@ const extensionOf = ({ receipt }: Claim): Item => ({ receipt, action: "extend" }
 export class Worker {
   readonly #session: Session;
   readonly #path: string;
+  readonly #log: WorkerLog;
+  readonly #dead: DeadLetters;
   readonly #handler: Handler;
   readonly #concurrency: number;
   readonly #name: string;
@@ -184,6 +187,7 @@ export class Worker {
   constructor(
     session: Session,
     path: string,
+    log: WorkerLog,
     handler: Handler,
     options: WorkerOptions,
     span?: Span,
@@ -196,6 +200,8 @@ export class Worker {
     }
     this.#session = session;
     this.#path = path;
+    this.#log = log;
+    this.#dead = new DeadLetters(session, path, log);
     this.#keepAlive = new KeepAlive(session, path);
     this.#handler = span ? (message) => span(message, () => handler.call(this, message)) : handler;
     this.#name = options.name ?? processName();
@@ -287,8 +293,13 @@ export class Worker {
       this.#settleDue(now);
       const wanted = Math.min(this.#wanted(), this.#startable(now));
       if (wanted > 0 && this.#reached(this.#at.receive, now)) void this.#receive(wanted);
+      if (this.#reached(this.#dead.due(this.#stopping), now)) {
+        void this.#dead.check(now).then(() => this.#wake());
+      }
+      if (this.#reached(this.#log.periodEnd, now)) this.#log.endPeriod();
       const requests = active.receives + active.settlements + active.extensions;
-      if (this.#stopping && this.#claims.size + this.#results.length + requests === 0) break;
+      const unfinished = this.#claims.size + this.#results.length + requests;
+      if (this.#stopping && unfinished === 0 && !this.#dead.busy) break;
       if (this.#reached(this.#keepAlive.due, now)) {
         void this.#keepAlive.send(now).then(() => this.#wake());
       }
@@ -298,6 +309,7 @@ export class Worker {
       clearTimeout(timer);
     }
     this.#keepAlive.end();
+    this.#log.endPeriod();
     if (this.#error) throw this.#error;
   }
 
@@ -312,7 +324,8 @@ export class Worker {
     if (!this.#claims.delete(claim.receipt)) return; // the claim was lost
     const { gateway, receipt } = claim;
     const until = performance.now() + 3 * claim.extendEveryMs;
-    this.#results.push({ gateway, item: { receipt, ...outcome }, until });
+    const { id, attempt } = claim.message;
+    this.#results.push({ gateway, item: { receipt, ...outcome }, until, id, attempt });
   }
 
   /** Returns the next message to start, if any. It releases those that are too late. */
@@ -342,7 +355,7 @@ export class Worker {
     }
     if (!this.#reached(this.#abandonAt ?? Infinity, now)) return;
     for (const claim of this.#claims.values()) {
-      this.#session.warn(`stopping without the handler of message ${claim.message.id}`);
+      this.#log.write("lost claims", `stopping without the handler of message ${claim.message.id}`);
       const suspected = (claim.uncaught ?? Infinity) < uncaughtExceptions();
       this.#record(claim, suspected ? lostOutcome : { action: "release" });
       claim.lost.abort();
@@ -425,7 +438,7 @@ export class Worker {
     if (error instanceof MargayError) {
       error.mayHaveHappened = false; // nothing was written
       if (error.retryable && this.#session.gateways.reached) {
-        this.#session.warn(`receive from ${this.#path} failed; retrying: ${error}`);
+        this.#log.write("failed requests", `receive failed; retrying: ${error}`);
         const pause = Math.max(error.retryAfterMs, backoffMs(++this.#failures));
         this.#at.receive = performance.now() + pause;
         return;
@@ -505,10 +518,11 @@ export class Worker {
       const result = await this.#handler(message);
       if (this.#replies) outcome = replyWith(result);
     } catch (failure) {
-      if (!isDeliberate(failure) && !message.signal.aborted) {
-        this.#session.warn(`attempt ${message.attempt} of ${message.id} failed`, failure);
-      }
       outcome = outcomeOf(failure);
+      // A rejection is logged as a dead letter once it is stored, and a lost claim has been logged.
+      if (outcome.action === "nack" && !message.signal.aborted) {
+        this.#logFailure(message, outcome.reason, isDeliberate(failure) ? undefined : failure);
+      }
     }
     clearTimeout(timer);
     const tookMs = performance.now() - began;
@@ -524,12 +538,16 @@ export class Worker {
     if (results <= 1 || results === maxBatch || this.#wanted() > 0) this.#wake();
   }
 
+  #logFailure({ id, attempt }: Message, reason?: string, cause?: unknown) {
+    this.#log.write("failed attempts", `attempt ${attempt} of ${id} failed: ${reason}`, cause);
+  }
+
   /** Fails the attempt of a handler that has exceeded its time limit. */
   #overrun(claim: Claim) {
     if (!this.#claims.has(claim.receipt)) return;
     const ms = this.#timeLimitMs;
     const reason = `the handler exceeded its time limit of ${ms < 1000 ? `${ms}ms` : `${ms / 1000}s`}`;
-    this.#session.warn(`attempt ${claim.message.attempt} of ${claim.message.id} failed: ${reason}`);
+    this.#logFailure(claim.message, reason);
     this.#record(claim, { action: "nack", reason });
     claim.lost.abort(new DOMException(reason, "TimeoutError"));
     this.#wake();
@@ -556,11 +574,11 @@ export class Worker {
         const claim = claims[index];
         // A claim that is no longer held was settled meanwhile.
         if (code !== "no_longer_owner" || !claim || !this.#claims.delete(claim.receipt)) continue;
-        this.#session.warn(`lost the claim of message ${claim.message.id}`);
+        this.#log.write("lost claims", `lost the claim of message ${claim.message.id}`);
         claim.lost.abort();
       }
     } catch (error) {
-      this.#session.warn(`extending ${claims.length} claims failed: ${error}`);
+      this.#log.write("failed requests", `extending ${claims.length} claims failed: ${error}`);
     }
     this.#active.extensions--;
     this.#wake();
@@ -643,7 +661,12 @@ export class Worker {
       const failed = await this.#send(gateway, items, settleForMs);
       failures = starts.map((_, i) => failed.get(sent.length + i));
       const size = failed.size - failures.filter(Boolean).length;
-      if (size > 0) this.#session.warn(`unconfirmed settlements: ${size}; expect redeliveries`);
+      if (size > 0) {
+        this.#log.write("lost claims", `unconfirmed settlements: ${size}; expect redeliveries`);
+      }
+      for (const [index, result] of sent.entries()) {
+        if (!failed.has(index)) this.#dead.settled(result);
+      }
     } catch (error) {
       this.#settlementFailed(sent, error);
     }
@@ -656,7 +679,7 @@ export class Worker {
   }
 
   #settlementFailed(sent: Result[], error: unknown) {
-    this.#session.warn(`settling failed, so messages may be redelivered: ${error}`);
+    this.#log.write("failed requests", `settling failed, so messages may be redelivered: ${error}`);
     if (!(error instanceof MargayError) || !error.retryable || this.#stopping) return;
     // A request that is asked for a longer pause fails at once, so its repeats would not pause.
     if (error.retryAfterMs >= settleForMs / 2) return;

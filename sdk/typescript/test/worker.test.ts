@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 import { readContext } from "../src/context.js";
 import { type Message, Postpone, Reject, Retry, type Settings, type Worker } from "../src/node.js";
 import { eventually, LossyProxy, newName, patienceMs, sharedServer, take } from "./harness.js";
@@ -140,6 +141,45 @@ describe("workers and jobs", { concurrency: 5 }, () => {
     const worker = queue.worker("g", (message) => seen.add(message.text), { concurrency: 4 });
     await runUntil(worker, async () => (await counts(queue)).acked === 50);
     assert.deepEqual([seen.size, proxy.lose], [50, []]);
+  });
+
+  async function logged(name: string, handler: (message: Message) => unknown, dead: number) {
+    const lines: string[] = [];
+    const onWarning = (text: string, cause?: unknown) => {
+      assert.doesNotMatch(inspect(cause), /secret/);
+      lines.push(text.replace(`queue ${name}, group g: `, ""));
+    };
+    const queue = (await server.connect({ onWarning })).queue(name);
+    const worker = queue.worker("g", handler, { concurrency: 4 });
+    await runUntil(worker, async () => (await queue.depth("g")).dead === dead);
+    return lines.sort();
+  }
+
+  test("failures are logged without values", async () => {
+    const queue = await create(0, { max_attempts: 2 });
+    await queue.pushBatch(["1", "2", "3", "secret"]);
+    const failures = [undefined, new Reject("no address"), new Retry(1, "busy")];
+    const handler = (message: Message) => {
+      message.json();
+      if (failures[message.offset]) throw failures[message.offset];
+    };
+    assert.deepEqual(await logged(queue.name, handler, 3), [
+      "attempt 1 of 0/2 failed: busy",
+      "attempt 1 of 0/3 failed: SyntaxError: the value is not valid JSON",
+      "attempt 2 of 0/2 failed: busy",
+      "attempt 2 of 0/3 failed: SyntaxError: the value is not valid JSON",
+      "message 0/1 is a dead letter after attempt 1: no address",
+      "message 0/2 is a dead letter after attempt 2: busy",
+      "message 0/3 is a dead letter after attempt 2: SyntaxError: the value is not valid JSON",
+    ]);
+  });
+
+  test("a flood has a bounded log", async () => {
+    const { name } = await create(300);
+    const lines = await logged(name, () => Promise.reject(new Reject("bad")), 300);
+    const shown = lines.filter((line) => line.startsWith("message ")).length;
+    const counts = lines.map((line) => Number(/^suppressed (\d+)/.exec(line)?.[1] ?? 0));
+    assert.deepEqual([shown < 100, counts.reduce((a, b) => a + b, shown)], [true, 300]);
   });
 
   test("anything that a handler throws is a failed attempt", async () => {

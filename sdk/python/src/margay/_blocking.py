@@ -310,7 +310,7 @@ class Worker:
                     raise TypeError(_ASYNC_HANDLER)
                 return _handlers.replied(result) if self._replies else _handlers.ACK
         except BaseException as failure:  # even sys.exit must not end the thread with its claim
-            return _handlers.failed(message, failure)
+            return _handlers.failed(self._work.log, message, failure)
 
 
 _ASYNC_HANDLER = "the handler is asynchronous: use margay.aio"

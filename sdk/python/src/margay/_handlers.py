@@ -13,8 +13,7 @@ from typing import cast
 
 from ._errors import ErrorReply, Postpone, Reject, Retry, error_text
 from ._types import Message, Value, value_bytes
-
-logger = logging.getLogger("margay")
+from ._worker_log import WorkerLog
 
 _DELAY = re.compile(r"[\d.]+s")  # the gateway refuses a whole batch for one malformed item
 
@@ -23,6 +22,8 @@ _MAX_ERROR_TYPE = 128  # bytes
 _MAX_ERROR_MESSAGE = 4096  # bytes
 _MAX_REASON = 256  # the broker keeps no more; a batch must fit in a request
 _NOT_IN_A_TYPE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+
+FAILED = "attempt %d of %s failed: %s"
 
 Outcome = Mapping[str, str]
 """The fields of a settlement, other than its receipt."""
@@ -62,7 +63,7 @@ def _error_reply(error: ErrorReply) -> Outcome:
     return {"action": "error", "type": kind, "message": message}
 
 
-def failed(message: Message, failure: BaseException) -> Outcome:
+def failed(log: WorkerLog, message: Message, failure: BaseException) -> Outcome:
     """Logs a handler's exception and returns its settlement. It never raises.
 
     An exception's methods and the logger's handlers are the user's code, so call it without a lock.
@@ -72,9 +73,6 @@ def failed(message: Message, failure: BaseException) -> Outcome:
             return {"action": "postpone", "delay": failure.delay}
         if isinstance(failure, ErrorReply):
             return _error_reply(failure)
-    if not isinstance(failure, Retry | Reject) and not message.claim_lost:
-        with contextlib.suppress(BaseException):
-            logger.error("attempt %d of %s failed", message.attempt, message.id, exc_info=failure)
     name = type(failure).__name__
     outcome = {"action": "reject" if isinstance(failure, Reject) else "nack", "reason": name}
     with contextlib.suppress(BaseException):
@@ -85,4 +83,12 @@ def failed(message: Message, failure: BaseException) -> Outcome:
         else:
             reason = str(failure) if isinstance(failure, Reject) else f"{name}: {failure}"
         outcome["reason"] = reason[:_MAX_REASON]
+    # A rejection is logged as a dead letter once it is stored, and a lost claim has been logged.
+    if outcome["action"] == "nack" and not message.claim_lost:
+        details = (message.attempt, message.id, outcome["reason"])
+        with contextlib.suppress(BaseException):
+            if isinstance(failure, Retry):
+                log.write(logging.WARNING, FAILED, *details)
+            else:
+                log.write(logging.ERROR, FAILED, *details, failure=failure)
     return outcome

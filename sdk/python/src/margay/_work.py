@@ -3,10 +3,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import itertools
-import logging
 import math
 import os
 import secrets
@@ -14,13 +12,14 @@ import socket
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from logging import ERROR, WARNING
 from typing import Any, NamedTuple
 
 from . import _trace
 from ._attempts import backoff
 from ._calls import Log, post_json
 from ._errors import MargayError, Seconds, from_response
-from ._handlers import LOST, RELEASE, Outcome
+from ._handlers import FAILED, LOST, RELEASE, Outcome
 from ._http import Address, Response
 from ._keep_alive import KeepAlive
 from ._prefetch import PREFETCH, Prefetch
@@ -29,14 +28,13 @@ from ._session import Call, Query, check
 from ._starts import StartWindow
 from ._time_limit import TimeLimit
 from ._types import Json, Message
-
-logger = logging.getLogger("margay")
+from ._worker_log import DeadLetters, WorkerLog
 
 _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
 _MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
 _MAX_REPLIES = 4 << 20  # characters of the replies in a settlement; half of the gateway's limit
 _MAX_NAME = 64  # bytes of a worker's name
-MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 2  # with a receive and a keep-alive
+MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 3  # with a receive, a keep-alive and a message's state
 
 # Times are in seconds.
 DEFAULT_GRACE = 30.0
@@ -91,6 +89,8 @@ class Result(NamedTuple):
     gateway: Address
     item: Json
     until: float  # when its claim has ended for certain
+    message_id: str
+    attempt: int
 
 
 @dataclass
@@ -147,6 +147,8 @@ class Work:
             raise TypeError("create_group: want True or False: pass settings to Queue.create_group")
         self.concurrency = concurrency
         self.span = functools.partial(_trace.processing, log.given_name, group)
+        self.log = WorkerLog(log.given_name, group)
+        self._dead = DeadLetters(log, group, self.log)
         self._name = name
         self.error: BaseException | None = None  # why the worker stopped by itself
         self.failing = False  # an exception stopped it, so abandoned handlers use an attempt
@@ -199,7 +201,7 @@ class Work:
     @property
     def finished(self) -> bool:
         busy = self._claims or self._results or self._receiving or self._settling
-        return self.stopping and not busy and not self._extending
+        return self.stopping and not busy and not self._extending and not self._dead.busy
 
     @property
     def settled_by(self) -> float:
@@ -263,7 +265,8 @@ class Work:
         self._unasked.discard(claim)
         if self._claims.pop(claim.receipt, None):
             item = {"receipt": claim.receipt, **outcome}
-            self._results.append(Result(claim.gateway, item, now + 3 * claim.extend_every))
+            until, message = now + 3 * claim.extend_every, claim.message
+            self._results.append(Result(claim.gateway, item, until, message.id, message.attempt))
 
     def due(self, now: float) -> list[Job]:
         self._woken = False
@@ -275,6 +278,10 @@ class Work:
         if self._paused_until and self._reached(self._paused_until, now):
             self._paused_until = 0
         jobs = self._extensions(now) + self._settlements(now) + self._receives(now)
+        if self._reached(self._dead.due(self.stopping), now):
+            jobs.append(Job(self._dead.start(now), self._dead.done))
+        self.log.advance(now, self.finished)
+        self._reached(self.log.period_end, now)
         return jobs + self._keep_alives(now)
 
     def _keep_alives(self, now: float) -> list[Job]:
@@ -304,10 +311,7 @@ class Work:
         message = claim.message
         claim.timed_out = message.claim_lost = True
         self._settle(claim, outcome, now)
-        with contextlib.suppress(Exception):  # the logger's handlers are the user's code
-            logger.error(
-                "attempt %d of %s failed: %s", message.attempt, message.id, outcome["reason"]
-            )
+        self.log.write(ERROR, FAILED, message.attempt, message.id, outcome["reason"])
 
     def _permit(self, now: float) -> None:
         """Lets waiting messages start as the rate allows."""
@@ -334,7 +338,9 @@ class Work:
             self._settle(self._waiting.popleft(), RELEASE, now)
         if self._reached(self._abandon_at, now):
             for claim in list(self._claims.values()):
-                logger.warning("stopping without the handler of message %s", claim.message.id)
+                self.log.write(
+                    WARNING, "stopping without the handler of message %s", claim.message.id
+                )
                 claim.message.claim_lost = True
                 self._settle(claim, LOST if self.failing and claim.started else RELEASE, now)
 
@@ -450,7 +456,7 @@ class Work:
         if isinstance(error, MargayError):
             error.may_have_happened = False  # nothing was written
             if error.retryable and self._session.reached:
-                logger.warning("receive from %s failed; retrying: %s", self._path, error)
+                self.log.write(WARNING, "receive failed; retrying: %s", error)
                 self._failures += 1
                 self._receive_at = now + max(error.retry_after, backoff(self._failures))
                 return
@@ -476,13 +482,13 @@ class Work:
         def done(result: dict[int, str] | Exception, now: float) -> None:
             self._extending -= 1
             if isinstance(result, Exception):
-                logger.warning("extending %d claims failed: %s", len(claims), result)
+                self.log.write(WARNING, "extending %d claims failed: %s", len(claims), result)
                 result = dict.fromkeys(range(len(claims)), "unavailable")
             for index, claim in enumerate(claims):
                 # A claim that is no longer listed was settled meanwhile.
                 if result.get(index) == "no_longer_owner" and claim.receipt in self._claims:
                     del self._claims[claim.receipt]
-                    logger.warning("lost the claim of message %s", claim.message.id)
+                    self.log.write(WARNING, "lost the claim of message %s", claim.message.id)
                     claim.message.claim_lost = True
                 if claim.stale:
                     self._confirm(claim, index not in result, now)
@@ -581,11 +587,15 @@ class Work:
             self._unconfirmed.difference_update(result.item["receipt"] for result in sent)
         if isinstance(failed, Exception):
             self._settlement_failed(sent, failed, now)
-        elif failed:
-            logger.warning("unconfirmed settlements: %d; expect redeliveries", len(failed))
+            return
+        if failed:
+            self.log.write(WARNING, "unconfirmed settlements: %d; expect redeliveries", len(failed))
+        for index, result in enumerate(sent):
+            if index not in failed:
+                self._dead.settled(result.message_id, result.attempt, result.item)
 
     def _settlement_failed(self, sent: list[Result], error: Exception, now: float) -> None:
-        logger.warning("settling failed, so messages may be redelivered: %s", error)
+        self.log.write(WARNING, "settling failed, so messages may be redelivered: %s", error)
         if not isinstance(error, MargayError) or not error.retryable or self.stopping:
             return
         # A request that is asked for a longer pause fails at once, so its repeats would not pause.

@@ -340,7 +340,7 @@ class Worker:
                 outcome = _handlers.RELEASE
                 raise
             except SystemExit as failure:
-                outcome = _handlers.failed(claim.message, failure)
+                outcome = _handlers.failed(self._work.log, claim.message, failure)
                 self._exited = True
                 raise
             finally:
@@ -364,10 +364,10 @@ class Worker:
         except asyncio.CancelledError as raised:
             cancellation = raised  # judged below, because here `unwinding` would see it
         except BaseException as failure:
-            return _handlers.failed(claim.message, failure)
+            return _handlers.failed(self._work.log, claim.message, failure)
         await asyncio.sleep(0)  # if all tasks were cancelled, `run` notices it meanwhile
         if not self._cancelled:  # it came from the time limit, or a task that the handler awaits
-            return _handlers.failed(claim.message, cancellation)
+            return _handlers.failed(self._work.log, claim.message, cancellation)
         # The event loop is ending. If an exception ends it, any running job may be the cause,
         # unless another handler is known to be.
         if _closing.unwinding() and not self._exited:
