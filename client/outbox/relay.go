@@ -34,6 +34,8 @@ type Config struct {
 	// SearchPath, if set, is the search_path in which the relay finds the table. It applies to each
 	// transaction, so it also works through a pooler. The default is that of the connection.
 	SearchPath string
+	// State, if set, is kept up to date with the failures that the relay retries.
+	State *State
 }
 
 // Relay publishes the rows of the table margay_outbox in db through c, and deletes each once its record
@@ -48,9 +50,10 @@ type Config struct {
 func Relay(ctx context.Context, db *sql.DB, c *client.Client, cfg Config) error {
 	r := &relay{
 		table: table{db, cfg.SearchPath}, client: c, logger: cmp.Or(cfg.Logger, slog.Default()), once: cfg.Once,
-		logs: map[string]*logState{}, finished: make(chan finishedRound, maxRounds),
+		state: cmp.Or(cfg.State, new(State)), logs: map[string]*logState{}, finished: make(chan finishedRound, maxRounds),
 	}
 	defer r.close(ctx)
+	defer r.state.stopped()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {
@@ -78,6 +81,7 @@ type relay struct {
 	table  table
 	client *client.Client
 	logger *slog.Logger
+	state  *State
 	once   bool
 
 	logs     map[string]*logState
@@ -109,6 +113,7 @@ type finishedRound struct {
 // relay's result.
 func (r *relay) poll(ctx context.Context) (pause time.Duration, done bool, _ error) {
 	names, took, err := r.table.waitingLogs(ctx)
+	r.state.polled(names, err)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -176,6 +181,7 @@ func (r *relay) startRounds(ctx context.Context) {
 func (r *relay) finish(f finishedRound) {
 	r.running--
 	l := f.log
+	r.state.finished(l.name, f.outcome)
 	if f.err == nil || f.settled > 0 { // if only some keys or shards fail, the others must not slow down
 		l.backoff = 0
 	}
