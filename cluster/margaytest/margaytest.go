@@ -6,6 +6,8 @@
 //	n := margaytest.Start(t)
 //	c := n.Connect()
 //
+// [Node.AwaitIdle] waits until a group's workers have finished their jobs.
+//
 // Inside [testing/synctest.Test], the node runs in virtual time, so the machine's speed does not matter.
 // Waiting still costs CPU time, because the node's timers run: about 1 s for a simulated day. To keep
 // that low, the node has [node.Config.NoHistory], unless an option clears it. Each such node
