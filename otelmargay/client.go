@@ -3,9 +3,10 @@
 // Package otelmargay traces a Margay client with OpenTelemetry.
 //
 // [Wrap] returns a client whose publishes and pushes create producer spans and store the trace
-// context in record headers. [Consumer.Handle], [Consumer.Process] and [Subscription.Process]
-// continue those traces in consumer spans. Spans use the messaging semantic conventions, and
-// their attributes contain no record keys or values.
+// context in record headers. [Queue.Work], [Consumer.Handle], [Consumer.Process] and
+// [Subscription.Process] continue those traces in consumer spans. [Middleware] and [InjectOutbox] need
+// no wrapped client. Spans use the messaging semantic conventions, and their attributes contain no
+// record keys or values.
 //
 // Each wrapper embeds the type that it wraps. Promoted methods are not traced.
 package otelmargay
@@ -24,7 +25,7 @@ import (
 // ScopeName is the instrumentation scope of this package's spans.
 const ScopeName = "margay.dev/otelmargay"
 
-// Option configures [Wrap].
+// Option configures [Wrap], [Middleware] and [InjectOutbox].
 type Option func(*config)
 
 type config struct {
@@ -58,6 +59,12 @@ type Client struct {
 
 // Wrap returns a traced client that shares the connections of c.
 func Wrap(c *client.Client, opts ...Option) *Client {
+	cfg := newConfig(opts)
+	tracer := cfg.provider.Tracer(ScopeName, trace.WithSchemaURL(semconv.SchemaURL))
+	return &Client{Client: c, cfg: cfg, tracer: tracer}
+}
+
+func newConfig(opts []Option) config {
 	var cfg config
 	for _, o := range opts {
 		o(&cfg)
@@ -68,8 +75,7 @@ func Wrap(c *client.Client, opts ...Option) *Client {
 	if cfg.propagator == nil {
 		cfg.propagator = otel.GetTextMapPropagator()
 	}
-	tracer := cfg.provider.Tracer(ScopeName, trace.WithSchemaURL(semconv.SchemaURL))
-	return &Client{Client: c, cfg: cfg, tracer: tracer}
+	return cfg
 }
 
 // Close is [client.Client.Close]. It also ends the spans of asynchronous publishes.

@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"margay.dev/client"
+	"margay.dev/client/outbox"
 )
 
 // Inject returns a copy of rec whose headers hold the trace context of ctx instead of any earlier
@@ -23,11 +24,11 @@ func (c *Client) Inject(ctx context.Context, rec client.Record) client.Record {
 	if len(added) == 0 {
 		return rec
 	}
-	fields := c.cfg.propagator.Fields()
+	isTrace := c.cfg.traceHeaders()
 	// The original headers may belong to the caller or to a received batch.
 	headers := make([]client.Header, 0, len(rec.Headers)+len(added))
 	for _, h := range rec.Headers {
-		if !slices.ContainsFunc(fields, func(f string) bool { return strings.EqualFold(f, h.Key) }) {
+		if !isTrace(h.Key) {
 			headers = append(headers, h)
 		}
 	}
@@ -36,6 +37,33 @@ func (c *Client) Inject(ctx context.Context, rec client.Record) client.Record {
 	}
 	rec.Headers = headers
 	return rec
+}
+
+// InjectOutbox is like [Client.Inject] for a row of an outbox. The relay keeps the row's headers, so the
+// consumer's span is a child of the span of ctx.
+func InjectOutbox(ctx context.Context, m outbox.Message, opts ...Option) outbox.Message {
+	cfg := newConfig(opts)
+	headers := propagation.MapCarrier{}
+	cfg.propagator.Inject(ctx, headers)
+	if len(headers) == 0 {
+		return m
+	}
+	isTrace := cfg.traceHeaders()
+	for key, value := range m.Headers {
+		if !isTrace(key) {
+			headers[key] = value
+		}
+	}
+	m.Headers = headers
+	return m
+}
+
+// traceHeaders returns a function that reports whether a header belongs to the propagator.
+func (c config) traceHeaders() func(key string) bool {
+	fields := c.propagator.Fields()
+	return func(key string) bool {
+		return slices.ContainsFunc(fields, func(f string) bool { return strings.EqualFold(f, key) })
+	}
 }
 
 // Extract returns ctx with the trace context and baggage from the headers of rec. Header names are

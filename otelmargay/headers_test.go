@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"margay.dev/client"
+	"margay.dev/client/outbox"
 )
 
 // The tests that need a broker are in examples/tracing, so that this module does not require one.
@@ -36,6 +37,19 @@ func TestInjectReplacesContextInACopy(t *testing.T) {
 		t.Errorf("the caller's headers changed to %s", got)
 	}
 	if got := show(c.Inject(t.Context(), rec)); got != original {
+		t.Errorf("without a span, headers = %s, want %s", got, original)
+	}
+}
+
+func TestInjectOutboxReplacesContextInACopy(t *testing.T) {
+	format := WithPropagator(propagation.TraceContext{})
+	ctx := Wrap(nil, format).Extract(t.Context(), withHeaders("traceparent", parent))
+	m := outbox.Message{Headers: map[string]string{"Traceparent": "old", "tracestate": "old=1", "region": "eu"}}
+	original := fmt.Sprint(m.Headers)
+	if got, want := fmt.Sprint(InjectOutbox(ctx, m, format).Headers), "map[region:eu traceparent:"+parent+"]"; got != want {
+		t.Errorf("headers = %s, want %s", got, want)
+	}
+	if got := fmt.Sprint(InjectOutbox(t.Context(), m, format).Headers); got != original {
 		t.Errorf("without a span, headers = %s, want %s", got, original)
 	}
 }

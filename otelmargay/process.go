@@ -45,24 +45,44 @@ func (q *Queue) Consume(ctx context.Context, group string, opts ...client.Consum
 	if err != nil {
 		return nil, err
 	}
-	return &Consumer{g, q.op.c.processing(q.name, semconv.MessagingConsumerGroupName(group))}, nil
+	return &Consumer{g, q.op.c.consuming(q.name, group)}, nil
 }
 
 // Handle is [client.Consumer.Handle] with a consumer span for each call of fn.
 func (g *Consumer) Handle(ctx context.Context, n int, fn func(context.Context, *client.Message) error) error {
-	if fn == nil {
-		return g.Consumer.Handle(ctx, n, nil) // reports the mistake before any attempt fails
-	}
-	return g.Consumer.Handle(ctx, n, func(ctx context.Context, m *client.Message) error {
-		return g.Process(ctx, m, fn)
-	})
+	return g.Consumer.Handle(ctx, n, g.op.wrap(fn))
 }
 
 // Process calls fn in a consumer span that continues the message's trace, and returns its error.
 // It does not settle the message. Use it with [client.Consumer.Messages].
 func (g *Consumer) Process(ctx context.Context, m *client.Message, fn func(context.Context, *client.Message) error) error {
-	call := func(ctx context.Context) error { return fn(ctx, m) }
-	return g.op.process(ctx, m.Record, call, attemptKey.Int(m.Attempt))
+	return g.op.wrap(fn)(ctx, m)
+}
+
+// Work is [client.Queue.Work] with a consumer span for each call of h.
+func (q *Queue) Work(ctx context.Context, group string, h client.Handler, opts ...client.ConsumeOption) error {
+	return q.Queue.Work(ctx, group, q.op.c.consuming(q.name, group).wrap(h), opts...)
+}
+
+// Middleware calls a handler in a consumer span that continues the message's trace. The names of the
+// queue and the group label the span. Use it with a plain [client.Queue.Work]: [Queue.Work] has it already.
+func Middleware(queue, group string, opts ...Option) func(client.Handler) client.Handler {
+	return Wrap(nil, opts...).consuming(queue, group).wrap // spans need no connection
+}
+
+// wrap returns h with a span for each call.
+func (o operation) wrap(h client.Handler) client.Handler {
+	if h == nil {
+		return nil // the client reports the mistake before any attempt fails
+	}
+	return func(ctx context.Context, m *client.Message) error {
+		call := func(ctx context.Context) error { return h(ctx, m) }
+		return o.process(ctx, m.Record, call, attemptKey.Int(m.Attempt))
+	}
+}
+
+func (c *Client) consuming(queue, group string) operation {
+	return c.processing(queue, semconv.MessagingConsumerGroupName(group))
 }
 
 func (c *Client) processing(log string, attrs ...attribute.KeyValue) operation {

@@ -164,6 +164,23 @@ func TestEachAttemptHasASpan(t *testing.T) {
 	}
 }
 
+func TestWorkContinuesThePush(t *testing.T) {
+	ctx, c, spans := start(t)
+	_, err := c.Queue("jobs").Push(ctx, job)
+	check(t, err)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	check(t, c.Queue("jobs").Work(ctx, "workers", func(context.Context, *client.Message) error {
+		stop()
+		return nil
+	}))
+	got := ended(t, spans, 2)
+	wantAttributes(t, got[1], "messaging.destination.name=jobs", "messaging.consumer.group.name=workers")
+	if got[1].Parent().SpanID() != got[0].SpanContext().SpanID() {
+		t.Error("the job's span is no child of the push")
+	}
+}
+
 func TestNewRootLinksToBatch(t *testing.T) {
 	ctx, c, spans := start(t, otelmargay.WithNewRoot())
 	recs := []client.Record{job, job}
