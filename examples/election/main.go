@@ -6,7 +6,11 @@
 //	election lead numbers.txt     run several, and kill or stop the leader
 //	election check numbers.txt
 //
-// With -ignore-fence, a leader that was stopped and resumes repeats a number.
+// With -ignore-fence, a leader that was stopped and resumes repeats a number. It then fails this sweep:
+//
+//	lead='./election lead "$CHAOS_DIR/numbers"'
+//	margay cluster sweep --setup 'margay cache create locks' --app "$lead" --app "$lead" \
+//	  --check './election check "$CHAOS_DIR/numbers"' -- sleep 2
 package main
 
 import (

@@ -15,6 +15,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/admin"
+	"margay.dev/client/clienttest"
 	"margay.dev/cluster/margaytest"
 	"margay.dev/wire/control"
 )
@@ -23,15 +24,19 @@ const patience = 30 * time.Second // timeout of a test
 
 var errEnough = errors.New("enough")
 
-// Each Go block of the guide must occur in this package, at any indentation, so that it is known to
-// compile.
+// Each Go block of the guide and the README must occur in this package or in an example, at any
+// indentation, so that it is known to compile.
 func TestGuideShowsThisPackage(t *testing.T) {
 	var sources strings.Builder
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range append(files, "../tracing/main.go", "../signup/main.go") {
+	shop, err := filepath.Glob("../shop/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range slices.Concat(files, shop, []string{"../tracing/main.go"}) {
 		sources.WriteString(unindented(t, name))
 	}
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
@@ -40,7 +45,7 @@ func TestGuideShowsThisPackage(t *testing.T) {
 		t.Fatalf("no pages of the guide: %v", err)
 	}
 	blocks := 0
-	for _, name := range pages {
+	for _, name := range append(pages, "../../README.md") {
 		page, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
@@ -164,14 +169,11 @@ func TestFilters(t *testing.T) {
 func TestSubscriptions(t *testing.T) {
 	ctx, c := start(t, "orders")
 	publish(ctx, t, c, "orders", "a", "b", "c")
-	var place string
-	err := withTheirPlace(ctx, c, func(_ client.Record, at string) error {
-		place = at
-		return errEnough
-	})
-	if !errors.Is(err, errEnough) {
-		t.Fatal(err)
-	}
+	all, err := c.Subscribe(ctx, "orders", client.FromEarliest())
+	must(t, err)
+	keysOf(ctx, t, all, 1)
+	place := all.Position()
+	all.Close()
 	s, err := goOn(ctx, c, place)
 	if err != nil {
 		t.Fatal(err)
@@ -188,7 +190,7 @@ func TestSubscriptions(t *testing.T) {
 	if got := keysOf(ctx, t, s, 1); got[0] != "e" {
 		t.Errorf("keys after an interruption = %q, want e", got)
 	}
-	all, err := c.Subscribe(ctx, "orders", client.FromEarliest(), client.UntilMark())
+	all, err = c.Subscribe(ctx, "orders", client.FromEarliest(), client.UntilMark())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,39 +379,13 @@ func TestTemporaryGroup(t *testing.T) {
 	}
 }
 
-func TestThrottle(t *testing.T) {
-	ctx, c := start(t, "exports")
-	group := c.Queue("exports").Group("exporters")
-	if err := errors.Join(group.Ensure(ctx, client.GroupConfig{}), throttleExports(ctx, c)); err != nil {
-		t.Fatal(err)
+func TestInvoiceIsWrittenOnce(t *testing.T) {
+	ctx, c := start(t, "invoices")
+	m := clienttest.NewMessage(client.Record{})
+	for _, invoice := range []string{"first", "second"} {
+		must(t, bill(ctx, c.Cache("invoices"), m, []byte(invoice)))
 	}
-	if info, err := group.Info(ctx); err != nil || info.Config.Throttle.String() != "max_running 4, rate 15/1s" {
-		t.Errorf("got %+v, %v", info, err)
-	}
-}
-
-func TestQueues(t *testing.T) {
-	ctx, c := start(t, "emails", "invoices")
-	if _, err := c.Queue("emails").Push(ctx, client.Record{Key: []byte("ada"), Value: []byte("welcome")}); err != nil {
-		t.Fatal(err)
-	}
-	working, done := context.WithCancel(ctx)
-	defer done()
-	err := mail(working, c, func(ctx context.Context, m *client.Message) error {
-		defer done()
-		for range 2 {
-			if err := bill(context.WithoutCancel(ctx), c.Cache("invoices"), m, m.Value); err != nil {
-				t.Error(err)
-			}
-		}
-		return errNoAddress
-	})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("ended with %v, want context.Canceled", err)
-	}
-	for m, err := range c.Queue("emails").Group("mailers").DeadLetters(ctx) {
-		if err != nil || m.Error != errNoAddress.Error() {
-			t.Errorf("%+v, %v", m, err)
-		}
+	if e, err := c.Cache("invoices").Get(ctx, m.DedupID()); err != nil || string(e.Value) != "first" {
+		t.Errorf("got %q, %v", e.Value, err)
 	}
 }

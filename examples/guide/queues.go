@@ -11,23 +11,6 @@ import (
 	"margay.dev/client"
 )
 
-var errNoAddress = errors.New("no such address")
-
-func mail(ctx context.Context, c *client.Client, send func(context.Context, *client.Message) error) error {
-	mailers, err := c.Queue("emails").Consume(ctx, "mailers") // creates the group if needed
-	if err != nil {
-		return err
-	}
-	defer mailers.Close()
-	return mailers.Handle(ctx, 8, func(ctx context.Context, m *client.Message) error {
-		err := send(ctx, m) // Handle extends the claim, and cancels ctx if it is lost
-		if errors.Is(err, errNoAddress) {
-			return client.RejectMessage(err)
-		}
-		return err // nil acks; an error or a panic causes a retry
-	})
-}
-
 // bill writes the invoice once, even if the message is redelivered.
 func bill(ctx context.Context, invoices *client.Cache, m *client.Message, invoice []byte) error {
 	_, err := invoices.Put(ctx, m.DedupID(), invoice, client.IfAbsent())
@@ -94,15 +77,4 @@ func shout(ctx context.Context, c *client.Client) ([]byte, error) {
 		return nil, err // a *client.CallError has the call's ticket, its state and the reason
 	}
 	return reply.Value, nil
-}
-
-func throttleExports(ctx context.Context, c *client.Client) error {
-	group := c.Queue("exports").Group("exporters")
-	info, err := group.Info(ctx)
-	if err != nil {
-		return err
-	}
-	throttled := info.Config
-	throttled.Throttle = &client.Throttle{MaxRunning: 4, Rate: client.Rate{Count: 15, Per: time.Second}}
-	return group.Change(ctx, info.Config, throttled)
 }

@@ -24,23 +24,6 @@ func everyNewRecord(ctx context.Context, c *client.Client, handle func(client.Re
 	return nil
 }
 
-func withTheirPlace(ctx context.Context, c *client.Client, store func(rec client.Record, place string) error) error {
-	s, err := c.Subscribe(ctx, "orders", client.FromEarliest())
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	for rec, err := range s.Records(ctx) {
-		if err != nil {
-			return err
-		}
-		if err := store(rec, s.Position()); err != nil { // store both in one transaction
-			return err
-		}
-	}
-	return nil
-}
-
 func goOn(ctx context.Context, c *client.Client, token string) (*client.Subscription, error) {
 	s, err := c.Subscribe(ctx, "orders", client.FromPosition(token)) // later, perhaps elsewhere
 	return s, err

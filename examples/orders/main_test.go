@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"log"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -50,23 +49,5 @@ shipped: shard 0, offset 2, flushed true
 `
 	if out.String() != want {
 		t.Errorf("the example printed\n%s\nwant\n%s", out.String(), want)
-	}
-}
-
-// The README's Go block must be an excerpt of this program.
-func TestReadmeShowsThisProgram(t *testing.T) {
-	source, err := os.ReadFile("main.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
-	readme, err := os.ReadFile(filepath.Join("..", "..", "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, shown, _ := strings.Cut(string(readme), "```go\n")
-	shown, _, _ = strings.Cut(shown, "```")
-	if shown == "" || !strings.Contains(strings.ReplaceAll(string(source), "\n\t", "\n"), shown) {
-		t.Errorf("the README's Go block is missing or is not part of main.go:\n%s", shown)
 	}
 }

@@ -65,11 +65,6 @@ func run(ctx context.Context, listener net.Listener) error {
 	if err := a.declare(ctx); err != nil {
 		return err
 	}
-	writers, err := a.jobs.Consume(ctx, "writers") // creates the group if needed
-	if err != nil {
-		return err
-	}
-	defer writers.Close()
 
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /{$}", a.order)
@@ -78,10 +73,7 @@ func run(ctx context.Context, listener net.Listener) error {
 	defer web.Close()      //nolint:errcheck // the program is ending
 	go web.Serve(listener) //nolint:errcheck // it returns once it is closed
 
-	if err := writers.Handle(ctx, 4, a.writeReport); ctx.Err() == nil {
-		return err
-	}
-	return nil
+	return a.jobs.Work(ctx, "writers", client.JSON(a.writeReport), client.Concurrency(4))
 }
 
 // declare runs at the start of every instance. With the same settings, nothing changes.
@@ -105,11 +97,7 @@ func (a *app) declare(ctx context.Context) error {
 }
 
 // writeReport works on a job. An error causes a retry.
-func (a *app) writeReport(ctx context.Context, m *client.Message) error {
-	var j job
-	if err := json.Unmarshal(m.Value, &j); err != nil {
-		return client.RejectMessage(err)
-	}
+func (a *app) writeReport(ctx context.Context, m *client.Message, j job) error {
 	key := m.ID().String()
 	if tick, ok := m.Tick(); ok {
 		key = tick.Schedule // a schedule's key holds its latest report

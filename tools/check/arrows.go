@@ -55,8 +55,8 @@ var arrows = []arrow{
 	{"bench", []string{"internal", "wire", "router", "storage", "client", "broker", "controlplane", "node", "cluster", "examples/data"}},
 	{"examples", []string{"client", "cluster", "otelmargay", "wire"}},
 	{"examples/data", nil},
-	{"examples/guide", []string{"client", "cluster", "node", "wire", "examples", "controlplane/postgrestest"}}, // tests the SQL of a fence
-	{"examples/signup", []string{"client", "wire", "controlplane/postgrestest", "internal/ports"}},             // its test needs a Postgres and a port
+	{"examples/guide", []string{"client", "cluster", "node", "wire", "examples", "controlplane/postgrestest"}},            // tests the SQL of a fence
+	{"examples/shop", []string{"client", "cluster", "otelmargay", "wire", "controlplane/postgrestest", "internal/ports"}}, // its tests need a Postgres and ports
 }
 
 // ban lists the external packages that the code below some folders may not import.

@@ -52,7 +52,7 @@ tasks:
     env: { MARGAY_TEST_SWEEP: "1", MARGAY_TEST_PYTHON: "{{.PYTHON}}", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:
       - tools/postgres.sh install
-      - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/signup ./cluster/sweep {{.CLI_ARGS}}" # they mostly wait
+      - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/shop/trial ./cluster/sweep {{.CLI_ARGS}}" # they mostly wait
 
   test-kafka-clients:
     summary: install and test the Python, JavaScript and Java clients of Kafka, an older sarama, and rsyslog; needs root, micromamba, npm and a JDK
