@@ -266,17 +266,17 @@ func (s *Settlement) Done() <-chan struct{} {
 
 // Fence is a fencing token that orders a group's deliveries within a shard. A redelivery has a
 // greater fence. An external store can remember the greatest fence for a message and reject late
-// writes with a smaller one. Store it under [Message.DedupID]. If a restore undoes a reset of the group,
-// later fences are smaller until the group is reset again.
+// writes with a smaller one. Store it under [Message.DedupID].
 type Fence struct {
 	Resets     uint32 // the number of times the group was reset
 	Generation uint64 // the shard's leader epoch
 	HandOut    uint64 // the delivery number, counted from 1 within the above
 }
 
-// Compare returns -1, 0 or 1 if f is before, equal to or after other.
+// Compare returns -1, 0 or 1 if f is before, equal to or after other. It compares Generation
+// first, because a restore can undo a reset, and then Resets and HandOut.
 func (f Fence) Compare(other Fence) int {
-	return cmp.Or(cmp.Compare(f.Resets, other.Resets), cmp.Compare(f.Generation, other.Generation), cmp.Compare(f.HandOut, other.HandOut))
+	return cmp.Or(cmp.Compare(f.Generation, other.Generation), cmp.Compare(f.Resets, other.Resets), cmp.Compare(f.HandOut, other.HandOut))
 }
 
 // Fence returns the fencing token of this delivery.

@@ -246,3 +246,11 @@ func TestInvalidErrorTypeLeavesTheMessageUnsettled(t *testing.T) {
 	})
 	_ = stop()
 }
+
+func TestFenceRisesIfARestoreUndoesAReset(t *testing.T) {
+	lost := client.Fence{Resets: 1, Generation: 1, HandOut: 9}
+	restored := client.Fence{Generation: 2, HandOut: 1}
+	if restored.Compare(lost) <= 0 {
+		t.Errorf("%+v is not after %+v", restored, lost)
+	}
+}
