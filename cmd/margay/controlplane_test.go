@@ -88,6 +88,8 @@ func TestDamagedCatalogIsRestoredAndOrphansAreAttached(t *testing.T) {
 		ids[name] = objects[control.Stream](t, h.ok("stream", "create", name, "-o", "json"))[0].ID
 		h.ok("pub", name, "first")
 	}
+	ids["cache"] = objects[control.Stream](t, h.ok("cache", "create", "cache", "-o", "json"))[0].ID
+	h.ok("put", "cache", "k", "first")
 	serve.signal(syscall.SIGTERM)
 	serve.exit(time.Minute)
 
@@ -124,6 +126,8 @@ func TestDamagedCatalogIsRestoredAndOrphansAreAttached(t *testing.T) {
 	if shards := objects[control.ShardDocument](t, h.ok("shard", "list", "found", "-o", "json")); shards[0].State != control.ShardOnline {
 		t.Errorf("shards: %+v", shards)
 	}
+	h.ok("shard", "attach", ids["cache"], "cache", "--as", "cache", "--shards", "1") // its generation is a time
+	h.ok("put", "cache", "k", "second")
 	if r := h.run("", "shard", "drop", ids["wanted"], "--yes"); r.code != 5 {
 		t.Errorf("dropping an attached log: %+v", r)
 	}

@@ -66,8 +66,8 @@ func (c *Coordinator) Attach(ctx context.Context, l control.Log) (control.Log, e
 		if len(all.live(tx.State)) < len(tx.Nodes) {
 			return code.New(code.Unavailable, "a broker that is down may hold shards of log %s: start it first", l.ID)
 		}
-		// The old generations are unknown, but none rises faster than one per millisecond.
-		generation := uint64(tx.Now().UnixMilli())
+		// The old generations are unknown, but none is above the time in microseconds.
+		generation := uint64(tx.Now().UnixMicro())
 		for shard, node := range holders {
 			tx.Assign(brokerapi.Assignment{Log: l.ID, Shard: uint32(shard), Leader: cmp.Or(node, copies[0].Node), Generation: generation})
 		}
