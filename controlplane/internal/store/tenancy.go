@@ -48,9 +48,6 @@ type tenancy struct {
 	Invitations *Table[Invitation]
 	// Standbys have no tenant.
 	Standbys *Table[Standby]
-	// LostLogs is set, permanently, once a restore, an unplanned promotion or a return to a snapshot may have
-	// lost logs. Every new log then skips offsets.
-	LostLogs bool
 
 	readOnly    *Table[control.ReadOnly]
 	members     *Table[Member]
