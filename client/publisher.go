@@ -105,9 +105,10 @@ func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOptio
 	rec.options.awaited = true
 	f, err := p.add(ctx, &rec)
 	if err != nil {
-		return Ack{}, err
+		return Ack{}, inLog(err, p.name)
 	}
-	return f.Wait(ctx)
+	ack, err := f.Wait(ctx)
+	return ack, inLog(err, p.name)
 }
 
 // PublishAsync queues a record and returns its [Future]. It blocks only for buffer space and the
@@ -121,7 +122,7 @@ func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...Record
 	}
 	f, err := p.add(ctx, &rec)
 	if err != nil {
-		return p.future(f, code.From(err))
+		return p.future(f, code.From(err).InLog(p.name))
 	}
 	return p.future(f, nil)
 }
@@ -377,7 +378,7 @@ func (p *Publisher) Flush(ctx context.Context) error {
 	if e := p.namedErr.Load(); first == nil && e != nil {
 		return e
 	}
-	return first
+	return inLog(first, p.name)
 }
 
 func (p *Publisher) flights() []*flight {

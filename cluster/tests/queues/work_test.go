@@ -179,6 +179,8 @@ func TestWorkEndsWithItsCause(t *testing.T) {
 		want(w.q.Work(ctx, "g", idle, client.GracePeriod(0)), client.ErrBadRequest, "grace")
 		want(w.c.Queue("typo").Work(ctx, "g", idle), client.ErrNotFound, "typo")
 		want(w.q.Work(ctx, "g", idle, client.EnsureGroup(client.GroupConfig{MaxAttempts: 2})), client.ErrConflict, "omit")
+		_, err := w.c.Publisher("q").Publish(ctx, client.Record{Delay: -1})
+		want(err, client.ErrBadRequest, " q: ")
 		w.must(w.service().work(idle)()) // a signal while it joins
 
 		time.AfterFunc(5*time.Second, func() { _ = w.g.Delete(ctx) })
