@@ -163,13 +163,18 @@ func micros(us uint64) time.Duration {
 // A service calls it at each start, and omits the settings that operators tune. To overwrite settings, use
 // [Group.Set].
 func (g *Group) Ensure(ctx context.Context, cfg GroupConfig) error {
-	_, err := g.Declare(ctx, cfg)
+	_, err := g.declare(ctx, cfg, "; omit those settings to keep the group's values, or change them with Group.Set or `margay group update`")
 	return err
 }
 
 // Declare leaves omitted settings as they are: it is [Group.Ensure], and also reports whether this call
 // created the group.
 func (g *Group) Declare(ctx context.Context, cfg GroupConfig) (created bool, _ error) {
+	return g.declare(ctx, cfg, "") // the REST API passes the message on, and its callers have other remedies
+}
+
+// declare appends remedy to the message of a conflict of settings.
+func (g *Group) declare(ctx context.Context, cfg GroupConfig, remedy string) (created bool, _ error) {
 	created, refused := g.createIfMissing(ctx, &cfg)
 	if refused != nil {
 		return created, refused
@@ -180,9 +185,8 @@ func (g *Group) Declare(ctx context.Context, cfg GroupConfig) (created bool, _ e
 	}
 	want, _ := cfg.settings() // validated by createIfMissing
 	if differences := info.Config.differences(configOf(&want), &cfg); len(differences) > 0 {
-		return created, code.New(code.Conflict, "group %s of %s already exists with different settings: %s; "+
-			"omit those settings to keep the group's values, or change the group with Group.Set or `margay group update`",
-			g.name, g.q.name, strings.Join(differences, "; "))
+		return created, code.New(code.Conflict, "group %s of %s already exists with different settings: %s%s",
+			g.name, g.q.name, strings.Join(differences, "; "), remedy)
 	}
 	return created, nil
 }

@@ -304,7 +304,9 @@ func TestBatchCountsAsReadWhenTheNextIsRequested(t *testing.T) {
 			w.must(err)
 			defer s.Close()
 			time.Sleep(soon) // all records arrive
-			for recs, err := range s.Batches(t.Context(), 4) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			for recs, err := range s.Batches(ctx, 4) {
 				w.must(err)
 				var values []string
 				for _, r := range recs {
