@@ -141,7 +141,7 @@ func (v *View) Locate(offset uint64) (sequence uint64, held bool, _ *code.Error)
 		damage := *log.damage // callers add details
 		return 0, false, &damage
 	}
-	return 0, false, errIndexing()
+	return 0, false, v.s.env.requestIndex()
 }
 
 // Has reports whether the group exists.

@@ -174,7 +174,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		c.groups.delete(g)
 		return 1, nil
 	case Seek:
-		cursor, err := c.env.log.cursorAt(x.Cursor)
+		cursor, err := c.env.cursorAt(x.Cursor)
 		if err != nil {
 			return 0, err
 		}
@@ -182,7 +182,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		c.started(cursor)
 		return 1, nil
 	case Reset:
-		cursor, err := c.env.log.cursorAt(0)
+		cursor, err := c.env.cursorAt(0)
 		if err != nil {
 			return 0, err
 		}
@@ -231,7 +231,7 @@ func (c *commands) checkNew(x *Command) (settings batch.GroupSettings, cursor ui
 	if x.Group == 0 || c.groups.byID[x.Group] != nil {
 		return settings, 0, code.New(code.BadRequest, "create group: the ID must be nonzero and unique")
 	}
-	cursor, err := c.env.log.cursorAt(x.Cursor)
+	cursor, err := c.env.cursorAt(x.Cursor)
 	if err != nil {
 		return settings, 0, err
 	}

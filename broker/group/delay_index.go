@@ -33,7 +33,7 @@ type delayIndex struct {
 }
 
 // needed reports whether the log is a queue, whose messages often precede their group, or has a group.
-func (c *delayIndex) needed() bool { return c.env.log.relocated != nil || len(c.groups.byID) > 0 }
+func (c *delayIndex) needed() bool { return c.env.log.isQueue() || len(c.groups.byID) > 0 }
 
 func (c *delayIndex) behind() bool { return len(c.groups.byID) > 0 && c.covered.to < c.env.log.end }
 
@@ -148,7 +148,7 @@ func (c *delayIndex) dropEnded() {
 func (c *delayIndex) firstNeeded() uint64 {
 	log := &c.env.log
 	first := log.end
-	if len(c.groups.byID) == 0 && log.relocated != nil {
+	if len(c.groups.byID) == 0 && log.isQueue() {
 		first = log.start
 		log.relocated.Below(first, func(m Message) bool {
 			first = m.Offset

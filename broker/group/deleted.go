@@ -46,11 +46,43 @@ func (g *Group) addLost(missing []batch.OffsetRange) {
 			}
 		}
 	}
-	if len(lost) > 0 {
-		g.add(batch.Settled{Group: g.id, How: batch.SettledLost, Ranges: lost})
+	for _, e := range batch.Settles(g.id, batch.SettledLost, lost) {
+		g.add(e)
 	}
 	if len(reserved) > 0 {
 		g.add(batch.Settled{Group: g.id, How: batch.SettledState, Ranges: reserved})
+	}
+}
+
+// deletion is why the log deletes messages that a group has not settled.
+type deletion uint8
+
+const (
+	byLimit    deletion = iota // a limit, a trim or damage
+	asObsolete                 // see [Groups.Supersede]
+)
+
+func (d deletion) ofDeadLetter() batch.DeadRemoved {
+	if d == asObsolete {
+		return batch.DeadDiscarded
+	}
+	return batch.DeadLost
+}
+
+// addObsolete settles ascending ranges that a cache's compaction has not kept. What a repair or a skip had
+// removed from them keeps its own outcome, because an offset counts only where it is first settled.
+func (g *Group) addObsolete(missing []batch.OffsetRange) {
+	var holes []batch.OffsetRange
+	for x := range g.env.log.deleted.all() {
+		for _, r := range missing {
+			if both := x.within(span{r.From, r.To}); !both.empty() {
+				holes = append(holes, batch.OffsetRange{From: both.from, To: both.to})
+			}
+		}
+	}
+	g.addLost(holes)
+	for _, e := range batch.Settles(g.id, batch.SettledExpired, missing) {
+		g.add(e)
 	}
 }
 
@@ -77,7 +109,7 @@ func (l *logView) addDeleted(deleted []Span) {
 func (s *Groups) LoseSpans(lost []Span) {
 	for _, g := range s.groups.inOrder() {
 		for _, x := range lost {
-			g.lose(x.From, x.To, func(uint64) bool { return false }, &relocations{})
+			g.lose(x.From, x.To, func(uint64) bool { return false }, &relocations{}, byLimit)
 		}
 	}
 }

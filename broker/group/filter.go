@@ -113,7 +113,7 @@ func (g *Group) changeFilter(e *batch.Group, filter *batch.KeyFilter) *code.Erro
 // keep their filters, which still decide who may get their dead letters, and whether they are unmatched.
 func (g *Group) rewindFilter(e *batch.Group) {
 	from := e.Cursor
-	if first, err := g.env.log.cursorAt(0); err == nil && from <= first {
+	if first, err := g.env.cursorAt(0); err == nil && from <= first {
 		from = 0
 	}
 	e.FilterFrom = min(e.FilterFrom, from)

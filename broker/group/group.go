@@ -211,8 +211,8 @@ func (r *relocations) appendLost(lost []batch.OffsetRange, gap, unrouted span) [
 	return notKept(lost, span{sparse.to, gap.to}, r.kept)
 }
 
-// lose implements [Groups.Lose] for the offsets in [from, below).
-func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relocations) {
+// lose implements [Groups.Lose] and [Groups.Supersede] for the offsets in [from, below).
+func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relocations, why deletion) {
 	var lost []batch.OffsetRange
 	for gap := range g.passed.gaps(from, below) {
 		lost = relocated.appendLost(lost, gap, g.unrouted)
@@ -232,13 +232,17 @@ func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relo
 	}
 	for _, o := range sortedKeys(g.dead) {
 		if from <= o && o < below && !kept(o) {
-			g.removeDead(g.dead[o], batch.DeadLost)
+			g.removeDead(g.dead[o], why.ofDeadLetter())
 		}
 	}
 	if len(lost) == 0 {
 		return
 	}
-	g.addLost(joined(lost))
+	if why == asObsolete {
+		g.addObsolete(joined(lost))
+	} else {
+		g.addLost(joined(lost))
+	}
 	if g.work == nil {
 		return
 	}

@@ -33,6 +33,12 @@ func New(generation uint64, relocated Carried) *Groups {
 	return s
 }
 
+// SetCache declares that the log is a cache, whose compaction does not wait for the groups.
+func (s *Groups) SetCache() { s.env.log.cache = true }
+
+// Sought returns when a request last needed relocated messages that were not indexed (us), or 0.
+func (s *Groups) Sought() int64 { return s.env.log.sought }
+
 // Len counts the groups.
 func (s *Groups) Len() int { return len(s.groups.byID) }
 

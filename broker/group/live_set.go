@@ -134,6 +134,7 @@ func (v *View) Countable(below uint64) bool {
 	log, r := &v.s.env.log, v.s.env.router
 	below = min(below, log.end)
 	if log.relocated != nil && !log.relocated.Ready() {
+		log.sought = v.s.env.asOf
 		return false
 	}
 	for _, g := range r.waiting {

@@ -132,7 +132,7 @@ func (l *loader) wantScan() {
 	g := l.g
 	l.pollAt = 0
 	if !l.loaded {
-		if g.env.log.relocated != nil && !g.env.log.relocated.Ready() {
+		if g.awaitsIndex() {
 			return
 		}
 		g.reload()
@@ -266,10 +266,10 @@ func (l *loader) restart() {
 func (l *loader) load() {
 	g := l.g
 	l.scan = min(max(g.cursor(), g.env.log.start), g.routedEnd())
+	if g.awaitsIndex() {
+		return
+	}
 	if g.env.log.relocated != nil {
-		if !g.env.log.relocated.Ready() {
-			return
-		}
 		g.env.log.relocated.Below(l.scan, func(m Message) bool {
 			if !l.parkedOnly && !g.passed.has(m.Offset) {
 				l.loadMessage(m)

@@ -19,6 +19,8 @@ type logView struct {
 	reserved  ranges      // the part of deleted that may never have held messages
 	relocated Carried     // nil if the log never relocates messages
 	damage    *code.Error // why relocated messages cannot be found, if the log is damaged
+	cache     bool        // the keys decide what compaction keeps, and not the groups
+	sought    int64       // when a request last needed relocated messages that were not indexed (us), or 0
 
 	listed        []batch.OffsetRange // see [Groups.NoteSkips]
 	skips         ranges              // the offsets in listed
@@ -35,7 +37,8 @@ const CursorEnd = math.MaxUint64
 
 // cursorAt returns the first offset at or after cursor that still holds a message, or the end of
 // the log. Only relocated messages exist below the log's start.
-func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
+func (v *env) cursorAt(cursor uint64) (uint64, *code.Error) {
+	l := &v.log
 	first := l.first()
 	switch {
 	case cursor == CursorEnd:
@@ -49,7 +52,7 @@ func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
 	case cursor >= first || l.relocated == nil:
 		return max(cursor, first), nil
 	case !l.relocated.Ready():
-		return 0, errIndexing()
+		return 0, v.requestIndex()
 	}
 	at := first
 	l.relocated.Below(first, func(m Message) bool {
@@ -61,8 +64,23 @@ func (l *logView) cursorAt(cursor uint64) (uint64, *code.Error) {
 	return at, nil
 }
 
-func errIndexing() *code.Error {
+// isQueue reports whether the log keeps a message until its groups have settled it.
+func (l *logView) isQueue() bool { return l.relocated != nil && !l.cache }
+
+// requestIndex notes that a request needs the relocated messages, and returns the error that makes it retry.
+func (v *env) requestIndex() *code.Error {
+	v.log.sought = v.asOf
 	return code.New(code.Opening, "the shard is still indexing messages relocated by compaction").Retry(20 * time.Millisecond)
+}
+
+// needsIndex reports whether the group depends on the index of relocated messages. Building that reads the whole
+// log, so a cache's group proceeds without it if it has nothing below the start. The start does not move meanwhile.
+func (g *Group) needsIndex() bool { return g.env.log.isQueue() || g.oldestKept() < g.env.log.first() }
+
+// awaitsIndex reports whether the group cannot load its messages, because the relocated ones are not indexed.
+func (g *Group) awaitsIndex() bool {
+	relocated := g.env.log.relocated
+	return relocated != nil && !relocated.Ready() && g.needsIndex()
 }
 
 // base returns the base of the totals for a group that starts at cursor: the end of the log minus

@@ -3,7 +3,6 @@
 package group
 
 import (
-	"cmp"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -32,7 +31,10 @@ func (d *dispatcher) notify() {
 // of the log.
 func (d *dispatcher) reportDamage() {
 	g := d.g
-	err := cmp.Or(g.env.log.damage, g.work.loader.damage)
+	err := g.work.loader.damage
+	if g.env.log.damage != nil && g.needsIndex() {
+		err = g.env.log.damage
+	}
 	if err == nil || len(d.consumers) == 0 || g.work.backlog.held > 0 || g.work.claims.byOffset.len()+len(g.work.backlog.suspects)+len(g.work.backlog.aside) > 0 {
 		return
 	}

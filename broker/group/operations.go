@@ -278,7 +278,7 @@ func (g *Group) skip(cursor uint64) {
 	if at < first {
 		gone = append(gone, batch.OffsetRange{From: at, To: first})
 	}
-	if len(gone) > 0 {
-		g.add(batch.Settled{Group: g.id, How: batch.SettledState, Ranges: gone})
+	for _, e := range batch.Settles(g.id, batch.SettledState, gone) {
+		g.add(e)
 	}
 }

@@ -25,6 +25,6 @@ func (s *Groups) LoseDeleted(below uint64, relocated []uint64) {
 		return found
 	}
 	for _, g := range s.groups.inOrder() {
-		g.lose(0, below, kept, &relocations{offsets: span{0, below}, kept: relocated})
+		g.lose(0, below, kept, &relocations{offsets: span{0, below}, kept: relocated}, byLimit)
 	}
 }

@@ -298,12 +298,22 @@ func (s *Groups) Open(at int64) {
 // Lose records, within a step, that the log deletes the messages below an offset, except those for
 // which kept returns true. They are counted as lost and are not delivered again.
 func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
+	s.deleteBelow(below, kept, byLimit)
+}
+
+// Supersede is like [Groups.Lose] for a cache's compaction. It deletes no key's current value, so the messages
+// count as expired, and the dead letters as discarded.
+func (s *Groups) Supersede(below uint64, kept func(offset uint64) bool) {
+	s.deleteBelow(below, kept, asObsolete)
+}
+
+func (s *Groups) deleteBelow(below uint64, kept func(offset uint64) bool, why deletion) {
 	was := s.env.log.gone
 	first := s.env.log.first()
 	s.env.log.gone = max(s.env.log.gone, below)
 	s.env.undo.note(nil, func() { s.env.log.gone = was })
 	var relocated relocations
-	if s.env.log.relocated != nil {
+	if s.env.log.relocated != nil && s.Lowest() < below { // the list takes long in a large cache
 		relocated.offsets = span{0, first}
 		s.env.log.relocated.Below(below, func(m Message) bool {
 			if kept(m.Offset) {
@@ -315,7 +325,7 @@ func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 		})
 	}
 	for _, g := range s.groups.inOrder() {
-		g.lose(0, below, kept, &relocated)
+		g.lose(0, below, kept, &relocated, why)
 	}
 }
 

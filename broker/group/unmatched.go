@@ -19,7 +19,7 @@ type unmatched struct {
 
 // keepsUnmatched reports whether a message can match no group, and settling deletes messages.
 func (r *router) keepsUnmatched() bool {
-	return r.env.log.relocated != nil && r.filtered > 0 && r.filtered == len(r.groups.byID)
+	return r.env.log.isQueue() && r.filtered > 0 && r.filtered == len(r.groups.byID)
 }
 
 // forget makes every offset unknown.

@@ -136,10 +136,9 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 		if err := stream.CheckTime(uint64(f.Position.Time), l.conn.srv.cfg.Wall()); err != nil {
 			return err
 		}
-		if x.Cursor, err = s.FindTime(f.Position.Time); err != nil {
-			return host.ReadError(err)
+		if x.Cursor, err = cursorAtTime(ctx, s, f.Position.Time); err != nil {
+			return err
 		}
-		x.Cursor = min(x.Cursor, s.View().Ceiling) // never skip uncommitted records
 	}
 	ctx, cancel := context.WithTimeout(ctx, readMessagesWithin)
 	defer cancel()
@@ -156,6 +155,19 @@ func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand,
 		}
 	}
 	return nil
+}
+
+// cursorAtTime returns the offset from which a group gets the records that were appended at t (us) or later.
+func cursorAtTime(ctx context.Context, s *host.Shard, t int64) (uint64, error) {
+	offset, err := s.FindTime(t)
+	if err != nil {
+		return 0, host.ReadError(err)
+	}
+	v := s.View()
+	if offset <= v.Start.Offset && s.Compacted() { // FindTime does not know the relocated records
+		return s.FindRelocatedTime(ctx, t, v.Start.Offset)
+	}
+	return min(offset, v.Ceiling), nil // never skip uncommitted records
 }
 
 // readMessagesWithin limits the time spent reading a command's messages.

@@ -61,7 +61,7 @@ func shorter(a, b time.Duration) time.Duration {
 func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
 	c.staleLimits = tick.StaleLimits
 	c.log.notePass(now)
-	if !c.keys.ready() || c.compacting || len(c.log.moves) > 0 {
+	if !c.keys.ready() || c.queue.awaitsPlaces() || c.compacting || len(c.log.moves) > 0 {
 		return
 	}
 	if c.startExpiry(now, eff) {

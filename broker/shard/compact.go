@@ -221,6 +221,8 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 		return
 	case ev.Head.settings != c.cfg.compactionSettings(): // they may now keep more
 		return
+	case c.queue.awaitsPlaces(): // a cache has got its first group meanwhile
+		return
 	case c.cfg.KeepUnsettled && c.leftNeeded(&ev.Head): // the next compaction relocates those too
 		return
 	}

@@ -93,10 +93,13 @@ type groupDriver struct {
 // newGroups returns the groups of an empty log.
 func (q *groupDriver) newGroups() *group.Groups {
 	var relocated group.Carried
-	if q.cfg.KeepUnsettled {
+	if q.cfg.KeepUnsettled || q.cfg.KeepNewest {
 		relocated = &q.places
 	}
 	g := group.New(q.cfg.Generation, relocated)
+	if q.cfg.KeepNewest {
+		g.SetCache()
+	}
 	g.SetLimits(q.cfg.GroupLimits, q.cfg.GroupMemory)
 	g.SetShare(q.cfg.Shard, q.cfg.Shards)
 	return g
@@ -318,13 +321,18 @@ func (q *groupDriver) settlementHolds(p *Publish) (*batch.Settlement, *code.Erro
 
 // loseMessages tells the groups which messages a new log start deletes. It returns the entries that
 // record the loss, which the caller appends in the same batch as the start.
-func (q *groupDriver) loseMessages(now int64, to LogStart, cause Cause, eff *Effects) []batch.Entry {
-	kept := func(uint64) bool { return false }
-	if q.cfg.KeepUnsettled && cause != ByTrim {
-		kept = func(offset uint64) bool { return q.places.Place(offset) >= max(to.Sequence, 1) }
+func (q *groupDriver) loseMessages(now int64, to LogStart, cause Cause, h horizon, eff *Effects) []batch.Entry {
+	var floor uint64 // no copy below it survives
+	if cause == ByTrim {
+		floor = q.places.floor(h)
 	}
+	kept := func(offset uint64) bool { return offset >= floor && q.places.Place(offset) >= max(to.Sequence, 1) }
 	q.groups.Begin(q.log.at(now), q.log.length)
-	q.groups.Lose(to.Offset, kept)
+	if q.cfg.KeepNewest && cause == ByLiveness {
+		q.groups.Supersede(to.Offset, kept)
+	} else {
+		q.groups.Lose(to.Offset, kept)
+	}
 	fx := q.groups.End()
 	if len(fx.Entries) == 0 {
 		return nil

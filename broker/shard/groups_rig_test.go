@@ -36,6 +36,9 @@ type groupRig struct {
 	lagging bool // with Config.Replicas, nothing commits until the test steps Quorum
 	slow    bool // scans are queued in waiting
 	waiting []group.Scan
+
+	slowPlaces bool         // a build of the relocated messages' index is left in unbuilt
+	unbuilt    *BuildPlaces // the build that buildPlaces completes
 }
 
 func newGroupRig(t *testing.T, cfg Config) *groupRig {
@@ -96,8 +99,12 @@ func (r *groupRig) perform() {
 	}
 	scans, places, head, drop := r.eff.Scans, r.eff.Places, r.eff.Reclaim, r.eff.Drop
 	measure, hands := r.eff.Measure, slices.Clone(r.eff.Hands)
+	keys := r.eff.Keys
 	r.eff.Scans = nil
 	r.eff.Reset()
+	if keys != nil {
+		r.index(keys.Add, KeysBuilt{Build: keys})
+	}
 	for _, h := range hands {
 		r.start(h)
 	}
@@ -106,20 +113,34 @@ func (r *groupRig) perform() {
 	for drop > 0 && r.log[0].Sequence() < drop {
 		r.log = r.log[1:]
 	}
-	if places != nil {
-		for _, b := range r.log {
-			if err := places.Add(b); err != nil {
-				r.t.Fatal(err)
-			}
-		}
-		r.c.Step(r.now, PlacesBuilt{Build: places}, &r.eff)
-		r.perform()
+	if places != nil && r.slowPlaces {
+		r.unbuilt = places
+	} else if places != nil {
+		r.index(places.Add, PlacesBuilt{Build: places})
 	}
 	if r.slow {
 		r.waiting = append(r.waiting, scans...)
 		return
 	}
 	r.scan(scans)
+}
+
+// index adds the log to an index, and reports that with the event built.
+func (r *groupRig) index(add func(batch.Batch) error, built Event) {
+	for _, b := range r.log {
+		if err := add(b); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	r.c.Step(r.now, built, &r.eff)
+	r.perform()
+}
+
+// buildPlaces ends slowPlaces, and completes the build that it has held back.
+func (r *groupRig) buildPlaces() {
+	r.slowPlaces = false
+	r.index(r.unbuilt.Add, PlacesBuilt{Build: r.unbuilt})
+	r.step(Time{})
 }
 
 // scan carries out scans.
@@ -165,6 +186,17 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 	if head == nil {
 		return
 	}
+	r.carry(head)
+	done := Carried{Head: *head}
+	if err := r.got["carry"].Err; err != nil {
+		done.Err = err
+	}
+	r.c.Step(r.now, done, &r.eff)
+	r.perform()
+}
+
+// carry relocates the live records of the oldest segment, except a cache's tombstones.
+func (r *groupRig) carry(head *ReclaimHead) {
 	live := r.c.LiveMessages(*head)
 	ev := &Carry{To: "carry"}
 	for _, b := range r.log {
@@ -188,7 +220,11 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 			if !ok {
 				break
 			}
-			if !live.Has(records.Offset(), b.Sequence(), b.IsCarried()) {
+			keep := live.Has(records.Offset(), b.Sequence(), b.IsCarried())
+			if r.cfg.KeepNewest {
+				keep = Live(r.c.View().Keys, rec.Key, records.Offset(), b.Sequence())
+			}
+			if !keep {
 				continue
 			}
 			ev.Records = append(ev.Records, batch.Carried{
@@ -198,12 +234,6 @@ func (r *groupRig) relocate(head *ReclaimHead) {
 		}
 	}
 	r.c.Step(r.now, ev, &r.eff)
-	r.perform()
-	done := Carried{Head: *head}
-	if err := r.got["carry"].Err; err != nil {
-		done.Err = err
-	}
-	r.c.Step(r.now, done, &r.eff)
 	r.perform()
 }
 

@@ -17,8 +17,15 @@ const placesAgain = 1_000_000
 // scannedPlaces is the most relocated messages that are examined for each report of the live bytes.
 const scannedPlaces = 1 << 16
 
-// places indexes the messages that compaction has relocated, which cannot be found by offset. It is
-// rebuilt from the log when the shard opens, unless the horizon has reached the log's start.
+// placesKept is how long a cache without groups keeps the index after a request has needed it (us).
+const placesKept = 60_000_000
+
+// placeBytes is the estimated memory of a row, in a tree whose nodes are not full.
+const placeBytes = 128
+
+// places indexes the messages that compaction has relocated, which cannot be found by offset. A queue
+// rebuilds it from the log when the shard opens, unless the horizon has reached the log's start. A cache has it
+// only while its groups need it; see [groupDriver.needsPlaces]. Its key index lacks the times and priorities.
 //
 // The log alone decides what it holds: see [places.stored]. So a settled message stays until a committed
 // entry deletes it. If it were dropped earlier, the next leader would bring it back.
@@ -34,6 +41,7 @@ type places struct {
 	// unread is set if the shard has opened without a build. The index then lacks the copies that an earlier
 	// leader's unfinished compaction has left; see [places.knowsAllCopies].
 	unread, wantsAll bool
+	held             bool // a cache has had a group or a request for the index since it last freed it
 }
 
 // place is the location of a relocated message.
@@ -99,7 +107,7 @@ func (p *places) Place(offset uint64) uint64 {
 // began with one would wait for it forever.
 func (p *places) Below(offset uint64, f func(group.Message) bool) {
 	start := p.log.pendingStart()
-	rowsOf(p).Ascend(p.log.pendingHorizon().offset, func(o uint64, x place) bool {
+	rowsOf(p).Ascend(p.floor(p.log.pendingHorizon()), func(o uint64, x place) bool {
 		return o < offset && (x.sequence < start.Sequence || f(x.message))
 	})
 }
@@ -107,7 +115,16 @@ func (p *places) Below(offset uint64, f func(group.Message) bool) {
 // stored reports whether a relocated copy is not deleted. The groups have no say: an offset that is yet to be
 // compared with a filter counts as outstanding, even if it was trimmed.
 func (p *places) stored(x place) bool {
-	return x.message.Offset >= p.log.horizon.offset && x.sequence >= p.log.start.Sequence
+	return x.message.Offset >= p.floor(p.log.horizon) && x.sequence >= p.log.start.Sequence
+}
+
+// floor returns the offset below which a horizon hides the copies. In a cache, its offset only bounds the
+// tombstones that were removed.
+func (p *places) floor(h horizon) uint64 {
+	if p.log.cfg.KeepNewest {
+		return h.trimmed
+	}
+	return h.offset
 }
 
 // Ready implements [group.Carried].
@@ -166,15 +183,48 @@ func (q *groupDriver) deleteSettledCopies() {
 	}
 }
 
+// needsPlaces reports whether the shard keeps the index of relocated messages.
+func (q *groupDriver) needsPlaces() bool {
+	return q.cfg.KeepUnsettled || q.cfg.KeepNewest && (q.groups.Len() > 0 || q.places.held)
+}
+
+// awaitsPlaces reports whether the log's start must stay. The groups would take each relocated message that the
+// index lacks for a deleted one.
+func (q *groupDriver) awaitsPlaces() bool { return q.needsPlaces() && !q.places.ready }
+
+// reviewPlaces decides whether a cache needs the index, and otherwise frees it.
+func (q *groupDriver) reviewPlaces(now int64) {
+	p, sought := &q.places, q.groups.Sought()
+	switch {
+	case !q.cfg.KeepNewest:
+	case q.groups.Len() > 0, sought != 0 && q.log.at(now) < sought+placesKept:
+		p.held = true
+	case p.held && q.log.mark == q.log.length: // no rollback can bring a group back
+		*p = places{log: p.log}
+	}
+}
+
+// lacksPlaces reports whether a build of the index is to be started.
+func (q *groupDriver) lacksPlaces() bool {
+	p := &q.places
+	if !p.ready && len(q.log.moves) > 0 { // the move deletes a segment that the build would read
+		return false
+	}
+	return q.needsPlaces() && !p.complete() && p.build == nil
+}
+
 // learnPlaces starts building the index of relocated messages if it is missing.
 func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
+	q.reviewPlaces(now)
 	p := &q.places
 	p.wantsKeys = p.wantsKeys || q.groups.Filtered()
-	if !q.cfg.KeepUnsettled || p.complete() || p.build != nil || q.log.lost != nil || now < p.again {
+	if !q.lacksPlaces() || q.log.lost != nil || now < p.again {
 		return
 	}
 	empty := q.log.start.Sequence >= q.log.mark
-	if !p.wantsAll && rowsOf(p).Len() == 0 && (p.ready || empty || q.log.horizon.offset >= q.log.start.Offset) {
+	// A cache's next compaction relies on the copies of an unfinished one, so the index must have those too.
+	settled := q.cfg.KeepUnsettled && q.log.horizon.offset >= q.log.start.Offset
+	if !p.wantsAll && rowsOf(p).Len() == 0 && (p.ready || empty || settled) {
 		p.unread = p.unread || !p.ready && q.log.ceiling > q.log.start.Offset
 		p.ready, p.keyed = true, p.wantsKeys
 		if p.keyed {
@@ -182,13 +232,16 @@ func (q *groupDriver) learnPlaces(now int64, eff *Effects) {
 		}
 		return
 	}
-	p.build = &BuildPlaces{From: q.log.start.Sequence, Until: q.log.mark, Awaited: p.wantsAll, found: map[uint64]place{}, keyed: p.wantsKeys}
+	p.build = &BuildPlaces{
+		From: q.log.start.Sequence, Until: q.log.mark, Awaited: p.wantsAll || q.cfg.KeepNewest,
+		found: map[uint64]place{}, keyed: p.wantsKeys,
+	}
 	eff.Places = p.build
 }
 
 // placesAt returns when learnPlaces next has work (us), or 0.
 func (q *groupDriver) placesAt() int64 {
-	if p := &q.places; !q.cfg.KeepUnsettled || p.complete() || p.build != nil {
+	if !q.lacksPlaces() {
 		return 0
 	}
 	return max(q.places.again, 1)
@@ -225,7 +278,7 @@ func (q *groupDriver) placesBuilt(now int64, ev PlacesBuilt) {
 
 // indexRelocated indexes a committed batch of relocated messages.
 func (q *groupDriver) indexRelocated(b batch.Batch) {
-	if !q.cfg.KeepUnsettled {
+	if !q.needsPlaces() {
 		return
 	}
 	p := &q.places

@@ -205,7 +205,8 @@ func (s *Salvage) settleDeleted(now int64) {
 	}
 	var held []uint64
 	for _, x := range s.relocated {
-		if x.sequence >= seq.start.Sequence && x.offset >= seq.horizon.offset && x.offset < below {
+		// A cache has live copies below the horizon's offset. A queue's leader settles those; see repeatTrim.
+		if x.sequence >= seq.start.Sequence && x.offset >= seq.horizon.trimmed && x.offset < below {
 			held = append(held, x.offset)
 		}
 	}

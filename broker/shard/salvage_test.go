@@ -141,3 +141,21 @@ func TestSalvageKeepsTheFormOfTheHorizon(t *testing.T) {
 		}
 	}
 }
+
+// A cache's horizon is about tombstones, and hides no copy.
+func TestSalvageKeepsACachesRelocatedRecordsForItsGroups(t *testing.T) {
+	l := newHoledLog(t, batch.Group{ID: 1, Name: "g"})
+	for range 3 {
+		l.record(0, 0)
+	}
+	start := batch.LogStart{Sequence: l.next.Sequence, Offset: 3}
+	copied, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k")}, Generation: 1, AppendTime: 1}}, batch.None)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.add(copied)
+	l.control(batch.Horizon{Offset: 2}, start)
+	if got := salvaged[batch.Group](l)[0]; got.Cursor != 0 || got.Totals.Lost != 2 {
+		t.Errorf("the group is %+v, want offset 0 outstanding", got)
+	}
+}

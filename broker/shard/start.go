@@ -76,7 +76,7 @@ func (c *compactor) moveStartAndHorizon(now int64, to LogStart, cause Cause, h h
 	if cause == ByTrim && c.cfg.KeepUnsettled {
 		lost.Offset = h.offset // which may be below the start
 	}
-	entries := c.queue.loseMessages(now, lost, cause, eff)
+	entries := c.queue.loseMessages(now, lost, cause, h, eff)
 	c.log.moves = append(c.log.moves, move{sequence: c.log.length, to: to, cause: cause, horizon: h})
 	c.log.control(now, eff, append(entries, c.log.startEntries(to, h)...)...)
 	eff.Flush = eff.Flush || !c.cfg.Memory // files are deleted when it commits
@@ -179,7 +179,7 @@ func (c *compactor) trim(now int64, t *Trim, eff *Effects) {
 // finishTrim deletes the segments that a trim left in a cache, or for their staged batches, and reports
 // whether it did. Such a trim moved the start's offset further than its sequence.
 func (c *compactor) finishTrim(now int64, segments []Segment, eff *Effects) bool {
-	if c.cfg.KeepUnsettled && !c.queue.places.ready {
+	if c.queue.awaitsPlaces() {
 		return false
 	}
 	if c.cfg.KeepNewest && (c.compacting || !c.keys.ready()) { // the caller is reading those segments
@@ -210,7 +210,7 @@ func (c *compactor) mayDeleteBelow(sequence uint64) bool {
 // freeDiskSpace frees space on a full disk by deleting as many old segments as needed, if DropOldest is
 // set. A sole segment is rolled first, but only if deleting it would free enough.
 func (c *compactor) freeDiskSpace(now int64, r Reclaim, eff *Effects) {
-	if c.log.refusal() != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.cfg.KeepUnsettled && !c.queue.places.ready {
+	if c.log.refusal() != nil || !c.cfg.DropOldest || len(r.Segments) == 0 || c.queue.awaitsPlaces() {
 		return
 	}
 	if c.log.tiered() { // only a restored catalog asks for both, and passing a file would delete the whole archive

@@ -62,6 +62,8 @@ func (c *compactor) checkTrimKeys(ev *TrimKeys) *code.Error {
 		return c.log.outOfRange(ev.Offset)
 	case !c.keys.ready():
 		return code.New(code.Opening, "the shard's key index is not ready").Retry(keysSoon)
+	case c.queue.awaitsPlaces():
+		return code.New(code.Opening, "the shard is still indexing records relocated by compaction").Retry(keysSoon)
 	case c.log.full && len(ev.Keys) > 0: // tombstones are records
 		return code.New(code.StorageFull, "trim a compacted topic: storage is full")
 	}

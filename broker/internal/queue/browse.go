@@ -372,14 +372,13 @@ func (b *browser) stored(offset uint64) (full bool) {
 // relocator is the part of [host.Shard] that lists relocated records.
 type relocator interface {
 	Relocated(ctx context.Context, from uint64, limit int) (*shard.RelocatedPage, error)
-	KeepsNewest() bool
 }
 
-// relocated adds a page of the matching records below a queue's start, and returns the offset at
+// relocated adds a page of the matching records below the log's start, and returns the offset at
 // which to continue.
 func (b *browser) relocated(ctx context.Context, from, start uint64) (next uint64, stopped bool, _ error) {
 	s, ok := b.s.(relocator)
-	if !ok || s.KeepsNewest() {
+	if !ok {
 		return start, false, nil
 	}
 	b.job.End() // the shard's loop may be busy

@@ -253,7 +253,6 @@ type withoutPool struct {
 
 type relocations interface {
 	Relocated(ctx context.Context, from uint64, limit int) (*shard.RelocatedPage, error)
-	KeepsNewest() bool
 }
 
 func TestListingHasMessagesThatCannotBeDecompressed(t *testing.T) {

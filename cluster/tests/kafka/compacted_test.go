@@ -91,6 +91,24 @@ func testCompactedTopicYieldsEveryLiveKey(t *testing.T) {
 	}
 }
 
+func TestShareGroupGetsEveryLiveKey(t *testing.T) { simulate(t, testShareGroupGetsEveryLiveKey) }
+
+func testShareGroupGetsEveryLiveKey(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	want, end := fillCompacted(s)
+	s.shareGroup("g").expectConfigure(shareGroupEarliest, nil)
+	member := s.franz(kgo.ShareGroup("g"), kgo.ConsumeTopics("t"))
+	got := map[string]string{}
+	for next := int64(0); next < end; {
+		for _, r := range poll(t, member, 1) {
+			got[string(r.Key)], next = valueOrNull(r), r.Offset+1
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %d keys, want %d; the deleted key is %q", len(got), len(want), got["cold/7"])
+	}
+}
+
 func TestCompactedTopicSurvivesFailoverAndRestart(t *testing.T) {
 	t.Parallel()
 	s, c := startCluster(t, local.KafkaDev)

@@ -25,6 +25,51 @@ func cacheRules() []mutation {
 			caught: by("broker/shard", "TestLivenessIsDecidedInAppendOrder"),
 		},
 		{
+			name: "hide-a-caches-relocated-records-from-its-groups",
+			why:  "C6: a group would miss live keys.",
+			file: "broker/shard/groups.go",
+			old:  "if q.cfg.KeepUnsettled || q.cfg.KeepNewest {",
+			new:  "if q.cfg.KeepUnsettled {",
+
+			caught: by("cluster/tests/sim", "TestGroupsOfACacheGetEveryLiveKey"),
+		},
+		{
+			name: "hide-a-caches-copies-below-a-removed-tombstone",
+			why:  "C6: a group would miss the keys that are older than an expiry.",
+			file: "broker/shard/relocated.go",
+			old:  "return h.trimmed\n",
+			new:  "return h.offset\n",
+
+			caught: by("cluster/tests/sim", "TestGroupsOfACacheGetEveryLiveKey"),
+		},
+		{
+			name: "compact-a-cache-before-its-groups-have-their-index",
+			why:  "C6: the groups would settle the live records that the index lacks.",
+			file: "broker/shard/compact.go",
+			old:  "case c.queue.awaitsPlaces():",
+			new:  "case false:",
+
+			caught: by("broker/shard", "TestCachesStartAwaitsTheIndexOfItsGroups"),
+		},
+		{
+			name: "assume-that-an-uncompacted-cache-has-no-copies",
+			why:  "C6: a group would miss what an earlier leader has relocated.",
+			file: "broker/shard/relocated.go",
+			old:  "settled := q.cfg.KeepUnsettled && ",
+			new:  "settled := ",
+
+			caught: by("broker/shard", "TestCachesGroupGetsCopiesOfAnUnfinishedCompaction"),
+		},
+		{
+			name: "count-overwritten-records-as-lost",
+			why:  "C6: every lagging group of a cache would raise an alert.",
+			file: "broker/shard/groups.go",
+			old:  "q.groups.Supersede(",
+			new:  "q.groups.Lose(",
+
+			caught: by("broker/shard", "TestCacheKeepsLiveRecordsForItsGroup"),
+		},
+		{
 			name: "expire-a-key-that-was-put-again",
 			why:  "The new value would expire early.",
 			file: "broker/shard/sweep.go",

@@ -99,7 +99,7 @@ func replayRules() []mutation {
 			name: "keep-relocated-messages-after-a-trim",
 			why:  "R19: trimmed messages would still be delivered.",
 			file: "broker/shard/relocated.go",
-			old:  "return x.message.Offset >= p.log.horizon.offset &&",
+			old:  "return x.message.Offset >= p.floor(p.log.horizon) &&",
 			new:  "return",
 
 			caught: by("cluster/tests/queues", "TestTrimDeletesRelocatedMessages"),

@@ -63,7 +63,7 @@ func spaceRules() []mutation {
 			name: "give-a-new-group-copies-that-are-being-trimmed",
 			why:  "R19: the group would wait for a deleted message.",
 			file: "broker/shard/relocated.go",
-			old:  "Ascend(p.log.pendingHorizon().offset,",
+			old:  "Ascend(p.floor(p.log.pendingHorizon()),",
 			new:  "Ascend(0,",
 
 			caught: by("broker/shard", "TestGroupThatIsCreatedDuringATrimGetsNoTrimmedCopy"),

@@ -41,6 +41,9 @@ func (w *world) populate() {
 		for n := range l.cachers {
 			w.actors = append(w.actors, newCacher(w, l, n))
 		}
+		if l.grouped {
+			w.actors = append(w.actors, newCacheWorker(w.ledgers[i], 0), newCacheWorker(w.ledgers[i], 1), newCacheWorker(w.ledgers[i], 2))
+		}
 		if w.hasTransactors(l) {
 			w.actors = append(w.actors, newTransactor(w, l, 0), newTransactor(w, l, 1))
 		}

@@ -17,7 +17,8 @@ import (
 // sourceWorker consumes an imported stream in a group of its own, and acks each message. It runs in each leader's
 // process, so it needs no connection.
 type sourceWorker struct {
-	w      *world
+	leaderClient
+
 	ledger *ledger
 	source *topic
 	name   string
@@ -26,13 +27,18 @@ type sourceWorker struct {
 	from      uint64          // the offset at which the group begins
 	wanted    []uint64        // the offsets that it must deliver
 	delivered map[uint64]bool // those that it has
-	proc      *process
-	shard     *host.Shard // the leader that it has joined, or is joining
-	drained   bool        // the group has settled every offset of the source
+	drained   bool            // the group has settled every offset of the source
+}
+
+// leaderClient sends events to a leader from within its process.
+type leaderClient struct {
+	w     *world
+	proc  *process
+	shard *host.Shard // the leader that it has joined, or is joining
 }
 
 func newSourceWorker(l *ledger, src *topic, name string, key []byte) *sourceWorker {
-	x := &sourceWorker{w: l.w, ledger: l, source: src, name: name, key: key, delivered: map[uint64]bool{}}
+	x := &sourceWorker{leaderClient: leaderClient{w: l.w}, ledger: l, source: src, name: name, key: key, delivered: map[uint64]bool{}}
 	if l.w.chance(2) {
 		x.from = oneOf(l.w.rng, src.drawGap(l.w.rng)...)
 	}
@@ -65,7 +71,7 @@ func (x *sourceWorker) step() {
 }
 
 // post gives the leader an event. If that fails, the next step joins again.
-func (x *sourceWorker) post(event func(to any) shard.Event, succeeded func()) {
+func (x *leaderClient) post(event func(to any) shard.Event, succeeded func()) {
 	p, s := x.proc, x.shard
 	to := host.Func(func(a shard.Answer) {
 		switch {

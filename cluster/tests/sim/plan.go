@@ -57,6 +57,7 @@ type logPlan struct {
 	calls                                            bool // its pushers make calls, and its consumers reply
 	trims                                            bool
 	changes                                          bool // its settings change during the run
+	grouped                                          bool // a cache that has groups, whose consumers are cacheWorkers
 	visited                                          bool // by short-lived clients that look it up by name
 
 	// The catalog applies these from tieringPlan.at on.
@@ -318,6 +319,9 @@ func (p *plan) String() string {
 		l := &p.logs[i]
 		fmt.Fprintf(&b, " %s: %s fsync %s %s min-ack %s segments %d max-bytes %d max-age %s on-full %s keep %s;", l.Name, l.Storage, l.Fsync,
 			l.FsyncInterval, l.MinAck, l.SegmentBytes, l.MaxBytes, l.MaxAge, l.OnFull, l.Keep)
+		if l.grouped {
+			b.WriteString(" with groups;")
+		}
 		if l.calls {
 			b.WriteString(" with calls;")
 		}

@@ -170,6 +170,9 @@ func (w *world) drawPlan(o Options) {
 	w.plan.drawTiering(rand.New(rand.NewPCG(w.seed, 0x74696572)))
 	w.plan.drawFilters(rand.New(rand.NewPCG(w.seed, 0x66696c746572)))
 	w.plan.drawCalls(rand.New(rand.NewPCG(w.seed, 0x63616c6c)))
+	for i := range w.plan.logs {
+		w.plan.logs[i].grouped = w.plan.logs[i].cachers > 0 && w.seed%3 == 0
+	}
 }
 
 func (w *world) play() {

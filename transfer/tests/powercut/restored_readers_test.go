@@ -238,25 +238,67 @@ func TestWatchPassesADeletedSkip(t *testing.T) {
 	})
 }
 
-// docs/guide/queues.md states this limit.
-func TestGroupOfACacheOmitsRelocatedRecords(t *testing.T) {
+// wantKept requires that a group of the cache delivers the relocated records first, and counts no loss.
+func (p *primary) wantKept(group string, want ...string) {
+	p.t.Helper()
+	c, err := p.client.Queue(cache).Consume(await.Within(p.t), group)
+	must(p.t, err)
+	defer c.Close()
+	var got []string
+	for m, err := range c.Messages(await.Within(p.t)) {
+		must(p.t, err)
+		must(p.t, m.Ack(p.t.Context()))
+		if got = append(got, fmt.Sprintf("%s=%.5s", m.Key, m.Value)); len(got) == len(want) {
+			break
+		}
+	}
+	info, err := p.client.Queue(cache).Group(group).Info(p.t.Context())
+	must(p.t, err)
+	if !slices.Equal(got, want) || info.Totals.Lost > 0 {
+		p.t.Errorf("group %s got %q and has lost %d, want %q", group, got, info.Totals.Lost, want)
+	}
+}
+
+func TestGroupOfACacheGetsRelocatedRecords(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		p, ctx := startPrimary(t), t.Context()
-		early, late := p.client.Queue(cache).Group("early"), p.client.Queue(cache).Group("late")
-		must(t, early.Ensure(ctx, client.GroupConfig{}))
+		group := func(name string) *client.Group { return p.client.Queue(cache).Group(name) }
+		compact := func() {
+			p.write(30, cache)
+			time.Sleep(upkeepTime)
+		}
+		p.publish(cache, "old")
+		_, err := p.client.Publisher(cache).Publish(ctx, client.Record{Key: []byte("first"), Value: []byte("live")})
+		must(t, err)
+		time.Sleep(time.Second)
+		since := time.Now()
+		time.Sleep(time.Second)
 		p.publish(cache, "live")
-		p.write(30, cache)
-		time.Sleep(upkeepTime)
-		must(t, late.Ensure(ctx, client.GroupConfig{}))
-		if got, _ := p.readToEnd(cache, client.FromEarliest()); got[0] != "live" {
-			t.Errorf("a subscription begins with %.10q", got[0])
+		_, err = p.client.Publisher(cache).Publish(ctx, client.Record{Key: []byte("gone")})
+		must(t, err)
+		all := []string{"first=live", "k=live", "gone="}
+		must(t, group("early").Ensure(ctx, client.GroupConfig{}))
+		compact()
+		must(t, group("late").Ensure(ctx, client.GroupConfig{}))
+		must(t, group("restored").Ensure(ctx, client.GroupConfig{}))
+		compact()
+		p.wantKept("early", all...)
+		p.wantKept("late", all...)
+		must(t, group("late").Seek(ctx, client.PlaceTime(since)))
+		p.wantKept("late", all[1:]...)
+
+		restored := p.replaceBy(p.saveBackup())
+		restored.random, restored.written = p.random, p.written
+		p = restored
+		compact()
+		p.wantKept("restored", all...)
+		for _, name := range []string{"early", "late", "restored"} {
+			must(t, group(name).Delete(ctx))
 		}
-		for g, loses := range map[*client.Group]bool{early: true, late: false} {
-			info, err := g.Info(ctx)
-			must(t, err)
-			if info.Shards[0].Next == 0 || (info.Totals.Lost > 0) != loses {
-				t.Errorf("group %s is %+v", g.Name(), info)
-			}
+		compact()
+		if found, err := p.client.Queue(cache).Peek(ctx, 1); err != nil || len(found) != 1 || string(found[0].Key) != "first" {
+			t.Errorf("a peek returned %v, %v, want the first key", found, err)
 		}
+		p.wantKept("new", all...)
 	})
 }
