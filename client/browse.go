@@ -246,6 +246,9 @@ func (f *findConfig) firstRequests(log batch.LogID, shards []uint32) (requests [
 		if f.after != nil && shard == f.after.Shard {
 			ask.HasAfter, ask.After = true, f.after.Offset
 		}
+		if _, isLookup := ask.Lookup(); isLookup { // it would fail if the listing starts in a hole
+			ask.Limit++
+		}
 		requests = append(requests, ask)
 	}
 	return requests

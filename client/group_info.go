@@ -280,20 +280,12 @@ func (g *Group) message(ctx context.Context, id MessageID) (*QueueRecord, *Error
 	if id.Offset >= state.End {
 		return nil, code.New(code.NotFound, "queue %s has no message %s", g.q.name, id)
 	}
-	var holes wire.Holes
-	err = g.q.c.caller.call(ctx, &wire.HoleList{Log: r.info.Log, Shard: id.Shard}, &holes)
-	// Release 0.13 refuses the consume grant here; delete the exception in the next release.
-	if err != nil && err.Code != code.PermissionDenied {
-		return nil, err
-	}
-	if holes.Outside(id.Offset, id.Offset+1) == 0 {
-		return nil, code.New(code.NotFound, "queue %s has no message %s: its offset was skipped, or the message was lost", g.q.name, id)
-	}
 	// The first request also misses a message that was committed or relocated while it ran.
 	return g.unsettled(ctx, r, id)
 }
 
-// unsettled returns the message if its shard lists it as ready, delayed, in flight or dead.
+// unsettled returns the message if its shard lists it as ready, delayed, in flight or dead. The request is a
+// [wire.Browse.Lookup], so it fails for a message that was lost.
 func (g *Group) unsettled(ctx context.Context, r *route, id MessageID) (*QueueRecord, *Error) {
 	f := findConfig{group: g.name, states: Ready | Delayed | InFlight | Dead, page: 1}
 	ask := f.request(r.info.Log, id.Shard)

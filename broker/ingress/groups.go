@@ -235,9 +235,16 @@ func (l *lane) browse(ctx context.Context, h wire.Header, body []byte) error {
 			return l.lane.Send(l.frameError(h.Corr, err))
 		}
 	}
+	offset, isLookup := f.Lookup() // first, because a quota can lower a listing's limit to that of a lookup
 	return l.asyncRead(ctx, h.Corr, s, func() (wire.Frame, error) {
 		f.Limit = l.pageLimit(s, f.Limit)
-		return framed(metered(l, s, func() (*wire.Browsed, error) { return queue.Browse(ctx, s, f) }))
+		return framed(metered(l, s, func() (*wire.Browsed, error) {
+			page, err := queue.Browse(ctx, s, f)
+			if err != nil || !isLookup {
+				return page, err
+			}
+			return page, checkNotLost(s, page, offset)
+		}))
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/token"
 )
 
@@ -21,7 +22,7 @@ func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 }
 
 func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
-	s, err := l.mayListHoles(f.Log, f.Shard)
+	s, err := l.mayMeasure(f.Log, f.Shard)
 	if err != nil {
 		return nil, err
 	}
@@ -32,19 +33,16 @@ func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
 	return holes, nil
 }
 
-// mayListHoles also admits a consumer of any key, which needs the holes to tell a lost message from a settled one.
-func (l *lane) mayListHoles(log batch.LogID, shard uint32) (*host.Shard, error) {
-	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
-	rl, found := m.ByID(router.LogID(log))
-	consumes := found && (claims.Allows(token.Consume, rl.Name) || claims.ConsumeLimits(rl.Name) != nil)
-	if !consumes {
-		return l.mayMeasure(log, shard)
+// checkNotLost refuses a [wire.Browse.Lookup] of an offset that is in a hole. A client would take the message for
+// settled, because the page lacks it.
+func checkNotLost(s *host.Shard, page *wire.Browsed, offset uint64) error {
+	if len(page.Messages) > 0 && page.Messages[0].Offset == offset { // compaction may have relocated it before a repair
+		return nil
 	}
-	s, refused := l.led(m, log, shard)
-	if refused != nil {
-		return nil, refused
+	if s.Holes().Outside(offset, offset+1) == 0 {
+		return code.New(code.NotFound, "the queue has no message %d/%d: its offset was skipped, or the message was lost", page.Shard, offset)
 	}
-	return s, nil
+	return nil
 }
 
 // nextRecord is like offsets, but moves Earliest past the offsets that have no record to deliver.

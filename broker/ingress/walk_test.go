@@ -115,7 +115,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.Lookup{Name: log.FullName()}, &wire.LogInfo{}, anyone, false},
 		{&wire.Follow{Log: id}, &wire.Brokers{}, anyone, false},
 		{&wire.Offsets{Log: id}, &wire.OffsetsOk{}, "subscribe manage", false},
-		{&wire.HoleList{Log: id}, &wire.Holes{}, "subscribe consume manage", false},
+		{&wire.HoleList{Log: id}, &wire.Holes{}, "subscribe manage", false},
 		{&wire.NextRecord{Log: id}, &wire.OffsetsOk{}, "subscribe manage", false},
 		{&wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}, &wire.Published{}, writers, true},
 		{&wire.Call{CallSettings: keep, Publish: wire.Publish{Log: id, Batch: keyedBatch(t, 0, key, "1")}}, &wire.Published{}, writers, true},

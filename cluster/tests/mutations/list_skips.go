@@ -241,6 +241,24 @@ func skipRules() []mutation {
 			caught: by(restores, "TestDurableReaderInsideARestoresSkipIsTold"),
 		},
 		{
+			name: "lost-job-is-settled",
+			why:  "D6: a job that never ran would pass for finished.",
+			file: "broker/ingress/offsets.go",
+			old:  "s.Holes().Outside(offset, offset+1) == 0",
+			new:  "s == nil",
+
+			caught: by(restores, "TestLostJobIsNotFound"),
+		},
+		{
+			name: "listing-is-taken-for-a-lookup",
+			why:  "A listing of one job would fail at a skip.",
+			file: "client/browse.go",
+			old:  "ask.Limit++",
+			new:  "_ = ask",
+
+			caught: by(restores, "TestListingOfOneJobPassesASkip"),
+		},
+		{
 			name: "start-of-a-skip-is-a-loss",
 			why:  "A reader that had caught up at the backup would be refused forever.",
 			file: "broker/shard/skips.go",
