@@ -78,6 +78,12 @@ func (s *Spec) describe() string {
 	if s.Keys > 0 {
 		add("%s", count(s.Keys, "key"))
 	}
+	if s.Dedup {
+		add("dedup ids")
+	}
+	if s.Condition != "" {
+		add("a condition that %s", s.Condition)
+	}
 	if s.Ordered {
 		add("in order of keys")
 	}

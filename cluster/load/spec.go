@@ -96,6 +96,10 @@ type Spec struct {
 	Consumers   int  `json:"consumers,omitempty"`
 	MaxInFlight int  `json:"max_in_flight,omitempty"`
 	Ordered     bool `json:"ordered,omitempty"`
+	// Dedup gives each message of Pub a new dedup id. Condition, unless empty, makes the puts of Put conditional.
+	// Their clients then share Connections.
+	Dedup     bool      `json:"dedup,omitempty"`
+	Condition Condition `json:"condition,omitempty"`
 	// Shards is the number of partitions, if the system supports them.
 	Shards int `json:"shards"`
 	// Prepared means that the messages for Sub already exist.
@@ -147,6 +151,7 @@ func Flags(fs *flag.FlagSet, w Workload) *Spec {
 	if w == "" || w.HasQueue() {
 		s.queueFlags(fs)
 	}
+	s.carefulFlags(fs)
 	fs.IntVar(&s.Shards, "shards", 1, "shards of the "+part+" created for the run")
 	return s
 }
@@ -250,6 +255,7 @@ func (s *Spec) Validate() error {
 	must(s.Rate >= 0 && s.Rate <= 1e8, "--rate %v: want 0 (as fast as possible) to 100,000,000", s.Rate)
 	must(s.Workload != Sub || s.Duration == 0 && s.Rate == 0, "--duration and --rate do not apply to sub, which reads --messages as fast as possible")
 	errs = append(append(errs, s.validateKeys()...), s.validateQueue()...)
+	errs = append(errs, s.validateCareful())
 	must(s.Shards >= 1, "--shards %d: want 1 or more", s.Shards)
 	must(s.Subscribers >= 0 && s.Subscribers <= 100_000, "--subscribers %d: want 1 to 100,000", s.Subscribers)
 	if !s.Workload.HasKeys() && !s.Workload.HasQueue() {

@@ -56,6 +56,9 @@ func (s *Spec) keyFlags(fs *flag.FlagSet, def *Spec) {
 
 // fillKeys is Fill for the workloads with keys.
 func (s *Spec) fillKeys(fill func(*int, int)) {
+	if s.Condition != "" {
+		fill(&s.Keys, s.Clients)
+	}
 	fill(&s.InFlight, defaultWindow)
 	if s.Workload == Watch {
 		fill(&s.Watchers, 1)
@@ -112,7 +115,11 @@ func (s *Spec) validateKeys() (errs []error) {
 		return errs
 	}
 	must(s.Watchers >= 0 && s.Watchers <= 100_000, "--watchers %d: want 1 to 100,000", s.Watchers)
-	must(s.Connections >= 0 && s.Connections <= s.Watchers, "--connections %d: want 1 to --watchers, which is %d", s.Connections, s.Watchers)
+	sharers, name := s.Watchers, "watchers"
+	if s.Condition != "" {
+		sharers, name = s.Clients, "clients"
+	}
+	must(s.Connections >= 0 && s.Connections <= sharers, "--connections %d: want 1 to --%s, which is %d", s.Connections, name, sharers)
 	must(s.Pace >= 0 && s.Pace <= time.Minute, "--pace %v: want more than 0s, and 1m at most", s.Pace)
 	must(s.Subscribers == 0, "--subscribers %d: use --watchers for a cache", s.Subscribers)
 	must(s.Watchers == 0 || s.Workload != Get, "--watchers %d: does not apply to get", s.Watchers)

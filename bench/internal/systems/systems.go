@@ -39,7 +39,8 @@ type Load struct {
 	Ordered                              bool // deliver each key's messages in order
 	Filtered                             bool // give each consumer its own filtered group; for nats only
 	Share                                int  // connections that all clients share; 0 for one each
-	Watch                                string
+	Dedup                                bool // give each message a dedup id
+	Watch, Condition                     string
 	Rate                                 float64
 	Messages                             int64
 	Duration, Warmup                     string
@@ -89,6 +90,10 @@ func (l Load) flags() []string {
 	if l.Ordered {
 		f = append(f, "--ordered")
 	}
+	if l.Dedup {
+		f = append(f, "--dedup")
+	}
+	word("--condition", l.Condition)
 	if l.Workload != replay && l.Workload != work {
 		word("--warmup", l.Warmup)
 	}

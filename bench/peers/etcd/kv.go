@@ -37,9 +37,30 @@ func (s kv) caller(ctx context.Context, i int, done load.Done, call func(c *conn
 }
 
 func (s kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, error) {
+	if s.spec.Condition != "" {
+		return s.updater(ctx, i, done)
+	}
 	return s.caller(ctx, i, done, func(c *connection, key string, value []byte) error {
 		_, err := c.Put(c.alive, key, string(value))
 		return err
+	})
+}
+
+// updater puts in transactions that compare the key's revision.
+func (s kv) updater(ctx context.Context, i int, done load.Done) (load.Putter, error) {
+	var c *connection
+	update := s.spec.Condition.Updater(i, s.spec.KeySize, func(key string, value []byte, version uint64) (uint64, error) {
+		key = s.prefix + key
+		unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", int64(version))
+		r, err := c.Txn(c.alive).If(unchanged).Then(clientv3.OpPut(key, string(value))).Commit()
+		if err != nil || !r.Succeeded {
+			return 0, err
+		}
+		return uint64(r.Header.Revision), nil
+	})
+	return s.caller(ctx, i, done, func(conn *connection, key string, value []byte) error {
+		c = conn
+		return update(key, value)
 	})
 }
 

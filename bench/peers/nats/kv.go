@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go"
@@ -78,6 +79,9 @@ func (k *kv) subject(key string) string { return "$KV." + k.place + "." + key }
 
 // Putter publishes to the keys' subjects in the same ways as to a stream, or calls Put.
 func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, error) {
+	if k.spec.Condition != "" {
+		return k.updater(ctx, i, done)
+	}
 	switch k.via {
 	case viaAsync:
 		p, err := k.newAsync(done)
@@ -91,6 +95,25 @@ func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, er
 		return err
 	})
 }
+
+// updater calls Update, whatever the way to put is.
+func (k *kv) updater(ctx context.Context, i int, done load.Done) (load.Putter, error) {
+	var bucket jetstream.KeyValue
+	update := k.spec.Condition.Updater(i, k.spec.KeySize, func(key string, value []byte, version uint64) (uint64, error) {
+		next, err := bucket.Update(context.Background(), key, value, version) // the call has its own timeout
+		if e, ok := errors.AsType[*jetstream.APIError](err); ok && slices.Contains(wrongRevision, e.ErrorCode) {
+			return 0, nil
+		}
+		return next, err
+	})
+	return k.caller(ctx, i, done, func(b jetstream.KeyValue, key string, value []byte) error {
+		bucket = b
+		return update(key, value)
+	})
+}
+
+// wrongRevision lists the codes of a failed Update. A cluster has a second one, for a key with a write in flight.
+var wrongRevision = []jetstream.ErrorCode{jetstream.JSErrCodeStreamWrongLastSequence, 10164}
 
 type asyncPutter struct {
 	*asyncPublisher

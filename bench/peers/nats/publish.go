@@ -14,12 +14,16 @@ import (
 	"margay.dev/cluster/load"
 )
 
-func (s *system) Publisher(ctx context.Context, _ int, done load.Done) (load.Publisher, error) {
+func (s *system) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
 	switch s.via {
 	case viaSync:
 		return s.newSync(done)
 	case viaAsync:
-		return s.newAsync(done)
+		p, err := s.newAsync(done)
+		if s.spec.Dedup {
+			return &dedupPublisher{asyncPublisher: p, client: i}, err
+		}
+		return p, err
 	case viaRaw:
 		return s.newRaw(done)
 	case viaFast:
@@ -91,11 +95,15 @@ func (p *asyncPublisher) Publish(_ context.Context, msg []byte, at int64) error 
 }
 
 func (p *asyncPublisher) publish(subject string, msg []byte, at int64) error {
+	return p.send(&nats.Msg{Subject: subject, Data: msg}, at)
+}
+
+func (p *asyncPublisher) send(m *nats.Msg, at int64) error {
 	if err := p.under.Add(at); err != nil {
 		return err
 	}
 	// Do not retry, because the caller may have reused the bytes by then.
-	_, err := p.js.PublishMsgAsync(&nats.Msg{Subject: subject, Data: msg}, jetstream.WithRetryAttempts(0))
+	_, err := p.js.PublishMsgAsync(m, jetstream.WithRetryAttempts(0))
 	if err != nil && p.under.Drop() {
 		return err
 	}
@@ -106,6 +114,18 @@ func (p *asyncPublisher) Close() error {
 	p.nc.Close()
 	p.under.Fail(errClosed)
 	return nil
+}
+
+// dedupPublisher gives each message a new id.
+type dedupPublisher struct {
+	*asyncPublisher
+	client, count int
+}
+
+func (p *dedupPublisher) Publish(_ context.Context, msg []byte, at int64) error {
+	p.count++
+	header := nats.Header{jetstream.MsgIDHeader: {load.DedupID(p.client, p.count)}}
+	return p.send(&nats.Msg{Subject: p.subject, Header: header, Data: msg}, at)
 }
 
 // corePublisher gets no acknowledgements. A message completes when it is written.

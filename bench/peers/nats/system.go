@@ -129,6 +129,9 @@ func (s *system) keyed(ctx context.Context, via string, history, share int) (sys
 
 // chooseVia selects how to publish, and refuses a way that does not fit the workload.
 func chooseVia(via string, spec load.Spec) (string, error) {
+	if spec.Dedup && via != viaAsync {
+		return "", errors.New("-dedup requires -via async")
+	}
 	switch via {
 	case viaAuto:
 		switch {
@@ -171,6 +174,9 @@ func (s *system) open(ctx context.Context) (err error) {
 		Replicas:          s.replicas(),
 		Retention:         s.retention,
 		AllowBatchPublish: true, // for -via fast; costs nothing otherwise
+	}
+	if s.spec.Dedup {
+		cfg.Duplicates = load.DedupWindow
 	}
 	if s.subjects != nil {
 		cfg.Subjects = s.subjects

@@ -4,6 +4,7 @@ package margay
 
 import (
 	"context"
+	"errors"
 
 	"margay.dev/client"
 	"margay.dev/cluster/load"
@@ -14,19 +15,21 @@ import (
 // Cache is a cache under load.
 type Cache struct {
 	*System
-	// InFlight is how many gets a client makes at once.
-	inFlight, size int
+	spec *load.Spec
 }
 
 var _ load.KV = (*Cache)(nil)
 
 // OpenCache creates or opens the cache.
 func OpenCache(ctx context.Context, cfg Config, spec *load.Spec) (*Cache, error) {
+	if spec.Condition != "" {
+		cfg.Connections = spec.Connections
+	}
 	s, err := open(ctx, cfg, control.PresetCache)
 	if err != nil {
 		return nil, err
 	}
-	return &Cache{s, spec.InFlight, spec.Size}, nil
+	return &Cache{s, spec}, nil
 }
 
 // putter puts from one goroutine, with as many puts in flight as the window allows.
@@ -36,7 +39,8 @@ type putter struct {
 	c       *client.Client // nil when others share it
 	k       *client.Cache
 	options []client.PutOption
-	wait    bool // for each response
+	wait    bool                                 // for each response
+	update  func(key string, value []byte) error // nil unless the puts are conditional
 }
 
 // Putter connects.
@@ -52,13 +56,29 @@ func (s *Cache) Putter(ctx context.Context, i int, done load.Done) (load.Putter,
 	if s.cfg.TTL > 0 {
 		p.options = append(p.options, client.TTL(s.cfg.TTL))
 	}
+	if s.spec.Condition != "" {
+		p.update = s.spec.Condition.Updater(i, s.spec.KeySize, p.putIf)
+	}
 	for range s.shards {
 		p.open(nil, p.wait)
 	}
 	return p, nil
 }
 
+// putIf is a [load.Update]. It ends on a response, its timeout or the client's Close.
+func (p *putter) putIf(key string, value []byte, version uint64) (uint64, error) {
+	next, err := p.k.Put(context.Background(), key, value, client.IfVersion(version))
+	if errors.Is(err, client.ErrConflict) {
+		return 0, nil
+	}
+	return next, err
+}
+
 func (p *putter) Put(ctx context.Context, key string, value []byte, at int64) error {
+	if p.update != nil {
+		p.done(at, 1, p.update(key, value))
+		return nil
+	}
 	if p.wait {
 		_, err := p.k.Put(ctx, key, value, p.options...)
 		p.done(at, 1, err)
@@ -95,11 +115,11 @@ func (s *Cache) Getter(ctx context.Context, i int, done load.Done) (load.Getter,
 		return nil, err
 	}
 	k := c.Cache(s.name)
-	g := &getter{calls: load.NewCalls(s.inFlight, done, func(key string, _ []byte) error {
+	g := &getter{calls: load.NewCalls(s.spec.InFlight, done, func(key string, _ []byte) error {
 		// Get ends on a response, its timeout or the client's Close.
 		e, err := k.Get(context.Background(), key)
-		if err == nil && len(e.Value) != s.size {
-			err = load.ValueError(key, len(e.Value), s.size)
+		if err == nil && len(e.Value) != s.spec.Size {
+			err = load.ValueError(key, len(e.Value), s.spec.Size)
 		}
 		return err
 	})}

@@ -25,11 +25,21 @@ type publisher struct {
 	wait  bool // for each response
 	count int
 	key   []byte // reused by Put
+
+	dedupID func(n int) string // id of the n-th record; nil for none
 }
 
 // Publisher connects publisher i, which gets shard i mod shards. If there are fewer publishers than
 // shards, it also gets the later shards in steps of the number of publishers.
 func (s *System) Publisher(ctx context.Context, i int, done load.Done) (load.Publisher, error) {
+	p, err := s.shardPublisher(ctx, i, done)
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+func (s *System) shardPublisher(ctx context.Context, i int, done load.Done) (*publisher, error) {
 	p, err := s.newPublisher(ctx, i, done)
 	if err != nil {
 		return nil, err
@@ -100,7 +110,11 @@ func (s *System) keyOf(shard int) []byte {
 func (p *publisher) Publish(ctx context.Context, msg []byte, at int64) error {
 	l := p.lanes[p.count/turn%len(p.lanes)]
 	p.count++
-	p.send(ctx, l, client.Record{ShardKey: l.key, Value: msg}, at)
+	rec := client.Record{ShardKey: l.key, Value: msg}
+	if p.dedupID != nil {
+		rec.DedupID = p.dedupID(p.count)
+	}
+	p.send(ctx, l, rec, at)
 	return nil
 }
 

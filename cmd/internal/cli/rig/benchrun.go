@@ -127,6 +127,10 @@ func openBench(ctx context.Context, cfg *margay.Config, s *load.Spec) (benched, 
 		}
 		return q, load.Queued(q), nil
 	}
+	if s.Dedup {
+		d, err := margay.OpenDeduplicated(ctx, *cfg)
+		return d, d, err
+	}
 	sys, err := margay.Open(ctx, *cfg)
 	return sys, sys, err
 }
