@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"slices"
 	"sort"
 	"time"
 
@@ -19,36 +20,60 @@ type dedup struct {
 
 // dedups remembers the dedup IDs of appended records, including pending ones. An ID's window starts
 // at its first record's append time and is unaffected by duplicates, restarts and retention.
-// Entries are removed only by appends, so a replay rebuilds the same table.
+// Appends remove the expired entries, so a replay rebuilds the same table; see also [dedups.sweep].
 type dedups struct {
 	env
-	byID   map[string]dedup
-	order  []dedup // as they were appended
-	window int64   // us
+	index  *dedupIndex // nil until an id is looked up, which most replays never do
+	order  []dedup     // as they were appended
+	window int64       // us
 	probes probes
+
+	text   int64 // total length of the ids in order
+	peak   int   // greatest length of order since its memory was last freed
+	scarce bool  // the node's memory for ids is used up
 }
 
 func newDedups(e env) dedups {
-	return dedups{env: e, byID: map[string]dedup{}, window: e.cfg.DedupWindow.Microseconds()}
+	return dedups{env: e, window: e.cfg.DedupWindow.Microseconds()}
 }
 
 // check returns the original record if id was stored within the window before at, or an error if id
 // is new and the table is full.
 func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
-	if e, ok := t.byID[string(id)]; ok && at-e.appendTime < t.window {
-		return &e, nil
+	if e := t.find(id); e != nil && at-e.appendTime < t.window {
+		return e, nil
 	}
-	limit := t.cfg.MaxDedupIDs
-	if len(t.order) < limit {
+	limit := t.limit()
+	left := t.fewerAt(limit) - at
+	switch {
+	case len(t.order) < limit || left <= 0:
 		return nil, nil
+	case limit < t.cfg.MaxDedupIDs:
+		return nil, errDedupMemory()
 	}
-	// If the limit was lowered, more than one id must expire.
-	if left := t.order[len(t.order)-limit].appendTime + t.window - at; left > 0 {
-		return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
-			limit, time.Duration(t.window)*time.Microsecond, t.remedy()).
-			With(code.DetailLimit, uint64(limit)).Retry(time.Duration(left) * time.Microsecond)
+	return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
+		limit, time.Duration(t.window)*time.Microsecond, t.remedy()).
+		With(code.DetailLimit, uint64(limit)).Retry(time.Duration(left) * time.Microsecond)
+}
+
+// find returns the newest record with an id, or nil. It is valid until the table changes.
+func (t *dedups) find(id []byte) *dedup {
+	if t.index == nil {
+		t.index = newDedupIndex(t.order)
 	}
-	return nil, nil
+	if i, ok := t.index.find(id); ok {
+		return &t.order[i]
+	}
+	return nil
+}
+
+// fewerAt returns when fewer than n ids are within their window (us), or 0 if the table has fewer. If the limit
+// was lowered, more than one id must expire.
+func (t *dedups) fewerAt(n int) int64 {
+	if len(t.order) < n {
+		return 0
+	}
+	return t.order[len(t.order)-n].appendTime + t.window
 }
 
 // The control plane refuses a log's settings beyond these bounds.
@@ -76,8 +101,13 @@ func (t *dedups) remedy() string {
 
 // store remembers the id of an appended record.
 func (t *dedups) store(d dedup) {
-	t.byID[d.id] = d
+	t.index.add(d.id, len(t.order))
+	if len(t.order) == cap(t.order) {
+		t.order = slices.Grow(t.order, len(t.order)) // append grows a long slice by only a quarter
+	}
 	t.order = append(t.order, d)
+	t.text += int64(len(d.id))
+	t.peak = max(t.peak, len(t.order))
 }
 
 // pass forgets the IDs whose window ends by the given append time. A rollback need not restore
@@ -85,25 +115,28 @@ func (t *dedups) store(d dedup) {
 func (t *dedups) pass(at int64) {
 	n := 0
 	for n < len(t.order) && at-t.order[n].appendTime >= t.window {
-		t.forget(t.order[n])
+		t.forget(n)
 		n++
 	}
+	clear(t.order[:n])
 	t.order = t.order[n:]
+	t.index.shift(n)
+	t.shrink()
 }
 
 // cut forgets the records from offset on.
 func (t *dedups) cut(offset uint64) {
 	n := sort.Search(len(t.order), func(i int) bool { return t.order[i].offset >= offset })
-	for _, d := range t.order[n:] {
-		t.forget(d)
+	for i := n; i < len(t.order); i++ {
+		t.forget(i)
 	}
 	t.order = t.order[:n:n]
 }
 
-func (t *dedups) forget(d dedup) {
-	if t.byID[d.id].offset == d.offset {
-		delete(t.byID, d.id)
-	}
+func (t *dedups) forget(position int) {
+	id := t.order[position].id
+	t.text -= int64(len(id))
+	t.index.remove(id, position)
 }
 
 // entries returns the table as checkpoint entries.
@@ -124,10 +157,10 @@ func (t *dedups) load(e batch.Dedup) {
 
 // seenBefore handles a publish whose dedup ID is known or does not fit in the table, and reports
 // whether it did. If the original is pending, the response waits for its commit.
-func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) bool {
+func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) (answered, duplicate bool) {
 	id := p.Batch.DedupID()
 	if id == nil {
-		return false
+		return false, false
 	}
 	was, err := t.check(id, t.log.at(now))
 	switch {
@@ -136,9 +169,9 @@ func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) bool {
 	case was != nil:
 		t.replies.duplicate(p, &stored{base: was.offset, count: 1, appendTime: was.appendTime, generation: t.log.gens.of(was.offset + 1)}, eff)
 	default:
-		return false
+		return false, false
 	}
-	return true
+	return true, was != nil
 }
 
 // remember stores the dedup ID of an appended batch.

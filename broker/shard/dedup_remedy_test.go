@@ -14,7 +14,7 @@ func TestFullDedupTableAdvisesOnlyWhatCanBeDone(t *testing.T) {
 	for _, limit := range []int{highest - 1, highest} {
 		for _, window := range []time.Duration{time.Second, 2 * time.Second} {
 			table := newDedups(env{cfg: &Config{MaxDedupIDs: limit, DedupWindow: window}})
-			table.order = ids[:limit]
+			table.order, table.index = ids[:limit], newDedupIndex(nil)
 			_, err := table.check([]byte("new"), 0)
 			if err == nil {
 				t.Fatal("a full table accepted an id")

@@ -141,11 +141,7 @@ func isTimed(b batch.Batch) bool {
 // postpone moves the windows of the IDs from an offset on, and reports whether there are any.
 func (t *dedups) postpone(offset uint64, jump int64) (moved bool) {
 	for i := len(t.order) - 1; i >= 0 && t.order[i].offset >= offset; i-- {
-		d := &t.order[i]
-		d.appendTime += jump
-		if t.byID[d.id].offset == d.offset {
-			t.byID[d.id] = *d
-		}
+		t.order[i].appendTime += jump
 		moved = true
 	}
 	return moved

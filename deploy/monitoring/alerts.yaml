@@ -82,6 +82,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of storage.key_memory, and refuses new keys beyond it"
           runbook_url: docs/guide/runbook.md#memory-is-full
+      - alert: MargayDedupIDsNearLimit
+        expr: margay_dedup_crowded_shards > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.instance }} are near their limit of dedup ids, and refuse new ones at it"
+          runbook_url: docs/guide/runbook.md#memory-is-full
       - alert: MargayPublishesSlow
         expr: histogram_quantile(0.99, rate(margay_publish_ack_seconds_bucket[5m])) > 1
         for: 10m

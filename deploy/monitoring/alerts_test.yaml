@@ -188,6 +188,19 @@ tests:
               summary: b1 refuses publishes because it is close to limits.memory
               runbook_url: docs/guide/runbook.md#memory-is-full
 
+  - name: dedup ids near their limit
+    interval: 1m
+    input_series:
+      - { series: 'margay_dedup_crowded_shards{job="margay",instance="b1"}', values: 2x60 }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: MargayDedupIDsNearLimit
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, instance: b1 }
+            exp_annotations:
+              summary: 2 shards of b1 are near their limit of dedup ids, and refuse new ones at it
+              runbook_url: docs/guide/runbook.md#memory-is-full
+
   - name: keys are refused
     interval: 1m
     input_series:

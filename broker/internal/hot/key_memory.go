@@ -13,6 +13,7 @@ type KeyMemory struct {
 	limit  int64
 	used   atomic.Int64
 	values Values
+	dedups atomic.Int64 // bytes of dedup ids, which have a budget of their own
 }
 
 // NewKeyMemory returns a budget of limit bytes.
@@ -34,6 +35,15 @@ func (m *KeyMemory) Grow(n int64) (used int64) {
 
 // Release stops counting n bytes of a key index.
 func (m *KeyMemory) Release(n int64) { m.used.Add(-n) }
+
+// DedupLimit returns the bytes that the dedup ids of all shards may use, in addition to the key indexes.
+func (m *KeyMemory) DedupLimit() int64 { return m.limit / 2 }
+
+// DedupsUsed returns the size of all dedup ids.
+func (m *KeyMemory) DedupsUsed() int64 { return m.dedups.Load() }
+
+// GrowDedups counts a change in the size of a shard's dedup ids, and reports whether their budget is used up.
+func (m *KeyMemory) GrowDedups(n int64) (usedUp bool) { return m.dedups.Add(n) >= m.DedupLimit() }
 
 // Value is [Values.Get].
 func (m *KeyMemory) Value(id ID) *Value { return m.values.Get(id) }

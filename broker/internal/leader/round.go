@@ -86,6 +86,7 @@ func (s *Loop) Step(r *Round) {
 	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
 		s.core.Step(r.Now, limit, &s.eff)
 	}
+	s.countDedups(r.Now)
 }
 
 // retain has the core apply retention if that is due, or if an object has passed its check.

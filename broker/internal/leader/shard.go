@@ -70,6 +70,7 @@ type Shard struct {
 	newest    *newestindex.Index
 	holes     logsearch.Holes // finds the next record after offsets that hold none
 	shared    *shared         // batches that consumer groups are delivering, of all shards
+	dedups    dedupUse        // the loop owns all but its atomic field
 	ahead     atomic.Uint64   // sequence after the last batch read by SharedBatch
 	logger    *slog.Logger    // names the log and the shard
 	metrics   *Metrics

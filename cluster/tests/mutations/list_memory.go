@@ -106,7 +106,7 @@ func memoryRules() []mutation {
 			why:  "R17: the window counts from the first record.",
 			file: "broker/shard/dedup.go",
 			old:  "		t.replies.duplicate(p, &stored{base: was.offset,",
-			new:  "		t.byID[string(id)] = dedup{id: string(id), offset: was.offset, appendTime: t.log.at(now)}\n		t.replies.duplicate(p, &stored{base: was.offset,",
+			new:  "		was.appendTime = t.log.at(now)\n		t.replies.duplicate(p, &stored{base: was.offset,",
 
 			caught: by("cluster/tests/bubble", "TestDedupWindowOverTime"),
 		},

@@ -95,6 +95,8 @@ var limitsTestedElsewhere = map[string]string{
 	"cmd/internal/cli/queues TestMisuseOfQueues":                         "maxWorkers",
 	"controlplane TestBodyOfManySmallValuesIsCheapToRefuse":              "maxElements maxMembers",
 
+	"broker/shard TestNodesDedupMemoryLimitsOnlyLargeDefaultTables": "AssuredDedupIDs",
+
 	"broker/group TestDeadlinesAreBoundedAndNeverLate":         "maxDeadlineRuns",
 	"broker/shard TestGroupWaitsIfItCannotRememberMoreKeys":    "maxThrottledKeys",
 	"broker/shard TestExternalProducersHaveTheirOwnLimit":      "MaxExternalProducers MinExternalIdle",

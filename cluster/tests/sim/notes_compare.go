@@ -32,6 +32,10 @@ func mayDiffer(typeName, field string) bool {
 		return true // it counts only if it is after the log's start; see differenceOf
 	case "group.calls.timers":
 		return true // it keeps rows that are no longer needed
+	case "shard.verdicts.order", "shard.verdict.replaced":
+		return true // they keep rows that a later attempt has replaced; the latest ones are compared
+	case "shard.dedups.peak":
+		return true // it only decides when memory is freed
 	case "group.router.changes":
 		return true // it counts calls, and is only compared with itself
 	}

@@ -72,6 +72,9 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 					return err
 				}
 				a.warnOfCreatedScope(tenant, namespace, noTenant, noNamespace)
+				if spec.DedupWindow != nil && a.Format() == output.Text {
+					a.Warn("note: with this window, each shard takes new dedup ids at up to %s; --max-dedup-ids raises that", dedupRate(&s))
+				}
 				replicas := a.replicaNote(cmd.Context(), c, &s, cmd.Flags().Changed("replicas"))
 				if a.Format() == output.Text {
 					return a.Line("%s %s is ready: %s", k.preset, a.Bold(control.RealName(control.FullName(s.Tenant, s.Namespace, s.Name), s.KafkaName)), summary(&s)+replicas)

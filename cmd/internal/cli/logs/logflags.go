@@ -83,7 +83,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full, or a queue is at --max-bytes: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
 	flags.StringVar(&f.unmatched, "unmatched", word(control.UnmatchedKeep), "with --keep unsettled: if no group selects a new message, keep it, refuse the push, or drop and count it")
 	flags.Var(&f.dedupWindow, "dedup-window", "how long a --dedup-id is remembered after its first use")
-	flags.Int64Var(&f.maxDedupIDs, "max-dedup-ids", 0, "refuse new dedup ids beyond this many in a shard, each of which takes about 200 bytes of memory; 0 is 100000")
+	flags.Int64Var(&f.maxDedupIDs, "max-dedup-ids", 0, "refuse new dedup ids beyond this many in a shard, each of which takes about 200 bytes of memory; 0 is 600000")
 	flags.Var(&f.segmentBytes, "segment-bytes", "size at which a segment file is closed; 0 is the default")
 	flags.Var(&f.segmentAge, "segment-age", "age at which a segment file is closed; 0s is the default")
 	command.Complete(cmd, "ack", control.AckLeader, control.AckQuorum)

@@ -191,6 +191,7 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	if d.MaxDedupIDs != 0 {
 		dedup += ", at most " + strconv.FormatInt(d.MaxDedupIDs, 10) + " in a shard"
 	}
+	dedup += "; a shard sustains " + dedupRate(d)
 	rows = append(rows,
 		[]string{"dedup ids", dedup},
 		[]string{"segments", segment},
@@ -238,6 +239,16 @@ func kept(d *control.LogDocument) string {
 		words += ", drops messages that no group selects"
 	}
 	return words
+}
+
+// dedupRate returns how many new dedup ids one of a log's shards can take in the long run.
+func dedupRate(d *control.LogDocument) string {
+	ids := float64(cmp.Or(d.MaxDedupIDs, control.DefaultMaxDedupIDs))
+	perSecond := ids / time.Duration(d.DedupWindow).Seconds()
+	if perSecond < 1 {
+		return strconv.FormatFloat(perSecond, 'g', 2, 64) + " a second"
+	}
+	return strconv.FormatInt(int64(perSecond), 10) + " a second"
 }
 
 func limit(d control.Duration) string {

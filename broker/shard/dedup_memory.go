@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"slices"
+	"time"
+
+	"margay.dev/wire/code"
+)
+
+// The dedup ids of a node's shards share a memory budget:
+//
+//  1. The caller adds up [Core.DedupBytes], and reports with [Core.SetDedupMemory] whether the budget is used up.
+//  2. If so, a shard with the default limit holds at most AssuredDedupIDs, so one busy log cannot stop the
+//     others. A limit that an operator has chosen stays.
+//  3. A shard that holds more forgets expired ids even if nothing is appended, which frees the budget.
+
+const (
+	// AssuredDedupIDs is how many ids a shard may hold although the node's budget is used up.
+	AssuredDedupIDs = 100_000
+
+	// dedupOverhead estimates the heap bytes of an id, apart from its text.
+	dedupOverhead = 120
+	// dedupSweepDelay lets the ids of one second expire together.
+	dedupSweepDelay = time.Second
+	// crowdedPercent is the share of its limit from which a shard is reported as crowded.
+	crowdedPercent = 80
+)
+
+// DedupBytes estimates the memory of the dedup ids.
+func (c *Core) DedupBytes() int64 { return int64(len(c.dedups.order))*dedupOverhead + c.dedups.text }
+
+// SetDedupMemory reports whether the node's budget for dedup ids is used up.
+func (c *Core) SetDedupMemory(usedUp bool) { c.dedups.scarce = usedUp }
+
+// DedupsCrowdedUntil returns when the ids within the window cease to be 80% of their limit (us), if no more are
+// added. It returns 0 if they are fewer already.
+func (c *Core) DedupsCrowdedUntil() int64 {
+	t := &c.dedups
+	return t.fewerAt(max(t.limit()*crowdedPercent/100, 1))
+}
+
+// limit is step 2.
+func (t *dedups) limit() int {
+	if t.scarce && t.cfg.MaxDedupIDs == MaxDedupIDs {
+		return AssuredDedupIDs
+	}
+	return t.cfg.MaxDedupIDs
+}
+
+func errDedupMemory() *code.Error {
+	return code.New(code.TooMany, "the node's memory for dedup ids is used up, which limits the shard to %d ids: "+
+		"shorten the log's dedup_window, set its max_dedup_ids, or raise storage.key_memory", AssuredDedupIDs).
+		With(code.DetailLimit, AssuredDedupIDs).Retry(dedupSweepDelay)
+}
+
+// sweepAt returns when step 3 is due (us), or 0.
+func (t *dedups) sweepAt() int64 {
+	if len(t.order) <= AssuredDedupIDs {
+		return 0
+	}
+	return t.order[0].appendTime + t.window + dedupSweepDelay.Microseconds()
+}
+
+// sweep is step 3. A replay keeps these ids until the next append, which is harmless because they have expired.
+func (t *dedups) sweep(now int64) {
+	if at := t.sweepAt(); at == 0 || now < at {
+		return
+	}
+	t.log.notBefore = max(t.log.notBefore, now) // a clock that is set back must not reopen their windows
+	t.pass(now)
+}
+
+// shrink frees the capacity that a burst has left, which a map never does by itself.
+func (t *dedups) shrink() {
+	if t.peak <= AssuredDedupIDs || len(t.order) > t.peak/4 {
+		return
+	}
+	t.order, t.peak = slices.Clone(t.order), len(t.order)
+	t.index = nil
+}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// withIDs returns a core that has stored n dedup ids, one each microsecond.
+func withIDs(cfg Config, n int) *Core {
+	c := New(cfg)
+	for i := range n {
+		c.dedups.store(dedup{id: strconv.Itoa(i), offset: uint64(i), appendTime: int64(i) + 1})
+	}
+	return c
+}
+
+func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
+	c := withIDs(Config{}, AssuredDedupIDs-1)
+	refusal := func() string {
+		if _, err := c.dedups.check([]byte("new"), AssuredDedupIDs); err != nil {
+			return err.Message
+		}
+		return ""
+	}
+	c.SetDedupMemory(true)
+	if got := refusal(); got != "" || c.DedupsCrowdedUntil() == 0 {
+		t.Errorf("just below the assured number: refusal %q, crowded until %d", got, c.DedupsCrowdedUntil())
+	}
+	c.dedups.store(dedup{id: "last", offset: AssuredDedupIDs, appendTime: AssuredDedupIDs})
+	if got := refusal(); !strings.Contains(got, "node's memory") {
+		t.Errorf("at the assured number: %q", got)
+	}
+	if was, _ := c.dedups.check([]byte("7"), AssuredDedupIDs); was == nil {
+		t.Error("a duplicate is not recognized")
+	}
+	c.SetDedupMemory(false)
+	if got := refusal(); got != "" || c.DedupsCrowdedUntil() != 0 {
+		t.Errorf("with free memory: refusal %q, crowded until %d", got, c.DedupsCrowdedUntil())
+	}
+	c.SetDedupMemory(true)
+	c.Update(Config{MaxDedupIDs: 2 * AssuredDedupIDs})
+	if got := refusal(); got != "" {
+		t.Errorf("with a chosen limit: %q", got)
+	}
+}
+
+// R17: an idle shard returns its memory to the node, but only that of expired ids.
+func TestIdleShardFreesExpiredDedupIDs(t *testing.T) {
+	c := withIDs(Config{}, AssuredDedupIDs)
+	late := time.Minute.Microseconds()
+	c.dedups.store(dedup{id: "late", offset: AssuredDedupIDs, appendTime: late})
+	now := c.Next()
+	c.Step(now, Time{}, &Effects{})
+	if got := c.DedupBytes(); got != dedupOverhead+int64(len("late")) || c.Next() != 0 {
+		t.Errorf("%d bytes remain, and the next step is at %d", got, c.Next())
+	}
+	if was, _ := c.dedups.check([]byte("late"), now); was == nil {
+		t.Error("an id was forgotten within its window")
+	}
+	if at := c.log.at(late); at < now {
+		t.Errorf("the shard's time has returned to %d, within the window of forgotten ids", at)
+	}
+}
