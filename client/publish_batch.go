@@ -239,7 +239,7 @@ func (f *flight) leaveOut(err *Error, pool *builders) bool {
 	if !ok || first >= uint64(f.encoded.Count()) {
 		return false
 	}
-	refusals := unmatchedIn(f.encoded, err)
+	refusals := refusedIn(f.encoded, err)
 	refusals[first] = err
 	return slices.Contains(refusals, nil) && f.remove(refusals, pool)
 }
@@ -257,7 +257,7 @@ func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 		if f.alone || f.encoded == nil { // it may be a duplicate by its dedup id, which the shard has not checked
 			return false
 		}
-		refusals := unmatchedIn(f.encoded, err)
+		refusals := refusedIn(f.encoded, err)
 		if slices.Contains(refusals, nil) {
 			return f.remove(refusals, l.r.builders)
 		}
@@ -271,15 +271,20 @@ func (l *lane) leaveOutUnmatched(ticket uint64, err *Error) bool {
 	return amended || whole != nil
 }
 
-// unmatchedIn returns an element for each record of a batch: its error if err lists it as unmatched, or nil.
-func unmatchedIn(b batch.Batch, err *Error) []*Error {
+// refusedIn returns an element for each record of a batch: its error if err lists it, or nil.
+func refusedIn(b batch.Batch, err *Error) []*Error {
 	refusals := make([]*Error, b.Count())
 	var m batch.Meta
 	for metas, i := b.Metas(), 0; ; i++ {
 		if more, _ := metas.Next(&m); !more { // this client encoded the batch
 			return refusals
 		}
-		if err.Details.Refused.Has(i) {
+		switch {
+		case !err.Details.Refused.Has(i):
+		case err.Code == code.TooMany: // its key does not fit
+			own := *err
+			refusals[i] = own.With(code.DetailIndex, uint64(i))
+		default:
 			refusals[i] = errUnmatched(m.Key, i)
 		}
 	}
