@@ -183,6 +183,7 @@ func (k *Cache) publish(ctx context.Context, rec *Record, o *putOptions) (Future
 }
 
 func (k *Cache) writeAndWait(ctx context.Context, rec *Record, o *putOptions) (uint64, error) {
+	rec.options.awaited = true
 	ack, err := writeByName(ctx, k.pub, &rec.options, func() (Ack, error) { return k.write(ctx, rec, o).Wait(ctx) })
 	if err != nil {
 		return 0, err

@@ -265,6 +265,9 @@ type mobility struct {
 	unawaited atomic.Bool // a caller has continued without the outcome
 }
 
+// awaited reports whether all callers of the batch still wait for it.
+func (f *flight) awaited() bool { return !f.unawaited.Load() }
+
 // added notes that a record has joined f. The caller holds mu.
 func (l *lane) added(f *flight, free, awaited bool) {
 	f.pinned = f.pinned || !free

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,8 +31,6 @@ type flight struct {
 	// charged is the batch's share of the client's memory budget.
 	charged int64
 	keyless bool // holds a keyless record, so the next such batch goes to another shard
-	// conditions of its records, all of which must hold.
-	conditions []wire.Condition
 	// derives lists the records whose values the leader computes, and sums the results of
 	// increments.
 	derives []wire.Derive
@@ -49,7 +48,6 @@ type flight struct {
 	call     wire.CallSettings // zero unless its records are calls
 	began    []time.Time       // when the publish of each record began, if their TTLs are deadlines
 	external externalBatch
-	probe    uint32 // the log's number of shards if the batch is only a probe, or 0
 
 	// done is closed when ack or err is final.
 	done chan struct{}
@@ -195,6 +193,7 @@ type builders struct {
 	limits  batch.Limits
 	free    chan *batch.Builder
 	encoded chan []byte
+	spare   sync.Pool // further builders, for a wide window of small batches
 }
 
 const (
@@ -233,8 +232,11 @@ func (p *builders) get() *batch.Builder {
 	case b := <-p.free:
 		return b
 	default:
-		return batch.NewBuilder(p.limits)
 	}
+	if b, ok := p.spare.Get().(*batch.Builder); ok {
+		return b
+	}
+	return batch.NewBuilder(p.limits)
 }
 
 func (p *builders) put(b *batch.Builder) {
@@ -242,6 +244,7 @@ func (p *builders) put(b *batch.Builder) {
 	select {
 	case p.free <- b:
 	default:
+		p.spare.Put(b)
 	}
 }
 

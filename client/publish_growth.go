@@ -178,7 +178,7 @@ func (p *Publisher) probe(ctx context.Context, r *route, lanes []*lane, rec Reco
 // probeMissed reports whether err is the response to a probe that found nothing, and notes how long the
 // shard must still be asked.
 func (l *lane) probeMissed(f *flight, err *Error) bool {
-	if f.probe == 0 || err.Code != code.NotFound || !err.Details.Set.Has(code.DetailIndex) {
+	if f.item.Probe == 0 || err.Code != code.NotFound || !err.Details.Set.Has(code.DetailIndex) {
 		return false
 	}
 	until := time.Now().Add(err.RetryAfter)

@@ -5,6 +5,7 @@ package client
 import (
 	"cmp"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -198,7 +199,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		f.item.Elsewhere = f.item.Elsewhere || recs[i].DedupID != ""
 		f.item.Sequence = recs[i].options.sequence
 		if o := &recs[i].options; o.conditional {
-			f.conditions = append(f.conditions, wire.Condition{Record: uint32(n), Version: o.version, Generation: o.generation})
+			f.item.Conditions = append(f.item.Conditions, wire.Condition{Record: uint32(n), Version: o.version, Generation: o.generation})
 		}
 	}
 	first := &recs[pick[0]]
@@ -208,7 +209,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 		f.external = a.identify(l)
 	}
 	if first.options.probe {
-		f.probe = uint32(len(l.r.lanes))
+		f.item.Probe = uint32(len(l.r.lanes))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -226,7 +227,7 @@ func (l *lane) addBatch(recs []Record, pick []int, size int64, settles *batch.Se
 	f.deadline = time.Now().Add(l.p.cfg.deliveryTimeout)
 	l.open = f
 	free := settles == nil && !slices.ContainsFunc(pick, func(i int) bool { return !recs[i].free() })
-	l.added(f, free, !first.options.apart)
+	l.added(f, free, !first.options.apart || first.options.awaited)
 	l.seal()
 	l.wakeWriter(now)
 	l.signal()
@@ -355,6 +356,9 @@ func (l *lane) run() {
 			resetTimer(timer, step.wakeAt)
 			select {
 			case <-l.wake:
+				if step.gather {
+					runtime.Gosched()
+				}
 			case <-s.broken():
 			case <-timer.C:
 			case <-ctx.Done():
@@ -380,6 +384,7 @@ type step struct {
 	over    bool
 	retire  bool // with over: the lane will not use its producer id again
 	connect bool
+	gather  bool   // once woken, let the other runnable callers add their batches, so that they share a write
 	leave   *Error // why the stream must be replaced
 	items   []*item
 	wakeAt  time.Time // zero: nothing to do without an event
@@ -438,6 +443,7 @@ func (l *lane) next(s *publishStream) step {
 		return st
 	}
 	st.items = l.take(s, now)
+	st.gather = l.line.Outstanding() > l.pace.Limit() // only singles exceed that
 	if s.move.blocked {
 		st.wakeAt = sooner(st.wakeAt, now.Add(reservePoll))
 	}

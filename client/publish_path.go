@@ -13,6 +13,7 @@ import (
 
 	"margay.dev/client/internal/frames"
 	"margay.dev/client/internal/link"
+	"margay.dev/client/internal/order"
 	"margay.dev/client/internal/routing"
 	"margay.dev/client/internal/window"
 	"margay.dev/wire"
@@ -353,7 +354,7 @@ func (s *publishStream) release(ticket uint64) {
 	m := &s.move
 	if i := slices.IndexFunc(m.reserved, func(r reservation) bool { return r.ticket == ticket }); i >= 0 {
 		s.conn.ReleasePublish(m.reserved[i].size)
-		m.reserved = slices.Delete(m.reserved, i, i+1)
+		m.reserved = order.Without(m.reserved, i)
 	}
 }
 

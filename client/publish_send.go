@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"margay.dev/client/internal/window"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -78,7 +79,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 	s.notBefore = l.line.Extended(now)
 	s.move.blocked = false
-	for l.line.Ready(now) && (l.line.Unwritten() > 0 || l.open != nil) {
+	for l.mayTake(s, now) {
 		l.paced = l.mustPace(now)
 		if l.paced {
 			break
@@ -96,7 +97,7 @@ func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 			l.seal()
 		}
 		it, ok := l.line.Take(now)
-		if !ok { // a named producer has stopped
+		if !ok { // a named producer has stopped, or an old batch still awaits its response
 			s.unreserve(size)
 			if counted {
 				s.share.Cancel(now)
@@ -132,12 +133,27 @@ func (l *lane) mustPace(now time.Time) bool {
 	return next.charged > bulkBatch || next == l.open && now.Before(l.pace.Due())
 }
 
-// adjustWindow passes an acknowledgement to the pace. The caller holds mu.
-func (l *lane) adjustWindow(ticket uint64, now time.Time) {
-	if !l.p.cfg.external {
-		l.pace.Stored(ticket, now)
+// mayTake fits the line's window to the next batch, and reports whether there is one that the window allows.
+// The caller holds mu.
+func (l *lane) mayTake(s *publishStream, now time.Time) bool {
+	next := l.nextBatch()
+	// Without the feature, each duplicate or conflict would waste the whole wide window. Without sequences,
+	// a lost connection would leave all of its outcomes unknown.
+	passes := s.conn.Hello.Features.Has(wire.FeatureRefusals) && !l.p.cfg.anonymous
+	switch {
+	case l.p.cfg.external:
+	case passes && next != nil && next != l.open && next.single():
+		l.line.SetWindow(l.pace.SinglesLimit())
+	default:
 		l.line.SetWindow(l.pace.Limit())
 	}
+	return next != nil && l.line.Ready(now)
+}
+
+// single reports whether a sealed batch was ended early, by its own record or by the next. Full batches
+// fill the link without a wider window.
+func (f *flight) single() bool {
+	return f.charged <= bulkBatch && (f.alone || f.charged <= cacheBatchBytes/4)
 }
 
 // encodingWait is how long the expiry timer waits for run to finish encoding.

@@ -167,11 +167,12 @@ func (l *lane) write(s *publishStream, items []*item) error {
 	now := time.Now()
 	for i, it := range items {
 		head := wire.Publish{
-			Log: l.r.info.Log, Shard: l.shard, Previous: it.Previous, Ack: l.p.cfg.ack,
+			Log: l.r.info.Log, Shard: l.shard, Ack: l.p.cfg.ack,
 			TimeoutMs: responseWait(max(it.Deadline.Sub(now), s.notBefore.Sub(now))), Batch: s.batches[i],
-			Conditions: it.Value.conditions, Derives: it.Value.derives,
-			External: it.Value.external.External, Probe: it.Value.probe, Attempt: max(it.Attempt, it.Value.external.attempt),
+			Derives: it.Value.derives, External: it.Value.external.External,
 		}
+		it.Describe(&head, uint32(len(l.r.lanes)), s.conn.Hello.Features)
+		head.Attempt = max(head.Attempt, it.Value.external.attempt)
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker
 		}
@@ -296,7 +297,7 @@ func (s *publishStream) stored(ticket uint64, p *wire.Published) error {
 	now := time.Now()
 	s.release(ticket)
 	s.share.Answered(ticket, true, now)
-	l.adjustWindow(ticket, now)
+	l.pace.Stored(ticket, now)
 	l.line.Acknowledged(ticket, now)
 	l.line.Stored(ticket, p.Reached.Has(wire.ReachedDuplicate))
 	l.refusal.Store(nil)
@@ -316,10 +317,15 @@ func (s *publishStream) refused(ticket uint64, err *Error) error {
 	}
 	s.release(ticket)
 	s.share.Answered(ticket, false, time.Now())
+	if err.Code == code.Conflict {
+		l.pace.Ended() // if its successors fail after all, their own responses show that
+	} else {
+		l.pace.Broke()
+	}
 	if err.Code == code.Overloaded {
 		s.leaveShared() // the broker paces and charges a lane as a whole
 	}
-	if l.leaveOutUnmatched(ticket, err) {
+	if l.line.Requeue(ticket, err, (*flight).awaited) || l.leaveOutUnmatched(ticket, err) {
 		l.finish(nil)
 		l.wakeIfReady()
 		return nil

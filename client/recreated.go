@@ -225,7 +225,7 @@ func (f *flight) records(pool *builders) (recs []Record, _ error) {
 		rec := Record{
 			Key: b.Key, Value: b.Value, Headers: slices.Clone(b.Headers), Timestamp: time.UnixMicro(b.Timestamp),
 			Delay: b.Delay, TTL: b.TTL, Priority: b.Priority,
-			options: recordOptions{conditional: len(f.conditions) > 0, call: f.call}, // only IfAbsent is redirected
+			options: recordOptions{conditional: len(f.item.Conditions) > 0, call: f.call}, // only IfAbsent is redirected
 		}
 		if len(f.began) > 0 {
 			rec.options.began = f.began[len(recs)]

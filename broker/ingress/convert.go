@@ -13,7 +13,7 @@ import (
 // ShardPublish converts a publish frame, whose checked batch is b, to a shard's request. It calls
 // wall only if the frame has a timeout.
 func ShardPublish(f *wire.Publish, b batch.Batch, wall func() time.Time) shard.Publish {
-	p := shard.Publish{Batch: b, Previous: f.Previous, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
+	p := shard.Publish{Batch: b, Previous: f.Previous, Passable: f.Passable, Attempt: f.Attempt, Level: shard.AckLevel(f.Ack)}
 	p.External, p.Doubt, p.Probe = f.External.IsSet(), time.Duration(f.External.DoubtMs)*time.Millisecond, f.Probe
 	p.FenceCopies = p.External && (f.Previous == wire.FenceCopies || f.Previous == wire.SlowOriginalFenceCopies)
 	p.SlowOriginal = p.External && (f.Previous == wire.SlowOriginal || f.Previous == wire.SlowOriginalFenceCopies)

@@ -21,6 +21,9 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if l.conn.srv.cfg.Peers != nil {
 		agreed |= f.Features & wire.FeatureRouting
 	}
+	if l.conn.srv.cfg.Peers == nil || agreed.Has(wire.FeatureRouting) { // the leader of a forwarded publish may lack it
+		agreed |= f.Features & wire.FeatureRefusals
+	}
 	if l.conn.inProcess() {
 		agreed |= f.Features & (wire.FeatureSuspension | wire.FeatureBatchConsumer)
 	}

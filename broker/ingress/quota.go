@@ -33,11 +33,11 @@ type overQuota struct {
 	producer, sequence uint64
 	err                *code.Error
 	importEnd          uint64 // the end that the successor of a refused import expects; 0 after a publish
-	successors         int    // imports that were refused only because they followed it
+	successors         int    // requests that were refused only because they followed it
 }
 
-// successorsPerPause is how many successors of a refused import share one [refusalPause]. A single Kafka
-// batch may have thousands.
+// successorsPerPause is how many successors of a refused request share one [refusalPause]. A client
+// may have a wide window in flight, and an import of a single Kafka batch may have thousands.
 const successorsPerPause = 256
 
 // pauses reports whether the lane must pause after it has refused a request.
@@ -49,6 +49,7 @@ func (l *lane) chargePublish(ctx context.Context, s *host.Shard, b batch.Batch, 
 	// The shard would reject the successor of a refused batch, so it must not use up the quota.
 	if o := &l.overQuota; o.producer != 0 && o.producer == b.ProducerID() && o.sequence == previous && o.shard == s.Ref {
 		o.sequence = b.ProducerSequence()
+		o.successors++
 		return o.err
 	}
 	delay, err := l.publishes.account.Publish(b.Count(), len(b), func() bool { return deletesKeys(s, b) })

@@ -18,25 +18,25 @@ type Condition struct {
 	Generation uint64
 }
 
-// conditionsHold checks a publish's conditions atomically with its append. If it returns false, it
-// has arranged the response.
-func (k *keys) conditionsHold(now int64, p *Publish, eff *Effects) bool {
+// checkConditions checks a publish's conditions atomically with its append. If it returns an error, it
+// has arranged that response.
+func (k *keys) checkConditions(now int64, p *Publish, eff *Effects) *code.Error {
 	if len(p.Conditions) == 0 {
-		return true
+		return nil
 	}
 	if err := k.require(now, eff); err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
-		return false
+		return err
 	}
 	dependsOn, err := k.compare(k.log.at(now), p)
 	if err == nil {
-		return true
+		return nil
 	}
 	if mayHoldLater(p.Conditions, k.log.nextOffset) {
 		k.verdicts.fenceCopies(now, p, err, eff)
 	}
 	k.replies.refuseAfter(p, dependsOn, err, eff)
-	return false
+	return err
 }
 
 // compare returns an error for the first condition that fails. If a pending record caused that,

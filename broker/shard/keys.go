@@ -338,10 +338,7 @@ func (k *keys) excess(b batch.Batch, freeKeys int) (excess int, first uint64) {
 		if ok, _ := metas.Next(&m); !ok { // the batch was validated on arrival
 			return excess, first
 		}
-		if m.Key == nil || m.Null {
-			continue
-		}
-		if n, known := k.newest(m.Key); known && !n.gone {
+		if !k.addsKey(&m) {
 			continue
 		}
 		if freeKeys--; freeKeys >= 0 {

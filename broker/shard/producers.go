@@ -35,6 +35,9 @@ type producers struct {
 	byID   map[uint64]*producer
 	max    int
 	closed []CloseProducer // not yet forgotten, oldest first
+	// passed holds the highest sequence that has ended as a duplicate or a conflict since the producer's
+	// newest batch, by producer id; see [producers.pass].
+	passed map[uint64]uint64
 
 	kafka     int                 // number of entries that have an epoch
 	families  map[uint64]uint64   // id of each family's newest epoch
@@ -60,13 +63,13 @@ func (t *producers) check(publish *Publish, now int64) (*stored, *code.Error) {
 	}
 	p := t.byID[id]
 	if p == nil {
-		if previous != 0 {
+		if previous != 0 && !t.followsPassed(publish) {
 			return nil, code.New(code.ProducerUnknown, "producer %x is unknown to the shard, but continues from sequence %d", id, previous)
 		}
 		return nil, t.admit(publish.Epoch, now)
 	}
 	last := p.newest().sequence
-	if seq > last && previous == last {
+	if seq > last && (previous == last || t.followsPassed(publish)) {
 		return nil, nil
 	}
 	window := p.window
@@ -125,6 +128,7 @@ func (t *producers) end(id uint64) uint64 {
 // store remembers an appended batch. Only committed batches leave a full window, so that a rollback
 // cannot empty it.
 func (t *producers) store(id uint64, s stored, ceiling uint64) {
+	delete(t.passed, id)
 	p := t.byID[id]
 	if p == nil {
 		p = t.add(id)
@@ -155,6 +159,7 @@ func (t *producers) add(id uint64) *producer {
 
 // remove forgets a producer, if it is known.
 func (t *producers) remove(id uint64) {
+	delete(t.passed, id)
 	p := t.byID[id]
 	if p == nil {
 		return
@@ -170,6 +175,7 @@ func (t *producers) remove(id uint64) {
 
 // cut forgets the batches from offset on.
 func (t *producers) cut(offset uint64) {
+	t.passed = nil // a passed batch may depend on one of them, and is then sent again
 	for id, p := range t.byID {
 		for len(p.window) > 0 && p.newest().base >= offset {
 			p.window = p.window[:len(p.window)-1]

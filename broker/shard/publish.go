@@ -55,7 +55,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 			return
 		}
 	}
-	if c.dedups.seenBefore(now, p, eff) {
+	if answered, duplicate := c.dedups.seenBefore(now, p, eff); answered {
+		if duplicate {
+			c.producers.pass(p)
+		}
 		return
 	}
 	if p.Probe != 0 {
@@ -88,7 +91,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)
 		return
 	}
-	if !c.keys.conditionsHold(now, p, eff) {
+	if err := c.keys.checkConditions(now, p, eff); err != nil {
+		if err.Code == code.Conflict {
+			c.producers.pass(p)
+		}
 		return
 	}
 	settled, err := c.queue.settlementHolds(p)
@@ -110,6 +116,7 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		return
 	}
 	if err := c.keys.admit(now, p.Batch); err != nil {
+		c.keys.listRefused(now, p, err)
 		dependsOn := c.log.ceiling
 		if err.Class == code.ClassFatal && c.keys.pending.len() > 0 {
 			dependsOn = c.log.nextOffset // the keys that fill the shard may be rolled back

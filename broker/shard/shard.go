@@ -49,7 +49,7 @@ const (
 	ProducerWindow      = 256              // batches per producer that a retry is recognized among
 	MaxGenerations      = 4096             // entries of the generation table kept
 	DefaultDedupWindow  = 2 * time.Minute  // how long a dedup id counts, by append time
-	MaxDedupIDs         = 100_000          // by default, within the window; beyond it records with an id are refused
+	MaxDedupIDs         = 600_000          // by default, within the window; beyond it records with an id are refused
 	checkpointShare     = 16               // a segment rolls only when it holds this many times its checkpoint
 )
 
@@ -57,6 +57,11 @@ const (
 type Publish struct {
 	Batch    batch.Batch
 	Previous uint64 // the producer's previous sequence that the client has not abandoned
+	// Passable lets the producer's later batches follow this one if it is a duplicate or a conflict; see
+	// [producers.pass].
+	Passable bool
+	// ListsRefused is set if the client understands a list of the records whose keys do not fit.
+	ListsRefused bool
 	// RetryWindow is how many of the producer's newest batches this one may repeat. Zero means
 	// [ProducerWindow].
 	RetryWindow int
@@ -433,6 +438,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.queue.handle(now, ev, eff)
 	}
 	c.keys.dropIfIdle(now)
+	c.dedups.sweep(now)
 	c.slots.readNext(now, eff)
 	c.queue.learnPlaces(now, eff)
 	c.queue.turn(now, mayAppend(ev), eff)
@@ -463,7 +469,7 @@ func (c *Core) Next() int64 {
 	next := c.lasts.next
 	for _, at := range [...]int64{
 		c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline,
-		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt, c.log.skipAt(),
+		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt, c.log.skipAt(), c.dedups.sweepAt(),
 	} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at

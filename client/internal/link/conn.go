@@ -359,4 +359,5 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.RetiredFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts
+const offered = wire.RetiredFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts |
+	wire.FeatureRefusals

@@ -3,8 +3,6 @@
 package order
 
 import (
-	"slices"
-
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
@@ -15,9 +13,9 @@ import (
 //
 // Fence returns nil if it has arranged that. Otherwise it returns the error that the caller must process.
 func (l *Line[T]) Fence(ticket uint64, err *code.Error) *code.Error {
-	i := slices.IndexFunc(l.items[:l.cursor], func(it *Item[T]) bool { return it.onWire && it.Ticket == ticket })
+	i := l.sentAs(ticket)
 	// A named producer's next process may use the sequence again, and would not know the attempt's number.
-	if i < 0 || !l.items[i].maybe || l.id == 0 || l.cfg.Named != 0 {
+	if i < 0 || !l.items[i].maybe || l.items[i].overtaken || l.id == 0 || l.cfg.Named != 0 {
 		return err
 	}
 	switch it := l.items[i]; {

@@ -6,9 +6,11 @@
 package order
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -50,6 +52,9 @@ type Item[T any] struct {
 	// Elsewhere is set by the owner if a duplicate may be stored under another producer id or
 	// sequence.
 	Elsewhere bool
+	// Conditions and Probe are set by the owner, as in [wire.Publish].
+	Conditions []wire.Condition
+	Probe      uint32
 	// Previous is the sequence of the batch's predecessor when it was last sent.
 	Previous uint64
 	// Ticket is the correlation id of the latest attempt.
@@ -57,7 +62,9 @@ type Item[T any] struct {
 	// Attempt is the number to send with the latest attempt. It is 0 unless [Line.Fence] needs it.
 	Attempt uint32
 
-	unfenced *code.Error // the refusal that made the line ask for a fence, or nil
+	unfenced  *code.Error // the refusal that made the line ask for a fence, or nil
+	passable  bool        // the shard may store its successors without it
+	overtaken bool        // the shard has done that, so the batch is only an inquiry, without id and sequence
 
 	taken  time.Time   // when its first attempt began
 	holds  int         // attempts that are known to have reached the shard
@@ -79,6 +86,7 @@ type Line[T any] struct {
 	id      uint64 // producer id
 	next    uint64 // next sequence to take
 	settled uint64 // last sequence that is stored, as far as the line knows
+	first   uint64 // lowest sequence that is known to be stored; 0 for none
 	ticket  uint64
 
 	items     []*Item[T] // not done, in order; items[:cursor] were written on this connection
@@ -119,6 +127,7 @@ func (l *Line[T]) Push(it *Item[T]) {
 		l.finish(it, l.broken)
 		return
 	}
+	it.passable = l.mayBePassed(it)
 	l.items = append(l.items, it)
 }
 
@@ -183,14 +192,13 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 		return nil, false
 	}
 	it := l.items[l.cursor]
-	if it.ID = l.id; l.id != 0 && it.Sequence == 0 {
-		it.Sequence = l.next
-		l.next++
+	if !l.number(it) {
+		return nil, false
 	}
 	// Previous skips batches that were abandoned or refused.
 	it.Previous = l.settled
 	if l.cursor > 0 {
-		it.Previous = l.items[l.cursor-1].Sequence
+		it.Previous = l.predecessor()
 	}
 	if it.unfenced != nil {
 		it.Attempt++
@@ -204,6 +212,37 @@ func (l *Line[T]) Take(now time.Time) (*Item[T], bool) {
 	l.cursor++
 	l.owed = append(l.owed, owed{ticket: it.Ticket, deadline: it.Deadline})
 	return it, true
+}
+
+// number gives a batch its id and sequence. It returns false if the batch must wait for an older one.
+func (l *Line[T]) number(it *Item[T]) bool {
+	if l.id == 0 || it.overtaken {
+		return true
+	}
+	if it.Sequence == 0 {
+		oldest := slices.IndexFunc(l.items[:l.cursor], func(it *Item[T]) bool { return !it.overtaken })
+		if oldest >= 0 && l.next-l.items[oldest].Sequence >= maxSpan {
+			return false
+		}
+		it.Sequence = l.next
+		l.next++
+	}
+	it.ID = l.id
+	return true
+}
+
+// predecessor returns the sequence that the next batch follows, if others were written before it.
+func (l *Line[T]) predecessor() uint64 {
+	for _, it := range slices.Backward(l.items[:l.cursor]) {
+		switch {
+		case it.overtaken:
+		case it.passable: // a later batch may be acknowledged before this one's response
+			return max(it.Sequence, l.settled)
+		default:
+			return it.Sequence
+		}
+	}
+	return l.settled
 }
 
 // Finished returns the batches completed since the last call, in order. The slice is valid until
@@ -305,10 +344,19 @@ func (l *Line[T]) finish(it *Item[T], err *code.Error) {
 
 // remove takes the item at i out of the line.
 func (l *Line[T]) remove(i int) {
-	copy(l.items[i:], l.items[i+1:])
-	l.items[len(l.items)-1] = nil
-	l.items = l.items[:len(l.items)-1]
+	l.items = Without(l.items, i)
 	if i < l.cursor {
 		l.cursor--
 	}
+}
+
+// Without is like [slices.Delete] for one element, but moves the elements before it. That suits a long queue
+// whose elements leave near the front.
+func Without[E any](queue []E, i int) []E {
+	if len(queue) == 1 {
+		return slices.Delete(queue, 0, 1) // keeps the capacity
+	}
+	copy(queue[1:], queue[:i])
+	clear(queue[:1])
+	return queue[1:]
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -23,11 +24,12 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 			r = newNamed(nil)
 		}
 		r.line.Up()
+		r.features = wire.FeatureRefusals
 		actions := map[string]func(*rapid.T){
 			"push": func(t *rapid.T) {
 				group := 0
 				if idempotent && !r.named {
-					group = max(0, rapid.IntRange(-12, 3).Draw(t, "dedup id"))
+					group = max(0, rapid.IntRange(-3, 3).Draw(t, "dedup id"))
 				}
 				if r.named && rapid.IntRange(0, 3).Draw(t, "leaves some out") == 0 {
 					r.next += 2
@@ -62,6 +64,12 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 			},
 			"mute":     func(t *rapid.T) { r.mute(rapid.IntRange(0, 4).Draw(t, "processed")) },
 			"straggle": func(*rapid.T) { r.straggle() },
+			"failover": func(t *rapid.T) {
+				r.lose(rapid.IntRange(0, 4).Draw(t, "processed"))
+				clear(r.shard.passed)
+				r.features ^= wire.FeatureRefusals
+				r.line.Up()
+			},
 		}
 		t.Repeat(actions)
 		r.push(time.Hour) // the line must still accept batches
@@ -70,6 +78,11 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 			r.straggle()
 		}
 		r.check(t.Fatalf, idempotent)
+		for v, err := range r.fate {
+			if idempotent && err != nil && err.Code == code.OutcomeUnknown {
+				t.Fatalf("batch %d has an unknown outcome before its deadline: %v", v, err)
+			}
+		}
 	})
 }
 

@@ -18,12 +18,11 @@ type owed struct {
 
 // Written starts the response timers of all batches taken so far.
 func (l *Line[T]) Written(now time.Time) {
-	for i := range l.owed {
-		if o := &l.owed[i]; o.due.IsZero() {
-			asked := min(max(l.Extended(o.deadline).Sub(now), 0), l.cfg.AnswerWait)
-			o.allowed = asked + l.cfg.Margin
-			o.due = now.Add(o.allowed)
-		}
+	for i := len(l.owed) - 1; i >= 0 && l.owed[i].due.IsZero(); i-- {
+		o := &l.owed[i]
+		asked := min(max(l.Extended(o.deadline).Sub(now), 0), l.cfg.AnswerWait)
+		o.allowed = asked + l.cfg.Margin
+		o.due = now.Add(o.allowed)
 	}
 }
 

@@ -3,6 +3,7 @@
 package order
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -22,6 +23,7 @@ func (l *Line[T]) Stored(ticket uint64, duplicate bool) {
 		it := l.items[i]
 		if !duplicate || !it.Elsewhere {
 			l.settled = max(l.settled, it.Sequence)
+			l.first = min(cmp.Or(l.first, it.Sequence), it.Sequence)
 		} // else the shard may not have this sequence, and its successor must not name it
 		l.failures, l.notBefore = 0, time.Time{}
 		l.throttled = max(l.throttled-1, 0)
@@ -76,23 +78,31 @@ func (l *Line[T]) Amend(ticket uint64, fix func(value T) bool) bool {
 	return false
 }
 
+// sentAs returns the index of the batch that awaits the response with the ticket, or -1 if it was abandoned.
+func (l *Line[T]) sentAs(ticket uint64) int {
+	return slices.IndexFunc(l.items[:l.cursor], func(it *Item[T]) bool { return it.onWire && it.Ticket == ticket })
+}
+
 // onResponse records a response and returns the index of its batch, or -1 if the batch was abandoned.
 func (l *Line[T]) onResponse(ticket uint64) int {
 	if i := l.owes(ticket); i >= 0 {
-		l.owed = slices.Delete(l.owed, i, i+1)
+		l.owed = Without(l.owed, i)
 	}
-	for i := range l.items[:l.cursor] {
-		if it := l.items[i]; it.onWire && it.Ticket == ticket {
-			it.onWire = false
-			return i
-		}
+	i := l.sentAs(ticket)
+	if i >= 0 {
+		l.items[i].onWire = false
 	}
-	return -1
+	return i
 }
 
 func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	it := l.items[i]
 	switch {
+	case it.overtaken && inquired(it.Conditions, err) != nil:
+		l.remove(i)
+		l.finish(it, inquired(it.Conditions, err))
+	case l.isOvertaken(it, err):
+		l.inquire(it, err)
 	case l.id != 0 && err.Code == code.OutOfOrder:
 		it.maybe = it.maybe || err.Class == code.ClassUnknown // too old for the shard to remember, so it may be stored
 		l.outOfOrder(i, err, now)
@@ -152,6 +162,9 @@ func (l *Line[T]) outOfOrder(i int, err *code.Error, now time.Time) {
 	case last == l.settled:
 		// Previous was outdated, because a predecessor was abandoned or refused.
 		l.rewind = true
+	case it.Previous < it.Sequence && it.Sequence < l.settled:
+		// A successor was acknowledged since this attempt was sent, so last is outdated.
+		l.rewind = true
 	case last < it.Sequence:
 		// If last is above settled, an abandoned batch was stored after all. If it is below, the
 		// shard lost acknowledged batches. In both cases the shard lacks this batch, so adopt its
@@ -210,7 +223,7 @@ func (l *Line[T]) restart() {
 // begin switches to a new producer id, or restarts a named producer under its own. Batches that may
 // be stored under the old id fail instead of being resent.
 func (l *Line[T]) begin() {
-	l.renew, l.settled = false, 0
+	l.renew, l.settled, l.first = false, 0, 0
 	if l.cfg.Named == 0 {
 		l.id, l.next = l.cfg.NewID(), 1
 	}

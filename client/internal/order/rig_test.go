@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -16,10 +17,12 @@ type shard struct {
 	stored map[[2]uint64]bool
 	refuse bool         // refuse everything at admission
 	groups map[int]bool // dedup groups that are stored
+	// passed holds each producer's highest passable duplicate since its last stored batch.
+	passed map[uint64]uint64
 }
 
 func newShard() *shard {
-	return &shard{last: map[uint64]uint64{}, stored: map[[2]uint64]bool{}, groups: map[int]bool{}}
+	return &shard{last: map[uint64]uint64{}, stored: map[[2]uint64]bool{}, groups: map[int]bool{}, passed: map[uint64]uint64{}}
 }
 
 type frame struct {
@@ -28,10 +31,12 @@ type frame struct {
 	value        int
 	fatal        bool
 	group        int // 0 for none
+	head         wire.Publish
 }
 
 // publish reports a duplicate if it has the batch, or another of its dedup group.
 func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
+	passed, passes := s.passed[f.id]
 	switch last, known := s.last[f.id]; {
 	case s.refuse:
 		return false, code.New(code.Overloaded, "busy")
@@ -40,14 +45,22 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 	case f.id == 0:
 	case s.stored[[2]uint64{f.id, f.seq}]:
 		return true, nil
+	case passes && f.pre <= passed && f.seq > last:
 	case !known && f.pre != 0:
 		return false, code.New(code.ProducerUnknown, "who")
 	case known && (f.pre != last || f.seq <= last):
 		return false, code.New(code.OutOfOrder, "gap").With(code.DetailLastSequence, last)
 	}
 	if s.groups[f.group] {
+		if f.head.Passable {
+			s.passed[f.id] = max(passed, f.seq)
+		}
 		return true, nil
 	}
+	if f.head.Probe != 0 {
+		return false, code.New(code.NotFound, "no duplicate").With(code.DetailIndex, 0)
+	}
+	delete(s.passed, f.id)
 	s.groups[f.group] = f.group != 0
 	if f.id != 0 {
 		s.last[f.id] = f.seq
@@ -58,7 +71,7 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 }
 
 // forget evicts every producer, as a leader does with idle ones.
-func (s *shard) forget() { clear(s.last); clear(s.stored) }
+func (s *shard) forget() { clear(s.last); clear(s.stored); clear(s.passed) }
 
 type rig struct {
 	now   time.Time
@@ -75,6 +88,8 @@ type rig struct {
 	named bool
 	seq   map[int]uint64 // sequences of a named producer's batches
 	next  uint64
+
+	features wire.Features
 }
 
 type response struct {
@@ -141,7 +156,9 @@ func (r *rig) write() bool {
 			panic("a named producer's batch was sent with the wrong sequence")
 		}
 		r.line.Written(r.now)
-		r.wire = append(r.wire, frame{it.Ticket, it.ID, it.Sequence, it.Previous, it.Value, r.fatal[it.Value], r.group[it.Value]})
+		var head wire.Publish
+		it.Describe(&head, 1, r.features)
+		r.wire = append(r.wire, frame{it.Ticket, it.ID, it.Sequence, it.Previous, it.Value, r.fatal[it.Value], r.group[it.Value], head})
 	}
 	return ok
 }

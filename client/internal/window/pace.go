@@ -15,6 +15,9 @@ const (
 	// Wide is that number on a long path. All of them may be resent, so it must stay below the 256 batches
 	// among which the brokers of every release recognize a retry.
 	Wide = 64
+	// Singles is that number for small batches that cannot grow, such as a record with a dedup id. It has the
+	// same bound as Wide.
+	Singles = 192
 	// batchesPerTrip spaces the batches beyond Narrow. A record waits 1/32 of a round trip on average.
 	batchesPerTrip = 16
 	// pacePeriod is how long a latency counts, up to twice, so that a path that gets longer is noticed.
@@ -28,6 +31,8 @@ type Pace struct {
 	lastSent time.Time
 	timed    uint64 // ticket of the batch that is being timed; zero for none
 	timedAt  time.Time
+
+	streak int // batches that have ended since one had to be sent again, up to Singles
 
 	period          time.Time     // when the current period began
 	least, previous time.Duration // least latencies of this period and of the one before
@@ -43,6 +48,7 @@ func (p *Pace) Sent(ticket uint64, now time.Time) {
 
 // Stored notes a batch's acknowledgement.
 func (p *Pace) Stored(ticket uint64, now time.Time) {
+	p.Ended()
 	timed := p.timed
 	if ticket >= timed { // if it is greater, the timed batch was refused or lost
 		p.timed = 0
@@ -56,6 +62,16 @@ func (p *Pace) Stored(ticket uint64, now time.Time) {
 	}
 	p.least = min(p.least, latency)
 }
+
+// Ended notes a response that lets the batch's successors be stored.
+func (p *Pace) Ended() { p.streak = min(p.streak+1, Singles) }
+
+// Broke notes a response that makes the batch's successors fail.
+func (p *Pace) Broke() { p.streak = 0 }
+
+// SinglesLimit is like [Pace.Limit] if the next batch is small and cannot grow. It rises with each batch
+// that has ended, so a refusal wastes no more batches than have ended since the one before.
+func (p *Pace) SinglesLimit() int { return max(p.Limit(), p.streak) }
 
 // latency is zero during the first period, whose batches may have waited for their shard to open.
 func (p *Pace) latency() time.Duration { return min(p.least, p.previous) }

@@ -6,6 +6,96 @@ package main
 func lateRequestRules() []mutation {
 	return []mutation{
 		{
+			name: "pass-a-batch-that-is-not-passable",
+			why:  "R18: a named producer's next process may give the sequence to another record.",
+			file: "broker/shard/passes.go",
+			old:  "!p.Passable || id == 0",
+			new:  "id == 0",
+
+			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
+		},
+		{
+			name: "pass-a-dedup-id-that-did-not-fit",
+			why:  "S5: it may be sent again, and would follow its successors.",
+			file: "broker/shard/dedup.go",
+			old:  "return true, was != nil",
+			new:  "return true, true",
+
+			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
+		},
+		{
+			name: "pass-with-weak-acks",
+			why:  "R26: a failover could lose the successor that keeps a late copy out.",
+			file: "broker/shard/passes.go",
+			old:  "t.cfg.replicated() && t.cfg.Rule < AckQuorum",
+			new:  "false",
+
+			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
+		},
+		{
+			name: "pass-beyond-the-passed-batch",
+			why:  "S5: the batches in between may be sent again.",
+			file: "broker/shard/passes.go",
+			old:  "ok && p.Previous <= passed",
+			new:  "ok && passed > 0",
+
+			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
+		},
+		{
+			name: "keep-a-pass-that-was-rolled-back",
+			why:  "S5: the batch is sent again, and may then be stored.",
+			file: "broker/shard/producers.go",
+			old:  "\tt.passed = nil //",
+			new:  "\t//",
+
+			caught: by("broker/shard", "TestRolledBackConflictLetsNoSuccessorPass"),
+		},
+		{
+			name: "let-a-named-producer-be-passed",
+			why:  "R18: its next process would skip a record.",
+			file: "client/internal/order/overtaken.go",
+			old:  " && l.cfg.Named == 0",
+			new:  "",
+
+			caught: by("client/internal/order", "TestNamedProducersBatchIsNotPassable"),
+		},
+		{
+			name: "take-a-forgotten-batch-for-overtaken",
+			why:  "S7: it may be stored, and would be stored again.",
+			file: "client/internal/order/overtaken.go",
+			old:  "|| l.first == 0 ||",
+			new:  "|| true ||",
+
+			caught: by("client/internal/order", "TestOvertakenBatchStartsAgainOnlyIfItIsCertainlyNotStored"),
+		},
+		{
+			name: "let-an-inquiry-be-stored",
+			why:  "S5: it would follow its successors.",
+			file: "client/internal/order/overtaken.go",
+			old:  "f.Conditions[last].Version = noVersion",
+			new:  "",
+
+			caught: by("client/internal/order", "TestOvertakenConditionGetsTheCurrentVersion"),
+		},
+		{
+			name: "outrun-an-unanswered-batch",
+			why:  "S7: the shard would forget it before its retry.",
+			file: "client/internal/order/order.go",
+			old:  "Sequence >= maxSpan {",
+			new:  "Sequence >= 9*maxSpan {",
+
+			caught: by("client/internal/order", "TestUnansweredBatchBoundsItsSuccessors"),
+		},
+		{
+			name: "reopen-the-window-of-swept-dedup-ids",
+			why:  "R17: a duplicate would be stored within the window.",
+			file: "broker/shard/dedup_memory.go",
+			old:  "t.log.notBefore = max(t.log.notBefore, now)",
+			new:  "",
+
+			caught: by("broker/shard", "TestIdleShardFreesExpiredDedupIDs"),
+		},
+		{
 			name: "accept-a-fenced-attempt",
 			why:  "R26: a late copy would be stored twice.",
 			file: "broker/shard/verdicts_writes.go",

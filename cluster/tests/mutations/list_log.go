@@ -73,7 +73,7 @@ func logRules() []mutation {
 			name: "let-a-successor-pass-a-publish-that-failed",
 			why:  "S5: a publish is stored only after its predecessor.",
 			file: "broker/shard/producers.go",
-			old:  "	if seq > last && previous == last {\n",
+			old:  "	if seq > last && (previous == last || t.followsPassed(publish)) {\n",
 			new:  "	if seq > last {\n",
 
 			caught: by("broker/shard", "TestProducerOrder"),
@@ -91,7 +91,7 @@ func logRules() []mutation {
 			name: "accept-an-unknown-producer-with-a-predecessor",
 			why:  "S7: the shard has forgotten the producer, so the batch may be a retry.",
 			file: "broker/shard/producers.go",
-			old:  "		if previous != 0 {\n",
+			old:  "		if previous != 0 && !t.followsPassed(publish) {\n",
 			new:  "		if previous != 0 && false {\n",
 
 			caught: by("broker/shard", "TestProducerOrder"),

@@ -50,6 +50,7 @@ type outgoing struct {
 	level      wire.Ack
 	tries      int
 	unknown    bool // an earlier attempt may have stored it
+	awaited    bool // it is concurrent with the later batches
 }
 
 // publisher drives the Go client's publishing core in place of its goroutine.
@@ -68,6 +69,8 @@ type publisher struct {
 	waiting  int
 	versions *keys // set for a conditional publisher
 	sequence *namedSequence
+	// features returns those of its connection. If it is nil, the publisher neither fences nor requeues.
+	features func() wire.Features
 }
 
 func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
@@ -165,7 +168,7 @@ func (p *publisher) record(key string) batch.Record {
 
 func (o *outgoing) add(p *publisher, r batch.Record, a history.Attempt) {
 	a.Client, a.Op, a.Key, a.Digest = p.name, "publish", string(r.Key), history.Sum(r.Key, r.Value)
-	if p.mode != deduped && p.mode != anonymous { // their retries are not ordered
+	if p.mode != deduped && p.mode != anonymous && !o.awaited { // their retries are not ordered
 		a.Producer = p.name
 	}
 	o.records, o.created = append(o.records, r), p.w.now
@@ -181,7 +184,11 @@ func (p *publisher) level() wire.Ack {
 
 // push gives a batch to the line.
 func (p *publisher) push(o *outgoing) {
-	p.line.Push(&simulate.Item[*outgoing]{Value: o, Deadline: p.w.clock().Add(deliveryTimeout), Elsewhere: p.mode == deduped})
+	headers := o.records[0].Headers
+	p.line.Push(&simulate.Item[*outgoing]{
+		Value: o, Deadline: p.w.clock().Add(deliveryTimeout), Conditions: o.conditions,
+		Elsewhere: len(headers) > 0 && headers[0].Key == batch.DedupHeader,
+	})
 	p.step()
 }
 
@@ -230,8 +237,16 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 	}
 	wait := min(it.Deadline.Sub(now), responseWait)
 	f := &wire.Publish{
-		Log: p.plan.ID, Previous: it.Previous, Ack: it.Value.level, TimeoutMs: uint32(max(wait.Milliseconds(), 1)),
-		Conditions: it.Value.conditions, Derives: it.Value.derives, Batch: encoded,
+		Log: p.plan.ID, Ack: it.Value.level, TimeoutMs: uint32(max(wait.Milliseconds(), 1)),
+		Derives: it.Value.derives, Batch: encoded,
+	}
+	var features wire.Features
+	if p.features != nil {
+		features = p.features()
+	}
+	it.Describe(f, 1, features)
+	if it.ID == 0 && p.features != nil {
+		p.w.replication["inquiries"]++
 	}
 	var frame []byte
 	if call := it.Value.call; call.KeepMs != 0 {
@@ -287,7 +302,7 @@ func (p *publisher) receive(c *conn, frame []byte) {
 		if p.plan.refusesWhenFull() && f.Code == code.StorageFull && f.Err().Details.Set.Has(code.DetailShard) {
 			p.w.replication["pushes to a full queue"]++
 		}
-		if p.line.Failed(h.Corr, f.Err(), p.w.clock()) && p.plan.durable() && p.plan.MinAck != control.AckNone {
+		if !p.resends(h.Corr, f.Err()) && p.line.Failed(h.Corr, f.Err(), p.w.clock()) && p.plan.durable() && p.plan.MinAck != control.AckNone {
 			p.w.violate("S7 %s: the shard has lost what it had acknowledged: %s", p.name, f.Message)
 		}
 		p.finish(nil)
@@ -295,6 +310,19 @@ func (p *publisher) receive(c *conn, frame []byte) {
 		p.w.violate("a publisher was sent %s", h.Type)
 	}
 	p.step()
+}
+
+// resends reports whether the line has taken a refusal as a reason to requeue or to fence the batch.
+func (p *publisher) resends(ticket uint64, err *code.Error) bool {
+	switch {
+	case p.features == nil:
+		return false
+	case p.line.Requeue(ticket, err, func(o *outgoing) bool { return o.awaited }):
+		p.w.replication["requeued batches"]++
+		return true
+	default:
+		return err.Class == code.ClassFatal && p.line.Fence(ticket, err) == nil
+	}
 }
 
 func (p *publisher) broken(c *conn) {

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package shard_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"margay.dev/broker/shard"
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
+)
+
+// careful returns a passable publish of producer 7 that follows the sequence before it. It has the dedup id if
+// that is not empty, and otherwise requires that the key "k" is absent.
+func (l *log) careful(sequence uint64, id string) *shard.Publish {
+	p := &shard.Publish{Previous: sequence - 1, Passable: true, To: fmt.Sprint("7/", sequence)}
+	r := batch.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: 1}
+	if id == "" {
+		p.Conditions = []shard.Condition{{Version: 0}}
+	} else {
+		r.Headers = []batch.Header{{Key: batch.DedupHeader, Value: []byte(id)}}
+	}
+	p.Batch = build(l.t, 7, sequence, r)
+	return p
+}
+
+// follows reports whether the shard appends a plain batch of producer 7 after the sequence before it.
+func (l *log) follows(sequence uint64) bool {
+	l.write()
+	l.publish(7, sequence, sequence-1, 1)
+	return len(l.eff.Append) > 0
+}
+
+// S5: only a batch that has ended lets its successors pass, and it is never stored after them.
+func TestSuccessorsPassOnlyADuplicateOrAConflict(t *testing.T) {
+	weak := shard.Config{Replicas: []string{"n1", "n2", "n3"}, Rule: shard.AckLeader}
+	for name, tc := range map[string]struct {
+		cfg    shard.Config
+		id     string
+		edit   func(*shard.Publish)
+		passes bool
+	}{
+		"conflict":          {passes: true},
+		"duplicate":         {id: "known", passes: true},
+		"not passable":      {edit: func(p *shard.Publish) { p.Passable = false }},
+		"too many ids":      {cfg: shard.Config{MaxDedupIDs: 1}, id: "new"},
+		"transient refusal": {edit: func(p *shard.Publish) { p.Refusal = code.New(code.StorageFull, "full") }},
+		"bad condition":     {edit: func(p *shard.Publish) { p.Conditions[0].Record = 1 }},
+		"weak acks":         {cfg: weak, id: "known"},
+	} {
+		for _, sequence := range []uint64{1, 2} { // the shard does not know the producer, or does
+			t.Run(fmt.Sprint(name, sequence), func(t *testing.T) {
+				l := newLog(t, tc.cfg)
+				l.put("k", "first", 0)
+				l.tell("known")
+				if sequence > 1 {
+					l.publish(7, 1, 0, 1)
+				}
+				l.flush()
+				p := l.careful(sequence, tc.id)
+				if tc.edit != nil {
+					tc.edit(p)
+				}
+				l.step(p)
+				if l.follows(sequence + 2) {
+					t.Fatal("a batch has passed one that the shard has never seen")
+				}
+				if got := l.follows(sequence + 1); got != tc.passes {
+					t.Fatalf("the successor was appended: %t", got)
+				}
+				if !tc.passes {
+					return
+				}
+				l.flush()
+				l.step(l.careful(sequence, "new"))
+				l.flush()
+				wantCode(t, l.lastResponse().Err, code.OutOfOrder)
+			})
+		}
+	}
+}
+
+// S5: the client sends a conflict again if its cause is rolled back, so its successors must wait for it.
+func TestRolledBackConflictLetsNoSuccessorPass(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.put("other", "builds the index", 0)
+	l.flush()
+	l.set("k", "pending")
+	l.step(l.careful(1, ""))
+	l.eff.Append = nil
+	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
+	if l.follows(2) {
+		t.Error("the successor was appended")
+	}
+}
+
+// S5: a passed batch may be stored by its retry. What followed it is then decided again.
+func TestStoredRetryEndsThePass(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.tell("known")
+	l.step(l.careful(1, "known"))
+	l.step(l.careful(2, "known"))
+	l.flush()
+	l.now += 2 * shard.DefaultDedupWindow.Microseconds()
+	l.step(l.careful(1, "known"))
+	if l.follows(3) {
+		t.Error("a batch has passed its predecessor's retry")
+	}
+}
+
+func TestRefusalListsTheKeysThatDoNotFit(t *testing.T) {
+	l := cache(t, func(c *shard.Config) { c.MaxKeys = 3 })
+	l.set("old", "v")
+	l.setExpiring("brief", 1, time.Second)
+	l.flush()
+	refused := func(lists bool) (indexes []int) {
+		var records []batch.Record
+		for _, key := range []string{"fits", "a", "old", "b", "c"} {
+			records = append(records, batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1})
+		}
+		l.step(&shard.Publish{Batch: build(t, 0, 0, records...), ListsRefused: lists})
+		l.write()
+		for i := range records {
+			if l.lastResponse().Err.Details.Refused.Has(i) {
+				indexes = append(indexes, i)
+			}
+		}
+		return indexes
+	}
+	if got := refused(true); !slices.Equal(got, []int{1, 3, 4}) {
+		t.Errorf("it lists %v", got)
+	}
+	if got := refused(false); got != nil {
+		t.Errorf("it lists %v to a client that would take them for unmatched", got)
+	}
+	l.now += 2 * time.Second.Microseconds()
+	if got := refused(true); got != nil {
+		t.Errorf("it lists %v, although an expired key will make way for one", got)
+	}
+}
