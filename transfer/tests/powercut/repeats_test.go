@@ -3,6 +3,7 @@
 package powercut
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -150,6 +151,31 @@ func TestShardsThatARestoreHasLostRepeatNoOffsetWhenAddedAgain(t *testing.T) {
 		must(t, err)
 		if len(ends) != 2 || ends[0].Latest == 0 || ends[1].Latest != ends[0].Latest {
 			t.Errorf("the shards have the offsets %+v, want the same skip in both", ends)
+		}
+	})
+}
+
+func TestFenceRisesInACacheThatARestoreHasLost(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		p := startPrimary(t)
+		saved := p.saveBackup()
+		createAndLock := func(partitioner string) (fence client.LockFence) {
+			p.create(control.PresetCache, partitioner, control.LogSpec{Partitioner: &partitioner})
+			must(t, p.client.Cache(partitioner).WithLock(await.Within(t), "k", func(_ context.Context, held client.LockFence) error {
+				fence = held
+				return nil
+			}))
+			return fence
+		}
+		lost := map[string]client.LockFence{}
+		for _, partitioner := range []string{control.PartitionerXXH64, control.PartitionerMurmur2} {
+			lost[partitioner] = createAndLock(partitioner)
+		}
+		p = p.replaceBy(saved)
+		for partitioner, before := range lost {
+			if next := createAndLock(partitioner); next.Compare(before) <= 0 {
+				t.Errorf("with %s, the fence %s follows %s", partitioner, next, before)
+			}
 		}
 	})
 }
