@@ -97,7 +97,7 @@ func NewGroupMetrics(shards func() []*host.Shard, table *router.Table, wall func
 	counter("dead_letters", "Messages that became dead letters.", func(t *batch.GroupTotals) uint64 { return t.Dead })
 	counter("redriven", "Dead letters requeued for delivery.", func(t *batch.GroupTotals) uint64 { return t.Redriven })
 	counter("discarded", "Dead letters that were discarded.", func(t *batch.GroupTotals) uint64 { return t.Discarded })
-	counter("expired", "Messages whose TTL ended while they waited for delivery.", func(t *batch.GroupTotals) uint64 { return t.Expired })
+	counter("expired", "Messages whose TTL ended while they waited for delivery, or that a cache has compacted away.", func(t *batch.GroupTotals) uint64 { return t.Expired })
 	counter("cancelled", "Messages that were canceled.", func(t *batch.GroupTotals) uint64 { return t.Cancelled })
 	counter("lost", "Messages deleted by retention or a trim before they were settled. An upper bound if the group has or had a filter.",
 		func(t *batch.GroupTotals) uint64 { return t.Lost })
