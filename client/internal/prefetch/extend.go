@@ -16,7 +16,7 @@ type Extension struct {
 	claim *Claim
 	shard *Shard
 	forUs uint64
-	auto  bool // requested for a handler, which retries
+	auto  bool // requested for a handler or a suspect; see repeatExtensions
 	sent  time.Time
 	// repeatedAt is when repeatExtensions last sent a copy; zero if it sent none.
 	repeatedAt time.Time

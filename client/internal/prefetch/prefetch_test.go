@@ -152,6 +152,18 @@ func TestSuspectRunsAlone(t *testing.T) {
 }
 
 // Q2
+func TestAcceptanceOfASuspectIsRepeatedOnASlowLink(t *testing.T) {
+	r := newRig(t, 1, 1)
+	k := r.brokers[0]
+	k.deliver(1, offered)
+	r.sleep(0)
+	k.expect("start 1")
+	r.sleep(testAckWait * 2 / 3)
+	k.Progressed(r.now)
+	k.expect("start 1")
+}
+
+// Q2
 func TestPanicNacksTheMessagesInProgress(t *testing.T) {
 	r := newRig(t, 1, 2)
 	k := r.brokers[0]

@@ -139,7 +139,8 @@ func (b *Buffer) acceptOffer(now time.Time) {
 		b.endIsolation() // the release fails the lane with the same error
 		return
 	}
-	d.shard.extensions = append(d.shard.extensions, &Extension{claim: c, shard: d.shard, done: func(err *code.Error) {
+	// It is auto, so that a slow link repeats it. The claim would otherwise expire as started, although the suspect never ran.
+	d.shard.extensions = append(d.shard.extensions, &Extension{claim: c, shard: d.shard, auto: true, done: func(err *code.Error) {
 		switch {
 		case i.suspect != d:
 		case err != nil || !b.usable(d):
