@@ -17,6 +17,12 @@ type BufferConfig = prefetch.Config
 // ConsumeLane is a Buffer's state on one lane.
 type ConsumeLane = prefetch.Lane
 
+// ConsumeShard is a Buffer's state in one shard.
+type ConsumeShard = prefetch.Shard
+
+// Extension is a request to extend a claim.
+type Extension = prefetch.Extension
+
 // Claim is the state of a message that the application has received.
 type Claim = prefetch.Claim
 
@@ -28,6 +34,9 @@ type Token = settle.Token
 
 // NewBuffer returns an empty buffer without shards.
 func NewBuffer(cfg BufferConfig, shell prefetch.Shell) *Buffer { return prefetch.New(cfg, shell) }
+
+// KeptReason truncates the reason of a settlement.
+func KeptReason(reason string) string { return prefetch.KeptReason(reason) }
 
 // CheckDelivery checks the records of a frame for a ConsumeLane.
 func CheckDelivery(f *wire.Messages) (prefetch.Delivery, error) { return prefetch.CheckDelivery(f) }

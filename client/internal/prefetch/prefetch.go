@@ -9,6 +9,7 @@
 package prefetch
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,9 +25,8 @@ const (
 	// settleWindow is the number of Settle frames that may be in flight per shard. While the window
 	// is full, settlements are collected into the next frame.
 	settleWindow = 4
-	// maxSettling is the number of unconfirmed settlements at which the application stops receiving
-	// messages.
-	maxSettling = 4 * wire.MaxSettleTokens
+	// defaultMaxSettling is the default of [Config.MaxSettling].
+	defaultMaxSettling = 4 * wire.MaxSettleTokens
 )
 
 // Config sets up a [Buffer].
@@ -41,6 +41,9 @@ type Config struct {
 	Bounded bool
 	// DeclineSuspects releases each offered suspect, and calls [Shell.Declined].
 	DeclineSuspects bool
+	// MaxSettling is the number of unconfirmed settlements at which the application stops receiving messages.
+	// Zero selects the default.
+	MaxSettling int
 	// Backoff returns the pause after the n-th refusal of a settlement in a row, n from 1.
 	Backoff func(n int) time.Duration
 }
@@ -109,6 +112,7 @@ type Buffer struct {
 
 // New returns an empty buffer without shards.
 func New(cfg Config, shell Shell) *Buffer {
+	cfg.MaxSettling = cmp.Or(cfg.MaxSettling, defaultMaxSettling)
 	return &Buffer{
 		cfg: cfg, shell: shell, book: settle.New(settleWindow, cfg.Backoff),
 		bytes: byteWindow{size: min(firstWindow, cfg.Bytes)},
@@ -252,7 +256,7 @@ func (b *Buffer) Pull(now time.Time, c *Claim, rec *Record) bool {
 		b.unread = false
 		b.wakeWriters()
 	}
-	if b.book.Pending() >= maxSettling {
+	if b.book.Pending() >= b.cfg.MaxSettling {
 		return false
 	}
 	for i := b.front(now); i >= 0; i = b.front(now) {

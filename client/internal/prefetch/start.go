@@ -239,16 +239,13 @@ func (b *Buffer) releaseUnwanted(now time.Time) time.Time {
 	return now.Add(minLateStart / 2)
 }
 
-// appendStarts appends the queued requests.
+// appendStarts appends the queued requests. None follows Leave, because a lane that is leaving buffers nothing.
 func (l *Lane) appendStarts(buf []byte, now time.Time) []byte {
 	unsent := l.starts.unsent
 	if len(unsent) == 0 {
 		return buf
 	}
 	l.starts.unsent = nil
-	if l.leaveOut {
-		return buf
-	}
 	if slices.ContainsFunc(unsent, func(d *delivery) bool { return d.onDemand }) {
 		buf = l.appendAllSettlements(buf, now)
 	}

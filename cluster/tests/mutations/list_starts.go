@@ -21,7 +21,7 @@ func startRules() []mutation {
 			old:  "	if !d.onDemand || len(b.lanes) == 1",
 			new:  "	if true || len(b.lanes) == 1",
 
-			caught: by("client/internal/prefetch", "TestStartOnDemandWaitsForTheAcksOfOtherLanes"),
+			caught: by("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
 		},
 		{
 			name: "go-start-expires-on-a-thin-link",
@@ -31,6 +31,33 @@ func startRules() []mutation {
 			new:  "",
 
 			caught: by("client/internal/prefetch", "TestStartIsRepeatedWhileItsResponseWaitsBehindMessages"),
+		},
+		{
+			name: "go-suspect-expires-on-a-thin-link",
+			why:  "Q2: a suspect would lose its last attempt without running.",
+			file: "client/internal/prefetch/suspect.go",
+			old:  "auto: true",
+			new:  "auto: false",
+
+			caught: by("client/internal/prefetch", "TestAcceptanceOfASuspectIsRepeatedOnASlowLink"),
+		},
+		{
+			name: "go-withdrawn-start-is-sent",
+			why:  "Q2: a job that a relay has dropped would count as started.",
+			file: "client/internal/prefetch/extend.go",
+			old:  "return o == x })",
+			new:  "return false })",
+
+			caught: by("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
+		},
+		{
+			name: "go-handler-takes-over-a-reused-offset",
+			why:  "Q1: a handler would ack a job that has the offset of its lost one.",
+			file: "client/internal/prefetch/adopt.go",
+			old:  "case c.generation != generation:",
+			new:  "case false:",
+
+			caught: byLong("cluster/tests/sim", "TestShardedWorkersKeepTheirPromises"),
 		},
 		{
 			name: "go-start-waits-for-a-silent-broker",

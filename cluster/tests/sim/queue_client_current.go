@@ -8,22 +8,27 @@ import (
 	"time"
 
 	"margay.dev/broker/group"
-	"margay.dev/broker/shard"
 	"margay.dev/client/simulate"
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
+
+// extensionTick is how often a worker looks for claims to extend.
+const extensionTick = contestAckWait / 16
 
 // currentClient runs the core of this release's Go consumer. Events stand in for the consumer's goroutines, and
 // the core's frames are translated for the session.
 type currentClient struct {
 	*competitor
-	core *simulate.Buffer
+	readerState
+	core   *simulate.Buffer
+	shards []*simulate.ConsumeShard
 
-	jobs    map[deliveryKey]*heldJob
-	waiting []*heldJob // received, and neither started nor released
-	readers int        // handlers that wait for a job
+	jobs        map[deliveryKey]*heldJob
+	waiting     []*heldJob // received, and neither passed to the application nor released
+	extending   []*heldJob // their extensions by the application have no result
+	unconfirmed []*heldJob // their settlements by the application have no result
+	wasRefused  bool       // a broker has refused a frame of settlements, so the next ones may wait
 
 	reader, sweeper, extender workerAlarm
 	writers                   []workerAlarm // by the first shard of their lanes
@@ -62,15 +67,18 @@ func newCurrentClient(process *competitor) *currentClient {
 	x.extender = workerAlarm{x: process, run: x.extendClaims}
 	x.sweeper = workerAlarm{x: process, run: func() { x.sweeper.set(x.core.Sweep(x.w.wall())) }}
 	x.core = simulate.NewBuffer(simulate.BufferConfig{
-		MaxInFlight: x.credit, Bytes: 1 << 20, Concurrency: x.handlers,
+		MaxInFlight: x.credit, Bytes: x.bytes, Concurrency: 1, MaxSettling: x.maxSettling,
+		DeferStarts: x.style == relay, Bounded: x.style == relay, StartWindow: x.startWindow, DeclineSuspects: x.declining,
 		Backoff: func(int) time.Duration { return x.w.between(time.Millisecond, 100*time.Millisecond) },
 	}, x)
-	x.core.SetHandled(true)
+	x.core.SetConcurrency(max(x.core.Concurrency(), x.concurrency())) // as Handle does
+	x.core.SetHandled(x.style == handlerPool)
 	for range x.c.drivers {
-		id := x.core.AddShard().ID()
+		added := x.core.AddShard()
+		x.shards = append(x.shards, added)
 		x.writers = append(x.writers, workerAlarm{x: process, run: func() {
 			for _, l := range slices.Clone(x.lanes) { // a write may end its lane
-				if l.first == id && l.core != nil {
+				if l.first == added.ID() && l.core != nil {
 					x.write(l)
 				}
 			}
@@ -82,7 +90,6 @@ func newCurrentClient(process *competitor) *currentClient {
 // These methods implement the core's shells.
 
 func (x *currentClient) WakeReader()     { x.reader.set(x.w.wall()) }
-func (*currentClient) Declined()         {}
 func (x *currentClient) Clustered() bool { return x.c.lanes.clustered }
 
 func (x *currentClient) WakeSweep() {
@@ -97,7 +104,16 @@ func (l *competitorLane) WakeWriter() {
 }
 
 func (l *competitorLane) Unreadable(shard uint32, deliveryID uint64, err error) {
-	l.x.c.report(fmt.Errorf("%s cannot decode delivery %d of shard %d: %w", l.x.name, deliveryID, shard, err))
+	x := l.x
+	if h := x.client.jobs[deliveryKey{shard, x.session(shard).generation, deliveryID}]; !h.damaged {
+		x.c.report(fmt.Errorf("%s cannot decode delivery %d of shard %d: %w", x.name, deliveryID, shard, err))
+	}
+	x.c.d.count("undecodable records")
+	x.after(0, func() {
+		if l.inUse() {
+			l.fail()
+		}
+	})
 }
 
 // check reports an error with which the core would end its lane.
@@ -112,17 +128,24 @@ func (x *currentClient) joined(l *competitorLane) {
 	var shards []uint32
 	for _, s := range l.sessions {
 		shards = append(shards, s.d.shardID)
-		response.Shards = append(response.Shards, wire.Consuming{Shard: s.d.shardID, Resets: s.joined.Resets, Generation: s.generation})
+		resets := s.joined.Resets + s.pretence.resets
+		response.Shards = append(response.Shards, wire.Consuming{Shard: s.d.shardID, Resets: resets, Generation: s.generation})
+		if s.pretence.forkAt != 0 {
+			response.Forks = append(response.Forks, wire.ShardFork{Shard: s.d.shardID, Generation: forkGeneration})
+		}
 	}
 	lane, err := x.core.Joined(shards, &response, l, x.w.wall())
 	x.check(err)
-	l.core = lane
+	l.core, l.joinedAt, l.joinedStep = lane, x.w.now, x.w.steps
 	lane.Start(x.w.wall())
 }
 
-// handled returns the claims whose handlers may take over a redelivery. The queue workload's handlers never do.
+// adopts reports whether a running job may take over its redelivery. Those of the queue workload never do.
+func (x *currentClient) adopts() bool { return x.c.lanes.adopts && x.style == handlerPool }
+
+// handled returns the claims that may be replaced by those of a redelivery.
 func (x *currentClient) handled() (claims []*simulate.Claim) {
-	if !x.c.lanes.adopts {
+	if !x.adopts() {
 		return nil
 	}
 	for _, h := range x.running {
@@ -143,13 +166,30 @@ func (x *currentClient) shardEnded(s *competitorSession) {
 	x.waiting = slices.DeleteFunc(x.waiting, func(h *heldJob) bool { return h.session == s })
 }
 
-func (x *currentClient) hasUnsent() bool {
+// fail ends the consumer with an error, and then its lanes.
+func (x *currentClient) fail() {
+	x.core.Fail(code.New(code.Deleted, "the group was deleted"), "the consumer has ended")
+	x.finishSettlements()
+	for _, l := range x.lanes {
+		x.disconnected(l)
+	}
+	x.core.Sweep(x.w.wall())
+	x.c.report(x.checkFailed())
+}
+
+func (x *currentClient) finishSettlements() {
+	x.core.Finished()
+	x.c.report(x.checkResults())
+}
+
+// unsentShards returns the shards that have settlements which were never written, in no order.
+func (x *currentClient) unsentShards() (shards []uint32) {
 	for _, f := range x.core.Flights() {
 		if f.Ticket == 0 {
-			return true
+			shards = append(shards, f.Shard)
 		}
 	}
-	return false
+	return shards
 }
 
 // awaitsSettlements reports whether a settlement has no result, and its shard has a lane.
@@ -163,64 +203,63 @@ func (x *currentClient) awaitsSettlements() bool {
 }
 
 func (x *currentClient) groupChanged(s *competitorSession, resets uint32, ackWait int64) {
-	if lane := s.lane.core; lane != nil {
-		x.check(lane.GroupChanged(&wire.GroupChanged{Shard: s.d.shardID, Resets: resets, AckWaitUs: uint64(ackWait)}))
+	if s.lane.core == nil {
+		return
 	}
-}
-
-func (x *currentClient) drain() { x.core.Drain() }
-
-// receive passes jobs to the core, in as few frames as a broker could use.
-func (x *currentClient) receive(jobs []*heldJob, offer bool) {
-	for len(jobs) > 0 {
-		n := 1
-		for n < len(jobs) && jobs[n].sharesFrameWith(jobs[n-1]) {
-			n++
+	for _, h := range x.waiting {
+		if h.session == s {
+			h.recalled = true
+			h.withdrawOffer()
 		}
-		if err := x.receiveFrame(jobs[:n], offer); err != nil {
-			jobs[0].session.lane.Unreadable(jobs[0].session.d.shardID, jobs[0].HandOut, err)
-		}
-		jobs = jobs[n:]
+	}
+	x.check(s.lane.core.GroupChanged(&wire.GroupChanged{Shard: s.d.shardID, Resets: resets + s.pretence.resets, AckWaitUs: uint64(ackWait)}))
+}
+
+// drain stops receiving. The application finishes the jobs that it has started, and releases the others.
+func (x *currentClient) drain() {
+	x.core.Drain()
+	x.processBatch()
+	for len(x.relayed) > 0 {
+		x.dropRelayed(x.relayed[0])
 	}
 }
 
-func (h *heldJob) sharesFrameWith(previous *heldJob) bool {
-	consecutive := h.Offset == previous.Offset+1 && h.HandOut == previous.HandOut+1
-	return consecutive && h.Prefetched == previous.Prefetched && h.OnDemand == previous.OnDemand
-}
-
-func (x *currentClient) receiveFrame(jobs []*heldJob, offer bool) error {
-	first := jobs[0]
-	s, l := first.session, first.session.lane
-	f := wire.Messages{
-		Shard: s.d.shardID, Generation: s.generation, Resets: first.resets, HandOut: first.HandOut,
-		Offer: offer, Prefetched: first.Prefetched, OnDemand: first.OnDemand, Throttled: first.throttled,
+// receive passes a frame to the core.
+func (x *currentClient) receive(f *jobFrame) {
+	l := f.jobs[0].session.lane
+	if !l.inUse() { // an earlier frame was damaged
+		return
 	}
-	builder := batch.NewBuilder(batch.Limits{})
-	for i, h := range jobs {
+	for _, h := range f.jobs {
 		x.jobs[deliveryKey{f.Shard, f.Generation, h.HandOut}] = h
-		f.Expiries = append(f.Expiries, wire.MessageExpiry{Index: uint32(i), At: h.Expires})
-		if err := builder.Add(batch.Record{}); err != nil {
-			return err
+		h.arrivedStep, h.touchedAt = x.w.steps, x.w.now
+	}
+	every := commonStep
+	if f.Offer {
+		every = rareStep
+	}
+	if x.c.damages(every) {
+		f.damage()
+	}
+	checked, err := simulate.CheckDelivery(&f.Messages)
+	if err != nil {
+		if !f.jobs[0].damaged {
+			x.c.report(fmt.Errorf("%s refuses an intact frame: %w", x.name, err))
 		}
-	}
-	records, err := builder.Build(0, 0, batch.None)
-	if err != nil {
-		return err
-	}
-	records.Assign(batch.Assigned{Sequence: 1, BaseOffset: first.Offset, Generation: 1})
-	f.Batch = records
-	checked, err := simulate.CheckDelivery(&f)
-	if err != nil {
-		return err
+		x.c.d.count("damaged frames")
+		l.fail()
+		return
 	}
 	if l.core.Serves(f.Shard) {
-		x.waiting = append(x.waiting, jobs...)
+		x.waiting = append(x.waiting, f.jobs...)
 	}
+	l.bytes.received += int64(len(f.Batch))
+	l.bytes.largest = max(l.bytes.largest, int64(len(f.Batch)))
 	l.core.Deliver(checked, l.stalled, x.w.wall())
 	l.stalled = 0
 	x.followClaims()
-	return nil
+	x.c.report(x.checkTakeOver(f))
+	x.c.aim(l, every)
 }
 
 // jobOf returns the delivery that a claim would settle.
@@ -236,37 +275,57 @@ func (x *currentClient) followClaims() {
 		if next == h {
 			continue
 		}
-		if next.job != h.job {
+		if !next.isSameWork(h) {
 			x.c.report(fmt.Errorf("Q1 %s would settle %s\nwith the result of %s", x.name, next.job, h.job))
 		}
 		x.c.d.count("claims that a running handler took over")
-		next.claim, next.frozen = h.claim, h.frozen
+		next.claim, next.frozen, next.twin = h.claim, h.frozen, h.twin
 		next.asked, next.started, next.continued = true, true, true
 		h.next, x.running[i] = next, next
 		x.stopWaiting(next)
 	}
 }
 
-// extendClaims extends the claims of running jobs, as the client's Handle does.
+// extendClaims extends the claims of running jobs: as the client's Handle does, or else as an application would.
 func (x *currentClient) extendClaims() {
 	now := x.w.wall()
 	for _, h := range x.running {
-		if h.extending || h.claim.Deadline().Sub(now) > contestAckWait/2 || h.claim.Awaited(now) {
+		if slices.Contains(x.extending, h) || h.claim.Deadline().Sub(now) > contestAckWait/2 {
 			continue
 		}
-		h.extending = true
-		x.core.Extend(h.claim, 0, true, now, func(err *code.Error) {
-			h.extending = false
-			if err == nil {
-				x.c.d.count("extended claims")
-			} else if err.Code == code.NoLongerOwner {
+		x.extend(h, x.style == handlerPool, func(err *code.Error) {
+			if err != nil && err.Code == code.NoLongerOwner {
+				x.c.report(x.checkCancellation(h))
 				x.after(0, func() { x.cancelHandler(h) })
 			}
 		})
 	}
-	if len(x.running) > 0 {
-		x.extender.set(now.Add(contestAckWait / 8))
+	if len(x.relayed) > 0 { // one may have waited too long
+		x.advance()
 	}
+	if x.core.Out() > 0 {
+		x.extender.set(now.Add(extensionTick))
+	}
+}
+
+// extend extends a claim for the application. A handler names the duration.
+func (x *currentClient) extend(h *heldJob, auto bool, done func(*code.Error)) *simulate.Extension {
+	var d time.Duration
+	if auto {
+		d = contestAckWait
+	}
+	x.c.aim(h.session.lane, rareStep*2)
+	if auto {
+		x.c.aim(h.session.lane, rareStep, x.c.slowLane, x.c.forgetLane)
+	}
+	x.extending = append(x.extending, h)
+	return x.core.Extend(h.claim, d, auto, x.w.wall(), func(err *code.Error) {
+		x.extending = without(x.extending, h)
+		if err == nil {
+			x.c.report(x.checkDeadline(h))
+		}
+		done(err)
+	})
 }
 
 // cancelHandler stops a job whose claim is lost, unless it has finished or taken over another claim.
@@ -277,6 +336,7 @@ func (x *currentClient) cancelHandler(h *heldJob) {
 	}
 	x.w.logf("%s has lost its claim of %d", x.name, h.Offset)
 	x.running = slices.Delete(x.running, i, i+1)
+	x.collected = without(x.collected, h)
 	x.lastChange = x.w.now
 	h.claim.Abandon()
 	x.settle(h, group.Release)
@@ -284,10 +344,8 @@ func (x *currentClient) cancelHandler(h *heldJob) {
 }
 
 func (x *currentClient) advance() {
-	for ; x.readers > 0; x.readers-- {
-		x.core.EndWait()
-	}
-	if x.closing {
+	x.endWaits()
+	if x.core.Draining() {
 		if len(x.running) == 0 && !x.awaitsSettlements() {
 			x.exit()
 		}
@@ -301,24 +359,17 @@ func (x *currentClient) advance() {
 		// An exact reading lets the model demand that no job starts after its TTL, without a margin for the latency.
 		s.lane.core.ShardTime(&wire.ShardTime{Shard: s.d.shardID, Now: x.c.d.now()}, now)
 	}
-	for len(x.running) < x.handlers {
-		claim := new(simulate.Claim)
-		if !x.core.Pull(now, claim, new(simulate.Record)) {
-			break
-		}
-		h := x.jobOf(claim)
-		h.claim = claim
-		x.stopWaiting(h)
-		x.run(h)
-	}
-	for ; len(x.running)+x.readers < x.handlers; x.readers++ {
-		x.reader.set(x.core.BeginWait(now))
+	switch x.style {
+	case handlerPool:
+		x.feedHandlers()
+	case batchLoop:
+		x.collectBatch()
+	case relay:
+		x.relayJobs()
 	}
 }
 
-func (x *currentClient) stopWaiting(h *heldJob) {
-	x.waiting = slices.DeleteFunc(x.waiting, func(y *heldJob) bool { return y == h })
-}
+func (x *currentClient) stopWaiting(h *heldJob) { x.waiting = without(x.waiting, h) }
 
 // settleOps are the settlements that a worker uses.
 var settleOps = map[group.Op]wire.SettleOp{
@@ -326,139 +377,16 @@ var settleOps = map[group.Op]wire.SettleOp{
 }
 
 func (x *currentClient) settle(h *heldJob, op group.Op) {
-	x.core.Settle(h.claim, simulate.Token{Op: settleOps[op], Reason: h.reason})
+	if op == group.Nack && x.c.sharded() && x.w.chance(2) {
+		h.reason = longReason
+	}
+	x.core.Settle(h.claim, simulate.Token{Op: settleOps[op], Reason: simulate.KeptReason(h.reason)})
+	h.settledStep = x.w.steps
+	x.unconfirmed = append(x.unconfirmed, h)
 }
 
 func (x *currentClient) nackInPanic(culprit *heldJob) {
 	culprit.claim.Panicked = true
-	x.core.NackPanicked(true)
-}
-
-// write sends the core's frames.
-func (x *currentClient) write(l *competitorLane) {
-	if l.core.Overdue(x.w.wall()) { // as in the client, a Leave without a response ends the lane
-		l.fail()
-		return
-	}
-	frames, at := l.core.Gather(nil, x.w.wall())
-	x.writers[l.first].set(at)
-	for len(frames) > 0 {
-		h, err := wire.ParseHeader([wire.HeaderSize]byte(frames))
-		if err == nil {
-			err = x.send(l, h, frames[wire.HeaderSize:][:h.Size])
-		}
-		if err != nil {
-			x.c.report(fmt.Errorf("%s sends a bad frame: %w", x.name, err))
-			return
-		}
-		frames = frames[wire.HeaderSize+h.Size:]
-	}
-}
-
-func (x *currentClient) send(l *competitorLane, h wire.Header, body []byte) error {
-	if h.Type == wire.TypeLeave {
-		l.close()
-		return nil
-	}
-	var (
-		flow   wire.Flow
-		settle wire.Settle
-		extend wire.Extend
-	)
-	frame := map[wire.Type]wire.Frame{wire.TypeFlow: &flow, wire.TypeSettle: &settle, wire.TypeExtend: &extend}[h.Type]
-	if frame == nil {
-		return fmt.Errorf("unexpected type %s", h.Type)
-	}
-	if err := wire.ParseFrame(h, frame, body); err != nil {
-		return err
-	}
-	switch {
-	case h.Type == wire.TypeSettle:
-		x.sendSettle(l, h.Corr, &settle)
-	case h.Type == wire.TypeExtend:
-		x.sendExtend(l, h.Corr, &extend)
-	case flow.HasStartWindow: // else it is a receipt, which only a slow link needs
-		capacity := x.handlers
-		if flow.HasCapacity {
-			capacity = int(flow.Capacity)
-		}
-		l.flow(int(flow.MaxInFlight), int(flow.StartWindow), capacity)
-		x.c.report(x.checkCredit())
-	}
-	return nil
-}
-
-func (x *currentClient) sendSettle(l *competitorLane, corr uint64, f *wire.Settle) {
-	var jobs []*heldJob
-	var positions []wire.SettleFailed // each job's position in the frame
-	for i, run := range f.Runs {
-		for k := range run.Count {
-			h := x.jobs[deliveryKey{f.Shard, f.Generation, run.HandOut + uint64(k)}]
-			h.reason = run.Reason
-			for op, onWire := range settleOps {
-				if onWire == run.Op {
-					h.op = op
-				}
-			}
-			if !h.started && h.Expires != 0 && h.Expires <= x.c.d.now() {
-				x.c.d.count("jobs that expired at a worker")
-			}
-			x.stopWaiting(h)
-			jobs = append(jobs, h)
-			positions = append(positions, wire.SettleFailed{Run: uint32(i), Index: k})
-		}
-	}
-	l.unanswered++
-	x.session(f.Shard).settle(jobs, func(a shard.Answer) {
-		l.unanswered--
-		var response wire.Settled
-		for _, failed := range a.Failed {
-			at := positions[failed.Index]
-			at.Code = failed.Code
-			response.Failed = append(response.Failed, at)
-		}
-		if a.Err != nil {
-			x.check(l.core.Refused(corr, a.Err, x.w.wall()))
-		} else {
-			x.check(l.core.Settled(corr, &response))
-		}
-		x.core.Finished()
-	})
-}
-
-func (x *currentClient) sendExtend(l *competitorLane, corr uint64, f *wire.Extend) {
-	var jobs []*heldJob
-	for _, t := range f.Tokens {
-		h := x.jobs[deliveryKey{f.Shard, f.Generation, t.HandOut}]
-		h.asked = true
-		h.demanded = h.demanded || x.hasHandlerFor(h)
-		jobs = append(jobs, h)
-	}
-	l.unanswered++
-	x.session(f.Shard).extend(jobs, func(a shard.Answer) {
-		l.unanswered--
-		if a.Err != nil {
-			x.check(l.core.Refused(corr, a.Err, x.w.wall()))
-			return
-		}
-		var response wire.Extended
-		for _, failed := range a.Failed {
-			x.c.d.count("refused starts")
-			x.stopWaiting(jobs[failed.Index])
-			response.Failed = append(response.Failed, wire.ExtendFailed{Index: uint32(failed.Index), Code: failed.Code})
-		}
-		x.check(l.core.Extended(corr, &response, x.w.wall()))
-	})
-}
-
-// hasHandlerFor reports whether a handler is free, and no other job of the lane has been demanded for it. A handler
-// may turn to another lane if a broker is late. hasHandlerFor must not ask the core, which it checks.
-func (x *currentClient) hasHandlerFor(h *heldJob) bool {
-	busy := len(x.running)
-	for _, other := range x.waiting {
-		if other != h && other.demanded && other.session.lane == h.session.lane {
-			busy++
-		}
-	}
-	return busy < x.handlers
+	x.core.NackPanicked(x.core.Panicked())
+	x.relayed = nil // the end of the lanes releases those that were not nacked
 }

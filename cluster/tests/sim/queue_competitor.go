@@ -13,6 +13,7 @@ import (
 
 // competitorKind is what a worker of the [contest] keeps across its restarts.
 type competitorKind struct {
+	readerKind
 	name     string
 	groups   []*modelGroup // its group in each shard
 	slot     int           // index in contest.workers
@@ -41,6 +42,8 @@ type competitor struct {
 	parted     bool          // a shard has left a lane that still serves others
 
 	frozenUntil time.Duration
+	declining   bool // it declines suspects
+	declined    bool // it has declined one
 	closing     bool
 	ended       bool
 	lost        workerLoss // why it has crashed
@@ -59,16 +62,40 @@ type heldJob struct {
 	op        group.Op // how it is settled, or 0
 	reason    string   // the reason in its nack
 
-	extending bool // an extension of its claim is in flight
 	offered   bool // it was offered as a suspect
+	damaged   bool // its frame was damaged
+	recalled  bool // a notice has arrived while the job was buffered
+	refused   bool // the broker has refused the whole request for its start
+	permitted bool // the worker has the broker's consent to the start
+	withdrawn bool // its extension was withdrawn before it was written
+	twin      bool // the worker has run another delivery of the job at the same time
+
+	arrivedStep, settledStep int           // the world's steps when it reached the worker, and was settled there
+	assignedAt               time.Duration // when the broker delivered it
+	touchedAt                time.Duration // when it arrived, or the worker last asked to extend it
+
+	renewedUntil  time.Duration // until when a receipt keeps the claim from expiring
+	extendedUntil time.Time     // when the claim ends at the broker, at the earliest; zero unless it was extended
+	settlements   int           // settlements that have reached a broker
+	accepted      bool          // a broker has accepted one
+
+	starting *simulate.Extension // a relay's request for the start, or nil
 
 	claim *simulate.Claim
 	next  *heldJob // the redelivery whose claim its handler has taken over, or nil
 }
 
+// withdrawOffer records that the worker gives up a suspect. If it has accepted that, a crash before the release is
+// sent costs the attempt, as with an unsent ack.
+func (h *heldJob) withdrawOffer() {
+	if h.offered {
+		h.lostWith = lostToFault
+	}
+}
+
 // launch starts a worker's process.
-func (c *contest) launch(kind competitorKind) {
-	x := &competitor{competitorKind: kind, c: c, w: c.d.w}
+func (c *contest) launch(kind competitorKind, declining bool) {
+	x := &competitor{competitorKind: kind, c: c, w: c.d.w, declining: declining}
 	x.client = newCurrentClient(x)
 	c.workers[kind.slot] = x
 	x.connect()
@@ -164,24 +191,32 @@ func (x *competitor) disconnect(l *competitorLane) {
 	x.client.disconnected(l)
 }
 
-// run gives a job to a free handler.
-func (x *competitor) run(h *heldJob) {
+// start records that the application starts a job.
+func (x *competitor) start(h *heldJob) {
 	g := h.session.group
 	x.w.logf("%s starts %d, attempt %d", x.name, h.Offset, h.Attempt)
 	x.w.debugf("it is of shard %d", h.session.d.shardID)
 	x.c.d.count("started jobs")
 	x.c.report(g.start(h.job, h.modelDelivery, x.c.d.now()))
-	x.c.report(x.checkStart(h))
+	if h.prefetched && !h.permitted {
+		x.c.report(fmt.Errorf("Q2 %s starts a job without its broker's consent: %s", x.name, h.job))
+	}
 	x.running = append(x.running, h)
 	x.lastChange = x.w.now
 	x.c.report(x.c.checkRunning(g, h))
+}
+
+// process does the work of a job that has started.
+func (x *competitor) process(h *heldJob) {
 	jobTime := x.jobTime
-	if g.throttle != nil {
+	if h.session.group.throttle != nil {
 		x.c.throttledStart = x.w.now
 		jobTime = oneOf(x.w.rng, jobTime, jobTime, jobTime, longJob)
 	} else if every := x.c.lanes.slowEvery; every > 0 && x.w.chance(every) {
 		jobTime = slowJob
-		x.client.extender.set(x.w.wall())
+		if x.style == handlerPool {
+			x.c.aim(h.session.lane, 1, x.c.forgetLane, x.c.forgetLane, x.c.breakLane, x.c.slowLane)
+		}
 	}
 	x.after(x.w.between(0, jobTime), func() { x.finish(h) })
 }
@@ -229,7 +264,7 @@ func (x *competitor) close() {
 
 // closeInPanic closes the worker while a job's panic unwinds. The other handlers end with the process.
 func (x *competitor) closeInPanic(culprit *heldJob) {
-	for _, h := range x.running {
+	for _, h := range x.client.held() {
 		h.lostWith = max(h.lostWith, lostToJob)
 	}
 	x.client.nackInPanic(culprit)
@@ -262,7 +297,7 @@ func (x *competitor) freeze() {
 // machine has died too, its latest writes are lost, and its claims time out before the broker notices.
 func (x *competitor) crash(why workerLoss) {
 	silent := x.w.chance(12)
-	unsent := x.client.hasUnsent()
+	unsent := len(x.client.unsentShards()) > 0
 	x.w.logf("%s crashes, silently %t, with unsent settlements %t", x.name, silent, unsent)
 	if unsent {
 		x.c.d.count("crashes with unsent settlements")
@@ -287,5 +322,5 @@ func (x *competitor) crash(why workerLoss) {
 // end ends the process, and starts its successor.
 func (x *competitor) end() {
 	x.ended = true
-	x.w.after(x.w.between(0, 30*time.Millisecond), "worker", func() { x.c.launch(x.competitorKind) })
+	x.w.after(x.w.between(0, 30*time.Millisecond), "worker", func() { x.c.launch(x.competitorKind, x.declines && !x.declined) })
 }

@@ -33,6 +33,7 @@ type contest struct {
 	ttlEvery    int            // jobs, on average
 	over        bool
 
+	healedAt       time.Duration // when the faults of the brokers have ended; 0 before that is known
 	throttledStart time.Duration // when a job of a throttled group last started
 }
 
@@ -78,6 +79,7 @@ func (c *contest) run() {
 		d.sleep(w.between(0, oneOf(w.rng, time.Millisecond, 10*time.Millisecond, 100*time.Millisecond)))
 	}
 	w.heal()
+	c.healedAt = max(w.now, w.faultsEnd)
 	c.finish()
 }
 
@@ -89,6 +91,8 @@ func (c *contest) addGroup() {
 	g := &modelGroup{name: fmt.Sprint("group", d.created), keys: f.keys, maxAttempts: oneOf[uint32](w.rng, 1, 2, 2, 3, 5), byKey: w.chance(2)}
 	if w.chance(4) {
 		g.throttle = drawThrottle(w.rng)
+	} else if c.sharded() && w.chance(6) { // several brokers deliver several jobs for the same handlers
+		g.throttle = &batch.Throttle{Group: batch.ThrottleLimits{MaxRunning: 3}}
 	}
 	d.begin("create %s with %d attempts, key order %t, the filter %s and the throttle %+v", g.name, g.maxAttempts, g.byKey, &f.filter, g.throttle)
 	id := w.rng.Uint64() | 1
@@ -103,12 +107,16 @@ func (c *contest) addGroup() {
 		kind := competitorKind{
 			name: fmt.Sprintf("worker %d of %s", i, g.name), groups: groups, slot: len(c.workers),
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
-			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond),
+			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), readerKind: readerKind{bytes: 1 << 20},
 		}
 		kind.credit = kind.handlers + oneOf(w.rng, 0, 2, 16)
+		if c.sharded() {
+			kind.drawReader(w.rng)
+			w.debugf("%s: %+v", kind.name, kind.readerKind)
+		}
 		w.logf("%s", &kind)
 		c.workers = append(c.workers, nil)
-		c.launch(kind)
+		c.launch(kind, kind.declines)
 	}
 }
 
@@ -127,6 +135,7 @@ func (c *contest) watchLeader() {
 	}
 	for _, x := range c.workers {
 		x.connect()
+		c.report(x.client.checkBuffer())
 	}
 	c.d.w.after(c.d.w.between(0, 200*time.Millisecond), "watch", c.watchLeader)
 }

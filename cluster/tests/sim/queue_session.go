@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -24,13 +25,14 @@ type competitorSession struct {
 	member     group.Consumer
 	groupID    uint64
 	joined     group.Joined
+	pretence   pretence
 
 	out       int  // the part of the lane's credit that it uses
 	starved   bool // the group has found no credit
 	suspended bool // the credit is withheld until the worker responds to a notice
 
 	delivered uint64     // the highest delivery number that was sent
-	started   uint64     // the delivery number of the job that a handler has started last
+	started   uint64     // the delivery number of the job that the application has received last
 	open      []*heldJob // deliveries whose end is not known to be committed
 }
 
@@ -41,6 +43,12 @@ func (s *competitorSession) post(event func(to any) shard.Event, done func(shard
 			done(a)
 		}
 	})
+	if s.lane.refusals > 0 {
+		s.lane.refusals--
+		s.cutOff() // a refused extension may be repeated too late
+		done(shard.Answer{Err: code.New(code.Overloaded, "the shard's inbox is full")})
+		return
+	}
 	if refused := s.shard.Post(event(to), to); refused != nil {
 		done(shard.Answer{Err: refused})
 		return
@@ -55,6 +63,30 @@ func (s *competitorSession) Delivered() uint64 { return s.delivered }
 func (s *competitorSession) StartWindow() int {
 	n := len(s.lane.sessions)
 	return (s.lane.window + n - 1) / n
+}
+
+// Remaining implements [group.Transit].
+func (s *competitorSession) Remaining(deliveryID uint64) int64 {
+	i := slices.IndexFunc(s.open, func(h *heldJob) bool { return h.HandOut == deliveryID })
+	if i < 0 {
+		return 0
+	}
+	return max(s.open[i].renewedUntil-s.x.w.now, 0).Microseconds()
+}
+
+// Uploading implements [group.Transit]. The workers send no replies.
+func (*competitorSession) Uploading() int64 { return 0 }
+
+// cutOff records that the session's claims may end without the worker's knowledge.
+func (s *competitorSession) cutOff() {
+	for _, h := range s.open {
+		h.lostWith, h.overslept = lostToFault, true
+	}
+}
+
+// notify sends a notice that changes nothing.
+func (s *competitorSession) notify() {
+	s.lane.toWorker(func() { s.x.client.groupChanged(s, s.joined.Resets, contestAckWait.Microseconds()) })
 }
 
 // Gone has nothing to do: the contest deletes no group.
@@ -81,6 +113,7 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 			return
 		}
 		h := &heldJob{Handed: it, modelDelivery: s.newDelivery(it, hand.Offer), job: j, session: s, resets: hand.Resets, reason: "no"}
+		h.assignedAt = x.w.now
 		h.sentAt, h.throttled, h.offered = x.c.d.now(), hand.Throttled, hand.Offer
 		x.c.report(s.group.deliver(j, h.modelDelivery, x.c.d.now()))
 		jobs = append(jobs, h)
@@ -88,8 +121,16 @@ func (s *competitorSession) Take(_ *host.Shard, hand *group.Hand) {
 	}
 	x.w.delivered += len(jobs)
 	s.open = append(s.open, jobs...)
-	offer := hand.Offer
-	s.lane.toWorker(func() { x.client.receive(jobs, offer) })
+	frames, err := s.encode(jobs)
+	x.c.report(err)
+	for _, f := range frames {
+		s.lane.bytes.sent += int64(len(f.Batch))
+	}
+	s.lane.toWorker(func() {
+		for _, f := range frames {
+			x.client.receive(f)
+		}
+	})
 }
 
 func (s *competitorSession) newDelivery(it group.Handed, offer bool) *modelDelivery {
@@ -98,7 +139,7 @@ func (s *competitorSession) newDelivery(it group.Handed, offer bool) *modelDeliv
 		attempt: it.Attempt, prefetched: it.Prefetched || offer, lostWith: x.lost, overslept: x.frozen(),
 		forgettable: func() bool { return !s.leads() || s.lane.proc.gate.failedWrites > failed },
 	}
-	if x.w.now < s.lane.cutUntil {
+	if x.w.now < s.lane.cutUntil || slices.Contains(s.lane.dismissed, s) {
 		delivery.lostWith, delivery.overslept = lostToFault, true
 	}
 	return delivery
@@ -117,17 +158,25 @@ func (s *competitorSession) confirm(h *heldJob, forgotten bool) {
 }
 
 // extend sends an extension. done runs in the worker.
-func (s *competitorSession) extend(jobs []*heldJob, done func(shard.Answer)) {
+func (s *competitorSession) extend(jobs []*heldJob, d time.Duration, done func(shard.Answer)) {
 	from := s
 	if s.x.c.sharded() { // only its handlers extend claims, which may be those of an earlier leader
 		from = jobs[0].session
 	}
-	e := group.Extension{Group: from.groupID, Resets: jobs[0].resets, Generation: from.generation}
+	e := group.Extension{Group: from.groupID, Resets: jobs[0].resets, Generation: from.generation, For: d.Microseconds()}
 	for _, h := range jobs {
 		e.Tokens = append(e.Tokens, group.Token{HandOut: h.HandOut, Offset: h.Offset})
 	}
 	s.lane.up.send(func() {
+		for _, h := range jobs {
+			h.extendedUntil = s.x.w.wall().Add(cmp.Or(d, contestAckWait))
+		}
 		s.post(func(to any) shard.Event { return &shard.ExtendClaims{To: to, Extension: e} }, func(a shard.Answer) {
+			for _, f := range a.Failed {
+				if h := jobs[f.Index]; h.settlements == 0 {
+					s.x.c.report(s.checkRefusal(h))
+				}
+			}
 			s.lane.toWorker(func() { done(a) })
 		})
 	})
@@ -145,6 +194,7 @@ func (s *competitorSession) settle(jobs []*heldJob, done func(shard.Answer)) {
 		for _, h := range jobs {
 			h.job.acked = h.job.acked || h.op == group.Ack
 			h.handedBack = h.op == group.Release || h.op == group.Postpone
+			h.settlements++
 			s.noteLateAck(h)
 		}
 		if s.leads() { // else the retries would fail every attempt to reopen the shard
@@ -160,9 +210,11 @@ func (s *competitorSession) settle(jobs []*heldJob, done func(shard.Answer)) {
 				switch {
 				case a.Err != nil:
 				case refused: // the claim had ended in another way
+					s.x.c.report(s.checkRefusal(h))
 					h.session.confirm(h, h.forgettable())
 				default:
 					s.x.w.settles++
+					h.accepted = true
 					h.session.confirm(h, false)
 				}
 			}
@@ -196,6 +248,9 @@ type sessionCredit struct{ *competitorSession }
 func (s sessionCredit) Take(n int) int {
 	n = max(min(n, s.lane.limit-s.lane.out()), 0)
 	if s.suspended || !slices.Contains(s.lane.sessions, s.competitorSession) {
+		n = 0
+	}
+	if b := &s.lane.bytes; b.limit != 0 && b.sent >= b.limit {
 		n = 0
 	}
 	s.out += n

@@ -43,8 +43,10 @@ func TestReplicatedQueueFollowsItsModel(t *testing.T) {
 }
 
 func TestShardedWorkersKeepTheirPromises(t *testing.T) {
-	runSeedsOf(t, Options{Sharded: true}, queueSeeds(10, 1000), anyPlan,
-		"stalled lanes", "broken lanes", "lanes that were left", "extended claims")
+	runSeedsOf(t, Options{Sharded: true}, queueSeeds(60, 1000), anyPlan,
+		"stalled lanes", "slow lanes", "broken lanes", "lanes that were left", "shards that left a lane", "extended claims",
+		"claims that a running handler took over", "batches of a loop", "deferred starts", "withdrawn extensions", "declined suspects",
+		"damaged frames", "undecodable records", "consumers that failed")
 }
 
 func TestShardedWorkersOfAClusterKeepTheirPromises(t *testing.T) {
