@@ -15,6 +15,7 @@ import (
 //  1. It learns of the throttle from a delivery.
 //  2. It sends each broker a capacity: the lane's own messages, plus as many as the application could start now.
 //  3. Several brokers may deliver for the same free handler. The consumer releases the surplus as it arrives.
+//  4. A broker that is always too late gets a turn; see turn.go.
 
 // capacity is [wire.Flow.Capacity]. The zero value leaves the limit to the broker.
 type capacity struct {
@@ -34,7 +35,7 @@ func (b *Buffer) noteThrottle(throttled bool) {
 	b.tellCapacity()
 }
 
-// tellCapacity must accompany every change of [Buffer.startable]. The writers run only after the current call.
+// tellCapacity must accompany every change of [Lane.startable]. The writers run only after the current call.
 func (b *Buffer) tellCapacity() {
 	if !b.throttled {
 		return
@@ -62,7 +63,7 @@ func (l *Lane) capacityNow(now time.Time) capacity {
 	if !b.throttled {
 		return capacity{}
 	}
-	claims := b.startable()
+	claims := l.wanted()
 	if l.expectsRedelivery(now) { // a running handler adopts those
 		for _, s := range l.shards {
 			claims += len(s.kept)
@@ -87,11 +88,13 @@ func (l *Lane) capacityNow(now time.Time) capacity {
 
 // enqueueStartable buffers as much of a delivery as can start now, and applies step 3 to the rest.
 func (b *Buffer) enqueueStartable(d *delivery) {
-	keep := b.startable()
+	keep := d.lane.startable()
 	if keep == 0 {
 		b.release(d)
+		d.lane.noteLoss(d.shard, d.arrived)
 		return
 	}
+	d.lane.noteWin(d.shard)
 	if keep += len(d.skipped); keep < d.left() {
 		surplus := *d
 		surplus.taken += keep

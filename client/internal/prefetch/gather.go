@@ -18,6 +18,8 @@ func (l *Lane) Gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 	b := l.b
 	l.awake = false
 	b.widen(now)
+	l.turn.endProbe(now)
+	b.startTurnClock(now)
 	limit := l.limitNow(now)
 	bytes, bytesDue := l.byteLimit(now)
 	capacity := l.capacityNow(now)
@@ -32,6 +34,7 @@ func (l *Lane) Gather(buf []byte, now time.Time) (_ []byte, at time.Time) {
 			if f == nil {
 				break
 			}
+			l.turn.beginProbe(f, now)
 			buf = appendSettle(buf, f)
 		}
 		at = sooner(at, b.book.Wake(s.id, now))

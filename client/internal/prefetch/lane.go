@@ -30,6 +30,8 @@ type Shard struct {
 	arrived    uint64        // the highest delivery number that this lane has read
 	clock      shardClock
 	extensions []*Extension // requests that are still to be sent
+	// losingSince is when its throttled deliveries began to find no handler, or zero. See turn.go.
+	losingSince time.Time
 	// kept holds, by offset, the messages in progress whose claims were lost with a lane. See keep.
 	kept map[uint64]*Claim
 }
@@ -75,6 +77,7 @@ type Lane struct {
 	starts  laneStarts
 	transit transit
 	bytes   laneBytes
+	turn    laneTurn
 }
 
 // Joined takes a broker's response to the join of the given shards. The lane is unused until [Lane.Start].
@@ -268,6 +271,7 @@ func (l *Lane) Lost(handled []*Claim) {
 		b.book.Lost(s.id)
 	}
 	l.shards, l.starts = nil, laneStarts{}
+	l.endTurn()
 	b.wakeWriters()
 }
 

@@ -71,7 +71,7 @@ type Shell interface {
 //   - The byte window limits what the brokers send; see window.go.
 //   - Isolation runs a suspect alone; see suspect.go.
 //   - Receipts keep claims from expiring on a slow link; see transit.go.
-//   - The capacity keeps a throttled group from delivering what would have to wait; see capacity.go.
+//   - The capacity keeps a throttled group from delivering what would have to wait; see capacity.go and turn.go.
 //   - The sweep releases deliveries that have waited too long; see sweep.go.
 //
 // They keep these invariants, of which the first four give Q2:
@@ -101,6 +101,7 @@ type Buffer struct {
 	bytes     byteWindow
 	starts    starts
 	isolation isolation
+	turns     turns
 
 	// unread pauses deliveries until the application reads again, after messages were released because it stopped.
 	unread    bool

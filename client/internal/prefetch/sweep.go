@@ -10,9 +10,10 @@ const surplusWait = 100 * time.Millisecond
 // Sweep does the work that no event triggers. It returns when to call it again, unless [Shell.WakeSweep] asks for
 // that earlier.
 func (b *Buffer) Sweep(now time.Time) time.Time {
-	b.tellCapacity() // the sweep may release messages, and forget expired ones
+	b.tellCapacity() // the sweep may release messages, forget expired ones, and end a turn
 	at := b.releaseOld(now)
 	at = sooner(at, b.decayStartWindow(now))
+	at = sooner(at, b.endLateTurn(now))
 	at = sooner(at, b.releaseUnwanted(now))
 	return sooner(at, b.advanceIsolation(now, b.running.prune(now)))
 }

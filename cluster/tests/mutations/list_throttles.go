@@ -46,6 +46,24 @@ func throttleDeliveryRules() []mutation {
 			caught: by("client/internal/prefetch", "TestWaitingReaderRaisesTheCapacity"),
 		},
 		{
+			name: "throttle-starves-a-far-broker",
+			why:  "A busy worker would run only the jobs of its nearest broker.",
+			file: "client/internal/prefetch/capacity.go",
+			old:  "\t\td.lane.noteLoss(d.shard, d.arrived)\n",
+			new:  "",
+
+			caught: by("client/internal/prefetch", "TestEveryShardOfAThrottledGroupGetsItsTurn"),
+		},
+		{
+			name: "throttle-keeps-a-handler-for-a-silent-broker",
+			why:  "One broker would stop the jobs of all shards.",
+			file: "client/internal/prefetch/sweep.go",
+			old:  "\tat = sooner(at, b.endLateTurn(now))\n",
+			new:  "",
+
+			caught: by("client/internal/prefetch", "TestEveryShardOfAThrottledGroupGetsItsTurn"),
+		},
+		{
 			name: "throttle-ends-with-its-consumers",
 			why:  "Q26: each receive of a gateway would get a new burst.",
 			file: "broker/group/registry.go",
