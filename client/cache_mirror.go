@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"strings"
 	"sync"
@@ -221,7 +222,8 @@ func (m *Mirror) Len() int {
 }
 
 // WaitFor waits until the mirror has at least the given version of a key. Pass it a version from
-// [Cache.Put], [Cache.Delete] or [Cache.Add] to read your own write.
+// [Cache.Put], [Cache.Delete] or [Cache.Add] to read your own write. If a restore has lost that
+// version, the error is [ErrCut].
 //
 //	version, err := k.Put(ctx, "checkout/new", []byte("on"))
 //	err = flags.WaitFor(ctx, "checkout/new", version)
@@ -233,9 +235,13 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 	for {
 		m.mu.Lock()
 		e, _ := entriesOf(m.tree).Get(key)
-		if m.next == nil && e.Version >= version || m.applied[ordinal] >= version {
+		if m.next == nil && e.Version == version {
 			m.mu.Unlock()
 			return nil
+		}
+		if reached := m.reached(ordinal, e); reached >= version {
+			m.mu.Unlock()
+			return m.checkPassed(ctx, key, version, reached)
 		}
 		if m.err != nil {
 			m.mu.Unlock()
@@ -252,6 +258,30 @@ func (m *Mirror) WaitFor(ctx context.Context, key string, version uint64) error 
 			return m.w.explain(ended(ctx, Refused, "mirror %s: wait for version %d of key %.200q", m.w.k.name, version, key))
 		}
 	}
+}
+
+// reached returns the version up to which a key, whose entry is e, is current. m.mu must be held.
+func (m *Mirror) reached(ordinal int, e mirrored) uint64 {
+	if m.next != nil { // a new snapshot is replacing e
+		return m.applied[ordinal]
+	}
+	return max(e.Version, m.applied[ordinal])
+}
+
+// minRestoredVersion is the year 2000 in microseconds. A restored shard continues at the time.
+const minRestoredVersion = 946_684_800_000_000
+
+// checkPassed returns [ErrCut] if the mirror has passed a version only because a restore has skipped it.
+func (m *Mirror) checkPassed(ctx context.Context, key string, version, reached uint64) error {
+	if reached < minRestoredVersion {
+		return nil
+	}
+	// Only the broker can tell a lost write from a delete, or from a write that was overwritten.
+	_, err := m.w.k.Get(ctx, key, AtLeast(version))
+	if errors.Is(err, ErrCut) || ctx.Err() != nil {
+		return err
+	}
+	return nil
 }
 
 // Err returns the error that stopped the mirror, or nil while it is running. A stopped mirror can

@@ -190,7 +190,8 @@ type getOption func(o *getOptions)
 func (f getOption) applyGet(o *getOptions) { f(o) }
 
 // AtLeast waits until the responding replica has the given version, which may come from a write to
-// any key in the same shard. Use it with [Stale] to read your own writes.
+// any key in the same shard. Use it with [Stale] to read your own writes. If a restore has lost that
+// version, the error is [ErrCut].
 func AtLeast(version uint64) GetOption { return getOption(func(o *getOptions) { o.atLeast = version }) }
 
 type listOption func(o *listOptions)

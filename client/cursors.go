@@ -113,7 +113,8 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 
 // CommitCursor moves a durable subscription forward to a token from [Subscription.Position], without
 // an open subscription. It creates missing cursors there, and never moves one back, so it is safe to
-// repeat. A subscription that holds the name ends with [ErrTakenOver].
+// repeat. A subscription that holds the name ends with [ErrTakenOver]. If the token follows records
+// that were lost, the cursor stops where they began.
 //
 // A credential that is limited to some keys must pass filters within its grant, such as [Keys]. If
 // the error has class [Unknown], some shards may have moved.

@@ -67,9 +67,13 @@ func (g *Getter) get(ctx context.Context, s Shard, f *wire.Get, onlyCached bool)
 }
 
 // Reached reports whether all records below an offset are committed, so that a Get need not wait.
-func Reached(s *host.Shard, atLeast uint64) bool { return s.View().Ceiling >= atLeast }
+func Reached(s *host.Shard, atLeast uint64) bool {
+	v := s.View()
+	return v.Ceiling >= atLeast && !v.LostVersion(atLeast)
+}
 
 // Await waits until everything below the Get's AtLeast is committed, as long as the Get allows and not longer than MaxWait.
+// It returns [code.Cut] if a restore has lost that version.
 func Await(ctx context.Context, s *host.Shard, f *wire.Get) error {
 	wait := MaxWait
 	if f.TimeoutMs > 0 {
@@ -77,7 +81,13 @@ func Await(ctx context.Context, s *host.Shard, f *wire.Get) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, wait, code.New(code.Timeout, "the shard did not reach offset %d within %v", f.AtLeast, wait))
 	defer cancel()
-	return s.Hub().Await(ctx, f.AtLeast)
+	if err := s.Hub().Await(ctx, f.AtLeast); err != nil {
+		return err
+	}
+	if s.View().LostVersion(f.AtLeast) {
+		return code.New(code.Cut, "version %d was lost in a restore or promotion: read without it", f.AtLeast)
+	}
+	return nil
 }
 
 // List returns the next keys that match a filter, up to the request's limit and the size of one

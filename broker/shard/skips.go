@@ -146,13 +146,25 @@ const minClockSkip = 946_684_800_000_000
 // inside it gets a false gap, but the same records.
 func (seq *sequencer) restoreSkips() (skips []batch.OffsetRange) {
 	for _, r := range seq.skips.ranges() {
-		newest := r.To == seq.cfg.SkipTo
-		earlier := minClockSkip <= r.To && r.To < seq.cfg.SkipTo
-		if newest || earlier {
+		if isRestoreSkip(r, seq.cfg.SkipTo) {
 			skips = append(skips, r)
 		}
 	}
 	return skips
+}
+
+// isRestoreSkip is the rule of [sequencer.restoreSkips]. skipTo is [Config.SkipTo].
+func isRestoreSkip(r batch.OffsetRange, skipTo uint64) bool {
+	newest := r.To == skipTo
+	earlier := minClockSkip <= r.To && r.To < skipTo
+	return newest || earlier
+}
+
+// LostVersion reports whether a key's version belongs to a record that a restore has lost.
+func (v View) LostVersion(version uint64) bool {
+	return slices.ContainsFunc(v.Skips(), func(r batch.OffsetRange) bool {
+		return r.From < version && version < r.To && isRestoreSkip(r, v.skipTo)
+	})
 }
 
 // CheckRestored returns [code.Cut] if a reader's position follows a record that a restore may have lost. It

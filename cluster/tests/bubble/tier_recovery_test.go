@@ -239,6 +239,10 @@ func TestRecoverIntoANewCluster(t *testing.T) {
 		if ack := must(a.client.Publisher("s").Publish(ctx, client.Record{}))(t); ack.Offset < 1<<40 {
 			t.Errorf("a new record has offset %d, which the old cluster may have used", ack.Offset)
 		}
+		must(a.api.Logs(control.PresetQueue).Create(ctx, "default", "default", control.LogSpec{Name: "lost"}))(t)
+		if ack := must(a.client.Publisher("lost").Publish(ctx, client.Record{}))(t); ack.Offset < 1<<40 {
+			t.Errorf("a new log starts at offset %d, which a lost log of that name may have used", ack.Offset)
+		}
 		a.settle()
 		if warnings := must(a.api.Status(ctx))(t).Warnings; len(warnings) > 0 {
 			t.Errorf("the status warns: %+v", warnings)

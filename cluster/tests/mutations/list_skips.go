@@ -196,6 +196,24 @@ func skipRules() []mutation {
 			caught: by("cluster/tests/bubble", "TestRecoverIntoANewCluster"),
 		},
 		{
+			name: "recovery-forgets-the-lost-logs",
+			why:  "D6: a log that is created again after a recovery would repeat its offsets.",
+			file: "controlplane/internal/coordinator/tier_recovery.go",
+			old:  "tx.NoteLostLogs()",
+			new:  "_ = tx",
+
+			caught: by("cluster/tests/bubble", "TestRecoverIntoANewCluster"),
+		},
+		{
+			name: "lost-version-is-reached",
+			why:  "D6: a read of at least a lost version would return an older value.",
+			file: "broker/cache/get.go",
+			old:  " && !v.LostVersion(atLeast)",
+			new:  "",
+
+			caught: by(restores, "TestReadOfALostVersionIsRefused"),
+		},
+		{
 			name: "uploaded-skip-goes-without-its-original",
 			why:  "T4: a prune would remove the only copy of the records before the skip.",
 			file: "broker/internal/tierwrite/recordless.go",

@@ -209,10 +209,14 @@ func (c *Coordinator) createRecovered(ctx context.Context, r *streamRecovery) er
 	}
 	_, err := c.store.CreatePlaced(ctx, r.log, func(tx *store.Tx) error {
 		decisions, err := c.recoveredShards(tx, r)
+		if err != nil {
+			return err
+		}
 		for _, d := range decisions {
 			tx.Assign(d.Assignment)
 		}
-		return err
+		tx.NoteLostLogs() // a catalog that has lost this stream may have lost other logs too
+		return nil
 	})
 	if errors.Is(err, catalog.ErrExists) { // the next request finds out whether it is this stream
 		return errPending

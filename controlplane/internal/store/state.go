@@ -37,8 +37,8 @@ type State struct {
 	readable           control.FormatRange // versions that the rows may have
 	// Transactions is set, permanently, at the first use of Kafka transactions.
 	Transactions bool
-	// LostLogs is set, permanently, once a restore, an unplanned promotion or a return to a snapshot may have
-	// lost logs. Every new log then skips offsets.
+	// LostLogs is set, permanently, once a restore, an unplanned promotion, a return to a snapshot or a
+	// recovery from the store has shown that logs may be lost. Every new log then skips offsets.
 	LostLogs bool
 	tenancy
 

@@ -124,6 +124,38 @@ func TestReaderInsideARestoresSkipIsTold(t *testing.T) {
 	})
 }
 
+func TestReadOfALostVersionIsRefused(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		p, ctx := startPrimary(t), t.Context()
+		kept := p.publish(cache, "kept") + 1
+		saved := p.saveBackup()
+		lost := p.publish(cache, "lost") + 1
+		p = p.replaceBy(saved)
+		k := p.client.Cache(cache)
+		mirror, err := k.Mirror(ctx)
+		must(t, err)
+		defer mirror.Close()
+		want := func(version uint64, want error) {
+			t.Helper()
+			if _, err := k.Get(ctx, "k", client.AtLeast(version)); !errors.Is(err, want) {
+				t.Errorf("a get of at least version %d returned %v, want %v", version, err, want)
+			}
+			if err := mirror.WaitFor(await.Within(t), "k", version); !errors.Is(err, want) {
+				t.Errorf("the mirror's wait for version %d returned %v, want %v", version, err, want)
+			}
+		}
+		want(kept, nil)
+		want(lost, client.ErrCut)
+		written := p.publish(cache, "new") + 1
+		want(written, nil)
+		want(kept, nil)
+		want(lost, client.ErrCut)
+		deleted, err := k.Delete(ctx, "k")
+		must(t, err)
+		must(t, mirror.WaitFor(await.Within(t), "k", deleted))
+	})
+}
+
 func TestImportedSkipIsNoLossAfterARestore(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		p := startPrimary(t)
