@@ -9,9 +9,13 @@
 // The package needs Postgres 13 or later, and imports no driver.
 package outbox
 
+// IDHeader is the header in which each record has its row's dedup_id. If a row is stored twice, both
+// records have the same value, so a worker deduplicates its effects by it.
+const IDHeader = "outbox-id"
+
 // Schema creates the table margay_outbox and its index, unless they exist. Run it in a migration,
-// because [Relay] never changes the table. The columns are a stable interface, so any program may
-// insert with plain SQL.
+// because [Relay] never changes the table. Running it again blocks no insert. The columns are a stable
+// interface, so any program may insert with plain SQL.
 const Schema = `CREATE TABLE IF NOT EXISTS margay_outbox (
     log        text COLLATE "C" NOT NULL,
     -- With a larger cache, a later transaction could get a lower id.
@@ -28,8 +32,10 @@ const Schema = `CREATE TABLE IF NOT EXISTS margay_outbox (
     PRIMARY KEY (log, id),
     CONSTRAINT log_is_a_name CHECK (
         log ~ '^([a-z0-9][a-z0-9._-]*/){0,2}[A-Za-z0-9._-]+$' AND length(log) <= 379),
+    -- The last KiB is for the dedup id and the record's framing.
     CONSTRAINT record_within_8_mib CHECK (
-        coalesce(octet_length(key), 0) + coalesce(octet_length(value), 0) <= 8388608),
+        coalesce(octet_length(key), 0) + coalesce(octet_length(value), 0)
+        + coalesce(octet_length(convert_to(headers::text, 'UTF8')), 0) <= 8387584),
     CONSTRAINT headers_are_an_object_of_strings CHECK (
         jsonb_typeof(headers) = 'object'
         AND NOT jsonb_path_exists(headers, 'strict $.* ? (@.type() != "string")', '{}', true)),
@@ -37,8 +43,10 @@ const Schema = `CREATE TABLE IF NOT EXISTS margay_outbox (
     CONSTRAINT priority_from_0_to_9 CHECK (priority BETWEEN 0 AND 9),
     CONSTRAINT not_before_is_reachable CHECK (not_before < 'infinity'),
     CONSTRAINT expires_after_not_before CHECK (expires > not_before),
-    CONSTRAINT dedup_id_of_1_to_128_bytes CHECK (octet_length(dedup_id) BETWEEN 1 AND 128),
+    CONSTRAINT dedup_id_of_1_to_128_bytes CHECK (octet_length(convert_to(dedup_id, 'UTF8')) BETWEEN 1 AND 128),
     CONSTRAINT created_is_finite CHECK (isfinite(created))
 );
-CREATE INDEX IF NOT EXISTS margay_outbox_waiting ON margay_outbox (log, id) WHERE error IS NULL;
+-- CREATE INDEX IF NOT EXISTS would lock the table even if the index exists.
+DO $$ BEGIN IF to_regclass(quote_ident(current_schema()) || '.margay_outbox_waiting') IS NULL THEN
+    CREATE INDEX margay_outbox_waiting ON margay_outbox (log, id) WHERE error IS NULL; END IF; END $$;
 `

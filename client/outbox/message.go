@@ -19,7 +19,8 @@ type Message struct {
 	Key []byte
 	// Value is the payload. Nil is a tombstone, which differs from an empty value.
 	Value []byte
-	// Headers must be UTF-8 without zero bytes, or the insert fails. The record has them sorted by name.
+	// Headers must be UTF-8 without zero bytes that the database's encoding can store, or the insert fails.
+	// The record has them and [IDHeader], sorted by name.
 	Headers map[string]string
 	// Priority is from 0 to 9. Consumer groups deliver higher priorities first.
 	Priority uint8
@@ -31,12 +32,14 @@ type Message struct {
 	Expires time.Time
 	// NoTTL stores a value without expiry, overriding a cache's default TTL. It applies if Expires is zero.
 	NoTTL bool
-	// DedupID, of up to 128 bytes, becomes the record's dedup id. The default is a random UUID.
+	// DedupID, of up to 128 bytes, becomes the record's dedup id and its [IDHeader]. The default is a random UUID.
 	DedupID string
 }
 
+// insertSQL takes text as bytes, because the connection's encoding may not be UTF-8.
 const insertSQL = `INSERT INTO margay_outbox (log, key, value, headers, priority, not_before, expires, dedup_id)
-VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8, gen_random_uuid()::text))`
+VALUES ($1, $2, $3, convert_from($4::bytea, 'UTF8')::jsonb, $5, $6, $7,
+    coalesce(convert_from($8::bytea, 'UTF8'), gen_random_uuid()::text))`
 
 // Insert returns the statement that inserts the message, and its arguments. They suit any Postgres
 // driver. Execute the statement in the application's transaction:
@@ -54,11 +57,11 @@ func (m Message) Insert() (query string, args []any) {
 		m.Log,
 		nullUnless(m.Key != nil, m.Key),
 		nullUnless(m.Value != nil, m.Value),
-		nullUnless(len(m.Headers) > 0, jsonObject(m.Headers)),
+		nullUnless(len(m.Headers) > 0, []byte(jsonObject(m.Headers))),
 		int64(m.Priority),
 		nullUnless(!m.NotBefore.IsZero(), m.NotBefore),
 		nullUnless(!m.Expires.IsZero(), m.Expires),
-		nullUnless(m.DedupID != "", m.DedupID),
+		nullUnless(m.DedupID != "", []byte(m.DedupID)),
 	}
 }
 

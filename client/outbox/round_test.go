@@ -18,11 +18,12 @@ const testLog = "default/default/events"
 // publishRows publishes n rows of the given size as a new relay does. Each call uses the same dedup ids.
 func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size int) (stored int) {
 	t.Helper()
+	r := &round{publisher: newPublisher(c, testLog)}
 	var rows []*row
 	for i := range n {
-		rows = append(rows, &row{size: size, record: client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}})
+		rec := client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}
+		rows = append(rows, &row{position: position{shard: r.shardOf(ctx, []byte(rec.DedupID))}, size: size, record: rec})
 	}
-	r := &round{publisher: newPublisher(c, testLog)}
 	r.publish(ctx, rows)
 	for _, row := range rows {
 		if row.state == acknowledged {

@@ -25,11 +25,29 @@ const (
 	rejected                     // can never be published
 )
 
+// noKey is the key of a row that has none.
+const noKey = 0
+
+// position is what a round knows of a row before it reads the contents.
+type position struct {
+	id int64
+	// key is a hash that is valid for one round. If two keys share it, they are only published in order.
+	key   uint64
+	shard uint32
+}
+
+// identity recognizes a row in another round. A restored database repeats ids.
+type identity struct {
+	id, created int64
+	dedupID     string
+}
+
 // row is one row of the table during a round.
 type row struct {
-	id    int64
+	position
 	state rowState
 	err   error // why the row was rejected, or why it still waits; nil if it was not tried
+	late  bool  // the round had no time left to try it
 
 	record client.Record
 	size   int // bytes of the record's contents
@@ -37,9 +55,14 @@ type row struct {
 	due, expiry time.Time
 }
 
+func (r *row) identity() identity {
+	return identity{r.id, r.record.Timestamp.UnixMicro(), r.record.DedupID}
+}
+
 // columns is a row of [readSQL].
 type columns struct {
 	id, priority int64
+	fits         bool          // the row is within the round's limit of bytes
 	size         sql.NullInt64 // NULL if the headers are malformed
 	key, value   sql.Null[[]byte]
 	headers      sql.NullString
@@ -47,23 +70,23 @@ type columns struct {
 	// These are Unix times in seconds, and may be infinite. now is the database's clock.
 	created, notBefore, now float64
 	expires                 sql.NullFloat64 // NULL leaves the lifetime to the log
+	// arrived is after the database read its clock, so the row is neither due nor expired too early.
+	arrived time.Time
 }
 
 // maxTimestamp bounds a record's timestamp in seconds, so that its microseconds fit an int64.
 const maxTimestamp = 9e12
 
-// row converts the columns, which arrived at the given time. That is after the database read its clock,
-// so the row is neither due nor expired too early.
-func (c *columns) row(arrived time.Time) *row {
-	r := &row{id: c.id}
+// fill gives a row its record, or the state of a row that has none.
+func (c *columns) fill(r *row) {
 	if c.expires.Valid && c.expires.Float64 <= c.now {
 		r.state = expired
-		return r
+		return
 	}
 	headers, err := c.check()
 	if err != nil {
 		r.state, r.err = rejected, err
-		return r
+		return
 	}
 	r.record = client.Record{
 		Key: bytesOrNil(c.key), Value: bytesOrNil(c.value), Headers: headers, Priority: uint8(c.priority),
@@ -71,16 +94,15 @@ func (c *columns) row(arrived time.Time) *row {
 	}
 	r.size = int(c.size.Int64)
 	if c.notBefore > c.now {
-		r.due = arrived.Add(c.until(c.notBefore))
+		r.due = c.arrived.Add(c.until(c.notBefore))
 	}
 	switch {
 	case !c.expires.Valid: // the publisher applies a cache's default TTL
 	case c.withinReach(c.expires.Float64):
-		r.expiry = arrived.Add(c.until(c.expires.Float64))
+		r.expiry = c.arrived.Add(c.until(c.expires.Float64))
 	default: // a later time, such as infinity or the year 9999, means never
 		r.record = r.record.With(client.NoTTL())
 	}
-	return r
 }
 
 // check returns the row's headers, or the reason why the row is no record. The client checks the rest.
@@ -98,20 +120,23 @@ func (c *columns) check() ([]client.Header, error) {
 		return nil, code.New(code.BadRequest, "created is out of range")
 	case !c.withinReach(c.notBefore):
 		return nil, code.New(code.BadRequest, "not_before is more than 285 years away")
-	case !c.headers.Valid:
-		return nil, nil
 	}
-	return decodeHeaders(c.headers.String)
+	return c.decodeHeaders()
 }
 
-func decodeHeaders(object string) (headers []client.Header, _ error) {
-	var values map[string]string
-	if err := json.Unmarshal([]byte(object), &values); err != nil {
+// decodeHeaders returns the row's headers and [IDHeader], sorted by name.
+func (c *columns) decodeHeaders() (headers []client.Header, _ error) {
+	if !c.headers.Valid {
+		return []client.Header{{Key: IDHeader, Value: []byte(c.dedupID)}}, nil
+	}
+	values := map[string]string{}
+	if err := json.Unmarshal([]byte(c.headers.String), &values); err != nil {
 		return nil, code.New(code.BadRequest, "decode headers: %w", err)
 	}
 	if _, ok := values[batch.DedupHeader]; ok {
 		return nil, code.New(code.BadRequest, "the header name %s is reserved: set dedup_id instead", batch.DedupHeader)
 	}
+	values[IDHeader] = c.dedupID // the row's own value may be a copy from the job that has inserted it
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		headers = append(headers, client.Header{Key: name, Value: []byte(values[name])})
 	}

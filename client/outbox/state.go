@@ -54,17 +54,17 @@ func (s *State) polled(waiting []string, err error) {
 	maps.DeleteFunc(s.logs, func(log string, _ error) bool { return !slices.Contains(waiting, log) })
 }
 
-// finished records the outcome of a log's round.
-func (s *State) finished(log string, o outcome) {
+// finished records a log's round, and the failure for which rows of the log still wait.
+func (s *State) finished(log string, settled int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case o.err != nil:
+	case err != nil:
 		if s.logs == nil {
 			s.logs = map[string]error{}
 		}
-		s.logs[log] = o.err
-	case o.settled > 0: // a round that left the log to another relay proves nothing
+		s.logs[log] = err
+	case settled > 0: // a round that left the log to another relay proves nothing
 		delete(s.logs, log)
 	}
 }

@@ -39,22 +39,24 @@ func TestOnlyCommittedRowsArePublished(t *testing.T) {
 func TestRowsOfAKilledRelayAreStoredOnce(t *testing.T) {
 	r := newRig(t)
 	r.insert(event("k", "job"))
-	r.pauseBefore(deleting).kill()
+	r.pauseBefore(committing).kill()
 	r.expectCount("true", 1)
 	r.insert(event("k", "next"))
 	r.drain()
 	r.expectValues("events", "job", "next")
 }
 
-func TestRelayThatLosesPostgresResumes(t *testing.T) {
+func TestRelayThatLosesPostgresResumesAndRepeatsNothing(t *testing.T) {
 	r := newRig(t)
 	r.insert(event("k", "job"))
-	paused := r.pauseBefore(deleting)
+	paused := r.pauseBefore(committing)
 	r.exec(`SELECT pg_terminate_backend($1)`, int(paused.conn.PgConn().PID()))
+	r.expectValues("events", "job")
+	r.forgetEvents() // as if Postgres stayed down for longer than the dedup window
 	paused.resume()
 	paused.wait()
 	r.expectCount("true", 0)
-	r.expectValues("events", "job")
+	r.expectValues("events")
 }
 
 func TestStoppedRelaySettlesItsPublishes(t *testing.T) {
@@ -118,7 +120,7 @@ func TestRowsAreStoredTwiceIfNoRelayReturnsInTheWindow(t *testing.T) {
 	r := newRig(t)
 	r.stream(admin.StreamSpec{Name: "brief", DedupWindow: new(control.Duration(time.Second))})
 	r.fill("brief", 1100)
-	r.pauseBefore(deleting).kill()
+	r.pauseBefore(committing).kill()
 	first := records(t, r.client, "brief")
 	if len(first) == 0 || len(first) > 1000 {
 		t.Fatalf("one round published %d rows", len(first))
@@ -128,7 +130,11 @@ func TestRowsAreStoredTwiceIfNoRelayReturnsInTheWindow(t *testing.T) {
 	r.drain()
 	all, ids := records(t, r.client, "brief"), map[string]bool{}
 	for _, rec := range all {
-		ids[rec.DedupID] = true
+		for _, h := range rec.Headers { // which workers in every language can read
+			if h.Key == "outbox-id" && string(h.Value) == rec.DedupID {
+				ids[rec.DedupID] = true
+			}
+		}
 	}
 	if len(ids) != 1100 || len(all) != 1100+len(first) {
 		t.Errorf("%d records with %d ids, want 1100 and %d repeats", len(all), len(ids), len(first))

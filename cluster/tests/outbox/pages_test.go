@@ -41,7 +41,7 @@ func (p *pageCounter) fetched(conn *pgx.Conn) (pages int) {
 }
 
 func (p *pageCounter) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
-	for _, name := range []string{listing, reading, deleting} {
+	for _, name := range []string{listing, fetching, reading, deleting} {
 		if strings.Contains(data.SQL, name) {
 			return context.WithValue(ctx, countedKey{}, countedStatement{name, p.fetched(conn)})
 		}
@@ -54,7 +54,7 @@ func (p *pageCounter) TraceQueryEnd(ctx context.Context, conn *pgx.Conn, _ pgx.T
 		pages := p.fetched(conn) - s.before
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if polls := p.pages[listing]; s.name == reading && !p.hasRead {
+		if polls := p.pages[listing]; s.name == fetching && !p.hasRead {
 			// Earlier polls may have walked the backlog while it was uncommitted.
 			p.pages[listing], p.hasRead = polls[max(0, len(polls)-1):], true
 		}
@@ -95,12 +95,13 @@ func TestRoundTouchesFewPagesOfABacklog(t *testing.T) {
 			r.exec(`INSERT INTO margay_outbox (log, value, error)
 				SELECT 'events', lpad('', 128, '0')::bytea, CASE WHEN i <= $1 THEN 'error' END FROM generate_series(1, $2::int) i`,
 				rejected, max(backlog, rejected+2000))
-			deletes, reads, polls := counter.take(deleting, 1), counter.take(reading, 1), counter.take(listing, 1)
+			deletes, reads := counter.take(deleting, 1), counter.take(reading, 1)
+			fetches, polls := counter.take(fetching, 1), counter.take(listing, 1)
 			relay.cancel()
 			relay.wait()
-			t.Logf("pages of a poll: %d, a read: %d, a delete: %d", polls[0], reads[0], deletes[0])
-			// 1,000 rows fill 30 pages. A delete counts an index probe and a page for each row.
-			if polls[0] > 20 || reads[0] == 0 || reads[0] > 60 || deletes[0] > 5000 {
+			t.Logf("pages of a poll: %d, a fetch: %d, a read: %d, a delete: %d", polls[0], fetches[0], reads[0], deletes[0])
+			// 1,000 rows fill 30 pages. A read or a delete counts an index probe and pages for each row.
+			if polls[0] > 20 || fetches[0] == 0 || fetches[0] > 60 || reads[0] > 5000 || deletes[0] > 5000 {
 				t.Errorf("the relay has scanned the backlog")
 			}
 		})

@@ -267,9 +267,12 @@ const (
 	locking  = "pg_try_advisory_xact_lock"
 	reading  = "AS total"
 	deleting = "DELETE FROM"
+	fetching = "FETCH"
+	// committing is the commit of a round that has deleted rows.
+	committing = "commit"
 )
 
-// beforeStatement is a tracer that runs on the relay's goroutine before each of its statements.
+// beforeStatement is a tracer that runs before each of its statements.
 type beforeStatement func(conn *pgx.Conn, sql string)
 
 func (f beforeStatement) TraceQueryStart(ctx context.Context, conn *pgx.Conn, data pgx.TraceQueryStartData) context.Context {
@@ -291,7 +294,14 @@ func (r *rig) pauseBefore(statement string) pausedRelay {
 	r.t.Helper()
 	reached, resumed := make(chan *pgx.Conn, 1), make(chan struct{})
 	var paused atomic.Bool
+	var deleter atomic.Pointer[pgx.Conn]
 	db := open(r.t, r.url, beforeStatement(func(conn *pgx.Conn, sql string) {
+		if strings.Contains(sql, deleting) {
+			deleter.Store(conn)
+		}
+		if statement == committing && conn != deleter.Load() {
+			return
+		}
 		if strings.Contains(sql, statement) && !paused.Swap(true) {
 			reached <- conn
 			<-resumed

@@ -34,7 +34,7 @@ func checkRecords(t *testing.T, r *rig) {
 	began := time.Now()
 	r.insert(
 		outbox.Message{
-			Log: "events", Key: []byte{0, 255}, Value: []byte(odd), Headers: map[string]string{odd: odd, "a": ""}, Priority: 9,
+			Log: "events", Key: []byte{0, 255}, Value: []byte(odd), Headers: map[string]string{odd: odd, "a": "", "outbox-id": "copied"}, Priority: 9,
 			NotBefore: began.Add(time.Hour), Expires: began.Add(2 * time.Hour), DedupID: odd,
 		},
 		outbox.Message{Log: "events", Key: []byte{}, Value: []byte{}, NotBefore: began.Add(-time.Hour)},
@@ -51,7 +51,7 @@ func checkRecords(t *testing.T, r *rig) {
 
 	got := records(t, r.client, "events")
 	full, elapsed := got[0], time.Since(began)
-	headers := []client.Header{{Key: odd, Value: []byte(odd)}, {Key: "a", Value: []byte{}}}
+	headers := []client.Header{{Key: odd, Value: []byte(odd)}, {Key: "a", Value: []byte{}}, {Key: "outbox-id", Value: []byte(odd)}}
 	if string(full.Key) != "\x00\xff" || fmt.Sprint(full.Headers) != fmt.Sprint(headers) || full.Priority != 9 || full.DedupID != odd {
 		t.Errorf("the full record is %+v", full)
 	}
@@ -80,8 +80,9 @@ type badRow struct {
 
 var badRows = []badRow{
 	{"value", `convert_to(repeat('x', 17 << 20), 'UTF8')`, true, "too_large"},
-	{"value", `convert_to(repeat('x', (8 << 20) - 40), 'UTF8')`, false, "too_large"}, // fits only without its framing
-	{"headers", `jsonb_build_object('a', repeat(chr(1), 9 << 20))`, false, "too_large"},
+	{"value", `convert_to(repeat('x', (8 << 20) - 40), 'UTF8')`, true, "too_large"}, // fits only without its framing
+	{"value", `convert_to(repeat('x', 8 << 20), 'UTF8')`, true, "too_large"},
+	{"headers", `jsonb_build_object('a', repeat('x', 9 << 20))`, true, "too_large"},
 	{"headers", `(SELECT jsonb_object_agg(i, 'x'::text) FROM generate_series(1, 65) i)`, false, "too_large"},
 	{"headers", `'[]'`, true, "object of strings"},
 	{"headers", `'null'`, true, "object of strings"},
@@ -190,7 +191,7 @@ func TestClearingAnErrorRetriesTheRow(t *testing.T) {
 func TestRoundReadsAtMost16MiB(t *testing.T) {
 	r := newRig(t)
 	r.exec(`INSERT INTO margay_outbox (log, value) SELECT 'events', convert_to(repeat('x', 6 << 20), 'UTF8') FROM generate_series(1, 3)`)
-	paused := r.pauseBefore(deleting)
+	paused := r.pauseBefore(committing)
 	if n := len(records(t, r.client, "events")); n > 2 {
 		t.Errorf("one round published %d rows of 6 MiB", n)
 	}
