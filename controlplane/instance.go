@@ -57,7 +57,7 @@ type InstanceConfig struct {
 	PostgresFile string
 	// Joined replaces those three on a joined node. Certs then needs no secret, and there is no admin key.
 	Joined *MemberConfig
-	// HealAfter is how long a broker may be down before its copies are rebuilt on others.
+	// HealAfter is how long a broker may be down or full before its copies are rebuilt on others.
 	// RebalanceAfter is how long all brokers must have been up before an automatic rebalance. For
 	// both, zero selects the default and a negative value means never.
 	HealAfter, RebalanceAfter time.Duration

@@ -217,6 +217,31 @@ func TestZoneOutageFillsNoDisk(t *testing.T) {
 	})
 }
 
+func TestCopiesLeaveADiskThatAnotherProgramFills(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startZoned(t, b, 4)
+		x.fix(25)
+		// Broker b2 is alone in its zone, so a rebalance leaves its copies in place.
+		disk, remaining := x.nodes["b2"].disk, len(x.publishers)
+		for end := time.Now().Add(zonedHealAfter + 40*time.Second); remaining > 0; {
+			if time.Now().After(end) {
+				t.Fatalf("b2 keeps %d copies; moves: %+v", remaining, must(x.api.Moves(t.Context()))(t))
+			}
+			for range 50 { // the program takes whatever is freed
+				disk.SetCapacity(disk.Used() + zonedReserve/4)
+				time.Sleep(20 * time.Millisecond)
+			}
+			remaining = 0
+			for i := range x.publishers {
+				if slices.Contains(must(x.api.Shards(t.Context(), "default", "default", fmt.Sprint("s", i)))(t)[0].Replicas, "b2") {
+					remaining++
+				}
+			}
+		}
+		x.publishFor(2*time.Second, zonedLimit)
+	})
+}
+
 func TestDrainSpreadsOverFullDisks(t *testing.T) {
 	fewSeeds(t, func(t *testing.T, b *Bubble) {
 		x := startZoned(t, b, 6)

@@ -61,6 +61,26 @@ func plannerRules() []mutation {
 			caught: by(coordinator, "TestFilledDestinationRestsLongerEachTime"),
 		},
 		{
+			name: "keep-a-copy-on-a-full-disk", why: "The shard would stay under-replicated.",
+			file: placement + "/plan.go", old: "!s.InMemory && p.Overdue(b.FullFor)", new: "false",
+			caught: model,
+		},
+		{
+			name: "heal-in-any-order", why: "Small copies would take the only disk that fits a large one.",
+			file: placement + "/repair.go", old: ", cmp.Compare(y.Bytes, x.Bytes))", new: ")",
+			caught: model,
+		},
+		{
+			name: "book-no-space-for-a-waiting-heal", why: "Small copies would take the space while its leader is busy.",
+			file: placement + "/repair.go", old: "books := reason == control.MoveHeal && s.Bytes > 0", new: "books := false",
+			caught: by(placement, "TestSmallHealsLeaveTheSpaceForALargeOne"),
+		},
+		{
+			name: "refill-a-flapping-disk", why: "Its copies would move back and forth.",
+			file: placement + "/space.go", old: "!to.RecentlyFull && ", new: "",
+			caught: by(coordinator, "TestFullMemberIsHealedOnceIfItsDiskFlaps"),
+		},
+		{
 			name: "level-leaders-out-of-their-rack", why: "The leaders would move back and forth.",
 			file: placement + "/balance.go", old: "if s.inLeaderRack(from.broker) && !s.inLeaderRack(m) {", new: "if false {",
 			caught: by(placement, "TestLeadersGatherInTheirRack"),

@@ -8,6 +8,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -81,6 +82,29 @@ type report struct {
 	head     store.Head
 	received time.Time
 	since    time.Time // start of the unbroken series of heartbeats that this one belongs to
+
+	fullSince time.Time // start of the series of heartbeats with a full disk; zero if this one has space
+	overdueAt time.Time // latest heartbeat by which the disk had been full for [placement.Policy.HealAfter]
+}
+
+// noteFullDisk continues the history of the broker's disk from its previous report. A restart or a
+// lost heartbeat does not interrupt it, because neither frees space.
+func (r *report) noteFullDisk(old *report, policy placement.Policy) {
+	r.overdueAt = old.overdueAt
+	if !r.unfit() || r.Status == nil || !r.Status.Disk.Full {
+		return
+	}
+	r.fullSince = cmp.Or(old.fullSince, r.received)
+	if policy.Overdue(r.fullFor()) {
+		r.overdueAt = r.received
+	}
+}
+
+func (r *report) fullFor() time.Duration {
+	if r.fullSince.IsZero() {
+		return 0
+	}
+	return r.received.Sub(r.fullSince)
 }
 
 func (r *report) unfit() bool { return r.Unfit != "" || r.Stopping }
@@ -122,6 +146,7 @@ func (c *Coordinator) receive(r report) {
 	if old.Incarnation == r.Incarnation && old.unfit() == r.unfit() && r.received.Sub(old.received) < brokerapi.HeartbeatLife {
 		r.since = old.since
 	}
+	r.noteFullDisk(&old, c.Policy)
 	c.reports[r.Node] = r
 	delete(c.denials, r.Node)
 	c.traffic.Add(r.Node, r.Status, r.received)
@@ -230,11 +255,13 @@ func (c *Coordinator) presence(st *store.State, all, live fleet) map[string]plac
 	storeWorks := live.anyHasStore()
 	for id, n := range st.Nodes {
 		b := placement.Broker{ID: id, Rack: n.Rack, Draining: n.Draining, Volume: all[id].Volume}
+		b.RecentlyFull = time.Since(all[id].overdueAt) < fullDiskPause
 		if r, up := live[id]; up {
 			cutOff := suspects[id] && len(r.Unreachable) > 0
 			b.Up, b.For, b.Unfit = true, time.Since(r.since), r.unfit() || cutOff
 			b.WrongClock = election.WrongClock(&r.Heartbeat) && !r.Stopping && !cutOff
 			b.Free, b.FreeKnown = r.freeSpace()
+			b.FullFor = r.fullFor()
 			b.LacksStore = !live.hasStore(id)
 			b.LostStore = storeWorks && r.storeAccess() == brokerapi.StoreLost
 		} else if suspects[id] && !c.expected(n) {

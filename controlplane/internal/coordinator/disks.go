@@ -26,6 +26,9 @@ const (
 	minRest, maxRest = time.Minute, time.Hour
 	// reliefPause is the time between two rebalances for full disks. It lets a cancellation last.
 	reliefPause = 5 * time.Minute
+	// fullDiskPause is how long a disk that was full for too long gets no copy from an automatic
+	// rebalance. If it fills again and again, its copies therefore leave once.
+	fullDiskPause = time.Hour
 )
 
 // warningDiskSpace is the [control.StatusWarning.Name] for repairs that wait for disk space.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/controlplane/leaderrack"
@@ -149,6 +150,60 @@ func TestFullDiskSchedulesARebalance(t *testing.T) {
 		head := r.store.Head()
 		if r.run(400); r.store.Head() != head {
 			t.Error("the catalog changed after the relief")
+		}
+	})
+}
+
+// fill lets another program take all of a broker's free space, or release it.
+func (r *rig) fill(node string, full bool) {
+	n := r.nodes[node]
+	n.disk, n.unfit = 20*gib, ""
+	if full {
+		n.disk, n.unfit = -1, "the disk is full"
+	}
+}
+
+func TestFullMemberIsHealedOnceIfItsDiskFlaps(t *testing.T) {
+	withDisks(t, control.Log{}, func(r *rig) {
+		flap := func(seconds int) {
+			r.fill("b3", true)
+			r.run(seconds)
+			r.fill("b3", false)
+			r.run(20)
+		}
+		flap(50)
+		flap(50)
+		r.settle(10, 10, 10, 0) // it was never full for a minute
+
+		r.fill("b3", true)
+		r.run(62)
+		r.settle(10, 10, 0, 10)
+		r.Policy.RebalanceAfter = 1
+		for range 2 {
+			flap(70)
+			r.settle(10, 10, 0, 10)
+		}
+
+		time.Sleep(fullDiskPause)
+		r.run(10)
+		r.settle()
+		if r.copiesOn("b3") == 0 {
+			t.Error("b3 gets no copies although its disk has had space for an hour")
+		}
+	})
+}
+
+func TestRequestedRebalanceUsesADiskThatWasFull(t *testing.T) {
+	withDisks(t, control.Log{}, func(r *rig) {
+		r.fill("b3", true)
+		r.run(62)
+		r.settle(10, 10, 0, 10)
+		r.fill("b3", false)
+		r.run(5)
+		r.must(r.Rebalance(r.ctx))
+		r.settle()
+		if r.copiesOn("b3") == 0 {
+			t.Error("b3 gets no copies")
 		}
 	})
 }

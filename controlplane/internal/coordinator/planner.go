@@ -73,8 +73,8 @@ func (c *Coordinator) measureAndPlan(ctx context.Context, away []string) (p plan
 func (c *Coordinator) plan(away []string) (p plan, nowAway []string) { return c.planWith(away, true) }
 
 // planWith computes the next changes. The catalog is locked only while the input is copied, so that
-// elections need not wait. Away lists the brokers that were last seen down or unfit, and as NAME/store
-// those that had lost the store.
+// elections need not wait. Away lists the brokers that were last seen down or unfit, as NAME/store
+// those that had lost the store, and as NAME/disk those that were [placement.Broker.RecentlyFull].
 func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway []string) {
 	var cluster placement.Cluster
 	c.store.Cached(func(st *store.State) {
@@ -92,6 +92,11 @@ func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway 
 		case b.LostStore || hadLost && (b.LacksStore || !b.Up):
 			nowAway = append(nowAway, b.ID+"/store")
 		case hadLost:
+			p.returned = true
+		}
+		if b.RecentlyFull {
+			nowAway = append(nowAway, b.ID+"/disk")
+		} else if slices.Contains(away, b.ID+"/disk") {
 			p.returned = true
 		}
 	}
@@ -172,6 +177,7 @@ func (s *clusterState) cluster() placement.Cluster {
 	if r := s.Meta.Rebalance; r != nil {
 		if c.Rebalance = r.Requested || c.RebalanceAfter > 0; r.Requested {
 			c.RebalanceAfter = 0
+			c.Requested = true
 		}
 		for _, ref := range r.Exempt {
 			exempt[ref] = true

@@ -178,6 +178,9 @@ func (b *balancer) spreadRacks(shards []*shard) {
 			continue
 		}
 		allowed := func(n *peer) bool {
+			if n.RecentlyFull {
+				return false
+			}
 			return better(n.rack) && s.fits(n.broker, b.MaxFill) && s.suits(n.broker) && !slices.Contains(s.target, n.broker)
 		}
 		if to := b.emptiest(allCopies, allowed); to != nil {

@@ -15,8 +15,8 @@ import (
 
 // Policy sets when shards move, and how many at once.
 type Policy struct {
-	// HealAfter is how long a broker may be down before its copies are rebuilt elsewhere. Zero
-	// means never.
+	// HealAfter is how long a broker may be down, or its disk full, before its copies are rebuilt
+	// elsewhere. Zero means never.
 	HealAfter time.Duration
 	// RebalanceAfter is how long all brokers must have been up before a rebalance starts.
 	RebalanceAfter time.Duration
@@ -28,7 +28,10 @@ type Policy struct {
 }
 
 // Absent reports whether a broker has been down for too long.
-func (p Policy) Absent(b Broker) bool { return b.Down && p.HealAfter > 0 && b.For >= p.HealAfter }
+func (p Policy) Absent(b Broker) bool { return b.Down && p.Overdue(b.For) }
+
+// Overdue reports whether a broker that has taken no writes for d should lose its copies.
+func (p Policy) Overdue(d time.Duration) bool { return p.HealAfter > 0 && d >= p.HealAfter }
 
 // retargetAfter is how long a broker may be down before a copy that it has yet to receive goes to
 // another one. It allows for a restart.
@@ -54,6 +57,11 @@ type Broker struct {
 	Arrived, Left int64
 	Volume        string // equal for brokers that share a file system; empty if unknown
 	Resting       bool   // a move has recently filled its disk, so it takes no copies
+
+	FullFor time.Duration // how long it has been unfit with a full disk; zero if it has space
+	// RecentlyFull means that FullFor was [Policy.Overdue] not long ago. An automatic rebalance gives
+	// the broker no copies, which the next heal might take away again.
+	RecentlyFull bool
 }
 
 // Shard is a shard and the number of copies that it should have.
@@ -79,6 +87,7 @@ type Cluster struct {
 	Brokers   []Broker
 	Shards    []Shard
 	Rebalance bool // a rebalance is due
+	Requested bool // an operator has asked for that rebalance
 }
 
 // Goal is a move that a shard needs.
@@ -192,6 +201,9 @@ func newPlanner(c Cluster) *planner {
 			racks[b.Rack] = p.racks
 			p.racks++
 		}
+		if c.Requested { // the operator may know that the disk has been mended
+			b.RecentlyFull = false
+		}
 		p.byID[b.ID] = &broker{Broker: b, rack: racks[b.Rack]}
 		p.brokers = append(p.brokers, p.byID[b.ID])
 	}
@@ -258,6 +270,9 @@ func (p *planner) nextLeader(s *shard) *broker {
 
 // absent reports whether a broker's copies should be given up.
 func (p *planner) absent(b *broker) bool { return b.removed || p.Absent(b.Broker) }
+
+// starved reports whether a full disk has kept writes from the shard's copy on b for too long.
+func (p *planner) starved(s *shard, b *broker) bool { return !s.InMemory && p.Overdue(b.FullFor) }
 
 func (s *shard) liveCopies() (n int) {
 	for _, b := range s.intact {

@@ -11,14 +11,15 @@ import (
 )
 
 // lookahead bounds the repairs per leader that get a destination although they cannot start yet.
-// Choosing one takes a pass over all brokers.
+// Choosing one takes a pass over all brokers. Heals that need disk space get one regardless.
 const lookahead = 8
 
 // repair plans the moves that are not optional, starting with the shards that lack most copies.
+// Among those, the largest is placed first, because it has the fewest disks to choose from.
 func (p *planner) repair() {
 	needy := slices.DeleteFunc(slices.Clone(p.shards), func(s *shard) bool { return p.cause(s) == "" })
 	slices.SortStableFunc(needy, func(x, y *shard) int {
-		return cmp.Compare(x.liveCopies()-x.members, y.liveCopies()-y.members)
+		return cmp.Or(cmp.Compare(p.missing(y), p.missing(x)), cmp.Compare(y.Bytes, x.Bytes))
 	})
 	for _, s := range needy {
 		reason := p.cause(s)
@@ -26,14 +27,17 @@ func (p *planner) repair() {
 			p.retarget(s, reason)
 			continue
 		}
-		waiting := s.stalled()
-		if waiting == "" {
-			waiting = p.limit(s.leader)
+		if why := s.stalled(); why != "" {
+			p.postpone(s, reason, why)
+			continue
 		}
+		waiting := p.limit(s.leader)
 		if waiting == "" && s.leader.planned >= p.MaxMoves+lookahead {
 			waiting = "other moves from " + s.leader.ID + " come first"
 		}
-		if waiting != "" {
+		// A heal books its space while it waits for its leader, or smaller copies would take that space.
+		books := reason == control.MoveHeal && s.Bytes > 0
+		if waiting != "" && !books {
 			p.postpone(s, reason, waiting)
 			continue
 		}
@@ -46,9 +50,20 @@ func (p *planner) repair() {
 			p.postpone(s, reason, "no other broker can take a copy; start or add one")
 		default:
 			s.leader.planned++
-			p.propose(s, to, nil, reason, "")
+			p.propose(s, to, nil, reason, waiting)
 		}
 	}
+}
+
+// missing returns the number of the shard's members that take no writes.
+func (p *planner) missing(s *shard) int {
+	n := s.members
+	for _, b := range s.intact {
+		if b.Up && !p.starved(s, b) {
+			n--
+		}
+	}
+	return n
 }
 
 // cause returns the reason why the shard's target may have to change, or "".
@@ -60,6 +75,9 @@ func (p *planner) cause(s *shard) string {
 	case election.Isolating(s.Assignment): // it must lose its followers, and the coordinator restores them
 		return ""
 	case s.members == 0 || len(s.intact) < s.members || stays(p.absent):
+		return control.MoveHeal
+	case stays(func(b *broker) bool { return p.starved(s, b) }):
+		// The copy stays a member until its replacement has caught up, and permanently if there is none.
 		return control.MoveHeal
 	case stays(func(b *broker) bool { return b.Draining }):
 		return control.MoveDrain
@@ -119,12 +137,13 @@ func (p *planner) choose(s *shard) (to []*broker, lacksSpace bool) {
 		}
 	}
 	isRunning := func(b *broker) bool { return b.Up && !b.Draining }
+	keeps := func(b *broker) bool { return p.mayKeep(b) && !p.starved(s, b) }
 
 	// Change as little as possible. A lost member on a live broker is rebuilt in place.
 	fill(s.target, func(b *broker) bool {
-		return (p.mayKeep(b) && slices.Contains(s.intact, b)) || (p.mayReceive(b) && (!b.Unfit || b.WrongClock))
+		return (keeps(b) && slices.Contains(s.intact, b)) || (p.mayReceive(b) && (!b.Unfit || b.WrongClock))
 	})
-	fill(s.intact, p.mayKeep)
+	fill(s.intact, keeps)
 	to = p.extend(s, to, func(b *broker) bool { return b.usable() && s.suits(b) })
 	to = p.extend(s, to, (*broker).usable)
 	to = p.extend(s, to, (*broker).canHold)
@@ -211,6 +230,8 @@ func (s *shard) prefers(x, y *broker, set []*broker) bool {
 		return x.Up
 	case hasCopy != slices.Contains(s.intact, y):
 		return hasCopy
+	case (x.FullFor == 0) != (y.FullFor == 0):
+		return x.FullFor == 0
 	}
 	return cmp.Or(inRack(set, x.rack)-inRack(set, y.rack), x.copies-y.copies) < 0
 }

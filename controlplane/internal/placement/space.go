@@ -37,6 +37,7 @@ type volume struct {
 	departing int64 // the part of held that running and planned moves will free
 	running   int64 // copies that were in flight before this plan
 	planned   int64 // copies that this plan adds
+	writing   int64 // the part of running whose moves can make progress
 	arrived   int64 // sum of [Broker.Arrived]
 	left      int64 // sum of [Broker.Left]
 	unsized   int   // copies in flight whose size is unknown
@@ -116,7 +117,11 @@ func (p *planner) enter(s *shard) {
 			continue
 		}
 		b.volume.running += s.Bytes
-		if s.Unmeasured && s.move != nil && s.stalled() == "" { // a stalled move must not block others
+		if s.move == nil || s.stalled() != "" { // a stalled move must not block others
+			continue
+		}
+		b.volume.writing += s.Bytes
+		if s.Unmeasured {
 			b.volume.unsized++
 		}
 	}
@@ -263,7 +268,9 @@ func (p *planner) withdraw(s *shard, filled []*broker, reason string) {
 
 // awaitSpace postpones a repair for which no broker has the space.
 func (p *planner) awaitSpace(s *shard, reason string) {
-	staying := slices.DeleteFunc(slices.Clone(s.target), func(b *broker) bool { return b.Draining || b.Down || b.removed })
+	staying := slices.DeleteFunc(slices.Clone(s.target), func(b *broker) bool {
+		return b.Draining || b.Down || b.removed || p.starved(s, b)
+	})
 	p.Shortage.Shards++
 	p.Shortage.Bytes += s.Bytes * int64(max(s.Replicas-len(staying), 1))
 	p.Shortage.Tiered = p.holdsTiered
@@ -275,7 +282,13 @@ func (p *planner) awaitSpace(s *shard, reason string) {
 		if !b.Up || b.Draining || slices.Contains(s.target, b) {
 			continue
 		}
-		most = max(most, b.available(ceiling))
+		available := b.available(ceiling)
+		most = max(most, available)
+		// These bytes may be counted twice. If the copy might fit once they are not, smaller copies
+		// must leave the space alone until then.
+		if doubt := b.volume.writing + b.volume.arrived; doubt > 0 && s.Bytes-doubt <= available {
+			b.volume.planned += s.Bytes
+		}
 		if b.volume.resting {
 			resting = cmp.Or(resting, "; "+b.ID+" takes no copy for a while, because an earlier move filled its disk")
 		}
@@ -289,7 +302,9 @@ func (p *planner) awaitSpace(s *shard, reason string) {
 }
 
 // hasSpace reports whether a broker may take a copy that the shard does not need.
-func (b *balancer) hasSpace(s *shard, to *broker) bool { return s.fits(to, b.MaxFill-levellingGap) }
+func (b *balancer) hasSpace(s *shard, to *broker) bool {
+	return !to.RecentlyFull && s.fits(to, b.MaxFill-levellingGap)
+}
 
 // excess returns the bytes that a broker's volume must give up to reach a level. Where the figures
 // are in doubt, it returns the lower amount: a later plan can still move more.

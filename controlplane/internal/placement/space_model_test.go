@@ -19,6 +19,16 @@ type diskModel struct {
 	brokersOf map[string][]string
 	size      map[string]int64 // by volume
 	progress  map[uint32]int64 // quarters of the running move that are written, by shard
+
+	full   map[string]bool // volumes on which another program takes all free space
+	freed  map[string]bool // volumes from which a move has taken a copy
+	healed []healedCopy
+}
+
+// healedCopy is a copy that a heal has sent to a volume.
+type healedCopy struct {
+	volume string
+	bytes  int64
 }
 
 // newDiskModel returns a cluster whose volumes are 55 to 97% full, after one change.
@@ -27,12 +37,17 @@ func newDiskModel(seed uint64) *diskModel {
 		model:    newModel(seed, 4+int(seed%5), int(seed%4), 12+int(seed%29), 3),
 		volumeOf: map[string]string{}, brokersOf: map[string][]string{},
 		size: map[string]int64{}, progress: map[uint32]int64{},
+		full: map[string]bool{}, freed: map[string]bool{},
 	}
 	for i := range m.Shards {
 		m.Shards[i].Bytes = 1000 << m.rand.IntN(6)
+		if seed%2 == 1 && m.rand.IntN(8) == 0 {
+			m.Shards[i].Bytes *= 30
+		}
 	}
 	old, shared := len(m.Brokers), m.rand.IntN(4) == 0
-	switch m.rand.IntN(3) {
+	full := 0
+	switch m.rand.IntN(4) {
 	case 0:
 		for i, b := range m.Brokers {
 			if i == 0 || m.racks == 3 && b.Rack == "r0" {
@@ -48,6 +63,9 @@ func newDiskModel(seed uint64) *diskModel {
 		}
 	case 1:
 		m.Brokers[0].Draining = true
+	case 2:
+		full = 1 + m.rand.IntN(1+m.rand.IntN(old)) // mostly few, and at times all
+		m.join(m.rand.IntN(3))
 	default:
 		m.join(1 + m.rand.IntN(2))
 	}
@@ -64,6 +82,9 @@ func newDiskModel(seed uint64) *diskModel {
 		m.size[v] = max(m.used(v, false)*100/(55+m.rand.Int64N(43)), 1000)
 		if i >= old {
 			m.size[v] += m.rand.Int64N(200_000)
+		}
+		if i < full {
+			m.full[v] = true
 		}
 	}
 	return m
@@ -96,6 +117,9 @@ func (m *diskModel) plan() Result {
 	for i, b := range m.Brokers {
 		v := m.volumeOf[b.ID]
 		m.Brokers[i].Free, m.Brokers[i].FreeKnown = m.size[v]-m.used(v, false), b.Up
+		if m.full[v] {
+			m.Brokers[i].Free, m.Brokers[i].Unfit, m.Brokers[i].FullFor = 0, true, m.HealAfter
+		}
 	}
 	return Plan(m.Cluster)
 }
@@ -118,6 +142,17 @@ func (m *diskModel) start(t *testing.T, g Goal) {
 		if used := m.used(v, true); isNew && used*100 > m.size[v]*limit {
 			t.Errorf("a %s fills the volume of %s to %d%%", g.Reason, to, used*100/m.size[v])
 		}
+		if isNew && m.full[v] {
+			t.Errorf("a %s sends a copy to the full disk of %s", g.Reason, to)
+		}
+		if isNew && g.Reason == control.MoveHeal {
+			m.healed = append(m.healed, healedCopy{v, m.Shards[g.Shard.Shard].Bytes})
+		}
+	}
+	for _, from := range r.Members {
+		if !slices.Contains(g.To, from) {
+			m.freed[m.volumeOf[from]] = true
+		}
 	}
 }
 
@@ -139,19 +174,55 @@ func (m *diskModel) step() bool {
 	return true
 }
 
-// checkWaiting checks that no waiting repair has a place to go.
-func (m *diskModel) checkWaiting(t *testing.T, pending []Goal) {
-	for _, g := range pending {
-		s, limit := m.Shards[g.Shard.Shard], int64(85)
-		if g.Reason == control.MoveDrain {
+// unwritable returns the number of a shard's members that are dead or full.
+func (m *diskModel) unwritable(s Shard) (n int) {
+	for _, id := range s.Replication.Members {
+		if m.broker(id).Down || m.full[m.volumeOf[id]] {
+			n++
+		}
+	}
+	return n
+}
+
+// smallerHeals returns the bytes that heals of smaller shards have taken on a volume.
+func (m *diskModel) smallerHeals(volume string, s Shard) (bytes int64) {
+	for _, c := range m.healed {
+		if c.volume == volume && c.bytes < s.Bytes {
+			bytes += c.bytes
+		}
+	}
+	return bytes
+}
+
+// checkWaiting checks that no shard keeps a dead, full or draining member although its copy has a
+// place to go. With bySize, it also checks that no smaller heal has taken that place.
+func (m *diskModel) checkWaiting(t *testing.T, pending []Goal, bySize bool) {
+	for _, s := range m.Shards {
+		draining := slices.ContainsFunc(s.Replication.Members, func(id string) bool { return m.broker(id).Draining })
+		if !draining && m.unwritable(s) == 0 {
+			continue
+		}
+		if !slices.ContainsFunc(pending, func(g Goal) bool { return g.Shard.Shard == s.Shard }) {
+			t.Errorf("shard %d needs a repair, and none is pending", s.Shard)
+		}
+		limit := int64(85)
+		if draining {
 			limit = 100
 		}
 		live := slices.DeleteFunc(slices.Clone(s.Replication.Members), func(id string) bool { return m.broker(id).Down })
 		for _, b := range m.Brokers {
 			v := m.volumeOf[b.ID]
+			if len(live) < 2 || !b.Up || b.Draining || m.full[v] || s.Replication.Counts(b.ID) {
+				continue
+			}
 			// The copies of a dead neighbour are in the way too.
-			if len(live) > 1 && b.Up && !b.Draining && !s.Replication.Counts(b.ID) && (m.used(v, true)+s.Bytes+1)*100 <= m.size[v]*limit {
-				t.Errorf("shard %d fits on %s, and waits: %s", s.Shard, b.ID, g.Waiting)
+			spare := m.size[v]*limit/100 - m.used(v, true)
+			switch {
+			case s.Bytes < spare:
+				t.Errorf("shard %d fits on %s, and waits", s.Shard, b.ID)
+			case !bySize || m.freed[v]: // the space may not have existed when the smaller heals started
+			case s.Bytes < spare+m.smallerHeals(v, s):
+				t.Errorf("shard %d waits, because smaller heals have taken its place on %s", s.Shard, b.ID)
 			}
 		}
 	}
@@ -165,6 +236,8 @@ func TestMovesFillNoVolumeAndEnd(t *testing.T) {
 	var moved, waited, relieved int
 	for seed := range seeds {
 		m := newDiskModel(seed)
+		// A shard that lacks more copies goes first, whatever its size.
+		bySize := !slices.ContainsFunc(m.Shards, func(s Shard) bool { return m.unwritable(s) > 1 })
 		first := m.plan()
 		reversed := m.Cluster
 		reversed.Brokers, reversed.Shards = slices.Clone(m.Brokers), slices.Clone(m.Shards)
@@ -190,11 +263,12 @@ func TestMovesFillNoVolumeAndEnd(t *testing.T) {
 			if m.step() {
 				continue
 			}
-			if !result.Balanced {
+			// A rebalance stays due until a broker can take part in it.
+			if !result.Balanced && slices.ContainsFunc(m.Brokers, func(b Broker) bool { return !b.Unfit }) {
 				t.Errorf("stopped with %+v", result)
 			}
 			if !slices.ContainsFunc(m.Brokers, func(b Broker) bool { return b.Resting }) {
-				m.checkWaiting(t, result.Pending)
+				m.checkWaiting(t, result.Pending, bySize)
 			}
 			moved += moves
 			waited += result.Shortage.Shards

@@ -28,6 +28,14 @@ func (c *scene) at(id string) *Broker { return &c.Brokers[id[0]-'a'] }
 
 func (c *scene) kill(id string) { *c.at(id) = Broker{ID: id, Down: true, For: time.Hour} }
 
+// fill lets another program take all free space, for longer than [Policy.HealAfter].
+func (c *scene) fill(ids string) {
+	for id := range strings.SplitSeq(ids, "") {
+		b := c.at(id)
+		b.Free, b.Unfit, b.FullFor = 0, true, time.Hour
+	}
+}
+
 // add adds a log of one shard, which the first member leads.
 func (c *scene) add(members string, bytes int64) *Shard {
 	set := strings.Split(members, "")
@@ -102,6 +110,24 @@ func TestRepairsCountBytes(t *testing.T) {
 			needs20 + "5 B below --max-fill (85%); d takes no copy for a while, because an earlier move filled its disk",
 		},
 
+		{"full member", 60, 70, func(c *scene, _ *Shard) { c.fill("c") }, "heal abd"},
+		{"full for a moment", 0, 0, func(c *scene, _ *Shard) { c.fill("c"); c.at("c").FullFor = time.Second }, ""},
+		{"full, and healing is off", 0, 0, func(c *scene, _ *Shard) { c.fill("c"); c.HealAfter = 0 }, ""},
+		{"full member of a memory log", 0, 0, func(c *scene, s *Shard) { c.fill("c"); s.InMemory = true }, ""},
+		{"full member is kept", 70, 70, func(c *scene, _ *Shard) { c.fill("c") }, needs20 + "15 B below --max-fill (85%)"},
+		{"all members full", 60, 70, func(c *scene, _ *Shard) { c.fill("abc") }, "heal abd"},
+		{"all brokers full", 0, 0, func(c *scene, _ *Shard) {
+			c.Shards = c.Shards[2:] // without the ballast, which would wait too
+			c.fill("abcde")
+		}, needs20 + "0 B below --max-fill (85%)"},
+		{"dead member goes before a full one", 60, 70, func(c *scene, _ *Shard) { c.kill("b"); c.fill("c") }, "heal acd"},
+		{"full member goes before a draining one", 60, 90, func(c *scene, _ *Shard) { c.fill("b"); c.at("c").Draining = true }, "heal acd"},
+		{"only copy on a full disk", 60, 70, func(c *scene, s *Shard) {
+			s.Replicas, s.Replication = 1, nil
+			c.fill("a")
+		}, "heal b"},
+		{"heal to a disk that was full", 60, 70, func(c *scene, _ *Shard) { c.kill("c"); c.at("d").RecentlyFull = true }, "heal abd"},
+
 		{"running heal goes on", 60, 0, func(c *scene, s *Shard) { moving(s, "abc", "abd", "heal"); c.at("d").Free = 8 }, ""},
 		{"running heal ends at the midpoint", 60, 0, func(c *scene, s *Shard) { moving(s, "abc", "abd", "heal"); c.at("d").Free = 6 }, "heal abc, filled d"},
 		{"running drain goes on", 60, 0, func(c *scene, s *Shard) {
@@ -136,6 +162,32 @@ func TestRepairsCountBytes(t *testing.T) {
 		tc.edit(c, c.add("abc", 20))
 		if got := describe(Plan(c.Cluster)); got != tc.want {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestSmallHealsLeaveTheSpaceForALargeOne(t *testing.T) {
+	// Broker c is lost, and only d fits the large copy.
+	for name, edit := range map[string]func(*scene){
+		"at once": func(*scene) {},
+		"its leader is busy": func(c *scene) {
+			c.MaxMoves = 1
+			moving(c.add("ab", 0), "ab", "ab", "operator")
+		},
+		"free space trails a copy": func(c *scene) { c.at("d").Arrived = 10 },
+	} {
+		c := newScene()
+		c.ballast(25, 80)
+		for range 20 {
+			c.add("bac", 1)
+		}
+		c.add("abc", 60)
+		c.kill("c")
+		edit(c)
+		for _, g := range Plan(c.Cluster).Start {
+			if g.Shard.Leader == "b" && slices.Contains(g.To, "d") {
+				t.Errorf("%s: a small copy goes to d", name)
+			}
 		}
 	}
 }
