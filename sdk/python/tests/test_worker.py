@@ -71,11 +71,7 @@ def test_failures_are_logged_without_values(
 ) -> None:
     queue = create(connect(), name, max_attempts=2)
     queue.push_batch(["secret"] * 5)
-    failures = {
-        1: margay.Reject("no address"),
-        2: margay.Retry(0.001, "busy"),
-        3: margay.ErrorReply("bad", "nobody awaits this"),
-    }
+    failures = {1: margay.Reject("no address"), 2: margay.Retry(0.001, "busy")}
 
     def handle(message: Message) -> None:
         if message.offset in failures:
@@ -84,7 +80,7 @@ def test_failures_are_logged_without_values(
             raise OSError("no disk")
 
     with running(queue.worker("g", handle)):
-        eventually(lambda: len(list(queue.dead_letters("g"))) == 4)
+        eventually(lambda: len(list(queue.dead_letters("g"))) == 3)
     prefix = f"queue {name}, group g: "
     assert sorted(m.removeprefix(prefix) for m in caplog.messages if m.startswith(prefix)) == [
         "attempt 1 of 0/2 failed: busy",
@@ -93,10 +89,38 @@ def test_failures_are_logged_without_values(
         "attempt 2 of 0/4 failed: OSError: no disk",
         "message 0/1 is a dead letter after attempt 1: no address",
         "message 0/2 is a dead letter after attempt 2: busy",
-        "message 0/3 is a dead letter after attempt 1: bad: nobody awaits this",
         "message 0/4 is a dead letter after attempt 2: OSError: no disk",
     ]
     assert "secret" not in caplog.text
+
+
+def test_every_last_attempt_of_a_flood_is_counted(
+    connect: Connect, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = create(connect(), name, max_attempts=2)
+    queue.push_batch(["job"] * 200)
+    with running(queue.worker("g", lambda _: 1 / 0, concurrency=4)):
+        eventually(lambda: queue.depth("g").dead == 200)
+    lines = [line.split() for line in caplog.messages if name in line and "dead letter" in line]
+    assert sum(int(words[5]) if words[4] == "suppressed" else 1 for words in lines) == 200
+
+
+def test_long_error_is_shortened(caplog: pytest.LogCaptureFixture) -> None:
+    failure = OSError("no disk")
+    failure.__cause__ = ValueError("first" + "x" * 1_000_000)
+    WorkerLog("q", "g").write(logging.ERROR, "failed", failure=failure)
+    assert len(caplog.text) < 10_000
+    assert "ValueError: first" in caplog.text
+    assert "OSError: no disk" in caplog.text
+
+
+def test_outage_is_logged(
+    connect: Connect, proxy: Proxy, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = create(connect(url=proxy.url), name)
+    proxy.close()
+    with running(queue.worker("g", print)):
+        eventually(lambda: f"queue {name}, group g: receive failed; retrying" in caplog.text)
 
 
 def test_flood_has_a_bounded_log(caplog: pytest.LogCaptureFixture) -> None:
@@ -190,7 +214,7 @@ def test_lost_responses_lose_no_message(
 
 
 def test_worker_survives_a_crash_and_reports_the_lost_claim(
-    connect: Connect, server: Server, name: str
+    connect: Connect, server: Server, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue = create(connect(), name, ack_wait=3, max_attempts=0)
     queue.push("job")
@@ -208,6 +232,7 @@ def test_worker_survives_a_crash_and_reports_the_lost_claim(
         eventually(lambda: server.group(name)["acked"] == 1)
     assert seen[0].claim_lost
     assert seen[1].id == seen[0].id
+    assert f"queue {name}, group g: lost the claim of message 0/0" in caplog.messages
 
 
 def test_blocking_worker_refuses_a_coroutine_function(server: Server) -> None:

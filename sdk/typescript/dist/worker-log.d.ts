@@ -12,19 +12,19 @@ export declare class WorkerLog {
     endPeriod(): void;
 }
 /**
- * Logs the messages that a worker's settlements turn into dead letters. A rejection always does. After
- * a nack or an error reply, only the broker knows, so the worker asks for the message's state. In a
- * flood it asks only for those with the most attempts.
+ * Logs the messages that a worker's settlements turn into dead letters. A rejection always does, and so
+ * does the nack of a last attempt. No delivery has the group's max_attempts, so a nack waits for a query,
+ * unless the worker has a recent result.
  */
 export declare class DeadLetters {
     #private;
     constructor(session: Session, groupPath: string, log: WorkerLog);
     get busy(): boolean;
+    /** Whether to call `query`. */
+    get due(): boolean;
     /** Notes a settlement that the broker has confirmed. */
-    settled({ id, attempt, item: { action, reason } }: Result): void;
-    /** Returns when to call `check`. */
-    due(stopping: boolean): number;
-    /** Asks for the state of one message. It never rejects. */
-    check(now: number): Promise<void>;
+    settled(result: Result): void;
+    /** Asks for the group's max_attempts. It never rejects. */
+    query(): Promise<void>;
 }
 export {};

@@ -207,9 +207,8 @@ export class Worker {
             const wanted = Math.min(this.#wanted(), this.#startable(now));
             if (wanted > 0 && this.#reached(this.#at.receive, now))
                 void this.#receive(wanted);
-            if (this.#reached(this.#dead.due(this.#stopping), now)) {
-                void this.#dead.check(now).then(() => this.#wake());
-            }
+            if (this.#dead.due)
+                void this.#dead.query().then(() => this.#wake());
             if (this.#reached(this.#log.periodEnd, now))
                 this.#log.endPeriod();
             const requests = active.receives + active.settlements + active.extensions;
@@ -469,7 +468,8 @@ export class Worker {
             this.#wake();
     }
     #logFailure({ id, attempt }, reason, cause) {
-        this.#log.write("failed attempts", `attempt ${attempt} of ${id} failed: ${reason}`, cause);
+        const detail = cause === undefined ? `: ${reason}` : ""; // a cause has that text already
+        this.#log.write("failed attempts", `attempt ${attempt} of ${id} failed${detail}`, cause);
     }
     /** Fails the attempt of a handler that has exceeded its time limit. */
     #overrun(claim) {

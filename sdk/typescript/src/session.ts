@@ -80,6 +80,8 @@ const maxQuery = 96 << 10; // bytes; the largest valid key, shard key and header
 const largeBody = 64 << 10;
 const logPath = /^(?:\/[^/]+){7}/; // /v1/tenants/T/namespaces/N/KIND/NAME
 const maxCommandMs = 60_000; // the least time for which a shard remembers a command
+const maxPrinted = 8192; // characters of a warning's cause on the console
+const maxCauses = 10; // a chain of causes may be a cycle
 const echoHeader = "Margay-Echo";
 
 /** Reports whether a 404 may be from a control plane, which lacks a gateway's routes. */
@@ -124,6 +126,19 @@ function checkToken(token: string): string {
     throw new ConfigError("the credential is missing, or has characters that no key or token has");
   }
   return token.trim();
+}
+
+/** Returns a cause for the console. If its text is long, it returns the start and the end of that. */
+function printable(cause: unknown): unknown {
+  const texts: string[] = [];
+  let next = cause;
+  for (; next instanceof Error && texts.length < maxCauses; next = next.cause) {
+    texts.push(next.stack ?? next.message);
+  }
+  if (typeof next === "string") texts.push(next);
+  const text = texts.join("\ncaused by: ");
+  if (text.length <= maxPrinted) return cause;
+  return `${text.slice(0, maxPrinted / 2)} [...] ${text.slice(-maxPrinted / 2)}`;
 }
 
 /** What a client's requests share. */
@@ -175,7 +190,8 @@ export class Session implements Sender {
     try {
       const { onWarning } = this.#options;
       if (onWarning) Promise.resolve(onWarning.call(this.#options, message, cause)).catch(plainly);
-      else console.warn(`margay: ${message}`, cause ?? "");
+      else if (cause === undefined) plainly();
+      else console.warn("margay: %s:", message, printable(cause));
     } catch {
       plainly();
     }

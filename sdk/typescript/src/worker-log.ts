@@ -7,9 +7,8 @@ import type { Session } from "./session.js";
 
 const maxLines = 10; // of each kind in a period
 const periodMs = 10_000;
-const maxCandidates = 10;
-const checkEveryMs = 100;
-const checkTimeoutMs = 5000;
+const limitAgeMs = 10_000; // how long a worker uses the result of a query for max_attempts
+const queryTimeoutMs = 5000;
 
 type Kind = "failed attempts" | "dead letters" | "lost claims" | "failed requests";
 
@@ -45,17 +44,18 @@ export class WorkerLog {
 }
 
 /**
- * Logs the messages that a worker's settlements turn into dead letters. A rejection always does. After
- * a nack or an error reply, only the broker knows, so the worker asks for the message's state. In a
- * flood it asks only for those with the most attempts.
+ * Logs the messages that a worker's settlements turn into dead letters. A rejection always does, and so
+ * does the nack of a last attempt. No delivery has the group's max_attempts, so a nack waits for a query,
+ * unless the worker has a recent result.
  */
 export class DeadLetters {
   readonly #session: Session;
   readonly #path: string;
   readonly #log: WorkerLog;
-  #candidates: { id: string; attempt: number }[] = []; // most attempts first
+  readonly #nacks: Result[] = []; // they await a query
+  #maxAttempts = 0; // 0 if unlimited or unknown
+  #readAt = -Infinity;
   #asking = false;
-  #nextCheck = 0;
 
   constructor(session: Session, groupPath: string, log: WorkerLog) {
     this.#session = session;
@@ -64,50 +64,51 @@ export class DeadLetters {
   }
 
   get busy() {
-    return this.#asking || this.#candidates.length > 0;
+    return this.#nacks.length > 0;
+  }
+
+  /** Whether to call `query`. */
+  get due() {
+    return this.busy && !this.#asking;
   }
 
   /** Notes a settlement that the broker has confirmed. */
-  settled({ id, attempt, item: { action, reason } }: Result) {
-    if (action === "reject") this.#write(id, attempt, reason);
-    if (action !== "nack" && action !== "error") return;
-    this.#candidates.push({ id, attempt });
-    this.#candidates.sort((a, b) => b.attempt - a.attempt).splice(maxCandidates);
+  settled(result: Result) {
+    if (result.item.action === "reject") this.#write(result);
+    if (result.item.action !== "nack") return;
+    this.#nacks.push(result);
+    if (performance.now() < this.#readAt + limitAgeMs) this.#logLastAttempts();
   }
 
-  /** Returns when to call `check`. */
-  due(stopping: boolean): number {
-    if (this.#asking || this.#candidates.length === 0) return Infinity;
-    return stopping ? 0 : this.#nextCheck;
-  }
-
-  /** Asks for the state of one message. It never rejects. */
-  async check(now: number) {
-    const candidate = this.#candidates.shift();
-    if (!candidate) return;
-    const { id, attempt } = candidate;
+  /** Asks for the group's max_attempts. It never rejects. */
+  async query() {
     this.#asking = true;
-    this.#nextCheck = now + checkEveryMs;
     try {
       const reply = await this.#session.send({
         method: "GET",
-        path: `${this.#path}/messages/${id}`,
+        path: this.#path,
         retryForMs: 0,
-        timeoutMs: checkTimeoutMs,
+        timeoutMs: queryTimeoutMs,
         bounded: true,
       });
-      const found = reply.json<{ state: string; attempts: number; error?: string }>();
-      // If it has had more attempts, the worker of the last one logs it.
-      if (found.state === "dead" && found.attempts <= attempt)
-        this.#write(id, attempt, found.error);
+      const { settings } = reply.json<{ settings: { max_attempts: number } }>();
+      this.#maxAttempts = settings.max_attempts;
     } catch {
-      this.#candidates = []; // or a stop would wait for each to fail
+      // The previous limit stays in use.
     }
     this.#asking = false;
+    this.#readAt = performance.now(); // after a failure too, or every nack would cause a query
+    this.#logLastAttempts();
   }
 
-  #write(id: string, attempt: number, reason = "") {
-    const text = `message ${id} is a dead letter after attempt ${attempt}: ${reason}`;
+  #logLastAttempts() {
+    for (const nack of this.#nacks.splice(0)) {
+      if (this.#maxAttempts > 0 && nack.attempt >= this.#maxAttempts) this.#write(nack);
+    }
+  }
+
+  #write({ id, attempt, item }: Result) {
+    const text = `message ${id} is a dead letter after attempt ${attempt}: ${item.reason}`;
     this.#log.write("dead letters", text);
   }
 }

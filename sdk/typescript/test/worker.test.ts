@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { inspect } from "node:util";
+import { format, inspect } from "node:util";
 import { readContext } from "../src/context.js";
 import { type Message, Postpone, Reject, Retry, type Settings, type Worker } from "../src/node.js";
 import { eventually, LossyProxy, newName, patienceMs, sharedServer, take } from "./harness.js";
@@ -29,7 +29,9 @@ async function counts(queue: { name: string }) {
 }
 
 test("a worker survives a crash, and reports the lost claim", async () => {
-  const queue = await create(1, { ack_wait: "3s", max_attempts: 0 });
+  const { name } = await create(1, { ack_wait: "3s", max_attempts: 0 });
+  const lines: string[] = [];
+  const queue = (await server.connect({ onWarning: (text) => lines.push(text) })).queue(name);
   const seen: Message[] = [];
   const worker = queue.worker("g", (m) => seen.push(m) === 1 && once(m.signal, "abort"));
   void worker.run();
@@ -39,6 +41,23 @@ test("a worker survives a crash, and reports the lost claim", async () => {
   await runUntil(worker, async () => (await counts(queue)).acked === 1);
   assert.deepEqual([seen[0]?.signal.aborted, seen[1]?.id], [true, seen[0]?.id]);
   assert.equal(seen[1]?.dedupId, seen[0]?.dedupId);
+  assert.ok(lines.includes(`queue ${name}, group g: lost the claim of message 0/0`));
+});
+
+test("the console shows an error once, and shortens a long one", async (t) => {
+  const lines: string[] = [];
+  t.mock.method(console, "warn", (...args: unknown[]) => lines.push(format(...args)));
+  const { name } = await create(2, { backoff: ["1h"] });
+  const failures = [
+    new Error("smtp down"),
+    new Error("no disk", { cause: Error("x".repeat(1e6)) }),
+  ];
+  const queue = (await server.connect({ onWarning: undefined })).queue(name);
+  const worker = queue.worker("g", ({ offset }) => Promise.reject(failures[offset]));
+  await runUntil(worker, () => lines.length >= 2);
+  assert.match(lines[0] ?? "", /attempt 1 of 0\/0 failed: Error: smtp down\n +at /);
+  assert.match(lines[1] ?? "", /attempt 1 of 0\/1 failed: Error: no disk\n +at /);
+  assert.ok(lines.join().length < 10_000);
 });
 
 // Each test has its own queue, and mostly waits: a worker takes up to a second to stop.
@@ -165,21 +184,32 @@ describe("workers and jobs", { concurrency: 5 }, () => {
     };
     assert.deepEqual(await logged(queue.name, handler, 3), [
       "attempt 1 of 0/2 failed: busy",
-      "attempt 1 of 0/3 failed: SyntaxError: the value is not valid JSON",
+      "attempt 1 of 0/3 failed",
       "attempt 2 of 0/2 failed: busy",
-      "attempt 2 of 0/3 failed: SyntaxError: the value is not valid JSON",
+      "attempt 2 of 0/3 failed",
       "message 0/1 is a dead letter after attempt 1: no address",
       "message 0/2 is a dead letter after attempt 2: busy",
       "message 0/3 is a dead letter after attempt 2: SyntaxError: the value is not valid JSON",
     ]);
   });
 
-  test("a flood has a bounded log", async () => {
-    const { name } = await create(300);
-    const lines = await logged(name, () => Promise.reject(new Reject("bad")), 300);
+  test("a flood has a bounded log, which counts every dead letter", async () => {
+    const { name } = await create(300, { max_attempts: 2 });
+    const fail = ({ offset }: Message) => Promise.reject(offset < 100 ? new Reject() : Error());
+    const lines = (await logged(name, fail, 300)).filter((line) => line.includes("dead letter"));
     const shown = lines.filter((line) => line.startsWith("message ")).length;
     const counts = lines.map((line) => Number(/^suppressed (\d+)/.exec(line)?.[1] ?? 0));
     assert.deepEqual([shown < 100, counts.reduce((a, b) => a + b, shown)], [true, 300]);
+  });
+
+  test("an outage is logged", async () => {
+    const proxy = await new LossyProxy().start(server.url);
+    const lines: string[] = [];
+    const client = await server.connect({ url: proxy.url, onWarning: (text) => lines.push(text) });
+    const queue = client.queue((await create(0)).name);
+    await queue.depth("g").finally(() => proxy.close());
+    const worker = queue.worker("g", () => {});
+    await runUntil(worker, () => lines.some((line) => line.includes("receive failed; retrying")));
   });
 
   test("anything that a handler throws is a failed attempt", async () => {

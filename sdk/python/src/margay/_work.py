@@ -34,7 +34,7 @@ _MAX_BATCH = 1000  # the gateway's limit for a receive and for a settlement
 _MAX_IN_FLIGHT = 4  # most concurrent requests that settle, and likewise that extend
 _MAX_REPLIES = 4 << 20  # characters of the replies in a settlement; half of the gateway's limit
 _MAX_NAME = 64  # bytes of a worker's name
-MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 3  # with a receive, a keep-alive and a message's state
+MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 3  # with a receive, a keep-alive and a query for max_attempts
 
 # Times are in seconds.
 DEFAULT_GRACE = 30.0
@@ -148,7 +148,7 @@ class Work:
         self.concurrency = concurrency
         self.span = functools.partial(_trace.processing, log.given_name, group)
         self.log = WorkerLog(log.given_name, group)
-        self._dead = DeadLetters(log, group, self.log)
+        self._dead = DeadLetters(log.group(group), self.log)
         self._name = name
         self.error: BaseException | None = None  # why the worker stopped by itself
         self.failing = False  # an exception stopped it, so abandoned handlers use an attempt
@@ -278,8 +278,8 @@ class Work:
         if self._paused_until and self._reached(self._paused_until, now):
             self._paused_until = 0
         jobs = self._extensions(now) + self._settlements(now) + self._receives(now)
-        if self._reached(self._dead.due(self.stopping), now):
-            jobs.append(Job(self._dead.start(now), self._dead.done))
+        if self._dead.due:
+            jobs.append(Job(self._dead.start(), self._dead.done))
         self.log.advance(now, self.finished)
         self._reached(self.log.period_end, now)
         return jobs + self._keep_alives(now)
@@ -592,7 +592,7 @@ class Work:
             self.log.write(WARNING, "unconfirmed settlements: %d; expect redeliveries", len(failed))
         for index, result in enumerate(sent):
             if index not in failed:
-                self._dead.settled(result.message_id, result.attempt, result.item)
+                self._dead.settled(result.message_id, result.attempt, result.item, now)
 
     def _settlement_failed(self, sent: list[Result], error: Exception, now: float) -> None:
         self.log.write(WARNING, "settling failed, so messages may be redelivered: %s", error)

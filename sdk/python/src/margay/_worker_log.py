@@ -7,21 +7,22 @@ import contextlib
 import logging
 import math
 import threading
+import traceback
 from collections import Counter
 
-from . import _groups
-from ._calls import Log
-from ._session import Call
-from ._types import Json, MessageState
+from ._http import Response
+from ._session import Call, check
+from ._types import Json
 
 logger = logging.getLogger("margay")
 
 _MAX_LINES = 10  # of each kind in a period
-_MAX_CANDIDATES = 10
+_MAX_TRACEBACK = 8192  # characters
+_MAX_TRACEBACK_PART = 1024  # characters of a frame or an error's text, in a longer traceback
 # Times are in seconds.
 _PERIOD = 10.0
-_CHECK_EVERY = 0.1
-_CHECK_TIMEOUT = 5.0
+_LIMIT_AGE = 10.0  # how long a worker uses the result of a query for max_attempts
+_QUERY_TIMEOUT = 5.0
 
 _DEAD = "message %s is a dead letter after attempt %d: %s"
 
@@ -71,53 +72,73 @@ class WorkerLog:
     ) -> None:
         with contextlib.suppress(Exception):  # the logger's handlers are the user's code
             line = "queue %s, group %s: " + template
+            parts = [] if failure is None else traceback.format_exception(failure)
+            if sum(map(len, parts)) > _MAX_TRACEBACK:  # the logger would print all of it
+                text = "".join(_shorten(part, _MAX_TRACEBACK_PART) for part in parts)
+                line += "\n%s"
+                args += (_shorten(text, _MAX_TRACEBACK).rstrip(),)
+                failure = None
             logger.log(level, line, *self._names, *args, exc_info=failure)
+
+
+def _shorten(text: str, length: int) -> str:
+    """Omits the middle of a text that exceeds the length."""
+    if len(text) <= length:
+        return text
+    return f"{text[: length // 2]} [...] {text[-length // 2 :]}"
 
 
 class DeadLetters:
     """Logs the messages that a worker's settlements turn into dead letters.
 
-    A rejection always does. After a nack or an error reply, only the broker knows, so the worker
-    asks for the message's state. In a flood it asks only for those with the most attempts.
+    A rejection always does, and so does the nack of a last attempt. No delivery has the group's
+    max_attempts, so a nack waits for a query, unless the worker has a recent result.
     """
 
-    def __init__(self, queue: Log, group: str, log: WorkerLog) -> None:
-        self._queue, self._group, self._log = queue, group, log
-        self._candidates: dict[str, int] = {}  # the attempt that failed, by message id
-        self._asked: int | None = None  # the attempt of the check in flight
-        self._next_check = 0.0
+    def __init__(self, group_path: str, log: WorkerLog) -> None:
+        self._path = group_path
+        self._log = log
+        self._nacks: list[tuple[str, int, str]] = []  # id, attempt and reason; they await a query
+        self._max_attempts = 0  # 0 if unlimited or unknown
+        self._read_at = -math.inf
+        self._asking = False
 
     @property
     def busy(self) -> bool:
-        return bool(self._candidates) or self._asked is not None
+        return bool(self._nacks)
 
-    def settled(self, message: str, attempt: int, item: Json) -> None:
+    @property
+    def due(self) -> bool:
+        """Whether to call `start`."""
+        return self.busy and not self._asking
+
+    def settled(self, message: str, attempt: int, item: Json, now: float) -> None:
         """Notes a settlement that the broker has confirmed."""
         if item["action"] == "reject":
             self._log.write(logging.ERROR, _DEAD, message, attempt, item["reason"])
-        elif item["action"] in ("nack", "error"):
-            self._candidates[message] = attempt
-            if len(self._candidates) > _MAX_CANDIDATES:
-                del self._candidates[min(self._candidates, key=self._candidates.__getitem__)]
+        elif item["action"] == "nack":
+            self._nacks.append((message, attempt, item["reason"]))
+            if now < self._read_at + _LIMIT_AGE:
+                self._log_last_attempts()
 
-    def due(self, stopping: bool) -> float:
-        """Returns when to call `start`."""
-        if not self._candidates or self._asked is not None:
-            return math.inf
-        return 0 if stopping else self._next_check
+    def start(self) -> Call[int]:
+        """Returns the query. Pass its result or its exception to `done`."""
+        self._asking = True
+        return Call("GET", self._path, _read_max_attempts, retry_for=0, timeout=_QUERY_TIMEOUT)
 
-    def start(self, now: float) -> Call[MessageState]:
-        """Returns the request. Pass its result or its exception to `done`."""
-        message = max(self._candidates, key=self._candidates.__getitem__)
-        self._asked = self._candidates.pop(message)
-        self._next_check = now + _CHECK_EVERY
-        call = _groups.state(self._queue, self._group, message)
-        call.retry_for, call.timeout = 0, _CHECK_TIMEOUT
-        return call
+    def done(self, max_attempts: int | Exception, now: float) -> None:
+        self._asking = False
+        self._read_at = now  # after a failure too, or every nack would cause a query
+        if not isinstance(max_attempts, Exception):
+            self._max_attempts = max_attempts
+        self._log_last_attempts()
 
-    def done(self, state: MessageState | Exception, _now: float) -> None:
-        attempt, self._asked = self._asked or 0, None
-        if isinstance(state, Exception):
-            self._candidates.clear()  # or a stop would wait for each to fail
-        elif state.state == "dead" and state.attempts <= attempt:  # else a later attempt logs it
-            self._log.write(logging.ERROR, _DEAD, state.id, attempt, state.error)
+    def _log_last_attempts(self) -> None:
+        for message, attempt, reason in self._nacks:
+            if 0 < self._max_attempts <= attempt:
+                self._log.write(logging.ERROR, _DEAD, message, attempt, reason)
+        self._nacks.clear()
+
+
+def _read_max_attempts(response: Response) -> int:
+    return int(check(response).json()["settings"]["max_attempts"])
