@@ -156,7 +156,7 @@ func New(cfg Config) (*Broker, error) {
 	b.host = host.New(host.Config{
 		Node: cfg.Node, FS: cfg.FS, Dir: cfg.Dir, ControlPlane: cfg.ControlPlane, Table: table, Wall: cfg.Wall,
 		Logger: cfg.Logger, Registerer: cfg.Registerer, Reserve: cfg.Reserve, OpenLogs: cfg.OpenLogs, SealedFiles: cfg.Sealed, FlushSlots: cfg.FlushSlots, KeyBytes: cfg.KeyBytes,
-		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits, Tier: cfg.Tier,
+		GroupBytes: cfg.GroupBytes, ShardLimits: cfg.ShardLimits, Tier: cfg.Tier, MemoryFits: b.memory.Fits,
 		Cluster: cluster, OnChange: b.follow, OnReady: func() { close(b.ready) },
 		Steady: cfg.Steady, Boot: bootclock.New(systemBootTime).Now, ChargeSchedule: b.chargeSchedule, Zones: zones,
 	})

@@ -95,6 +95,7 @@ func assemble(cfg Config, stepped *Stepped) *Host {
 	h.assembleShards(on)
 	h.replicas = replicaloop.NewPool(replicaloop.Config{
 		Store: h.store, Shards: h.shards, Cluster: h.cluster, Meter: on, NoteBytes: cfg.NoteBytes, WatchReplay: cfg.WatchReplay,
+		MemoryFits: cfg.MemoryFits,
 	})
 	return h
 }

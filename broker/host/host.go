@@ -114,6 +114,8 @@ type Config struct {
 	// Boot is a monotonic clock that counts while the machine is suspended. It is optional. In a
 	// cluster, [ClusterConfig.Boot] replaces it.
 	Boot func() time.Duration
+	// MemoryFits reports whether background work may take so many more bytes. Nil means no limit.
+	MemoryFits func(bytes int64) bool
 	// ChargeSchedule counts a schedule, or one of its messages, against the quotas of the log with a full
 	// name, or returns their refusal. It runs on a shard's loop, and must not block. It is optional.
 	ChargeSchedule func(log string, bytes int) *code.Error

@@ -5,7 +5,9 @@ package host_test
 import (
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"margay.dev/broker/host"
@@ -137,6 +139,43 @@ func TestNoteWaitsForDiskSpaceAndIsThenLeftAlone(t *testing.T) {
 	x.run(5 * time.Second)
 	for name := range disk.Stats().Written {
 		x.want(!strings.Contains(name, "shards/"), "the idle shard wrote %s", name)
+	}
+}
+
+func TestNoteWaitsForMemory(t *testing.T) {
+	for name, fits := range map[string]func(bytes int64) bool{
+		"before it starts": func(bytes int64) bool { return bytes == 0 },
+		"while it replays": func(bytes int64) bool { return bytes > 0 },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var freed atomic.Bool
+			var refusals atomic.Int64
+			fs, l := memfs.New(nil), hosttest.Log(nil)
+			r := hosttest.Start(t, fs, hosttest.NewPlane(l), func(c *host.Config) {
+				c.NoteBytes = 64 << 10
+				c.MemoryFits = func(bytes int64) bool {
+					if freed.Load() || fits(bytes) {
+						return true
+					}
+					refusals.Add(1)
+					return false
+				}
+			})
+			hasNote := func() bool {
+				_, err := fs.Stat(path.Join(r.Dir.ShardDir(l.ID, 0), "state"))
+				return err == nil
+			}
+			answers := hosttest.NewAnswers()
+			if _, err := hosttest.Ask(t, r.Shard(l.ID, 0), answers, hosttest.Request(t, answers, 1, make([]byte, 128<<10))); err != nil {
+				t.Fatal(err)
+			}
+			hosttest.Eventually(t, "a second attempt", func() bool { return refusals.Load() >= 2 || hasNote() })
+			if hasNote() {
+				t.Fatalf("memory is short %s, and a note was written", name)
+			}
+			freed.Store(true)
+			hosttest.Eventually(t, "the note", hasNote)
+		})
 	}
 }
 

@@ -31,6 +31,9 @@ const (
 	connectionPercent   = 50
 	subscriptionPercent = 55
 
+	// optionalPercent holds back work that can wait, before that work makes publishes fail.
+	optionalPercent = 50
+
 	publishPercent = 55
 	// clientPercent refuses connections and subscriptions, however few there are.
 	clientPercent = 70
@@ -129,6 +132,12 @@ func (g *Guard) Hold(bytes int64) {
 	if g != nil {
 		g.held.Add(bytes)
 	}
+}
+
+// Fits reports whether work that can wait may take so many more bytes. It reserves nothing, so work
+// that grows must ask again.
+func (g *Guard) Fits(bytes int64) bool {
+	return g == nil || g.limit <= 0 || g.live.Load()+bytes < g.percent(optionalPercent)
 }
 
 // AdmitPublish returns an error if there is too little memory for new records.

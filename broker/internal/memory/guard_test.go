@@ -76,3 +76,14 @@ func TestConnectionsCountBeforeTheNextCollection(t *testing.T) {
 		t.Errorf("%d connections were admitted", admitted)
 	}
 }
+
+func TestOptionalWorkWaitsBeforePublishesAreRefused(t *testing.T) {
+	g := NewGuard(100 << 20)
+	g.live.Store(40 << 20)
+	if !g.Fits(5<<20) || g.Fits(14<<20) {
+		t.Errorf("at 40%%: 5%% more fit: %v, 14%% more fit: %v", g.Fits(5<<20), g.Fits(14<<20))
+	}
+	if !NewGuard(0).Fits(1 << 40) {
+		t.Error("work waits without a limit")
+	}
+}

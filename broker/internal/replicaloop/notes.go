@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/broker/internal/logstore"
 	"margay.dev/storage"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -30,10 +31,34 @@ const (
 	noteHeaders = 1024
 	// maxNoteBackoff is the longest delay after a renewal that has written nothing.
 	maxNoteBackoff = 30 * time.Second
+	// noteMemoryFactor estimates a renewal's memory from the size of the old note. It holds the old file,
+	// the decoded tables, and several encodings of the new note.
+	noteMemoryFactor = 12
 )
 
 // errNoNote means that a renewal has written nothing, although it has not failed.
 var errNoNote = errors.New("no state note was written")
+
+// errNoMemory means that a renewal must wait for memory. The old note stays valid.
+var errNoMemory = errors.New("too little memory is free")
+
+// boundedBuilder ends a renewal whose state outgrows the free memory.
+type boundedBuilder struct {
+	storage.NoteBuilder
+	pool *Pool
+}
+
+func (b boundedBuilder) Replay(next batch.Batch) error {
+	// The estimate has covered the checkpoint. An error in the old note's would also discard that note.
+	if !next.IsCheckpoint() && !b.pool.memoryFits(0) {
+		return errNoMemory
+	}
+	return b.NoteBuilder.Replay(next)
+}
+
+func (p *Pool) memoryFits(bytes int64) bool {
+	return p.cfg.MemoryFits == nil || p.cfg.MemoryFits(bytes)
+}
 
 // noteKeeper is a replica's part in the renewals. Its turns own it, except for the atomic fields.
 type noteKeeper struct {
@@ -123,7 +148,11 @@ func (r *Replica) renewNote(disk *storage.Disk, settings *control.Log, basis str
 	if space.Full() {
 		return storage.ErrFull
 	}
-	written, err := disk.RenewNote(basis, r.pool.cfg.Shards.NewDetachedCore(settings), func(bytes int64) error {
+	if !r.pool.memoryFits(noteMemoryFactor * disk.NoteLag(basis).NoteBytes) {
+		return errNoMemory
+	}
+	builder := boundedBuilder{r.pool.cfg.Shards.NewDetachedCore(settings), r.pool}
+	written, err := disk.RenewNote(basis, builder, func(bytes int64) error {
 		if space.Missing(bytes) > 0 { // the reserve is for the writes that free space
 			return storage.ErrFull
 		}
@@ -135,6 +164,7 @@ func (r *Replica) renewNote(disk *storage.Disk, settings *control.Log, basis str
 		r.log.opts.Logger.Error("renewing the state note found a damaged copy", "shard", r.ref.Shard, "error", err)
 		r.log.foundDamage.CompareAndSwap(nil, corrupt)
 	case errors.Is(err, storage.ErrFull): // reported elsewhere
+	case errors.Is(err, errNoMemory): // the gauge of overdue bytes shows it
 	case err != nil:
 		r.log.opts.Logger.Warn("cannot renew the state note; a failover or a start will read more", "shard", r.ref.Shard, "error", err)
 	case written == 0:

@@ -40,6 +40,8 @@ type Config struct {
 	Meter   meter.Set
 	// NoteBytes is the least that a log grows by before its state note is renewed.
 	NoteBytes int64
+	// MemoryFits reports whether a renewal of a note may take so many more bytes. Nil means no limit.
+	MemoryFits func(bytes int64) bool
 	// WatchReplay is set only by a simulation. It is called before a new leader's replay, and its result
 	// after one that has succeeded; see [leader.Loop.Cores].
 	WatchReplay func(control.ShardRef, *control.Log) func(log storage.Log, own, empty *shard.Core)
