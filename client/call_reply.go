@@ -26,7 +26,7 @@ func (m *Message) Reply(ctx context.Context, value []byte) error {
 // ReplyAsync is like [Message.Reply] but never blocks. The caller may reuse value afterwards.
 func (m *Message) ReplyAsync(value []byte) *Settlement {
 	if len(value) > MaxReply {
-		return &Settlement{err: replyTooLarge(len(value))}
+		return m.refuse(replyTooLarge(len(value)))
 	}
 	return m.settleWith(settle.Token{Op: wire.SettleReply, Reply: string(value)})
 }
@@ -108,22 +108,13 @@ func (m *Message) ReplyError(ctx context.Context, errorType, message string) err
 // ReplyErrorAsync is like [Message.ReplyError] but never blocks.
 func (m *Message) ReplyErrorAsync(errorType, message string) *Settlement {
 	if err := (&ErrorReply{Type: errorType}).check(); err != nil {
-		return &Settlement{err: err}
+		return m.refuse(err)
 	}
 	message = strings.ToValidUTF8(message, "\ufffd")
 	if len(message) > MaxErrorMessage {
 		message = strings.ToValidUTF8(message[:MaxErrorMessage], "")
 	}
 	return m.settleWith(settle.Token{Op: wire.SettleErrorReply, Reason: cmp.Or(errorType, DefaultErrorType), Reply: message})
-}
-
-// replyErrorOrReject settles a message with its handler's error reply. A retry would not repair an invalid one.
-func (h *handler) replyErrorOrReject(m *Message, e *ErrorReply) {
-	if err := e.check(); err != nil {
-		h.reject(m, errors.New(err.Message+": "+e.Message))
-		return
-	}
-	m.ReplyErrorAsync(e.Type, e.Message)
 }
 
 // errorReplyIn returns the error reply that a handler's result asks for, or nil.

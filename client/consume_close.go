@@ -27,7 +27,11 @@ func (g *Consumer) fail(err *Error) {
 		return
 	}
 	g.err = err.InLog(g.q.name)
-	g.buffer.Fail(g.err, "the consumer of "+g.q.name+" ended: "+err.Message)
+	ending := "ended: " + err.Message
+	if err.Code == code.Closed {
+		ending = "was closed"
+	}
+	g.buffer.Fail(g.err, "no broker responded with a confirmation before the consumer of "+g.q.name+" "+ending)
 	g.finish()
 }
 

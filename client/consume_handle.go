@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/prefetch"
@@ -60,13 +60,13 @@ func RetryAfter(after time.Duration, err error) error {
 //
 // Unless fn settles the message itself, its result does: nil acks it, and an error nacks it with
 // the group's backoff. See also [RejectMessage], [RetryAfter], [PostponeMessage] and [ErrorReply].
-// A panic is treated as an error. Failures are logged; see [WithLogger]. A call that fails because ctx
-// ended does not count as an attempt.
+// A panic, also in a method of the error, is treated as an error, and so is [runtime.Goexit]. Failures are
+// logged; see [WithLogger]. A call that fails because ctx ended does not count as an attempt.
 //
 // While fn runs, the claim is extended whenever half of the ack wait has passed. The context passed
-// to fn ends with ctx, on Close, or when the claim is lost. In the last case its [context.Cause] is
-// [ErrNoLongerOwner], another consumer may have the message, and the result of fn is ignored. See also
-// [TimeLimit].
+// to fn ends with ctx, with the consumer, or when the claim is lost, and its [context.Cause] says why. In the
+// last case that is [ErrNoLongerOwner], another consumer may have the message, and the result of fn is
+// ignored. See also [TimeLimit].
 //
 // If ctx ends, nil still acks. A call that stops early must therefore return an error, such as ctx.Err().
 //
@@ -83,27 +83,29 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn Handler) error {
 		return code.New(code.BadRequest, "handle %s: a consumer with DeferStarts must be read with Messages", g.q.name)
 	}
 	g.prepare(n)
-	work, cancel := joinContexts(ctx, g.ctx)
-	defer cancel()
+	work, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(g.ctx, func() { cancel(g.endedBy()) })()
 	h := &handler{g: g, ctx: work, asked: ctx, fn: fn, active: map[*Message]*call{}, recheck: make(chan struct{}, 1)}
 	g.mu.Lock()
 	g.handlers[h] = struct{}{}
 	g.buffer.SetHandled(true)
 	g.mu.Unlock()
-	var workers, extender sync.WaitGroup
-	stop := make(chan struct{})
-	extender.Go(func() { h.keepClaims(stop) })
+	var workers, keepers sync.WaitGroup
+	keeping, stop := context.WithCancel(context.WithoutCancel(ctx)) // calls may outlast ctx
+	keepers.Go(func() { h.keepClaims(keeping.Done()) })
+	keepers.Go(func() { h.logStalls(keeping, n) })
 	why := make([]*Error, n)
 	for i := range n {
-		workers.Go(func() { why[i] = h.work(ctx) })
+		h.startWorker(ctx, &workers, &why[i])
 	}
 	workers.Wait()
 	g.mu.Lock()
 	delete(g.handlers, h)
 	g.buffer.SetHandled(len(g.handlers) > 0)
 	g.mu.Unlock()
-	close(stop)
-	extender.Wait()
+	stop()
+	keepers.Wait()
 	return why[0]
 }
 
@@ -150,15 +152,30 @@ type handler struct {
 	ctx, asked context.Context //nolint:containedctx // contexts of the calls: both live as long as Handle
 	fn         Handler
 	recheck    chan struct{} // the ack wait changed
+	overdue    atomic.Int32  // calls that still run after their time limit
 
 	mu     sync.Mutex
 	active map[*Message]*call
+	// failedAt holds the time of each shard's latest failure, until logDeadLimits has examined the shard.
+	failedAt map[uint32]time.Time
 }
 
 // call is one call of fn.
 type call struct {
 	cancel    context.CancelCauseFunc
 	extending bool
+}
+
+// startWorker starts a goroutine that calls fn until it has stored the reason to stop in why.
+func (h *handler) startWorker(ctx context.Context, workers *sync.WaitGroup, why **Error) {
+	workers.Go(func() {
+		defer func() {
+			if *why == nil { // fn has called runtime.Goexit, which nothing can stop
+				h.startWorker(ctx, workers, why)
+			}
+		}()
+		*why = h.work(ctx)
+	})
 }
 
 func (h *handler) work(ctx context.Context) *Error {
@@ -171,22 +188,30 @@ func (h *handler) work(ctx context.Context) *Error {
 	}
 }
 
+// one processes a message. If fn calls [runtime.Goexit], only deferred functions run. Every step after fn is
+// therefore deferred, and the result is passed by pointer.
 func (h *handler) one(m *Message) {
 	ctx, cancel := context.WithCancelCause(h.ctx)
 	h.mu.Lock()
 	h.active[m] = &call{cancel: cancel}
 	h.mu.Unlock()
-	err := h.callWithinLimit(ctx, m)
+	var failed *failure
+	defer func() { h.conclude(ctx, cancel, m, failed) }()
+	h.callWithinLimit(ctx, m, &failed)
+}
+
+// conclude ends a call of fn, and settles its message.
+func (h *handler) conclude(ctx context.Context, cancel context.CancelCauseFunc, m *Message, failed *failure) {
 	if claimLost(ctx) {
 		// The call was told to stop, so nil need not mean success. A new leader would accept that ack (Q1).
 		h.releaseLost(m)
 	}
-	h.postpone(ctx, m, err) // while the claim is still extended
+	h.postpone(ctx, m, failed) // while the claim is still extended
 	h.mu.Lock()
 	delete(h.active, m)
 	h.mu.Unlock()
 	cancel(nil)
-	h.settle(m, err)
+	h.settle(m, failed)
 }
 
 // releaseLost releases a message whose claim has ended, unless its handler has settled it. An extension
@@ -201,59 +226,93 @@ func (h *handler) releaseLost(m *Message) {
 // claimLost reports whether a handler's context has ended because its claim is lost.
 func claimLost(ctx context.Context) bool { return errors.Is(context.Cause(ctx), code.NoLongerOwner) }
 
-func (h *handler) call(ctx context.Context, m *Message) (err error) {
+// call calls fn, and sets result unless fn returns nil.
+func (h *handler) call(ctx context.Context, m *Message, result **failure) {
+	returned := false
 	defer func() {
-		if p := recover(); p != nil {
-			err = panicError{p}
-			h.log(slog.LevelError, "message handler panicked", m, "panic", p, "stack", string(debug.Stack()))
+		if !returned {
+			*result = h.logCrash(m, recover())
 		}
 	}()
-	return h.fn(ctx, m)
+	*result = h.classify(h.fn(ctx, m))
+	returned = true
+}
+
+// failure is what a handler's error asks for. It holds none of the application's values, whose methods may panic.
+type failure struct {
+	op      wire.SettleOp
+	after   time.Duration // delay of a nack or a postponement
+	reason  string        // text for the dead letter
+	logged  string        // text for the log
+	reply   ErrorReply    // set if op is SettleErrorReply
+	crashed bool          // the handler did not return, which is already logged
+}
+
+func newFailure(op wire.SettleOp, after time.Duration, cause error) *failure {
+	return &failure{op: op, after: after, reason: cause.Error(), logged: clip(slog.AnyValue(cause).Resolve().String())}
+}
+
+// classify returns nil if err is nil. Only it may call the methods of a handler's error, because
+// [handler.call] recovers from their panics.
+func (h *handler) classify(err error) *failure {
+	if err == nil {
+		return nil
+	}
+	if p, ok := errors.AsType[*PostponeError](err); ok {
+		return &failure{op: wire.SettlePostpone, after: p.After}
+	}
+	if r, ok := errors.AsType[*rejection](err); ok {
+		return newFailure(wire.SettleReject, 0, r.err)
+	}
+	if e := errorReplyIn(err); e != nil {
+		if invalid := e.check(); invalid != nil { // a retry would not repair it
+			return newFailure(wire.SettleReject, 0, errors.New(invalid.Message+": "+e.Message))
+		}
+		return &failure{op: wire.SettleErrorReply, reply: *e}
+	}
+	if h.asked.Err() != nil && errors.Is(err, h.asked.Err()) {
+		return &failure{op: wire.SettleRelease} // interrupted by the caller's context
+	}
+	if r, ok := errors.AsType[*retry](err); ok {
+		return newFailure(wire.SettleNack, r.after, r.err)
+	}
+	return newFailure(wire.SettleNack, 0, err)
 }
 
 // settle settles the message according to the handler's result, without waiting for confirmation.
-func (h *handler) settle(m *Message, err error) {
-	if m.Settled() {
-		return
-	}
-	if err == nil {
+func (h *handler) settle(m *Message, f *failure) {
+	switch {
+	case m.Settled():
+	case f == nil:
 		m.AckAsync()
-		return
+	case f.op == wire.SettleNack:
+		h.nack(m, f)
+	case f.op == wire.SettleReject:
+		h.reject(m, f)
+	case f.op == wire.SettleErrorReply:
+		m.ReplyErrorAsync(f.reply.Type, f.reply.Message)
+	default:
+		m.settle(wire.SettleRelease, 0, "")
 	}
-	if r, ok := errors.AsType[*rejection](err); ok {
-		h.reject(m, r.err)
-		return
-	}
-	if e := errorReplyIn(err); e != nil {
-		h.replyErrorOrReject(m, e)
-		return
-	}
-	if h.asked.Err() != nil && errors.Is(err, h.asked.Err()) {
-		m.settle(wire.SettleRelease, 0, "") // interrupted by the caller's context
-		return
-	}
-	after := time.Duration(0)
-	if r, ok := errors.AsType[*retry](err); ok {
-		after, err = r.after, r.err
-	}
-	h.nack(m, after, err)
 }
 
 // nack fails the message's attempt, and logs that.
-func (h *handler) nack(m *Message, after time.Duration, cause error) {
-	s := m.NackAsync(after, cause.Error())
+func (h *handler) nack(m *Message, f *failure) {
+	s := m.NackAsync(f.after, f.reason)
 	if s.err != nil && s.err.Code == code.BadRequest {
-		s = m.NackAsync(0, cause.Error()) // the RetryAfter delay was out of range
+		s = m.NackAsync(0, f.reason) // the RetryAfter delay was out of range
 	}
 	if s.err == nil { // otherwise the consumer has ended, and released the message
-		h.logFailedAttempt(m, cause)
+		h.noteFailure(m.Shard)
+		h.logFailedAttempt(m, f)
 	}
 }
 
 // reject makes the message a dead letter, and logs that.
-func (h *handler) reject(m *Message, cause error) {
-	if m.RejectAsync(cause.Error()).err == nil {
-		h.logDeadLetter(m, cause)
+func (h *handler) reject(m *Message, f *failure) {
+	if m.RejectAsync(f.reason).err == nil {
+		h.noteFailure(m.Shard)
+		h.logDeadLetter(m, f)
 	}
 }
 
@@ -347,31 +406,35 @@ func (e timeLimitError) Error() string {
 
 func (timeLimitError) Unwrap() error { return context.DeadlineExceeded }
 
-func (h *handler) callWithinLimit(ctx context.Context, m *Message) error {
+func (h *handler) callWithinLimit(ctx context.Context, m *Message, result **failure) {
 	limit := h.g.cfg.timeLimit
 	if limit == 0 {
-		return h.call(ctx, m)
+		h.call(ctx, m, result)
+		return
 	}
 	deadline, exceeded := time.Now().Add(limit), timeLimitError(limit)
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, exceeded)
 	defer cancel()
 	// This has its own timer, because a handler may still hang after ctx was cancelled.
-	failed := make(chan struct{})
+	failed := make(chan *failure, 1)
 	fail := func() {
-		defer close(failed)
+		h.overdue.Add(1)
+		f := newFailure(wire.SettleNack, 0, exceeded)
 		if !m.Settled() {
-			h.nack(m, 0, exceeded)
+			h.nack(m, f)
 		}
+		failed <- f
 	}
 	timer := time.AfterFunc(limit, fail)
-	err := h.call(ctx, m)
-	switch {
-	case !timer.Stop():
-		<-failed
-	case time.Now().Before(deadline):
-		return err
-	default:
-		fail() // the handler has seen its deadline before the timer fired
-	}
-	return exceeded
+	defer func() {
+		if timer.Stop() {
+			if time.Now().Before(deadline) {
+				return
+			}
+			fail() // the handler has seen its deadline before the timer fired
+		}
+		*result = <-failed
+		h.overdue.Add(-1)
+	}()
+	h.call(ctx, m, result)
 }

@@ -56,19 +56,19 @@ func (q *Queue) Work(ctx context.Context, group string, h Handler, opts ...Consu
 		defer close(handled)
 		handleErr = g.Handle(jobs, g.cfg.concurrency, h)
 	}()
-	var failure error // why the worker stops before ctx has ended
+	var cause error // why the worker stops before ctx has ended
 	select {
 	case <-ctx.Done():
 	case <-g.over:
-		failure = g.endedBy()
+		cause = g.endedBy()
 	case <-handled:
-		failure = handleErr
+		cause = handleErr
 	}
 	grace, cancel := context.WithTimeout(jobs, g.cfg.grace)
 	defer cancel()
 	err = g.finishJobs(grace, handled)
-	if failure != nil {
-		return failure
+	if cause != nil {
+		return cause
 	}
 	return err
 }
@@ -87,11 +87,13 @@ func fitConcurrency(opts []ConsumeOption) []ConsumeOption {
 func (g *Consumer) finishJobs(grace context.Context, handled <-chan struct{}) error {
 	// Drain would end the context of a handler that has settled its own message, so it has to wait.
 	g.stopReceiving()
-	var late *Error
 	select {
 	case <-handled:
 	case <-grace.Done():
-		late = ended(grace, Refused, "work on %s: a handler was still running after the grace period of %v", g.q.name, g.cfg.grace)
+		_ = g.Drain(grace) // its error would name neither the cause nor the option
+		return g.explain(ended(grace, Refused,
+			"work on %s: handlers of group %s were still running after the GracePeriod of %v; their unsettled jobs were released",
+			g.q.name, g.group, g.cfg.grace))
 	}
 	if err := g.Drain(grace); err != nil {
 		return err
@@ -104,7 +106,7 @@ func (g *Consumer) finishJobs(grace context.Context, handled <-chan struct{}) er
 	case g.unsettled != nil: // Drain leaves these to callers that hold the Settlement
 		return g.unsettled
 	default:
-		return orNil(late)
+		return nil
 	}
 }
 
@@ -141,5 +143,5 @@ func (e *decodeError) Unwrap() error { return e.err }
 
 // LogValue omits the decoder's message, which may quote the value.
 func (e *decodeError) LogValue() slog.Value {
-	return slog.StringValue("the value is not JSON for " + e.into.String() + "; the dead letter has the reason")
+	return slog.StringValue("the value does not decode into " + e.into.String() + "; the dead letter has the reason")
 }

@@ -103,8 +103,8 @@ func (g *Consumer) addShard(mayLackGroup bool) {
 // finish wakes the waiters of completed settlements. The caller holds mu.
 func (g *Consumer) finish() {
 	done := g.buffer.Finished()
+	g.noteRefusals(done)
 	for _, f := range done {
-		g.noteRefusals(f)
 		close(f.Done)
 	}
 	if len(done) > 0 {

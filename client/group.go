@@ -211,7 +211,7 @@ func (g *Group) create(ctx context.Context, cfg *GroupConfig) *Error {
 func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created bool, _ *Error) {
 	settings, err := cfg.settings()
 	if err != nil {
-		return false, err
+		return false, err.InLog(g.q.name)
 	}
 	cmd, err := g.begin(ctx, wire.GroupCreate, cfg.From.shards)
 	if err != nil {
@@ -265,7 +265,7 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 func (g *Group) Update(ctx context.Context, cfg GroupConfig) error {
 	settings, err := cfg.settings()
 	if err != nil {
-		return err
+		return err.InLog(g.q.name)
 	}
 	return orNil(g.configure(ctx, &wire.GroupCommand{Op: wire.GroupUpdate, HasSettings: true, Settings: settings}))
 }

@@ -140,7 +140,7 @@ func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []In
 	shards := firstShards(len(r.lanes))
 	if partial {
 		if shards, err = q.c.readable(ctx, r.info.Log, shards, probeGroups); err != nil {
-			return nil, err
+			return nil, err.InLog(q.name)
 		}
 	}
 	byShard, err := q.queryShards(ctx, r, shards, &ask)
@@ -156,7 +156,7 @@ func (q *Queue) infos(ctx context.Context, group string, partial bool, opts []In
 		if q.pub.recreated(ctx, r, err) {
 			return q.infos(ctx, group, partial, opts)
 		}
-		return nil, err
+		return nil, err.InLog(q.name)
 	}
 	all := map[string]*GroupInfo{}
 	for s, infos := range byShard {
@@ -247,7 +247,7 @@ func (g *GroupInfo) add(shard uint32, x *wire.GroupInfo) {
 // is [ErrNotFound]. It requires the consume grant.
 func (g *Group) Message(ctx context.Context, id MessageID) (*QueueRecord, error) {
 	m, err := g.message(ctx, id)
-	return m, orNil(err)
+	return m, orNil(err.InLog(g.q.name))
 }
 
 func (g *Group) message(ctx context.Context, id MessageID) (*QueueRecord, *Error) {

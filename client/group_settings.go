@@ -25,7 +25,7 @@ func (g *Group) Change(ctx context.Context, from, to GroupConfig) error {
 	before, _ := from.settings() // a later release may permit values that this one does not
 	settings, err := to.settings()
 	if err != nil {
-		return err
+		return err.InLog(g.q.name)
 	}
 	if settings.Filter.Equal(before.Filter) {
 		settings.Filter = nil

@@ -64,7 +64,7 @@ func (g *Group) Jobs(ctx context.Context, query JobQuery) (*JobPage, error) {
 	if err != nil && g.q.pub.recreated(ctx, cached, err) {
 		page, err = l.read(ctx)
 	}
-	return page, orNil(err)
+	return page, orNil(err.InLog(g.q.name))
 }
 
 // jobListing is one call of [Group.Jobs].

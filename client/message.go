@@ -5,7 +5,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strconv"
@@ -147,7 +146,7 @@ func (m *Message) Nack(ctx context.Context, after time.Duration) error {
 // dead letter.
 func (m *Message) NackAsync(after time.Duration, reason string) *Settlement {
 	if after < 0 || after > batch.MaxSchedule {
-		return &Settlement{err: code.New(code.BadRequest, "nack %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
+		return m.refuse(code.New(code.BadRequest, "nack %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule))
 	}
 	us := uint64((after + time.Microsecond - 1) / time.Microsecond)
 	return m.settle(wire.SettleNack, us, reason)
@@ -180,6 +179,9 @@ func (m *Message) settle(op wire.SettleOp, after uint64, reason string) *Settlem
 	return m.settleWith(settle.Token{Op: op, After: after, Reason: prefetch.KeptReason(reason)})
 }
 
+// refuse returns the result of a settlement that was not accepted.
+func (m *Message) refuse(err *Error) *Settlement { return &Settlement{err: err.InLog(m.g.q.name)} }
+
 // settleWith completes t with the message's claim, and queues it.
 func (m *Message) settleWith(t settle.Token) *Settlement {
 	g, op := m.g, t.Op
@@ -191,9 +193,9 @@ func (m *Message) settleWith(t settle.Token) *Settlement {
 	case m.claim.Op == opPublished && op == wire.SettleAck:
 		return &Settlement{} // it is done
 	case m.claim.Op != 0:
-		return &Settlement{err: code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID()).InLog(g.q.name)}
+		return m.refuse(code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID()))
 	case g.err != nil:
-		return &Settlement{err: code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message).InLog(g.q.name)}
+		return m.refuse(code.New(g.err.Code, "settle message %s: the consumer has ended: %s", m.ID(), g.err.Message))
 	case g.detached != nil:
 		m.claim.Op, g.detached.settlement = op, t
 		return &m.settlement
@@ -292,7 +294,7 @@ func (m *Message) Fence() Fence {
 // consumer may have the message.
 func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 	if d < 0 || d > batch.MaxAckWait {
-		return code.New(code.BadRequest, "extend the claim of %s by %v: want 0 to %v", m.ID(), d, batch.MaxAckWait)
+		return code.New(code.BadRequest, "extend the claim of %s by %v: want 0 to %v", m.ID(), d, batch.MaxAckWait).InLog(m.g.q.name)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
@@ -343,7 +345,7 @@ func (m *Message) Postpone(ctx context.Context, after time.Duration) error {
 // PostponeAsync is like [Message.Postpone] but never blocks.
 func (m *Message) PostponeAsync(after time.Duration) *Settlement {
 	if after < 0 || after > batch.MaxSchedule {
-		return &Settlement{err: code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule)}
+		return m.refuse(code.New(code.BadRequest, "postpone %s: delay %v is out of range: want 0 to %v", m.ID(), after, batch.MaxSchedule))
 	}
 	return m.settle(wire.SettlePostpone, uint64((after+time.Microsecond-1)/time.Microsecond), "")
 }
@@ -359,12 +361,11 @@ func (p *PostponeError) Error() string { return fmt.Sprintf("postponed for %v", 
 func PostponeMessage(after time.Duration) error { return &PostponeError{max(after, 0)} }
 
 // postpone settles the message if its handler asked for a postponement.
-func (h *handler) postpone(ctx context.Context, m *Message, result error) {
-	p, asked := errors.AsType[*PostponeError](result)
-	if !asked || m.Settled() {
+func (h *handler) postpone(ctx context.Context, m *Message, f *failure) {
+	if f == nil || f.op != wire.SettlePostpone || m.Settled() {
 		return
 	}
-	refused := m.PostponeAsync(p.After).err
+	refused := m.PostponeAsync(f.after).err
 	if refused == nil || refused.Code != code.BadRequest {
 		return
 	}

@@ -31,8 +31,9 @@ func (hook) DetachedMessage(rec Record) *Message {
 func (hook) HandleDetached(ctx context.Context, fn Handler, m *Message) (settle.Token, []Record, error) {
 	h := &handler{g: m.g, ctx: ctx, asked: context.WithoutCancel(ctx)}
 	err := fn(ctx, m)
-	h.postpone(ctx, m, err)
-	h.settle(m, err)
+	failed := h.classify(err)
+	h.postpone(ctx, m, failed)
+	h.settle(m, failed)
 	m.g.mu.Lock()
 	defer m.g.mu.Unlock()
 	return m.g.detached.settlement, m.g.detached.published, err

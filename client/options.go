@@ -155,16 +155,14 @@ func WithTLSConfig(cfg *tls.Config) Option {
 // WithLogger sets the logger for events that no call returns. The default is [slog.Default]. To log nothing,
 // pass slog.New(slog.DiscardHandler).
 //
-// The client logs a [Handler]'s failed attempts, panics and dead letters, lost claims, groups that it has
-// created, a broker that is unreachable for 10 s, failed token renewals, and lost records. It logs no keys,
-// values or headers, but it does log the text of a handler's error. It writes at most 10 lines of one kind in
-// 10 s, and then the number of the others.
+// The client logs a [Handler]'s failed attempts, panics and dead letters, lost claims, workers that
+// cannot make progress, groups that it has created, failed token renewals, and lost records. It logs a broker
+// to which dials have failed for 10 s; dials begin once a silent connection has timed out, by default after
+// 30 s. It logs no keys, values or headers, but it does log the first 2 KiB of a handler's error. It writes
+// at most 10 lines of one kind in 10 s, and then the number of the others.
 func WithLogger(l *slog.Logger) Option {
 	return option(func(c *config) { c.logger = l })
 }
-
-// lossLogger returns the logger for lost records.
-func (c *config) lossLogger() *slog.Logger { return c.logger }
 
 // WithBufferBytes limits the memory for unacknowledged records across all publishers. At the limit,
 // publishing blocks unless [FailWhenFull] is set. Publishers with few pending records share another

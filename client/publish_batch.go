@@ -32,10 +32,13 @@ func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAc
 	recs = withStartedDeadlines(recs)
 	cached := p.route.Load()
 	acks, err := p.publishBatch(ctx, recs)
-	if err == nil || !p.mayRepeatBatch(ctx, cached, recs, acks, err) {
-		return acks, err
+	if err != nil && p.mayRepeatBatch(ctx, cached, recs, acks, err) {
+		acks, err = p.publishBatch(ctx, recs)
 	}
-	return p.publishBatch(ctx, recs)
+	for i := range acks {
+		acks[i].Err = inLog(acks[i].Err, p.name)
+	}
+	return acks, inLog(err, p.name)
 }
 
 // mayRepeatBatch reports whether a batch failed only because its log was recreated, and expects no

@@ -175,7 +175,14 @@ func (f Future) Wait(ctx context.Context) (Ack, error) {
 	case f.f == nil:
 		return Ack{}, errClosed("an uninitialized Future")
 	}
-	return f.f.wait(ctx, f.index)
+	ack, err := f.f.wait(ctx, f.index)
+	if err == nil {
+		return ack, nil
+	}
+	if l := f.f.lane.Load(); l != nil { // a refusal before any lane has its name already
+		err = inLog(err, l.p.name)
+	}
+	return ack, err
 }
 
 // Done returns a channel that is closed when the result is available.
@@ -332,7 +339,7 @@ func (c *Client) flushOnClose() {
 		failed := p.failedRecords.Load() // Flush resets it
 		if err := p.Flush(ctx); err != nil {
 			c.lostPublishes.Store(true)
-			c.cfg.lossLogger().Error("the client closed without storing all published records",
+			c.cfg.logger.Error("the client closed without storing all published records",
 				"log", p.name, "records", failed+pending, "error", err)
 		}
 	}

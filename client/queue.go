@@ -110,7 +110,7 @@ func (q *Queue) Flush(ctx context.Context) error { return q.pub.Flush(ctx) }
 func (q *Queue) resolve(ctx context.Context) (*route, *Error) {
 	r, err := q.pub.resolve(ctx)
 	if err != nil {
-		return nil, code.From(err)
+		return nil, code.From(err).InLog(q.name)
 	}
 	return r, nil
 }
@@ -145,7 +145,7 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	switch {
 	case m.claim.Op != 0:
 		g.mu.Unlock()
-		return nil, code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID())
+		return nil, code.New(code.NoLongerOwner, "settle message %s: the message is already settled", m.ID()).InLog(g.q.name)
 	case g.err != nil:
 		g.mu.Unlock()
 		return nil, g.err
@@ -166,7 +166,7 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	defer g.mu.Unlock()
 	if err != nil {
 		m.claim.Op = 0
-		return nil, err
+		return nil, inLog(err, g.q.name)
 	}
 	g.buffer.Settled(&m.claim, opPublished)
 	g.returned()

@@ -231,7 +231,7 @@ func (p *Publisher) lastSequence(ctx context.Context, r *route, shard uint32) (u
 	defer cancel()
 	var last wire.ProducerLast
 	if err := p.c.caller.call(ctx, &wire.ProducerState{Log: r.info.Log, Shard: shard, Producer: p.cfg.producer}, &last); err != nil {
-		return 0, err
+		return 0, err.InLog(p.name)
 	}
 	return last.LastSequence, nil
 }
@@ -248,7 +248,7 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 		return 0, code.New(code.BadRequest, "choose a shard of %s: a record without a key has no fixed shard", p.name)
 	}
 	if err := p.checkNamedKey(r, &rec); err != nil { // a replay must not skip it as stored either
-		return 0, err
+		return 0, inLog(err, p.name)
 	}
 	return r.laneOf(&rec).shard, nil
 }

@@ -142,7 +142,7 @@ func (s *Schedule) Change(ctx context.Context, from, to ScheduleConfig) (Schedul
 	before, _ := from.settings() // a later release may permit values that this one does not
 	settings, invalid := to.settings()
 	if invalid != nil {
-		return ScheduleResult{}, invalid
+		return ScheduleResult{}, invalid.InLog(s.q.name)
 	}
 	return s.apply(ctx, &wire.ScheduleCommand{Op: wire.ScheduleUpdate, Settings: settings, Keep: settings.UnchangedFields(&before)})
 }
@@ -193,7 +193,7 @@ func (s *Schedule) run(ctx context.Context, f *wire.ScheduleCommand) (MessageID,
 func (s *Schedule) change(ctx context.Context, op wire.ScheduleOp, cfg ScheduleConfig) (ScheduleResult, error) {
 	settings, invalid := cfg.settings()
 	if invalid != nil {
-		return ScheduleResult{}, invalid
+		return ScheduleResult{}, invalid.InLog(s.q.name)
 	}
 	return s.apply(ctx, &wire.ScheduleCommand{Op: op, Settings: settings})
 }
@@ -210,7 +210,7 @@ func (s *Schedule) apply(ctx context.Context, f *wire.ScheduleCommand) (Schedule
 // command completes a command and sends it to the schedule's shard.
 func (s *Schedule) command(ctx context.Context, f *wire.ScheduleCommand, done *wire.ScheduleDone) *Error {
 	if err := checkScheduleName(s.name); err != nil {
-		return err
+		return err.InLog(s.q.name)
 	}
 	if f.ID == [16]byte{} {
 		f.ID = commandID(commandKey(ctx), "schedule", uint8(f.Op), s.name, nil)
@@ -260,7 +260,7 @@ func (q *Queue) withSchedules(ctx context.Context, request func(context.Context,
 // [ScheduleInfo.Withheld]. If the schedule does not exist, the error is [ErrNotFound].
 func (s *Schedule) Info(ctx context.Context) (ScheduleInfo, error) {
 	if err := checkScheduleName(s.name); err != nil {
-		return ScheduleInfo{}, err
+		return ScheduleInfo{}, err.InLog(s.q.name)
 	}
 	var page wire.Schedules
 	if err := s.q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {
@@ -307,7 +307,7 @@ const firstSchedulePage = 100
 func (q *Queue) firstSchedulePages(ctx context.Context, after string) (pages []wire.Schedules, err *Error) {
 	if after != "" {
 		if err := checkScheduleName(after); err != nil {
-			return nil, err
+			return nil, err.InLog(q.name)
 		}
 	}
 	err = q.withSchedules(ctx, func(ctx context.Context, info *wire.LogInfo) *Error {

@@ -50,7 +50,8 @@ type Flight struct {
 	failed []fault
 	err    *code.Error
 
-	results int // tokens other than releases
+	results     int    // tokens other than releases
+	firstResult uint64 // offset of the first of those
 
 	readOnly atomic.Pointer[code.Error] // latest refusal by a read-only site; waiters read it without the book's lock
 }
@@ -71,6 +72,7 @@ type indexed struct {
 
 type fault struct {
 	index   uint32
+	offset  uint64
 	code    code.Code
 	release bool // the token is a release
 }
@@ -94,6 +96,9 @@ func (f *Flight) add(t Token) uint32 {
 	i := uint32(len(f.tokens))
 	f.bytes += len(t.Reply)
 	if t.Op != wire.SettleRelease {
+		if f.results == 0 {
+			f.firstResult = t.Offset
+		}
 		f.results++
 	}
 	if i == 0 {
@@ -159,22 +164,22 @@ func (f *Flight) First() *code.Error {
 	return nil
 }
 
-// LostResults returns the number of failed tokens and the first one's error, once the flight has ended. It omits
-// releases, because the end of a claim returns its message too.
-func (f *Flight) LostResults() (n int, first *code.Error) {
+// LostResults returns the number of failed tokens and the first one's offset and error, once the flight has
+// ended. It omits releases, because the end of a claim returns its message too.
+func (f *Flight) LostResults() (n int, offset uint64, first *code.Error) {
 	if f.err != nil {
-		return f.results, f.err
+		return f.results, f.firstResult, f.err
 	}
 	for _, x := range f.failed {
 		if x.release {
 			continue
 		}
 		if n == 0 {
-			first = f.refusal(x.code)
+			offset, first = x.offset, f.refusal(x.code)
 		}
 		n++
 	}
-	return n, first
+	return n, offset, first
 }
 
 func (f *Flight) refusal(c code.Code) *code.Error {
@@ -200,7 +205,7 @@ func (f *Flight) fail(failed []wire.SettleFailed) *code.Error {
 			return code.New(code.Protocol, "invalid settlement response: range %d of the request has no claim token %d", x.Run, x.Index)
 		}
 		t := &f.tokens[first[x.Run]+int(x.Index)]
-		f.failed = append(f.failed, fault{t.index, x.Code, t.Op == wire.SettleRelease})
+		f.failed = append(f.failed, fault{t.index, t.Offset, x.Code, t.Op == wire.SettleRelease})
 	}
 	slices.SortFunc(f.failed, func(a, b fault) int { return cmp.Compare(a.index, b.index) })
 	return nil

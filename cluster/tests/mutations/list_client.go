@@ -241,6 +241,15 @@ func clientRules() []mutation {
 			caught: by("cluster/tests/queues", "TestWorkReportsAJobThatIsLostWhileItDrains"),
 		},
 		{
+			name: "ack-a-job-whose-handler-did-not-return",
+			why:  "A job would be lost after a panic or runtime.Goexit.",
+			file: "client/consume_handle.go",
+			old:  "*result = h.logCrash(m, recover())",
+			new:  "h.logCrash(m, recover())",
+
+			caught: by("cluster/tests/queues", "TestBrokenHandlerFailsOnlyItsAttempt"),
+		},
+		{
 			name: "never-renew-the-token",
 			why:  "R1: a connection outlives its tokens.",
 			file: "client/internal/link/conn.go",

@@ -126,12 +126,13 @@ const tuningRows = `DefaultBodyMemory maxPageBytes searchRecords searchBytes sea
 	defaultKeepAlive maxLag maxSkew maxEvents DefaultSegmentBytes ReclaimedSegmentBytes
 	DefaultFsyncInterval keysIdle ProgressEvery DefaultReceiveBuffer storeEvery
 	MaxGroupReason namedGroups DefaultMaxInFlight batchBytes namedSeries maxReported IDRetention
-	minResponseLimit maxExpiringKeys`
+	minResponseLimit maxExpiringKeys Burst Period maxLoggedText`
 
 // Rows that bound a wait rather than a resource.
 const timeoutRows = `requestTimeout defaultStallTimeout
 	maxStopTime storeAtClose HeartbeatLife callTimeout queryTimeout
-	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace applyWait verifyTimeout lossWithin`
+	DefaultConnectTimeout compactionPatience defaultTimeout DefaultGrace applyWait verifyTimeout lossWithin
+	DefaultGracePeriod`
 
 func TestEveryDocumentedLimitHasACase(t *testing.T) {
 	known := strings.Fields(tuningRows + " " + timeoutRows)

@@ -234,7 +234,7 @@ func TestWorkerLogsFailuresWithoutValues(t *testing.T) {
 		s.wantLines(2, "ERROR", "panicked", about(1), "work_test.go")
 		s.wantLines(1, "dead letter", about(1), "bug")
 		s.wantLines(2, about(2), "time limit")
-		s.wantLines(1, "dead letter", about(3), "attempt=1", "not JSON")
+		s.wantLines(1, "dead letter", about(3), "attempt=1", "does not decode into")
 		s.wantLines(8)
 		s.wantLines(0, "secret")
 		if !slices.ContainsFunc(w.dead(), func(m *client.QueueRecord) bool { return strings.Contains(m.Error, "parsing time") }) {
