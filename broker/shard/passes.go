@@ -2,6 +2,8 @@
 
 package shard
 
+import "margay.dev/wire/code"
+
 // A duplicate or a conflict ends a batch without storing it. Its producer's later batches are usually in
 // flight already, and name it as their predecessor. The leader therefore lets them pass:
 //
@@ -10,6 +12,8 @@ package shard
 //     for all sequences up to it.
 //  2. The leader accepts any of those sequences as a predecessor.
 //  3. Once a later batch is stored, the producer's table refuses the earlier sequences as out of order.
+//  4. A producer's first stored batch passes none. The batches before it name no stored predecessor, so their
+//     late attempts would be accepted once the producer is evicted. The client must fence them first.
 //
 // A transient refusal is sent again under its sequence, so its successors must fail. So must those of a
 // named producer, whose next process may give a sequence to another record.
@@ -38,4 +42,13 @@ func (t *producers) followsPassed(p *Publish) bool {
 	}
 	passed, ok := t.passed[p.Batch.ProducerID()]
 	return ok && p.Previous <= passed
+}
+
+// checkFirst is step 4. It examines a batch that would otherwise be appended.
+func (t *producers) checkFirst(p *Publish) *code.Error {
+	id := p.Batch.ProducerID()
+	if _, passed := t.passed[id]; !passed || t.byID[id] != nil || p.Previous == 0 {
+		return nil
+	}
+	return code.New(code.ProducerUnknown, "producer %x has stored nothing in the shard, but continues from sequence %d", id, p.Previous)
 }

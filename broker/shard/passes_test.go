@@ -51,35 +51,52 @@ func TestSuccessorsPassOnlyADuplicateOrAConflict(t *testing.T) {
 		"bad condition":     {edit: func(p *shard.Publish) { p.Conditions[0].Record = 1 }},
 		"weak acks":         {cfg: weak, id: "known"},
 	} {
-		for _, sequence := range []uint64{1, 2} { // the shard does not know the producer, or does
-			t.Run(fmt.Sprint(name, sequence), func(t *testing.T) {
-				l := newLog(t, tc.cfg)
-				l.put("k", "first", 0)
-				l.tell("known")
-				if sequence > 1 {
-					l.publish(7, 1, 0, 1)
-				}
-				l.flush()
-				p := l.careful(sequence, tc.id)
-				if tc.edit != nil {
-					tc.edit(p)
-				}
-				l.step(p)
-				if l.follows(sequence + 2) {
-					t.Fatal("a batch has passed one that the shard has never seen")
-				}
-				if got := l.follows(sequence + 1); got != tc.passes {
-					t.Fatalf("the successor was appended: %t", got)
-				}
-				if !tc.passes {
-					return
-				}
-				l.flush()
-				l.step(l.careful(sequence, "new"))
-				l.flush()
-				wantCode(t, l.lastResponse().Err, code.OutOfOrder)
-			})
-		}
+		t.Run(name, func(t *testing.T) {
+			l := newLog(t, tc.cfg)
+			l.put("k", "first", 0)
+			l.tell("known")
+			l.publish(7, 1, 0, 1)
+			l.flush()
+			p := l.careful(2, tc.id)
+			if tc.edit != nil {
+				tc.edit(p)
+			}
+			l.step(p)
+			if l.follows(4) {
+				t.Fatal("a batch has passed one that the shard has never seen")
+			}
+			if got := l.follows(3); got != tc.passes {
+				t.Fatalf("the successor was appended: %t", got)
+			}
+			if !tc.passes {
+				return
+			}
+			l.flush()
+			l.step(l.careful(2, "new"))
+			l.flush()
+			wantCode(t, l.lastResponse().Err, code.OutOfOrder)
+		})
+	}
+}
+
+// R26: only a fence keeps out a late attempt that names no predecessor, once its producer is evicted. So the
+// client must get the chance to ask for one.
+func TestFirstStoredBatchPassesNone(t *testing.T) {
+	l := newLog(t, shard.Config{})
+	l.put("k", "first", 0)
+	l.flush()
+	for sequence := uint64(1); sequence <= 2; sequence++ { // conflicts still follow each other
+		l.step(l.careful(sequence, ""))
+		l.flush()
+		wantCode(t, l.lastResponse().Err, code.Conflict)
+	}
+	if l.follows(3) {
+		t.Fatal("the producer's first stored batch has passed a conflict")
+	}
+	l.write()
+	l.publish(7, 3, 0, 1)
+	if len(l.eff.Append) == 0 {
+		t.Error("it was refused without a predecessor too")
 	}
 }
 
@@ -87,12 +104,13 @@ func TestSuccessorsPassOnlyADuplicateOrAConflict(t *testing.T) {
 func TestRolledBackConflictLetsNoSuccessorPass(t *testing.T) {
 	l := newLog(t, shard.Config{})
 	l.put("other", "builds the index", 0)
+	l.publish(7, 1, 0, 1)
 	l.flush()
 	l.set("k", "pending")
-	l.step(l.careful(1, ""))
+	l.step(l.careful(2, ""))
 	l.eff.Append = nil
 	l.step(shard.WriteFailed{Err: code.New(code.StorageFull, "full")})
-	if l.follows(2) {
+	if l.follows(3) {
 		t.Error("the successor was appended")
 	}
 }

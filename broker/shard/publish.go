@@ -97,6 +97,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		}
 		return
 	}
+	if err := c.producers.checkFirst(p); err != nil {
+		eff.Answers = append(eff.Answers, Answer{To: p.To, Err: err})
+		return
+	}
 	settled, err := c.queue.settlementHolds(p)
 	if err != nil {
 		c.replies.respondAfterPending(Answer{To: p.To, Err: err}, eff)

@@ -60,6 +60,9 @@ func (s *shard) publish(f frame) (duplicate bool, err *code.Error) {
 	if f.head.Probe != 0 {
 		return false, code.New(code.NotFound, "no duplicate").With(code.DetailIndex, 0)
 	}
+	if _, known := s.last[f.id]; f.id != 0 && !known && f.pre != 0 {
+		return false, code.New(code.ProducerUnknown, "the first stored batch passes none")
+	}
 	delete(s.passed, f.id)
 	s.groups[f.group] = f.group != 0
 	if f.id != 0 {

@@ -15,6 +15,15 @@ func lateRequestRules() []mutation {
 			caught: by("broker/shard", "TestSuccessorsPassOnlyADuplicateOrAConflict"),
 		},
 		{
+			name: "begin-a-producer-after-a-passed-batch",
+			why:  "R26: a late attempt of that batch would be stored once the producer is evicted.",
+			file: "broker/shard/passes.go",
+			old:  "|| p.Previous == 0 {",
+			new:  "|| true {",
+
+			caught: by("broker/shard", "TestFirstStoredBatchPassesNone"),
+		},
+		{
 			name: "pass-a-dedup-id-that-did-not-fit",
 			why:  "S5: it may be sent again, and would follow its successors.",
 			file: "broker/shard/dedup.go",
