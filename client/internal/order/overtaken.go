@@ -93,7 +93,7 @@ func (l *Line[T]) dropSequence(it *Item[T], err *code.Error) {
 }
 
 // inquired returns the outcome of a batch whose inquiry has got err, or nil if err decides nothing.
-func inquired(conditions []wire.Condition, err *code.Error) *code.Error {
+func inquired(err *code.Error) *code.Error {
 	index, ofRecord := err.Details.Get(code.DetailIndex)
 	switch {
 	case !ofRecord:
@@ -103,13 +103,8 @@ func inquired(conditions []wire.Condition, err *code.Error) *code.Error {
 	case err.Code != code.Conflict:
 		return nil
 	}
+	// The key may be absent again, as the condition required. The caller still gets its current version (R16).
 	latest := err.Details.Latest
-	holds := func(c wire.Condition) bool { return uint64(c.Record) == index && c.Version == latest }
-	if slices.ContainsFunc(conditions, holds) {
-		// A caller would take the version for that of a rival, and might wait for it to go.
-		return code.New(code.Conflict, "a condition failed, and its key has changed again since: read the key again").
-			With(code.DetailIndex, index)
-	}
-	return code.New(code.Conflict, "record %d has failed its condition: its key has version %d", index, latest).
+	return code.New(code.Conflict, "a condition has failed, and the key of record %d has version %d by now", index, latest).
 		With(code.DetailIndex, index).With(code.DetailLatest, latest)
 }

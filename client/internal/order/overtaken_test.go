@@ -35,7 +35,8 @@ func pastIt(it *Item[int]) *code.Error {
 	return code.New(code.OutOfOrder, "gap").With(code.DetailLastSequence, it.Sequence+1)
 }
 
-// R16: an overtaken batch cannot be stored, and its conflict never names the version that it requires.
+// R16: an overtaken batch cannot be stored, and its conflict names the current version, even if the
+// condition holds again.
 func TestOvertakenConditionGetsTheCurrentVersion(t *testing.T) {
 	for _, current := range []uint64{9, 5} {
 		r, it := overtake(false)
@@ -53,7 +54,7 @@ func TestOvertakenConditionGetsTheCurrentVersion(t *testing.T) {
 		r.line.Failed(it.Ticket, r.line.Fence(it.Ticket, conflict), r.now)
 		err := r.line.Finished()[0].Err
 		latest, named := err.Details.Get(code.DetailLatest)
-		if err.Code != code.Conflict || err.Class != code.ClassFatal || named != (current != 5) || named && latest != current {
+		if err.Code != code.Conflict || err.Class != code.ClassFatal || !named || latest != current {
 			t.Errorf("at version %d: %v, with %+v", current, err, err.Details)
 		}
 	}

@@ -98,9 +98,9 @@ func (l *Line[T]) onResponse(ticket uint64) int {
 func (l *Line[T]) fail(i int, err *code.Error, now time.Time) {
 	it := l.items[i]
 	switch {
-	case it.overtaken && inquired(it.Conditions, err) != nil:
+	case it.overtaken && inquired(err) != nil:
 		l.remove(i)
-		l.finish(it, inquired(it.Conditions, err))
+		l.finish(it, inquired(err))
 	case l.isOvertaken(it, err):
 		l.inquire(it, err)
 	case l.id != 0 && err.Code == code.OutOfOrder:

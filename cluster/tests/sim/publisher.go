@@ -5,6 +5,7 @@ package sim
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"margay.dev/broker/host"
@@ -51,6 +52,7 @@ type outgoing struct {
 	tries      int
 	unknown    bool // an earlier attempt may have stored it
 	awaited    bool // it is concurrent with the later batches
+	inquired   bool // it was overtaken, so its conflict names a version from after the refusal
 }
 
 // publisher drives the Go client's publishing core in place of its goroutine.
@@ -247,6 +249,7 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 	it.Describe(f, 1, features)
 	if it.ID == 0 && p.features != nil {
 		p.w.replication["inquiries"]++
+		it.Value.inquired = true
 	}
 	var frame []byte
 	if call := it.Value.call; call.KeepMs != 0 {
@@ -340,6 +343,7 @@ func (p *publisher) broken(c *conn) {
 func (p *publisher) finish(f *wire.Published) {
 	for _, d := range p.line.Finished() {
 		o := d.Item.Value
+		d.Err = p.checkInquired(o, d.Err)
 		if o.done != nil {
 			o.done(f, d.Err)
 			continue
@@ -367,6 +371,24 @@ func (p *publisher) finish(f *wire.Published) {
 	if p.sequence != nil {
 		p.sequence.check()
 	}
+}
+
+// checkInquired requires that an inquiry's conflict names a version. It removes a version for which the condition
+// holds again, because the checkers take a conflict's version to be its cause.
+func (p *publisher) checkInquired(o *outgoing, err *code.Error) *code.Error {
+	if !o.inquired || err == nil || err.Code != code.Conflict {
+		return err
+	}
+	have, named := err.Details.Get(code.DetailLatest)
+	if !named {
+		p.w.violate("R16 %s: a conflict names no version: %v", p.name, err)
+	}
+	index := err.Details.Index
+	holds := func(c wire.Condition) bool { return uint64(c.Record) == index && c.Version == have }
+	if slices.ContainsFunc(o.conditions, holds) {
+		return code.New(code.Conflict, "%s", err.Message).With(code.DetailIndex, index)
+	}
+	return err
 }
 
 // acked records an acknowledgement. f is nil if the response was to another attempt.
