@@ -25,6 +25,7 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 		}
 		r.line.Up()
 		r.features = wire.FeatureRefusals
+		evicted := false // S7 allows an unknown outcome after that
 		actions := map[string]func(*rapid.T){
 			"push": func(t *rapid.T) {
 				group := 0
@@ -55,6 +56,7 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 				// A producer is never evicted while it has a batch, which the idle period ensures.
 				if r.line.Len() == 0 && len(r.wire) == 0 {
 					r.late = nil
+					evicted = evicted || len(r.shard.last) > 0
 					r.shard.forget()
 				}
 			},
@@ -79,7 +81,7 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 		}
 		r.check(t.Fatalf, idempotent)
 		for v, err := range r.fate {
-			if idempotent && err != nil && err.Code == code.OutcomeUnknown {
+			if idempotent && !evicted && err != nil && err.Code == code.OutcomeUnknown {
 				t.Fatalf("batch %d has an unknown outcome before its deadline: %v", v, err)
 			}
 		}
