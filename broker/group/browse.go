@@ -80,7 +80,7 @@ func (v *View) candidates(g *Group, from uint64, states States, limit int) (out 
 		}
 		out = append(out, lowestOf(maps.All(g.parked), from, most)...)
 	case states.Has(StateInFlight) && g.work != nil:
-		out = lowestOf(g.work.claims.byOffset.all(), from, most)
+		out = lowestOf(g.work.claims.inFlight(), from, most)
 	}
 	if states.Has(StateDead) {
 		out = append(out, lowestOf(maps.All(g.dead), from, most)...)

@@ -43,7 +43,7 @@ func (v *View) Running(name string, afterStarted int64, afterOffset uint64, limi
 			highest = lowest[limit-1]
 		}
 	}
-	for offset, c := range g.work.claims.byOffset.all() {
+	for offset, c := range g.work.claims.inFlight() {
 		rank := c.rank(offset)
 		if rank.compare(after) <= 0 || rank.compare(highest) > 0 {
 			continue

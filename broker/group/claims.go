@@ -34,6 +34,7 @@ type claim struct {
 	offered    bool // a suspect that the consumer has not accepted yet
 	prefetched bool // the consumer must extend the claim before it starts the message
 	extended   bool // the consumer has set the deadline
+	orphan     bool // the log has deleted the message; see orphans.go
 }
 
 // remaining returns how much longer a claim lasts that has reached its deadline (us). Asking only now
@@ -224,6 +225,10 @@ func (t *claimTable) requeue(offset uint64, c claim) {
 	if g.throttle != nil {
 		g.throttle.released(&c)
 	}
+	if c.orphan {
+		t.endOrphan(offset, c)
+		return
+	}
 	t.end(offset, c)
 	it := c.item(offset)
 	if c.deliveryID <= t.rekeyedAt { // the claim may lack the message's key
@@ -248,6 +253,10 @@ func (t *claimTable) requeueAll(list []ended) {
 
 // fail records a failed attempt. The message is parked until due, or becomes a dead letter.
 func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadReason, why string) {
+	if c.orphan {
+		t.endOrphan(offset, c)
+		return
+	}
 	g := t.g
 	attempts := c.attempts + 1
 	limit := g.settings.MaxAttempts
@@ -267,6 +276,10 @@ func (t *claimTable) fail(offset uint64, c claim, due int64, reason batch.DeadRe
 // putOff postpones a message: it is parked until due, and no attempt counts. The entry is that of
 // a failed attempt with a count of zero.
 func (t *claimTable) putOff(offset uint64, c claim, due int64) {
+	if c.orphan {
+		t.endOrphan(offset, c)
+		return
+	}
 	g := t.g
 	a := batch.Attempt{Offset: offset, Attempts: c.attempts, Due: due}
 	if was := g.parked[offset]; was.Retry {
@@ -338,11 +351,14 @@ func (t *claimTable) timeOut() {
 // parkAtOnce limits the claims of a group that time out in one turn.
 const parkAtOnce = 4096
 
-// revalidate ends the claims of settled messages and locks the keys of the others after a reload.
+// revalidate follows a reload. It ends the claims of settled messages, except orphans, and locks the keys of
+// the others.
 func (t *claimTable) revalidate() {
 	g := t.g
 	for o, c := range t.byOffset.all() {
-		if !g.outstanding(o) {
+		if g.outstanding(o) {
+			c.orphan = false // its deletion may have been rolled back
+		} else if !c.orphan {
 			t.revoke(o, *c)
 			continue
 		}

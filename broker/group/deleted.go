@@ -58,7 +58,8 @@ func (g *Group) addLost(missing []batch.OffsetRange) {
 type deletion uint8
 
 const (
-	byLimit    deletion = iota // a limit, a trim or damage
+	byLimit    deletion = iota // a limit or damage
+	byTrim                     // see [Groups.Trim]
 	asObsolete                 // see [Groups.Supersede]
 )
 

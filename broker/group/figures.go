@@ -7,7 +7,10 @@ package group
 // count sets the figures of i that describe waiting and claimed messages. If in doubt, a message counts as ready.
 func (g *Group) count(i *Info) {
 	if g.work != nil {
-		i.InFlight = uint64(g.work.claims.byOffset.len())
+		i.InFlight = 0
+		for range g.work.claims.inFlight() {
+			i.InFlight++
+		}
 	}
 	parkedLater, parkedExpired := g.countParked()
 	delayed, complete := g.delayedByLoader()

@@ -211,7 +211,7 @@ func (r *relocations) appendLost(lost []batch.OffsetRange, gap, unrouted span) [
 	return notKept(lost, span{sparse.to, gap.to}, r.kept)
 }
 
-// lose implements [Groups.Lose] and [Groups.Supersede] for the offsets in [from, below).
+// lose implements [Groups.Lose], [Groups.Trim] and [Groups.Supersede] for the offsets in [from, below).
 func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relocations, why deletion) {
 	var lost []batch.OffsetRange
 	for gap := range g.passed.gaps(from, below) {
@@ -247,11 +247,15 @@ func (g *Group) lose(from, below uint64, kept func(uint64) bool, relocated *relo
 		return
 	}
 	for _, o := range g.work.claims.byOffset.offsets() {
-		if !g.outstanding(o) {
-			c, _ := g.work.claims.byOffset.get(o)
+		c, _ := g.work.claims.byOffset.get(o)
+		switch {
+		case o >= below || g.outstanding(o):
+		case why == byTrim: // like a seek, it is an order to stop
 			g.freeLater(c.key)
 			g.work.claims.revoke(o, c)
 			g.revision++
+		case !c.orphan:
+			g.work.claims.orphan(o)
 		}
 	}
 	g.dropLater()

@@ -296,9 +296,15 @@ func (s *Groups) Open(at int64) {
 }
 
 // Lose records, within a step, that the log deletes the messages below an offset, except those for
-// which kept returns true. They are counted as lost and are not delivered again.
+// which kept returns true. They are counted as lost and are not delivered again. Their claims
+// continue; see orphans.go.
 func (s *Groups) Lose(below uint64, kept func(offset uint64) bool) {
 	s.deleteBelow(below, kept, byLimit)
+}
+
+// Trim is like [Groups.Lose], but also ends the claims of the messages.
+func (s *Groups) Trim(below uint64, kept func(offset uint64) bool) {
+	s.deleteBelow(below, kept, byTrim)
 }
 
 // Supersede is like [Groups.Lose] for a cache's compaction. It deletes no key's current value, so the messages

@@ -212,7 +212,7 @@ func (s *Groups) SetPredecessor(generation uint64) { s.env.predecessor = generat
 func (g *Group) inheritSlots() {
 	g.syncThrottle()
 	t := g.throttle
-	count := int(min(uint64(t.maxRunning), g.unsettled(g.env.log.end)))
+	count := int(min(uint64(t.maxRunning), g.unsettled(g.env.log.end)+g.possibleOrphans()))
 	if count == 0 || g.env.predecessor == 0 {
 		return
 	}
@@ -234,7 +234,7 @@ func (t *throttle) discountUnselected() {
 	}
 	if g.resets == inherited.resets && len(g.earlier) == 0 { // otherwise a running message may be no longer its own
 		ended := g.recent.Acked + g.recent.Dead + g.recent.Expired + g.recent.Cancelled + g.recent.Lost
-		inherited.count = int(min(uint64(inherited.count), g.unsettled(inherited.unrouted)+ended))
+		inherited.count = int(min(uint64(inherited.count), g.unsettled(inherited.unrouted)+ended+g.possibleOrphans()))
 	}
 	inherited.unrouted = 0
 }

@@ -150,7 +150,7 @@ func (v *View) StateOf(name string, offset uint64) (m MessageState, ok bool) {
 		return MessageState{State: StateDead, Attempts: d.Attempts, Dead: d, Error: d.Error}, true
 	}
 	if g.work != nil {
-		if c, claimed := g.work.claims.byOffset.get(offset); claimed {
+		if c, claimed := g.work.claims.byOffset.get(offset); claimed && !c.orphan {
 			return MessageState{State: StateInFlight, Attempts: c.attempts, Deadline: c.deadline, Consumer: c.to.Name}, true
 		}
 	}

@@ -328,9 +328,12 @@ func (q *groupDriver) loseMessages(now int64, to LogStart, cause Cause, h horizo
 	}
 	kept := func(offset uint64) bool { return offset >= floor && q.places.Place(offset) >= max(to.Sequence, 1) }
 	q.groups.Begin(q.log.at(now), q.log.length)
-	if q.cfg.KeepNewest && cause == ByLiveness {
+	switch {
+	case cause == ByTrim:
+		q.groups.Trim(to.Offset, kept)
+	case q.cfg.KeepNewest && cause == ByLiveness:
 		q.groups.Supersede(to.Offset, kept)
-	} else {
+	default:
 		q.groups.Lose(to.Offset, kept)
 	}
 	fx := q.groups.End()

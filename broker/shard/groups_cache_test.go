@@ -5,6 +5,7 @@ package shard
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
@@ -153,4 +154,116 @@ func TestTrimOfACacheLosesOnlyEarlierRecords(t *testing.T) {
 	if i := r.info(); i.Totals.Lost != 1 {
 		t.Errorf("the group is %+v, want one lost record", i)
 	}
+}
+
+// newOrphanRig returns a cache whose compaction has removed the claimed offset 0. Its key's newest record waits.
+func newOrphanRig(t *testing.T, limits batch.Throttle, changes ...func(*batch.GroupSettings)) (*throttleRig, *group.Consumer, group.Handed) {
+	changes = append(changes, func(s *batch.GroupSettings) { s.Filter = &batch.KeyFilter{Keys: []string{"a"}} })
+	r := newThrottleRig(t, Config{KeepNewest: true, SegmentBytes: MinSegmentBytes}, limits, changes...)
+	r.step(Time{})
+	r.push(keyed("a"))
+	c := r.worker(4)
+	h := r.wantOffsets(c, 0)[0]
+	r.push(keyed("a"))
+	r.overwrite()
+	r.compactCache()
+	if i := r.info(); i.Totals.Expired != 1 || i.InFlight != 0 || i.Ready != 1 {
+		t.Fatalf("the group is %+v, want the claimed record expired", i)
+	}
+	return r, c, h
+}
+
+func TestCompactionEndsNoClaim(t *testing.T) {
+	const timeOut = group.Op(0)
+	for _, op := range []group.Op{group.Ack, group.Nack, group.Reject, group.Release, group.Postpone, timeOut} {
+		for _, limits := range []batch.Throttle{{}, {Group: running(1)}, {Key: running(1)}} {
+			r, c, h := newOrphanRig(t, limits, func(s *batch.GroupSettings) { s.OrderByKey = limits == batch.Throttle{} })
+			r.settings.FairKeys = true
+			r.change(limits)
+			for range 3 {
+				r.pass(throttleAckWait - time.Second)
+				tokens := []group.Token{{HandOut: h.HandOut, Offset: h.Offset}}
+				r.step(&ExtendClaims{Extension: group.Extension{Group: 7, Generation: r.cfg.Generation, Tokens: tokens}, To: "extend"})
+				if a := r.got["extend"]; a.Err != nil || len(a.Failed) > 0 {
+					t.Fatalf("with %+v, an extension returned %+v", limits, a)
+				}
+			}
+			r.wantOffsets(c)
+			if op == timeOut {
+				r.pass(throttleAckWait + time.Second)
+			} else if failed := r.settle(op, h); len(failed) > 0 {
+				t.Fatalf("with %+v, operation %d was refused", limits, op)
+			}
+			r.settle(group.Ack, r.wantOffsets(c, 1)[0])
+			r.pass(time.Minute)
+			r.wantOffsets(c)
+			r.open()
+			if i := r.info(); i.Totals.Expired != 1 || i.Totals.Acked != 1 || i.Dead+i.Delayed != 0 {
+				t.Errorf("with %+v, after operation %d the group is %+v", limits, op, i)
+			}
+		}
+	}
+}
+
+func TestNewLeaderCountsTheJobsOfCompactedRecords(t *testing.T) {
+	r, _, _ := newOrphanRig(t, batch.Throttle{Group: running(2)}, ordered)
+	r.open()
+	r.step(Time{})
+	c := r.worker(4)
+	r.wantOffsets(c)
+	r.pass(throttleAckWait + time.Second)
+	r.wantOffsets(c, 1)
+}
+
+func TestUncommittedCompactionKeepsTheKeyOfAnEndedClaim(t *testing.T) {
+	r := newGroupRig(t, Config{KeepNewest: true, SegmentBytes: MinSegmentBytes})
+	r.step(Time{})
+	r.create(ordered)
+	r.push(keyed("busy"))
+	c := r.join()
+	h := r.wantOffsets(c, 0)[0]
+	r.overwrite()
+	r.c.Step(r.now, r.beginCompaction(), &r.eff)
+	r.c.Step(r.now, r.settling(group.Nack, 0, h), &r.eff)
+	if len(r.eff.Hands) > 0 {
+		t.Fatalf("delivered %+v before the compaction's commit", r.eff.Hands)
+	}
+	r.fail()
+	r.step(Time{})
+	r.wantOffsets(c, 0)
+}
+
+func TestRolledBackCompactionLeavesAnOrdinaryClaim(t *testing.T) {
+	r := newGroupRig(t, Config{KeepNewest: true, SegmentBytes: MinSegmentBytes})
+	r.step(Time{})
+	r.create(ordered)
+	r.push(keyed("busy"))
+	c := r.join()
+	h := r.wantOffsets(c, 0)[0]
+	r.overwrite()
+	r.c.Step(r.now, r.beginCompaction(), &r.eff)
+	r.fail()
+	r.settle(group.Release, h)
+	r.wantOffsets(c, 0)
+}
+
+func TestAgeLimitEndsNoClaim(t *testing.T) {
+	r := newGroupRig(t, Config{KeepUnsettled: true, MaxAge: time.Second, SegmentBytes: MinSegmentBytes})
+	r.create(ordered)
+	r.push(keyed("busy"))
+	c := r.join()
+	h := r.wantOffsets(c, 0)[0]
+	r.overwrite()
+	r.now += 2_000_000
+	r.push(keyed("busy"))
+	r.step(Tick{Segments: r.segments()})
+	lost := r.info().Totals.Lost
+	if lost == 0 {
+		t.Fatal("the age limit has deleted nothing")
+	}
+	r.wantOffsets(c)
+	if failed := r.settle(group.Ack, h); len(failed) > 0 {
+		t.Fatal("the ack was refused")
+	}
+	r.wantOffsets(c, lost)
 }

@@ -70,6 +70,60 @@ func cacheRules() []mutation {
 			caught: by("broker/shard", "TestCacheKeepsLiveRecordsForItsGroup"),
 		},
 		{
+			name: "end-the-claim-of-a-compacted-record",
+			why:  "Q4: a key's next record would start while its job runs.",
+			file: "broker/group/group.go",
+			old:  "case why == byTrim:",
+			new:  "case true:",
+
+			caught: by("broker/shard", "TestCompactionEndsNoClaim"),
+		},
+		{
+			name: "end-an-orphan-on-a-reload",
+			why:  "Q1: a change of the settings would end a running job's claim.",
+			file: "broker/group/claims.go",
+			old:  "} else if !c.orphan {",
+			new:  "} else {",
+
+			caught: by("broker/shard", "TestCompactionEndsNoClaim"),
+		},
+		{
+			name: "retry-a-compacted-record",
+			why:  "An attempt would make a deleted record outstanding, which locks its key forever.",
+			file: "broker/group/claims.go",
+			old:  "why string) {\n\tif c.orphan {",
+			new:  "why string) {\n\tif false {",
+
+			caught: by("broker/shard", "TestCompactionEndsNoClaim"),
+		},
+		{
+			name: "free-an-orphans-key-before-the-commit",
+			why:  "Q4: a rollback would redeliver an old value after the new one.",
+			file: "broker/group/orphans.go",
+			old:  "\tt.g.work.backlog.hold(c.key)\n\tt.g.freeLater(c.key)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestUncommittedCompactionKeepsTheKeyOfAnEndedClaim"),
+		},
+		{
+			name: "keep-an-orphan-after-a-rollback",
+			why:  "A released message would never be redelivered.",
+			file: "broker/group/claims.go",
+			old:  "c.orphan = false //",
+			new:  "_ = c.orphan //",
+
+			caught: by("broker/shard", "TestRolledBackCompactionLeavesAnOrdinaryClaim"),
+		},
+		{
+			name: "inherit-no-slot-of-an-orphan",
+			why:  "Q25: a new leader would exceed max_running.",
+			file: "broker/group/orphans.go",
+			old:  "return g.totals.Expired",
+			new:  "return 0",
+
+			caught: by("broker/shard", "TestNewLeaderCountsTheJobsOfCompactedRecords"),
+		},
+		{
 			name: "expire-a-key-that-was-put-again",
 			why:  "The new value would expire early.",
 			file: "broker/shard/sweep.go",

@@ -12,7 +12,7 @@ func hasGroupedCache(p *plan) bool {
 }
 
 func TestGroupsOfACacheGetEveryLiveKey(t *testing.T) {
-	runSeedsOf(t, Options{}, 12, hasGroupedCache, "relocated records of caches delivered")
+	runSeedsOf(t, Options{}, 12, hasGroupedCache, "relocated records of caches delivered", "claims that outlast their records")
 }
 
 func TestGroupsOfACacheSurviveTheirLeaders(t *testing.T) {
