@@ -99,6 +99,9 @@ func (c comparison) structs(a, b reflect.Value) string {
 	if isTree(a) { // its shape depends on the order of its changes
 		return c.lists(itemsOf(a.FieldByName("root")), itemsOf(b.FieldByName("root")))
 	}
+	if a.Type().String() == "group.spanList" { // so does the division into pages
+		return c.lists(spansOf(a), spansOf(b))
+	}
 	for i := range a.NumField() {
 		name := a.Type().Field(i).Name
 		if mayDiffer(a.Type().String(), name) || name == "position" && samePosition(a, b) {
@@ -109,6 +112,16 @@ func (c comparison) structs(a, b reflect.Value) string {
 		}
 	}
 	return ""
+}
+
+// spansOf returns the spans in all pages of a group.spanList.
+func spansOf(list reflect.Value) (spans []reflect.Value) {
+	for _, page := range list.FieldByName("pages").Seq2() {
+		for _, span := range page.Seq2() {
+			spans = append(spans, span)
+		}
+	}
+	return spans
 }
 
 func (c comparison) lists(a, b []reflect.Value) string {
