@@ -257,8 +257,8 @@ func TestRetentionOvertakesAGroup(t *testing.T) {
 	})
 	adds(t, q.Group("g"), uint64(published))
 	for _, m := range held[1:] {
-		if err := m.Ack(await.Within(t)); codeOf(err) == 0 {
-			t.Errorf("ack of a deleted message = %v, want an error code", err)
+		if err := m.Ack(await.Within(t)); err != nil {
+			t.Errorf("ack of a message that was deleted while it was claimed: %v", err)
 		}
 	}
 	// The remaining undelayed messages are delivered, although messages of their keys were claimed
