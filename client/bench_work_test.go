@@ -45,6 +45,7 @@ func BenchmarkWorkAgainstHandle(b *testing.B) {
 
 // cpuOfJobs returns the process's CPU time while run works through a backlog.
 func cpuOfJobs(b *testing.B, run func(context.Context, *client.Queue, client.Handler) error) time.Duration {
+	b.Helper()
 	const jobs, perBatch = 20_000, 100
 	broker := fakebroker.New(b)
 	defer broker.Stop()
@@ -72,6 +73,7 @@ func cpuOfJobs(b *testing.B, run func(context.Context, *client.Queue, client.Han
 }
 
 func cpuTime(b *testing.B) time.Duration {
+	b.Helper()
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 		b.Fatal(err)

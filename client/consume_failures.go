@@ -23,7 +23,7 @@ import (
 // log writes a line about a message.
 func (h *handler) log(level slog.Level, text string, m *Message, args ...any) {
 	args = append([]any{"queue", h.g.q.name, "group", h.g.group, "message", m.ID().String(), "attempt", m.Attempt}, args...)
-	h.g.c.cfg.logger.Log(h.ctx, level, text, args...) //nolint:sloglint // the callers pass constants
+	h.g.c.cfg.logger.Log(h.ctx, level, text, args...)
 }
 
 // maxLoggedText is how many bytes of a handler's error or panic are logged.
@@ -135,7 +135,7 @@ func (g *Consumer) noteUnsettled(err *Error) {
 
 // warn writes a line about the consumer.
 func (g *Consumer) warn(text string, args ...any) {
-	g.c.cfg.logger.Warn(text, append([]any{"queue", g.q.name, "group", g.group}, args...)...) //nolint:sloglint // the callers pass constants
+	g.c.cfg.logger.Warn(text, append([]any{"queue", g.q.name, "group", g.group}, args...)...)
 }
 
 // stallCheck is the interval at which Handle looks for reasons why its workers make no progress.

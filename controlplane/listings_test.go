@@ -188,8 +188,16 @@ func TestLogSearchAgreesWithTheGrants(t *testing.T) {
 	}
 	slices.SortFunc(names, func(a, b string) int { return strings.Compare(control.StoredName(a), control.StoredName(b)) })
 	for _, resources := range [][]string{
-		{"*"}, {"acme/*/*"}, {"acme/prod/*"}, {"*/prod/*"}, {"acme/*/orders"}, {"acme/prod/orders"}, {"acme/prod/Ord*"},
-		{"acme/prod/*", "acme/prod2/*"}, {"acme/*/*", "acme-2/*/*"}, {"acme/prod/orders", "other/*/*"},
+		{"*"},
+		{"acme/*/*"},
+		{"acme/prod/*"},
+		{"*/prod/*"},
+		{"acme/*/orders"},
+		{"acme/prod/orders"},
+		{"acme/prod/Ord*"},
+		{"acme/prod/*", "acme/prod2/*"},
+		{"acme/*/*", "acme-2/*/*"},
+		{"acme/prod/orders", "other/*/*"},
 	} {
 		bearer := n.tokenWith(resources...)
 		claims := value(n.issuer.Verify(bearer))

@@ -42,7 +42,7 @@ func (s *shop) sumSales(ctx context.Context, fence client.LockFence) error {
 		return err
 	}
 
-	var from client.SubscribeOption = client.FromEarliest()
+	from := client.FromEarliest()
 	if position != "" {
 		from = client.FromPosition(position)
 	}

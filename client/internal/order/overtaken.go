@@ -101,7 +101,7 @@ func inquired(err *code.Error) *code.Error {
 	case err.Code == code.NotFound:
 		return code.New(code.OutcomeUnknown, "the record was a duplicate, but its dedup id expired before the original's offset was reported")
 	case err.Code != code.Conflict:
-		return nil
+		return nil //nolint:nilerr // nil means that err decides nothing
 	}
 	// The key may be absent again, as the condition required. The caller still gets its current version (R16).
 	latest := err.Details.Latest

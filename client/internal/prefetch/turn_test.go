@@ -154,7 +154,7 @@ func (k *racingBroker) apply(h wire.Header, body []byte) {
 func TestEveryShardOfAThrottledGroupGetsItsTurn(t *testing.T) {
 	for seed := range uint64(16) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		ticks := func(choices ...time.Duration) time.Duration { return choices[rng.IntN(len(choices))] * raceTick }
+		ticks := func(choices ...int) time.Duration { return time.Duration(choices[rng.IntN(len(choices))]) * raceTick }
 		handlers, shardsEach, jobTime := 1+rng.IntN(2), 1+rng.IntN(3), ticks(4, 20, 100)
 		distances := []time.Duration{ticks(1), ticks(1, 2, 10), ticks(10, 10, 40)}
 		r := newRace(t, handlers, shardsEach, jobTime, distances...)

@@ -122,7 +122,7 @@ func unportableFramings() map[string]framing {
 	for _, codec := range []string{"lz4", "zstd"} {
 		add("skippable-"+codec, codec, []byte{0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0}, packWith(codec)(plain))
 	}
-	add("s2", "snappy", s2.EncodeBest(nil, plain))
+	add("s2", "snappy", s2.EncodeBest(nil, plain)) //nolint:staticcheck // Kafka's clients can send this format
 	block := packWith("snappy")(plain)
 	add("newer-xerial", "snappy", []byte("\x82SNAPPY\x00\x00\x00\x00\x00\x00\x00\x00\x02"), binary.BigEndian.AppendUint32(nil, uint32(len(block))), block)
 	frame := packWith("lz4")(plain)

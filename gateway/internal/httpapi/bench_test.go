@@ -137,7 +137,7 @@ func BenchmarkReplay(b *testing.B) {
 		began := time.Now()
 		request := must(http.NewRequest(http.MethodGet, url, nil))
 		request.Header.Set("Accept", eventsType)
-		response := must(api.http.Do(request))
+		response := must(api.http.Do(request)) //nolint:bodyclose // it is closed after the loop
 		for lines, events := bufio.NewScanner(response.Body), 0; events <= records && lines.Scan(); {
 			if len(lines.Bytes()) == 0 {
 				events++

@@ -138,7 +138,7 @@ func TestOnlyFramingThatEveryLibraryReadsHasAnOriginal(t *testing.T) {
 		portable bool
 	}{
 		"two gzip members":           {codec.Gzip, twice("gzip"), false},
-		"S2":                         {codec.Snappy, s2.Encode(nil, plain), false},
+		"S2":                         {codec.Snappy, s2.Encode(nil, plain), false}, //nolint:staticcheck // Kafka's clients can send this format
 		"newer xerial":               {codec.Snappy, newerXerial, false},
 		"lz4 in two blocks":          {codec.LZ4, unchecked, true},
 		"lz4 with every option":      {codec.LZ4, lz4With(lz4.BlockChecksumOption(true), lz4.SizeOption(uint64(len(plain))))(plain), true},
