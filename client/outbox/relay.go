@@ -207,7 +207,7 @@ func (r *relay) startRounds(ctx context.Context) {
 		r.running++
 		now := time.Now()
 		next := &round{
-			table: r.table, log: l.name, publisher: l.publisher, logger: r.logger,
+			table: r.table, log: l.name, client: r.client, publisher: l.publisher, logger: r.logger,
 			held: l.held.at(now), undeleted: l.undeleted, mayScanFar: !now.Before(l.scanFarAt),
 		}
 		retry := next.held.empty()

@@ -33,7 +33,8 @@ var errLocked = errors.New("another transaction has locked or changed it")
 type round struct {
 	table      table
 	log        string
-	publisher  *client.Publisher
+	client     *client.Client
+	publisher  *client.Publisher // the log's own, which outlives the round
 	logger     *slog.Logger
 	held       holds             // the work to pass over
 	undeleted  map[identity]bool // acknowledged rows of the log's failed rounds; the round updates it

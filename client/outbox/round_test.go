@@ -5,12 +5,14 @@ package outbox
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
 	"margay.dev/wire/await"
+	"margay.dev/wire/code"
 )
 
 const testLog = "default/default/events"
@@ -18,7 +20,7 @@ const testLog = "default/default/events"
 // publishRows publishes n rows of the given size as a new relay does. Each call uses the same dedup ids.
 func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size int) (stored int) {
 	t.Helper()
-	r := &round{publisher: newPublisher(c, testLog)}
+	r := &round{log: testLog, client: c, publisher: newPublisher(c, testLog)}
 	var rows []*row
 	for i := range n {
 		rec := client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}
@@ -59,8 +61,8 @@ func silenceFirstShard(t *testing.T, b *fakebroker.Broker) {
 
 func TestRepeatedRowsAreSentOnce(t *testing.T) {
 	b, c := newBroker(t, 1)
-	first := publishRows(t.Context(), t, c, 50, 10)
-	second := publishRows(t.Context(), t, c, 50, 10)
+	first := publishRows(t.Context(), t, c, 100, 10)
+	second := publishRows(t.Context(), t, c, 100, 10)
 	if sent := len(b.Publishes()); second == 0 || sent != first+second {
 		t.Errorf("%d publishes were sent for %d rows and %d repetitions", sent, first, second)
 	}
@@ -75,6 +77,35 @@ func TestRoundSendsLittleUntilItIsAcknowledged(t *testing.T) {
 	publishRows(ctx, t, c, 20, size)
 	if sent := len(b.Publishes()) * size; sent > 128<<10 {
 		t.Errorf("%d bytes were sent without an acknowledgement", sent)
+	}
+}
+
+func TestBacklogIsNotLimitedToOnePublishersWindow(t *testing.T) {
+	b, c := newBroker(t, 1)
+	silenceFirstShard(t, b)
+	await.True(t, "a round with more than twice four rows in flight", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		before := len(b.Publishes())
+		publishRows(ctx, t, c, 8*rowsPerPublisher, 10)
+		return len(b.Publishes())-before > 8
+	})
+}
+
+func TestBacklogIsPublishedIfExtraPublishersCannotFindTheLog(t *testing.T) {
+	b, c := newBroker(t, 1)
+	var found atomic.Bool
+	b.Script(func(s *fakebroker.Script) {
+		s.Lookup = func(string) error {
+			if found.Swap(true) {
+				return code.New(code.BadRequest, "refused") // as a publish's error, it would reject the row
+			}
+			return nil
+		}
+	})
+	const rows = 2 * rowsPerPublisher
+	if stored := publishRows(t.Context(), t, c, rows, 10); stored != rows {
+		t.Errorf("%d of %d rows were stored", stored, rows)
 	}
 }
 

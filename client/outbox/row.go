@@ -49,6 +49,8 @@ type row struct {
 	err   error // why the row was rejected, or why it still waits; nil if it was not tried
 	late  bool  // the round had no time left to try it
 
+	publisher *client.Publisher // set by [round.spread]
+
 	record client.Record
 	size   int // bytes of the record's contents
 	// due and expiry are on this process's monotonic clock. Each is zero if the row has none.

@@ -32,6 +32,8 @@ func (r *round) publish(ctx context.Context, rows []*row) {
 	for _, c := range chainsOf(rows) {
 		shards[c[0].shard] = append(shards[c[0].shard], c)
 	}
+	extra := r.spread(ctx, shards)
+	defer closePublishers(ctx, extra)
 	var senders sync.WaitGroup
 	for _, chains := range shards {
 		senders.Go(func() { r.send(ctx, chains, initialWindow/len(shards)) })
@@ -111,7 +113,7 @@ func (r *round) start(ctx context.Context, row *row) (_ client.Future, sent bool
 	case now.After(r.startBy): // a relay that was frozen may have lost its lock by now
 		row.late = true
 	case ctx.Err() == nil && !r.stopping():
-		return r.publisher.PublishAsync(ctx, rec), true
+		return row.publisher.PublishAsync(ctx, rec), true
 	}
 	return client.Future{}, false
 }
