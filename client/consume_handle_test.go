@@ -120,8 +120,9 @@ func TestInterruptedHandlerCountsNoAttempt(t *testing.T) {
 	b.Feed(l, 0, "a")
 	g := consume(t, q)
 	begun := make(chan struct{})
+	begin := sync.OnceFunc(func() { close(begun) }) // a worker that was about to pull may get the message again
 	stop := handling(t, g, 3, func(ctx context.Context, _ *client.Message) error {
-		close(begun)
+		begin()
 		<-ctx.Done()
 		return ctx.Err()
 	})

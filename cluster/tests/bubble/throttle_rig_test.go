@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,9 +87,10 @@ func (x *throttledQueue) push(jobs int, key string) {
 
 // throttledWorker is a process with a consumer.
 type throttledWorker struct {
-	x     *throttledQueue
-	conns []net.Conn
-	end   context.CancelFunc
+	x      *throttledQueue
+	conns  []net.Conn
+	end    context.CancelFunc
+	killed atomic.Bool
 }
 
 // disconnect breaks the worker's connections. Its jobs go on.
@@ -102,6 +104,7 @@ func (w *throttledWorker) disconnect() {
 
 // kill ends the worker without a word, as kill -9 does.
 func (w *throttledWorker) kill() {
+	w.killed.Store(true) // first, or a new connection could carry the results of the cancelled jobs
 	w.disconnect()
 	w.end()
 }
@@ -112,8 +115,8 @@ func (x *throttledQueue) startWorker(handlers int, job func(context.Context)) *t
 	w := &throttledWorker{x: x, end: end}
 	host := x.b.Network.NewHost()
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
-		if err := life.Err(); err != nil {
-			return nil, err
+		if w.killed.Load() {
+			return nil, net.ErrClosed
 		}
 		conn, err := x.b.Network.dialFrom(ctx, host, "tcp", address)
 		if err == nil {
