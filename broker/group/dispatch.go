@@ -12,7 +12,7 @@ const (
 	HeldRanges  // too many settled ranges; the messages between them are still delivered
 	HeldDead    // the dead-letter limit is reached; redrive or discard some
 	HeldParked  // too many parked messages; those are still delivered
-	HeldOpening // the shard is still locating relocated messages
+	HeldOpening // the shard is still locating relocated messages, or waits for an earlier leader's orphans
 )
 
 // held returns why g withholds messages, or HeldNot.
@@ -22,7 +22,7 @@ func (g *Group) held() Held {
 		return HeldPaused
 	case len(g.dead) >= int(g.settings.MaxDead):
 		return HeldDead
-	case g.work != nil && !g.work.loader.loaded:
+	case g.work != nil && !g.work.loader.loaded, g.awaitsOrphans():
 		return HeldOpening
 	case len(g.parked) >= g.env.limits.Parked || g.work != nil && g.work.loader.parkedOnly:
 		return HeldParked

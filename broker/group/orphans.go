@@ -10,6 +10,8 @@ import "iter"
 //     depends on a claim, and no consumer can delay a deletion.
 //  2. The claim keeps its key (Q4) and its slot (Q25), and can be extended and settled like any other.
 //  3. However the claim ends, the message stays settled. An ack's entry changes nothing, and a failure appends none.
+//  4. A new leader cannot redeliver the message, and does not know its key. It refuses to extend the claim, which
+//     stops the job. Until then, a cache's ordered group must deliver nothing; see [Group.awaitsOrphans].
 
 // orphan marks a claim whose message the entry being appended settles.
 func (t *claimTable) orphan(offset uint64) {
@@ -43,4 +45,28 @@ func (g *Group) possibleOrphans() uint64 {
 		return 0
 	}
 	return g.totals.Expired
+}
+
+// orphanWait is a new leader's wait for the orphans of earlier leaders. The zero value waits for nothing.
+type orphanWait struct {
+	until int64  // when their jobs must have stopped (us)
+	end   uint64 // the log's end when the shard opened
+}
+
+// inheritOrphans starts the wait of a group that an earlier leader may have left with orphans.
+func (g *Group) inheritOrphans() {
+	if g.settings.OrderByKey && g.possibleOrphans() > 0 {
+		g.orphanWait = orphanWait{until: g.inheritedJobsEnd(), end: g.env.log.end}
+	}
+}
+
+// awaitsOrphans reports whether a delivery could overtake the job of an earlier leader's orphan (Q4). The record
+// that replaced an orphan's was waiting for its key. So a group that had settled everything need not wait.
+func (g *Group) awaitsOrphans() bool {
+	if g.env.asOf >= g.orphanWait.until {
+		return false
+	}
+	// This leader may have deleted the waiting record in favor of a newer one.
+	deleted := g.recent.Expired + g.recent.Cancelled + g.recent.Lost
+	return g.unsettled(g.orphanWait.end)+deleted > 0
 }

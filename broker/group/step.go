@@ -190,6 +190,9 @@ func (s *Groups) next() int64 {
 		if g.throttle != nil {
 			soonest(g.throttle.nextDelivery())
 		}
+		if g.orphanWait.until > s.env.asOf {
+			soonest(g.orphanWait.until)
+		}
 		if w.loader.scanAfter > s.env.asOf {
 			soonest(w.loader.scanAfter)
 		}
@@ -286,6 +289,7 @@ func (s *Groups) Open(at int64) {
 		if g.settings.Throttle != nil {
 			g.inheritSlots()
 		}
+		g.inheritOrphans()
 		g.charge(g.usage())
 	}
 	s.reaper.restart()

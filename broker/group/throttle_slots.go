@@ -208,6 +208,12 @@ func (t *throttle) noteFinished(x *Settlement, token *Token, sub uint64) {
 // SetPredecessor names the latest earlier generation in the log, or 0. It must precede [Groups.Open].
 func (s *Groups) SetPredecessor(generation uint64) { s.env.predecessor = generation }
 
+// inheritedJobsEnd returns when the jobs of earlier leaders must have stopped, if the shard opens now (us).
+func (g *Group) inheritedJobsEnd() int64 {
+	wait := int64(g.settings.AckWait)
+	return g.env.asOf + min(wait+wait/noticePerWait, maxInheritance)
+}
+
 // inheritSlots starts the throttle of a group that an earlier leader has served.
 func (g *Group) inheritSlots() {
 	g.syncThrottle()
@@ -216,10 +222,7 @@ func (g *Group) inheritSlots() {
 	if count == 0 || g.env.predecessor == 0 {
 		return
 	}
-	wait := int64(g.settings.AckWait)
-	t.slots.inherited = inheritance{
-		count: count, until: g.env.asOf + min(wait+wait/noticePerWait, maxInheritance), acked: map[uint64]bool{}, resets: g.resets,
-	}
+	t.slots.inherited = inheritance{count: count, until: g.inheritedJobsEnd(), acked: map[uint64]bool{}, resets: g.resets}
 	if g.filtered() {
 		t.slots.inherited.unrouted = g.env.log.end
 	}

@@ -215,6 +215,29 @@ func TestNewLeaderCountsTheJobsOfCompactedRecords(t *testing.T) {
 	r.wantOffsets(c, 1)
 }
 
+func TestNewLeaderKeepsKeyOrderAfterCompaction(t *testing.T) {
+	r, _, h := newOrphanRig(t, batch.Throttle{}, ordered)
+	extension := group.Extension{Group: 7, Generation: r.cfg.Generation, Tokens: []group.Token{{HandOut: h.HandOut, Offset: h.Offset}}}
+	r.open()
+	r.step(Time{})
+	c := r.worker(4)
+	r.pass(throttleAckWait)
+	r.wantOffsets(c)
+	r.step(&ExtendClaims{Extension: extension, To: "extend"})
+	if a := r.got["extend"]; len(a.Failed) != 1 || a.Failed[0].Code != code.NoLongerOwner {
+		t.Fatalf("the orphan's extension returned %+v, want a refusal", a)
+	}
+	r.pass(throttleAckWait / 4)
+	r.settle(group.Ack, r.wantOffsets(c, 1)[0])
+
+	// No successor is outstanding, so the next leader does not pause.
+	r.open()
+	r.step(Time{})
+	c = r.worker(4)
+	r.push(keyed("a"))
+	r.wantOffsets(c, r.c.log.ceiling-1)
+}
+
 func TestUncommittedCompactionKeepsTheKeyOfAnEndedClaim(t *testing.T) {
 	r := newGroupRig(t, Config{KeepNewest: true, SegmentBytes: MinSegmentBytes})
 	r.step(Time{})

@@ -124,6 +124,15 @@ func cacheRules() []mutation {
 			caught: by("broker/shard", "TestNewLeaderCountsTheJobsOfCompactedRecords"),
 		},
 		{
+			name: "overtake-an-earlier-leaders-orphan",
+			why:  "Q4: the job of a key's old value could finish last.",
+			file: "broker/group/step.go",
+			old:  "\t\tg.inheritOrphans()\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestNewLeaderKeepsKeyOrderAfterCompaction"),
+		},
+		{
 			name: "expire-a-key-that-was-put-again",
 			why:  "The new value would expire early.",
 			file: "broker/shard/sweep.go",
