@@ -163,7 +163,7 @@ func (h *handler) logStalls(ctx context.Context, n int) {
 	for _, s := range shards {
 		h.noteFailure(s.ID()) // an earlier worker may have reached the limit of dead letters
 	}
-	var stuck, unconfirmed stall
+	var stuck, interrupted, unconfirmed stall
 	var pending []*settle.Flight // the unconfirmed frames when the count in unconfirmed began
 	// A ticker keeps the interval even if a query waits for a silent broker.
 	ticker := time.NewTicker(stallCheck)
@@ -177,6 +177,10 @@ func (h *handler) logStalls(ctx context.Context, n int) {
 		if stuck.advance(int(h.overdue.Load()) == n) {
 			g.warn("no job can start, because every handler still runs after its time limit", "handlers", n)
 		}
+		cause := g.interruption()
+		if interrupted.advance(cause != nil) {
+			g.warn("delivery is interrupted; the worker keeps trying to rejoin", "error", cause)
+		}
 		g.mu.Lock()
 		pending = slices.DeleteFunc(pending, (*settle.Flight).Ended)
 		if len(pending) == 0 {
@@ -184,12 +188,21 @@ func (h *handler) logStalls(ctx context.Context, n int) {
 		}
 		g.mu.Unlock()
 		if unconfirmed.advance(len(pending) > 0) {
-			g.warn("settlements are unconfirmed; the shard may be unreachable, read-only or without a quorum", "shard", pending[0].Shard)
+			g.warn("settlements are unconfirmed; the shard may be unreachable, read-only, without a quorum or on a full disk", "shard", pending[0].Shard)
 		}
 		if unconfirmed < 2 && g.c.cfg.logger.Enabled(ctx, slog.LevelWarn) { // a dead letter counts once it is confirmed
 			h.logDeadLimits(ctx)
 		}
 	}
+}
+
+// interruption returns the latest reason why a running consumer lacks a shard, or nil if it lacks none.
+func (g *Consumer) interruption() error {
+	st := g.lastStatus.Load()
+	if st == nil || g.endedBy() != nil || g.allJoined() {
+		return nil
+	}
+	return st.Err
 }
 
 // noteFailure records that a shard may have a further dead letter.

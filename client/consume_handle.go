@@ -226,8 +226,12 @@ func (h *handler) releaseLost(m *Message) {
 // claimLost reports whether a handler's context has ended because its claim is lost.
 func claimLost(ctx context.Context) bool { return errors.Is(context.Cause(ctx), code.NoLongerOwner) }
 
-// call calls fn, and sets result unless fn returns nil.
+// notReturned is the result of a call until a better one is known. It is shared, and never modified.
+var notReturned = &failure{op: wire.SettleNack, reason: "the handler did not return", logged: "the handler did not return"}
+
+// call calls fn, and sets result, which is nil only if fn returns nil.
 func (h *handler) call(ctx context.Context, m *Message, result **failure) {
+	*result = notReturned // logCrash may not return either: it calls the logger, and the methods of a panic's value
 	returned := false
 	defer func() {
 		if !returned {

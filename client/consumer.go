@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/client/internal/backoff"
@@ -56,7 +57,8 @@ type Consumer struct {
 	resweep           chan struct{} // wakes sweep
 	ending            sync.Once
 
-	attempts attemptLimit
+	attempts   attemptLimit
+	lastStatus atomic.Pointer[Status] // nil before the first interruption
 
 	firstJoin link.Attempts
 	creation  link.Attempts // bounds attempts to create the group in any shard
@@ -242,6 +244,7 @@ func (g *Consumer) Flush(ctx context.Context) error {
 }
 
 func (g *Consumer) status(st Status) {
+	g.lastStatus.Store(&st)
 	if g.cfg.onStatus != nil {
 		g.callbacks.notify(func() { g.cfg.onStatus(st) })
 	}

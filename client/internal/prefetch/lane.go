@@ -211,6 +211,12 @@ func (l *Lane) Refused(corr uint64, err *code.Error, now time.Time) *code.Error 
 	if owed := l.b.book.Refused(corr, err, now); !owed {
 		return l.notOwed(corr)
 	}
+	if err.Code == code.ReadOnly {
+		// A job that started now could not be settled, and would run again at the new site. The broker delivers
+		// nothing more until the mode is lifted.
+		l.b.release(l.b.queue.drop(func(d *delivery) bool { return d.lane == l })...)
+		l.b.shell.WakeReader() // it may have waited for the start of one of them
+	}
 	return nil
 }
 

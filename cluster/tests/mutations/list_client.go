@@ -244,10 +244,10 @@ func clientRules() []mutation {
 			name: "ack-a-job-whose-handler-did-not-return",
 			why:  "A job would be lost after a panic or runtime.Goexit.",
 			file: "client/consume_handle.go",
-			old:  "*result = h.logCrash(m, recover())",
-			new:  "h.logCrash(m, recover())",
+			old:  "*result = notReturned",
+			new:  "_ = notReturned",
 
-			caught: by("cluster/tests/queues", "TestBrokenHandlerFailsOnlyItsAttempt"),
+			caught: by("cluster/tests/queues", "TestPanicValueThatEndsItsGoroutineFailsTheAttempt"),
 		},
 		{
 			name: "never-renew-the-token",

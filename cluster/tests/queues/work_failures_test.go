@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire/control"
 )
 
 // explosiveError panics with itself, from which package fmt does not recover.
@@ -50,6 +51,71 @@ func TestBrokenHandlerFailsOnlyItsAttempt(t *testing.T) {
 			s.wantLines(1, "called runtime.Goexit", "work_failures_test.go")
 		})
 	}
+}
+
+// exitingError ends the goroutine that describes it.
+type exitingError struct{}
+
+func (exitingError) Error() string { runtime.Goexit(); return "" }
+
+func TestPanicValueThatEndsItsGoroutineFailsTheAttempt(t *testing.T) {
+	run(t, nil, client.GroupConfig{MaxAttempts: 1}, func(t *testing.T, w *world) {
+		w.push("job")
+		s := w.service()
+		stop := s.work(func(context.Context, *client.Message) error { panic(exitingError{}) })
+		time.Sleep(5 * time.Second)
+		w.must(stop())
+		if acked, dead := w.info().Totals.Acked, len(w.dead()); acked != 0 || dead != 1 {
+			t.Errorf("%d jobs are acked and %d dead, want 0 and 1", acked, dead)
+		}
+		s.wantLines(1, "dead letter", "the handler did not return")
+	})
+}
+
+func TestWorkerStartsNoPrefetchedJobOnAReadOnlySite(t *testing.T) {
+	run(t, &control.QueueSpec{Shards: new(2)}, client.GroupConfig{}, func(t *testing.T, w *world) {
+		const jobs, handlers = 200, 4
+		w.pushN(jobs)
+		var started atomic.Uint64
+		stop := w.service().work(func(context.Context, *client.Message) error {
+			started.Add(1)
+			time.Sleep(time.Second)
+			return nil
+		}, client.Concurrency(handlers))
+		time.Sleep(3500 * time.Millisecond)
+		_, err := w.n.API().SetReadOnly(t.Context(), "b.example")
+		w.must(err)
+		before := started.Load()
+		time.Sleep(time.Minute)
+		if late := started.Load() - before; late > handlers { // each may start a job before the first refusal arrives
+			t.Errorf("%d jobs started during the mode, want at most %d", late, handlers)
+		}
+		w.must(w.n.API().LiftReadOnly(t.Context()))
+		time.Sleep(2 * time.Minute)
+		w.must(stop())
+		if acked := w.info().Totals.Acked; acked != jobs || started.Load() != jobs {
+			t.Errorf("%d jobs started and %d are acked, want %d", started.Load(), acked, jobs)
+		}
+		w.wantNoFailedAttempts()
+	})
+}
+
+func TestIdleWorkerLogsOnceWhyItCannotRejoin(t *testing.T) {
+	run(t, nil, client.GroupConfig{}, func(t *testing.T, w *world) {
+		s := w.service()
+		stop := s.work(func(context.Context, *client.Message) error { return nil })
+		time.Sleep(time.Second)
+		w.restart()
+		time.Sleep(time.Minute)
+		s.wantLines(0, "delivery is interrupted")
+		_, err := w.n.API().SetReadOnly(t.Context(), "b.example")
+		w.must(err)
+		w.restart()
+		time.Sleep(time.Minute)
+		w.must(stop())
+		s.wantLines(1, "delivery is interrupted")
+		s.wantLines(1, "WARN", "delivery is interrupted", "queue=q group=g", "b.example")
+	})
 }
 
 func TestWorkWithASilentBrokerSucceedsOnlyIfItsJobsAreAcked(t *testing.T) {
