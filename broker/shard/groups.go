@@ -88,6 +88,7 @@ type groupDriver struct {
 	callers   callers
 	announced batch.Calls // by the latest batch of a replay
 	drops     drops
+	spaceWait spaceWait
 }
 
 // newGroups returns the groups of an empty log.

@@ -29,7 +29,7 @@ func (c *Core) Drained() bool {
 
 func (c *Core) setReadOnly(now int64, ev ReadOnly, eff *Effects) {
 	c.log.readOnly = ev.Refusal
-	c.queue.step(now, eff, func() { c.queue.groups.SetReadOnly(ev.Refusal != nil) })
+	c.queue.updateSuspension(now, eff)
 }
 
 // refusal returns why the log takes no change, or nil.

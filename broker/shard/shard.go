@@ -359,6 +359,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		return c.replies.nextDeadline
 	case WriteFailed:
 		c.cut(c.log.durable.written, ev.Err, eff)
+		c.queue.awaitSpace(now, ev.Err, eff)
 		c.queue.dismissCallers(ev.Err, eff)
 	case Lost:
 		c.log.lost = ev.Err
@@ -441,6 +442,7 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	c.dedups.sweep(now)
 	c.slots.readNext(now, eff)
 	c.queue.learnPlaces(now, eff)
+	c.queue.resumeIfWritten(now, eff)
 	c.queue.turn(now, mayAppend(ev), eff)
 	if mayAppend(ev) {
 		c.compactor.repeatTrim(now, eff)
@@ -450,7 +452,8 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 	return c.replies.nextDeadline
 }
 
-// passTime pushes due ticks and overdue last wills, expires keys, and starts a due index build.
+// passTime pushes due ticks and overdue last wills, expires keys, and starts a due index build or
+// probe for disk space.
 func (c *Core) passTime(now int64, eff *Effects) {
 	c.log.skipIfDue(now, eff)
 	c.schedules.pushDue(now, eff)
@@ -459,6 +462,7 @@ func (c *Core) passTime(now int64, eff *Effects) {
 		c.keys.startBuild(now, eff)
 	}
 	c.keys.sweep(now, eff)
+	c.queue.probeSpace(now, eff)
 }
 
 // Next returns when the core needs a [Time] event (us), or 0 for never. It may be in the past.
@@ -470,6 +474,7 @@ func (c *Core) Next() int64 {
 	for _, at := range [...]int64{
 		c.keys.idleAt(), c.keys.buildAt(), c.keys.sweepAt(), c.queue.placesAt(), c.queue.groups.Next(), c.replies.nextDeadline,
 		c.slots.releases.retryAt, c.schedules.nextAt(), c.queue.callers.reviewAt, c.log.skipAt(), c.dedups.sweepAt(),
+		c.queue.spaceProbeAt(),
 	} {
 		if at > 0 && (next == 0 || at < next) {
 			next = at

@@ -23,6 +23,15 @@ func readOnlyRules() []mutation {
 			caught: by("broker/shard", "TestReadOnlyShardCommitsWhatItAcceptedAndAcknowledgesItsRetry"),
 		},
 		{
+			name: "deliver-while-acks-cannot-be-stored",
+			why:  "A job would run again and again, and no attempt would count.",
+			file: "broker/shard/shard.go",
+			old:  "		c.queue.awaitSpace(now, ev.Err, eff)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestGroupsDeliverNothingWhileTheDiskRefusesTheirEntries"),
+		},
+		{
 			name: "tick-while-read-only",
 			why:  "Both sites would push the tick.",
 			file: "broker/shard/schedules.go",
