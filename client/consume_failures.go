@@ -200,7 +200,7 @@ func (h *handler) logStalls(ctx context.Context, n int) {
 func (g *Consumer) interruption() error {
 	st := g.lastStatus.Load()
 	if st == nil || g.endedBy() != nil || g.allJoined() {
-		return nil
+		return nil //nolint:nilerr // the end of a consumer is no interruption
 	}
 	return st.Err
 }
