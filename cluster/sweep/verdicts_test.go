@@ -122,10 +122,7 @@ func TestFixedPortReachesTheTapOfItsCaller(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux shows which process holds a connection")
 	}
-	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	free := listenBelowEphemeralPorts(t)
 	_, port, _ := net.SplitHostPort(free.Addr().String())
 	args := []string{
 		"--kafka-port", port, "--app", `"$M" sub out`, "--app", fmt.Sprintf(`FIXED_ADDRESS=localhost:%s "$W" worker`, port),
@@ -171,4 +168,17 @@ func TestSweepThatEndsEarlyCountsTheRemainingTrials(t *testing.T) {
 		_ = cmd.Wait() // it has failed
 		expectTexts(t, output, "2 never ran (it was interrupted)")
 	})
+}
+
+// listenBelowEphemeralPorts listens on a port that Linux gives to no other socket once it is closed.
+func listenBelowEphemeralPorts(t *testing.T) net.Listener {
+	t.Helper()
+	for port := 30000; port < 32768; port++ {
+		l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		if err == nil {
+			return l
+		}
+	}
+	t.Fatal("no port is free")
+	return nil
 }
