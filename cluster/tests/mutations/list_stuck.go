@@ -43,7 +43,7 @@ func stuckRules() []mutation {
 		},
 		{
 			name: "listing-shares-a-ranking-between-grants",
-			why:  "A later page would show the logs of whoever had asked for the first.",
+			why:  "A later page would show the logs of the caller that requested the first page.",
 			file: "controlplane/api/rankings.go",
 			old:  `claimsOf(ctx).Grants, query)`,
 			new:  `"", query)`,

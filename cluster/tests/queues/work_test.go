@@ -277,7 +277,7 @@ func TestOnlyALastingOutageIsLoggedAndPingFollowsIt(t *testing.T) {
 
 		w.b.Network.CutOff(s.host)
 		if err := ping(); !errors.Is(err, client.ErrUnavailable) { // the connection still seems open
-			t.Errorf("a ping that nobody answers: got %v, want ErrUnavailable", err)
+			t.Errorf("a ping without a response: got %v, want ErrUnavailable", err)
 		}
 		time.Sleep(2 * time.Minute)
 		s.wantLines(1, "WARN", "cannot connect")
