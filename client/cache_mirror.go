@@ -278,10 +278,10 @@ func (m *Mirror) checkPassed(ctx context.Context, key string, version, reached u
 	}
 	// Only the broker can tell a lost write from a delete, or from a write that was overwritten.
 	_, err := m.w.k.Get(ctx, key, AtLeast(version))
-	if errors.Is(err, ErrCut) || ctx.Err() != nil {
-		return err
+	if errors.Is(err, ErrNotFound) { // the key is deleted, and the version is valid
+		return nil
 	}
-	return nil
+	return err
 }
 
 // Err returns the error that stopped the mirror, or nil while it is running. A stopped mirror can
