@@ -63,6 +63,8 @@ type ShardDocument struct {
 // Values of [Event.Kind].
 const (
 	EventRegistered = "registered" // a broker process registered
+	EventDown       = "down"       // a broker stopped sending heartbeats, and the others cannot reach it
+	EventUp         = "up"         // a broker that was down sends heartbeats again
 	EventElection   = "election"   // an election opened
 	EventElected    = "elected"    // an election named a leader
 	EventLost       = "lost"       // a broker lost data
@@ -79,7 +81,7 @@ const (
 type Event struct {
 	ID         uint64    `json:"id" doc:"Rises with every event"`
 	Time       time.Time `json:"time"`
-	Kind       string    `json:"kind" doc:"registered, election, elected, lost, restored, move, drain, removed, forced, kept or format"`
+	Kind       string    `json:"kind" doc:"registered, down, up, election, elected, lost, restored, move, drain, removed, forced, kept or format"`
 	Node       string    `json:"node,omitempty"`
 	Log        string    `json:"log,omitempty"`
 	Shard      *uint32   `json:"shard,omitempty"`

@@ -406,6 +406,7 @@ type Matches[T any] struct {
 // Traffic is the recent load of a node or cluster.
 type Traffic struct {
 	StepSeconds float64        `json:"step_seconds" doc:"Time that each point covers"`
+	End         time.Time      `json:"end,omitzero" doc:"End of the requested span, whether or not a point reaches it"`
 	Points      []TrafficPoint `json:"points" doc:"Oldest first; steps without a report are omitted"`
 	Nodes       []NodeLoad     `json:"nodes" doc:"The brokers that are up"`
 }

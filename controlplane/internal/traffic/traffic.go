@@ -143,8 +143,8 @@ func (h *History) Recent(node string, end time.Time) *control.TrafficPoint {
 // span has longer steps.
 func (h *History) Window(node string, end time.Time, span time.Duration) control.Traffic {
 	step := max(bucketWidth, (span / maxPoints).Round(bucketWidth))
-	out := control.Traffic{StepSeconds: step.Seconds(), Points: []control.TrafficPoint{}}
 	end = end.Truncate(bucketWidth)
+	out := control.Traffic{StepSeconds: step.Seconds(), End: end.UTC(), Points: []control.TrafficPoint{}}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	source := h.buckets
