@@ -70,3 +70,16 @@ func tuneTCP(c *net.TCPConn, unacknowledged time.Duration) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxNotSent)
 	})
 }
+
+// limitResendPause limits TCP's pause between two retransmissions, which otherwise doubles up to
+// maxResendPause. It does nothing before Linux 6.15.
+func limitResendPause(c *net.TCPConn, limit time.Duration) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return
+	}
+	limit = min(max(limit, time.Second), maxResendPause) // the range that Linux accepts
+	_ = raw.Control(func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_RTO_MAX_MS, int(limit.Milliseconds()))
+	})
+}

@@ -21,6 +21,8 @@ func tuneSocket(pc net.PacketConn, size int) error {
 
 func tuneTCP(*net.TCPConn, time.Duration) {}
 
+func limitResendPause(*net.TCPConn, time.Duration) {}
+
 func withOffload(pc net.PacketConn) net.PacketConn { return pc }
 
 func endOffload(net.PacketConn) {}

@@ -262,6 +262,8 @@ func newRawConn(nc net.Conn, cfg Config) *rawConn {
 		count := min(max(4, int(cfg.Idle/interval)), 127) // the most that Linux accepts
 		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 3 * interval, Interval: interval, Count: count})
 		tuneTCP(c, max(2*cfg.WriteTimeout, cfg.Idle))
+		// Otherwise an outage of half the idle timeout can be followed by as long a pause.
+		limitResendPause(c, cfg.Idle/10)
 	}
 	r := &rawConn{Conn: nc, socket: newPlainSocket(nc), standstill: cfg.WriteTimeout}
 	r.out.write = r.write

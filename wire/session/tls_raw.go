@@ -12,6 +12,9 @@ import (
 	"time"
 )
 
+// maxResendPause is Linux's default limit on the pause between two retransmissions.
+const maxResendPause = 2 * time.Minute
+
 // rawConn is the TCP connection below TLS. It continues a write as long as the peer accepts data,
 // because TLS cannot write again after a partial record. It distinguishes a bare TCP close from a
 // TLS close_notify. Either direction can be cancelled while a call is blocked in it.
@@ -254,8 +257,14 @@ func (r *rawConn) end(now bool) error {
 	r.closed = true
 	closing := r.closing
 	r.mu.Unlock()
-	if c, ok := r.Conn.(*net.TCPConn); ok && now {
+	c, isTCP := r.Conn.(*net.TCPConn)
+	switch {
+	case isTCP && now:
 		_ = c.SetLinger(0) // close with a TCP reset
+	case isTCP:
+		// If the peer's reader pauses, Linux discards a closed socket's unsent bytes once the pause
+		// between its probes has reached the limit.
+		limitResendPause(c, maxResendPause)
 	}
 	err := r.Conn.Close()
 	if closing != nil {
