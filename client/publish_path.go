@@ -277,7 +277,8 @@ func (s *publishStream) leaveShared() {
 // second connection for a batch above bulkBatch, or when the shared one has too many bytes unanswered:
 //
 //  1. The stream dials the bulk connection, and briefly holds its next batch. If the dial fails or is slow,
-//     for example at a quota, the shard continues within the shared connection's limit.
+//     for example at a quota, the shard continues within the shared connection's limit. After a failure, no
+//     stream of that connection holds a batch until a dial has succeeded.
 //  2. Once the dial has succeeded, the stream is superseded. It sends no further batch.
 //  3. When no response is outstanding, run closes the stream. No batch can then overtake an earlier one,
 //     and none needs a resend.
@@ -295,7 +296,6 @@ const reservePoll = 5 * time.Millisecond
 // bulkMove is a stream's state on the shared connection. On any other, it stays empty.
 type bulkMove struct {
 	dialing atomic.Bool // step 1 is running, or has succeeded
-	failed  atomic.Bool // a dial has failed
 
 	// Under lane.mu.
 	reserved  []reservation // batches that await a response, oldest first
@@ -332,7 +332,7 @@ func (s *publishStream) awaitsBulk(now time.Time) bool {
 		waits := s.conn.Waits()
 		m.holdUntil = now.Add(waits.Plus(waits.Patience()))
 	}
-	return now.Before(m.holdUntil) && !m.failed.Load()
+	return now.Before(m.holdUntil) && !s.conn.BulkFailed()
 }
 
 // unreserve returns the reservation of a batch that is not sent after all.
@@ -373,15 +373,13 @@ func (s *publishStream) dialBulk() {
 	}
 	ctx, cancel := context.WithTimeout(s.l.p.ctx, s.conn.Waits().Timeout())
 	// The dial outlasts the stream, which may end first to leave a shared lane.
-	s.l.p.c.router.DialBulk(ctx, s.target, func(connected bool) {
+	s.l.p.c.router.DialBulk(ctx, s.target, s.conn, func(connected bool) {
 		defer cancel()
 		if !connected {
-			s.move.failed.Store(true)
 			<-ctx.Done() // a refused credential fails at once, and every batch would dial again
 			s.move.dialing.Store(false)
 			return
 		}
-		s.conn.NoteBulk()
 		s.superseded.Store(true)
 		wait.Signal(s.l.wake)
 	})

@@ -49,6 +49,7 @@ type sharing struct {
 	excluded   [Forwarding + 1]atomic.Bool // classes that the connection admits no more; written under mu
 	evicted    [Forwarding + 1]atomic.Bool // excluded classes whose lanes were reset
 	bulk       atomic.Bool                 // see [Conn.NoteBulk]
+	bulkFailed atomic.Bool                 // see [Conn.NoteBulkFailed]
 
 	mu    sync.Mutex
 	lanes []*classLane
@@ -243,7 +244,16 @@ func (c *Conn) ReservePublish(size int64) (reserved bool) {
 func (c *Conn) ReleasePublish(size int64) { c.sharing.unanswered.Add(-size) }
 
 // NoteBulk records that the broker of a shared connection has a connection for bulk publishes.
-func (c *Conn) NoteBulk() { c.sharing.bulk.Store(true) }
+func (c *Conn) NoteBulk() {
+	c.sharing.bulk.Store(true)
+	c.sharing.bulkFailed.Store(false)
+}
+
+// NoteBulkFailed records that a dial of that connection has failed.
+func (c *Conn) NoteBulkFailed() { c.sharing.bulkFailed.Store(true) }
+
+// BulkFailed reports whether [Conn.NoteBulkFailed] was called since the last [Conn.NoteBulk].
+func (c *Conn) BulkFailed() bool { return c.sharing.bulkFailed.Load() }
 
 // HasBulk reports whether [Conn.NoteBulk] was called.
 func (c *Conn) HasBulk() bool { return c.sharing.bulk.Load() }

@@ -53,8 +53,9 @@ func (t *Target) addressFor(class link.Class) string {
 }
 
 // DialBulk connects to the target for bulk publishes, and calls done on a goroutine that [Router.Close] waits
-// for. Further lanes of the class [link.Publishing] use that connection.
-func (r *Router) DialBulk(ctx context.Context, t *Target, done func(connected bool)) {
+// for. Further lanes of the class [link.Publishing] use that connection. It records the outcome on the
+// broker's shared connection.
+func (r *Router) DialBulk(ctx context.Context, t *Target, shared *link.Conn, done func(connected bool)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.links == nil {
@@ -62,10 +63,33 @@ func (r *Router) DialBulk(ctx context.Context, t *Target, done func(connected bo
 	}
 	r.wg.Go(func() {
 		dialing, cancel := t.Context(ctx)
-		_, err := r.connect(dialing, furtherKey(t.Address, link.Publishing))
+		err := r.dialBulk(dialing, t.Address, shared)
 		cancel()
 		done(err == nil)
 	})
+}
+
+// dialBulk dials until ctx ends, but records the first failure at once.
+func (r *Router) dialBulk(ctx context.Context, address string, shared *link.Conn) error {
+	key := furtherKey(address, link.Publishing)
+	l, err := r.linkOf(key)
+	if err != nil {
+		return err
+	}
+	if _, err := l.Try(ctx); err != nil {
+		if ctx.Err() != nil { // says nothing about the broker
+			return err
+		}
+		shared.NoteBulkFailed()
+		if code.From(err).Class == code.ClassFatal {
+			return err
+		}
+	}
+	if _, err := r.connect(ctx, key); err != nil {
+		return err
+	}
+	shared.NoteBulk()
+	return nil
 }
 
 // AbandonPublishes ends the publish lanes of a silent connection to the broker, and makes the next ones dial.

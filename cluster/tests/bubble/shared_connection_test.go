@@ -215,6 +215,42 @@ func TestGetsContinueWhileThePublishBudgetIsExhausted(t *testing.T) {
 	}
 }
 
+func TestLargePublishesDoNotWaitForARefusedConnection(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		b.Network.SetWeather(Weather{Delay: time.Millisecond})
+		n := b.Start(func(c *node.Config) { c.Limits.Connections = 2 })
+		n.createLog(control.PresetStream, "s", 3)
+		sockets := newClientSockets(b)
+		c, other := n.Connect(sockets.option()), n.Connect()
+		publishWithin := func(limit time.Duration) {
+			t.Helper()
+			start := time.Now()
+			publish(t, c.Publisher("s"), noiseRecord(0, 100<<10))
+			if took := time.Since(start); took > limit {
+				t.Errorf("a publish took %v, want at most %v", took, limit)
+			}
+		}
+		publishWithin(time.Second)
+		// A further dial would not fail soon, so only the remembered refusal can spare the wait.
+		sockets.mu.Lock()
+		sockets.queue = 3 * time.Second
+		sockets.mu.Unlock()
+		for range 3 {
+			time.Sleep(20 * time.Second)
+			publishWithin(100 * time.Millisecond)
+		}
+		time.Sleep(20 * time.Second)
+		sockets.mu.Lock()
+		sockets.queue = 0
+		sockets.mu.Unlock()
+		other.Close()
+		time.Sleep(time.Second)
+		publishWithin(100 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		sockets.want(t, 1, 2)
+	})
+}
+
 func TestSlowReadersStallNothingOnTheirConnection(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		b.Network.SetWeather(Weather{Delay: time.Millisecond})
