@@ -72,9 +72,12 @@ type Entry interface {
 //
 // A batch without entries or above [MaxBatch] fails every check. Use [BuildCheckpoint] for entries
 // whose total size is unbounded.
-func BuildControl(entries ...Entry) Batch {
+func BuildControl(entries ...Entry) Batch { return buildControl(entries, 512) }
+
+// buildControl is [BuildControl] with the capacity to allocate at first.
+func buildControl(entries []Entry, capacity int) Batch {
 	var scratch []byte
-	out := make([]byte, HeaderSize, 512)
+	out := make([]byte, HeaderSize, capacity)
 	for _, e := range entries {
 		scratch = e.AppendTo(scratch[:0])
 		out = appendUvarint(out, uint64(e.Type()))
@@ -95,14 +98,19 @@ func BuildControl(entries ...Entry) Batch {
 	return b
 }
 
-// partTarget is the size in bytes at which a checkpoint starts a new part.
-const partTarget = 1 << 20
+const (
+	// partTarget is the size in bytes at which a checkpoint starts a new part.
+	partTarget = 1 << 20
+	// entryOverhead is about what an entry's type and length take, in bytes.
+	entryOverhead = 8
+)
 
 // BuildCheckpoint splits the entries into control batches, each starting with its [CheckpointPart].
 // It returns at least one batch, because every segment starts with a checkpoint, even an empty one.
 func BuildCheckpoint(entries ...Entry) []Batch {
 	var (
 		groups  [][]Entry
+		sizes   []int // bytes of each group's entries
 		scratch []byte
 		from    int
 		size    int
@@ -110,17 +118,17 @@ func BuildCheckpoint(entries ...Entry) []Batch {
 	for i, e := range entries {
 		scratch = e.AppendTo(scratch[:0])
 		if i > from && (size+len(scratch) > partTarget || i-from >= maxDecodeCount/2) {
-			groups = append(groups, entries[from:i])
+			groups, sizes = append(groups, entries[from:i]), append(sizes, size)
 			from, size = i, 0
 		}
 		size += len(scratch)
 	}
-	groups = append(groups, entries[from:])
+	groups, sizes = append(groups, entries[from:]), append(sizes, size)
 	out := make([]Batch, len(groups))
 	for i, g := range groups {
 		all := make([]Entry, 0, len(g)+1)
 		all = append(all, CheckpointPart{Index: uint32(i), Total: uint32(len(groups))})
-		out[i] = BuildControl(append(all, g...)...)
+		out[i] = buildControl(append(all, g...), HeaderSize+sizes[i]+entryOverhead*cap(all))
 	}
 	return out
 }

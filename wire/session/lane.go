@@ -58,6 +58,7 @@ type Lane struct {
 func newLane(s *shared, st stream) *Lane {
 	s.cfg.Stats.OpenLanes.Add(1)
 	l := &Lane{shared: s, stream: st, turn: make(chan struct{}, 1), closed: make(chan struct{})}
+	l.in.small = make([]byte, firstBuffer)
 	l.out.wake = make(chan struct{}, 1)
 	return l
 }

@@ -15,7 +15,7 @@ func TestEmptyPartAfterAPauseDoesNotResetTheLane(t *testing.T) {
 		if _, _, err := ask(l, 1, []byte("first")); err != nil {
 			t.Fatal(err)
 		}
-		if q, ok := l.stream.(quicStream); ok {
+		if q, ok := l.stream.(*quicStream); ok {
 			_ = q.s.SetWriteDeadline(time.Now()) // as the previous write leaves it after a pause
 		}
 		if err := l.Write(nil, wire.AppendFrame(nil, 2, &wire.Leave{})); err != nil {

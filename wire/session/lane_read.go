@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	firstBuffer = 128
 	smallBuffer = 2 << 10
 	bigBuffer   = 64 << 10
 	// firstBody is the most that is allocated for a body before any of it arrives. The buffer then
@@ -24,10 +25,11 @@ const (
 type inbound struct {
 	// unread aliases small or big.
 	unread []byte
-	// An idle lane reads into its own small buffer. A read that fills it indicates a burst, during
-	// which the lane borrows a big buffer from the pool. This keeps idle lanes cheap and lets busy
-	// ones make few reads.
-	small [smallBuffer]byte
+	// An idle lane reads into its own small buffer. Most lanes receive only a few short frames, so it
+	// starts at firstBuffer, and doubles after each read that fills it, up to smallBuffer. A read that
+	// fills that indicates a burst, during which the lane borrows a big buffer from the pool. This
+	// keeps idle lanes cheap and lets busy ones make few reads.
+	small []byte
 	big   *[bigBuffer]byte
 	full  bool
 	// head collects a header that arrives in pieces.
@@ -185,16 +187,7 @@ func (l *Lane) deadline() {
 // fill reads once into the empty buffer.
 func (l *Lane) fill() error {
 	in := &l.in
-	if in.full && in.big == nil {
-		in.big = bigBuffers.Get().(*[bigBuffer]byte)
-	} else if !in.full && in.big != nil {
-		bigBuffers.Put(in.big)
-		in.big = nil
-	}
-	buf := in.small[:]
-	if in.big != nil {
-		buf = in.big[:]
-	}
+	buf := in.nextBuffer()
 	n, err := l.read(buf)
 	in.unread = buf[:n]
 	in.full = n == len(buf)
@@ -206,6 +199,23 @@ func (l *Lane) fill() error {
 		in.big, in.full = nil, false
 	}
 	return err
+}
+
+// nextBuffer returns the buffer for the next read, whose size follows from the previous read.
+func (in *inbound) nextBuffer() []byte {
+	switch {
+	case !in.full && in.big != nil:
+		bigBuffers.Put(in.big)
+		in.big = nil
+	case in.full && len(in.small) < smallBuffer:
+		in.small = make([]byte, 2*len(in.small))
+	case in.full && in.big == nil:
+		in.big = bigBuffers.Get().(*[bigBuffer]byte)
+	}
+	if in.big != nil {
+		return in.big[:]
+	}
+	return in.small
 }
 
 func (l *Lane) read(p []byte) (int, error) {

@@ -104,7 +104,7 @@ func (m *pathMonitor) check() {
 // large ones, and return true. It is called at most once, so the connection closes if large packets still
 // fail afterwards. Only a QUIC connection calls it.
 func (l *Lane) OnPathNarrowed(rescue func() (keep bool)) {
-	if q, ok := l.stream.(quicStream); ok {
+	if q, ok := l.stream.(*quicStream); ok {
 		q.conn.path.rescue.Store(&rescue)
 	}
 }

@@ -23,14 +23,14 @@ const (
 type quicStream struct {
 	s        *quic.Stream
 	conn     *quicConn
-	priority *streamPriority
+	priority streamPriority
 }
 
 func (c *quicConn) newLane(s *quic.Stream) *Lane {
-	return newLane(c.shared, quicStream{s: s, conn: c, priority: new(streamPriority)})
+	return newLane(c.shared, &quicStream{s: s, conn: c})
 }
 
-func (q quicStream) Read(p []byte) (int, error) {
+func (q *quicStream) Read(p []byte) (int, error) {
 	n, err := q.s.Read(p)
 	q.conn.progress.read(n, true) // QUIC's idle timeout ends the reads of a backlog
 	if err != nil {
@@ -40,7 +40,7 @@ func (q quicStream) Read(p []byte) (int, error) {
 }
 
 // Write ignores more, because QUIC combines small writes itself.
-func (q quicStream) Write(p []byte, _ bool) (int, error) {
+func (q *quicStream) Write(p []byte, _ bool) (int, error) {
 	if len(p) == 0 { // only returns the stream's error
 		_, err := q.s.Write(nil)
 		return 0, convert("lane write", err)
@@ -59,7 +59,7 @@ func (q quicStream) Write(p []byte, _ bool) (int, error) {
 }
 
 // tryWrite writes all of p or nothing, without blocking. A blocking write reports any error.
-func (q quicStream) tryWrite(p []byte) bool {
+func (q *quicStream) tryWrite(p []byte) bool {
 	if q.s.TryWriteAll(p) != nil {
 		return false
 	}
@@ -68,7 +68,7 @@ func (q quicStream) tryWrite(p []byte) bool {
 }
 
 // writeChunk writes p. It fails if no byte is accepted for the write timeout.
-func (q quicStream) writeChunk(p []byte, bulk bool) (written int, err error) {
+func (q *quicStream) writeChunk(p []byte, bulk bool) (written int, err error) {
 	limit := q.conn.cfg.WriteTimeout
 	// A starved lane needs a second step before the timeout.
 	step := min(watchEvery, limit/2)
@@ -102,17 +102,17 @@ func (q quicStream) writeChunk(p []byte, bulk bool) (written int, err error) {
 	}
 }
 
-func (q quicStream) SetReadDeadline(t time.Time) error { return q.s.SetReadDeadline(t) }
-func (q quicStream) Finish() error                     { return q.s.Close() }
-func (q quicStream) Done() <-chan struct{}             { return q.s.Context().Done() }
+func (q *quicStream) SetReadDeadline(t time.Time) error { return q.s.SetReadDeadline(t) }
+func (q *quicStream) Finish() error                     { return q.s.Close() }
+func (q *quicStream) Done() <-chan struct{}             { return q.s.Context().Done() }
 
 // CancelRead ends the inbound direction. QUIC counts a stream against the connection's limit until
 // both directions have ended on both sides.
-func (q quicStream) CancelRead(c code.Code) { q.s.CancelRead(quic.StreamErrorCode(c)) }
+func (q *quicStream) CancelRead(c code.Code) { q.s.CancelRead(quic.StreamErrorCode(c)) }
 
-func (q quicStream) Cancel(c code.Code) {
+func (q *quicStream) Cancel(c code.Code) {
 	q.s.CancelWrite(quic.StreamErrorCode(c))
 	q.s.CancelRead(quic.StreamErrorCode(c))
 }
 
-func (q quicStream) Release() { q.s.ReleaseStreamCredit() }
+func (q *quicStream) Release() { q.s.ReleaseStreamCredit() }

@@ -72,7 +72,7 @@ func (s *tlsStream) carried(n int) {
 // connection's other lanes sooner. On a client over TLS to a distant server, it starts the lane's move to a
 // socket, which takes four round trips.
 func (l *Lane) ExpectBulk() {
-	if q, ok := l.stream.(quicStream); ok {
+	if q, ok := l.stream.(*quicStream); ok {
 		q.priority.expectsBulk.Store(true)
 		return
 	}
