@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package chaos starts a local cluster, injects faults while clients use it, and checks what the
-// clients observed. It implements `margay cluster chaos`; see docs/guide/chaos.md.
+// clients observed. It implements `margay cluster chaos`; see docs/guide/testing.md.
 //
 // A run is a series of rounds. Each round injects one or two faults into a healthy cluster, ends
 // them, and waits until every replica is current and the clients make progress. No round destroys

@@ -1,4 +1,4 @@
-# A cluster on one machine. See docs/guide/deploy.md.
+# A cluster on one machine. See docs/reference/deploy.md.
 name: margay
 
 x-margay: &margay

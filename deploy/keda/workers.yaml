@@ -1,5 +1,5 @@
 # Scales the Deployment "mailers" by the work of the group "mailers" of the queue "emails", down to zero.
-# See docs/guide/deploy.md#scale-workers-to-zero.
+# See docs/reference/deploy.md#scale-workers-to-zero.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

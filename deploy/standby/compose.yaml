@@ -1,4 +1,4 @@
-# A standby, and the node that it becomes. See docs/guide/deploy.md.
+# A standby, and the node that it becomes. See docs/reference/deploy.md.
 name: margay-standby
 
 x-margay: &margay

@@ -45,7 +45,8 @@ func TestGuideShowsThisPackage(t *testing.T) {
 		t.Fatalf("no pages of the guide: %v", err)
 	}
 	blocks := 0
-	for _, name := range append(pages, "../../README.md") {
+	for _, name := range append(pages, "../../README.md", "../../docs/reference/install.md",
+		"../../docs/reference/logs.md", "../../docs/reference/workers.md") {
 		page, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)

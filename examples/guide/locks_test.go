@@ -21,7 +21,7 @@ import (
 func connectWithFences(t *testing.T) *pgx.Conn {
 	t.Helper()
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
-	page, err := os.ReadFile("../../docs/guide/locks.md")
+	page, err := os.ReadFile("../../docs/guide/caches.md")
 	if err != nil {
 		t.Fatal(err)
 	}

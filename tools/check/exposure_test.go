@@ -53,5 +53,5 @@ func TestDeploymentsWithoutLoginsSaySoInTheirName(t *testing.T) {
 		if found := noLogin.FindString(text); found != "" && !strings.Contains(path, "no-login") {
 			t.Errorf("%s has %s", path, found)
 		}
-	}, "README.md", "docs/guide/start.md", "docs/guide/deploy.md", "deploy")
+	}, "README.md", "docs/guide/start.md", "docs/guide/deploy.md", "docs/reference/deploy.md", "deploy")
 }

@@ -11,7 +11,7 @@ import (
 
 // Kafka 4's client refuses a token endpoint that the JVM's options do not list. No test has that client.
 func TestJavaRecipeAllowsItsTokenEndpoint(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guide/kafka-logins.md")
+	page, err := os.ReadFile("../../docs/reference/kafka-logins.md")
 	if err != nil {
 		t.Fatal(err)
 	}

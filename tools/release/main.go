@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Command release builds archives, Debian packages, a Go module proxy, a wheel, an npm package and their
-// checksums from the checkout in the working directory. It publishes nothing. See docs/guide/install.md.
+// checksums from the checkout in the working directory. It publishes nothing. See docs/reference/install.md.
 package main
 
 import (

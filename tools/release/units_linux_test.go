@@ -73,7 +73,7 @@ func joinUnits(t *testing.T, dist string) {
 		u.run(strings.NewReplacer(
 			"sudo systemctl", "true", "sudo ", "", "-o margay ", "", "/etc/margay", u.dir+"/etc/margay",
 			"a.example", "a="+controls[0], "b.example", "b="+controls[1], "c.example", "c="+controls[2],
-		).Replace(u.commandsBelow("### Three hosts with systemd")))
+		).Replace(u.commandsBelow("Three hosts with systemd")))
 		hosts = append(hosts, u)
 		starting = append(starting, u.spawn(u.unit("margay")+anyPorts))
 	}

@@ -66,22 +66,23 @@ func (u *user) run(script string) string {
 	return string(out)
 }
 
-// commandsBelow returns the first commands below a heading of the install page.
+// commandsBelow returns the first commands below a heading of the pages on installing.
 func (u *user) commandsBelow(heading string) string {
 	u.t.Helper()
-	_, section, _ := strings.Cut(read(checkout, "docs/guide/install.md"), "\n"+heading+"\n")
+	pages := read(checkout, "docs/guide/start.md") + read(checkout, "docs/reference/install.md")
+	_, section, _ := strings.Cut(pages, "# "+heading+"\n")
 	_, block, _ := strings.Cut(section, "```sh\n")
 	script, _, ok := strings.Cut(block, "```")
 	if !ok {
-		u.t.Fatalf("the install page has no commands below %q", heading)
+		u.t.Fatalf("the pages on installing have no commands below %q", heading)
 	}
 	return script
 }
 
-// follow runs the first commands of a section of the install page, and keeps what they export.
+// follow runs the first commands of a section of the pages on installing, and keeps what they export.
 func (u *user) follow(heading string) {
 	u.t.Helper()
-	script := u.commandsBelow("## " + heading)
+	script := u.commandsBelow(heading)
 	_, env, _ := strings.Cut(u.run(strings.ReplaceAll(script, "amd64", host.arch)+`printf '\0'; env -0`), "\x00")
 	u.env = strings.Split(strings.TrimSuffix(env, "\x00"), "\x00")
 }

@@ -59,12 +59,12 @@ func TestZonesAreOfTheStatedRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
-	guide, err := os.ReadFile("../../../docs/guide/schedules.md")
+	page, err := os.ReadFile("../../../docs/reference/schedules.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if archive.Comment != ZoneRelease || !strings.Contains(string(guide), "release "+ZoneRelease) {
-		t.Errorf("the archive has release %s, which ZoneRelease and the guide must name", archive.Comment)
+	if archive.Comment != ZoneRelease || !strings.Contains(string(page), "release "+ZoneRelease) {
+		t.Errorf("the archive has release %s, which ZoneRelease and the reference must name", archive.Comment)
 	}
 	// These zones have changed their rules in 2026.
 	noon := Spec{Cron: "0 12 1 1 *"}

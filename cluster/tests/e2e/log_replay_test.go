@@ -15,7 +15,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// The commands of docs/guide/recovery.md, for a primary that was a cluster.
+// The commands of docs/reference/recovery.md, for a primary that was a cluster.
 func TestReplayOfLostWritesAndOfADeletedLog(t *testing.T) {
 	ok, c := succeeds(t), cluster.Start(t, cluster.Config{})
 	c.Create(control.PresetStream, control.LogSpec{Name: "s", Shards: new(3), Replicas: new(3)})

@@ -166,7 +166,7 @@ const metricsIntro = `# Metrics
 
 ` + "`GET /metrics`" + ` on a node's HTTP port returns the Prometheus text format, including the standard
 ` + "`go_…`" + ` and ` + "`process_…`" + ` metrics. It needs a key or token with the ` + "`metrics`" + ` grant, or an operator's. See
-[scraping and alerts](../guide/operating.md#scrape-metrics), and the
+[scraping and alerts](../guide/monitoring.md#scrape-metrics), and the
 [control plane's metrics](cluster.md#metrics-of-the-control-plane).
 
 Labels take only the values listed below. Counters reset when the node starts. In each metric, a

@@ -26,7 +26,7 @@ const (
 // queueKeys are the keys of the messages. The last stands for none.
 var queueKeys = []string{"eu/1", "eu/2", "us/1", "jp", ""}
 
-// queueFilter is a filter, and the keys that it selects by docs/guide/filters.md.
+// queueFilter is a filter, and the keys that it selects by docs/guide/streams.md.
 type queueFilter struct {
 	filter batch.KeyFilter
 	keys   []string // nil for no filter

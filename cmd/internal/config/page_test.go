@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write docs/guide/configuration.md")
+var update = flag.Bool("update", false, "write docs/reference/configuration.md")
 
-const page = "../../../docs/guide/configuration.md"
+const page = "../../../docs/reference/configuration.md"
 
 // The page's prose, in which the tables replace the mark.
 const (

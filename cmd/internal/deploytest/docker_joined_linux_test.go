@@ -106,8 +106,8 @@ func TestDockerJoinedNodes(t *testing.T) {
 func TestDockerBackup(t *testing.T) {
 	s := startJoined(t, "backup")
 	s.run("docker compose exec n2 margay pub orders saved --key k")
-	s.follow(deployGuide, "n1 backup")
-	s.follow(deployGuide, "n1 restore")
+	s.follow(deployReference, "n1 backup")
+	s.follow(deployReference, "n1 restore")
 	s.expect("docker compose exec n3 margay sub orders --from earliest --end", "saved")
 	s.run("margay stream info orders") // the host's context has survived
 }
@@ -154,7 +154,7 @@ func TestDockerUpgrade(t *testing.T) {
 func TestDockerMonitoring(t *testing.T) {
 	dockerEngine(t).providePrometheus(t)
 	s := startJoined(t, "monitored")
-	s.run(strings.Replace(s.adapt(deployGuide, "COMPOSE_FILE="), "kafka.yaml", "kafka-no-login.yaml", 1))
+	s.run(strings.Replace(s.adapt(deployReference, "COMPOSE_FILE="), "kafka.yaml", "kafka-no-login.yaml", 1))
 	s.step("added Prometheus and Kafka")
 
 	s.run("for p in 0 1 2; do echo kafka-$p | kcat -P -b 127.0.0.1:9092 -t orders -p $p; done")
@@ -193,7 +193,7 @@ func TestDockerSeparateControlPlane(t *testing.T) {
 	s.engine.providePrometheus(t)
 	s.engine.providePostgres(t)
 	s.enterProject("compose")
-	s.follow(deployGuide, "cd deploy/compose")
+	s.follow(deployReference, "cd deploy/compose")
 	s.expect("docker compose exec cp1 margay pub orders first")
 	app := must(control.LoadContext(s.dir + "/app.yaml"))
 	s.awaitRecord("http://127.0.0.1:7424", app.APIKey, nil, "first")

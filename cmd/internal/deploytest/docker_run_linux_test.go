@@ -8,19 +8,13 @@ import (
 	"testing"
 )
 
-func TestREADMEAndGuideRunTheSameContainer(t *testing.T) {
-	if readme, guide := documented("README.md", "docker run"), documented(deployGuide, "-p 127.0.0.1:7420-"); readme != guide {
-		t.Errorf("the README has\n%sand the guide\n%s", readme, guide)
-	}
-}
-
 func TestDockerRun(t *testing.T) {
 	s := newTerminal(t, "single")
 	example := exec.Command("go", "build", "-o", s.dir+"/bin/orders", "./examples/orders")
 	example.Dir = checkout
 	must(output(example))
 
-	s.follow("README.md", "docker run")
+	s.follow(deployGuide, "docker run")
 	s.run("margay stream create orders --shards 2")
 	s.run("margay pub orders over-quic")
 	s.run("margay pub orders over-tcp --address margay+tls://127.0.0.1:7420")
@@ -40,7 +34,7 @@ func TestDockerRun(t *testing.T) {
 	s.Cleanup(func() { stop(); wait() })
 	s.expect("margay probe http://127.0.0.1:7424/readyz")
 	s.signIn("margay console --gateway http://127.0.0.1:7424", nil)
-	s.run(s.adapt(deployGuide, "docker cp") + "XDG_CONFIG_HOME=$PWD/none margay stream info orders")
+	s.run(s.adapt(deployReference, "docker cp") + "XDG_CONFIG_HOME=$PWD/none margay stream info orders")
 
 	s.run("docker restart " + s.name)
 	checkRecords()
@@ -48,7 +42,7 @@ func TestDockerRun(t *testing.T) {
 
 	first := s.storedContext("local")
 	s.run("docker rm --force " + s.name)
-	s.follow("README.md", "docker run")
+	s.follow(deployGuide, "docker run")
 	checkRecords()
 	if !reflect.DeepEqual(s.storedContext("local"), first) {
 		t.Error("a new container has changed the context")
@@ -56,7 +50,7 @@ func TestDockerRun(t *testing.T) {
 	s.step("replaced")
 
 	s.run("docker rm --force " + s.name)
-	s.follow(deployGuide, "8420")
+	s.follow(deployReference, "8420")
 	checkRecords()
 	local := s.storedContext("local")
 	login := "security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.username=default/default\nsasl.password=" + local.APIKey +

@@ -23,7 +23,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-const deployGuide = "docs/guide/deploy.md"
+const (
+	deployGuide     = "docs/guide/deploy.md"
+	deployReference = "docs/reference/deploy.md"
+)
 
 // terminal is a user's shell on the Docker engine's host. It runs the commands of the guides in a copy
 // of deploy/, with names of the test's own. Those commands publish fixed ports, so its tests take turns.

@@ -10,7 +10,7 @@ mode: separate
 # For the joined mode: a secret whose key "secret" admits nodes, with at least 32 characters.
 joinSecret: "" # if empty, the chart generates one
 
-# For the separate mode. docs/guide/deploy.md shows how to create these two.
+# For the separate mode. docs/reference/deploy.md shows how to create these two.
 caSecret: margay-ca # ca.crt, ca.key and controlplane.secret, from `margay cert`
 # The key url. Without an sslmode, Postgres needs a certificate that verifies. All of the secret's keys are
 # also files in /etc/margay/postgres, such as a CA for sslrootcert.
@@ -38,7 +38,7 @@ broker:
   storage: 20Gi
   storageClass: ""
   # The pods' grace period follows shutdown.timeout and shutdown.grace, so set those here, not in args.
-  config: {} # see docs/guide/configuration.md; the chart sets the addresses and directories
+  config: {} # see docs/reference/configuration.md; the chart sets the addresses and directories
   # A secret with the keys access_key_id and secret_access_key, for an S3 store in config.tier.
   tierSecret: ""
   serviceAccountName: "" # an existing account, such as one that has a role for the store

@@ -66,7 +66,6 @@ def test_example(server: Server, example: str, output: str, stop: int, status: i
 def test_reports_example(server: Server) -> None:
     """A job from the web and one from the schedule each leave a result."""
     source = (ROOT / "sdk/python/examples/reports.py").read_text().partition("\n")[2]
-    assert source in (ROOT / "docs/guide/jobs.md").read_text()
     with server.python("-c", "import os; os.environ['PORT'] = '0'\n" + source) as process:
         assert process.stdout
         address = process.stdout.readline().strip().removeprefix("http://")

@@ -11,7 +11,7 @@ from harness import BINARY, PATIENCE
 import margay
 from margay.testing import Node
 
-GUIDE = Path(__file__).parents[3] / "docs/guide/clients.md"
+GUIDE = Path(__file__).parents[3] / "docs/guide/testing.md"
 
 # It follows the guide's test, whose queue it must not see.
 ISOLATION = """

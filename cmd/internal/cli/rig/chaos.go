@@ -37,7 +37,7 @@ unless the run passes. Other clusters and your contexts are not touched.
 
 With CMD, run your own program and check the history that it appends to the file $CHAOS_HISTORY.
 It finds the cluster in the context file $MARGAY_CONTEXT, or over HTTP at $CHAOS_GATEWAY with the
-key $CHAOS_API_KEY. See docs/guide/chaos.md for the format. With --check, a command of yours judges
+key $CHAOS_API_KEY. See docs/reference/chaos.md for the format. With --check, a command of yours judges
 the program instead, and the history is optional.`,
 		Example: "  margay cluster chaos --workload mixed --minutes 10 --seed 1\n  margay cluster chaos --faults kill,partition -- ./myapp",
 		Args:    cobra.ArbitraryArgs,
@@ -111,7 +111,7 @@ func (a *app) runChaos(ctx context.Context, cfg chaos.Config, path, junitFile st
 	r, err := chaos.Run(ctx, cfg)
 	if err != nil {
 		err = errors.Join(err, writeJUnit(junitFile, "chaos", notStarted(err)))
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/chaos.md"}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was checked", Do: "see docs/guide/testing.md"}
 	}
 	repeat := a.commandLine(r.Arguments)
 	page, err := os.Create(path)

@@ -39,7 +39,7 @@ or a delay. The exit code is 1 unless the test and the check pass every time, an
 The commands find the node in the context file $MARGAY_CONTEXT, over HTTP at $CHAOS_GATEWAY with the
 key $CHAOS_API_KEY, or at $KAFKA_BROKERS. $CHAOS_DIR is an empty directory for each trial. Other
 clusters are not touched, but your application's own database is not isolated: reset it in --setup.
-See docs/guide/chaos.md.`,
+See docs/guide/testing.md.`,
 		Example: `  margay cluster sweep --setup 'make reset-db' --app ./worker --app ./worker --check ./invariants.sh -- pytest tests/e2e
   margay cluster sweep --at 'crash after publish audit #2' --app ./worker -- ./test.sh`,
 		Args: cobra.ArbitraryArgs,
@@ -150,7 +150,7 @@ func (a *app) runSweep(ctx context.Context, cfg sweep.Config, junitFile string) 
 	stopProgress()
 	if err != nil {
 		err = errors.Join(err, writeJUnit(junitFile, "sweep", notStarted(err)))
-		return &exit.Error{Err: err, Code: exit.Refused, Data: "no fault was injected", Do: "see docs/guide/chaos.md"}
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "no fault was injected", Do: "see docs/guide/testing.md"}
 	}
 	var failed []string
 	for _, t := range r.Trials {
@@ -164,7 +164,7 @@ func (a *app) runSweep(ctx context.Context, cfg sweep.Config, junitFile string) 
 		return err
 	}
 	if r.Verdict == sweep.Inconclusive {
-		return &exit.Error{Err: fmt.Errorf("the sweep is inconclusive: %s", r.Reason), Code: exit.Unknown, Data: "no trial has failed", Do: "see docs/guide/chaos.md"}
+		return &exit.Error{Err: fmt.Errorf("the sweep is inconclusive: %s", r.Reason), Code: exit.Unknown, Data: "no trial has failed", Do: "see docs/guide/testing.md"}
 	}
 	err = fmt.Errorf("%d of %d trials failed", len(failed), len(r.Trials))
 	return &exit.Error{Err: err, Code: exit.Unknown, Data: "their data and logs are in " + r.Dir, Do: "correct the application, and repeat the trial"}
