@@ -34,7 +34,7 @@ var layout = []struct {
 	entries []entry
 }{
 	{"Streams on one node", oneNode, []entry{
-		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async js-fast"},
+		{row: "publish-128", what: "Publish, 500 in flight", against: "js-async js-fast redis-always", headline: "js-async"},
 		{row: "publish-1k", what: "Publish 1 KiB, 500 in flight", against: "js-async"},
 		{row: "publish-64", what: "Publish, 64 clients, one in flight each", against: "js-always redis-always redis-tls", headline: "redis-always"},
 		{row: "publish-1", what: "Publish, one in flight", against: "js-always redis-always"},
@@ -44,7 +44,7 @@ var layout = []struct {
 		{row: "fanout-own", what: "Fan-out to 100 on 100 connections", against: "nats"},
 		{row: "fanout-1000", what: "Fan-out to 1,000 on 100 connections", against: "nats"},
 		{row: "replay-128", what: "Replay", against: "js", headline: "js"},
-		{row: "replay-4k", what: "Replay 4 KiB records", against: "js raw-quic", headline: "js"},
+		{row: "replay-4k", what: "Replay 4 KiB records", against: "js raw-quic"},
 		{row: "history-live"},
 	}},
 	{"Caches on one node", oneNode, []entry{
@@ -58,7 +58,7 @@ var layout = []struct {
 		{row: "cache-get-50", what: "Get, 50 clients, one in flight each", against: "redis"},
 		{row: "cache-get-1", what: "Get, one in flight", against: "redis"},
 		{row: "watch-key-500", what: "500 watchers on 10 connections", against: "etcd"},
-		{row: "watch-own", what: "200 watchers on 200 connections", against: "etcd", headline: "etcd"},
+		{row: "watch-own", what: "200 watchers on 200 connections", against: "etcd"},
 		{row: "cache-keys"},
 		{row: "cache-list"},
 		{row: "cache-shuffled"},
@@ -72,8 +72,8 @@ var layout = []struct {
 		{row: "queue-many"},
 	}},
 	{"Three replicas", defaultPeers, []entry{
-		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async js-fast"},
-		{row: "replicated-clients", what: "Replicated publish, 64 clients, one each", against: "js-always", headline: "js-always"},
+		{row: "replicated-publish", what: "Replicated publish, 500 in flight", against: "js-async js-fast js-always", headline: "js-async"},
+		{row: "replicated-clients", what: "Replicated publish, 64 clients, one each", against: "js-always"},
 		{row: "replicated-single", what: "Replicated publish, one in flight", against: "js-always"},
 		{row: "replicated-put", what: "Replicated put, 64 in flight", against: "etcd", headline: "etcd"},
 		{row: "replicated-dedup", what: "Replicated publish with dedup ids, 500 in flight", against: "js-async"},
@@ -85,10 +85,10 @@ var layout = []struct {
 	}},
 	{"Many shards with three replicas", defaultPeers, []entry{
 		{row: "shards-12", what: "Replicated publish, 12 shards", against: mq + oneShard},
-		{row: "shards-100", what: "Replicated publish, 100 shards", against: mq + oneShard + " js-async", headline: "js-async"},
+		{row: "shards-100", what: "Replicated publish, 100 shards", against: mq + oneShard + " js-async"},
 		{row: "shards-1000", what: "Replicated publish, 1,000 shards", against: mq + oneShard},
-		{row: "shards-1k-1", what: "Replicated publish, 1 KiB, one shard", against: "js-async", headline: "js-async"},
-		{row: "shards-1k-12", what: "Replicated publish, 1 KiB, 12 shards", against: "js-async", headline: "js-async"},
+		{row: "shards-1k-1", what: "Replicated publish, 1 KiB, one shard", against: "js-async"},
+		{row: "shards-1k-12", what: "Replicated publish, 1 KiB, 12 shards", against: "js-async"},
 		{row: "shards-latency"},
 		{row: "shards-delivery"},
 		{row: "shards-logs"},

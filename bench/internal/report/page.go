@@ -91,7 +91,7 @@ func (r *Report) machineOf(s Section) Machine { return *cmp.Or(s.Machine, &r.Mac
 // headlineMachines returns the machines that measured the README's rows. The first has no mark.
 func (r *Report) headlineMachines() (all []otherMachine) {
 	for _, s := range r.Rows {
-		headline := s.ID == "replicated-failover" || s.ID == "replicated-full-failover"
+		headline := s.ID == "replicated-failover"
 		for _, c := range s.Compared {
 			headline = headline || c.Headline
 		}
