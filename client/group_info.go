@@ -86,6 +86,7 @@ const (
 	HeldDeadLetters = wire.HeldDead
 	HeldParked      = wire.HeldParked
 	HeldOpening     = wire.HeldOpening
+	HeldKeys        = wire.HeldKeys
 )
 
 // infoPage is how many groups are asked for at a time.

@@ -145,6 +145,8 @@ const (
 	// FeatureRefusals: [Publish.Passable], and [code.Details.Refused] for keys that do not fit in a cache.
 	// A broker does not grant this if it forwards the client's publishes, because the leader may lack it.
 	FeatureRefusals Features = 1 << 60
+	// FeatureHeldKeys: the broker may report [HeldKeys].
+	FeatureHeldKeys Features = 1 << 61
 )
 
 // RetiredFeatures are the bits of requests and fields that every peer has. Each Hello offers them, and a broker

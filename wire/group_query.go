@@ -110,6 +110,7 @@ const (
 	HeldDead    Held = 3 // it has reached its dead letter limit
 	HeldParked  Held = 4 // too many messages await redelivery
 	HeldOpening Held = 5 // the shard is still being scanned
+	HeldKeys    Held = 6 // keys that must wait fill its memory, so other keys wait too; needs [FeatureHeldKeys]
 )
 
 // GroupInfo is a group's state in one shard.
@@ -194,7 +195,7 @@ func (c *cursor) groupInfo() GroupInfo {
 		*v = c.u64()
 	}
 	x.OldestAppend = int64(c.u64())
-	x.Held = Held(c.enum(uint8(HeldOpening)))
+	x.Held = Held(c.enum(uint8(HeldKeys)))
 	x.Exact = c.bool()
 	for n := c.count(minConsumerInfo); n > 0 && c.err == nil; n-- {
 		x.Consumers = append(x.Consumers, ConsumerInfo{Name: c.text(MaxName), InFlight: c.u32(), Credit: c.u32()})

@@ -13,6 +13,7 @@ const (
 	HeldDead    // the dead-letter limit is reached; redrive or discard some
 	HeldParked  // too many parked messages; those are still delivered
 	HeldOpening // the shard is still locating relocated messages, or waits for an earlier leader's orphans
+	HeldKeys    // keys that must wait fill the group's memory; only [Info] reports it
 )
 
 // held returns why g withholds messages, or HeldNot.

@@ -8,7 +8,8 @@ import (
 )
 
 // served is the set of features that every broker grants to every client.
-const served = wire.RetiredFeatures | wire.FeatureGroupChanges | wire.FeatureKafkaProducers | wire.FeatureWaiting | wire.FeatureStarts
+const served = wire.RetiredFeatures | wire.FeatureGroupChanges | wire.FeatureKafkaProducers | wire.FeatureWaiting | wire.FeatureStarts |
+	wire.FeatureHeldKeys
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {

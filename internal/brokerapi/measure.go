@@ -100,6 +100,8 @@ type ShardUsage struct {
 	Sparse bool `json:"sparse,omitempty"`
 	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it.
 	Progress bool `json:"progress,omitempty"`
+	// Generation is that of the shard's leader. It is set with Progress, except by release 0.13.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
@@ -145,6 +147,10 @@ type ConsumerUsage struct {
 	Throttled bool `json:"throttled,omitempty"`
 	// AtDeadLimit is set if a group delivers nothing, because it has too many dead letters.
 	AtDeadLimit bool `json:"at_dead_limit,omitempty"`
+	// KeysFillMemory is set if a group cannot reach other keys, because those that must wait fill its memory.
+	KeysFillMemory bool `json:"keys_fill_memory,omitempty"`
+	// Retrying is set if a message of a group has failed, and is still outstanding.
+	Retrying bool `json:"retrying,omitempty"`
 }
 
 // Usage is one broker's use of one quota. Brokers exchange it through their heartbeats to divide

@@ -49,6 +49,8 @@ func heldReason(h client.Held) string {
 		return "too many wait to be tried again"
 	case client.HeldOpening:
 		return "opening"
+	case client.HeldKeys:
+		return "waiting keys fill its memory"
 	}
 	return "held up"
 }

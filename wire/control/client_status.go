@@ -463,11 +463,13 @@ const (
 	StuckHungJob = "hung_job"
 	// StuckDeadLimit means that a group delivers nothing, because it has reached its limit of dead letters.
 	StuckDeadLimit = "dead_letter_limit"
+	// StuckKeys means that keys which must wait fill a group's memory, so that it cannot reach other keys.
+	StuckKeys = "keys_fill_memory"
 )
 
 // Stuck describes a consumer that has work and makes no progress.
 type Stuck struct {
-	Reason string    `json:"reason" doc:"no_consumer, no_progress, hung_job or dead_letter_limit. Later releases may add others"`
+	Reason string    `json:"reason" doc:"no_consumer, no_progress, hung_job, dead_letter_limit or keys_fill_memory. Later releases may add others"`
 	Since  time.Time `json:"since" doc:"Time of the first sample that had the work and the present position"`
 	Shards []uint32  `json:"shards,omitempty" doc:"The shards or Kafka partitions that are stuck. Absent if a group is stuck as a whole"`
 

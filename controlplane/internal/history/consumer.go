@@ -13,7 +13,8 @@ import (
 // Reading is the state of one consumer in one shard.
 type Reading struct {
 	brokerapi.ConsumerUsage
-	Shard uint32
+	Shard      uint32
+	Generation uint64 // generation of the shard's leader; 0 if unknown
 	// Unreported is set if the leader's release does not report Done and the fields after it.
 	Unreported bool
 
