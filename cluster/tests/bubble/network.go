@@ -37,6 +37,7 @@ type Network struct {
 	rng       *rand.Rand
 	weather   Weather
 	cuts      map[cut]bool
+	distances map[cut]time.Duration
 	downlinks map[netip.Addr]*downlink
 	hosts     map[netip.AddrPort]*host
 	listeners map[string]*listener
@@ -63,6 +64,7 @@ func NewNetwork(t testing.TB, rng *rand.Rand) *Network {
 		rng: rng, cuts: map[cut]bool{}, hosts: map[netip.AddrPort]*host{}, listeners: map[string]*listener{},
 		weather: Weather{Delay: 5 * time.Millisecond}, downlinks: map[netip.Addr]*downlink{},
 		native: map[netip.AddrPort]bool{}, dialers: map[netip.Addr]*dialer{}, changed: make(chan struct{}),
+		distances: map[cut]time.Duration{},
 	}
 	n.life, n.end = context.WithCancel(context.Background())
 	t.Cleanup(n.close)
@@ -74,6 +76,14 @@ func (n *Network) SetWeather(w Weather) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.weather = w
+}
+
+// SetDistance adds a delay in each direction between two hosts, for both transports.
+func (n *Network) SetDistance(a, b netip.Addr, oneWay time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.distances[cut{a, b}] = oneWay
+	n.distances[cut{b, a}] = oneWay
 }
 
 // Cut drops all packets from one address to another, until Heal. The zero address matches every
@@ -232,7 +242,7 @@ func (r router) SendPacket(p simnet.Packet) error {
 		return nil
 	}
 	now := time.Now()
-	delay := w.Delay
+	delay := w.Delay + n.distances[cut{from.Addr(), to.Addr()}]
 	if link := n.downlinks[to.Addr()]; link != nil && from.Addr() != to.Addr() {
 		if link.busyUntil.Sub(now) > maxQueueing {
 			return nil

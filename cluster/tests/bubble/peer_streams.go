@@ -151,10 +151,11 @@ func (n *Network) between(from, to netip.Addr) course {
 	delay := func(bytes int) time.Duration {
 		n.mu.Lock()
 		defer n.mu.Unlock()
+		transit := n.drawDelay() + n.distances[cut{from, to}]
 		if link := n.downlinks[to]; link != nil && from != to {
-			return n.drawDelay() + link.occupy(bytes)
+			return transit + link.occupy(bytes)
 		}
-		return n.drawDelay()
+		return transit
 	}
 	await := func(bytes int) {
 		for n.life.Err() == nil {
