@@ -31,6 +31,7 @@ type Cache struct {
 	// pub sends the writes, pipelined, idempotent and ordered by key.
 	pub   *Publisher
 	reads readsOf
+	locks locksOf
 }
 
 // Cache returns the named cache. Repeated calls return the same value. The name is not looked up

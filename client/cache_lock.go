@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -81,8 +82,10 @@ func NoWait() LockOption { return lockOption(func(o *lockOptions) { o.noWait = t
 // joined with the error of fn. Otherwise WithLock returns the error of fn. The end of ctx does not
 // release the lock: renewals continue until fn returns. Closing or draining the client loses it.
 //
-// WithLock waits through outages until ctx ends; see [NoWait]. Waiters are served in no particular
-// order. A lock is not reentrant, and two goroutines contend like two processes.
+// WithLock waits through outages until ctx ends; see [NoWait]. If it wins the key after that, the client
+// releases it in the background. A client's callers are served in the order of their calls. Clients
+// race, until one has been passed over for half a second and reserves the next turn. A lock is not
+// reentrant.
 //
 // The log must be a cache on disk, with fsync always and ack quorum, which are the defaults.
 // Otherwise the error is [ErrBadRequest]. The client needs the grants to write and to watch the key.
@@ -97,11 +100,10 @@ func (k *Cache) WithLock(ctx context.Context, key string, fn func(ctx context.Co
 	if fn == nil {
 		return code.New(code.BadRequest, "%s: the function is nil", l)
 	}
-	fence, err := l.acquire(ctx)
-	if err != nil {
+	if err := l.acquire(ctx); err != nil {
 		return err
 	}
-	return l.hold(ctx, fence, fn)
+	return l.hold(ctx, fn)
 }
 
 func (l *lock) checkTTL() *Error {
@@ -120,114 +122,135 @@ func hostAndPID() string {
 }
 
 const (
-	// releaseWait is how long a release waits for each response. It covers a failover.
+	// releaseWait is how long a caller waits for its release. It covers a failover.
 	releaseWait = 5 * time.Second
 	// abandonWait replaces releaseWait if the caller has stopped waiting, or the lock is lost.
 	abandonWait = time.Second
+	// attemptHeader holds [lock.attempt] in each put of a lock's key.
+	attemptHeader = "margay-lock"
 )
 
 // lock is one call of [Cache.WithLock]. It takes these steps:
 //
-//  1. Put the key if it is absent. If it exists, watch it until it is absent, and try again.
-//  2. Call the function, and put the key again after each fifth of the TTL.
-//  3. Delete the key.
+//  1. Wait in the client's [lockQueue].
+//  2. Put the key if it is absent. The queue does that, and passes the result to its first caller.
+//  3. Call the function, and put the key again after each fifth of the TTL.
+//  4. Delete the key.
 //
 // Invariants:
 //
 //   - Each write after the first is conditional on the previous one, so it never changes the key of
 //     another holder. At most one write is therefore in flight.
 //   - Each write names the log, because versions and generations repeat in a recreated cache.
-//   - The function's context ends before the last acknowledged write can expire; see [lock.safeUntil].
+//   - The function's context ends before the last acknowledged write can expire; see [tenure.remaining].
+//   - Each put that may have been stored is followed by a release, also if the caller has left.
 //
-// One goroutine uses a lock at a time: the renewer while the function runs, and otherwise the caller's.
+// One goroutine uses a lock at a time: the queue's, the caller's, or the renewer while the function runs.
 type lock struct {
 	lockOptions
 	k   *Cache
 	key string
 	log *batch.LogID // the cache whose settings were checked; nil if it must be looked up
 
+	attempt  string     // a random id of the put that takes the key, which its renewals repeat
+	fence    LockFence  // set once that put has won
 	inFlight *lockWrite // a put whose outcome has not been read
-	last     *lockWrite // the last acknowledged put; nil if there is no key to release
+	last     *lockWrite // the attempt's last acknowledged put, or nil
+	doubtful bool       // the attempt's last put has an unknown outcome
 }
 
 // lockWrite is a put of a lock's key.
 type lockWrite struct {
-	sent   time.Time // taken before the put was queued, so the key's TTL begins later
-	result Future
-	ack    Ack
+	// sent is taken before the put is queued, so the key's TTL begins later. sentWall is the same
+	// moment on the wall clock.
+	sent, sentWall time.Time
+	result         Future
+	ack            Ack
 }
+
+// age returns the time since w was sent, by the clock that has advanced further. The monotonic clock
+// stops while the machine is suspended, and the wall clock can be set back.
+func (l *lock) age(w *lockWrite) time.Duration {
+	return max(time.Since(w.sent), l.k.c.wall().Sub(w.sentWall))
+}
+
+// wall returns the time without a reading of the monotonic clock.
+func (c *Client) wall() time.Time { return c.cfg.now().Round(0) }
 
 func (l *lock) String() string { return fmt.Sprintf("lock %.200q of %s", l.key, l.k.name) }
 
 // acquire returns once the key is held, with at least half of its TTL left.
-func (l *lock) acquire(ctx context.Context) (LockFence, *Error) {
-	for retry := l.k.c.backoff(); ; {
-		fence, err := l.try(ctx)
-		if err == nil {
-			return fence, nil
-		}
-		l.release(ctx, abandonWait) // a put may have won although the attempt failed
-		if l.noWait {
-			return LockFence{}, err
-		}
-		if err.Code == code.Conflict || err.Class == Unknown {
-			err = l.awaitAbsence(ctx)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return LockFence{}, l.abandoned(ctx, err)
-		case err == nil: // the key is absent
-			continue
-		case logGone(err) && l.log != nil: // the next lookup tells whether the cache was recreated
-		case err.Code == code.ReadOnly: // an outage, although atLimit counts it
-		case err.Class == Fatal, err.Code == code.Closed, atLimit(err):
-			return LockFence{}, err
-		}
-		l.log = nil
-		wait.Sleep(ctx, max(retry.Next(), err.RetryAfter))
+func (l *lock) acquire(ctx context.Context) *Error {
+	if !l.noWait {
+		return l.waitInQueue(ctx)
 	}
+	if err := l.lookUp(ctx); err != nil {
+		return err
+	}
+	return l.try(ctx)
 }
 
-// abandoned returns the error for a ctx that ended before the function was called. last may be nil.
+// lookAhead is [lock.lookUp], and reads the key's reservation in the same round trip.
+func (l *lock) lookAhead(ctx context.Context) (next lockReservation, err *Error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var reading sync.WaitGroup
+	reading.Go(func() { next = l.k.readReservation(ctx, l.key) })
+	if err = l.lookUp(ctx); err != nil {
+		cancel()
+	}
+	reading.Wait()
+	return next, err
+}
+
+// abandoned returns the error for a ctx that ended before the function was called. last is the
+// error of the queue's cancelled request, or nil.
 func (l *lock) abandoned(ctx context.Context, last *Error) *Error {
 	err := ended(ctx, Refused, "wait for %s", l)
-	if last != nil && !strings.HasSuffix(last.Message, ctx.Err().Error()) { // it names an obstacle
+	if last != nil && !strings.HasSuffix(last.Message, context.Canceled.Error()) { // it names an obstacle
 		err.Message += "; last error: " + last.Message
 	}
 	return err
 }
 
 // try makes one attempt to take the key.
-func (l *lock) try(ctx context.Context) (LockFence, *Error) {
-	if err := l.lookUp(ctx); err != nil {
-		return LockFence{}, err
+func (l *lock) try(ctx context.Context) *Error {
+	err := l.take(ctx)
+	if err != nil {
+		l.release(abandonWait) // a put may have won although the attempt failed
 	}
-	err := l.put(ctx, IfAbsent())
+	return err
+}
+
+func (l *lock) take(ctx context.Context) *Error {
+	// The release of an earlier attempt may still be looking for that attempt's id.
+	l.attempt = strconv.FormatUint(l.k.c.rng.Uint64(), 16)
+	err := l.put(ctx, l.k, IfAbsent())
 	if err != nil && err.Code == code.Conflict {
 		held := code.New(code.Conflict, "%s is held", l)
 		held.Details = err.Details
-		return LockFence{}, held
+		return held
 	}
 	if err != nil {
-		return LockFence{}, err
+		return err
 	}
-	fence := LockFence{Generation: l.last.ack.Generation, Version: l.last.ack.Version()}
+	l.fence = LockFence{Generation: l.last.ack.Generation, Version: l.last.ack.Version()}
 	if l.halfSpent() {
 		// The key may even have expired, and have another holder. Only a renewal can tell.
 		if err := l.renew(ctx); err != nil {
-			return LockFence{}, err
+			return err
 		}
 	}
 	switch {
 	case ctx.Err() != nil:
-		return LockFence{}, l.abandoned(ctx, nil)
+		return l.abandoned(ctx, nil)
 	case l.halfSpent():
-		return LockFence{}, code.New(code.Timeout, "%s: writes take more than half of its TTL of %v", l, l.ttl).WithClass(Refused)
+		return code.New(code.Timeout, "%s: writes take more than half of its TTL of %v", l, l.ttl).WithClass(Refused)
 	}
-	return fence, nil
+	return nil
 }
 
-func (l *lock) halfSpent() bool { return time.Since(l.last.sent) > l.ttl/2 }
+func (l *lock) halfSpent() bool { return l.age(l.last) > l.ttl/2 }
 
 // lookUp sets l.log, and refuses a log that cannot keep a lock. It does not use the publisher's route,
 // which keeps the settings of its first lookup.
@@ -242,11 +265,32 @@ func (l *lock) lookUp(ctx context.Context) *Error {
 	if reason := unfitForLocks(info); reason != "" {
 		return code.New(code.BadRequest, "%s: %s; use a cache with the default settings", l, reason)
 	}
-	if r := l.k.pub.route.Load(); r != nil && r.info.Log != info.Log {
-		l.k.pub.drop(r) // the cache was recreated
-	}
+	l.k.pub.dropUnless(info.Log)
+	l.k.forRenewals().pub.prepare(info)
 	l.log = &info.Log
 	return nil
+}
+
+// dropUnless forgets the route if it leads to another log than the given one, which has replaced it.
+func (p *Publisher) dropUnless(log batch.LogID) {
+	if r := p.route.Load(); r != nil && r.info.Log != log {
+		p.drop(r)
+	}
+}
+
+// prepare gives the publisher a route, so that its first record needs no lookup. Later records may
+// overtake those of an earlier route.
+func (p *Publisher) prepare(info *wire.LogInfo) {
+	p.dropUnless(info.Log)
+	select {
+	case p.gate <- struct{}{}:
+		defer func() { <-p.gate }()
+	default: // a lookup is in progress
+		return
+	}
+	if p.route.Load() == nil {
+		_, _ = p.adopt(info) // if the publisher is closed, its first record reports that
+	}
 }
 
 // unfitForLocks returns why a log cannot keep a lock, or "" if it can.
@@ -264,41 +308,14 @@ func unfitForLocks(info *wire.LogInfo) string {
 	return ""
 }
 
-// awaitAbsence returns nil once the key is absent. Each call takes a new snapshot, because no change
-// follows a put that was not stored.
-func (l *lock) awaitAbsence(ctx context.Context) *Error {
-	w, err := l.k.Watch(ctx, Key(l.key), WithSnapshot(), Conflate())
-	if err != nil {
-		return code.From(err)
-	}
-	defer w.Close()
-	exists := false
-	for {
-		var ch Change
-		if err := w.next(ctx, &ch, nil); err != nil {
-			return err
-		}
-		switch ch.Kind {
-		case Put:
-			exists = true
-		case Reset:
-			exists = false
-		case Deleted, Expired:
-			return nil
-		case SnapshotComplete:
-			if !exists {
-				return nil
-			}
-		}
-	}
-}
-
-// put writes the key and waits for the outcome. If ctx ends first, the write stays in l.inFlight.
-func (l *lock) put(ctx context.Context, only Condition) *Error {
-	l.inFlight = &lockWrite{sent: time.Now()}
+// put writes the key through a handle of the cache, and waits for the outcome. If ctx ends first, the
+// write stays in l.inFlight.
+func (l *lock) put(ctx context.Context, through *Cache, only Condition) *Error {
+	l.inFlight = &lockWrite{sent: time.Now(), sentWall: l.k.c.wall()}
+	attempt := Headers(Header{Key: attemptHeader, Value: []byte(l.attempt)})
 	// PutAsync would make Close and automatic commits wait for this write.
-	rec, o := putRecord(l.key, []byte(l.holder), []PutOption{only, IfCacheID(*l.log), TTL(l.ttl)})
-	l.inFlight.result = l.k.write(ctx, &rec, o)
+	rec, o := putRecord(l.key, []byte(l.holder), []PutOption{only, IfCacheID(*l.log), TTL(l.ttl), attempt})
+	l.inFlight.result = through.write(ctx, &rec, o)
 	return l.awaitPut(ctx)
 }
 
@@ -310,6 +327,7 @@ func (l *lock) awaitPut(ctx context.Context) *Error {
 	}
 	l.inFlight = nil
 	if err != nil {
+		l.doubtful = code.From(err).Class == Unknown
 		return code.From(err)
 	}
 	w.ack = ack
@@ -320,139 +338,88 @@ func (l *lock) awaitPut(ctx context.Context) *Error {
 // unchanged is the condition that the key still has the last acknowledged put.
 func (l *lock) unchanged() Condition { return IfVersionOf(l.last.ack.Version(), l.last.ack.Generation) }
 
-func (l *lock) renew(ctx context.Context) *Error { return l.put(ctx, l.unchanged()) }
+func (l *lock) renew(ctx context.Context) *Error { return l.put(ctx, l.k.forRenewals(), l.unchanged()) }
 
-// release deletes the key if this lock has it, even if ctx has ended. It ignores failures, because
-// the key expires.
-func (l *lock) release(ctx context.Context, patience time.Duration) {
-	ctx = context.WithoutCancel(ctx)
-	if l.inFlight != nil { // the delete must name that put's version
-		putting, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		_ = l.awaitPut(putting)
-	}
-	if l.inFlight == nil && l.last != nil {
-		deleting, cancel := context.WithTimeout(ctx, patience)
-		defer cancel()
-		_, _ = l.k.Delete(deleting, l.key, l.unchanged(), IfCacheID(*l.log))
-	}
-	l.inFlight, l.last = nil, nil
-}
-
-const (
-	renewalsPerTTL = 5
-	// lockClockTolerance is how far the time of a shard's next leader may be ahead of the one that
-	// stored the key. It is the brokers' timekeeper.Tolerance.
-	lockClockTolerance = 500 * time.Millisecond
-)
-
-// safeUntil returns the time until which the last acknowledged put has certainly not expired. It counts
-// from the sending, because the acknowledgement may have been delayed for any time. A tenth of the TTL
-// allows for clocks whose rates differ (F3).
-func (l *lock) safeUntil() time.Time {
-	return l.last.sent.Add(l.ttl - l.ttl/10 - lockClockTolerance)
-}
-
-// tenure is the time in which a lock's function runs.
-type tenure struct {
-	*lock
-	// deadline is when the lock is lost without a further renewal. A late renewal does not move it.
-	deadline time.Time
-	timer    *time.Timer // fires at the deadline
-	// end ends the renewals and the function's context. The first call wins, so a lost lock stays lost.
-	// Its cause is nil if the function has returned.
-	end func(cause error)
-}
-
-// hold calls fn while it renews the key, and then releases the key.
-func (l *lock) hold(ctx context.Context, fence LockFence, fn func(context.Context, LockFence) error) (err error) {
-	working, endWork := context.WithCancelCause(ctx)
-	// Renewals outlast ctx, because a function that is shutting down is still working.
-	renewing, endRenewals := context.WithCancelCause(context.WithoutCancel(ctx))
-	h := &tenure{lock: l, deadline: l.safeUntil(), end: func(cause error) {
-		endRenewals(cause)
-		endWork(context.Cause(renewing))
-	}}
-	h.timer = time.AfterFunc(time.Until(h.deadline), func() { h.end(h.overdue()) })
-	defer h.timer.Stop()
-	defer context.AfterFunc(l.k.c.ctx, func() { h.end(h.lost("the client is closed")) })()
-	var renewer sync.WaitGroup
-	renewer.Go(func() { h.keepRenewing(renewing) })
-
-	defer func() {
-		returned := time.Now()
-		h.end(nil) // before the release, so that goroutines of fn stop before the next holder starts
-		renewer.Wait()
-		loss := AsError(context.Cause(renewing))
-		if loss == nil && !returned.Before(h.deadline) { // after a pause, fn may return before the timer fires
-			loss = h.overdue()
-		}
-		if loss == nil {
-			l.release(ctx, releaseWait)
-			return
-		}
-		l.release(ctx, abandonWait)
-		if !errors.Is(err, loss) { // fn may have returned its context's cause
-			err = errors.Join(loss, err)
-		}
-	}()
-	return fn(working, fence)
-}
-
-// keepRenewing renews the key until ctx ends or the lock is lost.
-func (h *tenure) keepRenewing(ctx context.Context) {
-	interval := h.ttl / renewalsPerTTL
-	retry := h.k.c.backoff()
-	retry.Cap = min(retry.Cap, interval)
-	for next := h.last.sent.Add(interval); ; {
-		wait.Sleep(ctx, time.Until(next))
-		if ctx.Err() != nil {
-			return
-		}
-		if h.endIfOverdue() { // a renewal would only keep the next holder waiting
-			return
-		}
-		err := h.renew(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err == nil:
-			h.extend()
-			retry.Reset()
-			next = h.last.sent.Add(interval)
-		case err.Code == code.Conflict:
-			h.end(h.lost("its key has expired, or was deleted or overwritten"))
-		case err.Class == Unknown, err.Code == code.Closed, logGone(err):
-			// After an unknown outcome, the next renewal would not know which version to expect.
-			h.end(h.lost("a renewal failed: " + err.Message))
-		default:
-			next = time.Now().Add(retry.Next())
-		}
-	}
-}
-
-// extend moves the deadline after a renewal, unless it has passed.
-func (h *tenure) extend() {
-	if h.endIfOverdue() {
+// release ends the attempt, and deletes the key if the attempt has won it. It waits for at most
+// patience. The deletion then continues in the background.
+func (l *lock) release(patience time.Duration) {
+	if l.inFlight == nil && l.last == nil && !l.doubtful {
 		return
 	}
-	h.deadline = h.safeUntil()
-	h.timer.Reset(time.Until(h.deadline))
+	attempt := *l
+	l.inFlight, l.last, l.doubtful = nil, nil, false
+	done := l.k.c.inBackground(attempt.remove)
+	wait.SleepOrWake(l.k.c.ctx, patience, done)
 }
 
-// endIfOverdue does the timer's work if that is late, as it is when a paused process resumes.
-func (h *tenure) endIfOverdue() (ended bool) {
-	if time.Now().Before(h.deadline) {
-		return false
+// remove deletes the key if this attempt has it. It repeats that through an outage, until the key
+// must have expired.
+func (l *lock) remove(ctx context.Context) {
+	if l.inFlight != nil { // the delete must name that put's version
+		_ = l.awaitPut(ctx) // the delivery timeout bounds the wait
 	}
-	h.end(h.overdue())
-	return true
+	if l.last == nil && !l.doubtful {
+		return
+	}
+	// A doubtful put may still be in transit, so its TTL may begin later.
+	limit := time.Now().Add(l.ttl).Add(DefaultDeliveryTimeout)
+	for retry := l.k.c.backoff(); time.Now().Before(limit); {
+		err := code.From(l.deleteOwn(ctx))
+		if err == nil || err.Class == Fatal || err.Code == code.Closed {
+			return // the key is absent or another's, or no further request can succeed
+		}
+		if !wait.Sleep(ctx, max(retry.Next(), err.RetryAfter)) {
+			return
+		}
+	}
 }
 
-func (h *tenure) overdue() *Error { return h.lost("no renewal was acknowledged in time") }
+// deleteOwn makes one attempt of [lock.remove].
+func (l *lock) deleteOwn(ctx context.Context) error {
+	// Even without a version, a delete comes first. It follows a doubtful put on its lane, whereas a
+	// read could overtake that put.
+	expected := IfAbsent()
+	if l.last != nil {
+		expected = l.unchanged()
+	}
+	_, err := l.k.Delete(ctx, l.key, expected, IfCacheID(*l.log))
+	if !l.doubtful || !errors.Is(err, ErrConflict) {
+		return err
+	}
+	e, err := l.k.Get(ctx, l.key)
+	if err != nil {
+		return err
+	}
+	if headerOf(&e, attemptHeader) != l.attempt {
+		return nil // the key is another holder's
+	}
+	_, err = l.k.Delete(ctx, l.key, IfVersionOf(e.Version, e.Generation), IfCacheID(*l.log))
+	return err
+}
 
-// lost returns the error of a loss. It wraps no cause, because a caller takes [ErrConflict] to mean that
-// the function was not called.
-func (h *tenure) lost(reason string) *Error {
-	return code.New(code.NoLongerOwner, "%s was lost: %s", h.lock, reason)
+// headerOf returns the value of an entry's header, or "" if it has none of that name.
+func headerOf(e *Entry, name string) string {
+	for _, h := range e.Headers {
+		if h.Key == name {
+			return string(h.Value)
+		}
+	}
+	return ""
+}
+
+// inBackground starts f with the client's context, unless the client is closed. [Client.Close] waits
+// for f. The channel is closed once f is not running.
+func (c *Client) inBackground(f func(context.Context)) <-chan struct{} {
+	done := make(chan struct{})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		close(done)
+		return done
+	}
+	c.background.Go(func() {
+		defer close(done)
+		f(c.ctx)
+	})
+	return done
 }

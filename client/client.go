@@ -83,7 +83,7 @@ type Client struct {
 	lostPublishes atomic.Bool // Close or Drain has failed to store an asynchronous publish
 
 	willsCleared sync.Once
-	background   sync.WaitGroup // mirrors, and watch lanes that are ending; joined under mu, unless closed is set
+	background   sync.WaitGroup // mirrors, ending watch lanes, and the work of locks; joined under mu, unless closed is set
 }
 
 // Connect connects to a node or cluster. The address lists one or more seed brokers as
@@ -161,7 +161,7 @@ func newConfig(address string, opts []Option) (*config, error) {
 		bufferBytes: DefaultBufferBytes,
 		tenant:      control.DefaultTenant, namespace: control.DefaultNamespace,
 		publisher: publisherConfig{deliveryTimeout: DefaultDeliveryTimeout}, subscribeTimeout: DefaultRequestTimeout,
-		dialTimeout: DefaultDialTimeout,
+		dialTimeout: DefaultDialTimeout, now: time.Now,
 	}
 	if address != "" {
 		addresses, err := parseAddress(address)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
@@ -42,6 +43,11 @@ func (hook) WithLocalBroker(dial func(context.Context) (session.Conn, error), ad
 // rng afterwards.
 func (hook) WithRand(rng *rand.Rand) Option {
 	return option(func(c *config) { c.rng = rng })
+}
+
+// WithWallClock replaces the wall clock by which the holder of a lock notices a suspension.
+func (hook) WithWallClock(now func() time.Time) Option {
+	return option(func(c *config) { c.now = now })
 }
 
 // WithMemberObserver sets a function that receives the URLs of the instances and the addresses of the

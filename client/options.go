@@ -74,6 +74,7 @@ type config struct {
 	httpConn    func(ctx context.Context, network, address string) (net.Conn, error)
 	local       map[string]func(context.Context) (session.Conn, error) // brokers in this process, by address
 	rng         *rand.Rand
+	now         func() time.Time // the wall clock of locks
 	tenant      string
 	namespace   string
 	ca          []byte

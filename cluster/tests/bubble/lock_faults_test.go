@@ -146,6 +146,33 @@ func TestLockEndsAtTheNextRenewalIfTheClockStepsForward(t *testing.T) {
 	})
 }
 
+// A suspension stops the holder's monotonic clock. So here all wall clocks advance, and no timer.
+func TestLockOfASuspendedHolderIsLost(t *testing.T) {
+	for name, resume := range map[string]func(*contender){
+		"returns at once": func(*contender) {},
+		"keeps working":   func(c *contender) { c.wantLoss(0, time.Since(c.startedAt)+3*promptly) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, 1, func(t *testing.T, b *Bubble) {
+				const ttl = time.Hour // no renewal is due
+				var brokerStep, holderStep atomic.Int64
+				stepped := func(step *atomic.Int64) func() time.Time {
+					return func() time.Time { return time.Now().Add(time.Duration(step.Load())) }
+				}
+				n := b.Start(func(cfg *node.Config) { cfg.Wall = stepped(&brokerStep) })
+				createLockCache(t, n)
+				first := newContender(t, n, client.Internal.WithWallClock(stepped(&holderStep)))
+				first.contend(client.LockTTL(ttl)).awaitStart()
+				brokerStep.Store(int64(ttl))
+				newContender(t, n).contend().wantFenceAbove(first)
+				holderStep.Store(int64(ttl))
+				resume(first)
+				first.leaveAfterLoss()
+			})
+		})
+	}
+}
+
 func TestLockAfterAForcedPromotionHasAHigherGeneration(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startBrokers(t, b)

@@ -12,7 +12,7 @@ func lockRules() []mutation {
 			why:  "After a slow response, the holder would still work when its key expires.",
 			file: file,
 			old:  "	w.ack = ack\n",
-			new:  "	w.ack, w.sent = ack, time.Now()\n",
+			new:  "	w.ack, w.sent, w.sentWall = ack, time.Now(), l.k.c.wall()\n",
 
 			caught: by("cluster/tests/bubble", "TestLockDeadlineCountsFromTheSending"),
 		},
@@ -20,8 +20,8 @@ func lockRules() []mutation {
 			name: "renew-a-lock-without-a-condition",
 			why:  "A former holder would overwrite the next holder's key.",
 			file: file,
-			old:  "l.put(ctx, l.unchanged())",
-			new:  "l.put(ctx, condition(func(*recordOptions) {}))",
+			old:  "l.k.forRenewals(), l.unchanged())",
+			new:  "l.k.forRenewals(), condition(func(*recordOptions) {}))",
 
 			caught: by("cluster/tests/bubble", "TestLockWhoseKeyIsDeletedEndsAtTheNextRenewal"),
 		},
@@ -29,8 +29,8 @@ func lockRules() []mutation {
 			name: "release-a-lock-without-a-condition",
 			why:  "A former holder would delete the next holder's key.",
 			file: file,
-			old:  "l.key, l.unchanged(), ",
-			new:  "l.key, ",
+			old:  "		expected = l.unchanged()\n",
+			new:  "		expected = condition(func(*recordOptions) {})\n",
 
 			caught: by("cluster/tests/bubble", "TestLockWhoseKeyIsDeletedEndsAtTheNextRenewal"),
 		},
@@ -56,10 +56,46 @@ func lockRules() []mutation {
 			name: "take-a-lock-on-an-outdated-response",
 			why:  "The function would start while another holder works.",
 			file: file,
-			old:  "time.Since(l.last.sent) > l.ttl/2",
+			old:  "l.age(l.last) > l.ttl/2",
 			new:  "false",
 
 			caught: by("cluster/tests/bubble", "TestLockIsNotTakenOnAnOutdatedResponse"),
+		},
+		{
+			name: "release-a-doubtful-lock-whoever-has-it",
+			why:  "After an unknown outcome, the key may be the next holder's.",
+			file: file,
+			old:  "headerOf(&e, attemptHeader) != l.attempt",
+			new:  "false",
+
+			caught: by("cluster/tests/bubble", "TestLockWithAnUnknownOutcomeSparesTheNextHolder"),
+		},
+		{
+			name: "time-a-lock-by-the-monotonic-clock-alone",
+			why:  "A holder would not notice that its machine was suspended.",
+			file: file,
+			old:  "max(time.Since(w.sent), l.k.c.wall().Sub(w.sentWall))",
+			new:  "time.Since(w.sent)",
+
+			caught: by("cluster/tests/bubble", "TestLockOfASuspendedHolderIsLost"),
+		},
+		{
+			name: "renew-a-lock-behind-other-writes",
+			why:  "A client's conflicts would cost it its locks.",
+			file: file,
+			old:  "l.put(ctx, l.k.forRenewals(), ",
+			new:  "l.put(ctx, l.k, ",
+
+			caught: by("cluster/tests/bubble", "TestLockRenewalPassesItsClientsConflicts"),
+		},
+		{
+			name: "ignore-the-reservation-of-a-lock",
+			why:  "A distant client would lose every race.",
+			file: "client/cache_lock_queue.go",
+			old:  "next.precedes(q.ticket)",
+			new:  "next.precedes(next.ticket)",
+
+			caught: by("cluster/tests/bubble", "TestLockGoesToADistantClient"),
 		},
 	}
 }
