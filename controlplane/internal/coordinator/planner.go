@@ -37,12 +37,14 @@ type plan struct {
 }
 
 // RunPlanner heals, drains and rebalances the cluster until ctx ends. It only sets the goals of
-// moves; [Coordinator.Run] takes their steps.
+// moves; [Coordinator.Run] takes their steps. It also records which brokers go down and return.
 func (c *Coordinator) RunPlanner(ctx context.Context) {
 	var away []string
 	var announced map[announcement]time.Time
 	var isolated map[control.ShardRef]time.Time
+	var sighted sightings
 	for failing := false; ctx.Err() == nil; {
+		sighted = c.recordPresence(ctx, sighted)
 		changed, began := c.store.Changed(), time.Now()
 		p, nowAway := c.plan(away)
 		rest := min(max(planRest*time.Since(began), minPlanRest), maxPlanRest)

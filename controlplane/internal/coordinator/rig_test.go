@@ -53,6 +53,7 @@ type fakeNode struct {
 
 	incarnation          brokerapi.Incarnation
 	down, mute, stopping bool // a mute broker reaches its peers, but not the control plane
+	cutOff               bool // its peers cannot reach it
 	length               uint64
 	saved                uint64        // if not 0, the catalog version beyond which it saves nothing
 	ahead                time.Duration // offset of its clock
@@ -144,7 +145,7 @@ func (r *rig) beat() {
 	for name, n := range r.nodes {
 		h := brokerapi.Heartbeat{Node: name, Incarnation: n.incarnation, Applied: snap.Version, Stopping: n.stopping}
 		for peer, p := range r.nodes {
-			if p.down {
+			if p.down || (p.cutOff && peer != name) {
 				h.Unreachable = append(h.Unreachable, peer)
 			}
 		}

@@ -82,7 +82,8 @@ func TestFailoverIsBatchedAndIgnoresFrozenInstance(t *testing.T) {
 	if nodes := must(l.api.Nodes(t.Context())); nodes[1].Leads+nodes[2].Leads != 2000 {
 		t.Errorf("the other brokers do not lead every shard: %+v", nodes)
 	}
-	if events := must(l.api.Events(t.Context(), 3)); len(events) > 200 || events[0].Kind != control.EventElection || events[0].Node != "b1" {
+	events := slices.DeleteFunc(must(l.api.Events(t.Context(), 3)), func(e control.Event) bool { return e.Kind == control.EventDown })
+	if len(events) > 200 || events[0].Kind != control.EventElection || events[0].Node != "b1" {
 		t.Errorf("%d events, starting with %+v", len(events), events[0])
 	}
 	l.brokers["b2"].stop()

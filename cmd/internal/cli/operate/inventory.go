@@ -76,7 +76,7 @@ func (a *app) eventCommand() *cobra.Command {
 	var after uint64
 	list := &cobra.Command{
 		Use:     "list",
-		Short:   "List the latest registrations, elections, moves, losses and restores",
+		Short:   "List the latest registrations, outages, elections, moves, losses and restores",
 		Example: "  margay event list\n  margay event list --after 120",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
