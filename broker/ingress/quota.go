@@ -82,10 +82,16 @@ func meteredAtAnySize[F wire.Frame](l *lane, s *host.Shard, read func() (F, erro
 	if refused := account.AdmitRead(); refused != nil {
 		return response, refused
 	}
-	if response, err = read(); err == nil {
+	if response, err = read(); err != nil {
+		return response, err
+	}
+	switch any(response).(type) {
+	case *wire.Browsed, *wire.Counted, *wire.Schedules:
+		account.Inspected(recordsIn(response), response.Size())
+	default:
 		account.Sent(recordsIn(response), response.Size())
 	}
-	return response, err
+	return response, nil
 }
 
 // pageLimit shortens a listing's page to what the outbound quota allows now.

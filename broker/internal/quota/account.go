@@ -141,6 +141,12 @@ func (a Account) Deliverable(size int) (records int, pause time.Duration) {
 func (a Account) Sent(records, bytes int) {
 	a.traffic.add(bytesOut, bytes)
 	a.traffic.add(recordsOut, records)
+	a.Inspected(records, bytes)
+}
+
+// Inspected is like [Account.Sent], for a response that only describes the log. The quotas bound its cost,
+// but it is no traffic: watching an idle queue must not make it look busy.
+func (a Account) Inspected(records, bytes int) {
 	a.with(func(l locked) {
 		for _, sc := range l.all() {
 			sc.buckets[bytesOut].charge(l.now, bytes)

@@ -94,6 +94,19 @@ func TestRetryAfterRepaysTheDebt(t *testing.T) {
 	}
 }
 
+func TestInspectionUsesTheQuotaAndIsNoTraffic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := setOf(orders, control.Quota{RecordsOut: 10})
+		s.Account(orders).Inspected(100, 1000)
+		if s.Account(orders).AdmitRead() == nil {
+			t.Error("the quota was not charged")
+		}
+		if traffic := s.Traffic(); len(traffic) > 0 {
+			t.Errorf("the traffic is %v", traffic)
+		}
+	})
+}
+
 func TestStoredBytesAndConnectionsAreSummed(t *testing.T) {
 	q := control.Quota{StoredBytes: 100, Connections: 1}
 	a, b := setOf("acme", q), setOf("acme", q)
