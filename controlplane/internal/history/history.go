@@ -7,6 +7,7 @@ package history
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,6 +80,9 @@ type logState struct {
 	preset    string
 	chart     chart
 	consumers map[consumerKey]*consumer
+	// groupsKnown is the latest time at which the log had no groups other than those in consumers. It is
+	// zero if there was no such time.
+	groupsKnown time.Time
 }
 
 type consumerKey struct{ kind, name string }
@@ -100,14 +104,18 @@ func (r *Recorder) Add(s *Sample) {
 	if !s.Time.After(r.latest) && r.latest.Sub(s.Time) < maxSetBack {
 		return
 	}
+	previous := r.latest
 	at := r.begin(s.Time)
+	if r.logs == nil {
+		previous = time.Time{}
+	}
 	logs := make(map[string]*logState, len(s.Logs))
 	var logCharts, consumerCharts []*chart
 	for i := range s.Logs {
 		l := &s.Logs[i]
 		state := r.logs[l.Name]
 		if state == nil || state.id != l.ID { // a log inherits nothing from a deleted one of its name
-			state = &logState{id: l.ID, preset: l.Preset}
+			state = &logState{id: l.ID, preset: l.Preset, groupsKnown: previous}
 		}
 		logs[l.Name] = state
 		state.observe(at, l, kafka[l.Name], s.KafkaComplete)
@@ -141,6 +149,7 @@ func (r *Recorder) begin(now time.Time) round {
 func (l *logState) observe(at round, log *Log, kafka []Reading, kafkaComplete bool) {
 	if log.Complete {
 		l.observeConsumers(at, log.Readings)
+		l.groupsKnown = at.now
 	}
 	l.observeConsumers(at, kafka)
 	maps.DeleteFunc(l.consumers, func(key consumerKey, c *consumer) bool {
@@ -177,10 +186,23 @@ func (l *logState) observeConsumers(at round, readings []Reading) {
 	}
 	for key, shards := range byConsumer {
 		if l.consumers[key] == nil {
-			l.consumers[key] = &consumer{}
+			l.consumers[key] = &consumer{chart: l.newChart(shards)}
 		}
 		l.consumers[key].observe(at, shards)
 	}
+}
+
+// newChart returns the chart of a consumer that is in a sample for the first time. If a new group has dead
+// letters already, the chart starts with a point without any. Otherwise they would seem to be old.
+func (l *logState) newChart(shards []*Reading) chart {
+	hasDead := slices.ContainsFunc(shards, func(r *Reading) bool { return r.Dead > 0 })
+	if !hasDead || l.groupsKnown.IsZero() {
+		return chart{}
+	}
+	before := figures{unknown, unknown, unknown, unknown, unknown, unknown}
+	before[consumerDead] = 0
+	from, to := l.groupsKnown.Add(-Step), l.groupsKnown
+	return chart{runs: []run{{uint32(from.Unix()), uint32(to.Unix()), before}}}
 }
 
 func (r *Recorder) consumer(c *control.ConsumerLag) *consumer {

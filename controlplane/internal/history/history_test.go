@@ -92,6 +92,29 @@ func TestDeletedLogsAndConsumersLeaveNoHistory(t *testing.T) {
 	}
 }
 
+func TestDeadLettersOfANewGroupAreGrowth(t *testing.T) {
+	empty, unreported := []Log{queue(logName, control.ConsumerGroup)}, []Log{{Name: logName}}
+	for name, test := range map[string]struct {
+		earlier [][]Log // the samples before the group's first
+		want    string
+	}{
+		"new group":         {[][]Log{empty}, "[0,20]"},
+		"new log":           {[][]Log{nil}, "[0,20]"},
+		"new during a gap":  {[][]Log{empty, unreported}, "[0,null,20]"},
+		"first sample":      {nil, "[20]"},
+		"first full report": {[][]Log{unreported}, "[20]"},
+	} {
+		var r Recorder
+		for step, logs := range test.earlier {
+			add(&r, step, logs...)
+		}
+		add(&r, len(test.earlier), queue(logName, control.ConsumerGroup, usage{Dead: 20}))
+		if got := series(r.OfConsumer(row(logName, control.ConsumerGroup), time.Hour), "dead"); got != test.want {
+			t.Errorf("%s: got %s, want %s", name, got, test.want)
+		}
+	}
+}
+
 func TestChartKeepsAnHour(t *testing.T) {
 	var r Recorder
 	for step := range 3 * maxRuns {
