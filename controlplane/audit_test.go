@@ -156,6 +156,53 @@ func TestAuditFilters(t *testing.T) {
 	}
 }
 
+func TestPreviewsAreAuditedOnlyIfDenied(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	boss := s.key("acme", "boss", "*:*")
+	value(boss.CreateStream(ctx, "acme", "prod", control.StreamSpec{Name: "orders"}))
+	before := len(s.listAudit("", ""))
+	// Each of these only describes a change, whether it succeeds or not.
+	_, _ = s.operator.PromoteShard(ctx, "acme", "prod", "orders", 0, control.PromoteRequest{})
+	_, _ = s.operator.PruneTier(ctx, control.TierPruneRequest{})
+	_, _ = s.operator.RecoverStream(ctx, control.RecoverRequest{Attempt: "a", ID: "1", DryRun: true})
+	if added := s.listAudit("", "")[before:]; len(added) > 0 {
+		t.Errorf("previews were recorded: %+v", added)
+	}
+	_, _ = boss.PromoteShard(ctx, "acme", "prod", "orders", 0, control.PromoteRequest{})
+	_, _ = s.operator.PromoteShard(ctx, "acme", "prod", "orders", 0, control.PromoteRequest{Node: "b9", Force: true})
+	got := s.listAudit("", "action=promote-shard")
+	if len(got) != 2 || got[0].Result != code.PermissionDenied.Error() || got[1].Detail != "node=b9" {
+		t.Errorf("a denied preview and a real promotion left %+v", got)
+	}
+}
+
+func TestTenantIsOfferedOnlyItsOwnAuditActions(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	value(s.Tenants().Create(ctx, control.ScopeSpec{Name: "rival"}))
+	s.key("rival", "app", "*:*")
+	value(s.key("acme", "boss", "*:*").CreateStream(ctx, "acme", "prod", control.StreamSpec{Name: "orders"}))
+	for path, want := range map[string]bool{"/v1": true, "/v1/tenants/acme": true, "/v1/tenants/rival": false} {
+		var actions control.Items[string]
+		s.getAsOperator(s.url+path+"/audit/actions", &actions)
+		if slices.Contains(actions.Items, "create-stream") != want || !slices.Contains(actions.Items, "create-key") {
+			t.Errorf("%s offers %q", path, actions.Items)
+		}
+	}
+}
+
+func (s *site) getAsOperator(url string, into any) {
+	req := value(http.NewRequestWithContext(s.t.Context(), http.MethodGet, url, nil))
+	req.Header.Set("Authorization", "Bearer "+value(s.operator.Exchange(s.t.Context())).Token)
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.expect(nil, errors.Join(json.NewDecoder(res.Body).Decode(into), res.Body.Close()))
+	if res.StatusCode != http.StatusOK {
+		s.t.Fatalf("%s: %s", url, res.Status)
+	}
+}
+
 // listAudit reads one entry per page, so that the filters must hold across pages.
 func (s *site) listAudit(tenant, query string) (all []control.AuditEntry) {
 	url := s.url + "/v1/audit"
@@ -163,17 +210,8 @@ func (s *site) listAudit(tenant, query string) (all []control.AuditEntry) {
 		url = s.url + "/v1/tenants/" + tenant + "/audit"
 	}
 	for cursor := "0"; cursor != ""; {
-		req := value(http.NewRequestWithContext(s.t.Context(), http.MethodGet, url+"?limit=1&cursor="+cursor+"&"+query, nil))
-		req.Header.Set("Authorization", "Bearer "+value(s.operator.Exchange(s.t.Context())).Token)
-		res, err := http.DefaultClient.Do(req)
-		if err != nil {
-			s.t.Fatal(err)
-		}
 		var page control.Page[control.AuditEntry]
-		s.expect(nil, errors.Join(json.NewDecoder(res.Body).Decode(&page), res.Body.Close()))
-		if res.StatusCode != http.StatusOK {
-			s.t.Fatalf("%s: %s", query, res.Status)
-		}
+		s.getAsOperator(url+"?limit=1&cursor="+cursor+"&"+query, &page)
 		all, cursor = append(all, page.Items...), page.Next
 	}
 	return all

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -38,17 +39,39 @@ func (a *API) audit(ctx huma.Context, next func(huma.Context)) {
 		next(ctx)
 		return
 	}
-	changes := req.method != http.MethodGet
-	if changes {
+	if req.method != http.MethodGet {
 		ctx = huma.WithContext(ctx, store.WithIntent(ctx.Context(), &req.intent))
 	}
 	next(ctx)
-	denied := req.problem == code.Unauthenticated.Error() || req.problem == code.PermissionDenied.Error()
-	if denied || changes && (req.problem != "" || !req.idempotent && !req.intent.Recorded.Load()) {
+	if req.needsEntry() {
 		e := req.intent.Entry
 		e.Result = cmp.Or(req.problem, e.Result)
 		a.cfg.Tenancy.Record(e)
 	}
+}
+
+// needsEntry reports whether a request that has ended still lacks its audit entry.
+func (r *request) needsEntry() bool {
+	switch {
+	case r.problem == code.Unauthenticated.Error(), r.problem == code.PermissionDenied.Error():
+		return true
+	case r.method == http.MethodGet, r.preview: // it was not meant to change anything
+		return false
+	case r.problem != "":
+		return true
+	default:
+		return !r.idempotent && !r.intent.Recorded.Load()
+	}
+}
+
+// note adds name=value to the detail of the request's audit entry, unless the value is empty. A commit
+// stores the entry, so call it before the change if possible.
+func (r *request) note(name, value string) {
+	if value == "" {
+		return
+	}
+	e := &r.intent.Entry
+	e.Detail = audit.CleanDetail(strings.TrimSpace(e.Detail + " " + name + "=" + value))
 }
 
 // identify notes the caller. The audit entry belongs to the caller's tenant, so that a denied request
@@ -121,6 +144,18 @@ func (a *API) registerAudit() {
 		id: "list-tenant-audit", method: http.MethodGet, path: tenantPath + "/audit", tag: tag, needs: onTenant(),
 		summary: "List a tenant's audit log",
 	}, list)
+	actions := func(ctx context.Context, _ *struct{}) (*itemsOutput[string], error) {
+		all, err := t.AuditActions(ctx, of(ctx).param("tenant"))
+		return items(all), err
+	}
+	serve(a, route{
+		id: "list-audit-actions", method: http.MethodGet, path: "/v1/audit/actions", tag: tag,
+		summary: "List the actions that occur in the audit log",
+	}, actions)
+	serve(a, route{
+		id: "list-tenant-audit-actions", method: http.MethodGet, path: tenantPath + "/audit/actions", tag: tag, needs: onTenant(),
+		summary: "List the actions that occur in a tenant's audit log",
+	}, actions)
 	serve(a, route{
 		id: "get-audit-retention", method: http.MethodGet, path: retention, tag: tag, summary: "Get the audit log's retention",
 	}, func(ctx context.Context, _ *struct{}) (*payload[control.AuditRetention], error) {

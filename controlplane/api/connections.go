@@ -5,6 +5,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -17,9 +18,29 @@ type ConnectionInput struct {
 	ID string `path:"id" doc:"Id from the listing" maxLength:"200"`
 }
 
+// ConnectionQuery selects a page of connections.
+type ConnectionQuery struct {
+	Tenant string // empty for all tenants
+	ConnectionFilter
+	After string // the previous page's cursor
+	Limit int
+}
+
+// ConnectionFilter narrows a listing of connections.
+type ConnectionFilter struct {
+	ClientsOnly bool   `query:"clients_only" doc:"Omit the connections of the brokers and the control plane themselves"`
+	Search      string `query:"search" maxLength:"256" doc:"Return only connections whose id, tenant/subject, client or address contains this text, in any case"`
+}
+
+// ConnectionsInput is the query of a listing of connections.
+type ConnectionsInput struct {
+	PageInput
+	ConnectionFilter
+}
+
 type tenantConnectionsInput struct {
 	Tenant string `path:"tenant" doc:"Tenant" example:"default"`
-	PageInput
+	ConnectionsInput
 }
 
 type tenantConnectionInput struct {
@@ -37,8 +58,8 @@ func (d dataRoutes) registerConnections() {
 		})
 	}
 	huma.Register(d.huma, op("list-connections", http.MethodGet, all, "List the client connections of all tenants", nil),
-		func(ctx context.Context, in *PageInput) (*connectionsOutput, error) {
-			return d.listConnections(ctx, &tenantConnectionsInput{PageInput: *in})
+		func(ctx context.Context, in *ConnectionsInput) (*connectionsOutput, error) {
+			return d.listConnections(ctx, &tenantConnectionsInput{ConnectionsInput: *in})
 		})
 	huma.Register(d.huma, op("close-connection", http.MethodDelete, all+"/{id}", "Close a client connection", nil),
 		func(ctx context.Context, in *ConnectionInput) (*struct{}, error) {
@@ -55,13 +76,19 @@ func operatorGrant() token.Grant {
 func (d dataRoutes) listConnections(ctx context.Context, in *tenantConnectionsInput) (*connectionsOutput, error) {
 	out := &connectionsOutput{}
 	return out, d.withBrokers(ctx, operatorGrant(), func(ctx context.Context, b Brokers) (err error) {
-		out.Body, err = d.cfg.DataPlane.Connections(ctx, b, in.Tenant, in.Cursor, in.Limit)
+		q := ConnectionQuery{Tenant: in.Tenant, ConnectionFilter: in.ConnectionFilter, After: in.Cursor, Limit: in.Limit}
+		out.Body, err = d.cfg.DataPlane.Connections(ctx, b, q)
 		return err
 	})
 }
 
 func (d dataRoutes) closeConnection(ctx context.Context, in *tenantConnectionInput) (*struct{}, error) {
 	return nil, d.withBrokers(ctx, operatorGrant(), func(ctx context.Context, b Brokers) error {
-		return d.cfg.DataPlane.CloseConnection(ctx, b, in.Tenant, in.ID)
+		closed, err := d.cfg.DataPlane.CloseConnection(ctx, b, in.Tenant, in.ID)
+		if closed.ID != "" { // its id means nothing once it is closed
+			of(ctx).note("owner", strings.TrimPrefix(closed.Tenant+"/"+closed.Subject, "/"))
+			of(ctx).note("remote", closed.Remote)
+		}
+		return err
 	})
 }

@@ -20,9 +20,11 @@ import (
 type DataPlane interface {
 	// OpenLog connects to the brokers for requests about the log with the given full name.
 	OpenLog(ctx context.Context, b Brokers, log string) (LogReaders, error)
-	// Connections lists the connections of a tenant, or of all if it is empty, after the given ID.
-	Connections(ctx context.Context, b Brokers, tenant, after string, limit int) (control.ConnectionPage, error)
-	CloseConnection(ctx context.Context, b Brokers, tenant, id string) error
+	// Connections returns a page of the connections that q selects.
+	Connections(ctx context.Context, b Brokers, q ConnectionQuery) (control.ConnectionPage, error)
+	// CloseConnection closes a connection of a tenant, or of any if it is empty. If it finds the
+	// connection, it describes it, even with an error.
+	CloseConnection(ctx context.Context, b Brokers, tenant, id string) (control.ConnectionDocument, error)
 	// ReadSchedules fills in the result of each listing, with at most limit schedules.
 	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
 	// OpenKafkaGroups reaches the state of Kafka clients.

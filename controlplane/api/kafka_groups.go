@@ -5,8 +5,10 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -85,12 +87,18 @@ func (k kafkaRoutes) register() {
 func (k kafkaRoutes) reset(ctx context.Context, in *kafkaResetInput) (*payload[control.KafkaGroup], error) {
 	in.Body.Log = control.StoredName(in.Body.Log)
 	log := catalog.Name{Tenant: in.Tenant, Namespace: in.Namespace, Name: in.Body.Log}
+	req := of(ctx)
+	req.preview = in.Body.DryRun
+	req.note("to", in.Body.To)
+	req.note("log", in.Body.Log)
 	reset := func(ctx context.Context, groups KafkaGroups) (g control.KafkaGroup, err error) {
 		kafkaName, err := k.kafkaName(ctx, log)
 		if err != nil {
 			return g, err
 		}
-		return groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, kafkaName, mayChangeOffsets(ctx))
+		g, err = groups.Reset(ctx, in.Tenant, in.Namespace, in.Group, in.Body, kafkaName, mayChangeOffsets(ctx))
+		req.note("offsets", movedOffsets(&g, &in.Body))
+		return g, err
 	}
 	if !in.Body.Create || k.plane == nil {
 		return k.onGroup(ctx, &in.KafkaGroupInput, reset)
@@ -99,6 +107,19 @@ func (k kafkaRoutes) reset(ctx context.Context, in *kafkaResetInput) (*payload[c
 		return nil, k.fail(ctx, err)
 	}
 	return k.visibleResult(ctx, reset)
+}
+
+// movedOffsets lists the commits that a reset has made, as in "orders:0@12,orders:1@9".
+func movedOffsets(g *control.KafkaGroup, r *control.KafkaReset) string {
+	var moved []string
+	for _, o := range g.Offsets {
+		inLog := r.Log == "" || o.Log == r.Log
+		inShard := r.Shard == nil || o.Shard == *r.Shard
+		if inLog && inShard && o.Offset != nil {
+			moved = append(moved, fmt.Sprintf("%s:%d@%d", o.Topic, o.Shard, *o.Offset))
+		}
+	}
+	return strings.Join(moved, ",")
 }
 
 // prepareNewGroup creates the cache of groups if no Kafka client has needed it yet.

@@ -71,12 +71,18 @@ func (a *API) registerMoves(m Mover, op func(id, method, path, summary string) h
 		})
 	registerResult(a, op("move-shard", http.MethodPost, shard+"/move", "Move a copy of a shard, or its leadership"),
 		func(ctx context.Context, in *shardRequest[control.MoveRequest]) (control.MoveDocument, error) {
+			req := of(ctx)
+			req.note("from", in.Body.From)
+			req.note("to", in.Body.To)
+			req.note("leader", in.Body.Leader)
 			return m.MoveShard(ctx, in.key(), uint32(in.Shard), in.Body)
 		})
 	registerAction(a, op("cancel-move", http.MethodDelete, shard+"/move", "Undo a shard's running move"),
 		func(ctx context.Context, in *ShardInput) error { return m.CancelMove(ctx, in.key(), uint32(in.Shard)) })
 	registerResult(a, op("promote-shard", http.MethodPost, shard+"/promote", "Restart a shard that has lost its majority"),
 		func(ctx context.Context, in *shardRequest[control.PromoteRequest]) (control.Promotion, error) {
+			of(ctx).preview = !in.Body.Force
+			of(ctx).note("node", in.Body.Node)
 			return m.PromoteShard(ctx, in.key(), uint32(in.Shard), in.Body)
 		})
 	registerResult(a, op("drain-node", http.MethodPost, node+"/drain", "Move every copy off a broker"),

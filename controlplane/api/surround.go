@@ -32,6 +32,7 @@ type request struct {
 
 	intent     store.Intent
 	idempotent bool   // a success without a commit needs no audit entry
+	preview    bool   // the request only describes a change, so only a denial is recorded
 	problem    string // the code of the response, if it is an error
 }
 

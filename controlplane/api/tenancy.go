@@ -98,6 +98,7 @@ func (a *API) registerManifest(kind, parent string, needs map[string]any) {
 		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing.",
 	}, func(ctx context.Context, in *applyInput) (*payload[control.Diff], error) {
 		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
+		of(ctx).preview = in.DryRun
 		diff, err := a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
 			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
 			MoveKeys: in.MoveKeys,

@@ -5,6 +5,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strconv"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -28,6 +29,11 @@ func (a *API) registerRecovery(r streamRecoverer, op func(id, method, path, summ
 		})
 	registerResult(a, op("recover-stream", http.MethodPost, control.TierRecoverPath, "Bring a stream back from the store"),
 		func(ctx context.Context, in *payload[control.RecoverRequest]) (control.Recovery, error) {
+			req := of(ctx)
+			req.preview = in.Body.DryRun
+			req.note("id", in.Body.ID)
+			req.note("name", in.Body.Name)
+			req.note("accept_loss", strconv.FormatBool(in.Body.AcceptLoss))
 			return r.RecoverStream(ctx, in.Body)
 		})
 }

@@ -23,6 +23,8 @@ const (
 	tcpHeadStart = 400 * time.Millisecond
 	// downTimeout bounds a request to a broker that counts as down.
 	downTimeout = time.Second
+	// maxScanPages bounds the lists that one page of connections requests from a broker.
+	maxScanPages = 20
 )
 
 func splitID(id string) (node, conn string, err error) {
@@ -33,22 +35,34 @@ func splitID(id string) (node, conn string, err error) {
 	return node, conn, nil
 }
 
+// connectionScan is the part of one broker's connections that a query has selected.
+type connectionScan struct {
+	found  []control.ConnectionDocument
+	resume string // id of the last connection examined, if the scan has ended at maxScanPages
+}
+
 // Connections implements [api.DataPlane]. It fails only if no broker responds.
-func (d *Dialer) Connections(ctx context.Context, b api.Brokers, tenant, after string, limit int) (control.ConnectionPage, error) {
+func (d *Dialer) Connections(ctx context.Context, b api.Brokers, q api.ConnectionQuery) (control.ConnectionPage, error) {
 	page := control.ConnectionPage{Items: []control.ConnectionDocument{}}
-	afterNode, afterConn, err := splitID(after)
-	if err != nil && after != "" {
+	afterNode, afterConn, err := splitID(q.After)
+	if err != nil && q.After != "" {
 		return page, err
 	}
 	nodes := slices.DeleteFunc(slices.Clone(b.Nodes), func(n control.NodeDocument) bool { return n.Name < afterNode })
-	lists, errs := make([]wire.Connections, len(nodes)), make([]error, len(nodes))
+	scans, errs := make([]connectionScan, len(nodes)), make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		request := &wire.ConnectionList{Tenant: tenant, Limit: uint32(limit)}
+		own := q
+		own.After = ""
 		if n.Name == afterNode {
-			request.After = afterConn
+			own.After = afterConn
 		}
-		wg.Go(func() { errs[i] = d.call(ctx, n, b.Token, request, &lists[i]) })
+		wg.Go(func() {
+			errs[i] = d.withLane(ctx, n, b.Token, func(call caller) (err error) {
+				scans[i], err = scanConnections(call, n.Name, own)
+				return err
+			})
+		})
 	}
 	wg.Wait()
 	if len(errs) > 0 && !slices.Contains(errs, nil) {
@@ -59,36 +73,108 @@ func (d *Dialer) Connections(ctx context.Context, b api.Brokers, tenant, after s
 			page.Unreachable = append(page.Unreachable, n.Name)
 			continue
 		}
-		for _, c := range lists[i].Connections {
-			id := n.Name + ":" + c.ID
-			page.Items = append(page.Items, control.ConnectionDocument{
-				ID: id, Node: n.Name, Tenant: c.Tenant, Subject: c.Subject, Remote: c.Remote, Client: c.Client,
-				Connected: time.UnixMicro(c.Connected).UTC(), Subscriptions: c.Subscriptions, PublishedBytes: c.PublishedBytes,
-			})
-			if len(page.Items) == limit {
-				page.Next = id
-				return page, nil
-			}
+		page.Items = append(page.Items, scans[i].found...)
+		page.Next = scans[i].resume
+		if len(page.Items) >= q.Limit {
+			page.Items = page.Items[:q.Limit]
+			page.Next = page.Items[q.Limit-1].ID
+		}
+		if page.Next != "" {
+			break
 		}
 	}
 	return page, nil
 }
 
+// scanConnections reads a broker's connections until q has its limit. Here q.After lacks the broker's name.
+func scanConnections(call caller, node string, q api.ConnectionQuery) (scan connectionScan, err error) {
+	request := &wire.ConnectionList{Tenant: q.Tenant, After: q.After, Limit: wire.MaxConnectionInfos}
+	for range maxScanPages {
+		var list wire.Connections
+		if err := call(request, &list); err != nil {
+			return scan, err
+		}
+		for i := range list.Connections {
+			request.After = list.Connections[i].ID
+			if c := describeConnection(node, &list.Connections[i]); matches(&c, q.ConnectionFilter) {
+				scan.found = append(scan.found, c)
+			}
+		}
+		if len(scan.found) >= q.Limit || len(list.Connections) < wire.MaxConnectionInfos {
+			return scan, nil
+		}
+	}
+	scan.resume = node + ":" + request.After
+	return scan, nil
+}
+
+func describeConnection(node string, c *wire.ConnectionInfo) control.ConnectionDocument {
+	return control.ConnectionDocument{
+		ID: node + ":" + c.ID, Node: node, Tenant: c.Tenant, Subject: c.Subject, Remote: c.Remote, Client: c.Client,
+		Connected: time.UnixMicro(c.Connected).UTC(), Subscriptions: c.Subscriptions, PublishedBytes: c.PublishedBytes,
+	}
+}
+
+func matches(c *control.ConnectionDocument, f api.ConnectionFilter) bool {
+	// Only the cluster's own processes have tokens without a tenant. The client's name for itself must
+	// not decide, or any client could hide.
+	if f.ClientsOnly && c.Tenant == "" {
+		return false
+	}
+	search := strings.ToLower(f.Search)
+	return slices.ContainsFunc([]string{c.ID, c.Tenant + "/" + c.Subject, c.Client, c.Remote}, func(text string) bool {
+		return strings.Contains(strings.ToLower(text), search)
+	})
+}
+
 // CloseConnection implements [api.DataPlane].
-func (d *Dialer) CloseConnection(ctx context.Context, b api.Brokers, tenant, id string) error {
+func (d *Dialer) CloseConnection(ctx context.Context, b api.Brokers, tenant, id string) (closed control.ConnectionDocument, err error) {
 	node, conn, err := splitID(id)
 	if err != nil {
-		return err
+		return closed, err
 	}
 	i := slices.IndexFunc(b.Nodes, func(n control.NodeDocument) bool { return n.Name == node })
 	if i < 0 {
-		return code.New(code.NotFound, "there is no such connection")
+		return closed, noConnection()
 	}
-	return d.call(ctx, b.Nodes[i], b.Token, &wire.ConnectionClose{Tenant: tenant, ID: conn}, &wire.Done{})
+	err = d.withLane(ctx, b.Nodes[i], b.Token, func(call caller) (err error) {
+		if closed, err = findConnection(call, tenant, node, conn); err != nil {
+			return err
+		}
+		return call(&wire.ConnectionClose{Tenant: tenant, ID: conn}, &wire.Done{})
+	})
+	return closed, err
 }
 
-// call sends one request to one broker, on a connection of its own.
-func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string, request, response wire.Frame) error {
+func noConnection() error { return code.New(code.NotFound, "there is no such connection") }
+
+// findConnection describes one connection. A broker can only list those after an id, so the search starts
+// at a prefix of conn.
+func findConnection(call caller, tenant, node, conn string) (control.ConnectionDocument, error) {
+	request := &wire.ConnectionList{Tenant: tenant, After: conn[:len(conn)-1], Limit: wire.MaxConnectionInfos}
+	for request.After < conn {
+		var list wire.Connections
+		if err := call(request, &list); err != nil {
+			return control.ConnectionDocument{}, err
+		}
+		if len(list.Connections) == 0 {
+			break
+		}
+		for i := range list.Connections {
+			request.After = list.Connections[i].ID
+			if request.After == conn {
+				return describeConnection(node, &list.Connections[i]), nil
+			}
+		}
+	}
+	return control.ConnectionDocument{}, noConnection()
+}
+
+// caller sends one request to a broker, and reads its response.
+type caller func(request, response wire.Frame) error
+
+// withLane lets f send requests to one broker, on a connection of its own.
+func (d *Dialer) withLane(ctx context.Context, n control.NodeDocument, token string, f func(caller) error) error {
 	if n.State == control.NodeDown { // it may only have missed a heartbeat
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, downTimeout)
@@ -109,7 +195,7 @@ func (d *Dialer) call(ctx context.Context, n control.NodeDocument, token string,
 	if err := lane.Call(&wire.Auth{Token: token}, &wire.AuthOk{}); err != nil {
 		return err
 	}
-	return lane.Call(request, response)
+	return f(lane.Call)
 }
 
 // dial returns the first connection over either transport. Neither attempt ends because the other has

@@ -190,6 +190,8 @@ func (d *driver) driveTenancy() {
 		204 revoke-signing-key %s
 		200 list-audit
 		200 list-tenant-audit acme
+		200 list-audit-actions
+		200 list-tenant-audit-actions acme
 		200 set-audit-retention {"max_age":"1d","max_entries":100}
 		200 get-audit-retention
 		204 delete-provider acme p

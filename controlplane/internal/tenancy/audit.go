@@ -195,21 +195,14 @@ type auditOrder func(st *store.State, id uint64, limit int, match func(*control.
 func (s *Service) auditPage(
 	ctx context.Context, tenant string, filter control.AuditFilter, list auditOrder, id uint64, limit int,
 ) (p control.Page[control.AuditEntry], err error) {
-	if err := s.Store.Refresh(ctx); err != nil { // do not queue behind a flush to a frozen database
-		return p, err
-	}
-	_ = s.Flush(ctx) // a read-only catalog can still be read, and Run reports the failure
-	err = s.Store.View(ctx, func(st *store.State) error {
-		oldest := s.Wall().Add(-time.Duration(st.AuditRetention().MaxAge))
-		created := st.Tenants.Of("")[tenant].CreatedAt // an earlier tenant may have had the name
+	err = s.viewAudit(ctx, tenant, func(st *store.State, visible func(*control.AuditEntry) bool) {
 		p.Items = list(st, id, limit+1, func(e *control.AuditEntry) bool {
-			if e.Time.Before(oldest) || tenant != "" && (e.Tenant != tenant || e.Time.Before(created)) {
+			if !visible(e) {
 				return false
 			}
 			shown := shownTo(tenant, *e) // or a filter would reveal the names of operators
 			return filter.Matches(&shown)
 		})
-		return requireTenant(st, tenant)
 	})
 	if len(p.Items) > limit {
 		p.Items, p.Next = p.Items[:limit], strconv.FormatUint(p.Items[limit-1].ID, 10)
@@ -218,6 +211,39 @@ func (s *Service) auditPage(
 		p.Items[i] = shownTo(tenant, e)
 	}
 	return p, err
+}
+
+// AuditActions returns the distinct actions of the entries that [Service.Audit] would list, in order.
+func (s *Service) AuditActions(ctx context.Context, tenant string) ([]string, error) {
+	actions := map[string]bool{}
+	err := s.viewAudit(ctx, tenant, func(st *store.State, visible func(*control.AuditEntry) bool) {
+		st.AuditEntries(0, 1, func(e *control.AuditEntry) bool {
+			if visible(e) {
+				actions[e.Action] = true
+			}
+			return false // so that every entry is visited, and none is copied
+		})
+	})
+	return slices.Sorted(maps.Keys(actions)), err
+}
+
+// viewAudit stores the buffered entries, and calls f with the test of whether a listing may show an entry.
+func (s *Service) viewAudit(ctx context.Context, tenant string, f func(st *store.State, visible func(*control.AuditEntry) bool)) error {
+	if err := s.Store.Refresh(ctx); err != nil { // do not queue behind a flush to a frozen database
+		return err
+	}
+	_ = s.Flush(ctx) // a read-only catalog can still be read, and Run reports the failure
+	return s.Store.View(ctx, func(st *store.State) error {
+		oldest := s.Wall().Add(-time.Duration(st.AuditRetention().MaxAge))
+		created := st.Tenants.Of("")[tenant].CreatedAt // an earlier tenant may have had the name
+		f(st, func(e *control.AuditEntry) bool {
+			if e.Time.Before(oldest) {
+				return false
+			}
+			return tenant == "" || (e.Tenant == tenant && !e.Time.Before(created))
+		})
+		return requireTenant(st, tenant)
+	})
 }
 
 // shownTo hides a caller from outside the tenant, unless tenant is empty.
