@@ -159,9 +159,11 @@ test("lists the audit log newest first, and filters it", async () => {
   await rows.first().waitFor();
   assert.equal(await rows.getByText("streams/newest").count(), 0);
 
-  await ui.submit({ Action: "reschedule-message" });
+  await ui.choose("Action", "reschedule-message");
+  await ui.submit();
   await ui.cell(rows.first(), "reschedule-message");
-  await ui.submit({ Since: "1h", Action: "cancel-message", Log: "prod/mail" });
+  await ui.choose("Action", "cancel-message");
+  await ui.submit({ Since: "1h", Log: "prod/mail" });
   await ui.cell(rows.first(), "cancel-message");
   await ui.page.reload();
   await rows.getByTitle("Show details").click();
@@ -181,7 +183,7 @@ test("shows the markup of audit entries as text", async (t) => {
   const fields = ["actor", "action", "resource", "result", "detail", "node"];
   const entry = { id: 1, time: new Date(), ...Object.fromEntries(fields.map((f) => [f, markup])) };
   t.after(() => ui.page.unrouteAll({ behavior: "ignoreErrors" }));
-  await ui.page.route(/v1\/audit/, (route) => route.fulfill({ json: { items: [entry] } }));
+  await ui.page.route(/v1\/audit\?/, (route) => route.fulfill({ json: { items: [entry] } }));
   await ui.go("audit");
   await ui.rows("Entries").getByTitle("Show details").click();
   await expectText("Entries");

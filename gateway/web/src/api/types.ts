@@ -290,6 +290,8 @@ export type Measure =
 
 export interface Traffic {
   step_seconds: number;
+  /** The end of the requested span, whether or not a point reaches it. */
+  end?: string;
   points: ({ time: string } & Partial<Record<Measure, number>>)[];
   nodes: {
     name: string;

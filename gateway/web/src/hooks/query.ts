@@ -103,9 +103,9 @@ export function usePages<T, Extra = unknown>(
   };
 }
 
-/** Pages through items that have all been loaded. */
-export function useSlices<T>({ data, error }: Listing<T>): Listing<T> {
-  const pager = usePager("");
+/** Pages through items that have all been loaded. It returns to the first page if filter changes. */
+export function useSlices<T>({ data, error }: Listing<T>, filter = ""): Listing<T> {
+  const pager = usePager(filter);
   const all = data?.items ?? [];
   const end = (pager.index + 1) * pageSize;
   const page = {

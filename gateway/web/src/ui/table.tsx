@@ -5,6 +5,7 @@ import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
 import { setParams } from "../hooks/browser";
 import type { Listing } from "../hooks/query";
+import { Store, useStore } from "../hooks/store";
 import { count } from "../text/format";
 import { Empty, Progress } from "./feedback";
 
@@ -15,6 +16,8 @@ export interface Column<T> {
   kind?: "number" | "fill" | "prose" | "actions";
   /** Whether narrow screens leave the column out. */
   minor?: boolean;
+  /** Whether narrow screens show its cells inside those of the fill column, without its title. */
+  folds?: boolean;
   /** The value of the parameter "sort" that the heading sets. Numbers sort largest first. */
   sort?: string;
 }
@@ -29,6 +32,11 @@ interface Props<T> {
   /** Replaces the total in the footer. */
   note?: string;
 }
+
+// The style sheet hides the minor columns at the same width.
+const narrowScreen = matchMedia("(width < 800px)");
+const isNarrow = new Store(narrowScreen.matches);
+narrowScreen.addEventListener("change", () => isNarrow.set(narrowScreen.matches));
 
 const classOf = <T,>({ kind, minor }: Column<T>) => `${kind ?? ""} ${minor ? "minor" : ""}`;
 
@@ -58,7 +66,10 @@ export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) 
   const waiting = Boolean(sort) && !listing.data && !listing.error && previous.current.length > 0;
   const items = waiting ? previous.current : (listing.data?.items ?? []);
   previous.current = items;
-  const shown = columns.filter((column) => column !== false);
+  const narrow = useStore(isNarrow);
+  const all = columns.filter((column) => column !== false);
+  const folded = all.filter((column) => narrow && column.folds);
+  const shown = all.filter((column) => !folded.includes(column));
   return (
     <>
       {!waiting && <Progress query={listing} />}
@@ -82,6 +93,12 @@ export function Table<T>({ listing, columns, id, empty, sort, note }: Props<T>) 
                   {shown.map((c) => (
                     <td key={c.title} class={classOf(c)}>
                       {c.cell(item)}
+                      {c.kind === "fill" &&
+                        folded.map((f) => (
+                          <div key={f.title} class="folded">
+                            {f.cell(item)}
+                          </div>
+                        ))}
                     </td>
                   ))}
                 </tr>

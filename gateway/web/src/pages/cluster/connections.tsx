@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { send, tenantPath } from "../../api/client";
+import { send, tenantPath, withQuery } from "../../api/client";
 import type { Caller, Connection } from "../../api/types";
+import { useParams } from "../../hooks/browser";
 import { usePages } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { bytes, count, listSome, plural } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Action } from "../../ui/dialog";
 import { Ago, Empty, Warning } from "../../ui/feedback";
+import { Search } from "../../ui/form";
 import { Card, PageHeader } from "../../ui/layout";
 import { Table } from "../../ui/table";
 
@@ -27,15 +29,28 @@ function Disconnect({ path, connection: c }: { path: string; connection: Connect
   );
 }
 
+function NoMatch({ more }: { more: boolean }) {
+  if (more) return <Empty title="No match so far">Press Next to search more connections.</Empty>;
+  return (
+    <Empty title="No connections match">
+      The filter looks at the identity, client, address and broker.
+    </Empty>
+  );
+}
+
 /** The client connections of all tenants for an operator, or else those of the caller's tenant. */
 export function ConnectionsPage({ caller }: { caller: Caller }) {
   const path = `${caller.operator ? "/v1" : tenantPath(caller.tenant)}/connections`;
-  const connections = usePages<Connection, { unreachable?: string[] }>(path, 5000);
+  const search = useParams()("filter").trim();
+  const connections = usePages<Connection, { unreachable?: string[] }>(
+    withQuery(path, { search, clients_only: true }),
+    5000,
+  );
   const unreachable = connections.data?.unreachable ?? [];
   return (
     <>
       <PageHeader title="Connections" subtitle="Clients that are connected to the brokers" />
-      <Card title="Open connections">
+      <Card title="Open connections" tools={<Search label="Filter connections" />}>
         {unreachable.length > 0 && (
           <Warning>
             The list lacks the connections of {listSome(unreachable)}, which did not respond.
@@ -44,7 +59,13 @@ export function ConnectionsPage({ caller }: { caller: Caller }) {
         <Table
           listing={connections}
           id={(c) => c.id}
-          empty={<Empty title="No client is connected" />}
+          empty={
+            search ? (
+              <NoMatch more={Boolean(connections.data?.next)} />
+            ) : (
+              <Empty title="No client is connected" />
+            )
+          }
           columns={[
             {
               title: "Identity",
@@ -53,7 +74,7 @@ export function ConnectionsPage({ caller }: { caller: Caller }) {
                 const subject = escapeControls(c.subject);
                 return (
                   <div class="clip" title={subject}>
-                    {caller.operator && c.tenant && <span class="muted">{c.tenant}/</span>}
+                    {caller.operator && <span class="muted">{c.tenant}/</span>}
                     <strong>{subject}</strong>
                   </div>
                 );

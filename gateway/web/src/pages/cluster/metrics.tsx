@@ -5,18 +5,18 @@ import { withQuery } from "../../api/client";
 import type { Broker, Measure, Page, Traffic } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { useQuery } from "../../hooks/query";
-import { byteRate, cpu, latency, rate } from "../../text/format";
-import { Progress } from "../../ui/feedback";
+import { byteRate, cpu, latency, listSome, rate } from "../../text/format";
+import { Progress, Warning } from "../../ui/feedback";
 import { Select } from "../../ui/form";
 import { PageHeader } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
 
-/** Arranges points at even steps, so that missing ones become gaps. */
+/** Arranges points at even steps, so that missing ones become gaps, also at the end. */
 function timeline(traffic?: Traffic) {
   const points = new Map(traffic?.points.map((p) => [Date.parse(p.time) / 1000, p]));
   const times: number[] = [];
-  const end = Math.max(...points.keys());
-  for (let t = Math.min(...points.keys()); traffic && t <= end; t += traffic.step_seconds)
+  const end = traffic?.end ? Date.parse(traffic.end) / 1000 : Math.max(...points.keys()) + 1;
+  for (let t = Math.min(...points.keys()); traffic && t < end; t += traffic.step_seconds)
     times.push(t);
   return { times, of: (measure: Measure) => times.map((t) => points.get(t)?.[measure] ?? null) };
 }
@@ -53,7 +53,8 @@ const allBrokers = "All brokers";
 export function MetricsPage() {
   const [span, setSpan] = useState("Last 5 minutes");
   const node = useParams()("broker");
-  const brokers = useQuery<Page<Broker>>("/v1/nodes", 10_000).data?.items ?? [];
+  const brokers = useQuery<Page<Broker>>("/v1/nodes").data?.items ?? [];
+  const down = brokers.filter((b) => b.state === "down" && (!node || b.name === node));
   const traffic = useQuery<Traffic>(withQuery("/v1/traffic", { minutes: spans[span], node }));
   const { times, of } = timeline(traffic.data);
   return (
@@ -73,6 +74,12 @@ export function MetricsPage() {
         <Select label="Time span" value={span} options={Object.keys(spans)} onChange={setSpan} />
       </PageHeader>
       {traffic.error && <Progress query={traffic} />}
+      {down.length > 0 && (
+        <Warning>
+          {listSome(down.map((b) => b.name))} {down.length > 1 ? "are" : "is"} down. The charts have
+          no figures of a broker while it is down.
+        </Warning>
+      )}
       <div class="columns">
         <MainPlots traffic={traffic.data} />
         <Plot

@@ -11,7 +11,7 @@ import { LargestLogs } from "../logs/list";
 import { StrandedMessages } from "../queues/unmatched";
 import { Brokers } from "./brokers";
 import { FailedChecks, LogWarnings } from "./cluster";
-import { Events } from "./events";
+import { RecentEvents } from "./events";
 import { MainPlots } from "./metrics";
 import { Standbys } from "./standbys";
 
@@ -73,7 +73,7 @@ export function OverviewPage({ status }: { status?: Status }) {
         </Card>
       )}
       <LargestLogs />
-      <Events latest={5} />
+      <RecentEvents />
     </>
   );
 }

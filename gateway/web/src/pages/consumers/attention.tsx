@@ -33,7 +33,7 @@ export function StuckConsumers() {
         empty={null}
         columns={[
           { title: "Consumer", kind: "fill", cell: (c) => <Name consumer={c} /> },
-          { title: "Cause", minor: true, cell: (c) => c.stuck && stuckCause(c.stuck, c.kind) },
+          { title: "Cause", folds: true, cell: (c) => c.stuck && stuckCause(c.stuck, c.kind) },
           { title: "State", cell: (c) => <StuckMark consumer={c} /> },
           { title: "Lag", kind: "number", minor: true, cell: (c) => <Lag consumer={c} /> },
         ]}
@@ -70,7 +70,7 @@ export function GroupsWithDeadLetters() {
         empty={null}
         columns={[
           { title: "Group", kind: "fill", cell: (c) => <Name consumer={c} /> },
-          { title: "Latest growth", minor: true, cell: describeGrowth },
+          { title: "Latest growth", folds: true, cell: describeGrowth },
           {
             title: "Trend",
             minor: true,

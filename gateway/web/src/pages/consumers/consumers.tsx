@@ -137,7 +137,7 @@ export function LaggingConsumers() {
         empty={<Empty title="No consumers yet" command="margay group create QUEUE NAME" />}
         columns={[
           { title: "Consumer", kind: "fill", cell: (c) => <Name consumer={c} /> },
-          { title: "State", minor: true, cell: (c) => <State consumer={c} /> },
+          { title: "State", folds: true, cell: (c) => <State consumer={c} /> },
           { title: "Dead letters", cell: (c) => <Dead consumer={c} /> },
           { title: "Lag", kind: "number", cell: (c) => <Lag consumer={c} /> },
           ...delayedColumn(consumers.data),
@@ -202,7 +202,7 @@ export function ConsumersPage() {
             { title: "Kind", minor: true, cell: (c) => kinds[c.kind] },
             {
               title: "State",
-              minor: true,
+              folds: true,
               sort: "stuck",
               cell: (c) => (
                 <div class="line">

@@ -54,7 +54,7 @@ export function KafkaTransactions() {
         empty={<Empty title="No open transactions" />}
         columns={[
           { title: "Transactional id", kind: "fill", cell: (t) => <Name transaction={t} /> },
-          { title: "State", minor: true, cell: (t) => <Badge state={t.state} /> },
+          { title: "State", folds: true, cell: (t) => <Badge state={t.state} /> },
           {
             title: "Topics",
             minor: true,

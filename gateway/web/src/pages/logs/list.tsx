@@ -68,7 +68,7 @@ function columnsOf(preset?: Preset): (Column<Log> | false)[] {
   return [
     { title: "Name", kind: "fill", sort: "name", cell: (l) => <LogLink log={l} /> },
     !preset && { title: "Kind", minor: true, cell: (l) => l.preset },
-    { title: "State", minor: true, cell: (l) => <Badge state={l.state} /> },
+    { title: "State", folds: true, cell: (l) => <Badge state={l.state} /> },
     { title: "Shards", kind: "number", minor: true, cell: (l) => l.shards },
     preset !== undefined && {
       title: "Replicas",

@@ -50,7 +50,7 @@ function Subjects(props: { namespace: string; others: string[]; filter: string }
   const { namespace, others, filter } = props;
   const { data, error } = useQuery<SubjectNames>(schemasPath(namespace, "subjects"), 10_000);
   const items = (data?.items ?? []).filter((s) => s.toLowerCase().includes(filter.toLowerCase()));
-  const listing = useSlices({ data: data && { items }, error });
+  const listing = useSlices({ data: data && { items }, error }, filter);
   let empty = <NoSubjects namespace={namespace} others={others} />;
   if (filter) empty = <Empty title="No subjects match" />;
   if (data?.no_registry)

@@ -58,10 +58,10 @@ const shorten = (resource: string) =>
   resource.replace(/^\/v1\/tenants\/([^/]+)\/namespaces\//, "$1/").replace(/^\/v1\//, "");
 
 const columns: Column<Entry>[] = [
-  { title: "Time", minor: true, cell: (e) => <time dateTime={e.time}>{timestamp(e.time)}</time> },
+  { title: "Time", folds: true, cell: (e) => <time dateTime={e.time}>{timestamp(e.time)}</time> },
   {
     title: "Actor",
-    minor: true,
+    folds: true,
     cell: (e) => (
       <div class="clip short" title={escapeControls(e.actor ?? "")}>
         <Data text={e.actor} />
@@ -125,13 +125,16 @@ function AuditEntries({ caller }: { caller: Caller }) {
   const pager = usePager(path);
   const pagePath = withQuery(path, { order: "newest", limit: pageSize, cursor: pager.cursor });
   const query = useQuery<Page<Entry>>(since.error ? undefined : pagePath, 5000);
+  const actions = useQuery<Page<string>>(`${base}/audit/actions`, 15_000).data?.items ?? [];
+  // The address may name an action that no entry has.
+  const offered = [...new Set(["", values.action ?? "", ...actions])].sort();
   const filtered = Object.values(values).some(Boolean);
   return (
     <Card title="Entries">
       <QueryForm values={values}>
         <Field label="Since" name="since" placeholder="2h, or a date" />
         <Field label="Actor" name="actor" placeholder="name or tenant/name" />
-        <Field label="Action" name="action" placeholder="delete-group" />
+        <Field label="Action" name="action" options={offered} initial={values.action} />
         <Field label="Log" name="log" placeholder="orders" />
         <Field label="After ID" name="after" pattern="[0-9]+" />
       </QueryForm>
