@@ -17,6 +17,7 @@ import (
 
 	"margay.dev/cmd/internal/cli"
 	"margay.dev/cmd/internal/cli/command"
+	_ "margay.dev/cmd/internal/latecollect"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/work"
 )
