@@ -61,10 +61,7 @@ func (t *dedups) find(id []byte) *dedup {
 	if t.index == nil {
 		t.index = newDedupIndex(t.order)
 	}
-	if i, ok := t.index.find(id); ok {
-		return &t.order[i]
-	}
-	return nil
+	return t.index.find(id, t.order)
 }
 
 // fewerAt returns when fewer than n ids are within their window (us), or 0 if the table has fewer. If the limit
@@ -101,6 +98,9 @@ func (t *dedups) remedy() string {
 
 // store remembers the id of an appended record.
 func (t *dedups) store(d dedup) {
+	if t.index.lacks(len(t.order)) {
+		t.index = nil // the next lookup builds a larger one
+	}
 	t.index.add(d.id, len(t.order))
 	if len(t.order) == cap(t.order) {
 		t.order = slices.Grow(t.order, len(t.order)) // append grows a long slice by only a quarter
@@ -115,7 +115,7 @@ func (t *dedups) store(d dedup) {
 func (t *dedups) pass(at int64) {
 	n := 0
 	for n < len(t.order) && at-t.order[n].appendTime >= t.window {
-		t.forget(n)
+		t.text -= int64(len(t.order[n].id))
 		n++
 	}
 	clear(t.order[:n])
@@ -127,16 +127,11 @@ func (t *dedups) pass(at int64) {
 // cut forgets the records from offset on.
 func (t *dedups) cut(offset uint64) {
 	n := sort.Search(len(t.order), func(i int) bool { return t.order[i].offset >= offset })
-	for i := n; i < len(t.order); i++ {
-		t.forget(i)
+	for i := len(t.order) - 1; i >= n; i-- {
+		t.text -= int64(len(t.order[i].id))
+		t.index.removeLast(i)
 	}
 	t.order = t.order[:n:n]
-}
-
-func (t *dedups) forget(position int) {
-	id := t.order[position].id
-	t.text -= int64(len(id))
-	t.index.remove(id, position)
 }
 
 // entries returns the table as checkpoint entries.

@@ -2,21 +2,44 @@
 
 package shard
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+	"math/bits"
+)
 
-// dedupIndex maps each dedup id to the position of its newest record in [dedups.order]. It holds hashes
-// instead of the ids, so the garbage collector need not scan it, and growing it reads no id. The hashes have
-// 128 bits and secret seeds, so two ids do not share one. A nil index ignores changes.
+// dedupIndex finds the newest record with an id in [dedups.order]. A record's number is its position plus
+// first. Each bucket chains its records' numbers from the newest to the oldest, and a number below first ends
+// the chain. So an id expires without any write to the index, whereas deleting it from a map misses the
+// processor's cache on the shard's loop. A nil index ignores changes.
 type dedupIndex struct {
-	seeds   [2]maphash.Seed
-	numbers map[[2]uint64]int64 // each is a position plus dropped
-	dropped int64               // number of records that have left the front of the order
+	seed    maphash.Seed // secret, so that no client can fill one bucket
+	buckets []dedupChain // the length is a power of two
+	links   []dedupLink  // a ring, indexed by number; the length is a power of two
+	first   int64        // number of the record at position 0; at least 1, so an empty bucket has no record
 }
 
+// dedupLink is a record's place in its bucket's chain.
+type dedupLink struct {
+	hash  uint64
+	older dedupChain // the bucket before the record was added
+}
+
+// dedupChain holds the number of a chain's newest record, above chainBits bits. Each record of the chain has
+// set one of those, so the search for a new id seldom reads a link, which would miss the cache again.
+type dedupChain int64
+
+const chainBits = 16
+
+func (c dedupChain) newest() int64 { return int64(c >> chainBits) }
+
+// chainBit returns a record's bit. It depends on the top of the hash, because the bottom selects the bucket.
+func chainBit(hash uint64) dedupChain { return 1 << (hash >> 56 % chainBits) }
+
+// newDedupIndex returns an index of order that has capacity for at least half as many records again.
 func newDedupIndex(order []dedup) *dedupIndex {
+	capacity := 1 << bits.Len(uint(len(order)+len(order)/2))
 	x := &dedupIndex{
-		seeds:   [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
-		numbers: make(map[[2]uint64]int64, len(order)),
+		seed: maphash.MakeSeed(), buckets: make([]dedupChain, capacity), links: make([]dedupLink, capacity), first: 1,
 	}
 	for i, d := range order {
 		x.add(d.id, i)
@@ -24,34 +47,54 @@ func newDedupIndex(order []dedup) *dedupIndex {
 	return x
 }
 
-func (x *dedupIndex) hash(id string) [2]uint64 {
-	return [2]uint64{maphash.String(x.seeds[0], id), maphash.String(x.seeds[1], id)}
+func (x *dedupIndex) bucket(hash uint64) *dedupChain {
+	return &x.buckets[hash&uint64(len(x.buckets)-1)]
 }
 
-func (x *dedupIndex) find(id []byte) (position int, ok bool) {
-	number, ok := x.numbers[[2]uint64{maphash.Bytes(x.seeds[0], id), maphash.Bytes(x.seeds[1], id)}]
-	return int(number - x.dropped), ok
-}
+func (x *dedupIndex) link(number int64) *dedupLink { return &x.links[number&int64(len(x.links)-1)] }
 
-func (x *dedupIndex) add(id string, position int) {
-	if x != nil {
-		x.numbers[x.hash(id)] = x.dropped + int64(position)
+// find returns the newest record of order that has an id, or nil.
+func (x *dedupIndex) find(id []byte, order []dedup) *dedup {
+	hash := maphash.Bytes(x.seed, id)
+	for chain := *x.bucket(hash); chain.newest() >= x.first && chain&chainBit(hash) != 0; {
+		d, link := &order[chain.newest()-x.first], x.link(chain.newest())
+		if link.hash == hash && d.id == string(id) {
+			return d
+		}
+		chain = link.older
 	}
+	return nil
 }
 
-// remove forgets the record at a position, unless a newer one has its id.
-func (x *dedupIndex) remove(id string, position int) {
+// lacks reports whether the index has no capacity for a record at a position.
+func (x *dedupIndex) lacks(position int) bool { return x != nil && position >= len(x.links) }
+
+// add indexes a record that follows all others. The index must have capacity for it.
+func (x *dedupIndex) add(id string, position int) {
 	if x == nil {
 		return
 	}
-	if hash := x.hash(id); x.numbers[hash] == x.dropped+int64(position) {
-		delete(x.numbers, hash)
+	hash, number := maphash.String(x.seed, id), x.first+int64(position)
+	older := *x.bucket(hash)
+	chain := dedupChain(number<<chainBits) | chainBit(hash)
+	if older.newest() >= x.first { // otherwise its bits are those of expired records
+		chain |= older & (1<<chainBits - 1)
+	}
+	*x.link(number) = dedupLink{hash: hash, older: older}
+	*x.bucket(hash) = chain
+}
+
+// removeLast undoes the latest add, whose record is at a position.
+func (x *dedupIndex) removeLast(position int) {
+	if x != nil {
+		link := x.link(x.first + int64(position))
+		*x.bucket(link.hash) = link.older
 	}
 }
 
 // shift follows the removal of the first n records.
 func (x *dedupIndex) shift(n int) {
 	if x != nil {
-		x.dropped += int64(n)
+		x.first += int64(n)
 	}
 }

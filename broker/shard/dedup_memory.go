@@ -72,7 +72,7 @@ func (t *dedups) sweep(now int64) {
 	t.pass(now)
 }
 
-// shrink frees the capacity that a burst has left, which a map never does by itself.
+// shrink frees the capacity that a burst has left.
 func (t *dedups) shrink() {
 	if t.peak <= AssuredDedupIDs || len(t.order) > t.peak/4 {
 		return
