@@ -25,12 +25,13 @@ import (
 // maxAwaited limits a connection's requests for the outcomes of calls.
 const maxAwaited = 1 << 16
 
-// parsePublish parses a Publish or a Call. If it is a Publish, the settings stay zero.
+// parsePublish parses a Publish or a Call. If it is a Publish, the settings stay zero. It avoids
+// [wire.ParseFrame], whose interface would cost an allocation for each publish.
 func parsePublish(h wire.Header, body []byte, f *wire.Call) error {
 	if h.Type == wire.TypeCall {
-		return wire.ParseFrame(h, f, body)
+		return f.ParseFlags(h.Flags, body)
 	}
-	return wire.ParseFrame(h, &f.Publish, body)
+	return f.Publish.ParseFlags(h.Flags, body)
 }
 
 // ownerOf returns the number under which a credential's calls are stored. It is the same for all its tokens.

@@ -44,10 +44,11 @@ type lane struct {
 	dedicated func() // serves the lane after a subscription, a watch or a consumer has taken it
 	lastShard uint32 // shard of the previous publish
 
-	mu      sync.Mutex
-	out     []byte // responses collected until Flush
-	ok      wire.Published
-	waiting waitList
+	mu       sync.Mutex
+	out      []byte // responses collected until Flush
+	answered int64  // total size of the requests whose responses are in out
+	ok       wire.Published
+	waiting  waitList
 }
 
 // serve reads frames until the lane ends.

@@ -189,10 +189,10 @@ func batchError(err error) error {
 
 // Answer queues the response to a publish. The shard's loop calls it.
 func (l *lane) Answer(r *host.Request, ack shard.Ack, err *code.Error) (first bool) {
-	l.release(int64(len(r.Buffer)))
 	l.account(r, ack, err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.answered += int64(len(r.Buffer))
 	delete(l.waiting.all, r)
 	first = len(l.out) == 0
 	if err != nil {
@@ -225,8 +225,8 @@ func (l *lane) account(r *host.Request, ack shard.Ack, err *code.Error) {
 	}
 }
 
-// Flush sends the collected responses in one write. It resets the lane if the client has stopped
-// reading.
+// Flush sends the collected responses in one write, and releases their requests' budget. It resets the
+// lane if the client has stopped reading.
 func (l *lane) Flush() { l.flush(false) }
 
 // FlushLater is like Flush, but leaves the system call to the lane's writer.
@@ -238,6 +238,8 @@ func (l *lane) flush(later bool) {
 	if len(l.out) == 0 {
 		return
 	}
+	l.release(l.answered) // at once, because the lane's reader contends for the budgets
+	l.answered = 0
 	var err error
 	if later {
 		err = l.lane.SendLater(l.out)

@@ -304,12 +304,12 @@ func (q *groupDriver) turn(now int64, mayAppend bool, eff *Effects) {
 // settlementHolds returns the settlement attached to a publish, or an error if a claim in it has
 // ended.
 func (q *groupDriver) settlementHolds(p *Publish) (*batch.Settlement, *code.Error) {
-	x, ok, err := p.Batch.Settlement()
-	switch {
-	case err != nil:
-		return nil, code.New(code.CorruptBatch, "%w", err)
-	case !ok:
+	if !p.Batch.HasSettlement() { // first, because x is allocated
 		return nil, nil
+	}
+	x, _, err := p.Batch.Settlement()
+	if err != nil {
+		return nil, code.New(code.CorruptBatch, "%w", err)
 	}
 	if err := q.check(); err != nil {
 		return nil, err

@@ -85,6 +85,23 @@ func (h *Hub) Publish(envs []*Envelope, next Position, now int64) {
 		}
 	}
 	h.touched = h.touched[:0]
+	h.advance(next)
+}
+
+// PublishIfUnread is like [Hub.Publish] if there is no live queue, and so needs no envelopes. Otherwise it
+// does nothing and returns false.
+func (h *Hub) PublishIfUnread(next Position) (published bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.plain.queues) > 0 || len(h.filtered) > 0 {
+		return false
+	}
+	h.advance(next)
+	return true
+}
+
+// advance moves the hub's position. The caller holds mu.
+func (h *Hub) advance(next Position) {
 	h.pos = next
 	h.position.Store(next.Sequence)
 	h.wakeReached()

@@ -104,6 +104,10 @@ func (s *Shard) fanOut() {
 		return
 	}
 	v := s.core.View()
+	next := fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}
+	if published := s.hub.PublishIfUnread(next); published {
+		return
+	}
 	envs := make([]*fanout.Envelope, 0, len(s.eff.Committed))
 	endsInSkip := false
 	for _, c := range s.eff.Committed {
@@ -117,7 +121,7 @@ func (s *Shard) fanOut() {
 			envs = append(envs, envelopeOf(c.Batch, s.Ref.Shard, v.Ceiling))
 		}
 	}
-	s.hub.Publish(envs, fanout.Position{Sequence: v.Mark, Offset: v.Ceiling}, s.Now())
+	s.hub.Publish(envs, next, s.Now())
 	if endsInSkip {
 		s.hub.Skipped()
 	}
