@@ -200,7 +200,8 @@ type builders struct {
 	limits  batch.Limits
 	free    chan *batch.Builder
 	encoded chan []byte
-	spare   sync.Pool // further builders, for a wide window of small batches
+	// A wide window of small batches needs further builders, and further buffers (*[]byte).
+	spare, spareEncoded sync.Pool
 }
 
 const (
@@ -219,8 +220,11 @@ func (p *builders) buffer() []byte {
 	case b := <-p.encoded:
 		return b
 	default:
-		return []byte{}
 	}
+	if b, ok := p.spareEncoded.Get().(*[]byte); ok {
+		return *b
+	}
+	return []byte{}
 }
 
 // recycle keeps for reuse the buffer of an acknowledged batch, which the transport no longer uses.
@@ -231,6 +235,7 @@ func (p *builders) recycle(b []byte) {
 	select {
 	case p.encoded <- b:
 	default:
+		p.spareEncoded.Put(new(b))
 	}
 }
 

@@ -16,8 +16,8 @@ const (
 	// among which the brokers of every release recognize a retry.
 	Wide = 64
 	// Singles is that number for small batches that cannot grow, such as a record with a dedup id. It has the
-	// same bound as Wide.
-	Singles = 192
+	// same bound as Wide, and the line never has a longer span of sequences in flight.
+	Singles = 240
 	// batchesPerTrip spaces the batches beyond Narrow. A record waits 1/32 of a round trip on average.
 	batchesPerTrip = 16
 	// pacePeriod is how long a latency counts, up to twice, so that a path that gets longer is noticed.

@@ -16,7 +16,7 @@ import (
 )
 
 // carefulWindow is the Go client's window for batches of one record.
-const carefulWindow = 192
+const carefulWindow = 240
 
 // careful is a publisher that mixes plain records, dedup ids, duplicates and conditions in one wide window.
 type careful struct {
