@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go"
@@ -100,11 +99,7 @@ func (k *kv) Putter(ctx context.Context, i int, done load.Done) (load.Putter, er
 func (k *kv) updater(ctx context.Context, i int, done load.Done) (load.Putter, error) {
 	var bucket jetstream.KeyValue
 	update := k.spec.Condition.Updater(i, k.spec.KeySize, func(key string, value []byte, version uint64) (uint64, error) {
-		next, err := bucket.Update(context.Background(), key, value, version) // the call has its own timeout
-		if e, ok := errors.AsType[*jetstream.APIError](err); ok && slices.Contains(wrongRevision, e.ErrorCode) {
-			return 0, nil
-		}
-		return next, err
+		return updateKey(bucket, key, value, version)
 	})
 	return k.caller(ctx, i, done, func(b jetstream.KeyValue, key string, value []byte) error {
 		bucket = b
@@ -112,8 +107,28 @@ func (k *kv) updater(ctx context.Context, i int, done load.Done) (load.Putter, e
 	})
 }
 
-// wrongRevision lists the codes of a failed Update. A cluster has a second one, for a key with a write in flight.
-var wrongRevision = []jetstream.ErrorCode{jetstream.JSErrCodeStreamWrongLastSequence, 10164}
+const (
+	// writeInFlight is a cluster's refusal of an Update whose key has a write in flight. It may follow the
+	// acknowledgement of that write, so it does not show that the condition has failed.
+	writeInFlight jetstream.ErrorCode = 10164
+	// updateAttempts bounds the attempts of an Update that is refused in that way.
+	updateAttempts = 1000
+)
+
+// updateKey is a [load.Update] of a bucket.
+func updateKey(bucket jetstream.KeyValue, key string, value []byte, version uint64) (uint64, error) {
+	for attempt := 1; ; attempt++ {
+		next, err := bucket.Update(context.Background(), key, value, version) // the call has its own timeout
+		refusal, refused := errors.AsType[*jetstream.APIError](err)
+		switch {
+		case refused && refusal.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence:
+			return 0, nil
+		case refused && refusal.ErrorCode == writeInFlight && attempt < updateAttempts:
+			continue
+		}
+		return next, err
+	}
+}
 
 type asyncPutter struct {
 	*asyncPublisher
