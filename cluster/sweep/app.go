@@ -76,7 +76,7 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 			return broken
 		case <-box.process.Exited():
 		}
-		code := box.process.Code()
+		code := box.process.Status().Code()
 		t.timeline.add(a.name, "exits with %d", code)
 		if code == 0 {
 			// What it has left in the background belongs to it, and keeps its taps.

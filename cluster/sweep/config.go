@@ -18,12 +18,10 @@ const (
 	maxUserHold = 5 * time.Minute
 )
 
-// Config describes a sweep. Binary, Keeper and Test are required.
+// Config describes a sweep. Binary and Test are required.
 type Config struct {
 	// Binary is the path of the margay executable.
 	Binary string
-	// Keeper holds the arguments with which Binary runs a keeper; see package keeper.
-	Keeper []string
 	// Environ is the user's environment.
 	Environ []string
 

@@ -14,8 +14,8 @@ import (
 
 	"margay.dev/cluster/internal/tap"
 	"margay.dev/cluster/sweep/kafkatap"
-	"margay.dev/cluster/sweep/keeper"
 	"margay.dev/internal/child"
+	"margay.dev/internal/keeper"
 	"margay.dev/wire/control"
 	"margay.dev/wire/session"
 	"margay.dev/wire/wait"
@@ -172,7 +172,11 @@ func (s *sandbox) suspend() (resume, reveal func()) {
 func (s *sandbox) close(ctx context.Context) {
 	grace, cancel := context.WithTimeout(ctx, exitGrace)
 	defer cancel()
-	s.process.Terminate(grace.Done())
+	s.process.ShutDown()
+	select {
+	case <-s.process.Gone():
+	case <-grace.Done():
+	}
 	s.process.Kill()
 	if s.native != nil && grace.Err() == nil {
 		// A connection that is cut instead of closed would publish its last will.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"margay.dev/cluster/internal/tap"
-	"margay.dev/cluster/sweep/keeper"
 	"margay.dev/controlplane/identity"
+	"margay.dev/internal/keeper"
 	"margay.dev/internal/tempnode"
 	"margay.dev/wire/control"
 )
@@ -281,7 +281,12 @@ func (t *trial) start(name string, argv []string, at endpoints) (*keeper.Process
 	if err != nil {
 		return nil, err
 	}
-	return keeper.Start(keeper.Command{Keeper: append([]string{t.cfg.Binary}, t.cfg.Keeper...), Argv: argv, Env: env, Log: t.logFile(name)})
+	log, err := os.OpenFile(t.logFile(name), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close() //nolint:errcheck // the keeper has its own descriptor
+	return keeper.Start(keeper.Command{Keeper: t.cfg.Binary, Argv: argv, Env: env, Stdout: log, Stderr: log})
 }
 
 // awaitStep is like await for the setup, the test or the check, and notes its end in the timeline.
@@ -300,10 +305,10 @@ func (t *trial) await(ctx context.Context, name string, p *keeper.Process, log s
 	f := &failure{}
 	select {
 	case <-p.Exited():
-		if p.Code() == 0 {
+		if p.Status().Code() == 0 {
 			return nil
 		}
-		f.reason = fmt.Sprintf("the %s exited with %d", name, p.Code())
+		f.reason = fmt.Sprintf("the %s exited with %d", name, p.Status().Code())
 	case <-time.After(limit):
 		f.reason = fmt.Sprintf("the %s did not end within %v", name, limit.Round(time.Second))
 		f.timedOut = true

@@ -132,13 +132,9 @@ func lockTellsAPausedHolder(t *testing.T, h *home) {
 }
 
 func lockTakesItsCommandAlong(t *testing.T, h *home) {
-	// A signal is passed on only after the reaper has learned of the command.
-	p := h.start("lock", "locks", "killed", "--", "sh", "-c", `trap 'echo $! started' USR1; (trap '' USR1; echo ready; exec sleep 600) & while :; do wait; done`)
-	p.await(p.out, "ready")
-	p.signal(syscall.SIGUSR1)
-	p.await(p.out, "started")
+	p, pid := h.startLocked("killed", "15s", "sleep 600 & echo $! started; wait")
 	p.signal(syscall.SIGKILL)
-	child, err := strconv.Atoi(strings.Fields(p.out.String())[1])
+	child, err := strconv.Atoi(pid)
 	if err != nil {
 		t.Fatal(err)
 	}

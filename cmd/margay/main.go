@@ -20,6 +20,7 @@ import (
 	_ "margay.dev/cmd/internal/latecollect"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/cmd/internal/work"
+	"margay.dev/internal/keeper"
 )
 
 // versionFile holds the version of this source. In a released module, the commit follows.
@@ -31,6 +32,7 @@ var versionFile string
 var version, commit string
 
 func main() {
+	keeper.Main()
 	os.Exit(run())
 }
 
@@ -57,6 +59,7 @@ func run() int {
 		Environ: func() []string { return slices.Clone(environ) },
 		Hangups: hangups,
 		Signals: work.CatchSignals,
+		Keeper:  keeper.Executable(),
 		Version: cmp.Or(version, sourceVersion), Commit: cmp.Or(commit, sourceCommit),
 		Executable: executable,
 

@@ -2,22 +2,25 @@
 
 // Package work runs a command for one message and maps its exit status to an outcome. The command
 // gets the value on standard input and the metadata in its environment. Stopping a command stops
-// its whole process group. [Command.Wrap] runs a command that has no message.
+// all its descendants. [Command.Wrap] runs a command that has no message.
 package work
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os/exec"
-	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 	"unicode/utf8"
+
+	"margay.dev/internal/keeper"
 )
 
 // RejectStatus is the exit status with which a command rejects an invalid message, so that it is
@@ -58,7 +61,7 @@ type Command struct {
 	Stderr io.Writer
 	Within time.Duration // a longer run is stopped and retried; 0 for no limit
 	Grace  time.Duration // 0 for DefaultGrace
-	Reaper *Reaper       // optional
+	Keeper string        // see [keeper.Command]
 	// Postpones enables [PostponeStatus]. Without it, that status is a failure like any other.
 	Postpones bool
 	// Capture, unless 0, puts the standard output in the result instead of Stdout. A command that succeeds
@@ -89,48 +92,51 @@ func (c *Command) Check() error {
 	return err
 }
 
-// Run runs the command with the value on standard input. If ctx ends first, its process group gets
-// SIGTERM, and SIGKILL after the grace period. It has then not succeeded, whatever its exit status.
-// Run returns an error only if the command cannot be started.
+func (c *Command) grace() time.Duration { return cmp.Or(c.Grace, DefaultGrace) }
+
+// Run runs the command with the value on standard input, and without a terminal. If ctx ends first, all its
+// processes get SIGTERM, and SIGKILL after the grace period. It has then not succeeded, whatever its exit
+// status. Run returns an error only if the command cannot be started.
 func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, error) {
-	// The kernel sends the parent-death signal when the thread that started the command exits.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
+	if ctx.Err() != nil {
+		return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil //nolint:nilerr // it is an outcome
+	}
+	stderr, passed := &tail{}, &relay{w: c.Stderr}
+	stdout, output := c.Stdout, &head{limit: c.Capture}
+	if c.Capture > 0 {
+		stdout = output
+	}
+	p, err := keeper.Start(keeper.Command{
+		Keeper: c.Keeper, Argv: c.Argv, Env: append(append([]string{}, c.Env...), env...),
+		Stdin: bytes.NewReader(value), Stdout: stdout, Stderr: io.MultiWriter(passed, stderr), WaitDelay: c.grace(),
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	began := time.Now()
 	run, cancel := ctx, context.CancelFunc(func() {})
 	if c.Within > 0 {
 		run, cancel = context.WithTimeout(ctx, c.Within)
 	}
 	defer cancel()
-	cmd := exec.CommandContext(run, c.Argv[0], c.Argv[1:]...) //nolint:gosec // running what the user names is what it is for
-	stderr, passed := &tail{}, &relay{w: c.Stderr}
-	cmd.Env = append(append([]string{}, c.Env...), env...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = bytes.NewReader(value), c.Stdout, io.MultiWriter(passed, stderr), attributes()
-	output := &head{limit: c.Capture}
-	if c.Capture > 0 {
-		cmd.Stdout = output
-	}
-	signalled := false // Wait returns only after Cancel has
-	cmd.Cancel = func() error {
+	signalled := false
+	select {
+	case <-p.Exited():
+	case <-run.Done():
 		signalled = true
-		return signalGroup(cmd.Process, syscall.SIGTERM)
 	}
-	if cmd.WaitDelay = c.Grace; cmd.WaitDelay <= 0 {
-		cmd.WaitDelay = DefaultGrace
+	// A shell that a signal has killed leaves its current program, which must not keep working during the retry.
+	if run.Err() != nil || p.Status().Signaled() {
+		c.terminate(run, p, nil)
+	} else {
+		p.Release()
 	}
-	began := time.Now()
-	if err := cmd.Start(); err != nil {
-		if ctx.Err() != nil {
-			return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil
-		}
-		return Result{}, fmt.Errorf("start %s: %w", c.Argv[0], err)
+	status := p.Status()
+	r := Result{Status: status.Code(), Ran: time.Since(began), Output: output.b}
+	if status.Signaled() {
+		r.Status = -1
 	}
-	defer c.Reaper.watch(cmd.Process.Pid)()
-	_ = cmd.Wait() // ProcessState has the result; WaitDelay bounds the wait for a child that holds the output open
-	if run.Err() != nil {
-		_ = signalGroup(cmd.Process, syscall.SIGKILL) // any remaining children
-	}
-	r := Result{Status: cmd.ProcessState.ExitCode(), Ran: time.Since(began), Output: output.b}
-	r.ClosedPipe = passed.closed || (r.Status != 0 && hasNoReader(cmd.Stdout))
+	r.ClosedPipe = passed.closed || (r.Status != 0 && hasNoReader(stdout))
 	_, isError := c.Errors[r.Status]
 	succeeded := r.Status == 0 && !signalled // many programs abandon their work at SIGTERM, and exit with 0
 	switch {
@@ -145,14 +151,14 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	case run.Err() != nil:
 		r.Outcome, r.Reason = Retry, fmt.Sprintf("the command did not finish within %v", c.Within)
 	case isError:
-		r.Outcome, r.Reason = Errored, cmd.ProcessState.String()
+		r.Outcome, r.Reason = Errored, status.String()
 		r.ErrorType, r.ErrorMessage = c.Errors.reply(r.Status, stderr.last())
 	case r.Status == PostponeStatus && c.Postpones:
-		r.Outcome, r.Reason = Postponed, cmd.ProcessState.String()
+		r.Outcome, r.Reason = Postponed, status.String()
 	case r.Status == RejectStatus:
-		r.Outcome, r.Reason = Rejected, cmd.ProcessState.String()
+		r.Outcome, r.Reason = Rejected, status.String()
 	default:
-		r.Outcome, r.Reason = Retry, cmd.ProcessState.String()
+		r.Outcome, r.Reason = Retry, status.String()
 	}
 	if last := stderr.last(); last != "" {
 		r.Reason += ": " + truncate(last, maxReason)
@@ -163,7 +169,11 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 // Found returns false if an error of [Command.Run] means that the program does not exist or is not
 // executable. Every later message would then fail too.
 func Found(err error) bool {
-	return !errors.Is(err, exec.ErrNotFound) && !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.EACCES)
+	lasting := []error{
+		exec.ErrNotFound, syscall.ENOENT, syscall.ENOTDIR, syscall.ELOOP, // it does not exist
+		syscall.EACCES, syscall.EPERM, syscall.EISDIR, syscall.ENOEXEC, // it is not executable
+	}
+	return !slices.ContainsFunc(lasting, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // relay passes writes on, and discards them if w is a closed pipe, so that the command can finish.

@@ -13,10 +13,16 @@ import (
 	"time"
 
 	"margay.dev/cmd/internal/work"
+	"margay.dev/internal/keeper"
 )
 
+func TestMain(m *testing.M) {
+	keeper.Main()
+	os.Exit(m.Run())
+}
+
 func shell(script string, out, errs *bytes.Buffer) *work.Command {
-	return &work.Command{Argv: []string{"sh", "-c", script}, Env: os.Environ(), Stdout: out, Stderr: errs, Grace: time.Minute}
+	return &work.Command{Argv: []string{"sh", "-c", script}, Env: os.Environ(), Stdout: out, Stderr: errs, Grace: time.Minute, Keeper: keeper.Executable()}
 }
 
 func TestExitStatusDecidesTheOutcome(t *testing.T) {
@@ -89,7 +95,8 @@ func TestCancelledCommandIsStopped(t *testing.T) {
 			_, _ = r.Read(make([]byte, 1))
 			cancel()
 		}()
-		c := &work.Command{Argv: []string{"sh", "-c", script}, Env: os.Environ(), Stdout: w, Stderr: &bytes.Buffer{}, Grace: time.Minute}
+		c := shell(script, nil, &bytes.Buffer{})
+		c.Stdout = w
 		if got, err := c.Run(ctx, nil, nil); err != nil || got.Outcome != work.Stopped {
 			t.Errorf("%s: %+v, %v", script, got, err)
 		}

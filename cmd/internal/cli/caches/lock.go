@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
@@ -45,16 +44,18 @@ holder. The store that the command writes to should reject a lower one than it h
 
 The exit status is the command's, or 128 plus the signal that killed it, except:
 
-  1  the lock was lost: the command's process group got SIGTERM, and SIGKILL a tenth of --ttl later
+  1  the lock was lost: the command and its descendants got SIGTERM, and SIGKILL a tenth of --ttl later
   4  with --no-wait: the key is held, and the command did not run
 
 Other failures have their usual codes. --timeout limits the connecting, and with --no-wait also the
 attempt. Without --no-wait, the wait has no limit and lasts through outages.
 
 SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on, and the lock is held until the
-command has ended. If a signal kills the command, the lock is held for the rest of its process group,
-which gets SIGKILL after --ttl. If margay is killed, so is that group. The command inherits standard
-input, output and error. It cannot read from a terminal, and Ctrl-Z has no effect.
+command has ended. If a signal kills the command, the lock is held for its descendants, which get
+SIGKILL after --ttl. If margay is killed, so are they all.
+
+As under flock, the command has margay's input, output and terminal, and a script without #! runs in
+/bin/sh. Ctrl-Z stops the command and the renewals, so the lock may be lost.
 
 The cache must be on disk, with --fsync always and --ack quorum, which are the defaults.`,
 		Example: `  margay lock locks backup --no-wait -- ./backup
@@ -74,7 +75,11 @@ The cache must be on disk, with --fsync always and --ack quorum, which are the d
 			if args[1] == "" {
 				return exit.Misuse("the key is empty")
 			}
-			return a.lock(cmd.Context(), args[0], args[1], args[2:], &f)
+			err := a.lock(cmd.Context(), args[0], args[1], args[2:], &f)
+			if status, failed := errors.AsType[exit.StatusError](err); failed && a.Process.Signals != nil {
+				work.RepeatInterrupt(int(status)) // only now, when the lock is released
+			}
+			return err
 		},
 	}
 	cmd.Flags().Var(&f.ttl, "ttl", "how long a crashed holder keeps the lock: at least 2s")
@@ -85,6 +90,7 @@ The cache must be on disk, with --fsync always and --ack quorum, which are the d
 func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *lockFlags) error {
 	// A tenth of the TTL is the client's margin, so SIGKILL still precedes the key's expiry.
 	c := &work.Command{Argv: argv, Grace: time.Duration(f.ttl) / 10, Stdout: a.Streams.Out, Stderr: a.Streams.Err}
+	c.Keeper = a.Process.Keeper
 	if a.Process.Environ != nil {
 		c.Env = a.Process.Environ()
 	}
@@ -96,10 +102,6 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 		return err
 	}
 	defer k.c.Close()
-	if c.Reaper, err = work.StartReaper(ctx); err != nil {
-		a.Warn("warning: the command's child processes will keep running if margay is killed: %v", err)
-	}
-	defer c.Reaper.Close()
 
 	options := []client.LockOption{client.LockTTL(time.Duration(f.ttl))}
 	waiting := ctx
@@ -140,11 +142,7 @@ func (a *app) catchSignals() (signals <-chan os.Signal, stop func()) {
 
 // wrap runs the command, and returns an [exit.StatusError] if it fails.
 func (a *app) wrap(ctx context.Context, c *work.Command, signals <-chan os.Signal, linger time.Duration) error {
-	var stdin io.Reader
-	if !a.Streams.InTerminal { // in its own process group, a read of the terminal would stop the command
-		stdin = a.Streams.In
-	}
-	status, err := c.Wrap(ctx, stdin, signals, linger)
+	status, err := c.Wrap(ctx, a.Streams.In, signals, linger)
 	switch {
 	case err != nil:
 		return &exit.Error{Err: err, Code: exit.Usage, Data: commandNotRun}

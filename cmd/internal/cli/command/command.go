@@ -29,6 +29,8 @@ type Process struct {
 	// Signals starts delivering the signals that a wrapper passes on to its child. They then no longer end or
 	// stop the process. If nil, there are none.
 	Signals func() (signals <-chan os.Signal, stop func())
+	// Keeper is the program below which a user's commands run; see package keeper. It may be empty.
+	Keeper string
 	// SurviveClosedPipes makes a write to a closed standard output or error fail, instead of killing the process.
 	// It may be nil.
 	SurviveClosedPipes func()

@@ -73,13 +73,15 @@ MARGAY_HEADER_NAME for each header. Binary values are base64-encoded and marked 
 the suffix _ENCODING.
 
 The worker extends its claim on the message until the command exits or reaches --run-timeout. If the
-claim is lost, for example in a long network outage, the command is terminated because another
-worker may have the message. A command that the worker has terminated never acknowledges its message,
-even if it exits with 0. If the broker restarts, the worker reconnects and reports it on standard error.
+claim is lost, for example in a long network outage, the command and its descendants are terminated,
+because another worker may have the message. A command that the worker has terminated never
+acknowledges its message, even if it exits with 0. If the broker restarts, the worker reconnects and
+reports it on standard error.
 
 On an interrupt, the worker stops taking messages and waits up to --drain for running commands. It
 then terminates them and releases their messages. A second signal exits immediately. If the worker
-dies, the process groups of its running commands are killed.
+dies, its running commands are killed with their descendants. Ctrl-Z stops them with the worker.
+They have no terminal, so a prompt for a password fails. A script without #! runs in /bin/sh.
 
 The command inherits standard output and standard error. With --output json, standard output has one
 result object per message instead, and the command's output goes to standard error. If output is lost
@@ -139,6 +141,7 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
 
 func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlags) error {
 	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
+	c.Keeper = a.Process.Keeper
 	if a.Process.Environ != nil {
 		c.Env = work.Without(a.Process.Environ())
 	}
@@ -157,10 +160,6 @@ func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlag
 		return err
 	}
 	defer q.c.Close()
-	if c.Reaper, err = work.StartReaper(ctx); err != nil {
-		a.Warn("warning: the command's child processes will keep running if this worker is killed: %v", err)
-	}
-	defer c.Reaper.Close()
 	// SIGPIPE would kill the running commands, and cost their messages an attempt.
 	if survive := a.Process.SurviveClosedPipes; survive != nil {
 		survive()

@@ -75,7 +75,7 @@ leader:LOG/SHARD stands for the broker that leads a shard. No fault needs root.`
 	}
 	cmd.AddCommand(c.linkCommands()...)
 	cmd.AddCommand(c.faultCommands()...)
-	cmd.AddCommand(c.upCommand(), a.chaosCommand(), a.sweepCommand(), a.keepCommand(), partition, supervise,
+	cmd.AddCommand(c.upCommand(), a.chaosCommand(), a.sweepCommand(), partition, supervise,
 		c.command("add", "Start one more broker and wait until it has registered", cobra.NoArgs, c.add, "", "--dir ./trial"),
 		c.command("failover", "Promote the Postgres standby; the two servers exchange their names", cobra.NoArgs, c.act, "", "--dir ./trial"),
 		c.command("heal", "Remove all partitions and other faults of the network, disks and clocks", cobra.NoArgs, c.act, "", "--dir ./trial"),

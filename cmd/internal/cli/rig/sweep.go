@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cluster/sweep"
-	"margay.dev/cluster/sweep/keeper"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/junit"
@@ -50,7 +49,7 @@ See docs/guide/testing.md.`,
 			if !cmd.Flag("seed").Changed {
 				cfg.Seed = rand.Uint64N(1e6)
 			}
-			cfg.Binary, cfg.Keeper = child.Self(a.Process.Executable), []string{"cluster", "keep", "--"}
+			cfg.Binary = child.Self(a.Process.Executable)
 			cfg.Test, cfg.Environ = args, a.environ()
 			cfg.Duration = time.Duration(minutes * float64(time.Minute))
 			if err := cfg.Validate(); err != nil {
@@ -79,20 +78,6 @@ See docs/guide/testing.md.`,
 	flags.StringVar(&cfg.Dir, "dir", "", "new directory for the data and logs of failed trials (default: a temporary one)")
 	flags.StringVar(&junitFile, "junit", "", junitUsage)
 	return cmd
-}
-
-// keepCommand returns the command that runs each of a sweep's programs.
-func (a *app) keepCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "keep -- CMD...",
-		Short:   "Run a command, and kill all its processes when the input ends; used by sweep",
-		Example: "  margay cluster keep -- ./worker\n  margay cluster keep -- sh -c ./test.sh",
-		Hidden:  true,
-		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return keeper.Keep(cmd.Context(), args, a.environ(), a.Streams.In)
-		},
-	}
 }
 
 // environ returns the environment with which the user has started this process.

@@ -13,8 +13,8 @@ import (
 // HasDialed reports whether one of the processes holds the TCP connection from one local port to another.
 func (p *Process) HasDialed(from, to int) bool {
 	sockets := socketsBetween(from, to)
-	for _, pid := range descendants(p.keeper) {
-		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
+	for _, member := range descendants(processes(), func(row process) bool { return row.parent == p.child.Pid }) {
+		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", member.pid)) // the pattern is valid
 		for _, descriptor := range descriptors {
 			if target, _ := os.Readlink(descriptor); slices.Contains(sockets, target) {
 				return true

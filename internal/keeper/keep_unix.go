@@ -1,0 +1,268 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build unix
+
+package keeper
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// This file is the keeper's process.
+
+const (
+	// pollInterval is how often a keeper looks for what no signal tells it, such as its caller's stop.
+	pollInterval = 200 * time.Millisecond
+	// The first and the longest time between two rounds of kills. A process may fork while a round runs.
+	minKillInterval, maxKillInterval = 5 * time.Millisecond, time.Second
+	// keyboardDelay is how much later than its caller a keeper may notice a signal from the terminal.
+	keyboardDelay = 250 * time.Millisecond
+	// forwardingTime is how long a process has to end after a SIGTERM that its parent may have forwarded.
+	forwardingTime = 5 * time.Second
+)
+
+// Main runs the keeper and exits, if [Start] has started this process as one. Otherwise it returns at once.
+// Call it first, before the program handles any signal.
+func Main() {
+	if len(os.Args) < 5 || os.Args[1] != keeperFlag {
+		return
+	}
+	fd, err := strconv.Atoi(os.Args[2])
+	if err != nil {
+		return
+	}
+	syscall.CloseOnExec(fd)
+	syscall.CloseOnExec(fd + 1)
+	k := &keeper{caller: os.Getppid(), reports: os.NewFile(uintptr(fd+1), "reports")}
+	k.run(os.Args[3], os.Args[4:], os.NewFile(uintptr(fd), "requests"))
+	os.Exit(0)
+}
+
+// keeper is the state of the keeper's process. Only its main goroutine uses it.
+type keeper struct {
+	*tree
+	caller        int // the caller's process id
+	callerStopped bool
+	reports       io.Writer
+	keyboard      map[syscall.Signal]chan os.Signal // the terminal's signals that have reached the keeper
+	unforwarded   []process                         // the processes whose parents are to forward SIGTERM
+	forwardingEnd <-chan time.Time
+}
+
+func (k *keeper) report(kind reportKind, value uint32) {
+	_ = binary.Write(k.reports, binary.NativeEndian, report{kind, value}) // the caller may have gone
+}
+
+// run starts the command, and returns once it has ended with its descendants, or is released.
+func (k *keeper) run(path string, argv []string, requests io.Reader) {
+	// The caller has detached the keeper, unless the command is to share its terminal.
+	ownsGroup := syscall.Getpgrp() == os.Getpid()
+	// The keeper must outlive the command, whatever their group gets.
+	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	runtime.LockOSThread() // the parent-death signal is tied to the starting thread
+	adoptOrphans()
+	leader, err := spawn(path, argv, commandAttributes(ownsGroup))
+	if err != nil {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		k.report(reportNotStarted, uint32(errno))
+		return
+	}
+	k.tree = newTree(leader, ownsGroup)
+	if !ownsGroup { // only now, because an earlier signal has missed the command
+		k.keyboard = map[syscall.Signal]chan os.Signal{syscall.SIGINT: catch(syscall.SIGINT), syscall.SIGQUIT: catch(syscall.SIGQUIT)}
+	}
+	k.report(reportStarted, uint32(leader))
+
+	// Neither goroutine can be interrupted, and both end with the process.
+	received, exits := make(chan request), make(chan syscall.WaitStatus)
+	go readRequests(requests, received)
+	go reap(leader, exits)
+	k.loop(received, exits)
+}
+
+func (k *keeper) loop(requests <-chan request, exits <-chan syscall.WaitStatus) {
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
+	var nextKill <-chan time.Time
+	killInterval := minKillInterval
+	// If the keeper adopts orphans, its last child is the last descendant.
+	for exits != nil || (!adoptsOrphans && len(k.members()) > 0) {
+		select {
+		case status, ok := <-exits:
+			if ok {
+				k.report(reportExited, uint32(status))
+			} else {
+				exits = nil
+			}
+		case r := <-requests:
+			if r == requestKill { // without followCaller, so that a stopped process does not run again
+				nextKill = time.After(0)
+				poll.Stop()
+			} else {
+				k.followCaller()
+			}
+			if r == requestRelease {
+				return
+			}
+			k.serve(r)
+			k.report(reportServed, 0)
+		case <-poll.C:
+			k.followCaller()
+		case <-k.forwardingEnd:
+			// The id of a process that has ended may be another's by now.
+			signalEach(k.where(func(p process) bool { return slices.ContainsFunc(k.unforwarded, p.is) }), syscall.SIGTERM)
+		case <-nextKill:
+			k.signal(k.members(), syscall.SIGKILL)
+			nextKill = time.After(killInterval)
+			killInterval = min(2*killInterval, maxKillInterval)
+		}
+	}
+}
+
+// serve sends the signals of a request.
+func (k *keeper) serve(r request) {
+	switch r {
+	case requestKill, requestRelease: // the loop serves them
+	case requestTerminate:
+		k.wake(k.members(), syscall.SIGTERM)
+	case requestTerminateOrphans:
+		k.wake(slices.DeleteFunc(k.orphans(), k.inCommandsGroup), syscall.SIGTERM)
+	case requestShutDown:
+		k.shutDown()
+	case requestStop:
+		k.stop()
+	case requestContinue:
+		k.signal(k.members(), syscall.SIGCONT)
+	default:
+		k.pass(syscall.Signal(r))
+	}
+}
+
+// followCaller stops the command's processes if the caller has been stopped, and continues them with it.
+func (k *keeper) followCaller() {
+	caller, _ := findProcess(k.caller) // if it has ended, so have the requests
+	switch {
+	case caller.stopped == k.callerStopped:
+	case caller.stopped:
+		k.stop()
+	case caller.pid == 0:
+		return
+	default:
+		k.signal(k.members(), syscall.SIGCONT)
+	}
+	k.callerStopped = caller.stopped
+}
+
+// pass sends a signal to the command's process group, unless the terminal has done so. Many programs take a
+// second Ctrl-C as the order to exit at once.
+func (k *keeper) pass(s syscall.Signal) {
+	typed := k.wasTyped(s)
+	group := k.where(k.inCommandsGroup)
+	k.signal(slices.DeleteFunc(slices.Clone(group), func(p process) bool { return typed && p.group == k.group }), s)
+	k.signal(group, syscall.SIGCONT)
+}
+
+// wasTyped reports whether a signal that the caller has received has reached the keeper, and so their whole
+// group. Go does not reveal a signal's sender.
+func (k *keeper) wasTyped(s syscall.Signal) bool {
+	if k.keyboard[s] == nil {
+		return false
+	}
+	select {
+	case <-k.keyboard[s]:
+		return true
+	case <-time.After(keyboardDelay):
+		return false
+	}
+}
+
+// shutDown sends SIGTERM to the command's processes, but not to those that an orderly shutdown starts.
+//
+// Many programs take a second SIGTERM as the order to exit at once, and a parent that handles the signal, such as
+// npm, usually forwards it. So if a process and its parent both handle it, the keeper's own comes later.
+func (k *keeper) shutDown() {
+	members := k.members()
+	var now []process
+	for _, p := range members {
+		if p.parent != os.Getpid() && handlesTermination(p.parent) && handlesTermination(p.pid) {
+			k.unforwarded = append(k.unforwarded, p)
+		} else {
+			now = append(now, p)
+		}
+	}
+	signalEach(now, syscall.SIGTERM)
+	k.signal(members, syscall.SIGCONT)
+	k.forwardingEnd = time.After(forwardingTime)
+}
+
+// catch handles signals, except those that are ignored, as under nohup. A child inherits only the latter.
+func catch(signals ...os.Signal) chan os.Signal {
+	caught := make(chan os.Signal, 1)
+	for _, s := range signals {
+		if !signal.Ignored(s) {
+			signal.Notify(caught, s)
+		}
+	}
+	return caught
+}
+
+// spawn starts a program. Like execvp, it gives a script without #! to the shell.
+func spawn(path string, argv []string, attributes *syscall.SysProcAttr) (pid int, err error) {
+	attr := &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attributes}
+	pid, err = syscall.ForkExec(path, argv, attr)
+	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
+		const shell = "/bin/sh"
+		return syscall.ForkExec(shell, append([]string{shell, path}, argv[1:]...), attr)
+	}
+	return pid, err
+}
+
+// isText tells a script from a program for another system, as shells do: its first line has no zero byte.
+func isText(path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer closeAll(file)
+	const sample = 128
+	start, err := io.ReadAll(io.LimitReader(file, sample))
+	line, _, _ := bytes.Cut(start, []byte("\n"))
+	return err == nil && !slices.Contains(line, 0)
+}
+
+// readRequests delivers the caller's requests. If the caller dies, the last one is to kill.
+func readRequests(from io.Reader, to chan<- request) {
+	for r := make([]byte, 1); ; {
+		if _, err := io.ReadFull(from, r); err != nil {
+			to <- requestKill
+			return
+		}
+		to <- request(r[0])
+	}
+}
+
+// reap waits for all children, and delivers the status of the leader. It closes exits when no child is left.
+func reap(leader int, exits chan<- syscall.WaitStatus) {
+	defer close(exits)
+	for {
+		var status syscall.WaitStatus
+		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		if errors.Is(err, syscall.ECHILD) {
+			return
+		}
+		if pid == leader {
+			exits <- status
+			leader = 0 // a descendant may get its id
+		}
+	}
+}

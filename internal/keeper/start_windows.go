@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package keeper
+
+import "syscall"
+
+// Main returns at once, because Windows has no keeper.
+func Main() {}
+
+// Executable returns "", because Windows has no keeper.
+func Executable() string { return "" }
+
+// HasTerminal returns false, because a console has no foreground process group.
+func HasTerminal() bool { return false }
+
+func detached() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
+}
+
+func (p *Process) startKept(c *Command, path string) error { return p.startAlone(c, path) }
