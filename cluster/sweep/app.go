@@ -21,6 +21,9 @@ const (
 	// The exit codes of a shell that cannot run a command.
 	codeNotExecutable = 126
 	codeNotFound      = 127
+
+	// notePrefix begins the sweep's own lines in a command's log.
+	notePrefix = "[sweep] "
 )
 
 // app keeps one --app running, as a supervisor would.
@@ -28,7 +31,10 @@ type app struct {
 	name  string
 	stop  chan context.Context // receives the context that bounds the shutdown
 	ended chan struct{}
-	err   error // why the application could not be started; set before ended is closed
+
+	// These are complete once ended is closed.
+	err   error // why the application could not be started
+	exits []Exit
 }
 
 func appName(index int) string { return "app" + strconv.Itoa(index+1) }
@@ -67,6 +73,11 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 		}
 		select {
 		case ctx := <-a.stop:
+			select {
+			case <-box.process.Exited():
+				t.recordExit(a, box)
+			default:
+			}
 			t.timeline.add(a.name, "gets SIGTERM")
 			box.close(ctx)
 			t.timeline.add(a.name, "has stopped")
@@ -76,8 +87,7 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 			return broken
 		case <-box.process.Exited():
 		}
-		code := box.process.Status().Code()
-		t.timeline.add(a.name, "exits with %d", code)
+		code := t.recordExit(a, box)
 		if code == 0 {
 			// What it has left in the background belongs to it, and keeps its taps.
 			box.watch.finish()
@@ -85,7 +95,7 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 			return nil
 		}
 		starting = t.injector.beBusy()
-		crashed := box.watch.end()
+		box.watch.end()
 		box.kill()
 		box.closeTaps()
 		connected = connected || box.watch.hasConnected()
@@ -99,16 +109,26 @@ func (t *trial) supervise(a *app, command string, starting func()) error {
 			return broken
 		}
 		note(t.logFile(a.name), fmt.Sprintf("exited with %d, and is restarted", code))
-		if !crashed {
+		if !box.watch.hasCrashed() {
 			wait.Sleep(t.injector.ctx, restartDelay)
 		}
 	}
 }
 
+// recordExit records the exit of one run of an application, and returns its code.
+func (t *trial) recordExit(a *app, box *sandbox) (code int) {
+	code = box.process.Status().Code()
+	t.timeline.add(a.name, "exits with %d", code)
+	if !box.watch.hasCrashed() {
+		a.noteExit(code, t.logFile(a.name))
+	}
+	return code
+}
+
 // note appends a line of the sweep's own to a command's log.
 func note(path, text string) {
 	if log, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0); err == nil {
-		_, _ = fmt.Fprintf(log, "[sweep] %s\n", text) // it only adds detail
+		_, _ = fmt.Fprintln(log, notePrefix+text) // it only adds detail
 		_ = log.Close()
 	}
 }

@@ -28,8 +28,9 @@ func (p *profile) faults(selected selection) (all []fault) {
 }
 
 // firstPass returns a fault for each operation, usually at its second or only occurrence. The first often
-// takes a path of its own, and finds no earlier state to damage.
+// takes a path of its own, and finds no earlier state to damage. Further occurrences of the repeating operations follow.
 func (p *profile) firstPass(selected selection) (pass []fault) {
+	var further []fault
 	shards := map[fault]int{}
 	for _, f := range p.faults(selected) {
 		// A log may have many shards. A pause stops all of them, and a delay needs only another to overtake it.
@@ -39,43 +40,49 @@ func (p *profile) firstPass(selected selection) (pass []fault) {
 		if f.action == pause && shards[log] > 1 || shards[log] > firstPassShards {
 			continue
 		}
-		f.occurrence = p.work.prefer(f.operation, min(2, p.counts[f.operation]))
+		occurrences := p.work.choose(f.operation, min(2, p.counts[f.operation]))
 		if f.action == delay && f.Kind == tap.Deliver {
 			// The shard's later deliveries wait too, so other shards can overtake all of its records.
-			f.occurrence = 1
+			occurrences[0] = 1
 		}
+		f.occurrence = occurrences[0]
 		pass = append(pass, f)
+		for _, f.occurrence = range occurrences[1:] {
+			if f.occurrence != occurrences[0] {
+				further = append(further, f)
+			}
+		}
 	}
-	return pass
+	return append(pass, further...)
 }
 
 // laterPasses yields the faults that tried does not hold, in passes with one occurrence of each operation.
 // Those during work come first, and otherwise the first and the last precede the others. If the selection permits,
-// each pass adds a crash at a random time for each program, and the sequence never ends.
+// each pass adds a crash at a random time for each program. No fault is yielded twice.
 func (p *profile) laterPasses(rng *rand.Rand, selected selection, programs []int, tried map[fault]bool) iter.Seq[fault] {
-	all := p.faults(selected)
-	if !selected.includes(fault{action: crash}) {
-		programs = nil
+	var queues [][]fault // each gives a pass one fault
+	if selected.includes(fault{action: crash}) {
+		for _, program := range programs {
+			queues = append(queues, p.timedCrashes(rng, program))
+		}
 	}
-	left := make([][]int, len(all))
-	for i, f := range all {
-		left[i] = drawOrder(rng, min(p.counts[f.operation], maxOccurrences))
-		p.work.sortFirst(f.operation, left[i])
+	for _, f := range p.faults(selected) {
+		occurrences := drawOrder(rng, min(p.counts[f.operation], maxOccurrences))
+		p.work.sortFirst(f.operation, occurrences)
+		var queue []fault
+		for _, f.occurrence = range occurrences {
+			if !tried[f] {
+				queue = append(queue, f)
+			}
+		}
+		queues = append(queues, queue)
 	}
 	return func(yield func(fault) bool) {
-		for {
+		for round := 0; ; round++ {
 			var pass []fault
-			for _, program := range programs {
-				at := time.Duration(rng.Int64N(int64(p.workTime) + 1)).Round(time.Millisecond)
-				pass = append(pass, fault{action: crash, operation: operation{program: program}, at: at})
-			}
-			for i, f := range all {
-				for len(left[i]) > 0 {
-					f.occurrence, left[i] = left[i][0], left[i][1:]
-					if !tried[f] {
-						pass = append(pass, f)
-						break
-					}
+			for _, queue := range queues {
+				if round < len(queue) {
+					pass = append(pass, queue[round])
 				}
 			}
 			if len(pass) == 0 {
@@ -88,6 +95,16 @@ func (p *profile) laterPasses(rng *rand.Rand, selected selection, programs []int
 			}
 		}
 	}
+}
+
+// timedCrashes returns a program's crashes at distinct times, in random order. They span the whole test,
+// because work that comes from elsewhere shows in no operation.
+func (p *profile) timedCrashes(rng *rand.Rand, program int) (crashes []fault) {
+	steps := rng.Perm(int(max(p.workTime, p.testTime)/crashStep) + 1)
+	for _, step := range steps[:min(len(steps), maxOccurrences)] {
+		crashes = append(crashes, fault{action: crash, operation: operation{program: program}, at: time.Duration(step) * crashStep})
+	}
+	return crashes
 }
 
 // drawOrder returns the numbers from 1 to n: the first, the last, and the others at random.

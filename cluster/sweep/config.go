@@ -119,6 +119,11 @@ func (c *Config) programs() (first []int) {
 	return first
 }
 
+// describeApp names an application in a message.
+func (c *Config) describeApp(program int) string {
+	return fmt.Sprintf("%s (%.60s)", appName(program), c.Apps[program])
+}
+
 // Arguments returns the arguments of margay that repeat the sweep, or only the named faults.
 func (c *Config) Arguments(at ...string) []string {
 	args := []string{"cluster", "sweep"}

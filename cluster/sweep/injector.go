@@ -96,7 +96,7 @@ func (in *injector) beginTest() time.Time {
 			in.seen.early[o.program] = true
 		}
 		if len(o.readers) > 0 {
-			in.seen.earlyReaders[o.program] = true
+			in.seen.earlyReaders[o.program]++
 		}
 	}
 	if in.fault.timed() && in.ctx.Err() == nil {
@@ -110,6 +110,7 @@ func (in *injector) endTest(took time.Duration) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.seen.testTime = took
+	in.seen.work.tested = true
 }
 
 // crashOnTime kills the process of the fault's program that has worked last.

@@ -65,11 +65,17 @@ func (o *observer) finish() {
 	o.finished = true
 }
 
-// end notes that the command has failed, and reports whether the fault has killed it.
-func (o *observer) end() (crashed bool) {
+// end notes that the command has failed.
+func (o *observer) end() {
 	o.in.mu.Lock()
 	defer o.in.mu.Unlock()
 	o.in.observers = slices.DeleteFunc(o.in.observers, func(other *observer) bool { return other == o })
+}
+
+// hasCrashed reports whether the fault has killed the command.
+func (o *observer) hasCrashed() bool {
+	o.in.mu.Lock()
+	defer o.in.mu.Unlock()
 	return o.crashed
 }
 
@@ -95,7 +101,8 @@ func (o *observer) starting() bool {
 		return false
 	case o.began.IsZero():
 		return true
-	case known != nil && known.earlyReaders[o.program]:
+	case known != nil && o.in.countReaders(o.program) < known.earlyReaders[o.program]:
+		// Not every process of a program reads: only a lock's waiters watch its key.
 		return waited < known.startLimit()
 	case !o.connected.IsZero():
 		return time.Since(o.connected) < quiet // it may be one that never reads
@@ -105,6 +112,16 @@ func (o *observer) starting() bool {
 		return waited < known.startLimit()
 	}
 	return waited < lazyConnectLimit
+}
+
+// countReaders returns how many of a program's processes have begun to read. The caller holds the mutex.
+func (in *injector) countReaders(program int) (n int) {
+	for _, o := range in.observers {
+		if o.program == program && len(o.readers) > 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // timeToStart returns how long the command took to read, or else to connect. The caller holds the mutex.

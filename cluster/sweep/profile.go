@@ -20,6 +20,10 @@ const (
 	ttlMargin = time.Second
 	// firstPassShards is the number of a log's shards whose deliveries the first pass delays.
 	firstPassShards = 2
+	// firstPassPoints is the number of occurrences during the test at which the first pass hits a repeating operation.
+	firstPassPoints = 3
+	// crashStep is the least distance between two crashes at a time.
+	crashStep = 10 * time.Millisecond
 	// maxOccurrences bounds the occurrences of one operation that a sweep draws from.
 	maxOccurrences = 10_000
 )
@@ -35,8 +39,8 @@ type profile struct {
 	leaseTTL time.Duration
 	// early holds the programs that connected before the test began.
 	early map[int]bool
-	// earlyReaders holds those of them that also began to read by then.
-	earlyReaders map[int]bool
+	// earlyReaders counts each program's processes that also began to read by then.
+	earlyReaders map[int]int
 	// connected holds the programs that connected at any time.
 	connected map[int]bool
 	// beginnings is where the Kafka groups began to read.
@@ -56,7 +60,7 @@ type profile struct {
 func newProfile() *profile {
 	return &profile{
 		counts: map[operation]int{}, suited: map[fault]bool{}, ttls: map[string]time.Duration{},
-		early: map[int]bool{}, earlyReaders: map[int]bool{}, connected: map[int]bool{},
+		early: map[int]bool{}, earlyReaders: map[int]int{}, connected: map[int]bool{},
 		readers: map[tap.Reader]bool{}, abandoned: map[tap.Reader]bool{},
 		work: newWorkLog(), beginnings: kafkatap.NewBeginnings(),
 	}

@@ -109,13 +109,59 @@ func TestRenewalsDuringWorkComeFirst(t *testing.T) {
 	renew(10)
 
 	selected := selection{hasApps: true, actions: []action{pause}, operations: []operationPattern{{kind: tap.Put}}}
-	first := p.firstPass(selected)[0]
-	order := []int{first.occurrence}
-	for f := range p.laterPasses(rand.New(rand.NewPCG(1, 1)), selected, nil, map[fault]bool{first: true}) {
+	var order []int
+	tried := map[fault]bool{}
+	for _, f := range p.firstPass(selected) {
+		order, tried[f] = append(order, f.occurrence), true
+	}
+	for f := range p.laterPasses(rand.New(rand.NewPCG(1, 1)), selected, nil, tried) {
 		order = append(order, f.occurrence)
 	}
 	if len(order) != 23 || order[0] != 12 || min(order[1], order[2]) != 11 || max(order[1], order[2]) != 13 {
 		t.Errorf("got the occurrences %v, want 12, then 11 and 13, and then the 20 idle ones", order)
+	}
+}
+
+func TestRepeatingOperationIsHitThroughoutTheTest(t *testing.T) {
+	put := tap.Point{After: true, Kind: tap.Put, Log: "locks", Shard: tap.AnyShard}
+	for name, e := range map[string]tap.Event{"renewal": {Point: put, TTLs: []time.Duration{time.Second}}, "heartbeat": {Point: put}} {
+		in := newInjector(t.Context(), plan{}, 0, nil)
+		repeat := func(times int) {
+			for range times {
+				in.seen.add(0, e)
+			}
+		}
+		repeat(10)
+		in.beginTest()
+		repeat(30)
+		in.endTest(time.Minute)
+		repeat(100)
+		in.disarm()
+		var thirds [3]int
+		for _, f := range in.seen.firstPass(selection{hasApps: true, actions: []action{pause}}) {
+			if f.occurrence > 10 && f.occurrence <= 40 {
+				thirds[(f.occurrence-11)/10]++
+			}
+		}
+		if thirds != [3]int{1, 1, 1} {
+			t.Errorf("%s: the thirds of the test get %v faults, want one each", name, thirds)
+		}
+	}
+}
+
+func TestCrashesSpanTheTestAndNeverRepeat(t *testing.T) {
+	p := newProfile()
+	p.testTime = time.Second // no operation has shown any work
+	tried := map[fault]bool{}
+	var latest time.Duration
+	for f := range p.laterPasses(rand.New(rand.NewPCG(1, 1)), selection{hasApps: true}, []int{0}, nil) {
+		if tried[f] {
+			t.Fatalf("%v runs twice", f)
+		}
+		tried[f], latest = true, max(latest, f.at)
+	}
+	if latest != p.testTime {
+		t.Errorf("the latest crash is at %v, want %v", latest, p.testTime)
 	}
 }
 

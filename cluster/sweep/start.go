@@ -83,13 +83,21 @@ func (in *injector) noteReady(took time.Duration) {
 
 // lateApps names the applications that the first trial's test did not wait for, as the end of an error message.
 func lateApps(cfg *Config, seen *profile) (text string) {
+	if !seen.work.testing { // the test never began
+		return ""
+	}
+	var portAdvice string
 	for _, program := range cfg.programs() {
-		if !seen.early[program] {
-			text += fmt.Sprintf("; %s (%.60s) had not connected when the test began", appName(program), cfg.Apps[program])
+		switch {
+		case !seen.early[program]:
+			text += "; " + cfg.describeApp(program) + " had not connected when the test began"
+			portAdvice = ", and if its Kafka address is fixed, --kafka-port"
+		case seen.earlyReaders[program] == 0:
+			text += "; " + cfg.describeApp(program) + " had connected, but had not begun to read when the test began"
 		}
 	}
 	if text == "" {
 		return ""
 	}
-	return text + ": if it starts slowly, give --ready, and if its Kafka address is fixed, --kafka-port"
+	return text + ": if it starts slowly, give --ready" + portAdvice
 }

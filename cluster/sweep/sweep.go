@@ -66,6 +66,8 @@ type Trial struct {
 	Output string `json:"output,omitempty"`
 	// Advice names a client's setting that may prevent the failure.
 	Advice string `json:"advice,omitempty"`
+	// Exits lists the exits of the first run that the sweep has not caused.
+	Exits []Exit `json:"exits,omitempty"`
 	// Failures of the Runs have failed.
 	Runs     int     `json:"runs"`
 	Failures int     `json:"failures"`
@@ -146,21 +148,23 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 func (s *sweep) record(ctx context.Context) error {
 	s.announce(Step{})
 	result, err := s.run(ctx, plan{})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	observed := describeExits(result.exits) + lateApps(&s.cfg, result.seen)
+	switch {
 	case result.failure != nil:
 		return fmt.Errorf("without a fault, %w%s (the logs are in %s)%s",
-			result.failure, lateApps(&s.cfg, result.seen), result.dir, result.failure.quote())
+			result.failure, observed, result.dir, result.failure.quote())
 	case len(result.seen.firstPass(selection{hasApps: s.selected.hasApps})) == 0:
 		return fmt.Errorf("the first trial showed no operation to inject a fault into: "+
-			"connect with $MARGAY_CONTEXT, $CHAOS_GATEWAY or $KAFKA_BROKERS%s (the logs are in %s)", lateApps(&s.cfg, result.seen), result.dir)
+			"connect with $MARGAY_CONTEXT, $CHAOS_GATEWAY or $KAFKA_BROKERS%s (the logs are in %s)", observed, result.dir)
 	case len(result.seen.firstPass(s.selected)) == 0:
 		return fmt.Errorf("--faults and --operations select no trial: the first trial showed %s (the logs are in %s)",
 			operationNames(result.seen), result.dir)
 	}
 	s.known = result.seen
-	s.warnOfBlindSpots()
+	s.warnOfBlindSpots(result.exits)
 	return os.RemoveAll(result.dir)
 }
 
@@ -175,12 +179,20 @@ func operationNames(p *profile) string {
 }
 
 // warnOfBlindSpots reports the applications, readers and operations about which a verdict of passed says nothing.
-func (s *sweep) warnOfBlindSpots() {
+// It also reports the first trial's exits.
+func (s *sweep) warnOfBlindSpots(exits []Exit) {
 	var warnings []string
+	for _, e := range exits {
+		warnings = append(warnings, "in the first trial, "+e.String())
+	}
 	for _, program := range s.cfg.programs() {
-		if !s.known.connected[program] {
-			warnings = append(warnings, fmt.Sprintf("%s (%.60s) never connected in the first trial, so its operations get no faults; "+
-				"see --ready and --kafka-port", appName(program), s.cfg.Apps[program]))
+		switch {
+		case !s.known.connected[program]:
+			warnings = append(warnings, s.cfg.describeApp(program)+" never connected in the first trial, so its operations get no faults; "+
+				"see --ready and --kafka-port")
+		case !slices.ContainsFunc(s.known.operations, func(op operation) bool { return op.program == program }):
+			warnings = append(warnings, s.cfg.describeApp(program)+" connected, but had no operation in the first trial; "+
+				"see --ready, and give it work")
 		}
 	}
 	for r, commits := range s.known.readers {
@@ -215,10 +227,14 @@ func (s *sweep) passes(ctx context.Context, deadline time.Time) error {
 	}
 	s.planned = len(first)
 	for _, f := range first {
+		if s.tried[f] { // --at names it twice, or it has replaced an occurrence that was not reached
+			s.planned--
+			continue
+		}
 		verdict, err := s.try(ctx, f)
 		// The number of batches varies, so a later occurrence may not come again.
-		if verdict == Skipped && f.occurrence > 1 && len(s.cfg.At) == 0 {
-			f.occurrence = 1
+		f.occurrence = 1
+		if verdict == Skipped && len(s.cfg.At) == 0 && !s.tried[f] {
 			s.planned++
 			verdict, err = s.try(ctx, f)
 		}
@@ -259,7 +275,7 @@ func (s *sweep) try(ctx context.Context, f fault) (verdict string, err error) {
 	if err != nil {
 		return "", err
 	}
-	t := Trial{Fault: step.Fault, Runs: 1}
+	t := Trial{Fault: step.Fault, Runs: 1, Exits: result.exits}
 	t.Verdict, t.Reason = result.judge(s.known)
 	if result.failure != nil {
 		t.Output, t.Dir = result.failure.output, result.dir

@@ -58,8 +58,9 @@ func (f *failure) quote() string {
 type result struct {
 	dir     string
 	seen    *profile
-	reached bool     // the fault was injected
-	remedy  string   // a client's setting that would have protected it from the fault
+	reached bool   // the fault was injected
+	remedy  string // a client's setting that would have protected it from the fault
+	exits   []Exit
 	failure *failure // nil if the test and the check have passed
 }
 
@@ -142,6 +143,9 @@ func runTrial(ctx context.Context, cfg *Config, dir string, p plan) (r result, e
 		return r, fmt.Errorf("the node ended with %v%s", t.node.Wait(), tempnode.Place{Dir: dir}.LastWords())
 	}
 	r = result{dir: dir, seen: t.injector.seen, reached: t.injector.reached, remedy: t.injector.remedy}
+	for _, a := range t.apps {
+		r.exits = append(r.exits, a.exits...)
+	}
 	if errors.As(err, &r.failure) {
 		t.timeline.add(sweepActor, "FAILED: %s", r.failure.reason)
 		return r, nil

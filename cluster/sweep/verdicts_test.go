@@ -51,6 +51,8 @@ func expectTexts(t *testing.T, text string, want ...string) {
 func TestVerdictsOnKafkaApplications(t *testing.T) {
 	t.Parallel()
 	const lag = "the Kafka group g had a lag of 2 at the end, unlike in the first trial"
+	const failsTwice = `"$M" pub out x; for n in 1 2; do mkdir "$CHAOS_DIR/$n" && { echo no database; exit 1; }; done; exec sleep 600`
+	const exits = "app2 exited by itself with 1, 2 times (no database)"
 	for _, c := range []struct {
 		name, app, fault, check string
 		flags                   []string
@@ -62,6 +64,23 @@ func TestVerdictsOnKafkaApplications(t *testing.T) {
 			fault: "unknown after commit in #2", check: exactlyOnce, want: []string{"1 passed"},
 		},
 		{name: "slow start without a flag", app: "sleep 3600", check: exactlyOnce, want: []string{"app1 (sleep 3600) had not connected", "--ready"}},
+		{
+			name: "late join", app: `"$W" worker joins-late`, check: exactlyOnce,
+			want: []string{"app1 (\"$W\" worker joins-late) had connected, but had not begun to read", "--ready"},
+		},
+		{
+			name: "failing second application", app: `"$W" worker`, flags: []string{"--app", failsTwice}, fault: "crash after commit in #2",
+			want: []string{"in the first trial, " + exits, "note: " + exits, "#2\n        note: app2"},
+		},
+		{
+			name: "fault that is named twice", app: `"$W" worker`, flags: []string{"--at", "crash after commit in"},
+			fault: "crash after commit in #1", want: []string{"ok      crash after commit in #1\npassed", "1 passed"},
+		},
+		{
+			// After a timeout, the old epoch gets PRODUCER_FENCED, and its producer may ask for the next.
+			name: "refused transaction", app: `"$W" worker transacts`, fault: "refuse before commit out", check: `! cat "$CHAOS_DIR/codes"`,
+			want: []string{"codes [90 90 0]"},
+		},
 		{name: "exit after a crash", app: `"$W" worker quits-after-crash`, fault: "crash before commit in #2", want: []string{"FAILED", lag}},
 		{
 			name: "own assignment and exit after a crash", app: `"$W" worker assigns quits-after-crash`,
@@ -103,6 +122,17 @@ func TestVerdictsOnKafkaApplications(t *testing.T) {
 			expectTexts(t, string(timeline), c.timeline...)
 		})
 	}
+}
+
+// Only a pause while the test runs makes the former leader repeat a number, and no operation shows that work.
+func TestSweepFindsAnUnfencedWriteWhoseWorkItCannotSee(t *testing.T) {
+	t.Parallel()
+	const app = `"$W" worker leads`
+	cmd := sweepCommand(t, t.TempDir(), "--setup", `"$M" cache create locks`, "--app", app, "--app", app, "--hold", "6s",
+		"--check", `test -z "$(sort "$CHAOS_DIR/numbers" | uniq -d)"`, "--faults", "pause", "--operations", "put", "--minutes", "0", "--fail-fast")
+	cmd.Args[len(cmd.Args)-1] = `sleep 1; touch "$CHAOS_DIR/work"; sleep 4` // the test
+	output, _ := cmd.CombinedOutput()
+	expectTexts(t, string(output), "FAILED  pause after put locks #")
 }
 
 func TestForwardedSignalArrivesOnce(t *testing.T) {

@@ -12,12 +12,16 @@ import (
 // workLog finds the occurrences of each operation at which its program had work.
 //
 // An operation that is not periodic is work itself. A periodic one occurs during work if the test has begun, and
-// the program's next other operation is not a delivery: the program then acts without new input.
+// the program's next other operation is not a delivery: the program then acts without new input. Work that
+// comes from elsewhere, such as a database, shows in no operation. The best guess for that is the time of the test.
 type workLog struct {
-	testing bool                 // the test has begun
-	working map[operation][]int  // the occurrences during work, in ascending order
-	waiting map[int][]occurrence // each program's periodic occurrences since its last other operation
-	leases  map[string]bool      // the caches with periodic puts
+	testing   bool                 // the test has begun
+	tested    bool                 // the test has ended
+	working   map[operation][]int  // the occurrences during work, in ascending order
+	inTest    map[operation][]int  // the occurrences during the test; after a short one, also the next few
+	repeating map[operation]bool   // the periodic operations that have occurred twice with no work in between
+	waiting   map[int][]occurrence // each program's periodic occurrences since its last other operation
+	leases    map[string]bool      // the caches with periodic puts
 }
 
 // occurrence is one execution of an operation. They count from 1.
@@ -27,7 +31,10 @@ type occurrence struct {
 }
 
 func newWorkLog() workLog {
-	return workLog{working: map[operation][]int{}, waiting: map[int][]occurrence{}, leases: map[string]bool{}}
+	return workLog{
+		working: map[operation][]int{}, inTest: map[operation][]int{}, repeating: map[operation]bool{},
+		waiting: map[int][]occurrence{}, leases: map[string]bool{},
+	}
 }
 
 // mayBePeriodic reports whether an operation may repeat on a timer, also when the work is done. Those are polls,
@@ -39,11 +46,18 @@ func (w *workLog) mayBePeriodic(e tap.Event) bool {
 }
 
 func (w *workLog) add(op operation, number int, e tap.Event) {
+	if e.Redundant { // it has no effect, whenever it occurs
+		return
+	}
+	recorded := w.testing && number <= maxOccurrences
+	if recorded && (!w.tested || len(w.inTest[op]) < firstPassPoints) {
+		w.inTest[op] = append(w.inTest[op], number)
+	}
 	switch {
-	case e.Redundant: // it has no effect, whenever it occurs
 	case w.mayBePeriodic(e):
 		w.leases[e.Log] = w.leases[e.Log] || e.Kind == tap.Put
-		if w.testing && number <= maxOccurrences {
+		if recorded {
+			w.repeating[op] = w.repeating[op] || slices.Contains(w.waiting[op.program], occurrence{op, number - 1})
 			w.waiting[op.program] = append(w.waiting[op.program], occurrence{op, number})
 		}
 	default:
@@ -78,13 +92,36 @@ func (w *workLog) prefer(op operation, usual int) int {
 	return working[length/2]
 }
 
-// sortFirst moves the occurrences during work to the front, and otherwise keeps their order.
+// choose returns the occurrences that the first pass hits. That is one, unless the operation repeats whatever
+// the test does: on a timer, or since before the test. Several are then spread over its work, or else over the test.
+func (w *workLog) choose(op operation, usual int) []int {
+	chosen := []int{w.prefer(op, usual)}
+	candidates := w.inTest[op]
+	precedesTest := len(candidates) > 0 && candidates[0] > chosen[0]
+	switch {
+	case w.repeating[op] && len(w.working[op]) > 0:
+		candidates = w.working[op]
+	case !w.repeating[op] && !precedesTest:
+		return chosen
+	}
+	for point := 1; point <= firstPassPoints; point++ {
+		if number := candidates[point*len(candidates)/(firstPassPoints+1)]; !slices.Contains(chosen, number) {
+			chosen = append(chosen, number)
+		}
+	}
+	return chosen
+}
+
+// sortFirst moves the occurrences during work to the front, then those during the test, and otherwise keeps their order.
 func (w *workLog) sortFirst(op operation, occurrences []int) {
 	rank := func(number int) int {
 		if w.isWorking(op, number) {
 			return 0
 		}
-		return 1
+		if _, inTest := slices.BinarySearch(w.inTest[op], number); inTest {
+			return 1
+		}
+		return 2
 	}
 	slices.SortStableFunc(occurrences, func(a, b int) int { return cmp.Compare(rank(a), rank(b)) })
 }

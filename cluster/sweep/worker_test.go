@@ -3,10 +3,13 @@
 package sweep_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -17,6 +20,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"margay.dev/client"
 )
 
 // TestMain lets the test binary run as an application, if its first argument is "worker".
@@ -48,6 +53,15 @@ func (w worker) run() error {
 	if restarted && w.has("idles-after-crash") {
 		<-ctx.Done()
 		return nil
+	}
+	if w.has("leads") {
+		return lead(ctx)
+	}
+	if w.has("joins-late") {
+		return idleAfterConnecting(ctx)
+	}
+	if w.has("transacts") {
+		return transact(ctx)
 	}
 	c, err := kgo.NewClient(w.options()...)
 	if err != nil {
@@ -103,6 +117,73 @@ func (w worker) options() []kgo.Opt {
 		}))
 	}
 	return options
+}
+
+// lead appends consecutive numbers to a file while the file work exists. It holds a lock, but ignores its fence.
+func lead(ctx context.Context) error {
+	c, err := client.ConnectDefault(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	dir := os.Getenv("CHAOS_DIR")
+	numbers, err := os.OpenFile(filepath.Join(dir, "numbers"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer numbers.Close()
+	return c.Cache("locks").WithLock(ctx, "leader", func(ctx context.Context, _ client.LockFence) error {
+		for ctx.Err() == nil {
+			_, err := os.Stat(filepath.Join(dir, "work"))
+			issued, _ := os.ReadFile(numbers.Name())
+			time.Sleep(100 * time.Millisecond)
+			if err == nil {
+				fmt.Fprintln(numbers, bytes.Count(issued, []byte("\n")))
+			}
+		}
+		return nil
+	}, client.LockTTL(2*time.Second))
+}
+
+// idleAfterConnecting connects, and waits until ctx ends.
+func idleAfterConnecting(ctx context.Context) error {
+	conn, err := net.Dial("tcp", os.Getenv("KAFKA_BROKERS"))
+	if err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return conn.Close()
+}
+
+// transact commits a record to the topic out. If that is refused, it writes the codes that the commit, an abort
+// with the same epoch, and a request for the next epoch get to the file codes.
+func transact(ctx context.Context) error {
+	c, err := kgo.NewClient(kgo.SeedBrokers(os.Getenv("KAFKA_BROKERS")), kgo.TransactionalID("t"))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := errors.Join(c.BeginTransaction(), c.ProduceSync(ctx, &kgo.Record{Topic: "out"}).FirstErr()); err != nil {
+		return err
+	}
+	id, epoch, err := c.ProducerID(ctx)
+	if err != nil {
+		return err
+	}
+	var codes []int16
+	for _, commit := range []bool{true, false} {
+		res, err := (&kmsg.EndTxnRequest{TransactionalID: "t", ProducerID: id, ProducerEpoch: epoch, Commit: commit}).RequestWith(ctx, c)
+		if err != nil || (commit && res.ErrorCode == 0) {
+			return err
+		}
+		codes = append(codes, res.ErrorCode)
+	}
+	resume := &kmsg.InitProducerIDRequest{TransactionalID: new("t"), TransactionTimeoutMillis: 60_000, ProducerID: id, ProducerEpoch: epoch}
+	res, err := resume.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(os.Getenv("CHAOS_DIR"), "codes"), fmt.Append(nil, "codes ", append(codes, res.ErrorCode)), 0o600)
 }
 
 // countSignals creates the file twice at a second SIGTERM.

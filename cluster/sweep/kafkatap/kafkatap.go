@@ -63,6 +63,7 @@ type Tap struct {
 	members     map[string]kmsg.Request       // the request that removes each group member, by its id
 	transacting map[string]transaction        // the open transaction of each transactional id
 	aborts      map[string]kmsg.Request       // the request that aborts the transaction of each transactional id
+	timeouts    map[string]int32              // the transaction timeout of each transactional id, in milliseconds
 	delayed     map[partition]<-chan struct{} // closed when the partition's records may be delivered again
 	joins       map[string]*join              // the groups whose members have not yet fetched their partitions
 	fetched     map[partition]bool            // the partitions that any fetch has named
@@ -88,7 +89,7 @@ func Start(cfg Config) *Tap {
 	t := &Tap{
 		listener: cfg.Listener, node: cfg.Node, observer: cfg.Observer, seen: cfg.Seen, first: cfg.First, cancel: cancel,
 		links: map[*link]struct{}{}, topics: map[[16]byte]string{}, members: map[string]kmsg.Request{},
-		transacting: map[string]transaction{}, aborts: map[string]kmsg.Request{},
+		transacting: map[string]transaction{}, aborts: map[string]kmsg.Request{}, timeouts: map[string]int32{},
 		delayed: map[partition]<-chan struct{}{}, joins: map[string]*join{}, fetched: map[partition]bool{},
 		askers: map[partition][]string{}, committed: map[position]int64{},
 	}

@@ -81,6 +81,10 @@ func (t *Tap) operations(request kmsg.Request) (events []tap.Event) {
 			t.noteTransaction(req.TransactionalID, transaction{input: topic.Topic, last: topic.Topic})
 			t.seen.noteCommit(req.Group, topic.Topic)
 		}
+	case *kmsg.InitProducerIDRequest:
+		if req.TransactionalID != nil {
+			t.noteTimeout(*req.TransactionalID, req.TransactionTimeoutMillis)
+		}
 	case *kmsg.AddPartitionsToTxnRequest:
 		t.noteProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	case *kmsg.AddOffsetsToTxnRequest:
@@ -122,6 +126,12 @@ func acceptsWithFetch(p kmsg.ShareFetchRequestTopicPartition) bool {
 		}
 	}
 	return false
+}
+
+func (t *Tap) noteTimeout(id string, millis int32) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timeouts[id] = millis
 }
 
 // noteProducer keeps the request that aborts a producer's transaction.

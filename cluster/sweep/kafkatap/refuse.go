@@ -27,12 +27,8 @@ func (l *link) refuse(x exchange, message []byte) error {
 		// The node itself then refuses the commit, as after a session timeout.
 		l.evict(req.MemberID)
 	case *kmsg.EndTxnRequest:
-		// A transaction that has timed out is aborted, and its producer's epoch is refused.
-		res := kmsg.NewPtrEndTxnResponse()
-		res.Version, res.ErrorCode = req.Version, kerr.InvalidProducerEpoch.Code
-		x.refusal = res
-		req.Commit = false
-		message = encodeRequest(message, req)
+		// The node itself then refuses the commit, with the code that the request's version has.
+		l.expire(req)
 	}
 	l.pending <- x
 	return writeMessage(l.up, message)
@@ -64,6 +60,18 @@ func (t *Tap) evict(member string) {
 	if leave != nil {
 		_ = t.call(leave) // after a failure the commit succeeds, which harms no application
 	}
+}
+
+// expire does what a transaction's timeout does: it aborts the transaction and raises the epoch, which the producer
+// may then ask for. The node treats a producer's own InitProducerId during a transaction in the same way.
+func (t *Tap) expire(end *kmsg.EndTxnRequest) {
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.Version = 3 // the first that names the producer
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch = &end.TransactionalID, end.ProducerID, end.ProducerEpoch
+	t.mu.Lock()
+	req.TransactionTimeoutMillis = t.timeouts[end.TransactionalID]
+	t.mu.Unlock()
+	_ = t.call(req) // after a failure the commit succeeds, which harms no application
 }
 
 // encodeRequest returns the message of req, with the correlation id of the request that it replaces.

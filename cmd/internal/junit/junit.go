@@ -16,6 +16,8 @@ type Case struct {
 	// Error is set if the test could not be judged.
 	Error   *Message `xml:"error"`
 	Skipped *Message `xml:"skipped"`
+	// Notes are shown with any result.
+	Notes string `xml:"system-out,omitempty"`
 }
 
 // Message says why a test has not passed.

@@ -196,7 +196,7 @@ func (a *app) printTrial(t sweep.Trial) error {
 	var err error
 	switch t.Verdict {
 	case sweep.Passed:
-		return a.Line("%s      %s", a.Good("ok"), t.Fault)
+		err = a.Line("%s      %s", a.Good("ok"), t.Fault)
 	case sweep.Skipped:
 		err = a.Line("skipped %s: %s", t.Fault, t.Reason)
 	default:
@@ -207,6 +207,9 @@ func (a *app) printTrial(t sweep.Trial) error {
 		for _, line := range lines[max(0, len(lines)-shownLines):] {
 			err = errors.Join(err, a.Line("        | %s", line))
 		}
+	}
+	for _, e := range t.Exits {
+		err = errors.Join(err, a.Line("        note: %s", e.String()))
 	}
 	if t.Advice != "" {
 		err = errors.Join(err, a.Line("        note: %s", t.Advice))
@@ -246,6 +249,9 @@ func (a *app) printSweep(r *sweep.Report, repeat string) error {
 func (a *app) sweepCases(cfg *sweep.Config, r *sweep.Report) (cases []junit.Case) {
 	for _, t := range r.Trials {
 		c := junit.Case{Name: t.Fault, Seconds: t.Seconds}
+		for _, e := range t.Exits {
+			c.Notes += e.String() + "\n"
+		}
 		switch t.Verdict {
 		case sweep.Skipped:
 			c.Skipped = &junit.Message{Summary: t.Reason}
