@@ -119,17 +119,32 @@ groups:
           summary: "Group {{ $labels.group }} of {{ $labels.log }} has no worker, and a message has waited for {{ $value | humanizeDuration }}"
           runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
       - alert: MargayGroupStuck
+        # A throttle is no excuse if jobs are in flight for most of the time, because hung jobs may fill its slots.
         expr: >-
           max by (job, log, group) (margay_group_oldest_ready_seconds) > 600
           and max by (job, log, group) (margay_group_work) > 0
           and max by (job, log, group) (margay_group_consumers) > 0
-          unless max by (job, log, group) (max_over_time(margay_group_throttled[10m])) > 0
+          unless (
+            max by (job, log, group) (max_over_time(margay_group_throttled[10m])) > 0
+            unless max by (job, log, group) (avg_over_time(margay_group_in_flight[10m])) > 0.5
+          )
           unless max by (job, log, group) (increase(margay_group_acked_total[10m])) > 0
           unless on (group) vector(0)
         for: 20m
         labels: { severity: warning }
         annotations:
           summary: "The workers of group {{ $labels.group }} of {{ $labels.log }} finish nothing, and a message has waited for {{ $value | humanizeDuration }}"
+          runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+      - alert: MargayGroupFailing
+        # Jobs that wait for a retry are not ready, so MargayGroupStuck misses them.
+        expr: >-
+          sum by (job, log, group) (increase(margay_group_attempts_total[10m])) > 0
+          unless max by (job, log, group) (increase(margay_group_acked_total[10m])) > 0
+          unless on (group) vector(0)
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "Every attempt of group {{ $labels.group }} of {{ $labels.log }} fails"
           runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
       - alert: MargayQueueWithoutGroup
         expr: sum by (job, log) (margay_queue_without_group) > 0 unless on (log) vector(0)

@@ -128,6 +128,59 @@ tests:
               summary: The workers of group g of t/n/jobs finish nothing, and a message has waited for 35m 0s
               runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
 
+  - name: hung jobs fill max_running, and a new leader pauses once
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 4x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 2x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 1x60 }
+      - { series: 'margay_group_in_flight{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 4x20 0 4x38 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: MargayGroupStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: The workers of group g of t/n/jobs finish nothing, and a message has waited for 35m 0s
+              runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+
+  - name: every attempt fails
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+      - { series: 'margay_group_attempts_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+5x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: MargayGroupFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: margay, log: t/n/jobs, group: g }
+            exp_annotations:
+              summary: Every attempt of group g of t/n/jobs fails
+              runbook_url: docs/guide/runbook.md#messages-wait-for-a-worker
+
+  - name: a queue that is throttled to one message an hour, whose job fails after five minutes
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_oldest_ready_seconds{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+60x60 }
+      - { series: 'margay_group_work{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 120000x60 }
+      - { series: 'margay_group_consumers{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 2x60 }
+      - { series: 'margay_group_throttled{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 1x60 }
+      - { series: 'margay_group_in_flight{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x19 1x4 0x35 }
+      - { series: 'margay_group_attempts_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x24 1x35 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0x60 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 1h, exp_samples: [] }
+
+  - name: some attempts fail
+    interval: 1m
+    input_series:
+      - { series: 'margay_group_attempts_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+5x60 }
+      - { series: 'margay_group_acked_total{job="margay",instance="b1",log="t/n/jobs",group="g"}', values: 0+100x60 }
+    promql_expr_test: *silent
+
   - name: a queue that no worker has ever joined
     interval: 1m
     input_series:
