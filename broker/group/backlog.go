@@ -2,12 +2,7 @@
 
 package group
 
-import (
-	"math"
-	"slices"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 const levels = batch.MaxPriority + 1
 
@@ -28,8 +23,8 @@ type backlog struct {
 
 // keyed holds the waiting messages of one key.
 type keyed struct {
-	items  []item // by offset
-	busy   int    // messages that lock the key: claimed or awaiting a retry
+	items  keyQueue
+	busy   int // messages that lock the key: claimed or awaiting a retry
 	inTurn bool
 }
 
@@ -85,16 +80,7 @@ func (b *backlog) enqueue(it item) {
 	}
 	queue := b.queueOf(&it)
 	x := b.key(queue)
-	at, _ := slices.BinarySearchFunc(x.items, it.offset, func(a item, offset uint64) int {
-		switch {
-		case a.offset < offset:
-			return -1
-		case a.offset > offset:
-			return 1
-		}
-		return 0
-	})
-	x.items = slices.Insert(x.items, at, it)
+	x.items.add(it)
 	b.keyedItems++
 	b.giveTurn(queue, x)
 }
@@ -116,11 +102,11 @@ func (b *backlog) putBack(it item) {
 
 // giveTurn queues a key for delivery unless it is locked, empty or already queued.
 func (b *backlog) giveTurn(key uint64, x *keyed) {
-	if x.inTurn || len(x.items) == 0 || b.g.settings.OrderByKey && x.busy > 0 {
+	if x.inTurn || x.items.empty() || b.g.settings.OrderByKey && x.busy > 0 {
 		return
 	}
 	x.inTurn = true
-	first := &x.items[0]
+	first := x.items.first()
 	q := &b.ready[first.level]
 	if b.g.settings.FairKeys {
 		q.push(item{key: key, at: first.at, level: first.level, turn: true})
@@ -146,7 +132,7 @@ func (g *Group) free(key uint64) {
 		return
 	}
 	x.busy = 0
-	if len(x.items) == 0 {
+	if x.items.empty() {
 		delete(g.work.backlog.keys, key)
 		return
 	}
@@ -197,26 +183,4 @@ func (b *backlog) stale(it *item) bool {
 	}
 	a, ok := g.parked[it.offset]
 	return !ok || a.Due > g.env.asOf
-}
-
-// level returns the priority to serve next, or -1 if nothing is ready. That is the highest with a
-// ready message, unless a message has waited longer than age; then the oldest goes first.
-func (b *backlog) level(now int64, age uint64) int {
-	best := -1
-	oldest := int64(math.MaxInt64)
-	for l := levels - 1; l >= 0; l-- {
-		q := &b.ready[l]
-		if q.empty() {
-			continue
-		}
-		at := q.at()
-		old := age > 0 && now-at > int64(age)
-		switch {
-		case old && at < oldest:
-			best, oldest = l, at
-		case best < 0:
-			best = l
-		}
-	}
-	return best
 }

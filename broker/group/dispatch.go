@@ -123,7 +123,7 @@ func (d *dispatcher) pick(c *Consumer, n int) []Handed {
 	waiting := &g.work.backlog
 	out := make([]Handed, 0, min(uint64(n), waiting.held))
 	for len(out) < n {
-		level := waiting.level(g.env.asOf, g.settings.PriorityAge)
+		level, overtakes := waiting.nextLevel()
 		if level < 0 {
 			break
 		}
@@ -149,6 +149,8 @@ func (d *dispatcher) pick(c *Consumer, n int) []Handed {
 			it.offset++
 			waiting.held--
 			out = d.deliverOne(c, &one, out)
+		case overtakes:
+			out = d.deliverRange(c, q, len(out)+1, out)
 		default:
 			out = d.deliverRange(c, q, n, out)
 		}
@@ -167,21 +169,18 @@ func (d *dispatcher) pickKey(c *Consumer, queue uint64, out []Handed) []Handed {
 	if d.g.settings.OrderByKey && x.busy > 0 {
 		return out
 	}
-	if t := d.g.throttle; t != nil && len(x.items) > 0 && t.passOver(x.items[0].key) {
+	if t := d.g.throttle; t != nil && !x.items.empty() && t.passOver(x.items.first().key) {
 		return out
 	}
 	before := len(out)
-	for len(x.items) > 0 && len(out) == before && (x.busy == 0 || !d.g.settings.OrderByKey) {
-		it := x.items[0]
-		if x.items = x.items[1:]; len(x.items) == 0 {
-			x.items = nil
-		}
+	for !x.items.empty() && len(out) == before && (x.busy == 0 || !d.g.settings.OrderByKey) {
+		it := x.items.pop()
 		waiting.held--
 		waiting.keyedItems--
 		out = d.deliverOne(c, &it, out)
 	}
 	switch {
-	case len(x.items) > 0:
+	case !x.items.empty():
 		waiting.giveTurn(queue, x)
 	case x.busy == 0:
 		delete(waiting.keys, queue)

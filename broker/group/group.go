@@ -24,6 +24,7 @@ type Group struct {
 	routes     routes
 	lifetime   lifetime  // if it is temporary
 	throttle   *throttle // nil if it has none
+	takeover   takeover
 	orphanWait orphanWait
 
 	recent batch.GroupTotals // see [Info]

@@ -70,9 +70,10 @@ func (q *fifo) push(it item) {
 // pushFront puts an item before all others.
 func (q *fifo) pushFront(it item) {
 	if q.head == 0 {
-		grown := make([]item, len(q.items)+8, 2*len(q.items)+16)
-		copy(grown[8:], q.items)
-		q.items, q.head = grown, 8
+		spare := len(q.items)/8 + 8 // with a fixed number, each few releases would copy the whole backlog
+		grown := make([]item, spare+len(q.items), 2*spare+len(q.items))
+		copy(grown[spare:], q.items)
+		q.items, q.head = grown, spare
 	}
 	q.head--
 	q.items[q.head] = it

@@ -14,3 +14,18 @@ func TestDroppedDelayedItemsFreeTheirMemory(t *testing.T) {
 		t.Errorf("%d items have a capacity of %d", later.len(), cap(later.items))
 	}
 }
+
+func TestReleasesDoNotCopyTheBacklogAgainAndAgain(t *testing.T) {
+	var q fifo
+	for offset := range uint64(100_000) {
+		q.push(item{offset: offset, to: offset + 1, level: 1})
+	}
+	copies := testing.AllocsPerRun(1, func() {
+		for range 1000 {
+			q.pushFront(item{level: 1})
+		}
+	})
+	if copies > 1 {
+		t.Errorf("1,000 releases made %v copies", copies)
+	}
+}

@@ -144,6 +144,20 @@ func (l *loader) atRangeLimit() bool {
 	return !g.filtered() && g.passed.len()-delayed >= g.env.limits.Ranges
 }
 
+// keysFillMemory reports whether keys that must wait keep a group from the messages of other keys. Whether there are
+// such messages is unknown, because they are not loaded.
+func (g *Group) keysFillMemory() bool {
+	w := g.work
+	switch {
+	case w == nil:
+		return false
+	case !w.backlog.idle(): // a loaded message could start, if the throttle could remember its key
+		return g.throttle != nil && g.throttle.keyRoom() <= 0
+	}
+	unloaded := g.passed.gap(w.loader.scan) < g.env.log.end
+	return unloaded && w.loader.full && w.backlog.keyedItems > 0
+}
+
 // limitParked restricts the group to its parked messages while it has too many. The restriction is lifted
 // an eighth below the limit, because each change reloads the group.
 func (l *loader) limitParked() {

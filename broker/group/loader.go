@@ -27,6 +27,7 @@ type loader struct {
 
 	lastScanned uint64 // ready messages that the latest scan has added
 	readsKeys   bool   // the scan in flight is for backlog.unread
+	full        bool   // the look-ahead or the memory prevented the latest scan
 }
 
 // HashKey returns the hash that represents a key. It is 0 only for a nil key.
@@ -131,6 +132,7 @@ func (l *loader) loadRange(from, to uint64, at int64) {
 func (l *loader) wantScan() {
 	g := l.g
 	l.pollAt = 0
+	l.full = false
 	if !l.loaded {
 		if g.awaitsIndex() {
 			return
@@ -142,7 +144,11 @@ func (l *loader) wantScan() {
 		l.wantKeys()
 		return
 	}
-	if g.scanner.running() || l.scan >= g.env.log.end || g.env.asOf < l.scanAfter || 2*g.work.backlog.held >= uint64(g.env.limits.LookAhead) {
+	if g.scanner.running() || l.scan >= g.env.log.end || g.env.asOf < l.scanAfter {
+		return
+	}
+	if 2*g.work.backlog.held >= uint64(g.env.limits.LookAhead) {
+		l.full = true
 		return
 	}
 	if next := g.passed.gap(l.scan); next > l.scan { // skip passed offsets
@@ -168,7 +174,8 @@ func (l *loader) wantScan() {
 	if l.affordable() < worthwhile {
 		l.unloadDelayed()
 	}
-	if g.env.scanning >= maxScans || l.scan >= l.loadEnd() || l.affordable() < worthwhile {
+	l.full = l.affordable() < worthwhile
+	if l.full || g.env.scanning >= maxScans || l.scan >= l.loadEnd() {
 		l.pollAt = g.env.asOf + scanAgain
 		return
 	}

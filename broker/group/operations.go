@@ -28,7 +28,7 @@ func (g *Group) update(x *Command) *code.Error {
 		}
 	}
 	e := g.entry()
-	e.Settings, e.Updated = settings, g.env.asOf
+	e.Settings, e.Updated = settings, g.updateTime()
 	e.Settings.Filter = g.settings.Filter // a client that knows no filters must not remove one
 	e.Settings.DeleteAfter = permanentIfZero(cmp.Or(settings.DeleteAfter, g.settings.DeleteAfter))
 	e.Settings.Throttle = storedThrottle(cmp.Or(settings.Throttle, g.settings.Throttle))
@@ -54,6 +54,7 @@ func (g *Group) update(x *Command) *code.Error {
 		g.rekey()
 	}
 	g.syncThrottle()
+	g.inheritSlots() // the limit may be new
 	if refiltered && g.work != nil {
 		g.reload()
 		g.work.dispatcher.dismissUnpermitted()

@@ -86,7 +86,7 @@ func (s *Groups) Scanned(x *Scanned) {
 	}
 }
 
-// Due reports whether expired claims, messages or groups need to be recorded at the given time.
+// Due reports whether expired claims, messages or groups, or an excess of jobs, need to be recorded at the given time.
 func (s *Groups) Due(at int64) bool {
 	if s.env.readOnly {
 		return false
@@ -96,6 +96,9 @@ func (s *Groups) Due(at int64) bool {
 	}
 	for _, g := range s.env.awake.list {
 		if next := g.work.claims.next(); next != 0 && next <= at {
+			return true
+		}
+		if g.mustRenewExcess(at) {
 			return true
 		}
 	}
@@ -111,6 +114,7 @@ func (s *Groups) Turn(mayAppend bool) {
 	if mayAppend {
 		for _, g := range s.env.awake.list {
 			g.work.claims.timeOut()
+			g.renewExcess()
 		}
 		s.env.expiryScan.settleExpired()
 	}
@@ -286,9 +290,9 @@ func (s *Groups) Bounds(start, end uint64) {
 func (s *Groups) Open(at int64) {
 	s.env.asOf = max(s.env.asOf, at)
 	for _, g := range s.groups.byID {
-		if g.settings.Throttle != nil {
-			g.inheritSlots()
-		}
+		g.takeover = takeover{until: g.inheritedJobsEnd(), end: s.env.log.end}
+		g.syncThrottle()
+		g.inheritSlots()
 		g.inheritOrphans()
 		g.charge(g.usage())
 	}

@@ -194,7 +194,7 @@ func (b *backlog) setAside(it item) {
 // hasWaiting reports whether a key has a ready message.
 func (b *backlog) hasWaiting(key uint64) bool {
 	for i := range b.queuesPerKey() {
-		if x := b.keys[key+i]; x != nil && len(x.items) > 0 {
+		if x := b.keys[key+i]; x != nil && !x.items.empty() {
 			return true
 		}
 	}
@@ -217,8 +217,8 @@ func (b *backlog) queuesPerKey() uint64 {
 func (b *backlog) waitingKeys() []uint64 {
 	keys := sortedKeys(b.aside)
 	for _, queue := range sortedKeys(b.keys) {
-		if items := b.keys[queue].items; len(items) > 0 {
-			keys = append(keys, items[0].key)
+		if items := &b.keys[queue].items; !items.empty() {
+			keys = append(keys, items.first().key)
 		}
 	}
 	return keys

@@ -46,7 +46,11 @@ func (b *backlog) endLookup(from, to uint64) {
 	for _, it := range b.unread[i:j] {
 		b.enqueue(it)
 	}
-	b.unread = slices.Delete(b.unread, i, j)
+	if i == 0 { // the usual case must not move the rest
+		b.unread = b.unread[j:]
+	} else {
+		b.unread = slices.Delete(b.unread, i, j)
+	}
 	if len(b.unread) == 0 {
 		b.unread = nil
 	}

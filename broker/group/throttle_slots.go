@@ -214,17 +214,28 @@ func (g *Group) inheritedJobsEnd() int64 {
 	return g.env.asOf + min(wait+wait/noticePerWait, maxInheritance)
 }
 
-// inheritSlots starts the throttle of a group that an earlier leader has served.
+// takeover bounds the jobs that earlier leaders may have delivered. It is zero if this leader has created the group.
+type takeover struct {
+	until int64  // when those jobs must have stopped (us)
+	end   uint64 // the log's end when the shard opened
+}
+
+// inheritSlots counts the jobs of earlier leaders, unless the group has no slots or they are counted already.
 func (g *Group) inheritSlots() {
-	g.syncThrottle()
 	t := g.throttle
-	count := int(min(uint64(t.maxRunning), g.unsettled(g.env.log.end)+g.possibleOrphans()))
+	if t == nil || t.maxRunning == 0 || t.slots.inherited.until != 0 || g.env.asOf >= g.takeover.until {
+		return
+	}
+	count := int(g.unsettled(g.takeover.end) + g.possibleOrphans())
+	if !g.updatedWithin(excessLasts, g.env.asOf) { // see throttle_excess.go
+		count = min(count, t.maxRunning)
+	}
 	if count == 0 || g.env.predecessor == 0 {
 		return
 	}
-	t.slots.inherited = inheritance{count: count, until: g.inheritedJobsEnd(), acked: map[uint64]bool{}, resets: g.resets}
+	t.slots.inherited = inheritance{count: count, until: g.takeover.until, acked: map[uint64]bool{}, resets: g.resets}
 	if g.filtered() {
-		t.slots.inherited.unrouted = g.env.log.end
+		t.slots.inherited.unrouted = g.takeover.end
 	}
 	t.watch()
 }

@@ -27,6 +27,7 @@ type Info struct {
 	Ranges       uint64
 	Held         Held
 	Throttled    bool // the throttle withholds a ready message
+	Retrying     bool // an outstanding message has a failed attempt
 	Slots        int  // the shard's part of the throttle's max_running; 0 for no limit
 	Exact        bool // if false, Ready and Delayed are estimates, for one of the next four reasons
 	Unrouted     bool // Ready or Delayed includes messages that are yet to be compared with the filter
@@ -102,6 +103,10 @@ func (g *Group) info(consumers bool) Info {
 	i.NextAppended = g.env.tierIndex.runs.appendTime(i.Next)
 	i.NextSequence = g.env.log.placeOf(i.Next)
 	g.count(&i)
+	i.Retrying = g.retrying()
+	if i.Held == HeldNot && g.keysFillMemory() {
+		i.Held = HeldKeys
+	}
 	g.describeThrottle(&i)
 	if w := g.work; w != nil {
 		if consumers {
@@ -115,6 +120,15 @@ func (g *Group) info(consumers bool) Info {
 		}
 	}
 	return i
+}
+
+func (s *state) retrying() bool {
+	for _, a := range s.parked {
+		if a.Attempts > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // State is a message's stage in a group.

@@ -217,7 +217,7 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 
 // hideHeldKeys removes a reason for which a client without its feature would refuse the frame.
 func (l *lane) hideHeldKeys(infos []wire.GroupInfo) {
-	if wire.Features(l.conn.features.Load()).Has(wire.FeatureHeldKeys) {
+	if l.conn.agreed().Has(wire.FeatureHeldKeys) {
 		return
 	}
 	for i := range infos {

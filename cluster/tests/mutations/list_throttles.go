@@ -132,6 +132,33 @@ func throttleSlotRules() []mutation {
 			caught: by("cluster/tests/explore/queues", "TestMaxRunningHoldsThroughCrashes"),
 		},
 		{
+			name: "throttle-inherits-only-a-lowered-limit",
+			why:  "Q25: acks would free slots while the jobs of a higher limit still run.",
+			file: "broker/group/throttle_slots.go",
+			old:  "if !g.updatedWithin(excessLasts, g.env.asOf) {",
+			new:  "if true {",
+
+			caught: by("broker/shard", "TestLoweredLimitHoldsThroughAChangeOfLeader"),
+		},
+		{
+			name: "throttle-forgets-long-jobs-above-its-limit",
+			why:  "Q25: a new leader would trust a limit that long jobs still exceed.",
+			file: "broker/group/throttle_excess.go",
+			old:  "return slots > 0 &&",
+			new:  "return slots < 0 &&",
+
+			caught: by("broker/shard", "TestLoweredLimitHoldsThroughAChangeOfLeader"),
+		},
+		{
+			name: "overdue-priorities-follow-a-cycle",
+			why:  "Keys that take turns would each get only one priority.",
+			file: "broker/group/priority.go",
+			old:  "goldenStep = 0x9e3779b97f4a7c15",
+			new:  "goldenStep = 3 << 61",
+
+			caught: by("broker/shard", "TestNoPriorityOfAnyKeyStarves"),
+		},
+		{
 			name: "throttle-reuses-a-slot-before-the-commit",
 			why:  "Q25: after a crash, the repeated ack would free the slot of the job that took its place.",
 			file: "broker/group/throttle_slots.go",
