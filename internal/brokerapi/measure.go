@@ -100,8 +100,6 @@ type ShardUsage struct {
 	Sparse bool `json:"sparse,omitempty"`
 	// Progress is set if Consumers has [ConsumerUsage.Done] and the fields after it.
 	Progress bool `json:"progress,omitempty"`
-	// Generation is that of the shard's leader. It is set with Progress, except by release 0.13.
-	Generation uint64 `json:"generation,omitempty"`
 }
 
 // Records estimates the shard's records. Compaction keeps some below the earliest offset.
@@ -151,6 +149,8 @@ type ConsumerUsage struct {
 	KeysFillMemory bool `json:"keys_fill_memory,omitempty"`
 	// Retrying is set if a message of a group has failed, and is still outstanding.
 	Retrying bool `json:"retrying,omitempty"`
+	// Generation is that of the leader whose claims a group has, or 0 if unknown.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // Usage is one broker's use of one quota. Brokers exchange it through their heartbeats to divide

@@ -80,6 +80,7 @@ func consumersOf(c *shard.Core, holes *wire.Holes) (all []brokerapi.ConsumerUsag
 			InFlight: int64(g.InFlight), Delayed: int64(g.Delayed), Dead: int64(g.Dead), Paused: g.Settings.Paused,
 			Unrouted: g.Unrouted, Expiring: g.Expiring, Uncounted: g.Uncounted, Sparse: g.Sparse,
 		}
+		u.Generation = v.Generation
 		addProgress(&u, &g, c.OldestClaim(g.Name))
 		all = append(all, u)
 	}
@@ -100,6 +101,8 @@ func addProgress(u *brokerapi.ConsumerUsage, g *group.Info, oldestClaim uint64) 
 	u.Failed = g.Totals.Attempts
 	u.DeadTotal = g.Totals.Dead
 	u.AtDeadLimit = g.Held == group.HeldDead
+	u.KeysFillMemory = g.Held == group.HeldKeys
+	u.Retrying = g.Retrying
 	awaitsRetry := g.Settings.OrderByKey && g.Delayed > 0 && g.InFlight == 0
 	u.Throttled = g.Throttled
 	u.HeldBack = g.Throttled || awaitsRetry

@@ -8,7 +8,7 @@ func stuckRules() []mutation {
 		{
 			name: "stuck-while-only-delayed",
 			why:  "A queue whose messages are not due would look like an incident.",
-			file: "controlplane/internal/history/stuck.go",
+			file: "controlplane/internal/history/stuck_group.go",
 			old:  "!counting && r.Lag > r.Delayed",
 			new:  "!counting && r.Lag > 0",
 
@@ -17,9 +17,9 @@ func stuckRules() []mutation {
 		{
 			name: "stuck-failures-count-as-progress",
 			why:  "A group whose every attempt fails would look healthy.",
-			file: "controlplane/internal/history/stuck.go",
-			old:  "finished += r.Done + r.DeadTotal",
-			new:  "finished += r.Done + r.DeadTotal + r.Failed",
+			file: "controlplane/internal/history/stuck_group.go",
+			old:  "g.finished += r.Done + r.DeadTotal",
+			new:  "g.finished += r.Done + r.DeadTotal + r.Failed",
 
 			caught: by("controlplane/internal/history", "TestStuckGroupsAndSubscriptions"),
 		},

@@ -13,8 +13,7 @@ import (
 // Reading is the state of one consumer in one shard.
 type Reading struct {
 	brokerapi.ConsumerUsage
-	Shard      uint32
-	Generation uint64 // generation of the shard's leader; 0 if unknown
+	Shard uint32
 	// Unreported is set if the leader's release does not report Done and the fields after it.
 	Unreported bool
 
@@ -29,6 +28,8 @@ type consumer struct {
 	measured time.Time // time of the latest sample that had all its figures
 	shards   map[uint32]shardState
 	backlog  standstill     // a group's ready messages, in all shards together
+	failing  standstill     // the same, but observed only when an attempt has failed
+	blocked  standstill     // the time for which waiting keys have filled a group's memory
 	stuck    *control.Stuck // replaced, never modified
 }
 
@@ -37,6 +38,9 @@ type shardState struct {
 	done, failed uint64
 	counted      bool // done and failed are known
 	uncommitted  int64
+	generation   uint64
+	newLeaderAt  time.Time  // time of the first sample of this generation; zero if no earlier one was seen
+	claimLost    bool       // the oldest claim has ended with its leader, and the new one has shown none yet
 	still        standstill // a reader's position, or a group's oldest claim
 }
 
@@ -53,6 +57,7 @@ func (c *consumer) observe(at round, readings []*Reading) {
 	c.stuck = c.judge(at, readings)
 	for _, r := range readings {
 		s := c.shards[r.Shard]
+		s.generation = r.Generation
 		s.done = r.Done
 		s.failed = r.Failed
 		s.counted = !r.Unreported && r.uncommitted == 0

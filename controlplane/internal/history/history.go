@@ -224,10 +224,16 @@ func (r *Recorder) Stuck(c *control.ConsumerLag) *control.Stuck {
 	case c.State != control.UsageCurrent:
 		return state.stuck
 	case state.stuck.Reason == control.StuckHungJob:
-		if c.InFlight == 0 {
+		if c.Lag == c.Delayed { // a new leader has the job ready, and not in flight
 			return nil
 		}
-	case c.Paused || c.Lag+c.Uncommitted == c.Delayed:
+	case c.Paused:
+		return nil
+	case state.failing.stuck: // all its messages may be in a backoff
+		if c.Lag == 0 {
+			return nil
+		}
+	case c.Lag+c.Uncommitted == c.Delayed:
 		return nil
 	}
 	return state.stuck

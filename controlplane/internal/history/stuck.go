@@ -18,38 +18,40 @@ type standstill struct {
 	position uint64
 	since    time.Time // zero while there is no work
 	earlier  bool      // the standstill may have begun before the recorder did
+	stuck    bool      // it had lasted too long when it was last observed
 }
 
-// observe records a sample. first is set if it is the consumer's first.
-func (s *standstill) observe(at round, first, work bool, position uint64) {
+// observe records a sample. first is set if it is the consumer's first. limit is how long the standstill may last.
+func (s *standstill) observe(at round, first, work bool, position uint64, limit time.Duration) {
 	switch {
 	case !work:
 		*s = standstill{}
 	case s.since.IsZero() || position != s.position:
 		*s = standstill{position: position, since: at.now, earlier: first && at.starting}
+	default:
+		s.stuck = at.now.Sub(s.since) >= limit
 	}
 }
 
-func (s *standstill) lasted(now time.Time, limit time.Duration) bool {
-	return !s.since.IsZero() && now.Sub(s.since) >= limit
+// mark returns nil unless the standstill has lasted too long.
+func (s *standstill) mark(reason string) *control.Stuck {
+	if !s.stuck {
+		return nil
+	}
+	return &control.Stuck{Reason: reason, Since: s.since.UTC(), MayBeEarlier: s.earlier}
 }
 
 // judge advances the standstills. It returns nil unless the consumer is stuck.
 func (c *consumer) judge(at round, readings []*Reading) *control.Stuck {
 	if slices.ContainsFunc(readings, func(r *Reading) bool { return r.Unreported }) {
 		clear(c.shards)
-		c.backlog = standstill{}
+		c.backlog, c.failing, c.blocked = standstill{}, standstill{}, standstill{}
 		return nil
 	}
 	if readings[0].Kind != control.ConsumerGroup {
 		return c.judgeReader(at, readings)
 	}
-	hung := c.judgeClaims(at, readings)
-	waiting := c.judgeBacklog(at, readings)
-	if hung != nil { // it may be the cause of the other
-		return hung
-	}
-	return waiting
+	return c.judgeGroup(at, readings)
 }
 
 // judgeReader applies to subscriptions and Kafka groups. They read each shard in order, so one record can
@@ -64,64 +66,15 @@ func (c *consumer) judgeReader(at round, readings []*Reading) *control.Stuck {
 		// certainly its work. A group that commits nowhere keeps its positions elsewhere.
 		arrived := known && r.uncommitted > s.uncommitted
 		awaitsCommit := commits && r.Active && r.uncommitted > 0 && (arrived || !s.still.since.IsZero())
-		s.still.observe(at, c.measured.IsZero(), r.Lag > 0 || awaitsCommit, r.Done)
+		s.still.observe(at, c.measured.IsZero(), r.Lag > 0 || awaitsCommit, r.Done, patience)
 		c.shards[r.Shard] = s
-		if s.still.lasted(at.now, patience) {
+		if s.still.stuck {
 			stuck = addShard(stuck, r.Shard, s.still)
 			attached = attached || r.Active
 		}
 	}
 	if stuck != nil {
 		stuck.Reason = reasonOf(attached)
-	}
-	return stuck
-}
-
-// judgeClaims finds a job that stays in flight, even if the group's other jobs move. Neither a pause nor a
-// throttle explains that, because they hold back only deliveries.
-func (c *consumer) judgeClaims(at round, readings []*Reading) *control.Stuck {
-	var stuck *control.Stuck
-	for _, r := range readings {
-		s := c.shards[r.Shard]
-		s.still.observe(at, c.measured.IsZero(), r.OldestClaim != 0, r.OldestClaim)
-		c.shards[r.Shard] = s
-		if s.still.lasted(at.now, max(patience, r.AckWait)) {
-			stuck = addShard(stuck, r.Shard, s.still)
-			stuck.Reason = control.StuckHungJob
-		}
-	}
-	return stuck
-}
-
-// judgeBacklog finds a group that finishes none of its messages. Its shards are judged together, because
-// busy workers may leave one of them waiting.
-func (c *consumer) judgeBacklog(at round, readings []*Reading) *control.Stuck {
-	var finished uint64
-	var work, attached, heldBack, atDeadLimit bool
-	limit := patience
-	for _, r := range readings {
-		// A failed attempt is not progress, and neither is a message that expires.
-		finished += r.Done + r.DeadTotal
-		// While a shard counts, its ready messages may turn out to be delayed, or not to be selected.
-		counting := r.Uncounted || r.Unrouted
-		work = work || (!r.Paused && !counting && r.Lag > r.Delayed)
-		attached = attached || r.Active
-		heldBack = heldBack || r.HeldBack
-		atDeadLimit = atDeadLimit || r.AtDeadLimit
-		if r.InFlight > 0 { // the ack wait says how long a job may take
-			limit = max(limit, r.AckWait)
-		}
-	}
-	if heldBack && attached && !atDeadLimit { // without a worker, the messages would wait anyway
-		work = false
-	}
-	c.backlog.observe(at, c.measured.IsZero(), work, finished)
-	if !c.backlog.lasted(at.now, limit) {
-		return nil
-	}
-	stuck := &control.Stuck{Reason: reasonOf(attached), Since: c.backlog.since.UTC(), MayBeEarlier: c.backlog.earlier}
-	if atDeadLimit {
-		stuck.Reason = control.StuckDeadLimit
 	}
 	return stuck
 }

@@ -48,6 +48,24 @@ func TestStuckGroupsAndSubscriptions(t *testing.T) {
 		"failing": {group, func(n uint64) []usage {
 			return []usage{{Lag: 9, Active: true, Done: min(n, 3), Failed: n, InFlight: 1, OldestClaim: n + 1}}
 		}, "no_progress 30s []"},
+		"failing with a backoff": {group, func(n uint64) []usage {
+			return []usage{{Lag: 9, Delayed: 9, Active: true, Retrying: true, Failed: n / 6}}
+		}, "no_progress 1m0s []"},
+		"failing and throttled": {group, func(n uint64) []usage {
+			return []usage{{Lag: 9, Active: true, HeldBack: true, Retrying: true, Failed: n}}
+		}, "no_progress 10s []"},
+		"one failure and a long backoff": {group, func(n uint64) []usage {
+			return []usage{{Lag: 1, Delayed: 1, Active: true, Retrying: true, Failed: min(n, 1)}}
+		}, ""},
+		"some fail": {group, func(n uint64) []usage {
+			return []usage{{Lag: 9, Delayed: 9, Active: true, Retrying: true, Failed: n, Done: n / 5}}
+		}, ""},
+		"the failing job is cancelled": {group, func(n uint64) []usage {
+			return []usage{{Lag: 9, Delayed: 9, Active: true, Retrying: n < 20, Failed: min(n, 19)}}
+		}, ""},
+		"one key fills its memory": {group, func(n uint64) []usage {
+			return []usage{{Lag: 9, Active: true, HeldBack: true, Done: n, KeysFillMemory: n > 2}}
+		}, "keys_fill_memory 30s []"},
 		"its worker leaves": {group, func(n uint64) []usage {
 			return []usage{{Lag: int64(n), Active: n < 12, Done: min(n, 12)}}
 		}, "no_consumer 2m0s []"},
@@ -73,6 +91,49 @@ func TestStuckGroupsAndSubscriptions(t *testing.T) {
 		}
 		if got := describe(r.Stuck(row(logName, tc.kind))); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+// The leader changes before sample 12. Each case lists the new leader's readings, of which the last repeats.
+func TestMarkLastsThroughAChangeOfLeaderUntilProgress(t *testing.T) {
+	hung := usage{Lag: 9, Active: true, HeldBack: true, InFlight: 1, OldestClaim: 7}
+	paused := usage{Lag: 9, Active: true, HeldBack: true}
+	redelivered := hung
+	redelivered.OldestClaim = 1
+	for name, tc := range map[string]struct {
+		before usage
+		after  []usage
+		marked int // for how many of the next 20 samples
+	}{
+		"counting":              {usage{Lag: 9}, []usage{{Lag: 9, Uncounted: true}, {Lag: 9}}, 20},
+		"counting, and working": {usage{Lag: 9}, []usage{{Lag: 9, Uncounted: true}, {Lag: 8, Uncounted: true, Done: 1}}, 1},
+		"its throttle pauses":   {usage{Lag: 9, Active: true}, []usage{paused, paused, {Lag: 9, Active: true}}, 20},
+		"hanging again":         {hung, []usage{paused, paused, paused, redelivered}, 20},
+		"the job finishes":      {hung, []usage{paused, {Lag: 8, Active: true, HeldBack: true, Done: 1}}, 1},
+		"only throttled":        {hung, []usage{paused}, 9},
+		"keys":                  {usage{Lag: 9, Active: true, HeldBack: true, KeysFillMemory: true}, []usage{paused}, 9},
+	} {
+		var r Recorder
+		c := row(logName, control.ConsumerGroup)
+		for n := range 12 {
+			add(&r, n, queue(logName, control.ConsumerGroup, tc.before))
+		}
+		was := describe(r.Stuck(c))
+		for n := range 20 {
+			u := tc.after[min(n, len(tc.after)-1)]
+			l := queue(logName, control.ConsumerGroup, u)
+			l.Readings[0].Generation = 2
+			add(&r, 12+n, l)
+			c.State, c.Lag, c.InFlight = control.UsageCurrent, u.Lag, u.InFlight
+			want := was
+			if n >= tc.marked {
+				want = ""
+			}
+			if got := describe(r.Stuck(c)); got != want || was == "" {
+				t.Errorf("%s: sample %d has the mark %q, want %q", name, n, got, want)
+				break
+			}
 		}
 	}
 }

@@ -56,6 +56,8 @@ export function stuckCause({ reason, shards = [] }: Stuck, kind: string): string
       return `A job${where} is in flight and does not finish`;
     case "dead_letter_limit":
       return "Delivery has stopped at the limit of dead letters";
+    case "keys_fill_memory":
+      return "Keys that must wait fill the group's memory, so other keys wait too";
     default:
       return kind === "group"
         ? "Workers are connected, and finish nothing"
