@@ -105,7 +105,7 @@ func At(t time.Time) RecordOption {
 }
 
 // Priority sets [Record.Priority], from 0 to 9. Groups deliver higher priorities first, except that
-// a message older than [GroupConfig.PriorityAge] goes before all others.
+// messages older than [GroupConfig.PriorityAge] share a quarter of the deliveries.
 func Priority(p int) RecordOption {
 	return recordOption(func(o *recordOptions) {
 		if p < 0 || p > batch.MaxPriority {

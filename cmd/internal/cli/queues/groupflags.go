@@ -63,7 +63,7 @@ func (f *groupFlags) define(cmd *cobra.Command, create bool) {
 	flags.Var(&f.backoff, "backoff", "delays before successive redeliveries, such as 1s,10s,1m; the last one repeats")
 	flags.StringVar(&f.order, "order", f.order, "key: deliver each key's messages one at a time, in order; none: no ordering")
 	flags.BoolVar(&f.fairKeys, "fair-keys", false, "deliver round-robin across keys")
-	flags.Var(&f.priorityAge, "priority-age", "longest time that higher-priority messages can hold a message back")
+	flags.Var(&f.priorityAge, "priority-age", "wait after which lower priorities share a quarter of the deliveries")
 	flags.BoolVar(&f.deadExpired, "dead-letter-expired", false, "turn messages into dead letters when their TTL expires")
 	flags.IntVar(&f.maxDead, "max-dead-letters", f.maxDead, "dead letters per shard at which the group stops delivering: 1 to 100000")
 	f.defineScope(flags)
