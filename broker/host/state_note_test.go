@@ -15,6 +15,7 @@ import (
 	"margay.dev/storage"
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs/memfs"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
 
@@ -145,7 +146,8 @@ func TestNoteWaitsForDiskSpaceAndIsThenLeftAlone(t *testing.T) {
 func TestNoteWaitsForMemory(t *testing.T) {
 	for name, fits := range map[string]func(bytes int64) bool{
 		"before it starts": func(bytes int64) bool { return bytes == 0 },
-		"while it replays": func(bytes int64) bool { return bytes > 0 },
+		// The empty checkpoint needs less than this, and the replayed ids need more.
+		"while it replays": func(bytes int64) bool { return bytes < 16<<10 },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var freed atomic.Bool
@@ -166,8 +168,12 @@ func TestNoteWaitsForMemory(t *testing.T) {
 				return err == nil
 			}
 			answers := hosttest.NewAnswers()
-			if _, err := hosttest.Ask(t, r.Shard(l.ID, 0), answers, hosttest.Request(t, answers, 1, make([]byte, 128<<10))); err != nil {
-				t.Fatal(err)
+			for i := range uint64(256) {
+				id := batch.Header{Key: batch.DedupHeader, Value: hosttest.Value(i)}
+				rec := batch.Record{Value: make([]byte, 256), Timestamp: 1, Headers: []batch.Header{id}}
+				if _, err := hosttest.Ask(t, r.Shard(l.ID, 0), answers, hosttest.RequestOf(t, answers, i+1, rec)); err != nil {
+					t.Fatal(err)
+				}
 			}
 			hosttest.Eventually(t, "a second attempt", func() bool { return refusals.Load() >= 2 || hasNote() })
 			if hasNote() {

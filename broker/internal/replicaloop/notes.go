@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/logstore"
+	"margay.dev/broker/shard"
 	"margay.dev/storage"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -34,6 +35,9 @@ const (
 	// noteMemoryFactor estimates a renewal's memory from the size of the old note. It holds the old file,
 	// the decoded tables, and several encodings of the new note.
 	noteMemoryFactor = 12
+	// dedupMemoryFactor estimates it from the dedup ids that have been replayed so far. A first note has no
+	// other measure. The second half is for the encodings.
+	dedupMemoryFactor = 2
 )
 
 // errNoNote means that a renewal has written nothing, although it has not failed.
@@ -42,23 +46,35 @@ var errNoNote = errors.New("no state note was written")
 // errNoMemory means that a renewal must wait for memory. The old note stays valid.
 var errNoMemory = errors.New("too little memory is free")
 
-// boundedBuilder ends a renewal whose state outgrows the free memory.
+// boundedBuilder ends a renewal whose state outgrows the free memory. It counts its own need, because
+// only a collection updates the live memory, and the encodings follow the last batch all at once.
 type boundedBuilder struct {
-	storage.NoteBuilder
-	pool *Pool
+	*shard.Core
+	pool     *Pool
+	reserved int64 // this renewal's part of Pool.renewalBytes
 }
 
-func (b boundedBuilder) Replay(next batch.Batch) error {
+func (b *boundedBuilder) Replay(next batch.Batch) error {
 	// The estimate has covered the checkpoint. An error in the old note's would also discard that note.
-	if !next.IsCheckpoint() && !b.pool.memoryFits(0) {
+	if !next.IsCheckpoint() {
+		if err := b.reserve(max(b.reserved, dedupMemoryFactor*b.DedupBytes())); err != nil {
+			return err
+		}
+	}
+	return b.Core.Replay(next)
+}
+
+// reserve sets the renewal's need. It fails unless the needs of all running renewals fit together.
+func (b *boundedBuilder) reserve(bytes int64) error {
+	all := b.pool.renewalBytes.Add(bytes - b.reserved)
+	b.reserved = bytes
+	if fits := b.pool.cfg.MemoryFits; fits != nil && !fits(all) {
 		return errNoMemory
 	}
-	return b.NoteBuilder.Replay(next)
+	return nil
 }
 
-func (p *Pool) memoryFits(bytes int64) bool {
-	return p.cfg.MemoryFits == nil || p.cfg.MemoryFits(bytes)
-}
+func (b *boundedBuilder) release() { b.pool.renewalBytes.Add(-b.reserved) }
 
 // noteKeeper is a replica's part in the renewals. Its turns own it, except for the atomic fields.
 type noteKeeper struct {
@@ -148,10 +164,11 @@ func (r *Replica) renewNote(disk *storage.Disk, settings *control.Log, basis str
 	if space.Full() {
 		return storage.ErrFull
 	}
-	if !r.pool.memoryFits(noteMemoryFactor * disk.NoteLag(basis).NoteBytes) {
-		return errNoMemory
+	builder := &boundedBuilder{Core: r.pool.cfg.Shards.NewDetachedCore(settings), pool: r.pool}
+	defer builder.release()
+	if err := builder.reserve(noteMemoryFactor * disk.NoteLag(basis).NoteBytes); err != nil {
+		return err
 	}
-	builder := boundedBuilder{r.pool.cfg.Shards.NewDetachedCore(settings), r.pool}
 	written, err := disk.RenewNote(basis, builder, func(bytes int64) error {
 		if space.Missing(bytes) > 0 { // the reserve is for the writes that free space
 			return storage.ErrFull

@@ -18,6 +18,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"margay.dev/broker/internal/clusterstate"
 	"margay.dev/broker/internal/leader"
@@ -54,6 +55,8 @@ type Pool struct {
 	cycle     *cycleFlush
 	renewals  renewalQueue
 	metrics   metrics
+
+	renewalBytes atomic.Int64 // estimated memory of the running renewals
 
 	mu       sync.Mutex
 	replicas map[control.ShardRef]*Replica
