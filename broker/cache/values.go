@@ -38,6 +38,10 @@ var _ cachingShard = (*host.Shard)(nil)
 // keepBuffer is the size of the largest buffer that a reader keeps for reuse.
 const keepBuffer = 1 << 20
 
+// firstRunBytes bounds the stored bytes of the first run, whose compression is unknown. A page of small
+// values is a single run.
+const firstRunBytes = 64 << 10
+
 // wanted is a value to read.
 type wanted struct {
 	at   keyindex.Entry
@@ -104,9 +108,11 @@ func (x *reader) addHot(key []byte, at *keyindex.Entry) bool {
 	return true
 }
 
-// fill reads the wanted values in log order, each batch once, until the entries would exceed limit
-// bytes. If first is set, the first value is read regardless of its size. fill returns the number
-// of leading entries that are complete.
+// fill reads the wanted values until the entries would exceed limit bytes. If first is set, the first
+// value is read regardless of its size. fill returns the number of leading entries that are complete.
+//
+// It reads in runs of consecutive entries that are likely to fit, each in log order. If it read all in
+// log order, the limit would be spent on values after the first missing one, which no response has.
 //
 // If a key has lost its value meanwhile, its entry is EntryNone. If a key's batch cannot be
 // decompressed, fill calls unreadable and fails with any error that it returns.
@@ -115,14 +121,14 @@ func (x *reader) fill(r *reading, limit int, first bool, unreadable func(key []b
 	if first && len(x.want) > 0 {
 		x.first = x.want[0].into
 	}
-	for tries := 0; len(x.want) > 0; tries++ {
-		if tries == maxMoved {
-			return 0, code.New(code.Unavailable, "compaction moved the record repeatedly while it was being read").Retry(100 * time.Millisecond)
-		}
-		if len(x.want) > 1 {
-			slices.SortFunc(x.want, x.order)
-		}
-		over, err := x.pass(r, unreadable)
+	all := x.want
+	defer func() { x.want = all[:0] }() // keeps the buffer
+	stored := 0                         // stored bytes of the earlier runs
+	for rest := all; len(rest) > 0; {
+		n, size := leadingRun(rest, x.runBytes(stored))
+		x.want, rest = rest[:n:n], rest[n:]
+		stored += size
+		over, err := x.readRun(r, unreadable)
 		if err != nil {
 			return 0, err
 		}
@@ -131,6 +137,46 @@ func (x *reader) fill(r *reading, limit int, first bool, unreadable func(key []b
 		}
 	}
 	return len(x.entries), nil
+}
+
+// runBytes returns the stored bytes for the next run. If they expand like the earlier runs, they take
+// half of the remaining space.
+func (x *reader) runBytes(stored int) int {
+	half := (x.limit - x.bytes) / 2
+	if x.bytes == 0 {
+		return min(half, firstRunBytes)
+	}
+	return int(float64(half) * min(float64(stored)/float64(x.bytes), 1))
+}
+
+// leadingRun returns how many of the first values have at most limit stored bytes, and their size. The
+// first always counts.
+func leadingRun(values []wanted, limit int) (n, size int) {
+	for i, w := range values {
+		if i > 0 && size+int(w.at.Size) > limit {
+			return i, size
+		}
+		size += int(w.at.Size)
+	}
+	return len(values), size
+}
+
+// readRun reads the values in x.want in log order, each batch once. It reports whether one exceeded
+// the limit, and then leaves the unread ones in x.want.
+func (x *reader) readRun(r *reading, unreadable func(key []byte) error) (over bool, err error) {
+	for tries := 0; len(x.want) > 0; tries++ {
+		if tries == maxMoved {
+			return false, code.New(code.Unavailable, "compaction moved the record repeatedly while it was being read").Retry(100 * time.Millisecond)
+		}
+		if len(x.want) > 1 {
+			slices.SortFunc(x.want, x.order)
+		}
+		over, err = x.pass(r, unreadable)
+		if err != nil || over {
+			return over, err
+		}
+	}
+	return false, nil
 }
 
 // order sorts the entry that must be read first, and the rest in log order.
