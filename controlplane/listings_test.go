@@ -29,16 +29,20 @@ type crowdedNode struct {
 	operator string
 	examined int   // shards that the broker has looked at
 	bytes    int64 // the size that each shard reports
+
+	extra   map[string]int64 // further bytes of some logs, and the lag of their consumers
+	closed  string           // a log whose shard is not open
+	verdict string
 }
 
 // newCrowdedNode creates five queues, the given number of streams, and the further logs, by their full names.
 func newCrowdedNode(tb testing.TB, streams int, further ...string) *crowdedNode {
-	n := &crowdedNode{tb: tb}
+	n := &crowdedNode{tb: tb, verdict: control.Healthy}
 	n.Server = value(New(tb.Context(), Config{
 		Dir: tb.TempDir(), Node: "n1", Measure: n.measure,
 		Status: func() control.Status {
 			n.examined += len(n.logs)
-			return control.Status{}
+			return control.Status{Verdict: n.verdict}
 		},
 		Stored: func() ([]control.ShardRef, error) {
 			n.examined += len(n.logs)
@@ -46,7 +50,7 @@ func newCrowdedNode(tb testing.TB, streams int, further ...string) *crowdedNode 
 		},
 		Unwell: func(shards []control.ShardRef) []control.StatusShard {
 			n.examined += len(shards)
-			return nil
+			return []control.StatusShard{{Log: n.closed, State: "waiting"}}
 		},
 	}))
 	tb.Cleanup(func() { _ = n.Close() })
@@ -86,9 +90,10 @@ func (n *crowdedNode) measure(_ context.Context, order brokerapi.MeasureOrder) *
 		order.Logs = n.logs
 	}
 	m := &brokerapi.Measurements{}
-	for _, shard := range brokerapi.ShardsOf(order.Logs) {
-		readers := []brokerapi.ConsumerUsage{{Name: "g", Kind: control.ConsumerGroup}}
-		m.Shards = append(m.Shards, brokerapi.ShardUsage{Shard: shard, Bytes: n.bytes, Consumers: readers})
+	for _, l := range order.Logs {
+		extra := n.extra[l.Name]
+		readers := []brokerapi.ConsumerUsage{{Name: "g", Kind: control.ConsumerGroup, Lag: extra}}
+		m.Shards = append(m.Shards, brokerapi.ShardUsage{Shard: control.ShardRef{Log: l.ID}, Bytes: n.bytes + extra, Consumers: readers})
 	}
 	n.examined += len(m.Shards)
 	return m
@@ -155,12 +160,13 @@ func TestPageCostsNoMoreWithTenTimesTheLogs(t *testing.T) {
 	})
 }
 
-// BenchmarkPages reports the time of a page with 10,000 logs, relative to that with 1,000. It leaves out the
+// BenchmarkPages reports the time of a page with 11,000 logs, relative to that with 1,100. It leaves out the
 // broker's time.
 func BenchmarkPages(b *testing.B) {
-	few, many := newCrowdedNode(b, 1000), newCrowdedNode(b, 10_000)
-	unbounded := []string{"/v1/logs?search=s000", "/v1/logs?sort=bytes", "/v1/consumers", "/v1/shards", "/v1/moves"}
-	for _, path := range slices.Concat(boundedPages(), unbounded) {
+	few, many := newCrowdedNode(b, 1100), newCrowdedNode(b, 11_000)
+	sample(few, many)
+	unbounded := []string{"/v1/logs?search=s000", "/v1/consumers?kind=group", "/v1/logs?sort=bytes&limit=1000"}
+	for _, path := range slices.Concat(boundedPages(), sampledPages(), unbounded) {
 		b.Run(strings.ReplaceAll(path, "/", "_"), func(b *testing.B) {
 			few.getFirstPage(path)
 			many.getFirstPage(path)

@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -84,6 +85,7 @@ type API struct {
 	schemas schemaSurvey
 	history history.Recorder
 
+	standings       atomic.Pointer[standings] // nil unless the latest sample had many logs
 	rankedLogs      rankings[control.LogSummary, struct{}]
 	rankedShards    rankings[control.ShardDocument, struct{}]
 	rankedConsumers rankings[control.ConsumerLag, consumerSummary]

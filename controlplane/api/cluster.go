@@ -35,8 +35,8 @@ type Cluster interface {
 	Drop(ctx context.Context, id batch.LogID) error
 	// LogState identifies a log and the version of its settings. It fails if the log does not exist.
 	LogState(ctx context.Context, name catalog.Name) (string, error)
-	// SampleLogs measures all logs for the history.
-	SampleLogs(ctx context.Context) []history.Log
+	// SampleLogs measures all logs for the history. The survey is nil unless there are many.
+	SampleLogs(ctx context.Context) ([]history.Log, *catalog.Survey)
 	// ConfirmCatalog ends the warning that the catalog was lost or rolled back.
 	ConfirmCatalog(ctx context.Context) error
 	RaiseFormat(ctx context.Context, version control.Format) (control.StatusFormat, error)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/history"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
@@ -36,24 +37,25 @@ func (a *API) RecordHistory(ctx context.Context) {
 		if !wait.Sleep(ctx, time.Until(next)) {
 			return
 		}
-		sample := a.sample(ctx, cluster)
+		sample, survey := a.sample(ctx, cluster)
 		sample.Time = next
 		a.history.Add(sample)
+		a.standings.Store(a.newStandings(survey, sample))
 		interval = sample.Interval()
 	}
 }
 
-func (a *API) sample(ctx context.Context, cluster Cluster) *history.Sample {
-	s := &history.Sample{}
+func (a *API) sample(ctx context.Context, cluster Cluster) (s *history.Sample, survey *catalog.Survey) {
+	s = &history.Sample{}
 	var asking sync.WaitGroup // both may wait for a broker, and two waits would approach the interval
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, history.Step)
 		defer cancel()
 		s.Kafka, s.KafkaComplete = a.kafka.groups(ctx, func(_, _ string) bool { return true }, func(string) bool { return true })
 	})
-	s.Logs = cluster.SampleLogs(ctx)
+	s.Logs, survey = cluster.SampleLogs(ctx)
 	asking.Wait()
-	return s
+	return s, survey
 }
 
 // compareStuck puts the stuck consumers first. The latest leads, because a consumer that was abandoned long

@@ -57,6 +57,9 @@ func (k kafkaRoutes) consumers(ctx context.Context, q catalog.Query) (all []cont
 	}
 	presets, namespaces := map[string]string{}, map[string]bool{}
 	logs, _ := k.cfg.Cluster.FindLogs(ctx, q, catalog.Window{})
+	if len(logs) == 0 {
+		return nil, nil
+	}
 	for _, l := range logs {
 		presets[l.Log], namespaces[l.Log[:strings.LastIndex(l.Log, "/")]] = l.Preset, true
 	}

@@ -20,6 +20,9 @@ import (
 type Overview interface {
 	Traffic(ctx context.Context, span time.Duration) control.Traffic
 	FindShards(ctx context.Context, q catalog.Query) []control.ShardDocument
+	// PageOfShards describes a window of all shards, and counts them. The given ones precede the others.
+	PageOfShards(ctx context.Context, first []control.ShardDocument, w catalog.Window) (shards []control.ShardDocument, total int)
+	CountLogs(q catalog.Query) int
 	FindLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int)
 	// BrokerTraffic is like Traffic, for one broker.
 	BrokerTraffic(ctx context.Context, node string, span time.Duration) control.Traffic
@@ -88,6 +91,14 @@ func describeCaller(ctx context.Context, _ *struct{}) (*payload[control.Caller],
 
 func (a *API) findShards(ctx context.Context, in *SearchInput) (*payload[control.Matches[control.ShardDocument]], error) {
 	q := catalog.Query{Class: catalog.WithSystem, Log: control.StoredName(in.Log)}
+	if s := a.standingsFor(q, in.PageInput); s != nil && in.Search == "" {
+		window, err := in.window()
+		if err != nil {
+			return nil, err
+		}
+		shards, total := a.cfg.Cluster.PageOfShards(ctx, s.unwell, window)
+		return respond(matches(shards, window, total), nil)
+	}
 	q.Match = func(log string) bool { return a.nameContains(log, in.Search) }
 	page, _, err := a.rankedShards.page(ctx, [2]string{in.Log, in.Search}, in.PageInput, func() ([]control.ShardDocument, struct{}) {
 		return a.cfg.Cluster.FindShards(ctx, q), struct{}{}
@@ -115,21 +126,23 @@ func (a *API) logsQuery(claims *token.Claims, in *findLogsInput) catalog.Query {
 // pageOfLogs describes, and perhaps measures, a page of logs. In order of name, it examines no others.
 func (a *API) pageOfLogs(ctx context.Context, in *findLogsInput) (control.Matches[control.LogSummary], error) {
 	q, paging := a.logsQuery(claimsOf(ctx), in), historyPage(in.PageInput, in.History)
-	if in.Sort != "name" {
-		query := *in
-		query.PageInput = PageInput{}
-		page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
-			logs, _ := a.measureLogs(ctx, q, catalog.Window{})
-			slices.SortStableFunc(logs, func(a, b control.LogSummary) int {
-				return cmp.Compare(b.Usage.Figure(in.Sort), a.Usage.Figure(in.Sort))
-			})
-			return logs, struct{}{}
-		})
-		return page, err
-	}
 	window, err := paging.window()
 	if err != nil {
 		return control.Matches[control.LogSummary]{}, err
+	}
+	if in.Sort != "name" {
+		if s := a.standingsFor(q, in.PageInput); s != nil {
+			window.First = s.largest(in.Sort, claimsOf(ctx))
+			logs, total := a.rankLogs(ctx, q, window, in.Sort)
+			return matches(logs, window, total), nil
+		}
+		query := *in
+		query.PageInput = PageInput{}
+		page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
+			logs, _ := a.rankLogs(ctx, q, catalog.Window{}, in.Sort)
+			return logs, struct{}{}
+		})
+		return page, err
 	}
 	find := a.cfg.Cluster.FindLogs
 	if in.Usage || in.History > 0 {
@@ -137,6 +150,15 @@ func (a *API) pageOfLogs(ctx context.Context, in *findLogsInput) (control.Matche
 	}
 	logs, total := find(ctx, q, window)
 	return matches(logs, window, total), nil
+}
+
+// rankLogs is like [API.measureLogs], and sorts the window by a figure, largest first.
+func (a *API) rankLogs(ctx context.Context, q catalog.Query, w catalog.Window, figure string) (logs []control.LogSummary, total int) {
+	logs, total = a.measureLogs(ctx, q, w)
+	slices.SortStableFunc(logs, func(a, b control.LogSummary) int {
+		return cmp.Compare(b.Usage.Figure(figure), a.Usage.Figure(figure))
+	})
+	return logs, total
 }
 
 func (a *API) findLogs(ctx context.Context, in *findLogsInput) (*payload[control.Matches[control.LogSummary]], error) {

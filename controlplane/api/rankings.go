@@ -21,7 +21,7 @@ const (
 
 // rankings keeps the results of the listings whose order depends on all of them, such as the logs by size.
 // The first page always computes the results. Later pages reuse them, or reading all pages would take
-// quadratic time. The zero value is ready for use.
+// quadratic time. A short page of many logs uses the [standings] instead. The zero value is ready for use.
 type rankings[Item, Summary any] struct {
 	mu   sync.Mutex
 	kept []*ranking[Item, Summary] // oldest first

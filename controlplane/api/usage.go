@@ -53,7 +53,7 @@ func (a *API) registerUsage() {
 		summary: "Measure the lag of groups and durable subscriptions. " +
 			"Groups need the consume or manage grant on their log, and subscriptions subscribe or manage.",
 	}, func(ctx context.Context, in *findConsumersInput) (*payload[control.ConsumerPage], error) {
-		return respond(a.findConsumers(ctx, m, in))
+		return respond(a.findConsumers(ctx, in))
 	})
 	if a.cfg.Tenancy == nil {
 		return
@@ -81,12 +81,16 @@ func allowsWholeLog(claims *token.Claims, log string, actions ...token.Action) b
 	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsKey(a, log, nil) })
 }
 
+func maySeeUsage(claims *token.Claims, log string) bool {
+	return allowsWholeLog(claims, log, token.Subscribe, token.Consume, token.Read, token.Manage)
+}
+
 // measureLogs returns a window of the selected logs with the usage that the token may see, and counts them all.
 func (a *API) measureLogs(ctx context.Context, q catalog.Query, w catalog.Window) (logs []control.LogSummary, total int) {
 	claims := claimsOf(ctx)
 	logs, total = a.cfg.Cluster.MeasureLogs(ctx, q, w)
 	for i := range logs {
-		if !allowsWholeLog(claims, logs[i].Log, token.Subscribe, token.Consume, token.Read, token.Manage) {
+		if !maySeeUsage(claims, logs[i].Log) {
 			logs[i].Usage = nil // before any sorting, which would reveal it
 		}
 	}
@@ -111,11 +115,12 @@ type consumerSummary struct {
 	totals     *control.ConsumerTotals
 }
 
-func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersInput) (control.ConsumerPage, error) {
-	query := *in
-	query.PageInput = PageInput{}
-	page, summary, err := a.rankedConsumers.page(ctx, query, historyPage(in.PageInput, in.History),
-		func() ([]control.ConsumerLag, consumerSummary) { return a.rankConsumers(ctx, m, in) })
+func newConsumerSummary(incomplete []string, totals *control.ConsumerTotals) consumerSummary {
+	return consumerSummary{incomplete: append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...), totals: totals}
+}
+
+func (a *API) findConsumers(ctx context.Context, in *findConsumersInput) (control.ConsumerPage, error) {
+	page, summary, err := a.pageOfConsumers(ctx, in)
 	for i := range page.Items {
 		c := &page.Items[i]
 		c.KafkaName = a.kafkaNameOf(c.Log)
@@ -126,12 +131,34 @@ func (a *API) findConsumers(ctx context.Context, m measurer, in *findConsumersIn
 	return control.ConsumerPage{Matches: page, Incomplete: summary.incomplete, Totals: summary.totals}, err
 }
 
-// rankConsumers measures all consumers that a search selects, and sorts them.
-func (a *API) rankConsumers(ctx context.Context, m measurer, in *findConsumersInput) ([]control.ConsumerLag, consumerSummary) {
-	claims, search := claimsOf(ctx), strings.ToLower(in.Search)
+func (a *API) pageOfConsumers(ctx context.Context, in *findConsumersInput) (control.Matches[control.ConsumerLag], consumerSummary, error) {
+	paging := historyPage(in.PageInput, in.History)
+	if s := a.standingsFor(a.consumersQuery(claimsOf(ctx), in, in.Kind), in.PageInput); s != nil {
+		return a.sampledConsumers(ctx, s, in, paging)
+	}
+	query := *in
+	query.PageInput = PageInput{}
+	return a.rankedConsumers.page(ctx, query, paging, func() ([]control.ConsumerLag, consumerSummary) {
+		return a.rankConsumers(ctx, in, nil)
+	})
+}
+
+// consumersQuery selects the logs of a search on which the token may see a kind of consumers.
+func (a *API) consumersQuery(claims *token.Claims, in *findConsumersInput, kind string) catalog.Query {
+	granted := func(log string) bool { return maySeeConsumers(claims, log, kind) }
+	return a.query(claims, logFilter{prefix: in.Prefix, log: in.Log, granted: granted})
+}
+
+// rankConsumers measures the consumers that a search selects, and sorts them. If only is not nil, it
+// examines no logs but those of these consumers.
+func (a *API) rankConsumers(ctx context.Context, in *findConsumersInput, only []*control.ConsumerLag) ([]control.ConsumerLag, consumerSummary) {
+	claims := claimsOf(ctx)
 	matching := func(kind string) catalog.Query {
-		granted := func(log string) bool { return maySeeConsumers(claims, log, kind) }
-		return a.query(claims, logFilter{prefix: in.Prefix, log: in.Log, granted: granted})
+		q := a.consumersQuery(claims, in, kind)
+		if only != nil {
+			q.Among = logsOf(only, kind == control.ConsumerKafka)
+		}
+		return q
 	}
 	var all, kafka []control.ConsumerLag
 	var incomplete, kafkaIncomplete []string
@@ -140,27 +167,59 @@ func (a *API) rankConsumers(ctx context.Context, m measurer, in *findConsumersIn
 		asking.Go(func() { kafka, kafkaIncomplete = a.kafka.consumers(ctx, matching(control.ConsumerKafka)) })
 	}
 	if in.Kind != control.ConsumerKafka {
-		all, incomplete = m.MeasureConsumers(ctx, matching(in.Kind))
+		all, incomplete = a.cfg.Cluster.MeasureConsumers(ctx, matching(in.Kind))
 	}
 	asking.Wait()
 	all, incomplete = append(all, kafka...), append(incomplete, kafkaIncomplete...)
 	slices.Sort(incomplete)
 	incomplete = slices.Compact(incomplete)
-	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool {
-		found := a.nameContains(c.Log, search) || strings.Contains(strings.ToLower(c.Name), search)
-		found = found && (in.Name == "" || in.Name == c.Name)
-		return !found || in.Kind != "" && in.Kind != c.Kind || !maySeeConsumers(claims, c.Log, c.Kind)
-	})
-	for i := range all {
-		all[i].Stuck = a.history.Stuck(&all[i])
+	all = slices.DeleteFunc(all, func(c control.ConsumerLag) bool { return !a.selectsConsumer(claims, in, &c) })
+	marked := a.markStuck(all)
+	slices.SortFunc(marked, consumerOrder(in.Sort))
+	sorted := make([]control.ConsumerLag, len(marked))
+	for i, c := range marked {
+		sorted[i] = *c
 	}
-	sortConsumers(all, in.Sort)
-	listed := append([]string{}, incomplete[:min(len(incomplete), maxIncomplete)]...)
-	return all, consumerSummary{incomplete: listed, totals: totalsOf(all, len(incomplete) == 0)}
+	return sorted, newConsumerSummary(incomplete, totalsOf(marked, len(incomplete) == 0))
 }
 
-func sortConsumers(all []control.ConsumerLag, order string) {
-	slices.SortFunc(all, func(a, b control.ConsumerLag) int {
+// logsOf returns the logs of either the Kafka groups or the other consumers, for [catalog.Query.Among].
+func logsOf(consumers []*control.ConsumerLag, kafka bool) []string {
+	logs := []string{} // nil would select all
+	for _, c := range consumers {
+		if (c.Kind == control.ConsumerKafka) == kafka {
+			logs = append(logs, c.Log)
+		}
+	}
+	slices.Sort(logs)
+	return slices.Compact(logs)
+}
+
+// selectsConsumer reports whether a search finds a consumer of one of its logs.
+func (a *API) selectsConsumer(claims *token.Claims, in *findConsumersInput, c *control.ConsumerLag) bool {
+	switch {
+	case in.Name != "" && in.Name != c.Name:
+		return false
+	case in.Kind != "" && in.Kind != c.Kind:
+		return false
+	case !maySeeConsumers(claims, c.Log, c.Kind):
+		return false
+	}
+	return a.nameContains(c.Log, in.Search) || strings.Contains(strings.ToLower(c.Name), strings.ToLower(in.Search))
+}
+
+// markStuck sets each consumer's Stuck, and returns pointers to them, which are cheaper to sort.
+func (a *API) markStuck(all []control.ConsumerLag) []*control.ConsumerLag {
+	marked := make([]*control.ConsumerLag, len(all))
+	for i := range all {
+		all[i].Stuck = a.history.Stuck(&all[i])
+		marked[i] = &all[i]
+	}
+	return marked
+}
+
+func consumerOrder(order string) func(a, b *control.ConsumerLag) int {
+	return func(a, b *control.ConsumerLag) int {
 		first := 0
 		switch order {
 		case "lag":
@@ -168,19 +227,18 @@ func sortConsumers(all []control.ConsumerLag, order string) {
 		case "dead":
 			first = cmp.Compare(b.Dead, a.Dead)
 		case "stuck":
-			first = compareStuck(&a, &b)
+			first = compareStuck(a, b)
 		}
 		if first != 0 {
 			return first
 		}
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind))
-	})
+	}
 }
 
-func totalsOf(all []control.ConsumerLag, complete bool) *control.ConsumerTotals {
+func totalsOf(all []*control.ConsumerLag, complete bool) *control.ConsumerTotals {
 	totals := &control.ConsumerTotals{Exact: complete}
-	for i := range all {
-		c := &all[i]
+	for _, c := range all {
 		totals.Lag += c.Lag
 		totals.Dead += c.Dead
 		if c.Stuck != nil {

@@ -2,7 +2,11 @@
 
 package catalog
 
-import "margay.dev/wire/control"
+import (
+	"iter"
+
+	"margay.dev/wire/control"
+)
 
 // Class is a set of logs that a store keeps in order of full name. Each preset is a class, and so are
 // the constants below.
@@ -36,6 +40,8 @@ type Query struct {
 	Class  Class
 	Prefix string // start of the full name
 	Log    string // exact full name; empty for any
+	// Among, unless it is nil, has the only full names to select, in order and each once.
+	Among []string
 	// Match, if set, must accept the full name. It is called for each log that the other fields select,
 	// so a query without it is far cheaper. It must not call the store.
 	Match func(log string) bool
@@ -48,6 +54,31 @@ func (q *Query) Accepts(log string) bool { return q.Match == nil || q.Match(log)
 type Window struct {
 	Skip  int // number of results before it
 	Limit int // greatest number of results in it; zero for no limit
+	// First, if set, yields the full names of the logs that precede the others in the list. It may
+	// yield further names, and must not call the store. [Cut] ignores it.
+	First iter.Seq[string]
+}
+
+// CutDistinct returns a window of the items of some sequences. Only an item's first occurrence counts.
+// It reads nothing after the window's end.
+func CutDistinct[T comparable](w Window, sequences ...iter.Seq[T]) (items []T) {
+	seen := map[T]bool{}
+	for _, sequence := range sequences {
+		for item := range sequence {
+			if seen[item] {
+				continue
+			}
+			seen[item] = true
+			if len(seen) <= w.Skip {
+				continue
+			}
+			items = append(items, item)
+			if len(items) == w.Limit {
+				return items
+			}
+		}
+	}
+	return items
 }
 
 // Cut returns the results in a window.

@@ -92,7 +92,8 @@ func (c *Coordinator) newClusterState(st *store.State, all fleet) *clusterState 
 
 // Nodes describes the brokers, in order of name.
 func (c *Coordinator) Nodes(ctx context.Context) (nodes []control.NodeDocument) {
-	c.withClusterState(ctx, func(s *clusterState) { nodes = s.nodes() })
+	c.refresh(ctx)
+	c.describe(c.listedFleet(c.fleet), func(s *clusterState) { nodes = s.nodes() })
 	return nodes
 }
 

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/election"
 	"margay.dev/controlplane/internal/placement"
 	"margay.dev/controlplane/internal/store"
@@ -69,6 +70,9 @@ type Coordinator struct {
 	tier         *tierOrders
 	storeJobs    storeJobs
 	standbys     heardStandbys
+
+	latestLocal atomic.Pointer[report]     // a single node's latest report
+	restingHead atomic.Pointer[store.Head] // see [Coordinator.notePlan]
 
 	mu      sync.Mutex
 	reports map[string]report
@@ -166,23 +170,47 @@ type fleet map[string]report
 // fleet returns the reports. A single node creates its own now, and examines all its shards for that.
 func (c *Coordinator) fleet() fleet {
 	if c.local != nil {
-		r := c.local()
-		c.traffic.Add(r.Node, r.Status, time.Now())
-		return fleet{r.Node: {Report: r, received: time.Now()}}
+		r := report{Report: c.local(), received: time.Now()}
+		c.traffic.Add(r.Node, r.Status, r.received)
+		c.latestLocal.Store(&r)
+		return fleet{r.Node: r}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.reports)
 }
 
+// healthyReportLife is a little longer than the time between two samples, each of which creates a report.
+const healthyReportLife = 35 * time.Second
+
+// listedFleet returns the reports for a listing. A single node with many logs reuses a recent one, unless
+// that has a fault, so that a recovery shows at once. Otherwise it returns the result of current.
+func (c *Coordinator) listedFleet(current func() fleet) fleet {
+	latest := c.latestLocal.Load()
+	switch {
+	case latest == nil || time.Since(latest.received) > healthyReportLife:
+		return current()
+	case latest.Status == nil || latest.Status.Verdict != control.Healthy:
+		return current()
+	case c.CountLogs(catalog.Query{}) <= catalog.ManyLogs:
+		return current()
+	}
+	return fleet{latest.Node: {Report: latest.Report, received: time.Now()}} // it runs in this process
+}
+
 // fleetFor is like fleet, but a single node's report has only the faults of the given logs.
 func (c *Coordinator) fleetFor(logs []brokerapi.OrderedLog) fleet {
+	return c.fleetForShards(brokerapi.ShardsOf(logs))
+}
+
+// fleetForShards is like fleetFor, for single shards.
+func (c *Coordinator) fleetForShards(shards []control.ShardRef) fleet {
 	if c.local == nil {
 		return c.fleet()
 	}
 	r := report{Report: brokerapi.Report{Measures: true, Status: &control.Status{}}, received: time.Now()}
 	if c.LocalUnwell != nil {
-		r.Status.Shards.Unwell = c.LocalUnwell(brokerapi.ShardsOf(logs))
+		r.Status.Shards.Unwell = c.LocalUnwell(shards)
 	}
 	r.Node = c.localNode()
 	return fleet{r.Node: r}

@@ -142,29 +142,37 @@ func (c *Coordinator) MeasureLogs(ctx context.Context, q catalog.Query, w catalo
 	selected, total := c.selectLogs(ctx, q, w)
 	c.measure(ctx, selected, func(s *measuredCluster) {
 		for l := range s.remaining(selected) {
-			var t usageSum
-			s.addLog(&t, l.ID, nil)
-			d := s.summary(l)
-			d.Usage = t.logUsage(d.Preset)
-			logs = append(logs, d)
+			logs = append(logs, s.measuredSummary(l))
 		}
 	})
 	return logs, total
+}
+
+// measuredSummary describes a log with its usage.
+func (s *measuredCluster) measuredSummary(l brokerapi.OrderedLog) control.LogSummary {
+	var t usageSum
+	s.addLog(&t, l.ID, nil)
+	d := s.summary(l)
+	d.Usage = t.logUsage(d.Preset)
+	return d
 }
 
 // MeasureConsumers returns the groups and durable subscriptions of the selected logs, in no particular
 // order. Incomplete names the logs that may have more, in order.
 func (c *Coordinator) MeasureConsumers(ctx context.Context, q catalog.Query) (all []control.ConsumerLag, incomplete []string) {
 	selected, _ := c.selectLogs(ctx, q, catalog.Window{})
-	c.measure(ctx, selected, func(s *measuredCluster) {
-		for l := range s.remaining(selected) {
-			found, complete := s.consumers(l.ID, control.ConsumerLag{Log: l.Name, Preset: s.Logs[l.ID].Preset})
-			all = append(all, found...)
-			if !complete {
-				incomplete = append(incomplete, l.Name)
-			}
+	c.measure(ctx, selected, func(s *measuredCluster) { all, incomplete = s.allConsumers(selected) })
+	return all, incomplete
+}
+
+func (s *measuredCluster) allConsumers(selected []brokerapi.OrderedLog) (all []control.ConsumerLag, incomplete []string) {
+	for l := range s.remaining(selected) {
+		found, complete := s.consumers(l.ID, control.ConsumerLag{Log: l.Name, Preset: s.Logs[l.ID].Preset})
+		all = append(all, found...)
+		if !complete {
+			incomplete = append(incomplete, l.Name)
 		}
-	})
+	}
 	return all, incomplete
 }
 

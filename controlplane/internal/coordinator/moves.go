@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,9 +32,41 @@ func (c *Coordinator) operate(ctx context.Context, f func(*store.Tx, *clusterSta
 
 // Moves returns the running moves, followed by the pending ones.
 func (c *Coordinator) Moves(ctx context.Context) []control.MoveDocument {
+	if c.local != nil || c.atRest(ctx) {
+		return nil
+	}
 	moves, _ := c.moves(ctx, func(store.Shard) bool { return true })
 	return moves
 }
+
+// notePlan remembers the catalog's head if no shard moves or needs to, and the passing of time alone
+// cannot change that. [Coordinator.Moves] then need not plan again.
+func (c *Coordinator) notePlan(head store.Head, cluster placement.Cluster, result placement.Result) {
+	moving := func(s placement.Shard) bool { return placement.Set(s.Assignment).Move != nil }
+	switch {
+	case len(result.Start)+len(result.Pending) > 0, slices.ContainsFunc(cluster.Shards, moving):
+		c.restingHead.Store(nil)
+	case cluster.Rebalance, slices.ContainsFunc(cluster.Brokers, troubled): // a move may be due after a delay
+		c.restingHead.Store(nil)
+	default:
+		c.restingHead.Store(&head)
+	}
+}
+
+// atRest reports whether the planner's latest finding, that nothing moves, still holds.
+func (c *Coordinator) atRest(ctx context.Context) (resting bool) {
+	head := c.restingHead.Load()
+	if head == nil {
+		return false
+	}
+	c.withClusterState(ctx, func(s *clusterState) {
+		resting = s.Head == *head && !slices.ContainsFunc(slices.Collect(maps.Values(s.brokers)), troubled)
+	})
+	return resting
+}
+
+// troubled reports whether a broker's condition can cause moves without a change of the catalog.
+func troubled(b placement.Broker) bool { return !b.Up || b.Unfit || b.LostStore || b.RecentlyFull }
 
 // moves describes the moves of the selected shards, and counts those shards.
 func (c *Coordinator) moves(ctx context.Context, selects func(store.Shard) bool) (moves []control.MoveDocument, shards int) {

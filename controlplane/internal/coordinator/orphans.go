@@ -15,9 +15,13 @@ import (
 )
 
 // Orphans returns the logs that are on a live broker's disk but not in the catalog.
-func (c *Coordinator) Orphans(ctx context.Context) (orphans []control.Orphan) {
+func (c *Coordinator) Orphans(ctx context.Context) []control.Orphan {
 	c.refresh(ctx)
-	c.describe(c.fleetWithOrphans(), func(s *clusterState) {
+	return c.orphansOf(c.listedFleet(c.fleetWithOrphans)) // a node that knows of orphans is not healthy
+}
+
+func (c *Coordinator) orphansOf(all fleet) (orphans []control.Orphan) {
+	c.describe(all, func(s *clusterState) {
 		for node, r := range s.live {
 			for _, o := range r.Orphans {
 				id, err := batch.ParseLogID(o.ID)
@@ -35,7 +39,8 @@ func (c *Coordinator) Orphans(ctx context.Context) (orphans []control.Orphan) {
 }
 
 func (c *Coordinator) copiesOf(ctx context.Context, id batch.LogID) ([]control.Orphan, error) {
-	copies := slices.DeleteFunc(c.Orphans(ctx), func(o control.Orphan) bool { return o.ID != id.String() })
+	c.refresh(ctx)
+	copies := slices.DeleteFunc(c.orphansOf(c.fleetWithOrphans()), func(o control.Orphan) bool { return o.ID != id.String() })
 	if len(copies) == 0 {
 		return nil, code.New(code.NotFound, "no broker has an orphaned log with id %s", id)
 	}

@@ -53,11 +53,17 @@ func (c *Coordinator) selectLogs(ctx context.Context, q catalog.Query, w catalog
 	c.withCatalog(ctx, func(st *store.State) {
 		all := st.Select(q)
 		total = len(all)
-		for _, l := range catalog.Cut(all, w) {
+		for _, l := range store.Cut(all, w) {
 			logs = append(logs, brokerapi.OrderedLog{ID: l.ID, Name: l.Name, Shards: st.Logs[l.ID].Shards})
 		}
 	})
 	return logs, total
+}
+
+// CountLogs returns the number of logs that q selects in the cached catalog.
+func (c *Coordinator) CountLogs(q catalog.Query) (n int) {
+	c.store.Cached(func(st *store.State) { n = len(st.Select(q)) })
+	return n
 }
 
 // remaining iterates over those of the selected logs that have not been deleted since.
@@ -77,8 +83,12 @@ func (s *clusterState) remaining(selected []brokerapi.OrderedLog) iter.Seq[broke
 // FindShards describes the shards of the selected logs, worst state first and then by name.
 func (c *Coordinator) FindShards(ctx context.Context, q catalog.Query) []control.ShardDocument {
 	shards := c.describeShards(ctx, q)
-	slices.SortStableFunc(shards, func(a, b control.ShardDocument) int { return compareStates(a.State, b.State) })
+	sortByState(shards)
 	return shards
+}
+
+func sortByState(shards []control.ShardDocument) {
+	slices.SortStableFunc(shards, func(a, b control.ShardDocument) int { return compareStates(a.State, b.State) })
 }
 
 // describeShards returns the shards of the selected logs, in order of name and number.

@@ -107,6 +107,7 @@ func (c *Coordinator) planWith(away []string, mayMeasure bool) (p plan, nowAway 
 	}
 	c.addSizes(&cluster)
 	result := placement.Plan(cluster)
+	c.notePlan(p.head, cluster, result)
 	for _, g := range result.Start {
 		p.changes = append(p.changes, start(g))
 	}

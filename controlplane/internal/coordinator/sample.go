@@ -13,8 +13,8 @@ import (
 )
 
 // SampleLogs measures every log and its consumers for the history. On a single node, it also adds a sample
-// to the traffic.
-func (c *Coordinator) SampleLogs(ctx context.Context) (logs []history.Log) {
+// to the traffic. The survey is nil unless there are more than [catalog.ManyLogs].
+func (c *Coordinator) SampleLogs(ctx context.Context) (logs []history.Log, survey *catalog.Survey) {
 	_ = c.fleet() // adds the sample to the traffic
 	selected, _ := c.selectLogs(ctx, catalog.Query{Class: catalog.WithSystem}, catalog.Window{})
 	c.measure(ctx, selected, func(s *measuredCluster) {
@@ -22,8 +22,9 @@ func (c *Coordinator) SampleLogs(ctx context.Context) (logs []history.Log) {
 		for l := range s.remaining(selected) {
 			logs = append(logs, s.sampleLog(l.ID))
 		}
+		survey = s.survey(selected)
 	})
-	return logs
+	return logs, survey
 }
 
 func (s *measuredCluster) sampleLog(id batch.LogID) history.Log {

@@ -3,6 +3,7 @@
 package store
 
 import (
+	"iter"
 	"slices"
 	"sort"
 	"strings"
@@ -24,6 +25,25 @@ type nameIndex map[catalog.Class][]*Listed
 
 func findName(sorted []*Listed, name string) (at int, found bool) {
 	return slices.BinarySearchFunc(sorted, name, func(l *Listed, name string) int { return strings.Compare(l.Name, name) })
+}
+
+// withNames iterates over those of the sorted logs that have the given names, in the order of the names.
+func withNames(sorted []*Listed, names iter.Seq[string]) iter.Seq[*Listed] {
+	return func(yield func(*Listed) bool) {
+		for name := range names {
+			if at, found := findName(sorted, name); found && !yield(sorted[at]) {
+				return
+			}
+		}
+	}
+}
+
+// Cut returns a window of a result of [State.Select]. Unlike [catalog.Cut], it obeys [catalog.Window.First].
+func Cut(selected []*Listed, w catalog.Window) []*Listed {
+	if w.First == nil {
+		return catalog.Cut(selected, w)
+	}
+	return catalog.CutDistinct(w, withNames(selected, w.First), slices.Values(selected))
 }
 
 // add inserts a log, whose name must not be in the index.
@@ -50,6 +70,9 @@ func (x nameIndex) candidates(q *catalog.Query) []*Listed {
 	first, _ := findName(all, q.Prefix)
 	all = all[first:]
 	all = all[:sort.Search(len(all), func(i int) bool { return !strings.HasPrefix(all[i].Name, q.Prefix) })]
+	if q.Among != nil {
+		all = slices.Collect(withNames(all, slices.Values(q.Among)))
+	}
 	if q.Log == "" {
 		return all
 	}
