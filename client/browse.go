@@ -3,9 +3,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -60,8 +62,26 @@ type QueueRecord struct {
 // ID returns the message's shard and offset.
 func (m *QueueRecord) ID() MessageID { return MessageID{m.Shard, m.Offset} }
 
-// FindOption selects messages: [Key], [Prefix], [Pattern], [WithHeader], [OfGroup] or [InState]. By
-// default all messages are selected.
+// failedWith reports whether a message's failure contains text, which must be in lower case. The failure
+// is what listings show: the last error, or else the reason of a dead letter.
+func failedWith(text, lastError string, reason DeadReason) bool {
+	if text == "" {
+		return true
+	}
+	var word string
+	switch reason {
+	case DeadAttempts:
+		word = "attempts"
+	case DeadRejected:
+		word = "rejected"
+	case DeadExpired:
+		word = "expired"
+	}
+	return strings.Contains(strings.ToLower(cmp.Or(lastError, word)), text)
+}
+
+// FindOption selects messages: [Key], [Prefix], [Pattern], [WithHeader], [WithError], [OfGroup] or
+// [InState]. By default all messages are selected.
 type FindOption interface{ applyFind(f *findConfig) }
 
 type findConfig struct {
@@ -71,6 +91,7 @@ type findConfig struct {
 	header    string
 	hasHeader bool
 	value     []byte
+	errorText string // from WithError, in lower case
 	page      uint32
 	after     *MessageID
 }
@@ -94,6 +115,13 @@ func InState(states MessageState) FindOption {
 // WithHeader selects messages that have the given header and value.
 func WithHeader(name string, value []byte) FindOption {
 	return findOption(func(f *findConfig) { f.header, f.hasHeader, f.value = name, true, value })
+}
+
+// WithError selects the messages whose [QueueRecord.Error] contains text, in any case. For a dead letter
+// without an error, it searches the reason instead: "attempts", "rejected" or "expired". Only a group has
+// errors, so use it with [OfGroup].
+func WithError(text string) FindOption {
+	return findOption(func(f *findConfig) { f.errorText = strings.ToLower(text) })
 }
 
 // AfterMessage selects the messages that follow id in order of shard and offset. Use it to continue
@@ -120,9 +148,15 @@ func (q *Queue) find(ctx context.Context, opts []FindOption) iter.Seq2[*QueueRec
 		o.applyFind(&f)
 	}
 	return func(yield func(*QueueRecord, error) bool) {
+		yieldSelected := func(m *QueueRecord, _ error) bool {
+			if !failedWith(f.errorText, m.Error, m.Reason) { // brokers do not compare errors
+				return true
+			}
+			return yield(m, nil)
+		}
 		r, shards, err := q.shardsToFind(ctx, &f)
 		if err == nil {
-			err = q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), browseSink{yield: yield})
+			err = q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), browseSink{yield: yieldSelected})
 		}
 		if err != nil {
 			yield(nil, err)

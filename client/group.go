@@ -446,7 +446,12 @@ func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []M
 		offsets[id.Shard] = append(offsets[id.Shard], id.Offset)
 	}
 	if rate > 0 {
-		f.Rate = max(rate/uint32(len(order)), 1)
+		// Each command spreads its own messages from the present on, so their rates add up.
+		commands := 0
+		for _, all := range offsets {
+			commands += (len(all) + wire.MaxCommandOffsets - 1) / wire.MaxCommandOffsets
+		}
+		f.Rate = max(rate/uint32(commands), 1)
 	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()

@@ -107,6 +107,28 @@ func TestCommandKeepsItsID(t *testing.T) {
 	}
 }
 
+func TestRedriveDividesItsRateAmongTheCommandsOfAShard(t *testing.T) {
+	b, l, q := queued(t, 1)
+	b.Feed(l, 0, "a")
+	messages(t, consume(t, q), 1) // creates the group
+	ids := make([]client.MessageID, 2*wire.MaxCommandOffsets)
+	for i := range ids {
+		ids[i].Offset = uint64(i)
+	}
+	if _, err := q.Group("workers").Redrive(within(t), client.RedriveOptions{Messages: ids, Rate: 10}); err != nil {
+		t.Fatal(err)
+	}
+	var rates []uint32
+	for _, c := range b.Commands() {
+		if c.Op == wire.GroupRedrive {
+			rates = append(rates, c.Rate)
+		}
+	}
+	if want := []uint32{5, 5}; !slices.Equal(rates, want) {
+		t.Fatalf("rates %v, want %v", rates, want)
+	}
+}
+
 func TestDeadLettersRedriveAndDiscard(t *testing.T) {
 	b, l, q := queued(t, 2)
 	b.Feed(l, 0, "a", "b")

@@ -30,7 +30,7 @@ type JobQuery struct {
 	State MessageState
 	// Keys selects by [Key], [Prefix] or [Pattern]. If it is nil, any key is selected.
 	Keys Selector
-	// Error selects the jobs whose [QueueRecord.Error] contains this text, in any case.
+	// Error selects by the text of the last failure, as [WithError] does.
 	Error string
 	// Limit is the most jobs in the page, up to 1,000. The default is 100.
 	Limit int
@@ -131,10 +131,6 @@ func (l *jobListing) read(ctx context.Context) (*JobPage, *Error) {
 	return l.byOffset(ctx, r, shards, f)
 }
 
-func (l *jobListing) hasError(text string) bool {
-	return l.errorText == "" || strings.Contains(strings.ToLower(text), l.errorText)
-}
-
 // byOffset reads one shard after another.
 func (l *jobListing) byOffset(ctx context.Context, r *route, shards []uint32, f *findConfig) (*JobPage, *Error) {
 	if l.after != nil {
@@ -148,7 +144,7 @@ func (l *jobListing) byOffset(ctx context.Context, r *route, shards []uint32, f 
 	full := func() bool { return len(page.Jobs) == l.query.Limit || size >= jobPageBytes }
 	err := l.g.q.browseShards(ctx, r, f.firstRequests(r.info.Log, shards), browseSink{
 		yield: func(m *QueueRecord, _ error) bool {
-			if !l.hasError(m.Error) {
+			if !failedWith(l.errorText, m.Error, m.Reason) {
 				return true
 			}
 			if full() {
@@ -254,7 +250,7 @@ func (l *jobListing) addRunning(merge *runningMerge, shard uint32, page *wire.Br
 	for _, m := range page.Messages {
 		at = jobPosition{m.StartRank(), MessageID{shard, m.Offset}}
 		hasKey := keys.Kind == wire.FilterAll || (m.Key != nil && keys.Matches(m.Key))
-		if !hasKey || !l.hasError(m.Error) {
+		if !hasKey || !failedWith(l.errorText, m.Error, m.Reason) {
 			continue
 		}
 		// One kept job would otherwise retain the whole response.

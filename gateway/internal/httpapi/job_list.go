@@ -16,7 +16,7 @@ type jobListInput struct {
 	Key     string `query:"key" doc:"Select jobs with this key"`
 	Prefix  string `query:"prefix" doc:"Select jobs whose key has this prefix"`
 	Pattern string `query:"pattern" doc:"Select jobs whose key matches this topic pattern"`
-	Error   string `query:"error" maxLength:"256" doc:"Select jobs whose last error contains this text, in any case"`
+	Error   string `query:"error" maxLength:"256" doc:"Select jobs whose last error contains this text, in any case. For a dead letter without an error, the reason is searched"`
 	Limit   int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most jobs in a page"`
 	Cursor  string `query:"cursor" doc:"The next field of the previous page"`
 	Values  bool   `query:"values" default:"true" doc:"If false, each value is null, and the headers are absent"`

@@ -5,14 +5,18 @@ package queues
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/human"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/wire"
 )
 
 func (a *app) deadLetterCommand() *cobra.Command {
@@ -23,7 +27,7 @@ func (a *app) deadLetterCommand() *cobra.Command {
 --dead-letter-expired on the group, expired messages do too. A dead letter stays in the queue, with
 its reason, until it is redriven or discarded.`,
 		Example: `  margay deadletter list emails mailers
-  margay deadletter redrive emails mailers --all --rate 10`,
+  margay deadletter redrive emails mailers --error SMTP --rate 10`,
 		Args: cobra.ArbitraryArgs,
 		RunE: command.Group,
 	}
@@ -31,8 +35,24 @@ its reason, until it is redriven or discarded.`,
 	return cmd
 }
 
+// letterFlags select dead letters.
+type letterFlags struct {
+	lookFlags
+	errorText string
+}
+
+func (f *letterFlags) define(cmd *cobra.Command) {
+	f.lookFlags.define(cmd)
+	cmd.Flags().StringVar(&f.errorText, "error", "", "only dead letters whose error, or else reason, contains this text, in any case")
+}
+
+func (f *letterFlags) options(given func(flag string) bool) ([]client.FindOption, error) {
+	options, err := f.lookFlags.options(given)
+	return append(options, client.WithError(f.errorText)), err
+}
+
 func (a *app) deadLetterListCommand() *cobra.Command {
-	var look lookFlags
+	var look letterFlags
 	cmd := &cobra.Command{
 		Use:     "list QUEUE GROUP",
 		Aliases: []string{"ls"},
@@ -58,89 +78,181 @@ the reason. Raw output is the value and a newline. JSON output is one object per
 	return cmd
 }
 
-// ofDeadLetters requires IDs or --all, so that an omitted argument never selects everything.
-func ofDeadLetters(args []string, all bool) error {
-	switch {
-	case all && len(args) > 2:
-		return exit.Misuse("ID and --all cannot be used together")
-	case !all && len(args) == 2:
-		return exit.Misuse("no dead letter selected: give ID, or --all")
+// letterSelection is the flags of a command that changes dead letters.
+type letterSelection struct {
+	letterFlags
+	all bool
+}
+
+func (s *letterSelection) define(cmd *cobra.Command) {
+	s.letterFlags.define(cmd)
+	cmd.Flags().BoolVar(&s.all, "all", false, "select all of the group's dead letters that pass the filters")
+}
+
+// check requires IDs, a filter or --all, so that an omitted argument never selects everything.
+func (s *letterSelection) check(cmd *cobra.Command, ids []string) (filtered bool, _ error) {
+	filters := []string{"key", "prefix", "pattern", "header", "error", "count"}
+	for _, name := range filters {
+		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" { // probably an unset variable
+			return false, exit.Misuse("--%s is empty: to select every dead letter, use only --all", name)
+		}
 	}
-	return nil
+	filtered = slices.ContainsFunc(filters, cmd.Flags().Changed)
+	switch {
+	case len(ids) > 0 && s.all:
+		return false, exit.Misuse("ID and --all cannot be used together")
+	case len(ids) > 0 && filtered:
+		return false, exit.Misuse("ID and a filter cannot be used together")
+	case len(ids) == 0 && !s.all && !filtered:
+		return false, exit.Misuse("no dead letter selected: give ID, a filter such as --error, or --all")
+	}
+	return filtered, nil
+}
+
+// matching returns the dead letters that pass the filters. It fails if a shard is unavailable.
+func (s *letterSelection) matching(ctx context.Context, g *client.Group, options []client.FindOption) ([]client.MessageID, error) {
+	var ids []client.MessageID
+	for m, err := range g.DeadLetters(ctx, options...) {
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, m.ID())
+		if len(ids) == s.count {
+			break
+		}
+	}
+	return ids, nil
+}
+
+// letterChange is what a command does with the selected dead letters.
+type letterChange struct {
+	verb, done string // see [app.counted]
+	discards   bool   // needs consent, unless the user has named each dead letter
+	// apply changes all of the group's dead letters if ids is empty.
+	apply func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error)
+}
+
+// loss returns the text for [terminal.Terminal.WithConsent].
+func (c letterChange) loss(letters, group string) string {
+	if !c.discards {
+		return ""
+	}
+	return "discards " + letters + " of the group " + group
+}
+
+func (a *app) changeLetters(cmd *cobra.Command, args []string, s *letterSelection, c letterChange) error {
+	filtered, err := s.check(cmd, args[2:])
+	if err != nil {
+		return err
+	}
+	if filtered {
+		return a.changeMatchingLetters(cmd, args, s, c)
+	}
+	change := func() error {
+		return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
+			ids, err := q.messageIDs(ctx, args[2:])
+			if err != nil {
+				return err
+			}
+			n, err := c.apply(ctx, g, ids)
+			if err != nil {
+				return err
+			}
+			return a.counted(q, g.Name(), c.verb, n, "dead letter", c.done)
+		})
+	}
+	if !s.all {
+		return change()
+	}
+	return a.WithConsent(cmd, c.loss("every dead letter", args[1]), change)
+}
+
+// changeMatchingLetters sends the ids that it has counted, so that a later dead letter stays.
+func (a *app) changeMatchingLetters(cmd *cobra.Command, args []string, s *letterSelection, c letterChange) error {
+	options, err := s.options(cmd.Flags().Changed)
+	if err != nil {
+		return err
+	}
+	// The timeout of withGroup would include the whole listing, and the wait for consent.
+	return a.withGroup(cmd, args, func(_ context.Context, q *queued, g *client.Group) error {
+		ids, err := s.matching(cmd.Context(), g, options)
+		if err != nil {
+			return err
+		}
+		if len(ids) == 0 { // apply would change all
+			return a.counted(q, g.Name(), c.verb, 0, "dead letter", c.done)
+		}
+		return a.WithConsent(cmd, c.loss(human.Count(len(ids), "dead letter"), g.Name()), func() error {
+			responses := 1 + len(ids)/wire.MaxCommandOffsets
+			ctx, cancel := context.WithTimeout(cmd.Context(), time.Duration(responses)*a.Global.Timeout)
+			defer cancel()
+			n, err := c.apply(ctx, g, ids)
+			if err != nil {
+				return err
+			}
+			return a.counted(q, g.Name(), c.verb, n, "dead letter", c.done)
+		})
+	})
 }
 
 func (a *app) deadLetterRedriveCommand() *cobra.Command {
-	var all bool
+	var selection letterSelection
 	var rate int
 	cmd := &cobra.Command{
-		Use:   "redrive QUEUE GROUP ID...|--all",
+		Use:   "redrive QUEUE GROUP ID...|FILTER...|--all",
 		Short: "Redeliver dead letters, resetting their attempt counts",
-		Long: `Redeliver the dead letters given as SHARD/OFFSET, or all with --all, and print the count. Use --rate
-to spread the deliveries over time, so that they do not overload the consumers.`,
+		Long: `Redeliver the dead letters given as SHARD/OFFSET, those that 'margay deadletter list' shows with the
+same filters, or all with --all. Print the count. Use --rate to spread the deliveries over time, so
+that they do not overload the consumers.`,
 		Example: `  margay deadletter redrive emails mailers 0/42
+  margay deadletter redrive emails mailers --error SMTP --prefix user/
   margay deadletter redrive emails mailers --all --rate 10`,
 		Args:              cobra.MinimumNArgs(2),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := ofDeadLetters(args, all); err != nil {
-				return err
-			}
 			if rate < 0 || rate == 0 && cmd.Flags().Changed("rate") {
 				return exit.Misuse("--rate %d: want at least 1 per second", rate)
 			}
-			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
-				ids, err := q.messageIDs(ctx, args[2:])
-				if err != nil {
-					return err
-				}
-				n, err := g.Redrive(ctx, client.RedriveOptions{Messages: ids, Rate: rate})
-				if err != nil {
-					return err
-				}
-				return a.counted(q, g.Name(), "redriven", n, "dead letter", "queued for redelivery")
+			return a.changeLetters(cmd, args, &selection, letterChange{
+				verb: "redriven", done: "queued for redelivery",
+				apply: func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error) {
+					return g.Redrive(ctx, client.RedriveOptions{Messages: ids, Rate: rate})
+				},
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "select all of the group's dead letters")
+	selection.define(cmd)
 	cmd.Flags().IntVar(&rate, "rate", 0, "messages per second (default: all at once)")
 	return cmd
 }
 
 func (a *app) deadLetterDiscardCommand() *cobra.Command {
-	var all bool
+	var selection letterSelection
 	cmd := &cobra.Command{
-		Use:   "discard QUEUE GROUP ID...|--all",
+		Use:   "discard QUEUE GROUP ID...|FILTER...|--all",
 		Short: "Discard dead letters permanently",
+		Long: `Discard the dead letters given as SHARD/OFFSET, those that 'margay deadletter list' shows with the
+same filters, or all with --all. Print the count. With a filter, the question gives the number of
+matches, and a dead letter that arrives after it stays.`,
 		Example: `  margay deadletter discard emails mailers 0/42 1/7
+  margay deadletter discard emails mailers --error expired
   margay deadletter discard emails mailers --all`,
 		Args:              cobra.MinimumNArgs(2),
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.completeGroups,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := ofDeadLetters(args, all); err != nil {
-				return err
-			}
-			return a.withGroup(cmd, args, func(ctx context.Context, q *queued, g *client.Group) error {
-				ids, err := q.messageIDs(ctx, args[2:])
-				if err != nil {
-					return err
-				}
-				n, err := g.Discard(ctx, ids...)
-				if err != nil {
-					return err
-				}
-				return a.counted(q, g.Name(), "discarded", n, "dead letter", "discarded")
+			return a.changeLetters(cmd, args, &selection, letterChange{
+				verb: "discarded", done: "discarded", discards: true,
+				apply: func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error) {
+					return g.Discard(ctx, ids...)
+				},
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "select all of the group's dead letters")
-	return a.Irreversible(cmd, func(args []string) string {
-		if !all { // the user has named each one
-			return ""
-		}
-		return "discards every dead letter of the group " + args[1]
-	})
+	selection.define(cmd)
+	terminal.AddYesFlag(cmd)
+	return cmd
 }
 
 // counted prints how many messages an action affected.

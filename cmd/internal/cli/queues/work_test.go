@@ -65,6 +65,8 @@ func TestMisuseOfQueues(t *testing.T) {
 		{"deadletter redrive q g 0/1 --all", "cannot be used"},
 		{"deadletter redrive q g --all --rate 0", "at least 1"},
 		{"deadletter discard q g", "--all"},
+		{"deadletter discard q g --error=", "is empty"},
+		{"deadletter discard q g 0/1 --key k", "cannot be used"},
 		{"queue peek q --state ready", "--group"},
 		{"queue peek q --group g --state gone", "in-flight"},
 		{"queue peek q --count 0", "at least one"},
