@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestOddKeys(t *testing.T) { simulate(t, testOddKeys) }
@@ -77,6 +78,27 @@ func testConditionalRequests(t *testing.T) {
 			t.Errorf("ttl=%s expires at %q", ttl, got)
 		}
 	}
+}
+
+func TestPutKeepsAGivenExpiry(t *testing.T) { simulate(t, testPutKeepsAGivenExpiry) }
+
+func testPutKeepsAGivenExpiry(t *testing.T) {
+	f := start(t, Config{})
+	const key = " /caches/c/keys/k"
+	expiry := func() time.Time {
+		return must(time.Parse(time.RFC3339, f.want(200, "GET"+key, "").header.Get("Margay-Expires")))
+	}
+	f.want(204, "PUT"+key+"?ttl=1m", "old")
+	before := expiry()
+	put := "PUT" + key + "?ttl=" + before.Format(time.RFC3339Nano)
+	time.Sleep(30 * time.Second)
+	sent := time.Now()
+	f.want(204, put, "new")
+	if took, moved := time.Since(sent), expiry().Sub(before); moved < 0 || moved > took+time.Microsecond {
+		t.Errorf("the expiry moved by %v in a put of %v", moved, took)
+	}
+	time.Sleep(time.Minute)
+	f.want(400, put, "late")
 }
 
 func TestWatchResumes(t *testing.T) { simulate(t, testWatchResumes) }

@@ -34,7 +34,7 @@ type KeyInQuery struct {
 
 // Lifetime is the TTL of a put.
 type Lifetime struct {
-	TTL string `query:"ttl" doc:"A duration such as 30s, or none; the default is the cache's TTL"`
+	TTL string `query:"ttl" doc:"A duration such as 30s, the RFC 3339 time of expiry, or none; the default is the cache's TTL"`
 }
 
 type putInPath struct {
@@ -65,6 +65,13 @@ func (k KeyInQuery) key() string { return k.Key }
 func (l Lifetime) options() ([]client.PutOption, error) {
 	if l.TTL == "" {
 		return nil, nil
+	}
+	if expires, err := time.Parse(time.RFC3339, l.TTL); err == nil {
+		left := time.Until(expires) // a record stores only a duration
+		if left <= 0 {
+			return nil, badRequest("ttl %.40q: that time has passed", l.TTL)
+		}
+		return []client.PutOption{client.TTL(left)}, nil
 	}
 	ttl, err := parseTTL(l.TTL)
 	return []client.PutOption{lifeOption(ttl)}, err
