@@ -7,7 +7,9 @@
 package console
 
 import (
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -34,12 +36,13 @@ const (
 type console struct {
 	api             http.Handler
 	links, sessions *vault
+	instance        string // identifies this process in the links and proofs that it issues
 }
 
 // New serves the console at / and below /console/. It passes all other requests unchanged to api,
 // which must include the control plane's routes.
 func New(api http.Handler, registry Registry) http.Handler {
-	c := &console{api: api, links: newVault(LinkLife), sessions: newVault(sessionLife)}
+	c := &console{api: api, links: newVault(LinkLife), sessions: newVault(sessionLife), instance: rand.Text()[:8]}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /", serveAsset)
 	mux.Handle("POST "+linksPath, endpoint(c.createLink))
@@ -73,6 +76,10 @@ type endpoint func(http.ResponseWriter, *http.Request) (any, error)
 
 func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := e(w, r)
+	if errors.Is(err, errOtherInstance) {
+		writeMisdirected(w)
+		return
+	}
 	if err != nil {
 		writeProblem(w, err)
 		return

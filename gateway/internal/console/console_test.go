@@ -139,6 +139,22 @@ func TestSessionFollowsItsCredential(t *testing.T) {
 	})
 }
 
+func TestAnotherProcessLeavesLinksAndSessionsAlone(t *testing.T) {
+	withBrowser(t, func(t *testing.T, b *browser) {
+		own, other := b.console, New(b.plane.Handler(), Registry{})
+		link := fmt.Sprintf(`{"code":%q}`, b.expect(200, "POST "+linksPath, "", "Authorization", "Bearer "+b.key).Code)
+		for _, request := range []struct{ route, body string }{{post, link}, {get, ""}, {"DELETE " + sessionPath, ""}} {
+			b.console = other
+			h := b.expect(421, request.route, request.body).header
+			if h.Get("Connection") != "close" || h.Get("Set-Cookie") != "" {
+				t.Errorf("%s: got %v, want the connection closed and the cookie kept", request.route, h)
+			}
+			b.console = own
+			b.expect(200, request.route, request.body)
+		}
+	})
+}
+
 func TestSignInRefusesBadInput(t *testing.T) {
 	withBrowser(t, func(_ *testing.T, b *browser) {
 		for body, status := range map[string]int{

@@ -4,7 +4,6 @@ package console
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -28,7 +27,7 @@ func (c *console) createLink(_ http.ResponseWriter, r *http.Request) (any, error
 	if err != nil {
 		return nil, err
 	}
-	link := linkResponse{rand.Text()}
+	link := linkResponse{c.newSecret()}
 	c.links.put(link.Code, l)
 	return link, nil
 }

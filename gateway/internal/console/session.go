@@ -52,6 +52,9 @@ func (c *console) signIn(w http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkInstance(in.Code); err != nil {
+		return nil, err
+	}
 	var l *login
 	if in.Code == "" {
 		l, err = c.newLogin(r, in.Credential)
@@ -62,7 +65,7 @@ func (c *console) signIn(w http.ResponseWriter, r *http.Request) (any, error) {
 		return nil, err
 	}
 	c.sessions.take(sessionSecret(r))
-	half, proof := rand.Text(), rand.Text()
+	half, proof := rand.Text(), c.newSecret()
 	c.sessions.put(half+proof, l)
 	setCookie(w, r, half, sessionLife)
 	return signInResponse{*l.access.Load(), proof}, nil
@@ -70,6 +73,9 @@ func (c *console) signIn(w http.ResponseWriter, r *http.Request) (any, error) {
 
 // resume returns the session's token. A page adds ?renew after the API has refused that token.
 func (c *console) resume(_ http.ResponseWriter, r *http.Request) (any, error) {
+	if err := c.checkInstance(r.Header.Get(proofHeader)); err != nil {
+		return nil, err
+	}
 	secret, renew := sessionSecret(r), r.URL.Query().Has("renew")
 	l := c.sessions.get(secret)
 	if l == nil {
@@ -91,6 +97,9 @@ func (c *console) resume(_ http.ResponseWriter, r *http.Request) (any, error) {
 }
 
 func (c *console) signOut(w http.ResponseWriter, r *http.Request) (any, error) {
+	if err := c.checkInstance(r.Header.Get(proofHeader)); err != nil {
+		return nil, err
+	}
 	c.sessions.take(sessionSecret(r))
 	setCookie(w, r, "", -time.Second)
 	return struct{}{}, nil

@@ -36,6 +36,12 @@ export class Margay {
     return child;
   }
 
+  /** Starts a server, and returns what it prints once it is ready. */
+  async serve(command: string): Promise<string> {
+    const ready = once(this.start(command).stdout, "data", { signal: AbortSignal.timeout(90_000) });
+    return String(await ready).trim();
+  }
+
   link = () => this.run("console --output raw");
 
   /** Calls the API as an operator, at the console's address. */
@@ -50,6 +56,28 @@ export class Margay {
     assert.ok(response.ok, `${method} ${path}: ${content}`);
     return content;
   }
+
+  /** Pushes count messages to a queue, given by its path, and rejects them in its group g. */
+  async fail(queue: string, count: number, reason: string) {
+    const maxReceive = 1000;
+    for (let left = count; left > 0; left -= maxReceive) {
+      const lines = '{"value":"job"}\n'.repeat(Math.min(left, maxReceive));
+      await this.api("POST", `${queue}/messages`, lines, "application/x-ndjson");
+    }
+    for (let left = count; left > 0; ) {
+      const received = await this.api("POST", `${queue}/groups/g/receive?max=${maxReceive}`);
+      const items = JSON.parse(String(received)).items.map(({ receipt }: { receipt: string }) => ({
+        receipt,
+        action: "reject",
+        reason,
+      }));
+      await this.api("POST", `${queue}/groups/g/settle`, JSON.stringify({ items }));
+      left -= items.length;
+    }
+  }
+
+  /** Gets a JSON document as an operator. */
+  read = async (path: string) => JSON.parse(String(await this.api("GET", path)));
 
   async close() {
     for (const child of this.children) {

@@ -24,6 +24,20 @@ let signingOut: Promise<unknown> | undefined;
 
 const proofHeader = () => ({ "Margay-Session": localStorage.getItem(proofKey) ?? "" });
 
+/** Bounds the search for a session's gateway among those behind one address. */
+const maxAttempts = 32;
+
+/** Sends a request about a link or a session. Any gateway but its own responds with 421. */
+async function toOwnGateway(url: string, init: RequestInit): Promise<Response> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await http(url, init);
+    } catch (error) {
+      if (!hasStatus(error, 421) || attempt === maxAttempts) throw error;
+    }
+  }
+}
+
 function accept({ token, caller }: Access) {
   current = { token, fetched: Date.now() };
   session.set({ caller });
@@ -40,11 +54,11 @@ async function refresh(renew: boolean) {
   const unchanged = () => proof === localStorage.getItem(proofKey);
   try {
     if (!proof) throw new Error("you are signed out");
-    const response = await http(renew ? `${path}?renew` : path, { headers: proofHeader() });
+    const response = await toOwnGateway(renew ? `${path}?renew` : path, { headers: proofHeader() });
     const access: Access = await response.json();
     if (unchanged()) accept(access);
   } catch (error) {
-    if (hasStatus(error, 401) && unchanged()) end(error);
+    if (hasStatus(error, 401, 421) && unchanged()) end(error);
     throw error;
   }
 }
@@ -64,7 +78,7 @@ export async function getToken(refused?: string): Promise<string> {
 export async function signIn(secret: { credential: string } | { code: string }) {
   // The response to a sign-out deletes the cookie, so it must arrive before a new cookie is set.
   await signingOut;
-  const response = await http(path, {
+  const response = await toOwnGateway(path, {
     method: "POST",
     headers: proofHeader(),
     body: JSON.stringify(secret),
@@ -78,7 +92,7 @@ export async function signOut() {
   const headers = proofHeader();
   end();
   // Without its proof the session is unusable, even if the server is not reached.
-  signingOut = http(path, { method: "DELETE", headers }).catch(() => undefined);
+  signingOut = toOwnGateway(path, { method: "DELETE", headers }).catch(() => undefined);
   await signingOut;
 }
 
