@@ -58,7 +58,7 @@ test("creates a stream, publishes, tails and browses", async () => {
   await ui.submit({ "Key prefix or pattern": "refund/+" });
   await ui.rows("Stored records").first().getByText("while-paused").waitFor();
   await ui.audit("browse");
-  ui.expectClean();
+  ui.expectClean(/status of 404/);
 });
 
 test("sees a key change", async () => {

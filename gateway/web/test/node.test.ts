@@ -204,7 +204,7 @@ test("shows, keeps, changes and removes a group's filter", async () => {
   filter.prefixes = ["ie/", "no/"];
   await margay.api("PUT", `${groups}/eu/settings`, JSON.stringify({ filter }));
   await ui.submit({ Prefixes: "ie/\nse/" });
-  await ui.see(/filter's prefixes have changed/);
+  await ui.see("Prefixes is now");
   await ui.button("Close").click();
 
   await card.getByText("no/").waitFor();
@@ -262,7 +262,7 @@ test("creates a temporary group, and shows the messages that it does not select"
   await ui.confirm(/1 waiting message .* This cannot be undone/);
   await ui.button("Sign out").click();
   await margay.run("queue delete acme/prod/shop --yes");
-  ui.expectClean(/status of 401/);
+  ui.expectClean(/status of 40[14]/);
 });
 
 test("sets, changes and removes a group's throttle", async () => {
@@ -390,11 +390,11 @@ test("does not overwrite a concurrent change", async () => {
   await ui.button("Edit").click();
   await margay.run("put acme/prod/flags theme theirs");
   await ui.submit({ Value: "mine" });
-  await ui.see("The key has changed");
+  await ui.page.locator("dialog").getByText("theirs").waitFor();
   assert.equal(await margay.run("get acme/prod/flags theme --output raw"), "theirs");
   await ui.page.keyboard.press("Escape");
   await ui.button("Edit").and(ui.page.locator(":focus")).waitFor();
-  ui.expectClean(/status of 412/);
+  ui.expectClean();
 });
 
 test("limits a tenant's keys to their grants, until they are revoked", async () => {
@@ -434,7 +434,7 @@ test("limits a tenant's keys to their grants, until they are revoked", async () 
   await ui.see("own-reading");
   assert.equal(await ui.rows("Newest records").count(), 1);
   assert.equal(await ui.button("Publish").count(), 0);
-  ui.expectClean();
+  ui.expectClean(/status of 404/);
 
   await margay.run("key revoke acme/d1");
   await ui.see("The session has ended");

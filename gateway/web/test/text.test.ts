@@ -76,7 +76,18 @@ test("times and durations are read exactly or refused", () => {
   assert.equal(parseTime("-1h", 7_200_000), "1970-01-01T01:00:00.000Z");
   assert.equal(parseTime("2026-01-31 12:00"), new Date(2026, 0, 31, 12).toISOString());
   assert.equal(parseTime("2026-01-31T12:00:00.000001Z"), "2026-01-31T12:00:00.000001Z");
-  for (const text of ["2026-02-30", "42", "15m", "-soon", "01/02/2026"])
+  const noon = new Date(2026, 0, 31, 12, 0, 5, 250);
+  assert.equal(parseTime("12:00:05.250", noon.getTime()), noon.toISOString());
+  assert.equal(parseTime("Jan 31 2026 12:00:05"), new Date(2026, 0, 31, 12, 0, 5).toISOString());
+  for (const text of [
+    "Jam 31 2026 12:00:05",
+    "25:00",
+    "2026-02-30",
+    "42",
+    "15m",
+    "-soon",
+    "01/02/2026",
+  ])
     assert.throws(() => parseTime(text), /want an age/);
 });
 

@@ -37,6 +37,19 @@ export async function send<T>(
 
 export const get = async <T>(path: string): Promise<T> => (await request(path)).json();
 
+type Spec = { name: string } & Record<string, unknown>;
+
+/** Adds a resource to a collection, and fails if it exists. The API would accept the repeat. */
+export async function create<T>(kind: string, collection: string, spec: Spec) {
+  try {
+    await get(`${collection}/${encodeURIComponent(spec.name)}`);
+  } catch (error) {
+    if (hasStatus(error, 404)) return send<T>("POST", collection, spec);
+    throw error;
+  }
+  throw new Error(`${kind} ${spec.name} already exists`);
+}
+
 export type Params = Record<string, string | number | boolean | string[] | undefined>;
 
 /** Appends query parameters, leaving out empty ones. */

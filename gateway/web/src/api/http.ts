@@ -4,11 +4,23 @@ import type { Problem } from "./types";
 
 const timeoutMs = 40_000;
 
+/** Returns a problem with a line for each of its faults. nameOf translates a fault's path. */
+export function describeProblem({ detail, errors = [] }: Problem, nameOf = (path: string) => path) {
+  const faults = errors.map(({ path, message }) => {
+    const text = message.replace(/^invalid value: /, "");
+    return path === "body" ? text : `${nameOf(path)}: ${text}`;
+  });
+  const isRepeated = errors.some((e) => detail === `${e.path}: ${e.message}`);
+  return (isRepeated ? faults : [detail, ...faults]).join("\n");
+}
+
 /** A failed request. Its status is 0 if there was no response. */
 export class ApiError extends Error {
-  constructor(readonly problem: Problem) {
-    const details = problem.errors?.map((e) => `${e.path}: ${e.message}`) ?? [];
-    super([problem.detail, ...details].join("\n"));
+  constructor(
+    readonly problem: Problem,
+    message = describeProblem(problem),
+  ) {
+    super(message);
   }
 }
 

@@ -50,8 +50,8 @@ export async function readJobs(path: string, signal: AbortSignal): Promise<JobPa
   return page;
 }
 
-/** A broker's command takes this many offsets at most. */
-const maxCommandOffsets = 10_000;
+/** A request's body has up to 64 KiB, and an id in it up to 28 bytes. */
+const maxBatch = 2000;
 
 /** Splits ids into batches that each become one command of one shard. */
 export function batchesOf(ids: string[]): string[][] {
@@ -62,13 +62,13 @@ export function batchesOf(ids: string[]): string[][] {
     byShard.get(shard)?.push(id);
   }
   return [...byShard.values()].flatMap((all) =>
-    Array.from({ length: Math.ceil(all.length / maxCommandOffsets) }, (_, i) =>
-      all.slice(i * maxCommandOffsets, (i + 1) * maxCommandOffsets),
+    Array.from({ length: Math.ceil(all.length / maxBatch) }, (_, i) =>
+      all.slice(i * maxBatch, (i + 1) * maxBatch),
     ),
   );
 }
 
-/** One action takes about this many jobs at most, so that their ids fit into a request. */
+/** One action takes about this many jobs at most, which bounds the time to count them. */
 const maxSelection = 100_000;
 
 /** Returns the ids of a listing's jobs from all its pages, and whether it has stopped early. */

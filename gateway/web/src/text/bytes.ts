@@ -64,3 +64,7 @@ export function indentJSON(text: string): string {
     return token === ":" ? ": " : token.trim();
   });
 }
+
+/** Returns stored bytes as text that names their encoding, unless they are text. */
+export const withEncoding = (text: string, encoding?: string) =>
+  encoding === "base64" ? `base64 ${text}` : text;

@@ -10,13 +10,19 @@ export const idOf = (o: KafkaOffset) => `${o.log}/${o.shard}`;
 const recordsBefore = (o?: KafkaOffset) =>
   o?.offset === undefined ? undefined : o.offset - (o.skipped_offsets ?? 0);
 
+/** Returns how many records a reset moves a partition forwards. Without a commit, all are unread. */
+function moveOf(before: KafkaOffset | undefined, after: KafkaOffset) {
+  const [from, to] = [recordsBefore(before), recordsBefore(after)];
+  if (to === undefined) return 0;
+  return from === undefined
+    ? Math.max((before?.uncommitted ?? 0) - (after.lag ?? 0), 0)
+    : to - from;
+}
+
 /** Counts the records that a reset of a Kafka group skips, and those that it repeats. */
 export function resetEffect(before: KafkaOffset[], after: KafkaOffset[]) {
-  const committed = new Map(before.map((o) => [idOf(o), o]));
-  const moves = after.map((o) => {
-    const [from, to] = [recordsBefore(committed.get(idOf(o))), recordsBefore(o)];
-    return from === undefined || to === undefined ? 0 : to - from;
-  });
+  const partitions = new Map(before.map((o) => [idOf(o), o]));
+  const moves = after.map((o) => moveOf(partitions.get(idOf(o)), o));
   return {
     skipped: sum(moves, (n) => Math.max(n, 0)),
     repeated: sum(moves, (n) => Math.max(-n, 0)),

@@ -53,9 +53,22 @@ export function parseCount(text: string): number {
   return Number(text.replaceAll(",", ""));
 }
 
-/** Converts an age such as "-15m" or a date to RFC 3339. A date without a zone is local. */
+const months = "JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC".split(" ");
+
+/** Gives a time as tables show it, "12:00:05" for today or "JAN 31 2026 12:00:05", a numeric date. */
+function withNumericDate(text: string, now: number) {
+  const dated = /^\d\d:/.test(text)
+    ? `${new Date(now).toDateString().slice(4).toUpperCase()} ${text}`
+    : text;
+  return dated.replace(/^([A-Z]{3}) (\d\d) (\d{4})/, (_, name, day, year) => {
+    const month = String(months.indexOf(name) + 1).padStart(2, "0");
+    return `${year}-${month}-${day}`;
+  });
+}
+
+/** Converts an age such as "-15m", a date or a table's time to RFC 3339. Without a zone it is local. */
 export function parseTime(text: string, now = Date.now()): string {
-  const trimmed = text.trim().toUpperCase();
+  const trimmed = withNumericDate(text.trim().toUpperCase(), now);
   const [, date = "", clock = "00:00", zone = ""] =
     /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|[+-]\d\d:\d\d)?)?$/.exec(
       trimmed,
@@ -68,4 +81,12 @@ export function parseTime(text: string, now = Date.now()): string {
     throw new Error(`time "${text}": want an age such as -15m, or a date such as 2026-01-31 12:00`);
   // A record's time has microseconds, which Date would drop.
   return zone && clock.length > 8 ? `${date}T${clock}${zone}` : new Date(time).toISOString();
+}
+
+/** Like parseTime, but returns the last microsecond of a local time's second or millisecond. */
+export function parseEndOfTime(text: string): string {
+  const time = parseTime(text);
+  if (/(^|[ T])\d\d:\d\d:\d\d\.\d{3}$/.test(text.trim())) return time.replace("Z", "999Z");
+  if (/(^|[ T])\d\d:\d\d:\d\d$/.test(text.trim())) return time.replace("000Z", "999999Z");
+  return time;
 }

@@ -6,6 +6,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { route } from "../hooks/browser";
 import { reloadAll } from "../hooks/query";
 import { Store, useStore } from "../hooks/store";
+import { type Guard, newGuard } from "./conflict";
 import { notify, Warning } from "./feedback";
 import { type Fields, Form } from "./form";
 
@@ -63,7 +64,7 @@ interface ActionProps {
   confirm?: string;
   tone?: "primary" | "danger";
   /** Makes the change and returns the confirmation to show, or returns a review of the change. */
-  run(fields: Fields): Promise<string | Review>;
+  run(fields: Fields, guard: Guard): Promise<string | Review>;
   children: ComponentChildren;
 }
 
@@ -103,6 +104,7 @@ function ReviewForm({
 
 function ActionForm({ label, confirm = label, tone, run, children }: ActionProps) {
   const [review, setReview] = useState<Review>();
+  const [guard] = useState(newGuard);
   const first = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => {
     if (!review) first.current?.querySelector<HTMLElement>("input, textarea, select")?.focus();
@@ -121,7 +123,7 @@ function ActionForm({ label, confirm = label, tone, run, children }: ActionProps
         <Form
           label={confirm}
           danger={tone === "danger" && confirm === label}
-          submit={(fields) => finish(run(fields))}
+          submit={(fields) => finish(run(fields, guard))}
         >
           {children}
         </Form>

@@ -3,8 +3,9 @@
 import { Search as SearchIcon } from "lucide-preact";
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
-import { toError } from "../api/http";
+import { ApiError, describeProblem, toError } from "../api/http";
 import { setParams, useParams } from "../hooks/browser";
+import { Conflict, TheirValues } from "./conflict";
 import { Alert } from "./feedback";
 
 /** Returns a field of a submitted form, or "" if there is none of that name. */
@@ -13,6 +14,16 @@ export type Fields = (name: string) => string;
 export function fieldsOf(form: HTMLFormElement): Fields {
   const data = new FormData(form);
   return (name) => String(data.get(name) ?? "");
+}
+
+/** Names the faults of a refused request by the labels of their fields. */
+function withLabels(error: Error, form: HTMLFormElement): Error {
+  if (!(error instanceof ApiError)) return error;
+  const labelOf = (path: string) => {
+    const field = form.elements.namedItem(path.slice(path.lastIndexOf(".") + 1));
+    return (field as HTMLInputElement | null)?.labels?.[0]?.textContent ?? path;
+  };
+  return new ApiError(error.problem, describeProblem(error.problem, labelOf));
 }
 
 interface FormProps {
@@ -34,14 +45,16 @@ export function Form({ label, danger, submit, back, children }: FormProps) {
         event.preventDefault();
         if (busy) return;
         setState({ busy: true });
-        submit(fieldsOf(event.currentTarget)).then(
+        const form = event.currentTarget;
+        submit(fieldsOf(form)).then(
           () => setState({}),
-          (thrown) => setState({ error: toError(thrown) }),
+          (thrown) => setState({ error: withLabels(toError(thrown), form) }),
         );
       }}
     >
       {children}
       <Alert error={error} />
+      {error instanceof Conflict && <TheirValues conflict={error} />}
       <div class="row buttons">
         {back}
         <button

@@ -2,6 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
+import { withQuery } from "../api/client";
+import { useParams } from "../hooks/browser";
 import { capitalize } from "../text/format";
 
 interface HeaderProps {
@@ -91,14 +93,28 @@ export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
 /** The content of each tab by its address. Those that are false are left out. */
 export type TabSet = Record<string, ComponentChildren>;
 
-export function Tabs({ base, current, tabs }: { base: string; current?: string; tabs: TabSet }) {
+interface TabsProps {
+  base: string;
+  current?: string;
+  tabs: TabSet;
+  /** The parameters of the address that a change of tab keeps. */
+  keep?: string[];
+}
+
+export function Tabs({ base, current, tabs, keep = [] }: TabsProps) {
+  const param = useParams();
+  const kept = Object.fromEntries(keep.map((name) => [name, param(name)]));
   const names = Object.keys(tabs).filter((name) => tabs[name]);
   const shown = names.find((name) => name === current) ?? names[0] ?? "";
   return (
     <>
       <nav class="tabs" aria-label="Views">
         {names.map((name) => (
-          <a key={name} href={`${base}/${name}`} aria-current={name === shown && "page"}>
+          <a
+            key={name}
+            href={withQuery(`${base}/${name}`, kept)}
+            aria-current={name === shown && "page"}
+          >
             {capitalize(name.replace("-", " "))}
           </a>
         ))}

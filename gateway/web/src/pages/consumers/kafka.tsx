@@ -28,6 +28,8 @@ const allTopics = "All topics";
 const atLeast = (lag: number, lowerBound?: boolean) => `${lowerBound ? "≥ " : ""}${count(lag)}`;
 const lagOf = (g: KafkaGroup) => atLeast(g.lag, g.lag_is_lower_bound || g.incomplete);
 
+const partitionsOf = (g: KafkaGroup) => [...g.offsets, ...(g.unassigned ?? [])];
+
 const stillRunning = ({ members }: KafkaGroup) =>
   `This fails while the group has ${plural(members.length, "member")}. Stop its consumers first.`;
 
@@ -46,7 +48,7 @@ function ResetOffsets({ path, group }: Props) {
     const body = { log, shard, to: to.kind === "offset" ? String(to.offset) : formatPosition(to) };
     const before = await get<KafkaGroup>(path);
     const after = await send<KafkaGroup>("POST", `${path}/reset`, { ...body, dry_run: true });
-    const { skipped, repeated } = resetEffect(before.offsets, after.offsets);
+    const { skipped, repeated } = resetEffect(partitionsOf(before), after.offsets);
     const facts = {
       Group: name,
       Topics: log ?? listSome(logs),
@@ -123,7 +125,7 @@ function Details({ group, namespace }: { group: KafkaGroup; namespace: string })
   const topics = histories.data?.items ?? [];
   const isStuck = (o: KafkaOffset) =>
     topics.some((c) => c.log === `${namespace}/${o.log}` && c.stuck?.shards?.includes(o.shard));
-  const partitions = [...group.offsets, ...(group.unassigned ?? [])].sort(
+  const partitions = partitionsOf(group).sort(
     (a, b) =>
       Number(isStuck(b)) - Number(isStuck(a)) ||
       a.topic.localeCompare(b.topic) ||

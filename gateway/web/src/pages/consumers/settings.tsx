@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { get, send } from "../../api/client";
+import { create, get, send } from "../../api/client";
 import type { Group, KeyFilter } from "../../api/types";
+import { setParams } from "../../hooks/browser";
 import { filterLists, formatParts, hasParts } from "../../text/filters";
+import { capitalize } from "../../text/format";
 import { splitList } from "../../text/grants";
 import { parseCount, seconds } from "../../text/units";
 import { wildcardWarnings } from "../../text/wildcards";
+import type { Guard } from "../../ui/conflict";
 import { Action, type Review } from "../../ui/dialog";
 import { Field, type Fields, NameField } from "../../ui/form";
 import { formatPosition, PositionFields, positionOf } from "../../ui/position";
@@ -35,10 +38,14 @@ export function CreateGroup({ log }: { log: string }) {
         delete_after: fields("delete_after").trim() || undefined,
       },
     };
-    const create = () => send("POST", groupsPath({ log }), spec).then(() => `${name} is ready`);
+    const save = async () => {
+      await create("group", groupsPath({ log }), spec);
+      setParams({ group: name });
+      return `${name} is ready`;
+    };
     const warnings = wildcardWarnings(filter);
-    if (warnings.length === 0) return create();
-    return { summary: <FilterFacts filter={filter} />, warnings, confirm: "Create", run: create };
+    if (warnings.length === 0) return save();
+    return { summary: <FilterFacts filter={filter} />, warnings, confirm: "Create", run: save };
   };
   return (
     <Action label="Create group" run={run}>
@@ -84,62 +91,84 @@ function deletionWarning(before: string, after: string): string | false {
   );
 }
 
-/**
- * Returns a group's current filter with the edited lists. The brokers replace a filter as a whole,
- * so this fails if somebody else has changed one of those lists since it was shown.
- */
-async function mergedFilter(path: string, shown: KeyFilter | undefined, edited: KeyFilter) {
-  const current = (await get<Group>(path)).settings.filter;
-  for (const list of filterLists) {
-    if (edited[list] && formatParts(current?.[list]) !== formatParts(shown?.[list]))
-      throw new Error(`the filter's ${list} have changed since you opened this dialog`);
-  }
-  return { ...current, ...edited };
-}
+const labels = {
+  wait: "Ack wait",
+  attempts: "Attempts",
+  backoff: "Backoff",
+  delete_after: "Delete after",
+};
+type Setting = keyof typeof labels;
+
+const textsOf = (settings: Group["settings"]): Record<Setting, string> => ({
+  wait: settings.ack_wait ?? "",
+  attempts: String(settings.max_attempts ?? 0),
+  backoff: settings.backoff?.join(", ") ?? "",
+  delete_after: settings.delete_after ?? "",
+});
 
 export function EditGroup({ log, group: { name, settings } }: { log: string; group: Group }) {
-  const path = groupPath({ log }, name);
-  const initial = {
-    wait: settings.ack_wait ?? "",
-    attempts: String(settings.max_attempts ?? 0),
-    backoff: settings.backoff?.join(", ") ?? "",
-    delete_after: settings.delete_after ?? "",
+  const initial = textsOf(settings);
+  const editedSettings = (fields: Fields) =>
+    (Object.keys(labels) as Setting[]).filter((field) => fields(field) !== initial[field]);
+  /** Checks the edited fields for conflicts, and returns the current filter with the edited lists. */
+  const reread = async (fields: Fields, guard: Guard, lists: KeyFilter = {}) => {
+    const current = (await get<Group>(groupPath({ log }, name))).settings;
+    guard([
+      ...editedSettings(fields).map((field) => ({
+        label: labels[field],
+        shown: initial[field],
+        current: textsOf(current)[field],
+      })),
+      ...filterLists
+        .filter((list) => lists[list])
+        .map((list) => ({
+          label: capitalize(list),
+          shown: formatParts(settings.filter?.[list]),
+          current: formatParts(current.filter?.[list]),
+        })),
+    ]);
+    return { ...current.filter, ...lists }; // the brokers replace a filter as a whole
   };
-  const save = async (fields: Fields, lists?: KeyFilter) => {
-    const edited = (field: keyof typeof initial) => fields(field) !== initial[field];
+  const save = async (fields: Fields, guard: Guard, lists?: KeyFilter) => {
+    const edited = (field: Setting) => editedSettings(fields).includes(field);
+    // The group is read after a review too, because the user may have taken long over that.
+    const filter = await reread(fields, guard, lists);
     await send("PATCH", settingsPath({ log }, name), {
       ...(edited("wait") && { ack_wait: fields("wait").trim() }),
       ...(edited("attempts") && { max_attempts: parseCount(fields("attempts")) }),
       ...(edited("backoff") && { backoff: splitList(fields("backoff")) }),
       ...(edited("delete_after") && { delete_after: fields("delete_after").trim() || "0s" }),
-      // The filter is read again, because the user may have taken long over the review.
-      ...(lists && { filter: await mergedFilter(path, settings.filter, lists) }),
+      ...(lists && { filter }),
     });
     return `Saved the settings of ${name}`;
   };
-  const run = async (fields: Fields): Promise<string | Review> => {
+  const run = async (fields: Fields, guard: Guard): Promise<string | Review> => {
     const lists = editedLists(fields, settings.filter);
     const deletion = deletionWarning(initial.delete_after, fields("delete_after").trim());
     if (Object.keys(lists).length === 0) {
-      if (!deletion) return save(fields);
+      if (!deletion) return save(fields, guard);
       const summary = <p>{name} will be a temporary group.</p>;
-      return { summary, warnings: [deletion], confirm: "Save", run: () => save(fields) };
+      return { summary, warnings: [deletion], confirm: "Save", run: () => save(fields, guard) };
     }
-    const review = reviewFilter(name, await mergedFilter(path, settings.filter, lists), lists);
-    return { ...review, warnings: [...review.warnings, deletion], run: () => save(fields, lists) };
+    const review = reviewFilter(name, await reread(fields, guard, lists), lists);
+    return {
+      ...review,
+      warnings: [...review.warnings, deletion],
+      run: () => save(fields, guard, lists),
+    };
   };
   return (
     <Action label="Edit" title={`Edit group ${name}`} confirm="Save" run={run}>
       <div class="fields">
         <Field
-          label="Ack wait"
+          label={labels.wait}
           name="wait"
           initial={initial.wait}
           required
           hint="Time allowed to settle a message"
         />
         <Field
-          label="Attempts"
+          label={labels.attempts}
           name="attempts"
           initial={initial.attempts}
           required
@@ -147,7 +176,7 @@ export function EditGroup({ log, group: { name, settings } }: { log: string; gro
         />
       </div>
       <Field
-        label="Backoff"
+        label={labels.backoff}
         name="backoff"
         initial={initial.backoff}
         hint="Delays before each redelivery; the last one repeats. Empty restores the default"

@@ -3,6 +3,7 @@
 import { get, send } from "../../api/client";
 import type { Group, Throttle } from "../../api/types";
 import { parseCount } from "../../text/units";
+import type { Guard } from "../../ui/conflict";
 import { Action } from "../../ui/dialog";
 import { Badge } from "../../ui/feedback";
 import { Field, type Fields } from "../../ui/form";
@@ -38,11 +39,18 @@ function parseLimit(name: Limit, text: string) {
 
 function EditThrottle({ log, group }: { log: string; group: Group }) {
   const { name, settings } = group;
-  const run = async (fields: Fields) => {
+  const run = async (fields: Fields, guard: Guard) => {
     const edited = names.filter((limit) => fields(limit) !== textOf(settings.throttle, limit));
     const changes = edited.map((limit) => [limit, parseLimit(limit, fields(limit).trim())]);
     // The brokers replace a throttle as a whole, and somebody else may have changed another limit.
     const current = (await get<Group>(groupPath({ log }, name))).settings.throttle;
+    guard(
+      edited.map((limit) => ({
+        label: limits[limit].label,
+        shown: textOf(settings.throttle, limit),
+        current: textOf(current, limit),
+      })),
+    );
     const throttle = { ...current, ...Object.fromEntries(changes) };
     await send("PATCH", settingsPath({ log }, name), { throttle });
     return `Saved the throttle of ${name}`;

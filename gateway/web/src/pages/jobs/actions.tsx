@@ -21,7 +21,13 @@ export interface Scope {
 export function WaitingActions({ scope: { log, group }, job }: { scope: Scope; job: Job }) {
   const change = (verb: string, done: string, delay?: string) => async () => {
     const path = `${logPath(log, "queues")}/messages/${job.id}/${verb}`;
-    await send("POST", withQuery(path, { group, delay }));
+    try {
+      await send("POST", withQuery(path, { group, delay }));
+    } catch (error) {
+      if (hasStatus(error, 409)) throw new Error(`job ${job.id} is unchanged: a worker has it now`);
+      if (hasStatus(error, 404)) throw new Error(`job ${job.id} no longer waits in ${group}`);
+      throw error;
+    }
     return `Job ${job.id} ${done}`;
   };
   const subject = (
@@ -120,11 +126,14 @@ interface ListedProps {
   path: string;
   /** Describes the listing's filter, if it has one. */
   filter?: ComponentChildren;
+  /** Makes the page show the listing. */
+  onCount(): void;
 }
 
 /** Redrives or discards the dead letters of all pages, after it has counted them. */
-export function SettleListed({ scope, path, filter }: ListedProps) {
+export function SettleListed({ scope, path, filter, onCount }: ListedProps) {
   const review = async (s: Settlement): Promise<Review | string> => {
+    onCount();
     const { ids, more } = await listIds(path);
     if (ids.length === 0) return "No dead letter matches";
     return {

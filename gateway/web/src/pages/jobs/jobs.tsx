@@ -3,15 +3,14 @@
 import { useState } from "preact/hooks";
 import { type JobState, jobStates } from "../../api/jobs";
 import type { Group, Log, Page } from "../../api/types";
-import { setParams, useParams } from "../../hooks/browser";
+import { useParams } from "../../hooks/browser";
 import { useQuery } from "../../hooks/query";
 import { capitalize, count } from "../../text/format";
-import { Empty, Progress, Warning } from "../../ui/feedback";
+import { Progress, Warning } from "../../ui/feedback";
 import { Estimate } from "../../ui/figure";
-import { Select } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { groupsPath } from "../consumers/actions";
-import { NoGroups } from "../queues/groups";
+import { GroupChoice, NoGroups } from "../queues/groups";
 import { jobsAddress } from "./link";
 import { JobList } from "./list";
 
@@ -53,16 +52,7 @@ function GroupJobs({ log, groups, only }: { log: Log; groups: Group[]; only?: Jo
   const group = groups.find((g) => g.name === name);
   return (
     <>
-      <div class="row">
-        <h2>Group</h2>
-        <Select
-          label="Group"
-          value={name}
-          options={groups.map((g) => g.name)}
-          onChange={(group) => setParams({ group })}
-        />
-      </div>
-      {!group && <Empty title="Group not found">It may have been deleted.</Empty>}
+      <GroupChoice groups={groups} name={name} />
       {group && !only && <States log={log} group={group} current={state} />}
       {group?.paused && <Warning>The group is paused, so no job is delivered.</Warning>}
       {group && <JobList key={`${name} ${state}`} log={log} group={group} state={state} />}

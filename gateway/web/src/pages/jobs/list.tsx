@@ -4,11 +4,11 @@ import { useState } from "preact/hooks";
 import { withQuery } from "../../api/client";
 import { type Job, type JobState, jobsPath, readJobs } from "../../api/jobs";
 import type { Group, Log } from "../../api/types";
-import { useParams } from "../../hooks/browser";
+import { setParams, useParams } from "../../hooks/browser";
 import { pageSize, usePager, useQuery } from "../../hooks/query";
 import { Data } from "../../ui/content";
 import { Empty } from "../../ui/feedback";
-import { Field } from "../../ui/form";
+import { Field, type Fields } from "../../ui/form";
 import { Card, Facts } from "../../ui/layout";
 import { QueryForm } from "../../ui/query";
 import { type Column, Table } from "../../ui/table";
@@ -28,9 +28,8 @@ const texts: Record<JobState, { title: string; empty: string }> = {
 
 const [prefixMatch, exactMatch] = ["Prefix or pattern", "Whole key"];
 
-/** Returns the filter in the page's address: as the form's values, for the API, and in words. */
-function useFilter(state: JobState) {
-  const param = useParams();
+/** Returns a filter as the form's values, as the path of its listing, and in words. */
+function filterOf({ log, group }: Scope, state: JobState, param: Fields) {
   const key = param("key");
   const exact = param("match") === exactMatch;
   const error = state === "in_flight" ? "" : param("error"); // a job in flight has none
@@ -43,7 +42,7 @@ function useFilter(state: JobState) {
   };
   return {
     values: { key, match: exact ? exactMatch : prefixMatch, error },
-    params: { ...keys, error },
+    path: withQuery(jobsPath(log, group), { state, ...keys, error }),
     description: key || error ? <Facts facts={facts} /> : undefined,
   };
 }
@@ -71,10 +70,10 @@ function useSelection(page: string, jobs: Job[]) {
 
 export function JobList({ log, group, state }: { log: Log; group: Group; state: JobState }) {
   const scope: Scope = { log, group: group.name };
-  const filter = useFilter(state);
-  const path = withQuery(jobsPath(log, group.name), { state, ...filter.params });
-  const pager = usePager(path);
-  const pagePath = withQuery(path, { limit: pageSize, cursor: pager.cursor });
+  const filter = filterOf(scope, state, useParams());
+  const [typed, setTyped] = useState(filter);
+  const pager = usePager(filter.path);
+  const pagePath = withQuery(filter.path, { limit: pageSize, cursor: pager.cursor });
   // A filter can read a large part of the queue.
   const query = useQuery(pagePath, filter.description ? 15_000 : 3000, readJobs);
   const { items = [], next, now = "" } = query.data ?? {};
@@ -94,7 +93,12 @@ export function JobList({ log, group, state }: { log: Log; group: Group; state: 
     selection.ids.length > 0 ? (
       <SettleChosen scope={scope} ids={selection.ids} suffix=" selected" onDone={selection.clear} />
     ) : (
-      <SettleListed scope={scope} path={path} filter={filter.description} />
+      <SettleListed
+        scope={scope}
+        path={typed.path}
+        filter={typed.description}
+        onCount={() => setParams(typed.values, "push")}
+      />
     );
   const actions = (job: Job) =>
     dead ? (
@@ -104,7 +108,10 @@ export function JobList({ log, group, state }: { log: Log; group: Group; state: 
     );
   return (
     <Card title={title} tools={dead && (items.length > 0 || next) && tools}>
-      <QueryForm values={filter.values}>
+      <QueryForm
+        values={filter.values}
+        onType={(fields) => setTyped(filterOf(scope, state, fields))}
+      >
         <Field label="Key" name="key" placeholder="Any key" />
         <Field label="Match" name="match" options={[prefixMatch, exactMatch]} />
         {state !== "in_flight" && (

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { namespacePath, send } from "../../api/client";
+import { create, namespacePath } from "../../api/client";
 import type { Caller, Preset } from "../../api/types";
 import { parseGrant } from "../../text/grants";
 import { Action } from "../../ui/dialog";
@@ -15,7 +15,7 @@ export function CreateLog({ preset, caller }: { preset: Preset; caller: Caller }
   const [tenant, namespace] = grant.resource.replaceAll("*", "").split("/");
   const run = async (fields: Fields) => {
     const number = (name: string) => (fields(name) ? Number(fields(name)) : undefined);
-    await send("POST", `${namespacePath(fields("tenant"), fields("namespace"))}/${preset}s`, {
+    await create(preset, `${namespacePath(fields("tenant"), fields("namespace"))}/${preset}s`, {
       name: fields("name"),
       shards: number("shards"),
       replicas: number("replicas"),

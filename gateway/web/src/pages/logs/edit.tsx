@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { send } from "../../api/client";
+import { get, send } from "../../api/client";
 import { hasStatus } from "../../api/http";
 import type { Log, Settings } from "../../api/types";
 import { bytes, plural } from "../../text/format";
 import { exactBytes, parseBytes, parseCount, seconds } from "../../text/units";
+import type { Guard } from "../../ui/conflict";
 import { Action, type Review } from "../../ui/dialog";
 import { Field, type Fields } from "../../ui/form";
 import { Facts } from "../../ui/layout";
@@ -206,6 +207,14 @@ function durability(d: Settings): Setting[] {
   ];
 }
 
+const settingsOf = (log: Log, d: Settings) => [
+  ...retention(d),
+  ...unmatched(d),
+  ...durability(d),
+  ...shards(log, d),
+  ...tiering(log, d),
+];
+
 export function EditSettings({
   log,
   path,
@@ -215,23 +224,23 @@ export function EditSettings({
   path: string;
   current: Settings;
 }) {
-  const settings = [
-    ...retention(current),
-    ...unmatched(current),
-    ...durability(current),
-    ...shards(log, current),
-    ...tiering(log, current),
-  ];
-  const review = async (fields: Fields): Promise<Review> => {
+  const settings = settingsOf(log, current);
+  const review = async (fields: Fields, guard: Guard): Promise<Review> => {
     // The server lowers min_ack together with ack, so the review must list that change too.
     const lowered =
       current.ack === "quorum" && fields("ack") === "leader" && fields("min_ack") === "quorum";
     const textOf = (name: string) =>
       name === "min_ack" && lowered ? "leader" : fields(name).trim();
-    const changes = settings
-      .map((s) => ({ ...s, text: textOf(s.name) }))
-      .filter((c) => c.text !== c.initial);
-    if (changes.length === 0) throw new Error("nothing has changed");
+    const edited = settings.filter((s) => textOf(s.name) !== s.initial);
+    if (edited.length === 0) throw new Error("nothing has changed");
+    // A warning must compare the new value with the one that it replaces.
+    const latest = await get<Settings>(path);
+    const changes = edited.map((s) => ({
+      ...(settingsOf(log, latest).find(({ name }) => name === s.name) ?? s),
+      shown: s.initial,
+      text: textOf(s.name),
+    }));
+    guard(changes.map(({ label, shown, initial }) => ({ label, shown, current: initial })));
     const patch = Object.fromEntries(changes.map((c) => [c.name, c.parse?.(c.text) ?? c.text]));
     const facts = changes.map((c) => [
       c.label,
@@ -240,9 +249,9 @@ export function EditSettings({
     // The review's warning is the consent.
     const body = "shards" in patch ? { ...patch, move_keys: true } : patch;
     const run = async () => {
-      await send("PATCH", path, body, `"${current.version}"`).catch((error) => {
+      await send("PATCH", path, body, `"${latest.version}"`).catch((error) => {
         throw hasStatus(error, 412)
-          ? new Error("the settings have changed since you opened this dialog")
+          ? new Error("the settings have changed during this review: press Back, and review again")
           : error;
       });
       return `Saved the settings of ${log.kafka_name ?? current.name}`;

@@ -107,7 +107,7 @@ export function LogPage({ name, tab, caller }: { name: string; tab?: string; cal
       {Object.values(tabs).some(Boolean) ? (
         <Topic.Provider value={`${tenant}/${namespace}/${title}`}>
           <StuckInLog.Provider value={stuck}>
-            <Tabs base={base} current={tab} tabs={tabs} />
+            <Tabs base={base} current={tab} tabs={tabs} keep={["group"]} />
           </StuckInLog.Provider>
         </Topic.Provider>
       ) : (

@@ -43,6 +43,25 @@ export function NoGroups({ log }: { log: Log }) {
   );
 }
 
+/** Sets the parameter "group". The name may be that of a missing group. */
+export function GroupChoice({ groups, name }: { groups: Group[]; name: string }) {
+  const names = groups.map((g) => g.name);
+  return (
+    <>
+      <div class="row section">
+        <h2>Group</h2>
+        <Select
+          label="Group"
+          value={name}
+          options={names}
+          onChange={(group) => setParams({ group })}
+        />
+      </div>
+      {!names.includes(name) && <Empty title="Group not found">It may have been deleted.</Empty>}
+    </>
+  );
+}
+
 const counted = (g: Group, n: number) => (g.exact ? count(n) : <Estimate value={n} />);
 
 /** For a group without a history. These plots begin when the page opens. */
@@ -124,7 +143,8 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
   const groups = query.data?.items ?? [];
   const stuck = useStuck("group");
   const chosen = useParams()("group");
-  const group = groups.find((g) => g.name === chosen) ?? groups[0];
+  // Another group must not stand in for the chosen one, which may not be listed yet.
+  const group = chosen ? groups.find((g) => g.name === chosen) : groups[0];
   const filter = group?.settings.filter;
   return (
     <>
@@ -196,17 +216,9 @@ function NativeGroups({ log, query }: { log: Log; query: Query<Page<Group>> }) {
           ]}
         />
       </Card>
+      {groups.length > 0 && <GroupChoice groups={groups} name={group?.name ?? chosen} />}
       {group && (
         <>
-          <div class="row section">
-            <h2>Group</h2>
-            <Select
-              label="Group"
-              value={group.name}
-              options={groups.map((g) => g.name)}
-              onChange={(group) => setParams({ group })}
-            />
-          </div>
           {filter && hasParts(filter) && (
             <Card title="Filter">
               <FilterFacts filter={filter} />

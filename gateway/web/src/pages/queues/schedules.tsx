@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { logPath, may, send } from "../../api/client";
+import { create, get, logPath, may, send } from "../../api/client";
 import type { Encoding, Log } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
+import { withEncoding } from "../../text/bytes";
 import { count } from "../../text/format";
+import type { Guard } from "../../ui/conflict";
 import { Data, ValueFields } from "../../ui/content";
 import { Action } from "../../ui/dialog";
 import { Ago, Badge, Empty } from "../../ui/feedback";
@@ -90,9 +92,16 @@ function editedSettings(field: Fields, shown: Schedule) {
   };
 }
 
+/** The parts that editedSettings returns or omits as a whole, each by one of its settings. */
+const parts: { name: string; label: string; text(s: Schedule): string }[] = [
+  { name: "cron", label: "Timetable", text: (s) => s.cron ?? `every ${s.every}` },
+  { name: "zone", label: "Time zone", text: (s) => s.zone ?? "UTC" },
+  { name: "value", label: "Value", text: (s) => withEncoding(s.value, s.encoding) },
+];
+
 function Create({ log }: { log: Log }) {
   const run = async (field: Fields) => {
-    await send("POST", schedulesPath(log), { name: field("name"), ...settingsOf(field) });
+    await create("schedule", schedulesPath(log), { name: field("name"), ...settingsOf(field) });
     return `Schedule ${field("name")} created`;
   };
   return (
@@ -110,8 +119,15 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
     await send(method, path + route);
     return `Schedule ${name} ${done}`;
   };
-  const edit = async (field: Fields) => {
-    await send("PATCH", path, editedSettings(field, schedule));
+  const edit = async (field: Fields, guard: Guard) => {
+    const patch = editedSettings(field, schedule);
+    const current = await get<Schedule>(path);
+    guard(
+      parts
+        .filter(({ name }) => name in patch)
+        .map(({ label, text }) => ({ label, shown: text(schedule), current: text(current) })),
+    );
+    await send("PATCH", path, patch);
     return `Schedule ${name} changed`;
   };
   return (

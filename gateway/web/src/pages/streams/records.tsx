@@ -8,7 +8,7 @@ import { realName } from "../../hooks/names";
 import { reloadAll } from "../../hooks/query";
 import { useSearch } from "../../hooks/search";
 import { count, listSome, plural, timestamp } from "../../text/format";
-import { parseTime } from "../../text/units";
+import { parseEndOfTime, parseTime } from "../../text/units";
 import { contentColumns } from "../../ui/content";
 import { Badge, Empty, Warning } from "../../ui/feedback";
 import { Field, fieldsOf, Search } from "../../ui/form";
@@ -70,9 +70,11 @@ export function LiveTail({ log }: { log: Log }) {
 const [newestFirst, oldestFirst] = ["Newest first", "Oldest first"];
 
 /** The server would read a time without a zone as UTC. It reports what is not a time at all. */
-function withZone(from: string) {
+function withZone(from: string, oldest: boolean) {
+  if (from.startsWith("-")) return from;
   try {
-    return from.startsWith("-") ? from : parseTime(from);
+    // The table truncates times, so a search backwards from one would miss its record.
+    return oldest ? parseTime(from) : parseEndOfTime(from);
   } catch {
     return from;
   }
@@ -93,7 +95,7 @@ export function Browse({ log }: { log: Log }) {
   const found = useSearch(
     readPath(log, "search", filter, {
       order,
-      from: withZone(from),
+      from: withZone(from, oldest),
       shard,
       contains: text,
       partial: true,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ComponentChildren } from "preact";
-import { send } from "../../api/client";
+import { create, send } from "../../api/client";
 import type { Resource } from "../../api/types";
 import { usePages } from "../../hooks/query";
 import { capitalize } from "../../text/format";
@@ -52,8 +52,8 @@ interface Props {
 export function Resources({ kind, parent, purpose, warning, columns = [], children, spec }: Props) {
   const path = `${parent}/${kind}s`;
   const listing = usePages<Resource>(path, 10_000);
-  const create = async (fields: Fields) => {
-    const { name, secret } = await send<Resource>("POST", path, {
+  const add = async (fields: Fields) => {
+    const { name, secret } = await create<Resource>(kind, path, {
       name: fields("name"),
       ...spec?.(fields),
     });
@@ -75,7 +75,7 @@ export function Resources({ kind, parent, purpose, warning, columns = [], childr
     <Card
       title={capitalize(`${kind}s`)}
       tools={
-        <Action label={`Create ${kind}`} tone="primary" run={create}>
+        <Action label={`Create ${kind}`} tone="primary" run={add}>
           <NameField />
           {children}
         </Action>
