@@ -5,6 +5,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -238,7 +239,12 @@ func (q *Queue) browse(ctx context.Context, r *route, ask *wire.Browse) (*wire.B
 	page := &wire.Browsed{}
 	if err := q.c.caller.call(ctx, ask, page); err != nil {
 		q.gone(r, err)
-		return nil, err
+		if err.Class == Fatal {
+			return nil, err
+		}
+		named := *err // the cause of an outage may name only a broker
+		named.Message = fmt.Sprintf("list shard %d: %s", ask.Shard, err.Message)
+		return nil, &named
 	}
 	return page, nil
 }

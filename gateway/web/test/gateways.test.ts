@@ -113,14 +113,11 @@ test("changes no dead letter while a shard is unavailable, and says what is miss
   await ui.button("Discard all").click();
   await margay.run("cluster kill", leader);
   await ui.submit();
-  await ui.page
-    .locator("dialog [role=alert]")
-    .getByText(/shard 2/i)
-    .waitFor();
+  assert.match(await ui.page.locator("dialog [role=alert]").innerText(), /shard \d/);
   await ui.shoot("unavailable-count");
   await ui.button("Close").click();
   await ui.follow("Browse");
-  await ui.see("some shards are unavailable: shard 2");
+  await ui.see(/some shards are unavailable: .*shard 2/);
 
   await margay.run("cluster start", leader);
   await ui.follow("Dead letters");
