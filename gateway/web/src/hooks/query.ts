@@ -13,6 +13,9 @@ export interface Query<T> {
   error?: Error;
 }
 
+/** Exceeds the gateway's 20 s, or an unavailable shard would look like a server that is down. */
+const timeoutMs = 25_000;
+
 export const revision = new Store(0);
 
 /** Reloads everything on the page. */
@@ -37,7 +40,7 @@ export function useQuery<T>(
     let timer = 0;
     const load = async () => {
       try {
-        const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(15_000)]);
+        const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(timeoutMs)]);
         const data = await read(path, signal);
         if (!stop.signal.aborted) setState({ path, data });
       } catch (error) {
