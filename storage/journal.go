@@ -98,6 +98,7 @@ type Journal struct {
 	file    vfs.File // nil until the first entry
 	buf     []byte   // reused to encode frames
 	failing bool     // the last frame failed
+	erased  uint64   // the free space before this position holds only zeros; see [Journal.Erase]
 	closed  bool
 
 	mu       sync.Mutex

@@ -114,6 +114,7 @@ func (j *Journal) flush(h journal.Header, entries []journal.Entry) error {
 	j.ring.Writing(entries)
 	j.mu.Unlock()
 	if err := j.writeFrame(h, entries); err != nil {
+		j.erased = 0 // part of the frame may be in the free space
 		return err
 	}
 	j.mu.Lock()
@@ -248,6 +249,7 @@ func (j *Journal) createFile(h journal.Header) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.file, j.ring = f, ring
+	j.erased = 0
 	return nil
 }
 

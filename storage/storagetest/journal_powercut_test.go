@@ -143,6 +143,9 @@ func (c *journalCutter) change(s *rigShard) error {
 			c.watch()
 			c.must(c.reopen(s))
 		}
+	case n == 18:
+		c.doing = "an erasure"
+		return c.dir.Journal().Erase()
 	default:
 		c.doing = "a write-back"
 		c.dir.Journal().WriteBack()
