@@ -159,6 +159,11 @@ const (
 
 	TypeCredit       Type = 180
 	TypeRouteChanges Type = 185
+
+	TypeCompact    Type = 200
+	TypeCompaction Type = 201
+	TypeErase      Type = 202
+	TypeErased     Type = 203
 )
 
 // typeNames names the types this build knows, and so is the list of them.
@@ -204,6 +209,8 @@ var typeNames = [...]string{
 	TypeImport: "import",
 
 	TypeCredit: "credit",
+
+	TypeCompact: "compact", TypeCompaction: "compaction", TypeErase: "erase", TypeErased: "erased",
 }
 
 // Known reports whether this build knows the type.

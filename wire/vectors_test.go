@@ -287,6 +287,13 @@ func samples() []sample {
 			nightly, {Name: "sweep", Paused: true, Problem: "storage is full", Withheld: true, Settings: batch.ScheduleSettings{Every: 60_000_000}},
 		}}},
 		{"waiting", 7, &Waiting{Replicating: true}},
+		{"compact", 40, &Compact{Log: log, Shard: 1, ID: 77}},
+		{"compaction", 40, &Compaction{
+			State: CompactionHeld, Reason: "a transaction is open", Extent: CopyExtent{Shard: 1, Start: 20, Length: 31, Generation: 3},
+			Kept: Kept{Records: 1, DeadLetters: 2, Replies: 3, Tombstones: 4, DedupIDs: 5, Schedules: 6, LastRecords: 7},
+		}},
+		{"erase", 41, &Erase{Log: log, Broker: "b2", Extents: []CopyExtent{{Start: 5, Length: 9, Generation: 1}, {Shard: 1, Start: 20, Length: 31, Generation: 3}}}},
+		{"erased", 41, &Erased{Pending: "its copy of shard 1 is behind", Lost: true}},
 		{"hole_list", 35, &HoleList{Log: log, Shard: 1}},
 		{"holes", 35, &Holes{Ranges: []batch.OffsetRange{{From: 5, To: 9}, {From: 20, To: 1 << 32}}}},
 		{"find_loss", 31, &FindLoss{Log: log, Shard: 1, After: "log/1/a"}},

@@ -1055,6 +1055,8 @@ FRAMES = {
     79: ("routes", [("log", "log"), ("map_version", "Q"), ("shards", [("address", "text"), ("generation", "Q")])]),
     80: ("brokers", [("addresses", "addresses")]),
 }
+EXTENT = [("shard", "I"), ("start", "Q"), ("length", "Q"), ("generation", "Q")]
+KEPT = [(name, "Q") for name in "records dead_letters replies tombstones dedup_ids schedules last_records".split()]
 SCHEDULE = [("name", "name"), ("paused", "bool"), ("next", "q"), ("last", "q"), ("ticks", "Q"), ("problem", "text")]
 SCHEDULE += [("withheld", "bool"), ("settings", "schedule_settings")]
 FRAMES |= {
@@ -1068,6 +1070,10 @@ FRAMES |= {
     113: ("schedules", [("more", "bool"), ("schedules", SCHEDULE)]),
     106: ("hole_list", [("log", "log"), ("shard", "I")]),
     107: ("holes", [("ranges", [("from", "Q"), ("to", "Q")])]),
+    200: ("compact", [("log", "log"), ("shard", "I"), ("id", "Q")]),
+    201: ("compaction", [("state", 2), ("reason", "text"), ("extent", "extent"), ("kept", "kept")]),
+    202: ("erase", [("log", "log"), ("broker", "text"), ("extents", EXTENT)]),
+    203: ("erased", [("pending", "text"), ("lost", "bool")]),
     120: ("find_loss", [("log", "log"), ("shard", "I"), ("after", "text")]),
     121: ("loss", [("more", "bool"), ("objects", [("name", "text"), ("from", "Q"), ("to", "Q"), ("damaged", "bool")])]),
     122: ("accept_loss", [("log", "log"), ("shard", "I"), ("objects", "addresses")]),
@@ -1256,6 +1262,7 @@ LISTS |= {"numbers": lambda c: c.fixed("I"), "offsets": lambda c: c.fixed("Q"), 
 OF_QUEUES = {"label": read_label, "name_or_none": read_name_or_none, "position": read_position, "offset": lambda c: c.fixed("Q")}
 OF_QUEUES |= {"settings": lambda c: read_settings(c), "totals": lambda c: read_totals(c), "blob": lambda c: c.blob().hex()}
 OF_QUEUES |= {"schedule_settings": read_schedule_settings, "schedule": lambda c: read_fields(c, SCHEDULE)}
+OF_QUEUES |= {"extent": lambda c: read_fields(c, EXTENT), "kept": lambda c: read_fields(c, KEPT)}
 
 
 def read_details(c):

@@ -8,7 +8,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -66,16 +65,6 @@ func (l *Log) KafkaRetention() time.Duration {
 		return 0
 	}
 	return l.TTL
-}
-
-// MaxCompactionLag returns the time after which a replaced record is compacted, however little
-// space that frees. It is zero if there is no limit.
-func (l *Log) MaxCompactionLag() time.Duration {
-	millis, err := strconv.ParseInt(l.kafkaConfig("max.compaction.lag.ms"), 10, 64)
-	if err != nil || millis <= 0 || millis > MaxTTL.Milliseconds() {
-		return 0
-	}
-	return time.Duration(millis) * time.Millisecond
 }
 
 // kafkaConfig returns the value of one of the KafkaConfigs, or "".

@@ -29,6 +29,7 @@ func TestSpecDefaults(t *testing.T) {
 	}
 	want.Preset, want.Keep, want.MaxKeys = PresetCache, KeepNewest, 10_000_000
 	want.Partitioner, want.TombstoneRetention = "", 24*time.Hour
+	want.SetMaxCompactionLag(7 * 24 * time.Hour)
 	if l != want || l.SegmentSize() != 16<<20 {
 		t.Fatalf("got %+v with segments of %d", l, l.SegmentSize())
 	}
@@ -38,6 +39,7 @@ func TestSpecDefaults(t *testing.T) {
 	}
 	want.Preset, want.Keep, want.MaxKeys = PresetQueue, KeepUnsettled, 0
 	want.Partitioner, want.TombstoneRetention = PartitionerMurmur2, 0
+	want.SetMaxCompactionLag(0)
 	if l != want || l.SegmentSize() != 16<<20 {
 		t.Fatalf("got %+v with segments of %d", l, l.SegmentSize())
 	}

@@ -32,6 +32,7 @@ type LogSpec struct {
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: the least time for which compaction keeps a deleted key's tombstone, up to 3650d. Default 1d" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: the least time after its append for which compaction keeps a replaced record, up to 3650d. Default 0s" example:"1h"`
+	MaxCompactionLag   *Duration `json:"max_compaction_lag,omitempty" doc:"With keep newest on disk: the time within which a replaced, deleted or expired value leaves the disks; 1s to 3650d and at least compaction_lag, or 0s for no limit. Default 7d, or twice compaction_lag if that is more; 0s with kafka_name or kafka_configs" example:"7d"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce. Default false"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers, beyond which new ones are refused: up to 2000000. Each takes about 200 bytes of memory. Default 0: 600000"`
@@ -96,7 +97,9 @@ func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []
 	if l.Partitioner == PartitionerXXH64 {
 		l.Partitioner = ""
 	}
-	return l, l.ValidateFor(brokers)
+	var ps problems
+	s.applyMaxLag(&l, &ps)
+	return l, append(ps, l.ValidateFor(brokers)...)
 }
 
 // LogPatch is the request body that changes a log. Omitted settings keep their values. Storage
@@ -121,6 +124,7 @@ type LogPatch struct {
 
 	TombstoneRetention *Duration `json:"tombstone_retention,omitempty" doc:"With keep newest on disk: 0s to 3650d. Becomes 1d when keep changes to newest. Raising it does not restore removed tombstones" example:"1d"`
 	CompactionLag      *Duration `json:"compaction_lag,omitempty" doc:"With keep newest on disk: 0s to 3650d; raising it does not restore removed records" example:"1h"`
+	MaxCompactionLag   *Duration `json:"max_compaction_lag,omitempty" doc:"With keep newest on disk: 1s to 3650d and at least compaction_lag; 0s: no limit. It overrides max.compaction.lag.ms in kafka_configs, which stores it" example:"7d"`
 	AppendTimestamps   *bool     `json:"append_timestamps,omitempty" doc:"Whether the broker's time replaces the timestamps of records that Kafka clients produce"`
 	KafkaConfigs       *string   `json:"kafka_configs,omitempty" doc:"Set by the Kafka listener: the topic configs that no other setting expresses, as name=value pairs separated by semicolons"`
 	MaxDedupIDs        *int64    `json:"max_dedup_ids,omitempty" doc:"Per shard, up to 2000000; 0: 600000. Lowering it forgets no ids"`
@@ -175,7 +179,7 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	setDuration(&l.FsyncInterval, p.FsyncInterval)
 	setDuration(&l.TTL, p.TTL)
 	setDuration(&l.TombstoneRetention, p.TombstoneRetention)
-	setDuration(&l.CompactionLag, p.CompactionLag)
+	p.applyLags(l, &fixed)
 	setDuration(&l.MaxAge, p.MaxAge)
 	setDuration(&l.DedupWindow, p.DedupWindow)
 	setDuration(&l.SegmentAge, p.SegmentAge)
@@ -247,6 +251,7 @@ type LogDocument struct {
 
 	TombstoneRetention Duration `json:"tombstone_retention,omitempty" doc:"The least time for which compaction keeps a tombstone; absent if 0s"`
 	CompactionLag      Duration `json:"compaction_lag,omitempty" doc:"The least time for which compaction keeps a replaced record; absent if 0s"`
+	MaxCompactionLag   Duration `json:"max_compaction_lag,omitempty" doc:"The time within which a replaced, deleted or expired value leaves the disks; absent if there is no limit"`
 	AppendTimestamps   bool     `json:"append_timestamps,omitempty" doc:"The broker's time replaces the timestamps of Kafka producers; absent if false"`
 	KafkaConfigs       string   `json:"kafka_configs,omitempty" doc:"The topic configs of Kafka that no other setting expresses"`
 	MaxDedupIDs        int64    `json:"max_dedup_ids,omitempty" doc:"Dedup ids that a shard remembers; absent for the default of 600000"`
@@ -272,7 +277,7 @@ func NewLogDocument(l *Log) LogDocument {
 		CompactionLag: Duration(l.CompactionLag), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		MaxDedupIDs: l.MaxDedupIDs, CreatedAt: l.CreatedAt.UTC(), Version: l.Version,
 		Tiered: l.Tiered, LocalMaxAge: Duration(l.LocalMaxAge), LocalMaxBytes: l.LocalMaxBytes,
-		Unmatched: l.Unmatched, ImportSource: l.ImportSource,
+		Unmatched: l.Unmatched, ImportSource: l.ImportSource, MaxCompactionLag: Duration(l.MaxCompactionLag()),
 	}
 	if l.Fsync == FsyncInterval {
 		d := Duration(l.FsyncInterval)
@@ -319,6 +324,7 @@ func SettingsDiffer(have, want *Log) []Problem {
 	}
 	diff("kafka_name", have.KafkaName, want.KafkaName)
 	diff("compaction_lag", Duration(have.CompactionLag), Duration(want.CompactionLag))
+	diff("max_compaction_lag", Duration(have.MaxCompactionLag()), Duration(want.MaxCompactionLag()))
 	diff("append_timestamps", have.AppendTimestamps, want.AppendTimestamps)
 	diff("kafka_configs", have.KafkaConfigs, want.KafkaConfigs)
 	diff("import_source", cmp.Or(have.ImportSource, "absent"), cmp.Or(want.ImportSource, "absent"))

@@ -32,6 +32,7 @@ export interface LogSettings extends CallOptions {
     kafkaName?: string;
     tombstoneRetentionMs?: number;
     compactionLagMs?: number;
+    maxCompactionLagMs?: number;
     appendTimestamps?: boolean;
     kafkaConfigs?: string;
     importSource?: string;

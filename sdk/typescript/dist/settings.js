@@ -25,6 +25,7 @@ export const logNames = {
     kafkaName: true,
     tombstoneRetentionMs: true,
     compactionLagMs: true,
+    maxCompactionLagMs: true,
     appendTimestamps: true,
     kafkaConfigs: true,
     importSource: true,

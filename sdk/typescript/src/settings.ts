@@ -38,6 +38,7 @@ export interface LogSettings extends CallOptions {
   kafkaName?: string;
   tombstoneRetentionMs?: number;
   compactionLagMs?: number;
+  maxCompactionLagMs?: number;
   appendTimestamps?: boolean;
   kafkaConfigs?: string;
   importSource?: string;
@@ -159,6 +160,7 @@ export const logNames: Names<LogSettings> = {
   kafkaName: true,
   tombstoneRetentionMs: true,
   compactionLagMs: true,
+  maxCompactionLagMs: true,
   appendTimestamps: true,
   kafkaConfigs: true,
   importSource: true,

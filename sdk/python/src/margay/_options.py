@@ -44,6 +44,7 @@ class LogSettings(TypedDict, total=False):
     kafka_name: str
     tombstone_retention: Span
     compaction_lag: Span
+    max_compaction_lag: Span
     append_timestamps: bool
     kafka_configs: str
     import_source: str
