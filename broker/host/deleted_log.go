@@ -128,6 +128,7 @@ func (h *Host) removeFiles(l *catalogLog) {
 		h.retryAt(l.log.ID, h.cfg.Clock().Add(maxBackoff))
 		return
 	}
+	h.store.EraseJournalWithin(journalKeepsRemoved)
 	if h.cluster != nil {
 		h.cluster.ForgetLog(l.log.ID)
 	}

@@ -199,6 +199,7 @@ func (h *Host) Run(ctx context.Context) error {
 		h.workers.Go(func() { recovery.Run(gctx) })
 	}
 	g.Go(func() error { return h.store.WriteBackJournal(gctx) })
+	g.Go(func() error { return h.store.EraseJournalWhenDue(gctx) })
 	g.Go(func() error {
 		// Peers and elections must learn that a disk is full, or has space again, even if nothing is written.
 		h.space.Watch(gctx, h.cluster == nil)

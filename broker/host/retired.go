@@ -51,6 +51,7 @@ func (h *Host) removeRetired(s *shardEntry, a brokerapi.Assignment) {
 
 func (h *Host) removeCopy(a brokerapi.Assignment, l *control.Log) error {
 	defer h.space.Measure()
+	defer h.store.EraseJournalWithin(journalKeepsRemoved)
 	// A promise above the shard's generation shows that the catalog was restored from a backup. The
 	// copy may have been rebuilt since.
 	if slices.Contains(a.Replication.Abandoned, h.cfg.Node) || h.cluster.Record(a.Ref()).Promised > a.Generation || h.inDoubt(a, l) {

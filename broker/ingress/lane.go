@@ -114,7 +114,7 @@ func (l *lane) frame(ctx context.Context, h wire.Header) error {
 		wire.TypeReadCopy, wire.TypeCopyFrom, wire.TypeCopyRound, wire.TypeConnectionList, wire.TypeConnectionClose,
 		wire.TypeScatter, wire.TypeSurvey, wire.TypePlace, wire.TypeGetNewest, wire.TypeListNewest, wire.TypeSlot, wire.TypeListenerCall,
 		wire.TypeNextRecord, wire.TypeScheduleCommand, wire.TypeScheduleQuery, wire.TypeFindLoss, wire.TypeAcceptLoss,
-		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit, wire.TypeImport:
+		wire.TypeCall, wire.TypeAwaitCall, wire.TypeHoleList, wire.TypeResponseLimit, wire.TypeImport, wire.TypeCompact, wire.TypeErase:
 		if !authed {
 			return l.skip(h, code.New(code.Unauthenticated, "the connection is not authenticated"))
 		}
@@ -170,6 +170,10 @@ func (l *lane) request(ctx context.Context, h wire.Header, body []byte) error {
 		return replyAsync(l, h, body, &wire.AcceptLoss{}, func(f *wire.AcceptLoss) (wire.Frame, error) { return l.acceptLoss(ctx, f) })
 	case wire.TypeTrim:
 		return replyAsync(l, h, body, &wire.Trim{}, func(f *wire.Trim) (wire.Frame, error) { return l.trim(ctx, f) })
+	case wire.TypeCompact:
+		return replyAsync(l, h, body, &wire.Compact{}, func(f *wire.Compact) (wire.Frame, error) { return l.compact(ctx, f) })
+	case wire.TypeErase:
+		return replyAsync(l, h, body, &wire.Erase{}, func(f *wire.Erase) (wire.Frame, error) { return l.erase(ctx, f) })
 	case wire.TypeProducerState:
 		return replyAsync(l, h, body, &wire.ProducerState{}, func(f *wire.ProducerState) (wire.Frame, error) { return l.producerState(ctx, f) })
 	case wire.TypeProducerClose:

@@ -130,6 +130,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.CursorList{Log: id}, &wire.Cursors{}, "subscribe manage", false},
 		{&wire.CursorDelete{Log: id, Name: owner, ID: batch.NewLogID()}, &wire.Done{}, deleters, true},
 		{&wire.Trim{Log: id, Kind: wire.StartOffset}, &wire.Trimmed{}, "manage", false},
+		{&wire.Compact{Log: id, ID: 1}, &wire.Compaction{}, "manage", false},
+		{&wire.Erase{Log: id}, &wire.Erased{}, "manage", false},
 		{&wire.FindLoss{Log: id}, &wire.Loss{}, "manage", false},
 		{&wire.AcceptLoss{Log: id}, &wire.Done{}, "manage", false},
 		{&wire.Get{Log: id, Keys: [][]byte{[]byte(key)}}, &wire.Got{}, readers, true},

@@ -8,7 +8,7 @@ import "time"
 type Cleanup struct {
 	// MinLag is how long after its append compaction leaves a record alone.
 	MinLag time.Duration
-	// MaxLag is how long after its append a record causes a compaction, whatever that frees.
+	// MaxLag is the time within which compaction removes a replaced record, however little that frees.
 	MaxLag time.Duration
 	// Retention is how long after their append the records of Kafka clients expire. It overrides
 	// MinLag and the retention of their tombstones, as in Kafka.
@@ -31,21 +31,29 @@ const ageSegments = 8
 
 // Interval returns how often the time limits must be checked, or 0 if there are none.
 func (c Cleanup) Interval() time.Duration {
-	limit := shorter(c.Retention, c.MaxLag)
+	limit := shorter(c.Retention, c.MaxLag/4) // an erasure takes several checks
 	if limit == 0 {
 		return 0
 	}
 	return min(max(limit/10, 250*time.Millisecond), 10*time.Second)
 }
 
-// segmentAge returns the age at which the newest segment must end for the limits to hold, or 0.
+// segmentAge returns the age at which the newest segment must end for the retention to hold, or 0.
 func (c Cleanup) segmentAge() time.Duration {
-	// A segment waits for MinLag after its last record.
-	age := max(c.MaxLag-c.MinLag, c.MaxLag/ageSegments)
 	if c.DeletePolicy {
-		age = shorter(age, c.Retention/ageSegments)
+		return c.Retention / ageSegments
 	}
-	return age
+	return 0
+}
+
+// surveyPeriod returns the time between a shard's erasures for MaxLag. It leaves at least an eighth for the
+// erasure itself, and differs from shard to shard, so that they do not all rewrite their records at once.
+func (c Cleanup) surveyPeriod(shard uint32) time.Duration {
+	// A segment waits for MinLag after its last record.
+	period := max(c.MaxLag-c.MinLag, c.MaxLag/ageSegments)
+	const steps = 64
+	step := time.Duration(shard * 39 % steps) // near the golden ratio, so that any number of shards is spread evenly
+	return period/8*7 - period/8/steps*step
 }
 
 // shorter returns the shorter of two limits, of which zero means none.
@@ -61,6 +69,7 @@ func shorter(a, b time.Duration) time.Duration {
 func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
 	c.staleLimits = tick.StaleLimits
 	c.log.notePass(now)
+	c.erase(now, tick, eff)
 	if !c.keys.ready() || c.queue.awaitsPlaces() || c.compacting || len(c.log.moves) > 0 {
 		return
 	}
@@ -86,7 +95,7 @@ func (c *compactor) compactionDue(now int64, segments []Segment) bool {
 	case rules.MinLag > 0 && at-segments[0].LastAppendTime < rules.MinLag.Microseconds():
 		return false
 	}
-	return c.mostlyGarbage(segments) || c.pastMaxLag(at, segments)
+	return c.mostlyGarbage(segments) || c.erasesOldest(segments)
 }
 
 // mostlyGarbage reports whether the log is too large for its live records.
@@ -98,17 +107,4 @@ func (c *compactor) mostlyGarbage(segments []Segment) bool {
 	live := c.liveBytes()
 	crowded := c.cfg.MaxBytes > 0 && total > c.cfg.MaxBytes && total > live+2*c.cfg.SegmentBytes // memory logs only
 	return total > compactionRatio*live+c.cfg.SegmentBytes || crowded
-}
-
-// pastMaxLag reports whether a sealed segment has a record that is older than the maximum lag. The
-// value that it replaced may be in any segment up to it. Relocated records do not count, or an idle
-// log would be compacted forever.
-func (c *compactor) pastMaxLag(at int64, segments []Segment) bool {
-	lag := c.cfg.Cleanup.MaxLag.Microseconds()
-	for i := 0; lag > 0 && i+1 < len(segments); i++ {
-		if segments[i+1].BaseOffset > segments[i].BaseOffset {
-			return at-segments[i].FirstAppendTime >= lag
-		}
-	}
-	return false
 }

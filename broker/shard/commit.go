@@ -46,6 +46,16 @@ func (c *Core) commit(eff *Effects) {
 	c.replies.respondToWaiters(eff)
 }
 
+// mayAppend reports whether the caller still writes batches appended during this event. It reports
+// write results after it has consumed Effects.Append.
+func mayAppend(ev Event) bool {
+	switch ev.(type) {
+	case Written, Flushed, Quorum, Stalled, WriteFailed, Lost:
+		return false
+	}
+	return true
+}
+
 // cut rolls back the pending batches from sequence at onwards, and all state derived from them.
 // Their requests fail with err.
 func (c *Core) cut(at uint64, err *code.Error, eff *Effects) {

@@ -35,6 +35,12 @@ type ReclaimHead struct {
 	// [ReclaimHead.RetainsTombstoneOf] has the whole rule.
 	TombstonesAfter int64
 
+	// Requested is set for a survey, or a queue's compaction, that serves a [Compact].
+	Requested bool
+	// Unhurried is set if only an erasure needs the compaction, which then need not keep up with the writers.
+	Unhurried bool
+
+	lastAppend     int64  // append time of the segment's last batch (us); only if Requested
 	tombstonesFrom uint64 // tombstones from this offset on are relocated too
 	expiredUntil   int64  // Kafka's tombstones that were appended by then (us) are not
 	settings       compactionSettings
@@ -86,7 +92,7 @@ type compactor struct {
 	queue *groupDriver
 	slots *slots
 
-	compacting  bool  // a compaction or an expiry scan is running
+	compacting  bool  // a compaction, a survey or an expiry scan is running
 	compactAt   int64 // earliest start of the next compaction (us)
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
 
@@ -96,6 +102,8 @@ type compactor struct {
 	// deletion of settled copies.
 	compactExpiredAt, measureAt, deleteCopiesAt int64
 	trimChecked                                 bool // repeatTrim has run since the last Tick
+
+	erasure erasure
 
 	expiry      expiry
 	expireAt    int64 // earliest start of the next expiry scan (us)
@@ -116,6 +124,7 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 	eff.Reclaim = &ReclaimHead{
 		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes, settings: c.cfg.compactionSettings(),
 	}
+	eff.Reclaim.Unhurried = c.erasesOldest(segments) && !c.mostlyGarbage(segments)
 	c.planTombstones(c.log.at(now), eff.Reclaim)
 }
 
@@ -215,6 +224,7 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 		c.compactExpiredAt = now + max(ev.Again, time.Second).Microseconds()
 		return
 	case ev.Err != nil:
+		c.compactionFailed(ev.Err)
 		c.compactAt = now + max(ev.Again, time.Second).Microseconds()
 		return
 	case c.log.lost != nil || ev.Head.From != c.log.pendingStart(): // the start moved meanwhile
@@ -229,10 +239,15 @@ func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
 	// A fully live segment may precede garbage, so continue, but pause after two futile passes.
 	c.futileBytes += ev.Carried
 	switch {
+	case ev.Head.From.Sequence < c.erasureEnd(c.staleLimits): // an erasure ends by itself
+		c.futileBytes = 0
 	case ev.Carried <= ev.Head.Bytes/8*7:
 		c.futileBytes = 0
 	case c.futileBytes > 2*c.liveBytes():
 		c.futileBytes, c.compactAt = 0, now+compactionPause.Microseconds()
+	}
+	if ev.Head.Requested && ev.Carried > 0 {
+		c.log.keepAge(&ev.Head)
 	}
 	h := c.log.pendingHorizon()
 	if ev.Removed > 0 {

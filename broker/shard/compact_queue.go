@@ -22,7 +22,8 @@ type LiveMessages struct {
 	spans  []group.Span // offsets, ascending
 	places map[uint64]uint64
 
-	replies map[uint64]bool // sequences of the batches that hold a kept reply
+	replies map[uint64]bool   // sequences of the batches that hold a kept reply
+	replyAt map[uint64]uint64 // sequence of each kept reply, by the offset of its call
 }
 
 // Replies returns the replies of a control batch, if any of them is needed. They alias b.
@@ -56,12 +57,22 @@ func (l *LiveMessages) Has(offset, sequence uint64, relocated bool) bool {
 	return lo < len(l.spans) && l.spans[lo].From <= offset
 }
 
+// HasMessage reports whether any copy of a message is needed.
+func (l *LiveMessages) HasMessage(offset uint64) bool {
+	_, relocated := l.places[offset]
+	return relocated || l.Has(offset, 0, false)
+}
+
+// HasReply reports whether the copy of a call's reply in the batch at sequence is needed.
+func (l *LiveMessages) HasReply(offset, sequence uint64) bool { return l.replyAt[offset] == sequence }
+
 // LiveMessages returns the needed messages of the segment being compacted.
 func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
-	l := &LiveMessages{places: map[uint64]uint64{}, replies: map[uint64]bool{}}
-	c.queue.groups.Replies(func(_, sequence uint64) {
+	l := &LiveMessages{places: map[uint64]uint64{}, replies: map[uint64]bool{}, replyAt: map[uint64]uint64{}}
+	c.queue.groups.Replies(func(offset, sequence uint64) {
 		if sequence >= head.From.Sequence && sequence < head.To.Sequence {
 			l.replies[sequence] = true
+			l.replyAt[offset] = sequence
 		}
 	})
 	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
@@ -90,6 +101,10 @@ func (l *load) add(bytes int64) {
 // compacts the oldest if the log begins with mostly garbage.
 func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) {
 	if !c.queue.places.ready || c.compacting || len(c.log.moves) > 0 {
+		return
+	}
+	if c.erasesOldest(segments) {
+		c.compactForErasure(now, segments, eff)
 		return
 	}
 	loads := make([]load, len(segments))

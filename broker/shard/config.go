@@ -149,6 +149,7 @@ func (c *Core) Update(next Config) {
 	}
 	if next.Cleanup != c.cfg.Cleanup {
 		c.compactor.expiry = expiry{} // other records may be too old now
+		c.compactor.erasure.lag = lagErasure{}
 	}
 	c.cfg.Update(next)
 	c.queue.fill.valid = false // its refusal names the old limit

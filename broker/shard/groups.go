@@ -324,7 +324,7 @@ func (q *groupDriver) settlementHolds(p *Publish) (*batch.Settlement, *code.Erro
 // record the loss, which the caller appends in the same batch as the start.
 func (q *groupDriver) loseMessages(now int64, to LogStart, cause Cause, h horizon, eff *Effects) []batch.Entry {
 	var floor uint64 // no copy below it survives
-	if cause == ByTrim {
+	if cause == ByTrim || cause == ByRetention {
 		floor = q.places.floor(h)
 	}
 	kept := func(offset uint64) bool { return offset >= floor && q.places.Place(offset) >= max(to.Sequence, 1) }

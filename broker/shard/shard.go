@@ -134,7 +134,8 @@ type Answer struct {
 	Done   *group.Done    // result of a GroupCommand
 	Err    *code.Error
 
-	Outcome *batch.Outcome // result of an AwaitCall
+	Outcome    *batch.Outcome // result of an AwaitCall
+	Compaction *Compaction    // result of a Compact
 }
 
 // Effects lists what the caller must do after a step, in this order: write, flush, respond, fan out,
@@ -158,6 +159,7 @@ type Effects struct {
 	Places         *BuildPlaces
 	Measure        *Measure
 	Reclaim        *ReclaimHead
+	Survey         *ReclaimHead // range to search for garbage; completed by Surveyed
 	Expiry         *ExpiryScan
 	Staged         *ReadStaged
 
@@ -219,6 +221,7 @@ type Tick struct {
 	CheckObjects bool
 	// Checked is the row whose object the caller has just found intact, or the zero row.
 	Checked batch.TierRow
+	Spare   *Spare // limits the records that a [Compact] relocates; nil for no limit
 }
 
 // Segment describes one segment of the log.
@@ -427,6 +430,10 @@ func (c *Core) Step(now int64, ev Event, eff *Effects) (wake int64) {
 		c.compactor.relocate(now, ev, eff)
 	case Carried:
 		c.compactor.finishCompaction(now, ev, eff)
+	case *Compact:
+		c.compact(now, ev, eff)
+	case Surveyed:
+		c.compactor.finishSurvey(now, ev)
 	case *Expire:
 		c.compactor.expire(now, ev, eff)
 	case ExpiryScanned:
@@ -481,14 +488,4 @@ func (c *Core) Next() int64 {
 		}
 	}
 	return next
-}
-
-// mayAppend reports whether the caller still writes batches appended during this event. It reports
-// write results after it has consumed Effects.Append.
-func mayAppend(ev Event) bool {
-	switch ev.(type) {
-	case Written, Flushed, Quorum, Stalled, WriteFailed, Lost:
-		return false
-	}
-	return true
 }

@@ -273,6 +273,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 		c.cleanCache(now, tick, eff)
 		return
 	case c.cfg.KeepUnsettled:
+		c.erase(now, tick, eff)
 		if !c.queue.places.ready { // the lost messages cannot be determined yet
 			return
 		}
@@ -286,6 +287,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 		return
 	}
 	c.applyLimits(now, segments, eff)
+	c.deleteAgedCopies(now, eff)
 }
 
 // applyLimits moves the log's start past the oldest segments that exceed the age or size limit.

@@ -2,6 +2,7 @@
 
 // Package compaction reads the oldest segment of a cache or a queue in the background, and has the
 // shard's core relocate the live records. The core decides when to compact, and deletes the segment.
+// A survey reads the whole log instead, to find its last garbage.
 package compaction
 
 import (
@@ -22,9 +23,10 @@ import (
 )
 
 const (
-	compactRead   = 1 << 20   // size of one read of the oldest segment
-	relocateBytes = 256 << 10 // most bytes relocated in one step; a publish waits for the whole step
-	deletionReads = 4         // most reads past the oldest segment in search of newer tombstones
+	compactRead    = 1 << 20   // size of one read of the oldest segment
+	relocateBytes  = 256 << 10 // most bytes relocated in one step; a publish waits for the whole step
+	unhurriedBytes = 32 << 10  // the same for an erasure, which runs step after step through the whole log
+	deletionReads  = 4         // most reads past the oldest segment in search of newer tombstones
 
 	lookTimeout   = time.Minute      // longest wait for the core's list of live messages
 	notWorthAgain = 10 * time.Minute // delay before a segment with few expired records is checked again
@@ -125,16 +127,23 @@ func (c *compaction) end(err error) {
 	c.Tasks.Post(done, shardloop.Discard{})
 }
 
-// collect gathers up to relocateBytes of live records. It returns none at the end of the segment.
+func (c *compaction) stepBytes() int64 {
+	if c.oldest.Unhurried {
+		return unhurriedBytes
+	}
+	return relocateBytes
+}
+
+// collect gathers one step's live records. It returns none at the end of the segment.
 func (c *compaction) collect() (*shard.Carry, error) {
 	defer c.job.End()
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
 	ev.Replies = nil
 	var size int64
-	for size < relocateBytes && c.batches.Fill() {
+	for size < c.stepBytes() && c.batches.Fill() {
 		for b := range c.batches.Chunk() {
-			if size >= relocateBytes {
+			if size >= c.stepBytes() {
 				break
 			}
 			done, err := c.pick(b, ev, &size)
@@ -153,9 +162,7 @@ func (c *compaction) look() error {
 	if !c.Config.KeepUnsettled || c.needed != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
-	defer cancel()
-	if err := c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) }); err != nil {
+	if err := c.askNeeded(); err != nil {
 		return err
 	}
 	if c.oldest.Expired {
@@ -167,6 +174,12 @@ func (c *compaction) look() error {
 		return nil
 	}
 	return c.checkSize()
+}
+
+func (c *compaction) askNeeded() error {
+	ctx, cancel := context.WithTimeout(context.Background(), lookTimeout)
+	defer cancel()
+	return c.Inbox.Ask(ctx, func(core *shard.Core) { c.needed = core.LiveMessages(c.oldest) })
 }
 
 // checkSize reads the live records without relocating them, and returns errTooLarge if they exceed the limit.
@@ -292,22 +305,9 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 	case b.IsControl():
 		return true, c.pickReplies(b, ev, size)
 	}
-	keys := c.View.Load().Keys
-	if keys == nil && c.needed == nil { // without either, every record would look dead
-		return false, shardlog.ErrClosing
-	}
-	live := func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64, expiry bool) bool {
-		if c.needed != nil {
-			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
-		}
-		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
-			eligible := !expiry || c.oldest.RetainsExpiries()
-			if eligible && c.oldest.RetainsTombstoneOf(origin, offset, appended) {
-				return !c.laterDeletions().Replaced(m.Key, offset)
-			}
-			c.removed = max(c.removed, offset+1)
-		}
-		return m.Key != nil && !m.Null && shard.Live(keys, m.Key, offset, b.Sequence())
+	live, err := c.liveTest(b)
+	if err != nil {
+		return false, err
 	}
 	var m batch.Meta
 	found := false // the metadata comes first, so that a batch without live records is not decompressed
@@ -334,7 +334,7 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 			continue
 		}
 		n := int64(r.PayloadSize() + 64)
-		if *size > 0 && *size+n > relocateBytes {
+		if *size > 0 && *size+n > c.stepBytes() {
 			c.skip = i
 			return false, nil
 		}
@@ -345,6 +345,30 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		})
 		ev.Sequence = append(ev.Sequence, b.Sequence())
 	}
+}
+
+// liveFunc reports whether a record must be relocated. appended is its append time (us).
+type liveFunc func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64, expiry bool) bool
+
+// liveTest returns the test for the records of a batch.
+func (c *compaction) liveTest(b batch.Batch) (liveFunc, error) {
+	keys := c.View.Load().Keys
+	if keys == nil && c.needed == nil { // without either, every record would look dead
+		return nil, shardlog.ErrClosing
+	}
+	return func(m *batch.Meta, origin batch.Origin, offset uint64, appended int64, expiry bool) bool {
+		if c.needed != nil {
+			return c.needed.Has(offset, b.Sequence(), b.IsCarried())
+		}
+		if m.Key != nil && m.Null && shard.Deletes(keys, m.Key, offset, b.Sequence()) {
+			eligible := !expiry || c.oldest.RetainsExpiries()
+			if eligible && c.oldest.RetainsTombstoneOf(origin, offset, appended) {
+				return !c.laterDeletions().Replaced(m.Key, offset)
+			}
+			c.removed = max(c.removed, offset+1)
+		}
+		return m.Key != nil && !m.Null && shard.Live(keys, m.Key, offset, b.Sequence())
+	}, nil
 }
 
 // pickReplies collects the replies of a queue's control batch.

@@ -140,9 +140,10 @@ func (s *Shard) startReads() {
 		s.groups.Measure(s.eff.Measure, s.retention.checkSoon) // compaction waits for it
 	}
 	if s.eff.Reclaim != nil {
-		compaction.Start(compaction.Shard{
-			Config: &s.cfg, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks, Logger: s.logger, Relocated: s.metrics.relocated,
-		}, *s.eff.Reclaim)
+		compaction.Start(s.forCompaction(), *s.eff.Reclaim)
+	}
+	if s.eff.Survey != nil {
+		compaction.StartSurvey(s.forCompaction(), *s.eff.Survey)
 	}
 	if s.eff.Staged != nil {
 		s.staging.Read(s.eff.Staged, s.View().LocalStart().Sequence)

@@ -77,6 +77,10 @@ func (s *Shard) stepEvents(now int64, events []posted) {
 			if e.Build.Awaited {
 				s.retention.checkSoon()
 			}
+		case *shard.Compact, shard.Surveyed:
+			join()
+			s.core.Step(now, e, &s.eff)
+			s.retention.checkSoon() // only a check advances an erasure
 		case *shard.GroupCommand:
 			if e.At != 0 { // a wall-clock time
 				e.At += max(s.Skew(), 0).Microseconds()
@@ -101,7 +105,7 @@ func fromClient(e shard.Event) bool {
 	case *shard.Settle, *shard.ExtendClaims, *shard.JoinGroup, *shard.GroupCommand, *shard.Inspect,
 		*shard.OpenCursor, *shard.CommitCursors, *shard.DeleteCursor, *shard.SetLast, *shard.Trim, shard.WantKeys,
 		shard.RaisePlacement, shard.ChangePlacement, *shard.ChangeSlot, *shard.AwaitEnd, *shard.ChangeSchedule, *shard.ListSchedules,
-		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall:
+		*shard.Upload, *shard.ReplaceRows, *shard.AcceptLoss, *shard.AgeOut, *shard.AwaitCall, *shard.Compact:
 		return true
 	}
 	return false

@@ -82,7 +82,7 @@ func (r *retention) check() (event shard.Tick, due bool) {
 		return event, false
 	}
 	limited := c.MaxAge > 0 || c.MaxBytes > 0 || c.TombstoneRetention > 0 || c.Cleanup.Retention > 0 || c.Cleanup.MinLag > 0 ||
-		c.LocalMaxAge > 0 || c.LocalMaxBytes > 0
+		c.Cleanup.MaxLag > 0 || c.LocalMaxAge > 0 || c.LocalMaxBytes > 0
 	stale := limited && !c.Memory && r.catalog.LimitsSuspended() // memory is too scarce to keep more meanwhile
 	if r.pressure != shard.NoPressure {
 		r.store.Space.Measure() // the estimate does not count deletions

@@ -101,6 +101,7 @@ func (s *Shard) retain(now int64) {
 	}
 	check.CheckObjects = true
 	check.Checked = checked
+	check.Spare = s.spare()
 	s.core.Step(now, check, &s.eff)
 	s.uploads.RequestCheck(s.eff.Check)
 	s.uploads.Look() // a check follows every roll

@@ -46,6 +46,7 @@ type Store struct {
 	files     *storage.Files
 	committer *commit.Committer
 	freeing   *semaphore.Weighted // bounds the deleted segments that are still open
+	erasure   journalErasure
 	metrics   metrics
 }
 
@@ -54,6 +55,7 @@ func New(cfg Config) *Store {
 	st := &Store{
 		Config: cfg, files: storage.NewFiles(cfg.SealedFiles), committer: commit.New(cfg.FlushPermits),
 		freeing: semaphore.NewWeighted(maxFreeing),
+		erasure: journalErasure{running: semaphore.NewWeighted(1), planned: make(chan struct{}, 1)},
 	}
 	st.registerMetrics()
 	return st

@@ -37,6 +37,7 @@ type Replica struct {
 	set         replicaSet // what depends on the other copies
 	log         localLog
 	notes       noteKeeper
+	erased      erasedCopies
 	leadership  leadership // progress as the leader; valid only while the replica leads
 	awaitsFlush bool       // no step runs until the flush in flight has ended
 	midTurn     bool       // the next step is the second half of a turn

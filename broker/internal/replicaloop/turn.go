@@ -92,6 +92,7 @@ func (r *Replica) endTurn() (ended bool) {
 	}
 	r.show(r.set.mark())
 	r.keepNote()
+	r.eraseCopies()
 	r.log.watch.EndTurn(false) // first, because waiting for the host is no fault of the disk
 	r.report()
 	return false

@@ -100,6 +100,12 @@ func (k *State) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
 	} else if took := k.Log.Clock().Sub(began); took > 5*time.Second {
 		k.Logger.Info("wrote a snapshot of the keys", "took", took)
 	}
+	// A compaction may have passed the snapshot while it was written.
+	if start := k.View.Load().Start.Sequence; start > meta.Sequence {
+		if err := keyindex.DropStale(k.Options.FS, k.Options.Dir, start); err != nil {
+			k.Logger.Warn("cannot remove a stale snapshot of the keys", "error", err)
+		}
+	}
 }
 
 // SaveAtClose writes a snapshot so that the next opening reads less of the log.
