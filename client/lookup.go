@@ -25,6 +25,8 @@ type Info struct {
 	Storage     wire.Storage
 	// Partitioner is the hash that maps keys to shards. It means nothing for a log of one shard.
 	Partitioner wire.Partitioner
+	// Keep selects the records that the log retains.
+	Keep wire.Keep
 }
 
 // Offsets is the readable range of a shard, from Earliest up to but excluding Latest. In a cache
@@ -74,7 +76,7 @@ func (c *Client) Info(ctx context.Context, name string) (*Info, error) {
 	}
 	return &Info{
 		ID: i.Log, Name: i.Name, Shards: len(i.Shards), Ack: i.Ack, MinAck: i.MinAck, Fsync: i.Fsync, Storage: i.Storage,
-		Partitioner: i.Partitioner,
+		Partitioner: i.Partitioner, Keep: i.Keep,
 	}, nil
 }
 

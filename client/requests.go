@@ -222,6 +222,8 @@ func shardOfRequest(request wire.Frame) (log batch.LogID, shard uint32, ok bool)
 		return f.Log, f.Shard, true
 	case *wire.AcceptLoss:
 		return f.Log, f.Shard, true
+	case *wire.Compact:
+		return f.Log, f.Shard, true
 	case *wire.Trim:
 		return f.Log, f.Shard, true
 	case *wire.ProducerState:

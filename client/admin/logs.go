@@ -178,6 +178,7 @@ func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	}
 	diffs = diff(diffs, "kafka_name", spec.KafkaName, have.KafkaName)
 	diffs = diff(diffs, "compaction_lag", spec.CompactionLag, have.CompactionLag)
+	diffs = diff(diffs, "max_compaction_lag", spec.MaxCompactionLag, have.MaxCompactionLag)
 	diffs = diff(diffs, "append_timestamps", spec.AppendTimestamps, have.AppendTimestamps)
 	diffs = diff(diffs, "kafka_configs", spec.KafkaConfigs, have.KafkaConfigs)
 	diffs = diff(diffs, "import_source", spec.ImportSource, have.ImportSource)

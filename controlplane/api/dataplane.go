@@ -27,6 +27,8 @@ type DataPlane interface {
 	CloseConnection(ctx context.Context, b Brokers, tenant, id string) (control.ConnectionDocument, error)
 	// ReadSchedules fills in the result of each listing, with at most limit schedules.
 	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
+	// Compact begins or continues the compaction with an id, and returns its progress within [brokerTimeout].
+	Compact(ctx context.Context, b Brokers, log string, id uint64) (control.Compaction, error)
 	// OpenKafkaGroups reaches the state of Kafka clients.
 	OpenKafkaGroups(b Brokers) KafkaGroups
 	SchemaPlane
@@ -91,6 +93,7 @@ func (a *API) registerDataPlane() {
 	d.registerCursors()
 	d.registerConnections()
 	d.registerSchedules()
+	d.registerCompaction()
 	a.kafka = kafkaRoutes{d, a.cfg.DataPlane}
 	a.kafka.register()
 	a.kafka.registerTransactions()

@@ -134,6 +134,12 @@ func withDefaults(patch control.LogPatch, l *control.Log, names []string) (contr
 		if name == "move_keys" { // a consent rather than a setting, and absent by default
 			continue
 		}
+		if name == "max_compaction_lag" { // the log has no field for it
+			patched := *l
+			_ = patch.Apply(&patched) // the update reports the problems
+			patch.MaxCompactionLag = new(control.Duration(patched.DefaultMaxLag()))
+			continue
+		}
 		if i < 0 {
 			return patch, code.New(code.BadRequest, "%.100q is not a setting that can be changed", name)
 		}

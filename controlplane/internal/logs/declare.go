@@ -24,8 +24,10 @@ func onlyGiven(differences []control.Problem, spec *control.LogSpec) []control.P
 }
 
 // Set creates a log, or gives the existing one the settings of spec. Omitted settings return to their
-// defaults, except those that cannot change back, the replicas, the rule for unmatched messages and the
-// settings of a Kafka topic. Set changes only a version that admit accepts. A missing log has version 0.
+// defaults, except those that cannot change back, the replicas, the rule for unmatched messages, the
+// longest compaction lag and the settings of a Kafka topic.
+//
+// Set changes only a version that admit accepts. A missing log has version 0.
 func (s *Service) Set(
 	ctx context.Context, preset, tenant, namespace string, spec control.LogSpec, admit func(version uint64) error,
 ) (control.Log, error) {
@@ -111,6 +113,7 @@ func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
 		ImportSource:     spec.ImportSource,
 		KafkaConfigs:     spec.KafkaConfigs,
 		AppendTimestamps: spec.AppendTimestamps,
+		MaxCompactionLag: spec.MaxCompactionLag,
 
 		Ack:                &want.Ack,
 		MinAck:             &want.MinAck,

@@ -28,6 +28,7 @@ func auditedSettings(l *control.Log) []setting {
 		{"unmatched", l.Unmatched},
 		{"tombstone_retention", control.Duration(l.TombstoneRetention)},
 		{"compaction_lag", control.Duration(l.CompactionLag)},
+		{"max_compaction_lag", control.Duration(l.MaxCompactionLag())},
 		{"tiered", l.Tiered},
 		{"local_max_age", control.Duration(l.LocalMaxAge)},
 		{"local_max_bytes", l.LocalMaxBytes},

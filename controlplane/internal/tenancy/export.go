@@ -97,6 +97,14 @@ func specOf(l *control.Log) control.LogSpec {
 	if l.Keep == control.KeepNewest {
 		// The document omits zeros, and an omitted retention would become the default.
 		spec.TTL, spec.TombstoneRetention = new(control.Duration(l.TTL)), new(control.Duration(l.TombstoneRetention))
+		spec.MaxCompactionLag = new(control.Duration(l.MaxCompactionLag()))
+		// A manifest states the lag once, and not also as the config that stores it.
+		others := *l
+		others.SetMaxCompactionLag(0)
+		spec.KafkaConfigs = nil
+		if others.KafkaConfigs != "" {
+			spec.KafkaConfigs = &others.KafkaConfigs
+		}
 	}
 	if l.Tiered {
 		// The document omits zeros. Without the age, a log that is created from the spec would get the default.

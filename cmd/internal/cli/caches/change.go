@@ -19,6 +19,7 @@ import (
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/wire"
 )
 
 // deletesInFlight bounds one command's pending deletions.
@@ -39,7 +40,10 @@ func (a *app) delCommand() *cobra.Command {
 case, use --if-version with the version that 'margay get' shows.
 
 --prefix deletes the keys with a prefix, and --all deletes every key. Both print a count. They are
-not atomic: a key that is written concurrently may or may not be deleted.`,
+not atomic: a key that is written concurrently may or may not be deleted.
+
+The old values stay on the disks until they are compacted; see 'margay cache compact'. In a stream,
+del only writes tombstones, and the earlier records remain until retention deletes them.`,
 		Example: `  margay del sessions user/1 user/2
   margay del locks cleaner --if-version 12
   margay del sessions --prefix user/1/`,
@@ -98,6 +102,10 @@ func (f *delFlags) check(keys []string, given func(flag string) bool) error {
 
 // del deletes keys concurrently, so that many share a flush, and prints them in order.
 func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client.DeleteOption) error {
+	tombstones, err := a.keepsHistory(ctx, k)
+	if err != nil {
+		return err
+	}
 	versions, errs := make([]uint64, len(keys)), make([]error, len(keys))
 	var deletes errgroup.Group
 	deletes.SetLimit(deletesInFlight)
@@ -118,9 +126,12 @@ func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client
 			continue
 		}
 		done++
-		if err := a.printDeleted(k, key, versions[i]); err != nil {
+		if err := a.printDeleted(k, key, versions[i], tombstones); err != nil {
 			return err
 		}
+	}
+	if tombstones && done > 0 {
+		a.warnOfHistory(k)
 	}
 	if f, ok := errors.AsType[*exit.Error](first); ok && len(keys) > 1 {
 		f.Data = fmt.Sprintf("%d of %s were deleted", done, human.Count(len(keys), "key"))
@@ -128,7 +139,22 @@ func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client
 	return first
 }
 
-func (a *app) printDeleted(k *keyed, key string, version uint64) error {
+// keepsHistory reports whether a log keeps a key's earlier records after its deletion.
+func (a *app) keepsHistory(ctx context.Context, k *keyed) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	info, err := k.c.Info(ctx, k.full)
+	if err != nil {
+		return false, k.about(err)
+	}
+	return info.Keep != wire.KeepNewest, nil
+}
+
+func (a *app) warnOfHistory(k *keyed) {
+	a.Warn("note: %s is not a cache, so del has only written tombstones; the earlier records remain until retention deletes them", k.name)
+}
+
+func (a *app) printDeleted(k *keyed, key string, version uint64, tombstone bool) error {
 	switch a.Format() {
 	case output.JSON:
 		v := viewWritten(key, version)
@@ -138,7 +164,11 @@ func (a *app) printDeleted(k *keyed, key string, version uint64) error {
 		return a.Line("%d", version)
 	case output.Text: // handled below
 	}
-	return a.Line("%s %s deleted%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), a.Dim(fmt.Sprintf(" (version %d)", version)))
+	outcome := "deleted"
+	if tombstone {
+		outcome = "has a tombstone"
+	}
+	return a.Line("%s %s %s%s", a.Bold(k.name), a.Bold(output.Show([]byte(key))), outcome, a.Dim(fmt.Sprintf(" (version %d)", version)))
 }
 
 // delPrefix has no overall timeout, only the client's per deletion: a cache can be large.
@@ -148,7 +178,14 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 		return err
 	}
 	defer k.c.Close()
+	tombstones, err := a.keepsHistory(cmd.Context(), k)
+	if err != nil {
+		return err
+	}
 	n, err := k.DeletePrefix(cmd.Context(), prefix)
+	if tombstones && n > 0 {
+		defer a.warnOfHistory(k)
+	}
 	if err != nil {
 		f := &exit.Error{Err: k.about(err), Data: human.Count(n, "key") + " deleted; the others may still exist"}
 		if inner, ok := errors.AsType[*exit.Error](f.Err); ok {
@@ -164,6 +201,9 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 	case output.Raw:
 		return a.Line("%d", n)
 	case output.Text: // handled below
+	}
+	if tombstones {
+		return a.Line("%s: %s written", a.Bold(k.name), human.Count(n, "tombstone"))
 	}
 	return a.Line("%s: %s deleted", a.Bold(k.name), human.Count(n, "key"))
 }

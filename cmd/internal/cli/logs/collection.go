@@ -30,16 +30,21 @@ type collection struct {
 	// What the examples create and change.
 	created [2]string
 	changed string
+	garbage string // what the command compact erases; empty if there is no such command
 	// The limits shown in a text listing: names and values.
 	boundNames []string
 	bounds     func(*control.LogDocument) []string
 }
 
-// collectionCommands returns the commands that every collection has.
+// collectionCommands returns the commands of a collection.
 func (a *app) collectionCommands(k collection) []*cobra.Command {
-	return []*cobra.Command{
+	commands := []*cobra.Command{
 		a.logCreateCommand(k), a.logListCommand(k), a.logInfoCommand(k), a.logUpdateCommand(k), a.logDeleteCommand(k),
 	}
+	if k.garbage != "" {
+		commands = append(commands, a.logCompactCommand(k))
+	}
+	return commands
 }
 
 func (k collection) examples(lines ...string) string {

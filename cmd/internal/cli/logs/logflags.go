@@ -24,7 +24,7 @@ type logFlags struct {
 	maxKeys, maxDedupIDs              int64
 	fsyncInterval, maxAge, segmentAge command.Duration
 	ttl, dedupWindow, tombstones      command.Duration
-	compactionLag                     command.Duration
+	compactionLag, maxCompactionLag   command.Duration
 	maxBytes, segmentBytes            command.ByteSize
 
 	tiered        bool
@@ -78,6 +78,7 @@ func (f *logFlags) define(cmd *cobra.Command, k collection, create bool) {
 	flags.Var(&f.ttl, "ttl", "with --keep newest: default time to live of a record, such as 30m; 0s means no expiry")
 	flags.Var(&f.tombstones, "tombstone-retention", "with --keep newest: keep the tombstones of deleted keys at least this long for slow readers; 1d on disk unless set")
 	flags.Var(&f.compactionLag, "compaction-lag", "with --keep newest: keep replaced records at least this long after their append, such as 1h")
+	flags.Var(&f.maxCompactionLag, "max-compaction-lag", "with --keep newest: erase replaced, deleted and expired values from the disks within this time; 0s is no limit; 7d for a new log on disk")
 	flags.Var(&f.maxAge, "max-age", "remove records older than this, such as 7d; 0s is no limit; not with --keep newest")
 	flags.Var(&f.maxBytes, "max-bytes", "keep at most this much per shard, such as 10GiB; a queue then follows --on-full; 0 is no limit; not with --keep newest")
 	flags.StringVar(&f.onFull, "on-full", word(control.OnFullRefuse), "when the disk is full, or a queue is at --max-bytes: refuse new records, or drop-oldest to delete old ones (not with --keep newest)")
@@ -103,7 +104,7 @@ func (f *logFlags) defineTier(flags *pflag.FlagSet) {
 var logSettings = []string{
 	"shards", "replicas", "ack", "min-ack", "fsync", "fsync-interval", "storage", "partitioner",
 	"keep", "max-keys", "ttl", "max-age", "max-bytes", "on-full", "dedup-window", "segment-bytes", "segment-age",
-	"tombstone-retention", "compaction-lag", "max-dedup-ids", "tiered", "local-max-age", "local-max-bytes", "unmatched",
+	"tombstone-retention", "compaction-lag", "max-compaction-lag", "max-dedup-ids", "tiered", "local-max-age", "local-max-bytes", "unmatched",
 }
 
 func (f *logFlags) any(flags *pflag.FlagSet) bool {
@@ -123,6 +124,7 @@ func (f *logFlags) spec(flags *pflag.FlagSet, name string) control.LogSpec {
 		SegmentBytes: command.Given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: command.Given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: command.Given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      command.Given(flags, "compaction-lag", control.Duration(f.compactionLag)),
+		MaxCompactionLag:   command.Given(flags, "max-compaction-lag", control.Duration(f.maxCompactionLag)),
 		MaxDedupIDs:        command.Given(flags, "max-dedup-ids", f.maxDedupIDs),
 		Unmatched:          command.Given(flags, "unmatched", f.unmatched),
 		Tiered:             command.Given(flags, "tiered", f.tiered),
@@ -143,6 +145,7 @@ func (f *logFlags) patch(flags *pflag.FlagSet) control.LogPatch {
 		SegmentBytes: command.Given(flags, "segment-bytes", int64(f.segmentBytes)), SegmentAge: command.Given(flags, "segment-age", control.Duration(f.segmentAge)),
 		TombstoneRetention: command.Given(flags, "tombstone-retention", control.Duration(f.tombstones)),
 		CompactionLag:      command.Given(flags, "compaction-lag", control.Duration(f.compactionLag)),
+		MaxCompactionLag:   command.Given(flags, "max-compaction-lag", control.Duration(f.maxCompactionLag)),
 		MaxDedupIDs:        command.Given(flags, "max-dedup-ids", f.maxDedupIDs),
 		Unmatched:          command.Given(flags, "unmatched", f.unmatched),
 		Tiered:             command.Given(flags, "tiered", f.tiered),

@@ -178,6 +178,9 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 		if d.CompactionLag > 0 {
 			rows = append(rows, []string{"compaction lag", d.CompactionLag.String()})
 		}
+		if d.MaxCompactionLag > 0 {
+			rows = append(rows, []string{"max compaction lag", d.MaxCompactionLag.String()})
+		}
 	} else {
 		rows = append(rows, []string{"max age", limit(d.MaxAge)}, []string{"max bytes", limitBytes(d.MaxBytes)}, []string{"on full", d.OnFull})
 	}

@@ -21,6 +21,7 @@ func caches() collection {
 		preset: control.PresetCache, name: "sessions",
 		created:    [2]string{"sessions --shards 4 --ttl 30m", "flags --max-keys 10000"},
 		changed:    "--ttl 1h",
+		garbage:    "replaced, deleted and expired values",
 		boundNames: []string{"MAX KEYS", "TTL"},
 		bounds:     func(d *control.LogDocument) []string { return []string{maxKeys(d), ttl(d)} },
 	}
@@ -30,6 +31,7 @@ func queues() collection {
 	return collection{
 		preset: control.PresetQueue, name: "emails",
 		created:    [2]string{"emails --shards 4", "jobs --max-bytes 10GiB"},
+		garbage:    "settled messages",
 		changed:    "--max-age 30d",
 		boundNames: []string{"MAX AGE", "MAX BYTES"},
 		bounds: func(d *control.LogDocument) []string {
