@@ -214,7 +214,7 @@ func journalRules() []mutation {
 		{
 			name: "journal-forgets-a-failed-frame", why: "A frame whose flush failed may be replayed, so it needs a void.",
 			file: "storage/journal_file.go",
-			old:  "\tj.mu.Lock()\n\tj.ring.Writing(entries)\n\tj.mu.Unlock()\n\tif err := j.writeFrame(h, entries); err != nil {\n\t\treturn err\n\t}\n\tj.mu.Lock()\n",
+			old:  "\tj.mu.Lock()\n\tj.ring.Writing(entries)\n\tj.mu.Unlock()\n\tif err := j.writeFrame(h, entries); err != nil {\n\t\tj.erased = 0 // part of the frame may be in the free space\n\t\treturn err\n\t}\n\tj.mu.Lock()\n",
 			new:  "\tif err := j.writeFrame(h, entries); err != nil {\n\t\treturn err\n\t}\n\tj.mu.Lock()\n\tj.ring.Writing(entries)\n",
 
 			caught: by(tests, "TestEntryOfAFailedFlushIsVoidedToo"),

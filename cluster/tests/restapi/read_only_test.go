@@ -62,6 +62,7 @@ const (
 		update-queue HOME q {"dedup_window":"7m"}
 		set-queue HOME q {"name":"q","dedup_window":"7m"}
 		delete-queue HOME q
+		compact-log HOME c {}
 		set-key-placement HOME keyed {"keys":"scattered"}
 		create-group HOME q {"name":"new"}
 		set-group-settings HOME q g {"ack_wait":"7m"}

@@ -27,6 +27,9 @@ func (w *world) populate() {
 		for n := range l.pushers {
 			w.actors = append(w.actors, newPusher(w, l, n))
 		}
+		if l.compacted {
+			w.actors = append(w.actors, &compactor{caller{w: w, plan: l}})
+		}
 		if l.calls {
 			w.actors = append(w.actors, w.ledgers[i].awaiter)
 		}

@@ -52,6 +52,9 @@ func (p *process) scheduleWriteBack() {
 	case <-j.Due():
 		p.when(p.gate.duration(faultfs.Sync), "write-back", func() bool { return true }, func() {
 			p.atomically(j.WriteBack)
+			if erases(p.w.seed) {
+				p.atomically(func() { _ = j.Erase() }) // a fault may fail it; the audits find any entry that it has destroyed
+			}
 			p.sync()
 		})
 	default:

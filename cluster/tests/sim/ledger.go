@@ -25,6 +25,7 @@ type ledger struct {
 	tail      brokerapi.Position        // the end of those batches
 	decided   uint64                    // the highest start sequence that one of them sets
 	retention retention
+	rewrites  rewrites
 	archive   archive
 	home      *node // the last leader of a deleted log
 	// flushed is the offset below which records survive a power cut, in a log that is not flushed
@@ -92,6 +93,7 @@ func (l *ledger) opened(s *host.Shard) {
 	}
 	l.tip, l.floor, l.flushed, l.lossy = v.NextOffset, v.NextOffset, v.NextOffset, false
 	l.checkStart(s)
+	l.checkRewrites(s)
 }
 
 // afterTurn checks a shard after a turn.

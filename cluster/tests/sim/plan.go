@@ -59,6 +59,8 @@ type logPlan struct {
 	changes                                          bool // its settings change during the run
 	grouped                                          bool // a cache that has groups, whose consumers are cacheWorkers
 	visited                                          bool // by short-lived clients that look it up by name
+	compacted                                        bool // on request
+	lagOnly                                          bool // only its longest lag causes compactions
 
 	// The catalog applies these from tieringPlan.at on.
 	tiered        bool

@@ -170,6 +170,9 @@ func (w *world) drawPlan(o Options) {
 	w.plan.drawTiering(rand.New(rand.NewPCG(w.seed, 0x74696572)))
 	w.plan.drawFilters(rand.New(rand.NewPCG(w.seed, 0x66696c746572)))
 	w.plan.drawCalls(rand.New(rand.NewPCG(w.seed, 0x63616c6c)))
+	if erases(w.seed) {
+		w.plan.drawErasure(rand.New(rand.NewPCG(w.seed, 0x6572617365)))
+	}
 	for i := range w.plan.logs {
 		w.plan.logs[i].grouped = w.plan.logs[i].cachers > 0 && w.seed%3 == 0
 	}
@@ -212,6 +215,9 @@ func (w *world) play() {
 // finish audits the logs before and after a power cut. It returns false if the run ends early.
 func (w *world) finish() bool {
 	if !w.settle(quiet) || w.loss != nil || !w.probe() || !w.settle(0) || !w.audit("audit", false) {
+		return false
+	}
+	if !w.auditErasure() {
 		return false
 	}
 	w.logf("the last power cut")

@@ -46,6 +46,9 @@ func campaign(t *testing.T, c sim.Campaign) sim.Summary {
 	if s.Acked == 0 || s.Reads == 0 || s.HandOuts == 0 || s.Settles == 0 || s.Starts <= int(s.Seeds)*2 {
 		t.Error("the campaign did not publish, read, consume and restart")
 	}
+	if s.Replication["audited lags"] == 0 || s.Replication["requested compactions"] == 0 {
+		t.Error("the campaign did not erase by the lag and on request")
+	}
 	if s.Journaled == 0 {
 		t.Error("the campaign did not use the journal")
 	}
