@@ -49,8 +49,8 @@ type GroupConfig struct {
 	FairKeys bool
 	// DeadLetterExpired turns expired messages into dead letters instead of settling them.
 	DeadLetterExpired bool
-	// PriorityAge is the longest that a message waits for higher priorities, up to 24 h. The
-	// default is 1 min.
+	// PriorityAge is the wait after which lower priorities share a quarter of the deliveries, up to
+	// 24 h. The default is 1 min.
 	PriorityAge time.Duration
 	// MaxDeadLetters is the number of dead letters at which delivery stops, from 1 to 100,000. The
 	// default is 10,000.

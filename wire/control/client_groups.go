@@ -52,7 +52,7 @@ type GroupSettings struct {
 	Backoff           []Duration `json:"backoff,omitzero" doc:"Delays before each redelivery; the last one repeats"`
 	Order             string     `json:"order,omitempty" enum:"none,key" doc:"With key, the messages of a key are delivered one at a time"`
 	FairKeys          bool       `json:"fair_keys" required:"false" doc:"Serve keys round-robin"`
-	PriorityAge       Duration   `json:"priority_age" required:"false" doc:"Longest wait for higher priorities: default 1m"`
+	PriorityAge       Duration   `json:"priority_age" required:"false" doc:"Wait after which lower priorities share a quarter of the deliveries: default 1m"`
 	DeadLetterExpired bool       `json:"dead_letter_expired" required:"false" doc:"Turn expired messages into dead letters"`
 	MaxDeadLetters    int        `json:"max_dead_letters,omitempty" doc:"Dead letters at which delivery stops: default 10,000"`
 	Filter            *KeyFilter `json:"filter,omitempty" doc:"Selects the group's messages by key. If it is omitted, a new group gets every message and an existing one keeps its filter; {} removes the filter"`

@@ -105,7 +105,7 @@ export interface GroupSettings extends CallOptions {
   order?: OneOf<"none" | "key">;
   /** Serves keys round-robin. */
   fairKeys?: boolean;
-  /** The longest wait for higher priorities. The default is a minute. */
+  /** The wait after which lower priorities share a quarter of the deliveries. Default: a minute. */
   priorityAgeMs?: number;
   /** Turns expired messages into dead letters. */
   deadLetterExpired?: boolean;

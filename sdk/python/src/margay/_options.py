@@ -103,7 +103,8 @@ class GroupSettings(TypedDict, total=False):
         backoff: The delay before a redelivery, or one for each. The last repeats.
         order: With "key", the messages of a key are delivered one at a time.
         fair_keys: Serves keys round-robin.
-        priority_age: The longest wait for higher priorities. The default is a minute.
+        priority_age: The wait after which lower priorities share a quarter of the deliveries.
+            The default is a minute.
         dead_letter_expired: Turns expired messages into dead letters.
         max_dead_letters: The dead letters at which a shard stops delivering. The default is 10,000.
         filter: Selects the group's messages by key. If it is omitted, a new group gets every
