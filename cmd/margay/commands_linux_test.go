@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -36,6 +37,8 @@ func TestCommandsOfLockAndWork(t *testing.T) {
 		"work-prompt":  promptOfAJobFails,
 		"work-drain":   ctrlCLetsAJobFinish,
 		"work-suspend": ctrlZStopsAJob,
+		"work-keepers": jobsShareAKeeperUntilOneLeavesAProcess,
+		"work-idle":    deathOfAnIdleKeeperFailsNoJob,
 		"script":       scriptWithoutInterpreterRuns,
 		"foreign":      foreignProgramUsesNoAttempt,
 	} {
@@ -298,6 +301,49 @@ func killedJobLeavesNoProgram(t *testing.T, h *home, name string) {
 	h.queueWithJob(name)
 	h.ok("work", name, "--group", "g", "--count", "1", "--", "sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $! >work-killed.pids; kill -KILL $$")
 	wantEnded(t, h.pidsIn("work-killed.pids", 1))
+}
+
+// A job's parent is its keeper. A job that a signal kills loses all processes that are attributed to it.
+func jobsShareAKeeperUntilOneLeavesAProcess(t *testing.T, h *home, name string) {
+	h.ok("queue", "create", name, "--shards", "1")
+	h.ok("group", "create", name, "g", "--max-attempts", "1")
+	jobs := slices.Repeat([]string{"true"}, 20)
+	jobs = append(jobs, "setsid sleep 600 >/dev/null 2>&1 & echo $! >work-daemon.pids")
+	first := len(jobs)
+	jobs = append(jobs, "sleep 600 >/dev/null 2>&1 & echo $! >work-leftover.pids; kill -KILL $$", "exit 1", "sleep 0.1")
+	if got := h.run(strings.Join(jobs, "\n")+"\n", "push", name, "--lines"); got.code != 0 {
+		t.Fatalf("push: %+v", got)
+	}
+	got := h.run("", "work", name, "--group", "g", "--count", strconv.Itoa(len(jobs)), "--", "sh", "-c", `echo $PPID; eval "$(cat)"`)
+	if !alive(h.pidsIn("work-daemon.pids", 1)[0]) {
+		t.Error("the daemon of one job has ended with the next job")
+	}
+	wantEnded(t, h.pidsIn("work-leftover.pids", 1))
+	keepers := strings.Fields(got.out)
+	if len(keepers) != len(jobs) || strings.Count(got.err, "failed:") != 2 {
+		t.Fatalf("got %+v, want all jobs to run, and two to fail", got)
+	}
+	if keepers[first-1] == keepers[first] || len(slices.Compact(slices.Clone(keepers))) != 2 {
+		t.Errorf("the keepers are %v, want one up to the daemon's job, and one after it", keepers)
+	}
+}
+
+func deathOfAnIdleKeeperFailsNoJob(t *testing.T, h *home, name string) {
+	h.queueWithJob(name)
+	p := h.start("work", name, "--group", "g", "--count", "2", "--output", "json", "--", "sh", "-c", "echo $PPID >>work-idle.pids")
+	p.await(p.out, "}") // the first job's result
+	idle := h.pidsIn("work-idle.pids", 1)[0]
+	h.must(syscall.Kill(idle, syscall.SIGKILL))
+	// Its socket stays open until its last thread has ended.
+	h.eventually("the keeper has ended", func() bool {
+		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", idle))
+		return !alive(idle) && len(threads) <= 1
+	})
+	h.ok("push", name, "job")
+	if code := h.exitOf(p); code != 0 {
+		t.Errorf("exit %d: %s", code, p.err)
+	}
+	h.pidsIn("work-idle.pids", 2)
 }
 
 func promptOfAJobFails(t *testing.T, h *home, name string) {

@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"os/signal"
 	"runtime"
@@ -34,21 +35,43 @@ const (
 // Main runs the keeper and exits, if [Start] has started this process as one. Otherwise it returns at once.
 // Call it first, before the program handles any signal.
 func Main() {
-	if len(os.Args) < 5 || os.Args[1] != keeperFlag {
+	if len(os.Args) != 3 || os.Args[1] != keeperFlag {
 		return
 	}
 	fd, err := strconv.Atoi(os.Args[2])
 	if err != nil {
 		return
 	}
-	syscall.CloseOnExec(fd)
-	syscall.CloseOnExec(fd + 1)
-	k := &keeper{caller: os.Getppid(), reports: os.NewFile(uintptr(fd+1), "reports")}
-	k.run(os.Args[3], os.Args[4:], os.NewFile(uintptr(fd), "requests"))
+	socket, err := socketOf(fd)
+	if err != nil {
+		return
+	}
+	runCommands(socket)
 	os.Exit(0)
 }
 
-// keeper is the state of the keeper's process. Only its main goroutine uses it.
+// runCommands runs one command after another, until the caller closes the socket or releases a process.
+func runCommands(socket *net.UnixConn) {
+	caller := os.Getppid()
+	// The keeper must outlive the command, whatever their group gets.
+	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	runtime.LockOSThread() // the parent-death signal is tied to the starting thread
+	adoptOrphans()
+	messages := make(chan message)
+	go readMessages(socket, messages) // it cannot be interrupted, and ends with the process
+	for m := range messages {
+		if m.request != requestStart {
+			continue // it was meant for the last command
+		}
+		k := &keeper{caller: caller, reports: socket}
+		if !k.run(m.launch, messages) {
+			return
+		}
+		k.report(reportGone, 0)
+	}
+}
+
+// keeper is the state of the keeper's process for one command. Only its main goroutine uses it.
 type keeper struct {
 	*tree
 	caller        int // the caller's process id
@@ -63,19 +86,19 @@ func (k *keeper) report(kind reportKind, value uint32) {
 	_ = binary.Write(k.reports, binary.NativeEndian, report{kind, value}) // the caller may have gone
 }
 
-// run starts the command, and returns once it has ended with its descendants, or is released.
-func (k *keeper) run(path string, argv []string, requests io.Reader) {
+// run starts the command, and returns true once it has ended with its descendants. It returns false if the
+// command did not start, or a descendant is released.
+func (k *keeper) run(l launch, messages <-chan message) (gone bool) {
 	// The caller has detached the keeper, unless the command is to share its terminal.
 	ownsGroup := syscall.Getpgrp() == os.Getpid()
-	// The keeper must outlive the command, whatever their group gets.
-	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
-	runtime.LockOSThread() // the parent-death signal is tied to the starting thread
-	adoptOrphans()
-	leader, err := spawn(path, argv, commandAttributes(ownsGroup))
+	leader, err := spawn(l, commandAttributes(ownsGroup))
+	for _, fd := range l.streams {
+		_ = syscall.Close(fd) // or the caller would wait for the end of the output
+	}
 	if err != nil {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		k.report(reportNotStarted, uint32(errno))
-		return
+		return false
 	}
 	k.tree = newTree(leader, ownsGroup)
 	if !ownsGroup { // only now, because an earlier signal has missed the command
@@ -83,14 +106,12 @@ func (k *keeper) run(path string, argv []string, requests io.Reader) {
 	}
 	k.report(reportStarted, uint32(leader))
 
-	// Neither goroutine can be interrupted, and both end with the process.
-	received, exits := make(chan request), make(chan syscall.WaitStatus)
-	go readRequests(requests, received)
-	go reap(leader, exits)
-	k.loop(received, exits)
+	exits := make(chan syscall.WaitStatus)
+	go reap(leader, exits) // it ends with the last child, or with the process
+	return k.loop(messages, exits)
 }
 
-func (k *keeper) loop(requests <-chan request, exits <-chan syscall.WaitStatus) {
+func (k *keeper) loop(messages <-chan message, exits <-chan syscall.WaitStatus) (gone bool) {
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()
 	var nextKill <-chan time.Time
@@ -104,15 +125,19 @@ func (k *keeper) loop(requests <-chan request, exits <-chan syscall.WaitStatus) 
 			} else {
 				exits = nil
 			}
-		case r := <-requests:
+		case m, ok := <-messages:
+			r := m.request
+			if !ok { // the caller has died
+				r, messages = requestKill, nil
+			}
 			if r == requestKill { // without followCaller, so that a stopped process does not run again
 				nextKill = time.After(0)
 				poll.Stop()
 			} else {
 				k.followCaller()
 			}
-			if r == requestRelease {
-				return
+			if r == requestRelease && k.hasDescendants() {
+				return false
 			}
 			k.serve(r)
 			k.report(reportServed, 0)
@@ -127,12 +152,27 @@ func (k *keeper) loop(requests <-chan request, exits <-chan syscall.WaitStatus) 
 			killInterval = min(2*killInterval, maxKillInterval)
 		}
 	}
+	return true
+}
+
+// hasDescendants reports whether a process is left. Call it only after the command's exit, whose status it
+// could otherwise take from [reap].
+func (k *keeper) hasDescendants() bool {
+	for {
+		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)
+		if errors.Is(err, syscall.ECHILD) {
+			return !adoptsOrphans && len(k.members()) > 0
+		}
+		if pid == 0 {
+			return true
+		}
+	}
 }
 
 // serve sends the signals of a request.
 func (k *keeper) serve(r request) {
 	switch r {
-	case requestKill, requestRelease: // the loop serves them
+	case requestKill, requestRelease, requestStart: // the loops serve them
 	case requestTerminate:
 		k.wake(k.members(), syscall.SIGTERM)
 	case requestTerminateOrphans:
@@ -217,12 +257,15 @@ func catch(signals ...os.Signal) chan os.Signal {
 }
 
 // spawn starts a program. Like execvp, it gives a script without #! to the shell.
-func spawn(path string, argv []string, attributes *syscall.SysProcAttr) (pid int, err error) {
-	attr := &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attributes}
-	pid, err = syscall.ForkExec(path, argv, attr)
-	if errors.Is(err, syscall.ENOEXEC) && isText(path) {
+func spawn(l launch, attributes *syscall.SysProcAttr) (pid int, err error) {
+	attr := &syscall.ProcAttr{Env: l.env, Sys: attributes}
+	for _, fd := range l.streams {
+		attr.Files = append(attr.Files, uintptr(fd))
+	}
+	pid, err = syscall.ForkExec(l.path, l.argv, attr)
+	if errors.Is(err, syscall.ENOEXEC) && isText(l.path) {
 		const shell = "/bin/sh"
-		return syscall.ForkExec(shell, append([]string{shell, path}, argv[1:]...), attr)
+		return syscall.ForkExec(shell, append([]string{shell, l.path}, l.argv[1:]...), attr)
 	}
 	return pid, err
 }
@@ -240,14 +283,15 @@ func isText(path string) bool {
 	return err == nil && !slices.Contains(line, 0)
 }
 
-// readRequests delivers the caller's requests. If the caller dies, the last one is to kill.
-func readRequests(from io.Reader, to chan<- request) {
-	for r := make([]byte, 1); ; {
-		if _, err := io.ReadFull(from, r); err != nil {
-			to <- requestKill
+// readMessages delivers the caller's requests. It closes the channel if the caller closes the socket or dies.
+func readMessages(from *net.UnixConn, to chan<- message) {
+	defer close(to)
+	for {
+		m, ok := readMessage(from)
+		if !ok {
 			return
 		}
-		to <- request(r[0])
+		to <- m
 	}
 }
 

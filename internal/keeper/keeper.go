@@ -5,9 +5,12 @@
 //
 // The kernel can kill a child whose parent dies, but not that child's descendants, and programs such
 // as timeout leave their process group. So each command runs below a keeper: a process of this binary
-// that calls [Main]. The keeper reads requests from a pipe, and signals the command's processes. When
-// the pipe closes, as it does if the caller is killed, the keeper kills them. It exits once none is
-// left. While the caller is stopped, it keeps them stopped too, because nobody renews their lock.
+// that calls [Main]. The keeper reads requests from a socket, and signals the command's processes. When
+// the socket closes, as it does if the caller is killed, the keeper kills them and exits. While the
+// caller is stopped, it keeps them stopped too, because nobody renews their lock.
+//
+// A keeper has one command at a time, because it cannot tell whose orphan it has adopted. A [Pool] gives
+// it another only if no process of the last one is left. A keeper that releases a process exits.
 //
 // On Linux the keeper adopts orphans, so it finds every descendant. On macOS it misses an orphan that
 // it has not seen before, unless that is in the command's own process group. Windows has no keeper.
@@ -37,6 +40,7 @@ const (
 	requestContinue
 	requestRelease
 	requestKill
+	requestStart
 )
 
 // Command describes what [Start] runs.
@@ -44,6 +48,8 @@ type Command struct {
 	// Keeper is the path of a program that calls [Main]. If it is empty, the command runs without a
 	// keeper: a signal then kills the command's own process, and reaches no other.
 	Keeper string
+	// Pool, unless nil, supplies an idle keeper and gets it back. It excludes SharesTerminal.
+	Pool *Pool
 	// Argv is the command line. An executable text file without #! runs in /bin/sh.
 	Argv []string
 	// Env and the streams are as in [exec.Cmd].
@@ -56,11 +62,6 @@ type Command struct {
 	// terminal. Otherwise the command has a group of its own and no terminal, so that Ctrl-C misses it,
 	// and a prompt fails instead of stopping it for ever.
 	SharesTerminal bool
-}
-
-// command returns a process with c's environment and streams.
-func (c *Command) command(path string, argv []string) *exec.Cmd {
-	return &exec.Cmd{Path: path, Args: argv, Env: c.Env, Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, WaitDelay: c.WaitDelay}
 }
 
 // Status is how a process has ended.
@@ -96,6 +97,7 @@ func (s Status) String() string {
 type Process struct {
 	child   *os.Process   // the keeper, or the command if it has none
 	send    func(request) // returns when the request has been served
+	recycle func()        // returns the keeper to its pool, if it is idle; may be nil
 	sending sync.Mutex    // one request at a time
 	status  Status        // set before exited is closed
 	exited  chan struct{}
@@ -121,7 +123,7 @@ func Start(c Command) (*Process, error) {
 
 // startAlone starts a command without a keeper.
 func (p *Process) startAlone(c *Command, path string) error {
-	cmd := c.command(path, c.Argv)
+	cmd := &exec.Cmd{Path: path, Args: c.Argv, Env: c.Env, Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, WaitDelay: c.WaitDelay}
 	cmd.SysProcAttr = detached()
 	if err := cmd.Start(); err != nil {
 		return err
@@ -144,7 +146,11 @@ func (p *Process) startAlone(c *Command, path string) error {
 func (p *Process) request(r request) {
 	p.sending.Lock()
 	defer p.sending.Unlock()
-	p.send(r)
+	select {
+	case <-p.gone: // the keeper may have another command by now
+	default:
+		p.send(r)
+	}
 }
 
 // Exited is closed once the command's own process has ended. Its descendants may still run.
@@ -194,7 +200,14 @@ func (p *Process) Kill() { p.finish(requestKill) }
 
 func (p *Process) finish(r request) {
 	abandon := time.AfterFunc(patience, func() { _ = p.child.Kill() }) // it may just have ended
-	defer abandon.Stop()
 	p.request(r)
 	<-p.gone
+	abandon.Stop()
+
+	p.sending.Lock() // a concurrent request must reach the keeper before its next command does
+	defer p.sending.Unlock()
+	if p.recycle != nil {
+		p.recycle()
+		p.recycle = nil
+	}
 }

@@ -5,10 +5,10 @@
 package keeper
 
 import (
-	"encoding/binary"
 	"io"
+	"net"
 	"os"
-	"slices"
+	"os/exec"
 	"strconv"
 	"syscall"
 	"time"
@@ -16,33 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file is the caller's side of a keeper, whose command line is
-//
-//	keeper --keeper DESCRIPTOR PATH ARGV...
-//
-// The keeper reads requests from the descriptor, and writes reports to the next one.
-
-const keeperFlag = "--keeper"
-
-// report is a keeper's message to its caller.
-type report struct {
-	Kind  reportKind
-	Value uint32
-}
-
-type reportKind uint32
-
-const (
-	reportStarted    reportKind = iota // the value is the command's process id
-	reportNotStarted                   // the value is an errno
-	reportServed                       // a request has been served
-	reportExited                       // the value is the command's wait status
-)
-
-func readReport(from io.Reader) (r report, ok bool) {
-	err := binary.Read(from, binary.NativeEndian, &r)
-	return r, err == nil
-}
+// This file is the caller's side of a keeper.
 
 // Executable returns this program's path for [Command.Keeper], or "" if it is unknown. On Linux, the path
 // stays valid if the file is deleted or replaced.
@@ -68,43 +42,115 @@ func HasTerminal() bool {
 // detached puts a process out of reach of the caller's terminal, and of signals to the caller's group.
 func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-// startKept starts a keeper, and waits until that has started the command.
-func (p *Process) startKept(c *Command, path string) error {
-	keeperReads, requests, err := os.Pipe()
+// link is a caller's connection to a keeper.
+type link struct {
+	cmd    *exec.Cmd
+	socket *net.UnixConn
+}
+
+// startKeeper starts a keeper, which has no command yet.
+func startKeeper(c *Command) (*link, error) {
+	ends, err := socketPair()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	reports, keeperWrites, err := os.Pipe()
+	files := append(inheritedFiles(), os.NewFile(uintptr(ends[1]), "caller"))
+	defer closeAll(files...)
+	socket, err := socketOf(ends[0])
 	if err != nil {
-		closeAll(keeperReads, requests)
-		return err
+		return nil, err
 	}
-	files := inheritedFiles()
 	// The name omits "margay", so that killing processes by that name leaves the keeper to clean up.
-	cmd := c.command(c.Keeper, slices.Concat([]string{"keeper", keeperFlag, strconv.Itoa(firstExtraFile + len(files)), path}, c.Argv))
-	cmd.ExtraFiles = append(files, keeperReads, keeperWrites)
+	args := []string{"keeper", keeperFlag, strconv.Itoa(firstExtraFile + len(files) - 1)}
+	cmd := &exec.Cmd{Path: c.Keeper, Args: args, Env: c.Env, Stderr: os.Stderr, ExtraFiles: files}
 	if !c.SharesTerminal || !HasTerminal() {
 		cmd.SysProcAttr = detached()
 	}
-	err = cmd.Start()
-	closeAll(cmd.ExtraFiles...)
+	if err = cmd.Start(); err != nil {
+		_ = socket.Close() // unused
+		return nil, err
+	}
+	return &link{cmd: cmd, socket: socket}, nil
+}
+
+// socketPair returns connected sockets that no child inherits. macOS has no SOCK_CLOEXEC.
+func socketPair() ([2]int, error) {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
-		closeAll(requests, reports)
+		return ends, err
+	}
+	syscall.CloseOnExec(ends[0])
+	syscall.CloseOnExec(ends[1])
+	return ends, nil
+}
+
+// killIfStuck kills the keeper, unless the timer is stopped in time.
+func (k *link) killIfStuck() *time.Timer {
+	return time.AfterFunc(patience, func() { _ = k.cmd.Process.Kill() }) // it may just have ended
+}
+
+// close ends the keeper, and waits for it.
+func (k *link) close() {
+	defer k.killIfStuck().Stop()
+	_ = k.socket.Close() // nothing is buffered
+	_ = k.cmd.Wait()     // ProcessState has the result
+}
+
+// launch sends a command, and returns the first report. After an error, the keeper has ended.
+func (k *link) launch(l launch) (report, error) {
+	defer k.killIfStuck().Stop()
+	if err := sendLaunch(k.socket, l); err != nil {
+		k.close()
+		return report{}, err
+	}
+	first, _ := readReport(k.socket) // if the keeper has died, the command gets its status
+	return first, nil
+}
+
+// launchInKeeper sends a command to an idle keeper, or else to a new one.
+func launchInKeeper(c *Command, l launch) (*link, report, error) {
+	if idle := c.Pool.take(); idle != nil {
+		// A keeper that was killed while it was idle must not fail the command.
+		if first, err := idle.launch(l); err == nil {
+			return idle, first, nil
+		}
+	}
+	k, err := startKeeper(c)
+	if err != nil {
+		return nil, report{}, err
+	}
+	first, err := k.launch(l)
+	return k, first, err
+}
+
+// startKept waits until a keeper has started the command.
+func (p *Process) startKept(c *Command, path string) (err error) {
+	var s streams
+	defer func() {
+		closeAll(s.theirs...)
+		if err != nil {
+			closeAll(s.ours...)
+		}
+	}()
+	if err = s.open(c); err != nil {
 		return err
 	}
-	p.child = cmd.Process
-
-	stuck := time.AfterFunc(patience, func() { _ = p.child.Kill() }) // it may just have ended
-	first, _ := readReport(reports)                                  // if the keeper has died, the command gets its status
-	stuck.Stop()
+	env := (&exec.Cmd{Env: c.Env}).Environ()
+	k, first, err := launchInKeeper(c, launch{path: path, argv: c.Argv, env: env, streams: s.descriptors})
+	if err != nil {
+		return err
+	}
 	if first.Kind == reportNotStarted {
-		closeAll(requests, reports)
-		_ = cmd.Wait() // it has reported its result
+		k.close()
 		return syscall.Errno(first.Value)
 	}
+	s.start()
+	p.child = k.cmd.Process
 	served := make(chan struct{}, 1)
 	p.send = func(r request) {
-		if _, err := requests.Write([]byte{byte(r)}); err != nil {
+		if _, failed := k.socket.Write([]byte{byte(r)}); failed != nil {
 			return // the keeper has ended
 		}
 		select {
@@ -115,35 +161,46 @@ func (p *Process) startKept(c *Command, path string) error {
 	}
 	go func() {
 		defer close(p.gone)
-		exited := p.readReports(reports, served)
-		if leader := int(first.Value); !exited && leader != 0 {
-			_ = syscall.Kill(-leader, syscall.SIGKILL) // the keeper was killed; the group may not exist
-		}
-		closeAll(requests, reports)
-		_ = cmd.Wait() // ProcessState has the result
-		if !exited {
-			p.status = statusOf(cmd.ProcessState)
-			close(p.exited)
-		}
+		p.follow(k, c.Pool, int(first.Value), served)
+		s.wait(c.WaitDelay)
 	}()
 	return nil
 }
 
-// readReports reads until the keeper ends, and returns whether it has reported the command's exit.
-func (p *Process) readReports(reports io.Reader, served chan<- struct{}) (exited bool) {
+// follow returns once the keeper is idle or has ended, and the command's status is set.
+func (p *Process) follow(k *link, pool *Pool, leader int, served chan<- struct{}) {
+	exited, idle := p.readReports(k.socket, served)
+	if idle && pool != nil {
+		p.recycle = func() { pool.put(k) }
+		return
+	}
+	if !exited && leader != 0 {
+		_ = syscall.Kill(-leader, syscall.SIGKILL) // the keeper was killed; the group may not exist
+	}
+	k.close()
+	if !exited {
+		p.status = statusOf(k.cmd.ProcessState)
+		close(p.exited)
+	}
+}
+
+// readReports reads until the keeper is idle or ends. exited is set if it has reported the command's exit.
+func (p *Process) readReports(reports io.Reader, served chan<- struct{}) (exited, idle bool) {
 	for {
 		r, ok := readReport(reports)
-		if !ok {
-			return exited
-		}
-		if r.Kind == reportExited {
+		switch {
+		case !ok:
+			return exited, false
+		case r.Kind == reportGone:
+			return exited, true
+		case r.Kind == reportExited:
 			p.status, exited = Status{syscall.WaitStatus(r.Value)}, true
 			close(p.exited)
-			continue
-		}
-		select {
-		case served <- struct{}{}:
-		default: // an earlier request has timed out
+		default:
+			select {
+			case served <- struct{}{}:
+			default: // an earlier request has timed out
+			}
 		}
 	}
 }
@@ -151,21 +208,17 @@ func (p *Process) readReports(reports io.Reader, served chan<- struct{}) (exited
 // firstExtraFile is the descriptor of the first of a command's ExtraFiles.
 const firstExtraFile = 3
 
-// inheritedFiles returns the ExtraFiles that must precede the keeper's two pipes. Without them, the pipes
-// would replace descriptors that the user has opened for the command, as with 3<file.
+// inheritedFiles returns the ExtraFiles that must precede the keeper's socket. Without them, the socket
+// would replace a descriptor that the user has opened for the command, as with 3<file.
 func inheritedFiles() (files []*os.File) {
 	inherited := func(fd int) bool {
 		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
 		return err == nil && flags&unix.FD_CLOEXEC == 0
 	}
-	for fd := firstExtraFile; inherited(fd) || inherited(fd+1); fd++ {
-		var file *os.File
-		if inherited(fd) {
-			// If no descriptor is free, the keeper's start fails too.
-			duplicate, _ := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
-			file = os.NewFile(uintptr(duplicate), "inherited")
-		}
-		files = append(files, file)
+	for fd := firstExtraFile; inherited(fd); fd++ {
+		// If no descriptor is free, the keeper's start fails too.
+		duplicate, _ := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+		files = append(files, os.NewFile(uintptr(duplicate), "inherited"))
 	}
 	return files
 }

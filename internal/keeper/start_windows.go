@@ -7,6 +7,12 @@ import "syscall"
 // Main returns at once, because Windows has no keeper.
 func Main() {}
 
+// Pool is always empty, because Windows has no keeper.
+type Pool struct{}
+
+// Close does nothing.
+func (*Pool) Close() {}
+
 // Executable returns "", because Windows has no keeper.
 func Executable() string { return "" }
 

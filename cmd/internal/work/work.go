@@ -69,7 +69,12 @@ type Command struct {
 	Capture int
 	// Errors has the statuses that reply with an error. They lose their usual meaning.
 	Errors ErrorStatuses
+
+	keepers keeper.Pool
 }
+
+// Close ends the keepers that [Command.Run] has left for later runs. Call it after the last run.
+func (c *Command) Close() { c.keepers.Close() }
 
 // Result describes how a command ended.
 type Result struct {
@@ -107,7 +112,7 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		stdout = output
 	}
 	p, err := keeper.Start(keeper.Command{
-		Keeper: c.Keeper, Argv: c.Argv, Env: append(append([]string{}, c.Env...), env...),
+		Keeper: c.Keeper, Pool: &c.keepers, Argv: c.Argv, Env: append(append([]string{}, c.Env...), env...),
 		Stdin: bytes.NewReader(value), Stdout: stdout, Stderr: io.MultiWriter(passed, stderr), WaitDelay: c.grace(),
 	})
 	if err != nil {

@@ -142,6 +142,7 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
 func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlags) error {
 	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
 	c.Keeper = a.Process.Keeper
+	defer c.Close()
 	if a.Process.Environ != nil {
 		c.Env = work.Without(a.Process.Environ())
 	}
