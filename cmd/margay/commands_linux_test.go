@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +25,7 @@ func TestCommandsOfLockAndWork(t *testing.T) {
 		"prompt":       lockedCommandHasTheTerminal,
 		"pipeline":     lockLeavesThePipelineItsTerminal,
 		"loop":         ctrlCEndsALoopOfLocks,
+		"waiting":      ctrlCEndsALoopThatWaitsForALock,
 		"once":         lockedCommandGetsEachInterruptOnce,
 		"suspend":      ctrlZStopsALockedCommand,
 		"stopped":      signalEndsAStoppedCommand,
@@ -166,6 +168,25 @@ func ctrlCEndsALoopOfLocks(t *testing.T, h *home, name string) {
 		t.Errorf("the loop went on: %s", p.err)
 	}
 	h.ok("lock", "locks", name, "--no-wait", "--", "true")
+}
+
+func ctrlCEndsALoopThatWaitsForALock(t *testing.T, h *home, name string) {
+	h.startLocked(name, "1h", "echo started; exec sleep 600")
+	p := h.inSession("-c", `for key in waiting waiting-free; do
+		sh -c 'echo $$ >>waiting.pids; exec "$margay" lock locks $0 -- echo got $0' $key; done`)
+	waiter := h.pidsIn("waiting.pids", 1)[0]
+	// An earlier signal would kill it anyway, because it has no handler yet.
+	h.eventually("the waiter has a socket", func() bool {
+		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", waiter))
+		return slices.ContainsFunc(descriptors, func(descriptor string) bool {
+			target, _ := os.Readlink(descriptor)
+			return strings.HasPrefix(target, "socket:")
+		})
+	})
+	p.say(ctrlC)
+	if h.exitOf(p); strings.Contains(p.err.String(), "got waiting") {
+		t.Errorf("the loop went on: %s", p.err)
+	}
 }
 
 func lockedCommandGetsEachInterruptOnce(t *testing.T, h *home, name string) {

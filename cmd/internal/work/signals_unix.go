@@ -22,7 +22,7 @@ func passedSignals() []os.Signal {
 // command. A shell shows the same status for both, but bash leaves a script or a loop only after the signal.
 func RepeatInterrupt(status int) {
 	isInit := os.Getpid() == 1 // a container's first process cannot die of its own signal
-	if status != 128+int(syscall.SIGINT) || isInit || !keeper.HasTerminal() {
+	if status != InterruptStatus || isInit || !keeper.HasTerminal() {
 		return
 	}
 	signal.Reset(syscall.SIGINT)

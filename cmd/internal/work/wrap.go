@@ -13,6 +13,9 @@ import (
 	"margay.dev/internal/keeper"
 )
 
+// InterruptStatus is a shell's status for a command that SIGINT has killed.
+const InterruptStatus = 128 + int(syscall.SIGINT)
+
 // CatchSignals starts delivering the signals that [Command.Wrap] passes on.
 func CatchSignals() (signals <-chan os.Signal, stop func()) {
 	passed := make(chan os.Signal, len(passedSignals()))
@@ -22,6 +25,19 @@ func CatchSignals() (signals <-chan os.Signal, stop func()) {
 		}
 	}
 	return passed, func() { signal.Stop(passed) }
+}
+
+// WatchInterrupt returns a function that ends the watch, and reports whether SIGINT has arrived. The watch also
+// ends with ctx, so that a second signal has its default effect.
+func WatchInterrupt(ctx context.Context) (interrupted func() bool) {
+	received := make(chan os.Signal, 1)
+	signal.Notify(received, os.Interrupt)
+	cancel := context.AfterFunc(ctx, func() { signal.Stop(received) })
+	return func() bool {
+		cancel()
+		signal.Stop(received) // it waits for a delivery that has begun
+		return len(received) > 0
+	}
 }
 
 // Wrap runs the command in place of this process: it gets stdin and the terminal, and its process group

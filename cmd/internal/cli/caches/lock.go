@@ -48,7 +48,8 @@ The exit status is the command's, or 128 plus the signal that killed it, except:
   4  with --no-wait: the key is held, and the command did not run
 
 Other failures have their usual codes. --timeout limits the connecting, and with --no-wait also the
-attempt. Without --no-wait, the wait has no limit and lasts through outages.
+attempt. Without --no-wait, the wait has no limit and lasts through outages. Ctrl-C during the wait
+ends margay by SIGINT, which a shell reports as 130.
 
 SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on, and the lock is held until the
 command has ended. If a signal kills the command, the lock is held for its descendants, which get
@@ -75,11 +76,7 @@ The cache must be on disk, with --fsync always and --ack quorum, which are the d
 			if args[1] == "" {
 				return exit.Misuse("the key is empty")
 			}
-			err := a.lock(cmd.Context(), args[0], args[1], args[2:], &f)
-			if status, failed := errors.AsType[exit.StatusError](err); failed && a.Process.Signals != nil {
-				work.RepeatInterrupt(int(status)) // only now, when the lock is released
-			}
-			return err
+			return a.lockInterruptibly(cmd.Context(), args[0], args[1], args[2:], &f)
 		},
 	}
 	cmd.Flags().Var(&f.ttl, "ttl", "how long a crashed holder keeps the lock: at least 2s")
@@ -87,19 +84,38 @@ The cache must be on disk, with --fsync always and --ack quorum, which are the d
 	return cmd
 }
 
-func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *lockFlags) error {
+// lockInterruptibly is like lock, but after Ctrl-C it ends this process by SIGINT, as flock would end.
+func (a *app) lockInterruptibly(ctx context.Context, cache, key string, argv []string, f *lockFlags) error {
+	if a.Process.Signals == nil { // the process is not margay's own
+		_, err := a.lock(ctx, cache, key, argv, f)
+		return err
+	}
+	interrupted := work.WatchInterrupt(ctx)
+	ran, err := a.lock(ctx, cache, key, argv, f)
+	// Only now, when the lock is released. A command that has run decides for itself what an interrupt means.
+	if interrupted() && !ran {
+		work.RepeatInterrupt(work.InterruptStatus)
+	}
+	if status, failed := errors.AsType[exit.StatusError](err); failed {
+		work.RepeatInterrupt(int(status))
+	}
+	return err
+}
+
+// lock runs the command under the lock. ran is false if it ends before that.
+func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *lockFlags) (ran bool, err error) {
 	// A tenth of the TTL is the client's margin, so SIGKILL still precedes the key's expiry.
 	c := &work.Command{Argv: argv, Grace: time.Duration(f.ttl) / 10, Stdout: a.Streams.Out, Stderr: a.Streams.Err}
 	c.Keeper = a.Process.Keeper
 	if a.Process.Environ != nil {
 		c.Env = a.Process.Environ()
 	}
-	if err := c.Check(); err != nil {
-		return exit.Misuse("the lock was not taken: %w", err)
+	if err = c.Check(); err != nil {
+		return false, exit.Misuse("the lock was not taken: %w", err)
 	}
 	k, err := a.openCache(ctx, cache)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer k.c.Close()
 
@@ -116,7 +132,6 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 	defer abandon()
 	stopWaiting := context.AfterFunc(waiting, abandon)
 	defer stopWaiting()
-	ran := false
 	err = k.WithLock(locking, key, func(held context.Context, fence client.LockFence) error {
 		signals, stop := a.catchSignals() // first, so that an interrupt either ends the wait or is passed on
 		defer stop()
@@ -128,9 +143,9 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 		return a.wrap(held, c, signals, time.Duration(f.ttl))
 	}, options...)
 	if ran {
-		return afterCommand(err)
+		return true, afterCommand(err)
 	}
-	return k.notLocked(waiting, err, key)
+	return false, k.notLocked(waiting, err, key)
 }
 
 func (a *app) catchSignals() (signals <-chan os.Signal, stop func()) {
