@@ -107,7 +107,10 @@ func TestUnrelatedEditLeavesANativeLogAlone(t *testing.T) {
 		}
 		// A stored policy would make the broker expire the records that have no TTL.
 		_, stored := storedPolicy(&next)
-		next.KafkaConfigs = ""
+		if got, want := next.MaxCompactionLag(), l.MaxCompactionLag(); got != want {
+			t.Errorf("the longest compaction lag of a %s became %v, want %v", l.Preset, got, want)
+		}
+		next.KafkaConfigs = l.KafkaConfigs
 		if stored || next != l {
 			t.Errorf("%+v became %+v; policy stored: %t", l, next, stored)
 		}
