@@ -40,7 +40,8 @@ for --timeout, and names it. It is safe to repeat.`,
 				if err != nil {
 					return notErased(err, &result)
 				}
-				return a.PrintOutcome(result, result.State, a.Bold(args[0])+": "+k.garbage+" are erased from all brokers\n"+describeKept(&log, &result))
+				lines := append([]string{a.Bold(args[0]) + ": " + k.garbage + " are erased from all brokers"}, describeKept(&log, &result)...)
+				return a.PrintOutcome(result, result.State, strings.Join(lines, a.Lines("\n")))
 			})
 		},
 	}
@@ -51,6 +52,8 @@ func notErased(err error, last *control.Compaction) error {
 	switch {
 	case errors.Is(err, code.NotFound): // the log was just found, so the route is missing
 		failure.Do = "upgrade the control plane and all brokers, and run the command again"
+	case errors.Is(err, code.StorageFull): // unlike a write, a compaction does not resume by itself
+		failure.Do = "free or add space, and run the command again"
 	case len(last.Reasons) > 0:
 		failure.Do = "remove the cause or wait for it to pass, and run the command again"
 		failure.Details = last
@@ -59,7 +62,7 @@ func notErased(err error, last *control.Compaction) error {
 }
 
 // describeKept lists the places in which a deleted person's data may survive.
-func describeKept(log *control.LogDocument, c *control.Compaction) string {
+func describeKept(log *control.LogDocument, c *control.Compaction) []string {
 	record := "unsettled message"
 	if log.Keep == control.KeepNewest {
 		record = "key"
@@ -88,5 +91,5 @@ func describeKept(log *control.LogDocument, c *control.Compaction) string {
 	if len(c.Lost) > 0 {
 		lines = append(lines, "not erased: the directory lost/ of "+strings.Join(c.Lost, ", ")+", which may hold records of this log")
 	}
-	return strings.Join(append(lines, "a standby follows after its lag; backups keep the data"), "\n")
+	return append(lines, "a standby follows after its lag; backups keep the data")
 }
