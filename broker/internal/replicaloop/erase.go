@@ -4,14 +4,19 @@ package replicaloop
 
 import (
 	"errors"
+	"time"
 
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire/control"
 )
 
-// journalShare is the part of a cache's longest compaction lag for which the journal may keep the records of a
-// deleted segment. A busy cache deletes segments all the time, and each erasure rewrites the journal.
-const journalShare = 16
+// A busy log deletes segments all the time, and each erasure rewrites the journal. So many deletions share one.
+const (
+	// journalKeepsDeleted is how long the journal may keep the records of a deleted segment.
+	journalKeepsDeleted = 10 * time.Minute
+	// journalShare is the part of a cache's longest compaction lag that also limits this time.
+	journalShare = 16
+)
 
 // erasedCopies is what [Replica.eraseCopies] has last acted on.
 type erasedCopies struct {
@@ -19,20 +24,22 @@ type erasedCopies struct {
 	settings *control.Log
 }
 
-// eraseCopies removes the copies that other files have of a cache's deleted segments, if the cache has a longest
-// compaction lag. A follower does not know why the start has moved, so every move counts.
+// eraseCopies has the journal's copies of deleted segments erased. If the log is a cache with a longest compaction
+// lag, it also removes a stale snapshot of the keys. A follower does not know why the start has moved, so every
+// move counts.
 func (r *Replica) eraseCopies() {
-	next, _ := r.input()
-	if next.settings.Keep != control.KeepNewest || r.log.memory {
+	if r.log.memory {
 		return
 	}
+	next, _ := r.input()
 	start := r.log.state().StartSequence
 	if start == 0 || r.erased == (erasedCopies{start, next.settings}) {
 		return
 	}
 	r.erased = erasedCopies{start, next.settings}
+	r.store.EraseJournalWithin(journalKeepsDeleted)
 	lag := next.settings.MaxCompactionLag()
-	if lag == 0 {
+	if next.settings.Keep != control.KeepNewest || lag == 0 {
 		return
 	}
 	r.store.EraseJournalWithin(lag / journalShare)

@@ -270,6 +270,16 @@ func TestCompactRefusesAStream(t *testing.T) {
 	})
 }
 
+func TestTrimmedRecordsLeaveTheJournals(t *testing.T) {
+	Run(t, 1, func(t *testing.T, b *Bubble) {
+		x := startErasing(t, b, 3, control.PresetStream, control.LogSpec{Shards: new(6)})
+		x.putSecrets(3)
+		must(x.c.Trim(t.Context(), "s", client.TrimBeforeTime(time.Now().Add(time.Hour))))(t)
+		time.Sleep(10*time.Minute + 10*time.Second)
+		x.wantGone(secret)
+	})
+}
+
 func TestLongestLagErasesEveryFile(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		const lag = 40 * time.Second
