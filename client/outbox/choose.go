@@ -45,6 +45,7 @@ func (r *round) choose(ctx context.Context, tx transaction) (rows []*row, _ erro
 	if _, err := tx.execute(ctx, declareSQL, r.log); err != nil {
 		return nil, err
 	}
+	limit := int(*r.limit)
 	seed := maphash.MakeSeed()
 	used := map[uint64]uint8{} // how much of its limit each key has used
 	for range maxScanned / maxRows {
@@ -63,7 +64,7 @@ func (r *round) choose(ctx context.Context, tx transaction) (rows []*row, _ erro
 				used[p.key] = maxRowsOfKey
 			case p.key != noKey && used[p.key] == maxRowsOfKey:
 				r.more = true
-			case len(rows) < maxRows:
+			case len(rows) < limit:
 				used[p.key]++
 				rows = append(rows, &row{position: p})
 			default:
@@ -73,7 +74,7 @@ func (r *round) choose(ctx context.Context, tx transaction) (rows []*row, _ erro
 		if len(page) < maxRows {
 			break
 		}
-		if len(rows) == maxRows || (len(rows) > 0 && !r.mayScanFar) {
+		if len(rows) == limit || (len(rows) > 0 && !r.mayScanFar) {
 			r.more = true
 			break
 		}

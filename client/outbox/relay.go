@@ -122,6 +122,7 @@ type logState struct {
 	scanFarAt time.Time     // from this time, a round may look beyond its first page for other keys
 	held      holds
 	undeleted map[identity]bool // see [round]
+	limit     rowLimit          // only the log's round uses it
 }
 
 type finishedRound struct {
@@ -178,7 +179,7 @@ func (r *relay) schedule(names []string) {
 	for _, name := range names {
 		l := r.logs[name]
 		if l == nil {
-			l = &logState{name: name, publisher: newPublisher(r.client, name), undeleted: map[identity]bool{}}
+			l = &logState{name: name, publisher: newPublisher(r.client, name), undeleted: map[identity]bool{}, limit: maxRows}
 			r.logs[name] = l
 		}
 		l.listed = now
@@ -208,7 +209,7 @@ func (r *relay) startRounds(ctx context.Context) {
 		now := time.Now()
 		next := &round{
 			table: r.table, log: l.name, client: r.client, publisher: l.publisher, logger: r.logger,
-			held: l.held.at(now), undeleted: l.undeleted, mayScanFar: !now.Before(l.scanFarAt),
+			held: l.held.at(now), undeleted: l.undeleted, limit: &l.limit, mayScanFar: !now.Before(l.scanFarAt),
 		}
 		retry := next.held.empty()
 		go func() { r.finished <- finishedRound{l, retry, next.run(ctx)} }()

@@ -38,6 +38,7 @@ type round struct {
 	logger     *slog.Logger
 	held       holds             // the work to pass over
 	undeleted  map[identity]bool // acknowledged rows of the log's failed rounds; the round updates it
+	limit      *rowLimit         // the log's own; the round updates it
 	mayScanFar bool              // the round may look beyond a page that has given it rows
 
 	stop      <-chan struct{} // closed when the relay ends
@@ -115,10 +116,25 @@ func (r *round) take(ctx context.Context, tx transaction) ([]*row, error) {
 		return nil, fmt.Errorf("read rows: %w", err)
 	}
 	taken := r.fill(rows, contents)
-	if err := tx.deleteTentatively(ctx, r.log, taken); err != nil {
+	if err := r.deleteTentatively(ctx, tx, taken, len(rows)); err != nil {
 		return nil, fmt.Errorf("delete rows: %w", err)
 	}
 	return taken, nil
+}
+
+// deleteTentatively deletes the taken rows, and fits the log's limit to the time that this takes.
+func (r *round) deleteTentatively(ctx context.Context, tx transaction, taken []*row, chosenRows int) error {
+	began := time.Now()
+	err := tx.deleteTentatively(ctx, r.log, taken)
+	switch {
+	case err == nil:
+		r.limit.deleted(chosenRows, time.Since(began))
+	case outOfTime(ctx, err):
+		r.limit.timedOut(len(taken))
+		return fmt.Errorf("%w; a trigger, or a foreign key without an index, may make that slow, "+
+			"so the next round takes at most %d rows", err, *r.limit)
+	}
+	return err
 }
 
 // fill gives the chosen rows their contents, and returns those that may be published. A row that has

@@ -219,3 +219,22 @@ func TestLargestRowThatTheTableAcceptsIsPublished(t *testing.T) {
 }
 
 func fails(_ sql.Result, err error) bool { return err != nil }
+
+func TestRoundsShrinkUntilTheirDeletionEndsInTime(t *testing.T) {
+	r := newRig(t)
+	// This is the error of statement_timeout, without a dependence on the machine's speed.
+	r.exec(trigger(`TRIGGER t AFTER DELETE ON margay_outbox REFERENCING OLD TABLE AS gone FOR EACH STATEMENT`,
+		`IF (SELECT count(*) FROM gone) > 30 THEN RAISE query_canceled; END IF; RETURN NULL`))
+	const rows = 100
+	r.fill("events", rows)
+	relay := startRelay(t, r.db, r.client, outbox.Config{Once: true})
+	await.True(t, "an empty table, or five retries", func() bool { return r.count("true") == 0 || relay.logged("retrying") >= 5 })
+	r.expectCount("true", 0)
+	relay.wait()
+	if stored := len(records(t, r.client, "events")); stored != rows {
+		t.Errorf("%d records, want %d", stored, rows)
+	}
+	if relay.logged("a trigger") == 0 {
+		t.Error("the log names no cause")
+	}
+}
