@@ -89,8 +89,20 @@ func WithRemedy(err error) error {
 		return fmt.Errorf("%w: use a name that the server's certificate lists, or set sslmode=verify-ca and give its CA as sslrootcert", err)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w: give the server's CA as sslrootcert", err)
+	case allowedPlaintext(err): // a refusal of TLS is then not the cause
+		return err
 	case strings.Contains(err.Error(), "server refused TLS connection"): // pgx has no type for it
 		return fmt.Errorf("%w: turn on TLS in Postgres, or set sslmode=disable if you trust the network with the password and the data", err)
 	}
 	return err
+}
+
+// allowedPlaintext reports whether err is the failure of a connection that could also do without TLS.
+func allowedPlaintext(err error) bool {
+	failed, ok := errors.AsType[*pgconn.ConnectError](err)
+	if !ok {
+		return false
+	}
+	targets := Targets(&pgx.ConnConfig{Config: *failed.Config})
+	return slices.ContainsFunc(targets, func(to *pgconn.FallbackConfig) bool { return to.TLSConfig == nil })
 }

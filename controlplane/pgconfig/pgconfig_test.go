@@ -4,6 +4,7 @@ package pgconfig
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -91,5 +92,31 @@ func TestServerThatDeclinesTLSGetsNothing(t *testing.T) {
 	}
 	if sent := <-rest; dials != 1 || len(sent) > 0 {
 		t.Errorf("the server got %d connections and %q", dials, sent)
+	}
+}
+
+func TestFailureAfterAnAllowedRefusalOfTLSDoesNotBlameTLS(t *testing.T) {
+	t.Setenv("PGSSLMODE", "")
+	c, err := Parse("postgres://app:secret@127.0.0.1/shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ours, theirs := net.Pipe()
+	go func() {
+		_, _ = io.ReadFull(theirs, make([]byte, 8)) // the request for TLS
+		_, _ = theirs.Write([]byte("N"))
+	}()
+	cause := errors.New("another cause")
+	dials := 0
+	c.DialFunc = func(context.Context, string, string) (net.Conn, error) {
+		dials++
+		if dials > 1 {
+			return nil, cause
+		}
+		return ours, nil
+	}
+	_, err = pgx.ConnectConfig(t.Context(), c)
+	if err = WithRemedy(err); !errors.Is(err, cause) || strings.Contains(err.Error(), "turn on TLS") {
+		t.Errorf("got %v", err)
 	}
 }
