@@ -86,7 +86,7 @@ func TestStatusFailsIfATransactionHoldsRetention(t *testing.T) {
 	}
 }
 
-func TestLinesReportTheirWaitForSpace(t *testing.T) {
+func TestLinesAndLocksReportTheirWaitForSpace(t *testing.T) {
 	t.Parallel()
 	h := newHome(t)
 	h.env = append(h.env, "MARGAY_STORAGE_DISK_RESERVE=1000TiB")
@@ -95,6 +95,10 @@ func TestLinesReportTheirWaitForSpace(t *testing.T) {
 	p := h.start("pub", "s", "--lines")
 	p.say("first\n")
 	p.await(p.err, "waiting for space")
+
+	h.ok("cache", "create", "locks", "--timeout", "1m")
+	lock := h.start("lock", "locks", "k", "--", "true")
+	lock.await(lock.err, "waiting for space")
 }
 
 func TestStockAdviceSuitsEveryCauseOfItsCode(t *testing.T) {

@@ -113,7 +113,7 @@ func (a *app) lock(ctx context.Context, cache, key string, argv []string, f *loc
 	if err = c.Check(); err != nil {
 		return false, exit.Misuse("the lock was not taken: %w", err)
 	}
-	k, err := a.openCache(ctx, cache)
+	k, err := a.openCache(ctx, cache, a.Conn.WarnAboutSpace())
 	if err != nil {
 		return false, err
 	}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -137,7 +136,7 @@ func createFirst(preset, name string) string {
 func (conn *Connector) DeliveryOptions(cmd *cobra.Command, lines bool) []client.Option {
 	var options []client.Option
 	if lines {
-		options = append(options, client.WithLogger(slog.New(&spaceWarner{printer: conn.term.Printer})))
+		options = append(options, conn.WarnAboutSpace())
 	}
 	if !lines || cmd.Flags().Changed("timeout") {
 		options = append(options, client.WithStallTimeout(min(conn.global.Timeout, client.MaxDeliveryTimeout)))

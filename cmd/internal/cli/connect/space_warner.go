@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/code"
@@ -16,6 +17,11 @@ import (
 
 // spaceWarningInterval keeps the shards of one disk from printing a warning each.
 const spaceWarningInterval = 30 * time.Second
+
+// WarnAboutSpace makes a client print a warning while its writes wait for space.
+func (conn *Connector) WarnAboutSpace() client.Option {
+	return client.WithLogger(slog.New(&spaceWarner{printer: conn.term.Printer}))
+}
 
 // spaceWarner is a client's [slog.Handler] that reports writes that wait for space, and drops all else.
 type spaceWarner struct {
