@@ -183,6 +183,47 @@ func BenchmarkPages(b *testing.B) {
 	}
 }
 
+func TestPagesByNameListEachLogOnceWhileOthersChange(t *testing.T) {
+	for _, query := range []string{"limit=3", "limit=3&usage=true", "limit=3&search=prod"} {
+		n := newCrowdedNode(t, 6)
+		var want, got []string
+		for _, l := range n.logs {
+			want = append(want, l.Name)
+		}
+		for cursor, count := "", len(want); len(got) <= len(want); count-- {
+			page := n.findLogs(n.operator, query+"&cursor="+cursor)
+			if page.Total != count {
+				t.Errorf("%s: the page at %q has the total %d, want %d", query, cursor, page.Total, count)
+			}
+			for _, l := range page.Items {
+				got = append(got, l.Log)
+			}
+			if cursor = page.Next; cursor == "" {
+				break
+			}
+			n.deleteLog(got[len(got)-1])
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", query, got, want)
+		}
+	}
+}
+
+func (n *crowdedNode) deleteLog(name string) {
+	levels := strings.Split(name, "/")
+	collection := "streams"
+	if strings.Contains(name, "queue") {
+		collection = "queues"
+	}
+	path := fmt.Sprintf("/v1/tenants/%s/namespaces/%s/%s/%s", levels[0], levels[1], collection, levels[2])
+	r, w := httptest.NewRequest(http.MethodDelete, path, nil), httptest.NewRecorder()
+	r.Header.Set("Authorization", "Bearer "+n.operator)
+	n.Handler().ServeHTTP(w, r)
+	if w.Code != http.StatusNoContent {
+		n.tb.Fatalf("%s: %d %s", path, w.Code, w.Body)
+	}
+}
+
 func TestLogSearchAgreesWithTheGrants(t *testing.T) {
 	names := []string{
 		"acme/prod/Orders", "acme/prod/orders", "acme/prod/orders-eu", "acme/prod2/orders", "acme/test/queue",

@@ -36,7 +36,9 @@ func TestLogSearchShowsOnlyGrantedLogs(t *testing.T) {
 		query, want string
 	}{
 		{device, "", "200 1 next= acme/prod/a[subscribe][device/d1/#]"},
-		{reader, "limit=1", "200 3 next=1 acme/prod/a[read][]"},
+		{reader, "limit=1", "200 3 next=acme/prod/a acme/prod/a[read][]"},
+		{reader, "limit=1&cursor=acme/prod/b", "200 3 next= acme/test/c[read][]"},
+		{reader, "cursor=acme/test/c", "200 3 next="},
 		{reader, "limit=1&cursor=2", "200 3 next= acme/test/c[read][]"},
 		{reader, "cursor=9", "200 3 next="},
 		{reader, "cursor=-1", "400 0 next="},

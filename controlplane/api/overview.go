@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"margay.dev/controlplane/catalog"
@@ -123,33 +124,60 @@ func (a *API) logsQuery(claims *token.Claims, in *findLogsInput) catalog.Query {
 	return q
 }
 
-// pageOfLogs describes, and perhaps measures, a page of logs. In order of name, it examines no others.
+// pageOfLogs describes, and perhaps measures, a page of logs.
 func (a *API) pageOfLogs(ctx context.Context, in *findLogsInput) (control.Matches[control.LogSummary], error) {
 	q, paging := a.logsQuery(claimsOf(ctx), in), historyPage(in.PageInput, in.History)
+	if in.Sort == "name" {
+		return a.pageByName(ctx, q, paging, in.Usage || in.History > 0)
+	}
 	window, err := paging.window()
 	if err != nil {
 		return control.Matches[control.LogSummary]{}, err
 	}
-	if in.Sort != "name" {
-		if s := a.standingsFor(q, in.PageInput); s != nil {
-			window.First = s.largest(in.Sort, claimsOf(ctx))
-			logs, total := a.rankLogs(ctx, q, window, in.Sort)
-			return matches(logs, window, total), nil
-		}
-		query := *in
-		query.PageInput = PageInput{}
-		page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
-			logs, _ := a.rankLogs(ctx, q, catalog.Window{}, in.Sort)
-			return logs, struct{}{}
-		})
-		return page, err
+	if s := a.standingsFor(q, in.PageInput); s != nil {
+		window.First = s.largest(in.Sort, claimsOf(ctx))
+		logs, total := a.rankLogs(ctx, q, window, in.Sort)
+		return matches(logs, window, total), nil
+	}
+	query := *in
+	query.PageInput = PageInput{}
+	page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
+		logs, _ := a.rankLogs(ctx, q, catalog.Window{}, in.Sort)
+		return logs, struct{}{}
+	})
+	return page, err
+}
+
+// pageByName returns a page of logs in order of name, and examines no others. The next cursor is the
+// full name of its last log. With an index, each deletion before it would make the next page omit a log.
+func (a *API) pageByName(
+	ctx context.Context, q catalog.Query, in PageInput, measure bool,
+) (control.Matches[control.LogSummary], error) {
+	rest, start := q, in
+	if strings.Count(in.Cursor, "/") == 2 {
+		rest.After, start.Cursor = in.Cursor, ""
+	}
+	window, err := start.window()
+	if err != nil {
+		return control.Matches[control.LogSummary]{}, err
 	}
 	find := a.cfg.Cluster.FindLogs
-	if in.Usage || in.History > 0 {
+	if measure {
 		find = a.measureLogs
 	}
-	logs, total := find(ctx, q, window)
-	return matches(logs, window, total), nil
+	logs, remaining := find(ctx, rest, window)
+	page := matches(logs, window, remaining)
+	if rest.After != "" {
+		page.Total = a.cfg.Cluster.CountLogs(q)
+	}
+	switch {
+	case page.Next == "": // the last page
+	case len(logs) == 0: // its logs were deleted during the request, so the next page starts where it did
+		page.Next = cmp.Or(in.Cursor, "0")
+	default:
+		page.Next = logs[len(logs)-1].Log
+	}
+	return page, nil
 }
 
 // rankLogs is like [API.measureLogs], and sorts the window by a figure, largest first.

@@ -40,6 +40,7 @@ type Query struct {
 	Class  Class
 	Prefix string // start of the full name
 	Log    string // exact full name; empty for any
+	After  string // full name that the logs must follow; it need not exist
 	// Among, unless it is nil, has the only full names to select, in order and each once.
 	Among []string
 	// Match, if set, must accept the full name. It is called for each log that the other fields select,

@@ -336,7 +336,7 @@ type UsageQuery struct {
 	// Sort is the order of the results. The default is "name". Logs may also be sorted by "bytes",
 	// "records", "keys", "depth", "unmatched", "dropped" or "rate", and consumers by "lag" or "dead",
 	// largest first. "stuck" puts the stuck consumers first.
-	// Each page is measured separately, so with more than 1,000 results those orders may skip or repeat some.
+	// With more than 1,000 results, a change between pages may skip or repeat some, except logs by name.
 	Sort string
 	// History adds up to an hour of each result's history, in whole minutes.
 	History time.Duration

@@ -70,6 +70,7 @@ func (x nameIndex) candidates(q *catalog.Query) []*Listed {
 	first, _ := findName(all, q.Prefix)
 	all = all[first:]
 	all = all[:sort.Search(len(all), func(i int) bool { return !strings.HasPrefix(all[i].Name, q.Prefix) })]
+	all = all[sort.Search(len(all), func(i int) bool { return all[i].Name > q.After }):]
 	if q.Among != nil {
 		all = slices.Collect(withNames(all, slices.Values(q.Among)))
 	}
