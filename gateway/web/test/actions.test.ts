@@ -281,3 +281,26 @@ test("says that a job has started since it was listed", async () => {
   const text = await dialog().getByRole("alert").innerText();
   assert.equal(text, "Job 0/0 is unchanged: a worker has it now");
 });
+
+test("says that a queue's groups and schedules are deleted with it", async () => {
+  await createQueue("doomed");
+  await open("doomed", "settings");
+  await ui.button("Delete queue").click();
+  await dialog().getByText("its groups, dead letters and schedules").waitFor();
+  await ui.page.keyboard.press("Escape");
+});
+
+test("warns before revoking the key of the session, and no other", async () => {
+  await margay.run("key create bystander --grant metrics");
+  await ui.go("tenants/default");
+  for (const [name, warnings] of [
+    ["local", 1],
+    ["bystander", 0],
+  ] as const) {
+    await ui.rows("Keys").filter({ hasText: name }).getByRole("button").click();
+    await dialog().getByText("Its tokens stop working").waitFor();
+    assert.equal(await dialog().getByText("You are signed in with this key").count(), warnings);
+    await ui.page.keyboard.press("Escape");
+    await closed();
+  }
+});

@@ -49,7 +49,7 @@ export function OverviewPage({ status }: { status?: Status }) {
         />
         <Stat label="Shards serving" value={count(serving)} note={`of ${count(shards)}`} />
         <Stat
-          label="Connections"
+          label="Connections, with internal ones"
           value={count(status?.connections)}
           note={status && plural(status.subscriptions, "subscription")}
         />

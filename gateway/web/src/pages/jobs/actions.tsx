@@ -32,8 +32,13 @@ export function WaitingActions({ scope: { log, group }, job }: { scope: Scope; j
   };
   const subject = (
     <p>
-      This affects 1 job of {group}: {job.id}, with the key{" "}
-      <Data text={job.key} encoding={job.key_encoding} />.
+      This affects 1 job of {group}: {job.id}
+      {job.key && (
+        <>
+          , with the key <Data text={job.key} encoding={job.key_encoding} />
+        </>
+      )}
+      .
     </p>
   );
   return (

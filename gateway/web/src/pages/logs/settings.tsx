@@ -51,12 +51,15 @@ function DeleteLog({ log, path, name }: { log: Log; path: string; name: string }
   const { state, keys, records, bytes: local, remote_bytes: remote } = log.usage ?? {};
   const size = remote ? `${bytes(local)} on disk, ${bytes(remote)} in the store` : bytes(local);
   const contents = keys === undefined ? plural(records ?? 0, "record") : plural(keys, "key");
+  const dependents =
+    log.preset === "queue"
+      ? "its groups, dead letters and schedules"
+      : "the positions of its consumers";
   return (
     <Action label={`Delete ${log.preset}`} tone="danger" run={remove}>
       <Warning>
         This permanently deletes {realName(log.log, log.kafka_name)} with{" "}
-        {state === "current" ? `its ${contents} (${size})` : "all its records"} and the positions of
-        its consumers.
+        {state === "current" ? `its ${contents} (${size})` : "all its records"} and {dependents}.
       </Warning>
       <Field label={`Type ${name} to confirm`} name="name" required />
     </Action>

@@ -29,10 +29,11 @@ function GrantsField() {
   );
 }
 
-export function ApiKeys({ parent }: { parent: string }) {
+export function ApiKeys({ parent, ownKey }: { parent: string; ownKey?: string }) {
   return (
     <Resources
       kind="key"
+      ownKey={ownKey}
       parent={parent}
       purpose="Give each application or device its own API key."
       warning="Its tokens stop working and its connections end. This cannot be undone."

@@ -6,7 +6,7 @@ import type { Resource } from "../../api/types";
 import { usePages } from "../../hooks/query";
 import { capitalize } from "../../text/format";
 import { Action, openDialog } from "../../ui/dialog";
-import { Ago, Empty } from "../../ui/feedback";
+import { Ago, Empty, Warning } from "../../ui/feedback";
 import { CopyButton, type Fields, NameField } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
@@ -42,6 +42,8 @@ interface Props {
   purpose: string;
   /** The condition or consequence of deleting one. */
   warning: string;
+  /** The name of the key that the session uses, if the list can have it. */
+  ownKey?: string;
   columns?: Column<Resource>[];
   /** Further fields for creating one, which spec reads. */
   children?: ComponentChildren;
@@ -49,7 +51,16 @@ interface Props {
 }
 
 /** Lists, creates and deletes one kind of named resource. */
-export function Resources({ kind, parent, purpose, warning, columns = [], children, spec }: Props) {
+export function Resources({
+  kind,
+  parent,
+  purpose,
+  warning,
+  ownKey,
+  columns = [],
+  children,
+  spec,
+}: Props) {
   const path = `${parent}/${kind}s`;
   const listing = usePages<Resource>(path, 10_000);
   const add = async (fields: Fields) => {
@@ -69,6 +80,9 @@ export function Resources({ kind, parent, purpose, warning, columns = [], childr
       run={() => send("DELETE", `${path}/${name}`).then(() => `${verb}d ${name}`)}
     >
       <p>{warning}</p>
+      {name === ownKey && (
+        <Warning>You are signed in with this key, so your session ends too.</Warning>
+      )}
     </Action>
   );
   return (

@@ -35,7 +35,7 @@ export function TenantPage({
 }) {
   const parent = tenantPath(tenant);
   const tabs = {
-    keys: <ApiKeys parent={parent} />,
+    keys: <ApiKeys parent={parent} ownKey={tenant === caller.tenant ? caller.name : undefined} />,
     roles: <Roles parent={parent} />,
     namespaces: (
       <Resources
