@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -241,8 +242,8 @@ type AuditFilter struct {
 	// Actor is a caller's "tenant/name", or its name in any tenant.
 	Actor  string
 	Action string
-	// Log selects the entries about a log, and about its groups, cursors and schedules. It is a full name,
-	// "namespace/name" in any tenant, or a name in any namespace.
+	// Log selects the entries about a log, and about its groups, cursors, schedules and Kafka offsets.
+	// It is a full name, "namespace/name" in any tenant, or a name in any namespace.
 	Log string
 }
 
@@ -257,22 +258,55 @@ func (f *AuditFilter) Matches(e *AuditEntry) bool {
 	case f.Action != "" && f.Action != e.Action:
 		return false
 	}
-	return f.Log == "" || strings.HasSuffix("/"+StoredName(e.log()), "/"+StoredName(f.Log))
+	if f.Log == "" {
+		return true
+	}
+	return slices.ContainsFunc(e.logs(), func(log string) bool {
+		return strings.HasSuffix("/"+StoredName(log), "/"+StoredName(f.Log))
+	})
 }
 
-// log returns the full name of the log that an entry is about, or "".
-func (e *AuditEntry) log() string {
+// logs returns the full names of the logs that an entry is about.
+func (e *AuditEntry) logs() []string {
 	isKind := func(kind string) bool { return kind == "log" || kind == "stream" || kind == "cache" || kind == "queue" }
 	path, isPath := strings.CutPrefix(e.Resource, "/v1/tenants/")
 	if _, kind, _ := strings.Cut(e.Action, "-"); !isPath && isKind(kind) { // a step of a manifest
-		return e.Resource
+		return []string{e.Resource}
 	}
 	// The elements are TENANT, "namespaces", NAMESPACE, a kind's plural, and NAME.
 	elements := strings.Split(path, "/")
-	if !isPath || len(elements) < 5 || elements[1] != "namespaces" || !isKind(strings.TrimSuffix(elements[3], "s")) {
-		return ""
+	if !isPath || len(elements) < 5 || elements[1] != "namespaces" {
+		return nil
 	}
-	return FullName(elements[0], elements[2], elements[4])
+	var names []string
+	switch kind := strings.TrimSuffix(elements[3], "s"); {
+	case isKind(kind):
+		names = []string{elements[4]}
+	case kind == "kafka-group": // it belongs to no log, so only the detail names them
+		names = topicsInDetail(e.Detail)
+	}
+	for i, name := range names {
+		names[i] = FullName(elements[0], elements[2], name)
+	}
+	return names
+}
+
+// topicsInDetail returns the topics that the detail of a reset or a deletion of Kafka offsets names.
+func topicsInDetail(detail string) (topics []string) {
+	for field := range strings.FieldsSeq(detail) {
+		switch key, value, _ := strings.Cut(field, "="); key {
+		case "log":
+			topics = append(topics, value)
+		case "offsets", "partitions":
+			for item := range strings.SplitSeq(value, ",") {
+				// Without the colon, the detail was truncated within the name.
+				if topic, _, complete := strings.Cut(item, ":"); complete {
+					topics = append(topics, topic)
+				}
+			}
+		}
+	}
+	return topics
 }
 
 // FindAudit is like [Tenancy.Audit] for the entries that a filter selects.
