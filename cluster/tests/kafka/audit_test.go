@@ -31,7 +31,8 @@ import (
 const notRequests = `hello_ok auth_ok error pong goodbye log_info offsets_ok published waiting subscribed deliver gap progress end
 	deliver_slice committed cursors done producer_last trimmed got listed counted watched watch_entries watch_done watch_end consumed
 	messages settled extended consume_end group_done group_infos browsed routes route_changes brokers group_changed shard_time copy_bounds copy_data
-	connections placement newest listener_reply placed holes schedule_done schedules loss call_outcome copy_event oversized got_small`
+	connections placement newest listener_reply placed holes schedule_done schedules loss call_outcome copy_event oversized got_small
+	compaction erased`
 
 const namespacePath = "/v1/tenants/default/namespaces/default"
 
