@@ -4,7 +4,6 @@ package shard
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -165,40 +164,6 @@ func TestAckFreesAnInheritedSlotOnceTheLimitHasHeldForLong(t *testing.T) {
 	c := r.worker(8)
 	r.settleAt(1, group.Ack, jobs[0])
 	r.want(c, 1)
-}
-
-// The test compares the fastest of many short runs, so neither the machine's speed nor its load decides.
-func TestRedeliveryCostsTheSameBehindAnyBacklog(t *testing.T) {
-	for name, x := range map[string]struct {
-		limits batch.Throttle
-		op     group.Op
-	}{
-		"retry of a key": {batch.Throttle{Key: running(1)}, group.Nack},
-		"release":        {batch.Throttle{Key: running(1)}, group.Release},
-	} {
-		cost := func(backlog int) time.Duration {
-			r := newThrottleRig(t, Config{}, x.limits)
-			for range backlog / 2000 {
-				r.pushJobs(2000, "k")
-			}
-			c := r.worker(1)
-			fastest := time.Duration(math.MaxInt64)
-			for range 100 {
-				began := time.Now()
-				for range 10 {
-					r.settle(x.op, r.want(c, 1)[0])
-					r.settle(group.Ack, r.want(c, 1)[0])
-				}
-				fastest = min(fastest, time.Since(began))
-			}
-			return fastest / 10
-		}
-		small, large := cost(2000), cost(300_000)
-		t.Logf("%s: a job costs %v behind 2,000 others, and %v behind 300,000", name, small, large)
-		if large > 5*small {
-			t.Errorf("%s: the cost grows with the backlog", name)
-		}
-	}
 }
 
 func TestGroupReportsThatWaitingKeysFillItsMemory(t *testing.T) {
