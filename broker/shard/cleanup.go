@@ -52,8 +52,8 @@ func (c Cleanup) surveyPeriod(shard uint32) time.Duration {
 	// A segment waits for MinLag after its last record.
 	period := max(c.MaxLag-c.MinLag, c.MaxLag/ageSegments)
 	const steps = 64
-	step := time.Duration(shard * 39 % steps) // near the golden ratio, so that any number of shards is spread evenly
-	return period/8*7 - period/8/steps*step
+	step := int64(shard * 39 % steps) // near the golden ratio, so that any number of shards is spread evenly
+	return period/8*7 - time.Duration(int64(period)/8/steps*step)
 }
 
 // shorter returns the shorter of two limits, of which zero means none.

@@ -111,10 +111,10 @@ func (d *Dialer) eraseAll(ctx context.Context, b api.Brokers, log batch.LogID, e
 }
 
 func whyNotErased(err *code.Error) string {
-	switch {
-	case err.Code == code.Unsupported:
+	switch err.Code {
+	case code.Unsupported:
 		return "it runs an earlier release: upgrade it"
-	case err.Code == code.BadRequest, err.Code == code.NotFound, err.Code == code.PermissionDenied:
+	case code.BadRequest, code.NotFound, code.PermissionDenied:
 		return err.Message
 	}
 	// The cause is left out, because a caller takes a change of this text for progress.

@@ -21,7 +21,7 @@ import (
 // lockCallers runs goroutines that call WithLock until stop.
 type lockCallers struct {
 	t       *testing.T
-	ctx     context.Context //nolint:containedctx // ended by stop
+	ctx     context.Context // ended by stop
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	turns   atomic.Int64

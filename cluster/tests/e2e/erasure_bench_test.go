@@ -19,6 +19,7 @@ import (
 // timePuts replaces a value each millisecond until ctx ends, without waiting for earlier puts. It returns their
 // latencies.
 func timePuts(ctx context.Context, b *testing.B, cache *client.Cache, keys int) (took []time.Duration) {
+	b.Helper()
 	var mu sync.Mutex
 	var puts sync.WaitGroup
 	ticker := time.NewTicker(time.Millisecond)

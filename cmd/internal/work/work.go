@@ -104,7 +104,7 @@ func (c *Command) grace() time.Duration { return cmp.Or(c.Grace, DefaultGrace) }
 // status. Run returns an error only if the command cannot be started.
 func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, error) {
 	if ctx.Err() != nil {
-		return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil //nolint:nilerr // it is an outcome
+		return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil
 	}
 	stderr, passed := &tail{}, &relay{w: c.Stderr}
 	stdout, output := c.Stdout, &head{limit: c.Capture}
