@@ -10,6 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"margay.dev/client/internal/prefetch"
+	"margay.dev/client/internal/settle"
+	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -168,4 +172,54 @@ func (hook) CurrentShards(err error) (shards int, ok bool) {
 	}
 	n, ok := e.Details.Get(code.DetailShard)
 	return int(n), ok
+}
+
+// Compact begins or continues the compaction with an id in each shard of a log, and returns their progress. A shard
+// whose leader does not respond before ctx ends counts as running. Applications call the admin client's Compact.
+func (hook) Compact(ctx context.Context, c *Client, name string, id uint64) (batch.LogID, []wire.Compaction, error) {
+	info, err := c.lookup(ctx, name)
+	if err != nil {
+		return batch.LogID{}, nil, err
+	}
+	shards := make([]wire.Compaction, len(info.Shards))
+	err = inWaves(len(shards), func(i int) *Error {
+		switch err := c.caller.call(ctx, &wire.Compact{Log: info.Log, Shard: uint32(i), ID: id}, &shards[i]); {
+		case err == nil:
+		case err.Code == code.Unsupported:
+			return code.New(code.Unsupported, "compact shard %d: its leader runs an earlier release: upgrade all brokers first", i)
+		case err.Class == Fatal:
+			return err.InLog(name)
+		default:
+			shards[i] = wire.Compaction{Reason: "it has no leader that serves requests"}
+		}
+		return nil
+	})
+	return info.Log, shards, orNil(err)
+}
+
+// detached takes the place of the broker for a message of [margay.dev/client/clienttest]. Consumer.mu guards it.
+type detached struct {
+	settlement settle.Token
+	published  []Record
+}
+
+// DetachedMessage returns a first delivery of rec whose consumer has no broker.
+func (hook) DetachedMessage(rec Record) *Message {
+	c := &Client{cfg: config{logger: slog.New(slog.DiscardHandler)}}
+	g := &Consumer{c: c, q: &Queue{c: c, name: "test"}, group: "test", detached: &detached{}}
+	ackWait := micros(batch.DefaultGroupSettings().AckWait)
+	return &Message{Record: rec, Attempt: 1, g: g, claim: prefetch.DetachedClaim(rec.Shard, time.Now(), ackWait)}
+}
+
+// HandleDetached calls fn for a [hook.DetachedMessage], and settles it as [Queue.Work] would. It returns
+// the settlement, the records of [Message.AckAndPublish] and the result of fn.
+func (hook) HandleDetached(ctx context.Context, fn Handler, m *Message) (settle.Token, []Record, error) {
+	h := &handler{g: m.g, ctx: ctx, asked: context.WithoutCancel(ctx)}
+	err := fn(ctx, m)
+	failed := h.classify(err)
+	h.postpone(ctx, m, failed)
+	h.settle(m, failed)
+	m.g.mu.Lock()
+	defer m.g.mu.Unlock()
+	return m.g.detached.settlement, m.g.detached.published, err
 }
