@@ -116,9 +116,10 @@ func whyNotErased(err *code.Error) string {
 		return "it runs an earlier release: upgrade it"
 	case code.BadRequest, code.NotFound, code.PermissionDenied:
 		return err.Message
+	default:
+		// The cause is left out, because a caller takes a change of this text for progress.
+		return "it is down or does not respond: start it, or remove it and wipe its disk"
 	}
-	// The cause is left out, because a caller takes a change of this text for progress.
-	return "it is down or does not respond: start it, or remove it and wipe its disk"
 }
 
 func addKept(sum *control.Kept, k wire.Kept) {
