@@ -1,10 +1,6 @@
 module margay.dev/broker
 
-go 1.26.0
-
-require margay.dev/wire v0.0.0
-
-require margay.dev/router v0.0.0
+go 1.27.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
@@ -15,24 +11,27 @@ require (
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0
+	margay.dev/internal v0.0.0
+	margay.dev/router v0.0.0
 	margay.dev/storage v0.0.0
+	margay.dev/wire v0.0.0
 	pgregory.net/rapid v1.3.0
 )
 
 require (
 	github.com/beorn7/perks v1.0.1 // indirect
-	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/golang-jwt/jwt/v5 v5.5.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
+	github.com/pandatix/go-abnf v0.5.5 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
-	github.com/prometheus/common v0.72.0 // indirect
+	github.com/prometheus/common v0.75.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
 	github.com/quic-go/quic-go v0.67.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
-	golang.org/x/crypto v0.61.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
-	margay.dev/internal v0.0.0
 )
 
 replace margay.dev/wire => ../wire

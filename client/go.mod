@@ -1,6 +1,6 @@
 module margay.dev/client
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/tidwall/btree v1.8.2
@@ -13,11 +13,11 @@ require (
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/golang-jwt/jwt/v5 v5.5.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/quic-go/quic-go v0.67.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
-	golang.org/x/crypto v0.61.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
 	golang.org/x/net v0.65.0 // indirect
 	golang.org/x/sys v0.51.0 // indirect
 )

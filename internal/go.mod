@@ -1,6 +1,6 @@
 module margay.dev/internal
 
-go 1.26.0
+go 1.27.0
 
 require (
 	golang.org/x/sync v0.25.0
@@ -10,8 +10,8 @@ require (
 )
 
 require (
-	github.com/golang-jwt/jwt/v5 v5.4.0 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/golang-jwt/jwt/v5 v5.5.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 )
 

@@ -1,5 +1,5 @@
 module margay.dev/router
 
-go 1.26.0
+go 1.27.0
 
 require github.com/cespare/xxhash/v2 v2.3.0

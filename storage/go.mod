@@ -1,6 +1,6 @@
 module margay.dev/storage
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/tidwall/btree v1.8.2
@@ -10,7 +10,7 @@ require (
 )
 
 require (
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/stretchr/testify v1.12.1 // indirect
 )
 

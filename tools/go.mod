@@ -1,6 +1,6 @@
 module margay.dev/tools
 
-go 1.26.4
+go 1.27.0
 
 tool (
 	gotest.tools/gotestsum

@@ -1,6 +1,6 @@
 module margay.dev/tools/release
 
-go 1.26.4
+go 1.27.0
 
 require (
 	github.com/BurntSushi/toml v1.6.0

@@ -1,6 +1,6 @@
 module margay.dev/tools/task
 
-go 1.26.0
+go 1.27.0
 
 // Later versions of go-task import the AWS and Google Cloud SDKs.
 tool github.com/go-task/task/v3/cmd/task

@@ -1,6 +1,6 @@
 module margay.dev/bench/peers/peer
 
-go 1.26.0
+go 1.27.0
 
 require margay.dev/cluster v0.0.0
 

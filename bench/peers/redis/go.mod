@@ -1,15 +1,15 @@
 module margay.dev/bench/peers/redis
 
-go 1.26.0
+go 1.27.0
 
 require (
+	github.com/redis/rueidis v1.0.80
 	margay.dev/bench/peers/peer v0.0.0
 	margay.dev/cluster v0.0.0
 )
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0 // indirect
-	github.com/redis/rueidis v1.0.80
 	golang.org/x/sys v0.51.0 // indirect
 )
 

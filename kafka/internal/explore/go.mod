@@ -1,6 +1,6 @@
 module margay.dev/kafka/internal/explore
 
-go 1.26.0
+go 1.27.0
 
 require (
 	margay.dev/broker v0.0.0
@@ -11,7 +11,7 @@ require (
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/netresearch/go-cron v0.15.1 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
 	margay.dev/storage v0.0.0 // indirect

@@ -1,6 +1,6 @@
 module margay.dev/cluster/tests/kafka/testdata/sarama
 
-go 1.26.0
+go 1.27.0
 
 require github.com/IBM/sarama v1.45.2
 
