@@ -21,7 +21,7 @@ jobs:
     needs: version
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 180
     steps:
@@ -36,7 +36,7 @@ jobs:
     needs: check
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 120
     steps:

@@ -13,7 +13,7 @@ jobs:
   weekly:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
       volumes:
         - /tmp # containerd keeps its overlays here, and cannot stack them on the container's own

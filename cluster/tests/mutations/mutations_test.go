@@ -98,7 +98,7 @@ func smallModule(t *testing.T) *scratch {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"go.mod":       "module small\n\ngo 1.26.0\n",
+		"go.mod":       "module small\n\ngo 1.27.0\n",
 		"add.go":       "package small\n\nfunc Add(a, b int) int { return a + b }\n",
 		"add_test.go":  "package small\n\nimport \"testing\"\n\nfunc TestAdd(t *testing.T) {\n\tif Add(1, 2) != 3 {\n\t\tt.Error(\"no\")\n\t}\n}\n",
 		"mute_test.go": "package small\n\nimport \"testing\"\n\nfunc TestMute(*testing.T) {}\n",
