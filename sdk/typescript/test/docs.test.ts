@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Runs every JavaScript block of the repository's pages.
+// Runs the JavaScript blocks of the repository's pages.
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
@@ -22,8 +22,9 @@ const list = (dir: string, recursive: boolean) =>
   readdirSync(dir, { recursive, encoding: "utf8" }).map((name) => join(dir, name));
 const examples = list(join(sdk, "examples"), false).map((file) => read(file).replace(/.*\n\n/, ""));
 const pages = [...list(root, false), ...list(join(root, "docs"), true), join(sdk, "README.md")];
+const consolePage = join(root, "docs/contributing/rigs.md"); // its script drives the console
 
-for (const page of pages.filter((path) => path.endsWith(".md"))) {
+for (const page of pages.filter((path) => path.endsWith(".md") && path !== consolePage)) {
   const blocks = [...read(page).matchAll(/^```(?:js|ts|javascript|typescript)\n(.*?)^```/gms)];
   for (const [index, [, block = ""]] of blocks.entries()) {
     if (examples.includes(block)) continue; // the tests below run those
