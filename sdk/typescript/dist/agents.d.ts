@@ -1,6 +1,6 @@
-/** The part of version 1 of undici's Dispatcher that is used here. */
+/** The part of version 2 of undici's Dispatcher that is used here. */
 export interface Dispatcher {
-    dispatch(options: never, handler: never): unknown;
+    dispatch(options: object, handler: object): unknown;
 }
 /** The dispatchers of fetch functions that have their own. */
 export declare const dispatchers: WeakMap<typeof fetch, Dispatcher>;

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-const globalKey = Symbol.for("undici.globalDispatcher.1");
+const globalKey = Symbol.for("undici.globalDispatcher.2");
 // Node sets it when it loads its fetch. Other runtimes never do.
 const globalDispatcher = () => globalThis[globalKey];
-const agentKey = Symbol.for("undici.globalDispatcher.2");
 const builtinFetch = globalThis.fetch;
 /** The dispatchers of fetch functions that have their own. */
 export const dispatchers = new WeakMap();
@@ -24,24 +23,28 @@ function isDefault(dispatcher) {
         return false;
     return Object.values(options).every((value) => value === undefined || value === Infinity);
 }
-/** Returns another dispatcher of the same class. That suits this Node's fetch, as undici's may not. */
-function another(dispatcher, argument) {
-    return new dispatcher.constructor(argument);
+/**
+ * Restricts a dispatcher to HTTP/1.1, where a timeout closes the request's connection. With HTTP/2,
+ * which undici allows by default, the retry would use the same dead connection.
+ */
+function http1Only(dispatcher) {
+    return {
+        dispatch: (options, handler) => dispatcher.dispatch({ ...options, allowH2: false }, handler),
+    };
 }
 /** Returns an Agent with this package's dialer, unless the program has set a proxy or other options. */
 function withDialer(global) {
-    if (isDefault(global))
-        return another(global, { connect });
-    // From undici 8 on, as in Node 26, version 1 is an adapter that hides the Agent of version 2.
-    const agent = globalThis[agentKey];
-    const adapts = agent && global.constructor.name === "Dispatcher1Wrapper";
-    return adapts && isDefault(agent) ? another(global, another(agent, { connect })) : global;
+    if (!connect || !isDefault(global))
+        return global;
+    // Node does not export its Agent, and importing the undici package would slow each program's start.
+    const Agent = global.constructor;
+    return new Agent({ connect });
 }
 function substitute(global) {
-    if (!global || !connect)
-        return global;
+    if (!global)
+        return undefined;
     if (!substitutes.has(global))
-        substitutes.set(global, withDialer(global));
+        substitutes.set(global, http1Only(withDialer(global)));
     return substitutes.get(global);
 }
 /** Returns the dispatcher that may be used instead of a fetch function, if any. */
@@ -56,6 +59,5 @@ export function dispatcherOption(fetcher) {
         return {};
     if (!globalDispatcher())
         new Headers(); // makes Node load its fetch
-    const dispatcher = dispatcherOf(fetcher);
-    return dispatcher === globalDispatcher() ? {} : { dispatcher };
+    return { dispatcher: dispatcherOf(fetcher) };
 }

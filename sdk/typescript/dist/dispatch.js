@@ -4,22 +4,14 @@ import { toBytes } from "./records.js";
 import { concatenate, Reply } from "./reply.js";
 import { after, cancelled, onAbort } from "./signals.js";
 const pieceBytes = 64 << 10;
-/** Header names and values in turn. Few are ever read, so they are decoded on demand. */
-class RawHeaders {
-    raw;
-    constructor(raw) {
-        this.raw = raw;
+class ResponseHeaders {
+    fields;
+    constructor(fields) {
+        this.fields = fields;
     }
     get(name) {
-        for (let i = 0; i < this.raw.length; i += 2) {
-            const field = this.raw[i];
-            if (field.length !== name.length)
-                continue;
-            if (field.toString("latin1").toLowerCase() !== name.toLowerCase())
-                continue;
-            return this.raw[i + 1].toString("latin1");
-        }
-        return null;
+        const value = this.fields[name.toLowerCase()];
+        return (Array.isArray(value) ? value[0] : value) ?? null;
     }
     has(name) {
         return this.get(name) !== null;
@@ -34,9 +26,9 @@ class Transfer {
     #timer;
     #unlisten;
     #status = 0;
-    #raw = [];
+    #fields = {};
     #began = 0;
-    #abort; // set once the request may have been sent
+    #controller; // set once the request may have been sent
     #failure;
     constructor(request, resolve, reject) {
         this.request = request;
@@ -44,7 +36,7 @@ class Transfer {
         this.reject = reject;
         const { gateway, timeoutMs, signal } = request;
         this.#timer = after(timeoutMs, () => this.#abandon(fromNetwork(networkFailure("ETIMEDOUT"), gateway)));
-        this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#abort)));
+        this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#controller)));
     }
     /** Yields a body in pieces. The dispatcher takes the next when the socket has accepted the last. */
     *pieces(body) {
@@ -53,29 +45,28 @@ class Transfer {
             this.#progress();
         }
     }
-    onConnect(abort) {
-        this.#abort = abort;
+    onRequestStart(controller) {
+        this.#controller = controller;
         if (this.#failure)
-            abort(this.#failure); // the call has ended, so nothing is sent
+            controller.abort(this.#failure); // the call has ended, so nothing is sent
     }
-    onHeaders(status, raw) {
+    onResponseStart(_, status, fields) {
         this.#status = status;
-        this.#raw = raw;
+        this.#fields = fields;
         this.#began = performance.now();
         this.#progress();
-        return true;
     }
-    onData(chunk) {
+    onResponseData(_, chunk) {
         this.#chunks.push(chunk);
         this.#progress();
-        return true;
     }
-    onComplete() {
+    onResponseEnd() {
         this.#end();
         const body = concatenate(this.#chunks);
-        this.resolve(new Reply(this.#status, new RawHeaders(this.#raw), body, this.request.gateway, this.#began));
+        const headers = new ResponseHeaders(this.#fields);
+        this.resolve(new Reply(this.#status, headers, body, this.request.gateway, this.#began));
     }
-    onError(cause) {
+    onResponseError(_, cause) {
         this.#end();
         this.reject(fromNetwork(new TypeError("fetch failed", { cause }), this.request.gateway));
     }
@@ -86,7 +77,7 @@ class Transfer {
         this.#failure = failure;
         this.#end();
         this.reject(failure);
-        this.#abort?.(failure);
+        this.#controller?.abort(failure);
     }
     #end() {
         clearTimeout(this.#timer);

@@ -11,7 +11,6 @@ const slowBytesPerMs = 32;
 export class Exchange {
     fetcher;
     request;
-    // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
     #controller = new AbortController();
     #release; // set while a browser's connection is held
     constructor(fetcher, request) {

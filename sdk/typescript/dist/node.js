@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { readFileSync } from "node:fs";
-import { createSecureContext, rootCertificates } from "node:tls";
+import { createSecureContext, getCACertificates, rootCertificates } from "node:tls";
 import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
@@ -37,7 +36,10 @@ export async function connect(options = {}) {
     let { fetch } = options;
     if (ca && !fetch && /https:/i.test(url)) {
         // A context's CA signs the cluster's certificates, but a gateway elsewhere may have a public one.
-        const others = caFile ? [] : [...extraCertificates(), ...(address ? rootCertificates : [])];
+        // Node drops those of NODE_EXTRA_CA_CERTS if a connection has a `ca`, so they are added here.
+        const others = caFile
+            ? []
+            : [...getCACertificates("extra"), ...(address ? rootCertificates : [])];
         fetch = await trusting([ca, ...others]);
     }
     const tenant = options.tenant || context.tenant;
@@ -55,22 +57,12 @@ async function installedOpenTelemetry() {
         return false;
     }
 }
-/** Returns the certificates of NODE_EXTRA_CA_CERTS, which Node drops if a connection has a `ca`. */
-function extraCertificates() {
-    const file = process.env.NODE_EXTRA_CA_CERTS;
-    try {
-        return file ? [readFileSync(file, "utf8")] : [];
-    }
-    catch {
-        return []; // Node has warned of that file at its start, and ignores it too
-    }
-}
 /** Returns a fetch that trusts the certificates. Node's own has no option for that. */
 async function trusting(ca) {
     const undici = await import("undici");
     // With `ca` instead, each connection would parse the certificates, and block the event loop.
     const secureContext = createSecureContext({ ca });
-    const dispatcher = new undici.Agent({ connect: connector(secureContext) });
+    const dispatcher = new undici.Agent({ connect: connector(secureContext), allowH2: false });
     const trustingFetch = (url, init) => undici.fetch(url, { ...init, dispatcher });
     dispatchers.set(trustingFetch, dispatcher);
     return trustingFetch;

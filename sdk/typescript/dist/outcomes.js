@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
-import { toBase64 } from "./base64.js";
 import { duration, ErrorReply, Postpone, Reject, Retry } from "./errors.js";
-import { toBytes, toData, wellFormed } from "./records.js";
+import { toBytes, toData } from "./records.js";
 const maxReplyBytes = 1 << 20;
 const maxErrorTypeBytes = 128;
 const maxErrorMessage = 4096; // the broker keeps that many bytes
@@ -28,11 +27,11 @@ export function replyWith(result) {
     if (bytes.length > maxReplyBytes) {
         throw new Reject(`the reply of ${bytes.length} bytes exceeds the limit of ${maxReplyBytes}`);
     }
-    return { action: "reply", value: toBase64(bytes), encoding: "base64" };
+    return { action: "reply", value: bytes.toBase64(), encoding: "base64" };
 }
 function errorReplyOf(error) {
     const type = String(error.type ?? "") || "error";
-    const message = wellFormed(String(error.message).slice(0, maxErrorMessage));
+    const message = String(error.message).slice(0, maxErrorMessage).toWellFormed();
     if (!/[\p{Cc}\p{Surrogate}]/u.test(type) && toBytes(type).length <= maxErrorTypeBytes) {
         return { action: "error", type, message };
     }
@@ -40,7 +39,7 @@ function errorReplyOf(error) {
     const quoted = JSON.stringify(type.slice(0, 40));
     const fault = `error type ${quoted}: want at most 128 bytes without control characters`;
     const reason = message ? `${fault}: ${message}` : fault;
-    return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
+    return { action: "reject", reason: reason.slice(0, maxReason).toWellFormed() };
 }
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure) {
@@ -56,7 +55,7 @@ export function outcomeOf(failure) {
             outcome.delay = duration(failure.delayMs);
         if (failure instanceof Error || typeof failure !== "object") {
             const text = String(isDeliberate(failure) ? failure.message : failure);
-            outcome.reason = wellFormed(text.slice(0, maxReason));
+            outcome.reason = text.slice(0, maxReason).toWellFormed();
         }
     }
     catch {

@@ -8,8 +8,6 @@ export declare const toText: (bytes: Uint8Array) => string;
 export declare function toBytes(data: Data): Uint8Array<ArrayBuffer>;
 /** Returns a value as text or bytes. */
 export declare function toData(value: Value): Data;
-/** Replaces halves of surrogate pairs, as TextEncoder does. */
-export declare const wellFormed: (text: string) => string;
 export interface RecordOptions {
     /** Selects the shard. Records with one key keep their order. */
     key?: Data;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import { fromBase64, toBase64 } from "./base64.js";
 import { duration, lifetime } from "./errors.js";
 import { checkOptions } from "./options.js";
 const encoder = new TextEncoder();
@@ -34,17 +33,16 @@ export function toData(value) {
         throw new TypeError("want a string or a Uint8Array, or a JSON value");
     return text;
 }
-/** Replaces halves of surrogate pairs, as TextEncoder does. */
-export const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd");
+/** In text, it replaces halves of surrogate pairs, as TextEncoder does. */
 function encode(data) {
     if (typeof data === "string")
-        return [wellFormed(data), "text"];
-    return [toBase64(toBytes(data)), "base64"];
+        return [data.toWellFormed(), "text"];
+    return [toBytes(data).toBase64(), "base64"];
 }
 function decode(text, encoding) {
     if (typeof text !== "string")
         return text ?? new Uint8Array();
-    return encoding === "base64" ? fromBase64(text) : encoder.encode(text);
+    return encoding === "base64" ? Uint8Array.fromBase64(text) : encoder.encode(text);
 }
 function decodeText(text, encoding) {
     return typeof text === "string" && encoding !== "base64" ? text : toText(decode(text, encoding));
@@ -74,7 +72,7 @@ export const headersOf = ({ headers }) => headers instanceof Map ? [...headers] 
 /** Returns a record as a line of NDJSON. `inject` may change its headers. */
 export function encodeLine(given, inject, at) {
     if (typeof given === "string" && !inject && !at)
-        return `{"value":${JSON.stringify(wellFormed(given))}}`;
+        return `{"value":${JSON.stringify(given.toWellFormed())}}`;
     const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
     // A record that was read may be written again, although it has further fields.
     const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);

@@ -2,15 +2,14 @@
 
 // Chooses the undici dispatcher, a pool of connections, that a client's requests use in Node.
 
-/** The part of version 1 of undici's Dispatcher that is used here. */
+/** The part of version 2 of undici's Dispatcher that is used here. */
 export interface Dispatcher {
-  dispatch(options: never, handler: never): unknown;
+  dispatch(options: object, handler: object): unknown;
 }
 
-const globalKey = Symbol.for("undici.globalDispatcher.1");
+const globalKey = Symbol.for("undici.globalDispatcher.2");
 // Node sets it when it loads its fetch. Other runtimes never do.
 const globalDispatcher = () => (globalThis as { [globalKey]?: Dispatcher })[globalKey];
-const agentKey = Symbol.for("undici.globalDispatcher.2");
 const builtinFetch = globalThis.fetch;
 
 /** The dispatchers of fetch functions that have their own. */
@@ -35,23 +34,27 @@ function isDefault(dispatcher: Dispatcher): boolean {
   return Object.values(options).every((value) => value === undefined || value === Infinity);
 }
 
-/** Returns another dispatcher of the same class. That suits this Node's fetch, as undici's may not. */
-function another(dispatcher: Dispatcher, argument: object): Dispatcher {
-  return new (dispatcher.constructor as new (argument: object) => Dispatcher)(argument);
+/**
+ * Restricts a dispatcher to HTTP/1.1, where a timeout closes the request's connection. With HTTP/2,
+ * which undici allows by default, the retry would use the same dead connection.
+ */
+function http1Only(dispatcher: Dispatcher): Dispatcher {
+  return {
+    dispatch: (options, handler) => dispatcher.dispatch({ ...options, allowH2: false }, handler),
+  };
 }
 
 /** Returns an Agent with this package's dialer, unless the program has set a proxy or other options. */
 function withDialer(global: Dispatcher): Dispatcher {
-  if (isDefault(global)) return another(global, { connect });
-  // From undici 8 on, as in Node 26, version 1 is an adapter that hides the Agent of version 2.
-  const agent = (globalThis as { [agentKey]?: Dispatcher })[agentKey];
-  const adapts = agent && global.constructor.name === "Dispatcher1Wrapper";
-  return adapts && isDefault(agent) ? another(global, another(agent, { connect })) : global;
+  if (!connect || !isDefault(global)) return global;
+  // Node does not export its Agent, and importing the undici package would slow each program's start.
+  const Agent = global.constructor as new (options: object) => Dispatcher;
+  return new Agent({ connect });
 }
 
 function substitute(global: Dispatcher | undefined): Dispatcher | undefined {
-  if (!global || !connect) return global;
-  if (!substitutes.has(global)) substitutes.set(global, withDialer(global));
+  if (!global) return undefined;
+  if (!substitutes.has(global)) substitutes.set(global, http1Only(withDialer(global)));
   return substitutes.get(global);
 }
 
@@ -65,6 +68,5 @@ export function dispatcherOf(fetcher: typeof fetch): Dispatcher | undefined {
 export function dispatcherOption(fetcher: typeof fetch): { dispatcher?: Dispatcher } {
   if (fetcher !== builtinFetch || !connect) return {};
   if (!globalDispatcher()) new Headers(); // makes Node load its fetch
-  const dispatcher = dispatcherOf(fetcher);
-  return dispatcher === globalDispatcher() ? {} : { dispatcher };
+  return { dispatcher: dispatcherOf(fetcher) };
 }

@@ -28,7 +28,7 @@ interface Backlog extends Target {
 /** Removes the records of one request. */
 function take(waiting: Write[]): Write[] {
   let count = 0;
-  for (let length = 0; count < Math.min(waiting.length, maxRecords) && length < maxLength; ) {
+  for (let length = 0; count < Math.min(waiting.length, maxRecords) && length < maxLength;) {
     length += waiting[count++]?.line.length ?? 0;
   }
   return waiting.splice(0, count);

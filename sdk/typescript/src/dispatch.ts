@@ -12,23 +12,25 @@ import { after, cancelled, onAbort } from "./signals.js";
 
 const pieceBytes = 64 << 10;
 
-/** Header names and values in turn. Few are ever read, so they are decoded on demand. */
-class RawHeaders {
-  constructor(private readonly raw: Buffer[]) {}
+/** A response's headers by their names in lower case. A repeated header has several values. */
+type Fields = Record<string, string | string[] | undefined>;
+
+class ResponseHeaders {
+  constructor(private readonly fields: Fields) {}
 
   get(name: string): string | null {
-    for (let i = 0; i < this.raw.length; i += 2) {
-      const field = this.raw[i] as Buffer;
-      if (field.length !== name.length) continue;
-      if (field.toString("latin1").toLowerCase() !== name.toLowerCase()) continue;
-      return (this.raw[i + 1] as Buffer).toString("latin1");
-    }
-    return null;
+    const value = this.fields[name.toLowerCase()];
+    return (Array.isArray(value) ? value[0] : value) ?? null;
   }
 
   has(name: string): boolean {
     return this.get(name) !== null;
   }
+}
+
+/** The part of undici's DispatchController that is used here. */
+interface Controller {
+  abort(reason: Error): void;
 }
 
 /** An undici handler for one request. Progress in either direction restarts its timeout. */
@@ -37,9 +39,9 @@ class Transfer {
   readonly #timer: NodeJS.Timeout;
   readonly #unlisten: () => void;
   #status = 0;
-  #raw: Buffer[] = [];
+  #fields: Fields = {};
   #began = 0;
-  #abort?: (reason: unknown) => void; // set once the request may have been sent
+  #controller?: Controller; // set once the request may have been sent
   #failure?: MargayError;
 
   constructor(
@@ -51,7 +53,7 @@ class Transfer {
     this.#timer = after(timeoutMs, () =>
       this.#abandon(fromNetwork(networkFailure("ETIMEDOUT"), gateway)),
     );
-    this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#abort)));
+    this.#unlisten = onAbort(signal, () => this.#abandon(cancelled(signal, !!this.#controller)));
   }
 
   /** Yields a body in pieces. The dispatcher takes the next when the socket has accepted the last. */
@@ -62,34 +64,31 @@ class Transfer {
     }
   }
 
-  onConnect(abort: (reason: unknown) => void) {
-    this.#abort = abort;
-    if (this.#failure) abort(this.#failure); // the call has ended, so nothing is sent
+  onRequestStart(controller: Controller) {
+    this.#controller = controller;
+    if (this.#failure) controller.abort(this.#failure); // the call has ended, so nothing is sent
   }
 
-  onHeaders(status: number, raw: Buffer[]) {
+  onResponseStart(_: Controller, status: number, fields: Fields) {
     this.#status = status;
-    this.#raw = raw;
+    this.#fields = fields;
     this.#began = performance.now();
     this.#progress();
-    return true;
   }
 
-  onData(chunk: Uint8Array) {
+  onResponseData(_: Controller, chunk: Uint8Array) {
     this.#chunks.push(chunk);
     this.#progress();
-    return true;
   }
 
-  onComplete() {
+  onResponseEnd() {
     this.#end();
     const body = concatenate(this.#chunks);
-    this.resolve(
-      new Reply(this.#status, new RawHeaders(this.#raw), body, this.request.gateway, this.#began),
-    );
+    const headers = new ResponseHeaders(this.#fields);
+    this.resolve(new Reply(this.#status, headers, body, this.request.gateway, this.#began));
   }
 
-  onError(cause: unknown) {
+  onResponseError(_: unknown, cause: unknown) {
     this.#end();
     this.reject(fromNetwork(new TypeError("fetch failed", { cause }), this.request.gateway));
   }
@@ -102,7 +101,7 @@ class Transfer {
     this.#failure = failure;
     this.#end();
     this.reject(failure);
-    this.#abort?.(failure);
+    this.#controller?.abort(failure);
   }
 
   #end() {
@@ -126,6 +125,6 @@ export function dispatch(dispatcher: Dispatcher, request: Outgoing): Promise<Rep
     const path = gateway.slice(origin.length) + target;
     // The transfer's timer replaces the dispatcher's two.
     const options = { origin, path, method, headers, body, headersTimeout: 0, bodyTimeout: 0 };
-    dispatcher.dispatch(options as never, transfer as never);
+    dispatcher.dispatch(options, transfer);
   });
 }

@@ -25,7 +25,6 @@ export interface Outgoing {
 
 /** One request and its response, through fetch. */
 export class Exchange {
-  // AbortSignal.timeout and AbortSignal.any leak or never fire in some versions of Node.
   readonly #controller = new AbortController();
   #release?: () => void; // set while a browser's connection is held
 

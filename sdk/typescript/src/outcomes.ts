@@ -2,9 +2,8 @@
 
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
 
-import { toBase64 } from "./base64.js";
 import { duration, ErrorReply, Postpone, Reject, Retry } from "./errors.js";
-import { toBytes, toData, type Value, wellFormed } from "./records.js";
+import { toBytes, toData, type Value } from "./records.js";
 import type { Reply } from "./reply.js";
 
 const maxReplyBytes = 1 << 20;
@@ -57,12 +56,12 @@ export function replyWith(result: unknown): Outcome {
   if (bytes.length > maxReplyBytes) {
     throw new Reject(`the reply of ${bytes.length} bytes exceeds the limit of ${maxReplyBytes}`);
   }
-  return { action: "reply", value: toBase64(bytes), encoding: "base64" };
+  return { action: "reply", value: bytes.toBase64(), encoding: "base64" };
 }
 
 function errorReplyOf(error: ErrorReply): Outcome {
   const type = String(error.type ?? "") || "error";
-  const message = wellFormed(String(error.message).slice(0, maxErrorMessage));
+  const message = String(error.message).slice(0, maxErrorMessage).toWellFormed();
   if (!/[\p{Cc}\p{Surrogate}]/u.test(type) && toBytes(type).length <= maxErrorTypeBytes) {
     return { action: "error", type, message };
   }
@@ -70,7 +69,7 @@ function errorReplyOf(error: ErrorReply): Outcome {
   const quoted = JSON.stringify(type.slice(0, 40));
   const fault = `error type ${quoted}: want at most 128 bytes without control characters`;
   const reason = message ? `${fault}: ${message}` : fault;
-  return { action: "reject", reason: wellFormed(reason.slice(0, maxReason)) };
+  return { action: "reject", reason: reason.slice(0, maxReason).toWellFormed() };
 }
 
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
@@ -84,7 +83,7 @@ export function outcomeOf(failure: unknown): Outcome {
     if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
     if (failure instanceof Error || typeof failure !== "object") {
       const text = String(isDeliberate(failure) ? failure.message : failure);
-      outcome.reason = wellFormed(text.slice(0, maxReason));
+      outcome.reason = text.slice(0, maxReason).toWellFormed();
     }
   } catch {
     // The attempt has failed all the same.

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { fromBase64, toBase64 } from "./base64.js";
 import { duration, lifetime } from "./errors.js";
 import { checkOptions, type Names } from "./options.js";
 
@@ -44,17 +43,15 @@ export function toData(value: Value): Data {
   return text;
 }
 
-/** Replaces halves of surrogate pairs, as TextEncoder does. */
-export const wellFormed = (text: string) => text.replace(/\p{Surrogate}/gu, "\ufffd");
-
+/** In text, it replaces halves of surrogate pairs, as TextEncoder does. */
 function encode(data: Data): [text: string, encoding: string] {
-  if (typeof data === "string") return [wellFormed(data), "text"];
-  return [toBase64(toBytes(data)), "base64"];
+  if (typeof data === "string") return [data.toWellFormed(), "text"];
+  return [toBytes(data).toBase64(), "base64"];
 }
 
 function decode(text: Stored["value"], encoding: string | undefined): Uint8Array {
   if (typeof text !== "string") return text ?? new Uint8Array();
-  return encoding === "base64" ? fromBase64(text) : encoder.encode(text);
+  return encoding === "base64" ? Uint8Array.fromBase64(text) : encoder.encode(text);
 }
 
 function decodeText(text: Stored["value"], encoding: string | undefined): string {
@@ -116,7 +113,7 @@ export function encodeLine(
   at?: string,
 ): string {
   if (typeof given === "string" && !inject && !at)
-    return `{"value":${JSON.stringify(wellFormed(given))}}`;
+    return `{"value":${JSON.stringify(given.toWellFormed())}}`;
   const record = typeof given === "string" || ArrayBuffer.isView(given) ? { value: given } : given;
   // A record that was read may be written again, although it has further fields.
   const wasRead = Object.prototype.isPrototypeOf.call(Content.prototype, record);

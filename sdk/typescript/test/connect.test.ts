@@ -122,6 +122,27 @@ test("https trusts the context's CA", async (t) => {
   await promisify(execFile)(process.execPath, ["-e", program], options);
 });
 
+test("a dispatcher that the program has set uses HTTP/1.1, though it could use HTTP/2", async (t) => {
+  await server.run("cert", "--dir", "h2", "--role", "gateway", "--host", "127.0.0.1", "web");
+  const files = ["--tls-cert", "h2/web.crt", "--tls-key", "h2/web.key"];
+  const { http } = await server.spawn("gateway", "--listen", "127.0.0.1:0", ...files);
+  const { Agent, getGlobalDispatcher, setGlobalDispatcher } = await import("undici");
+  const before = getGlobalDispatcher();
+  t.after(() => setGlobalDispatcher(before));
+  setGlobalDispatcher(new Agent({ connect: { ca: readFileSync(join(server.home, "h2/ca.crt")) } }));
+  const dials = t.mock.method(tls, "connect");
+  const protocols = () => new Set(dials.mock.calls.map(({ result }) => result?.alpnProtocol));
+
+  const client = await connect({ url: http, token: readContext(server.context).api_key });
+  const cache = client.cache(newName());
+  await cache.create();
+  await cache.put("k", "v");
+  for await (const change of await cache.watch()) if (change.text === "v") break;
+  assert.deepEqual(protocols(), new Set(["http/1.1"]));
+  await (await fetch(http)).arrayBuffer();
+  assert.ok(protocols().has("h2"), "the gateway must offer HTTP/2 for this test to show anything");
+});
+
 test("the built package works in a browser, from another origin", async (t) => {
   const client = await server.connect();
   await client.cache("flags").create();

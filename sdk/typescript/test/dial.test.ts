@@ -8,7 +8,6 @@ import { createServer } from "node:http";
 import net from "node:net";
 import { type TestContext, test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
-import type { Dispatcher } from "../src/agents.js";
 import { connector } from "../src/dial.js";
 import { Client } from "../src/node.js";
 
@@ -110,20 +109,7 @@ for (const [i, [name, steps]] of Object.entries(table.cases).entries()) {
   });
 }
 
-/** Has the shape of undici 8's adapter for version 1, which hides its dispatcher. */
-class Dispatcher1Wrapper {
-  readonly #dispatcher: Dispatcher;
-
-  constructor(dispatcher: Dispatcher) {
-    this.#dispatcher = dispatcher;
-  }
-
-  dispatch(options: never, handler: never) {
-    return this.#dispatcher.dispatch(options, handler);
-  }
-}
-
-test("the dialer is used with the dispatchers of Node 26, unless one has options", async (t) => {
+test("the dialer is used with Node's own dispatcher, unless that has options", async (t) => {
   const server = createServer((_, r) => {
     r.writeHead(200, { "Margay-Version": 1, Connection: "close" }).end("v");
   });
@@ -133,16 +119,11 @@ test("the dialer is used with the dispatchers of Node 26, unless one has options
   const cache = new Client({ url, token: "t", allowPlain: true, retryForMs: 0 }).cache("c");
 
   new Headers(); // makes Node load its fetch
-  const keys = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
-  const [first, second] = keys.map((key) => Reflect.get(globalThis, key));
-  const install = (...dispatchers: unknown[]) => {
-    for (const [i, key] of keys.entries()) Reflect.set(globalThis, key, dispatchers[i]);
-  };
-  t.after(() => install(first, second));
-  const wrapped = first.constructor.name === Dispatcher1Wrapper.name; // this Node needs no stand-in
-  const Wrapper = wrapped ? first.constructor : Dispatcher1Wrapper;
-  const Agent = (wrapped ? second : first).constructor;
-  const use = (agent: Dispatcher) => install(new Wrapper(agent), agent);
+  const key = Symbol.for("undici.globalDispatcher.2");
+  const original = Reflect.get(globalThis, key);
+  const use = (agent: unknown) => Reflect.set(globalThis, key, agent);
+  t.after(() => use(original));
+  const Agent = original.constructor;
 
   let failing = false;
   t.mock.method(dns, "lookup", (_: string, __: object, done: CallableFunction) =>

@@ -196,7 +196,7 @@ export class LossyProxy {
         if (this.lose[0] && data.includes(this.lose[0])) doomed = Boolean(this.lose.shift());
         far.write(data);
       });
-      far.on("data", (data) => (doomed ? this.hang || end() : this.#pass(data, far, near)));
+      far.on("data", (data: Buffer) => (doomed ? this.hang || end() : this.#pass(data, far, near)));
       for (const socket of [near, far]) socket.on("error", end).on("close", end);
     });
     await once(this.#listener.listen(0, "127.0.0.1"), "listening");

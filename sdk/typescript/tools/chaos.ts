@@ -135,7 +135,7 @@ const worker = queue.worker("workers", handle, { concurrency: 16 });
 const readers = Promise.all([worker.run(), follow()]); // a failure ends the process
 await Promise.all([produce(), count(), contend("ts-a"), contend("ts-b"), swap()]);
 const missed = () => pushed.filter((value) => !handled.has(value) || !read.has(value));
-for (const end = Date.now() + drainMs; missed().length > 0 && Date.now() < end; ) await sleep(100);
+for (const end = Date.now() + drainMs; missed().length > 0 && Date.now() < end;) await sleep(100);
 await Promise.all([worker.stop({ graceMs: 1000 }), records.close(), readers]);
 if (missed()[0]) {
   faults.push(`${missed().length} messages were not handled or not read, such as ${missed()[0]}`);
