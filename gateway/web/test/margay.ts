@@ -64,7 +64,7 @@ export class Margay {
       const lines = '{"value":"job"}\n'.repeat(Math.min(left, maxReceive));
       await this.api("POST", `${queue}/messages`, lines, "application/x-ndjson");
     }
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const received = await this.api("POST", `${queue}/groups/g/receive?max=${maxReceive}`);
       const items = JSON.parse(String(received)).items.map(({ receipt }: { receipt: string }) => ({
         receipt,

@@ -118,7 +118,7 @@ test("sees a subscription's lag fall, and closes its connection", async () => {
   await connection.getByRole("button", { name: "Disconnect" }).click();
   await ui.submit();
   await ui.page.locator("dialog").waitFor({ state: "detached" });
-  for (const end = Date.now() + 60_000; (await subscribed()).some((c) => c.id === id); )
+  for (const end = Date.now() + 60_000; (await subscribed()).some((c) => c.id === id);)
     assert.ok(Date.now() < end, "the connection is still open");
   reader.kill();
   ui.expectClean();
