@@ -55,14 +55,14 @@ tasks:
       - "tools/postgres.sh run {{.FRESH}} -parallel 4 ./examples/billing ./examples/election ./examples/shop/trial ./cluster/sweep {{.CLI_ARGS}}" # they mostly wait
 
   test-kafka-clients:
-    summary: install and test the Python, JavaScript and Java clients of Kafka, an older sarama, and rsyslog; needs root, micromamba, npm and a JDK
+    summary: install and test the Python, JavaScript and Java clients of Kafka, an older sarama, and rsyslog; needs root, micromamba, Node.js and a JDK
     env: { MARGAY_TEST_KAFKA_CLIENTS: "{{.ROOT_DIR}}/bin/kafka-clients" }
     cmds:
       - cluster/tests/kafka/install-clients.sh "$MARGAY_TEST_KAFKA_CLIENTS"
       - "{{.FRESH}} -v ./cluster/tests/kafka -run 'Clients|Kafkajs|Rsyslog' {{.CLI_ARGS}}"
 
   test-serializers:
-    summary: exchange records with Confluent's serializers for Python, Node.js and Go, on joined nodes; needs micromamba and gcc
+    summary: exchange records with Confluent's serializers for Python, Node.js and Go, on joined nodes; needs Node.js, micromamba and gcc
     deps: [build]
     env: { MARGAY_TEST_SERIALIZERS: "{{.ROOT_DIR}}/bin/serializers", MARGAY_TEST_BINARY: "{{.BINARY}}" }
     cmds:

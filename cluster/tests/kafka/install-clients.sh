@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the Kafka clients that the tests run as programs: Debian's system-wide, which needs root, and
-# the rest into the given directory. It needs Go, micromamba, npm and a JDK.
+# the rest into the given directory. It needs Go, micromamba, Node.js and a JDK.
 set -euo pipefail
 dir=$(realpath -m "$1")
 
@@ -13,10 +13,9 @@ fi
 conda() { [ -d "$1/conda-meta" ] || micromamba create -qy --override-channels -c conda-forge -p "$@"; }
 conda "$dir/python" python-confluent-kafka kafka-python aiokafka python-snappy lz4 zstandard cramjam
 conda "$dir/trino" --no-deps trino-server # its Kafka plugin contains the Java client
-conda "$dir/nodejs" 'nodejs>=24.6' # for @platformatic/kafka
 
 if [ ! -d "$dir/node/node_modules/@platformatic/kafka" ]; then
-  PATH=$dir/nodejs/bin:$PATH npm install --prefix "$dir/node" kafkajs@2.2.4 @platformatic/kafka@2.12.1
+  npm install --prefix "$dir/node" kafkajs@2.2.4 @platformatic/kafka@2.20.0
 fi
 
 # The workspace has one version of each library, so this older sarama has its own module.

@@ -86,7 +86,7 @@ func scriptedClients(t *testing.T, dir string) map[string]exchange {
 		"aiokafka":                   {conda, script, "aiokafka"},
 		"aiokafka" + bare:            {conda, script, "aiokafka", "bare"},
 		"kafkajs" + bare:             {"node", "testdata/exchange.cjs"},
-		"platformatic":               {filepath.Join(dir, "nodejs/bin/node"), "testdata/platformatic.cjs"},
+		"platformatic":               {"node", "testdata/platformatic.cjs"},
 		"sarama-1.45":                {filepath.Join(dir, "sarama")},
 		"java":                       java(jars, allCodecs()...),
 		"java" + bare:                java(withoutNative, "none", "gzip", "lz4"),

@@ -102,7 +102,7 @@ func TestRecordsCrossBetweenTheCLIAndConfluentsSerializers(t *testing.T) {
 	}{
 		{"python", []string{filepath.Join(r.dir, "python/bin/python"), "testdata/serializers/convert.py"}},
 		{"python-headers", []string{filepath.Join(r.dir, "python/bin/python"), "testdata/serializers/convert.py", "headers"}},
-		{"node", []string{filepath.Join(r.dir, "nodejs/bin/node"), "testdata/serializers/convert.cjs"}},
+		{"node", []string{"node", "testdata/serializers/convert.cjs"}},
 		{"go", []string{filepath.Join(r.dir, "serializers")}},
 	}
 	var stored []serialized
@@ -163,7 +163,7 @@ func (r *serializerRig) crossWithCLI(order, written serialized) []serialized {
 
 func TestRegistryClientOfKafkaJS(t *testing.T) {
 	r := startSerializerRig(t)
-	r.run(1, nil, filepath.Join(r.dir, "nodejs/bin/node"), "testdata/serializers/kafkajs.cjs")
+	r.run(1, nil, "node", "testdata/serializers/kafkajs.cjs")
 }
 
 // The guide's producer and consumer run as printed, with only their ports replaced.
