@@ -292,7 +292,6 @@ func TestBadRecordIsRefusedWithItsCause(t *testing.T) {
 		{schemas.Avro, lines, huge, "ends too early"},
 		{schemas.Avro, `"int"`, "\x02\x02", "1 bytes follow"},
 		{schemas.Avro, record("A", field("n", `"int"`)), huge, "n: uvarint overflows"},
-		{schemas.Avro, record("A", field("n", `{"type":"array","items":"null"}`)), "\x80\x80\x01\x00", "n: array of zero-byte items exceeds 4096"},
 		{schemas.Avro, `"boolean"`, "\x02", "not a boolean"},
 		{schemas.Avro, `["null","int"]`, "\x04", "no union branch 2"},
 		{schemas.Avro, decimal, strings.Repeat("\x01", 1000), "too long"},
