@@ -101,7 +101,6 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 		runIn(t, dir, "npm", "ci")
 	}
 	omitted := []string{
-		"<root>", // a match of the root would select all
 		"settings have a typed and a REST spelling",
 		// A new durable name cannot start in the future.
 		"a start in the future outlasts a reconnect",
@@ -112,7 +111,7 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	}
 	args := []string{
 		"--test", "--test-reporter=spec", "--test-concurrency=2",
-		"--test-name-pattern=^(?!" + strings.Join(omitted, "|") + ")",
+		"--test-skip-pattern=^(" + strings.Join(omitted, "|") + ")",
 		"test/client.test.ts", "test/worker.test.ts", "test/calls.test.ts", "test/filters.test.ts",
 	}
 	runIn(t, dir, "node_modules/.bin/tsx", args...)
