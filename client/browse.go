@@ -251,11 +251,9 @@ func (q *Queue) browse(ctx context.Context, r *route, ask *wire.Browse) (*wire.B
 
 func queueRecord(shard uint32, b *wire.BrowsedMessage) (*QueueRecord, *Error) {
 	m := &QueueRecord{
-		Record: Record{
-			Key: b.Key, Value: b.Value, Priority: b.Priority, Shard: shard, Offset: b.Offset, Generation: b.Generation,
-			AppendTime: time.UnixMicro(b.AppendTime),
-		},
-		State: b.State, Attempts: int(b.Attempts), Consumer: b.Consumer, Reason: b.Reason, Error: b.Error,
+		Key: b.Key, Value: b.Value, Priority: b.Priority, Shard: shard, Offset: b.Offset, Generation: b.Generation,
+		AppendTime: time.UnixMicro(b.AppendTime),
+		State:      b.State, Attempts: int(b.Attempts), Consumer: b.Consumer, Reason: b.Reason, Error: b.Error,
 		Due: timeOrZero(b.Due), Expires: timeOrZero(b.Expires), Since: timeOrZero(b.At),
 	}
 	var err error

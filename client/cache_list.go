@@ -262,7 +262,7 @@ func (l *lister) turnPage(ctx context.Context, p *page) *Error {
 	}
 	spare := p.buffer
 	*p = next.page
-	*next = nextPage{page: page{buffer: spare}}
+	*next = nextPage{buffer: spare}
 	return nil
 }
 

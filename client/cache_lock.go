@@ -90,7 +90,7 @@ func NoWait() LockOption { return lockOption(func(o *lockOptions) { o.noWait = t
 // The log must be a cache on disk, with fsync always and ack quorum, which are the defaults.
 // Otherwise the error is [ErrBadRequest]. The client needs the grants to write and to watch the key.
 func (k *Cache) WithLock(ctx context.Context, key string, fn func(ctx context.Context, fence LockFence) error, opts ...LockOption) error {
-	l := &lock{k: k, key: key, lockOptions: lockOptions{ttl: defaultLockTTL, holder: hostAndPID()}}
+	l := &lock{k: k, key: key, ttl: defaultLockTTL, holder: hostAndPID()}
 	for _, o := range opts {
 		o.applyLock(&l.lockOptions)
 	}

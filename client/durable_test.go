@@ -5,7 +5,6 @@ package client
 import (
 	"testing"
 
-	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -13,7 +12,7 @@ func TestCommitAfterATruncationWaitsForTheBroker(t *testing.T) {
 	disconnected := commits{stored: map[uint32]uint64{0: 5, 1: 5}}
 	disconnected.cut(0, truncation{offset: 2})
 	send := func(shard uint32) *Error {
-		_, err := disconnected.send([]readPosition{{Committing: wire.Committing{Shard: shard, Offset: 5}}}, nil)
+		_, err := disconnected.send([]readPosition{{Shard: shard, Offset: 5}}, nil)
 		return err
 	}
 	if err := send(0); err == nil || err.Code != code.Unavailable {

@@ -244,7 +244,7 @@ type externalBatch struct {
 
 // identify returns the identity of the attempt's batch for a lane.
 func (a *Attempt) identify(l *lane) externalBatch {
-	b := externalBatch{External: wire.External{Secret: a.Producer}, sequence: a.Sequence}
+	b := externalBatch{Secret: a.Producer, sequence: a.Sequence}
 	if a.FenceCopies {
 		b.marker = wire.FenceCopies
 	}

@@ -158,7 +158,7 @@ func (r *route) divide(recs []Record) (acks []BatchAck, sizes []int64, total int
 		if !ok {
 			k = len(acks)
 			at[shard] = k
-			acks = append(acks, BatchAck{Ack: Ack{Shard: shard}})
+			acks = append(acks, BatchAck{Shard: shard})
 			sizes = append(sizes, 0)
 		}
 		acks[k].Records = append(acks[k].Records, i)

@@ -95,7 +95,7 @@ func TestShardStateCoversEveryOffsetOnce(t *testing.T) {
 // If a broker sends a batch that takes no offsets, it yields no record and does not move the
 // position.
 func TestShardStateIgnoresBatchesWithoutOffsets(t *testing.T) {
-	relocated, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}}, batch.None)
+	relocated, err := batch.BuildCarried([]batch.Carried{{Key: []byte("k"), Value: []byte("v")}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -162,7 +162,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 
 // report stands in for the heartbeat of the broker in the same process.
 func (s *Server) report() brokerapi.Report {
-	r := brokerapi.Report{Heartbeat: brokerapi.Heartbeat{Node: s.cfg.Node}, Measures: true}
+	r := brokerapi.Report{Node: s.cfg.Node, Measures: true}
 	r.Saved = s.store.Head().Version // the broker starts from this catalog
 	if s.cfg.ReadOnly != nil {
 		r.ReadOnly = s.cfg.ReadOnly()

@@ -46,7 +46,7 @@ func (o *Operator) queueGroupRows(ctx context.Context, g *groupstore.Group) (_ [
 			count = len(info.Shards)
 		}
 		for shard := range uint32(count) {
-			shards = append(shards, &shardOfTopic{Partition: groupstore.Partition{Log: t.Log, Shard: shard}, topic: t.Name})
+			shards = append(shards, &shardOfTopic{Log: t.Log, Shard: shard, topic: t.Name})
 		}
 	}
 	rows := protocol.ForEachGroup(shards, func(s *shardOfTopic) control.KafkaOffset {

@@ -275,9 +275,10 @@ func (l *Disk) roll(batches []batch.Batch, c segment.Cursor, complete bool) erro
 	if err != nil {
 		return fmt.Errorf("create segment: %w", err)
 	}
-	s := &seg{h: newHandle(f), Summary: segment.Summary{
+	s := &seg{
+		h:    newHandle(f),
 		Base: base, BaseOffset: batches[0].BaseOffset(), FirstTime: batches[0].AppendTime(), Size: segment.HeaderSize,
-	}}
+	}
 	l.preallocate(s, segment.HeaderSize+sizeOf(batches))
 	head := segment.Header{ID: l.o.ID, Shard: l.o.Shard, Base: base}.Append(nil)
 	end, err := l.write(f, 0, head, batches)

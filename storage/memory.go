@@ -93,9 +93,9 @@ func (m *Memory) admit(batches []batch.Batch) error {
 
 func (m *Memory) add(b batch.Batch) {
 	if b.IsCheckpointStart() {
-		m.segs = append(m.segs, &memSegment{Summary: segment.Summary{
+		m.segs = append(m.segs, &memSegment{
 			Base: b.Sequence(), BaseOffset: b.BaseOffset(), FirstTime: b.AppendTime(),
-		}})
+		})
 	}
 	s := m.segs[len(m.segs)-1]
 	if cap(s.chunk)-len(s.chunk) < len(b) {

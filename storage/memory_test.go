@@ -27,7 +27,7 @@ func TestFullMemoryAcceptsLeaderBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	relocated := func() []batch.Batch {
-		b, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k"), Value: make([]byte, 20<<10)}}}, batch.None)
+		b, err := batch.BuildCarried([]batch.Carried{{Key: []byte("k"), Value: make([]byte, 20<<10)}}, batch.None)
 		if err != nil {
 			t.Fatal(err)
 		}

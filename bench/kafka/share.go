@@ -95,7 +95,7 @@ func (g shareGroup) Consume(ctx context.Context, to load.Consumer) (io.Closer, e
 		stop()
 		return nil, err
 	}
-	m := &member{consumer: consumer{client: client}, stop: stop}
+	m := &member{client: client, stop: stop}
 	m.polling.Go(func() {
 		for ctx.Err() == nil {
 			if err := g.acceptPoll(ctx, client, to); err != nil {

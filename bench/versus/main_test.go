@@ -64,8 +64,8 @@ func comparisonOfFakes(t *testing.T, only string, rounds int) *comparison {
 		}
 	}
 	return &comparison{
-		options: options{rounds: rounds, data: t.TempDir(), duration: time.Second, binaries: dir},
-		root:    dir, rows: rows, missing: map[string]string{"etcd": "does not build"},
+		rounds: rounds, data: t.TempDir(), duration: time.Second, binaries: dir,
+		root: dir, rows: rows, missing: map[string]string{"etcd": "does not build"},
 		say:   t.Logf,
 		probe: func() (probe.Reading, error) { return probe.Reading{CPU: 1, Flush: 1, Ping: 1}, nil },
 	}

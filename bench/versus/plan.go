@@ -52,7 +52,7 @@ func named(r table.Row, cells ...cell) row {
 }
 
 func rate(id, system string, j systems.Job, needs string) cell {
-	return cell{Cell: table.Cell{ID: id, System: system, Unit: "/s"}, job: j, needs: needs}
+	return cell{ID: id, System: system, Unit: "/s", job: j, needs: needs}
 }
 
 // bytesRate converts a cell's rate from messages to bytes per second.
@@ -228,7 +228,7 @@ func (p planner) derived() []row {
 		return table.Shown{System: system, Value: table.Operand{Cell: cell, Extra: extra}}
 	}
 	return []row{
-		{Row: table.Row{
+		{
 			ID: "group-commit", What: "Group commit: 64 waiters, one shard",
 			Note: "Publishers acknowledged by one flush arrive during the next, " +
 				"so in a closed loop each flush serves about half of them.",
@@ -238,8 +238,8 @@ func (p planner) derived() []row {
 				show("records per flush, one waiting, QUIC", "publish-1/"+mq, recordsPerFlush),
 			},
 			Claims: []table.Claim{perFlush},
-		}},
-		{Row: table.Row{
+		},
+		{
 			ID: "allocations", What: "Allocations of the broker in steady state",
 			Note: "All allocations of the process since its start, by its own metrics, over the records and batches that it stored.",
 			Shown: []table.Shown{
@@ -249,7 +249,7 @@ func (p planner) derived() []row {
 				show("for each batch at 500 in flight, TLS", "publish-128/"+mt, allocsPerBatch),
 			},
 			Claims: []table.Claim{allocs},
-		}},
+		},
 	}
 }
 

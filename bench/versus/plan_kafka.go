@@ -68,7 +68,7 @@ func (p planner) kafkaBulk() row {
 // kafkaCost returns a cell of the listener whose value should be low.
 func (p planner) kafkaCost(id, system, unit string, value func(output) float64, l systems.Load, args ...string) cell {
 	return cell{
-		Cell: table.Cell{ID: id, System: system, Unit: unit}, job: p.MargayKafka(l, args...),
+		ID: id, System: system, Unit: unit, job: p.MargayKafka(l, args...),
 		value: value, hasBaseline: true, cost: true,
 	}
 }

@@ -284,7 +284,7 @@ func (p planner) manyWatchers() []row {
 	}
 	memory := func(name, system, transport string) cell {
 		return cell{
-			Cell:  table.Cell{ID: name, System: system, Unit: "B"},
+			ID: name, System: system, Unit: "B",
 			job:   p.Driver("-measure", "watches", "-n", n, "-transport", transport),
 			value: func(o output) float64 { return float64(o.Idle.Bytes) },
 		}

@@ -64,7 +64,7 @@ func (p planner) transporting() []row {
 func (p planner) storage() row {
 	const bare = "bare_mb_per_second"
 	c := cell{
-		Cell:  table.Cell{ID: "margay", System: "Margay's log", Unit: "MB/s"},
+		ID: "margay", System: "Margay's log", Unit: "MB/s",
 		job:   p.Storage("--writers", "8", "--batch", "64KiB", "--rounds", "2", "--duration", p.duration),
 		value: func(o output) float64 { return o.Storage.BytesPerSecond / 1e6 },
 		extra: func(o output) map[string]float64 { return map[string]float64{bare: o.Bare.BytesPerSecond / 1e6} },
@@ -141,7 +141,7 @@ func (p planner) delivering() []row {
 func (p planner) remembering() []row {
 	const twice = 2 // machine noise does not affect memory
 	amount := func(id, system, unit string, j systems.Job, value func(output) float64) cell {
-		return cell{Cell: table.Cell{ID: id, System: system, Unit: unit}, job: j, value: value}
+		return cell{ID: id, System: system, Unit: unit, job: j, value: value}
 	}
 	number := func(row, of, what, unit string, n float64) table.Claim {
 		return table.Claim{What: what, Of: []table.Operand{{Cell: row + "/" + of}}, Number: n, Unit: unit, AtMost: 1}

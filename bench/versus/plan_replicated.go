@@ -159,7 +159,7 @@ func (p planner) quorumOneInFlight(id, who string, clients int) row {
 // numberCell is a cell whose value is one of the numbers that its program prints.
 func numberCell(id, system, number, unit string, j systems.Job, needs string) cell {
 	return cell{
-		Cell: table.Cell{ID: id, System: system, Unit: unit}, job: j, needs: needs,
+		ID: id, System: system, Unit: unit, job: j, needs: needs,
 		value: func(o output) float64 { return o.Numbers[number] },
 		extra: func(o output) map[string]float64 { return o.Numbers },
 	}

@@ -63,7 +63,7 @@ func cpuRow(id, what string, job systems.Job, atMost float64) row {
 		return o.ClientCPUPerMessage + extras(o)[table.ServerCPU] + float64(o.ClusterCPU.Microseconds())/float64(o.Messages)
 	}
 	r := named(table.Row{ID: id, What: "CPU time per request: " + what},
-		cell{Cell: table.Cell{ID: "margay", System: "client and servers", Unit: "µs"}, job: job, value: total})
+		cell{ID: "margay", System: "client and servers", Unit: "µs", job: job, value: total})
 	r.overBaseline = []table.Claim{{What: "relative to the baseline", Of: []table.Operand{{Cell: id + "/margay"}}, AtMost: atMost}}
 	return r
 }

@@ -10,7 +10,7 @@ import (
 
 func TestDeadlinesAreBoundedAndNeverLate(t *testing.T) {
 	const calls = 3 * maxDeadlineRuns
-	g := &Group{state: state{name: "g"}}
+	g := &Group{name: "g"}
 	for name, x := range map[string]struct {
 		step      uint64 // distance between the calls' offsets
 		wait      int64  // from a call to its deadline (us)

@@ -14,7 +14,7 @@ func emptyGroups(n, end uint64) *Groups {
 	s := New(1, nil)
 	s.env.log.end = end
 	for id := range n {
-		s.groups.byID[id] = &Group{env: s.env, state: state{settings: &batch.GroupSettings{}, parked: map[uint64]batch.Attempt{}, dead: map[uint64]batch.Dead{}}}
+		s.groups.byID[id] = &Group{env: s.env, settings: &batch.GroupSettings{}, parked: map[uint64]batch.Attempt{}, dead: map[uint64]batch.Dead{}}
 	}
 	return s
 }

@@ -22,12 +22,12 @@ func TestQueueReopensWhileALastWillSessionIsConnected(t *testing.T) {
 		l := hosttest.Log(func(l *control.Log) { l.Keep = control.KeepUnsettled })
 		r := hosttest.Start(t, memfs.New(rand.New(rand.NewPCG(1, 1))), hosttest.NewPlane(l))
 		s := r.Shard(l.ID, 0)
-		s.Post(&shard.GroupCommand{Command: group.Command{Op: group.Create, Name: "g", Group: 1, Settings: new(batch.DefaultGroupSettings())}}, nil)
+		s.Post(&shard.GroupCommand{Op: group.Create, Name: "g", Group: 1, Settings: new(batch.DefaultGroupSettings())}, nil)
 		publishers(t, s, 1, 3)
 		// Compact the first message away from the start of the log while the group still needs it.
 		first, _ := s.Find(0)
 		second, _ := s.Find(1)
-		message := batch.Carried{Record: batch.Record{Value: []byte("x"), Timestamp: 1}, Generation: 1, AppendTime: s.Now()}
+		message := batch.Carried{Value: []byte("x"), Timestamp: 1, Generation: 1, AppendTime: s.Now()}
 		s.Post(&shard.Carry{Records: []batch.Carried{message}, Sequence: []uint64{first}}, nil)
 		synctest.Wait()
 		s.Post(shard.Carried{Head: shard.ReclaimHead{To: shard.LogStart{Sequence: second, Offset: 1}}}, nil)

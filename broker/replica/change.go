@@ -152,7 +152,7 @@ func (c *Core) confirmStored(env Env, from Session, m *Message) {
 	}
 	self := env.Broker(c.cfg.Node)
 	response := stored{
-		Election:   Election{Assignment: c.record.Assignment, Unfit: self.Unfit, Damaged: self.Damaged},
+		Assignment: c.record.Assignment, Unfit: self.Unfit, Damaged: self.Damaged,
 		generation: m.Generation,
 		round:      m.Round,
 		promised:   c.generation,

@@ -160,13 +160,11 @@ func (c *Core) refusingBallot(now time.Duration, env Env, generation uint64) bal
 	return ballot{
 		generation: generation,
 		promised:   c.generation,
-		Election: Election{
-			Assignment: c.record.Assignment,
-			Absent:     !c.counts(),
-			Restarted:  !c.caughtUp,
-			Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil || self.LacksStore && c.peerHasStore(env),
-			Damaged:    self.Damaged,
-		},
+		Assignment: c.record.Assignment,
+		Absent:     !c.counts(),
+		Restarted:  !c.caughtUp,
+		Unfit:      self.Unfit || self.NotReady || now < c.election.unfitUntil || self.LacksStore && c.peerHasStore(env),
+		Damaged:    self.Damaged,
 	}
 }
 

@@ -32,7 +32,7 @@ func beginCompaction(t *testing.T) (*groupRig, ReclaimHead) {
 	for _, b := range r.log {
 		if b.HasOffsets() && b.BaseOffset() == 0 {
 			r.step(&Carry{
-				Records:  []batch.Carried{{Record: batch.Record{Key: []byte("waits"), Value: []byte("v")}, Generation: 1, AppendTime: b.AppendTime()}},
+				Records:  []batch.Carried{{Key: []byte("waits"), Value: []byte("v"), Generation: 1, AppendTime: b.AppendTime()}},
 				Sequence: []uint64{b.Sequence()},
 			})
 		}
@@ -138,7 +138,7 @@ func TestCopyOfAnUnfinishedCompactionDoesNotBringAMessageBack(t *testing.T) {
 		r.push(large("job"))
 	}
 	r.step(&Carry{
-		Records:  []batch.Carried{{Record: batch.Record{Value: []byte("v")}, Offset: 1, Generation: 1, AppendTime: first.AppendTime()}},
+		Records:  []batch.Carried{{Value: []byte("v"), Offset: 1, Generation: 1, AppendTime: first.AppendTime()}},
 		Sequence: []uint64{first.Sequence()},
 	})
 	r.failOver()

@@ -183,7 +183,7 @@ func TestCompactionEndsNoClaim(t *testing.T) {
 			for range 3 {
 				r.pass(throttleAckWait - time.Second)
 				tokens := []group.Token{{HandOut: h.HandOut, Offset: h.Offset}}
-				r.step(&ExtendClaims{Extension: group.Extension{Group: 7, Generation: r.cfg.Generation, Tokens: tokens}, To: "extend"})
+				r.step(&ExtendClaims{Group: 7, Generation: r.cfg.Generation, Tokens: tokens, To: "extend"})
 				if a := r.got["extend"]; a.Err != nil || len(a.Failed) > 0 {
 					t.Fatalf("with %+v, an extension returned %+v", limits, a)
 				}

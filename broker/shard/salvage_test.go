@@ -149,7 +149,7 @@ func TestSalvageKeepsACachesRelocatedRecordsForItsGroups(t *testing.T) {
 		l.record(0, 0)
 	}
 	start := batch.LogStart{Sequence: l.next.Sequence, Offset: 3}
-	copied, err := batch.BuildCarried([]batch.Carried{{Record: batch.Record{Key: []byte("k")}, Generation: 1, AppendTime: 1}}, batch.None)
+	copied, err := batch.BuildCarried([]batch.Carried{{Key: []byte("k"), Generation: 1, AppendTime: 1}}, batch.None)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,8 +55,8 @@ func relocate(t *testing.T, r *hosttest.Rig, id batch.LogID) {
 	t.Helper()
 	appendTo(t, r, id, 3, func() (batch.Batch, error) {
 		return batch.BuildCarried([]batch.Carried{
-			{Record: batch.Record{Key: []byte("k0"), Value: []byte("carried")}, Offset: 0},
-			{Record: batch.Record{Key: []byte("k1"), Value: []byte("carried")}, Offset: 1},
+			{Key: []byte("k0"), Value: []byte("carried"), Offset: 0},
+			{Key: []byte("k1"), Value: []byte("carried"), Offset: 1},
 		}, batch.None)
 	})
 }

@@ -17,7 +17,7 @@ func TestPollsAreFrequentOnlyWhileRowsArrive(t *testing.T) {
 	if pause() != 100*time.Millisecond {
 		t.Errorf("the pause is %v after a round without rows", pause())
 	}
-	r.finish(finishedRound{log: &logState{}, retry: true, outcome: outcome{settled: 1}})
+	r.finish(finishedRound{log: &logState{}, retry: true, settled: 1})
 	if pause() > 10*time.Millisecond {
 		t.Errorf("the pause is %v after a row", pause())
 	}

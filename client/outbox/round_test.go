@@ -24,7 +24,7 @@ func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size in
 	var rows []*row
 	for i := range n {
 		rec := client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}
-		rows = append(rows, &row{position: position{shard: r.shardOf(ctx, []byte(rec.DedupID))}, size: size, record: rec})
+		rows = append(rows, &row{shard: r.shardOf(ctx, []byte(rec.DedupID)), size: size, record: rec})
 	}
 	r.publish(ctx, rows)
 	for _, row := range rows {

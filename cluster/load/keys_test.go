@@ -12,7 +12,7 @@ import (
 
 func TestPutsCycleThroughTheKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeKV{fake: fake{respond: after(time.Millisecond)}}
+		f := &fakeKV{respond: after(time.Millisecond)}
 		res, err := driveKV(t, f, Spec{Workload: Put, Clients: 3, InFlight: 10, Keys: 7, Messages: 700}, Options{})
 		if err != nil || res.Messages != 700 || res.Latency.Of != AckSent || !near(res.Latency.P50, time.Millisecond) {
 			t.Fatalf("%+v, %v", res, err)
@@ -52,7 +52,7 @@ func TestRandomPuts(t *testing.T) {
 // All keys are stored before the first get, and a missing key is an error.
 func TestGets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeKV{fake: fake{respond: after(time.Millisecond)}}
+		f := &fakeKV{respond: after(time.Millisecond)}
 		res, err := driveKV(t, f, Spec{Workload: Get, Clients: 2, InFlight: 4, Keys: 100, Duration: time.Second, Rate: 1000}, Options{})
 		if err != nil || res.Messages != 1000 || res.Errors != 0 || res.Latency.Of != AnswerScheduled {
 			t.Fatalf("%+v, %v", res, err)
@@ -161,7 +161,7 @@ func one(yes bool) int {
 // Slow watchers receive the puts, and end with the run.
 func TestSlowWatchers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeKV{fake: fake{respond: after(time.Millisecond)}}
+		f := &fakeKV{respond: after(time.Millisecond)}
 		spec := Spec{Workload: Put, Watchers: 5, Connections: 1, Pace: time.Minute, Messages: 100}
 		res, err := driveKV(t, f, spec, Options{})
 		if err != nil || res.Messages != 100 || res.Seconds > 1 || len(f.watchers) != 5 || !f.watchers[0].Prefix {

@@ -13,7 +13,7 @@ import (
 // All messages are stored before the first consumer starts, and only confirmed acks count.
 func TestConsumeBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeQueue{fake: fake{respond: after(time.Millisecond)}, took: 10 * time.Millisecond}
+		f := &fakeQueue{respond: after(time.Millisecond), took: 10 * time.Millisecond}
 		res, err := driveQueue(t, f, Spec{Workload: Work, Messages: 4000, Consumers: 4, MaxInFlight: 10}, Options{})
 		if err != nil || res.Messages != 4000 || res.Latency != nil || res.Errors != 0 || res.Missing != 0 {
 			t.Fatalf("%+v, %v", res, err)
@@ -74,7 +74,7 @@ func TestLostOrDuplicateAcksFailTheRun(t *testing.T) {
 // One message is in flight until it is settled, and its latency ends at its handler.
 func TestHandling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fakeQueue{fake: fake{respond: after(time.Millisecond)}, late: 3 * time.Millisecond, took: 7 * time.Millisecond}
+		f := &fakeQueue{respond: after(time.Millisecond), late: 3 * time.Millisecond, took: 7 * time.Millisecond}
 		res, err := driveQueue(t, f, Spec{Workload: Handle, Duration: time.Second, Warmup: 100 * time.Millisecond}, Options{})
 		if err != nil || res.Messages != 100 || res.Missing != 0 || res.Latency.Of != HandlerSent || !near(res.Latency.P50, 3*time.Millisecond) {
 			t.Fatalf("%+v, %v", res, err)

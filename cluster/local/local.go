@@ -181,7 +181,7 @@ func (c *Cluster) startDatabase(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.standby = &standby{database: database{name: Standby, server: second}, primary: c.database}
+	c.standby = &standby{name: Standby, server: second, primary: c.database}
 	c.cfg.PostgresURL = server.FailoverURL(second)
 	return nil
 }

@@ -18,7 +18,7 @@ func TestFailOverAndBack(t *testing.T) {
 	if err := c.FailOver(t.Context()); !errors.Is(err, ErrNoProcess) {
 		t.Errorf("without a standby: %v", err)
 	}
-	c.standby = &standby{database: database{name: Standby, server: postgrestest.NewStandby(t, first)}, primary: c.database}
+	c.standby = &standby{name: Standby, server: postgrestest.NewStandby(t, first), primary: c.database}
 	expect := func(err error, state string) {
 		t.Helper()
 		if p, _ := c.Process(Standby); err != nil || p.State != state {

@@ -102,7 +102,7 @@ func (p *profile) laterPasses(rng *rand.Rand, selected selection, programs []int
 func (p *profile) timedCrashes(rng *rand.Rand, program int) (crashes []fault) {
 	steps := rng.Perm(int(max(p.workTime, p.testTime)/crashStep) + 1)
 	for _, step := range steps[:min(len(steps), maxOccurrences)] {
-		crashes = append(crashes, fault{action: crash, operation: operation{program: program}, at: time.Duration(step) * crashStep})
+		crashes = append(crashes, fault{action: crash, program: program, at: time.Duration(step) * crashStep})
 	}
 	return crashes
 }

@@ -13,7 +13,7 @@ import (
 
 func TestFaultNamesAnOperationByItsLogOrItsAlias(t *testing.T) {
 	t.Parallel()
-	commit := tap.Event{Point: tap.Point{Kind: tap.Commit, Log: "in", Shard: tap.AnyShard}, Alias: "out"}
+	commit := tap.Event{Kind: tap.Commit, Log: "in", Shard: tap.AnyShard, Alias: "out"}
 	for log, want := range map[string]bool{"in": true, "out": true, "other": false} {
 		f, err := parseFault("crash before commit "+log, []string{"app"})
 		if err != nil {

@@ -98,14 +98,14 @@ func TestRenewalsDuringWorkComeFirst(t *testing.T) {
 	p.work.testing = true
 	renew := func(times int) {
 		for range times {
-			p.add(0, tap.Event{Point: tap.Point{After: true, Kind: tap.Put, Log: "locks", Shard: tap.AnyShard}, TTLs: []time.Duration{time.Second}})
-			p.add(0, tap.Event{Point: tap.Point{After: true, Kind: tap.Deliver, Log: "locks"}}) // it watches its lease
+			p.add(0, tap.Event{After: true, Kind: tap.Put, Log: "locks", Shard: tap.AnyShard, TTLs: []time.Duration{time.Second}})
+			p.add(0, tap.Event{After: true, Kind: tap.Deliver, Log: "locks"}) // it watches its lease
 		}
 	}
 	renew(10)
-	p.add(0, tap.Event{Point: tap.Point{After: true, Kind: tap.Deliver, Log: "jobs"}})
+	p.add(0, tap.Event{After: true, Kind: tap.Deliver, Log: "jobs"})
 	renew(3)
-	p.add(0, tap.Event{Point: tap.Point{Kind: tap.Ack, Log: "jobs", Shard: tap.AnyShard}})
+	p.add(0, tap.Event{Kind: tap.Ack, Log: "jobs", Shard: tap.AnyShard})
 	renew(10)
 
 	selected := selection{hasApps: true, actions: []action{pause}, operations: []operationPattern{{kind: tap.Put}}}
@@ -167,10 +167,10 @@ func TestCrashesSpanTheTestAndNeverRepeat(t *testing.T) {
 
 func TestHoldOutlastsOnlyTheTTLsThatItCan(t *testing.T) {
 	p := newProfile()
-	p.add(0, tap.Event{Point: tap.Point{Kind: tap.Put, Log: "locks"}, TTLs: []time.Duration{3 * time.Second, 24 * time.Hour}})
-	p.add(0, tap.Event{Point: tap.Point{Kind: tap.Publish, Log: "calls"}, TTLs: []time.Duration{10 * time.Second}})
+	p.add(0, tap.Event{Kind: tap.Put, Log: "locks", TTLs: []time.Duration{3 * time.Second, 24 * time.Hour}})
+	p.add(0, tap.Event{Kind: tap.Publish, Log: "calls", TTLs: []time.Duration{10 * time.Second}})
 	for log, want := range map[string]time.Duration{"audit": 4 * time.Second, "calls": 11 * time.Second} {
-		if got := p.hold(fault{action: delay, operation: operation{Point: tap.Point{Log: log}}}, false); got != want {
+		if got := p.hold(fault{action: delay, Log: log}, false); got != want {
 			t.Errorf("%s: got %v, want %v", log, got, want)
 		}
 	}

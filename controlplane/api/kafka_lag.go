@@ -31,7 +31,7 @@ func lagByLog(g *control.KafkaGroup) (all []control.ConsumerLag) {
 		if i == 0 || o.Log != rows[i-1].Log {
 			all = append(all, control.ConsumerLag{
 				Log: control.FullName(g.Tenant, g.Namespace, o.Log), Name: g.Name, Kind: control.ConsumerKafka,
-				Measurement: control.Measurement{State: control.UsageCurrent},
+				State: control.UsageCurrent,
 			})
 		}
 		sum := &all[len(all)-1]

@@ -38,7 +38,7 @@ func TestSteps(t *testing.T) {
 		{"abc", "proposed: d stopped copying", pending, func(s *scene) { move(s, "abc").Learner = "d" }},
 		{"abcd", "", awaitAdoption, func(s *scene) {
 			move(s, "abd").Changing = true
-			s.beats["a"].Progress = []brokerapi.Progress{{SetVersion: brokerapi.SetVersion{Generation: 4}, Adopted: true}}
+			s.beats["a"].Progress = []brokerapi.Progress{{Generation: 4, Adopted: true}}
 		}},
 		{"abcd", "proposed: c left the replica set", pending, func(s *scene) { replace(s, "abd") }},
 		{"abc", "", "a is checking its copy", func(s *scene) { move(s, "a") }},

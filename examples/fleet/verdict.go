@@ -34,9 +34,11 @@ type delays struct {
 // judge compares the brokers' responses with the contents of the logs. Sessions maps each powered
 // device to its session key. Those devices must have sent a reading after the given time.
 func judge(acked responses, logs map[string][]item, sessions map[string]string, since time.Time) verdict {
-	v := verdict{readings: len(acked.readings), refusals: acked.refusals, slowest: acked.slowest}
-	v.lostReadings = missing(acked.readings, logs[telemetry])
-	v.lostCommands = missing(acked.commands, logs[commands])
+	v := verdict{
+		readings: len(acked.readings), refusals: acked.refusals, slowest: acked.slowest,
+		lostReadings: missing(acked.readings, logs[telemetry]),
+		lostCommands: missing(acked.commands, logs[commands]),
+	}
 	v.checkOrder(logs[telemetry])
 	v.checkReceipts(logs[commands], sessions)
 	v.checkPresence(logs[registry], sessions)

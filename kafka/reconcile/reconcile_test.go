@@ -64,7 +64,7 @@ func (p *primary) transact(number uint64, decision, completion txn.State) {
 		p.must(store.WriteTransactional(p.Context(), id, groupstore.Fence{}, &txn.Record{Identity: producer, Transaction: t}))
 	}
 	for _, state := range []batch.SlotState{batch.SlotOpen, batch.SlotOpen, t.Op()} {
-		s := groupstore.Slot{Name: id.Group, Change: txn.Change{Identity: producer, Number: number, State: state}}
+		s := groupstore.Slot{Name: id.Group, Identity: producer, Number: number, State: state}
 		p.must(store.Write(p.Context(), group, groupstore.Fence{}, groupstore.Change{Slots: []groupstore.Slot{s}}))
 	}
 	for _, ref := range shards[:2] {

@@ -34,7 +34,7 @@ func brokerWith(n int) caller {
 
 func TestSearchOfManyConnectionsIsBoundedAndResumes(t *testing.T) {
 	broker := brokerWith(30_000)
-	q := api.ConnectionQuery{ConnectionFilter: api.ConnectionFilter{Search: "ACME/app9999"}, Limit: 25}
+	q := api.ConnectionQuery{Search: "ACME/app9999", Limit: 25}
 	first, err := scanConnections(broker, "b1", q)
 	if err != nil || len(first.found) > 0 || first.resume == "" {
 		t.Fatalf("the first scan returned %+v, %v", first, err)

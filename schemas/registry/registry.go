@@ -173,5 +173,5 @@ func (s *Server) locate() (store.Route, error) {
 	case at.Leader == "":
 		return store.Route{}, code.New(code.Unavailable, "%s has no leader", control.SchemasLog)
 	}
-	return store.Route{Term: store.Term{Log: at.Log, Generation: at.Generation}, Leader: at.Leader}, nil
+	return store.Route{Log: at.Log, Generation: at.Generation, Leader: at.Leader}, nil
 }

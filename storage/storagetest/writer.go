@@ -70,7 +70,7 @@ func (w *Writer) Carried(count, size int) batch.Batch {
 	for i := range records {
 		old := w.Offset * uint64(i) / uint64(count)
 		records[i] = batch.Carried{
-			Record: batch.Record{Key: fmt.Append(nil, old), Value: Value(old, size), Timestamp: w.Time}, Offset: old, AppendTime: w.Time - 1,
+			Key: fmt.Append(nil, old), Value: Value(old, size), Timestamp: w.Time, Offset: old, AppendTime: w.Time - 1,
 		}
 	}
 	b, err := batch.BuildCarried(records, batch.None)

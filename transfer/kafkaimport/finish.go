@@ -42,7 +42,7 @@ func (im *Importer) Finish(ctx context.Context, s Selection) (results []Finished
 	}
 	states := map[string]*cutOver{}
 	for _, p := range pairs {
-		states[p.name] = &cutOver{waiting: waiting{giveUp: time.Now().Add(im.cfg.Patience)}}
+		states[p.name] = &cutOver{giveUp: time.Now().Add(im.cfg.Patience)}
 	}
 	for len(states) > 0 {
 		names := slices.Sorted(maps.Keys(states))

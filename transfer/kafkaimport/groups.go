@@ -98,11 +98,11 @@ func (im *Importer) candidates(ctx context.Context, s Selection) ([]candidate, e
 	}
 	byName := map[string]candidate{}
 	for _, g := range inMargay {
-		byName[g.Name] = candidate{Listed: remote.Listed{Name: g.Name}, unlisted: true}
+		byName[g.Name] = candidate{Name: g.Name, unlisted: true}
 	}
 	for _, name := range s.Patterns {
 		if !strings.ContainsAny(name, "*?") {
-			byName[name] = candidate{Listed: remote.Listed{Name: name}, unlisted: true, named: true}
+			byName[name] = candidate{Name: name, unlisted: true, named: true}
 		}
 	}
 	for _, g := range inSource {

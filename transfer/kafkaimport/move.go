@@ -95,7 +95,7 @@ func (v mover) begin(groups []group, giveUp time.Time) (map[string]*move, error)
 		case !named && !g.concerns(v.importing) && !v.hasMoved(g): // it may have begun in the source after the cut-over
 			v.im.warn("", "group %s has offsets only in finished topics, and Margay lacks them; to copy them, name the group in full", g.name)
 		default:
-			moves[g.name] = &move{waiting: waiting{giveUp: giveUp}, clamped: map[remote.Partition]int64{}}
+			moves[g.name] = &move{giveUp: giveUp, clamped: map[remote.Partition]int64{}}
 		}
 	}
 	const remedy = "check the name, that the source's login may describe the group, and that `kafka-import run` copies its topics; " +

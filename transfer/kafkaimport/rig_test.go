@@ -106,7 +106,7 @@ func simulate(t *testing.T, seed uint64, brokers int, test func(*rig), options .
 		}
 		r.fake = got(kfake.NewCluster(append(options, kfake.Ports(19091, 19092), kfake.ListenFn(listen))...))(t)
 		t.Cleanup(r.fake.Close)
-		r.source = newSide(t, remote.Endpoint{Login: kafkalogin.Login{Brokers: r.fake.ListenAddrs()}, Dial: b.Network.Dial})
+		r.source = newSide(t, remote.Endpoint{Brokers: r.fake.ListenAddrs(), Dial: b.Network.Dial})
 		test(r)
 	})
 }

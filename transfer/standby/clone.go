@@ -49,7 +49,7 @@ func clone(ctx context.Context, source, target root) error {
 	if err != nil {
 		return err
 	}
-	cloned := &ledger{header: header{CatalogAsOf: latest.CatalogAsOf, Verified: latest.Verified}, shards: map[control.ShardRef]record{}}
+	cloned := &ledger{CatalogAsOf: latest.CatalogAsOf, Verified: latest.Verified, shards: map[control.ShardRef]record{}}
 	var pending []control.ShardRef
 	for ref := range latest.shards {
 		pending = append(pending, ref)

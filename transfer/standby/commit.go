@@ -75,11 +75,11 @@ func (f *follower) commitAfter(interval time.Duration) {
 func (f *follower) beginCommit() (write func() error) {
 	c := &f.commits
 	c.began = time.Now()
-	c.inFlight = &entry{header: header{
+	c.inFlight = &entry{
 		Time: c.began.UnixMicro(), CatalogAsOf: f.catalogAsOf, Links: map[uint64]int64{}, Running: true, Problem: f.unreachable,
 		Verified: f.verified, Name: cmp.Or(f.Name, f.ledger.Name), Full: len(f.space.starved) > 0,
 		KeepDeleted: f.KeepDeleted.Microseconds(),
-	}}
+	}
 	for id, l := range f.links {
 		c.inFlight.Links[id] = l.asOf
 	}

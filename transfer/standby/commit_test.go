@@ -31,8 +31,8 @@ func TestCommitKeepsEachRangeThatMayBeNeeded(t *testing.T) {
 	f := newFollower(&Dir{root: r, ledger: &ledger{shards: map[control.ShardRef]record{}}}, Options{})
 	f.commits.inFlight = &entry{Shards: []record{{Complete: only(1), Written: new(only(2)), Start: 1}}}
 	f.shards[ref] = &shard{
-		progress: progress{complete: point{files: only(3), start: 3}, waiting: []point{{files: only(4)}}, tiered: true},
-		writer:   shardcopy.NewWriter(r.fsys, r.shard(ref), ref, only(6), bases),
+		complete: point{files: only(3), start: 3}, waiting: []point{{files: only(4)}}, tiered: true,
+		writer: shardcopy.NewWriter(r.fsys, r.shard(ref), ref, only(6), bases),
 	}
 	must(t, f.onCommit(nil))
 

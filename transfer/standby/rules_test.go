@@ -182,8 +182,8 @@ func TestFullStandbyIgnoresTheTrimOfAnotherHistory(t *testing.T) {
 
 func TestLedgerToleratesOnlyATornLastLine(t *testing.T) {
 	r := record{Log: batch.LogID{1}, AsOf: 1, Link: 7}
-	first := entry{header: header{Links: map[uint64]int64{7: 2}}, Shards: []record{r}}.line()
-	second := entry{header: header{Links: map[uint64]int64{7: 3}}}.line()
+	first := entry{Links: map[uint64]int64{7: 2}, Shards: []record{r}}.line()
+	second := entry{Links: map[uint64]int64{7: 3}}.line()
 	for n := range len(second) + 1 {
 		want := int64(2)
 		if n >= len(second)-1 {
@@ -205,7 +205,7 @@ func TestOnlyALateShardsProgressExtendsACatchUp(t *testing.T) {
 	began := time.UnixMicro(100)
 	late, current := control.ShardRef{Shard: 0}, control.ShardRef{Shard: 1}
 	for busy, want := range map[control.ShardRef]error{late: nil, current: code.Unavailable} {
-		l := &ledger{header: header{CatalogAsOf: 200}, shards: map[control.ShardRef]record{late: {AsOf: 50}, current: {AsOf: 200}}}
+		l := &ledger{CatalogAsOf: 200, shards: map[control.ShardRef]record{late: {AsOf: 50}, current: {AsOf: 200}}}
 		f := newFollower(&Dir{root: root{disk.OS(), t.TempDir()}, ledger: l, catalog: &catalog{logs: []control.Log{{Shards: 2}}}}, Options{})
 		must(t, f.listShards(0))
 		f.shards[busy].writer = shardcopy.NewWriter(f.root.fsys, "", busy, shardcopy.Range{Length: 7}, nil)

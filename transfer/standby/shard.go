@@ -52,7 +52,7 @@ func (f *follower) loadShard(r record) (*shard, error) {
 	}
 	s := &shard{
 		ref: r.ref(), writer: shardcopy.NewWriter(f.root.fsys, dir, r.ref(), r.written(), bases),
-		progress: progress{complete: point{files: r.Complete, start: r.Start, trimmedTo: r.TrimmedTo, asOf: r.AsOf}},
+		complete: point{files: r.Complete, start: r.Start, trimmedTo: r.TrimmedTo, asOf: r.AsOf},
 		damaged:  r.Damaged, diverged: r.Diverged, problem: r.Problem,
 	}
 	s.writer.Holds = s.holds

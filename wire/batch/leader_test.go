@@ -238,7 +238,7 @@ func TestHeaderSection(t *testing.T) {
 func TestWalkOverRelocatedRecordsDoesNotAllocatePerRecord(t *testing.T) {
 	var records []batch.Carried
 	for i := range 100 {
-		records = append(records, batch.Carried{Record: batch.Record{Key: []byte("key"), Value: []byte("v"), TTL: time.Hour}, Offset: uint64(i)})
+		records = append(records, batch.Carried{Key: []byte("key"), Value: []byte("v"), TTL: time.Hour, Offset: uint64(i)})
 	}
 	b := relocated(t, batch.None, records...)
 	var m batch.Meta

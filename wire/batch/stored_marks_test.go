@@ -89,7 +89,7 @@ func TestMarksCountOnlyWhereNoOriginIsStated(t *testing.T) {
 }
 
 func TestRelocationReplacesTheMarkOfAnExpiry(t *testing.T) {
-	expiry := batch.Carried{Record: batch.Record{Key: []byte("k"), Delay: batch.DelayExpired}, Expired: true}
+	expiry := batch.Carried{Key: []byte("k"), Delay: batch.DelayExpired, Expired: true}
 	b := relocated(t, batch.None, expiry)
 	if _, is := firstOrigin(t, b); !is || b.Scheduled() {
 		t.Errorf("expiry is %v and scheduled is %v, want an expiry without a delay", is, b.Scheduled())

@@ -35,10 +35,10 @@ func leaderCases(t *testing.T) []vectorCase {
 	return []vectorCase{
 		{name: "stored_expired_origin", about: "keys that a topic's retention has expired", form: "stored", raw: assigned(bytes.Clone(expired), fromKafka)},
 		stored("stored_carried_origins", "carried records of each origin; their delays are no marks", relocated(t, batch.None,
-			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 1},
-			batch.Carried{Record: batch.Record{Key: key, Delay: 3 * time.Microsecond}, Offset: 2, Origin: batch.OriginNative},
-			batch.Carried{Record: batch.Record{Key: key}, Offset: 3, Origin: batch.OriginKafka, Expired: true},
-			batch.Carried{Record: batch.Record{Key: key, Value: key}, Offset: 4, Origin: batch.OriginKafkaRetained})),
+			batch.Carried{Key: key, Value: key, Offset: 1},
+			batch.Carried{Key: key, Delay: 3 * time.Microsecond, Offset: 2, Origin: batch.OriginNative},
+			batch.Carried{Key: key, Offset: 3, Origin: batch.OriginKafka, Expired: true},
+			batch.Carried{Key: key, Value: key, Offset: 4, Origin: batch.OriginKafkaRetained})),
 		stored("stored_carried", "records that were written before; they keep offset, generation and append time",
 			golden(t, "stored_carried")),
 		stored("stored_carried_widest", "the last offset and generation below the batch, and the furthest append times",
@@ -55,12 +55,12 @@ func refusedLeaderCases(t *testing.T) []vectorCase {
 	const meta = batch.HeaderSize
 	old := func() []byte {
 		return assigned(relocatedWithoutOrigin(t, batch.Carried{
-			Record: batch.Record{Key: []byte("k"), Value: []byte("v"), TTL: time.Microsecond}, Offset: 7, Generation: 3, AppendTime: 1,
+			Key: []byte("k"), Value: []byte("v"), TTL: time.Microsecond, Offset: 7, Generation: 3, AppendTime: 1,
 		}), batch.Assigned{Sequence: 5, BaseOffset: 8, Generation: 3})
 	}
 	gone := func() []byte { return assigned(batch.BuildExpired([][]byte{[]byte("k")}, 0), leaderPlace) }
 	stated := func() []byte {
-		return assigned(relocated(t, batch.None, batch.Carried{Record: batch.Record{Key: []byte("k"), Value: []byte("v")}}), leaderPlace)
+		return assigned(relocated(t, batch.None, batch.Carried{Key: []byte("k"), Value: []byte("v")}), leaderPlace)
 	}
 	skip := func() []byte { return assigned(batch.BuildSkip(1), leaderPlace) }
 	var out []vectorCase

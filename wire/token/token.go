@@ -194,19 +194,17 @@ func Sign(key ed25519.PrivateKey, kid string, c Claims) (string, error) {
 		return "", errors.New("sign token: an Ed25519 key and its id are required")
 	}
 	b := body{
-		RegisteredClaims: jwt.RegisteredClaims{
-			Issuer:    c.Issuer,
-			Subject:   c.Subject,
-			Audience:  jwt.ClaimStrings{Audience},
-			ExpiresAt: jwt.NewNumericDate(c.ExpiresAt),
-		},
-		Tenant:  c.Tenant,
-		Grants:  c.Grants,
-		Name:    c.Name,
-		Sources: c.Sources,
-		Created: c.LogCreated,
-		Deleted: c.LogDeleted,
-		Caller:  caller(c.OnBehalfOf),
+		Issuer:    c.Issuer,
+		Subject:   c.Subject,
+		Audience:  jwt.ClaimStrings{Audience},
+		ExpiresAt: jwt.NewNumericDate(c.ExpiresAt),
+		Tenant:    c.Tenant,
+		Grants:    c.Grants,
+		Name:      c.Name,
+		Sources:   c.Sources,
+		Created:   c.LogCreated,
+		Deleted:   c.LogDeleted,
+		Caller:    caller(c.OnBehalfOf),
 	}
 	if !c.IssuedAt.IsZero() {
 		b.IssuedAt = jwt.NewNumericDate(c.IssuedAt)

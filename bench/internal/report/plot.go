@@ -84,7 +84,7 @@ func addRatio(p *plot.Plot, ratio table.Spread, y float64, style draw.GlyphStyle
 		return
 	}
 	p.Add(
-		&plotter.Line{XYs: plotter.XYs{{X: ratio.Min, Y: y}, {X: ratio.Max, Y: y}}, LineStyle: draw.LineStyle{Color: style.Color, Width: 1.5}},
+		&plotter.Line{XYs: plotter.XYs{{X: ratio.Min, Y: y}, {X: ratio.Max, Y: y}}, Color: style.Color, Width: 1.5},
 		&plotter.Scatter{XYs: plotter.XYs{{X: ratio.Median, Y: y}}, GlyphStyle: style},
 	)
 }

@@ -74,11 +74,9 @@ func sample() *Report {
 	}
 	add := func(round int, cell string, v float64, stormy bool) {
 		l.Records = append(l.Records, rounds.Record{
-			Sample: table.Sample{
-				Cell: cell, Round: round, Value: v, Stormy: stormy,
-				Extra: map[string]float64{table.P50: 812.4, table.P99: 2150, table.P999: 4000, table.ServerCPU: 1.234, table.ClientCPU: 0.8},
-			},
-			Raw: json.RawMessage(`{"rate":1}`), Tries: 1,
+			Cell: cell, Round: round, Value: v, Stormy: stormy,
+			Extra: map[string]float64{table.P50: 812.4, table.P99: 2150, table.P999: 4000, table.ServerCPU: 1.234, table.ClientCPU: 0.8},
+			Raw:   json.RawMessage(`{"rate":1}`), Tries: 1,
 		})
 	}
 	for round, v := range []float64{400_000, 420_000, 410_000} {

@@ -16,7 +16,7 @@ func (b Binaries) replicated(mode, dir string, args ...string) launch.Command {
 // unmetered drives a job without a server process to meter, because a cluster has several.
 func unmetered(j Job) Job {
 	return Job{Serve: j.Serve, Drive: func(dir string, s *launch.Server) launch.Command {
-		return j.Drive(dir, &launch.Server{Ready: launch.Ready{Addr: s.Addr}})
+		return j.Drive(dir, &launch.Server{Addr: s.Addr})
 	}}
 }
 

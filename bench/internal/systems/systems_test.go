@@ -12,7 +12,7 @@ import (
 
 func TestCommandsAreReadable(t *testing.T) {
 	b := Binaries("/repo/bin/bench")
-	s := &launch.Server{Ready: launch.Ready{Addr: "nats://127.0.0.1:40179", PID: 4711}}
+	s := &launch.Server{Addr: "nats://127.0.0.1:40179", PID: 4711}
 	for _, j := range []Job{
 		b.Margay(Load{Workload: "pub", Clients: 2, Transport: "quic", Fsync: "always"}), b.Peer("nats", Load{Workload: "pub", Mode: "always", TLS: true}),
 		b.Raw("quic", "-size", "1"), b.Driver("-measure", "process"),

@@ -18,8 +18,10 @@ func TestPagesHoldEachRecordOnceAndBoundTheirKeys(t *testing.T) {
 	e.Tasks = shardloop.NewTasks(&shardloop.Runner{}, nil)
 	e.View.Keys = keyindex.New()
 	for offset := range uint64(records) {
-		r := shard.StoredRecord{Offset: offset}
-		r.Key = make([]byte, expiryKeyBytes/2)
+		r := shard.StoredRecord{
+			Offset: offset,
+			Key:    make([]byte, expiryKeyBytes/2),
+		}
 		e.stored = append(e.stored, r)
 	}
 	var from uint64

@@ -123,7 +123,7 @@ func decode(data []byte) version {
 			return version{}
 		}
 		shard := control.ShardRef{Log: batch.LogID(rest), Shard: le.Uint32(rest[16:])}
-		r := &record{Entry: Entry{Promised: le.Uint64(rest[20:])}}
+		r := &record{Promised: le.Uint64(rest[20:])}
 		v.records[shard] = r // a later entry replaces an earlier one
 		rest = rest[entrySize:]
 		n := int64(le.Uint32(rest))

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"margay.dev/broker/internal/promise"
-	"margay.dev/broker/replica"
 	"margay.dev/internal/brokerapi"
 	"margay.dev/storage"
 	"margay.dev/storage/vfs"
@@ -70,9 +69,9 @@ func TestOneIntactFileIsEnough(t *testing.T) {
 }
 
 func entryAt(generation uint64) promise.Entry {
-	return promise.Entry{Promised: generation, Record: replica.Record{Lost: "damaged", Assignment: brokerapi.Assignment{
+	return promise.Entry{Promised: generation, Lost: "damaged", Assignment: brokerapi.Assignment{
 		Log: shard.Log, Shard: shard.Shard, Leader: "a", Generation: generation, Replication: &brokerapi.Replication{Members: []string{"a", "b"}},
-	}}}
+	}}
 }
 
 func put(s *promise.Store, e promise.Entry) error {

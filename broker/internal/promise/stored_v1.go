@@ -26,7 +26,7 @@ func decodeV1(data []byte) version {
 	v := version{counter: le.Uint64(data[4:]), records: map[control.ShardRef]*record{}}
 	for rest := data[headerSize:end]; len(rest) > 0; rest = rest[entrySize:] {
 		shard := control.ShardRef{Log: batch.LogID(rest), Shard: le.Uint32(rest[16:])}
-		v.records[shard] = &record{Entry: Entry{Promised: le.Uint64(rest[20:])}}
+		v.records[shard] = &record{Promised: le.Uint64(rest[20:])}
 	}
 	return v
 }

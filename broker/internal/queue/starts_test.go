@@ -122,7 +122,7 @@ func TestRefusedCancelDoesNotClaimThatTheJobRuns(t *testing.T) {
 		r.pushJobs(1, 1)
 		r.worker(1).only()
 		_, err := r.shard(1).Do(t.Context(), func(to any) shard.Event {
-			return &shard.GroupCommand{Command: group.Command{ID: [16]byte{9}, Op: group.Cancel, Name: "workers", Offsets: []uint64{0}, To: to}}
+			return &shard.GroupCommand{ID: [16]byte{9}, Op: group.Cancel, Name: "workers", Offsets: []uint64{0}, To: to}
 		})
 		if err == nil || !strings.Contains(err.Error(), "may start it") {
 			t.Errorf("got %v, want a refusal that allows for a job that waits", err)

@@ -126,7 +126,7 @@ func (r *Replica) Done() <-chan struct{} { return r.task.Done() }
 // Result may be called once the last turn has ended.
 func (r *Replica) Result() Result {
 	damaged, failure := r.set.failure()
-	return Result{Leftover: Leftover{Memory: r.log.stored, TruncateTo: r.log.truncateTo}, Failure: failure, Damaged: damaged}
+	return Result{Memory: r.log.stored, TruncateTo: r.log.truncateTo, Failure: failure, Damaged: damaged}
 }
 
 // Inspect returns the log, or nil if it is closed, and the length known to be committed. Only a

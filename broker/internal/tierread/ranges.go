@@ -42,7 +42,7 @@ func (c *Cache) newRange(index *piece, first int, previous *piece) *piece {
 	last = max(last, first+1) // a single batch may be larger
 	return &piece{
 		object: o, kind: rangePiece, tenant: index.tenant, position: from, size: index.entries[last].Position - from, nominal: nominal,
-		content: content{entries: slices.Clone(index.entries[first : last+1])}, // a part would keep the whole index in memory
+		entries: slices.Clone(index.entries[first : last+1]), // a part would keep the whole index in memory
 	}
 }
 

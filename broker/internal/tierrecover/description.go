@@ -66,7 +66,7 @@ func spanOf(v *shard.View) span {
 }
 
 func (d span) extent() extent {
-	e := extent{start: shard.LogStart(d.Start), Lineage: shard.Lineage{End: shard.LogStart(d.End)}}
+	e := extent{start: shard.LogStart(d.Start), End: shard.LogStart(d.End)}
 	for _, g := range d.Openings {
 		e.Openings = append(e.Openings, batch.GenerationStart{Generation: g.Generation, Sequence: g.Sequence, Offset: g.Offset})
 	}

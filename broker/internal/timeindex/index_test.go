@@ -107,7 +107,7 @@ func TestSearchesMatchAScan(t *testing.T) {
 		l.write(1+rng.IntN(20), func(offset int) int64 { return int64(offset/3 + rng.IntN(100)) })
 		if round > 10 && round%3 == 0 { // the start moves into a batch, and one record before it is relocated
 			kept := l.records[q.StartOffset+1]
-			l.add(batch.BuildCarried([]batch.Carried{{Record: batch.Record{Timestamp: kept.Millis * 1000}, Offset: kept.Offset, Generation: 1}}, batch.None))
+			l.add(batch.BuildCarried([]batch.Carried{{Timestamp: kept.Millis * 1000, Offset: kept.Offset, Generation: 1}}, batch.None))
 			relocated = append(relocated, kept)
 			q.StartOffset += 37
 			q.StartSequence = q.StartOffset / perBatch

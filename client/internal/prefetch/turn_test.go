@@ -52,7 +52,7 @@ func newRace(t *testing.T, handlers, shardsEach int, jobTime time.Duration, dist
 	r.Buffer = New(Config{MaxInFlight: 256, Bytes: 16 << 20, Concurrency: handlers}, r)
 	r.SetHandled(true)
 	for _, distance := range distances {
-		k := &racingBroker{testBroker: testBroker{r: r.rig}, race: r, distance: distance, silentAt: r.now.Add(raceLength)}
+		k := &racingBroker{r: r.rig, race: r, distance: distance, silentAt: r.now.Add(raceLength)}
 		ok := wire.Consumed{GroupID: 1, AckWaitUs: uint64(testAckWait.Microseconds())}
 		var ids []uint32
 		for range shardsEach {

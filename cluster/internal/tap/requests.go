@@ -117,7 +117,7 @@ func (r *relay) operation(f frame) (request, bool) {
 		settle  wire.Settle
 	)
 	before := func(kind Kind, log string) (request, bool) {
-		return request{Event: Event{Point: Point{Kind: kind, Log: log, Shard: AnyShard}}}, true
+		return request{Kind: kind, Log: log, Shard: AnyShard}, true
 	}
 	switch {
 	case f.parse(&publish):
@@ -148,7 +148,7 @@ func (t *Tap) writeOperation(p *wire.Publish) (request, bool) {
 		return request{}, false
 	}
 	log := t.log(p.Log)
-	req := request{Event: Event{Point: Point{Kind: Publish, Log: log.name, Shard: AnyShard}}, write: p}
+	req := request{Kind: Publish, Log: log.name, Shard: AnyShard, write: p}
 	if log.cache {
 		req.Kind = Put
 	}

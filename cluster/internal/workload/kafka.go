@@ -240,7 +240,7 @@ func (k *Kafka) ends(ctx context.Context, c *kgo.Client) ([]int64, error) {
 
 func historyRecord(r *kgo.Record) topichistory.Record {
 	return topichistory.Record{
-		Position: topichistory.Position{Partition: r.Partition, Offset: r.Offset},
-		Key:      string(r.Key), Value: strings.TrimRight(string(r.Value), padding),
+		Partition: r.Partition, Offset: r.Offset,
+		Key: string(r.Key), Value: strings.TrimRight(string(r.Value), padding),
 	}
 }

@@ -136,7 +136,7 @@ func (m *shareMember) poll(rng *rand.Rand) {
 			s.op, status = queue.Nack, kgo.AckRelease
 		}
 		claim := m.history.HandOut(queue.Claim{
-			Group: sharedGroup.name, Consumer: m.name, Message: queue.Message{Shard: uint32(r.Partition), Offset: uint64(r.Offset)},
+			Group: sharedGroup.name, Consumer: m.name, Shard: uint32(r.Partition), Offset: uint64(r.Offset),
 			Attempt: uint32(r.DeliveryCount()), Body: string(r.Value), Key: string(r.Key), NotAfter: s.began.UnixMicro(),
 			Requested: r.Context.Value(requestedKey{}).(queue.Moment),
 		})

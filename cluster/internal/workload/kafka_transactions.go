@@ -46,7 +46,7 @@ func (p *pipeline) inputOf(r *kgo.Record) string {
 func StartTransactions(ctx context.Context, cfg Config, brokers []string) (*Transactions, error) {
 	t := &Transactions{clients: newClients(cfg)}
 	topic := func(suffix string) *Kafka { // only to create and read the topic; it starts no clients
-		return &Kafka{clients: &clients{Config: Config{Log: cfg.Log + suffix}, ctx: t.ctx}, brokers: brokers}
+		return &Kafka{clients: &clients{Log: cfg.Log + suffix, ctx: t.ctx}, brokers: brokers}
 	}
 	t.input, t.outputs = topic("-in"), []*Kafka{topic("-out-a"), topic("-out-b")}
 	t.pipelines = []*pipeline{{group: cfg.Log + "-classic", members: 2}, {group: cfg.Log + "-consumer", members: 1, assigned: true}}

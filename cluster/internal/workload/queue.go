@@ -143,7 +143,7 @@ func (q *Queue) push(to *client.Queue, who string, rng *rand.Rand) {
 	body, key := fmt.Sprint("m", n), drawKey(n, rng)
 	id := q.history.Push(queue.Push{Client: who, Body: body, Key: key, NotBefore: began.UnixMicro()})
 	ack, err := to.Push(q.ctx, client.Record{Key: []byte(key), Value: []byte(body)})
-	q.history.Pushed(id, queue.PushAnswer{Outcome: q.ended(began, err), Message: queue.Message{Shard: ack.Shard, Offset: ack.Offset}})
+	q.history.Pushed(id, queue.PushAnswer{Outcome: q.ended(began, err), Shard: ack.Shard, Offset: ack.Offset})
 }
 
 // consume nacks one message in ten and ends the rest. It settles concurrently, so that a shard
@@ -161,7 +161,7 @@ func (q *Queue) consume(consumer *client.Consumer, group, who string, rng *rand.
 		f, began := m.Fence(), q.starting()
 		s := queue.Settlement{Op: queue.Ack, NotBefore: began.UnixMicro()}
 		s.Claim = q.history.HandOut(queue.Claim{
-			Group: group, Consumer: who, Message: queue.Message{Shard: m.Shard, Offset: m.Offset},
+			Group: group, Consumer: who, Shard: m.Shard, Offset: m.Offset,
 			Resets: f.Resets, Generation: f.Generation, HandOut: f.HandOut, Attempt: uint32(m.Attempt),
 			Body: string(m.Value), Key: string(m.Key), NotAfter: began.UnixMicro(),
 		})

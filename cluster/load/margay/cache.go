@@ -49,7 +49,7 @@ func (s *Cache) Putter(ctx context.Context, i int, done load.Done) (load.Putter,
 	if err != nil {
 		return nil, err
 	}
-	p := &putter{results: results{done: done}, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
+	p := &putter{done: done, k: c.Cache(s.name), wait: s.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}

@@ -71,7 +71,7 @@ func (s *System) newPublisher(ctx context.Context, i int, done load.Done) (*publ
 	if err != nil {
 		return nil, err
 	}
-	p := &publisher{results: results{done: done}, p: c.Publisher(s.name), hash: s.hash, wait: s.cfg.OneAtATime}
+	p := &publisher{done: done, p: c.Publisher(s.name), hash: s.hash, wait: s.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}

@@ -68,7 +68,7 @@ func (q *Queue) Pusher(ctx context.Context, i int, done load.Done) (load.Putter,
 	if err != nil {
 		return nil, err
 	}
-	p := &pusher{results: results{done: done}, q: c.Queue(q.name), hash: q.hash, wait: q.cfg.OneAtATime}
+	p := &pusher{done: done, q: c.Queue(q.name), hash: q.hash, wait: q.cfg.OneAtATime}
 	if own {
 		p.c = c
 	}

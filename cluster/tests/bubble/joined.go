@@ -27,10 +27,11 @@ func (b *Bubble) StartJoined(edits ...func(*node.Config)) (entry *Node, nodes ma
 	var seeds []string
 	for i := range 3 {
 		name, host := fmt.Sprint("n", i+1), fmt.Sprint("10.0.0.", i+2)
-		membership := &node.Membership{ControlListen: host + ":7424", Cluster: node.Cluster{
-			Name: name, PeerQUIC: b.peersOverQUIC(), TokenGrace: time.Hour, Dialer: b.Network.Dialer(netip.MustParseAddr(host)),
+		membership := &node.Membership{
+			ControlListen: host + ":7424",
+			Name:          name, PeerQUIC: b.peersOverQUIC(), TokenGrace: time.Hour, Dialer: b.Network.Dialer(netip.MustParseAddr(host)),
 			Boot: func() time.Duration { return time.Since(began) },
-		}}
+		}
 		if i > 0 {
 			membership.Invitation = nodes["n1"].invite()
 		}

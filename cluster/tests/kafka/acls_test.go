@@ -79,7 +79,7 @@ func TestTenantAdministratorCannotClaimASubject(t *testing.T) {
 func testTenantAdministratorCannotClaimASubject(t *testing.T) {
 	s := startNode(t, local.KafkaTLS)
 	admin := s.controlAs(s.acmeKey("boss", "admin")).Tenancy()
-	_, created := admin.Keys("acme").Create(within(t), control.APIKeySpec{Name: "k", KeyLogins: control.KeyLogins{Subject: "CN=a"}})
+	_, created := admin.Keys("acme").Create(within(t), control.APIKeySpec{Name: "k", Subject: "CN=a"})
 	_, updated := admin.UpdateKey(within(t), "acme", "boss", control.KeyUpdate{Subject: new("CN=a")})
 	if !errors.Is(created, code.PermissionDenied) || !errors.Is(updated, code.PermissionDenied) {
 		t.Errorf("create: %v; update: %v", created, updated)

@@ -169,8 +169,10 @@ func (s *loginSite) enroll(way, name string, life time.Duration, grants ...token
 		must(s.tb, err)
 		return s.idToken(name, life)
 	}
-	spec := control.APIKeySpec{Name: name, Roles: []string{name}, ExpiresIn: new(control.Duration(life))}
-	spec.SCRAM = way == bySCRAM256 || way == bySCRAM512
+	spec := control.APIKeySpec{
+		Name: name, Roles: []string{name}, ExpiresIn: new(control.Duration(life)),
+		SCRAM: way == bySCRAM256 || way == bySCRAM512,
+	}
 	if way == byCertificate {
 		spec.Subject = "CN=" + name + ", O=Acme"
 	}

@@ -223,7 +223,7 @@ func (m *javaMember) sendFetches() {
 	}
 	for _, leader := range m.brokersToFetchFrom(slices.Sorted(maps.Keys(assigned))) {
 		if m.sessions[leader] == nil {
-			m.sessions[leader] = &javaSession{rawShare: rawShare{socket: m.connect(leader), member: m.id}}
+			m.sessions[leader] = &javaSession{socket: m.connect(leader), member: m.id}
 		}
 		if m.sessions[leader].pending == nil {
 			m.send(leader, assigned[leader], m.maxRecords)

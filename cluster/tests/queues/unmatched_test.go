@@ -171,7 +171,7 @@ func TestRuleForUnmatchedMessagesIsASettingOfQueues(t *testing.T) {
 				t.Errorf("%s with %s: %v", preset, rule, err)
 			}
 		}
-		queue := control.LogManifest{LogSpec: control.LogSpec{Name: "q", Unmatched: new(control.UnmatchedRefuse)}}
+		queue := control.LogManifest{Name: "q", Unmatched: new(control.UnmatchedRefuse)}
 		namespace := control.NamespaceManifest{Name: "default", Queues: []control.LogManifest{queue}}
 		manifest := control.Manifest{Tenants: []control.TenantManifest{{Name: "default", Namespaces: []control.NamespaceManifest{namespace}}}}
 		_, err := api.Tenancy().Apply(ctx, manifest, "")

@@ -44,7 +44,7 @@ type cacheWorker struct {
 
 func newCacheWorker(l *ledger, n int) *cacheWorker {
 	w := l.w
-	x := &cacheWorker{leaderClient: leaderClient{w: w}, ledger: l, name: fmt.Sprint("group", n), id: w.unique(), acked: map[uint64]bool{}}
+	x := &cacheWorker{w: w, ledger: l, name: fmt.Sprint("group", n), id: w.unique(), acked: map[uint64]bool{}}
 	x.createAt = oneOf(w.rng, 0, w.between(0, w.plan.length), w.plan.length)
 	x.joinAt = oneOf(w.rng, 0, w.between(0, w.plan.length), w.plan.length)
 	x.ordered = w.chance(2)

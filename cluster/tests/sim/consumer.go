@@ -294,10 +294,11 @@ func (c *consumer) extend(m *message) {
 	id := c.ledger.queue.Settle(historyqueue.Settlement{Claim: m.id, Op: historyqueue.Extend, For: span, NotBefore: c.w.wall().Add(-time.Hour).UnixMicro()})
 	cn.toBroker(48, func() {
 		cn.post(func(_ *host.Shard, to any) shard.Event {
-			return &shard.ExtendClaims{To: to, Extension: group.Extension{
+			return &shard.ExtendClaims{
+				To:    to,
 				Group: m.group, Resets: m.resets, Generation: m.membership.gen, For: span.Microseconds(),
 				Tokens: []group.Token{{HandOut: m.deliveryID, Offset: m.offset}},
-			}}
+			}
 		}, func(a shard.Answer) { c.settled(id, from, a) })
 	})
 }

@@ -22,10 +22,10 @@ import (
 // drawImportPlan draws the brokers and faults of the mixed workload, except those that may lose records.
 func drawImportPlan(rng *rand.Rand, cluster bool) plan {
 	p := draw(rng, Options{Cluster: cluster})
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{1}, Name: "import0", Shards: 1, MinAck: control.AckQuorum, ImportSource: "cluster/topic",
 		SegmentBytes: oneOf[int64](rng, 4<<10, 8<<10, 1<<20),
-	}}
+	}
 	l.SetDefaults()
 	l.shard.Log = l.Name
 	if cluster {
@@ -107,8 +107,8 @@ func (w *world) playImport() {
 	l, src := w.ledgers[0], drawSource(w.rng)
 	workers := []*sourceWorker{newSourceWorker(l, src, "all", nil), newSourceWorker(l, src, "some", []byte("0"))}
 	for n := range 2 {
-		w.actors = append(w.actors, &importer{caller: caller{w: w, plan: l.plan}, source: src, name: fmt.Sprint("importer ", n)}, workers[n])
-		w.actors = append(w.actors, &sourceReader{caller: caller{w: w, plan: l.plan}, source: src, ledger: l, name: fmt.Sprint("reader ", n)})
+		w.actors = append(w.actors, &importer{w: w, plan: l.plan, source: src, name: fmt.Sprint("importer ", n)}, workers[n])
+		w.actors = append(w.actors, &sourceReader{w: w, plan: l.plan, source: src, ledger: l, name: fmt.Sprint("reader ", n)})
 	}
 	for _, a := range w.actors {
 		a.start()
@@ -135,7 +135,7 @@ func (w *world) auditImport(src *topic) bool {
 	if l.tip != src.end {
 		w.violate("%s ends at offset %d, and its source at %d", l.plan.Name, l.tip, src.end)
 	}
-	r := &sourceReader{caller: caller{w: w, plan: l.plan}, source: src, ledger: l, name: "audit", starts: []uint64{0, src.end}}
+	r := &sourceReader{w: w, plan: l.plan, source: src, ledger: l, name: "audit", starts: []uint64{0, src.end}}
 	for range 3 {
 		r.starts = append(r.starts, src.drawGap(w.rng)...)
 	}

@@ -38,7 +38,7 @@ type leaderClient struct {
 }
 
 func newSourceWorker(l *ledger, src *topic, name string, key []byte) *sourceWorker {
-	x := &sourceWorker{leaderClient: leaderClient{w: l.w}, ledger: l, source: src, name: name, key: key, delivered: map[uint64]bool{}}
+	x := &sourceWorker{w: l.w, ledger: l, source: src, name: name, key: key, delivered: map[uint64]bool{}}
 	if l.w.chance(2) {
 		x.from = oneOf(l.w.rng, src.drawGap(l.w.rng)...)
 	}

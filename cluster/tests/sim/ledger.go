@@ -48,7 +48,7 @@ func newLedger(w *world, l *logPlan) *ledger {
 	x.cache.Skew, x.queue.Skew = w.plan.clockTolerance(), w.plan.clockTolerance()
 	x.ticks.pushes = map[uint64]historyqueue.PushID{}
 	if l.calls {
-		x.awaiter = &awaiter{caller: caller{w: w, plan: l}, ledger: x}
+		x.awaiter = &awaiter{w: w, plan: l, ledger: x}
 	}
 	x.declare()
 	return x

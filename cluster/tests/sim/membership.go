@@ -147,7 +147,7 @@ func (x *membership) Take(_ *host.Shard, h *group.Hand) {
 	all := make([]*message, 0, len(h.Items))
 	for _, it := range h.Items {
 		id := x.c.ledger.queue.HandOut(historyqueue.Claim{
-			Group: x.c.group.name, Consumer: x.name, Message: historyqueue.Message{Offset: it.Offset}, Resets: h.Resets, Generation: x.gen,
+			Group: x.c.group.name, Consumer: x.name, Offset: it.Offset, Resets: h.Resets, Generation: x.gen,
 			HandOut: it.HandOut, Attempt: it.Attempt, Prefetched: it.Prefetched,
 			NotBefore: w.wallAtLeast(span{l.began, w.now}), NotAfter: w.wallAtMost(span{to: w.now}),
 		})

@@ -34,7 +34,7 @@ type pendingCommand struct {
 }
 
 func newOperator(w *world, l *logPlan) *operator {
-	s := &operator{caller: caller{w: w, plan: l}, ledger: w.ledgerOf(host.Ref{Log: l.ID}), paused: map[string]bool{}}
+	s := &operator{w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), paused: map[string]bool{}}
 	for i := range l.groups {
 		g := &l.groups[i]
 		settings := g.settings

@@ -112,7 +112,7 @@ const (
 )
 
 func newWillClient(w *world, l *logPlan, n int) *willClient {
-	s := &willClient{caller: caller{w: w, plan: l}, name: fmt.Sprintf("last-will client of %s %d", l.Name, n), id: w.rng.Uint64() | 1}
+	s := &willClient{w: w, plan: l, name: fmt.Sprintf("last-will client of %s %d", l.Name, n), id: w.rng.Uint64() | 1}
 	key, value := []byte(s.name), fmt.Appendf(nil, "%016x", w.unique())
 	b := batch.NewBuilder(batch.Limits{})
 	_ = b.Add(batch.Record{Key: key, Value: value, Timestamp: w.wall().UnixMicro()})

@@ -247,7 +247,7 @@ func (p *plan) has(kind string) bool {
 func oneOf[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))] }
 
 func drawLog(rng *rand.Rand, i int) logPlan {
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{byte(i + 1)}, Name: fmt.Sprintf("log%d", i), Shards: 1,
 		Fsync:        oneOf(rng, control.FsyncAlways, control.FsyncAlways, control.FsyncAlways, control.FsyncInterval, control.FsyncNever),
 		Storage:      oneOf(rng, control.StorageDisk, control.StorageDisk, control.StorageDisk, control.StorageDisk, control.StorageDisk, control.StorageMemory),
@@ -255,7 +255,7 @@ func drawLog(rng *rand.Rand, i int) logPlan {
 		OnFull:       oneOf(rng, control.OnFullRefuse, control.OnFullDropOldest),
 		SegmentBytes: oneOf[int64](rng, 4<<10, 4<<10, 8<<10, 1<<20),
 		DedupWindow:  time.Hour,
-	}}
+	}
 	l.SetDefaults()
 	if l.Fsync == control.FsyncInterval {
 		l.FsyncInterval = time.Duration(1+rng.IntN(300)) * time.Millisecond
@@ -288,11 +288,11 @@ func (l *logPlan) keepNewest() {
 
 // drawCache draws a log whose clients read and write by key.
 func drawCache(rng *rand.Rand, i int) logPlan {
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{byte(i + 1)}, Name: fmt.Sprintf("cache%d", i), Shards: 1, Preset: control.PresetCache,
 		MinAck: oneOf(rng, control.AckNone, control.AckQuorum), SegmentBytes: oneOf[int64](rng, 4<<10, 4<<10, 8<<10),
 		DedupWindow: time.Hour,
-	}}
+	}
 	l.SetDefaults()
 	l.shard = history.Shard{Log: l.Name}
 	l.cachers, l.changes = 2+rng.IntN(4), rng.IntN(4) == 0

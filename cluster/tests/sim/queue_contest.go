@@ -107,7 +107,7 @@ func (c *contest) addGroup() {
 		kind := competitorKind{
 			name: fmt.Sprintf("worker %d of %s", i, g.name), groups: groups, slot: len(c.workers),
 			handlers: oneOf(w.rng, 1, 1, 2, 4), jobTime: oneOf(w.rng, 0, time.Millisecond, 20*time.Millisecond),
-			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), readerKind: readerKind{bytes: 1 << 20},
+			linger: oneOf(w.rng, 0, time.Millisecond, 5*time.Millisecond), bytes: 1 << 20,
 		}
 		kind.credit = kind.handlers + oneOf(w.rng, 0, 2, 16)
 		if c.sharded() {

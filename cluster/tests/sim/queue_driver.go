@@ -33,10 +33,10 @@ func drawQueuePlan(rng *rand.Rand, cluster bool) plan {
 		flush:   time.Duration(50+rng.IntN(5000)) * time.Microsecond,
 		aimed:   rng.IntN(3) == 0,
 	}
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{1}, Name: "queue0", Shards: 1, Preset: control.PresetQueue, MinAck: control.AckQuorum,
 		SegmentBytes: oneOf[int64](rng, 4<<10, 4<<10, 8<<10),
-	}}
+	}
 	l.SetDefaults()
 	l.shard.Log = l.Name
 	if cluster {

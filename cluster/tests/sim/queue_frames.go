@@ -99,10 +99,11 @@ func (h *heldJob) sharesFrameWith(previous *heldJob, slice bool) bool {
 
 func (s *competitorSession) encodeFrame(jobs []*heldJob, slice bool) (*jobFrame, error) {
 	first := jobs[0]
-	f := &jobFrame{jobs: jobs, Messages: wire.Messages{
+	f := &jobFrame{
+		jobs:  jobs,
 		Shard: s.d.shardID, Generation: s.generation, Resets: first.resets + s.pretence.resets, HandOut: first.HandOut, Slice: slice,
 		Offer: first.offered, Prefetched: first.Prefetched, OnDemand: first.OnDemand, Throttled: first.throttled,
-	}}
+	}
 	var indexes []int
 	for i, h := range jobs {
 		indexes = append(indexes, int(h.Offset-first.Offset))

@@ -30,11 +30,11 @@ func (g *groupPlan) selects(key string) bool {
 
 // drawQueue draws a log that is read through groups.
 func drawQueue(rng *rand.Rand, i int) logPlan {
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{byte(i + 1)}, Name: fmt.Sprintf("queue%d", i), Shards: 1, Preset: control.PresetQueue,
 		MinAck: oneOf(rng, control.AckNone, control.AckQuorum), SegmentBytes: oneOf[int64](rng, 4<<10, 4<<10, 8<<10, 64<<10),
 		DedupWindow: time.Hour,
-	}}
+	}
 	if rng.IntN(4) == 0 {
 		l.Keep = control.KeepAll
 	}
@@ -246,7 +246,7 @@ func (l *ledger) auditGroup(g *groupPlan, x *groupState) {
 		a.Open = append(a.Open, historyqueue.Message{Offset: o})
 	}
 	for _, d := range x.dead {
-		a.Dead = append(a.Dead, historyqueue.DeadLetter{Message: historyqueue.Message{Offset: d.Offset}, Attempts: d.Attempts, Reason: historyqueue.Reason(d.Reason)})
+		a.Dead = append(a.Dead, historyqueue.DeadLetter{Offset: d.Offset, Attempts: d.Attempts, Reason: historyqueue.Reason(d.Reason)})
 	}
 	l.queue.Audit(a)
 }

@@ -15,9 +15,9 @@ import (
 
 // drawRecreated draws the log that is deleted and created again. Only visitors use it.
 func drawRecreated(rng *rand.Rand, i int, copies []int) logPlan {
-	l := logPlan{Log: control.Log{
+	l := logPlan{
 		ID: batch.LogID{byte(i + 1)}, Name: "recreated", Shards: 1, Replicas: oneOf(rng, copies...), MinAck: control.AckQuorum,
-	}}
+	}
 	l.SetDefaults()
 	l.shard.Log, l.visited = "deleted", true
 	return l

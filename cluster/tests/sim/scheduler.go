@@ -37,7 +37,7 @@ type scheduler struct {
 }
 
 func newScheduler(w *world, l *logPlan, n int) *scheduler {
-	s := &scheduler{caller: caller{w: w, plan: l}, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprint("schedule", n), op: shard.ScheduleCreate}
+	s := &scheduler{w: w, plan: l, ledger: w.ledgerOf(host.Ref{Log: l.ID}), name: fmt.Sprint("schedule", n), op: shard.ScheduleCreate}
 	s.apart = oneOf(w.rng, 100*time.Millisecond, 250*time.Millisecond, 700*time.Millisecond, time.Second)
 	if s.apart == time.Second {
 		s.settings.Cron = "* * * * * *"
@@ -160,7 +160,7 @@ func (l *ledger) noteTicks(b batch.Batch) {
 			l.w.ticks++
 			l.noTTL[b.BaseOffset()] = true
 			l.queue.Pushed(l.tickPush(&r, b.BaseOffset()), historyqueue.PushAnswer{
-				Outcome: history.Acked, Message: historyqueue.Message{Offset: b.BaseOffset()}, AppendTime: b.AppendTime(),
+				Outcome: history.Acked, Offset: b.BaseOffset(), AppendTime: b.AppendTime(),
 			})
 		case r.Delay > 0 || r.TTL > 0:
 			l.ticks.Add(x)

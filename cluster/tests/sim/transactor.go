@@ -40,7 +40,7 @@ func (w *world) hasTransactors(l *logPlan) bool {
 }
 
 func newTransactor(w *world, l *logPlan, n int) *transactor {
-	return &transactor{caller: caller{w: w, plan: l}, name: fmt.Sprintf("transactor of %s %d", l.Name, n), producer: w.rng.Uint64() | 1}
+	return &transactor{w: w, plan: l, name: fmt.Sprintf("transactor of %s %d", l.Name, n), producer: w.rng.Uint64() | 1}
 }
 
 func (t *transactor) String() string { return t.name }

@@ -118,7 +118,7 @@ func testDeadLettersOverREST(t *testing.T) {
 	s.refused(code.BadRequest, discard(control.DeadLetterSelection{IDs: []string{ids[0], "x"}}))
 	s.changeGroup(discard(control.DeadLetterSelection{IDs: ids[5:15]}), func(g control.GroupDocument) bool { return g.Dead == dead-10 })
 	s.changeGroup(func() error {
-		return errOf(groups.Redrive(ctx, "workers", control.Redrive{DeadLetterSelection: control.DeadLetterSelection{All: true}}))
+		return errOf(groups.Redrive(ctx, "workers", control.Redrive{All: true}))
 	}, func(g control.GroupDocument) bool { return g.Totals.Redriven == dead-10 })
 }
 

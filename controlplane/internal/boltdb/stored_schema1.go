@@ -81,7 +81,7 @@ func readSchema1(from *bolt.Tx) ([]store.Row, error) {
 				return nil
 			}),
 			each("nodes", 1, 0, func(k, v []byte) error {
-				to.PutNode(store.Node{Node: brokerapi.Node{ID: string(k), Address: string(v)}})
+				to.PutNode(store.Node{ID: string(k), Address: string(v)})
 				return nil
 			}),
 			each("api_keys", 1, 1, unchanged(store.KindAPIKey)),

@@ -208,7 +208,7 @@ func (c *Coordinator) fleetForShards(shards []control.ShardRef) fleet {
 	if c.local == nil {
 		return c.fleet()
 	}
-	r := report{Report: brokerapi.Report{Measures: true, Status: &control.Status{}}, received: time.Now()}
+	r := report{Measures: true, Status: &control.Status{}, received: time.Now()}
 	if c.LocalUnwell != nil {
 		r.Status.Shards.Unwell = c.LocalUnwell(shards)
 	}

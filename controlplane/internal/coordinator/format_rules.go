@@ -39,7 +39,7 @@ func limitOf(name string, r control.FormatRange) formatLimit {
 	if r.Held {
 		reason = fmt.Sprintf("has max_format set to %d", r.Max)
 	}
-	return formatLimit{FormatHolder: control.FormatHolder{Name: name, Reason: reason}, max: r.Max, held: r.Held}
+	return formatLimit{Name: name, Reason: reason, max: r.Max, held: r.Held}
 }
 
 // formatView is the input of the rules.
@@ -52,7 +52,7 @@ type formatView struct {
 // absentLimit is the limit of a process that is not heard from. It could not record a version, and may be about
 // to return to another release.
 func (v formatView) absentLimit(name, reason string) formatLimit {
-	return formatLimit{FormatHolder: control.FormatHolder{Name: name, Reason: reason}, max: v.st.Format, absent: true}
+	return formatLimit{Name: name, Reason: reason, max: v.st.Format, absent: true}
 }
 
 func (v formatView) brokerLimit(n store.Node) formatLimit {

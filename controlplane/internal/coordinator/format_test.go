@@ -216,7 +216,7 @@ func TestProcessFromBeforeAMigrationIsRefused(t *testing.T) {
 		r.must(err)
 		r.must(s.Transact(r.ctx, func(tx *store.Tx) error {
 			tx.RaiseFormat(6, 0)
-			tx.PutNode(store.Node{Node: brokerapi.Node{ID: "b1", Incarnation: paused.incarnation}, Formats: earlier})
+			tx.PutNode(store.Node{ID: "b1", Incarnation: paused.incarnation, Formats: earlier})
 			return nil
 		}))
 		saved, err := s.Snapshot(r.ctx)

@@ -30,7 +30,7 @@ func TestInstanceIsDownOnlyIfNoBrokerHearsFromIt(t *testing.T) {
 		"all brokers have started":  {never(time.Second), never(time.Second), control.InstanceUnknown},
 	} {
 		reportOf := func(in brokerapi.Instance) report {
-			return report{received: now, Report: brokerapi.Report{Instances: []brokerapi.Instance{in}}}
+			return report{received: now, Instances: []brokerapi.Instance{in}}
 		}
 		got := instanceStatuses(fleet{"b1": reportOf(c.b1), "b2": reportOf(c.b2)}, now)
 		if len(got) != 1 || got[0].State != c.want {

@@ -9,7 +9,6 @@ import (
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/store"
-	"margay.dev/internal/brokerapi"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -38,7 +37,7 @@ func TestInstanceThatHasJustStartedPlacesNoLogOnADownBroker(t *testing.T) {
 			created <- err
 		}()
 		for range 6 {
-			r.receive(report{Report: brokerapi.Report{Heartbeat: brokerapi.Heartbeat{Node: "b1", Incarnation: r.nodes["b1"].incarnation}}, received: time.Now()})
+			r.receive(report{Node: "b1", Incarnation: r.nodes["b1"].incarnation, received: time.Now()})
 			time.Sleep(time.Second)
 		}
 		r.must(<-created)

@@ -41,7 +41,7 @@ func (c *Coordinator) ReportStandby(ctx context.Context, name string, r control.
 	var heard heardReport
 	err := c.store.Transact(ctx, func(tx *store.Tx) error {
 		record, known := tx.Standbys.Of("")[name]
-		heard = heardReport{Standby: store.Standby{StandbyReport: r, ReportedAt: tx.Now()}, rowVersion: record.Version}
+		heard = heardReport{StandbyReport: r, ReportedAt: tx.Now(), rowVersion: record.Version}
 		switch {
 		case !known && len(tx.Standbys.Of("")) >= maxStandbys:
 			return code.New(code.TooMany, "there can be at most %d standbys: run `margay standby forget`", maxStandbys).WithClass(code.ClassFatal)

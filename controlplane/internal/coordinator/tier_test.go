@@ -13,7 +13,7 @@ import (
 
 func TestBrokersMustNameOneStore(t *testing.T) {
 	with := func(url string) report {
-		return report{Report: brokerapi.Report{Tier: &brokerapi.TierReport{Store: url}}}
+		return report{Tier: &brokerapi.TierReport{Store: url}}
 	}
 	for want, second := range map[string]report{
 		"<nil>": with("s3://a"), "is s3://a on b1, and s3://b on b2": with("s3://b"), "not set on b2:": {},
@@ -26,7 +26,7 @@ func TestBrokersMustNameOneStore(t *testing.T) {
 
 func TestStatusNamesBrokersWithDifferentStores(t *testing.T) {
 	with := func(url string) report {
-		return report{Report: brokerapi.Report{Status: &control.Status{Tier: &control.StatusTier{Store: url}}}}
+		return report{Status: &control.Status{Tier: &control.StatusTier{Store: url}}}
 	}
 	live := fleet{"b1": with("s3://a"), "b2": with("s3://a"), "b3": {}}
 	if checks := storeCheck(live); len(checks) > 0 {

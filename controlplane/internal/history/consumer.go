@@ -101,10 +101,12 @@ func kafkaReadings(groups []control.KafkaGroup) map[string][]Reading {
 			continue
 		}
 		for _, o := range slices.Concat(g.Offsets, g.Unassigned) {
-			r := Reading{Shard: o.Shard, uncommitted: o.Uncommitted, unmeasured: o.Latest == nil}
-			r.Name = g.Name
-			r.Kind = control.ConsumerKafka
-			r.Active = o.Member != ""
+			r := Reading{
+				Shard: o.Shard, uncommitted: o.Uncommitted, unmeasured: o.Latest == nil,
+				Name:   g.Name,
+				Kind:   control.ConsumerKafka,
+				Active: o.Member != "",
+			}
 			if o.Offset != nil && o.Lag != nil {
 				r.Done = uint64(*o.Offset - o.SkippedOffsets) // passing a skip is no work
 				r.Lag = *o.Lag

@@ -90,7 +90,7 @@ func fill(t *testing.T, s *store.Store, version, next control.Format) {
 		tx.RaiseFormat(version, next)
 		members := []string{"b1", "b2", "b3"}
 		for _, id := range members {
-			tx.PutNode(store.Node{Node: brokerapi.Node{ID: id, Incarnation: brokerapi.Incarnation{Disk: "disk-" + id, Starts: 1, StartID: "run-" + id}}})
+			tx.PutNode(store.Node{ID: id, Incarnation: brokerapi.Incarnation{Disk: "disk-" + id, Starts: 1, StartID: "run-" + id}})
 		}
 		l := control.Log{ID: batch.LogID{1}, Name: "orders", Shards: 1, Replicas: 3}
 		l.SetDefaults()
@@ -148,7 +148,7 @@ func TestInstancesThatStartTogetherMigrateOnce(t *testing.T) {
 		must(0, Run(t.Context(), second, "lab"))
 		// A broker that has registered since must not be superseded by the first.
 		must(0, second.Transact(t.Context(), func(tx *store.Tx) error {
-			tx.PutNode(store.Node{Node: brokerapi.Node{ID: "b1", Incarnation: brokerapi.Incarnation{StartID: "new"}}})
+			tx.PutNode(store.Node{ID: "b1", Incarnation: brokerapi.Incarnation{StartID: "new"}})
 			return nil
 		}))
 		return true, nil

@@ -19,7 +19,7 @@ func decisionOf(i int, states [3]State, lists [3][]string) decision {
 		if j == i || !slices.Contains(lists[i], name) {
 			continue
 		}
-		r := reply{Peer: Peer{Name: name}, greeting: greeting{Name: name, State: states[j], Names: lists[j]}}
+		r := reply{Name: name, greeting: greeting{Name: name, State: states[j], Names: lists[j]}}
 		if states[j] == unreachable {
 			r.greeting, r.err = greeting{}, errors.New("no response")
 		}
@@ -64,7 +64,7 @@ func TestDifferentListsHaveNoFounder(t *testing.T) {
 
 func TestEmptyNodeAtAnotherPeersAddressProvesNothing(t *testing.T) {
 	fromB := greeting{Name: "b", State: stateEmpty, Names: abc}
-	replies := []reply{{Peer: Peer{Name: "b"}, greeting: fromB}, {Peer: Peer{Name: "c"}, greeting: fromB}}
+	replies := []reply{{Name: "b", greeting: fromB}, {Name: "c", greeting: fromB}}
 	if decide(greeting{Name: "a", State: stateEmpty, Names: abc}, false, replies).founds() {
 		t.Error("a founds a cluster without a response from c")
 	}
@@ -72,7 +72,7 @@ func TestEmptyNodeAtAnotherPeersAddressProvesNothing(t *testing.T) {
 
 func TestNodeThatIsUnlistedOrForbiddenDoesNotFound(t *testing.T) {
 	list := []string{"b"}
-	replies := []reply{{Peer: Peer{Name: "b"}, greeting: greeting{Name: "b", State: stateEmpty, Names: list}}}
+	replies := []reply{{Name: "b", greeting: greeting{Name: "b", State: stateEmpty, Names: list}}}
 	if decide(greeting{Name: "a", State: stateSingle, Names: list}, false, replies).founds() {
 		t.Error("an unlisted node founds a cluster")
 	}

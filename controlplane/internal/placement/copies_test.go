@@ -17,10 +17,11 @@ func (m *model) create(log batch.LogID, shards, replicas int) {
 		nodes = append(nodes, Node{ID: b.ID, Rack: b.Rack, Leads: b.leads, Copies: b.copies})
 	}
 	for shard, set := range Place(nodes, log, shards, replicas) {
-		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: brokerapi.Assignment{
-			Log: log, Shard: uint32(shard), Leader: set[0],
+		m.Shards = append(m.Shards, Shard{
+			Replicas: replicas,
+			Log:      log, Shard: uint32(shard), Leader: set[0],
 			Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
-		}})
+		})
 	}
 }
 

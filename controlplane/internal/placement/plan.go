@@ -254,7 +254,7 @@ func (p *planner) lookup(ids []string) []*broker {
 	set := make([]*broker, len(ids))
 	for i, id := range ids {
 		if set[i] = p.byID[id]; set[i] == nil {
-			set[i] = &broker{Broker: Broker{ID: id}, removed: true, volume: &volume{}}
+			set[i] = &broker{ID: id, removed: true, volume: &volume{}}
 		}
 	}
 	return set

@@ -34,9 +34,10 @@ func newModel(seed uint64, brokers, racks, shards, replicas int) *model {
 	}
 	log := batch.LogID{byte(seed)}
 	for i, set := range Place(nodes, log, shards, replicas) {
-		m.Shards = append(m.Shards, Shard{Replicas: replicas, Assignment: brokerapi.Assignment{
-			Log: log, Shard: uint32(i), Leader: set[0], Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
-		}})
+		m.Shards = append(m.Shards, Shard{
+			Replicas: replicas,
+			Log:      log, Shard: uint32(i), Leader: set[0], Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
+		})
 	}
 	return m
 }

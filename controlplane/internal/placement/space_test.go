@@ -42,9 +42,10 @@ func (c *scene) add(members string, bytes int64) *Shard {
 	for _, id := range set {
 		c.at(id).Free -= bytes
 	}
-	c.Shards = append(c.Shards, Shard{Replicas: len(set), Bytes: bytes, Assignment: brokerapi.Assignment{
+	c.Shards = append(c.Shards, Shard{
+		Replicas: len(set), Bytes: bytes,
 		Log: batch.LogID{byte(len(c.Shards))}, Leader: set[0], Replication: &brokerapi.Replication{Members: set},
-	}})
+	})
 	return &c.Shards[len(c.Shards)-1]
 }
 

@@ -18,9 +18,10 @@ func TestEachLogStaysSpreadAfterRollingRestart(t *testing.T) {
 		for i := range logs {
 			log := batch.LogID{byte(seed), byte(i)}
 			for shard, set := range Place(nodes, log, shards, 3) {
-				m.Shards = append(m.Shards, Shard{Replicas: 3, Assignment: brokerapi.Assignment{
-					Log: log, Shard: uint32(shard), Leader: set[0], Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
-				}})
+				m.Shards = append(m.Shards, Shard{
+					Replicas: 3,
+					Log:      log, Shard: uint32(shard), Leader: set[0], Replication: &brokerapi.Replication{Members: slices.Sorted(slices.Values(set))},
+				})
 			}
 		}
 		for _, restarted := range nodes {

@@ -81,7 +81,7 @@ func TestAbandonedCommitStaysInvisibleUntilReplicated(t *testing.T) {
 func TestHangingHostIsNotAwaitedByEachRequest(t *testing.T) {
 	t.Parallel()
 	silent := must(net.Listen("tcp", "127.0.0.1:0"))
-	db := &DB{connector: connector{source: Source{URL: fmt.Sprintf("postgres://u@%s/db?connect_timeout=1", silent.Addr())}}}
+	db := &DB{source: Source{URL: fmt.Sprintf("postgres://u@%s/db?connect_timeout=1", silent.Addr())}}
 	if err := db.Writable(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal(err)
 	}

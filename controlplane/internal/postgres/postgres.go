@@ -47,7 +47,7 @@ func Open(ctx context.Context, source Source) (*DB, error) {
 	if err := source.Check(); err != nil {
 		return nil, err
 	}
-	db := &DB{connector: connector{source: source}}
+	db := &DB{source: source}
 	err := db.with(ctx, forStore, func(conn *connection) error {
 		return conn.within(ctx, bulkTimeout, func(ctx context.Context) error { return migrate(ctx, conn, source.Cluster) })
 	})

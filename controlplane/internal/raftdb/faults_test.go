@@ -155,7 +155,7 @@ func TestReplicationWaitsForAnAbsentMember(t *testing.T) {
 	leader, others := l.split()
 	away, db := others[0], leader.db.Load()
 	away.stop()
-	req := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: db.raft.CurrentTerm(), PrevLogEntry: 1 << 40}
+	req := &raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax, Term: db.raft.CurrentTerm(), PrevLogEntry: 1 << 40}
 	sent := make(chan error, 1)
 	go func() {
 		sent <- db.transport.AppendEntries(raft.ServerID(away.self.ID), away.self.raftAddress(), req, &raft.AppendEntriesResponse{})

@@ -208,9 +208,9 @@ func TestOnlyListedKeysAndIntroducedMembersConnect(t *testing.T) {
 	l.refuses(a, b)
 	in, err := trust.Introduce(trust.Peer{ID: b.self.ID, Key: b.peer.Key}, sponsor, sponsorKey.Signer(), nil)
 	l.must(err)
-	b.db.Load().gate.stored.Store(&membershipAt{version: 1, membership: membership{roll: trust.Roll{
+	b.db.Load().gate.stored.Store(&membershipAt{version: 1, roll: trust.Roll{
 		Members: map[string]trust.Member{b.self.ID: {Introduction: in}},
-	}}})
+	}})
 	for _, pair := range [][2]*host{{a, b}, {b, a}} {
 		conn, err := pair[0].db.Load().streams.Dial(pair[1].self.raftAddress(), time.Minute)
 		l.must(err)

@@ -15,7 +15,7 @@ func parseSeats(text string) (seats []seat) {
 	for word := range strings.FieldsSeq(text) {
 		has := func(flags string) bool { return strings.ContainsAny(word[1:], flags) }
 		seats = append(seats, seat{
-			Member: Member{ID: word[:1], Draining: has("d")}, leader: has("L"), voter: has("Lv"),
+			ID: word[:1], Draining: has("d"), leader: has("L"), voter: has("Lv"),
 			added: !has("n"), wanted: !has("x"), fit: !has("uU"), absent: has("U"),
 		})
 	}

@@ -19,11 +19,11 @@ import (
 // Since returns what changed after a version, at a cost proportional to the result. If the version
 // is zero, in the future or older than the journal, it returns the whole catalog.
 func (st *State) Since(after uint64) brokerapi.Change {
-	c := brokerapi.Change{Snapshot: brokerapi.Snapshot{
+	c := brokerapi.Change{
 		Version: st.Head.Version, Cluster: st.Meta.Cluster, Issuer: catalog.Issuer(st.Meta.Cluster), Nodes: st.NodeList(),
 		Transactions: st.Transactions, Format: st.Format, NextFormat: st.NextFormat, RestoredVersion: st.Meta.RestoredVersion,
 		ReadOnly: st.ReadOnly(),
-	}}
+	}
 	for i, n := range c.Nodes {
 		c.Nodes[i].Key = st.Member(n.ID).Key
 	}

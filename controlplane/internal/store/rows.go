@@ -150,8 +150,9 @@ func DecodeLog(b []byte) (Log, error) {
 
 func (r *logRow) log() Log {
 	us := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
-	return Log{Holders: r.Holders, Log: control.Log{
-		ID: r.ID, Tenant: r.Tenant, Namespace: r.Namespace, Name: r.Name, Preset: r.Preset,
+	return Log{
+		Holders: r.Holders,
+		ID:      r.ID, Tenant: r.Tenant, Namespace: r.Namespace, Name: r.Name, Preset: r.Preset,
 		Shards: r.Shards, FirstShards: r.FirstShards, NextShards: r.NextShards,
 		Replicas: r.Replicas, Ack: r.Ack, MinAck: r.MinAck,
 		Fsync: r.Fsync, FsyncInterval: us(r.FsyncIntervalUS), Storage: r.Storage,
@@ -164,7 +165,7 @@ func (r *logRow) log() Log {
 		Tiered: r.Tiered, LocalMaxAge: us(r.LocalMaxAgeUS), LocalMaxBytes: r.LocalMaxBytes,
 		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy, Forked: r.Forked,
 		Unmatched: r.Unmatched, ImportSource: r.ImportSource, SkipTo: r.SkipTo,
-	}}
+	}
 }
 
 // Shard is a shard in the catalog.
@@ -221,9 +222,10 @@ type shardRow struct {
 }
 
 func (r *shardRow) shard() Shard {
-	return Shard{Version: r.Version, LedSince: r.Version, lostBy: r.LostBy, Assignment: brokerapi.Assignment{
+	return Shard{
+		Version: r.Version, LedSince: r.Version, lostBy: r.LostBy,
 		Log: r.Log, Shard: r.Shard, Leader: r.Leader, Generation: r.Generation, Replication: r.Replication, Single: r.Single,
-	}}
+	}
 }
 
 // Node is a broker in the catalog.
@@ -262,9 +264,7 @@ func newNodeRow(n Node) nodeRow {
 func (r *nodeRow) node() Node {
 	return Node{
 		Registered: r.Registered, Former: r.Former, Draining: r.Draining, Removed: r.Removed, Formats: r.Formats,
-		Node: brokerapi.Node{
-			ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
-			PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
-		},
+		ID: r.ID, Address: r.Address, KafkaAddress: r.KafkaAddress,
+		PeerAddress: r.PeerAddress, Rack: r.Rack, Incarnation: r.Incarnation,
 	}
 }

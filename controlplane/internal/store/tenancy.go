@@ -92,7 +92,7 @@ func (st *State) initTenancy() {
 }
 
 func newScope(name string, created time.Time) Record[control.ScopeSpec] {
-	return Record[control.ScopeSpec]{Spec: control.ScopeSpec{Name: name}, Revision: control.Revision{CreatedAt: created, Version: 1}}
+	return Record[control.ScopeSpec]{Spec: control.ScopeSpec{Name: name}, CreatedAt: created, Version: 1}
 }
 
 func (st *State) dropRow(kind, key string, d *delta) {
@@ -173,7 +173,7 @@ func (tx *Tx) Revoke(ids ...string) {
 			continue
 		}
 		// The head's time never decreases, so a clock that is behind cannot make this the oldest.
-		r := Record[revocation]{Revision: control.Revision{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}}
+		r := Record[revocation]{CreatedAt: time.UnixMicro(tx.next.Time).UTC()}
 		r.Spec.Permanent = strings.HasPrefix(id, memberPrefix)
 		if k, ok := tx.apiKeys[strings.TrimPrefix(id, "key/")]; ok {
 			r.Spec.Permanent = k.Tenant == control.DefaultTenant && k.Name == AdminKeyName

@@ -112,7 +112,7 @@ func (c Keys) show(k catalog.APIKey) control.APIKey {
 		Name: k.Name, ID: k.ID, Grants: grants, Roles: k.Roles, ExpiresAt: k.ExpiresAt,
 		KeyLogins:  showLogins(k.Logins),
 		LastUsedAt: c.service.backlog.lastUse(&k),
-		Revision:   control.Revision{CreatedAt: k.CreatedAt, Version: max(k.Version, 1)},
+		CreatedAt:  k.CreatedAt, Version: max(k.Version, 1),
 	}
 }
 

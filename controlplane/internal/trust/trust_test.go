@@ -18,7 +18,7 @@ type node struct {
 
 func admit(t *testing.T, id string, by *node) *node {
 	key, err := identity.NewMemberKey()
-	n := &node{Peer: trust.Peer{ID: id, Key: key.Public()}, key: key}
+	n := &node{ID: id, Key: key.Public(), key: key}
 	if err == nil && by != nil {
 		n.in, err = trust.Introduce(n.Peer, by.Peer, by.key.Signer(), by.in)
 	}

@@ -32,12 +32,10 @@ func TestMembershipOfFormat3IsRead(t *testing.T) {
 	want := group.Membership{Generation: 5, ProtocolType: "consumer", OfConsumers: true, Consumers: []group.Consumer{
 		{
 			ID: "m", ClientID: "c", Host: "h", SessionTimeout: session, Names: []string{"t"},
-			ConsumerDetails: group.ConsumerDetails{
-				InstanceID: "i0", RebalanceTimeout: time.Second, Regex: "m.*", Matched: []string{"matched"}, Epoch: 4, JoinEpoch: 2,
-			},
-			Held: []group.HeldTopic{{Topic: "t", History: group.History{Era: 9}, Partitions: []int32{0, 1}, Revoking: []int32{1}}},
+			InstanceID: "i0", RebalanceTimeout: time.Second, Regex: "m.*", Matched: []string{"matched"}, Epoch: 4, JoinEpoch: 2,
+			Held: []group.HeldTopic{{Topic: "t", Era: 9, Partitions: []int32{0, 1}, Revoking: []int32{1}}},
 		},
-		{ID: "malformed", ConsumerDetails: group.ConsumerDetails{Status: Fenced}},
+		{ID: "malformed", Status: Fenced},
 	}}
 	if got := FromFormat3(stored); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

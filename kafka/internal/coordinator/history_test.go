@@ -27,7 +27,7 @@ func (r *rig) setTopic(log byte, generation uint64) {
 	r.cache.change(func() {
 		clear(r.topics)
 		if log != 0 {
-			r.topics["t"] = consumergroup.Topic{History: group.History{Log: batch.LogID{log}, Era: group.Era(generation)}, Partitions: 2}
+			r.topics["t"] = consumergroup.Topic{Log: batch.LogID{log}, Era: group.Era(generation), Partitions: 2}
 		}
 	})
 }

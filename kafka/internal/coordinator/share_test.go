@@ -17,7 +17,7 @@ import (
 
 // shareBeat sends a heartbeat of the member "m". Without topics, it leaves them unchanged.
 func (r *rig) shareBeat(epoch int32, topics ...string) (sharegroup.Result, int16) {
-	beat := sharegroup.Heartbeat{Epoch: epoch, ShareMember: group.ShareMember{ID: "m", SessionTimeout: session, Topics: topics}}
+	beat := sharegroup.Heartbeat{Epoch: epoch, ID: "m", SessionTimeout: session, Topics: topics}
 	result, refusal := ChangeShare(r.t.Context(), r.Shard, readers, func(g *sharegroup.Group) (sharegroup.Result, *errcode.Error) {
 		return g.Heartbeat(time.Now(), beat)
 	})
@@ -39,7 +39,7 @@ func startAtEarliest(g *sharegroup.Group) *errcode.Error {
 func (r *rig) recordTopic(partitions int) {
 	r.t.Helper()
 	r.code("record", r.changeShare(readers, func(g *sharegroup.Group) *errcode.Error {
-		return g.Record(group.ShareTopic{Name: "t", History: group.History{Log: batch.LogID{1}}, Partitions: partitions})
+		return g.Record(group.ShareTopic{Name: "t", Log: batch.LogID{1}, Partitions: partitions})
 	}), errcode.None)
 }
 

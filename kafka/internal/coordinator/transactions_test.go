@@ -19,13 +19,13 @@ import (
 func TestPendingOffsetsThatReplaceOthersAreBoundedAtTheTenantsLimit(t *testing.T) {
 	withRig(t, func(r *rig) {
 		change := func(producer int64, state batch.SlotState) {
-			c := txn.Change{Identity: txn.Identity{Producer: producer}, Number: 1, State: state}
+			c := txn.Change{Producer: producer, Number: 1, State: state}
 			code := r.ChangeSlot(r.t.Context(), readers, "id", c)
 			r.code("change the slot", code, errcode.None)
 		}
 		send := func(producer int64, metadata int) int16 {
 			offsets := Offsets{first: {Topic: "t", Offset: 2, Metadata: strings.Repeat("x", metadata)}}
-			return r.CommitInTransaction(r.t.Context(), readers, txn.Request{Identity: txn.Identity{Producer: producer}}, outside, offsets)
+			return r.CommitInTransaction(r.t.Context(), readers, txn.Request{Producer: producer}, outside, offsets)
 		}
 		r.code("commit", r.commit(outside, 1), errcode.None)
 		for producer := range int64(3) {

@@ -274,7 +274,7 @@ func (r *partitionReader) appendHole(out *batches, asMarker bool) {
 // readBatch appends the first batch or slice of rest, if it fits.
 func (r *partitionReader) readBatch(out *batches, fits func(int) bool) (fit bool, err error) {
 	const perRecord = 16 // more than Kafka's encoding adds to a record without headers
-	job := conversion{format: format{codec: r.codecs.Plain, level: r.codecs.Level, appendTime: r.appendTimestamps}, from: r.next}
+	job := conversion{codec: r.codecs.Plain, level: r.codecs.Level, appendTime: r.appendTimestamps, from: r.next}
 	var stored int
 	var generation, end uint64
 	var silent bool        // the subscription omits the silent records that would need a slice

@@ -55,7 +55,7 @@ func protocols(topic string, names ...string) (all []Protocol) {
 }
 
 func newClient(instance string) *client {
-	return &client{Identity: Identity{InstanceID: instance}, protocols: protocols("t", "range")}
+	return &client{InstanceID: instance, protocols: protocols("t", "range")}
 }
 
 func (r *rig) request(c *client) JoinRequest {

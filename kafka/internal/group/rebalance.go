@@ -52,7 +52,7 @@ type JoinResult struct {
 
 // RefusedJoin returns the response to a join that fails with code.
 func RefusedJoin(code int16, id string) JoinResult {
-	return JoinResult{Code: code, MemberID: id, Membership: Membership{Generation: -1}}
+	return JoinResult{Code: code, MemberID: id, Generation: -1}
 }
 
 // Join adds a member, or lets one take part in the next generation.
@@ -285,7 +285,7 @@ func (g *Group) joined(m *member) JoinResult {
 	if m.ID == g.leader {
 		return JoinResult{MemberID: m.ID, Membership: g.Current()}
 	}
-	return JoinResult{MemberID: m.ID, Membership: Membership{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}}
+	return JoinResult{MemberID: m.ID, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
 }
 
 // SyncRequest asks for a member's assignment. The protocol's type and name may be empty.

@@ -65,7 +65,7 @@ func (h *Handler) SyncGroup(ctx context.Context, r *kmsg.SyncGroupRequest) kmsg.
 		return out
 	}
 	request := group.SyncRequest{
-		Identity:     group.Identity{ID: r.MemberID, InstanceID: protocol.OrEmpty(r.InstanceID), Generation: r.Generation},
+		ID: r.MemberID, InstanceID: protocol.OrEmpty(r.InstanceID), Generation: r.Generation,
 		ProtocolType: protocol.OrEmpty(r.ProtocolType), Protocol: protocol.OrEmpty(r.Protocol), Assignments: map[string][]byte{},
 	}
 	for _, a := range r.GroupAssignment {

@@ -19,7 +19,7 @@ func (twoBrokers) Unreachable() []string { return []string{"b2"} }
 
 func TestUnreachableBrokerStaysListedUntilItIsAbsent(t *testing.T) {
 	known := catalog.New(brokerapi.Node{ID: "b1", KafkaAddress: "b1:9092"}, twoBrokers{})
-	known.Follow(&brokerapi.Change{Snapshot: brokerapi.Snapshot{Nodes: []brokerapi.Node{{ID: "b2", KafkaAddress: "b2:9092"}}}})
+	known.Follow(&brokerapi.Change{Nodes: []brokerapi.Node{{ID: "b2", KafkaAddress: "b2:9092"}}})
 	for name, c := range map[string]struct {
 		absent func() []string
 		want   int

@@ -78,9 +78,10 @@ func (g coordinated) heartbeat(ctx context.Context, beat sharegroup.Heartbeat) (
 
 // heartbeatOf converts and checks a request.
 func (h *Handler) heartbeatOf(r *kmsg.ShareGroupHeartbeatRequest) (sharegroup.Heartbeat, *errcode.Error) {
-	beat := sharegroup.Heartbeat{Epoch: r.MemberEpoch, ShareMember: group.ShareMember{
-		ID: r.MemberID, ClientID: h.user.ClientID, Host: h.user.Host, Rack: protocol.OrEmpty(r.RackID), SessionTimeout: h.SessionTimeout,
-	}}
+	beat := sharegroup.Heartbeat{
+		Epoch: r.MemberEpoch,
+		ID:    r.MemberID, ClientID: h.user.ClientID, Host: h.user.Host, Rack: protocol.OrEmpty(r.RackID), SessionTimeout: h.SessionTimeout,
+	}
 	switch {
 	case !group.ValidName(beat.ID), len(beat.Rack) > group.MaxName, !utf8.ValidString(beat.Rack):
 		return beat, errcode.New(errcode.InvalidRequest, "a member's id and rack must be at most %d bytes of UTF-8, and the id is required", group.MaxName)

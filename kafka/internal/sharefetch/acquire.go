@@ -135,7 +135,7 @@ func decode(a *arrival) ([]batch.Record, error) {
 // add appends the first records of a delivery.
 func (s *selection) add(a *arrival, decoded []batch.Record, size int) {
 	c := sharesession.Claim{
-		Origin:  sharesession.Origin{Lane: a.lane.id, Generation: a.Generation, Resets: a.Resets},
+		Lane: a.lane.id, Generation: a.Generation, Resets: a.Resets,
 		Expires: time.Now().Add(a.lane.AckWait),
 	}
 	s.claims = slices.Grow(s.claims, len(decoded))

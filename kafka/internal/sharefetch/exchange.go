@@ -78,8 +78,8 @@ func newAcknowledgeExchange(r *kmsg.ShareAcknowledgeRequest) *exchange {
 
 func newExchange(group, member *string, epoch int32, renews bool) *exchange {
 	return &exchange{
-		Request: sharesession.Request{Group: protocol.OrEmpty(group), Member: protocol.OrEmpty(member), Epoch: epoch},
-		renews:  renews, byName: map[sharesession.Partition]*part{},
+		Group: protocol.OrEmpty(group), Member: protocol.OrEmpty(member), Epoch: epoch,
+		renews: renews, byName: map[sharesession.Partition]*part{},
 	}
 }
 

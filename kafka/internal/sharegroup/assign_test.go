@@ -38,7 +38,7 @@ func newAssigning(t *testing.T, leaders map[string][]string) *assigning {
 
 func (a *assigning) beat(id string, epoch int32, topics ...string) {
 	a.t.Helper()
-	h := Heartbeat{Epoch: epoch, ShareMember: group.ShareMember{ID: id, Topics: topics, SessionTimeout: time.Minute}}
+	h := Heartbeat{Epoch: epoch, ID: id, Topics: topics, SessionTimeout: time.Minute}
 	if _, refusal := a.Heartbeat(a.now, h); refusal != nil {
 		a.t.Fatal(refusal)
 	}

@@ -26,7 +26,7 @@ func codeOf(e *errcode.Error) int16 {
 }
 
 func claim(offset, handOut uint64) Claim {
-	return Claim{Origin: Origin{Lane: 1}, Offset: offset, HandOut: handOut, Attempt: 1, Expires: start.Add(30 * time.Second)}
+	return Claim{Lane: 1, Offset: offset, HandOut: handOut, Attempt: 1, Expires: start.Add(30 * time.Second)}
 }
 
 // holding returns a session with claims on the offsets, which were delivered in this order.

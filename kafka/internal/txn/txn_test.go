@@ -144,7 +144,7 @@ func TestParticipantsAndWaitingRequestsAreBounded(t *testing.T) {
 
 func TestHandoverIgnoresTheMembersOwnOffsetsAndOtherPartitions(t *testing.T) {
 	g := LoadGroupSlots[int, int](now, nil)
-	open := Change{Identity: Identity{Producer: 5}, Number: 1}
+	open := Change{Producer: 5, Number: 1}
 	g.Change(now, "id", open)
 	g.Add(5, "a", map[int]int{0: 10, 1: 11})
 	is := func(want int) func(int, int) bool { return func(p, _ int) bool { return p == want } }
@@ -174,7 +174,7 @@ func TestOffsetThatWasSentLaterWinsInAnyOrderOfOutcomes(t *testing.T) {
 	} {
 		g := LoadGroupSlots[int, int](now, nil)
 		for _, producer := range []int64{1, 2} {
-			g.Change(now, "id", Change{Identity: Identity{Producer: producer}, Number: 1})
+			g.Change(now, "id", Change{Producer: producer, Number: 1})
 		}
 		g.Add(1, "a", map[int]int{0: 10, 1: 11, 2: 12})
 		g.Add(2, "a", map[int]int{0: 20, 1: 21})

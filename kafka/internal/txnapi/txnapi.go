@@ -80,7 +80,7 @@ func (h *Handler) reportProducer(refusal *errcode.Error) {
 }
 
 func (h *Handler) transactionRequest(producer int64, epoch int16) txn.Request {
-	return txn.Request{Identity: txn.Identity{Producer: producer, Epoch: epoch}, Connection: h.User.Connection}
+	return txn.Request{Producer: producer, Epoch: epoch, Connection: h.User.Connection}
 }
 
 // initTransactional serves InitProducerId for a transactional id.

@@ -61,7 +61,7 @@ func agentWithLogs(t *testing.T, n int) (a *Agent, path string) {
 func addLogs(a *Agent, n int) {
 	base := a.catalog.position()
 	head := brokerapi.Head{Version: base.Version + 1}
-	change := &brokerapi.Change{Snapshot: brokerapi.Snapshot{Cluster: "lab", Version: head.Version}, Full: base.Version == 0}
+	change := &brokerapi.Change{Cluster: "lab", Version: head.Version, Full: base.Version == 0}
 	for range n {
 		id := batch.NewLogID()
 		change.Logs = append(change.Logs, control.Log{ID: id, Name: id.String(), Shards: 1})

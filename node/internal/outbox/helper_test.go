@@ -166,7 +166,7 @@ func describe(e control.AuditEntry) string {
 // trim returns the part for one shard of a trim by acme/ann.
 func trim(log string, shard uint32, before int) audit.Command {
 	return audit.Command{
-		Caller: audit.Caller{Actor: "acme/ann", Address: "10.0.0.7"}, Action: audit.Trim, Resource: audit.Resource{Tenant: "acme", Path: log},
+		Actor: "acme/ann", Address: "10.0.0.7", Action: audit.Trim, Tenant: "acme", Path: log,
 		HasShard: true, Shard: shard, Detail: fmt.Sprint("before=", before),
 	}
 }

@@ -188,13 +188,13 @@ func (c *checker) overtakes(l *line, y, x *ending) bool {
 func (c *checker) callHistoryOf(p *push, g Group) *callHistory {
 	h := &callHistory{push: p, group: g, line: c.lines[lineKey{p.Call.Group, p.Message}]}
 	if p.TTL != 0 {
-		h.add(ending{result: result{state: CallExpired}, notBefore: h.stored() + p.TTL.Microseconds()})
+		h.add(ending{state: CallExpired, notBefore: h.stored() + p.TTL.Microseconds()})
 	}
 	if g.Loses {
-		h.add(ending{result: result{state: CallLost}})
+		h.add(ending{state: CallLost})
 	}
 	if g.MaxAttempts > 0 && !g.Exact { // the last delivery may not have arrived
-		h.add(ending{result: result{state: CallFailed}})
+		h.add(ending{state: CallFailed})
 	}
 	for i := range c.commands {
 		h.addCommand(&c.commands[i])
@@ -205,7 +205,7 @@ func (c *checker) callHistoryOf(p *push, g Group) *callHistory {
 	for _, x := range h.line.claims {
 		last := g.MaxAttempts > 0 && x.Attempt >= g.MaxAttempts
 		if last { // its claim may expire, or its consumer die
-			h.add(ending{result: result{state: CallFailed}, claim: x, began: x.moment, notBefore: x.NotBefore})
+			h.add(ending{state: CallFailed, claim: x, began: x.moment, notBefore: x.NotBefore})
 		}
 		for _, s := range x.settles {
 			h.addSettlement(x, s, last)
@@ -227,7 +227,7 @@ func (h *callHistory) addCommand(o *command) {
 	if o.Order != Cancel && o.Order != Restart || o.denied() || tooEarly || !o.covers(h.Call.Group, h.Message) {
 		return
 	}
-	e := ending{result: result{state: CallCancelled}, began: o.began}
+	e := ending{state: CallCancelled, began: o.began}
 	if o.Order == Cancel && o.whole() {
 		e.confirmed = o.ended
 	}

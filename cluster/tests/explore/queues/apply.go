@@ -377,9 +377,7 @@ func (w *World) extend(h *delivery, x group.Settlement, t group.Token) error {
 		w.noteExtended(h)
 	}
 	return w.step(&shard.ExtendClaims{
-		Extension: group.Extension{
-			Group: x.Group, Resets: x.Resets, Generation: x.Generation, For: w.extension(), Tokens: []group.Token{t},
-		},
+		Group: x.Group, Resets: x.Resets, Generation: x.Generation, For: w.extension(), Tokens: []group.Token{t},
 		To: w.addRequest(req),
 	}, permits{})
 }

@@ -111,15 +111,15 @@ func PlaneShell(t *testing.T, p *Plane) Shell {
 func measuredLogs(name string) []control.LogSummary {
 	return slices.DeleteFunc([]control.LogSummary{
 		{Log: "default/default/emails", Preset: control.PresetQueue, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsageUnknown, Reason: "shard 0 is unavailable"},
+			State: control.UsageUnknown, Reason: "shard 0 is unavailable",
 		}},
 		{Log: "default/default/orders", Preset: control.PresetStream, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsageCurrent}, Bytes: new(int64(3 << 20)), Records: new(int64(70)),
+			State: control.UsageCurrent, Bytes: new(int64(3 << 20)), Records: new(int64(70)),
 			Rates: &control.LogRates{RecordsIn: 2.5, BytesIn: 2048},
 		}},
 		{Log: "default/default/sessions", Preset: control.PresetCache, Usage: &control.LogUsage{
-			Measurement: control.Measurement{State: control.UsagePartial, Reason: "shard 1 is opening"},
-			Bytes:       new(int64(100)), Records: new(int64(9)), Keys: new(int64(4)),
+			State: control.UsagePartial, Reason: "shard 1 is opening",
+			Bytes: new(int64(100)), Records: new(int64(9)), Keys: new(int64(4)),
 		}},
 	}, func(l control.LogSummary) bool { return name != "" && l.Log != name })
 }

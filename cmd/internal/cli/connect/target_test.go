@@ -82,7 +82,7 @@ func TestTarget(t *testing.T) {
 }
 
 func TestFullName(t *testing.T) {
-	tgt := &Target{Context: control.Context{Tenant: "acme", Namespace: "shop"}}
+	tgt := &Target{Tenant: "acme", Namespace: "shop"}
 	for in, want := range map[string][3]string{
 		"orders": {"acme", "shop", "orders"}, "n/orders": {"acme", "n", "orders"}, "t/n/orders": {"t", "n", "orders"},
 	} {

@@ -46,7 +46,7 @@ func (k *kafkaImport) source() (remote.Endpoint, error) {
 	if err != nil {
 		return remote.Endpoint{}, exit.Misuse("the source's address: %w", err)
 	}
-	return remote.Endpoint{Login: kafkalogin.Login{Brokers: brokers}}, nil
+	return remote.Endpoint{Brokers: brokers}, nil
 }
 
 func (k *kafkaImport) loadLogin(flag, path, brokers string) (remote.Endpoint, error) {

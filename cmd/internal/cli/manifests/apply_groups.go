@@ -135,7 +135,7 @@ func checkMaxRunning(l manifest.PlacedLog, stored []control.GroupDocument, g man
 
 // diffGroup compares a group with the stored ones. Without a difference, the result has no action.
 func diffGroup(l manifest.PlacedLog, stored []control.GroupDocument, g manifest.Group) groupChange {
-	x := groupChange{DiffEntry: control.DiffEntry{Kind: "group", Name: l.FullName() + "/" + g.Name}, log: l, group: g}
+	x := groupChange{Kind: "group", Name: l.FullName() + "/" + g.Name, log: l, group: g}
 	want := g.Effective()
 	x.group.DeleteAfter, x.group.Throttle = want.DeleteAfter, want.Throttle
 	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })

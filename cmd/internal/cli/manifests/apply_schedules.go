@@ -92,7 +92,7 @@ func (a *app) diffSchedules(ctx context.Context, t *connect.Target, f manifest.F
 // diffSchedule compares a schedule with the stored ones, which are sorted. Without a difference, the
 // result has no action.
 func (a *app) diffSchedule(queue string, stored []manifest.Schedule, s *manifest.Schedule) (scheduleChange, error) {
-	x := scheduleChange{DiffEntry: control.DiffEntry{Kind: "schedule", Name: queue + "/" + s.Name}, queue: queue, schedule: s.Name}
+	x := scheduleChange{Kind: "schedule", Name: queue + "/" + s.Name, queue: queue, schedule: s.Name}
 	x.config, _ = s.Config() // checked when the file was read
 	at, exists := slices.BinarySearchFunc(stored, s.Name, func(have manifest.Schedule, name string) int { return cmp.Compare(have.Name, name) })
 	want := manifest.ScheduleOf(s.Name, &x.config)

@@ -62,7 +62,7 @@ func (f *standbyFlags) metricsTLS() (*tls.Config, error) {
 }
 
 func (a *app) standbyCommand() *cobra.Command {
-	f := standbyFlags{Options: standby.Options{KeepDeleted: standby.DefaultKeepDeleted}}
+	f := standbyFlags{KeepDeleted: standby.DefaultKeepDeleted}
 	cmd := &cobra.Command{
 		Use:   "standby",
 		Short: "Keep a copy of a node or cluster current at a second site",

@@ -32,7 +32,7 @@ func (r *rig) proposal(subject, text string, references ...schemas.Reference) *P
 	r.t.Helper()
 	hash, err := r.HashOf(sha256.Sum256([]byte(text)), references)
 	r.want(err, 0)
-	return &Proposal{Subject: subject, Schema: Schema{ID: NoID, Hash: hash, Format: schemas.Avro, Text: text, References: references}}
+	return &Proposal{Subject: subject, ID: NoID, Hash: hash, Format: schemas.Avro, Text: text, References: references}
 }
 
 func (r *rig) try(p *Proposal) (*Version, error) {

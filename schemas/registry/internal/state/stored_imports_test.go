@@ -18,7 +18,7 @@ func TestStoredTextWithoutTheImportedMarkKeepsItsID(t *testing.T) {
 		r.want(r.store([]Entry{{Schema: schema}, {Version: &Version{Subject: "s", Number: i + 1, ID: id}}}, nil), 0)
 	}
 	for text, want := range map[string]struct{ known, elsewhere int32 }{"a": {2, 1}, "b": {2, 1}, "c": {3, 3}, "d": {4, 4}, "e": {4, 1}} {
-		p := &Proposal{Subject: "s", Schema: Schema{ID: NoID, Hash: hash, Format: schemas.Avro, Text: text}}
+		p := &Proposal{Subject: "s", ID: NoID, Hash: hash, Format: schemas.Avro, Text: text}
 		found, err := r.Find("s", &p.Schema, Live)
 		r.want(err, 0)
 		if registered := r.Registered(p); found.ID != want.known || registered != found {

@@ -137,7 +137,7 @@ func register(st *state.State, subject, text string) (*state.Version, []state.En
 	var fingerprint [32]byte
 	copy(fingerprint[:], text)
 	hash, _ := st.HashOf(fingerprint, nil)
-	p := &state.Proposal{Subject: subject, Schema: state.Schema{ID: state.NoID, Hash: hash, Format: schemas.Avro, Text: text}}
+	p := &state.Proposal{Subject: subject, ID: state.NoID, Hash: hash, Format: schemas.Avro, Text: text}
 	return st.Register(p, func(schemas.Level, []*state.Version) error { return nil })
 }
 
