@@ -115,3 +115,14 @@ test("the preview of a reset counts no skipped offsets", () => {
   assert.deepEqual(resetEffect(at(1000, 997), at(0)), { skipped: 0, repeated: 3 });
   assert.deepEqual(resetEffect([], at(skip, skip)), { skipped: 0, repeated: 0 });
 });
+
+test("the preview of a reset counts no deleted records", () => {
+  // The partition stores offsets 63 to 69, and the group has committed 40.
+  const at = (offset: number, lag: number, latest = 70) => [
+    { log: "t", topic: "t", shard: 0, offset, latest, lag },
+  ];
+  assert.deepEqual(resetEffect(at(40, 7), at(70, 0)), { skipped: 7, repeated: 0 });
+  assert.deepEqual(resetEffect(at(40, 7), at(63, 7)), { skipped: 0, repeated: 0 });
+  // Two records arrive between the two requests of the preview.
+  assert.deepEqual(resetEffect(at(68, 2), at(63, 9, 72)), { skipped: 0, repeated: 5 });
+});

@@ -10,13 +10,18 @@ export const idOf = (o: KafkaOffset) => `${o.log}/${o.shard}`;
 const recordsBefore = (o?: KafkaOffset) =>
   o?.offset === undefined ? undefined : o.offset - (o.skipped_offsets ?? 0);
 
+/** The group's position among the stored records. It is comparable only within one partition. */
+const firstUnread = (o?: KafkaOffset) =>
+  o?.latest === undefined || o.lag === undefined ? undefined : o.latest - o.lag;
+
 /** Returns how many records a reset moves a partition forwards. Without a commit, all are unread. */
 function moveOf(before: KafkaOffset | undefined, after: KafkaOffset) {
   const [from, to] = [recordsBefore(before), recordsBefore(after)];
   if (to === undefined) return 0;
-  return from === undefined
-    ? Math.max((before?.uncommitted ?? 0) - (after.lag ?? 0), 0)
-    : to - from;
+  if (from === undefined) return Math.max((before?.uncommitted ?? 0) - (after.lag ?? 0), 0);
+  // A commit can be older than the oldest record. The lag omits the deleted records in between.
+  const [readFrom, readTo] = [firstUnread(before), firstUnread(after)];
+  return readFrom === undefined || readTo === undefined ? to - from : readTo - readFrom;
 }
 
 /** Counts the records that a reset of a Kafka group skips, and those that it repeats. */
