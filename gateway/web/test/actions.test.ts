@@ -230,7 +230,21 @@ test("warns that a Kafka reset skips the records of a partition without a commit
   await ui.button("Reset offsets").click();
   await ui.choose("Move to", "The end");
   await ui.submit();
+  await ui.see("Records that arrive before you confirm will be skipped too");
   await ui.confirm("will skip 500 unread records");
+});
+
+test("warns that a seek to the end also skips messages that arrive after the review", async () => {
+  await createQueue("growing");
+  await margay.run("push growing counted");
+  await open("growing", "groups");
+  await ui.button("Seek").click();
+  await ui.choose("Move to", "The end");
+  await ui.submit();
+  await ui.see("1 waiting message will count as settled");
+  await margay.run("push growing late");
+  await ui.confirm("Messages that arrive before you confirm will be skipped too");
+  assert.equal((await group("growing")).ready, 0);
 });
 
 test("finds a dead letter by the reason that the table shows", async () => {

@@ -59,7 +59,10 @@ function seekWarnings(group: Group, to: Position, queue: boolean): Review["warni
     case "earliest":
       return [`All stored messages ${repeated}`];
     case "latest":
-      return [`${isLagExact(group) ? "" : "Up to "}${waiting} ${skipped}`];
+      return [
+        `${isLagExact(group) ? "" : "Up to "}${waiting} ${skipped}`,
+        "Messages that arrive before you confirm will be skipped too.",
+      ];
     case "time":
       return [`Earlier messages, of ${waiting}, ${skipped}`, `Later messages ${repeated}`];
     case "offset": {

@@ -60,6 +60,7 @@ function ResetOffsets({ path, group }: Props) {
       warnings: [
         before.members.length > 0 && stillRunning(before),
         skipped > 0 && `The group will skip ${plural(skipped, "unread record")}.`,
+        to.kind === "latest" && "Records that arrive before you confirm will be skipped too.",
         repeated > 0 && `The group will read ${plural(repeated, "record")} again.`,
       ],
       confirm: "Reset offsets",
