@@ -158,6 +158,11 @@ test("shows the moves of a drain", async () => {
   await ui.act("Drain");
   await ui.rows("Moves").getByText("drain", { exact: true }).first().waitFor();
   await ui.audit("moves");
+  // The last column has "Cancel move", and a phone shows no scroll bar that would hint at it.
+  await ui.page.setViewportSize({ width: 375, height: 860 });
+  await ui.rows("Moves").locator(".folded").first().waitFor();
+  const scroller = ui.page.locator('section[aria-label="Moves"] .scroller');
+  assert.equal(await scroller.evaluate((s) => s.scrollWidth - s.clientWidth), 0);
   await ui.act("Cancel drain");
   ui.expectClean();
 });

@@ -38,15 +38,27 @@ export function Moves() {
           </Empty>
         }
         columns={[
-          { title: "Log", cell: (m) => <LogName name={m.log} /> },
+          {
+            title: "Log",
+            kind: "fill",
+            cell: (m) => (
+              <div class="clip">
+                <LogName name={m.log} />
+              </div>
+            ),
+          },
           { title: "Shard", cell: (m) => m.shard },
-          { title: "State", cell: (m) => <Badge state={m.state} /> },
-          { title: "Reason", cell: (m) => m.reason },
-          { title: "From", cell: (m) => m.from.join(", ") },
-          { title: "To", cell: (m) => m.to?.join(", ") ?? absent },
+          { title: "State", folds: true, cell: (m) => <Badge state={m.state} /> },
+          { title: "Reason", folds: true, cell: (m) => m.reason },
+          {
+            title: "Replicas",
+            folds: true,
+            cell: (m) => `${m.from.join(", ")} → ${m.to?.join(", ") ?? absent}`,
+          },
           {
             title: "Progress",
             kind: "prose",
+            folds: true,
             cell: (m) => (
               <>
                 {m.total && <progress aria-label="Copied" value={m.copied ?? 0} max={m.total} />}{" "}
