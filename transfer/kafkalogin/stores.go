@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/sha1" //nolint:gosec // for JKS files
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -62,8 +63,10 @@ func openStore(data []byte, p passwords) (store, error) {
 
 func openJKS(data []byte, p passwords) (s store, _ error) {
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	// Without a password, Java does not check the store's digest. The library has then read all entries.
-	if err := jks.Load(bytes.NewReader(data), []byte(p.store)); err != nil && (p.store != "" || !strings.Contains(err.Error(), "invalid digest")) {
+	if p.store == "" {
+		data = withoutPassword(data)
+	}
+	if err := jks.Load(bytes.NewReader(data), []byte(p.store)); err != nil {
 		return s, fmt.Errorf("the store's password is wrong, or the JKS file is damaged: %w", err)
 	}
 	for _, alias := range jks.Aliases() {
@@ -96,6 +99,15 @@ func openJKS(data []byte, p passwords) (s store, _ error) {
 		}
 	}
 	return s, nil
+}
+
+// withoutPassword returns a JKS file with the digest of an empty password. Java reads a store without
+// a password by ignoring its digest, and the library has no such mode.
+func withoutPassword(jks []byte) []byte {
+	const salt = "Mighty Aphrodite" // fixed by the format
+	body := jks[:max(len(jks)-sha1.Size, 0)]
+	digest := sha1.Sum(slices.Concat([]byte(salt), body)) //nolint:gosec // the format's digest
+	return slices.Concat(body, digest[:])
 }
 
 func openPKCS12(data []byte, p passwords) (store, error) {
