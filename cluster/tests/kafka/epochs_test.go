@@ -242,8 +242,9 @@ func TestConsumerGetsAnErrorForLostRecordsAndThenPassesThem(t *testing.T) {
 			events = append(events, "error")
 		}
 	}
+	events = slices.Compact(events) // two fetches fail, and a client may report one of them or both
 	if lostFrom < 1 || events[lostFrom] != "error" || slices.Contains(events[lostFrom+1:], "error") {
-		t.Fatalf("the consumer saw %s, want one error where offsets are missing", events)
+		t.Fatalf("the consumer saw %s, want errors only where offsets are missing", events)
 	}
 
 	// The Java client throws on the first error, and its application may then exit.

@@ -45,10 +45,11 @@ func testConsumersPassAnAcceptedLoss(t *testing.T) {
 	pollPastGap := func(consumer *kgo.Client, n int) (records []*kgo.Record) {
 		for ctx := within(t); len(records) < n; {
 			fetches := consumer.PollFetches(ctx)
-			if errors.Is(fetches.Err(), kerr.UnknownServerError) { // as at the gap of a repair
+			switch err := fetches.Err(); {
+			case errors.Is(err, kerr.CorruptMessage), errors.Is(err, kerr.UnknownServerError): // as at the gap of a repair
 				notices++
-			} else {
-				must(t, fetches.Err())
+			default:
+				must(t, err)
 			}
 			records = append(records, fetches.Records()...)
 		}

@@ -15,7 +15,7 @@ import (
 // Kafka has no code for that. After OFFSET_OUT_OF_RANGE, a consumer would read up to the same loss
 // forever, or skip the intact records after it. So fetches at the loss fail twice, and the third passes
 // it. The codes differ, because no single one reaches every application: the Java client throws only on
-// CORRUPT_MESSAGE, which franz-go retries silently.
+// CORRUPT_MESSAGE, which franz-go before 1.22.6 retries silently.
 //
 // An application may exit on the error. The next connection from its host then passes that loss.
 
