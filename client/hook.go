@@ -187,7 +187,7 @@ func (hook) Compact(ctx context.Context, c *Client, name string, id uint64) (bat
 		case err == nil:
 		case err.Code == code.Unsupported:
 			return code.New(code.Unsupported, "compact shard %d: its leader runs an earlier release: upgrade all brokers first", i)
-		case err.Class == Fatal:
+		case err.Class == Fatal, atLimit(err): // waiting for a leader would not help
 			return err.InLog(name)
 		default:
 			shards[i] = wire.Compaction{Reason: "it has no leader that serves requests"}

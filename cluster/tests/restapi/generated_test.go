@@ -227,7 +227,8 @@ func (d *driver) driveReaders() {
 		201 create-stream default default {"name":"keyed","shards":2}
 		200 set-key-placement default default keyed {"keys":"scattered"}
 		200 get-key-placement default default keyed
-		200 compact-log default default jobs {}
+		201 create-cache default default {"name":"erased"}
+		200 compact-log default default erased {}
 		200 find-kafka-transactions
 		200 list-kafka-transactions default default
 		404 abort-kafka-transaction default default {"id":"t"}
