@@ -16,7 +16,7 @@ func TestReleasedExamplesWorkWithThisTree(t *testing.T) {
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	root, err := filepath.Abs("../../..")
 	must(t, err)
-	// The workspace is this tree's, except for the examples.
+	// The workspace is this tree's, except for the examples and the pages that their tests read.
 	workspace := t.TempDir()
 	entries, err := os.ReadDir(root)
 	must(t, err)
@@ -24,6 +24,8 @@ func TestReleasedExamplesWorkWithThisTree(t *testing.T) {
 		switch name := entry.Name(); {
 		case name == "examples":
 			copyDir(t, filepath.Join(workspace, name), filepath.Join(*releasedSource, name))
+		case name == "docs", name == "README.md":
+			must(t, os.Symlink(filepath.Join(*releasedSource, name), filepath.Join(workspace, name)))
 		case strings.HasPrefix(name, "go.work"): // Go may write to these
 			must(t, os.WriteFile(filepath.Join(workspace, name), readFile(t, root, name), 0o600))
 		default:
@@ -31,6 +33,5 @@ func TestReleasedExamplesWorkWithThisTree(t *testing.T) {
 		}
 	}
 	runIn(t, workspace, "go", "list", "-export", "-test", "./examples/...")
-	// That test compares the examples with the pages of the guide, which are this tree's.
-	runIn(t, workspace, "go", "test", "-short", "-vet=off", "-skip", "^TestGuideShowsThisPackage$", "./examples/guide")
+	runIn(t, workspace, "go", "test", "-short", "-vet=off", "./examples/guide")
 }
