@@ -43,11 +43,11 @@ func ChildrenCPU(pid int) (sum time.Duration) {
 func statFields(stat []byte) []string {
 	// The second field is the command in parentheses, which may itself contain parentheses and
 	// spaces.
-	at := bytes.LastIndexByte(stat, ')')
-	if at < 0 {
+	_, rest, found := bytes.CutLast(stat, []byte(")"))
+	if !found {
 		return nil
 	}
-	return strings.Fields(string(stat[at+1:]))
+	return strings.Fields(string(rest))
 }
 
 func parseCPU(stat []byte) time.Duration {

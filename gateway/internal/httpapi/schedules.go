@@ -227,10 +227,8 @@ func viewSchedule(x *client.ScheduleInfo) schedule {
 	cfg := &x.Config
 	v := schedule{
 		Name: x.Name, Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem, Withheld: x.Withheld,
-		ScheduleSettings: ScheduleSettings{
-			Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), Headers: viewHeaders(cfg.Headers),
-			TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
-		},
+		Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), Headers: viewHeaders(cfg.Headers),
+		TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
 	}
 	v.Value, v.Encoding = encode(cfg.Value)
 	return v

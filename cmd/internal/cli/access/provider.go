@@ -60,11 +60,11 @@ func (f *providerFlags) apply(cmd *cobra.Command, p *control.ProviderSpec) error
 	}
 	for _, text := range f.mappings {
 		claim, rest, _ := strings.Cut(text, "=")
-		colon := strings.LastIndex(rest, ":")
-		if colon < 0 {
+		value, role, found := strings.CutLast(rest, ":")
+		if !found {
 			return exit.Misuse("--map %q: want CLAIM=VALUE:ROLE, such as groups=engineering:reader", text)
 		}
-		p.Mappings = append(p.Mappings, control.RoleMapping{Claim: claim, Value: rest[:colon], Role: rest[colon+1:]})
+		p.Mappings = append(p.Mappings, control.RoleMapping{Claim: claim, Value: value, Role: role})
 	}
 	return nil
 }
