@@ -55,6 +55,7 @@ for (const [verb, done, ready] of [
   test(`has 100,000 dead letters of one shard ${done} in one action`, async () => {
     const queue = await createQueue(done, "--max-dead-letters", "100000", "--ack-wait", "1h");
     await margay.fail(queue, 100_000, "bad deploy");
+    await ui.page.reload(); // removes the previous test's toast
     await open(done, "dead-letters?error=deploy");
     await ui.button(`${verb} all matching`).click();
     await ui.submit();
@@ -63,7 +64,6 @@ for (const [verb, done, ready] of [
     assert.equal(await outcome.innerText(), `100,000 dead letters ${done}`);
     const counts = await group(done);
     assert.deepEqual([counts.dead, counts.ready + counts.delayed], [0, ready]);
-    await ui.page.reload(); // removes the toast
   });
 }
 

@@ -26,6 +26,8 @@ async function startBalancer(targets: string[]) {
     const { method, headers, url } = incoming;
     const target = targets[requests++ % targets.length];
     const forwarded = request(`${target}${url}`, { method, headers }, (response) => {
+      // The browser has left, and pipeline would throw.
+      if (outgoing.destroyed) return void response.destroy();
       outgoing.writeHead(response.statusCode ?? 502, response.headers);
       pipeline(response, outgoing, () => {});
     });
