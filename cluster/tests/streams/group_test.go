@@ -140,6 +140,9 @@ func TestPublishersShareFlushes(t *testing.T) {
 					if err == nil {
 						err = l.Skip(h.Size)
 					}
+					if err == nil && h.Type == wire.TypeWaiting { // on a slow link, a flush is held for seconds
+						continue
+					}
 					if err != nil || h.Type != wire.TypePublished {
 						t.Errorf("answer %d is %v, %v", acked, h.Type, err)
 						return
