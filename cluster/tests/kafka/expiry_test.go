@@ -108,6 +108,10 @@ func testNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 		must(t, err)
 		return int64(version)
 	}
+	// It starts before the expiry, because compaction may remove the tombstone within seconds.
+	native, err := s.connect().Subscribe(ctx, "t", client.FromEarliest())
+	must(t, err)
+	defer native.Close()
 	put("forever", "v")
 	must(t, s.franz().ProduceSync(ctx, &kgo.Record{Topic: "t", Key: []byte("kafka"), Value: []byte("v")}).FirstErr())
 	awaitExpiry(t, cache, "kafka")
@@ -125,8 +129,11 @@ func testNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 		}
 	}
 	expectNoTombstone("at first")
-	if !slices.ContainsFunc(s.stored("t"), func(r client.Record) bool { return r.Value == nil && r.Delay == 0 }) {
-		t.Error("a native replay lacks the tombstone")
+	for r, err := range native.Records(ctx) {
+		must(t, err)
+		if r.Value == nil && r.Delay == 0 {
+			break // a native reader gets the tombstone
+		}
 	}
 	replaced := uint64(put("hot", "v") - 1)
 	await.True(t, "compaction to pass the tombstone", func() bool {

@@ -251,7 +251,8 @@ func TestFloodOfFailuresLeavesABoundedLog(t *testing.T) {
 	run(t, nil, client.GroupConfig{MaxAttempts: 1}, func(_ *testing.T, w *world) {
 		w.pushN(1000)
 		s := w.service()
-		stop := s.work(func(context.Context, *client.Message) error { return errors.New("down") }, client.Concurrency(8))
+		// With fewer handlers, the flood outlasts one period of the log's limit on a slow link.
+		stop := s.work(func(context.Context, *client.Message) error { return errors.New("down") }, client.Concurrency(64))
 		w.eventually("the dead letters", func() bool { return w.info().Dead == 1000 })
 		w.must(stop())
 		s.c.Close()
