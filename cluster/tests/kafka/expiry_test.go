@@ -129,11 +129,16 @@ func testNativeCacheExpiresKafkasRecordsWithoutTombstones(t *testing.T) {
 		}
 	}
 	expectNoTombstone("at first")
+	sawTombstone := false
 	for r, err := range native.Records(ctx) {
 		must(t, err)
 		if r.Value == nil && r.Delay == 0 {
-			break // a native reader gets the tombstone
+			sawTombstone = true
+			break
 		}
+	}
+	if !sawTombstone {
+		t.Error("a native reader got no tombstone")
 	}
 	replaced := uint64(put("hot", "v") - 1)
 	await.True(t, "compaction to pass the tombstone", func() bool {
