@@ -156,6 +156,26 @@ func TestAuditFilters(t *testing.T) {
 	}
 }
 
+func TestAuditNamesTheChangedLimitsOfAQuota(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	value(s.key("acme", "boss", "*:*").CreateStream(ctx, "acme", "prod", control.StreamSpec{Name: "orders"}))
+	for _, test := range []struct {
+		target string
+		quota  control.Quota
+		want   string
+	}{
+		{"acme", control.Quota{BytesIn: 9000, Logs: 5}, "set-tenant-quota bytes_in=9000 logs=5"},
+		{"acme/prod/orders", control.Quota{BytesIn: 9000}, "set-log-quota bytes_in=9000"},
+		{"acme", control.Quota{BytesIn: 9000, Connections: 2}, "set-tenant-quota logs=0 connections=2"},
+	} {
+		value(s.SetQuota(ctx, test.target, 0, test.quota))
+		newest := s.listAudit("", "order=newest")[0]
+		if got := newest.Action + " " + newest.Detail; got != test.want {
+			t.Errorf("after setting %+v for %s: got %q, want %q", test.quota, test.target, got, test.want)
+		}
+	}
+}
+
 func TestPreviewsAreAuditedOnlyIfDenied(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	boss := s.key("acme", "boss", "*:*")

@@ -49,7 +49,7 @@ func auditedSettings(l *control.Log) []setting {
 // so the entry holds nothing that the catalog would not.
 func (tx *Tx) withChangedSettings(e control.AuditEntry) control.AuditEntry {
 	var changed []string
-	for _, value := range tx.writes {
+	for id, value := range tx.writes {
 		switch row := value.(type) {
 		case logRow:
 			if old, exists := tx.Logs[row.ID]; exists && !row.Deleted {
@@ -58,6 +58,10 @@ func (tx *Tx) withChangedSettings(e control.AuditEntry) control.AuditEntry {
 			}
 		case Record[control.AuditRetention]:
 			changed = append(changed, differences(retentionSettings(tx.AuditRetention()), retentionSettings(row.Spec))...)
+		case Record[control.Quota]:
+			tenant, name, _ := strings.Cut(id.key, "/")
+			old := tx.Quotas.Of(tenant)[name].Spec
+			changed = append(changed, differences(quotaSettings(old), quotaSettings(row.Spec))...)
 		}
 	}
 	if len(changed) > 0 {
@@ -68,6 +72,18 @@ func (tx *Tx) withChangedSettings(e control.AuditEntry) control.AuditEntry {
 
 func retentionSettings(r control.AuditRetention) []setting {
 	return []setting{{"max_age", r.MaxAge}, {"max_entries", r.MaxEntries}}
+}
+
+func quotaSettings(q control.Quota) []setting {
+	return []setting{
+		{"bytes_in", q.BytesIn},
+		{"records_in", q.RecordsIn},
+		{"bytes_out", q.BytesOut},
+		{"records_out", q.RecordsOut},
+		{"stored_bytes", q.StoredBytes},
+		{"logs", q.Logs},
+		{"connections", q.Connections},
+	}
 }
 
 func differences(old, next []setting) (changed []string) {
