@@ -318,3 +318,67 @@ test("warns before revoking the key of the session, and no other", async () => {
     await closed();
   }
 });
+
+test("says which jobs still run after a filter is narrowed", async () => {
+  const queue = await createQueue("narrowed");
+  await margay.run("push narrowed before --key a");
+  await margay.run("push narrowed moved --key b --delay 1h");
+  await margay.run("push narrowed after --key a");
+  await open("narrowed", "jobs?state=delayed");
+  await ui.act("Run now");
+  await open("narrowed", "groups");
+  await ui.button("Edit").click();
+  await ui.submit({ Prefixes: "b" });
+  await ui.confirm("Jobs before it still run");
+  const values: string[] = [];
+  while (values.length < 2) {
+    const { items } = JSON.parse(
+      String(await margay.api("POST", `${queue}/groups/g/receive?max=9`)),
+    );
+    values.push(...items.map(({ value }: { value: string }) => value));
+  }
+  assert.deepEqual(values.sort(), ["before", "moved"]);
+});
+
+test("names the dead letters that a trim deletes", async () => {
+  await margay.fail(await createQueue("trimmed"), 2, "bad deploy");
+  await open("trimmed", "settings");
+  await ui.button("Trim").click();
+  await ui.choose("Delete the records before", "The end");
+  await ui.submit();
+  await ui.confirm("dead letters");
+  assert.equal((await group("trimmed")).dead, 0);
+});
+
+test("refuses a position in the future before the review", async () => {
+  await createQueue("early");
+  await open("early", "groups");
+  await ui.button("Seek").click();
+  await ui.choose("Move to", "A time");
+  await ui.submit({ Time: new Date(Date.now() + 3600_000).toISOString() });
+  const outcome = dialog().locator("[role=alert], [role=status]");
+  assert.match(await outcome.innerText(), /is in the future.*"The end"/);
+  await ui.page.keyboard.press("Escape");
+});
+
+test("warns that a lower limit of keys refuses new ones", async () => {
+  await margay.run("cache create crowded");
+  await ui.go("caches/default/default/crowded/settings");
+  await ui.button("Edit settings").click();
+  await ui.submit({ "Keys per shard": "5" });
+  await ui.confirm("A shard that has 5 keys or more will refuse new keys");
+});
+
+test("keeps a review's labels apart from their values on a phone", async (t) => {
+  const wide = ui.page.viewportSize() ?? assert.fail("the page has no viewport");
+  t.after(() => ui.page.setViewportSize(wide));
+  await ui.page.setViewportSize({ width: 375, height: 740 });
+  await margay.run("stream create labelled");
+  await ui.go("streams/default/default/labelled/settings");
+  await ui.button("Edit settings").click();
+  await ui.choose("Acknowledgement", "leader");
+  await ui.submit();
+  const label = dialog().locator("dt").getByText("Acknowledgement", { exact: true });
+  assert.equal(await label.evaluate((dt) => dt.scrollWidth - dt.clientWidth), 0);
+  await ui.page.keyboard.press("Escape");
+});

@@ -161,8 +161,47 @@ test("shows the moves of a drain", async () => {
   // The last column has "Cancel move", and a phone shows no scroll bar that would hint at it.
   await ui.page.setViewportSize({ width: 375, height: 860 });
   await ui.rows("Moves").locator(".folded").first().waitFor();
-  const scroller = ui.page.locator('section[aria-label="Moves"] .scroller');
-  assert.equal(await scroller.evaluate((s) => s.scrollWidth - s.clientWidth), 0);
-  await ui.act("Cancel drain");
+  for (const card of ["Moves", "Brokers"]) {
+    const scroller = ui.page.locator(`section[aria-label="${card}"] .scroller`);
+    assert.equal(await scroller.evaluate((s) => s.scrollWidth - s.clientWidth), 0, card);
+  }
+  await ui.button("Cancel drain").click();
+  await ui.see("A rebalance may follow");
+  await ui.submit();
+  await ui.see("Cancelled the drain");
+  ui.expectClean();
+});
+
+test("offers to cancel only the moves that can be cancelled", async () => {
+  // Real moves of these small logs end before the page could show them running.
+  const reasons = ["heal", "drain", "replicas", "rebalance", "operator"];
+  const log = "default/default/orders";
+  const items = reasons.map((reason, shard) => ({
+    log,
+    shard,
+    reason,
+    state: "running",
+    from: ["b1"],
+  }));
+  await ui.page.route("**/v1/moves", (route) => route.fulfill({ json: { items } }));
+  const rows = ui.rows("Moves");
+  await rows.filter({ hasText: "operator" }).waitFor();
+  const offered = await rows.filter({ has: ui.page.getByRole("button") }).allInnerTexts();
+  assert.deepEqual(
+    offered.map((text) => reasons.find((reason) => text.includes(reason))),
+    ["rebalance", "operator"],
+  );
+  ui.expectClean();
+});
+
+test("says what fewer replicas risk", async () => {
+  await margay.run("stream create copies --replicas 3");
+  await ui.go("streams/default/default/copies/settings");
+  await ui.button("Edit settings").click();
+  await ui.submit({ Replicas: "2" });
+  await ui.see("stop while either of its two brokers is down");
+  await ui.button("Back").click();
+  await ui.submit({ Replicas: "1" });
+  await ui.see("If its one disk fails, its records are lost");
   ui.expectClean();
 });

@@ -41,10 +41,20 @@ export function PositionFields({ label, kinds }: { label: string; kinds: Positio
   );
 }
 
+/** Refuses a time in the future: it would include arrivals that no review has counted. */
+function pastTime(text: string): string {
+  const time = parseTime(text);
+  if (Date.parse(time) > Date.now())
+    throw new Error(
+      `time "${text}" is in the future: enter an earlier one, or choose "${choices.latest}"`,
+    );
+  return time;
+}
+
 export function positionOf(fields: Fields): Position {
   switch (fields("position")) {
     case choices.time:
-      return { kind: "time", time: parseTime(fields("time")) };
+      return { kind: "time", time: pastTime(fields("time")) };
     case choices.offset:
       return {
         kind: "offset",

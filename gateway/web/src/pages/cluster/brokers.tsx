@@ -18,8 +18,9 @@ function Drain({ broker: { name, draining } }: { broker: Broker }) {
     <Action label={draining ? "Cancel drain" : "Drain"} run={run}>
       <p>
         {draining
-          ? `${name} may then hold copies again.`
-          : `This moves every copy from ${name} to other brokers.`}
+          ? `This undoes the drain's running moves, but not its finished ones, and ${name} may hold copies again. ` +
+            "A rebalance may follow, which moves copies and leaders between all brokers."
+          : `This moves every copy from ${name} to other brokers, and also its vote in the catalog if it has one.`}
       </p>
     </Action>
   );
@@ -31,6 +32,20 @@ function Rebalance() {
     <Action label="Rebalance" run={run}>
       <p>This spreads copies and leaders evenly over the brokers.</p>
     </Action>
+  );
+}
+
+function Identity({ broker: { name, address, rack } }: { broker: Broker }) {
+  const location = rack ? `${address} (${rack})` : address;
+  return (
+    <>
+      <a class="clip" title={name} href={withQuery("#/metrics", { broker: name })}>
+        {name}
+      </a>
+      <small class="clip minor" title={location}>
+        {location}
+      </small>
+    </>
   );
 }
 
@@ -55,26 +70,14 @@ export function Brokers({ load, manage = false }: { load?: Traffic["nodes"]; man
         id={(b) => b.name}
         empty={<Empty title="No broker has registered" command="margay broker --help" />}
         columns={[
-          {
-            title: "Name",
-            cell: (b) => <a href={withQuery("#/metrics", { broker: b.name })}>{b.name}</a>,
-          },
+          { title: "Name", kind: "fill", cell: (b) => <Identity broker={b} /> },
           {
             title: "State",
+            folds: true,
             cell: (b) => (
               <span title={b.reason}>
                 <Badge state={b.state} /> {b.draining && <Badge state="draining" />}
               </span>
-            ),
-          },
-          {
-            title: "Address",
-            minor: true,
-            cell: (b) => (
-              <code>
-                {b.address}
-                {b.rack && ` (${b.rack})`}
-              </code>
             ),
           },
           { title: "Leads", kind: "number", cell: (b) => count(b.leads) },

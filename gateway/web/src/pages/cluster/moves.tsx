@@ -11,6 +11,11 @@ import { Card } from "../../ui/layout";
 import { Table } from "../../ui/table";
 import { LogName } from "./name";
 
+/** The control plane refuses to cancel a move with one of these reasons: it would only start again. */
+const requiredMoves = ["heal", "drain", "replicas"];
+
+const isCancellable = (m: Move) => m.state === "running" && !requiredMoves.includes(m.reason);
+
 function CancelMove({ move }: { move: Move }) {
   const run = () =>
     send("DELETE", `${logPath(move, "logs")}/shards/${move.shard}/move`).then(
@@ -20,6 +25,7 @@ function CancelMove({ move }: { move: Move }) {
     <Action label="Cancel move" run={run}>
       <p>
         Shard {move.shard} of {realName(move.log)} returns to {move.from.join(", ")}.
+        {move.reason === "rebalance" && " The rebalance starts no further moves."}
       </p>
     </Action>
   );
@@ -69,7 +75,7 @@ export function Moves() {
           {
             title: "Actions",
             kind: "actions",
-            cell: (m) => m.state === "running" && <CancelMove move={m} />,
+            cell: (m) => isCancellable(m) && <CancelMove move={m} />,
           },
         ]}
       />

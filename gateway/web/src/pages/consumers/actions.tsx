@@ -64,7 +64,10 @@ function seekWarnings(group: Group, to: Position, queue: boolean): Review["warni
         "Messages that arrive before you confirm will be skipped too.",
       ];
     case "time":
-      return [`Earlier messages, of ${waiting}, ${skipped}`, `Later messages ${repeated}`];
+      return [
+        `Those of the ${waiting} that were stored before that time ${skipped}`,
+        `Later messages ${repeated}`,
+      ];
     case "offset": {
       const shard = group.shards.find((s) => s.shard === to.shard);
       if (!shard) throw new Error(`shard ${to.shard} does not exist`);

@@ -73,8 +73,11 @@ function reviewFilter(name: string, filter: KeyFilter, edited: KeyFilter): Omit<
     ),
     warnings: [
       selects
-        ? "The group will skip all other messages, including waiting ones."
+        ? "The group will skip all other messages after its position, including waiting ones."
         : "The group's consumers will get the messages of every key.",
+      selects &&
+        "Its position is after every job that is in flight, settled, rescheduled or awaiting a retry. " +
+          "Jobs before it still run, whatever their key. To stop them, cancel them in Jobs.",
       ...wildcardWarnings(edited),
     ],
     confirm: selects ? "Change filter" : "Remove filter",

@@ -58,6 +58,9 @@ function retention(d: Settings): Setting[] {
         initial: String(d.max_keys),
         parse: parseCount,
         hint: "Lowering it deletes no keys",
+        risk: (text) =>
+          tightens(d.max_keys, parseCount(text)) &&
+          `A shard that has ${plural(parseCount(text), "key")} or more will refuse new keys.`,
       },
       ...(d.storage === "disk" ? [tombstones(d)] : []),
     ];
@@ -162,6 +165,14 @@ function shards(log: Log, d: Settings): Setting[] {
   ];
 }
 
+function replicasRisk(before: number, after: number): string | false {
+  if (after >= before) return false;
+  const lost = `Each shard will lose ${plural(before - after, "replica")}.`;
+  if (after === 1) return `${lost} If its one disk fails, its records are lost.`;
+  if (after === 2) return `${lost} It will stop while either of its two brokers is down.`;
+  return lost;
+}
+
 function durability(d: Settings): Setting[] {
   const choice = (
     name: "ack" | "min_ack" | "fsync",
@@ -182,9 +193,7 @@ function durability(d: Settings): Setting[] {
       label: "Replicas",
       initial: String(d.replicas),
       parse: parseCount,
-      risk: (text) =>
-        parseCount(text) < d.replicas &&
-        `Each shard will lose ${plural(d.replicas - parseCount(text), "replica")}.`,
+      risk: (text) => replicasRisk(d.replicas, parseCount(text)),
     },
     choice(
       "fsync",

@@ -38,7 +38,10 @@ export function Trim({ log }: { log: Log }) {
           }}
         />
       ),
-      warnings: [`${lost} will be permanently deleted, even if consumers have not read them.`],
+      warnings: [
+        `${lost} will be permanently deleted, even if consumers have not read them.`,
+        "That includes any dead letters, delayed jobs and running jobs among them, in every group.",
+      ],
       confirm: plan ? `Delete ${lost}` : "Delete records",
       // The plan's offsets spare the records that were published during the review.
       run: async () =>
