@@ -338,6 +338,9 @@ test("says which jobs still run after a filter is narrowed", async () => {
     values.push(...items.map(({ value }: { value: string }) => value));
   }
   assert.deepEqual(values.sort(), ["before", "moved"]);
+  await ui.button("Seek").click();
+  await ui.submit();
+  await ui.confirm("delivered if they match the group's filter");
 });
 
 test("names the dead letters that a trim deletes", async () => {

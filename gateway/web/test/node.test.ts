@@ -511,7 +511,7 @@ test("tiers a stream after a warning, and shows its store", async () => {
   await ui.button("Edit settings").click();
   await ui.choose("Tiered", "yes");
   await ui.submit();
-  await ui.confirm("Tiering cannot be turned off");
+  await ui.confirm(/Tiering cannot be turned off.*Retention on disk becomes 1d/);
   await ui.see(/^1d$/);
   await ui.button("Edit settings").click();
   await ui.submit({ "Retention on disk": "", "Size on disk per shard": "2GB" });

@@ -19,6 +19,7 @@ function Drain({ broker: { name, draining } }: { broker: Broker }) {
       <p>
         {draining
           ? `This undoes the drain's running moves, but not its finished ones, and ${name} may hold copies again. ` +
+            "Its vote in the catalog may stay with another broker. " +
             "A rebalance may follow, which moves copies and leaders between all brokers."
           : `This moves every copy from ${name} to other brokers, and also its vote in the catalog if it has one.`}
       </p>

@@ -54,7 +54,8 @@ function seekWarnings(group: Group, to: Position, queue: boolean): Review["warni
   const final = queue ? " The queue may then delete them. This cannot be undone." : "";
   const skipped = `will count as settled, and this group will not receive them.${final}`;
   const waiting = plural(lagOf(group), "waiting message");
-  const repeated = "will be delivered, including settled ones and dead letters.";
+  const selected = hasParts(group.settings.filter) ? " if they match the group's filter" : "";
+  const repeated = `will be delivered${selected}, including settled ones and dead letters.`;
   switch (to.kind) {
     case "earliest":
       return [`All stored messages ${repeated}`];

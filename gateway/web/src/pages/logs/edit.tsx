@@ -59,7 +59,7 @@ function retention(d: Settings): Setting[] {
         parse: parseCount,
         hint: "Lowering it deletes no keys",
         risk: (text) =>
-          tightens(d.max_keys, parseCount(text)) &&
+          tightens(d.max_keys ?? 0, parseCount(text)) &&
           `A shard that has ${plural(parseCount(text), "key")} or more will refuse new keys.`,
       },
       ...(d.storage === "disk" ? [tombstones(d)] : []),
@@ -131,7 +131,8 @@ function tiering(log: Log, d: Settings): Setting[] {
         hint: "Copies closed segments to the brokers' store",
         parse: (text) => text === "yes",
         risk: () =>
-          "Tiering cannot be turned off. Gets, watches, conditions and counters stop working.",
+          "Tiering cannot be turned off. Gets, watches, conditions and counters stop working. " +
+          "Retention on disk becomes 1d, and older records are read from the store.",
       },
     ];
   return [

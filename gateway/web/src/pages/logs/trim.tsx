@@ -40,7 +40,8 @@ export function Trim({ log }: { log: Log }) {
       ),
       warnings: [
         `${lost} will be permanently deleted, even if consumers have not read them.`,
-        "That includes any dead letters, delayed jobs and running jobs among them, in every group.",
+        "That includes any dead letters, delayed jobs and running jobs among them, in every group. " +
+          "A worker may still finish a job that it has started.",
       ],
       confirm: plan ? `Delete ${lost}` : "Delete records",
       // The plan's offsets spare the records that were published during the review.

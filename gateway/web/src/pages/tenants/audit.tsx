@@ -159,7 +159,9 @@ export function AuditPage({ caller }: { caller: Caller }) {
       {caller.admin ? (
         <AuditEntries caller={caller} />
       ) : (
-        <Empty title="Your key cannot read the audit log">That needs the grant admin.</Empty>
+        <Empty title="Your key cannot read the audit log">
+          That needs the grant admin, or in the tenant default an operator's key.
+        </Empty>
       )}
     </>
   );
