@@ -13,6 +13,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster/internal/trio"
 	"margay.dev/node"
+	"margay.dev/storage/tier"
 	"margay.dev/storage/vfs/faultfs"
 	"margay.dev/wire/control"
 )
@@ -60,7 +61,13 @@ func startBilled(t *testing.T, b *Bubble, spec control.LogSpec) *billed {
 func (x *billed) attach() {
 	x.client = x.Connect()
 	store := node.DefaultTierDir(x.cfg.Dir) + "/"
-	x.Faults().Add(&faultfs.Rule{Path: func(name string) bool { return strings.HasPrefix(name, store) }, Hook: x.count})
+	// The owner and the presence objects are polled whatever the workload, and more often in a node's own
+	// directory than in a bucket. Over a day, those reads would count as downloads of the data.
+	counted := func(path string) bool {
+		name, inStore := strings.CutPrefix(path, store)
+		return inStore && name != tier.OwnerName && !strings.HasPrefix(name, tier.PresencePrefix)
+	}
+	x.Faults().Add(&faultfs.Rule{Path: counted, Hook: x.count})
 	x.takeBill()
 }
 
