@@ -37,7 +37,7 @@ func spaceRules() []mutation {
 			why:  "Q1: a new leader accepts the ack of a handler that was told to stop.",
 			file: "client/consume_handle.go",
 			old:  "	if claimLost(ctx) {\n",
-			new:  "	if claimLost(ctx) && err != nil {\n",
+			new:  "	if claimLost(ctx) && failed != nil {\n",
 
 			caught: by("cluster/tests/queues", "TestHandlerThatLostItsClaimAcksNothing"),
 		},
