@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// previousRelease is the commit of release 0.13.0.
-const previousRelease = "28d84a4a"
+// previousRelease is the commit of release 0.14.0.
+const previousRelease = "b90b6fe1"
 
 // cacheDir keeps the release's source, binary and client tools between runs.
 const cacheDir = "bin/releases"

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A default cluster needs no `margay format raise` if all of its processes stop. They start again at once, while
+// All processes of a default cluster stop. They start again at once with this release, while
 // the catalog still has the old ones as running.
 func TestReleasedBinaryIsReplacedAllAtOnce(t *testing.T) {
 	needReleased(t)

@@ -14,7 +14,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// A default cluster with a standby gets the newest format version, and every process is upgraded without any
+// Every process of a default cluster with a standby is upgraded without any
 // setting. The new release then stores all that it can, and the processes return to the old one, which must serve
 // it. The standby is upgraded last and returns first, and the release then promotes it. No publish may fail.
 func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
@@ -32,7 +32,6 @@ func TestReleasedBinaryReturnsUnderLoad(t *testing.T) {
 				bulk = r.addBulk()
 			}
 			r.addStandby()
-			r.raiseFormat()
 			r.progress()
 			for _, name := range order {
 				r.replace(name, process.Binary(t))
@@ -106,7 +105,6 @@ func TestReleasedBinaryReturnsToANode(t *testing.T) {
 	old := process.Start(t, process.Config{Binary: *released})
 	half := len(writeSteps) / 2
 	runSteps(t, *released, old, "margay", writeSteps[:half])
-	awaitFormat(t, old.Control(), releasedDefault)
 	old.Stop()
 	p := process.Start(t, process.Config{Data: old.Data()})
 	wantNewestFormat(t, site{context: p.Context()}, p.Data())

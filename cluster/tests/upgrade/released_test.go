@@ -29,9 +29,6 @@ func needReleased(t *testing.T) {
 	t.Parallel()
 }
 
-// releasedDefault is the format version of the release's new nodes and clusters.
-const releasedDefault control.Format = 6
-
 // step is a command and its expected result. Output is compared only if want is set.
 type step struct {
 	command, stdin, want string

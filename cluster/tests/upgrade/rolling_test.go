@@ -42,15 +42,7 @@ func startRolling(t *testing.T, store string, names []string) *rolling {
 	cfg := cluster.Config{Binary: r.launcher, Store: store, ControlPlanes: len(names) - 3, Kafka: local.KafkaDev, Settings: settings}
 	r.Cluster = cluster.Start(t, cfg)
 	r.logs, r.workloads = startLoad(t, r.Cluster)
-	awaitFormat(t, r.Control(), releasedDefault)
 	return r
-}
-
-// raiseFormat is the first step of an upgrade one process at a time. It runs the release's command.
-func (r *rolling) raiseFormat() {
-	r.t.Helper()
-	step{command: "format raise 9 --yes"}.run(r.t, *released, r.ContextFile(), "")
-	wantNewestFormat(r.t, siteOf(r.Cluster), dataDirs(r.Cluster)...)
 }
 
 // progress waits until every copy keeps up, and every workload has advanced.
@@ -114,7 +106,7 @@ func (r *rolling) noPublishFailed() {
 	}
 }
 
-// A default cluster of the release gets the newest format version, and each process is then replaced in turn while
+// Each process of a default cluster of the release is replaced in turn while
 // clients run. Each upgraded broker leads, so that old and new brokers meet in both roles. Leaders are killed between
 // the steps. At the end, the replicas must elect leaders without the control plane, and the release must still serve
 // the data. A standby follows the joined nodes, is upgraded after them, and takes over.
@@ -136,7 +128,6 @@ func TestReleasedBinaryUpgradesUnderLoad(t *testing.T) {
 				r.addTransactions()
 				r.addStandby()
 			}
-			r.raiseFormat()
 			r.addSchedules()
 			tiered := fillTiered(t, siteOf(r.Cluster))
 			filters := fillFilters(t, siteOf(r.Cluster))

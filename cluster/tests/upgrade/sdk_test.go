@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,24 +35,6 @@ func releasedSDK(t *testing.T, language, program string) string {
 	return dir
 }
 
-// confirmingScript applies the changelog's step "add --yes in scripts" to the commands that the
-// release's tests run without it. It passes all others on as they are.
-const confirmingScript = `#!/bin/sh
-case "$*" in
-"--timeout 60s trim "* | "--timeout 60s cache delete "* | "--timeout 60s queue update "*" --max-age "*)
-	set -- "$@" --yes ;;
-esac
-exec '%s' "$@"
-`
-
-// confirmingBinary returns a program that runs this tree's binary through [confirmingScript].
-func confirmingBinary(t *testing.T) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "margay")
-	must(t, os.WriteFile(path, fmt.Appendf(nil, confirmingScript, process.Binary(t)), 0o700))
-	return path
-}
-
 // runIn runs a tool on the release's source. The servers that it starts are of this tree.
 func runIn(t *testing.T, dir, name string, args ...string) {
 	t.Helper()
@@ -61,7 +42,7 @@ func runIn(t *testing.T, dir, name string, args ...string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(cmd.Environ(), "MARGAY_TEST_BINARY="+confirmingBinary(t))
+	cmd.Env = append(cmd.Environ(), "MARGAY_TEST_BINARY="+process.Binary(t))
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -78,18 +59,10 @@ func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 	dir := releasedSDK(t, "python", cmp.Or(python, "micromamba"))
 	runIn(t, dir, "./install-tools.sh")
 	python = cmp.Or(python, filepath.Join(*releasedSource, "bin", "python", "bin", "python"))
-	// The release's client can close a TLS socket while a thread reads it. That thread may then take the bytes of
-	// the next test's connection, so failed tests run once more.
-	runIn(t, dir, "sh", "-c", `"$@" || "$@" --last-failed`, "sh", python, "-m", "pytest", "-q",
+	runIn(t, dir, python, "-m", "pytest", "-q",
 		// The asyncio client sends the same requests as the blocking one. The example's test races with
 		// its own signal.
 		"-k", "not asyncio and not test_example and not test_every_setting_is_typed",
-		// It expects http:// in a single node's context, which has https://.
-		"--deselect", "tests/test_config.py::test_arguments_override_environment_overrides_context",
-		// A new durable name cannot start in the future. The case without a name runs.
-		"--deselect", "tests/test_feeds.py::test_future_start_outlasts_a_reconnect[blocking-d]",
-		// It starts a node with a max_format below 9.
-		"--deselect", "tests/test_producers.py::test_earlier_format_still_protects_retries",
 	)
 }
 
@@ -102,12 +75,6 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	}
 	omitted := []string{
 		"settings have a typed and a REST spelling",
-		// A new durable name cannot start in the future.
-		"a start in the future outlasts a reconnect",
-		// Each passes its own fetch, which does not trust the CA for a single node's https:// address.
-		"an aborted call has its id",
-		"a worker acks if its gateway lacks replies",
-		"10,000 calls wait on four requests",
 	}
 	args := []string{
 		"--test", "--test-reporter=spec", "--test-concurrency=2",

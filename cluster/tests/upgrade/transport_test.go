@@ -28,9 +28,6 @@ func TestPeerTransportChangesOneBrokerAtATime(t *testing.T) {
 		Binary: r.launcher, Store: local.Joined, Settings: []string{"shutdown.grace=30s", "cluster.peer_transport=quic"},
 	})
 	r.logs, r.workloads = startLoad(t, r.Cluster)
-	if *released != "" {
-		r.raiseFormat()
-	}
 	for _, name := range names {
 		r.replace(name, current, "--set", "cluster.peer_transport=tls")
 	}
@@ -55,7 +52,6 @@ func TestReleasedBinaryReplicatesWithEitherTransport(t *testing.T) {
 				must(t, r.FilterTCP())
 			}
 			r.logs, r.workloads = startLoad(t, r.Cluster)
-			r.raiseFormat()
 			for _, name := range names[:2] {
 				r.replace(name, current)
 			}

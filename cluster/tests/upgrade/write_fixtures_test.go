@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+	"time"
 
 	"margay.dev/cluster"
 	"margay.dev/cluster/local"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/identity"
+	"margay.dev/wire/control"
 )
 
 var writeFixtures = flag.String("fixtures", "", "write the fixtures of this `commit` with the released binary")
@@ -57,6 +59,10 @@ func fillSite(t *testing.T, s site) held {
 	h.Rules = fillRules(t, s)
 	h.Shared = fillShareGroup(t, s)
 	h.Provider = fillProvider(t, s)
+	for _, log := range []string{"sessions", queueName} {
+		_, err := s.control(t).CompactAndWait(within(t), control.DefaultTenant, control.DefaultNamespace, log, time.Minute)
+		must(t, err)
+	}
 	return h
 }
 

@@ -136,7 +136,6 @@ func TestDockerUpgrade(t *testing.T) {
 	w := s.startWriter(must(control.LoadContext(s.cwd + "/app.yaml")))
 	w.verify("n1", "the release is running")
 
-	s.run(released + "exec n1 margay format raise 9 --yes")
 	s.follow(deployGuide, rollingUpdate)
 	s.awaitNodes("n1", "n2", "n3")
 	images := s.run("docker inspect --format '{{.Config.Image}}' $(docker compose ps -q) | sort -u")

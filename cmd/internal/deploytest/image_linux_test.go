@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const releasedCommit = "28d84a4a"
+const releasedCommit = "b90b6fe1"
 
 // image is a Margay image that the tests build.
 type image struct {

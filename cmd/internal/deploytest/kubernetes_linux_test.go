@@ -184,7 +184,6 @@ func testUpgrade(in *installation, l *lab) {
 	in.refuses("--reuse-values --set mode=joined", "installed with mode=separate")
 
 	in.step("upgrading")
-	in.margay("format raise 9 --yes")
 	in.helm("upgrade margay " + chart + " --reuse-values --set image=" + currentImage.name())
 	if replaced := in.update(); replaced != 5 {
 		in.Errorf("the script has replaced %d pods", replaced)

@@ -1,0 +1,20 @@
+name: local
+addresses:
+    - 127.0.0.1:23905
+http: https://127.0.0.1:23906
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIByTCCAW+gAwIBAgIQDzBEfHKDwZAHu2+Ry2gezTAKBggqhkjOPQQDAjBDMRkw
+    FwYDVQQKExA4MzliNGUzODBmOWZkYjUxMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    ODM5YjRlMzgwZjlmZGI1MTAeFw0yNzAxMDgxNzU0MTVaFw0zNzAxMDUxODU0MTVa
+    MEMxGTAXBgNVBAoTEDgzOWI0ZTM4MGY5ZmRiNTExJjAkBgNVBAMTHW1hcmdheSBD
+    QSBvZiA4MzliNGUzODBmOWZkYjUxMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+    01A9k+tQ0o74aCl+ArPxyIxr5hAywUVch/42A/Dr9a+oGQDs/yEj6akln/S4iZBq
+    nk6adHW6EOaBc1eztOtrDqNFMEMwDgYDVR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQI
+    MAYBAf8CAQAwHQYDVR0OBBYEFEO7TrHBoewVBLC0U2rtsB3JWWCNMAoGCCqGSM49
+    BAMCA0gAMEUCIAR56d7fCHSmQlm0pSxKxE12IqVY7ujjyROyiAn7wRroAiEAr0fi
+    uYisWgbiKdXk7zRPEZOh6jVRpK+ZG90LC5Q1f00=
+    -----END CERTIFICATE-----
+api_key: mgk_oqboyykvyfolckhf_x4q4ulmo6ah5efewqkwkj5hvtvamjt2shi2uspn57l3p74btbpca
+tenant: default
+namespace: default

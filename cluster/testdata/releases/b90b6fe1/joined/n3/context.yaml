@@ -1,0 +1,23 @@
+name: local
+addresses:
+    - 192.0.2.3:7420
+    - 192.0.2.1:7420
+    - 192.0.2.2:7420
+http: https://192.0.2.3:7421,https://192.0.2.3:7423,https://192.0.2.1:7423,https://192.0.2.2:7423,https://127.0.0.1:7423
+ca: |
+    -----BEGIN CERTIFICATE-----
+    MIIB4TCCAYegAwIBAgIQGsZ7gE7iKgZyoEtxPjx1DjAKBggqhkjOPQQDAjBPMRkw
+    FwYDVQQKExA1YTRhYTAyZTE4MzU3NTlmMSYwJAYDVQQDEx1tYXJnYXkgQ0Egb2Yg
+    NWE0YWEwMmUxODM1NzU5ZjEKMAgGA1UEBRMBMjAeFw0yNzAxMDgxNzU0MTlaFw0z
+    NzAxMDUxODU0MTlaME8xGTAXBgNVBAoTEDVhNGFhMDJlMTgzNTc1OWYxJjAkBgNV
+    BAMTHW1hcmdheSBDQSBvZiA1YTRhYTAyZTE4MzU3NTlmMQowCAYDVQQFEwEyMFkw
+    EwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAErHIjaJhQz8wMRr6hoBS70HEs27A4kzm3
+    ZVXIt6Gd+Qhp9AWgypX07MP00xuWo2G3kEzSD7Z0mzBdV8318YMem6NFMEMwDgYD
+    VR0PAQH/BAQDAgEGMBIGA1UdEwEB/wQIMAYBAf8CAQAwHQYDVR0OBBYEFPEdrF7O
+    Sty5MZnY+mFftimlK/l6MAoGCCqGSM49BAMCA0gAMEUCIGN+dl014ttRq/63Zz+z
+    tlocMHE0fBixKrzVKthrnXiXAiEAi2u+uFLzKGx7cy+x040aQ8zSjnP69jaXzUpY
+    vD7S1FU=
+    -----END CERTIFICATE-----
+api_key: mgk_u73u6xlbitfqzf36_uoczjulblnw54rjlxrotcqusrdo7hqy7utd34jtpeneovnqaydaa
+tenant: default
+namespace: default
