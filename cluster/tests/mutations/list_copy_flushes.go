@@ -30,7 +30,7 @@ func copyFlushRules() []mutation {
 			why:  "A power cut would tear the only line of the ledger.",
 			file: "transfer/standby/commit.go",
 			old:  "vfs.WriteFile(f.root.fsys, f.root.own(ledgerName)",
-			new:  "disk.WriteUnflushed(f.root.fsys, f.root.own(ledgerName)",
+			new:  "disk.WriteUnflushed(vfs.FS(f.root.fsys), f.root.own(ledgerName)",
 
 			caught: byPowerCut("TestStandbyKeepsWhatItHasShown"),
 		},

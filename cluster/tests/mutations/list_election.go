@@ -34,7 +34,7 @@ func electionRules() []mutation {
 			why:    "A healthy leader would abandon records that it has acknowledged.",
 			file:   "broker/internal/replicaloop/member_handover.go",
 			old:    "case m.settings.MinAck != control.AckQuorum || mark < m.shard.View().Mark:",
-			new:    "case false:",
+			new:    "case false && m.settings.MinAck != control.AckQuorum:",
 			caught: by("cluster/tests/bubble", "TestBrokerWithSlowLinksHandsOver"),
 		},
 		{
