@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"margay.dev/wire/control"
+	"margay.dev/wire/netdial"
 )
 
 // Node holds the certificate of a broker or control-plane instance, and the cluster's CA. The TLS
@@ -201,7 +202,7 @@ func (n *Node) PeerTLS() *tls.Config {
 // against the CA. If serverName is empty, the dialer fills in the host.
 func (n *Node) ClientTLS(serverName string) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, RootCAs: n.roots.Load().pool, ServerName: serverName,
+		MinVersion: tls.VersionTLS13, RootCAs: n.roots.Load().pool, ServerName: serverName, CurvePreferences: netdial.Curves(),
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return n.current.Load(), nil
 		},

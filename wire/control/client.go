@@ -99,6 +99,9 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 		transport.TLSClientConfig = cfg.TLS.Clone()
 		transport.TLSClientConfig.NextProtos = nil
 	}
+	if len(transport.TLSClientConfig.CurvePreferences) == 0 {
+		transport.TLSClientConfig.CurvePreferences = netdial.Curves()
+	}
 	if len(cfg.CA) > 0 {
 		pool := x509.NewCertPool()
 		if !pool.AppendCertsFromPEM(cfg.CA) {

@@ -12,6 +12,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"margay.dev/wire/code"
+	"margay.dev/wire/netdial"
 )
 
 func (c Config) quic() *quic.Config {
@@ -35,6 +36,9 @@ func (c Config) tls(t *tls.Config) *tls.Config {
 	t = t.Clone()
 	t.NextProtos = []string{c.ALPN}
 	t.MinVersion = tls.VersionTLS13
+	if len(t.CurvePreferences) == 0 {
+		t.CurvePreferences = netdial.Curves()
+	}
 	return t
 }
 

@@ -61,7 +61,7 @@ func (n Network) dialTLS(ctx context.Context, address string, trust *tls.Config)
 
 func (n Network) dial(ctx context.Context, address string, verify func(tls.ConnectionState) error) (*Conn, error) {
 	// VerifyConnection runs before the handshake completes.
-	trust := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: verify}
+	trust := &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, VerifyConnection: verify, CurvePreferences: netdial.Curves()}
 	conn, err := n.dialTLS(ctx, address, trust)
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func RequestLink(ctx context.Context, base *url.URL, roots *x509.CertPool, crede
 		return "", err
 	}
 	req.Header.Set("Authorization", "Bearer "+credential)
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, CurvePreferences: netdial.Curves()}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return "", code.New(code.Unavailable, "request a sign-in link: %w", err)

@@ -50,7 +50,7 @@ func askPlainPort(ctx context.Context, url string, roots *x509.CertPool) (plain 
 	if err != nil {
 		return "", false, err
 	}
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, CurvePreferences: netdial.Curves()}, DisableKeepAlives: true, DialContext: netdial.Dialer{}.DialContext}
 	res, err := transport.RoundTrip(req)
 	if err != nil {
 		return "", false, err

@@ -25,7 +25,7 @@ import (
 // checkAddresses adds to a cluster's status the faults that only a client can see. It dials the
 // addresses as a new client with the same context would.
 func (a *app) checkAddresses(ctx context.Context, t *connect.Target, s *control.Status) {
-	trust := &tls.Config{MinVersion: tls.VersionTLS13}
+	trust := &tls.Config{MinVersion: tls.VersionTLS13, CurvePreferences: netdial.Curves()}
 	if t.CA != "" {
 		trust.RootCAs = x509.NewCertPool()
 		trust.RootCAs.AppendCertsFromPEM([]byte(t.CA)) // checked by rest

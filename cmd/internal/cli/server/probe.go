@@ -38,7 +38,7 @@ func (a *app) probe(ctx context.Context, url string) error {
 	if err != nil || req.URL.Host == "" || req.URL.Scheme != "http" && req.URL.Scheme != "https" {
 		return exit.Misuse("%.100q: want a URL such as http://127.0.0.1:7421/readyz", url)
 	}
-	trust := &tls.Config{}
+	trust := &tls.Config{CurvePreferences: netdial.Curves()}
 	if a.Global.Ca != "" {
 		pem, err := identity.ReadPEM(a.Global.Ca)
 		if err != nil {
