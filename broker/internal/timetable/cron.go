@@ -5,6 +5,7 @@ package timetable
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"sort"
 	"strconv"
 	"strings"
@@ -50,18 +51,26 @@ func parseCron(s Spec, load func(string) (*time.Location, error)) (Timetable, er
 	return c, nil
 }
 
+// namesZone matches an expression with a time zone, before it or as its last field. No field that the library accepts
+// has a letter after a slash, so this refuses no stored expression.
+var namesZone = regexp.MustCompile(`TZ=|\s([A-Za-z]+/[A-Za-z]\S*|(?i:UTC|GMT)\S*)\s*$`)
+
 func parseExpression(text string) (*cron.SpecSchedule, error) {
 	switch {
 	case len(text) > MaxCron:
 		return nil, fmt.Errorf("it is longer than %d bytes", MaxCron)
-	case strings.Contains(text, "TZ="):
-		return nil, errors.New("set the time zone separately")
+	case namesZone.MatchString(text):
+		return nil, errors.New("set the time zone separately, with --zone or the schedule's zone")
 	case strings.HasPrefix(text, "@every"):
 		return nil, errors.New("set an interval instead")
 	}
 	parsed, err := cron.MustNewParser(syntax).WithMaxSearchYears(searchYears).Parse(withLastWeekdays(text))
 	if err != nil {
-		return nil, explain(err)
+		err = explain(err)
+		if len(strings.Fields(text)) == len(allFields()) {
+			return nil, fmt.Errorf("%w (the first of six fields is the second; a time zone goes in --zone)", err)
+		}
+		return nil, err
 	}
 	readings, ok := parsed.(*cron.SpecSchedule)
 	if !ok {

@@ -54,7 +54,7 @@ func allFields() [6]field {
 // expressions. It returns every other expression unchanged, and so its own results too.
 func Respell(text string) (string, error) {
 	given := strings.Fields(text)
-	if len(text) > MaxCron || len(given) != 5 && len(given) != 6 {
+	if len(text) > MaxCron || namesZone.MatchString(text) || (len(given) != 5 && len(given) != 6) {
 		return text, nil // Parse decides
 	}
 	fields, err := respellFields(fromEventBridge(given))

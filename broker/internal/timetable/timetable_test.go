@@ -202,6 +202,21 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 	}
 }
 
+func TestZoneInAnExpressionIsRefusedWithItsFlag(t *testing.T) {
+	for _, text := range []string{
+		"0 23 * * MON-FRI America/New_York", "0 0 23 * * * America/Argentina/Salta", "0 3 * * * utc", "0 3 * * 1 CET",
+		"@daily Europe/Berlin", "CRON_TZ=Asia/Tokyo 0 3 * * *",
+	} {
+		stored, err := Respell(text)
+		if err == nil {
+			_, err = Parse(Spec{Cron: stored}, new(Zones).Load)
+		}
+		if err == nil || !strings.Contains(err.Error(), "--zone") {
+			t.Errorf("%q: got %v, want an error that names --zone", text, err)
+		}
+	}
+}
+
 func FuzzCronEndsAndAdvances(f *testing.F) {
 	for _, seed := range []string{"0 3 * * *", "*/5 22-2 L-3,15W * * fri#L", "@hourly", "0 0 30 2 *"} {
 		f.Add(seed)

@@ -126,7 +126,7 @@ func TestSchemaCommands(t *testing.T) {
 	s.expect(0, "", "schema show -o raw --id "+id, orderV1)
 	s.expect(4, orderWrong, "schema check a/b -", "price")
 	s.expect(4, orderWrong, "schema register a/b -", "price")
-	s.expect(4, `{"type": "record"}`, "schema check new -")
+	s.expect(4, `{"type": "record"}`, "schema check new -", "--format")
 	s.expect(2, `{"type": "string"}`, "schema register new -", "--format")
 	s.expect(0, "", "schema config a/b", "BACKWARD (inherited)")
 	s.expect(0, "", "schema config a/b --compatibility NONE --mode readonly -o raw", "NONE\tREADONLY")

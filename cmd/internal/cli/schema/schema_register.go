@@ -44,6 +44,14 @@ func (f *schemaFileFlags) define(cmd *cobra.Command) {
 	command.Complete(cmd, "format", "avro", "protobuf", "json")
 }
 
+// withFormatAdvice names --format in the refusal of a schema whose format was guessed.
+func (f *schemaFileFlags) withFormatAdvice(err error, read schemas.Format) error {
+	if f.format != "" || !errors.Is(err, code.BadRequest) {
+		return err
+	}
+	return &exit.Error{Err: err, Do: fmt.Sprintf("correct the schema; if it is not %s, name its format with --format", read)}
+}
+
 func (a *app) schemaRegisterCommand() *cobra.Command {
 	var f schemaFileFlags
 	cmd := &cobra.Command{
@@ -61,8 +69,9 @@ changes. An invalid or incompatible schema is refused with exit code 4. Raw outp
 		if err != nil {
 			return err
 		}
+		format := v.Format
 		if v, err = c.Register(ctx, args[0], v); err != nil {
-			return err
+			return f.withFormatAdvice(err, format)
 		}
 		text := fmt.Sprintf("%s version %d, id %d", a.Bold(args[0]), v.Version, v.ID)
 		return a.PrintOutcome(viewVersion(v), fmt.Sprint(v.ID), text)
@@ -88,7 +97,7 @@ invalid or incompatible, the command gives the reasons and exits with code 4.
 		}
 		compatible, reasons, err := c.Check(ctx, args[0], v)
 		if err != nil {
-			return err
+			return f.withFormatAdvice(err, v.Format)
 		}
 		if !compatible {
 			return &exit.Error{
