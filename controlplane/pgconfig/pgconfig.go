@@ -82,10 +82,15 @@ func Unverified(c *pgx.ConnConfig) bool {
 
 // WithRemedy adds the remedy to a failure to verify a server. It returns any other error as it is.
 func WithRemedy(err error) error {
+	mismatch, isMismatch := errors.AsType[x509.HostnameError](err)
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, new(x509.HostnameError)):
+	case isMismatch && len(mismatch.Certificate.DNSNames)+len(mismatch.Certificate.IPAddresses) == 0:
+		// libpq would accept the common name, but Go ignores it, so no name in the URL can match.
+		return fmt.Errorf("%w: the server's certificate has only a common name: set sslmode=verify-ca and give its CA as sslrootcert, "+
+			"or issue one with a subject alternative name", err)
+	case isMismatch:
 		return fmt.Errorf("%w: use a name that the server's certificate lists, or set sslmode=verify-ca and give its CA as sslrootcert", err)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w: give the server's CA as sslrootcert", err)

@@ -4,6 +4,8 @@ package pgconfig
 
 import (
 	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"io"
 	"net"
@@ -118,5 +120,14 @@ func TestFailureAfterAnAllowedRefusalOfTLSDoesNotBlameTLS(t *testing.T) {
 	_, err = pgx.ConnectConfig(t.Context(), c)
 	if err = WithRemedy(err); !errors.Is(err, cause) || strings.Contains(err.Error(), "turn on TLS") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestAdviceForACertificateDependsOnWhetherItListsNames(t *testing.T) {
+	for want, names := range map[string][]string{"only a common name: set sslmode=verify-ca": nil, "use a name": {"other"}} {
+		certificate := &x509.Certificate{Subject: pkix.Name{CommonName: "db"}, DNSNames: names}
+		if err := WithRemedy(certificate.VerifyHostname("db")); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("with the names %q: got %v, want %q", names, err, want)
+		}
 	}
 }
