@@ -81,6 +81,19 @@ updates:
     groups:
       pip: { patterns: ["*"] }
 
+  # Dependabot reads only files named compose.yaml. A test requires the same images in deploy/joined/monitoring.yaml.
+  - package-ecosystem: docker-compose
+    directory: /deploy/compose
+    schedule: { interval: weekly }
+    groups:
+      images: { patterns: ["*"] }
+    ignore:
+      - dependency-name: margay # built from this tree
+
+  - package-ecosystem: docker
+    directory: /deploy
+    schedule: { interval: weekly }
+
   - package-ecosystem: github-actions
     directories: [/, /.github/actions/ci]
     schedule: { interval: weekly }

@@ -126,16 +126,17 @@ services:
       test: [CMD, margay, probe, --ca=/var/lib/margay/certs/ca.crt, "https://127.0.0.1:7434/readyz"]
 
   postgres:
-    image: postgres:17
+    # Another major version refuses this one's volume, so it needs a step in the changelog.
+    image: postgres:18
     restart: unless-stopped
     environment: { POSTGRES_USER: margay, POSTGRES_PASSWORD: *password }
-    volumes: ["postgres:/var/lib/postgresql/data"]
+    volumes: ["postgres:/var/lib/postgresql"]
     healthcheck:
       <<: *check
       test: [CMD, pg_isready, --host=127.0.0.1, --username=margay]
 
   prometheus:
-    image: prom/prometheus:v3.5.0
+    image: prom/prometheus:v3.17.0
     restart: unless-stopped
     user: "65532:65532" # the owner of the metrics key
     command: [--config.file=/etc/prometheus/prometheus.yml, --storage.tsdb.path=/var/lib/margay/tsdb]
@@ -148,7 +149,7 @@ services:
     depends_on: { metrics-key: *done }
 
   grafana:
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.2.3
     restart: unless-stopped
     environment:
       GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:?set it in deploy/compose/.env}

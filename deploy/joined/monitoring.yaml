@@ -7,7 +7,7 @@ x-done: &done { condition: service_completed_successfully }
 x-healthy: &healthy { condition: service_healthy }
 
 x-prometheus: &prometheus
-  image: prom/prometheus:v3.5.0
+  image: prom/prometheus:v3.17.0
   user: "65532:65532" # the owner of the metrics key
 
 services:
@@ -27,7 +27,7 @@ services:
     depends_on: { metrics-ca: *done }
 
   grafana:
-    image: grafana/grafana:12.1.0
+    image: grafana/grafana:13.2.3
     restart: unless-stopped
     environment:
       GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:?set it in deploy/joined/.env}

@@ -151,6 +151,15 @@ func TestComposeIsSafeByDefault(t *testing.T) {
 	}
 }
 
+// Dependabot updates only the first project.
+func TestComposeProjectsHaveTheSameImages(t *testing.T) {
+	for _, name := range []string{"prom/prometheus", "grafana/grafana"} {
+		if image := composeImage(name); !strings.Contains(read(repository+"deploy/joined/monitoring.yaml"), "image: "+image+"\n") {
+			t.Errorf("deploy/joined/monitoring.yaml lacks the image %s", image)
+		}
+	}
+}
+
 func TestComposeCluster(t *testing.T) {
 	isolated(t, func(l *lab) {
 		p := &project{lab: l, running: map[string]*container{}}
