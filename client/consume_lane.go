@@ -112,7 +112,6 @@ func (g *Consumer) open(ctx context.Context, target *routing.Target, shards []*c
 func (l *consumeLane) consume(shards []*consumeShard) (responded bool, _ error) {
 	g := l.g
 	req := &wire.Consume{Log: g.log, Group: g.group, Consumer: g.cfg.name}
-	req.StrictStarts = true // Release 0.13 reads this; delete it in the next release.
 	for _, s := range shards {
 		req.Shards = append(req.Shards, s.ID())
 	}

@@ -185,8 +185,6 @@ func (hook) Compact(ctx context.Context, c *Client, name string, id uint64) (bat
 	err = inWaves(len(shards), func(i int) *Error {
 		switch err := c.caller.call(ctx, &wire.Compact{Log: info.Log, Shard: uint32(i), ID: id}, &shards[i]); {
 		case err == nil:
-		case err.Code == code.Unsupported:
-			return code.New(code.Unsupported, "compact shard %d: its leader runs an earlier release: upgrade all brokers first", i)
 		case err.Class == Fatal, atLimit(err): // waiting for a leader would not help
 			return err.InLog(name)
 		default:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"margay.dev/client/internal/window"
-	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/session"
 )
@@ -79,7 +78,7 @@ func (l *lane) connect(ctx context.Context, until time.Time) *publishStream {
 func (l *lane) take(s *publishStream, now time.Time) (items []*item) {
 	s.notBefore = l.line.Extended(now)
 	s.move.blocked = false
-	for l.mayTake(s, now) {
+	for l.mayTake(now) {
 		l.paced = l.mustPace(now)
 		if l.paced {
 			break
@@ -135,11 +134,10 @@ func (l *lane) mustPace(now time.Time) bool {
 
 // mayTake fits the line's window to the next batch, and reports whether there is one that the window allows.
 // The caller holds mu.
-func (l *lane) mayTake(s *publishStream, now time.Time) bool {
+func (l *lane) mayTake(now time.Time) bool {
 	next := l.nextBatch()
-	// Without the feature, each duplicate or conflict would waste the whole wide window. Without sequences,
-	// a lost connection would leave all of its outcomes unknown.
-	passes := s.conn.Hello.Features.Has(wire.FeatureRefusals) && !l.p.cfg.anonymous
+	// Without sequences, a lost connection would leave all outcomes of a wide window unknown.
+	passes := !l.p.cfg.anonymous
 	switch {
 	case l.p.cfg.external:
 	case passes && next != nil && next != l.open && next.single():

@@ -171,7 +171,7 @@ func (l *lane) write(s *publishStream, items []*item) error {
 			TimeoutMs: responseWait(max(it.Deadline.Sub(now), s.notBefore.Sub(now))), Batch: s.batches[i],
 			Derives: it.Value.derives, External: it.Value.external.External,
 		}
-		it.Describe(&head, uint32(len(l.r.lanes)), s.conn.Hello.Features)
+		it.Describe(&head, uint32(len(l.r.lanes)))
 		head.Attempt = max(head.Attempt, it.Value.external.attempt)
 		if marker := it.Value.external.marker; marker != 0 {
 			head.Previous = marker

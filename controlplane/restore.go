@@ -206,7 +206,6 @@ func (p *RestorePlan) write(tx *store.Tx) error {
 	}
 	for _, l := range p.cfg.Logs {
 		l.Version = version
-		l.Forked = true
 		tx.PutLog(store.Log{Log: coordinator.Withdrawn(l)})
 	}
 	for ref, set := range p.sets {

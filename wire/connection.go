@@ -66,9 +66,9 @@ type HelloOk struct {
 
 const helloOkFixed = 2 + 8 + 4*4 + 2 + 4 + 4 + 2*4
 
-// Check returns a fatal error if the broker is too old. The [Hello] must have offered [RetiredFeatures].
+// Check returns a fatal error if the broker is too old. The [Hello] must have offered [CommonFeatures].
 func (f *HelloOk) Check() error {
-	if f.Features.Outdated() {
+	if !f.Features.Has(FeatureHeldKeys) { // release 0.14 withholds the other bit if it forwards publishes
 		return code.New(code.Unsupported, "broker %s is too old for this client: upgrade the broker", f.Node)
 	}
 	return nil
@@ -143,26 +143,32 @@ const (
 	// of one message. The broker grants this only to clients in its own process.
 	FeatureBatchConsumer Features = 1 << 47
 	// FeatureRefusals: [Publish.Passable], and [code.Details.Refused] for keys that do not fit in a cache.
-	// A broker does not grant this if it forwards the client's publishes, because the leader may lack it.
 	FeatureRefusals Features = 1 << 60
 	// FeatureHeldKeys: the broker may report [HeldKeys].
 	FeatureHeldKeys Features = 1 << 61
 )
 
-// RetiredFeatures are the bits of requests and fields that every peer has. Each Hello offers them, and a broker
-// agrees to them. They are 0-8, 10, 13, 15, 17, 23-28, 31-39, 42, 48-51, 53, 55-57 and 59.
-//
-// Release 0.13 reads this; delete it in the next release.
-const RetiredFeatures Features = 0x0baf_04ff_9f82_a5ff
+// CommonFeatures are those that every supported peer has, so no code branches on them. Each Hello offers them, and
+// a broker agrees to them, because release 0.14 reads both bits.
+const CommonFeatures = FeatureRefusals | FeatureHeldKeys
 
 // Has reports whether every feature of want is in the set.
 func (f Features) Has(want Features) bool { return f&want == want }
 
-// Outdated reports whether a peer has only some of [RetiredFeatures], and so cannot read every frame. A peer
-// with none of them is not outdated: it has stopped sending them, or uses neither streams nor queues.
+// Outdated reports whether a Hello is from a release before 0.14, which cannot read every frame.
 func (f Features) Outdated() bool {
-	const streams = 1 << 0 // every outdated client and broker has this bit
-	return f.Has(streams) && !f.Has(RetiredFeatures)
+	const (
+		streams = 1 << 0                // every outdated client has this bit
+		retired = 0x0baf_04ff_9f82_a5ff // release 0.14 offers all of these in each Hello, and later ones none
+	)
+	switch {
+	case !f.Has(streams):
+		return false
+	case !f.Has(retired):
+		return true
+	default: // the links between servers of release 0.14 offer neither of these bits
+		return f.Has(FeatureStarts) && !f.Has(FeatureHeldKeys)
+	}
 }
 
 // Auth carries a token on the control lane: once after Hello, and again before it expires.

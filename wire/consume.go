@@ -29,8 +29,8 @@ type Consume struct {
 	Concurrency uint32
 	// Shards has at least one.
 	Shards []uint32
-	// StrictStarts is always set, and has no effect. Flag FlagStrictStarts, which requires [FeatureStarts].
-	// Release 0.13 reads this; delete it in the next release.
+	// StrictStarts has no effect. Flag FlagStrictStarts, which requires [FeatureStarts].
+	// Release 0.14 sends this; delete it in the next release.
 	StrictStarts bool
 }
 

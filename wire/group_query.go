@@ -110,7 +110,7 @@ const (
 	HeldDead    Held = 3 // it has reached its dead letter limit
 	HeldParked  Held = 4 // too many messages await redelivery
 	HeldOpening Held = 5 // the shard is still being scanned
-	HeldKeys    Held = 6 // keys that must wait fill its memory, so other keys wait too; needs [FeatureHeldKeys]
+	HeldKeys    Held = 6 // keys that must wait fill its memory, so other keys wait too
 )
 
 // GroupInfo is a group's state in one shard.

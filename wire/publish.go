@@ -17,7 +17,7 @@ type Publish struct {
 	Previous uint64
 	Ack      Ack
 	// Passable lets the shard store the batch's successors if this batch is a duplicate by its dedup id, or
-	// fails a condition. It shares a byte with Ack, and requires [FeatureRefusals].
+	// fails a condition. It shares a byte with Ack.
 	Passable bool
 	// TimeoutMs is how long the client waits for the response; 0 for as long as the broker allows.
 	TimeoutMs uint32

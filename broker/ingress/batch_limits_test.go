@@ -16,7 +16,7 @@ func TestOnlyKafkaProducersExceedTheDefaultLimits(t *testing.T) {
 		want     batch.Limits
 	}{
 		"Kafka producer":            {true, wire.FeatureKafkaProducers, batch.Limits{}.Widened()},
-		"native client":             {true, wire.RetiredFeatures, batch.Limits{}.Effective()},
+		"native client":             {true, wire.CommonFeatures, batch.Limits{}.Effective()},
 		"broker without a listener": {false, wire.FeatureKafkaProducers, batch.Limits{}.Effective()},
 	} {
 		cfg := Config{KafkaEnabled: c.listener}

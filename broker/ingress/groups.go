@@ -208,23 +208,10 @@ func (l *lane) groupQuery(ctx context.Context, h wire.Header, body []byte) error
 			out.Messages, out.Exact, err = queue.Count(ctx, s, f.CountBelow)
 		}
 		if err == nil {
-			l.hideHeldKeys(out.Infos)
 			err = l.checkSize(out)
 		}
 		return framed(out, err)
 	})
-}
-
-// hideHeldKeys removes a reason for which a client without its feature would refuse the frame.
-func (l *lane) hideHeldKeys(infos []wire.GroupInfo) {
-	if l.conn.agreed().Has(wire.FeatureHeldKeys) {
-		return
-	}
-	for i := range infos {
-		if infos[i].Held == wire.HeldKeys {
-			infos[i].Held = wire.HeldNot
-		}
-	}
 }
 
 // browse returns messages. It runs asynchronously because it may need many disk reads.

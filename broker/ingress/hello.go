@@ -8,22 +8,18 @@ import (
 )
 
 // served is the set of features that every broker grants to every client.
-const served = wire.RetiredFeatures | wire.FeatureGroupChanges | wire.FeatureKafkaProducers | wire.FeatureWaiting | wire.FeatureStarts |
-	wire.FeatureHeldKeys
+const served = wire.CommonFeatures | wire.FeatureGroupChanges | wire.FeatureKafkaProducers | wire.FeatureWaiting | wire.FeatureStarts
 
 func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 	if f.VersionMin > wire.Version || f.VersionMax < wire.Version {
 		return nil, code.New(code.Unsupported, "the client supports protocol versions %d to %d, but this broker requires version %d", f.VersionMin, f.VersionMax, wire.Version)
 	}
-	if f.Features.Outdated() && !fromClusterPart(f) {
+	if f.Features.Outdated() {
 		return nil, code.New(code.Unsupported, "client %.64q is too old for this broker: upgrade the client, or the gateway that it uses", f.Client)
 	}
 	agreed := f.Features & served
 	if l.conn.srv.cfg.Peers != nil {
 		agreed |= f.Features & wire.FeatureRouting
-	}
-	if l.conn.srv.cfg.Peers == nil || agreed.Has(wire.FeatureRouting) { // the leader of a forwarded publish may lack it
-		agreed |= f.Features & wire.FeatureRefusals
 	}
 	if l.conn.inProcess() {
 		agreed |= f.Features & (wire.FeatureSuspension | wire.FeatureBatchConsumer)
@@ -41,15 +37,6 @@ func (l *lane) hello(f *wire.Hello) (wire.Frame, error) {
 		},
 		KeepAliveMs: uint32(cfg.KeepAlive.Milliseconds()), IdleMs: uint32(cfg.Idle.Milliseconds()),
 	}, nil
-}
-
-// fromClusterPart reports whether a Hello is from the Kafka listener or the schema registry of another node, or
-// from a broker that forwards for such a listener. They offer only the bits of their own requests, but can read
-// every frame. A wrong claim harms only its sender.
-//
-// Release 0.13 sends these; delete this in the next release.
-func fromClusterPart(f *wire.Hello) bool {
-	return f.Features.Has(wire.FeatureKafkaProducers) || f.Client == "margay-schema-registry"
 }
 
 // agreed returns the features of the connection's handshake.

@@ -20,21 +20,20 @@ func TestOnlyOutdatedClientsAreRefused(t *testing.T) {
 	}{
 		{"margay-go/0.1.0", 1, true},
 		{"margay-go/0.12.0", 0x744ffdf82afff, true},
-		{"margay-go/0.13.0", 0xbaf44ffdf82afff, false},
-		{"kafka transaction coordinator", 0x92008814227ff, false},
-		{"margay-controlplane", 1 << 12, false},
-		{"margay-broker", 1<<23 | wire.FeatureRouting, false},
-		{"margay-schema-registry", 0x23ff, false},
-		{"margay-copies", 0, false},
-		{"the next release", wire.FeatureRouting | wire.FeatureStarts, false},
+		{"margay-go/0.13.0", 0xbaf44ffdf82afff, true},
+		{"margay-schema-registry/0.13.0", 0x23ff, true},
+		{"margay-go/0.14.0", 0x3baf44ffdf82afff, false},
+		{"kafka transaction coordinator", 0xbaf04ff9fc2a7ff, false},
+		{"margay-copies", 0xbaf04ff9f82a5ff, false},
+		{"margay-go", wire.CommonFeatures | wire.FeatureRouting | wire.FeatureStarts, false},
 	} {
 		l := f.lane(f.dial())
 		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: tc.offered, Client: tc.client}
 		var ok wire.HelloOk
 		err := code.From(l.Call(hello, &ok))
 		if !tc.refused {
-			// A client of the previous release looks for each bit before it sends the request.
-			if err != nil || !ok.Features.Has(tc.offered&wire.RetiredFeatures) {
+			// A client of the previous release looks for these bits before it uses their features.
+			if err != nil || !ok.Features.Has(tc.offered&wire.CommonFeatures) {
 				t.Errorf("%s: agreed on %#x: %v", tc.client, ok.Features, err)
 			}
 			continue

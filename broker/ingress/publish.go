@@ -129,7 +129,6 @@ func (l *lane) submit(ctx context.Context, h wire.Header, buf []byte) error {
 	// them. A native client that claims the feature affects nothing but the records that it writes.
 	r.Publish.FromKafka = features.Has(wire.FeatureKafkaProducers) && len(f.Conditions) == 0
 	r.Publish.Refusal = overQuota
-	r.Publish.ListsRefused = features.Has(wire.FeatureRefusals)
 	r.Publish.Call = calls
 	r.Publish.KeysChecked = checksKeys
 	r.Publish.Epoch = shard.Epoch{Family: f.Family, Number: f.Epoch}

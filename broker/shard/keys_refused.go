@@ -11,7 +11,7 @@ import (
 // Otherwise the client would resend the batch once for each.
 func (k *keys) listRefused(now int64, p *Publish, refusal *code.Error) {
 	first, named := refusal.Details.Get(code.DetailIndex)
-	if !named || !p.ListsRefused || k.sweepFrees(now, 1) { // some of them fit once the expired keys are gone
+	if !named || k.sweepFrees(now, 1) { // some of them fit once the expired keys are gone
 		return
 	}
 	words := make([]uint64, p.Batch.Count()/64+1)

@@ -134,12 +134,12 @@ func TestRefusalListsTheKeysThatDoNotFit(t *testing.T) {
 	l.set("old", "v")
 	l.setExpiring("brief", 1, time.Second)
 	l.flush()
-	refused := func(lists bool) (indexes []int) {
+	refused := func() (indexes []int) {
 		var records []batch.Record
 		for _, key := range []string{"fits", "a", "old", "b", "c"} {
 			records = append(records, batch.Record{Key: []byte(key), Value: []byte("v"), Timestamp: 1})
 		}
-		l.step(&shard.Publish{Batch: build(t, 0, 0, records...), ListsRefused: lists})
+		l.step(&shard.Publish{Batch: build(t, 0, 0, records...)})
 		l.write()
 		for i := range records {
 			if l.lastResponse().Err.Details.Refused.Has(i) {
@@ -148,14 +148,11 @@ func TestRefusalListsTheKeysThatDoNotFit(t *testing.T) {
 		}
 		return indexes
 	}
-	if got := refused(true); !slices.Equal(got, []int{1, 3, 4}) {
+	if got := refused(); !slices.Equal(got, []int{1, 3, 4}) {
 		t.Errorf("it lists %v", got)
 	}
-	if got := refused(false); got != nil {
-		t.Errorf("it lists %v to a client that would take them for unmatched", got)
-	}
 	l.now += 2 * time.Second.Microseconds()
-	if got := refused(true); got != nil {
+	if got := refused(); got != nil {
 		t.Errorf("it lists %v, although an expired key will make way for one", got)
 	}
 }

@@ -60,8 +60,6 @@ type Publish struct {
 	// Passable lets the producer's later batches follow this one if it is a duplicate or a conflict; see
 	// [producers.pass].
 	Passable bool
-	// ListsRefused is set if the client understands a list of the records whose keys do not fit.
-	ListsRefused bool
 	// RetryWindow is how many of the producer's newest batches this one may repeat. Zero means
 	// [ProducerWindow].
 	RetryWindow int

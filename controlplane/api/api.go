@@ -117,7 +117,7 @@ func New(cfg Config) (*API, error) {
 	// The library also registers its own error model, which nothing refers to.
 	delete(a.huma.OpenAPI().Components.Schemas.Map(), "ErrorModel")
 	a.registerDocuments()
-	a.served = announceCommands(a.surround(a.router)) // surround turns HEAD into GET
+	a.served = a.surround(a.router)
 	return a, nil
 }
 

@@ -28,16 +28,3 @@ func withIdempotencyKey(op huma.Operation) huma.Operation {
 	})
 	return op
 }
-
-// announceCommands tells gateways that the control plane honors an Idempotency-Key.
-// Release 0.13 reads this; delete it in the next release.
-func announceCommands(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodHead || r.URL.Path != control.FeaturesPath {
-			next.ServeHTTP(w, r)
-			return
-		}
-		w.Header().Set(control.FeaturesHeader, "commands")
-		w.WriteHeader(http.StatusNoContent)
-	})
-}

@@ -3,7 +3,6 @@
 package brokerapi
 
 import (
-	"encoding/json"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -16,8 +15,7 @@ type MeasurePoll struct {
 	// Round is that of the previous poll's order. Report was measured after the order arrived.
 	Round  uint64        `json:"round"`
 	Report *Measurements `json:"report,omitempty"`
-	// ReadsOrders is set by every broker but those of release 0.13, which get only the order's round, and
-	// measure all logs. Release 0.13 omits this; delete it in the next release.
+	// ReadsOrders is always set. Release 0.14 reads this; delete it in the next release.
 	ReadsOrders bool `json:"reads_orders,omitempty"`
 }
 
@@ -28,17 +26,6 @@ type MeasureOrder struct {
 	// All orders every log, and Logs is then empty.
 	All  bool         `json:"all,omitempty"`
 	Logs []OrderedLog `json:"logs,omitempty"`
-}
-
-// UnmarshalJSON also accepts a bare round, which orders all logs. Release 0.13 sends this; delete it in
-// the next release.
-func (o *MeasureOrder) UnmarshalJSON(text []byte) error {
-	if json.Unmarshal(text, &o.Round) == nil {
-		o.All = true
-		return nil
-	}
-	type fields MeasureOrder // without this method
-	return json.Unmarshal(text, (*fields)(o))
 }
 
 // OrderedLog is a log that brokers are to measure.

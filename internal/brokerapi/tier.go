@@ -91,9 +91,6 @@ type Preparation struct {
 	Request control.RecoverRequest `json:"request"`
 	Log     control.Log            `json:"log"`
 	Shards  []ShardTarget          `json:"shards"`
-	// RaisesFormat is always set.
-	// Release 0.13 reads this; delete it in the next release.
-	RaisesFormat bool `json:"raises_format,omitempty"`
 }
 
 // ShardTarget is a shard as the catalog knows it, and the broker that is to recover it.

@@ -112,8 +112,6 @@ func (d *Dialer) eraseAll(ctx context.Context, b api.Brokers, log batch.LogID, e
 
 func whyNotErased(err *code.Error) string {
 	switch err.Code {
-	case code.Unsupported:
-		return "it runs an earlier release: upgrade it"
 	case code.BadRequest, code.NotFound, code.PermissionDenied:
 		return err.Message
 	default:

@@ -23,8 +23,8 @@ const (
 	MinMaxCompactionLag     = time.Second
 )
 
-// kafkaMaxLag is the topic config that stores the setting max_compaction_lag. Release 0.13 applies it too, so
-// the setting needs no format version.
+// kafkaMaxLag is the topic config that stores the setting max_compaction_lag. Every release with format
+// version 9 can read it.
 const kafkaMaxLag = "max.compaction.lag.ms"
 
 // MaxCompactionLag returns the time within which a replaced record is compacted, however little

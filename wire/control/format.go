@@ -71,8 +71,7 @@ var ErrEarlierFormat = errors.New("the cluster still runs an earlier format vers
 
 // EarlierFormatError returns an error that wraps [ErrEarlierFormat], with its evidence and the remedy.
 func EarlierFormatError(evidence string) error {
-	return fmt.Errorf("%w: %s: start any process that you have replaced with release 0.13 again, and run `margay format raise %d --yes`; "+
-		"or else stop all processes, and start all with this release", ErrEarlierFormat, evidence, FormatMinimum)
+	return fmt.Errorf("%w: %s: stop all processes, and start all with this release", ErrEarlierFormat, evidence)
 }
 
 // StatusFormat reports the format version of a node or cluster.

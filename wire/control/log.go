@@ -164,9 +164,6 @@ type Log struct {
 	SegmentBytes int64         // 0: depends on Keep; see SegmentSize
 	SegmentAge   time.Duration // 0: the broker's default
 
-	// Forked is set if the log may have lost records in a way that its shards' files do not show, as by
-	// a restore. Their next leaders then give new messages other dedup ids. It cannot be unset.
-	Forked bool `json:",omitempty"`
 	// SkipTo is the lowest offset of a new record. A shard that ends before it skips there. Only a restore, a
 	// promotion or a recovery from the store sets it, so that the offsets of lost records are not used again.
 	SkipTo uint64 `json:",omitempty"`

@@ -14,13 +14,8 @@ import (
 // has Alive messages for that. A lane's socket carries only frames, so it needs a *filler*: a frame that the
 // peer ignores. The client sends fillerHeader, which the server's [Lane.ReadHeader] skips.
 
-const (
-	// maxSilence is the longest time for which a socket carries nothing.
-	maxSilence = 18 * time.Second
-	// skipsFillers is a bit in the lane field of the Accepted on a lane's socket.
-	// Release 0.13 reads this; delete it in the next release.
-	skipsFillers = 1
-)
+// maxSilence is the longest time for which a socket carries nothing.
+const maxSilence = 18 * time.Second
 
 var fillerHeader = wire.Header{Type: wire.TypePong, Corr: math.MaxUint64}
 

@@ -331,7 +331,7 @@ func (l *tlsListener) join(p preface, raw *rawConn, t *tls.Conn) error {
 		return full
 	}
 	socket := &tlsSocket{raw: raw, tls: t}
-	accepted := message{kind: msgAccepted, lane: skipsFillers}
+	accepted := message{kind: msgAccepted}
 	if p.kind == prefaceMove {
 		err := c.offerSocket(p.lane, socket)
 		if err == nil {

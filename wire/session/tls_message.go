@@ -78,7 +78,7 @@ type messageKind byte
 
 const (
 	// msgAccepted and msgRefused respond to a preface. When a link is accepted, the lane field
-	// holds the lane limit. On a lane's socket it has [skipsFillers].
+	// holds the lane limit.
 	msgAccepted messageKind = 1 + iota
 	msgRefused
 	// msgAlive is a keepalive. With code 1, it requests one in return; see [sendWindow].

@@ -43,15 +43,10 @@ type greeting struct {
 	Hello
 	// Stalls marks a broker that accepts every frame of the protocol. Any other is refused.
 	Stalls bool `json:"stalls"`
-
-	// Release 0.13 reads this; delete it in the next release.
-	Fetch     bool `json:"fetch"`
-	Elections bool `json:"elections"`
-	Pieces    bool `json:"pieces"`
 }
 
 func (h Hello) greeting() greeting {
-	return greeting{Hello: h, Stalls: true, Fetch: true, Elections: true, Pieces: true}
+	return greeting{Hello: h, Stalls: true}
 }
 
 // checkPeer returns why this broker refuses a peer. dialed is the expected peer, or "" for any.

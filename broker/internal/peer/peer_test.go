@@ -14,7 +14,7 @@ func TestHelloAnnouncesEveryFrameAndRequiresThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, field := range []string{`"fetch":true`, `"elections":true`, `"pieces":true`, `"stalls":true`, `"node":"b1"`} {
+	for _, field := range []string{`"stalls":true`, `"node":"b1"`} {
 		if !strings.Contains(string(sent), field) {
 			t.Errorf("%s lacks %s", sent, field)
 		}

@@ -359,5 +359,4 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.RetiredFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts |
-	wire.FeatureRefusals | wire.FeatureHeldKeys
+const offered = wire.CommonFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts

@@ -9,7 +9,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
@@ -24,7 +23,6 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 			r = newNamed(nil)
 		}
 		r.line.Up()
-		r.features = wire.FeatureRefusals
 		evicted := false // S7 allows an unknown outcome after that
 		actions := map[string]func(*rapid.T){
 			"push": func(t *rapid.T) {
@@ -69,7 +67,6 @@ func TestLineReportsTrueOutcomes(t *testing.T) {
 			"failover": func(t *rapid.T) {
 				r.lose(rapid.IntRange(0, 4).Draw(t, "processed"))
 				clear(r.shard.passed)
-				r.features ^= wire.FeatureRefusals
 				r.line.Up()
 			},
 		}

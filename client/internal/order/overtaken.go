@@ -29,14 +29,13 @@ const maxSpan = 240
 // noVersion is a version that no key can have.
 const noVersion = math.MaxUint64
 
-// Describe completes the frame of a batch that [Line.Take] has returned. shards is the log's number of
-// shards, and features are those of the connection.
-func (it *Item[T]) Describe(f *wire.Publish, shards uint32, features wire.Features) {
+// Describe completes the frame of a batch that [Line.Take] has returned. shards is the log's number of shards.
+func (it *Item[T]) Describe(f *wire.Publish, shards uint32) {
 	f.Previous, f.Attempt, f.Conditions = it.Previous, it.Attempt, it.Conditions
 	f.Probe = it.Probe
 	switch last := len(f.Conditions) - 1; {
 	case !it.overtaken:
-		f.Passable = it.passable && features.Has(wire.FeatureRefusals)
+		f.Passable = it.passable
 	case last >= 0: // the shard still reports a duplicate first, and then the first condition that fails
 		f.Conditions = slices.Clone(f.Conditions)
 		f.Conditions[last].Version = noVersion

@@ -46,7 +46,7 @@ func TestOvertakenConditionGetsTheCurrentVersion(t *testing.T) {
 		r.line.Up()
 		r.line.Take(r.now)
 		var f wire.Publish
-		it.Describe(&f, 1, 0)
+		it.Describe(&f, 1)
 		if it.ID != 0 || f.Conditions[0].Version != noVersion || it.Conditions[0].Version != 5 {
 			t.Fatalf("the inquiry has producer %d and the conditions %v", it.ID, f.Conditions)
 		}
@@ -86,11 +86,8 @@ func TestNamedProducersBatchIsNotPassable(t *testing.T) {
 		r.pushOf(1, time.Hour)
 		it, _ := r.line.Take(r.now)
 		var f wire.Publish
-		if it.Describe(&f, 1, wire.FeatureRefusals); f.Passable == r.named {
+		if it.Describe(&f, 1); f.Passable == r.named {
 			t.Errorf("named: %t, passable: %t", r.named, f.Passable)
-		}
-		if it.Describe(&f, 1, 0); f.Passable {
-			t.Error("it is passable for a broker without the feature")
 		}
 	}
 }

@@ -91,8 +91,6 @@ type rig struct {
 	named bool
 	seq   map[int]uint64 // sequences of a named producer's batches
 	next  uint64
-
-	features wire.Features
 }
 
 type response struct {
@@ -160,7 +158,7 @@ func (r *rig) write() bool {
 		}
 		r.line.Written(r.now)
 		var head wire.Publish
-		it.Describe(&head, 1, r.features)
+		it.Describe(&head, 1)
 		r.wire = append(r.wire, frame{it.Ticket, it.ID, it.Sequence, it.Previous, it.Value, r.fatal[it.Value], r.group[it.Value], head})
 	}
 	return ok

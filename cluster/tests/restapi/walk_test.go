@@ -97,7 +97,7 @@ func (s *site) walkRoutes() {
 // absent.
 func (s *site) walkGateway(forged, neighbor string) {
 	for _, op := range s.gateway {
-		if op.path == "/v1/features" { // public, like the header that every response has
+		if op.path == "/v1/features" { // public
 			continue
 		}
 		path := strings.Replace(op.path, "/messages/{shard}/{offset}", "/messages/0/0", 1)

@@ -46,21 +46,11 @@ func (w *world) beCareful() {
 		switch a := a.(type) {
 		case *publisher:
 			if a.mode == delegated || a.mode == conditional {
-				a.negotiate()
+				a.requeues = true
 			}
 		case *cacher:
-			a.pub.negotiate()
+			a.pub.requeues = true
 		}
-	}
-}
-
-// negotiate gives the publisher the features of each broker. In a cluster, the first lacks them.
-func (p *publisher) negotiate() {
-	p.features = func() wire.Features {
-		if p.w.plan.replicated() && p.conn.proc.node == p.w.nodes[0] {
-			return 0
-		}
-		return wire.FeatureRefusals
 	}
 }
 

@@ -71,8 +71,8 @@ type publisher struct {
 	waiting  int
 	versions *keys // set for a conditional publisher
 	sequence *namedSequence
-	// features returns those of its connection. If it is nil, the publisher neither fences nor requeues.
-	features func() wire.Features
+	// requeues is set if the publisher fences and requeues batches, as it must to let a shard pass them.
+	requeues bool
 }
 
 func newPublisher(w *world, l *logPlan, m mode, n int) *publisher {
@@ -242,12 +242,9 @@ func (p *publisher) send(it *simulate.Item[*outgoing], now time.Time) {
 		Log: p.plan.ID, Ack: it.Value.level, TimeoutMs: uint32(max(wait.Milliseconds(), 1)),
 		Derives: it.Value.derives, Batch: encoded,
 	}
-	var features wire.Features
-	if p.features != nil {
-		features = p.features()
-	}
-	it.Describe(f, 1, features)
-	if it.ID == 0 && p.features != nil {
+	it.Describe(f, 1)
+	f.Passable = f.Passable && p.requeues
+	if it.ID == 0 && p.requeues {
 		p.w.replication["inquiries"]++
 		it.Value.inquired = true
 	}
@@ -318,7 +315,7 @@ func (p *publisher) receive(c *conn, frame []byte) {
 // resends reports whether the line has taken a refusal as a reason to requeue or to fence the batch.
 func (p *publisher) resends(ticket uint64, err *code.Error) bool {
 	switch {
-	case p.features == nil:
+	case !p.requeues:
 		return false
 	case p.line.Requeue(ticket, err, func(o *outgoing) bool { return o.awaited }):
 		p.w.replication["requeued batches"]++

@@ -106,12 +106,3 @@ func checkRecoveryFormat(node string, r *brokerapi.Recovery) error {
 	}
 	return nil
 }
-
-// needFormat serves [brokerapi.NeedFormatPath].
-// Release 0.13 reads this; delete it in the next release.
-func (c *Coordinator) needFormat(_ context.Context, r brokerapi.NeedFormatRequest) (struct{}, error) {
-	if r.Version > control.FormatMinimum {
-		return struct{}{}, code.New(code.Unsupported, "format version %d needs `margay format raise`", r.Version)
-	}
-	return struct{}{}, nil
-}

@@ -83,7 +83,6 @@ func (c *Coordinator) Handler(cluster string) http.Handler {
 	mux.Handle("POST "+brokerapi.KafkaGroupsPath, handle(cluster, c.createKafkaGroups))
 	mux.Handle("POST "+brokerapi.KafkaTransactionsPath, handle(cluster, c.enableTransactions))
 	mux.Handle("POST "+brokerapi.SchemasPath, handle(cluster, c.createSchemas))
-	mux.Handle("POST "+brokerapi.NeedFormatPath, ForBrokers(c, cluster, c.needFormat))
 	mux.Handle("POST "+brokerapi.KeysPath, handle(cluster, c.keys))
 	return mux
 }

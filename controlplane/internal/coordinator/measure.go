@@ -151,24 +151,20 @@ func (k *measured) hasReported(node string, round uint64) bool {
 	return k.brokers[node] != nil && k.brokers[node].round >= round
 }
 
-// measurePoll serves a [brokerapi.MeasurePoll]. The result is a [brokerapi.MeasureOrder], or its round.
-func (c *Coordinator) measurePoll(ctx context.Context, from caller, poll brokerapi.MeasurePoll) (any, error) {
-	err := c.admit(ctx, from, func(st *store.State) {
+// measurePoll serves a [brokerapi.MeasurePoll].
+func (c *Coordinator) measurePoll(ctx context.Context, from caller, poll brokerapi.MeasurePoll) (order brokerapi.MeasureOrder, err error) {
+	err = c.admit(ctx, from, func(st *store.State) {
 		if poll.Report != nil {
 			c.measurements.add(st, from.node, poll.Round, poll.Report)
 		}
 	})
 	if err != nil {
-		return nil, err
+		return order, err
 	}
 	if round, next := c.measurements.currentRound(); round == poll.Round && !wait.SleepOrWake(ctx, brokerapi.PollWait, next) {
-		return nil, ctx.Err()
+		return order, ctx.Err()
 	}
-	var order brokerapi.MeasureOrder
 	c.store.Cached(func(st *store.State) { order = c.measurements.order(st, from.node) })
-	if !poll.ReadsOrders {
-		return order.Round, nil
-	}
 	return order, nil
 }
 

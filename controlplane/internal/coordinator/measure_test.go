@@ -3,7 +3,6 @@
 package coordinator
 
 import (
-	"encoding/json"
 	"slices"
 	"testing"
 
@@ -27,27 +26,23 @@ func TestOrderHasTheLogsOfEveryPendingRequest(t *testing.T) {
 		}
 		expect := func(poll brokerapi.MeasurePoll, want ...string) {
 			t.Helper()
-			response, err := r.measurePoll(r.ctx, caller{node: "b1", incarnation: r.nodes["b1"].incarnation}, poll)
+			order, err := r.measurePoll(r.ctx, caller{node: "b1", incarnation: r.nodes["b1"].incarnation}, poll)
 			r.must(err)
-			text, _ := json.Marshal(response)
-			var order brokerapi.MeasureOrder
-			r.must(json.Unmarshal(text, &order))
 			var got []string
 			for _, l := range order.Logs {
 				got = append(got, l.Name)
 			}
 			slices.Sort(got)
 			if round, _ := r.measurements.currentRound(); order.Round != round || order.All != (want == nil) || !slices.Equal(got, want) {
-				t.Errorf("got the order %s, want the logs %v", text, want)
+				t.Errorf("got the order %+v, want the logs %v", order, want)
 			}
 		}
 		r.measurements = newMeasurements()
 		first, endFirst := r.measurements.startRound(logs[:1])
-		expect(brokerapi.MeasurePoll{ReadsOrders: true}) // the instance knows nothing of the broker
+		expect(brokerapi.MeasurePoll{}) // the instance knows nothing of the broker
 		r.measurements.startRound(logs[1:])
-		expect(brokerapi.MeasurePoll{ReadsOrders: true, Round: first, Report: &brokerapi.Measurements{}}, "a", "b")
+		expect(brokerapi.MeasurePoll{Round: first, Report: &brokerapi.Measurements{}}, "a", "b")
 		endFirst()
-		expect(brokerapi.MeasurePoll{ReadsOrders: true}, "b")
-		expect(brokerapi.MeasurePoll{}) // release 0.13 gets a bare round, as that release's instances send it
+		expect(brokerapi.MeasurePoll{}, "b")
 	})
 }

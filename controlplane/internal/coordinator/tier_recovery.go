@@ -120,7 +120,7 @@ func (r *streamRecovery) jobs() map[string]brokerapi.StoreJob {
 	jobs := map[string]brokerapi.StoreJob{}
 	for _, t := range r.targets {
 		if _, ok := jobs[t.Node]; !ok {
-			order := &brokerapi.Preparation{Request: r.req, Log: r.log, RaisesFormat: true}
+			order := &brokerapi.Preparation{Request: r.req, Log: r.log}
 			jobs[t.Node] = brokerapi.StoreJob{Attempt: r.req.Attempt, Prepare: order}
 		}
 		p := jobs[t.Node].Prepare

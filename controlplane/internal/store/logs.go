@@ -73,8 +73,6 @@ func (s *Store) Update(ctx context.Context, n catalog.Name, version uint64, chan
 		if err := change(&l); err != nil {
 			return err
 		}
-		// Release 0.13 reads this; delete it in the next release.
-		l.Forked = have.Forked || hasWeakDurability(&have) && !hasWeakDurability(&l)
 		if tx.endsRestoredImport(&have, &l) {
 			tx.RaiseSkip(&l)
 		}

@@ -113,7 +113,6 @@ type logRow struct {
 	FirstShards      int    `json:"first_shards,omitempty"`
 	NextShards       int    `json:"next_shards,omitempty"`
 	MaxDedupIDs      int64  `json:"max_dedup_ids,omitempty"`
-	Forked           bool   `json:"forked,omitempty"`
 	Unmatched        string `json:"unmatched,omitempty"`
 	ImportSource     string `json:"import_source,omitempty"`
 	SkipTo           uint64 `json:"skip_to,omitempty"`
@@ -136,7 +135,7 @@ func newLogRow(l *Log) logRow {
 		Partitioner: l.Partitioner, KafkaName: l.KafkaName, MaxDedupIDs: l.MaxDedupIDs,
 		CompactionLagUS: l.CompactionLag.Microseconds(), AppendTimestamps: l.AppendTimestamps, KafkaConfigs: l.KafkaConfigs,
 		Tiered: l.Tiered, LocalMaxAgeUS: l.LocalMaxAge.Microseconds(), LocalMaxBytes: l.LocalMaxBytes,
-		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy, Forked: l.Forked,
+		CreatedUS: l.CreatedAt.UnixMicro(), Deleted: l.Deleted, OneCopy: l.OneCopy,
 		Unmatched: l.Unmatched, ImportSource: l.ImportSource, SkipTo: l.SkipTo,
 	}
 }
@@ -163,7 +162,7 @@ func (r *logRow) log() Log {
 		Partitioner: r.Partitioner, KafkaName: r.KafkaName, MaxDedupIDs: r.MaxDedupIDs,
 		CompactionLag: us(r.CompactionLagUS), AppendTimestamps: r.AppendTimestamps, KafkaConfigs: r.KafkaConfigs,
 		Tiered: r.Tiered, LocalMaxAge: us(r.LocalMaxAgeUS), LocalMaxBytes: r.LocalMaxBytes,
-		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy, Forked: r.Forked,
+		CreatedAt: time.UnixMicro(r.CreatedUS).UTC(), Version: r.Version, Deleted: r.Deleted, OneCopy: r.OneCopy,
 		Unmatched: r.Unmatched, ImportSource: r.ImportSource, SkipTo: r.SkipTo,
 	}
 }

@@ -8,15 +8,6 @@ import (
 	"margay.dev/wire/control"
 )
 
-// hasWeakDurability reports whether a crash or a failover can remove records that a log's groups have
-// delivered. A log in memory has no groups.
-func hasWeakDurability(l *control.Log) bool {
-	if l.Storage == control.StorageMemory {
-		return false
-	}
-	return l.Fsync != control.FsyncAlways || l.Replicas > 1 && l.Ack != control.AckQuorum
-}
-
 // SkipOffsets makes the logs continue at [offsets.Floor], and reports whether that has changed any. The logs
 // keep their versions: no setting has changed, and a client may hold one for a conditional update.
 func (tx *Tx) SkipOffsets() (changed bool) {

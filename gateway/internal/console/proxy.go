@@ -53,7 +53,7 @@ func NewProxy(instances []string, ca []byte, log *slog.Logger) (http.Handler, er
 		}
 		p.instances = append(p.instances, u)
 	}
-	trust := &tls.Config{MinVersion: tls.VersionTLS13}
+	trust := &tls.Config{MinVersion: tls.VersionTLS13, CurvePreferences: netdial.Curves()}
 	if len(ca) > 0 {
 		if trust.RootCAs = x509.NewCertPool(); !trust.RootCAs.AppendCertsFromPEM(ca) {
 			return nil, errors.New("the CA holds no PEM certificate")
@@ -99,8 +99,7 @@ func adaptResponse(res *http.Response) error {
 	res.Body = wait.Body(res.Request.Context(), res.Body)
 	// This keeps a client at this gateway. It may be unable to reach those that the control plane names.
 	res.Header.Del(control.GatewaysHeader)
-	// A node's own gateway has set these, and this one sets them too.
-	res.Header.Del(control.FeaturesHeader)
+	// A node's own gateway has set this, and this one sets it too.
 	res.Header.Del(control.TimeHeader)
 	return nil
 }

@@ -62,8 +62,6 @@ func (g *Gateway) introduce(w http.ResponseWriter, r *http.Request) bool {
 		w.Header().Set(echoHeader, echo)
 		r.Header.Del(echoHeader) // the request may be forwarded to a node, which would echo it too
 	}
-	// Release 0.13 reads this; delete it in the next release.
-	w.Header().Set(control.FeaturesHeader, features)
 	now := time.Now()
 	w.Header().Set(control.TimeHeader, strconv.FormatInt(now.UnixMilli(), 10))
 	if err := checkAge(r.Header, now); err != nil {
@@ -155,7 +153,7 @@ func (g *Gateway) allowOrigin(w http.ResponseWriter, r *http.Request) {
 	h.Set("Vary", "Origin")
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 	h.Set("Timing-Allow-Origin", r.Header.Get("Origin")) // reveals whether the page uses HTTP/2
-	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Echo, Margay-Expires, Margay-Features, Margay-Shards, "+
+	h.Set("Access-Control-Expose-Headers", "ETag, Margay-Echo, Margay-Expires, Margay-Shards, "+
 		"Margay-Time, Margay-Version, Retry-After, X-Request-Id")
 }
 

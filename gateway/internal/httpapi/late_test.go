@@ -259,8 +259,7 @@ func testGatewayListsItsFeatures(t *testing.T) {
 	anonymous := f.as("")
 	anonymous.base = f.node.HTTP()
 	listed := parse[map[string][]string](anonymous.want(200, "GET /v1/features", "").body)["features"]
-	header := f.want(404, "GET /no/such/route", "").header.Get("Margay-Features")
-	if !slices.Contains(listed, "fences") || header != strings.Join(listed, ",") {
-		t.Errorf("the list is %q, and the header %q", listed, header)
+	if !slices.Contains(listed, "fences") {
+		t.Errorf("the list is %q", listed)
 	}
 }

@@ -52,8 +52,8 @@ func testControlPlaneManagesLogs(t *testing.T) {
 		{405, "OPTIONS /queues/q/groups/g", "", ""},
 	} {
 		r := plane.want(step.status, step.request, step.body)
-		if !strings.Contains(r.body, step.want) || r.header.Get(control.FeaturesHeader) == "" {
-			t.Errorf("%s: got %s with %v, want %s and the features", step.request, r.body, r.header, step.want)
+		if !strings.Contains(r.body, step.want) || r.header.Get(control.TimeHeader) == "" {
+			t.Errorf("%s: got %s with %v, want %s and the gateway's time", step.request, r.body, r.header, step.want)
 		}
 	}
 	for range 20 { // the pooled client outlasts its first token
@@ -96,7 +96,7 @@ func testControlPlaneCarriesNoRecords(t *testing.T) {
 		}
 		// The SDKs leave a server only after a 404 without these headers.
 		r := plane.want(404, parameter.ReplaceAllString(route, "q"), "", echoHeader, "1")
-		if r.header.Get(control.FeaturesHeader)+r.header.Get(echoHeader) != "" || !strings.Contains(r.body, "margay gateway") {
+		if r.header.Get(control.TimeHeader)+r.header.Get(echoHeader) != "" || !strings.Contains(r.body, "margay gateway") {
 			t.Errorf("%s: got %s with %v", id, r.body, r.header)
 		}
 	}
@@ -110,7 +110,7 @@ func TestControlPlaneLeavesClientsToItsGateways(t *testing.T) {
 		_, plane := start(t, Config{}).management(true)
 		for _, request := range []string{"POST /queues/q/purge", "GET /queues/q/groups"} {
 			plane.want(200, request, "")
-			if r := plane.want(404, request, "", echoHeader, "1"); r.header.Get(control.FeaturesHeader) != "" {
+			if r := plane.want(404, request, "", echoHeader, "1"); r.header.Get(control.TimeHeader) != "" {
 				t.Errorf("%s: the headers are %v", request, r.header)
 			}
 		}

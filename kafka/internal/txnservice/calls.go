@@ -40,10 +40,6 @@ type listenerCall struct {
 // listenerReply is the body of a [wire.ListenerReply], in JSON.
 type listenerReply struct {
 	txn.Standing
-	// Handover is true in every reply about a transaction. Without it, the caller would make its end
-	// offsets wait for the transactions that have added a group.
-	// Release 0.13 reads this; delete it in the next release.
-	Handover bool `json:"handover,omitempty"`
 	// Share is the reply to a call about a share group.
 	Share json.RawMessage `json:"share,omitempty"`
 }
@@ -123,7 +119,7 @@ func (t *Service) serveListener(ctx context.Context, body []byte) ([]byte, error
 	}
 	switch failure {
 	case errcode.None:
-		return json.Marshal(listenerReply{Standing: standing, Handover: true})
+		return json.Marshal(listenerReply{Standing: standing})
 	case errcode.InvalidCommitOffsetSize:
 		return nil, code.New(code.ProducersFull, "the group or its tenant has reached a limit of Kafka groups")
 	}

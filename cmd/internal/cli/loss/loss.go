@@ -6,6 +6,7 @@
 package loss
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -36,11 +37,11 @@ func OfLogUpdate(from, to *control.LogDocument) string {
 	if Lowers(from.MaxAge, to.MaxAge) {
 		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
 	}
-	// A queue that refuses pushes is no exception, because a broker of release 0.13 deletes its messages.
-	// Make it one in the next release.
-	if Lowers(from.MaxBytes, to.MaxBytes) {
+	// A document that omits these two settings may be of a log that deletes.
+	refusesPushes := cmp.Or(to.Keep, from.Keep) == control.KeepUnsettled && cmp.Or(to.OnFull, from.OnFull) == control.OnFullRefuse
+	if Lowers(from.MaxBytes, to.MaxBytes) && !refusesPushes {
 		losses = append(losses, "deletes the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard, "+
-			"unless its broker refuses new ones instead")
+			"unless it is a queue that refuses pushes instead")
 	}
 	if to.OnFull == control.OnFullDropOldest && from.OnFull != to.OnFull {
 		losses = append(losses, "deletes the oldest records whenever space runs out")

@@ -9,11 +9,11 @@ import (
 	"margay.dev/wire/control"
 )
 
-func TestLowerSizeLimitOfAQueueAlwaysNeedsConsent(t *testing.T) {
-	for _, onFull := range []string{control.OnFullRefuse, control.OnFullDropOldest} {
+func TestLowerSizeLimitNeedsConsentUnlessTheQueueRefusesPushes(t *testing.T) {
+	for onFull, deletes := range map[string]bool{control.OnFullRefuse: false, control.OnFullDropOldest: true, "": true} {
 		from := &control.LogDocument{Keep: control.KeepUnsettled, OnFull: onFull}
-		if loss.OfLogUpdate(from, &control.LogDocument{MaxBytes: 1 << 20}) == "" {
-			t.Errorf("on_full %s: no loss is reported", onFull)
+		if lost := loss.OfLogUpdate(from, &control.LogDocument{MaxBytes: 1 << 20}); (lost != "") != deletes {
+			t.Errorf("on_full %q: the loss is %q", onFull, lost)
 		}
 	}
 }

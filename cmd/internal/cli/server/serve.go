@@ -288,7 +288,7 @@ func startFailure(err error, data string) error {
 	case errors.Is(err, node.ErrSecret):
 		return refuse("give this user a readable copy of the peers' secret, and name it with --secret-file")
 	case errors.Is(err, node.ErrJoin) && errors.Is(err, control.ErrEarlierFormat):
-		return refuse("raise the cluster's format version, and run this command again")
+		return refuse("upgrade the cluster, and run this command again")
 	case errors.Is(err, node.ErrJoin):
 		return &exit.Error{
 			Err: err, Code: exit.Refused, Data: "the node did not start",

@@ -159,7 +159,7 @@ func (a *app) primaryOf(dir string) (*connect.Target, error) {
 	return t, nil
 }
 
-const oldPrimaryRemedy = "run `margay format raise 9 --yes` on the primary, or upgrade the primary first"
+const oldPrimaryRemedy = "upgrade the primary first"
 
 func standbyFailure(err error) error {
 	if err == nil {
