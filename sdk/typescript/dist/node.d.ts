@@ -7,7 +7,7 @@ export interface ConnectOptions extends Partial<ClientOptions> {
     context?: string;
     /**
      * A file of the only certificates to trust. The default is MARGAY_CA. Without it, the context's CA
-     * and NODE_EXTRA_CA_CERTS are both trusted.
+     * and NODE_EXTRA_CA_CERTS are both trusted. With a `url`, so are all of Node's default certificates.
      */
     ca?: string;
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import { createSecureContext, getCACertificates, rootCertificates } from "node:tls";
+import { createSecureContext, getCACertificates } from "node:tls";
 import { dialWith, dispatchers } from "./agents.js";
 import { Client } from "./client.js";
 import { findContext, readText } from "./context.js";
@@ -36,10 +36,9 @@ export async function connect(options = {}) {
     let { fetch } = options;
     if (ca && !fetch && /https:/i.test(url)) {
         // A context's CA signs the cluster's certificates, but a gateway elsewhere may have a public one.
-        // Node drops those of NODE_EXTRA_CA_CERTS if a connection has a `ca`, so they are added here.
-        const others = caFile
-            ? []
-            : [...getCACertificates("extra"), ...(address ? rootCertificates : [])];
+        // Node drops its own certificates if a connection has a `ca`, so they are added here. The default
+        // ones include those of NODE_EXTRA_CA_CERTS and --use-system-ca.
+        const others = caFile ? [] : getCACertificates(address ? "default" : "extra");
         fetch = await trusting([ca, ...others]);
     }
     const tenant = options.tenant || context.tenant;

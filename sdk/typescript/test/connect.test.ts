@@ -120,6 +120,17 @@ test("https trusts the context's CA", async (t) => {
   const program = 'import("margay").then((m) => m.connect()).then((c) => c.cache("c").get("k"))';
   const options = { env, cwd: join(import.meta.dirname, "..") };
   await promisify(execFile)(process.execPath, ["-e", program], options);
+
+  // The system has this gateway's CA. OpenSSL takes the system's certificates from SSL_CERT_FILE.
+  const system = {
+    MARGAY_CONTEXT: env.MARGAY_CONTEXT,
+    MARGAY_ADDRESS: http,
+    SSL_CERT_FILE: env.NODE_EXTRA_CA_CERTS,
+  };
+  await promisify(execFile)(process.execPath, ["--use-system-ca", "-e", program], {
+    ...options,
+    env: system,
+  });
 });
 
 test("a dispatcher that the program has set uses HTTP/1.1, though it could use HTTP/2", async (t) => {
