@@ -3,13 +3,27 @@
 package main
 
 import (
+	"go/version"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
+
+// Without a toolchain line, an older Go downloads the release of the go line, which lacks every security fix.
+func TestWorkspaceNamesAPatchedToolchain(t *testing.T) {
+	work, err := os.ReadFile("../../go.work")
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := regexp.MustCompile(`(?m)^go (\S+)\s+toolchain (\S+)$`).FindStringSubmatch(string(work))
+	if lines == nil || version.Compare(lines[2], "go"+lines[1]) <= 0 {
+		t.Errorf("go.work has %q, want a toolchain that is newer than its go line", lines)
+	}
+}
 
 // The database has one invented report, about a package that only the module bench imports.
 func TestVulnerabilitiesTaskScansEveryModule(t *testing.T) {
