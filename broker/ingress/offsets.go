@@ -18,7 +18,7 @@ func (l *lane) offsets(f *wire.Offsets) (wire.Frame, error) {
 	if err != nil {
 		return nil, err
 	}
-	return frameOrNil(boundsOf(s))
+	return frameOrNil(l.boundsOf(s))
 }
 
 func (l *lane) holes(f *wire.HoleList) (wire.Frame, error) {
@@ -55,7 +55,7 @@ func (l *lane) nextRecord(ctx context.Context, f *wire.NextRecord) (wire.Frame, 
 	if err != nil {
 		return nil, err
 	}
-	bounds, err := boundsOf(s)
+	bounds, err := l.boundsOf(s)
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +77,21 @@ func (l *lane) mayMeasure(log batch.LogID, shard uint32) (*host.Shard, error) {
 	return s, nil
 }
 
-func boundsOf(s *host.Shard) (*wire.OffsetsOk, error) {
+func (l *lane) boundsOf(s *host.Shard) (*wire.OffsetsOk, error) {
 	v := s.View()
 	if err := s.CheckLease(); err != nil {
 		return nil, err
 	}
-	return &wire.OffsetsOk{Shard: s.Ref.Shard, Generation: v.Generation, Earliest: v.Earliest, Latest: v.Ceiling, AppendTime: v.LastAppend}, nil
+	bounds := &wire.OffsetsOk{Shard: s.Ref.Shard, Generation: v.Generation, Earliest: v.Earliest, Latest: v.Ceiling, AppendTime: v.LastAppend}
+	if !l.conn.servesKafka() {
+		return bounds, nil
+	}
+	if !s.KeepsNewest() {
+		// The holes among a queue's relocated messages are out of range. A consumer that reset to one of
+		// those messages would read up to the same hole forever.
+		bounds.Earliest = v.Start.Offset
+	}
+	// Tools such as Trino plan their work for every offset between the bounds.
+	bounds.Earliest = v.PastRestoreSkips(bounds.Earliest)
+	return bounds, nil
 }

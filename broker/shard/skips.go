@@ -160,6 +160,16 @@ func isRestoreSkip(r batch.OffsetRange, skipTo uint64) bool {
 	return newest || earlier
 }
 
+// PastRestoreSkips returns the end of the skips of restores and promotions that cover an offset, or else the offset.
+func (v View) PastRestoreSkips(offset uint64) uint64 {
+	for _, r := range v.Skips() { // in order, because one may begin where another ends
+		if r.From <= offset && offset < r.To && isRestoreSkip(r, v.skipTo) {
+			offset = r.To
+		}
+	}
+	return offset
+}
+
 // LostVersion reports whether a key's version belongs to a record that a restore has lost.
 func (v View) LostVersion(version uint64) bool {
 	return slices.ContainsFunc(v.Skips(), func(r batch.OffsetRange) bool {

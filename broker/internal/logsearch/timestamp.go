@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 
-	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/internal/timeindex"
 	"margay.dev/wire/code"
@@ -29,7 +28,7 @@ func Timestamp(ctx context.Context, s Timed, times *timeindex.Index, q control.T
 		match, found, err := times.Find(ctx, timeindex.Query{
 			Millis: max(q.Millis, 0), Largest: q.Largest,
 			StartSequence: v.Start.Sequence, StartOffset: v.Start.Offset, Mark: v.Mark, Now: s.Now(),
-			Relocated: relocatedCheck(ctx, s, job), Job: job,
+			Relocated: relocatedCheck(s), Job: job,
 		})
 		_, refused := errors.AsType[*code.Error](err)
 		switch {
@@ -47,16 +46,12 @@ func Timestamp(ctx context.Context, s Timed, times *timeindex.Index, q control.T
 }
 
 // relocatedCheck returns the value of [timeindex.Query.Relocated].
-func relocatedCheck(ctx context.Context, s Timed, job *historypool.Job) func(offset uint64) (bool, error) {
-	switch {
-	case s.KeepsNewest(): // a replay delivers all that is stored, unless it was trimmed
-		return func(offset uint64) (bool, error) { return offset >= s.View().Trimmed, nil }
-	case s.Compacted(): // a queue
-		return func(offset uint64) (bool, error) {
-			job.End() // the shard's loop may be busy
-			page, err := s.Relocated(ctx, offset, 1)
-			return err == nil && len(page.Records) > 0 && page.Records[0].Offset == offset, err
-		}
+func relocatedCheck(s Timed) func(offset uint64) (bool, error) {
+	if !s.KeepsNewest() {
+		// A queue's relocated messages precede Kafka's earliest offset. A consumer that resets by time,
+		// as franz-go does, would read from one of them up to the same hole forever.
+		return nil
 	}
-	return nil
+	// A replay delivers all that is stored, unless it was trimmed.
+	return func(offset uint64) (bool, error) { return offset >= s.View().Trimmed, nil }
 }

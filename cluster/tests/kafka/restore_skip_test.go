@@ -191,6 +191,29 @@ func TestCommitBeforeADeletedSkipStaysInRange(t *testing.T) {
 	expectCode(t, "a fetch before a deleted new record", s.dial().fetch("t", 3, 0).ErrorCode, kerr.OffsetOutOfRange)
 }
 
+func TestEarliestOffsetFollowsALeadingSkip(t *testing.T) {
+	t.Parallel()
+	s := startNode(t, local.KafkaDev)
+	s.createTopic("t", 1)
+	s.produceNumbered("kept", 3)
+	end := s.restoreWithSkip(s.backUp())
+	c := s.dial()
+	for _, policy := range []string{"delete", "compact"} {
+		s.createTopic(policy, 1, "cleanup.policy", policy)
+		must(t, s.franz().ProduceSync(within(t), &kgo.Record{Topic: policy, Key: []byte("k"), Value: []byte("v")}).FirstErr())
+		if earliest, latest := c.listOffset(policy, -2), c.listOffset(policy, -1); earliest < leastSkip || latest != earliest+1 {
+			t.Errorf("a new topic with the policy %s has one record, and the offsets %d to %d", policy, earliest, latest)
+		}
+		expectCode(t, "a fetch before the skip", c.fetch(policy, 0, 0).ErrorCode, nil)
+	}
+	for _, step := range []struct{ trim, earliest int64 }{{0, 0}, {2, 2}, {3, end}, {end / 2, end}} {
+		expectCode(t, "delete records", c.deleteRecords("t", step.trim).ErrorCode, nil)
+		if got := c.listOffset("t", -2); got != step.earliest {
+			t.Errorf("after a trim to %d, the earliest offset is %d, want %d", step.trim, got, step.earliest)
+		}
+	}
+}
+
 func TestLagOmitsTheSkipOfARestore(t *testing.T) {
 	t.Parallel()
 	s := startNode(t, local.KafkaDev)

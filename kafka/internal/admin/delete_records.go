@@ -62,5 +62,5 @@ func (h *Handler) trim(ctx context.Context, t catalog.Topic, shard uint32, offse
 	if err != nil {
 		return -1, protocol.PartitionError(err)
 	}
-	return int64(trimmed.Earliest), nil
+	return int64(max(trimmed.Earliest, bounds.Earliest)), nil // the trim's result may precede Kafka's earliest offset
 }

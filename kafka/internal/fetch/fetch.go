@@ -342,6 +342,8 @@ func (f *fetching) collect(ctx context.Context, p *fetchPart) {
 	switch {
 	case p.size() > 0: // the next fetch meets the error again
 		f.full = true
+	case errors.Is(err, code.OutOfRange):
+		f.failWith(p, err)
 	case !errors.Is(err, errReopen):
 		f.Report("cannot read a batch for a Kafka consumer", "log", p.topic.FullName(), "shard", p.ref.Shard, "error", err)
 		f.fail(p, errcode.KafkaStorageError)

@@ -32,9 +32,6 @@ type partitionReader struct {
 	converter *Converter
 	skipped   prometheus.Counter
 	epochs    epoch.History
-	skips     restoreSkips // as of the reader's opening
-	// keepsAll is set if the log loses records only to retention, which consumers must be told of.
-	keepsAll bool
 	// compacted is set for a cache, where a retention gap only means that a tombstone may be gone.
 	compacted bool
 	// appendTimestamps is the topic's setting as of the last fetch.
@@ -81,11 +78,7 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	if err != nil {
 		return nil, err
 	}
-	skips, err := fr.skipsAfter(ctx, t, shard, offset)
-	if err != nil {
-		return nil, err
-	}
-	if err := skips.checkSkipped(offset, bounds.Latest); err != nil {
+	if err := checkSkipped(t, offset, bounds.Latest); err != nil {
 		return nil, err
 	}
 	request := &wire.Subscribe{Log: t.ID, Shards: []wire.Start{{Shard: shard, Kind: wire.StartOffset, At: offset}}}
@@ -100,7 +93,7 @@ func (fr *Fetcher) openReader(ctx context.Context, t catalog.Topic, shard uint32
 	}
 	return &partitionReader{
 		shard: control.ShardRef{Log: t.ID, Shard: shard}, converter: fr.Converter,
-		sub: sub, epochs: epochs, skips: skips, skipped: fr.Skipped, keepsAll: t.Keep == control.KeepAll, compacted: t.Compacted(),
+		sub: sub, epochs: epochs, skipped: fr.Skipped, compacted: t.Compacted(),
 		checked: time.Now(), sent: offset, next: offset, earliest: bounds.Earliest, mark: sub.Started.Latest,
 	}, nil
 }
@@ -238,13 +231,11 @@ func (r *partitionReader) meetGap(gap *wire.Gap) error {
 		return errReopen
 	case gap.Reason != wire.GapRetention: // records that should exist are gone; see lossNotice
 		r.lostUntil = gap.To
-	case r.keepsAll:
-		return errReopen // which reports that the offset is out of range
 	case r.compacted: // nothing that the consumer needs is missing, so it is not counted as skipped
 		r.next = gap.To
-	default: // a queue has deleted messages, as compaction would
-		r.skipped.Add(float64(r.skips.holes.Outside(r.next, gap.To)))
-		r.next = gap.To
+	default:
+		// Reopening would not report this for a queue, which accepts any offset after its oldest message.
+		return code.New(code.OutOfRange, "the offsets %d up to %d have been deleted", r.next, gap.To)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 )
 
 // topicSeek is one topic of an AlterShareGroupOffsets request.
@@ -74,6 +75,27 @@ func (t *idleTopic) end(ctx context.Context, shard int) (uint64, *errcode.Error)
 		return end, nil
 	}
 	return 0, t.refusal(shard, err)
+}
+
+// seek moves the queue group in one shard.
+//
+// A queue's relocated messages precede Kafka's earliest offset. A tool that resets a group to that offset
+// must not skip them, or the queue would delete waiting jobs.
+func (t *idleTopic) seek(ctx context.Context, shard int, offset uint64) *errcode.Error {
+	to := wire.Position{Kind: wire.PositionOffset, Offset: offset}
+	if t.topic.Keep == control.KeepUnsettled {
+		var bounds wire.OffsetsOk
+		err := t.leaders.call(ctx, t.topic, shard, &wire.Offsets{Log: t.topic.ID, Shard: uint32(shard)}, &bounds, isRefused)
+		switch {
+		case errors.Is(err, code.PermissionDenied): // the user cannot have the offset from ListOffsets either
+		case err != nil:
+			return t.refusal(shard, err)
+		case offset == bounds.Earliest:
+			to = wire.Position{Kind: wire.PositionEarliest}
+		}
+	}
+	_, refusal := t.command(ctx, shard, wire.GroupCommand{Op: wire.GroupSeek, GroupID: t.states[shard].ID, Position: to})
+	return refusal
 }
 
 // AlterShareGroupOffsets moves queue groups. It first creates a missing one in all partitions, as a member would.
@@ -162,9 +184,7 @@ func (h *Handler) seekAll(ctx context.Context, id string, topics []*topicSeek) *
 		}
 		t.refuse(t.idle.prepare(ctx, g.coordinated, cmp.Or(g.stored, &group.Share{}), t.idle.states))
 		protocol.ForEachGroup(t.valid(), func(p *partitionSeek) struct{} {
-			_, p.refusal = t.idle.command(ctx, int(p.partition), wire.GroupCommand{
-				Op: wire.GroupSeek, GroupID: t.idle.states[p.partition].ID, Position: wire.Position{Kind: wire.PositionOffset, Offset: uint64(p.offset)},
-			})
+			p.refusal = t.idle.seek(ctx, int(p.partition), uint64(p.offset))
 			return struct{}{}
 		})
 	}
