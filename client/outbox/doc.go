@@ -6,7 +6,7 @@
 // changes its own data. A [Relay] publishes each row with a dedup id, and deletes the row once its
 // record is acknowledged. If the relay is in doubt, it risks a duplicate and never a loss.
 //
-// The package needs Postgres 13 or later, and imports no driver.
+// The package needs Postgres 15 or later, and imports no driver.
 package outbox
 
 // IDHeader is the header in which each record has its row's dedup_id. If a row is stored twice, both

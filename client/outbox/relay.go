@@ -23,8 +23,9 @@ const (
 	// duration follows it.
 	restFactor = 9
 	maxBackoff = 30 * time.Second
-	// maxRounds is the number of logs that are relayed concurrently. Each takes a database connection.
-	maxRounds = 8
+	// maxRounds is the number of logs that are relayed concurrently, of which [maxTransactions] use the
+	// database. The publishers of all rounds fit into the lanes of one connection.
+	maxRounds = 128
 	// idleLife is how long a log without rows keeps its publisher.
 	idleLife = time.Minute
 )
@@ -61,7 +62,7 @@ func Relay(ctx context.Context, db *sql.DB, c *client.Client, cfg Config) error 
 	r := &relay{
 		table:  table{db, cfg.SearchPath, make(chan struct{}, maxCalls)},
 		client: c, logger: cmp.Or(cfg.Logger, slog.Default()), once: cfg.Once,
-		state: cmp.Or(cfg.State, new(State)), logs: map[string]*logState{}, finished: make(chan finishedRound, maxRounds),
+		slots: newSlots(), state: cmp.Or(cfg.State, new(State)), logs: map[string]*logState{}, finished: make(chan finishedRound, maxRounds),
 	}
 	defer r.close(ctx)
 	defer r.state.stopped()
@@ -96,6 +97,7 @@ type relay struct {
 	client *client.Client
 	logger *slog.Logger
 	state  *State
+	slots  *slots
 	once   bool
 
 	logs     map[string]*logState
@@ -208,7 +210,7 @@ func (r *relay) startRounds(ctx context.Context) {
 		r.running++
 		now := time.Now()
 		next := &round{
-			table: r.table, log: l.name, client: r.client, publisher: l.publisher, logger: r.logger,
+			table: r.table, slots: r.slots, log: l.name, client: r.client, publisher: l.publisher, logger: r.logger,
 			held: l.held.at(now), undeleted: l.undeleted, limit: &l.limit, mayScanFar: !now.Before(l.scanFarAt),
 		}
 		retry := next.held.empty()

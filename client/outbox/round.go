@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,10 +29,14 @@ var errLocked = errors.New("another transaction has locked or changed it")
 //  5. Restore the rows that are neither acknowledged nor expired, store the errors of the rejected ones,
 //     and commit.
 //
+// If a shard stalls in step 4 and another log needs the connection, the round commits with those rows restored.
+// It then awaits their outcome, and settles them in a second transaction; see [round.settleLate].
+//
 // If the round fails after step 4, this relay's next rounds delete the acknowledged rows without a publish.
 // Another relay repeats them, and the shards drop them by their dedup ids.
 type round struct {
 	table      table
+	slots      *slots
 	log        string
 	client     *client.Client
 	publisher  *client.Publisher // the log's own, which outlives the round
@@ -41,9 +46,10 @@ type round struct {
 	limit      *rowLimit         // the log's own; the round updates it
 	mayScanFar bool              // the round may look beyond a page that has given it rows
 
-	stop      <-chan struct{} // closed when the relay ends
-	startBy   time.Time       // no publish starts after this time
-	lookupErr error           // the failure to find the log, which applies to all rows
+	stop      <-chan struct{}     // closed when the relay ends
+	startBy   time.Time           // no publish starts after this time
+	lookupErr error               // the failure to find the log, which applies to all rows
+	extra     []*client.Publisher // see [round.spread]
 	outcome
 }
 
@@ -63,11 +69,14 @@ type outcome struct {
 func (r *round) run(ctx context.Context) outcome {
 	r.stop = ctx.Done()
 	r.shardOf(ctx, []byte{}) // a slow lookup should hold no lock
-	if r.stopping() {
+	if r.slots.acquire(ctx) != nil {
 		return outcome{}
 	}
+	defer r.closeExtra(ctx)
 	err := r.table.transact(context.WithoutCancel(ctx), r.move)
+	r.slots.release()
 	r.remember(err == nil)
+	err = cmp.Or(err, r.settleLate(ctx))
 	if err != nil {
 		return outcome{logErr: err}
 	}

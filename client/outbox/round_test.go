@@ -20,7 +20,7 @@ const testLog = "default/default/events"
 // publishRows publishes n rows of the given size as a new relay does. Each call uses the same dedup ids.
 func publishRows(ctx context.Context, t *testing.T, c *client.Client, n, size int) (stored int) {
 	t.Helper()
-	r := &round{log: testLog, client: c, publisher: newPublisher(c, testLog)}
+	r := &round{slots: newSlots(), log: testLog, client: c, publisher: newPublisher(c, testLog)}
 	var rows []*row
 	for i := range n {
 		rec := client.Record{Value: make([]byte, size), DedupID: fmt.Sprint(i)}

@@ -50,6 +50,7 @@ type row struct {
 	late  bool  // the round had no time left to try it
 
 	publisher *client.Publisher // set by [round.spread]
+	inFlight  *client.Future    // set if the publish has outlasted the round's transaction
 
 	record client.Record
 	size   int // bytes of the record's contents
@@ -75,6 +76,8 @@ type columns struct {
 	// arrived is after the database read its clock, so the row is neither due nor expired too early.
 	arrived time.Time
 }
+
+func (c *columns) identity() identity { return identity{c.id, micros(c.created), c.dedupID} }
 
 // maxTimestamp bounds a record's timestamp in seconds, so that its microseconds fit an int64.
 const maxTimestamp = 9e12

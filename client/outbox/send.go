@@ -25,20 +25,24 @@ type chain []*row
 // publish tries the waiting rows, and sets their states.
 func (r *round) publish(ctx context.Context, rows []*row) {
 	r.startBy = time.Now().Add(startWithin)
-	ctx, cancel := context.WithDeadline(ctx, r.startBy.Add(deliveryTimeout))
+	ctx, cancel := r.untilDelivered(ctx)
 	defer cancel()
 	// Each shard has its own window, so that one that is down does not hold up the others.
 	shards := map[uint32][]chain{}
 	for _, c := range chainsOf(rows) {
 		shards[c[0].shard] = append(shards[c[0].shard], c)
 	}
-	extra := r.spread(ctx, shards)
-	defer closePublishers(ctx, extra)
+	r.extra = r.spread(ctx, shards)
 	var senders sync.WaitGroup
 	for _, chains := range shards {
 		senders.Go(func() { r.send(ctx, chains, initialWindow/len(shards)) })
 	}
 	senders.Wait()
+}
+
+// untilDelivered returns a context that ends when the round's publishes are due.
+func (r *round) untilDelivered(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithDeadline(ctx, r.startBy.Add(deliveryTimeout))
 }
 
 func chainsOf(rows []*row) (chains []chain) {
@@ -89,6 +93,12 @@ func (r *round) send(ctx context.Context, ready []chain, window int) {
 			continue
 		}
 		oldest := flights[0]
+		if r.slots.mustYield(ctx, oldest.result.Done()) {
+			for _, f := range flights {
+				f.chain[0].inFlight = &f.result
+			}
+			return
+		}
 		flights = flights[1:]
 		row := oldest.chain[0]
 		_, err := oldest.result.Wait(ctx)

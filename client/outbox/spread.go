@@ -74,9 +74,12 @@ func (r *round) openPublishers(ctx context.Context, n int) []*client.Publisher {
 	return slices.DeleteFunc(opened, func(p *client.Publisher) bool { return p == nil })
 }
 
-func closePublishers(ctx context.Context, publishers []*client.Publisher) {
+// closeExtra closes the round's extra publishers, also if ctx has ended.
+func (r *round) closeExtra(ctx context.Context) {
+	ctx, cancel := r.untilDelivered(context.WithoutCancel(ctx))
+	defer cancel()
 	var closers sync.WaitGroup
-	for _, p := range publishers {
+	for _, p := range r.extra {
 		closers.Go(func() { _ = p.Close(ctx) }) // each row has its own outcome
 	}
 	closers.Wait()

@@ -88,5 +88,14 @@ func postgresOutboxRules() []mutation {
 
 			caught: by(tests, "TestRelayThatLosesPostgresResumesAndRepeatsNothing"),
 		},
+		{
+			name: "relay-stops-without-settling-late-rows",
+			why:  "The next relay could repeat the stored rows after the dedup window (X1).",
+			file: "client/outbox/stalls.go",
+			old:  "	if len(finished) == 0 {\n",
+			new:  "	if len(finished) == 0 || ctx.Err() != nil {\n",
+
+			caught: by(tests, "TestStalledLogsHoldUpNoOtherAndAreSettledLater"),
+		},
 	}
 }

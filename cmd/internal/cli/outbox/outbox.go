@@ -35,7 +35,7 @@ func (a *app) schemaCommand() *cobra.Command {
 		Use:   "schema",
 		Short: "Print the SQL that creates the table margay_outbox",
 		Long: `Print the statements that create the table and its index, unless they exist. Add them to your
-migrations, or pipe them to psql. They need Postgres 13 or later.`,
+migrations, or pipe them to psql. They need Postgres 15 or later.`,
 		Example: command.Examples("outbox schema", "", "--output json"),
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
