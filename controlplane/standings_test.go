@@ -113,6 +113,30 @@ func TestShortPagesAgreeWithLongOnes(t *testing.T) {
 	})
 }
 
+func TestPagesByNameListEachConsumerOnceWhileOthersAreDeleted(t *testing.T) {
+	for _, streams := range []int{catalog.ManyLogs / 4, catalog.ManyLogs + 20} { // measured, and then sampled
+		synctest.Test(t, func(t *testing.T) {
+			n := newCrowdedNode(t, streams)
+			var want, got []string
+			for _, l := range n.logs {
+				want = append(want, l.Name)
+			}
+			for cursor := "0"; cursor != "" && len(got) <= len(want); {
+				sample(n) // it also outlasts the ranking of the previous page
+				page := pageAt[control.ConsumerPage](n, n.operator, "/v1/consumers?sort=name&limit=100&cursor="+cursor)
+				for _, c := range page.Items {
+					got = append(got, c.Log)
+				}
+				cursor = page.Next
+				n.deleteLog(got[len(got)-1])
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("the pages have %d of %d consumers, or others", len(got), len(want))
+			}
+		})
+	}
+}
+
 func TestSampledPageShowsPresentFigures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const first, second, unnoticed = "acme/prod/s00500", "acme/prod/s00600", "acme/prod/s00700"

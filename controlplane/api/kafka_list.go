@@ -5,7 +5,6 @@ package api
 import (
 	"context"
 	"slices"
-	"strconv"
 	"time"
 
 	"margay.dev/wire/control"
@@ -98,21 +97,21 @@ func listKafkaGroups(ctx context.Context, groups KafkaGroups, in *kafkaGroupsInp
 
 // page reads the groups of one page. It fails only for an invalid cursor.
 func (l kafkaListing) page(in PageInput) (control.KafkaGroupPage, error) {
-	names, err := pageOf(l.names, in)
+	names, err := pageOf(l.names, in, func(name string) string { return name })
 	out := control.KafkaGroupPage{Incomplete: !l.complete}
 	out.Items, out.Total, out.Next = []control.KafkaGroup{}, names.Total, names.Next
 	rows := 0
 	start := time.Now()
 	for step := range slices.Chunk(names.Items, pageStep) {
 		if len(out.Items) > 0 && time.Since(start) > pageTime {
-			out.Next = strconv.Itoa(slices.Index(l.names, step[0]))
+			out.Next = cursorAfter(out.Items[len(out.Items)-1].Name)
 			return out, nil
 		}
 		groups, readErr := l.read(step)
 		out.Incomplete = out.Incomplete || readErr != nil
 		for _, g := range groups {
 			if rows >= pageRows {
-				out.Next = strconv.Itoa(slices.Index(l.names, g.Name))
+				out.Next = cursorAfter(out.Items[len(out.Items)-1].Name)
 				return out, nil
 			}
 			out.Items = append(out.Items, g)

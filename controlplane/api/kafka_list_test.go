@@ -5,6 +5,7 @@ package api
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"margay.dev/wire/control"
@@ -35,5 +36,32 @@ func TestPagesOfKafkaGroupsReadLittleMoreThanTheyReturn(t *testing.T) {
 	}
 	if !slices.Equal(got, listing.names) || read > len(got)*5/4 {
 		t.Errorf("%d groups were read to return %d of %d", read, len(got), len(listing.names))
+	}
+}
+
+func TestPagesListEachKafkaGroupOnceWhileOthersAreDeleted(t *testing.T) {
+	want := []string{"0", "1", "a", "a\x00", "a/b/c", strings.Repeat("é", 127), "ü"}
+	for _, rows := range []int{0, pageRows} { // with many rows, a page ends early
+		listing := kafkaListing{names: slices.Clone(want), read: func(names []string) (some []control.KafkaGroup, _ error) {
+			for _, name := range names {
+				some = append(some, control.KafkaGroup{Name: name, Offsets: make([]control.KafkaOffset, rows)})
+			}
+			return some, nil
+		}}
+		var got []string
+		for in, more := (PageInput{Limit: 2}), true; more; more = in.Cursor != "" {
+			page, err := listing.page(in)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, g := range page.Items {
+				got = append(got, g.Name)
+			}
+			in.Cursor = page.Next
+			listing.names = slices.DeleteFunc(listing.names, func(name string) bool { return name == got[len(got)-1] })
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with %d rows in each group: got %q, want %q", rows, got, want)
+		}
 	}
 }

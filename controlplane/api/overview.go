@@ -7,12 +7,10 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -101,7 +99,7 @@ func (a *API) findShards(ctx context.Context, in *SearchInput) (*payload[control
 		return respond(matches(shards, window, total), nil)
 	}
 	q.Match = func(log string) bool { return a.nameContains(log, in.Search) }
-	page, _, err := a.rankedShards.page(ctx, [2]string{in.Log, in.Search}, in.PageInput, func() ([]control.ShardDocument, struct{}) {
+	page, _, err := a.rankedShards.page(ctx, [2]string{in.Log, in.Search}, in.PageInput, nil, func() ([]control.ShardDocument, struct{}) {
 		return a.cfg.Cluster.FindShards(ctx, q), struct{}{}
 	})
 	return respond(page, err)
@@ -141,7 +139,7 @@ func (a *API) pageOfLogs(ctx context.Context, in *findLogsInput) (control.Matche
 	}
 	query := *in
 	query.PageInput = PageInput{}
-	page, _, err := a.rankedLogs.page(ctx, query, paging, func() ([]control.LogSummary, struct{}) {
+	page, _, err := a.rankedLogs.page(ctx, query, paging, nil, func() ([]control.LogSummary, struct{}) {
 		logs, _ := a.rankLogs(ctx, q, catalog.Window{}, in.Sort)
 		return logs, struct{}{}
 	})
@@ -215,31 +213,4 @@ func actionsOn(claims *token.Claims, log string) (granted []token.Action) {
 		}
 	}
 	return granted
-}
-
-// window returns the results that a page has if its cursor is an index.
-func (in PageInput) window() (catalog.Window, error) {
-	start, err := strconv.Atoi(cmp.Or(in.Cursor, "0"))
-	if err != nil || start < 0 {
-		return catalog.Window{}, code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
-	}
-	return catalog.Window{Skip: start, Limit: in.Limit}, nil
-}
-
-// matches returns a page with a copy of the items in a window.
-func matches[T any](items []T, w catalog.Window, total int) control.Matches[T] {
-	page := control.Matches[T]{Items: append([]T{}, items...), Total: total}
-	if total-w.Skip > w.Limit {
-		page.Next = strconv.Itoa(w.Skip + w.Limit)
-	}
-	return page
-}
-
-// pageOf returns one page of results. The cursor is an index, because their order can change.
-func pageOf[T any](all []T, in PageInput) (control.Matches[T], error) {
-	w, err := in.window()
-	if err != nil {
-		return control.Matches[T]{}, err
-	}
-	return matches(catalog.Cut(all, w), w, len(all)), nil
 }

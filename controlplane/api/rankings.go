@@ -36,19 +36,19 @@ type ranking[Item, Summary any] struct {
 }
 
 // page returns a page of the results that rank computes. The query must hold all parameters that
-// affect them, and no pointers.
+// affect them, and no pointers. itemKey is the key for [pageOf].
 func (r *rankings[Item, Summary]) page(
-	ctx context.Context, query any, in PageInput, rank func() ([]Item, Summary),
+	ctx context.Context, query any, in PageInput, itemKey func(Item) string, rank func() ([]Item, Summary),
 ) (page control.Matches[Item], summary Summary, err error) {
 	// The grants are part of the key, because they decide what the results may show.
 	key := fmt.Sprintf("%#v %#v", claimsOf(ctx).Grants, query)
 	if found := r.find(key); found != nil && in.Cursor != "" {
-		page, err = pageOf(found.items, in)
+		page, err = pageOf(found.items, in, itemKey)
 		return page, found.summary, err
 	}
 	fresh := &ranking[Item, Summary]{key: key, began: time.Now()}
 	fresh.items, fresh.summary = rank()
-	page, err = pageOf(fresh.items, in)
+	page, err = pageOf(fresh.items, in, itemKey)
 	if page.Next != "" && ctx.Err() == nil { // a cancelled request has not waited for the brokers
 		r.keep(fresh)
 	}

@@ -52,7 +52,7 @@ func respond[T any](body T, err error) (*payload[T], error) { return &payload[T]
 
 // PageInput selects a page of a listing.
 type PageInput struct {
-	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"200"`
+	Cursor string `query:"cursor" doc:"The next field of the previous page" maxLength:"1200"`
 	Limit  int    `query:"limit" doc:"Entries per page" minimum:"1" maximum:"1000" default:"100"`
 }
 

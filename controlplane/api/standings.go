@@ -103,13 +103,17 @@ func (s *standings) largest(figure string, claims *token.Claims) iter.Seq[string
 func (a *API) sampledConsumers(
 	ctx context.Context, s *standings, in *findConsumersInput, paging PageInput,
 ) (control.Matches[control.ConsumerLag], consumerSummary, error) {
-	window, err := paging.window()
+	all, summary := a.searchStandings(claimsOf(ctx), s, in)
+	var key func(*control.ConsumerLag) string
+	if keyOf := consumerKey(in.Sort); keyOf != nil {
+		key = func(c *control.ConsumerLag) string { return keyOf(*c) }
+	}
+	sampled, err := pageOf(all, paging, key)
 	if err != nil {
 		return control.Matches[control.ConsumerLag]{}, consumerSummary{}, err
 	}
-	all, summary := a.searchStandings(claimsOf(ctx), s, in)
-	var found []control.ConsumerLag
-	if listed := catalog.Cut(all, window); len(listed) > 0 {
+	found := []control.ConsumerLag{}
+	if listed := sampled.Items; len(listed) > 0 {
 		measured, _ := a.rankConsumers(ctx, in, listed)
 		// The logs of the page also have consumers that belong on other pages.
 		found = slices.DeleteFunc(measured, func(c control.ConsumerLag) bool {
@@ -118,7 +122,7 @@ func (a *API) sampledConsumers(
 			})
 		})
 	}
-	return matches(found, window, len(all)), summary, nil
+	return control.Matches[control.ConsumerLag]{Items: found, Total: sampled.Total, Next: sampled.Next}, summary, nil
 }
 
 // searchStandings returns the sampled consumers that a search selects, in its order.
