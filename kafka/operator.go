@@ -411,7 +411,7 @@ func (o *Operator) position(ctx context.Context, log string, p groupstore.Partit
 			return err
 		})
 		if err != nil || offset >= 0 {
-			return offset, err
+			return max(offset, int64(bounds.Earliest)), err // a queue's relocated messages precede that
 		}
 	}
 	return int64(bounds.Latest), nil

@@ -91,7 +91,7 @@ func (k kafkaRoutes) transactions(ctx context.Context, match func(tenant, namesp
 
 func (k kafkaRoutes) listTransactions(ctx context.Context, in PageInput, match func(tenant, namespace string) bool) (*payload[control.KafkaTransactionPage], error) {
 	all, complete := k.transactions(ctx, match)
-	page, err := pageOf(all, in)
+	page, err := pageOf(all, in, transactionKey)
 	if err != nil {
 		return nil, k.fail(ctx, err)
 	}

@@ -138,7 +138,7 @@ func (a *API) pageOfConsumers(ctx context.Context, in *findConsumersInput) (cont
 	}
 	query := *in
 	query.PageInput = PageInput{}
-	return a.rankedConsumers.page(ctx, query, paging, func() ([]control.ConsumerLag, consumerSummary) {
+	return a.rankedConsumers.page(ctx, query, paging, consumerKey(in.Sort), func() ([]control.ConsumerLag, consumerSummary) {
 		return a.rankConsumers(ctx, in, nil)
 	})
 }
