@@ -117,7 +117,8 @@ func (c *conn) serve(ctx context.Context) {
 	c.mu.Lock()
 	c.expiry = time.AfterFunc(c.srv.cfg.AuthTimeout, func() {
 		c.srv.metrics.ended[endSilent].Inc()
-		c.close(code.Unauthenticated, "the client did not authenticate in time")
+		// A busy broker causes this too. Unauthenticated would make the client give up a valid token.
+		c.close(code.Unavailable, "the client did not authenticate in time")
 	})
 	c.mu.Unlock()
 	var why error

@@ -263,7 +263,7 @@ func timeLimits() []limitCase {
 		}
 	}
 	return []limitCase{
-		{"DefaultAuthTimeout", code.Unauthenticated, "authenticate in time", nil, closes(10*time.Second, (*world).anonymous)},
+		{"DefaultAuthTimeout", code.Unavailable, "authenticate in time", nil, closes(10*time.Second, (*world).anonymous)},
 		{"TokenLife expiryGrace", code.Unauthenticated, "expired", nil, closes(15*time.Minute+5*time.Second, (*world).raw)},
 		{"Idle", code.Unavailable, "no recent network activity", nil, func(w *world) (error, error) {
 			r := w.raw()

@@ -121,8 +121,8 @@ func testAuthTimeout(t *testing.T) {
 	case <-within(t).Done():
 		t.Fatal("a connection without a token was not closed")
 	}
-	if !sessiontest.ClosedWith(r.conn, code.Unauthenticated) {
-		t.Errorf("the connection ended with %v, want Unauthenticated", r.conn.Err())
+	if !sessiontest.ClosedWith(r.conn, code.Unavailable) {
+		t.Errorf("the connection ended with %v, want Unavailable", r.conn.Err())
 	}
 	await.True(t, "the end to be counted", func() bool { return metric(t, n, `margay_connections_ended_total{reason="no_token"}`) == "1" })
 }
