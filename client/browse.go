@@ -180,7 +180,8 @@ func (q *Queue) shardsToFind(ctx context.Context, f *findConfig) (*route, []uint
 	} else if err := q.extendGroups(ctx, f.group); err != nil {
 		return nil, nil, err
 	}
-	shards, err := q.c.readable(ctx, r.info.Log, r.shardsOf(&f.filter), served)
+	// A shard key, a Kafka producer or added shards can put even a single key in any shard.
+	shards, err := q.c.readable(ctx, r.info.Log, firstShards(len(r.lanes)), served)
 	return r, shards, err
 }
 

@@ -74,11 +74,7 @@ func (k *Cache) list(ctx context.Context, opts []ListOption) iter.Seq2[Entry, er
 
 // listAtHome calls yield with the selected keys in order, until it returns false.
 func (k *Cache) listAtHome(ctx context.Context, r *route, o *listOptions, yield func(Entry) bool) *Error {
-	shards := r.shardsOf(&o.filter)
-	if r.acceptsStrays() {
-		shards = firstShards(len(r.lanes))
-	}
-	shards, err := k.c.readable(ctx, r.info.Log, shards, probeKeys(o.filter, o.stale))
+	shards, err := k.c.readable(ctx, r.info.Log, r.shardsOf(&o.filter), probeKeys(o.filter, o.stale))
 	if err != nil {
 		return err
 	}
@@ -145,6 +141,9 @@ func (k *Cache) countAtHome(ctx context.Context, r *route, o selection) (uint64,
 	}
 	var sum uint64
 	for i := range counts {
+		if o.filter.Kind == wire.FilterExact && counts[i].Count > 0 && shards[i] != r.shardOf(o.filter.Value) {
+			return 0, errStray() // another shard may have replaced or deleted it
+		}
 		sum += counts[i].Count
 	}
 	return sum, nil
@@ -152,7 +151,7 @@ func (k *Cache) countAtHome(ctx context.Context, r *route, o selection) (uint64,
 
 // shardsOf returns the shards that can hold keys matching the filter.
 func (r *route) shardsOf(f *wire.Filter) []uint32 {
-	if f.Kind == wire.FilterExact {
+	if f.Kind == wire.FilterExact && !r.acceptsStrays() {
 		return []uint32{r.shardOf(f.Value)}
 	}
 	return firstShards(len(r.lanes))
@@ -199,6 +198,8 @@ type page struct {
 	more    bool
 	after   string
 	has     bool // whether after is set
+
+	hasNoDeleted bool // [lister.dropDeleted] has checked the entries
 
 	forgotten int64   // see wire.Newest
 	staged    []int64 // wire.Newest.Staged of the whole page

@@ -126,10 +126,14 @@ func (k *Cache) watch(ctx context.Context, opts []WatchOption) (*Watch, error) {
 		return nil, err
 	}
 	w := &Watch{
-		k: k, r: r, cfg: cfg, shards: r.shardsOf(&cfg.filter), ready: make(chan struct{}, 1), turn: make(chan struct{}, 1), listing: cfg.snapshot,
+		k: k, r: r, cfg: cfg, shards: cfg.shards(r), ready: make(chan struct{}, 1), turn: make(chan struct{}, 1), listing: cfg.snapshot,
 	}
 	starts, err := cfg.check("watch "+k.name, r, w.shards)
 	if err != nil {
+		return nil, err
+	}
+	if err := w.checkNoStrays(ctx); err != nil {
+		k.gone(r, err)
 		return nil, err
 	}
 	w.fold = fold.New(cfg.buffer, cfg.conflate, len(w.shards), starts)
@@ -271,7 +275,7 @@ func (w *Watch) pull(ch *Change) (told bool, list *lister, err *Error) {
 
 // nextSnapshotEntry sets ch to the snapshot's next entry, or to SnapshotComplete.
 func (w *Watch) nextSnapshotEntry(ctx context.Context, list *lister, ch *Change) (told bool, err *Error) {
-	e, ok, err := list.next(ctx)
+	e, ok, err := list.nextOfSnapshot(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -355,7 +359,7 @@ func (w *Watch) Close() {
 
 // ordinal returns a shard's index in the watch, and false if the watch does not cover it.
 func (w *Watch) ordinal(shard uint32) (int, bool) {
-	if w.cfg.filter.Kind == wire.FilterExact {
+	if len(w.shards) == 1 {
 		return 0, w.shards[0] == shard
 	}
 	return int(shard), shard < uint32(len(w.shards))

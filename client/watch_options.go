@@ -61,7 +61,8 @@ func FromNow() WatchOption { return watchStart(func(*watchConfig) {}) }
 func WithSnapshot() WatchOption { return watchStart(func(w *watchConfig) { w.snapshot = true }) }
 
 // FromVersion delivers the changes after the given version. It requires a single [Key] or a cache
-// with one shard. Otherwise use [FromPosition].
+// with one shard. Otherwise use [FromPosition]. If a [Record.ShardKey] has put the key in another shard
+// than its own, the watch fails with [ErrUnsupported].
 func FromVersion(version uint64) WatchOption {
 	return watchStart(func(w *watchConfig) { w.versions, w.version = true, version })
 }
