@@ -3,8 +3,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,6 +73,25 @@ func inLog(err error, name string) error {
 		return e.InLog(name)
 	}
 	return err
+}
+
+// errorOfParts returns the error of a call that consists of independent parts, given the result of each. That is
+// the first error. Its class is [Unknown] if any part was or may have been applied, because the other classes
+// promise that the call changed nothing (R5).
+func errorOfParts(results []*Error) *Error {
+	first := cmp.Or(results...)
+	if slices.ContainsFunc(results, func(e *Error) bool { return e == nil || e.Class == Unknown }) {
+		return partlyApplied(first)
+	}
+	return first
+}
+
+// partlyApplied returns a copy of err with class [Unknown], or nil if err is nil. The original may be shared.
+func partlyApplied(err *Error) *Error {
+	if err == nil {
+		return nil
+	}
+	return new(*err).WithClass(Unknown)
 }
 
 // ended converts the error of an ended context into an error of the given class.

@@ -60,6 +60,9 @@ func (g *Group) configure(ctx context.Context, f *wire.GroupCommand) *Error {
 	defer cancel()
 	for shards := []uint32(nil); ; {
 		_, err := g.runOnShards(ctx, f, shards...)
+		if err != nil && shards != nil { // only a correction has failed
+			return partlyApplied(err)
+		}
 		if err != nil {
 			return err
 		}

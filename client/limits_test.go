@@ -123,7 +123,7 @@ func TestPublishBatchFailsByShard(t *testing.T) {
 		recs = append(recs, client.Record{Key: []byte{byte(i)}, Value: []byte(value(i))})
 	}
 	acks, err := p.PublishBatch(within(t), recs...)
-	wantError(t, err, client.ErrPermissionDenied, client.Fatal)
+	wantError(t, err, client.ErrPermissionDenied, client.Unknown)
 	if len(acks) != 2 {
 		t.Fatalf("got acks from %d shards, want 2", len(acks))
 	}

@@ -170,13 +170,14 @@ func inWaves(n int, f func(i int) *Error) *Error {
 }
 
 // changeShards calls change concurrently for each index of shards. If it fails in only some of them,
-// the error names those.
+// the error names those, and has class [Unknown].
 func changeShards(shards []uint32, change func(i int) *Error) *Error {
 	errs := make([]*Error, len(shards))
-	err := together(len(shards), func(i int) *Error {
+	_ = together(len(shards), func(i int) *Error {
 		errs[i] = change(i)
-		return errs[i]
+		return nil
 	})
+	err := errorOfParts(errs)
 	const most = 10
 	var failed []string
 	for i, e := range errs {

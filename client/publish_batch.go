@@ -26,8 +26,9 @@ type BatchAck struct {
 }
 
 // PublishBatch stores records atomically within each shard, and returns one [BatchAck] per shard
-// involved. The error is the first shard error, or the reason that nothing was sent. Records
-// without a key all go to the same shard.
+// involved. The error is the first shard error, or the reason that nothing was sent. Its class is
+// [Unknown] if any record is or may be stored; the acks then tell which. Records without a key all go
+// to the same shard.
 func (p *Publisher) PublishBatch(ctx context.Context, recs ...Record) ([]BatchAck, error) {
 	recs = withStartedDeadlines(recs)
 	cached := p.route.Load()
@@ -127,19 +128,17 @@ func (p *Publisher) queueBatches(ctx context.Context, r *route, recs []Record) (
 	return acks, flights, nil
 }
 
-// awaitBatches fills in the outcomes of queued batches, and returns the first error.
+// awaitBatches fills in the outcomes of queued batches, and returns the error of the whole call.
 func awaitBatches(ctx context.Context, acks []BatchAck, flights []*flight) error {
-	var first error
+	errs := make([]*Error, len(acks))
 	for i, f := range flights {
 		if f != nil {
 			acks[i].Ack, acks[i].Err = f.wait(ctx, 0)
 			acks[i].Shard = f.lane.Load().shard
 		}
-		if first == nil {
-			first = acks[i].Err
-		}
+		errs[i] = code.From(acks[i].Err)
 	}
-	return first
+	return orNil(errorOfParts(errs))
 }
 
 // divide validates the records and groups them by shard.

@@ -129,7 +129,8 @@ func testConditionsOfOneCall(t *testing.T) {
 	acks, err := p.PublishBatch(ctx,
 		rec(keys[0][0], client.IfAbsent()), rec(keys[1][0], client.IfAbsent()),
 		rec(keys[0][1], client.IfAbsent()), rec(keys[1][1], client.IfAbsent()))
-	wantConflict(t, err, ack.Version())
+	wantCode(t, err, code.Conflict, code.ClassUnknown)
+	wantConflict(t, acks[0].Err, ack.Version())
 	for _, a := range acks {
 		switch {
 		case a.Shard == 1 && a.Err != nil:

@@ -135,6 +135,9 @@ func (a *app) del(ctx context.Context, k *keyed, keys []string, options []client
 	}
 	if f, ok := errors.AsType[*exit.Error](first); ok && len(keys) > 1 {
 		f.Data = fmt.Sprintf("%d of %s were deleted", done, human.Count(len(keys), "key"))
+		if done > 0 { // the other exit codes promise that nothing was changed
+			f.Code = exit.Unknown
+		}
 	}
 	return first
 }
@@ -277,7 +280,7 @@ func (a *app) touchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "touch CACHE KEY",
 		Short: "Change the time to live of a key",
-		Long:  `Make KEY expire --ttl from now, or never with --ttl 0s. The value is unchanged and gets a new version. If the key does not exist, the command exits with code 5.`,
+		Long:  `Make KEY expire --ttl from now, or never with --ttl 0s. The value is unchanged and gets a new version. If the key does not exist, the command exits with code 5, and if the cache does not, with code 4.`,
 		Example: `  margay touch sessions user/1 --ttl 30m
   margay touch sessions user/1 --ttl 0s`,
 		Args:              cobra.ExactArgs(2),
