@@ -101,13 +101,14 @@ func (k *Cache) Delete(ctx context.Context, key string, opts ...DeleteOption) (v
 	o := putOptions{lives: livesForEver}
 	if key == "" {
 		if o.listed, err = k.holdsEmptyKey(ctx); err != nil {
-			return 0, err
+			return 0, k.blameMissingCache(err)
 		}
 	}
 	for _, opt := range opts {
 		opt.applyDelete(&o.recordOptions)
 	}
-	return k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+	version, err = k.writeAndWait(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
+	return version, k.blameMissingCache(err)
 }
 
 // holdsEmptyKey reports whether the empty key has a value. A stream or a Kafka topic accepts one, and a
@@ -124,14 +125,19 @@ const maxDeletes = 4096
 
 // DeletePrefix deletes every key that starts with prefix and returns the number deleted. An empty
 // prefix matches all keys. It is not atomic: keys written concurrently may remain. The count is
-// valid even with an error.
+// valid even with an error, whose class is [Unknown] if any key was or may have been deleted.
 func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err error) {
 	var inFlight []Future
+	inDoubt := false
 	wait := func(leave int) {
 		for ; len(inFlight) > leave; inFlight = inFlight[1:] {
-			if _, e := inFlight[0].Wait(ctx); e == nil {
+			_, e := inFlight[0].Wait(ctx)
+			if e == nil {
 				count++
-			} else if err == nil {
+				continue
+			}
+			inDoubt = inDoubt || code.From(e).Class == Unknown
+			if err == nil {
 				err = e
 			}
 		}
@@ -148,6 +154,9 @@ func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err
 		}
 	}
 	wait(0)
+	if count > 0 || inDoubt {
+		return count, orNil(partlyApplied(code.From(err)))
+	}
 	return count, err
 }
 
@@ -337,7 +346,7 @@ func (k *Cache) Add(ctx context.Context, key string, delta int64, opts ...AddOpt
 }
 
 // Touch makes a key expire after ttl from now and returns its new version. If the key does not
-// exist, it returns [ErrNotFound].
+// exist, it returns [ErrNotFound], and if the cache does not, [ErrNoCache].
 func (k *Cache) Touch(ctx context.Context, key string, ttl time.Duration) (version uint64, err error) {
 	return k.touch(ctx, key, putOptions{lives: livesGiven, ttl: ttl})
 }
@@ -357,7 +366,7 @@ func (k *Cache) touch(ctx context.Context, key string, o putOptions) (uint64, er
 		ack, _, err = k.derive(ctx, &Record{Key: []byte(key), options: o.recordOptions}, &o)
 	}
 	if err != nil {
-		return 0, err
+		return 0, k.blameMissingCache(err)
 	}
 	return ack.Version(), nil
 }
@@ -398,8 +407,8 @@ type CacheCondition interface {
 }
 
 // IfCacheID applies a write only to the cache with the given [Cache.ID]. If the name refers to another
-// cache, the write fails with [ErrDeleted] or [ErrNotFound]. Combine it with [IfVersion] if the version
-// may be from before the cache was recreated.
+// cache, the write fails with [ErrDeleted], [ErrNotFound] or [ErrNoCache]. Combine it with [IfVersion] if the
+// version may be from before the cache was recreated.
 func IfCacheID(id batch.LogID) CacheCondition {
 	return condition(func(o *recordOptions) { o.log = &id })
 }

@@ -5,6 +5,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +16,29 @@ import (
 	"margay.dev/wire/wait"
 )
 
-// Get returns the value of a key, or [ErrNotFound]. If the shard is unavailable, Get retries until
-// ctx ends, or for [DefaultRequestTimeout] if ctx has no deadline.
+// ErrNoCache matches the error of [Cache.Get], [Cache.GetMany], [Cache.Touch], [Cache.Persist] and
+// [Cache.Delete] if the cache does not exist. That error has the code [ErrBadRequest], so that [ErrNotFound]
+// from these calls always means a missing key.
+var ErrNoCache = errors.New("no such cache")
+
+// errNoKey marks the [ErrNotFound] of a get that has reached its cache.
+var errNoKey = errors.New("no key")
+
+// blameMissingCache replaces an [ErrNotFound] that is not about a key with [ErrNoCache]. Apply it after
+// [byName], which needs the original code to follow a recreated cache.
+func (k *Cache) blameMissingCache(err error) error {
+	e := AsError(err)
+	switch {
+	case e == nil || e.Code != code.NotFound:
+		return err
+	case errors.Is(e, errNoKey), e.Details.Set.Has(code.DetailIndex): // a broker's refusal of one record has its index
+		return err
+	}
+	return code.New(code.BadRequest, "%w: check the name %s and the tenant, or create the cache", ErrNoCache, k.name).WithClass(e.Class)
+}
+
+// Get returns the value of a key, or [ErrNotFound]. If the cache does not exist, the error is [ErrNoCache].
+// If the shard is unavailable, Get retries until ctx ends, or for [DefaultRequestTimeout] if ctx has no deadline.
 //
 // If shards were added to a stream, or a Kafka producer has placed its keys by another hash, Get,
 // [Cache.GetMany], [Cache.List] and [Cache.Count] need every shard, and the latest append time wins.
@@ -26,7 +48,8 @@ import (
 // In any other stream or queue, Get and GetMany also need every shard, because a [Record.ShardKey] may
 // have stored the key in any. If it has, the same rules apply to that read.
 func (k *Cache) Get(ctx context.Context, key string, opts ...GetOption) (Entry, error) {
-	return byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
+	e, err := byName(ctx, k.pub, func() (Entry, error) { return k.getWithRetry(ctx, key, opts) })
+	return e, k.blameMissingCache(err)
 }
 
 func (k *Cache) getWithRetry(ctx context.Context, key string, opts []GetOption) (Entry, error) {
@@ -102,7 +125,7 @@ func (k *Cache) get(ctx context.Context, key string, o *getOptions) (Entry, *Err
 		k.gone(r, err)
 		return Entry{}, err
 	case !found:
-		return Entry{}, code.New(code.NotFound, "cache %s has no key %.200q", k.name, key)
+		return Entry{}, code.New(code.NotFound, "cache %s has %w %.200q", k.name, errNoKey, key)
 	}
 	return e, nil
 }
@@ -137,7 +160,8 @@ func (k *Cache) getAlone(ctx context.Context, r *route, key string, o *getOption
 // GetMany returns the values of the keys that exist. Keys in the same shard are fetched together,
 // but the result is not a consistent snapshot.
 func (k *Cache) GetMany(ctx context.Context, keys ...string) (map[string]Entry, error) {
-	return byName(ctx, k.pub, func() (map[string]Entry, error) { return k.getMany(ctx, keys) })
+	found, err := byName(ctx, k.pub, func() (map[string]Entry, error) { return k.getMany(ctx, keys) })
+	return found, k.blameMissingCache(err)
 }
 
 func (k *Cache) getMany(ctx context.Context, keys []string) (map[string]Entry, error) {

@@ -64,9 +64,14 @@ func TestKeysFromTheCommandLineOverAKill(t *testing.T) {
 	if got := p.Command(nil, "get", "it", "piped", "bulk/000", "dash", "-o", "raw"); got.Code != notThere || got.Stdout != "from a pipe\n-2\n" || !strings.Contains(got.Stderr, "bulk/000") {
 		t.Errorf("get with one missing key: %+v, want the other values and an error naming it", got)
 	}
-	for _, args := range []string{"get it none --stale", "touch it none --ttl 1h", "get none a", "put none a b", "watch none", "cache keys none"} {
+	for _, args := range []string{"get it none --stale", "touch it none --ttl 1h", "put none a b", "watch none", "cache keys none"} {
 		if got := p.Command(nil, strings.Fields(args)...); got.Code != notThere || got.Stdout != "" {
 			t.Errorf("%s: %+v", args, got)
+		}
+	}
+	for _, args := range []string{"get none a", "get none a --stale", "touch none a --ttl 1h"} {
+		if got := p.Command(nil, strings.Fields(args)...); got.Code != 4 || !strings.Contains(got.Stderr, "`margay cache create none`") {
+			t.Errorf("%s: %+v, want another exit code than a missing key's", args, got)
 		}
 	}
 	dumped := p.Must(nil, "cache", "keys", "it", "--values", "--prefix", "bulk/", "-o", "raw")

@@ -142,14 +142,8 @@ func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
 	var e client.Entry
 	id, err := inOneCache(ctx, c.session.cache(c.log), func(batch.LogID) (repeatable bool, err error) {
 		e, err = c.session.cache(c.log).Get(ctx, (*in).key())
-		return err == nil, err
+		return err == nil, c.explainMiss(err)
 	})
-	if errors.Is(err, code.NotFound) {
-		// Only this header tells a missing key from a missing cache.
-		if _, lookupErr := c.session.cache(c.log).ID(ctx); lookupErr == nil {
-			c.setBareVersion(0)
-		}
-	}
 	if err != nil {
 		return err
 	}
@@ -168,6 +162,22 @@ func getValue[K keyInput](ctx context.Context, c *call, in *K) error {
 		c.respond(http.StatusOK, binaryType, e.Value)
 	}
 	return nil
+}
+
+// explainMiss sets the header that tells a missing key from a missing cache. err is from a get or a touch.
+func (c *call) explainMiss(err error) error {
+	if errors.Is(err, code.NotFound) {
+		c.setBareVersion(0)
+	}
+	return missingCacheAs404(err)
+}
+
+// missingCacheAs404 gives [client.ErrNoCache] the code that every route has for a missing log.
+func missingCacheAs404(err error) error {
+	if !errors.Is(err, client.ErrNoCache) {
+		return err
+	}
+	return code.New(code.NotFound, "%w", client.ErrNoCache).WithClass(code.From(err).Class)
 }
 
 func putValue[P putInput](ctx context.Context, c *call, in *P) error {
@@ -190,7 +200,8 @@ func deleteValue[K writeInput](ctx context.Context, c *call, in *K) error {
 		return err
 	}
 	return writeValue(ctx, c, k, once, func(opts ...client.DeleteOption) (uint64, error) {
-		return k.Delete(ctx, (*in).key(), opts...)
+		version, err := k.Delete(ctx, (*in).key(), opts...)
+		return version, missingCacheAs404(err)
 	})
 }
 

@@ -28,7 +28,7 @@ func (a *app) getCommand() *cobra.Command {
 		Short: "Print the values of keys in a cache",
 		Long: `Print the value of each KEY. Text output shows the version, the key, the value and the remaining
 time to live. Raw output is the value and a newline. Missing keys are reported on standard error,
-and the command exits with code 5.
+and the command exits with code 5. If the cache does not exist, it exits with code 4.
 
 A read sees every write that was acknowledged before it began. --stale allows a reply from any
 replica, which may lag. --at-least waits until that replica has reached a version from the same
@@ -102,10 +102,6 @@ func (k *keyed) lookUp(ctx context.Context, keys []string, f *getFlags) (map[str
 			found[key] = e
 		case !errors.Is(err, code.NotFound):
 			return nil, k.about(err)
-		default:
-			if _, err := k.c.Info(ctx, k.full); err != nil { // the cache itself is missing
-				return nil, k.about(err)
-			}
 		}
 	}
 	return found, nil

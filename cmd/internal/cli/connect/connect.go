@@ -116,7 +116,7 @@ func AboutPreset(preset string, err error, name string) *exit.Error {
 	switch {
 	case client.IsUnmatched(err) && preset != control.PresetCache: // a missing key of a cache looks the same
 		f.Do = "check the key, or create a group that selects it; `margay group list " + name + "` shows the filters"
-	case errors.Is(err, code.NotFound):
+	case errors.Is(err, code.NotFound), errors.Is(err, client.ErrNoCache):
 		f.Do = createFirst(preset, name)
 		f.DoIfDeleting = "check the name with `margay " + preset + " list`"
 	}
