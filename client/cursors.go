@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/wire"
@@ -96,15 +95,19 @@ func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
 	}
 	n := c.cursorRequests(info)
 	id := commandID(commandKey(ctx), "cursor", 0, name, nil)
-	var missing atomic.Int64
+	missing := make([]*Error, n)
 	e = changeShards(firstShards(n), func(i int) *Error {
 		request := &wire.CursorDelete{Log: info.Log, Name: name, HasShard: c.router.Clustered(), Shard: uint32(i), ID: id}
 		e := c.caller.call(ctx, request, &wire.Done{}).InLog(stream)
-		if e != nil && e.Code == ErrNotFound && missing.Add(1) < int64(n) {
-			return nil // an error only if no shard has the cursor
+		if e != nil && e.Code == ErrNotFound {
+			missing[i] = e
+			return nil
 		}
 		return e
 	})
+	if !slices.Contains(missing, nil) { // no shard has the cursor
+		e = errorOfParts(missing)
+	}
 	if e != nil && e.Class != Fatal {
 		e = e.WithClass(Unknown) // an earlier attempt may have succeeded
 	}
@@ -148,6 +151,55 @@ func (c *Client) CommitCursor(ctx context.Context, stream, name, position string
 			return e
 		}
 	}
+}
+
+// SkippedRange is a range of deleted offsets over which [Client.SkipLostRecords] has moved a cursor.
+type SkippedRange struct {
+	Shard    uint32
+	From, To uint64 // To is exclusive, and is the cursor's new offset
+}
+
+// SkipLostRecords moves a durable subscription to the earliest record in each shard where retention or a trim
+// has passed its cursor. It skips no record that still exists, and is safe to repeat. If it moves a cursor,
+// a subscription that holds the name ends with [ErrTakenOver].
+//
+// The error is [ErrNotFound] if the name has no cursor, and [ErrBadRequest] for a cache or a queue, whose
+// readers continue by themselves. It needs the grant subscribe for all keys.
+func (c *Client) SkipLostRecords(ctx context.Context, stream, name string) ([]SkippedRange, error) {
+	info, err := c.Info(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	if isCacheOrQueue(info.Keep) {
+		return nil, code.New(code.BadRequest, "skip lost records of %s: readers of a cache or a queue continue by themselves", stream)
+	}
+	cursors, err := c.Cursors(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(cursors, func(x Cursor) bool { return x.Name == name }) {
+		return nil, code.New(code.NotFound, "stream %s has no cursor %q", stream, name)
+	}
+	shards, err := c.Offsets(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	var skipped []SkippedRange
+	earliest := position{log: info.ID}
+	for _, o := range shards {
+		i := slices.IndexFunc(cursors, func(x Cursor) bool { return x.Name == name && x.Shard == o.Shard })
+		if i >= 0 && cursors[i].Offset < o.Earliest {
+			skipped = append(skipped, SkippedRange{Shard: o.Shard, From: cursors[i].Offset, To: o.Earliest})
+			earliest.shards = append(earliest.shards, shardPosition{shard: o.Shard, next: o.Earliest, generation: o.Generation})
+		}
+	}
+	if len(skipped) == 0 {
+		return nil, nil
+	}
+	if err := c.CommitCursor(ctx, stream, name, earliest.String()); err != nil {
+		return nil, err
+	}
+	return skipped, nil
 }
 
 // storeAndClose commits a position in place of the reader's own. The position precedes every

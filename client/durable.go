@@ -43,7 +43,8 @@ const (
 //
 // A record counts as read when the next one is requested. The position is committed every second
 // and on Close, so the last records may be redelivered after a crash. Retention does not wait for
-// cursors; removed records are reported as a [Gap].
+// cursors. If it or a trim deletes a stream's next records, the subscription ends with [ErrOutOfRange]. To
+// continue, call [Client.SkipLostRecords] once, or always pass [SkipLost].
 //
 // These commits first wait for the client's asynchronous publishes. If one has failed, they pause until
 // [Future.Wait] or [Publisher.Flush] has returned that error.

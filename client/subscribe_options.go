@@ -181,8 +181,8 @@ func UntilMark() SubscribeOption {
 }
 
 // SkipLost continues at the earliest record and reports a [Gap] if retention or a trim has deleted the
-// next records to read. By default the subscription ends with [ErrOutOfRange]. A [Durable] name that
-// exists always continues, and so does a running subscription to a cache or a queue.
+// next records to read. By default the subscription ends with [ErrOutOfRange], also if it is [Durable].
+// In a cache or a queue, a running subscription and a durable name that exists always continue.
 func SkipLost() SubscribeOption {
 	return subscribeOption(func(s *subscribeConfig) { s.skipLost = true })
 }

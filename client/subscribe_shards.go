@@ -16,12 +16,12 @@ import (
 // shardState is a subscription's position in one shard, on both sides of the inbox. The leg's
 // goroutine owns the receiving side, which filters out repeats after a resume.
 type shardState struct {
-	id       uint32
-	mark     atomic.Uint64 // the high-water mark that the broker last reported
-	start    wire.Start    // requested until the broker has resolved it to an offset
-	placed   bool
-	opening  bool // Subscribe still waits for the shard's first successful response
-	skipLost bool // as with [SkipLost], but for this shard only
+	id      uint32
+	mark    atomic.Uint64 // the high-water mark that the broker last reported
+	start   wire.Start    // requested until the broker has resolved it to an offset
+	placed  bool
+	opening bool // Subscribe still waits for the shard's first successful response
+	added   bool // the shard is newer than the subscription or its durable name
 	// notBefore is the append time (us) below which records are skipped. The broker does that only for a
 	// request that starts at a time, and a resumed one starts at an offset.
 	notBefore int64
@@ -256,11 +256,10 @@ func leavesOutAdded(info *wire.LogInfo, shards []uint32) bool {
 	return n > 0 && n < len(info.Shards) && wereAll(info, n, shards[n-1])
 }
 
-// startAtZero makes an added shard start at its first record. For a durable subscription that is
-// like a cursor, so records that retention has removed are reported as a gap.
-func (s *Subscription) startAtZero(sh *shardState) {
-	sh.start = wire.Start{Shard: sh.id, Kind: wire.StartOffset}
-	sh.skipLost = s.cfg.durable != ""
+// startAtZero makes an added shard start at its first record.
+func (s *shardState) startAtZero() {
+	s.start = wire.Start{Shard: s.id, Kind: wire.StartOffset}
+	s.added = true
 }
 
 // addShards starts to read the shards below n that the subscription lacks.
@@ -274,7 +273,7 @@ func (s *Subscription) addShards(n int) {
 	s.turn.Lock()
 	for id := len(s.shards); id < n; id++ {
 		sh := &shardState{id: uint32(id)}
-		s.startAtZero(sh)
+		sh.startAtZero()
 		if !s.resumed {
 			sh.notBefore = s.cfg.startTime()
 		}
@@ -318,7 +317,7 @@ func (s *Subscription) startAdded(ctx context.Context, added []*shardState) *Err
 	}
 	if existed {
 		for _, sh := range added {
-			s.startAtZero(sh)
+			sh.startAtZero()
 		}
 	}
 	return nil

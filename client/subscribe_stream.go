@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"margay.dev/client/internal/frames"
@@ -55,8 +56,11 @@ func (s *subscribeLeg) judge(e *Error) *Error {
 		s.enqueue(shard.cut(at, e.Generation))
 		return nil
 	case code.OutOfRange:
-		if shard == nil || !s.cfg.skipLost && !shard.skipLost {
+		if shard == nil {
 			return e
+		}
+		if !s.cfg.skipLost {
+			return s.explainOutOfRange(shard, e)
 		}
 		if entry, ok := shard.outOfRange(&e.Details); ok {
 			s.inbox.put(entry)
@@ -331,12 +335,32 @@ func (s *subscribeLeg) receiveGap(g *wire.Gap) error {
 	}
 	if from, to, ok := sh.unread(g.From, g.To); ok && g.Reason == wire.GapRetention && !s.passesDeleted() {
 		// The broker refuses a subscription that resumes at this position, and a running one must not differ.
-		return code.New(code.OutOfRange,
-			"read %s: offsets %d to %d of shard %d were deleted before they were read: to continue after them, use SkipLost (skip_lost)",
-			s.name, from, to-1, sh.id).With(code.DetailShard, uint64(sh.id)).With(code.DetailEarliest, g.To)
+		return s.errOvertaken(sh, from, to).With(code.DetailEarliest, g.To)
 	}
 	s.enqueue(sh.skip(g.From, g.To, GapReason(g.Reason)))
 	return nil
+}
+
+// errOvertaken returns the error for the offsets [from, to), which were deleted before they were read.
+func (s *Subscription) errOvertaken(sh *shardState, from, to uint64) *Error {
+	remedy := "use SkipLost (skip_lost)"
+	if s.cfg.durable != "" {
+		remedy = fmt.Sprintf("run `margay stream cursor-skip-lost %s %s`, or %s", s.name, s.cfg.durable, remedy)
+	}
+	return code.New(code.OutOfRange, "read %s: offsets %d to %d of shard %d were deleted before they were read: to continue after them, %s",
+		s.name, from, to-1, sh.id, remedy).With(code.DetailShard, uint64(sh.id))
+}
+
+// explainOutOfRange names the remedy if a broker has refused to create a cursor at the start of an added shard.
+// A name that has a cursor is not refused, but gets a gap.
+func (s *Subscription) explainOutOfRange(sh *shardState, refusal *Error) *Error {
+	earliest, known := refusal.Details.Get(code.DetailEarliest)
+	if !sh.added || !known || s.cfg.durable == "" || sh.resume().At >= earliest {
+		return refusal
+	}
+	err := s.errOvertaken(sh, sh.resume().At, earliest)
+	err.Details = refusal.Details
+	return err
 }
 
 // passesDeleted reports whether the subscription continues with a [Gap] after records that were deleted.
@@ -344,11 +368,13 @@ func (s *Subscription) passesDeleted() bool {
 	switch {
 	case s.cfg.skipLost:
 		return true
-	case s.cfg.durable != "": // otherwise the name could never be read again
-		return true
 	default: // caches and queues delete records in normal use, and also report gaps that may hide nothing
-		return s.keep == wire.KeepNewest || s.keep == wire.KeepUnsettled
+		return isCacheOrQueue(s.keep)
 	}
+}
+
+func isCacheOrQueue(keep wire.Keep) bool {
+	return keep == wire.KeepNewest || keep == wire.KeepUnsettled
 }
 
 // receiveEnd processes the End frame for one shard or for all.

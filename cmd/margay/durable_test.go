@@ -76,3 +76,25 @@ func TestSubSkipsDeletedRecordsOnlyOnRequest(t *testing.T) {
 		t.Errorf("with --skip-lost: %+v, want a gap and the second record", got)
 	}
 }
+
+func TestOvertakenDurableSubNamesItsRemedy(t *testing.T) {
+	h := newHome(t)
+	h.serve()
+	h.ok("stream", "create", "orders")
+	sub := []string{"sub", "orders", "--durable", "d", "--end", "-o", "raw"}
+	h.ok(sub...)
+	for _, v := range []string{"a", "b"} {
+		h.ok("pub", "orders", v)
+	}
+	h.ok("trim", "orders", "--before", "1", "--yes")
+	got := h.run("", sub...)
+	_, rest, named := strings.Cut(got.err, "`margay ")
+	if got.code != 4 || got.out != "" || !named {
+		t.Fatalf("got %+v, want a refusal that names a command", got)
+	}
+	remedy, _, _ := strings.Cut(rest, "`")
+	h.ok(strings.Fields(remedy)...)
+	if got := h.ok(sub...); got != "b\n" {
+		t.Errorf("after %s: read %q, want the second record", remedy, got)
+	}
+}

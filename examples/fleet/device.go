@@ -61,9 +61,10 @@ func (d *device) run(ctx context.Context) error {
 		return err
 	}
 
-	// The cluster stores the cursor, so commands wait while the device is off.
+	// The cluster stores the cursor, so commands wait while the device is off. It moves only with this
+	// device's commands, so retention can pass it even if none was lost. A device must not stop for that.
 	inbox, err := c.Subscribe(boot, commands, client.KeyExact(topic(d.id, "command")),
-		client.Durable(d.id), client.FromEarliest(), client.ManualCommit())
+		client.Durable(d.id), client.FromEarliest(), client.ManualCommit(), client.SkipLost())
 	if err != nil {
 		return err
 	}

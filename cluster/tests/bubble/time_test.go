@@ -187,7 +187,7 @@ func TestRetentionByAgeOverDays(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := c.Subscribe(t.Context(), "s", client.Durable("away"))
+		back, err := c.Subscribe(t.Context(), "s", client.Durable("away"), client.SkipLost())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -205,6 +205,33 @@ func clientRules() []mutation {
 			caught: by("cluster/tests/streams", "TestSubscriptionEndsIfItsNextRecordsAreDeleted"),
 		},
 		{
+			name: "pass-deleted-records-if-durable",
+			why:  "R2: a durable reader that does not look for gaps would lose records in silence.",
+			file: "client/subscribe_stream.go",
+			old:  "	case s.cfg.skipLost:\n",
+			new:  "	case s.cfg.skipLost || s.cfg.durable != \"\":\n",
+
+			caught: by("cluster/tests/streams", "TestOvertakenDurableReaderFails"),
+		},
+		{
+			name: "skip-lost-records-to-the-end",
+			why:  "R2: the remedy for an overtaken cursor skips no record that still exists.",
+			file: "client/cursors.go",
+			old:  "next: o.Earliest,",
+			new:  "next: o.Latest,",
+
+			caught: by("cluster/tests/streams", "TestSkipLostRecordsMovesOnlyOvertakenCursors"),
+		},
+		{
+			name: "report-a-partly-stored-call-as-fatal",
+			why:  "R5: fatal means that no shard has stored anything.",
+			file: "client/errors.go",
+			old:  "return e == nil || e.Class == Unknown",
+			new:  "return e != nil && e.Class == Unknown",
+
+			caught: by("cluster/tests/caches", "TestPartlyStoredBatchIsUnknown"),
+		},
+		{
 			name: "commit-past-the-current-record",
 			why:  "R13: a record counts as read only when the next one is requested.",
 			file: "client/durable.go",

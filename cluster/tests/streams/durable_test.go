@@ -237,7 +237,7 @@ func testCursorsAreDeleted(t *testing.T) {
 	}
 }
 
-// A cursor that retention has overtaken gets a gap and resumes at the earliest record.
+// With SkipLost, a cursor that retention has overtaken gets a gap and resumes at the earliest record.
 func TestRetentionOvertakesACursor(t *testing.T) { scenario.Run(t, testRetentionOvertakesACursor) }
 
 func testRetentionOvertakesACursor(t *testing.T) {
@@ -254,7 +254,7 @@ func testRetentionOvertakesACursor(t *testing.T) {
 	if _, err := c.Trim(within(t), "orders", client.TrimBeforeOffset(0, 30)); err != nil {
 		t.Fatal(err)
 	}
-	s := subscribe(t, c, "orders", client.Durable("ears"))
+	s := subscribe(t, c, "orders", client.Durable("ears"), client.SkipLost())
 	rec := take(t, s, 1)[0]
 	if rec.Gap == nil || rec.Gap.From != 3 || rec.Gap.To != 30 || rec.Gap.Reason != client.GapRetention || rec.Offset != 30 {
 		t.Fatalf("got offset %d with gap %+v", rec.Offset, rec.Gap)

@@ -204,10 +204,9 @@ func testSubscriptionEndsIfItsNextRecordsAreDeleted(t *testing.T) {
 	plain, last, skipping, durable := open(), open(), open(client.SkipLost()), open(client.Durable("d"))
 	trim(records - 1)
 	wantEnd(plain)
-	for _, s := range []*client.Subscription{skipping, durable} {
-		if recs, err := replay(t, s); err != nil || recs[len(recs)-1].Gap == nil {
-			t.Errorf("got %d records and %v, want a gap before the last", len(recs), err)
-		}
+	wantEnd(durable)
+	if recs, err := replay(t, skipping); err != nil || recs[len(recs)-1].Gap == nil {
+		t.Errorf("got %d records and %v, want a gap before the last", len(recs), err)
 	}
 	trim(records)
 	wantEnd(last)

@@ -90,7 +90,7 @@ func TestReservedOffsetsAreNeitherLagNorLosses(t *testing.T) {
 
 	run("sub s --from earliest --end")
 	wantText(t, "the trim's result", callGateway(t, p, http.MethodPost, "/streams/s/trim?before=latest"), `"deleted":3,`)
-	run("sub s --durable reader --end")
+	run("sub s --durable reader --end --skip-lost")
 	for reason, want := range map[string]float64{"accepted_loss": 0, "retention": 2} {
 		label := `{reason="` + reason + `"}`
 		var metrics map[string]float64

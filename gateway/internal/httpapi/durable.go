@@ -5,11 +5,13 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"margay.dev/client"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/wait"
 )
@@ -57,12 +59,41 @@ func commitCursor(ctx context.Context, c *call, in *commitInput) error {
 	return err
 }
 
+// skipLostUnlessStream lets a durable read of a cache or a queue continue after deleted records, as the
+// client's does. Those logs delete records in normal use.
+func (in *readInput) skipLostUnlessStream(ctx context.Context, c *call) error {
+	if in.Durable == "" || in.SkipLost {
+		return nil
+	}
+	info, err := c.session.client.Info(ctx, c.log)
+	if err != nil {
+		return err
+	}
+	in.SkipLost = info.Keep == wire.KeepNewest || info.Keep == wire.KeepUnsettled
+	return nil
+}
+
+// explainOvertaken names the remedy if a read could not start at its cursor. The subscription that
+// has failed does not know the durable name; see [readInput.atCursor].
+func (in *readInput) explainOvertaken(c *call, err error) error {
+	if in.Durable == "" || !errors.Is(err, code.OutOfRange) {
+		return err
+	}
+	explained := *code.From(err)
+	explained.Message += fmt.Sprintf(": to continue after deleted records, run `margay stream cursor-skip-lost %s %s`, or use skip_lost",
+		c.log, in.Durable)
+	return &explained
+}
+
 // atCursor returns the committed position of a durable subscription, which it creates at start if it
 // is missing. It holds the cursor only for that moment. A commit may arrive at any gateway and must
 // take the cursor over, which would end a tail that held it.
 func (in *readInput) atCursor(ctx context.Context, c *call, start client.SubscribeOption) (client.SubscribeOption, error) {
 	opts := in.options(start, client.Shards(in.Shards...), client.Durable(in.Durable), client.ManualCommit(),
-		client.SkipLost(), client.UntilMark(), client.ReceiveBuffer(1))
+		client.UntilMark(), client.ReceiveBuffer(1))
+	if in.SkipLost { // it can create the cursor of an added shard after lost records
+		opts = append(opts, client.SkipLost())
+	}
 	backoff := wait.Backoff{First: minTakeoverPause, Max: maxTakeoverPause}
 	for {
 		sub, err := c.session.client.Subscribe(ctx, c.log, opts...)

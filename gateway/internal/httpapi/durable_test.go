@@ -91,7 +91,7 @@ func testDurableReadReportsTrimmedRecords(t *testing.T) {
 	shard := f.records("durable=d")[0].Shard
 	f.want(200, post+"?key=k", "kept")
 	must(f.node.Connect().Trim(t.Context(), "s", client.TrimBeforeOffset(shard, 1)))
-	if got := f.records("durable=d"); len(got) != 1 || got[0].Gap == nil || got[0].Gap.Reason != "retention" {
+	if got := f.records("durable=d&skip_lost=true"); len(got) != 1 || got[0].Gap == nil || got[0].Gap.Reason != "retention" {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -38,7 +38,7 @@ func tailExclusively(ctx context.Context, c *call, in *readInput, start client.S
 	if in.LastEventID != "" {
 		start = client.ResumeAt(in.LastEventID)
 	}
-	opts := append(in.readerOptions(start), client.Durable(in.Durable), client.ManualCommit(), client.SkipLost())
+	opts := append(in.readerOptions(start), client.Durable(in.Durable), client.ManualCommit())
 	// A tail whose caller has stalled may end without having read the subscription's error.
 	var takenOver, wasEvicted atomic.Bool
 	opts = append(opts, client.OnStatus(func(st client.Status) {

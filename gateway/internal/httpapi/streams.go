@@ -21,8 +21,8 @@ type readInput struct {
 	Last      uint64   `query:"last" minimum:"1" doc:"Start this many records before the end of each shard. Expired ones may count, and filters apply afterwards"`
 	Limit     int      `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"Most records in a page"`
 	Shards    []uint32 `query:"shard,explode" doc:"Read only these shards"`
-	Durable   string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. A position in from always applies, and is refused if it is before the committed one. Implies skip_lost"`
-	SkipLost  bool     `query:"skip_lost" doc:"If retention has removed the position, report a gap instead of failing"`
+	Durable   string   `query:"durable" doc:"Start at this durable subscription's committed position; from and last apply only if it is new. A position in from always applies, and is refused if it is before the committed one"`
+	SkipLost  bool     `query:"skip_lost" doc:"If retention or a trim has deleted the next records, report a gap instead of failing"`
 	Exclusive bool     `query:"exclusive" doc:"With durable, for a tail: hold the name until another reader takes it over. Commit with the holder from the ready event"`
 }
 
@@ -82,6 +82,9 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 		return err
 	}
 	c.onFinish(c.g.removeReader)
+	if err := in.skipLostUnlessStream(ctx, c); err != nil {
+		return err
+	}
 	start, err := in.start(ctx, c)
 	if err == nil && in.Exclusive {
 		return tailExclusively(ctx, c, in, start)
@@ -93,15 +96,12 @@ func readRecords(ctx context.Context, c *call, in *readInput) error {
 		return err
 	}
 	opts := in.readerOptions(start)
-	if in.SkipLost || in.Durable != "" {
-		opts = append(opts, client.SkipLost())
-	}
 	if !c.live() {
 		opts = append(opts, client.UntilMark())
 	}
 	sub, err := c.session.client.Subscribe(ctx, c.log, opts...)
 	if err != nil {
-		return err
+		return in.explainOvertaken(c, err)
 	}
 	c.onFinish(sub.Close)
 	if !c.live() {
@@ -130,6 +130,9 @@ func (in *readInput) readerOptions(start client.SubscribeOption) []client.Subscr
 	opts := in.options(start, client.Shards(in.Shards...), client.ReceiveBuffer(readerBuffer))
 	if len(in.Shards) == 0 { // last and from become offsets, which would otherwise choose the shards
 		opts = append(opts, client.WithAddedShards())
+	}
+	if in.SkipLost {
+		opts = append(opts, client.SkipLost())
 	}
 	return opts
 }

@@ -95,10 +95,14 @@ def test_records_removed_during_a_disconnection_are_reported(
         proxy.disconnect()
         stream.publish_batch(list("abc"))
         server.run("trim", name, "--before", "2", "--yes")
-        record = next(durable)
-        assert (record.text, record.gap) == ("c", range(2))
+        with pytest.raises(MargayError, match="cursor-skip-lost"):
+            next(durable)
         with pytest.raises(MargayError, match="out_of_range"):
             next(live)
+    for durable_name, start in (("d", None), (None, "0")):
+        with stream.subscribe(durable_name, start=start, skip_lost=True) as skipping:
+            record = next(skipping)
+            assert (record.text, record.gap) == ("c", range(2))
 
 
 def test_subscriptions_read_added_shards(connect: Connect, server: Server, name: str) -> None:

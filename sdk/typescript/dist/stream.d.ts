@@ -16,6 +16,11 @@ export interface SubscribeOptions extends Selector {
      * one. Any other start applies only to a new name, and must not be in the future.
      */
     start?: string;
+    /**
+     * Continues if retention or a trim deletes the next records. The next record then has a `gap`. By
+     * default the error is "out_of_range", also with `durable`.
+     */
+    skipLost?: boolean;
 }
 /** A log that is read in order. */
 export declare class Stream extends Log {

@@ -5,7 +5,12 @@ import { checkOptions } from "./options.js";
 import { dueTime, dueTimeOf, encodeLine, StreamRecord, } from "./records.js";
 import { segment } from "./session.js";
 import { Subscription } from "./subscription.js";
-const subscribeNames = { durable: true, start: true, ...selectorNames };
+const subscribeNames = {
+    durable: true,
+    start: true,
+    skipLost: true,
+    ...selectorNames,
+};
 /** A log that is read in order. */
 export class Stream extends Log {
     /** Stores a record durably, and once despite retries. */
@@ -32,6 +37,8 @@ export class Stream extends Log {
         // Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
         const start = options.start ?? (durable === undefined ? "latest" : "earliest");
         const query = [...selection(options), ["from", start]];
+        if (options.skipLost)
+            query.push(["skip_lost", "true"]);
         let commits;
         if (durable !== undefined) {
             query.push(["durable", durable], ["exclusive", "true"]);

@@ -41,9 +41,19 @@ export interface SubscribeOptions extends Selector {
    * one. Any other start applies only to a new name, and must not be in the future.
    */
   start?: string;
+  /**
+   * Continues if retention or a trim deletes the next records. The next record then has a `gap`. By
+   * default the error is "out_of_range", also with `durable`.
+   */
+  skipLost?: boolean;
 }
 
-const subscribeNames: Names<SubscribeOptions> = { durable: true, start: true, ...selectorNames };
+const subscribeNames: Names<SubscribeOptions> = {
+  durable: true,
+  start: true,
+  skipLost: true,
+  ...selectorNames,
+};
 
 /** A log that is read in order. */
 export class Stream extends Log {
@@ -75,6 +85,7 @@ export class Stream extends Log {
     // Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
     const start = options.start ?? (durable === undefined ? "latest" : "earliest");
     const query: Query = [...selection(options), ["from", start]];
+    if (options.skipLost) query.push(["skip_lost", "true"]);
     let commits: string | undefined;
     if (durable !== undefined) {
       query.push(["durable", durable], ["exclusive", "true"]);

@@ -237,10 +237,14 @@ test("records that are removed during a disconnection are reported", async (t) =
   proxy.disconnect();
   await stream.publishBatch(["a", "b", "c"]);
   await server.run("trim", stream.name, "--before", "2", "--yes");
-  const [record] = await take(records, 1);
-  assert.deepEqual([record?.text, record?.gap?.from, record?.gap?.to], ["c", 0, 2]);
-  await records.close();
+  await assert.rejects(records.next(), { code: "out_of_range", message: /cursor-skip-lost/ });
   await assert.rejects(live.next(), { code: "out_of_range" });
+  for (const options of [{ durable: "d" }, { start: "0" }]) {
+    const skipping = await stream.subscribe({ ...options, skipLost: true });
+    const [record] = await take(skipping, 1);
+    assert.deepEqual([record?.text, record?.gap?.from, record?.gap?.to], ["c", 0, 2]);
+    await skipping.close();
+  }
 });
 
 test("an unknown option is an error that names the right one", async () => {

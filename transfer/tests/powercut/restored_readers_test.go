@@ -243,7 +243,13 @@ func checkDeletedSkip(t *testing.T, log string) {
 	p.wantRead(log, client.FromOffset(0, 2), "new")
 	p.wantRead(log, client.Durable("caught-up"), "new")
 	p.wantRead(log, behind, "out_of_range")
-	p.wantRead(log, client.Durable("behind"), "retention from 1", "new")
+	if log == jobs {
+		p.wantRead(log, client.Durable("behind"), "retention from 1", "new")
+	} else {
+		_, err := p.client.SkipLostRecords(t.Context(), log, "behind")
+		must(t, err)
+		p.wantRead(log, client.Durable("behind"), "new")
+	}
 	if info, err := p.client.Queue(log).Group("g").Info(t.Context()); err != nil || info.Totals.Lost != 1 || info.Ready != 1 {
 		t.Errorf("the group is %+v, %v, want one lost and one ready message", info, err)
 	}

@@ -57,6 +57,26 @@ func (a *app) streamCursorDeleteCommand() *cobra.Command {
 	return a.Irreversible(cmd, func(args []string) string { return "deletes the position of the subscription " + args[1] })
 }
 
+func (a *app) streamCursorSkipLostCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "cursor-skip-lost NAME CURSOR",
+		Short: "Move a durable subscription past the records that were deleted before it read them",
+		Long: `Move a durable subscription to the earliest record in each shard where retention or a trim has passed
+its cursor. Its reader fails with out_of_range until then. The other shards' cursors stay, and no
+record that still exists is skipped. If a cursor moves, a reader that has the name stops.`,
+		Example: `  margay stream cursor-skip-lost orders reports
+  margay stream cursor-skip-lost shop/orders reports --output json`,
+		Args:              cobra.ExactArgs(2),
+		Annotations:       command.Writes(),
+		ValidArgsFunction: a.Conn.CompleteStreams,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.withCursors(cmd.Context(), args[0], func(ctx context.Context, c *client.Client, full string) error {
+				return a.skipLost(ctx, c, full, args[1])
+			})
+		},
+	}
+}
+
 // withCursors connects to the brokers of an existing stream.
 func (a *app) withCursors(ctx context.Context, stream string, do func(ctx context.Context, c *client.Client, full string) error) error {
 	c, full, name, err := a.Conn.ConnectTo(ctx, stream)
@@ -135,13 +155,48 @@ func (a *app) listCursors(ctx context.Context, c *client.Client, full string) er
 	return a.Table([]string{"CURSOR", "SHARD", "OFFSET", "BEHIND", "HELD", "UPDATED"}, rows)
 }
 
+func aboutCursor(err error, full, cursor string) error {
+	f := &exit.Error{Err: fmt.Errorf("cursor %s of %s: %w", cursor, full, err)}
+	if errors.Is(err, code.NotFound) {
+		f.Do = "list the cursors with `margay stream cursors`"
+	}
+	return f
+}
+
+// skippedView is a cursor's move in JSON.
+type skippedView struct {
+	Shard uint32 `json:"shard"`
+	From  uint64 `json:"from"`
+	To    uint64 `json:"to"` // offset of the next record to read
+}
+
+func (a *app) skipLost(ctx context.Context, c *client.Client, full, cursor string) error {
+	skipped, err := c.SkipLostRecords(ctx, full, cursor)
+	if err != nil {
+		return aboutCursor(err, full, cursor)
+	}
+	if len(skipped) == 0 {
+		a.Note("cursor %s of %s is not before the earliest record in any shard; nothing was changed", cursor, full)
+	}
+	for _, s := range skipped {
+		switch a.Format() {
+		case output.JSON:
+			err = a.JSON(skippedView(s))
+		case output.Raw:
+			err = a.Line("%d/%d", s.Shard, s.To)
+		case output.Text:
+			err = a.Line("cursor %s of %s moved from offset %d to %d in shard %d", a.Bold(cursor), full, s.From, s.To, s.Shard)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (a *app) deleteCursor(ctx context.Context, c *client.Client, full, cursor string) error {
 	if err := c.DeleteCursor(ctx, full, cursor); err != nil {
-		f := &exit.Error{Err: fmt.Errorf("cursor %s of %s: %w", cursor, full, err)}
-		if errors.Is(err, code.NotFound) {
-			f.Do = "list the cursors with `margay stream cursors`"
-		}
-		return f
+		return aboutCursor(err, full, cursor)
 	}
 	switch a.Format() {
 	case output.JSON:

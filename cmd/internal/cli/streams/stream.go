@@ -20,6 +20,6 @@ Names are ` + control.NameRule + `.`,
 		Args:    cobra.ArbitraryArgs,
 		RunE:    command.Group,
 	}
-	cmd.AddCommand(a.streamCursorsCommand(), a.streamCursorDeleteCommand())
+	cmd.AddCommand(a.streamCursorsCommand(), a.streamCursorDeleteCommand(), a.streamCursorSkipLostCommand())
 	return cmd
 }

@@ -12,6 +12,7 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -56,8 +57,9 @@ Text output shows SHARD/OFFSET, the key and the value. Raw output is the value a
 output is one object per record. If the broker restarts, the command resumes after the last printed
 record and reports it on standard error.
 
-The command fails if retention or a trim has deleted the next records to print. With --skip-lost or
---durable, it reports a gap on standard error and continues.`,
+The command fails if retention or a trim has deleted the next records to print. With --skip-lost, it
+reports a gap on standard error and continues. To move a durable name past the deleted records once,
+run 'margay stream cursor-skip-lost'.`,
 		Example: `  margay sub orders --from earliest --end --output raw
   margay sub orders --from -15m --output json
   margay sub orders --from earliest --decode
@@ -120,6 +122,9 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 	if err != nil {
 		return connect.AboutStream(err, name)
 	}
+	if f.durable != "" && (info.Keep == wire.KeepNewest || info.Keep == wire.KeepUnsettled) {
+		f.skipLost = true // caches and queues delete records in normal use
+	}
 	options, err := f.options(start, oneShard, info.Shards)
 	if err != nil {
 		return err
@@ -162,7 +167,7 @@ func (a *app) sub(ctx context.Context, stream string, f *subFlags, oneShard bool
 // options returns the subscription's options.
 func (f *subFlags) options(start control.Start, oneShard bool, shards int) ([]client.SubscribeOption, error) {
 	var options []client.SubscribeOption
-	if f.skipLost || f.durable != "" {
+	if f.skipLost {
 		options = append(options, client.SkipLost())
 	}
 	for _, filter := range []struct {

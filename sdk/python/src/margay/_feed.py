@@ -212,6 +212,7 @@ def subscribe(
     key: Data | None = None,
     prefix: Data | None = None,
     pattern: str | None = None,
+    skip_lost: bool = False,
 ) -> Feed[Record]:
     """Iterates over the stream's records, and reconnects without gaps or repeats.
 
@@ -223,6 +224,9 @@ def subscribe(
     to a new name, and must not be in the future. A record counts as processed when the next one is
     requested. Commits happen during the iteration and on closing, so a crash repeats the last
     records. If another reader takes the name, the iteration raises "taken_over".
+
+    If retention or a trim deletes the next records, the error is "out_of_range", also with
+    `durable`. With `skip_lost`, the iteration continues, and the next record has a `gap`.
     """
     # Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
     if start is None:
@@ -234,5 +238,6 @@ def subscribe(
         ("pattern", pattern),
         ("durable", durable),
         ("exclusive", None if durable is None else "true"),
+        ("skip_lost", "true" if skip_lost else None),
     ]
     return Feed(log, "/records", query, Record, durable)
