@@ -480,6 +480,9 @@ func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []M
 		}
 		return nil
 	})
+	if sum(counts) > 0 { // a shard may have failed after its first commands
+		err = partlyApplied(err)
+	}
 	return sum(counts), err
 }
 

@@ -106,14 +106,16 @@ func touch(ctx context.Context, c *call, in *touchInput) error {
 	if attempt != nil {
 		k = c.session.external(c.log).Cache()
 	}
-	err = deriveValue(ctx, c, k, func() (uint64, error) {
-		if attempt != nil {
-			return c.session.external(c.log).Touch(ctx, *attempt, in.Key, ttl)
+	err = deriveValue(ctx, c, k, func() (version uint64, err error) {
+		switch {
+		case attempt != nil:
+			version, err = c.session.external(c.log).Touch(ctx, *attempt, in.Key, ttl)
+		case ttl == 0:
+			version, err = k.Persist(ctx, in.Key)
+		default:
+			version, err = k.Touch(ctx, in.Key, ttl)
 		}
-		if ttl == 0 {
-			return k.Persist(ctx, in.Key)
-		}
-		return k.Touch(ctx, in.Key, ttl)
+		return version, c.explainMiss(err)
 	})
 	if err == nil {
 		c.writeHeader(http.StatusNoContent)
