@@ -17,14 +17,37 @@ type expiryScan struct {
 	scanner scanner
 	at      int64 // start of the next pass (us), or 0
 	next    int64 // earliest future expiry seen in this pass, or 0
+	endedAt int64 // end of the latest pass (us)
 }
 
 // schedule ensures that a pass starts within SweepEvery.
-func (s *expiryScan) schedule() {
-	if again := s.env.asOf + SweepEvery; s.at == 0 || s.at > again {
-		s.at = again
+func (s *expiryScan) schedule() { s.beginBy(s.env.asOf + SweepEvery) }
+
+// beginBy ensures that a pass starts by a time (us).
+func (s *expiryScan) beginBy(at int64) {
+	if s.at == 0 || s.at > at {
+		s.at = at
+		s.env.dirty = true // only a turn sets the timer, and a message that no group selects causes none
 	}
 }
+
+// These delays (us) limit the passes of a full queue.
+const (
+	hurriedAfterExpiry = 1_000_000 // so that one pass finds the messages that were pushed together
+	hurriedAfterPass   = 5_000_000
+)
+
+// ExpireSoon has the next pass start soon after the next expiry, instead of up to SweepEvery later. A full queue
+// calls it, because expired messages count until a pass has found them.
+func (s *Groups) ExpireSoon() {
+	scan, expires := s.env.expiryScan, s.env.expiries.fresh.at
+	if expires != 0 && scan.at != 0 { // otherwise the pass that is running plans the next
+		scan.beginBy(max(expires+hurriedAfterExpiry, scan.endedAt+hurriedAfterPass))
+	}
+}
+
+// LiveSnapshot is like [Groups.LiveTest], but the function stays as it is, and another goroutine may call it.
+func (s *Groups) LiveSnapshot(end uint64) func(offset uint64) bool { return s.liveSet(0, end).has }
 
 // scanFrom requests the next scan of a pass, or ends the pass.
 func (s *expiryScan) scanFrom(offset uint64) {
@@ -151,11 +174,9 @@ func (s *expiryScan) scanned(x *Scanned) {
 // finish plans the next pass.
 func (s *expiryScan) finish() {
 	s.env.expiries.passEnded()
-	if s.next == 0 {
-		return
-	}
-	if again := max(s.env.asOf+SweepEvery, s.next); s.at == 0 || again < s.at {
-		s.at = again
+	s.endedAt = s.env.asOf
+	if s.next != 0 {
+		s.beginBy(max(s.env.asOf+SweepEvery, s.next))
 	}
 }
 

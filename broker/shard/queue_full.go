@@ -50,6 +50,7 @@ func (q *groupDriver) checkFill(now int64, eff *Effects) *code.Error {
 	if f.counted+f.appended < q.cfg.MaxBytes {
 		return nil
 	}
+	q.groups.ExpireSoon()
 	if f.refusal == nil {
 		// Clients tell this refusal from a quota's by the shard.
 		f.refusal = code.New(code.StorageFull, "the queue is full: shard %d has reached max_bytes (%d), because %s; or raise max_bytes",
