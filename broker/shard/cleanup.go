@@ -70,7 +70,7 @@ func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
 	c.staleLimits = tick.StaleLimits
 	c.log.notePass(now)
 	c.erase(now, tick, eff)
-	if !c.keys.ready() || c.queue.awaitsPlaces() || c.compacting || len(c.log.moves) > 0 {
+	if !c.keys.ready() || c.queue.awaitsPlaces() || c.busy() {
 		return
 	}
 	if c.startExpiry(now, eff) {
@@ -81,7 +81,7 @@ func (c *compactor) cleanCache(now int64, tick Tick, eff *Effects) {
 		c.log.open(now, eff)
 		c.log.checkpoint(now, eff)
 	}
-	c.compactOldest(now, tick.Segments, eff)
+	c.compactOldest(now, tick, eff)
 }
 
 // compactionDue reports whether the oldest of at least two segments is to be compacted.

@@ -17,6 +17,10 @@ const (
 	compactionRatio     = 2
 	relocatedBatchBytes = 16 << 10         // payload bytes per relocated batch; one record may exceed it
 	compactionPause     = 10 * time.Second // pause after compaction has freed almost nothing
+
+	// CompressedBatchBytes is the payload of a compressed batch of relocated records. Each such batch stores
+	// once more what its records have in common, but a key lookup decompresses all of it.
+	CompressedBatchBytes = 64 << 10
 )
 
 // ReclaimHead asks the caller to compact the oldest segment, which ends at To. The caller reads its
@@ -37,9 +41,11 @@ type ReclaimHead struct {
 
 	// Requested is set for a survey, or a queue's compaction, that serves a [Compact].
 	Requested bool
-	// Unhurried is set if only an erasure needs the compaction, which then need not keep up with the writers.
+	// Unhurried is set if only an erasure needs the compaction, which then need not keep up with the writers. The
+	// caller must abandon it before it uses a disk's reserve.
 	Unhurried bool
 
+	survey         bool   // it is an [Effects.Survey]
 	lastAppend     int64  // append time of the segment's last batch (us); only if Requested
 	tombstonesFrom uint64 // tombstones from this offset on are relocated too
 	expiredUntil   int64  // Kafka's tombstones that were appended by then (us) are not
@@ -69,7 +75,9 @@ type Carry struct {
 	Sequence []uint64 // current batch of each record
 	To       any      // gets the response at commit; Ack.Count is the number still live
 	// Replies lists replies to calls, which a queue relocates like its messages.
-	Replies []CarriedReply
+	Replies  []CarriedReply
+	Compress bool  // the records are stored compressed, and their copies are to be too
+	Bytes    int64 // size of the records' copies; set by the core
 }
 
 // Carried ends a compaction. If Err is nil, all live records have been relocated and committed, and
@@ -96,7 +104,9 @@ type compactor struct {
 	compactAt   int64 // earliest start of the next compaction (us)
 	futileBytes int64 // bytes relocated by consecutive compactions that freed little
 
-	mayUseReserve bool // the running compaction has a [ReclaimHead.MaxRelocated]
+	// continuesIfFull is set if the caller limits the space of a queue's running compaction: by
+	// [ReclaimHead.MaxRelocated], or by an erasure's reservation.
+	continuesIfFull bool
 
 	// These are a queue's earliest times (us) for its next compaction without groups, measurement, and
 	// deletion of settled copies.
@@ -112,7 +122,8 @@ type compactor struct {
 
 // compactOldest starts compacting a cache's oldest segment if that is due. It never compacts the
 // newest segment.
-func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
+func (c *compactor) compactOldest(now int64, tick Tick, eff *Effects) {
+	segments := tick.Segments
 	if len(segments) < 2 || now < c.compactAt || !c.compactionDue(now, segments) {
 		return
 	}
@@ -120,11 +131,19 @@ func (c *compactor) compactOldest(now int64, segments []Segment, eff *Effects) {
 	if !c.mayDeleteBelow(next.BaseSequence) || next.BaseSequence <= c.log.start.Sequence {
 		return
 	}
+	onlyErases := !c.mostlyGarbage(segments) && !c.pastRetention(c.log.at(now), head, next)
+	reserve := c.reserveBySize
+	if onlyErases {
+		reserve = c.reserveForErasure
+	}
+	if !reserve(tick) {
+		return
+	}
 	c.compacting = true
 	eff.Reclaim = &ReclaimHead{
 		From: c.log.start, To: LogStart{next.BaseSequence, next.BaseOffset}, Bytes: head.Bytes, settings: c.cfg.compactionSettings(),
+		Unhurried: onlyErases,
 	}
-	eff.Reclaim.Unhurried = c.erasesOldest(segments) && !c.mostlyGarbage(segments)
 	c.planTombstones(c.log.at(now), eff.Reclaim)
 }
 
@@ -141,7 +160,7 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 		return
 	}
 	// The disk has filled since the compaction began. The rest could use up the reserve, which trims need too.
-	if c.cfg.KeepUnsettled && c.log.full && !c.mayUseReserve {
+	if c.cfg.KeepUnsettled && c.log.full && !c.continuesIfFull {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.StorageFull, "relocate records: the disk is full")})
 		return
 	}
@@ -149,15 +168,16 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 	for i := range ev.Records {
 		end = max(end, ev.Records[i].Offset+1)
 	}
-	needed := c.queue.neededTest(end)
+	needed, held := c.queue.neededTest(end), c.queue.groups.LiveTest(end)
 	live := ev.Records[:0]
 	for i := range ev.Records {
 		r := &ev.Records[i]
-		if c.isLive(now, r, ev.Sequence[i], needed) {
+		if c.isLive(now, r, ev.Sequence[i], needed, held) {
 			live = append(live, *r)
 		}
 	}
-	batches, err := relocatedBatches(live)
+	ev.Records = live
+	batches, err := ev.Batches()
 	if err != nil {
 		eff.Answers = append(eff.Answers, Answer{To: ev.To, Err: code.New(code.Internal, "relocate records: %w", err)})
 		return
@@ -167,18 +187,21 @@ func (c *compactor) relocate(now int64, ev *Carry, eff *Effects) {
 		c.log.open(now, eff)
 		c.log.append(now, entry{batch: b}, eff)
 		c.keys.appended(now, b)
+		ev.Bytes += int64(b.Size())
 	}
+	c.countIndexed(live)
 	c.queue.relocateReplies(now, ev.Replies, eff)
 	a := Answer{To: ev.To, Ack: Ack{Count: uint32(len(live)), Generation: c.cfg.Generation}}
 	c.replies.respondAfterPending(a, eff)
 }
 
 // isLive reports whether the copy of r in the batch at sequence must be kept. needed decides for
-// the messages of a queue.
-func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed func(uint64) bool) bool {
+// the messages of a queue, and held reports those that a group has yet to settle.
+func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed, held func(uint64) bool) bool {
 	if c.cfg.KeepUnsettled {
 		place := c.queue.places.Place(r.Offset)
-		if c.queue.groups.Len() == 0 && r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.log.at(now) {
+		// A group may still make a dead letter of an expired message. A later group has no use for one.
+		if r.TTL > 0 && r.AppendTime+r.TTL.Microseconds() <= c.log.at(now) && !held(r.Offset) {
 			return false
 		}
 		return needed(r.Offset) && (place == sequence || place == 0 && r.Offset >= c.log.start.Offset)
@@ -190,11 +213,15 @@ func (c *compactor) isLive(now int64, r *batch.Carried, sequence uint64, needed 
 	return known && !n.gone && n.Offset == r.Offset && n.Sequence == sequence
 }
 
-// relocatedBatches packs records into small batches, because a key lookup reads a whole batch.
-func relocatedBatches(records []batch.Carried) (out []batch.Batch, err error) {
-	for len(records) > 0 {
-		n := countWithin(records, relocatedBatchBytes, relocatedSize)
-		b, err := batch.BuildCarried(records[:n], batch.None)
+// Batches packs the records into small batches, because a key lookup reads a whole batch.
+func (ev *Carry) Batches() (out []batch.Batch, err error) {
+	limit, compression := relocatedBatchBytes, batch.None
+	if ev.Compress {
+		limit, compression = CompressedBatchBytes, batch.Zstd
+	}
+	for records := ev.Records; len(records) > 0; {
+		n := countWithin(records, limit, relocatedSize)
+		b, err := batch.BuildCarried(records[:n], compression)
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +245,7 @@ func countWithin[T any](items []T, limit int, size func(*T) int) int {
 
 // finishCompaction moves the log's start past a compacted segment.
 func (c *compactor) finishCompaction(now int64, ev Carried, eff *Effects) {
-	c.compacting, c.mayUseReserve = false, false
+	c.compacting, c.continuesIfFull = false, false
 	switch {
 	case ev.Err != nil && ev.Head.Expired: // the long wait for expiries must not outlast the first group
 		c.compactExpiredAt = now + max(ev.Again, time.Second).Microseconds()

@@ -21,6 +21,9 @@ const fullDiskRelocation = 1 << 20
 type LiveMessages struct {
 	spans  []group.Span // offsets, ascending
 	places map[uint64]uint64
+	// Held reports whether a group has yet to settle a message, or has it as a dead letter. It is set only
+	// for a survey.
+	Held func(offset uint64) bool
 
 	replies map[uint64]bool   // sequences of the batches that hold a kept reply
 	replyAt map[uint64]uint64 // sequence of each kept reply, by the offset of its call
@@ -76,6 +79,9 @@ func (c *Core) LiveMessages(head ReclaimHead) *LiveMessages {
 		}
 	})
 	l.spans = c.queue.groups.LiveSpans(head.From.Offset, head.To.Offset)
+	if head.survey {
+		l.Held = c.queue.groups.LiveSnapshot(head.To.Offset)
+	}
 	needed := c.queue.neededTest(c.queue.places.end())
 	rowsOf(&c.queue.places).Scan(func(o uint64, x place) bool {
 		if x.sequence >= head.From.Sequence && x.sequence < head.To.Sequence && needed(o) {
@@ -99,12 +105,15 @@ func (l *load) add(bytes int64) {
 
 // compactSettled frees space in a queue. It deletes leading segments with no needed message, or
 // compacts the oldest if the log begins with mostly garbage.
-func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) {
-	if !c.queue.places.ready || c.compacting || len(c.log.moves) > 0 {
+func (c *compactor) compactSettled(now int64, tick Tick, eff *Effects) {
+	segments := tick.Segments
+	if !c.queue.places.ready || c.busy() {
 		return
 	}
 	if c.erasesOldest(segments) {
-		c.compactForErasure(now, segments, eff)
+		c.compactForErasure(now, tick, eff)
+	}
+	if c.compacting { // an erasure that waits for its turn must not keep settled segments
 		return
 	}
 	loads := make([]load, len(segments))
@@ -114,7 +123,7 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 		loads[segmentOf(segments, x.sequence)].add(int64(x.size))
 	})
 	if c.queue.groups.Len() == 0 && !c.queue.groups.HoldsDropped() {
-		c.compactExpired(now, segments, eff)
+		c.compactExpired(now, tick, eff)
 		return
 	}
 	if lowest != math.MaxUint64 && !c.queue.places.knowsAllCopies() {
@@ -127,9 +136,9 @@ func (c *compactor) compactSettled(now int64, segments []Segment, eff *Effects) 
 	if c.deleteSettled(now, segments, loads, lowest, eff) {
 		return
 	}
-	c.compactIfWorthwhile(now, segments, loads, eff)
+	c.compactIfWorthwhile(now, tick, loads, eff)
 	if c.queue.groups.Len() == 0 && !c.compacting {
-		c.compactExpired(now, segments, eff)
+		c.compactExpired(now, tick, eff)
 	}
 }
 
@@ -171,7 +180,8 @@ func (c *compactor) hasLive(s, next Segment) bool {
 
 // compactIfWorthwhile starts compacting the oldest segment if that is known to lead to free space. If that
 // depends on the sizes of some messages, it asks for a measurement.
-func (c *compactor) compactIfWorthwhile(now int64, segments []Segment, loads []load, eff *Effects) {
+func (c *compactor) compactIfWorthwhile(now int64, tick Tick, loads []load, eff *Effects) {
+	segments := tick.Segments
 	if now < c.compactAt || !c.mayCompactOldest(segments) {
 		return
 	}
@@ -191,10 +201,10 @@ func (c *compactor) compactIfWorthwhile(now int64, segments []Segment, loads []l
 		}
 		return
 	}
-	if !c.queue.places.knowsAllCopies() {
+	if !c.queue.places.knowsAllCopies() || !c.reserveBySize(tick) {
 		return
 	}
-	c.compacting, c.mayUseReserve = true, c.log.full
+	c.compacting, c.continuesIfFull = true, c.log.full
 	eff.Reclaim = c.oldestSegment(segments)
 	// A full disk must not stop every compaction, or one message that no consumer settles would keep it full.
 	if c.log.full {
@@ -262,8 +272,9 @@ func (c *compactor) oldestReply() uint64 {
 
 // compactExpired proposes compacting the oldest segment of a queue without groups, where only
 // expired and trimmed messages are garbage.
-func (c *compactor) compactExpired(now int64, segments []Segment, eff *Effects) {
-	if now < max(c.compactAt, c.compactExpiredAt) || c.log.full || !c.mayCompactOldest(segments) {
+func (c *compactor) compactExpired(now int64, tick Tick, eff *Effects) {
+	segments := tick.Segments
+	if now < max(c.compactAt, c.compactExpiredAt) || c.log.full || !c.mayCompactOldest(segments) || !c.reserveBySize(tick) {
 		return
 	}
 	c.compacting = true

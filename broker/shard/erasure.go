@@ -3,10 +3,12 @@
 package shard
 
 import (
+	"iter"
 	"slices"
 	"time"
 
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // Compaction by size may keep garbage forever. An erasure removes all of it, for a [Compact] request or for
@@ -16,6 +18,8 @@ import (
 //     [Surveyed]. If there is none, nothing is written.
 //  2. If that batch is in the newest segment, the core ends the segment.
 //  3. Ordinary compactions run, oldest segment first, until the files begin after that batch.
+//
+// Each of these waits for its admission; see [Spare].
 //
 // An erasure decides only when a segment is compacted. What is relocated, and when the start may move, is decided
 // as for any compaction. So a wrong survey can leave garbage, but cannot lose a record.
@@ -29,9 +33,11 @@ const surveyAgain = time.Second
 type Garbage struct {
 	// End is the sequence after the last batch with garbage, and at least that of the log's start.
 	End uint64
-	// RelocatedBytes is the size of the live records in the segments that begin before End. Unindexed counts those
-	// of them that were never relocated, and so will take memory.
-	RelocatedBytes, Unindexed int64
+	// RelocatedBytes is the most disk space that the copies of one segment take, among those that begin before End.
+	RelocatedBytes int64
+	// Unindexed counts the live records of those segments that were never relocated, and so will take memory.
+	// UnindexedKeyBytes is the size of their keys.
+	Unindexed, UnindexedKeyBytes int64
 	// Records and Tombstones count the live ones in the whole log.
 	Records, Tombstones uint64
 }
@@ -54,35 +60,69 @@ type erasure struct {
 
 // lagErasure is the progress of the erasures for [Cleanup.MaxLag], under the same settings.
 type lagErasure struct {
-	end      uint64 // [Garbage.End] of the latest survey
-	surveyed uint64 // offset after the records that it has read
-	cleanAt  int64  // all garbage from before this time (us) is below end
+	found    Garbage     // result of the latest survey
+	surveyed uint64      // offset after the records that it has read
+	cleanAt  int64       // all garbage from before this time (us) is below found.End
+	obstacle *code.Error // why the erasure does not fit, or nil
 }
 
 // erase takes the next step of the erasures.
 func (c *compactor) erase(now int64, tick Tick, eff *Effects) {
 	c.reviewRequests(now, tick)
-	if c.erasureEnd(tick.StaleLimits) > tick.Segments[len(tick.Segments)-1].BaseSequence {
-		c.sealForErasure(now, eff)
-	}
-	if c.compacting || len(c.log.moves) > 0 || now < c.erasure.surveyAt {
+	if c.busy() {
 		return
 	}
-	requested := c.admitRequests()
-	if requested || c.lagSurveyDue(now, tick) {
+	c.reviewLag(tick)
+	if c.erasureEnd(tick.StaleLimits) > tick.Segments[len(tick.Segments)-1].BaseSequence {
+		c.sealForErasure(now, tick, eff)
+	}
+	if now < c.erasure.surveyAt {
+		return
+	}
+	requested := c.reviewUnsurveyed()
+	if !requested && !c.lagSurveyDue(now, tick) {
+		return
+	}
+	if tick.Spare.reserve(Need{}) {
+		c.beginRequests()
 		c.startSurvey(now, requested, eff)
+	}
+}
+
+// reviewLag suspends the erasure for [Cleanup.MaxLag] while it does not fit.
+func (c *compactor) reviewLag(tick Tick) {
+	lag := &c.erasure.lag
+	waited := lag.obstacle != nil
+	lag.obstacle = nil
+	if tick.Segments[0].BaseSequence >= lag.found.End {
+		return
+	}
+	lag.obstacle = c.checkResources(&lag.found, tick)
+	// The newest segment has grown during the wait, so only another survey can tell what it needs.
+	if waited && lag.obstacle == nil && lag.surveyed != c.log.nextOffset {
+		*lag = lagErasure{}
+	}
+}
+
+// erasures yields the surveys of the erasures that may compact now.
+func (c *compactor) erasures(staleLimits bool) iter.Seq[*Garbage] {
+	return func(yield func(*Garbage) bool) {
+		// With stale limits, the lag may have been raised or removed.
+		if lag := &c.erasure.lag; !staleLimits && lag.obstacle == nil && !yield(&lag.found) {
+			return
+		}
+		for i := range c.erasure.requests {
+			if r := &c.erasure.requests[i]; r.phase == compacting && !yield(&r.found) {
+				return
+			}
+		}
 	}
 }
 
 // erasureEnd returns the sequence before which no segment may begin, once the erasures have ended.
 func (c *compactor) erasureEnd(staleLimits bool) (end uint64) {
-	if !staleLimits { // the lag may have been raised or removed
-		end = c.erasure.lag.end
-	}
-	for i := range c.erasure.requests {
-		if r := &c.erasure.requests[i]; r.phase == compacting {
-			end = max(end, r.found.End)
-		}
+	for found := range c.erasures(staleLimits) {
+		end = max(end, found.End)
 	}
 	return end
 }
@@ -93,13 +133,12 @@ func (c *compactor) erasesOldest(segments []Segment) bool {
 }
 
 // sealForErasure ends the newest segment, which is never compacted.
-func (c *compactor) sealForErasure(now int64, eff *Effects) {
+func (c *compactor) sealForErasure(now int64, tick Tick, eff *Effects) {
 	rolling := slices.ContainsFunc(c.log.pending, func(e entry) bool { return e.batch.IsCheckpointStart() })
 	switch {
 	case rolling: // the tick's list may lack that segment
-	case c.log.full: // a failed checkpoint would also fail the writes that free space
 	case c.log.keepsSegment():
-	default:
+	case c.reserveForErasure(tick): // a checkpoint takes space too
 		c.log.open(now, eff)
 		c.log.checkpoint(now, eff)
 	}
@@ -142,7 +181,7 @@ func (c *compactor) startSurvey(now int64, requested bool, eff *Effects) {
 	at := c.log.at(now)
 	eff.Survey = &ReclaimHead{
 		From: c.log.start, To: LogStart{c.log.mark, c.log.ceiling}, AsOf: at, Requested: requested, settings: c.cfg.compactionSettings(),
-		Expired: c.cfg.KeepUnsettled && c.queue.groups.Len() == 0,
+		survey: true,
 	}
 	if c.cfg.KeepNewest {
 		c.planTombstones(at, eff.Survey)
@@ -161,16 +200,17 @@ func (c *compactor) finishSurvey(now int64, ev Surveyed) {
 	case ev.Range.Requested:
 		c.requestsSurveyed(ev)
 	case ev.Err == nil && ev.Range.settings == c.cfg.compactionSettings():
-		c.erasure.lag = lagErasure{end: ev.Found.End, surveyed: ev.Range.To.Offset, cleanAt: ev.Range.AsOf}
+		c.erasure.lag = lagErasure{found: ev.Found, surveyed: ev.Range.To.Offset, cleanAt: ev.Range.AsOf}
 	}
 }
 
 // compactForErasure starts compacting a queue's oldest segment, whatever that frees.
-func (c *compactor) compactForErasure(now int64, segments []Segment, eff *Effects) {
-	if now < c.compactAt || !c.mayCompactOldest(segments) || !c.queue.places.knowsAllCopies() {
+func (c *compactor) compactForErasure(now int64, tick Tick, eff *Effects) {
+	segments := tick.Segments
+	if now < c.compactAt || !c.mayCompactOldest(segments) || !c.queue.places.knowsAllCopies() || !c.reserveForErasure(tick) {
 		return
 	}
-	c.compacting = true
+	c.compacting, c.continuesIfFull = true, true
 	eff.Reclaim = c.oldestSegment(segments)
 	eff.Reclaim.Requested, eff.Reclaim.Unhurried = true, true
 	eff.Reclaim.lastAppend = segments[0].LastAppendTime

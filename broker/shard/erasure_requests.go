@@ -15,8 +15,6 @@ const (
 	maxCompactRequests = 256
 	// compactFailures is the number of failed surveys and compactions that end a request.
 	compactFailures = 3
-	// relocatedKeyBytes is the memory that a cache's key index takes for a relocated record.
-	relocatedKeyBytes = 32
 )
 
 // Compact begins an erasure of all the garbage that the shard has now, unless its ID is known. The response
@@ -41,9 +39,6 @@ type Compaction struct {
 	Records, Tombstones, DeadLetters, Replies, DedupIDs, Schedules, Lasts uint64 // what stays
 }
 
-// Spare is the free disk space and key memory of a broker, in bytes.
-type Spare struct{ Disk, Memory int64 }
-
 type requestPhase uint8
 
 const (
@@ -60,7 +55,6 @@ type compactRequest struct {
 	at       int64  // time of its arrival (us)
 	phase    requestPhase
 	found    Garbage
-	admitted bool // its relocations are known to fit in memory
 	failures int
 	progress Compaction
 	err      *code.Error // why it has ended, if it has failed
@@ -119,8 +113,8 @@ func (c *compactor) request(now int64, id uint64) (*Compaction, *code.Error) {
 	return &r.progress, nil
 }
 
-// admitRequests moves the requests that a survey would serve now to that phase, and reports whether there are any.
-func (c *compactor) admitRequests() (admitted bool) {
+// reviewUnsurveyed notes what each request's survey waits for, and reports whether one of them waits for nothing.
+func (c *compactor) reviewUnsurveyed() (ready bool) {
 	for i := range c.erasure.requests {
 		r := &c.erasure.requests[i]
 		if r.phase != awaitingSurvey {
@@ -130,12 +124,21 @@ func (c *compactor) admitRequests() (admitted bool) {
 		r.progress.Reason = c.surveyObstacle(r)
 		switch {
 		case r.progress.Reason == "":
-			r.phase, admitted = surveying, true
+			ready = true
 		case c.log.full: // expiry may wait for space
 			r.fail(errCompactOnFullDisk())
 		}
 	}
-	return admitted
+	return ready
+}
+
+// beginRequests assigns a survey that starts now to the requests that it serves.
+func (c *compactor) beginRequests() {
+	for i := range c.erasure.requests {
+		if r := &c.erasure.requests[i]; r.phase == awaitingSurvey && r.progress.Reason == "" {
+			r.phase = surveying
+		}
+	}
 }
 
 // surveyObstacle returns why a survey could miss garbage that existed when a request arrived, or "".
@@ -198,11 +201,10 @@ func (c *compactor) reviewRequests(now int64, tick Tick) {
 			c.endRequest(r, oldest, holder)
 			continue
 		}
-		if err := c.checkResources(r, tick); err != nil {
+		if err := c.checkResources(&r.found, tick); err != nil {
 			r.fail(err)
 			continue
 		}
-		r.admitted = true
 		r.progress.Reason = c.compactionObstacle(tick)
 	}
 }
@@ -230,7 +232,8 @@ func (c *compactor) holder(now int64, segments []Segment) string {
 	return ""
 }
 
-// compactionObstacle returns what a request's compaction waits for, or "".
+// compactionObstacle returns what a request's compaction waits for, or "". The turns of other shards are no obstacle,
+// because a client abandons a request whose obstacle lasts.
 func (c *compactor) compactionObstacle(tick Tick) string {
 	switch {
 	case len(tick.Segments) > 1 && tick.Segments[1].BaseSequence <= c.log.start.Sequence:
@@ -241,35 +244,4 @@ func (c *compactor) compactionObstacle(tick Tick) string {
 		return "no other clock confirms the broker's"
 	}
 	return ""
-}
-
-// checkResources returns an error if the disk or the memory would not hold a request's relocated records.
-func (c *compactor) checkResources(r *compactRequest, tick Tick) *code.Error {
-	// Each segment is deleted before the next one's records are relocated.
-	disk := min(r.found.RelocatedBytes, tick.Segments[0].Bytes)
-	var perRecord int64
-	if c.cfg.KeepNewest {
-		perRecord += relocatedKeyBytes
-	}
-	if c.queue.needsPlaces() {
-		perRecord += placeBytes
-	}
-	memory := r.found.Unindexed * perRecord
-	switch spare := tick.Spare; {
-	case c.log.full, tick.DiskFull:
-		return errCompactOnFullDisk()
-	case spare == nil:
-	case disk > spare.Disk && !c.compacting: // a compaction has used some of the space, and is about to free more
-		return code.New(code.StorageFull, "compact: the live records of one segment need up to %d bytes of disk space, and %d are free: "+
-			"free some space, and compact again; no record was lost", disk, max(spare.Disk, 0))
-	case memory > max(spare.Memory, 0) && !r.admitted:
-		return code.New(code.TooMany, "compact: relocating %d records needs %d bytes of memory, and storage.key_memory has %d left: "+
-			"raise it, or let the consumers catch up; no record was lost", r.found.Unindexed, memory, max(spare.Memory, 0))
-	}
-	return nil
-}
-
-func errCompactOnFullDisk() *code.Error {
-	return code.New(code.StorageFull, "compact: the storage of a replica is full, and the live records must be copied first: "+
-		"free some space, and compact again; no record was lost")
 }

@@ -354,16 +354,13 @@ func (k *keys) excess(b batch.Batch, freeKeys int) (excess int, first uint64) {
 // GenerationAt is the generation of the last batch below a sequence; 0 when the shard does not remember it.
 func (c *Core) GenerationAt(sequence uint64) uint64 { return c.log.gens.at(sequence) }
 
-// KeyBytes estimates the memory of the index, excluding a build in progress. In a cache, it includes the
-// relocated records that are indexed for groups.
+// KeyBytes estimates the memory of the key index and of the index of relocated messages, excluding a build in
+// progress.
 func (c *Core) KeyBytes() int64 {
 	if c.keys.index == nil {
-		return 0
+		return c.queue.places.memory()
 	}
-	if c.cfg.KeepNewest {
-		return c.keys.index.Bytes() + int64(rowsOf(&c.queue.places).Len())*placeBytes
-	}
-	return c.keys.index.Bytes()
+	return c.queue.places.memory() + c.keys.index.Bytes()
 }
 
 // dropIfIdle drops an idle on-demand index.

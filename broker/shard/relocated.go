@@ -33,6 +33,7 @@ type places struct {
 	log   *sequencer
 	rows  placeMap // by offset
 	bytes int64    // total size of the records that are not marked as settled
+	keys  int64    // total size of the rows' keys
 	ready bool
 	build *BuildPlaces
 	again int64 // earliest time to retry the build (us)
@@ -87,7 +88,7 @@ func eachPlace(x batch.Batch, keyed bool, f func(place)) error {
 			return err
 		}
 		p := place{
-			sequence: x.Sequence(), size: uint32(RelocatedSize(&m)),
+			sequence: x.Sequence(), size: uint32(StoredSize(x, &m)),
 			message: group.MessageOf(&m, metas.Offset(), metas.AppendTime()),
 		}
 		if keyed && m.Key != nil {
@@ -164,6 +165,26 @@ func (p *places) knowsAllCopies() bool {
 func (p *places) set(x place) {
 	was, _ := rowsOf(p).Set(x.message.Offset, x)
 	p.bytes += x.liveBytes() - was.liveBytes()
+	p.keys += x.keyBytes() - was.keyBytes()
+}
+
+func (x place) keyBytes() int64 {
+	if x.key == (unique.Handle[string]{}) {
+		return 0
+	}
+	return int64(len(x.key.Value()))
+}
+
+// memory estimates the size of the index. It counts a key once for each of its rows.
+func (p *places) memory() int64 { return int64(rowsOf(p).Len())*placeBytes + p.keys }
+
+// StoredSize is like [RelocatedSize], except that a record of a compressed batch counts with its share of that.
+func StoredSize(b batch.Batch, m *batch.Meta) int64 {
+	if !b.Compressed() {
+		return RelocatedSize(m)
+	}
+	// Each record weighs a byte more, so that one without a value counts too.
+	return max(share(int64(b.Size()), uint64(m.HeadersSize+m.ValueSize+1), uint64(b.PlainSize()+b.Count())), 1)
 }
 
 func (x place) liveBytes() int64 {
@@ -365,5 +386,6 @@ func (p *places) forgetDeleted() {
 	for _, o := range gone {
 		was, _ := rowsOf(p).Delete(o)
 		p.bytes -= was.liveBytes()
+		p.keys -= was.keyBytes()
 	}
 }

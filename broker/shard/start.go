@@ -278,7 +278,7 @@ func (c *compactor) retain(now int64, tick Tick, eff *Effects) {
 			return
 		}
 		c.trimChecked = false
-		c.compactSettled(now, segments, eff)
+		c.compactSettled(now, tick, eff)
 		if len(c.log.moves) > 0 || c.compacting {
 			return
 		}

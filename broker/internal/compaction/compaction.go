@@ -26,6 +26,7 @@ const (
 	compactRead    = 1 << 20   // size of one read of the oldest segment
 	relocateBytes  = 256 << 10 // most bytes relocated in one step; a publish waits for the whole step
 	unhurriedBytes = 32 << 10  // the same for an erasure, which runs step after step through the whole log
+	recordBytes    = 64        // what a record adds to a step, in addition to its payload
 	deletionReads  = 4         // most reads past the oldest segment in search of newer tombstones
 
 	lookTimeout   = time.Minute      // longest wait for the core's list of live messages
@@ -47,6 +48,8 @@ type Shard struct {
 	Tasks     *shardloop.Tasks
 	Logger    *slog.Logger
 	Relocated interface{ Add(records float64) } // counts the relocated records
+
+	Reservation *Reservation
 }
 
 // compaction is the progress through one segment.
@@ -71,6 +74,8 @@ type compaction struct {
 	// scan the whole key index and delay publishes.
 	part  shard.Carry
 	arena []byte // keys and values of part
+	size  int64  // bytes of part without compression
+	saved int64  // bytes that compression saves of part in the oldest segment
 }
 
 // Start starts compacting the oldest segment, and posts [shard.Carried] at the end. Only the shard's
@@ -99,12 +104,22 @@ func (c *compaction) next() {
 		c.end(nil)
 		return
 	}
+	if c.oldest.Unhurried && !c.Config.Memory {
+		if err := c.Reservation.checkSpace(c.size); err != nil {
+			c.end(err)
+			return
+		}
+	}
 	share := c.share(ev)
 	to := shardloop.Func(func(a shard.Answer) {
 		if a.Err != nil {
 			c.Tasks.Resume(func() { c.end(a.Err) })
 			return
 		}
+		if ev.Compress { // a queue knows only the uncompressed sizes
+			share = min(share, ev.Bytes)
+		}
+		c.Reservation.wrote(ev.Bytes)
 		c.relocated += share
 		c.Relocated.Add(float64(a.Ack.Count))
 		c.Tasks.Resume(c.next)
@@ -128,10 +143,14 @@ func (c *compaction) end(err error) {
 }
 
 func (c *compaction) stepBytes() int64 {
-	if c.oldest.Unhurried {
+	switch {
+	case !c.oldest.Unhurried:
+		return relocateBytes
+	case c.part.Compress:
+		return shard.CompressedBatchBytes
+	default:
 		return unhurriedBytes
 	}
-	return relocateBytes
 }
 
 // collect gathers one step's live records. It returns none at the end of the segment.
@@ -139,14 +158,14 @@ func (c *compaction) collect() (*shard.Carry, error) {
 	defer c.job.End()
 	ev := &c.part
 	ev.Records, ev.Sequence, c.arena = ev.Records[:0], ev.Sequence[:0], c.arena[:0]
-	ev.Replies = nil
-	var size int64
-	for size < c.stepBytes() && c.batches.Fill() {
+	ev.Replies, ev.Compress, ev.Bytes = nil, false, 0
+	c.size, c.saved = 0, 0
+	for c.size < c.stepBytes() && c.batches.Fill() {
 		for b := range c.batches.Chunk() {
-			if size >= c.stepBytes() {
+			if c.size >= c.stepBytes() {
 				break
 			}
-			done, err := c.pick(b, ev, &size)
+			done, err := c.pick(b, ev)
 			if err != nil || !done { // the next call continues with this batch
 				return ev, err
 			}
@@ -262,7 +281,7 @@ func (c *compaction) share(ev *shard.Carry) (n int64) {
 		for i := range ev.Records {
 			// The core drops an expired record. Counting it would make the compaction look futile, and pause the next.
 			if r := &ev.Records[i]; !c.expired(r.AppendTime, r.TTL) {
-				n += int64(r.PayloadSize() + 64)
+				n += int64(r.PayloadSize() + recordBytes)
 			}
 		}
 		for _, r := range ev.Replies {
@@ -298,12 +317,12 @@ func (c *compaction) segment() *logread.Iterator {
 }
 
 // pick collects the live records of a batch and reports whether it reached the batch's end.
-func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done bool, err error) {
+func (c *compaction) pick(b batch.Batch, ev *shard.Carry) (done bool, err error) {
 	switch {
 	case b.IsControl() && c.needed == nil:
 		return true, c.producers.Add(b)
 	case b.IsControl():
-		return true, c.pickReplies(b, ev, size)
+		return true, c.pickReplies(b, ev)
 	}
 	live, err := c.liveTest(b)
 	if err != nil {
@@ -333,12 +352,15 @@ func (c *compaction) pick(b batch.Batch, ev *shard.Carry, size *int64) (done boo
 		if i < c.skip || !live(&m, origin, records.Offset(), records.AppendTime(), records.IsExpiry(&m)) {
 			continue
 		}
-		n := int64(r.PayloadSize() + 64)
-		if *size > 0 && *size+n > c.stepBytes() {
+		n := int64(r.PayloadSize() + recordBytes)
+		if c.size > 0 && c.size+n > c.stepBytes() {
 			c.skip = i
 			return false, nil
 		}
-		*size += n
+		c.size += n
+		c.saved += shard.RelocatedSize(&m) - shard.StoredSize(b, &m)
+		// A smaller gain is not worth slower gets, least of all for the records that came uncompressed.
+		ev.Compress = c.saved >= c.size/8
 		ev.Records = append(ev.Records, batch.Carried{
 			Record: c.keep(r), Offset: records.Offset(), Generation: records.Generation(), AppendTime: records.AppendTime(),
 			Origin: origin, Expired: records.IsExpiry(&m), // or Kafka consumers would get a silent expiry
@@ -372,11 +394,11 @@ func (c *compaction) liveTest(b batch.Batch) (liveFunc, error) {
 }
 
 // pickReplies collects the replies of a queue's control batch.
-func (c *compaction) pickReplies(b batch.Batch, ev *shard.Carry, size *int64) error {
+func (c *compaction) pickReplies(b batch.Batch, ev *shard.Carry) error {
 	replies, err := c.needed.Replies(b)
 	for _, r := range replies {
 		r.Value = bytes.Clone(r.Value)
-		*size += int64(len(r.Value) + 64)
+		c.size += int64(len(r.Value) + recordBytes)
 		ev.Replies = append(ev.Replies, r)
 	}
 	return err

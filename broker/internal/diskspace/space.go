@@ -53,7 +53,7 @@ type Space struct {
 
 	free    atomic.Int64 // bytes free at the last measurement
 	written atomic.Int64 // bytes written since then
-	// promised is the bytes that committing the open Kafka transactions will write.
+	// promised is the bytes that the commits of open Kafka transactions, and the running erasures, will write.
 	promised atomic.Int64
 	full     atomic.Bool
 	// keepAbove is the free space down to which an outage may keep records, or 0 outside an outage.
@@ -123,13 +123,23 @@ func (s *Space) Wrote(n int64) {
 	if written >= int64(s.cfg.Reserve/2) {
 		s.Measure()
 	}
+	if s.promised.Load() > 0 { // the writers must stop at once, or they would take what is promised
+		s.MeasureIfShort()
+	}
+}
+
+// MeasureIfShort queries the disk if the estimate shows that it has just become full.
+func (s *Space) MeasureIfShort() {
+	if s.Spare() < 0 && !s.full.Load() {
+		s.Measure()
+	}
 }
 
 // Promise keeps n more bytes free for writes that cannot be refused. A negative n ends a promise.
 func (s *Space) Promise(n int64) {
-	promised := s.promised.Add(n)
-	if n > 0 && s.estimate()-promised < int64(s.cfg.Reserve) && !s.full.Load() {
-		s.Measure()
+	s.promised.Add(n)
+	if n > 0 {
+		s.MeasureIfShort()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/compaction"
 	"margay.dev/broker/internal/diskhealth"
 	"margay.dev/broker/internal/doubt"
 	"margay.dev/broker/internal/groupread"
@@ -66,6 +67,8 @@ type Factory struct {
 	hot      hot.Batches
 	shared   shared
 	openings atomic.Uint64 // counts shard openings in this process
+
+	compactions compaction.Budget
 }
 
 // Catalog reports how far a shard may rely on the broker's catalog. It is safe for concurrent use.
@@ -130,6 +133,9 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	s.keys = shardkeys.State{
 		Config: &s.cfg, Options: &s.writer.opts, Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,
 		Memory: f.KeyMemory, Logger: logger, SaveEvery: f.SaveKeys,
+	}
+	s.reservation = compaction.Reservation{
+		Budget: &f.compactions, Space: store.Space, Memory: f.KeyMemory, Clock: store.Clock, Copies: int64(max(len(cfg.Replicas), 1)),
 	}
 	s.uploads = tierwrite.Shard{
 		Writer: f.TierWriter, ID: ref.Log, Name: l.FullName(), Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,

@@ -40,6 +40,9 @@ func NewMetrics(on meter.Set, open func() []*Shard) *Metrics {
 	on.GaugeFunc("margay_dedup_crowded_shards", "Shards whose dedup ids are at 80% of their limit or above.", func() float64 {
 		return float64(crowdedByDedups(open()))
 	})
+	on.GaugeFunc("margay_erasures_waiting", "Shards whose erasure for max_compaction_lag waits for disk space or key memory.", func() float64 {
+		return float64(waitingErasures(open()))
+	})
 	return &Metrics{
 		expired:        on.Counter("margay_cursors_expired_total", "Cursors of durable subscriptions deleted because they were unused."),
 		abandoned:      on.Counter("margay_groups_abandoned_total", "Temporary groups deleted because they had no consumer, once for each shard."),

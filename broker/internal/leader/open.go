@@ -109,6 +109,7 @@ func (s *Loop) Stop() (why *code.Error) {
 	s.tasks.Wait()
 	s.times.Close()
 	s.keys.Release()
+	s.reservation.Release()
 	s.releaseDedups()
 	s.newest.Release()
 	s.core.Close()

@@ -82,10 +82,9 @@ func (s *Loop) Step(r *Round) {
 	}
 	s.postponeReleaseIfHeld(r)
 	s.stepEvents(r.Now, r.events)
+	s.countKeys(r.Now) // first, so that the rows of a step are counted when its reservation ends
+	s.reviewReservation()
 	s.retain(r.Now)
-	if limit, changed := s.keys.Count(s.core.KeyBytes()); changed {
-		s.core.Step(r.Now, limit, &s.eff)
-	}
 	s.countDedups(r.Now)
 }
 
@@ -103,6 +102,7 @@ func (s *Shard) retain(now int64) {
 	check.Checked = checked
 	check.Spare = s.spare()
 	s.core.Step(now, check, &s.eff)
+	s.noteAdmission()
 	s.uploads.RequestCheck(s.eff.Check)
 	s.uploads.Look() // a check follows every roll
 	s.noteOverdue(now, check)

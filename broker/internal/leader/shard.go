@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"margay.dev/broker/internal/brokertime"
+	"margay.dev/broker/internal/compaction"
 	"margay.dev/broker/internal/fanout"
 	"margay.dev/broker/internal/groupread"
 	"margay.dev/broker/internal/logsearch"
@@ -74,6 +75,7 @@ type Shard struct {
 	ahead     atomic.Uint64   // sequence after the last batch read by SharedBatch
 	logger    *slog.Logger    // names the log and the shard
 	metrics   *Metrics
+	lagWaits  atomic.Bool // the erasure for the longest lag does not fit
 }
 
 // loopState is the part of a [Shard] that its loop owns.
@@ -88,6 +90,8 @@ type loopState struct {
 	staging   staging.Stage
 	hold      timeHold
 	stalls    stallWatch
+
+	reservation compaction.Reservation
 }
 
 // Hub returns the fan-out to the shard's live subscribers.

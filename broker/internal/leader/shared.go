@@ -17,6 +17,7 @@ import (
 const (
 	readAhead  = 64 << 10 // read size during sequential access
 	placeBytes = 8        // slicer memory per record
+	sliceBytes = 192      // memory of a relocated record's slice, without its payload
 )
 
 // Shared is a committed batch that is read once for all consumers of its records.
@@ -24,6 +25,7 @@ type Shared struct {
 	batch.Batch
 	once   sync.Once
 	slicer *batch.Slicer
+	slices map[uint64]batch.Slice // the records of a compressed batch of relocated records, by offset
 	err    error
 }
 
@@ -37,11 +39,39 @@ func (x *Shared) AppendOffsets(dst []byte, offsets []uint64) ([]byte, error) {
 	return x.slicer.AppendOffsets(dst, offsets)
 }
 
+// SliceRelocated is like [batch.SliceCarried]. The slice must not be modified. A compressed batch is decompressed
+// once, and not for each of its messages.
+func (x *Shared) SliceRelocated(offset uint64) (s batch.Slice, found bool, err error) {
+	if !x.Compressed() {
+		return batch.SliceCarried(x.Batch, offset)
+	}
+	x.once.Do(func() { x.slices, x.err = sliceAll(x.Batch) })
+	s, found = x.slices[offset]
+	return s, found, x.err
+}
+
+func sliceAll(b batch.Batch) (map[uint64]batch.Slice, error) {
+	all := make(map[uint64]batch.Slice, b.Count())
+	var rec batch.Record
+	for records := b.Records(); ; {
+		ok, err := records.Next(&rec)
+		if err != nil || !ok {
+			return all, err
+		}
+		if all[records.Offset()], err = records.AppendSlice(nil, &rec); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // holds returns the most memory that the batch can use, including its decompressed form.
 func (x *Shared) holds() int {
 	n := len(x.Batch) + placeBytes*x.Count()
 	if x.Compressed() {
 		n += x.PlainSize()
+	}
+	if x.Compressed() && x.IsCarried() { // the slices repeat the keys
+		n += len(x.Batch) + sliceBytes*x.Count()
 	}
 	return n
 }

@@ -66,7 +66,7 @@ func (w *logWriter) refusal(err error) *code.Error {
 	case errors.Is(err, storage.ErrFull) && w.cfg.Memory:
 		return code.New(code.StorageFull, "the log in memory is full").Retry(spaceInterval)
 	case errors.Is(err, storage.ErrFull):
-		return code.New(code.StorageFull, "the disk is full: the record was not stored").Retry(time.Second)
+		return code.New(code.StorageFull, "the disk is full: the record was not stored; free space to resume publishing").Retry(time.Second)
 	}
 	if logstore.IsDiskFault(err) && !repeated { // clients retry, and each attempt would log a line
 		w.logger.Error("write failed and was rolled back", "error", err)

@@ -237,6 +237,12 @@ func (b *browser) message(st *group.Standing) (full bool) {
 // seek reads the record at offset into b.rec. It is fastest if the offsets within a batch are
 // requested in order.
 func (b *browser) seek(x *host.Shared, offset uint64) error {
+	// Relocated messages are in order as a rule, and starting over would decompress the batch again.
+	if x.IsCarried() && b.at == x.Sequence() && b.broken == nil {
+		if found, err := b.records.Find(offset, &b.rec); found || err != nil {
+			return err
+		}
+	}
 	if at := x.Sequence(); b.at != at || x.IsCarried() || offset <= b.sought {
 		if b.at != at {
 			b.read += len(x.Batch)

@@ -121,7 +121,7 @@ func (c *slicer) run(m *member, items []group.Handed) (n int, b []byte, slice bo
 		return 1, nil, false, err
 	}
 	if x.IsCarried() {
-		cut, found, err := batch.SliceCarried(x.Batch, items[0].Offset)
+		cut, found, err := x.SliceRelocated(items[0].Offset)
 		if err == nil && !found {
 			err = errMoved
 		}

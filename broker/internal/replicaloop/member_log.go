@@ -229,6 +229,9 @@ func (l *memberLog) Append(batches []batch.Batch) error {
 		return l.check(err)
 	}
 	l.store.Wrote(size, len(batches))
+	if slices.ContainsFunc(batches, batch.Batch.IsCarried) { // the leader stops an erasure once this disk is reported as full
+		l.store.Space.MeasureIfShort()
+	}
 	return nil
 }
 

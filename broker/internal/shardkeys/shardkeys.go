@@ -111,8 +111,7 @@ func (k *State) Count(bytes int64) (limit shard.KeyRoom, changed bool) {
 	switch {
 	case k.Config.KeepNewest && over != k.full:
 		k.full = over
-	case !k.Config.KeepNewest && over && grown > 0:
-		k.Release()
+	case !k.Config.KeepNewest && over && grown > 0: // a queue keeps its relocated messages, so the caller counts again
 	default:
 		return limit, false
 	}

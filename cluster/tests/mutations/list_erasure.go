@@ -2,7 +2,7 @@
 
 package main
 
-// erasureRules are the rules of compaction on request and by the longest lag. Breaking one of the first five loses
+// erasureRules are the rules of compaction on request and by the longest lag. Breaking one of the first six loses
 // data, and breaking another falsely reports data as erased.
 func erasureRules() []mutation {
 	const bubble = "cluster/tests/bubble"
@@ -36,6 +36,12 @@ func erasureRules() []mutation {
 			why:  "The lag may have been raised or removed, to keep the history.",
 			file: "broker/shard/erasure.go", old: "c.cfg.Cleanup.MaxLag == 0 || tick.StaleLimits ||", new: "c.cfg.Cleanup.MaxLag == 0 ||",
 			caught: by("broker/shard", "TestStaleCatalogSuspendsTheLongestLag"),
+		},
+		{
+			name: "erase-expired-messages-that-a-group-has",
+			why:  "The group may make dead letters of them.",
+			file: "broker/shard/compact.go", old: " && !held(r.Offset) {", new: " && held != nil {",
+			caught: by(bubble, "TestExpiredMessagesThatNoGroupSelectsAreErased"),
 		},
 		{
 			name: "erase-nothing-in-the-journal",
