@@ -22,8 +22,10 @@ import (
 //	})
 //
 // The key of each message is the schedule's name, and every method but [Schedule.Info] needs the grant to
-// publish that key. [Record.Tick] returns the schedule and the tick of a message. A Schedule is safe for
-// concurrent use.
+// publish that key. Creating, changing, pausing, resuming or deleting a schedule also needs the grant to manage
+// the queue. Declaring one that exists with the same settings does not.
+//
+// [Record.Tick] returns the schedule and the tick of a message. A Schedule is safe for concurrent use.
 type Schedule struct {
 	q    *Queue
 	name string

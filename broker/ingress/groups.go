@@ -54,12 +54,19 @@ func (l *lane) groupCommand(ctx context.Context, h wire.Header, body []byte) err
 	if err != nil {
 		return l.lane.Send(l.frameError(h.Corr, err))
 	}
+	mustExist := patterns != nil && !l.ownsGroupName(f.Group)
 	needsKeys := f.Op == wire.GroupCancel && s.View().Routing // if the view is stale, the shard asks for a retry
-	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsKeys {
+	if f.Position.Kind != wire.PositionTime && f.Op != wire.GroupReschedule && !needsKeys && !mustExist {
 		l.command(h.Corr, s, &f, l.commandOf(&f, patterns))
 		return nil
 	}
 	return l.async(h.Corr, func() {
+		if mustExist {
+			if err := l.requireExistingGroup(ctx, &f, patterns); err != nil {
+				l.sendError(h.Corr, code.From(err))
+				return
+			}
+		}
 		x, err := withReadPermit(ctx, l, func() (*shard.GroupCommand, error) {
 			x := l.commandOf(&f, patterns)
 			return x, l.readFor(ctx, s, &f, x)

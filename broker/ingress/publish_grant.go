@@ -59,10 +59,31 @@ func (l *lane) mayPublishBatch(m *router.Map, f *wire.Publish, b batch.Batch) er
 	if err := l.mayPublishKeys(b); err != nil {
 		return err
 	}
+	if err := l.mayMisplace(m, f, b); err != nil {
+		return err
+	}
 	if err := l.mayAdd(m, f, b); err != nil {
 		return err
 	}
 	return l.maySettle(m, f.Log, b)
+}
+
+// mayMisplace refuses a Kafka producer's misplaced key if its grant is limited to keys. The refusal of
+// its Scatter is not enough: a reviewed shard scatters the log by itself, and a token can be replaced.
+func (l *lane) mayMisplace(m *router.Map, f *wire.Publish, b batch.Batch) error {
+	if !l.publishes.limited || !l.conn.agreed().Has(wire.FeatureKafkaProducers) {
+		return nil
+	}
+	rl, _ := m.ByID(router.LogID(f.Log)) // mayPublish has found it
+	info := infoOf(rl)
+	if keysMoved(info) { // readers of a grown stream ask every shard anyway
+		return nil
+	}
+	home := homeIn(info)
+	if anyKey(b, func(key []byte) bool { return home(key) != f.Shard }) {
+		return errMayNotScatter(rl)
+	}
+	return nil
 }
 
 // mayAdd requires permission to read each key that the batch increments. The sum reveals the key's

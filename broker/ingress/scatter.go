@@ -105,11 +105,15 @@ func (c *conn) fromBroker() bool {
 	return claims.KeyID == "" && claims.Tenant == ""
 }
 
-// scatter serves a Scatter from another broker, or from a client with the publish grant.
+// scatter serves a Scatter from another broker, or from a client that may publish all keys.
 func (l *lane) scatter(ctx context.Context, f *wire.Scatter) (wire.Frame, error) {
 	rl, found := l.conn.srv.cfg.Table.Load().ByID(router.LogID(f.Log))
-	if _, err := l.grantedOf(l.conn.claims.Load(), rl, found, token.Write, token.Publish); err != nil && (!found || !l.conn.fromBroker()) {
+	limited, err := l.grantedOf(l.conn.claims.Load(), rl, found, token.Write, token.Publish)
+	if err != nil && (!found || !l.conn.fromBroker()) {
 		return nil, err
+	}
+	if limited {
+		return nil, errMayNotScatter(rl)
 	}
 	if !canScatter(infoOf(rl)) {
 		return nil, errCannotScatter(rl)
@@ -129,6 +133,13 @@ func (l *lane) scatter(ctx context.Context, f *wire.Scatter) (wire.Frame, error)
 		}
 	}
 	return &result.Placement, nil
+}
+
+// errMayNotScatter refuses a client whose grant is limited to keys. A scattered log would lose its
+// conditions, counters and watches for all keys.
+func errMayNotScatter(rl *router.Log) *code.Error {
+	return code.New(code.PermissionDenied, "the token is limited to some keys of %s, so each key must go to the partition that the log's "+
+		"partitioner selects: use murmur2 in the log and in the producer, or grant publish on all keys", rl.Name)
 }
 
 func errCannotScatter(rl *router.Log) *code.Error {
@@ -231,9 +242,14 @@ func (s *Server) callLeader(ctx context.Context, route *router.Shard, request, r
 	if !met {
 		return code.New(code.Unavailable, "broker %s has not been reachable", route.Leader)
 	}
+	return s.callBroker(ctx, route.Address, relayToken, request, response)
+}
+
+// callBroker is like callLeader, with any token. The caller has checked that this broker can dial others.
+func (s *Server) callBroker(ctx context.Context, address, tok string, request, response wire.Frame) error {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
-	conn, err := peers.Dial(ctx, route.Address)
+	conn, err := s.cfg.Peers.Dial(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -241,8 +257,8 @@ func (s *Server) callLeader(ctx context.Context, route *router.Shard, request, r
 	defer disconnect()
 	defer context.AfterFunc(ctx, disconnect)()
 	u := &upstream{conn: conn}
-	if err := u.authenticate(ctx, relayToken); err != nil {
-		return code.New(code.Unavailable, "authenticate at broker %s: %v", route.Leader, err) // its code is not the request's
+	if err := u.authenticate(ctx, tok); err != nil {
+		return code.New(code.Unavailable, "authenticate at broker %s: %v", address, err) // its code is not the request's
 	}
 	return u.control.Call(request, response)
 }

@@ -29,6 +29,16 @@ func (l *lane) mayUseSchedule(claims *token.Claims, rl *router.Log, found bool, 
 	return code.New(code.PermissionDenied, "the token does not grant publishing the key %q to %s, and a schedule's name is the key of its messages", name, rl.Name)
 }
 
+// denyScheduleChange returns nil if a client that may use a schedule may also change it. Publish is not
+// enough: a schedule outlives the client's key, and may be another application's.
+func denyScheduleChange(claims *token.Claims, rl *router.Log) *code.Error {
+	if claims.Allows(token.Manage, rl.Name) {
+		return nil
+	}
+	return code.New(code.PermissionDenied, "creating, changing or deleting a schedule needs manage on %s in addition to publish: "+
+		"grant that, or make the change with a key that has both", rl.Name)
+}
+
 // mayReadSchedule reports whether a client can read the messages of a schedule. The grants to publish and
 // to manage do not allow that.
 func mayReadSchedule(claims *token.Claims, rl *router.Log, name string) bool {
@@ -53,6 +63,11 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 	if err := l.mayUseSchedule(claims, rl, found, f.Name); err != nil {
 		return nil, err
 	}
+	denial := denyScheduleChange(claims, rl)
+	// Only the shard knows whether settings differ from the stored ones.
+	if denial != nil && f.Op != wire.ScheduleRun && !f.Op.HasSettings() {
+		return nil, denial
+	}
 	if err := l.checkScheduleCommand(rl, f); err != nil {
 		return nil, err
 	}
@@ -67,6 +82,7 @@ func (l *lane) scheduleCommand(ctx context.Context, f *wire.ScheduleCommand) (wi
 	defer cancel()
 	ev := &shard.ChangeSchedule{
 		Op: shard.ScheduleOp(f.Op), Name: f.Name, Settings: f.Settings, Request: f.ID, Keep: f.Keep, Limits: l.conn.srv.cfg.Batch,
+		Denial: denial,
 	}
 	for ev.Producer == 0 {
 		var b [8]byte
@@ -106,7 +122,7 @@ func (l *lane) checkScheduleCommand(rl *router.Log, f *wire.ScheduleCommand) *co
 }
 
 // scheduleQuery lists a shard's schedules. A consumer or a manager sees all. A publisher sees
-// those that it may change.
+// those that it may run.
 func (l *lane) scheduleQuery(ctx context.Context, f *wire.ScheduleQuery) (wire.Frame, error) {
 	m, claims := l.conn.srv.cfg.Table.Load(), l.conn.claims.Load()
 	rl, found := m.ByID(router.LogID(f.Log))

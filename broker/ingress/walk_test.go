@@ -138,7 +138,7 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.List{Log: id, Filter: filter, Limit: 1}, &wire.Listed{}, readers, true},
 		{&wire.GetNewest{Log: id, Keys: [][]byte{[]byte(key)}}, &wire.Newest{}, readers, true},
 		{&wire.ListNewest{Log: id, Filter: filter, Limit: 1}, &wire.Newest{}, readers, true},
-		{&wire.Scatter{Log: id}, &wire.Placement{}, writers, false},
+		{&wire.Scatter{Log: id}, &wire.Placement{}, writers, true},
 		{&wire.Place{Log: id}, &wire.Placed{}, "manage", false},
 		{&wire.Survey{Log: id, Shards: []uint32{0}}, &wire.Placement{}, anyone, false},
 		{&wire.Count{Log: id, Filter: filter}, &wire.Counted{}, readers, true},
@@ -147,7 +147,8 @@ func guardedRequests(t *testing.T, log control.Log, owner string) []guardedReque
 		{&wire.GroupQuery{Log: id, Limit: 1}, &wire.GroupInfos{}, "consume manage", true},
 		{&wire.Consume{Log: id, Group: "g", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}}, &wire.Consumed{}, "consume", true},
 		{&wire.Browse{Log: id, States: wire.MessageRecord, Limit: 1, Filter: filter}, &wire.Browsed{}, "consume", true},
-		{&wire.ScheduleCommand{ID: [16]byte{1}, Log: id, Op: wire.SchedulePause, Name: "s"}, &wire.ScheduleDone{}, "publish", true},
+		{&wire.ScheduleCommand{ID: [16]byte{1}, Log: id, Op: wire.ScheduleRun, Name: "s"}, &wire.ScheduleDone{}, "publish", true},
+		{&wire.ScheduleCommand{ID: [16]byte{1}, Log: id, Op: wire.SchedulePause, Name: "s"}, &wire.ScheduleDone{}, "", false}, // it needs two actions
 		{&wire.ScheduleQuery{Log: id}, &wire.Schedules{}, "publish consume manage", false},
 		{&wire.ConnectionList{Limit: 1}, &wire.Connections{}, "", false},
 		{&wire.ConnectionList{Tenant: log.Tenant, Limit: 1}, &wire.Connections{}, "", false},
@@ -225,7 +226,8 @@ func TestFrameWalk(t *testing.T) {
 			return strings.Contains(x.actions, "publish") || strings.Contains(x.actions, "subscribe")
 		}
 		check(device, guardedRequests(t, f.log, "d1"), func(x guardedRequest) bool {
-			return forDevices(x) && x.request.Type() != wire.TypeScheduleCommand // no schedule's name is a device's key
+			// No schedule's name is a device's key, and a Scatter concerns all keys.
+			return forDevices(x) && x.request.Type() != wire.TypeScheduleCommand && x.request.Type() != wire.TypeScatter
 		})
 		check(device, requests, func(x guardedRequest) bool { return forDevices(x) && !x.byKey })
 	}

@@ -67,7 +67,9 @@ type ChangeSchedule struct {
 	Limits   batch.Limits           // limits on the message that results from Keep
 	Producer uint64                 // random and not 0; the id of a schedule that is created
 	Request  [16]byte               // the same in each retry
-	To       any
+	// Denial, unless nil, is the error of a create, update or set that would store other settings.
+	Denial *code.Error
+	To     any
 
 	// Done is set by the core, and is valid if the response has no error. The offset of a run's message is
 	// in [Answer.Ack].
@@ -265,6 +267,8 @@ func (t *schedules) configure(now int64, ev *ChangeSchedule, s *batch.Schedule, 
 		return err
 	case known && ev.Op == ScheduleCreate:
 		return code.New(code.Conflict, "schedule %q already exists with different settings: %s", ev.Name, strings.Join(differences, "; "))
+	case ev.Denial != nil:
+		return ev.Denial
 	case t.log.hold.active:
 		return errHeld("store a schedule")
 	case t.log.full:

@@ -4,6 +4,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -117,7 +118,11 @@ func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func
 	case <-ctx.Done():
 		return d.fail(ctx, code.New(code.Overloaded, "too many requests are waiting for the brokers").Retry(time.Second))
 	}
-	tok, err := d.cfg.Issuer.IssueOnBehalf("control-plane", of(ctx).callerForBrokers(), grants, d.cfg.Wall().Add(brokerTokenLife))
+	var name string
+	if slices.ContainsFunc(grants, func(g token.Grant) bool { return len(g.Keys) > 0 }) {
+		name = claimsOf(ctx).Name // with such a grant, brokers let the caller create only groups of that name
+	}
+	tok, err := d.cfg.Issuer.IssueOnBehalf("control-plane", name, of(ctx).callerForBrokers(), grants, d.cfg.Wall().Add(brokerTokenLife))
 	if err == nil {
 		err = f(ctx, Brokers{Nodes: d.cfg.Cluster.Addresses(ctx), Token: tok})
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -37,13 +38,9 @@ type kafkaAbortInput struct {
 }
 
 // transactionActions returns the actions that give access to a namespace's transactions. A Kafka client
-// that may produce to any topic there can describe and fence every id too.
+// that may produce all keys of any topic there can describe and fence every id too.
 func transactionActions() []token.Action {
 	return []token.Action{token.Publish, token.Write, token.Manage}
-}
-
-func allowsSome(claims *token.Claims, tenant, namespace string, actions ...token.Action) bool {
-	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsSome(a, tenant, namespace) })
 }
 
 func (k kafkaRoutes) registerTransactions() {
@@ -58,7 +55,7 @@ func (k kafkaRoutes) registerTransactions() {
 		func(ctx context.Context, in *PageInput) (*payload[control.KafkaTransactionPage], error) {
 			claims := claimsOf(ctx)
 			return k.listTransactions(ctx, *in, func(tenant, namespace string) bool {
-				return allowsSome(claims, tenant, namespace, transactionActions()...)
+				return narrow.AllowsSomeWholeLog(claims, tenant, namespace, transactionActions()...)
 			})
 		})
 	huma.Register(k.huma, op("list-kafka-transactions", http.MethodGet, namespacePath+path,
@@ -106,7 +103,7 @@ func hideParticipants(t *control.KafkaTransaction, claims *token.Claims) {
 	t.Topics = slices.DeleteFunc(t.Topics, func(topic control.KafkaTransactionTopic) bool {
 		return !allowsWholeLog(claims, control.FullName(t.Tenant, t.Namespace, topic.Log), transactionActions()...)
 	})
-	if !allowsSome(claims, t.Tenant, t.Namespace, token.Subscribe, token.Manage) {
+	if !narrow.AllowsSomeWholeLog(claims, t.Tenant, t.Namespace, token.Subscribe, token.Manage) {
 		t.Groups = []string{}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -23,8 +24,8 @@ type permission struct {
 	anyone  bool
 	admin   bool
 	actions []token.Action
-	// someKeys also admits a grant of consume that is limited to keys. The brokers must apply that limit,
-	// so it is only for the operations of [registerOnLog].
+	// someKeys also admits a grant that is limited to keys: of consume on a log, or of publish in a namespace.
+	// The handler must apply that limit. Those of [registerOnLog] leave it to the brokers.
 	someKeys bool
 	// backup also admits the grant backup.
 	backup bool
@@ -40,7 +41,7 @@ func orBackup(others map[string]any) map[string]any {
 
 // onLog returns the metadata of an operation that needs any one of the actions on the log at
 // {tenant}/{namespace}/{name}. If the path has no {name}, the action on any log of the namespace is
-// enough, and the handler must check each log.
+// enough, and the handler must check each log. A grant that is limited to some keys does not count.
 func onLog(actions ...token.Action) map[string]any {
 	return map[string]any{permissionKey: permission{actions: actions}}
 }
@@ -48,6 +49,11 @@ func onLog(actions ...token.Action) map[string]any {
 // onOwnGroups returns the metadata of an operation on groups that a consumer of some keys may use too.
 func onOwnGroups() map[string]any {
 	return map[string]any{permissionKey: permission{actions: []token.Action{token.Consume, token.Manage}, someKeys: true}}
+}
+
+// onOwnSchedules returns the metadata of a listing that a publisher of some keys may use too.
+func onOwnSchedules() map[string]any {
+	return map[string]any{permissionKey: permission{actions: []token.Action{token.Publish, token.Consume, token.Manage}, someKeys: true}}
 }
 
 // onTenant returns the metadata of an operation for operators and the administrators of {tenant}.
@@ -115,7 +121,8 @@ func (p permission) check(claims *token.Claims, tenant, namespace, name string) 
 		return nil
 	case name == "":
 		resource += "*"
-		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsSome(a, tenant, namespace) })
+		allowed = narrow.AllowsSomeWholeLog(claims, tenant, namespace, p.actions...)
+		allowed = allowed || (p.someKeys && claims.AllowsSome(token.Publish, tenant, namespace))
 	default:
 		// A grant that is limited to some keys does not cover the log as a whole.
 		allowed = slices.ContainsFunc(p.actions, func(a token.Action) bool { return claims.AllowsKey(a, resource, nil) })

@@ -34,7 +34,7 @@ type ScheduleListing struct {
 func (d dataRoutes) registerSchedules() {
 	huma.Register(d.huma, d.operation(huma.Operation{
 		OperationID: "list-all-schedules", Method: http.MethodGet, Path: namespacePath + "/schedules", Tags: []string{"queues"},
-		Metadata: onLog(token.Publish, token.Consume, token.Manage), Summary: "List the schedules of all queues",
+		Metadata: onOwnSchedules(), Summary: "List the schedules of all queues",
 		Description: "Returns those that the token may see, in order of queue and name, without their values and headers.",
 	}), func(ctx context.Context, in *listInput) (*payload[control.SchedulePage], error) {
 		listings, next, err := d.scheduleListings(ctx, in)

@@ -166,8 +166,9 @@ func (i *Issuer) Issue(subject, tenant string, grants []token.Grant, expires tim
 
 // IssueOnBehalf is like [Issuer.Issue] for a token without a tenant, which serves the request that an
 // audit entry describes. See [token.Claims.OnBehalfOf].
-func (i *Issuer) IssueOnBehalf(subject string, request *control.AuditEntry, grants []token.Grant, expires time.Time) (string, error) {
-	c := token.Claims{Subject: subject, Grants: grants, ExpiresAt: expires}
+// name is the token's [token.Claims.Name], and may be empty.
+func (i *Issuer) IssueOnBehalf(subject, name string, request *control.AuditEntry, grants []token.Grant, expires time.Time) (string, error) {
+	c := token.Claims{Subject: subject, Name: name, Grants: grants, ExpiresAt: expires}
 	caller := &c.OnBehalfOf
 	caller.Actor = fmt.Sprintf("%.400s", request.Actor) // an identity provider chooses these two
 	caller.Subject = fmt.Sprintf("%.400s", request.Subject)

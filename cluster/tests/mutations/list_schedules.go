@@ -43,6 +43,11 @@ func scheduleRules() []mutation {
 			caught: by("broker/shard", "TestLeadersWithOtherZoneDataRepeatNoTick"),
 		},
 		{
+			name: "schedule-is-replaced-by-a-publisher", why: "A key that may only publish would replace another application's job.",
+			file: "broker/shard/schedules_commands.go", old: "case ev.Denial != nil:", new: "case false:",
+			caught: by("cluster/tests/tenants", "TestChangingAScheduleNeedsManageAndPublish"),
+		},
+		{
 			name: "schedule-shows-its-value-to-a-publisher", why: "A key that may only publish would read other clients' data.",
 			file: "broker/ingress/schedules.go", old: "if !readable {", new: "if false {",
 			caught: by("cluster/tests/tenants", "TestPublisherCannotReadAScheduleValue"),

@@ -30,7 +30,7 @@ func testConsumerOfSomeKeysHasOnlyItsInbox(t *testing.T) {
 	}
 	grants := s.grants("consume:prod/jobs")
 	grants[0].Keys = []string{"device/a/#"}
-	q := s.connect(s.keyOf(control.APIKeySpec{Name: "limited", Grants: grants})).Queue("jobs")
+	q := s.connect(s.keyOf(control.APIKeySpec{Name: "mine", Grants: grants})).Queue("jobs")
 	mine := client.GroupConfig{Filter: client.MatchKeys("device/a/#")}
 	s.do(func() error { return q.Group("mine").Ensure(ctx, mine) })
 
@@ -41,11 +41,11 @@ func testConsumerOfSomeKeysHasOnlyItsInbox(t *testing.T) {
 	}
 	s.do(func() error { return declare("mine", "device/a/#") })
 	refused := map[string]error{
-		"a wide filter over REST":  declare("wide", "#"),
-		"no filter over REST":      declare("wide"),
+		"a wide filter over REST":  declare("rest-wide", "#"),
+		"no filter over REST":      declare("rest-wide"),
 		"another's name over REST": declare("theirs", "device/a/#"),
-		"a wide filter":            q.Group("wide").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("device/+/1")}),
-		"no filter":                errOf(q.Consume(ctx, "new")),
+		"a wide filter":            q.Group("mine-wide").Ensure(ctx, client.GroupConfig{Filter: client.MatchKeys("device/+/1")}),
+		"no filter":                errOf(q.Consume(ctx, "mine-new")),
 		"another's name":           q.Group("theirs").Ensure(ctx, mine),
 		"another's group":          errOf(q.Consume(ctx, "theirs")),
 		"another group's counts":   errOf(q.Group("theirs").Info(ctx)),

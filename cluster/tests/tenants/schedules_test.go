@@ -48,6 +48,38 @@ func testScheduleCountsAgainstQuotas(t *testing.T) {
 	await.True(t, "the ticks to resume", func() bool { return info().Ticks > stopped })
 }
 
+func TestChangingAScheduleNeedsManageAndPublish(t *testing.T) {
+	scenario.Run(t, testChangingAScheduleNeedsManageAndPublish)
+}
+
+func testChangingAScheduleNeedsManageAndPublish(t *testing.T) {
+	s, ctx := startSite(t), await.Within(t)
+	hourly, often := client.ScheduleConfig{Every: time.Hour}, client.ScheduleConfig{Every: time.Minute}
+	s.must(errOf(s.logs(1).Queue("jobs").Schedule("nightly").Create(ctx, hourly)))
+	queueAs := func(name, actions string) *client.Queue {
+		return s.connect(s.key(name, actions+":prod/jobs")).Queue("jobs")
+	}
+	changes := func(q *client.Queue) []error {
+		nightly := q.Schedule("nightly")
+		return []error{
+			errOf(q.Schedule("created").Create(ctx, often)), errOf(q.Schedule("set").Set(ctx, often)),
+			errOf(nightly.Set(ctx, often)), errOf(nightly.Update(ctx, often)),
+			errOf(nightly.Pause(ctx)), errOf(nightly.Resume(ctx)), nightly.Delete(ctx),
+		}
+	}
+	publisher := queueAs("publisher", "publish")
+	for i, err := range slices.Concat(changes(publisher), changes(queueAs("manager", "manage"))) {
+		if !errors.Is(err, code.PermissionDenied) {
+			t.Errorf("change %d with one of the grants: %v", i, err)
+		}
+	}
+	nightly := publisher.Schedule("nightly")
+	s.must(errOf(nightly.Create(ctx, hourly)))
+	s.must(errOf(nightly.Set(ctx, hourly)))
+	s.must(errOf(nightly.Run(ctx)))
+	s.must(errors.Join(changes(queueAs("both", "publish,manage"))...))
+}
+
 func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 	scenario.Run(t, testPublisherOfSomeKeysHasOnlyTheirSchedules)
 }
@@ -55,7 +87,9 @@ func TestPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 func testPublisherOfSomeKeysHasOnlyTheirSchedules(t *testing.T) {
 	s, ctx := startSite(t), await.Within(t)
 	hourly := client.ScheduleConfig{Every: time.Hour}
-	s.must(errOf(s.logs(2).Queue("jobs").Schedule("theirs").Create(ctx, hourly)))
+	all := s.logs(2).Queue("jobs")
+	s.must(errOf(all.Schedule("theirs").Create(ctx, hourly)))
+	s.must(errOf(all.Schedule("mine").Create(ctx, hourly)))
 	grants := s.grants("publish:prod/jobs")
 	grants[0].Keys = []string{"mine"}
 	q := s.connect(s.keyOf(control.APIKeySpec{Name: "limited", Grants: grants})).Queue("jobs")
@@ -97,13 +131,15 @@ func testPublisherCannotReadAScheduleValue(t *testing.T) {
 		for x, err := range q.Schedules(ctx, "") {
 			check("list", x, err)
 		}
-		r, err := q.Schedule("s").Pause(ctx)
-		check("pause", r.ScheduleInfo, err)
+		if also == "manage" {
+			r, err := q.Schedule("s").Pause(ctx)
+			check("pause", r.ScheduleInfo, err)
+		}
 		_, err = q.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour})
 		if !errors.Is(err, code.Conflict) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("a create with other settings: %v", err)
 		}
-		r, err = q.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour, Value: secret.Value})
+		r, err := q.Schedule("s").Create(ctx, client.ScheduleConfig{Every: time.Hour, Value: secret.Value})
 		check("create without the headers", r.ScheduleInfo, err)
 		s.must(errOf(q.Schedule("s").Create(ctx, secret)))
 	}

@@ -25,7 +25,7 @@ func testConsumerOfSomeKeysMakesOnlyItsOwnGroupTemporary(t *testing.T) {
 	s.do(func() error { return all.Group("permanent").Ensure(ctx, permanent) })
 	grants := s.grants("consume:prod/jobs")
 	grants[0].Keys = []string{"device/a/#"}
-	q := s.connect(s.keyOf(control.APIKeySpec{Name: "limited", Grants: grants})).Queue("jobs")
+	q := s.connect(s.keyOf(control.APIKeySpec{Name: "mine", Grants: grants})).Queue("jobs")
 	mine := client.GroupConfig{Filter: permanent.Filter, DeleteAfter: 2 * time.Second}
 	s.do(func() error {
 		inbox, err := q.Consume(ctx, "mine", client.EnsureGroup(mine))
@@ -35,7 +35,7 @@ func testConsumerOfSomeKeysMakesOnlyItsOwnGroupTemporary(t *testing.T) {
 		return err
 	})
 	wide := client.EnsureGroup(client.GroupConfig{DeleteAfter: time.Second})
-	if _, err := q.Consume(ctx, "wide", wide); !errors.Is(err, code.PermissionDenied) {
+	if _, err := q.Consume(ctx, "mine-wide", wide); !errors.Is(err, code.PermissionDenied) {
 		t.Errorf("without a filter: %v", err)
 	}
 	if err := q.Group("permanent").Set(ctx, mine); !errors.Is(err, code.PermissionDenied) {

@@ -34,7 +34,7 @@ func (g *Gateway) registerPatches() {
 		takes: bodies{jsonType: control.GroupSettings{}}, command: true,
 	}, patchGroup)
 	registerUnconditional(g, operation{
-		id: "update-schedule", route: "PATCH /queues/{name}/schedules/{schedule}", tag: "schedules", needs: token.Publish, manages: true,
+		id: "update-schedule", route: "PATCH /queues/{name}/schedules/{schedule}", tag: "schedules", needs: changesSchedules, manages: true,
 		summary: "Change some of a schedule's settings", description: keeps + " The credential must be allowed to read the value.",
 		takes: bodies{jsonType: scheduleSpec{}}, returns: bodies{jsonType: schedule{}},
 	}, patchSchedule)

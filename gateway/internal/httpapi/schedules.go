@@ -21,6 +21,9 @@ import (
 // maxScheduleBody allows for JSON's longest escape of each byte of the largest schedule.
 const maxScheduleBody = 8 * batch.MaxScheduleSettings
 
+// changesSchedules describes the grants that a change needs. The brokers check them.
+const changesSchedules = token.Manage + " and " + token.Publish
+
 // SchedulePath names a schedule.
 type SchedulePath struct {
 	LogPath
@@ -84,13 +87,19 @@ func (g *Gateway) registerSchedules() {
 			summary: summary, returns: bodies{jsonType: schedule{}},
 		}
 	}
+	change := func(id, route, summary string) operation {
+		o := op(id, route, summary)
+		o.needs = changesSchedules
+		return o
+	}
+	const unchanged = "The publish grant suffices if the schedule exists with these settings."
 	list := op("list-schedules", "GET"+all, "List a queue's schedules by name")
 	list.description, list.returns = "The consume or manage grant suffices too.", bodies{jsonType: scheduleList{}}
 	register(g, list, listSchedules)
 	register(g, op("get-schedule", "GET"+one, "Get a schedule"), getSchedule)
 
-	create := op("create-schedule", "POST"+all, "Create a schedule, unless it exists with the settings in the body")
-	create.description, create.takes = "The status is 409 if it exists, and its value or a setting in the body differs.", bodies{jsonType: scheduleSpec{}}
+	create := change("create-schedule", "POST"+all, "Create a schedule, unless it exists with the settings in the body")
+	create.description, create.takes = "The status is 409 if it exists, and its value or a setting in the body differs. "+unchanged, bodies{jsonType: scheduleSpec{}}
 	registerUnconditional(g, create, func(ctx context.Context, c *call, _ *LogPath) error {
 		name, cfg, err := parseSchedule(c.body)
 		if err != nil {
@@ -102,20 +111,20 @@ func (g *Gateway) registerSchedules() {
 		}
 		return c.scheduleChanged(r, err)
 	})
-	set := op("set-schedule", "PUT"+one, "Create a schedule, or replace its settings")
-	set.takes = bodies{jsonType: scheduleSpec{}}
+	set := change("set-schedule", "PUT"+one, "Create a schedule, or replace its settings")
+	set.description, set.takes = unchanged, bodies{jsonType: scheduleSpec{}}
 	registerUnconditional(g, set, setSchedule)
 
-	registerUnconditional(g, op("pause-schedule", "POST"+one+"/pause", "Pause a schedule: stop its ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
+	registerUnconditional(g, change("pause-schedule", "POST"+one+"/pause", "Pause a schedule: stop its ticks"), func(ctx context.Context, c *call, in *SchedulePath) error {
 		return c.scheduleChanged(c.schedule(in.Schedule).Pause(ctx))
 	})
-	registerUnconditional(g, op("resume-schedule", "POST"+one+"/resume", "Resume a schedule"), func(ctx context.Context, c *call, in *SchedulePath) error {
+	registerUnconditional(g, change("resume-schedule", "POST"+one+"/resume", "Resume a schedule"), func(ctx context.Context, c *call, in *SchedulePath) error {
 		return c.scheduleChanged(c.schedule(in.Schedule).Resume(ctx))
 	})
 	run := op("run-schedule", "POST"+one+"/run", "Push a schedule's message now")
 	run.description, run.returns = "Without an Idempotency-Key, repeating a request whose outcome is unknown may push twice.", bodies{jsonType: scheduleRun{}}
 	registerUnconditional(g, run, runSchedule)
-	remove := op("delete-schedule", "DELETE"+one, "Delete a schedule")
+	remove := change("delete-schedule", "DELETE"+one, "Delete a schedule")
 	remove.returns = nil
 	registerUnconditional(g, remove, deleteSchedule)
 }

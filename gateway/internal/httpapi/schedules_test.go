@@ -107,6 +107,21 @@ func testListOfAllSchedulesContinuesWithinAQueue(t *testing.T) {
 	f.want(400, "GET /schedules?cursor=q/", "")
 }
 
+func TestPublisherOnlyDeclaresAndRunsASchedule(t *testing.T) {
+	simulate(t, testPublisherOnlyDeclaresAndRunsASchedule)
+}
+
+func testPublisherOnlyDeclaresAndRunsASchedule(t *testing.T) {
+	const path, hourly = " /queues/q/schedules/a", `{"every":"1h"}`
+	f := start(t, Config{})
+	publisher := f.key("publisher", "publish:default/q")
+	publisher.want(403, "PUT"+path, hourly)
+	f.want(200, "PUT"+path, hourly)
+	publisher.want(200, "PUT"+path, hourly)
+	publisher.want(200, "POST"+path+"/run", "")
+	publisher.want(403, "DELETE"+path, "")
+}
+
 func TestRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
 	simulate(t, testRepeatedScheduleCommandWithholdsALaterValue)
 }
@@ -114,7 +129,7 @@ func TestRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
 func testRepeatedScheduleCommandWithholdsALaterValue(t *testing.T) {
 	const set = "PUT /queues/q/schedules/a"
 	f := start(t, Config{})
-	publisher := f.key("publisher", "publish:default/q")
+	publisher := f.key("publisher", "publish,manage:default/q")
 	for _, want := range []string{"mine", ""} {
 		s := parse[schedule](publisher.want(200, set, `{"every":"1h","value":"mine"}`, "Idempotency-Key", "k").body)
 		if s.Value != want || s.Withheld != (want == "") {

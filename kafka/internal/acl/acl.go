@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/kafka/internal/user"
 	"margay.dev/wire/token"
 )
@@ -56,13 +57,28 @@ func Of(holder string, g token.Grant, tenant, namespace string) (entries []Entry
 	}
 	if has(token.Publish) || has(token.Write) {
 		allow(topic, kmsg.ACLOperationWrite)
-		allow(resource{kmsg.ACLResourceTypeTransactionalId, wildcard, literal}, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe)
+		for _, ids := range transactionalIDs(holder, g) {
+			allow(ids, kmsg.ACLOperationWrite, kmsg.ACLOperationDescribe)
+		}
 	}
 	if has(token.Manage) {
 		allow(topic, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter, kmsg.ACLOperationAlterConfigs)
 		allow(groups, kmsg.ACLOperationDescribe)
 	}
 	return entries
+}
+
+// transactionalIDs returns the ids that the holder of a grant to produce may use.
+func transactionalIDs(holder string, g token.Grant) []resource {
+	const kind = kmsg.ACLResourceTypeTransactionalId
+	if len(g.Keys) == 0 {
+		return []resource{{kind, wildcard, literal}}
+	}
+	ids := []resource{{kind, holder, literal}}
+	for _, separator := range narrow.Separators {
+		ids = append(ids, resource{kind, holder + string(separator), prefixed})
+	}
+	return ids
 }
 
 func topicOf(g token.Grant) resource {

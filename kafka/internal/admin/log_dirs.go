@@ -10,6 +10,7 @@ import (
 	"margay.dev/kafka/internal/catalog"
 	"margay.dev/kafka/internal/protocol"
 	"margay.dev/wire/control"
+	"margay.dev/wire/token"
 )
 
 // DescribeLogDirs reports this broker's replicas, in one directory.
@@ -26,6 +27,9 @@ func (h *Handler) DescribeLogDirs(ctx context.Context, r *kmsg.DescribeLogDirsRe
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = "/margay" // the real path is not for tenants
 	for _, t := range h.user.Topics() {
+		if !h.user.AllowsWholeTopic(t, token.Subscribe, token.Consume, token.Read, token.Manage) { // as for usage in the REST API
+			continue
+		}
 		sizes := kmsg.DescribeLogDirsResponseDirTopic{Topic: t.TopicName}
 		for i := range int32(len(t.Routes)) {
 			if r.Topics != nil && !asked[catalog.PartitionName{Topic: t.TopicName, Partition: i}] {

@@ -4,6 +4,7 @@ package produce
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -15,12 +16,13 @@ import (
 	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
-// Kafka's clients do not agree on a hash, and a producer's choice of partition always holds. This file
-// keeps that from making a native read by key return an old value; see [wire.Scatter].
+// Kafka's clients do not agree on a hash, and a producer's choice of partition holds if it may publish all
+// keys. This file keeps that from making a native read by key return an old value; see [wire.Scatter].
 
 const (
 	// scatterPatience is how long a batch waits for the shards that must learn of its misplaced keys.
@@ -114,6 +116,9 @@ func (pr *Producer) placeKeys(ctx context.Context, t catalog.Topic, shard uint32
 	for ctx.Err() == nil {
 		var result wire.Placement
 		if err := pr.user.Link.Control.Call(ctx, &wire.Scatter{Log: t.ID}, &result); err != nil {
+			if errors.Is(err, code.PermissionDenied) { // clients drop the message of this response
+				pr.Report("refused a Kafka batch", "log", t.FullName(), "cause", code.From(err).Message)
+			}
 			return protocol.PartitionError(err)
 		}
 		missing = result.Missing

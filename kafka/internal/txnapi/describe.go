@@ -41,7 +41,11 @@ func (h *Handler) ListTransactions(ctx context.Context, r *kmsg.ListTransactions
 	slices.Sort(states)
 	slices.Sort(r.ProducerIDFilters)
 	list := transactionList{budget: h.Budget}
+	mayUse := h.User.TransactionalIDs(token.Manage)
 	visit := func(t groupstore.Transactional) {
+		if !mayUse(t.Name.Group) {
+			return
+		}
 		state, transaction := string(t.Record.State()), &t.Record.Transaction
 		_, hasState := slices.BinarySearch(states, state)
 		_, hasProducer := slices.BinarySearch(r.ProducerIDFilters, t.Record.Producer)
@@ -174,6 +178,10 @@ func (h *Handler) DescribeProducers(ctx context.Context, r *kmsg.DescribeProduce
 	described := 0
 	for _, asked := range r.Topics {
 		t, lookup := h.User.Topic(asked.Topic, token.Subscribe, token.Manage)
+		// A publisher that knows another producer's id can fence it, or make its records count as duplicates.
+		if lookup == nil && !h.User.AllowsWholeTopic(t, token.Subscribe, token.Manage) {
+			lookup = errcode.New(errcode.TopicAuthorizationFailed, "the API key grants subscribe only for some keys of %s", t.FullName())
+		}
 		results := kmsg.DescribeProducersResponseTopic{Topic: asked.Topic}
 		for _, partition := range protocol.Distinct(asked.Partitions) {
 			result := kmsg.DescribeProducersResponseTopicPartition{Partition: partition}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/kafka/internal/errcode"
 	"margay.dev/kafka/internal/group"
 	"margay.dev/kafka/internal/groupstore"
@@ -15,8 +16,7 @@ import (
 // MayUseGroups reports whether the user has one of the actions on some topic of the namespace. A grant
 // that is limited to some keys cannot fetch, and so does not count.
 func (u *User) MayUseGroups(actions ...token.Action) bool {
-	whole := token.Claims{Grants: slices.DeleteFunc(slices.Clone(u.Claims().Grants), func(g token.Grant) bool { return len(g.Keys) > 0 })}
-	return slices.ContainsFunc(actions, func(a token.Action) bool { return whole.AllowsSome(a, u.Tenant, u.Namespace) })
+	return narrow.AllowsSomeWholeLog(u.Claims(), u.Tenant, u.Namespace, actions...)
 }
 
 // Reach returns the topics of the namespace on which the user has one of the actions, for all keys.
@@ -77,12 +77,24 @@ func (u *User) MayUseTransactions(actions ...token.Action) bool {
 	return false
 }
 
-// TransactionalName checks a transactional id, and that the user may produce or has one of the actions.
+// TransactionalIDs returns the test of whether a user who [User.MayUseTransactions] may use an id. If its
+// grants are limited to some keys, it has only the ids of its own name: taking an id aborts its transaction.
+func (u *User) TransactionalIDs(actions ...token.Action) (mayUse func(id string) bool) {
+	claims := u.Claims()
+	all := narrow.AllowsSomeWholeLog(claims, u.Tenant, u.Namespace, append(actions, token.Publish, token.Write)...)
+	return func(id string) bool { return all || narrow.Owns(claims.Name, id) }
+}
+
+// TransactionalName checks a transactional id, and that the user may use it to produce or for one of the actions.
 func (u *User) TransactionalName(id string, actions ...token.Action) (groupstore.Name, *errcode.Error) {
 	n := groupstore.Name{Tenant: u.Tenant, Namespace: u.Namespace, Group: id}
 	switch {
 	case !u.MayUseTransactions(actions...):
 		return n, errcode.New(errcode.TransactionalIDAuthorizationFailed, "the API key does not grant publish on any topic in %s/%s", u.Tenant, u.Namespace)
+	case !u.TransactionalIDs(actions...)(id):
+		holder := u.Claims().Name
+		return n, errcode.New(errcode.TransactionalIDAuthorizationFailed,
+			"the API key is limited to some record keys, so its transactional.id must be %q or begin with %q", holder, holder+"-")
 	case !group.ValidName(id):
 		return n, errcode.New(errcode.InvalidRequest, "transactional.id must be 1 to %d bytes of UTF-8", group.MaxName)
 	}

@@ -99,6 +99,12 @@ func (u *User) Topics() []catalog.Topic {
 	return all
 }
 
+// AllowsWholeTopic reports whether the user has one of the actions on a topic, without a limit to some keys.
+func (u *User) AllowsWholeTopic(t catalog.Topic, actions ...token.Action) bool {
+	claims, name := u.Claims(), t.FullName()
+	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsKey(a, name, nil) })
+}
+
 // MayFetch reports whether the user may read all of a topic, which need not exist.
 func (u *User) MayFetch(topicName string) bool {
 	return u.claimsFor(topicName).AllowsKey(token.Subscribe, u.FullName(topicName), nil)

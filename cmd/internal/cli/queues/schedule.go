@@ -229,7 +229,7 @@ func (a *app) scheduleUpdateCommand() *cobra.Command {
 				}
 				if have.Withheld { // the broker would not take an empty value for a change
 					return client.ScheduleResult{}, code.New(code.PermissionDenied,
-						"an update keeps the value and the headers, which this key may not read: grant it consume, or delete the schedule and create it again")
+						"an update keeps the value and the headers, which this key may not read: grant it consume and manage, or delete the schedule and create it again")
 				}
 				want := have.Config
 				set.apply(flags, args, &want)

@@ -99,6 +99,8 @@ const parts: { name: string; label: string; text(s: Schedule): string }[] = [
   { name: "value", label: "Value", text: (s) => withEncoding(s.value, s.encoding) },
 ];
 
+const mayChange = (log: Log) => may(log, "publish") && may(log, "manage");
+
 function Create({ log }: { log: Log }) {
   const run = async (field: Fields) => {
     await create("schedule", schedulesPath(log), { name: field("name"), ...settingsOf(field) });
@@ -130,11 +132,15 @@ function Actions({ log, schedule }: { log: Log; schedule: Schedule }) {
     await send("PATCH", path, patch);
     return `Schedule ${name} changed`;
   };
+  const runNow = (
+    <Action label="Run now" run={request("POST", "/run", "has pushed its message")}>
+      <p>The message of {name} will be pushed now, in addition to its ticks.</p>
+    </Action>
+  );
+  if (!mayChange(log)) return runNow;
   return (
     <>
-      <Action label="Run now" run={request("POST", "/run", "has pushed its message")}>
-        <p>The message of {name} will be pushed now, in addition to its ticks.</p>
-      </Action>
+      {runNow}
       {paused ? (
         <Action label="Resume" run={request("POST", "/resume", "resumed")}>
           <p>{name} will continue with its next tick.</p>
@@ -175,9 +181,9 @@ function Timetable({ schedule: s }: { schedule: Schedule }) {
 
 export function Schedules({ log }: { log: Log }) {
   const schedules = usePages<Schedule>(schedulesPath(log), 4000);
-  const mayChange = may(log, "publish");
+  const mayRun = may(log, "publish");
   return (
-    <Card title="Schedules" tools={mayChange && <Create log={log} />}>
+    <Card title="Schedules" tools={mayChange(log) && <Create log={log} />}>
       <Table<Schedule>
         listing={schedules}
         id={(s) => s.name}
@@ -193,7 +199,7 @@ export function Schedules({ log }: { log: Log }) {
           { title: "Name", cell: (s) => s.name },
           { title: "When", kind: "fill", cell: (s) => <Timetable schedule={s} /> },
           ...tickColumns,
-          mayChange && {
+          mayRun && {
             title: "Actions",
             kind: "actions",
             cell: (s) => <Actions log={log} schedule={s} />,
