@@ -86,8 +86,8 @@ type draft struct {
 	unlike map[*state.Schema]bool
 }
 
-// draft checks all that needs neither the state nor a parser.
-func (c *call) draft() (_ *draft, err error) {
+// draft checks all that needs no parser.
+func (c *call) draft(ctx context.Context) (_ *draft, err error) {
 	d := &draft{server: c.server}
 	r := &d.request
 	if err := c.decode(r); err != nil {
@@ -111,7 +111,15 @@ func (c *call) draft() (_ *draft, err error) {
 	if d.source.Metadata, err = r.Metadata.encode(); err != nil {
 		return nil, err
 	}
-	return d, checkReferences(r.References)
+	if err := checkReferences(r.References); err != nil {
+		return nil, err
+	}
+	for _, reference := range r.References { // errors would quote the schemas that they name
+		if err := c.checkVersion(ctx, reference.Subject, reference.Version); err != nil {
+			return nil, err
+		}
+	}
+	return d, nil
 }
 
 // checkReferences also removes the default context from their subjects.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/schemas/registry/internal/state"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -24,6 +25,7 @@ type user struct {
 	tenant, namespace string
 	claims            *token.Claims
 	isCache           func(log string) bool
+	narrow            bool // all of its grants in the namespace are limited to some record keys
 }
 
 func (u *user) scope() string { return u.tenant + "/" + u.namespace }
@@ -65,7 +67,12 @@ func (s *Server) logIn(ctx context.Context, r *http.Request) (*user, error) {
 	if !u.mayRead() {
 		return nil, state.Errorf(forbidden, "the credential grants nothing in %s", u.scope())
 	}
+	u.narrow = !narrow.AllowsSomeWholeLog(claims, u.tenant, u.namespace, logActions()...)
 	return u, nil
+}
+
+func logActions() []token.Action {
+	return []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage}
 }
 
 func (u *user) mayRead() bool {
@@ -74,8 +81,7 @@ func (u *user) mayRead() bool {
 	for i := range unlimited.Grants {
 		unlimited.Grants[i].Keys, unlimited.Grants[i].Except = nil, nil
 	}
-	actions := []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage}
-	return slices.ContainsFunc(actions, func(a token.Action) bool { return unlimited.AllowsSome(a, u.tenant, u.namespace) })
+	return slices.ContainsFunc(logActions(), func(a token.Action) bool { return unlimited.AllowsSome(a, u.tenant, u.namespace) })
 }
 
 // logOf returns the log that a subject TOPIC-key or TOPIC-value belongs to, and the claims to check it with. The log
@@ -105,6 +111,17 @@ func (u *user) mayRegister(subject string) error {
 	writes := claims.Allows(token.Write, log) && u.isCache(log)
 	if !writes && !claims.AllowsKey(token.Publish, log, nil) && !claims.Allows(token.Manage, log) {
 		return state.Errorf(forbidden, "registering subject %q needs publish on all keys of %s", subject, log)
+	}
+	return nil
+}
+
+// mayAddVersion checks a registration that is no repeat, after mayRegister. A shared subject binds the producers
+// of all keys too, but a serializer that is limited to some must be able to repeat its registration.
+func (u *user) mayAddVersion(subject string) error {
+	log, _ := u.logOf(subject)
+	if log == "" && !narrow.AllowsSomeWholeLog(u.claims, u.tenant, u.namespace, token.Publish, token.Write, token.Manage) {
+		return state.Errorf(forbidden, "a new version of subject %q needs publish on all keys of some log of %s: register it with such a key",
+			subject, u.scope())
 	}
 	return nil
 }

@@ -102,7 +102,8 @@ func (c *call) usesOfID(ctx context.Context) ([]*state.Version, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Collect(st.Uses(id, c.filter())), nil
+	hidden := func(v *state.Version) bool { return !c.user.maySee(v.Subject) }
+	return slices.DeleteFunc(slices.Collect(st.Uses(id, c.filter())), hidden), nil
 }
 
 func (c *call) subjectsOfID(ctx context.Context) (any, error) {
@@ -144,7 +145,8 @@ func (c *call) listSubjects(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return page(c, st.Subjects(prefix, c.filter()))
+	hidden := func(subject string) bool { return !c.user.maySee(subject) }
+	return page(c, slices.DeleteFunc(st.Subjects(prefix, c.filter()), hidden))
 }
 
 func (c *call) listSchemas(ctx context.Context) (any, error) {
@@ -155,6 +157,9 @@ func (c *call) listSchemas(ctx context.Context) (any, error) {
 	latestOnly := c.flag("latestOnly")
 	var versions []*state.Version
 	for v := range st.All(prefix, c.filter()) {
+		if !c.user.maySee(v.Subject) {
+			continue
+		}
 		if last := len(versions) - 1; latestOnly && last >= 0 && versions[last].Subject == v.Subject {
 			versions = versions[:last]
 		}
@@ -241,7 +246,9 @@ func (c *call) referencedBy(ctx context.Context) (any, error) {
 	}
 	var ids []int32
 	for referrer := range st.Referrers(v, c.filter()) {
-		ids = append(ids, referrer.ID)
+		if c.user.maySee(referrer.Subject) { // anyone may fetch a schema whose id it knows
+			ids = append(ids, referrer.ID)
+		}
 	}
 	return page(c, slices.Compact(ids))
 }

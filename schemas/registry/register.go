@@ -48,7 +48,7 @@ func (c *call) register(ctx context.Context) (any, error) {
 	if err := c.user.mayRegister(c.subject); err != nil {
 		return nil, err
 	}
-	d, err := c.draft()
+	d, err := c.draft(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +66,9 @@ func (c *call) register(ctx context.Context) (any, error) {
 	})
 	if !errors.Is(err, errNew) {
 		return out, err
+	}
+	if err := c.user.mayAddVersion(c.subject); err != nil {
+		return nil, err
 	}
 	reservationOf(ctx).releaseStored() // the namespace's present writer may need it
 	err = c.mirror.Change(ctx, func(st *state.State) (entries []state.Entry, err error) {
@@ -125,7 +128,7 @@ func resultOf(st *state.State, v *state.Version, added []state.Entry) registered
 }
 
 func (c *call) lookUp(ctx context.Context) (any, error) {
-	d, err := c.draft()
+	d, err := c.draft(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +176,7 @@ type verdict struct {
 
 // checkCompatibility compares with the path's version, or else as a registration would.
 func (c *call) checkCompatibility(ctx context.Context) (any, error) {
-	d, err := c.draft()
+	d, err := c.draft(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -140,6 +140,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, h handler) int {
 
 // handle releases the memory of parsed schemas before the response, which a client may be slow to read.
 func (s *Server) handle(ctx context.Context, c *call, h handler) (any, error) {
+	if err := c.checkSubject(ctx); err != nil {
+		return nil, err
+	}
 	ctx, reserved := s.memory.withReservation(ctx)
 	defer reserved.release()
 	return h(c, ctx)

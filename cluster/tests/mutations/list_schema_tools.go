@@ -27,8 +27,8 @@ func schemaToolRules() []mutation {
 			name: "console-schemas-without-a-grant",
 			why:  "Any user could read another tenant's cached schemas.",
 			file: "gateway/internal/console/schemas.go",
-			old:  "if !reaches(caller, tenant, namespace) {",
-			new:  "if false {",
+			old:  "if !some {",
+			new:  "if !some && false {",
 
 			caught: by("gateway/internal/console", "TestSchemasNeedAGrantInTheNamespaceEvenIfCached"),
 		},

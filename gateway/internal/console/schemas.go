@@ -9,11 +9,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"margay.dev/internal/narrow"
 	"margay.dev/schemas"
 	"margay.dev/schemas/rest"
 	"margay.dev/wire/code"
@@ -82,11 +84,16 @@ func (s *schemaRoutes) authorized(handle schemaHandler) endpoint {
 		if err := s.call(r, http.MethodGet, "/v1/caller", credential, nil, &caller); err != nil {
 			return nil, err
 		}
-		if !reaches(caller, tenant, namespace) {
+		some, whole := reaches(caller, tenant, namespace)
+		if !some {
 			return nil, code.New(code.PermissionDenied, "your key has no grant in %s/%s", tenant, namespace)
 		}
 		if s.Client == nil || !s.Client.Builtin() && s.Tenant != "*" && s.Tenant != tenant {
 			return map[string]bool{"no_registry": true}, nil
+		}
+		// The built-in registry knows which subjects such a key may see.
+		if !whole && !s.Client.Builtin() && !readsByID(r) {
+			return nil, code.New(code.PermissionDenied, "your key is limited to some record keys, so it can read schemas only by their ids")
 		}
 		body, err := handle(r, s.Client.As(tenant+"/"+namespace, credential))
 		if errors.Is(err, code.Unauthenticated) && !s.Client.Builtin() { // the page would end its session
@@ -96,7 +103,14 @@ func (s *schemaRoutes) authorized(handle schemaHandler) endpoint {
 	}
 }
 
-func reaches(caller control.Caller, tenant, namespace string) bool {
+// readsByID reports whether a request names its schemas only by their ids.
+func readsByID(r *http.Request) bool {
+	route := path.Base(r.Pattern)
+	return route == "decode" || (route == "schema" && r.URL.Query().Has("id"))
+}
+
+// reaches reports whether the caller has a grant on a log of the namespace, and whether one covers all of its keys.
+func reaches(caller control.Caller, tenant, namespace string) (some, whole bool) {
 	var claims token.Claims
 	for _, text := range caller.Grants {
 		if g, err := token.ParseGrant(text); err == nil {
@@ -104,7 +118,8 @@ func reaches(caller control.Caller, tenant, namespace string) bool {
 		}
 	}
 	actions := []token.Action{token.Publish, token.Subscribe, token.Consume, token.Read, token.Write, token.Manage}
-	return slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsSome(a, tenant, namespace) })
+	some = slices.ContainsFunc(actions, func(a token.Action) bool { return claims.AllowsSome(a, tenant, namespace) })
+	return some, narrow.AllowsSomeWholeLog(&claims, tenant, namespace, actions...)
 }
 
 func listSubjects(r *http.Request, registry *rest.Client) (any, error) {

@@ -96,6 +96,15 @@ func TestSchemasNeedAGrantInTheNamespaceEvenIfCached(t *testing.T) {
 	}
 }
 
+func TestNarrowKeyReadsAnExternalRegistryOnlyByID(t *testing.T) {
+	send, _ := withRegistry(t, rest.Config{URL: "https://r"}, "acme")
+	for route, want := range map[string]int{"schema?id=1": 200, "subjects": 403, "versions?subject=s": 403, "schema?subject=s&version=1": 403} {
+		if status, _ := send("subscribe:acme/prod/orders:a/+", "GET acme/prod/"+route, ""); status != want {
+			t.Errorf("%s: got status %d, want %d", route, status, want)
+		}
+	}
+}
+
 func TestExternalRegistryServesOneTenantAndSeesNoToken(t *testing.T) {
 	send, registry := withRegistry(t, rest.Config{URL: "https://ada:secret@r"}, "acme")
 	if _, body := send("*:*", "GET other/prod/schema?id=1", ""); !strings.Contains(body, "no_registry") {

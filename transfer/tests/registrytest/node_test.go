@@ -58,7 +58,7 @@ func TestGrantsFollowTheLogs(t *testing.T) {
 			{grant(token.Subscribe, "default/orders"), "true [    ]"},
 			{grant(token.Consume, "default/orders", "eu/#"), "true [    ]"},
 			{grant(token.Publish, "default/orders"), "true [r   r ]"},
-			{grant(token.Publish, "default/orders", "eu/#"), "true [   r ]"},
+			{grant(token.Publish, "default/orders", "eu/#"), "true [    ]"},
 			{grant(token.Publish, "default/Ord*"), "true [ r  r ]"},
 			{grant(token.Write, "default/*"), "true [  r r ]"},
 			{grant(token.Manage, "default/orders"), "true [rm   r ]"},
