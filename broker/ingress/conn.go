@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"margay.dev/broker/internal/memory"
+	"margay.dev/internal/narrow"
 	"margay.dev/router"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
@@ -82,7 +83,7 @@ type conn struct {
 	doubt   router.Doubt
 	evicted bool // the connection is already being closed
 
-	token     string                    // kept only if publishes may have to be forwarded
+	token     string                    // kept only if another broker may be asked on the client's behalf
 	upstreams map[string]*upstreamEntry // by address
 }
 
@@ -306,7 +307,7 @@ func (c *conn) authenticate(tok string) (*wire.AuthOk, error) {
 	c.setClaims(claims)
 	c.suspended.Store(nil)
 	c.checkRevoked() // CloseRevoked may have run since the verification
-	if c.cannotRoute() {
+	if c.cannotRoute() || narrow.Consumes(claims) {
 		c.token = tok
 	}
 	for l, granted := range c.granted {
