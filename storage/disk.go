@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"time"
 
 	"margay.dev/storage/segment"
 	"margay.dev/storage/vfs"
@@ -42,9 +43,10 @@ type Disk struct {
 	gaps          []Gap
 	flushed       uint64
 	flushedOffset uint64
-	bytes         int64 // total size of the segment files
-	mayHold       bool  // see [Disk.HoldSmallAppends]
-	lastShared    bool  // the journal served the last FlushShared that had work
+	flushNoteDue  time.Time // see [Disk.FlushNoteDue]
+	bytes         int64     // total size of the segment files
+	mayHold       bool      // see [Disk.HoldSmallAppends]
+	lastShared    bool      // the journal served the last FlushShared that had work
 	poison        error
 	closed        bool
 	epoch         uint64   // counts truncations; a read retries if it changes

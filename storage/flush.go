@@ -57,6 +57,7 @@ func (l *Disk) flush() (uint64, error) {
 	s.unflushed.durable(end)
 	l.mu.Unlock()
 	l.noteFlush(!linked || l.journaled)
+	l.scheduleFlushNote()
 	if l.journaled {
 		l.journaled = false
 		l.o.Journal.segmentFlushed(l.key())

@@ -26,6 +26,8 @@ const (
 	flushNoteSize  = 24
 	// flushNoteInterval is the least time between two notes, unless a segment begins or the log closes.
 	flushNoteInterval = 100 * time.Millisecond
+	// flushNoteDelay is how long a note that lags waits for the next flush. A busy log thus needs no timer.
+	flushNoteDelay = time.Second
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -96,6 +98,47 @@ func (l *Disk) noteFlush(force bool) {
 	if n.write(l.o.FS, l.o.FlushNote, false) == nil {
 		l.noted = noted{n.Length, at}
 	}
+}
+
+// scheduleFlushNote sets when [Disk.CatchUpFlushNote] is due. It must follow each change of the note or of the
+// segment's flushed length. The caller holds the flushing lock.
+func (l *Disk) scheduleFlushNote() {
+	due := l.now().Add(flushNoteDelay)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.o.FlushNote == "" || l.flushed <= l.noted.length {
+		due = time.Time{}
+	}
+	l.flushNoteDue = due
+}
+
+// FlushNoteDue returns when the caller must call [Disk.CatchUpFlushNote], by [Options.Clock]. It returns the zero time
+// if the note needs no call.
+func (l *Disk) FlushNoteDue() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.flushNoteDue
+}
+
+// CatchUpFlushNote notes the last flush of a log that has become idle. No later batch proves that flush, so damage to
+// its batches would otherwise pass for a torn tail. It makes one attempt, and never waits for a flush.
+func (l *Disk) CatchUpFlushNote() {
+	if !l.flushing.TryLock() {
+		l.setFlushNoteDue(l.now().Add(flushNoteDelay))
+		return
+	}
+	defer l.flushing.Unlock()
+	// The note describes the segment, which may lack what only the journal has flushed. The write-back notes that.
+	if l.isUsable() && !l.journaled {
+		l.noteFlush(true)
+	}
+	l.setFlushNoteDue(time.Time{})
+}
+
+func (l *Disk) setFlushNoteDue(at time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.flushNoteDue = at
 }
 
 // clearFlushNote durably resets the note before a truncation. The caller holds the flushing lock.

@@ -72,6 +72,7 @@ func OpenFromNote(o Options, replay Replayer) (*Disk, Report, error) {
 		}
 		return nil, Report{}, fmt.Errorf("open log %s: %w", o.Dir, err)
 	}
+	l.scheduleFlushNote() // a crash may have left the note behind the log
 	return l, r.report, nil
 }
 

@@ -52,6 +52,7 @@ func (l *Disk) truncate(length uint64) error {
 	if err := l.clearFlushNote(); err != nil {
 		return err
 	}
+	defer l.scheduleFlushNote()
 	keep := len(segs)
 	for keep > 0 && segs[keep-1].Base >= length {
 		keep--

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"margay.dev/storage"
 	"margay.dev/storage/storagetest"
@@ -17,6 +18,7 @@ import (
 // TestJournalPowerCut runs random operations on three logs that share a small journal, and cuts the
 // power before every change of the disk. No acknowledged batch may be lost, and no truncated one may
 // return. With even seeds, writes and flushes fail too. With half of each kind, the logs hold their tails.
+// With a third of the seeds, flushes follow each other too closely for a flush note.
 func TestJournalPowerCut(t *testing.T) {
 	first, last := uint64(1), uint64(16)
 	if *powerSeed != 0 {
@@ -30,6 +32,9 @@ func TestJournalPowerCut(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := &journalCutter{journalRig: newJournalRig(t, 3, 16<<10), rng: rand.New(rand.NewPCG(seed, 2))}
 			c.holds = seed%4 >= 2
+			if seed%3 == 0 {
+				c.stopClocks()
+			}
 			c.watch()
 			for range 100 {
 				c.step(seed%2 == 0)
@@ -48,6 +53,40 @@ type journalCutter struct {
 	doing  string
 	cuts   int
 	shared uint64 // entries of earlier runs
+}
+
+// stoppedClock makes a log skip every flush note that it may.
+type stoppedClock struct{}
+
+func (stoppedClock) Now() time.Time { return time.Unix(1, 0) }
+
+func (c *journalCutter) stopClocks() {
+	for _, s := range c.shards {
+		s.clock = stoppedClock{}
+		c.must(c.reopen(s))
+	}
+}
+
+// idle does what the logs ask for, and checks that their flush notes then cover every flushed batch.
+func (c *journalCutter) idle() {
+	c.doing = "a pause"
+	catchUp := func() {
+		for _, s := range c.shards {
+			if !s.log.FlushNoteDue().IsZero() {
+				s.log.CatchUpFlushNote()
+			}
+		}
+	}
+	catchUp()
+	c.dir.Journal().WriteBack()
+	catchUp()
+	for _, s := range c.shards {
+		note, err := storage.ReadFlushNote(c.mem, c.dir.Marker(s.id, 0))
+		c.must(err)
+		if flushed := s.log.State().Flushed; note.Length != flushed || !s.log.FlushNoteDue().IsZero() {
+			c.t.Fatalf("an idle log has flushed %d batches and noted %d; its next note is due at %v", flushed, note.Length, s.log.FlushNoteDue())
+		}
+	}
 }
 
 func beforeEachChange(f func()) *faultfs.Rule {
@@ -94,6 +133,8 @@ func (c *journalCutter) step(faults bool) {
 		c.killAndRestart(s, faults)
 	case 2:
 		c.replace(s)
+	case 3, 4, 5:
+		c.idle()
 	default:
 		if faulty {
 			op := []faultfs.Op{faultfs.Sync, faultfs.Sync, faultfs.WriteAt}[c.rng.IntN(3)]
@@ -210,6 +251,6 @@ func (c *journalCutter) replace(s *rigShard) {
 	}
 	w := storagetest.NewWriter()
 	w.Generation = s.w.Generation + 1
-	*s = rigShard{id: s.id, w: w}
+	*s = rigShard{id: s.id, w: w, clock: s.clock}
 	c.create(s)
 }

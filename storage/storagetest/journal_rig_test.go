@@ -42,6 +42,7 @@ type rigShard struct {
 	start   uint64        // the log may begin here or earlier
 	written []batch.Batch // by sequence
 	acked   uint64        // this length must survive
+	clock   storage.Clock // nil if every flush is noted
 }
 
 func newJournalRig(t *testing.T, shards int, journalBytes int64) *journalRig {
@@ -91,7 +92,7 @@ func (r *journalRig) openDir() {
 func (s *rigShard) options(d *storage.Dir) storage.Options {
 	return storage.Options{
 		FS: d.FS(), Dir: d.ShardDir(s.id, 0), ID: s.id, FlushNote: d.Marker(s.id, 0),
-		Journal: d.Journal(), ShareFlushes: true, ZeroAhead: s.id[1]%2 == 1,
+		Journal: d.Journal(), ShareFlushes: true, ZeroAhead: s.id[1]%2 == 1, Clock: s.clock,
 	}
 }
 

@@ -92,6 +92,7 @@ func (r *Replica) endTurn() (ended bool) {
 	}
 	r.show(r.set.mark())
 	r.keepNote()
+	r.log.keepFlushNote(r.wake.MayBlock)
 	r.eraseCopies()
 	r.log.watch.EndTurn(false) // first, because waiting for the host is no fault of the disk
 	r.report()
@@ -130,7 +131,7 @@ func (r *Replica) Busy() bool { return r.wake.Pending() || r.takesRequests() && 
 
 // Pause returns how long the replica may go without a turn if nothing arrives.
 func (r *Replica) Pause() time.Duration {
-	d := min(r.set.pause(), r.notePause())
+	d := min(r.set.pause(), r.notePause(), r.log.flushNotePause())
 	if r.takesRequests() { // otherwise a timer that is due would make the loop spin
 		d = min(d, r.shard.Pause())
 	}

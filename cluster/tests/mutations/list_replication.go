@@ -22,6 +22,14 @@ func replicationRules() []mutation {
 			caught: by("storage", "TestFlushNoteExposesAShortenedLog"),
 		},
 		{
+			name:   "idle-log-omits-its-last-flush-note",
+			why:    "S3: damage to the last record would pass for a torn tail.",
+			file:   "storage/flush.go",
+			old:    "	l.scheduleFlushNote()\n",
+			new:    "",
+			caught: by("broker/host", "TestDamageInTheLastRecordOfAnIdleLogIsReported"),
+		},
+		{
 			name:   "replica-truncate-under-the-flush-note",
 			why:    "A truncated log would count as damaged.",
 			file:   "storage/truncate.go",
