@@ -51,6 +51,9 @@ func (d *dispatcher) dispatch() {
 	g := d.g
 	waiting := &g.work.backlog
 	waiting.promote()
+	if g.throttle != nil {
+		g.throttle.countInheritedKeys()
+	}
 	if len(d.consumers) == 0 || g.held().stopsDelivery() {
 		d.deliveredAt = g.env.asOf
 		return

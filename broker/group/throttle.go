@@ -13,7 +13,7 @@ import (
 //
 //  1. The group needs a free slot (Q25); see throttle_slots.go.
 //  2. Its rate must permit a delivery (Q26); see throttle_rate.go.
-//  3. The message's key must be within its own limits; see throttle_keys.go.
+//  3. The message's key must be within its own limits; see throttle_keys.go and throttle_takeover.go.
 //  4. The consumer must be able to start the message at once. A prefetched message would take a slot from an idle
 //     consumer, and would start together with the others that have piled up.
 //
@@ -24,11 +24,12 @@ type throttle struct {
 	setting batch.Throttle // the setting that the limits below were derived from
 	share   share
 
-	maxRunning int // this shard's slots; 0 for no limit
-	slots      slots
-	rate       rate
-	bucket     bucket
-	keys       keyThrottle
+	maxRunning    int // this shard's slots; 0 for no limit
+	slots         slots
+	rate          rate
+	bucket        bucket
+	keys          keyThrottle
+	inheritedKeys keyInheritance
 
 	timed bool // it is in env.throttles
 }
@@ -88,9 +89,7 @@ func (g *Group) syncThrottle() {
 	for _, c := range g.work.dispatcher.consumers {
 		c.starved = false // its credit may have run out by the other rule
 	}
-	for _, key := range g.work.backlog.waitingKeys() {
-		g.work.backlog.resume(key)
-	}
+	g.work.backlog.resumeAll()
 }
 
 func (t *throttle) configure(setting batch.Throttle, part share) {
@@ -158,7 +157,7 @@ func (t *throttle) nextDelivery() int64 {
 // nextTimer returns when a slot or a key next changes by itself (us), or 0 for never.
 func (t *throttle) nextTimer() int64 {
 	at := int64(math.MaxInt64)
-	for _, next := range [...]int64{t.slots.timers.first(), t.slots.inherited.until, t.keys.timers.first()} {
+	for _, next := range [...]int64{t.slots.timers.first(), t.slots.inherited.until, t.inheritedKeys.until, t.keys.timers.first()} {
 		if next != 0 {
 			at = min(at, next)
 		}
@@ -188,6 +187,7 @@ func (s *Groups) fireThrottleTimers() {
 			return true
 		}
 		t.expireSlots()
+		t.expireInheritedKeys()
 		t.reviewDueKeys()
 		g.charge(g.usage())
 		t.timed = t.nextTimer() != 0
@@ -200,10 +200,13 @@ func (t *throttle) postpone(jump int64) {
 	t.slots.postpone(jump)
 	t.bucket.postpone(jump)
 	t.keys.postpone(jump)
+	if t.inheritedKeys.until != 0 {
+		t.inheritedKeys.until += jump
+	}
 }
 
 // bytes estimates the memory that the throttle takes.
 func (t *throttle) bytes() int {
 	timers := len(t.slots.timers) + len(t.keys.timers)
-	return len(t.keys.byKey)*throttledKeyBytes + len(t.slots.resting)*restBytes + timers*timerBytes
+	return len(t.keys.byKey)*throttledKeyBytes + (len(t.slots.resting)+len(t.inheritedKeys.keys))*restBytes + timers*timerBytes
 }

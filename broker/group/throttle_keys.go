@@ -9,7 +9,7 @@ import (
 )
 
 // The dispatcher passes over a key that is at a limit, and the key loses its turn. Only two events can end that
-// state, and both call [throttle.reviewKey]: the end of a claim or a rest, and the key's timer.
+// state, and both call [throttle.reviewKey]: the end of a job that counts for the key, and the key's timer.
 
 const (
 	throttledKeyBytes = 96 // estimated size of an entry in keyThrottle.byKey
@@ -29,7 +29,7 @@ type keyThrottle struct {
 
 // throttledKey is a key that has a running job or a recent delivery.
 type throttledKey struct {
-	running  int // claims and resting slots
+	running  int // claims, resting slots and inherited jobs
 	bucket   bucket
 	reviewAt int64 // when its timer is due (us), or 0
 }
@@ -51,6 +51,9 @@ func (t *throttle) configureKeys(limits batch.ThrottleLimits) {
 	}
 	for _, r := range t.slots.resting {
 		t.occupyKey(r.key)
+	}
+	for _, key := range t.inheritedKeys.keys {
+		t.occupyKey(key)
 	}
 	if w := t.g.work; w != nil {
 		for _, c := range w.claims.byOffset.all() {
@@ -93,6 +96,9 @@ func (t *throttle) atLimit(k *throttledKey) bool {
 
 // passOver reports whether a key is at a limit. If so, it arranges for the key to be resumed.
 func (t *throttle) passOver(key uint64) bool {
+	if key != 0 && t.awaitsKeys() {
+		return true
+	}
 	k := t.keys.byKey[key]
 	if k == nil || !t.atLimit(k) {
 		return false
@@ -162,6 +168,9 @@ func (t *throttle) withholdsKey() bool {
 	if w == nil {
 		return false
 	}
+	if t.awaitsKeys() {
+		return true
+	}
 	for key, k := range t.keys.byKey {
 		// The rate permits a delivery shortly before the key's timer makes it.
 		awaitsTimer := t.keys.rate.interval != 0 && t.keys.rate.readyAt(k.bucket) > t.g.env.asOf
@@ -213,15 +222,17 @@ func (b *backlog) queuesPerKey() uint64 {
 	return 1
 }
 
-// waitingKeys returns the keys that may have lost their turn, in an order that no map determines.
-func (b *backlog) waitingKeys() []uint64 {
+// resumeAll resumes the keys that may have lost their turn, in an order that no map determines.
+func (b *backlog) resumeAll() {
 	keys := sortedKeys(b.aside)
 	for _, queue := range sortedKeys(b.keys) {
 		if items := &b.keys[queue].items; !items.empty() {
 			keys = append(keys, items.first().key)
 		}
 	}
-	return keys
+	for _, key := range keys {
+		b.resume(key)
+	}
 }
 
 // resume lets the dispatcher see a key's messages again.

@@ -171,7 +171,7 @@ func (t *throttle) cut(at uint64) {
 // settle is [Group.settle] for a throttled group.
 func (t *throttle) settle(x *Settlement) ([]Failed, *code.Error) {
 	g := t.g
-	if len(t.slots.resting) > 0 || t.slots.inherited.count > 0 {
+	if len(t.slots.resting) > 0 || t.slots.inherited.count > 0 || len(t.inheritedKeys.keys) > 0 {
 		for i := range x.Tokens {
 			for sub := range uint64(max(x.Tokens[i].Count, 1)) {
 				t.noteFinished(x, &x.Tokens[i], sub)
@@ -199,9 +199,12 @@ func (t *throttle) noteFinished(x *Settlement, token *Token, sub uint64) {
 		}
 	case x.Generation > g.env.generation:
 	case x.Generation < g.env.predecessor: // the previous leader may have counted it
-	case freesInherited && len(inherited.acked) < inherited.count:
-		inherited.acked[offset] = true
-		g.env.dirty = true
+	case freesInherited:
+		t.endInheritedJob(offset)
+		if len(inherited.acked) < inherited.count {
+			inherited.acked[offset] = true
+			g.env.dirty = true
+		}
 	}
 }
 
@@ -220,10 +223,14 @@ type takeover struct {
 	end   uint64 // the log's end when the shard opened
 }
 
-// inheritSlots counts the jobs of earlier leaders, unless the group has no slots or they are counted already.
+// inheritSlots counts the jobs of earlier leaders, for each limit that has not counted them yet.
 func (g *Group) inheritSlots() {
 	t := g.throttle
-	if t == nil || t.maxRunning == 0 || t.slots.inherited.until != 0 || g.env.asOf >= g.takeover.until {
+	if t == nil || g.env.asOf >= g.takeover.until {
+		return
+	}
+	t.inheritKeys()
+	if t.maxRunning == 0 || t.slots.inherited.until != 0 {
 		return
 	}
 	count := int(g.unsettled(g.takeover.end) + g.possibleOrphans())

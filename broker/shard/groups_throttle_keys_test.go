@@ -3,6 +3,7 @@
 package shard
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -77,4 +78,66 @@ func TestKeyLimitKeepsPrioritiesWithinAKey(t *testing.T) {
 	for _, offset := range []uint64{3, 0, 1} {
 		r.settle(group.Ack, r.wantOffsets(c, offset)[0])
 	}
+}
+
+// Q25
+func TestKeyLimitHoldsThroughAChangeOfLeader(t *testing.T) {
+	const pause = throttleAckWait * 9 / 8
+	for name, change := range map[string]func(*batch.GroupSettings){
+		"priorities": func(*batch.GroupSettings) {},
+		"fair keys":  func(s *batch.GroupSettings) { s.FairKeys = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newThrottleRig(t, Config{}, batch.Throttle{Key: running(1)}, change)
+			r.pushJobs(1, "k")
+			r.wantOffsets(r.worker(10), 0)
+			r.push(batch.Record{Key: []byte("k"), Priority: 5})
+			r.restart()
+			r.push(batch.Record{Key: []byte("k"), Priority: 9})
+			r.pushJobs(1, "new")
+			r.pushJobs(1, "")
+			c := r.worker(10)
+			for _, h := range r.want(c, 2) {
+				if h.Offset < 3 {
+					t.Fatalf("offset %d runs concurrently with its key's job from before the restart", h.Offset)
+				}
+				r.settle(group.Ack, h)
+			}
+			if !r.info().Throttled {
+				t.Error("the pause is not reported")
+			}
+			r.wantAfter(pause, c, 1)
+		})
+	}
+}
+
+// Q25
+func TestKeyWaitsOnlyForJobsThatMayStillRun(t *testing.T) {
+	r := newThrottleRig(t, Config{}, batch.Throttle{Key: running(1)})
+	r.pushJobs(1, "running")
+	r.push(batch.Record{Key: []byte("delayed"), Delay: time.Hour})
+	old := r.wantOffsets(r.worker(10), 0)[0]
+	r.restart()
+	c := r.worker(10)
+	r.pushJobs(1, "running")
+	r.pushJobs(1, "delayed")
+	r.wantOffsets(c, 3)
+	r.settleAt(1, group.Ack, old)
+	r.wantOffsets(c, 2)
+
+	r = newThrottleRig(t, Config{}, batch.Throttle{Key: running(3)})
+	r.pushJobs(1, "k")
+	r.restart()
+	r.pushJobs(5, "k")
+	r.want(r.worker(10), 2)
+}
+
+// Q25: the key of an urgent message may have a job among the messages that are not loaded.
+func TestKeysWaitWhileEarlierJobsAreUnread(t *testing.T) {
+	r := newThrottleRig(t, Config{GroupLimits: group.Limits{LookAhead: 8}}, batch.Throttle{Key: running(2)})
+	for i := range 20 {
+		r.pushJobs(1, strconv.Itoa(i))
+	}
+	r.restart()
+	r.wantAfter(throttleAckWait*9/8, r.worker(5), 5)
 }

@@ -210,7 +210,8 @@ func TestNewLeaderAddsOneBurstAndNoPause(t *testing.T) {
 	})
 }
 
-func TestLimitOfAKeyCanDoubleAfterACrashOfTheLeader(t *testing.T) {
+// Q25
+func TestLimitOfAKeyHoldsThroughACrashOfTheLeader(t *testing.T) {
 	withThrottle(t, throttleLayout{1, 1}, client.Throttle{KeyMaxRunning: 2}, func(_ *testing.T, x *throttledQueue) {
 		x.push(10, "k")
 		x.startWorker(2, lasting(time.Minute))
@@ -220,7 +221,7 @@ func TestLimitOfAKeyCanDoubleAfterACrashOfTheLeader(t *testing.T) {
 		time.Sleep(2 * throttleAckWait)
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if x.peak["k"] > 4 || x.running["k"] != 2 {
+		if x.peak["k"] > 2 || x.running["k"] != 2 {
 			x.t.Errorf("up to %d jobs of the key ran, and %d still do", x.peak["k"], x.running["k"])
 		}
 	})

@@ -176,5 +176,23 @@ func throttleSlotRules() []mutation {
 
 			caught: by("broker/shard", "TestAckFromThePreviousLeaderFreesOneSlot"),
 		},
+		{
+			name: "throttle-new-leader-forgets-the-jobs-of-keys",
+			why:  "Q25: a key's urgent job would run concurrently with its job from before a restart.",
+			file: "broker/group/throttle_takeover.go",
+			old:  "			t.occupyKey(key)\n",
+			new:  "",
+
+			caught: by("broker/shard", "TestKeyLimitHoldsThroughAChangeOfLeader"),
+		},
+		{
+			name: "throttle-counts-keys-before-it-has-read-them",
+			why:  "Q25: a message that is not loaded yet may have a running job.",
+			file: "broker/group/throttle_takeover.go",
+			old:  "g.passed.gap(w.loader.scan) < g.takeover.end || ",
+			new:  "",
+
+			caught: by("broker/shard", "TestKeysWaitWhileEarlierJobsAreUnread"),
+		},
 	}
 }

@@ -58,7 +58,8 @@ func (c *contest) checkRunning(g *modelGroup, started *heldJob) error {
 				continue
 			}
 			all++
-			if h.job.key == started.job.key && h.session.shard == started.session.shard {
+			counts := h.session.shard == started.session.shard || c.d.w.now >= g.excusedUntil
+			if h.job.key == started.job.key && counts {
 				ofKey++
 			}
 		}

@@ -19,10 +19,12 @@ const rateSlack = 10_000
 // job is a delivery to a consumer of a throttled group.
 type job struct {
 	generation, deliveryID uint64
+	offset                 uint64
 	key                    string
 	at                     int64 // time of the delivery
 	until                  int64 // when the handler gives up
 	started                bool
+	unclaimed              bool // it had lost its claim when its leader crashed
 	outcome                outcome
 }
 
@@ -60,7 +62,7 @@ func (w *World) jobOf(h *delivery) *job {
 func (w *World) noteDelivered(h *delivery) {
 	if w.throttled() {
 		key := w.ledger.messages[h.offset].key
-		w.jobs = append(w.jobs, job{generation: h.generation, deliveryID: h.deliveryID, key: key, at: w.now, until: h.deadline, started: !h.prefetched})
+		w.jobs = append(w.jobs, job{generation: h.generation, deliveryID: h.deliveryID, offset: h.offset, key: key, at: w.now, until: h.deadline, started: !h.prefetched})
 	}
 }
 
@@ -82,7 +84,7 @@ func (w *World) noteSettled(h *delivery, how outcome) {
 	}
 }
 
-// noteCrash applies Q25's exception for a short backlog. It must precede the end of the claims.
+// noteCrash applies Q25's exceptions for jobs that have lost their claims. It must precede the end of the claims.
 func (w *World) noteCrash() {
 	if !w.throttled() {
 		return
@@ -93,14 +95,14 @@ func (w *World) noteCrash() {
 			open++
 		}
 	}
-	if open >= int(w.setup.Settings.Throttle.Group.MaxRunning) {
-		return
-	}
-	for _, j := range w.jobs {
+	shortBacklog := open < int(w.setup.Settings.Throttle.Group.MaxRunning)
+	for i := range w.jobs {
+		j := &w.jobs[i]
 		claimed := slices.ContainsFunc(w.deliveries, func(h delivery) bool {
 			return h.live && h.generation == j.generation && h.deliveryID == j.deliveryID
 		})
-		if w.now < j.until && (j.outcome == unsettled || j.outcome == ackSent) && !claimed {
+		j.unclaimed = !claimed
+		if shortBacklog && w.now < j.until && (j.outcome == unsettled || j.outcome == ackSent) && !claimed {
 			w.excuse()
 		}
 	}
@@ -132,7 +134,7 @@ func (w *World) checkThrottle() error {
 			continue
 		}
 		ofKey := slices.DeleteFunc(slices.Clone(ofLeader), func(j job) bool { return j.key != first.key })
-		if err := w.checkRunning(limits.Key, ofKey); err != nil {
+		if err := w.checkRunning(limits.Key, append(w.inheritedJobs(first.key), ofKey...)); err != nil {
 			return fmt.Errorf("key %s: %w", first.key, err)
 		}
 		if err := checkStarts(limits.Key, ofKey); err != nil {
@@ -140,6 +142,16 @@ func (w *World) checkThrottle() error {
 		}
 	}
 	return nil
+}
+
+// inheritedJobs returns the jobs of earlier leaders that count for a key.
+func (w *World) inheritedJobs(key string) []job {
+	return slices.DeleteFunc(slices.Clone(w.jobs), func(j job) bool {
+		if j.key != key || j.generation == w.cfg.Generation || w.now < w.excusedUntil {
+			return true
+		}
+		return j.unclaimed || w.ledger.messages[j.offset].logged.fate != outstanding
+	})
 }
 
 func (w *World) checkRunning(limits batch.ThrottleLimits, jobs []job) error {
