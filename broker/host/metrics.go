@@ -23,7 +23,7 @@ func (h *Host) newMetrics(on meter.Set) *metrics {
 	on.GaugeFunc("margay_key_index_bytes", "Memory used by the key indexes of all shards.", func() float64 { return float64(h.shards.KeyMemory.Used()) })
 	on.GaugeFunc("margay_key_index_limit_bytes", "Memory limit for key indexes. At the limit, new cache keys and reads by key of other logs are refused.", func() float64 { return float64(h.cfg.KeyBytes) })
 	on.GaugeFunc("margay_dedup_bytes", "Memory used by the dedup ids of all shards.", func() float64 { return float64(h.shards.KeyMemory.DedupsUsed()) })
-	on.GaugeFunc("margay_dedup_limit_bytes", "Memory budget for dedup ids. Beyond it, a shard without max_dedup_ids holds at most 100,000.", func() float64 {
+	on.GaugeFunc("margay_dedup_limit_bytes", "Memory budget for dedup ids. Beyond it, shards without max_dedup_ids refuse new ids unless they have few.", func() float64 {
 		return float64(h.shards.KeyMemory.DedupLimit())
 	})
 	on.GaugeFunc("margay_replication_degraded_shards", "Replicated shards led by this broker that are opening or have a lagging follower.", func() float64 {

@@ -195,3 +195,31 @@ func TestFoundDamageRemovesTheNote(t *testing.T) {
 	x.settle()
 	x.want(!x.hasNote(x.c), "the note remains")
 }
+
+func TestNotesStayOutOfTheDiskReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const reserve = 256 << 10
+		var released atomic.Bool
+		fs, l := memfs.New(nil), hosttest.Log(func(l *control.Log) { l.Shards = 2 })
+		r := hosttest.Start(t, fs, hosttest.NewPlane(l), func(c *host.Config) {
+			c.Reserve, c.NoteBytes = reserve, 64<<10
+			c.MemoryFits = func(int64) bool { return released.Load() }
+		})
+		answers := hosttest.NewAnswers()
+		for i := range uint64(512) { // each note needs 30 KiB
+			id := batch.Header{Key: batch.DedupHeader, Value: hosttest.Value(i)}
+			rec := batch.Record{Value: make([]byte, 256), Timestamp: 1, Headers: []batch.Header{id}}
+			if _, err := hosttest.Ask(t, r.Shard(l.ID, uint32(i%2)), answers, hosttest.RequestOf(t, answers, i+1, rec)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(5 * time.Second)
+		fs.SetCapacity(fs.Used() + reserve + 16<<10)
+		time.Sleep(2 * time.Minute) // the space is measured
+		released.Store(true)
+		time.Sleep(time.Minute)
+		if free, _ := fs.Free("/data"); free < reserve {
+			t.Errorf("the notes have left %d bytes of a reserve of %d", free, reserve)
+		}
+	})
+}

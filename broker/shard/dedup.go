@@ -16,6 +16,7 @@ type dedup struct {
 	id         string
 	offset     uint64 // below the ceiling once it is committed
 	appendTime int64
+	sum        *keySum // nil unless this leader has appended the record as an increment
 }
 
 // dedups remembers the dedup IDs of appended records, including pending ones. An ID's window starts
@@ -30,7 +31,7 @@ type dedups struct {
 
 	text   int64 // total length of the ids in order
 	peak   int   // greatest length of order since its memory was last freed
-	scarce bool  // the node's memory for ids is used up
+	scarce bool  // the shard has used up its share of the node's memory for ids
 }
 
 func newDedups(e env) dedups {
@@ -49,7 +50,7 @@ func (t *dedups) check(id []byte, at int64) (was *dedup, err *code.Error) {
 	case len(t.order) < limit || left <= 0:
 		return nil, nil
 	case limit < t.cfg.MaxDedupIDs:
-		return nil, errDedupMemory()
+		return nil, errDedupMemory(limit)
 	}
 	return nil, code.New(code.TooMany, "the shard has reached its limit of %d dedup ids within %s: %s",
 		limit, time.Duration(t.window)*time.Microsecond, t.remedy()).
@@ -173,6 +174,6 @@ func (t *dedups) seenBefore(now int64, p *Publish, eff *Effects) (answered, dupl
 func (t *dedups) remember(b batch.Batch) {
 	t.pass(b.AppendTime())
 	if id := b.DedupID(); id != nil {
-		t.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime()})
+		t.store(dedup{id: string(id), offset: b.BaseOffset(), appendTime: b.AppendTime(), sum: t.sumOf(b)})
 	}
 }

@@ -11,14 +11,17 @@ import (
 
 // The dedup ids of a node's shards share a memory budget:
 //
-//  1. The caller adds up [Core.DedupBytes], and reports with [Core.SetDedupMemory] whether the budget is used up.
-//  2. If so, a shard with the default limit holds at most AssuredDedupIDs, so one busy log cannot stop the
-//     others. A limit that an operator has chosen stays.
-//  3. A shard that holds more forgets expired ids even if nothing is appended, which frees the budget.
+//  1. The caller adds up [Core.DedupBytes], and reports with [Core.SetDedupMemory] whether the shard has used up
+//     its share.
+//  2. If so, a shard with the default limit takes a new id only in place of an expired one, so busy logs cannot
+//     stop the others. A limit that an operator has chosen stays.
+//  3. A shard that holds more than AssuredDedupIDs forgets expired ids even if nothing is appended, which
+//     frees the budget.
 
 const (
-	// AssuredDedupIDs is how many ids a shard may hold although the node's budget is used up.
-	AssuredDedupIDs = 100_000
+	// AssuredDedupIDs is how many ids a shard may hold although the node's budget is used up. No budget
+	// bounds these, so they must take little more memory than an empty shard does.
+	AssuredDedupIDs = 100
 
 	// dedupOverhead estimates the heap bytes of an id, apart from its text.
 	dedupOverhead = 120
@@ -31,7 +34,7 @@ const (
 // DedupBytes estimates the memory of the dedup ids.
 func (c *Core) DedupBytes() int64 { return int64(len(c.dedups.order))*dedupOverhead + c.dedups.text }
 
-// SetDedupMemory reports whether the node's budget for dedup ids is used up.
+// SetDedupMemory reports whether the shard has used up its share of the node's memory for dedup ids.
 func (c *Core) SetDedupMemory(usedUp bool) { c.dedups.scarce = usedUp }
 
 // DedupsCrowdedUntil returns when the ids within the window cease to be 80% of their limit (us), if no more are
@@ -44,15 +47,15 @@ func (c *Core) DedupsCrowdedUntil() int64 {
 // limit is step 2.
 func (t *dedups) limit() int {
 	if t.scarce && t.cfg.MaxDedupIDs == MaxDedupIDs {
-		return AssuredDedupIDs
+		return min(max(len(t.order), AssuredDedupIDs), MaxDedupIDs)
 	}
 	return t.cfg.MaxDedupIDs
 }
 
-func errDedupMemory() *code.Error {
+func errDedupMemory(limit int) *code.Error {
 	return code.New(code.TooMany, "the node's memory for dedup ids is used up, which limits the shard to %d ids: "+
-		"shorten the log's dedup_window, set its max_dedup_ids, or raise storage.key_memory", AssuredDedupIDs).
-		With(code.DetailLimit, AssuredDedupIDs).Retry(dedupSweepDelay)
+		"shorten the log's dedup_window, set its max_dedup_ids, or raise storage.key_memory", limit).
+		With(code.DetailLimit, uint64(limit)).Retry(dedupSweepDelay)
 }
 
 // sweepAt returns when step 3 is due (us), or 0.

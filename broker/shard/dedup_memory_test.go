@@ -37,6 +37,10 @@ func TestNodesDedupMemoryLimitsOnlyLargeDefaultTables(t *testing.T) {
 	if was, _ := c.dedups.check([]byte("7"), AssuredDedupIDs); was == nil {
 		t.Error("a duplicate is not recognized")
 	}
+	c.dedups.store(dedup{id: "earlier", offset: AssuredDedupIDs + 1, appendTime: AssuredDedupIDs})
+	if _, err := c.dedups.check([]byte("new"), 1+c.dedups.window); err != nil {
+		t.Errorf("in place of an expired id: %v", err)
+	}
 	c.SetDedupMemory(false)
 	if got := refusal(); got != "" || c.DedupsCrowdedUntil() != 0 {
 		t.Errorf("with free memory: refusal %q, crowded until %d", got, c.DedupsCrowdedUntil())

@@ -33,6 +33,13 @@ func (x *Index) Bytes() int64 {
 		int64(tree(x.relocated.byOffset).Len())*relocatedBytes
 }
 
+// KeyBytes returns the part of [Index.Bytes] that the keys themselves take. Unlike that, it is the same in every run.
+func (x *Index) KeyBytes() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.keyBytes
+}
+
 // allocated estimates the allocator's size class for n bytes. Classes are about an eighth of a
 // power of two apart.
 func allocated(n int) int64 {

@@ -22,7 +22,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// scanBytes is the size of one read of the log for a consumer group.
+// scanBytes is the greatest size of one read of the log for a consumer group.
 const scanBytes = 1 << 20
 
 // Reader reads one shard's log. Only the shard's loop may call its methods.
@@ -35,7 +35,9 @@ type Reader struct {
 // Scan reads part of the log below mark and posts the result. Deliveries wait for it, so it takes no permit
 // of the history pool.
 func (g *Reader) Scan(x group.Scan, mark uint64) {
+	release := g.Log.History.AddReader()
 	g.Tasks.Start(func() {
+		defer release()
 		if g.Tasks.Closing() {
 			return
 		}
@@ -48,6 +50,7 @@ func (g *Reader) Scan(x group.Scan, mark uint64) {
 			}
 		}
 		g.Tasks.Post(done, shardloop.Discard{})
+		g.Tasks.AwaitLoop() // the batches take memory until then
 	})
 }
 
@@ -75,7 +78,9 @@ func (g *Reader) readBatches(into *shard.GroupsScanned, mark uint64) error {
 		}
 	}
 	it := logread.New(logread.Source{
-		Read: func(seq, until uint64) ([]byte, error) { return log.Read(ctx, seq, until, scanBytes) },
+		Read: func(seq, until uint64) ([]byte, error) {
+			return log.Read(ctx, seq, until, g.Log.History.ReadBytes(scanBytes))
+		},
 		OnGap: func(gap *storage.GapError) bool {
 			loseUntil(into, gap.ToOffset)
 			return true

@@ -8,6 +8,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/broker/internal/groupread"
+	"margay.dev/broker/internal/historypool"
 	"margay.dev/broker/internal/hosttest"
 	"margay.dev/broker/internal/shardlog"
 	"margay.dev/broker/shard"
@@ -50,5 +51,46 @@ func TestScanThatBeginsInAGapReportsItAsLost(t *testing.T) {
 	got := p.Posted[0].(*shard.GroupsScanned)
 	if got.Err != nil || !slices.Equal(got.Lost, []group.Span{{From: 1, To: 3}}) || got.Next != 4 {
 		t.Errorf("lost %v up to offset %d (%v), want offsets 1 and 2", got.Lost, got.Next, got.Err)
+	}
+}
+
+// sizedLog records how much each read may return.
+type sizedLog struct {
+	storage.Log
+	sizes *[]int
+}
+
+func (l sizedLog) ReadTo(buf []byte, seq, until uint64, maxBytes int) ([]byte, error) {
+	*l.sizes = append(*l.sizes, maxBytes)
+	return l.Log.ReadTo(buf, seq, until, maxBytes)
+}
+
+// After a start, every shard scans for its groups and builds its indexes at the same time.
+func TestReadsOfManyShardsFitTogether(t *testing.T) {
+	const shards = 512
+	r, h := hosttest.StartWith(t, nil, "a")
+	p, mark := hosttest.PartsOf(r), h.Shard.View().Mark
+	var sizes []int
+	p.Log.Store(&shardlog.Stored{Log: sizedLog{p.Log.Load().Log, &sizes}})
+	p.Log.History = historypool.New(0)
+	reader := groupread.Reader{Log: p.Log, Tasks: p.Tasks, Logger: p.Logger}
+
+	for range shards {
+		reader.Scan(group.Scan{}, mark)
+	}
+	p.Work()
+	if all := shards * sizes[0]; all > 16<<20 {
+		t.Errorf("the scans may read %d MiB at once", all>>20)
+	}
+	if last := sizes[len(sizes)-1]; last != 1<<20 {
+		t.Errorf("a scan that runs alone reads %d bytes", last)
+	}
+
+	for range shards {
+		p.Log.History.Polling("", historypool.Upkeep, func() {}).Try()
+	}
+	p.Log.IndexBatches(nil, 0, mark).Fill()
+	if all := shards * sizes[len(sizes)-1]; all > 16<<20 {
+		t.Errorf("the index builds may hold %d MiB at once", all>>20)
 	}
 }

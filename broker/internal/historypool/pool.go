@@ -18,6 +18,7 @@ package historypool
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"margay.dev/wire/wait"
@@ -40,6 +41,7 @@ const (
 // no clock: a simulation uses that.
 type Pool struct {
 	changed chan struct{} // signals Run that a permit rests or a job waits
+	readers atomic.Int64  // see [Pool.AddReader]
 
 	mu      sync.Mutex
 	permits []permit

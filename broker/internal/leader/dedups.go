@@ -23,7 +23,7 @@ func (s *Shard) countDedups(now int64) {
 	if bytes == 0 && u.bytes == 0 {
 		return // most shards have no ids, and need not touch the shared counter
 	}
-	s.core.SetDedupMemory(s.keys.Memory.GrowDedups(bytes - u.bytes))
+	s.core.SetDedupMemory(s.keys.Memory.ResizeDedups(u.bytes, bytes))
 	u.bytes = bytes
 	until := s.core.DedupsCrowdedUntil()
 	u.crowdedUntil.Store(until)
@@ -35,7 +35,7 @@ func (s *Shard) countDedups(now int64) {
 
 // releaseDedups stops counting the ids of a shard that has stopped.
 func (s *Shard) releaseDedups() {
-	s.keys.Memory.GrowDedups(-s.dedups.bytes)
+	s.keys.Memory.ResizeDedups(s.dedups.bytes, 0)
 	s.dedups.bytes = 0
 }
 

@@ -169,8 +169,12 @@ func (r *Replica) renewNote(disk *storage.Disk, settings *control.Log, basis str
 	if err := builder.reserve(noteMemoryFactor * disk.NoteLag(basis).NoteBytes); err != nil {
 		return err
 	}
+	writing, size := &r.pool.renewals.writing, int64(0)
+	defer func() { writing.Add(-size) }()
 	written, err := disk.RenewNote(basis, builder, func(bytes int64) error {
-		if space.Missing(bytes) > 0 { // the reserve is for the writes that free space
+		size += bytes
+		// Records may end in the reserve, but a note that did would have them refused.
+		if space.Missing(writing.Add(bytes)+space.Ahead()) > 0 {
 			return storage.ErrFull
 		}
 		return nil
@@ -215,7 +219,8 @@ func (p *Pool) overdueNoteBytes() float64 {
 // renewalQueue runs renewals in order, on at most noteWorkers goroutines. Each replica has at most one in it. It
 // is safe for concurrent use.
 type renewalQueue struct {
-	store *logstore.Store
+	store   *logstore.Store
+	writing atomic.Int64 // size of the notes that are being written
 
 	mu      sync.Mutex
 	queued  []func()

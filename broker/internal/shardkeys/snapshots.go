@@ -20,6 +20,9 @@ const (
 	// The index's memory use varies between runs, and would make a simulation irreproducible. So savedKey
 	// is a fixed estimate of one key's bytes in a snapshot.
 	savedKey = 120
+	// An index copies the entries that change while its snapshot is written. So indexes wait for each other
+	// if they take more than one part in savingShare of the key memory.
+	savingShare = 8
 )
 
 // load starts the index from a follower's index or from a snapshot that matches the log. It
@@ -71,19 +74,30 @@ func (k *State) SaveIfDue(v *shard.View, core *shard.Core) {
 	if k.saving.Load() || v.Keys == nil || !k.saves() || k.unsaved < max(k.SaveEvery, 2*savedKey*int64(v.Keys.Len())) {
 		return
 	}
-	k.unsaved = 0
 	if !fitsSnapshot(v.Keys) {
+		k.unsaved = 0
 		return
 	}
+	size := sizeOf(v.Keys)
+	all := k.Memory.GrowSaving(size)
+	if all > max(size, k.Memory.Limit()/savingShare) { // a later round tries again
+		k.Memory.GrowSaving(-size)
+		return
+	}
+	k.unsaved = 0
 	k.saving.Store(true)
 	shot, meta := v.Keys.Snapshot(), k.meta(v, core)
 	k.Tasks.Start(func() {
 		defer k.saving.Store(false)
-		k.save(shot, meta)
+		defer k.Memory.GrowSaving(-size)
+		k.save(shot, meta, all)
 	})
 }
 
 func (k *State) saves() bool { return k.Config.KeepNewest && !k.Config.Memory }
+
+// sizeOf estimates the memory of an index, and exceeds the size of its snapshot.
+func sizeOf(x *keyindex.Index) int64 { return x.KeyBytes() + savedKey*int64(x.Len()) }
 
 // fitsSnapshot reports whether a snapshot would restore all of an index. Relocated tombstones can
 // only be found by reading the log.
@@ -93,7 +107,15 @@ func (k *State) meta(v *shard.View, core *shard.Core) keyindex.Meta {
 	return keyindex.Meta{Log: k.Options.ID, Shard: k.Options.Shard, Generation: core.GenerationAt(v.Mark), Sequence: v.Mark, Offset: v.Ceiling}
 }
 
-func (k *State) save(shot *keyindex.Snapshot, meta keyindex.Meta) {
+// save writes and closes a snapshot, unless the disk is short of space. all is the size of the indexes that are being
+// saved, including this one.
+func (k *State) save(shot *keyindex.Snapshot, meta keyindex.Meta, all int64) {
+	// Records are appended meanwhile, so snapshots take only half of the space above the reserve.
+	if free, err := k.Options.FS.Free(k.Options.Dir); err == nil && free < k.Options.DiskReserve+2*uint64(all) {
+		k.Logger.Info("the disk has no space for a key index snapshot; the next opening reads more of the log")
+		shot.Close()
+		return
+	}
 	began := k.Log.Clock()
 	if err := keyindex.Save(k.Options.FS, k.Options.Dir, meta, shot); err != nil {
 		k.Logger.Warn("writing the key index snapshot failed; the next opening reads more of the log", "error", err)
@@ -114,6 +136,8 @@ func (k *State) SaveAtClose(v *shard.View, core *shard.Core) {
 		return
 	}
 	if fitsSnapshot(v.Keys) {
-		k.save(v.Keys.Snapshot(), k.meta(v, core))
+		size := sizeOf(v.Keys)
+		defer k.Memory.GrowSaving(-size)
+		k.save(v.Keys.Snapshot(), k.meta(v, core), k.Memory.GrowSaving(size))
 	}
 }

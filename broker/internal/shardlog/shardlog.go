@@ -26,7 +26,7 @@ import (
 // taken over by then, the shard serves its intact parts, as a shard with one copy does.
 const takeoverWait = 10 * time.Second
 
-// chunkBytes is the size of one read that builds an index.
+// chunkBytes is the greatest size of one read that builds an index.
 const chunkBytes = 1 << 20
 
 // ErrClosing ends a read because the shard has ended.
@@ -107,7 +107,7 @@ func (l *Log) ReadChunk(seq, until uint64) ([]byte, error) {
 	if l.closing() {
 		return nil, ErrClosing
 	}
-	return l.Read(nil, seq, until, chunkBytes)
+	return l.Read(nil, seq, until, l.History.ReadBytes(chunkBytes))
 }
 
 func (l *Log) closing() bool {

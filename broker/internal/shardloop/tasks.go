@@ -3,6 +3,7 @@
 package shardloop
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -98,4 +99,23 @@ func (t *Tasks) Post(e shard.Event, to Waiter) {
 			return
 		}
 	}
+}
+
+// AwaitLoop returns once the shard's loop has taken what was posted, or has ended. A simulation does not wait.
+func (t *Tasks) AwaitLoop() {
+	if t.runner.Simulated() {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		select {
+		case <-t.quit: // the loop waits for this work, and so cannot respond
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	_ = t.inbox.Ask(ctx, func(*shard.Core) {}) // any result ends the wait
+	cancel()
+	watcher.Wait()
 }
