@@ -163,8 +163,8 @@ func (id dedupOption) applyDelete(o *recordOptions) {
 // dedup window, a repeat changes nothing and returns the first result, even if its condition no
 // longer holds. Use each id for one operation on one key.
 //
-// If compaction has since removed an increment's record, a repeat still adds nothing, but returns
-// its version with an error of class [Unknown] instead of the sum.
+// If the shard's leader has since changed, and compaction has removed an increment's record, a repeat
+// still adds nothing, but fails as [Cache.Add] describes.
 func DedupID(id string) WriteOption { return dedupOption(id) }
 
 type putOption func(o *putOptions)

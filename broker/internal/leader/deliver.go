@@ -157,13 +157,16 @@ func (s *Shard) startReads() {
 	}
 }
 
-// recoverSums fills in the counter values for a retried increment by reading the stored batch.
+// recoverSums fills in the counter values for a retried increment, from memory or from the stored batch.
 //
-// If that batch cannot be read, as after compaction, the retry is acknowledged without sums, which the
-// client reports at once. It must not fail: the client would resend it until its timeout, ahead of its
+// If neither has them, as after a restart and compaction, the retry is acknowledged without sums, which
+// the client reports at once. It must not fail: the client would resend it until its timeout, ahead of its
 // other writes.
 func (s *Shard) recoverSums(r *Request, a *shard.Answer) {
 	if a.Err != nil || !a.Ack.Duplicate || len(r.Publish.Derives) == 0 {
+		return
+	}
+	if a.Ack.Sums = s.core.RememberedSums(&r.Publish, a.Ack.BaseOffset); a.Ack.Sums != nil {
 		return
 	}
 	sums, err := s.log.SumsAt(a.Ack.BaseOffset, &r.Publish)

@@ -70,15 +70,17 @@ func testRepeatedIncrementAfterCompactionFailsAtOnce(t *testing.T) {
 		f.want(204, "PUT /caches/small/keys/other", strings.Repeat("x", 64<<10))
 		return parse[offsetList](f.want(200, "GET /streams/small/offsets", "").body).Items[0].Earliest > 0
 	})
+	f.node.Restart() // the leader has remembered the sum
+	again := f.callerAt(f.node.HTTP())
 	var r reply
 	eventually(t, "its segment to be deleted", func() bool {
-		r = f.try(add, "", "Idempotency-Key", "a")
+		r = again.try(add, "", "Idempotency-Key", "a")
 		return r.status != http.StatusOK
 	})
-	if r.status != http.StatusGone || !strings.Contains(r.body, "was applied") {
+	if r.status != http.StatusGone || !strings.Contains(r.body, "was applied") || strings.Contains(r.body, "send it again") {
 		t.Errorf("the repeat: %+v", r)
 	}
-	if r := f.want(200, "GET /caches/small/keys/n", ""); r.body != "2" {
+	if r := again.want(200, "GET /caches/small/keys/n", ""); r.body != "2" {
 		t.Errorf("the counter is %s", r.body)
 	}
 }

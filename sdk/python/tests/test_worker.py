@@ -18,6 +18,7 @@ from harness import BINARY, PATIENCE, Proxy, Server, eventually
 import margay
 from margay import MargayError, Message, NewRecord
 from margay._config import read_context
+from margay._errors import from_problem
 from margay._worker_log import WorkerLog
 
 
@@ -391,3 +392,16 @@ def test_generator_is_no_handler(server: Server) -> None:
 
     with margay.connect(context=server.context) as client, pytest.raises(TypeError, match="yield"):
         client.queue("q").worker("g", handle)
+
+
+def test_job_whose_increment_has_lost_its_sum_is_not_repeated(connect: Connect, name: str) -> None:
+    queue = create(connect(), name, max_attempts=2)
+    queue.push_batch(["410", "504"])
+
+    def handle(message: Message) -> None:
+        status = int(message.value)
+        raise from_problem({"status": status, "code": "conflict", "class": "unknown", "detail": ""})
+
+    with running(queue.worker("g", handle)):
+        eventually(lambda: len(list(queue.dead_letters("g"))) == 2)
+    assert [dead.reason for dead in queue.dead_letters("g")] == ["rejected", "attempts"]

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
-import { duration, ErrorReply, Postpone, Reject, Retry } from "./errors.js";
+import { duration, ErrorReply, MargayError, Postpone, problemOf, Reject, Retry } from "./errors.js";
 import { toBytes, toData } from "./records.js";
 const maxReplyBytes = 1 << 20;
 const maxErrorTypeBytes = 128;
@@ -41,6 +41,14 @@ function errorReplyOf(error) {
     const reason = message ? `${fault}: ${message}` : fault;
     return { action: "reject", reason: reason.slice(0, maxReason).toWellFormed() };
 }
+/**
+ * Reports whether a write was applied earlier, and only its result is lost. A job's retries would
+ * outlast the dedup window, and then apply it again.
+ */
+function wasApplied(failure) {
+    const problem = failure instanceof MargayError ? problemOf(failure) : undefined;
+    return problem?.status === 410 && problem.class === "unknown";
+}
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure) {
     const outcome = { action: "nack", reason: "an object was thrown" };
@@ -49,7 +57,7 @@ export function outcomeOf(failure) {
             return { action: "postpone", delay: duration(failure.delayMs) };
         if (failure instanceof ErrorReply)
             return errorReplyOf(failure);
-        if (failure instanceof Reject)
+        if (failure instanceof Reject || wasApplied(failure))
             outcome.action = "reject";
         if (failure instanceof Retry)
             outcome.delay = duration(failure.delayMs);

@@ -2,7 +2,7 @@
 
 // Translates a handler's result into a settlement, and reads the gateway's response to it.
 
-import { duration, ErrorReply, Postpone, Reject, Retry } from "./errors.js";
+import { duration, ErrorReply, MargayError, Postpone, problemOf, Reject, Retry } from "./errors.js";
 import { toBytes, toData, type Value } from "./records.js";
 import type { Reply } from "./reply.js";
 
@@ -72,6 +72,15 @@ function errorReplyOf(error: ErrorReply): Outcome {
   return { action: "reject", reason: reason.slice(0, maxReason).toWellFormed() };
 }
 
+/**
+ * Reports whether a write was applied earlier, and only its result is lost. A job's retries would
+ * outlast the dedup window, and then apply it again.
+ */
+function wasApplied(failure: unknown): boolean {
+  const problem = failure instanceof MargayError ? problemOf(failure) : undefined;
+  return problem?.status === 410 && problem.class === "unknown";
+}
+
 /** Returns the settlement for what a handler threw. Reading that runs the user's code. */
 export function outcomeOf(failure: unknown): Outcome {
   const outcome: Outcome = { action: "nack", reason: "an object was thrown" };
@@ -79,7 +88,7 @@ export function outcomeOf(failure: unknown): Outcome {
     if (failure instanceof Postpone)
       return { action: "postpone", delay: duration(failure.delayMs) };
     if (failure instanceof ErrorReply) return errorReplyOf(failure);
-    if (failure instanceof Reject) outcome.action = "reject";
+    if (failure instanceof Reject || wasApplied(failure)) outcome.action = "reject";
     if (failure instanceof Retry) outcome.delay = duration(failure.delayMs);
     if (failure instanceof Error || typeof failure !== "object") {
       const text = String(isDeliberate(failure) ? failure.message : failure);

@@ -42,6 +42,7 @@ class MargayError(Exception):
         self._gateways = ""  # the URLs to which a control plane directs its clients
         self._expired = False  # the gateway refused the request's date, and has reported its clock
         self._fenced = False  # no attempt so far was applied, or ever will be
+        self._applied = False  # the write was applied earlier, and only its result is lost
 
     def __str__(self) -> str:
         doubt = " (the write may have happened)" if self.may_have_happened else ""
@@ -174,6 +175,7 @@ def from_problem(problem: dict[str, Any]) -> MargayError:
     error._local = problem["status"] >= 502
     error._expired = problem["status"] == 408 and problem["class"] == "refused"
     error._fenced = problem.get("fenced") is True
+    error._applied = problem["status"] == 410 and unknown
     if problem["status"] == 422 or error.code == "already_exists":
         unsaid = [(path, text) for path, text in error.details.items() if text not in error.message]
         if faults := "; ".join(f"{path.rpartition('.')[2]}: {text}" for path, text in unsaid):

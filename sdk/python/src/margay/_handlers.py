@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from typing import cast
 
-from ._errors import ErrorReply, Postpone, Reject, Retry, error_text
+from ._errors import ErrorReply, MargayError, Postpone, Reject, Retry, error_text
 from ._types import Message, Value, value_bytes
 from ._worker_log import WorkerLog
 
@@ -73,6 +73,9 @@ def failed(log: WorkerLog, message: Message, failure: BaseException) -> Outcome:
             return {"action": "postpone", "delay": failure.delay}
         if isinstance(failure, ErrorReply):
             return _error_reply(failure)
+        if isinstance(failure, MargayError) and failure._applied:
+            # The retries would outlast the dedup window, and then apply the write again.
+            return {"action": "reject", "reason": failure.message[:_MAX_REASON]}
     name = type(failure).__name__
     outcome = {"action": "reject" if isinstance(failure, Reject) else "nack", "reason": name}
     with contextlib.suppress(BaseException):
