@@ -310,7 +310,7 @@ func (e *Entry) fill(key string, w *wire.Entry) *Error {
 	return nil
 }
 
-var errNoSum = errors.New("the increment was applied, but the broker did not return the sum")
+var errNoSum = errors.New("the increment was applied earlier, and its sum is no longer known: do not repeat it")
 
 // Add atomically adds delta, which may be negative, to the number stored at key, and returns the
 // sum and its version. A missing key counts as 0. A retried increment counts once. If the value is
@@ -318,7 +318,8 @@ var errNoSum = errors.New("the increment was applied, but the broker did not ret
 // nothing.
 //
 // If the response is lost and compaction removes the record before the retry arrives, the increment
-// counts, but Add returns its version with an error of class [Unknown] instead of the sum.
+// counts, but Add returns its version with [ErrConflict] of class [Unknown] instead of the sum. Do not
+// repeat it. If a [Handler] returns that error, its message becomes a dead letter at once.
 //
 //	n, _, err := calls.Add(ctx, user, 1, client.InitialTTL(time.Minute))
 //	if n > 100 { ... }
@@ -384,7 +385,7 @@ func (k *Cache) derive(ctx context.Context, rec *Record, o *putOptions) (Ack, in
 	}
 	sum, ok := f.f.sum(f.index)
 	if !ok {
-		return ack, 0, code.New(code.OutcomeUnknown, "add to key %.100q: %w", rec.Key, errNoSum)
+		return ack, 0, sumLost(rec.Key)
 	}
 	return ack, sum, nil
 }

@@ -260,6 +260,9 @@ current expiry time. --initial-ttl sets a TTL only if the increment creates the 
 
 func (a *app) incr(ctx context.Context, k *keyed, key string, delta int64, options []client.AddOption) error {
 	sum, version, err := k.Add(ctx, key, delta, options...)
+	if err != nil && version != 0 { // the increment was applied, and only its sum is lost
+		return err
+	}
 	if err != nil {
 		return k.aboutKey(ctx, err, key)
 	}
