@@ -178,7 +178,14 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		if err != nil {
 			return 0, err
 		}
-		g.seek(cursor)
+		e := g.entryAt(cursor)
+		if c.env.keepsSkipped(g.settings, x.Cursor) {
+			if err := g.checkNoDeadBefore(cursor); err != nil {
+				return 0, err
+			}
+			selectOnlyFromCursor(&e)
+		}
+		g.seek(e)
 		c.started(cursor)
 		return 1, nil
 	case Reset:
@@ -189,7 +196,7 @@ func (c *commands) doTo(g *Group, x *Command) (uint64, *code.Error) {
 		for _, o := range sortedKeys(g.dead) {
 			g.removeDead(g.dead[o], batch.DeadDiscarded)
 		}
-		g.seek(cursor)
+		g.seek(g.entryAt(cursor))
 		c.started(cursor)
 		return 1, nil
 	case Redrive:
@@ -274,6 +281,9 @@ func (c *commands) create(x *Command) (*Done, *code.Error) {
 	}
 	if settings.Filter != nil {
 		e.FilterFrom = cursor // earlier messages that no other group selects stay unmatched, and are kept
+	}
+	if c.env.keepsSkipped(&settings, x.Cursor) {
+		selectOnlyFromCursor(&e)
 	}
 	c.env.record(e)
 	c.groups.applyGroup(e)

@@ -71,18 +71,23 @@ func (g *Group) rekey() {
 	g.reload()
 }
 
-// seek restarts a group at an offset, invalidating all claims.
-func (g *Group) seek(cursor uint64) {
-	g.endAll()
+// entryAt returns the entry that restarts a group at an offset.
+func (g *Group) entryAt(cursor uint64) batch.Group {
 	e := g.entry()
 	e.Resets++
-	g.revision++
 	e.Updated, e.Cursor = g.env.asOf, cursor
 	g.rewindFilter(&e)
 	g.env.withholdDropped(&e.Settings)
 	e.Totals = batch.GroupTotals{Base: g.env.log.base(cursor)}
+	return e
+}
+
+// seek applies the result of [Group.entryAt], which invalidates all claims.
+func (g *Group) seek(e batch.Group) {
+	g.endAll()
+	g.revision++
 	g.add(e)
-	g.skip(cursor)
+	g.skip(e.Cursor)
 	g.forgetFreed()
 	g.reload()
 }

@@ -5,6 +5,9 @@ package group
 import (
 	"cmp"
 	"slices"
+
+	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 const (
@@ -204,6 +207,31 @@ func (g *Group) createdIfTemporary() int64 {
 		return 0
 	}
 	return g.created
+}
+
+// keepsSkipped reports whether the queue must keep the messages before the offset at which a group is asked to
+// start or resume. A temporary group must not make a message deletable that it has not received (Q7).
+func (v *env) keepsSkipped(s *batch.GroupSettings, offset uint64) bool {
+	return s.Temporary() && v.log.isQueue() && offset > 0
+}
+
+// selectOnlyFromCursor makes an entry's group select no message before its cursor. Those messages then do not
+// count as settled: unless another group selects them, they are unmatched, and are kept.
+func selectOnlyFromCursor(e *batch.Group) {
+	e.Settings.Filter = cmp.Or(e.Settings.Filter, &batch.KeyFilter{})
+	e.FilterFrom, e.Earlier = e.Cursor, nil
+}
+
+// checkNoDeadBefore must precede [selectOnlyFromCursor] for an existing group. A dead letter needs the filter
+// that selected it, which decides who may get it.
+func (g *Group) checkNoDeadBefore(cursor uint64) *code.Error {
+	for offset := range g.dead {
+		if offset < cursor {
+			return code.New(code.Conflict, "seek temporary group %q: it has dead letters before that position: "+
+				"redrive or discard them first", g.name)
+		}
+	}
+	return nil
 }
 
 // permanentIfZero returns the stored form of a request's [batch.GroupSettings.DeleteAfter].

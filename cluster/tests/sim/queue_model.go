@@ -73,6 +73,7 @@ type modelGroup struct {
 	keys        []string // keys that its filter selects; nil if it has none
 	maxAttempts uint32
 	paused      bool
+	temporary   bool         // what it skips is not settled, but foreign
 	entries     []modelEntry // by offset
 	totals      modelTotals
 	// floor is the end of what the group has parked or settled, and at least the offset at which the group or
@@ -211,7 +212,7 @@ func (q *queueModel) create(g *modelGroup, from int) {
 		switch {
 		case o >= from:
 			g.entries = append(g.entries, g.entryFor(&q.messages[o]))
-		case g.keys != nil || unmatched:
+		case g.keys != nil || g.temporary || unmatched:
 			g.entries = append(g.entries, modelEntry{standing: foreign})
 		default:
 			g.entries = append(g.entries, modelEntry{standing: skipped})
@@ -258,7 +259,8 @@ func (q *queueModel) refilter(g *modelGroup, keys []string, position int) {
 	}
 }
 
-// seek settles everything before an offset, and redelivers what the filter selects of the rest.
+// seek settles everything before an offset, and redelivers what the filter selects of the rest. A temporary group
+// settles nothing that way: it no longer selects those messages.
 func (q *queueModel) seek(g *modelGroup, to int) {
 	q.doubt()
 	g.floor, g.totals = to, modelTotals{}
@@ -269,6 +271,8 @@ func (q *queueModel) seek(g *modelGroup, to int) {
 		switch e := &g.entries[o]; {
 		case o >= to:
 			*e = g.entryFor(&q.messages[o])
+		case g.temporary:
+			*e = modelEntry{standing: foreign}
 		case e.standing == outstanding:
 			*e = modelEntry{standing: settled}
 		}

@@ -159,6 +159,9 @@ func (d *queueDriver) freezeAll(until time.Duration) {
 func settingsOf(g *modelGroup, f *queueFilter) *batch.GroupSettings {
 	s := batch.DefaultGroupSettings()
 	s.AckWait, s.MaxAttempts = uint64(batch.MaxAckWait.Microseconds()), g.maxAttempts
+	if g.temporary {
+		s.DeleteAfter = new(uint64(longKeep.Microseconds())) // only [queueDriver.abandon] lets it end
+	}
 	if f != nil {
 		s.Filter = &f.filter
 	}

@@ -293,8 +293,13 @@ func (d *queueDriver) createGroup() {
 func (d *queueDriver) addGroup(f *queueFilter, from int) *modelGroup {
 	d.created++
 	g := &modelGroup{name: fmt.Sprint("group", d.created), keys: f.keys, maxAttempts: oneOf[uint32](d.w.rng, 0, 1, 2, 3)}
-	d.begin("create %s at %d, with %d attempts and the filter %s", g.name, from, g.maxAttempts, &f.filter)
-	d.command(group.Command{Op: group.Create, Name: g.name, Group: d.w.rng.Uint64() | 1, Cursor: uint64(from), Settings: settingsOf(g, f)})
+	id := d.w.rng.Uint64() | 1
+	g.temporary = id%3 == 0
+	d.begin("create %s at %d, with %d attempts and the filter %s, temporary %t", g.name, from, g.maxAttempts, &f.filter, g.temporary)
+	d.command(group.Command{Op: group.Create, Name: g.name, Group: id, Cursor: uint64(from), Settings: settingsOf(g, f)})
+	if g.temporary && from > 0 {
+		d.count("temporary groups that skip messages")
+	}
 	d.model.create(g, from)
 	d.check()
 	return g
@@ -336,6 +341,9 @@ func (d *queueDriver) seek(g *modelGroup) {
 	x := group.Command{Op: oneOf(d.w.rng, group.Seek, group.Seek, group.Reset), Name: g.name}
 	if x.Op == group.Seek {
 		x.Cursor = uint64(d.drawOffset())
+	}
+	if g.temporary && slices.ContainsFunc(g.entries[:x.Cursor], func(e modelEntry) bool { return e.isDead() }) {
+		d.clearDeadLetters(g) // or the seek is refused
 	}
 	d.begin("move %s to %d, reset %t", g.name, x.Cursor, x.Op == group.Reset)
 	d.command(x)
