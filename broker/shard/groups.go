@@ -258,7 +258,10 @@ func (q *groupDriver) command(now int64, ev *GroupCommand, eff *Effects) {
 	}
 	if a.Err == nil {
 		q.log.beginControl(now, entrySize, eff)
-		q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
+		a.Err = q.checkReschedule(now, &ev.Command)
+		if a.Err == nil {
+			q.step(now, eff, func() { a.Done, a.Err = q.groups.Command(&ev.Command) })
+		}
 		if a.Err != nil && !q.awaitsGroup(ev, a.Err) {
 			a.Err = q.verdicts.refuseCommand(now, ev.ID, a.Err, eff)
 		}

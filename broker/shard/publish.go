@@ -115,6 +115,10 @@ func (c *Core) publish(now int64, p *Publish, eff *Effects) {
 		c.refuseCalls(now, p, err, eff)
 		return
 	}
+	if err := c.queue.checkDelays(p.Batch); err != nil {
+		c.refuseCalls(now, p, err, eff)
+		return
+	}
 	sums, counters, ok := c.keys.derive(now, p, eff)
 	if !ok {
 		return

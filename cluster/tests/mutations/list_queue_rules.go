@@ -51,6 +51,33 @@ func queueRules() []mutation {
 			caught: by("broker/shard", "TestTimeInWhichNoConsumerCouldJoinDoesNotCount"),
 		},
 		{
+			name: "temporary-settle-what-is-skipped",
+			why:  "Q7: a temporary group that starts at the latest message would make the waiting ones deletable.",
+			file: "broker/group/command.go",
+			old:  "if c.env.keepsSkipped(&settings, x.Cursor) {",
+			new:  "if false {",
+
+			caught: by("cluster/tests/sim", "TestQueueFollowsItsModel"),
+		},
+		{
+			name: "temporary-settle-by-a-seek",
+			why:  "Q7: a temporary group's seek would make the waiting messages deletable.",
+			file: "broker/group/command.go",
+			old:  "if c.env.keepsSkipped(g.settings, x.Cursor) {",
+			new:  "if false {",
+
+			caught: by("broker/shard", "TestTemporaryGroupKeepsWhatItSkips"),
+		},
+		{
+			name: "delay-outlasts-the-age-limit",
+			why:  "Q3: an acknowledged job would be deleted before it is due.",
+			file: "broker/shard/due_times.go",
+			old:  "if m.Delay >= q.cfg.MaxAge {",
+			new:  "if false {",
+
+			caught: by("cluster/tests/queues", "TestJobThatIsDueAfterTheAgeLimitIsRefused"),
+		},
+		{
 			name: "temporary-rejoin-a-recreated-group",
 			why:  "Q24: the consumer would not learn that it has missed messages.",
 			file: "client/group_temporary.go",
