@@ -76,6 +76,11 @@ func RetryAfter(after time.Duration, err error) error {
 // n should not exceed [MaxInFlight]. If n exceeds the consumer's [Concurrency] and no message is in
 // progress, the consumer rejoins to report the new value.
 func (g *Consumer) Handle(ctx context.Context, n int, fn Handler) error {
+	return g.handle(ctx, ctx, n, fn)
+}
+
+// handle is like Handle, but it starts no call once starting has ended. The running calls continue until ctx ends.
+func (g *Consumer) handle(ctx, starting context.Context, n int, fn Handler) error {
 	if n < 1 || fn == nil {
 		return code.New(code.BadRequest, "handle %s with %d handlers: want at least one handler and a non-nil function", g.q.name, n)
 	}
@@ -97,7 +102,7 @@ func (g *Consumer) Handle(ctx context.Context, n int, fn Handler) error {
 	keepers.Go(func() { h.logStalls(keeping, n) })
 	why := make([]*Error, n)
 	for i := range n {
-		h.startWorker(ctx, &workers, &why[i])
+		h.startWorker(starting, &workers, &why[i])
 	}
 	workers.Wait()
 	g.mu.Lock()

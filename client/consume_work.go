@@ -54,7 +54,7 @@ func (q *Queue) Work(ctx context.Context, group string, h Handler, opts ...Consu
 	var handleErr error
 	go func() { // it outlives Work only if a handler outlives the grace period
 		defer close(handled)
-		handleErr = g.Handle(jobs, g.cfg.concurrency, h)
+		handleErr = g.handle(jobs, ctx, g.cfg.concurrency, h)
 	}()
 	var cause error // why the worker stops before ctx has ended
 	select {
@@ -62,7 +62,9 @@ func (q *Queue) Work(ctx context.Context, group string, h Handler, opts ...Consu
 	case <-g.over:
 		cause = g.endedBy()
 	case <-handled:
-		cause = handleErr
+		if ctx.Err() == nil {
+			cause = handleErr
+		}
 	}
 	grace, cancel := context.WithTimeout(jobs, g.cfg.grace)
 	defer cancel()
