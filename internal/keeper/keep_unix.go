@@ -30,6 +30,9 @@ const (
 	keyboardDelay = 250 * time.Millisecond
 	// forwardingTime is how long a process has to end after a SIGTERM that its parent may have forwarded.
 	forwardingTime = 5 * time.Second
+	// warningTime is the time between SIGTERM and SIGKILL after the caller's death. It must stay below the 700 ms
+	// by which the shortest lock outlasts its holder's deadline.
+	warningTime = 250 * time.Millisecond
 )
 
 // Main runs the keeper and exits, if [Start] has started this process as one. Otherwise it returns at once.
@@ -54,20 +57,29 @@ func Main() {
 func runCommands(socket *net.UnixConn) {
 	caller := os.Getppid()
 	// The keeper must outlive the command, whatever their group gets.
-	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	catch(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU)
+	terminations := catch(syscall.SIGTERM)
 	runtime.LockOSThread() // the parent-death signal is tied to the starting thread
 	adoptOrphans()
 	messages := make(chan message)
 	go readMessages(socket, messages) // it cannot be interrupted, and ends with the process
-	for m := range messages {
-		if m.request != requestStart {
-			continue // it was meant for the last command
+	for {
+		k := &keeper{caller: caller, reports: socket, terminations: terminations}
+		select {
+		case <-terminations:
+			k.report(reportTerminated, 0)
+		case m, ok := <-messages:
+			if !ok {
+				return
+			}
+			if m.request != requestStart {
+				continue // it was meant for the last command
+			}
+			if !k.run(m.launch, messages) {
+				return
+			}
+			k.report(reportGone, 0)
 		}
-		k := &keeper{caller: caller, reports: socket}
-		if !k.run(m.launch, messages) {
-			return
-		}
-		k.report(reportGone, 0)
 	}
 }
 
@@ -77,6 +89,7 @@ type keeper struct {
 	caller        int // the caller's process id
 	callerStopped bool
 	reports       io.Writer
+	terminations  chan os.Signal                    // SIGTERM to the keeper
 	keyboard      map[syscall.Signal]chan os.Signal // the terminal's signals that have reached the keeper
 	unforwarded   []process                         // the processes whose parents are to forward SIGTERM
 	forwardingEnd <-chan time.Time
@@ -121,15 +134,22 @@ func (k *keeper) loop(messages <-chan message, exits <-chan syscall.WaitStatus) 
 		select {
 		case status, ok := <-exits:
 			if ok {
-				k.report(reportExited, uint32(status))
+				k.reportExit(status)
 			} else {
 				exits = nil
 			}
+		case <-k.terminations:
+			k.report(reportTerminated, 0)
 		case m, ok := <-messages:
-			r := m.request
 			if !ok { // the caller has died
-				r, messages = requestKill, nil
+				messages = nil
+				poll.Stop()
+				if nextKill == nil {
+					nextKill = time.After(k.warn())
+				}
+				continue
 			}
+			r := m.request
 			if r == requestKill { // without followCaller, so that a stopped process does not run again
 				nextKill = time.After(0)
 				poll.Stop()
@@ -153,6 +173,27 @@ func (k *keeper) loop(messages <-chan message, exits <-chan syscall.WaitStatus) 
 		}
 	}
 	return true
+}
+
+// reportExit reports the command's exit, after any SIGTERM that has reached the keeper earlier.
+func (k *keeper) reportExit(status syscall.WaitStatus) {
+	signal.Stop(catch(syscall.SIGTERM)) // it waits for a delivery that has begun
+	select {
+	case <-k.terminations:
+		k.report(reportTerminated, 0)
+	default:
+	}
+	k.report(reportExited, uint32(status))
+}
+
+// warn sends SIGTERM to the command's processes, and returns the time until SIGKILL. The keeper cannot signal
+// another user's process, such as the job of sudo. Its parent can forward SIGTERM to it, but not SIGKILL.
+func (k *keeper) warn() time.Duration {
+	if k.callerStopped { // the lock may be another's by now, so a stopped process must not run again
+		return 0
+	}
+	k.signal(k.members(), syscall.SIGTERM)
+	return warningTime
 }
 
 // hasDescendants reports whether a process is left. Call it only after the command's exit, whose status it

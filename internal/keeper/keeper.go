@@ -6,8 +6,8 @@
 // The kernel can kill a child whose parent dies, but not that child's descendants, and programs such
 // as timeout leave their process group. So each command runs below a keeper: a process of this binary
 // that calls [Main]. The keeper reads requests from a socket, and signals the command's processes. When
-// the socket closes, as it does if the caller is killed, the keeper kills them and exits. While the
-// caller is stopped, it keeps them stopped too, because nobody renews their lock.
+// the socket closes, as it does if the caller is killed, the keeper sends them SIGTERM, soon SIGKILL, and
+// exits. While the caller is stopped, it keeps them stopped too, because nobody renews their lock.
 //
 // A keeper has one command at a time, because it cannot tell whose orphan it has adopted. A [Pool] gives
 // it another only if no process of the last one is left. A keeper that releases a process exits.
@@ -102,11 +102,14 @@ type Process struct {
 	status  Status        // set before exited is closed
 	exited  chan struct{}
 	gone    chan struct{}
+
+	terminated chan struct{}       // receives a value if the keeper has got SIGTERM
+	readIdle   func(time.Duration) // waits for a report of the idle keeper; set before gone is closed, or nil
 }
 
 // Start starts a command. The caller must call [Process.Kill] or [Process.Release].
 func Start(c Command) (*Process, error) {
-	p := &Process{exited: make(chan struct{}), gone: make(chan struct{})}
+	p := &Process{exited: make(chan struct{}), gone: make(chan struct{}), terminated: make(chan struct{}, 1)}
 	start := p.startKept
 	if c.Keeper == "" {
 		start = p.startAlone
@@ -163,6 +166,34 @@ func (p *Process) Gone() <-chan struct{} { return p.gone }
 func (p *Process) Status() Status {
 	<-p.exited
 	return p.status
+}
+
+// TerminatedByOthers reports whether the keeper has got SIGTERM, or gets it within a time. Only a supervisor that
+// signals every process does that, as systemd does by default, so the command has had the signal too.
+//
+// Call it after [Process.Exited], and before [Process.Kill] or [Process.Release]. It is not safe for concurrent use.
+func (p *Process) TerminatedByOthers(within time.Duration) bool {
+	if len(p.terminated) > 0 || within <= 0 {
+		return len(p.terminated) > 0
+	}
+	end := time.Now().Add(within)
+	select {
+	case <-p.terminated:
+		p.noteTermination() // for the next call
+	case <-p.gone:
+		if p.readIdle != nil && len(p.terminated) == 0 {
+			p.readIdle(time.Until(end))
+		}
+	case <-time.After(within):
+	}
+	return len(p.terminated) > 0
+}
+
+func (p *Process) noteTermination() {
+	select {
+	case p.terminated <- struct{}{}:
+	default: // it is already noted
+	}
 }
 
 // Pass passes a signal that the caller has received on to the command's process group. It omits the

@@ -38,6 +38,7 @@ const (
 	reportServed                       // a request has been served
 	reportExited                       // the value is the command's wait status
 	reportGone                         // no process is left, so the keeper can start another command
+	reportTerminated                   // the keeper has got SIGTERM; it may be sent at any time
 )
 
 func readReport(from io.Reader) (r report, ok bool) {

@@ -46,6 +46,9 @@ func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true}
 type link struct {
 	cmd    *exec.Cmd
 	socket *net.UnixConn
+	// terminated is set if the keeper has reported SIGTERM before the start of its latest command. The supervisor
+	// may have reached that command too.
+	terminated bool
 }
 
 // startKeeper starts a keeper, which has no command yet.
@@ -105,8 +108,14 @@ func (k *link) launch(l launch) (report, error) {
 		k.close()
 		return report{}, err
 	}
-	first, _ := readReport(k.socket) // if the keeper has died, the command gets its status
-	return first, nil
+	k.terminated = false
+	for {
+		first, _ := readReport(k.socket) // if the keeper has died, the command gets its status
+		if first.Kind != reportTerminated {
+			return first, nil
+		}
+		k.terminated = true
+	}
 }
 
 // launchInKeeper sends a command to an idle keeper, or else to a new one.
@@ -147,6 +156,9 @@ func (p *Process) startKept(c *Command, path string) (err error) {
 		return syscall.Errno(first.Value)
 	}
 	s.start()
+	if k.terminated {
+		p.noteTermination()
+	}
 	p.child = k.cmd.Process
 	served := make(chan struct{}, 1)
 	p.send = func(r request) {
@@ -172,6 +184,13 @@ func (p *Process) follow(k *link, pool *Pool, leader int, served chan<- struct{}
 	exited, idle := p.readReports(k.socket, served)
 	if idle && pool != nil {
 		p.recycle = func() { pool.put(k) }
+		p.readIdle = func(within time.Duration) {
+			_ = k.socket.SetReadDeadline(time.Now().Add(within)) // only a closed socket fails, and so does its read
+			if r, ok := readReport(k.socket); ok && r.Kind == reportTerminated {
+				p.noteTermination()
+			}
+			_ = k.socket.SetReadDeadline(time.Time{})
+		}
 		return
 	}
 	if !exited && leader != 0 {
@@ -180,6 +199,9 @@ func (p *Process) follow(k *link, pool *Pool, leader int, served chan<- struct{}
 	k.close()
 	if !exited {
 		p.status = statusOf(k.cmd.ProcessState)
+		if p.status.Signaled() && p.status.wait.Signal() == syscall.SIGTERM { // a new keeper has no handler yet
+			p.noteTermination()
+		}
 		close(p.exited)
 	}
 }
@@ -193,6 +215,8 @@ func (p *Process) readReports(reports io.Reader, served chan<- struct{}) (exited
 			return exited, false
 		case r.Kind == reportGone:
 			return exited, true
+		case r.Kind == reportTerminated:
+			p.noteTermination()
 		case r.Kind == reportExited:
 			p.status, exited = Status{syscall.WaitStatus(r.Value)}, true
 			close(p.exited)

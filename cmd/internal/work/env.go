@@ -3,8 +3,11 @@
 package work
 
 import (
+	"maps"
+	"slices"
 	"strings"
 
+	"margay.dev/client"
 	"margay.dev/cmd/internal/output"
 )
 
@@ -33,6 +36,22 @@ func HeaderName(header string) string {
 		}
 		return '_'
 	}, header)
+}
+
+// HeaderVariables returns the variables for a message's headers. If several have the same [HeaderName], the last
+// counts. A header has no variable if that would state the encoding of another.
+func HeaderVariables(headers []client.Header) (env []string) {
+	values := map[string][]byte{}
+	for _, h := range headers {
+		values[HeaderName(h.Key)] = h.Value
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		other, isEncoding := strings.CutSuffix(name, "_ENCODING")
+		if _, exists := values[other]; !isEncoding || !exists {
+			env = append(env, Variable(name, values[name])...)
+		}
+	}
+	return env
 }
 
 // Without removes the variables of an earlier message from an environment. A worker may have been

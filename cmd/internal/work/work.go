@@ -38,6 +38,10 @@ const (
 	// stderrTail is how many trailing bytes of standard error are kept for a reason or an error reply.
 	stderrTail = 8 << 10
 	maxReason  = 200
+	// signalSpread is how much later than a command its keeper may get a supervisor's signal.
+	signalSpread = 250 * time.Millisecond
+	// terminatedStatus is a shell's status for a command that SIGTERM has killed.
+	terminatedStatus = 128 + int(syscall.SIGTERM)
 )
 
 // Outcome is how a command's message is to be settled.
@@ -45,7 +49,7 @@ type Outcome uint8
 
 // The outcomes.
 const (
-	Done      Outcome = iota // exit status 0, without a signal from Run: ack the message
+	Done      Outcome = iota // exit status 0, without a signal from Run or a supervisor: ack the message
 	Retry                    // any other failure: retry the message
 	Rejected                 // RejectStatus: make it a dead letter at once
 	Stopped                  // the command was interrupted before it finished
@@ -69,6 +73,8 @@ type Command struct {
 	Capture int
 	// Errors has the statuses that reply with an error. They lose their usual meaning.
 	Errors ErrorStatuses
+	// Stopping, unless nil, is closed once this process has been told to stop.
+	Stopping <-chan struct{}
 
 	keepers keeper.Pool
 }
@@ -101,7 +107,8 @@ func (c *Command) grace() time.Duration { return cmp.Or(c.Grace, DefaultGrace) }
 
 // Run runs the command with the value on standard input, and without a terminal. If ctx ends first, all its
 // processes get SIGTERM, and SIGKILL after the grace period. It has then not succeeded, whatever its exit
-// status. Run returns an error only if the command cannot be started.
+// status. Nor has it if a supervisor sends SIGTERM to every process. Run returns an error only if the command
+// cannot be started.
 func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, error) {
 	if ctx.Err() != nil {
 		return Result{Outcome: Stopped, Status: -1, Reason: "the command was not started"}, nil
@@ -130,8 +137,9 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	case <-run.Done():
 		signalled = true
 	}
+	interrupted := !signalled && c.interruptedBySupervisor(p, time.Since(began))
 	// A shell that a signal has killed leaves its current program, which must not keep working during the retry.
-	if run.Err() != nil || p.Status().Signaled() {
+	if run.Err() != nil || interrupted || p.Status().Signaled() {
 		c.terminate(run, p, nil)
 	} else {
 		p.Release()
@@ -143,14 +151,14 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 	}
 	r.ClosedPipe = passed.closed || (r.Status != 0 && hasNoReader(stdout))
 	_, isError := c.Errors[r.Status]
-	succeeded := r.Status == 0 && !signalled // many programs abandon their work at SIGTERM, and exit with 0
+	succeeded := r.Status == 0 && !signalled && !interrupted // many programs abandon their work at SIGTERM, and exit with 0
 	switch {
 	case succeeded && output.size > c.Capture:
 		r.Outcome, r.Reason = Rejected, fmt.Sprintf("the reply of %d bytes exceeds the limit of %d", output.size, c.Capture)
 		return r, nil
 	case succeeded:
 		return r, nil
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, interrupted:
 		r.Outcome, r.Reason = Stopped, "the command was interrupted"
 		return r, nil
 	case run.Err() != nil:
@@ -169,6 +177,23 @@ func (c *Command) Run(ctx context.Context, value []byte, env []string) (Result, 
 		r.Reason += ": " + truncate(last, maxReason)
 	}
 	return r, nil
+}
+
+// interruptedBySupervisor reports whether a command that has exited has had SIGTERM from a supervisor.
+//
+// The supervisor signals one process after another, so the command may exit before its keeper has the signal. If
+// there is a sign of a shutdown, the result waits for that. Without one, a wait would slow every job down, so it
+// takes at most a hundredth of the command's time.
+func (c *Command) interruptedBySupervisor(p *keeper.Process, ran time.Duration) bool {
+	if p.TerminatedByOthers(min(ran/100, signalSpread).Truncate(time.Millisecond)) {
+		return true
+	}
+	select {
+	case <-c.Stopping:
+		return p.TerminatedByOthers(signalSpread)
+	default:
+		return p.Status().Code() == terminatedStatus && p.TerminatedByOthers(signalSpread)
+	}
 }
 
 // Found returns false if an error of [Command.Run] means that the program does not exist or is not

@@ -44,7 +44,7 @@ func WatchInterrupt(ctx context.Context) (interrupted func() bool) {
 // gets the signals. If ctx ends first, all its processes get SIGTERM, and SIGKILL after the grace period.
 //
 // A signal ends a shell at once, while the program that the shell was waiting for may still be working.
-// So if a signal kills the command, Wrap waits up to linger for its other processes, and then kills them.
+// So if a signal kills the command, Wrap waits up to linger for its other processes, and then ends them.
 //
 // The status is a shell's: 128 plus the signal's number if that killed the command. Wrap returns an
 // error only if the command cannot be started. It ignores the fields that concern a message.
@@ -66,12 +66,9 @@ func (c *Command) Wrap(ctx context.Context, stdin io.Reader, signals <-chan os.S
 		defer cancel()
 		passSignals(lingering, p, signals, p.Gone())
 	}
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil || p.Status().Signaled() {
 		c.terminate(ctx, p, signals)
-	case p.Status().Signaled():
-		p.Kill()
-	default:
+	} else {
 		p.Release()
 	}
 	return p.Status().Code(), nil

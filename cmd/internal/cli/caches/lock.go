@@ -53,7 +53,11 @@ ends margay by SIGINT, which a shell reports as 130.
 
 SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are passed on, and the lock is held until the
 command has ended. If a signal kills the command, the lock is held for its descendants, which get
-SIGKILL after --ttl. If margay is killed, so are they all.
+SIGTERM after --ttl, and then SIGKILL. If margay is killed, they all get SIGTERM, and SIGKILL 250ms
+later. Another user's process, such as the job of sudo, gets only what its parent forwards.
+
+In a systemd unit, set KillMode=mixed. By default systemd signals every process, so the command gets
+SIGTERM twice.
 
 As under flock, the command has margay's input, output and terminal, and a script without #! runs in
 /bin/sh. Ctrl-Z stops the command and the renewals, so the lock may be lost.

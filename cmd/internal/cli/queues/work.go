@@ -41,7 +41,7 @@ type workFlags struct {
 }
 
 func (a *app) workCommand() *cobra.Command {
-	f := workFlags{drain: command.Duration(30 * time.Second)}
+	f := workFlags{drain: command.Duration(client.DefaultGracePeriod)}
 	cmd := &cobra.Command{
 		Use:   "work QUEUE --group GROUP -- COMMAND [ARG]...",
 		Short: "Run a command for each message of a queue",
@@ -70,7 +70,7 @@ MARGAY_SHARD, MARGAY_OFFSET, MARGAY_ATTEMPT (from 1), MARGAY_APPEND_TIME, MARGAY
 on every delivery, for deduplicating what the command publishes; unlike MARGAY_ID, it does not repeat
 after a restore), MARGAY_KEY if there is a key, MARGAY_HEADERS (JSON, as in 'margay consume') and
 MARGAY_HEADER_NAME for each header. Binary values are base64-encoded and marked by a variable with
-the suffix _ENCODING.
+the suffix _ENCODING. A header with the name of such a marker is only in MARGAY_HEADERS.
 
 The worker extends its claim on the message until the command exits or reaches --run-timeout. If the
 claim is lost, for example in a long network outage, the command and its descendants are terminated,
@@ -82,6 +82,9 @@ On an interrupt, the worker stops taking messages and waits up to --drain for ru
 then terminates them and releases their messages. A second signal exits immediately. If the worker
 dies, its running commands are killed with their descendants. Ctrl-Z stops them with the worker.
 They have no terminal, so a prompt for a password fails. A script without #! runs in /bin/sh.
+
+In a systemd unit, set KillMode=mixed, so that running commands can finish. By default systemd sends
+SIGTERM to every process. Their messages are then released, whatever their exit status.
 
 The command inherits standard output and standard error. With --output json, standard output has one
 result object per message instead, and the command's output goes to standard error. If output is lost
@@ -141,7 +144,7 @@ ones, and exits with 141. A command that fails on the closed pipe uses an attemp
 
 func (a *app) work(ctx context.Context, queue string, argv []string, f *workFlags) error {
 	c := &work.Command{Argv: argv, Within: time.Duration(f.within), Postpones: f.postpone > 0, Stdout: shared(a.Streams.Out), Stderr: shared(a.Streams.Err)}
-	c.Keeper = a.Process.Keeper
+	c.Keeper, c.Stopping = a.Process.Keeper, ctx.Done()
 	defer c.Close()
 	if a.Process.Environ != nil {
 		c.Env = work.Without(a.Process.Environ())

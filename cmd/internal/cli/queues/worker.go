@@ -57,8 +57,11 @@ func (w *worker) run(ctx context.Context) error {
 		}
 	})
 	// Each handler is a goroutine, and with --count the client has not checked their number.
-	err := w.g.Handle(handling, min(w.f.concurrency, wire.MaxInFlight), func(ctx context.Context, m *client.Message) error {
-		return w.one(ctx, m, enough)
+	err := w.g.Handle(handling, min(w.f.concurrency, wire.MaxInFlight), func(job context.Context, m *client.Message) error {
+		if ctx.Err() != nil { // the drain has yet to stop the deliveries
+			return m.Release(job)
+		}
+		return w.one(job, m, enough)
 	})
 	ordered := taking.Err() != nil
 	close(over)
@@ -276,9 +279,7 @@ func (w *worker) environment(m *client.Message) []string {
 	if m.Key != nil {
 		env = append(env, work.Variable("MARGAY_KEY", m.Key)...)
 	}
-	for _, h := range m.Headers {
-		env = append(env, work.Variable(work.HeaderName(h.Key), h.Value)...)
-	}
+	env = append(env, work.HeaderVariables(m.Headers)...)
 	headers, err := json.Marshal(records.ViewRecord(&m.Record).Headers)
 	if err != nil {
 		headers = []byte("[]") // strings always are JSON
