@@ -97,16 +97,37 @@ func diffGroups(ctx context.Context, c *control.Client, f manifest.File) (change
 		return nil, err
 	}
 	for i, l := range logs {
+		hasPermanent := slices.ContainsFunc(stored[i], func(g control.GroupDocument) bool { return lossSettings(&g.Settings).DeleteAfter <= 0 })
 		for _, g := range l.Groups {
 			if err := checkMaxRunning(l, stored[i], g); err != nil {
 				return nil, err
 			}
-			if x := diffGroup(l, stored[i], g); x.Action != "" {
+			x := diffGroup(l, stored[i], g)
+			if x.Action == "create" && !hasPermanent && lossSettings(&g.GroupSettings).DeleteAfter <= 0 {
+				hasPermanent = true
+				if x.loss, err = lossOfFirstGroup(ctx, c, &x); err != nil {
+					return nil, err
+				}
+			}
+			if x.Action != "" {
 				changes = append(changes, x)
 			}
 		}
 	}
 	return changes, nil
+}
+
+// lossOfFirstGroup describes what a log's first permanent group can skip, or returns "". The control plane's
+// counts may be outdated, so every queue that exists counts as having messages.
+func lossOfFirstGroup(ctx context.Context, c *control.Client, x *groupChange) (string, error) {
+	if x.newFilter || x.group.From == "" || x.group.From == "earliest" {
+		return "", nil
+	}
+	_, err := c.Logs(control.PresetQueue).Get(ctx, x.log.Tenant, x.log.Namespace, x.log.Name)
+	if errors.Is(err, code.NotFound) { // it is new, or no queue
+		return "", nil
+	}
+	return fmt.Sprintf("skips any waiting messages before %s in the group %s, which the queue may then delete", x.group.From, x.Name), err
 }
 
 // checkMaxRunning refuses a new max_running that is below the log's number of shards. The brokers would refuse it

@@ -92,7 +92,7 @@ With --key, --prefix or --pattern, the group gets only the messages that match a
 
 With --delete-after, the group is temporary.
 
-` + throttleHelp,
+` + firstGroupHelp + "\n\n" + throttleHelp,
 		Example: `  margay group create emails mailers --ack-wait 2m --max-attempts 5
   margay group create orders eu --pattern 'orders/eu/#'
   margay group create orders billing --order key --from latest
@@ -110,6 +110,7 @@ With --delete-after, the group is temporary.
 	set.define(cmd, true)
 	cmd.Flags().StringVar(&from, "from", "earliest", "where to start: earliest, latest, OFFSET or TIME")
 	command.Complete(cmd, "from", "earliest", "latest")
+	terminal.AddYesFlag(cmd)
 	return cmd
 }
 
@@ -145,6 +146,13 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 			}
 		}
 	}
+	if have == nil {
+		if err := a.consentToStart(cmd, q, &want, &start); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout) // a person may have taken long to confirm
+	defer cancel()
 	want.From = start.place()
 	if err := g.Ensure(ctx, want); err != nil {
 		return err

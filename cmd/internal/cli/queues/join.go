@@ -14,6 +14,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/internal/userinput"
@@ -23,7 +24,9 @@ import (
 
 const joinHelp = `If the group does not exist, it is created with --from, --delete-after and the filter of --key,
 --prefix and --pattern. An existing group keeps its position, and must have the other settings that are
-given. With --delete-after, the group is temporary: it is deleted after that time without a consumer.`
+given. With --delete-after, the group is temporary: it is deleted after that time without a consumer.
+
+` + firstGroupHelp
 
 // joinFlags name the group of `consume` or `work`, and describe it in case it must be created. A
 // temporary group may be gone whenever a consumer starts, so the consumer must know its filter too.
@@ -32,7 +35,9 @@ type joinFlags struct {
 	from        string
 	settings    groupFlags
 
+	cmd    *cobra.Command
 	config *client.GroupConfig // set by checkJoin, unless no flag describes the group
+	start  groupPlace          // from, parsed; set with config
 }
 
 func (f *joinFlags) define(cmd *cobra.Command, consumer string) {
@@ -42,6 +47,8 @@ func (f *joinFlags) define(cmd *cobra.Command, consumer string) {
 	flags.StringVar(&f.from, "from", "earliest", "where a new group starts: earliest, latest, OFFSET or TIME")
 	command.Complete(cmd, "from", "earliest", "latest")
 	f.settings.defineScope(flags)
+	terminal.AddYesFlag(cmd)
+	f.cmd = cmd
 }
 
 // checkJoin validates the flags, and sets f.config.
@@ -59,7 +66,7 @@ func (a *app) checkJoin(flags *pflag.FlagSet, f *joinFlags) error {
 	if err != nil {
 		return err
 	}
-	f.config = &client.GroupConfig{From: start.place()}
+	f.config, f.start = &client.GroupConfig{From: start.place()}, start
 	return f.settings.apply(flags, f.config)
 }
 
@@ -77,6 +84,13 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 		if _, gone := q.c.Info(setup, q.full); gone != nil {
 			return nil, q.about(gone)
 		}
+	}
+	if isNew && f.config != nil {
+		if err := a.consentToStart(f.cmd, q, f.config, &f.start); err != nil {
+			return nil, err
+		}
+		setup, cancel = context.WithTimeout(ctx, a.Global.Timeout) // a person may have taken long to confirm
+		defer cancel()
 	}
 	if isNew && f.config == nil { // a group with settings is no typo
 		a.warnOfSimilarGroup(setup, q, f.group)
