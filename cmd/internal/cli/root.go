@@ -129,6 +129,7 @@ Durations are written as 500ms, 1.5h, 7d or 1w. Sizes are decimal (10GB, 10G) or
 		first = a.Process.Args[0]
 	}
 	a.addFamilies(root, first)
+	completeOnlyPlainText(root)
 	organizeHelp(root)
 	return root
 }

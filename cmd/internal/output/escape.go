@@ -65,8 +65,8 @@ func (p *Printer) result(s string) string {
 
 // cell is like result, but a tab would start a column.
 func (p *Printer) cell(s string) string {
-	if p.format == Text {
-		s = strings.ReplaceAll(s, "\t", `\t`)
+	if p.format != Text {
+		return Column(p.result(s))
 	}
-	return p.result(s)
+	return p.result(strings.ReplaceAll(s, "\t", `\t`))
 }

@@ -5,6 +5,7 @@ package output
 import (
 	"encoding/base64"
 	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -26,6 +27,14 @@ func Encode(b []byte) (value, encoding string) {
 
 // Base64 encodes bytes as [Encode] does those that are not UTF-8.
 func Base64(b []byte) string { return base64.StdEncoding.EncodeToString(b) }
+
+// Column quotes a text if it would add a column or a row to output that tabs and line breaks separate.
+func Column(s string) string {
+	if strings.ContainsAny(s, "\t\n\r") {
+		return strconv.Quote(s)
+	}
+	return s
+}
 
 // Show formats bytes as one line for a person. It quotes them if they contain control characters or
 // invalid UTF-8, because a record is untrusted and must not move the cursor or set the window's

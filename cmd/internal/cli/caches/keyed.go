@@ -141,6 +141,22 @@ func (k *keyed) conflict(err error, key string) error {
 	return f
 }
 
+// printRawKey prints a key on a line of its own. If withValue is set, a tab and the value follow. It refuses an entry
+// that a reader would take for other keys.
+func (a *app) printRawKey(e *client.Entry, withValue bool) error {
+	line := e.Key
+	if withValue {
+		line += "\t" + string(a.records.RawEntry(e))
+	}
+	if strings.Contains(line, "\n") || (withValue && strings.Contains(e.Key, "\t")) {
+		return &exit.Error{
+			Err:  fmt.Errorf("list key %.200q: raw output cannot show a line break, or a tab in a key that a value follows", e.Key),
+			Code: exit.Usage, Data: "the listing is incomplete", Do: "use --output json",
+		}
+	}
+	return a.Raw([]byte(line))
+}
+
 // writtenView is an acknowledged write of a key in JSON.
 type writtenView struct {
 	Key         string `json:"key"`

@@ -121,6 +121,9 @@ func (p decodedPart) show(data []byte) string {
 	return output.Show(data)
 }
 
+// showKey is like show for a key. Other columns follow it, so a tab is quoted too.
+func (p decodedPart) showKey(key []byte) string { return output.Column(p.show(key)) }
+
 // failures returns the end of a line of text, with the reason for each part that is shown as bytes.
 func (p *Printer) failures(r decodedRecord) (text string) {
 	if r.key.err != nil {

@@ -54,7 +54,7 @@ func viewKey(e *client.Entry, withValue bool) KeyView {
 // TextEntry formats an entry on one line: version, key, value and remaining time to live.
 func (p *Printer) TextEntry(e *client.Entry) string {
 	decoded := p.decodeEntry(e)
-	line := p.term.Dim(fmt.Sprint(e.Version)) + "\t" + p.term.Bold(decoded.key.show([]byte(e.Key))) + "\t" + decoded.value.show(e.Value) + p.failures(decoded)
+	line := p.term.Dim(fmt.Sprint(e.Version)) + "\t" + p.term.Bold(decoded.key.showKey([]byte(e.Key))) + "\t" + decoded.value.show(e.Value) + p.failures(decoded)
 	if e.Expires.IsZero() {
 		return line
 	}
@@ -64,5 +64,5 @@ func (p *Printer) TextEntry(e *client.Entry) string {
 // TextKey formats an entry's key alone.
 func (p *Printer) TextKey(e *client.Entry) string {
 	decoded := p.decodeRecord([]byte(e.Key), nil, e.Headers)
-	return decoded.key.show([]byte(e.Key)) + p.failures(decoded)
+	return decoded.key.showKey([]byte(e.Key)) + p.failures(decoded)
 }

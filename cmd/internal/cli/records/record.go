@@ -108,7 +108,7 @@ func (p *Printer) TextRecord(rec *client.Record) string {
 	b.WriteString(p.term.Dim(fmt.Sprintf("%d/%d", rec.Shard, rec.Offset)))
 	b.WriteByte('\t')
 	if rec.Key != nil {
-		b.WriteString(p.term.Bold(decoded.key.show(rec.Key)))
+		b.WriteString(p.term.Bold(decoded.key.showKey(rec.Key)))
 	}
 	b.WriteByte('\t')
 	if rec.Value == nil {

@@ -16,7 +16,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/cli/registries"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
@@ -110,7 +109,7 @@ func (a *app) completeSubjects(namespace *string) cobra.CompletionFunc {
 		}
 		defer c.Close()
 		subjects, _ := c.Subjects(cmd.Context(), false) // a shell has no place for an error
-		return slices.DeleteFunc(subjects, func(s string) bool { return human.Pasted(s) != s }), cobra.ShellCompDirectiveNoFileComp
+		return subjects, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

@@ -38,6 +38,9 @@ func PrintItems[T any](term *Terminal, items []T, header string, row func(T) []a
 		case output.JSON:
 			err = term.JSON(item)
 		case output.Raw:
+			for i := range cells {
+				cells[i] = output.Column(cells[i])
+			}
 			err = term.Raw([]byte(strings.Join(cells, "\t")))
 		case output.Text:
 			rows = append(rows, cells)
