@@ -39,7 +39,7 @@ export declare class Worker {
     run(options?: CallOptions): Promise<void>;
     /**
      * Resolves once the running handlers have finished and everything is settled. Messages that have
-     * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default, unless
+     * not started are released. So are those whose handlers outlast `graceMs`, 25 s by default, unless
      * the process had an uncaught exception while they ran: they then use an attempt. A handler that
      * calls it must not wait for it.
      */

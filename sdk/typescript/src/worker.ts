@@ -30,7 +30,7 @@ import { DeadLetters, type WorkerLog } from "./worker-log.js";
 const maxBatch = 1000; // the gateway's limit for a receive and for a settlement
 const maxInFlight = 4; // requests that settle, and as many that extend
 const maxNameBytes = 64;
-const defaultGraceMs = 30_000;
+const defaultGraceMs = 25_000; // it ends before the 30 s that Kubernetes allows a pod
 const minGraceMs = 20; // a handler that stops its worker while it throws must get to fail its attempt
 const prefetchMs = 250; // amount of work that is fetched ahead, at the recent pace
 const maxIdleMs = 1000; // time that a message waits for a handler before other workers get it
@@ -248,7 +248,7 @@ export class Worker {
 
   /**
    * Resolves once the running handlers have finished and everything is settled. Messages that have
-   * not started are released. So are those whose handlers outlast `graceMs`, 30 s by default, unless
+   * not started are released. So are those whose handlers outlast `graceMs`, 25 s by default, unless
    * the process had an uncaught exception while they ran: they then use an attempt. A handler that
    * calls it must not wait for it.
    */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { format, inspect } from "node:util";
 import { readContext } from "../src/context.js";
 import { type Message, Postpone, Reject, Retry, type Settings, type Worker } from "../src/node.js";
@@ -137,6 +137,29 @@ describe("workers and jobs", { concurrency: 5 }, () => {
     gate.abort();
     await done;
     assert.deepEqual(await counts(queue), { acked: 301, in_flight: 0, failed_attempts: 0 });
+  });
+
+  test("no job starts after a handler has aborted the worker's signal", async () => {
+    const queue = await create(100);
+    const stop = new AbortController();
+    let seen = 0;
+    await queue.worker("g", () => ++seen === 10 && stop.abort(), { signal: stop.signal }).run();
+    assert.equal(seen, 10);
+  });
+
+  test("the default grace ends before Kubernetes kills", async (t) => {
+    const queue = await create(1);
+    const seen: Message[] = [];
+    const worker = queue.worker("g", (message) => seen.push(message) && new Promise(() => {}));
+    const done = worker.run();
+    await eventually(() => seen.length === 1);
+    const earlier = performance.now() - 25_000;
+    const clock = t.mock.method(performance, "now", () => earlier);
+    const stopped = worker.stop();
+    clock.mock.restore();
+    await setImmediate();
+    assert.equal(seen[0]?.signal.aborted, true);
+    await Promise.all([stopped, done]);
   });
 
   test("a busy worker leaves messages to others", async () => {

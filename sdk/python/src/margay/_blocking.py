@@ -76,7 +76,7 @@ class Client:
     def close(self) -> None:
         """Stops the client's workers, waits until their messages are settled, and disconnects.
 
-        Running handlers get the `grace` of an earlier `Worker.stop`, or else 30 s. Their results
+        Running handlers get the `grace` of an earlier `Worker.stop`, or else 25 s. Their results
         get another 10 s. If a handler calls it, it returns at once, and the client closes later.
 
         Handlers that outlast their grace lose their messages. That uses an attempt only if an

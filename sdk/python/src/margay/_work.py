@@ -37,7 +37,7 @@ _MAX_NAME = 64  # bytes of a worker's name
 MAX_REQUESTS = 2 * _MAX_IN_FLIGHT + 3  # with a receive, a keep-alive and a query for max_attempts
 
 # Times are in seconds.
-DEFAULT_GRACE = 30.0
+DEFAULT_GRACE = 25.0  # it ends before the 30 s that Kubernetes allows a pod
 # A message that was fetched ahead stays claimed while all handlers are busy, although another
 # worker may be idle. So the worker releases it once it has waited this long for a handler.
 _MAX_IDLE = 1.0
