@@ -251,8 +251,8 @@ func groupRules() []mutation {
 			name: "let-claims-outlive-a-seek",
 			why:  "S8: the message would be redelivered while a consumer still holds it.",
 			file: "broker/group/operations.go",
-			old:  "func (g *Group) seek(cursor uint64) {\n	g.endAll()\n",
-			new:  "func (g *Group) seek(cursor uint64) {\n",
+			old:  "func (g *Group) seek(e batch.Group) {\n	g.endAll()\n",
+			new:  "func (g *Group) seek(e batch.Group) {\n",
 
 			caught: by(groups, walks),
 		},
