@@ -399,7 +399,7 @@ func TestCompactDoesNotRestartTheAgeOfMessages(t *testing.T) {
 		}
 		began := time.Now()
 		for _, value := range []string{"old", "young"} {
-			x.push("job", value, client.Delay(time.Hour))
+			x.push("job", value, client.Delay(maxAge-time.Second))
 			time.Sleep(maxAge / 4)
 			x.push("job", secret)
 			x.settle(1, func(m *client.Message) error { return m.Ack(ctx) })

@@ -253,8 +253,8 @@ func clientRules() []mutation {
 			name: "cancel-running-jobs-at-a-signal",
 			why:  "Each deploy would interrupt the running jobs.",
 			file: "client/consume_work.go",
-			old:  "g.Handle(jobs, ",
-			new:  "g.Handle(ctx, ",
+			old:  "g.handle(jobs, ",
+			new:  "g.handle(ctx, ",
 
 			caught: by("cluster/tests/queues", "TestSignalDuringShortJobsRunsEachOnce"),
 		},

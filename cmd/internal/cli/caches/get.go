@@ -133,8 +133,8 @@ func (a *app) cacheKeysCommand() *cobra.Command {
 		Use:   "keys CACHE",
 		Short: "List or count the keys of a cache",
 		Long: `Print the keys in byte order, one per line. With --values, text output matches 'margay get', and raw
-output is KEY, a tab and VALUE, which 'margay put --lines --raw' reads back exactly. If keys may
-contain tabs, or keys or values newlines, use --output json.
+output is KEY, a tab and VALUE, which 'margay put --lines --raw' reads back exactly. It fails at a
+key with a tab, and at a key or value with a newline; use --output json for those.
 
 The listing is read in pages and is not a snapshot. A key that changes meanwhile appears once, as it
 was when its page was read. --count queries each shard separately.`,
@@ -220,10 +220,8 @@ func (a *app) printListed(e *client.Entry, values bool) error {
 	switch {
 	case a.Format() == output.JSON:
 		return a.JSON(a.records.ViewDecodedKey(e, values))
-	case a.Format() == output.Raw && values:
-		return a.Raw(append(append([]byte(e.Key), '\t'), a.records.RawEntry(e)...))
 	case a.Format() == output.Raw:
-		return a.Raw([]byte(e.Key))
+		return a.printRawKey(e, values)
 	case values:
 		return a.Line("%s", a.records.TextEntry(e))
 	}
