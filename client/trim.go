@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/code"
 )
 
 // TrimPoint is the new start of a stream. See [TrimBeforeOffset] and [TrimBeforeTime].
 type TrimPoint struct {
 	kind   wire.StartKind
 	at     uint64
-	shards []uint32 // none: all of them
+	shards []uint32 // nil: all of them
 }
 
 // TrimBeforeOffset deletes the records before offset in one shard. [Offsets.Latest] deletes all
@@ -24,7 +25,8 @@ func TrimBeforeOffset(shard uint32, offset uint64) TrimPoint {
 }
 
 // TrimBeforeTime deletes the batches appended before t, by the broker's clock, in the given shards
-// or in all.
+// or in all. A time more than a minute ahead of that clock fails with [ErrBadRequest]. So does a list of
+// shards that is empty but not nil.
 func TrimBeforeTime(t time.Time, shards ...uint32) TrimPoint {
 	return TrimPoint{kind: wire.StartTime, at: uint64(t.UnixMicro()), shards: slices.Clone(shards)}
 }
@@ -43,6 +45,9 @@ type Trimmed struct {
 // Trim is idempotent, and retries until ctx ends or for [DefaultRequestTimeout]. After an error,
 // the returned shards are trimmed. With class [Unknown], the others may be too.
 func (c *Client) Trim(ctx context.Context, stream string, before TrimPoint) ([]Trimmed, error) {
+	if before.shards != nil && len(before.shards) == 0 {
+		return nil, code.New(code.BadRequest, "trim %s: the list of shards is empty; omit it to trim all shards", stream)
+	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	info, err := c.lookup(ctx, stream)

@@ -289,6 +289,9 @@ func (o *Operator) Reset(ctx context.Context, tenant, namespace, name string, r 
 	if err != nil {
 		return doc, code.New(code.BadRequest, "position %q: want earliest, latest, an offset or an RFC 3339 time", r.To)
 	}
+	if err := control.CheckPast(to.Time, time.Now()); err != nil { // other positions have the zero time
+		return doc, err
+	}
 	store, g, err := o.readForReset(ctx, groupstore.Name{Tenant: tenant, Namespace: namespace, Group: name}, r)
 	if err != nil {
 		return doc, err

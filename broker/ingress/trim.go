@@ -3,11 +3,13 @@
 package ingress
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"margay.dev/broker/stream"
 	"margay.dev/wire"
+	"margay.dev/wire/control"
 )
 
 // trimWithin limits the wait for a trim to become as durable as the log's records.
@@ -29,7 +31,8 @@ func (l *lane) trim(ctx context.Context, f *wire.Trim) (_ wire.Frame, err error)
 	if f.Kind == wire.StartOffset {
 		return trimmed(s.Trim(ctx, f.At))
 	}
-	if err := stream.CheckTime(f.At, l.conn.srv.cfg.Wall()); err != nil {
+	now := l.conn.srv.cfg.Wall()
+	if err := cmp.Or(control.CheckPast(time.UnixMicro(int64(f.At)), now), stream.CheckTime(f.At, now)); err != nil {
 		return nil, err
 	}
 	return trimmed(s.TrimTime(ctx, int64(f.At)))

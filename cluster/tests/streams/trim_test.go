@@ -48,6 +48,8 @@ func testTrim(t *testing.T) {
 	wantCode(t, err, code.OutOfRange, code.ClassFatal)
 	_, err = c.Trim(within(t), "s", client.TrimBeforeTime(time.Unix(42, 0)))
 	wantCode(t, err, code.BadRequest, code.ClassFatal)
+	_, err = c.Trim(within(t), "s", client.TrimBeforeTime(time.Now().Add(2*time.Hour)))
+	wantCode(t, err, code.BadRequest, code.ClassFatal)
 	_, err = c.Trim(within(t), "s", client.TrimBeforeOffset(9, 0))
 	wantCode(t, err, code.NotFound, code.ClassFatal)
 	for range 2 {

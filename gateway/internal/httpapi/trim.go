@@ -119,8 +119,10 @@ func (in *trimInput) plan(ctx context.Context, c *call) ([]*shardTrim, error) {
 		return nil, badRequest("before: %w", err)
 	case before.Kind == control.StartEarliest:
 		return nil, badRequest("before: there are no records before the earliest one")
-	case before.Kind == control.StartAtTime && before.Time.After(time.Now()):
-		return nil, badRequest("before: %s is in the future; use latest to delete all records", before.Time.Format(time.RFC3339))
+	case before.Kind == control.StartAtTime: // the brokers check it too, but a dry run sends them no trim
+		if err := control.CheckPast(before.Time, time.Now()); err != nil {
+			return nil, err
+		}
 	}
 	ranges, err := shardRanges(ctx, c.session.client, c.log, shards)
 	if err != nil {
