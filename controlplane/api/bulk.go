@@ -18,9 +18,9 @@ const (
 	maxMembers  = 400_000 // members of all objects
 )
 
-// limitValues refuses a body with too many values before the library decodes it. The library refuses
-// one that is longer than maxBytes.
-func limitValues(r *http.Request, maxBytes int64) error {
+// limitValues refuses a body with too many values before the library decodes it, and keeps any other in
+// req.bulkBody. The library refuses one that is longer than maxBytes.
+func (req *request) limitValues(r *http.Request, maxBytes int64) error {
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxBytes+1))
 	if err != nil {
 		return code.New(code.BadRequest, "read the body: %w", err)
@@ -29,6 +29,7 @@ func limitValues(r *http.Request, maxBytes int64) error {
 	if elements, members := countValues(body); elements > maxElements || members > maxMembers {
 		return code.New(code.TooLarge, "the body has more than %d array elements or %d object members: split it", maxElements, maxMembers)
 	}
+	req.bulkBody = bytes.TrimPrefix(body, []byte(byteOrderMark))
 	return nil
 }
 

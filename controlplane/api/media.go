@@ -33,8 +33,12 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 	var err error
 	if op.RequestBody != nil {
 		if err = req.acceptBody(w, r); err == nil && op.MaxBodyBytes > maxBody {
-			err = limitValues(r, op.MaxBodyBytes)
+			err = req.limitValues(r, op.MaxBodyBytes)
 		}
+	}
+	if query := r.URL.Query(); err == nil && query.Has("dry_run") && query.Get("dry_run") == "" {
+		// The library would take it for false.
+		err = code.New(code.BadRequest, "query parameter dry_run is empty: give it a value or leave it out")
 	}
 	hasETag := slices.ContainsFunc(op.Parameters, func(p *huma.Param) bool { return p.Name == "If-Match" })
 	if r.Method == http.MethodPost {

@@ -30,6 +30,8 @@ type request struct {
 	resets  []string                 // settings that a merge patch sets to null
 	param   func(name string) string // returns a path parameter
 
+	bulkBody []byte // the body, if the operation allows more than maxBody
+
 	intent     store.Intent
 	idempotent bool   // a success without a commit needs no audit entry
 	preview    bool   // the request only describes a change, so only a denial is recorded

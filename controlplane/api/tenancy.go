@@ -5,6 +5,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/tenancy"
@@ -95,19 +96,39 @@ func (a *API) registerManifest(kind, parent string, needs map[string]any) {
 	})
 	serve(a, route{
 		id: "apply-" + kind, method: http.MethodPost, path: parent + "/apply", tag: "manifests", needs: needs, maxBody: maxManifest,
-		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing.",
+		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing, " +
+			"nor does one that omits a setting of an existing role, provider or quota.",
 	}, func(ctx context.Context, in *applyInput) (*payload[control.Diff], error) {
 		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
 		of(ctx).preview = in.DryRun
-		diff, err := a.cfg.Tenancy.Apply(ctx, &in.Body, tenancy.ApplyOptions{
+		options := tenancy.ApplyOptions{
 			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
 			MoveKeys: in.MoveKeys,
-		})
+		}
+		if !mayOmitSettings(of(ctx).header) {
+			options.JSON = of(ctx).bulkBody
+		}
+		diff, err := a.cfg.Tenancy.Apply(ctx, &in.Body, options)
 		if err == nil {
 			diff.Warnings = a.manifestWarnings(ctx, &in.Body)
 		}
 		return respond(diff, err)
 	})
+}
+
+// mayOmitSettings reports whether a manifest comes from a caller that cannot send an empty value, and so removes
+// a setting by omitting it. This guards against mistakes only: the caller could also replace the resource.
+func mayOmitSettings(h http.Header) bool {
+	agent := h.Get("User-Agent")
+	if strings.HasPrefix(agent, "margay/") { // `margay apply` compares the diff with its file, and then sends the digest
+		return true
+	}
+	// The rest recognizes the Go client of release 0.14; delete it in the next release.
+	if h.Get("Prefer") != "" {
+		return false
+	}
+	unnamed := strings.HasPrefix(agent, "Go-http-client/") && h.Get("Accept") == jsonType+", "+control.ProblemType
+	return unnamed || strings.HasPrefix(agent, "margay-go")
 }
 
 func (a *API) registerSigningKeys() {

@@ -210,6 +210,10 @@ func (t Tenancy) Diff(ctx context.Context, m Manifest) (Diff, error) {
 // Apply creates and updates the resources in m, and deletes nothing. If digest is neither empty nor
 // that of the current [Diff], it changes nothing and returns [code.Conflict]. An interrupted call
 // may have made some of the changes; repeating it makes the rest.
+//
+// If m omits a setting that an existing role, provider or quota has, the error is [code.BadRequest]. A list that is
+// empty but not nil removes its setting, and a zero [Quota] removes all limits. To remove any other setting, use
+// [MutableResources.Replace] or [Tenancy.SetQuota].
 func (t Tenancy) Apply(ctx context.Context, m Manifest, digest string) (Diff, error) {
 	return t.apply(ctx, m, "digest="+url.QueryEscape(digest))
 }
@@ -229,7 +233,7 @@ func (t Tenancy) apply(ctx context.Context, m Manifest, query string) (Diff, err
 	if len(m.Tenants) == 1 { // its administrators may apply it too
 		tenant = m.Tenants[0].Name
 	}
-	return fetch[Diff](ctx, t.client, http.MethodPost, scopePath(tenant)+"/apply?"+query, 0, m)
+	return fetch[Diff](ctx, t.client, http.MethodPost, scopePath(tenant)+"/apply?"+query, 0, withEmptyLists(m))
 }
 
 // WarningAuditOutbox is the [StatusWarning.Name] for a broker whose audit outbox is full or cannot be written.

@@ -24,6 +24,8 @@ type ApplyOptions struct {
 	DryRun   bool
 	Digest   string // if set, the digest that the diff must have
 	MoveKeys bool   // allows more shards for existing streams
+	// JSON is the manifest as it was sent. If it is set, no role, provider or quota may lose a setting that it omits.
+	JSON []byte
 }
 
 // Apply creates and updates the resources of a manifest. It validates all of them first. It then
@@ -58,9 +60,16 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 
 // commitPlan validates a manifest, and commits everything but its logs.
 func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOptions) (*plan, error) {
+	var stated statedSettings
+	if o.JSON != nil {
+		var err error
+		if stated, err = readStated(o.JSON); err != nil {
+			return nil, err
+		}
+	}
 	var p *plan
 	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
-		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
+		p = &plan{service: s, state: tx.State, options: o, stated: stated, seen: map[string]bool{}}
 		if err := p.addManifest(m); err != nil {
 			return err
 		}

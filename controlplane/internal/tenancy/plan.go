@@ -33,7 +33,8 @@ type plan struct {
 	service *Service
 	state   *store.State
 	options ApplyOptions
-	brokers int // number of brokers that accept new shards
+	stated  statedSettings // nil if the manifest may omit settings
+	brokers int            // number of brokers that accept new shards
 
 	seen     map[string]bool // kinds and full names in the manifest
 	newLogs  int             // number of logs that the plan creates for the current tenant
@@ -171,6 +172,7 @@ func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 			created++
 		}
 		p.add(exists, c.kind, name, changedFields(before, spec), step{write: func(tx *store.Tx) { c.put(tx, tenant, spec) }})
+		p.checkOmissions(c.kind, name, before, spec)
 	}
 	if c.admit != nil {
 		p.check(c.admit(p.state, tenant, valid))
@@ -184,6 +186,7 @@ func (p *plan) addQuota(target catalog.Name, q *control.Quota) {
 	if q != nil && p.check(checkQuota(target, *q)) {
 		name, fields := path.Join(target.Tenant, target.Namespace, target.Name), changedFields(quotaOf(p.state, target).Spec, q)
 		p.add(true, "quota", name, fields, step{write: func(tx *store.Tx) { putQuota(tx, target, *q) }})
+		p.checkOmissions("quota", name, quotaOf(p.state, target).Spec, q)
 	}
 }
 
