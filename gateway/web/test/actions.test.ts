@@ -230,11 +230,14 @@ test("warns that a Kafka reset skips the records of a partition without a commit
   await ui.button("Reset offsets").click();
   await ui.choose("Move to", "The end");
   await ui.submit();
-  await ui.see("Records that arrive before you confirm will be skipped too");
+  await ui.see("will skip 500 unread records");
+  await margay.run("pub topic late");
   await ui.confirm("will skip 500 unread records");
+  await closed();
+  assert.equal((await margay.read(`${base}/kafka-groups/k`)).lag, 1);
 });
 
-test("warns that a seek to the end also skips messages that arrive after the review", async () => {
+test("a seek to the end spares the messages that arrive after the review", async () => {
   await createQueue("growing");
   await margay.run("push growing counted");
   await open("growing", "groups");
@@ -243,8 +246,9 @@ test("warns that a seek to the end also skips messages that arrive after the rev
   await ui.submit();
   await ui.see("1 waiting message will count as settled");
   await margay.run("push growing late");
-  await ui.confirm("Messages that arrive before you confirm will be skipped too");
-  assert.equal((await group("growing")).ready, 0);
+  await ui.confirm("1 waiting message will count as settled");
+  await closed();
+  assert.equal((await group("growing")).ready, 1);
 });
 
 test("finds a dead letter by the reason that the table shows", async () => {

@@ -5,6 +5,7 @@ package queues
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,7 +29,8 @@ even those settled earlier. A queue deletes messages that all groups have settle
 them. Claims on messages in flight are revoked, and dead letters from the position onwards are
 cleared.
 
-If the seek skips waiting messages, the command asks in a terminal, and otherwise needs --yes.`,
+If the seek skips waiting messages, the command asks in a terminal, and otherwise needs --yes.
+Without --yes, latest means the end at which the messages were counted, so later ones are not skipped.`,
 		Example: `  margay group seek emails mailers latest
   margay group seek orders billing 120000 --shard 2`,
 		Args:              cobra.ExactArgs(3),
@@ -44,7 +46,8 @@ If the seek skips waiting messages, the command asks in a terminal, and otherwis
 				if err != nil {
 					return err
 				}
-				return a.WithConsent(cmd, a.lossOfSeek(cmd, g, &to), func() error { return a.seek(cmd.Context(), q, g, &to) })
+				loss, counted := a.lossOfSeek(cmd, g, &to)
+				return a.WithConsent(cmd, loss, func() error { return a.seek(cmd.Context(), q, g, &to, counted) })
 			})
 		},
 	}
@@ -55,19 +58,25 @@ If the seek skips waiting messages, the command asks in a terminal, and otherwis
 }
 
 // seek has a timeout of its own, because a person may have taken long to confirm it.
-func (a *app) seek(ctx context.Context, q *queued, g *client.Group, to *groupPlace) error {
+func (a *app) seek(ctx context.Context, q *queued, g *client.Group, to *groupPlace, counted []client.GroupShard) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	if err := g.Seek(ctx, to.place()); err != nil {
+	if to.Kind == control.StartLatest && len(counted) > 0 { // the consent does not cover later messages
+		err = g.SeekEnds(ctx, counted)
+	} else {
+		err = g.Seek(ctx, to.place())
+	}
+	if err != nil {
 		return q.aboutMessage(ctx, g.Name(), err)
 	}
 	return a.groupChanged(q, g, "seek", "resumes at "+to.typed)
 }
 
-// lossOfSeek describes the waiting messages that a seek skips, or returns "" if there are none.
-func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) string {
+// lossOfSeek describes the waiting messages that a seek skips, or returns "" if there are none. It also returns
+// the shards in which it has counted them.
+func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) (loss string, counted []client.GroupShard) {
 	if to.Kind == control.StartEarliest || terminal.SaidYes(cmd) {
-		return ""
+		return "", nil
 	}
 	// A seek in one shard must work while others are down, so a failure only costs the figure.
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout/2)
@@ -79,15 +88,16 @@ func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) st
 	}
 	if info, err := g.Info(ctx, options...); err == nil {
 		n, exact := skippedBy(info, to)
+		counted = slices.DeleteFunc(info.Shards, func(s client.GroupShard) bool { return to.oneShard && s.Shard != to.shard })
 		if n == 0 {
-			return ""
+			return "", counted
 		}
 		skipped = human.Count(int(n), "waiting message")
 		if !exact {
 			skipped = "up to " + skipped
 		}
 	}
-	return fmt.Sprintf("skips %s of the group %s, which a queue may then delete", skipped, g.Name())
+	return fmt.Sprintf("skips %s of the group %s, which a queue may then delete", skipped, g.Name()), counted
 }
 
 // skippedBy counts a group's unsettled messages before a place. If it is not exact, n is an upper bound.

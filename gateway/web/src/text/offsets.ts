@@ -33,3 +33,9 @@ export function resetEffect(before: KafkaOffset[], after: KafkaOffset[]) {
     repeated: sum(moves, (n) => Math.max(-n, 0)),
   };
 }
+
+/** Returns the commits that a reset of a Kafka group makes or changes. */
+export function changedOffsets(before: KafkaOffset[], after: KafkaOffset[]) {
+  const committed = new Map(before.map((o) => [idOf(o), o.offset]));
+  return after.filter((o) => o.offset !== undefined && o.offset !== committed.get(idOf(o)));
+}

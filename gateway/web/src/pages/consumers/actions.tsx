@@ -60,10 +60,7 @@ function seekWarnings(group: Group, to: Position, queue: boolean): Review["warni
     case "earliest":
       return [`All stored messages ${repeated}`];
     case "latest":
-      return [
-        `${isLagExact(group) ? "" : "Up to "}${waiting} ${skipped}`,
-        "Messages that arrive before you confirm will be skipped too.",
-      ];
+      return [`${isLagExact(group) ? "" : "Up to "}${waiting} ${skipped}`];
     case "time":
       return [
         `Those of the ${waiting} that were stored before that time ${skipped}`,
@@ -94,6 +91,12 @@ export function SeekGroup({ log, name, queue }: Target & { queue: boolean }) {
   const path = groupPath({ log }, name);
   const review = async (fields: Fields): Promise<Review> => {
     const to = positionOf(fields);
+    const group = await get<Group>(path);
+    // The counted ends spare the messages that are pushed during the review.
+    const positions =
+      to.kind === "latest"
+        ? group.shards.map((s) => `${s.shard}/${s.latest}`)
+        : [formatPosition(to)];
     return {
       summary: (
         <p>
@@ -101,10 +104,12 @@ export function SeekGroup({ log, name, queue }: Target & { queue: boolean }) {
           consumers lose the messages that they hold.
         </p>
       ),
-      warnings: seekWarnings(await get<Group>(path), to, queue),
+      warnings: seekWarnings(group, to, queue),
       confirm: "Seek",
-      run: () =>
-        send("POST", `${path}/seek`, { to: formatPosition(to) }).then(() => `Moved ${name}`),
+      run: async () => {
+        for (const position of positions) await send("POST", `${path}/seek`, { to: position });
+        return `Moved ${name}`;
+      },
     };
   };
   return (

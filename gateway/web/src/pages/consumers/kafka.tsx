@@ -6,7 +6,7 @@ import { setParams, useParams } from "../../hooks/browser";
 import { useQuery, useSlices } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { absent, capitalize, count, listSome, plural, sum } from "../../text/format";
-import { idOf, resetEffect } from "../../text/offsets";
+import { changedOffsets, idOf, resetEffect } from "../../text/offsets";
 import { Data } from "../../ui/content";
 import { Action, type Review } from "../../ui/dialog";
 import { Ago, Badge, Empty, Progress, Warning } from "../../ui/feedback";
@@ -49,6 +49,15 @@ function ResetOffsets({ path, group }: Props) {
     const before = await get<KafkaGroup>(path);
     const after = await send<KafkaGroup>("POST", `${path}/reset`, { ...body, dry_run: true });
     const { skipped, repeated } = resetEffect(partitionsOf(before), after.offsets);
+    // The previewed offsets spare the records that are produced during the review.
+    const resets =
+      to.kind === "latest"
+        ? changedOffsets(before.offsets, after.offsets).map((o) => ({
+            log: o.topic,
+            shard: o.shard,
+            to: String(o.offset),
+          }))
+        : [body];
     const facts = {
       Group: name,
       Topics: log ?? listSome(logs),
@@ -60,11 +69,13 @@ function ResetOffsets({ path, group }: Props) {
       warnings: [
         before.members.length > 0 && stillRunning(before),
         skipped > 0 && `The group will skip ${plural(skipped, "unread record")}.`,
-        to.kind === "latest" && "Records that arrive before you confirm will be skipped too.",
         repeated > 0 && `The group will read ${plural(repeated, "record")} again.`,
       ],
       confirm: "Reset offsets",
-      run: () => send("POST", `${path}/reset`, body).then(() => `Reset the offsets of ${name}`),
+      run: async () => {
+        for (const reset of resets) await send("POST", `${path}/reset`, reset);
+        return `Reset the offsets of ${name}`;
+      },
     };
   };
   return (
