@@ -281,13 +281,35 @@ func (g *Group) Resume(ctx context.Context) error {
 }
 
 // Seek moves the group to a position. Earlier messages count as settled. Later ones are delivered,
-// even if they were settled or dead-lettered before. All claims end.
+// even if they were settled or dead-lettered before. All claims end. A time more than a minute ahead of
+// the broker's clock fails with [ErrBadRequest].
 func (g *Group) Seek(ctx context.Context, to Place) error {
 	if to.at.Kind == wire.PositionNone {
 		return code.New(code.BadRequest, "seek group %s of %s: a position is required", g.name, g.q.name)
 	}
 	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupSeek, Position: to.at}, to.shards...)
 	return orNil(err)
+}
+
+// SeekEnds is like a seek to [PlaceLatest] at the time of an earlier [Group.Info]: it moves the group to the End of
+// each of the given shards. It therefore skips no message that was pushed after their counts were taken.
+func (g *Group) SeekEnds(ctx context.Context, counted []GroupShard) error {
+	if len(counted) == 0 {
+		return code.New(code.BadRequest, "seek group %s of %s: at least one shard is required", g.name, g.q.name)
+	}
+	shards := make([]uint32, len(counted))
+	for i := range counted {
+		shards[i] = counted[i].Shard
+	}
+	c, err := g.begin(ctx, wire.GroupSeek, shards)
+	if err != nil {
+		return err
+	}
+	defer c.cancel()
+	return orNil(changeShards(shards, func(i int) *Error {
+		_, err := c.ask(shards[i], &wire.GroupCommand{Op: wire.GroupSeek, Position: PlaceOffset(shards[i], counted[i].End).at})
+		return err
+	}))
 }
 
 // Reset restarts the group at the earliest message, and clears its attempts, dead letters and
@@ -302,53 +324,6 @@ func (g *Group) Reset(ctx context.Context) error {
 func (g *Group) Delete(ctx context.Context) error {
 	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupDelete})
 	return orNil(err)
-}
-
-// RedriveOptions configures [Group.Redrive].
-type RedriveOptions struct {
-	// Messages selects the dead letters. If it is empty, all are selected.
-	Messages []MessageID
-	// Rate is the number of messages per second across all shards. Zero means no limit.
-	Rate int
-}
-
-// Redrive redelivers dead letters with their attempts reset, and returns their number.
-func (g *Group) Redrive(ctx context.Context, o RedriveOptions) (uint64, error) {
-	if o.Rate < 0 || int64(o.Rate) > math.MaxUint32 {
-		return 0, code.New(code.BadRequest, "redrive group %s of %s: rate %d is out of range", g.name, g.q.name, o.Rate)
-	}
-	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupRedrive}, o.Messages, true, uint32(o.Rate))
-	return n, orNil(err)
-}
-
-// Discard settles the given dead letters, or all if none are given, and returns their number.
-func (g *Group) Discard(ctx context.Context, messages ...MessageID) (uint64, error) {
-	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupDiscard}, messages, true, 0)
-	return n, orNil(err)
-}
-
-// Cancel settles the given messages for this group, except those in flight, and returns the number
-// settled.
-func (g *Group) Cancel(ctx context.Context, messages ...MessageID) (uint64, error) {
-	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupCancel}, messages, false, 0)
-	return n, orNil(err)
-}
-
-// Reschedule sets the due time of the given messages for this group, except those in flight, and
-// returns the number changed.
-func (g *Group) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
-	n, err := g.runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupReschedule, AtUs: due.UnixMicro()}, messages, false, 0)
-	return n, orNil(err)
-}
-
-// Cancel is like [Group.Cancel] for every group. A message counts once per group.
-func (q *Queue) Cancel(ctx context.Context, messages ...MessageID) (uint64, error) {
-	return (&Group{q: q}).Cancel(ctx, messages...)
-}
-
-// Reschedule is like [Group.Reschedule] for every group. A message counts once per group.
-func (q *Queue) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
-	return (&Group{q: q}).Reschedule(ctx, due, messages...)
 }
 
 // command is one group operation across its shards.
@@ -424,64 +399,6 @@ func (g *Group) runOnShards(ctx context.Context, f *wire.GroupCommand, shards ..
 	})
 	if err != nil && all && g.q.pub.recreated(ctx, c.r, err) {
 		return g.runOnShards(ctx, f)
-	}
-	return sum(counts), err
-}
-
-// runOnMessages runs a command on the given messages, split by shard and by the size limit.
-func (g *Group) runOnMessages(ctx context.Context, f *wire.GroupCommand, ids []MessageID, all bool, rate uint32) (uint64, *Error) {
-	f.Rate = rate
-	if len(ids) == 0 {
-		if !all {
-			return 0, code.New(code.BadRequest, "queue %s: at least one message id is required", g.q.name)
-		}
-		return g.runOnShards(ctx, f)
-	}
-	var order []uint32
-	offsets := map[uint32][]uint64{}
-	for _, id := range ids {
-		if offsets[id.Shard] == nil {
-			order = append(order, id.Shard)
-		}
-		offsets[id.Shard] = append(offsets[id.Shard], id.Offset)
-	}
-	if rate > 0 {
-		// Each command spreads its own messages from the present on, so their rates add up.
-		commands := 0
-		for _, all := range offsets {
-			commands += (len(all) + wire.MaxCommandOffsets - 1) / wire.MaxCommandOffsets
-		}
-		f.Rate = max(rate/uint32(commands), 1)
-	}
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
-	defer cancel()
-	if g.name == "" { // the command must reach every group
-		if err := g.q.extendGroups(ctx, ""); err != nil {
-			return 0, err
-		}
-	}
-	counts := make([]uint64, len(order))
-	err := changeShards(order, func(i int) *Error {
-		rest := offsets[order[i]]
-		for len(rest) > 0 {
-			c, err := g.begin(ctx, f.Op, order[i:i+1])
-			if err != nil {
-				return err
-			}
-			own := *f
-			own.Offsets = rest[:min(len(rest), wire.MaxCommandOffsets)]
-			done, err := c.ask(order[i], &own)
-			c.cancel()
-			if err != nil {
-				return err
-			}
-			counts[i] += done.Count
-			rest = rest[len(own.Offsets):]
-		}
-		return nil
-	})
-	if sum(counts) > 0 { // a shard may have failed after its first commands
-		err = partlyApplied(err)
 	}
 	return sum(counts), err
 }

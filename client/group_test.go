@@ -157,10 +157,10 @@ func TestDeadLettersRedriveAndDiscard(t *testing.T) {
 	if got := valuesOf(messages(t, g, 2)); !slices.Equal(got, []string{"b", "c"}) {
 		t.Fatalf("got %q", got)
 	}
-	if n, err := group.Discard(within(t)); err != nil || n != 2 {
+	if n, err := group.DiscardAll(within(t)); err != nil || n != 2 {
 		t.Fatalf("discarded %d, %v", n, err)
 	}
-	if n, err := group.Redrive(within(t), client.RedriveOptions{}); err != nil || n != 0 {
+	if n, err := group.Redrive(within(t), client.RedriveOptions{All: true}); err != nil || n != 0 {
 		t.Fatalf("redriven %d, %v", n, err)
 	}
 	cs := b.Commands()

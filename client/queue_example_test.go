@@ -146,7 +146,7 @@ func ExampleGroup_Redrive() {
 		}
 		fmt.Println(m.ID(), m.Attempts, m.Error)
 	}
-	n, err := workers.Redrive(ctx, client.RedriveOptions{Rate: 10})
+	n, err := workers.Redrive(ctx, client.RedriveOptions{All: true, Rate: 10})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -114,13 +114,16 @@ func (r *readers) Redrive(ctx context.Context, group string, request control.Red
 	if err != nil {
 		return 0, err
 	}
-	return r.queue.Group(group).Redrive(ctx, client.RedriveOptions{Messages: ids, Rate: request.Rate})
+	return r.queue.Group(group).Redrive(ctx, client.RedriveOptions{Messages: ids, All: request.All, Rate: request.Rate})
 }
 
 func (r *readers) Discard(ctx context.Context, group string, s control.DeadLetterSelection) (uint64, error) {
 	ids, err := parseSelection(s)
 	if err != nil {
 		return 0, err
+	}
+	if s.All {
+		return r.queue.Group(group).DiscardAll(ctx)
 	}
 	return r.queue.Group(group).Discard(ctx, ids...)
 }

@@ -104,7 +104,7 @@ const TierPrunePath = "/v1/tier/prune"
 
 // TierPruneRequest is the request body of [Client.PruneTier]. The zero value changes nothing.
 type TierPruneRequest struct {
-	Logs       []string `json:"logs,omitempty" maxItems:"100" doc:"Ids of the logs to examine; by default, the whole store"`
+	Logs       []string `json:"logs,omitzero" minItems:"1" maxItems:"100" doc:"Ids of the logs to examine. Omit it for the whole store; an empty list is refused"`
 	Remove     bool     `json:"remove,omitempty" doc:"Remove the duplicates"`
 	AcceptLoss bool     `json:"accept_loss,omitempty" doc:"With remove: also remove the objects that may hold the only copy of records"`
 }

@@ -122,7 +122,7 @@ func TestFullCacheRefusesPutsAndTakesDeletes(t *testing.T) {
 					k.PutAsync(t.Context(), key(5000+i), nil)
 				}
 				must(k.Delete(soon(t), key(0)))(t)
-				must(k.DeletePrefix(soon(t), ""))(t)
+				must(k.DeleteAll(soon(t)))(t)
 				eventually(t, "puts to resume", func() bool {
 					_, err := k.Put(soon(t), "new", value)
 					return err == nil

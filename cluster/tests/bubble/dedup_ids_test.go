@@ -378,7 +378,7 @@ func TestDedupIDAfterAForkSurvivesCompactionAndRedrive(t *testing.T) {
 		g.Close()
 		waitUntil(t, "compaction relocates the dead letters", func() bool { return !slices.Contains(n.files("shards", ".seg"), first) })
 		j.restart()
-		must(q.Group("g").Redrive(timeout(t, patience), client.RedriveOptions{}))(t)
+		must(q.Group("g").Redrive(timeout(t, patience), client.RedriveOptions{All: true}))(t)
 		j.receiveUntil(c, "after the fork")
 		j.wantShort(true, "before the fork")
 		j.wantShort(false, "after the fork")

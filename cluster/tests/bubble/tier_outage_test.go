@@ -70,7 +70,7 @@ func TestConsumerBacksOffWhileTheStoreIsDown(t *testing.T) {
 		before := x.shard()
 		x.leader().Kill() // the next leader's cache is empty
 		x.awaitLeaderAfter(before.Generation)
-		must(q.Group("g").Redrive(ctx, client.RedriveOptions{}))(t) // the group assigns it without a read
+		must(q.Group("g").Redrive(ctx, client.RedriveOptions{All: true}))(t) // the group assigns it without a read
 
 		var failures atomic.Int64
 		g = must(q.Consume(ctx, "g", client.OnStatus(func(s client.Status) {

@@ -197,7 +197,7 @@ func TestHungStoreDelaysOnlyItsReaders(t *testing.T) {
 		elected := x.shard().Generation
 
 		// The group assigns these without a read, so their claims begin while only the store has them.
-		if n := must(group.Redrive(ctx, client.RedriveOptions{}))(t); n != 5 {
+		if n := must(group.Redrive(ctx, client.RedriveOptions{All: true}))(t); n != 5 {
 			t.Fatalf("%d dead letters were redriven", n)
 		}
 		replay := must(x.client.Subscribe(ctx, "s", client.FromEarliest()))(t)

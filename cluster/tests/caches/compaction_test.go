@@ -53,7 +53,7 @@ func testVersionsContinueAfterEverythingExpires(t *testing.T) {
 	clk.advance(time.Hour)
 	tick(t, k)
 	overwrite(t, k, 200)
-	if _, err := k.DeletePrefix(ctx, ""); err != nil {
+	if _, err := k.DeleteAll(ctx); err != nil {
 		t.Fatal(err)
 	}
 	compacted(t, c, 0, 100)

@@ -169,7 +169,7 @@ func testUnreachableKeysCanBeDeleted(t *testing.T) {
 	}
 	n.Restart() // every broker then knows the change
 	k := n.Connect().Cache("c")
-	if deleted, err := k.DeletePrefix(ctx, ""); err != nil || deleted != 2 {
+	if deleted, err := k.DeleteAll(ctx); err != nil || deleted != 2 {
 		t.Errorf("deleted %d keys, %v; want 2", deleted, err)
 	}
 	if left, err := k.Count(ctx); err != nil || left != 0 {

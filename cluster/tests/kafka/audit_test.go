@@ -188,7 +188,7 @@ func auditCases() map[string]auditCase {
 			c.rest(fmt.Sprintf("POST %s/queues/%sq/messages/%s/reschedule?group=g&delay=0s", namespacePath, c.name, c.waitingMessage()), "")
 		}},
 		"GroupDiscard": onGroup("discard-dead-letters", "offsets=all", func(c auditCaller, g *client.Group) error {
-			_, err := g.Discard(within(c.t))
+			_, err := g.DiscardAll(within(c.t))
 			return err
 		}),
 

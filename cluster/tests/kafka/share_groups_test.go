@@ -262,7 +262,7 @@ func testShareGroupReportsTheDeadLetterLimit(t *testing.T) {
 		t.Fatalf("at the limit: got %d records and %v", f.NumRecords(), f.Err())
 	}
 
-	_, err = q.Group("g").Discard(within(t))
+	_, err = q.Group("g").DiscardAll(within(t))
 	must(t, err)
 	ctx := within(t)
 	var records []*kgo.Record

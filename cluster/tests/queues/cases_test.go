@@ -254,7 +254,7 @@ func TestLargestDeadLetter(t *testing.T) {
 		if len(dead) != 1 || !bytes.Equal(dead[0].Value, value) || len(dead[0].Error) > 256 || !strings.HasPrefix(dead[0].Error, "why why") {
 			t.Fatalf("%d dead letters", len(dead))
 		}
-		if n, err := w.g.Redrive(t.Context(), client.RedriveOptions{}); err != nil || n != 1 {
+		if n, err := w.g.Redrive(t.Context(), client.RedriveOptions{All: true}); err != nil || n != 1 {
 			t.Fatal(n, err)
 		}
 		m = a.take(time.Minute)
@@ -308,7 +308,7 @@ func TestNumbersAddUp(t *testing.T) {
 		if n, err := w.q.Cancel(t.Context(), later); n != 1 || err != nil {
 			t.Fatal(n, err)
 		}
-		if n, err := w.g.Redrive(t.Context(), client.RedriveOptions{}); n != 1 || err != nil {
+		if n, err := w.g.Redrive(t.Context(), client.RedriveOptions{All: true}); n != 1 || err != nil {
 			t.Fatal(n, err)
 		}
 		check("redriven", client.GroupInfo{Ready: 5, Delayed: 2})

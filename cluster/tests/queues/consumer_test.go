@@ -251,7 +251,7 @@ func TestHandlersAttemptsDeadLettersAndRedrive(t *testing.T) {
 		t.Errorf("reasons %v", reasons)
 	}
 	heal.Store(true)
-	if n, err := q.Group("workers").Redrive(within(t), client.RedriveOptions{}); err != nil || n != 6 {
+	if n, err := q.Group("workers").Redrive(within(t), client.RedriveOptions{All: true}); err != nil || n != 6 {
 		t.Fatalf("redriven %d, %v", n, err)
 	}
 	await.True(t, "the redriven messages to be acked", func() bool { return info(t, q, "workers").Totals.Acked == 20 })

@@ -166,7 +166,7 @@ func TestLongLivedQueueStaysSmall(t *testing.T) {
 	if dead != 1 {
 		t.Errorf("%d dead letters", dead)
 	}
-	if count, err := q.Group("g").Redrive(await.Within(t), client.RedriveOptions{}); count != 1 || err != nil {
+	if count, err := q.Group("g").Redrive(await.Within(t), client.RedriveOptions{All: true}); count != 1 || err != nil {
 		t.Errorf("redriven %d, %v", count, err)
 	}
 	if count, err := q.Group("g").Reschedule(await.Within(t), time.Now(), late, retried); count != 2 || err != nil {

@@ -75,7 +75,7 @@ func TestKilledInTheMiddleOfEverything(t *testing.T) {
 	var info *client.GroupInfo
 	late := time.Now().Add(90 * time.Second)
 	await.True(t, "the well-behaved group to settle all messages", func() bool {
-		if _, err := tame.Redrive(ctx, client.RedriveOptions{Rate: 500}); err != nil && code.From(err).Code != code.NotFound && ctx.Err() == nil {
+		if _, err := tame.Redrive(ctx, client.RedriveOptions{All: true, Rate: 500}); err != nil && code.From(err).Code != code.NotFound && ctx.Err() == nil {
 			t.Errorf("redrive: %v", err)
 		}
 		info, err = tame.Info(ctx, client.Counted())
@@ -181,7 +181,7 @@ func commander(ctx context.Context, t *testing.T, q *client.Queue, gone *ledger)
 		id := client.MessageID{Shard: uint32(rng.IntN(3)), Offset: rng.Uint64N(2000)}
 		switch rng.IntN(5) {
 		case 0:
-			_, err = g.Redrive(ctx, client.RedriveOptions{Rate: 200})
+			_, err = g.Redrive(ctx, client.RedriveOptions{All: true, Rate: 200})
 		case 1:
 			if _, err = g.Cancel(ctx, id); err == nil {
 				gone.ack(id)

@@ -177,7 +177,7 @@ func TestRedrivenMessageStartsAfterItsTTL(t *testing.T) {
 		k := w.consume("worker")
 		w.must(k.next().Reject(t.Context(), "not now"))
 		time.Sleep(10 * time.Second)
-		_, err := w.g.Redrive(t.Context(), client.RedriveOptions{})
+		_, err := w.g.Redrive(t.Context(), client.RedriveOptions{All: true})
 		w.must(err)
 		w.is(k.next(), "job", 1)
 	})

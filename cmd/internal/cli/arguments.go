@@ -9,6 +9,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"margay.dev/cmd/internal/cli/command"
+	"margay.dev/cmd/internal/exit"
 )
 
 // wrongCount matches cobra's errors for a wrong number of arguments, which have no type. It captures the
@@ -33,4 +36,27 @@ func explainArguments(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("missing %s in `%s`", strings.Join(names[given:least], " "), usage)
 	}
 	return fmt.Errorf("too few arguments for `%s`", usage)
+}
+
+// checkTargetFlags refuses an empty flag that says where a command changes something. It probably comes from an
+// unset variable, and its default would be another target, such as the current context.
+func checkTargetFlags(cmd *cobra.Command) error {
+	var names []string
+	if cmd.Annotations[command.EffectAnnotation] != "" {
+		names = []string{"address", "context", "namespace", "node", "registry"}
+	}
+	switch cmd.CommandPath() {
+	case "margay cluster down", "margay cluster wipe", "margay node recover": // they discard what is in a directory
+		names = append(names, "config", "data", "dir")
+	}
+	for _, name := range names {
+		if f := cmd.Flag(name); f != nil && f.Changed && f.Value.String() == "" {
+			return exit.Misuse("--%s is empty: give it a value, or omit it for the default", name)
+		}
+	}
+	// The REST client takes version 0 for no condition. A key's version has another type, and 0 for a missing key.
+	if f := cmd.Flag("if-version"); f != nil && f.Changed && f.Value.Type() == "uint64" && f.Value.String() == "0" {
+		return exit.Misuse("--if-version 0: versions start at 1; omit the flag to proceed at any version")
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ func testMessageStateFollowsItsLife(t *testing.T) {
 	f.want(204, f.receive("")[0].do("reject?reason=broken"), "")
 	want(id, "dead", 2, "broken")
 	f.want(404, change+"/cancel", "")
-	must(f.node.Connect().Queue("q").Group("g").Discard(t.Context()))
+	must(f.node.Connect().Queue("q").Group("g").DiscardAll(t.Context()))
 	want(id, "settled", 0, "") // although a later message is listed
 }
 

@@ -247,7 +247,7 @@ func (g *gapped) drain(group *client.Group, want []uint64, what string) {
 	if len(want) > 0 {
 		g.want(what, g.settle(consumer, len(want)), want)
 		g.want("the dead letters of "+what, g.peek(client.OfGroup(group.Name()), client.InState(client.Dead)), want[:1])
-		_, err = group.Discard(ctx)
+		_, err = group.DiscardAll(ctx)
 		must(g.t, err)
 	}
 	await.True(g.t, what+" to reach the end", func() bool {

@@ -128,7 +128,7 @@ func (s *letterSelection) matching(ctx context.Context, g *client.Group, options
 type letterChange struct {
 	verb, done string // see [app.counted]
 	discards   bool   // needs consent, unless the user has named each dead letter
-	// apply changes all of the group's dead letters if ids is empty.
+	// apply gets no ids only for --all without a filter.
 	apply func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error)
 }
 
@@ -179,7 +179,7 @@ func (a *app) changeMatchingLetters(cmd *cobra.Command, args []string, s *letter
 		if err != nil {
 			return err
 		}
-		if len(ids) == 0 { // apply would change all
+		if len(ids) == 0 { // with --all, apply would change all
 			return a.counted(q, g.Name(), c.verb, 0, "dead letter", c.done)
 		}
 		return a.WithConsent(cmd, c.loss(human.Count(len(ids), "dead letter"), g.Name()), func() error {
@@ -217,7 +217,7 @@ that they do not overload the consumers.`,
 			return a.changeLetters(cmd, args, &selection, letterChange{
 				verb: "redriven", done: "queued for redelivery",
 				apply: func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error) {
-					return g.Redrive(ctx, client.RedriveOptions{Messages: ids, Rate: rate})
+					return g.Redrive(ctx, client.RedriveOptions{Messages: ids, All: selection.all && len(ids) == 0, Rate: rate})
 				},
 			})
 		},
@@ -245,6 +245,9 @@ matches, and a dead letter that arrives after it stays.`,
 			return a.changeLetters(cmd, args, &selection, letterChange{
 				verb: "discarded", done: "discarded", discards: true,
 				apply: func(ctx context.Context, g *client.Group, ids []client.MessageID) (uint64, error) {
+					if selection.all && len(ids) == 0 {
+						return g.DiscardAll(ctx)
+					}
 					return g.Discard(ctx, ids...)
 				},
 			})

@@ -37,7 +37,9 @@ leader are skipped. The command can be repeated.`,
 		Args:        cobra.ArbitraryArgs,
 		Annotations: command.Writes(),
 		PreRun: func(cmd *cobra.Command, args []string) {
-			req.Logs = args
+			if len(args) > 0 { // only a nil list selects the whole store
+				req.Logs = args
+			}
 			a.Global.AllowMoreTime(cmd)
 		},
 	}

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSeekSkipsOnlyTheMessagesThatItsQuestionCounted(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q --shards 2", "group create q g", "push q counted --key a")
+	p := h.onTerminal("group seek q g latest")
+	p.await(p.err, "skips 1 waiting message")
+	p.await(p.err, "[y/N]")
+	for _, key := range []string{"a", "b", "c", "d"} {
+		h.ok("push", "q", "late", "--key", key)
+	}
+	p.say("y\n")
+	if got := p.exit(patience); got != 0 {
+		t.Fatalf("exit %d: %s", got, p.err)
+	}
+	if got := h.ok("queue", "peek", "q", "--group", "g", "--state", "ready", "-o", "raw"); got != strings.Repeat("late\n", 4) {
+		t.Errorf("the waiting messages are %q, want the four late ones", got)
+	}
+}
+
+func TestTimeInTheFutureDeletesAndSkipsNothing(t *testing.T) {
+	t.Parallel()
+	n := newStockedNode(t)
+	in := func(d time.Duration) string { return time.Now().Add(d).UTC().Format(time.RFC3339) }
+	future := in(2 * time.Hour)
+	for _, command := range []string{"trim s --before ", "group seek q g ", "kafka-group reset kg "} {
+		n.wantOutput(command+future+" --yes", 4, "is in the future")
+		n.wantIntact(command)
+	}
+	for request, body := range map[string]string{
+		"/streams/s/trim?before=" + future:              "",
+		"/streams/s/trim?dry_run=true&before=" + future: "",
+		"/logs/q/groups/g/seek":                         `{"to":"` + future + `"}`,
+	} {
+		if status, response := n.send("POST "+defaultNamespace+request, body); status != http.StatusBadRequest {
+			t.Errorf("%s: got %d %s, want 400", request, status, response)
+		}
+		n.wantIntact(request)
+	}
+
+	// The caller's clock may be a little ahead.
+	n.read("POST "+defaultNamespace+"/streams/s/trim?before="+in(30*time.Second), "", nil)
+	n.ok("pub", "s", "record")
+	n.ok("trim", "s", "--before", in(30*time.Second), "--yes")
+	if got := n.ok("sub", "s", "--from", "earliest", "--end", "-o", "raw"); got != "" {
+		t.Errorf("the trim has left %q", got)
+	}
+}
