@@ -5,6 +5,7 @@ package cli
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -54,8 +55,9 @@ func checkTargetFlags(cmd *cobra.Command) error {
 			return exit.Misuse("--%s is empty: give it a value, or omit it for the default", name)
 		}
 	}
-	// The REST client takes version 0 for no condition. A key's version has another type, and 0 for a missing key.
-	if f := cmd.Flag("if-version"); f != nil && f.Changed && f.Value.Type() == "uint64" && f.Value.String() == "0" {
+	// The REST client takes version 0 for no condition. In the commands for records, it stands for a missing key.
+	ofResource := slices.Contains([]string{"delete", "revoke", "update"}, cmd.Name())
+	if f := cmd.Flag("if-version"); ofResource && f != nil && f.Changed && f.Value.String() == "0" {
 		return exit.Misuse("--if-version 0: versions start at 1; omit the flag to proceed at any version")
 	}
 	return nil
