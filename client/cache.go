@@ -124,9 +124,19 @@ func (k *Cache) holdsEmptyKey(ctx context.Context) (bool, error) {
 const maxDeletes = 4096
 
 // DeletePrefix deletes every key that starts with prefix and returns the number deleted. An empty
-// prefix matches all keys. It is not atomic: keys written concurrently may remain. The count is
-// valid even with an error, whose class is [Unknown] if any key was or may have been deleted.
+// prefix fails with [ErrBadRequest]; see [Cache.DeleteAll]. It is not atomic: keys written concurrently
+// may remain. The count is valid even with an error, whose class is [Unknown] if any key was or may have been deleted.
 func (k *Cache) DeletePrefix(ctx context.Context, prefix string) (count int, err error) {
+	if prefix == "" {
+		return 0, code.New(code.BadRequest, "delete keys of %s: the prefix is empty; to delete every key, call DeleteAll", k.name)
+	}
+	return k.deleteListed(ctx, prefix)
+}
+
+// DeleteAll is like [Cache.DeletePrefix] for every key.
+func (k *Cache) DeleteAll(ctx context.Context) (count int, err error) { return k.deleteListed(ctx, "") }
+
+func (k *Cache) deleteListed(ctx context.Context, prefix string) (count int, err error) {
 	var inFlight []Future
 	inDoubt := false
 	wait := func(leave int) {

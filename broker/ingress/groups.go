@@ -18,6 +18,7 @@ import (
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
 
@@ -139,6 +140,11 @@ func (l *lane) shardCount(id batch.LogID) uint32 {
 
 // readFor performs the log reads that a command needs.
 func (l *lane) readFor(ctx context.Context, s *host.Shard, f *wire.GroupCommand, x *shard.GroupCommand) (err error) {
+	if f.Position.Kind == wire.PositionTime && f.Op == wire.GroupSeek {
+		if err := control.CheckPast(time.UnixMicro(f.Position.Time), l.conn.srv.cfg.Wall()); err != nil {
+			return err
+		}
+	}
 	if f.Position.Kind == wire.PositionTime {
 		if err := stream.CheckTime(uint64(f.Position.Time), l.conn.srv.cfg.Wall()); err != nil {
 			return err

@@ -274,7 +274,7 @@ func TestTrimmedRecordsLeaveTheJournals(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startErasing(t, b, 3, control.PresetStream, control.LogSpec{Shards: new(6)})
 		x.putSecrets(3)
-		must(x.c.Trim(t.Context(), "s", client.TrimBeforeTime(time.Now().Add(time.Hour))))(t)
+		must(x.c.Trim(t.Context(), "s", client.TrimBeforeTime(time.Now().Add(time.Second))))(t)
 		time.Sleep(10*time.Minute + 10*time.Second)
 		x.wantGone(secret)
 	})
@@ -355,7 +355,7 @@ func TestCompactKeepsWhatAQueueNeeds(t *testing.T) {
 			t.Errorf("the reply is %q", reply.Value)
 		}
 		time.Sleep(time.Minute)
-		must(queue.Group("g").Redrive(ctx, client.RedriveOptions{}))(t)
+		must(queue.Group("g").Redrive(ctx, client.RedriveOptions{All: true}))(t)
 		var left []string
 		x.settle(3, func(m *client.Message) error {
 			left = append(left, string(m.Value))

@@ -139,6 +139,9 @@ func (a *app) start(cmd *cobra.Command, _ []string) error {
 	if err := a.Process.ReadEnvironment(cmd); err != nil {
 		return err
 	}
+	if err := checkTargetFlags(cmd); err != nil {
+		return err
+	}
 	a.Process.ExpandPaths(cmd.Flags())
 	if cmd.Flags().Changed("tiered") { // the brokers first test their store
 		a.Global.AllowMoreTime(cmd)

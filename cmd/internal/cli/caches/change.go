@@ -185,7 +185,12 @@ func (a *app) delPrefix(cmd *cobra.Command, cache, prefix string) error {
 	if err != nil {
 		return err
 	}
-	n, err := k.DeletePrefix(cmd.Context(), prefix)
+	var n int
+	if prefix == "" { // only --all passes the check of the flags without one
+		n, err = k.DeleteAll(cmd.Context())
+	} else {
+		n, err = k.DeletePrefix(cmd.Context(), prefix)
+	}
 	if tombstones && n > 0 {
 		defer a.warnOfHistory(k)
 	}
