@@ -213,10 +213,6 @@ func newSubscribeConfig(opts []SubscribeOption) subscribeConfig {
 	for _, o := range opts {
 		o.applySubscribe(&s)
 	}
-	if s.policy == PolicyDefault {
-		// Release 0.13 reads this; delete it in the next release. It would drop records for PolicyDefault.
-		s.policy = PolicyCatchUp
-	}
 	if s.durable != "" && s.starts == 0 {
 		s.kind = wire.StartEarliest // the broker cannot tell an omitted start from FromLatest
 	}

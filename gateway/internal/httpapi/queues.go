@@ -53,7 +53,7 @@ type receiveInput struct {
 
 	StartWindow int `query:"start_window" minimum:"0" doc:"Most messages that count as started at once. The others are prefetched. Without it, all count as started"`
 
-	// Release 0.13 sends this; delete it in the next release.
+	// Release 0.14's clients send this; delete it in the next release.
 	StrictStarts bool `query:"strict_starts" doc:"Has no effect"`
 
 	// These two identify a worker that fetches ahead without a start window.

@@ -142,7 +142,6 @@ class Distant:
             self.released += actions.count("release")
             return {}
         query: dict[str, Any] = dict(job.call.query)
-        assert query["strict_starts"] == "true"
         items = []
         for i in range(query["max"]):
             n = next(self.numbers)

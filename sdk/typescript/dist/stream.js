@@ -34,9 +34,7 @@ export class Stream extends Log {
     async subscribe(options = {}) {
         checkOptions("subscribe", options, subscribeNames);
         const { durable } = options;
-        // Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
-        const start = options.start ?? (durable === undefined ? "latest" : "earliest");
-        const query = [...selection(options), ["from", start]];
+        const query = [...selection(options), ["from", options.start]];
         if (options.skipLost)
             query.push(["skip_lost", "true"]);
         let commits;

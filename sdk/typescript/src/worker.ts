@@ -403,8 +403,6 @@ export class Worker {
       ["busy", this.#busy ? "true" : undefined],
       ["worker", this.#name],
       ["start_window", Math.min(Math.max(window, 0), max)],
-      // Release 0.13 reads this; delete it in the next release.
-      ["strict_starts", "true"],
       ["retry_key", this.#retryKey],
     ];
     const sent = performance.now();

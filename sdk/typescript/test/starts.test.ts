@@ -80,7 +80,6 @@ function distant(t: TestContext, concurrency: number, durationMs: number, fields
       state.released += String(init?.body).split('"release"').length - 1;
       return Response.json({});
     }
-    assert.equal(searchParams.get("strict_starts"), "true");
     const items = Array.from({ length: Number(searchParams.get("max")) }, (_, i) => ({
       receipt: `${receipts++}`,
       prefetched: i >= Number(searchParams.get("start_window")),

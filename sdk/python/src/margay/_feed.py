@@ -228,9 +228,6 @@ def subscribe(
     If retention or a trim deletes the next records, the error is "out_of_range", also with
     `durable`. With `skip_lost`, the iteration continues, and the next record has a `gap`.
     """
-    # Release 0.13 reads this; delete it in the next release. It would start a new name at the end.
-    if start is None:
-        start = "latest" if durable is None else "earliest"
     query = [
         ("from", start),
         ("key", optional_bytes(key)),

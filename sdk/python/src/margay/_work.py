@@ -383,8 +383,6 @@ class Work:
             ("busy", "true" if self._busy else None),
             ("worker", self._name),
             ("start_window", min(max(window, 0), wanted)),
-            # Release 0.13 reads this; delete it in the next release.
-            ("strict_starts", "true"),
             ("retry_key", self._retry_key),
         ]
 
