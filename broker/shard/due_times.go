@@ -6,7 +6,6 @@ import (
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 // This file refuses a due time that a queue's age limit would not let a message reach (Q3). It leaves streams
@@ -27,7 +26,7 @@ func (q *groupDriver) checkDelays(b batch.Batch) *code.Error {
 		}
 		if m.Delay >= q.cfg.MaxAge {
 			return code.New(code.BadRequest, "push refused: the queue's max_age of %v ends before the delay of %v: "+
-				"shorten the delay, or raise max_age", control.Duration(q.cfg.MaxAge), control.Duration(m.Delay)).With(code.DetailIndex, i)
+				"shorten the delay, or raise max_age", q.cfg.MaxAge, m.Delay).With(code.DetailIndex, i)
 		}
 	}
 }
@@ -41,7 +40,7 @@ func (q *groupDriver) checkReschedule(now int64, x *group.Command) *code.Error {
 	for _, m := range x.Messages {
 		if x.At-m.AppendTime >= q.cfg.MaxAge.Microseconds() {
 			return code.New(code.BadRequest, "message %d reaches the queue's max_age of %v before the new delivery time: "+
-				"choose an earlier time, or raise max_age", m.Offset, control.Duration(q.cfg.MaxAge))
+				"choose an earlier time, or raise max_age", m.Offset, q.cfg.MaxAge)
 		}
 	}
 	return nil
