@@ -89,8 +89,8 @@ func TestOvertakenDurableSubNamesItsRemedy(t *testing.T) {
 	h.ok("trim", "orders", "--before", "1", "--yes")
 	got := h.run("", sub...)
 	_, rest, named := strings.Cut(got.err, "`margay ")
-	if got.code != 4 || got.out != "" || !named {
-		t.Fatalf("got %+v, want a refusal that names a command", got)
+	if got.code != 4 || got.out != "" || !named || strings.Contains(got.err, "lost the broker") {
+		t.Fatalf("got %+v, want only a refusal that names a command", got)
 	}
 	remedy, _, _ := strings.Cut(rest, "`")
 	h.ok(strings.Fields(remedy)...)

@@ -27,6 +27,7 @@ func (p *Printer) ReportStatus(log, goingOn string) func(client.Status) {
 				warnedAt.Store(new(time.Now()))
 				p.term.Warn("%s: waiting and retrying (%s)", log, client.AsError(s.Err).Message)
 			}
+		case errors.Is(s.Err, client.ErrOutOfRange), errors.Is(s.Err, client.ErrDeleted): // the command ends, and reports it
 		case s.Attempt == 0:
 			lost.Store(true)
 			why := ""
