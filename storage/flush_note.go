@@ -130,7 +130,9 @@ func (l *Disk) CatchUpFlushNote() {
 	defer l.flushing.Unlock()
 	// The note describes the segment, which may lack what only the journal has flushed. The write-back notes that.
 	if l.isUsable() && !l.journaled {
+		previous := l.noted.at
 		l.noteFlush(true)
+		l.noted.at = previous // or the first flush after a pause could go unnoted
 	}
 	l.setFlushNoteDue(time.Time{})
 }
