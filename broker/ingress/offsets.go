@@ -86,11 +86,9 @@ func (l *lane) boundsOf(s *host.Shard) (*wire.OffsetsOk, error) {
 	if !l.conn.servesKafka() {
 		return bounds, nil
 	}
-	if !s.KeepsNewest() {
-		// The holes among a queue's relocated messages are out of range. A consumer that reset to one of
-		// those messages would read up to the same hole forever.
-		bounds.Earliest = v.Start.Offset
-	}
+	// The holes among a queue's relocated messages are out of range. A consumer that reset to a message
+	// before one would read up to the same hole forever.
+	bounds.Earliest = v.Unbroken
 	// Tools such as Trino plan their work for every offset between the bounds.
 	bounds.Earliest = v.PastRestoreSkips(bounds.Earliest)
 	return bounds, nil

@@ -3,6 +3,8 @@
 package shard
 
 import (
+	"sort"
+
 	"margay.dev/storage/keyindex"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
@@ -140,6 +142,24 @@ func (c *compactor) earliest() uint64 {
 		return c.log.horizon.trimmed
 	}
 	return c.log.start.Offset
+}
+
+// unbroken is like earliest, but returns the offset after the last hole among a queue's relocated messages.
+func (c *compactor) unbroken() uint64 {
+	if !c.cfg.KeepUnsettled || !c.queue.places.ready {
+		return c.earliest()
+	}
+	rows, start := rowsOf(&c.queue.places), c.log.start.Offset
+	if _, adjoins := rows.Get(start - 1); !adjoins { // the usual case, which must be cheap: each round needs a view
+		return start
+	}
+	offsetAt := func(i int) uint64 {
+		offset, _, _ := rows.GetAt(i)
+		return offset
+	}
+	below := sort.Search(rows.Len(), func(i int) bool { return offsetAt(i) >= start })
+	// No hole follows a row if as many rows as offsets remain before the start.
+	return offsetAt(sort.Search(below, func(i int) bool { return start-offsetAt(i) == uint64(below-i) }))
 }
 
 // pendingEarliest returns the earliest offset of a stream or queue once all pending batches commit.

@@ -13,6 +13,7 @@ type View struct {
 	Generation  uint64
 	Start       LogStart
 	Earliest    uint64 // first offset of a replay; below Start's if compaction has relocated records
+	Unbroken    uint64 // first offset from which a queue has every message below Start; a lower bound while it opens
 	Mark        uint64 // high-water mark: batches below this sequence are committed
 	Ceiling     uint64 // offset after the last committed record
 	Length      uint64
@@ -51,7 +52,7 @@ func (c *Core) View() View {
 		Generation: c.cfg.Generation, Start: c.log.start, Mark: c.log.mark, Ceiling: c.log.ceiling, Length: c.log.length,
 		NextOffset: c.log.nextOffset, LastAppend: c.log.lastAppend, Producers: c.producers.len(),
 		Cursors: c.cursors.len(), Lasts: c.lasts.len(), Uncommitted: len(c.log.pending), Groups: c.queue.groups.Len(),
-		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(),
+		Keys: c.keys.index, LastLoss: c.log.lastLoss(), Earliest: c.compactor.earliest(), Unbroken: c.compactor.unbroken(),
 		Horizon: c.log.horizon.offset, Placement: Placement(placement.Level), StoredPlacement: placement, Staged: c.slots.totals,
 		Unreadable: c.slots.releases.unreadable(),
 		Trimmed:    c.log.horizon.trimmed,

@@ -48,9 +48,9 @@ func Timestamp(ctx context.Context, s Timed, times *timeindex.Index, q control.T
 // relocatedCheck returns the value of [timeindex.Query.Relocated].
 func relocatedCheck(s Timed) func(offset uint64) (bool, error) {
 	if !s.KeepsNewest() {
-		// A queue's relocated messages precede Kafka's earliest offset. A consumer that resets by time,
-		// as franz-go does, would read from one of them up to the same hole forever.
-		return nil
+		// A consumer that resets by time, as franz-go does, would read from an earlier message up to the same
+		// hole forever.
+		return func(offset uint64) (bool, error) { return offset >= s.View().Unbroken, nil }
 	}
 	// A replay delivers all that is stored, unless it was trimmed.
 	return func(offset uint64) (bool, error) { return offset >= s.View().Trimmed, nil }

@@ -98,6 +98,29 @@ func testResetsContinueAfterAQueuesDeletedJobs(t *testing.T) {
 	}
 }
 
+func TestEarliestOffsetIncludesRelocatedJobsAfterTheLastHole(t *testing.T) {
+	simulate(t, testEarliestOffsetIncludesRelocatedJobsAfterTheLastHole)
+}
+
+func testEarliestOffsetIncludesRelocatedJobsAfterTheLastHole(t *testing.T) {
+	s := startNode(t, local.KafkaDev)
+	ctx, q := within(t), s.shareGroupQueue("t")
+	must(t, q.Group("g").Ensure(ctx, client.GroupConfig{}))
+	for offset := range 7 {
+		_, err := q.Push(ctx, client.Record{Value: fmt.Append(nil, "job", offset)})
+		must(t, err)
+	}
+	_, err := q.Cancel(ctx, client.MessageID{Offset: 0}, client.MessageID{Offset: 3})
+	must(t, err)
+	_, err = s.node.Admin().Compact(ctx, "t")
+	must(t, err)
+	c := s.dial()
+	if earliest, byTime := c.listOffset("t", -2), c.listOffset("t", 0); earliest != 4 || byTime != 4 {
+		t.Errorf("the earliest offset is %d, and that of an old time %d; want 4", earliest, byTime)
+	}
+	expectNext(t, "a new consumer", s.franz(kgo.ConsumeTopics("t")), "job4", "job5", "job6")
+}
+
 func TestShareGroupAtTheEarliestOffsetKeepsAQueuesOldJobs(t *testing.T) {
 	simulate(t, testShareGroupAtTheEarliestOffsetKeepsAQueuesOldJobs)
 }

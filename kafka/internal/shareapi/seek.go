@@ -79,7 +79,7 @@ func (t *idleTopic) end(ctx context.Context, shard int) (uint64, *errcode.Error)
 
 // seek moves the queue group in one shard.
 //
-// A queue's relocated messages precede Kafka's earliest offset. A tool that resets a group to that offset
+// A queue's relocated messages may precede Kafka's earliest offset. A tool that resets a group to that offset
 // must not skip them, or the queue would delete waiting jobs.
 func (t *idleTopic) seek(ctx context.Context, shard int, offset uint64) *errcode.Error {
 	to := wire.Position{Kind: wire.PositionOffset, Offset: offset}
