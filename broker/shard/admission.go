@@ -89,7 +89,7 @@ func (c *compactor) checkResources(found *Garbage, tick Tick) *code.Error {
 	case spare == nil:
 	case c.busy(): // a step has used some of the space, and is about to free more
 	case need.Disk > max(spare.Disk, 0):
-		return code.New(code.StorageFull, "compact: the live records of one segment need up to %d bytes of disk space, and it may use %d: "+
+		return code.New(code.StorageFull, "compact: the live records of one segment need up to %d bytes of disk space on each replica, and it may use %d: "+
 			"free some space, and compact again; no record was lost", need.Disk, max(spare.Disk, 0))
 	case need.Memory > max(spare.Memory, 0):
 		return code.New(code.TooMany, "compact: relocating %d records needs %d bytes of memory, and storage.key_memory can spare %d: "+

@@ -200,8 +200,8 @@ func (c *Cluster) leaseEnd(ref Ref, generation uint64, set *brokerapi.Replicatio
 	return c.peers.LeaseEnd(ref, generation, set)
 }
 
-// FollowerSpace counts the connected followers with and without free disk space.
-func (c *Cluster) FollowerSpace(set *brokerapi.Replication) (free, full int) {
+// FollowerSpace describes the disks of the connected followers.
+func (c *Cluster) FollowerSpace(set *brokerapi.Replication) peersession.FollowerSpace {
 	return c.peers.FollowerSpace(set)
 }
 

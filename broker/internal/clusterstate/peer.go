@@ -158,7 +158,7 @@ func (c *Cluster) receivePing(s *peersession.Session, ping peersession.Ping) {
 	pong := peersession.Pong{
 		Sent: ping.Sent, Steady: ping.Steady, CatalogVersion: c.catalogVersion.Load(),
 		Delay: c.pace.Delay(), Unfit: c.self.unfit, LacksStore: !c.self.hasStore,
-		LinkRate: uint64(c.links.judge.BestExcept(s.Peer().Name())),
+		LinkRate: uint64(c.links.judge.BestExcept(s.Peer().Name())), DiskSpare: max(c.Space.Spare(), 1),
 	}
 	pong.Wall, pong.Agreed = c.Time.ForPeer()
 	s.RespondAfterUnlock(pong.Message())

@@ -19,6 +19,11 @@ const (
 	// stallLimit is how long the shards wait for reservations whose holders do not advance. A shard that cannot
 	// commit would otherwise stop all compaction.
 	stallLimit = 10 * time.Second
+	// A step's promise exceeds its need by one part in marginShare. The journal and the writers' preallocation ignore
+	// promises, and each takes up to a sixteenth of the free space. A step that stopped for them would free nothing.
+	marginShare = 6
+	// followerDelay is how long a follower may take to delete a compacted segment, and to report that.
+	followerDelay = 3 * time.Second
 )
 
 // Budget adds up the reservations of a broker's shards. The zero value has none. It is safe for concurrent use.
@@ -33,8 +38,9 @@ type Budget struct {
 type reserved struct {
 	holders      int
 	disk, memory int64
-	promised     int64     // the part of disk that is not written yet; zero for compaction by size
+	promised     int64     // what the disk still keeps free; zero for compaction by size
 	advancedAt   time.Time // when a holder last began or wrote
+	wroteAt      time.Time // when a holder last wrote
 }
 
 // Reservation is one shard's share of a [Budget]. Only the shard's loop may call its exported methods.
@@ -45,8 +51,10 @@ type Reservation struct {
 	Clock  func() time.Time
 	// Copies is the number of the shard's replicas, and at least 1. A broker also stores what the leaders on other
 	// brokers relocate, and cannot see their reservations. So each leader counts its need once for each copy, which
-	// suffices if the brokers have about the same free space and the same number of leaders.
+	// suffices if the brokers have about the same number of leaders.
 	Copies int64
+	// FollowerSpare is the fewest free bytes that a follower has reported above its reserve, or math.MaxInt64.
+	FollowerSpare int64
 
 	from     *reserved // the sum that includes need; nil without a reservation
 	need     shard.Need
@@ -66,7 +74,12 @@ func (r *Reservation) Spare() *shard.Spare {
 	r.denied = false
 	r.Budget.mu.Lock()
 	defer r.Budget.mu.Unlock()
-	return &shard.Spare{Disk: usable(r.Space.Spare()+r.Budget.erasures.disk) / r.Copies, Memory: usable(r.freeMemory()), Reserver: r}
+	disk := r.Space.Spare() + r.Budget.erasures.disk + r.Budget.erasures.disk/marginShare
+	// After a step, a follower's report is too low for a while. It then only delays the next step; see hasTurn.
+	if r.Clock().Sub(r.Budget.erasures.wroteAt) > followerDelay {
+		disk = min(disk, r.FollowerSpare)
+	}
+	return &shard.Spare{Disk: usable(disk) / (marginShare + 1) * marginShare / r.Copies, Memory: usable(r.freeMemory()), Reserver: r}
 }
 
 // Denied reports whether the latest [shard.Tick] has waited for a turn.
@@ -96,7 +109,7 @@ func (r *Reservation) take(need shard.Need) bool {
 	}
 	r.from, r.need = sum, need
 	if !need.BySize {
-		r.promised = need.Disk
+		r.promised = need.Disk + need.Disk/marginShare
 	}
 	sum.holders++
 	sum.disk += need.Disk
@@ -108,7 +121,7 @@ func (r *Reservation) take(need shard.Need) bool {
 
 // hasTurn reports whether a need may join the others of its kind. The caller holds the budget's lock.
 func (r *Reservation) hasTurn(need shard.Need, others *reserved) bool {
-	free := max(r.Space.Spare(), 0)
+	free := max(min(r.Space.Spare(), r.FollowerSpare), 0)
 	switch {
 	case !need.BySize && need.Disk*r.Copies > free:
 		return false
@@ -130,7 +143,7 @@ func (r *Reservation) Release() {
 	if r.from == nil {
 		return
 	}
-	r.wrote(r.promised)
+	r.keepLess(r.promised)
 	r.Budget.mu.Lock()
 	defer r.Budget.mu.Unlock()
 	r.from.holders--
@@ -144,6 +157,14 @@ func (r *Reservation) wrote(bytes int64) {
 	if r.from == nil {
 		return
 	}
+	r.keepLess(bytes)
+	r.Budget.mu.Lock()
+	defer r.Budget.mu.Unlock()
+	r.from.wroteAt = r.Clock()
+}
+
+// keepLess takes bytes off the promise.
+func (r *Reservation) keepLess(bytes int64) {
 	bytes = min(bytes, r.promised)
 	r.promised -= bytes
 	r.Space.Promise(-bytes)

@@ -136,6 +136,7 @@ func (f *Factory) NewLoop(ref control.ShardRef, l *control.Log, cfg Config) *Loo
 	}
 	s.reservation = compaction.Reservation{
 		Budget: &f.compactions, Space: store.Space, Memory: f.KeyMemory, Clock: store.Clock, Copies: int64(max(len(cfg.Replicas), 1)),
+		FollowerSpare: math.MaxInt64,
 	}
 	s.uploads = tierwrite.Shard{
 		Writer: f.TierWriter, ID: ref.Log, Name: l.FullName(), Log: &s.log, View: &s.view, Inbox: &s.inbox, Tasks: s.tasks,

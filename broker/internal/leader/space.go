@@ -45,6 +45,9 @@ func (s *Loop) ReportSpace(refuse, anyFull bool) {
 	}
 }
 
+// ReportFollowerSpare records the fewest free bytes that a follower has above its reserve.
+func (s *Loop) ReportFollowerSpare(bytes int64) { s.reservation.FollowerSpare = bytes }
+
 // OutOfSpace reports whether this broker has no space for the shard's records.
 func (s *Loop) OutOfSpace() bool {
 	r := &s.retention

@@ -164,9 +164,10 @@ func TestPingAndPongKeepTheirFields(t *testing.T) {
 	if !reflect.DeepEqual(ping.Message(), want) || PingOf(want) != ping {
 		t.Errorf("ping: %+v", ping.Message())
 	}
-	pong := Pong{Sent: 1, Steady: 2, Wall: 3, Agreed: 4, CatalogVersion: 5, Delay: 6 * time.Millisecond, Unfit: true, LacksStore: true, MissedCount: 8}
+	pong := Pong{Sent: 1, Steady: 2, Wall: 3, Agreed: 4, CatalogVersion: 5, Delay: 6 * time.Millisecond, Unfit: true, LacksStore: true, MissedCount: 8, DiskSpare: 9 << 10}
 	want = &replica.Message{
 		Kind: replica.Pong, Sent: 1, Mark: 2, Start: 3, Received: 4, Written: 5, Position: brokerapi.Position{Generation: 1, Length: 7}, Round: 1, FlushTo: 8,
+		Shard: control.ShardRef{Shard: 9},
 	}
 	if !reflect.DeepEqual(pong.Message(), want) || PongOf(want) != pong {
 		t.Errorf("pong: %+v", pong.Message())

@@ -3,6 +3,7 @@
 package peersession
 
 import (
+	"math"
 	"time"
 
 	"margay.dev/broker/internal/diskhealth"
@@ -55,6 +56,7 @@ type Pong struct {
 	Unfit          bool          // the sender should lead only if no other broker can
 	LacksStore     bool          // the same holds for tiered shards
 	LinkRate       uint64        // bytes per second of the sender's best link to a third broker, or zero
+	DiskSpare      int64         // free bytes above the sender's reserve, in whole KiB and at least 1; zero if unknown
 
 	// MissedCount is a write count that the receiver's directory reached and has lost. If it is set,
 	// the other fields are zero, so the pong renews no lease.
@@ -66,7 +68,7 @@ func PongOf(m *replica.Message) Pong {
 	p := Pong{
 		Sent: m.Sent, Steady: int64(m.Mark), Wall: int64(m.Start), Agreed: int64(m.Received),
 		CatalogVersion: m.Written, Unfit: m.Round == flagSet, MissedCount: m.FlushTo,
-		LacksStore: m.Position.Generation == flagSet, LinkRate: m.Generation,
+		LacksStore: m.Position.Generation == flagSet, LinkRate: m.Generation, DiskSpare: int64(m.Shard.Shard) << 10,
 	}
 	if m.Position.Length > 0 {
 		millis := min(m.Position.Length-1, uint64(diskhealth.MaxDelay.Milliseconds())) // or it could overflow
@@ -81,6 +83,7 @@ func (p Pong) Message() *replica.Message {
 		Kind: replica.Pong, Sent: p.Sent, Mark: uint64(p.Steady), Start: uint64(p.Wall), Received: uint64(p.Agreed),
 		Written: p.CatalogVersion, FlushTo: p.MissedCount, Generation: p.LinkRate,
 	}
+	m.Shard.Shard = uint32(min((p.DiskSpare+1<<10-1)>>10, math.MaxUint32))
 	m.Position.Length = uint64(p.Delay.Milliseconds()) + 1
 	if p.LacksStore {
 		m.Position.Generation = flagSet

@@ -34,7 +34,8 @@ type Session struct {
 	// Of an outbound session. They end with it, because its last responses may have been lost.
 	leasesMu    sync.Mutex // guards leases, so that an ack does not need the table's lock
 	leases      replica.Leases
-	diskFull    atomic.Bool // the peer's disk, in its last response
+	diskFull    atomic.Bool  // the peer's disk, in its last response
+	diskSpare   atomic.Int64 // [Pong.DiskSpare] of its last pong
 	queue       sendQueue
 	unannounced []control.ShardRef // shards whose assignment is yet to be sent
 }
@@ -137,6 +138,7 @@ func (s *Session) HearPong(pong Pong) {
 	p.sincePong = 0
 	p.catalogVersion = pong.CatalogVersion
 	p.linkRate = pong.LinkRate
+	s.diskSpare.Store(pong.DiskSpare)
 	p.checkReachable()
 
 	hung := p.Disk().Hangs()

@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -305,16 +306,26 @@ func (t *Table) LeaseEnd(ref control.ShardRef, generation uint64, set *brokerapi
 	return replica.Quorum(ends, set.Majority())
 }
 
-// FollowerSpace counts the connected followers with and without free disk space. It needs no lock.
-func (t *Table) FollowerSpace(set *brokerapi.Replication) (free, full int) {
+// FollowerSpace describes the disks of a shard's connected followers.
+type FollowerSpace struct {
+	Free, Full int   // followers with and without free space
+	LeastSpare int64 // the lowest [Pong.DiskSpare]; math.MaxInt64 if none is known
+}
+
+// FollowerSpace returns what the followers of a set have last reported. It needs no lock.
+func (t *Table) FollowerSpace(set *brokerapi.Replication) FollowerSpace {
+	space := FollowerSpace{LeastSpare: math.MaxInt64}
 	t.eachFollower(set, func(s *Session) {
 		if s.diskFull.Load() {
-			full++
+			space.Full++
 		} else {
-			free++
+			space.Free++
+		}
+		if spare := s.diskSpare.Load(); spare != 0 {
+			space.LeastSpare = min(space.LeastSpare, spare)
 		}
 	})
-	return free, full
+	return space
 }
 
 // AnyDiskFull reports whether a connected peer's disk is full.

@@ -143,7 +143,7 @@ func (m *member) roundLimit() int {
 // dropOldest only starts the deletion. Records are refused until it has committed and freed enough.
 func (m *member) dropOldest(now, bytes int64) {
 	s, replicas, space := m.shard, m.tenure.lease.Replicas(), m.store.Space
-	_, full := m.cluster.FollowerSpace(replicas)
+	full := m.cluster.FollowerSpace(replicas).Full
 	if space.Full() {
 		full++
 	}
@@ -163,14 +163,15 @@ func (m *member) checkSpace() (refuse, anyFull bool) {
 		return full, false
 	}
 	t, replicas := &m.tenure, m.tenure.lease.Replicas()
-	freeFollowers, fullFollowers := m.cluster.FollowerSpace(replicas)
+	followers := m.cluster.FollowerSpace(replicas)
+	m.shard.ReportFollowerSpare(followers.LeastSpare)
 	// After a deletion or an election, the reports of free space may be outdated.
 	settled := full && !m.shard.JustDropped() && m.store.Clock().Sub(t.since) > time.Second
-	if settled && freeFollowers >= replicas.Majority() {
+	if settled && followers.Free >= replicas.Majority() {
 		t.resign = DiskFullReason
 	}
-	lacksMajority := fullFollowers > 0 && freeFollowers+1 < replicas.Majority()
-	return full || lacksMajority, full || fullFollowers > 0
+	lacksMajority := followers.Full > 0 && followers.Free+1 < replicas.Majority()
+	return full || lacksMajority, full || followers.Full > 0
 }
 
 // mayBufferAppends requires that each acknowledged record is on other disks too.

@@ -219,6 +219,32 @@ func TestShardsTakeTurnsToEraseOnASmallDisk(t *testing.T) {
 	})
 }
 
+func TestErasureWaitsForAFollowerThatIsShortOfSpace(t *testing.T) {
+	eachTrigger(t, func(t *testing.T, b *Bubble, lag time.Duration) {
+		x := startCramped(t, b, 3, 0, control.PresetCache, crampedCache(lag))
+		x.fillCache(b.Rand("values"), client.NoCompression)
+		x.leave(100 * crampedShardBytes)
+		short := x.nodes["b2"].disk
+		short.SetCapacity(short.Used() + zonedReserve + crampedShardBytes/2)
+		time.Sleep(2 * time.Second) // the broker measures its disk every second
+		x.keepWriting(5 * time.Second)
+		if err := x.erase(lag); lag == 0 && !errors.Is(err, code.StorageFull) {
+			t.Errorf("the request ended with %v, want storage_full", err)
+		}
+		x.wantReserveUnused()
+		if n := x.metricSum(waitingErasures); lag > 0 && n != crampedShards {
+			t.Errorf("%v erasures are reported as waiting, want %d", n, crampedShards)
+		}
+
+		x.leave(8 * crampedShardBytes)
+		time.Sleep(2 * time.Second)
+		must(0, x.erase(lag))(t)
+		x.wantReserveUnused()
+		x.wantGone(secret)
+		x.wantLiveValues()
+	})
+}
+
 func TestErasureThatDoesNotFitWritesNothing(t *testing.T) {
 	eachTrigger(t, func(t *testing.T, b *Bubble, lag time.Duration) {
 		x := startCramped(t, b, 1, 0, control.PresetCache, crampedCache(lag))
@@ -256,10 +282,10 @@ func TestWritersCannotTakeTheSpaceOfARunningErasure(t *testing.T) {
 	Run(t, 1, func(t *testing.T, b *Bubble) {
 		x := startCramped(t, b, 1, 0, control.PresetCache, noTombstones(1))
 		x.fillCache(b.Rand("values"), client.NoCompression)
-		x.leave(crampedShards * crampedShardBytes * 5 / 4)
+		x.leave(crampedShards * crampedShardBytes * 3 / 2)
 		x.eraseSlowly(0)
 		p := x.c.Publisher("other")
-		for range 24 { // more than the erasure leaves
+		for range 40 { // more than the erasure leaves
 			must(p.Publish(t.Context(), client.Record{Value: make([]byte, 64<<10)}))(t)
 		}
 		waitUntil(t, "the erasure ends", func() bool { return !x.holds(secret, ".seg") })
@@ -348,7 +374,7 @@ func TestErasureStaysWithinTheBudgets(t *testing.T) {
 		var wantLive func()
 		if isQueue {
 			x = startCramped(t, b, brokers, memory, control.PresetQueue, control.LogSpec{Shards: new(crampedShards)})
-			x.fillQueue(8000, compression, func(i int) []byte { return bytes.Repeat(fmt.Append(nil, rng.Uint64()), 24) })
+			x.fillQueue(8000, compression, func(int) []byte { return bytes.Repeat(fmt.Append(nil, rng.Uint64()), 24) })
 			wantLive = x.wantLiveJobs
 		} else {
 			x = startCramped(t, b, brokers, memory, control.PresetCache, crampedCache(lag))

@@ -8,6 +8,16 @@ func erasureRules() []mutation {
 	const bubble = "cluster/tests/bubble"
 	return []mutation{
 		{
+			name: "erase-without-keeping-its-space", why: "Writers would take the space, and the step's copies would free nothing.",
+			file: "broker/internal/compaction/budget.go", old: "r.promised = need.Disk + need.Disk/marginShare", new: "r.promised = 0",
+			caught: by("cluster/tests/bubble", "TestWritersCannotTakeTheSpaceOfARunningErasure"),
+		},
+		{
+			name: "erase-into-a-followers-reserve", why: "A follower with less space than its leader would fill, and stay full.",
+			file: "broker/internal/replicaloop/member_lead.go", old: "m.shard.ReportFollowerSpare(followers.LeastSpare)", new: "",
+			caught: by("cluster/tests/bubble", "TestErasureWaitsForAFollowerThatIsShortOfSpace"),
+		},
+		{
 			name: "erase-journal-frames-that-a-replay-needs",
 			why:  "The journal may have the only copy of acknowledged batches.",
 			file: "storage/journal_erase.go", old: "case r.Start < end:", new: "case false:",
