@@ -218,10 +218,10 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 		return false, err
 	}
 	defer cmd.cancel()
-	if len(cfg.From.shards) > 0 && (originalShards(cmd.r.info) > 1 || cfg.From.shards[0] > 0) {
+	if len(cfg.From.shards) > 0 && cfg.From.lacksPosition(firstShards(originalShards(cmd.r.info))) {
 		return false, code.New(code.BadRequest, "group %s of %s: cannot start at an offset, because the queue has %d shards", g.name, g.q.name, len(cmd.r.lanes))
 	}
-	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.at}
+	f := wire.GroupCommand{Op: wire.GroupCreate, HasSettings: true, Settings: settings, Position: cfg.From.in(0)}
 	if err := cmd.adoptRemainder(&f); err != nil {
 		return false, err
 	}
@@ -248,7 +248,9 @@ func (g *Group) createIfMissing(ctx context.Context, cfg *GroupConfig) (created 
 			return nil
 		}
 		own := f
-		if isAdded(cmd.r.info, uint32(i)) && (!first.Created || len(cfg.From.shards) > 0) { // the group may be older than the shard
+		own.Position = cfg.From.in(uint32(i))
+		// The group may be older than the shard.
+		if isAdded(cmd.r.info, uint32(i)) && (!first.Created || own.Position.Kind == wire.PositionNone) {
 			own.Position = PlaceEarliest().at
 		}
 		done, err := cmd.ask(uint32(i), &own)
@@ -284,30 +286,24 @@ func (g *Group) Resume(ctx context.Context) error {
 // even if they were settled or dead-lettered before. All claims end. A time more than a minute ahead of
 // the broker's clock fails with [ErrBadRequest].
 func (g *Group) Seek(ctx context.Context, to Place) error {
+	if len(to.shards) > 0 && !to.lacksPosition(to.shards) {
+		return g.seekInShards(ctx, to)
+	}
 	if to.at.Kind == wire.PositionNone {
 		return code.New(code.BadRequest, "seek group %s of %s: a position is required", g.name, g.q.name)
 	}
-	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupSeek, Position: to.at}, to.shards...)
+	_, err := g.runOnShards(ctx, &wire.GroupCommand{Op: wire.GroupSeek, Position: to.at})
 	return orNil(err)
 }
 
-// SeekEnds is like a seek to [PlaceLatest] at the time of an earlier [Group.Info]: it moves the group to the End of
-// each of the given shards. It therefore skips no message that was pushed after their counts were taken.
-func (g *Group) SeekEnds(ctx context.Context, counted []GroupShard) error {
-	if len(counted) == 0 {
-		return code.New(code.BadRequest, "seek group %s of %s: at least one shard is required", g.name, g.q.name)
-	}
-	shards := make([]uint32, len(counted))
-	for i := range counted {
-		shards[i] = counted[i].Shard
-	}
-	c, err := g.begin(ctx, wire.GroupSeek, shards)
+func (g *Group) seekInShards(ctx context.Context, to Place) error {
+	c, err := g.begin(ctx, wire.GroupSeek, to.shards)
 	if err != nil {
 		return err
 	}
 	defer c.cancel()
-	return orNil(changeShards(shards, func(i int) *Error {
-		_, err := c.ask(shards[i], &wire.GroupCommand{Op: wire.GroupSeek, Position: PlaceOffset(shards[i], counted[i].End).at})
+	return orNil(changeShards(to.shards, func(i int) *Error {
+		_, err := c.ask(to.shards[i], &wire.GroupCommand{Op: wire.GroupSeek, Position: to.in(to.shards[i])})
 		return err
 	}))
 }

@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
@@ -325,8 +326,25 @@ func throttleOf(t *batch.Throttle) *Throttle {
 
 // Place is a position at which a group starts or resumes. The zero value means the default.
 type Place struct {
-	shards []uint32 // none: all of them
-	at     wire.Position
+	shards  []uint32 // none: all of them
+	at      wire.Position
+	offsets map[uint32]uint64 // by shard; they take the place of at
+}
+
+// in returns the position in a shard, which has no kind if the place does not cover the shard.
+func (p Place) in(shard uint32) wire.Position {
+	if offset, has := p.offsets[shard]; has {
+		return wire.Position{Kind: wire.PositionOffset, Offset: offset}
+	}
+	if len(p.shards) > 0 && !slices.Contains(p.shards, shard) {
+		return wire.Position{}
+	}
+	return p.at
+}
+
+// lacksPosition reports whether the place has no position in one of the shards.
+func (p Place) lacksPosition(shards []uint32) bool {
+	return slices.ContainsFunc(shards, func(shard uint32) bool { return p.in(shard).Kind == wire.PositionNone })
 }
 
 // PlaceEarliest returns the position of the oldest retained message.
@@ -338,6 +356,12 @@ func PlaceLatest() Place { return Place{at: wire.Position{Kind: wire.PositionLat
 // PlaceOffset returns the position of one message in one shard. Other shards are unaffected.
 func PlaceOffset(shard uint32, offset uint64) Place {
 	return Place{shards: []uint32{shard}, at: wire.Position{Kind: wire.PositionOffset, Offset: offset}}
+}
+
+// PlaceOffsets is like [PlaceOffset] for several shards. A new group needs an offset for each shard that its queue was
+// created with. With the ends at which messages were counted, it skips no later message, unlike [PlaceLatest].
+func PlaceOffsets(byShard map[uint32]uint64) Place {
+	return Place{shards: slices.Sorted(maps.Keys(byShard)), offsets: maps.Clone(byShard)}
 }
 
 // PlaceTime returns the position of the first message appended at or after t, by the broker's

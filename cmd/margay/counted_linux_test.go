@@ -27,6 +27,24 @@ func TestSeekSkipsOnlyTheMessagesThatItsQuestionCounted(t *testing.T) {
 	}
 }
 
+func TestFirstGroupSkipsOnlyTheMessagesThatItsQuestionCounted(t *testing.T) {
+	t.Parallel()
+	h := servedHome(t, "queue create q --shards 3", "push q counted --key a")
+	p := h.onTerminal("group create q g --from latest")
+	p.await(p.err, "skips 1 waiting message")
+	p.await(p.err, "[y/N]")
+	for _, key := range []string{"a", "b", "c", "d"} {
+		h.ok("push", "q", "late", "--key", key)
+	}
+	p.say("y\n")
+	if got := p.exit(patience); got != 0 {
+		t.Fatalf("exit %d: %s", got, p.err)
+	}
+	if got := h.ok("queue", "peek", "q", "--group", "g", "--state", "ready", "-o", "raw"); got != strings.Repeat("late\n", 4) {
+		t.Errorf("the waiting messages are %q, want the four late ones", got)
+	}
+}
+
 func TestTimeInTheFutureDeletesAndSkipsNothing(t *testing.T) {
 	t.Parallel()
 	n := newStockedNode(t)

@@ -53,7 +53,8 @@ func TestEmptyArgumentOfAGoMethodSelectsNothing(t *testing.T) {
 	q := n.native.Queue("q")
 	for _, handle := range []any{
 		n.native, n.native.Cache("c"), q, q.Group("g"), q.Schedule("tick"), managing,
-		rest, rest.Tenancy(), rest.Tenancy().Tenants(), rest.Logs("log"), control.Groups{},
+		rest, rest.Tenancy(), rest.Tenancy().Tenants(), rest.Logs("log"),
+		control.Groups{},
 	} {
 		typ := reflect.TypeOf(handle)
 		typeName, _, _ := strings.Cut(strings.TrimPrefix(typ.String(), "*"), "[")
@@ -120,7 +121,6 @@ func (n *stockedNode) clientCalls() emptyCalls {
 		},
 		"client.Cache.DeleteAll":  func() []error { return []error{errOf(c.Cache("").DeleteAll(ctx))} },
 		"client.Group.DiscardAll": func() []error { return []error{errOf(unnamed.DiscardAll(ctx))} },
-		"client.Group.SeekEnds":   func() []error { return []error{g.SeekEnds(ctx, nil)} },
 		"client.Group.Delete":     func() []error { return []error{unnamed.Delete(ctx)} },
 		"client.Group.Discard": func() []error {
 			return []error{errOf(g.Discard(ctx)), errOf(g.Discard(ctx, none...)), errOf(unnamed.Discard(ctx, client.MessageID{}))}
@@ -133,7 +133,10 @@ func (n *stockedNode) clientCalls() emptyCalls {
 		},
 		"client.Group.Reset": func() []error { return []error{unnamed.Reset(ctx)} },
 		"client.Group.Seek": func() []error {
-			return []error{g.Seek(ctx, client.Place{}), g.Seek(ctx, client.PlaceTime(time.Time{})), unnamed.Seek(ctx, client.PlaceLatest())}
+			return []error{
+				g.Seek(ctx, client.Place{}), g.Seek(ctx, client.PlaceTime(time.Time{})), g.Seek(ctx, client.PlaceOffsets(nil)),
+				g.Seek(ctx, client.PlaceOffsets(map[uint32]uint64{})), unnamed.Seek(ctx, client.PlaceLatest()),
+			}
 		},
 		"client.Queue.Cancel": func() []error { return []error{errOf(q.Cancel(ctx)), errOf(q.Cancel(ctx, none...))} },
 		"client.Queue.Purge":  func() []error { return []error{errOf(c.Queue("").Purge(ctx))} },

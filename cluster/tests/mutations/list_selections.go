@@ -23,7 +23,7 @@ func selectionRules() []mutation {
 		},
 		{
 			name: "selection-seek-passes-the-counted-ends", why: "A job that is pushed during the question would be skipped.",
-			file: "client/group.go", old: "PlaceOffset(shards[i], counted[i].End).at", new: "PlaceLatest().at",
+			file: "client/group.go", old: "to.in(to.shards[i])", new: "PlaceLatest().at",
 			caught: by(commands, "TestSeekSkipsOnlyTheMessagesThatItsQuestionCounted"),
 		},
 		{

@@ -44,7 +44,7 @@ func explainArguments(cmd *cobra.Command, err error) error {
 func checkTargetFlags(cmd *cobra.Command) error {
 	var names []string
 	if cmd.Annotations[command.EffectAnnotation] != "" {
-		names = []string{"address", "context", "namespace", "node", "registry"}
+		names = []string{"address", "context", "namespace", "node", "registry", "token"}
 	}
 	switch cmd.CommandPath() {
 	case "margay cluster down", "margay cluster wipe", "margay node recover": // they discard what is in a directory

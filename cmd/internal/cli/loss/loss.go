@@ -97,7 +97,7 @@ func OfGroupUpdate(name string, from, to Group) string {
 			"once it has had no consumer for "+control.Duration(to.DeleteAfter).String())
 	}
 	if mayNarrow(from.Filter, to.Filter) {
-		losses = append(losses, "can skip waiting messages of the group "+name+" that its new filter does not select")
+		losses = append(losses, "skips any waiting messages of the group "+name+" that its new filter does not select")
 	}
 	return strings.Join(losses, ", and ")
 }

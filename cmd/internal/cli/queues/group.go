@@ -146,6 +146,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 			}
 		}
 	}
+	want.From = start.place()
 	if have == nil {
 		if err := a.consentToStart(cmd, q, &want, &start); err != nil {
 			return err
@@ -153,7 +154,6 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout) // a person may have taken long to confirm
 	defer cancel()
-	want.From = start.place()
 	if err := g.Ensure(ctx, want); err != nil {
 		return err
 	}

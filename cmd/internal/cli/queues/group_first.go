@@ -21,7 +21,8 @@ import (
 const firstGroupHelp = `If a queue's first permanent group would skip waiting messages, the queue may delete them. The command
 then asks in a terminal, and otherwise needs --yes. What a temporary or filtered group skips is kept.`
 
-// consentToStart must precede the creation of a group. It has a timeout of its own.
+// consentToStart must precede the creation of a group. It limits cfg.From to the messages that it has counted, and
+// has a timeout of its own.
 func (a *app) consentToStart(cmd *cobra.Command, q *queued, cfg *client.GroupConfig, from *groupPlace) error {
 	keepsSkipped := cfg.DeleteAfter > 0 || cfg.Filter != nil
 	if keepsSkipped || from.Kind == control.StartEarliest || terminal.SaidYes(cmd) {
@@ -29,39 +30,45 @@ func (a *app) consentToStart(cmd *cobra.Command, q *queued, cfg *client.GroupCon
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout)
 	defer cancel()
-	loss, err := q.lossOfFirstGroup(ctx, from)
+	loss, ends, err := q.lossOfFirstGroup(ctx, from)
 	if err != nil {
 		return q.about(err)
 	}
+	cfg.From = from.asCounted(ends)
 	return a.WithConsent(cmd, loss, func() error { return nil })
 }
 
-// lossOfFirstGroup describes the messages before a place that no permanent group has yet, or returns "".
-func (q *queued) lossOfFirstGroup(ctx context.Context, from *groupPlace) (string, error) {
+// lossOfFirstGroup describes the messages before a place that no permanent group has yet, or returns "". It also
+// returns the offset up to which it has counted them in each shard.
+func (q *queued) lossOfFirstGroup(ctx context.Context, from *groupPlace) (loss string, ends map[uint32]uint64, _ error) {
 	info, err := q.c.Info(ctx, q.full)
 	if err != nil || info.Keep != wire.KeepUnsettled {
-		return "", err
+		return "", nil, err
 	}
 	groups, err := q.Groups(ctx)
 	if err != nil || slices.ContainsFunc(groups, func(g *client.GroupInfo) bool { return g.Config.DeleteAfter <= 0 }) {
-		return "", err
+		return "", nil, err
 	}
 	waiting, err := q.PreparePurge(ctx) // it only counts
 	if err != nil {
-		return "", err
+		return "", nil, err
+	}
+	ends = map[uint32]uint64{}
+	for _, s := range waiting.Shards {
+		ends[s.Shard] = s.Latest
 	}
 	n := waiting.Messages
 	if from.Kind == control.StartAtOffset {
 		n = min(n, from.Offset)
 	}
 	if n == 0 || (from.Kind == control.StartAtTime && !q.mayHoldOlder(ctx, from.Time)) {
-		return "", nil
+		return "", ends, nil
 	}
 	skipped := human.Count(int(n), "waiting message")
 	if !waiting.Exact || from.Kind != control.StartLatest {
 		skipped = "up to " + skipped
 	}
-	return fmt.Sprintf("skips %s of %s, which the queue may then delete", skipped, q.name), nil
+	return fmt.Sprintf("skips %s of %s, which the queue may then delete", skipped, q.name), ends, nil
 }
 
 // mayHoldOlder reports whether a shard's first message precedes a time, or cannot be read.

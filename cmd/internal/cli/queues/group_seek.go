@@ -5,7 +5,6 @@ package queues
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -46,8 +45,8 @@ Without --yes, latest means the end at which the messages were counted, so later
 				if err != nil {
 					return err
 				}
-				loss, counted := a.lossOfSeek(cmd, g, &to)
-				return a.WithConsent(cmd, loss, func() error { return a.seek(cmd.Context(), q, g, &to, counted) })
+				loss, ends := a.lossOfSeek(cmd, g, &to)
+				return a.WithConsent(cmd, loss, func() error { return a.seek(cmd.Context(), q, g, &to, ends) })
 			})
 		},
 	}
@@ -58,23 +57,18 @@ Without --yes, latest means the end at which the messages were counted, so later
 }
 
 // seek has a timeout of its own, because a person may have taken long to confirm it.
-func (a *app) seek(ctx context.Context, q *queued, g *client.Group, to *groupPlace, counted []client.GroupShard) (err error) {
+func (a *app) seek(ctx context.Context, q *queued, g *client.Group, to *groupPlace, ends map[uint32]uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	if to.Kind == control.StartLatest && len(counted) > 0 { // the consent does not cover later messages
-		err = g.SeekEnds(ctx, counted)
-	} else {
-		err = g.Seek(ctx, to.place())
-	}
-	if err != nil {
+	if err := g.Seek(ctx, to.asCounted(ends)); err != nil {
 		return q.aboutMessage(ctx, g.Name(), err)
 	}
 	return a.groupChanged(q, g, "seek", "resumes at "+to.typed)
 }
 
 // lossOfSeek describes the waiting messages that a seek skips, or returns "" if there are none. It also returns
-// the shards in which it has counted them.
-func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) (loss string, counted []client.GroupShard) {
+// the offset up to which it has counted them in each shard.
+func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) (loss string, ends map[uint32]uint64) {
 	if to.Kind == control.StartEarliest || terminal.SaidYes(cmd) {
 		return "", nil
 	}
@@ -82,22 +76,31 @@ func (a *app) lossOfSeek(cmd *cobra.Command, g *client.Group, to *groupPlace) (l
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.Global.Timeout/2)
 	defer cancel()
 	skipped := "any waiting messages before " + to.typed
+	effect := ", which a queue may then delete" // unless the group is temporary
 	var options []client.InfoOption
 	if to.Kind == control.StartLatest { // no other place gets an exact figure
 		options = append(options, client.Counted())
 	}
 	if info, err := g.Info(ctx, options...); err == nil {
 		n, exact := skippedBy(info, to)
-		counted = slices.DeleteFunc(info.Shards, func(s client.GroupShard) bool { return to.oneShard && s.Shard != to.shard })
+		ends = map[uint32]uint64{}
+		for _, s := range info.Shards {
+			if !to.oneShard || s.Shard == to.shard {
+				ends[s.Shard] = s.End
+			}
+		}
+		if info.Config.DeleteAfter > 0 {
+			effect = ""
+		}
 		if n == 0 {
-			return "", counted
+			return "", ends
 		}
 		skipped = human.Count(int(n), "waiting message")
 		if !exact {
 			skipped = "up to " + skipped
 		}
 	}
-	return fmt.Sprintf("skips %s of the group %s, which a queue may then delete", skipped, g.Name()), counted
+	return fmt.Sprintf("skips %s of the group %s%s", skipped, g.Name(), effect), ends
 }
 
 // skippedBy counts a group's unsettled messages before a place. If it is not exact, n is an upper bound.

@@ -249,3 +249,12 @@ func orderWord(byKey bool) string {
 	}
 	return orderNone
 }
+
+// asCounted is like place, but replaces latest with the ends at which messages were counted, if there are any. The
+// consent to skip those does not cover later messages.
+func (p *groupPlace) asCounted(ends map[uint32]uint64) client.Place {
+	if p.Kind == control.StartLatest && len(ends) > 0 {
+		return client.PlaceOffsets(ends)
+	}
+	return p.place()
+}
