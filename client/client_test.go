@@ -21,6 +21,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/client/internal/fakebroker"
+	"margay.dev/wire"
 	"margay.dev/wire/await"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -334,7 +335,7 @@ func TestOwnSocketIsClosed(t *testing.T) {
 
 func TestOutdatedBrokerIsRefusedAtOnce(t *testing.T) {
 	b := fakebroker.New(t)
-	b.Lack(1 << 59)
+	b.Lack(wire.CommonFeatures)
 	_, err := client.Connect(within(t), b.Address(), client.WithCA(b.CA), client.WithToken("token"))
 	wantError(t, err, client.ErrUnsupported, client.Fatal)
 	if !strings.Contains(err.Error(), "upgrade the broker") {

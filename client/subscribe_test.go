@@ -400,7 +400,7 @@ func TestSubscriptionRetriesWithoutAResponse(t *testing.T) {
 	wantRun(t, take(t, s, 1), 1, 2)
 }
 
-// The client must name the policy, because a broker may drop records for PolicyDefault.
+// A broker catches a subscriber up, unless it asks for another policy.
 func TestPlainSubscriptionAsksToCatchUp(t *testing.T) {
 	b := fakebroker.New(t)
 	l := b.AddLog(stream, 1)
@@ -411,11 +411,11 @@ func TestPlainSubscriptionAsksToCatchUp(t *testing.T) {
 	feed(t, b, l, 1, 2, 1)
 	wantRun(t, take(t, s, 1), 1, 2)
 	asked := b.Subscribes()
-	if asked[0].Policy != wire.PolicyCatchUp {
+	if asked[0].Policy != wire.PolicyDefault {
 		t.Errorf("started with %+v", asked[0])
 	}
 	last := asked[len(asked)-1]
-	if last.Policy != wire.PolicyCatchUp || last.Shards[0].Kind != wire.StartOffset || last.Shards[0].At != 1 || last.Shards[0].Generation != 1 {
+	if last.Policy != wire.PolicyDefault || last.Shards[0].Kind != wire.StartOffset || last.Shards[0].At != 1 || last.Shards[0].Generation != 1 {
 		t.Errorf("resumed with %+v", last)
 	}
 }

@@ -47,7 +47,7 @@ func TestOperatorMeasuresManyPartitionsOfAFarBroker(t *testing.T) {
 		defer broker.Close()
 		log := batch.LogID{1}
 		go respondLate(t, broker, roundTrip, roundTrip/16, map[wire.Type]wire.Frame{
-			wire.TypeHello:   &wire.HelloOk{Version: wire.Version},
+			wire.TypeHello:   &wire.HelloOk{Version: wire.Version, Features: wire.CommonFeatures},
 			wire.TypeAuth:    &wire.AuthOk{},
 			wire.TypeOffsets: &wire.OffsetsOk{},
 			wire.TypeLookup: &wire.LogInfo{
@@ -83,7 +83,7 @@ func measureWithHoles(t *testing.T, holes wire.Frame) (row control.KafkaOffset) 
 		defer broker.Close()
 		log := batch.LogID{1}
 		go respondLate(t, broker, time.Millisecond, time.Millisecond, map[wire.Type]wire.Frame{
-			wire.TypeHello:      &wire.HelloOk{Version: wire.Version},
+			wire.TypeHello:      &wire.HelloOk{Version: wire.Version, Features: wire.CommonFeatures},
 			wire.TypeAuth:       &wire.AuthOk{},
 			wire.TypeLookup:     &wire.LogInfo{Log: log, Name: "a/b/t", Keep: wire.KeepAll, Shards: []wire.Route{{Address: "b1:1", Generation: 1}}},
 			wire.TypeOffsets:    &wire.OffsetsOk{Latest: 1e15 + 2},

@@ -120,7 +120,7 @@ func (p *pipeline) acceptLanes(running *sync.WaitGroup) {
 func (p *pipeline) serveLane(lane *session.Lane) {
 	defer lane.Reset(0)
 	replies := map[wire.Type]wire.Frame{
-		wire.TypeHello: &wire.HelloOk{Version: wire.Version}, wire.TypeAuth: &wire.AuthOk{}, wire.TypeProducerClose: &wire.Done{},
+		wire.TypeHello: &wire.HelloOk{Version: wire.Version, Features: wire.CommonFeatures}, wire.TypeAuth: &wire.AuthOk{}, wire.TypeProducerClose: &wire.Done{},
 	}
 	for {
 		h, err := lane.ReadHeader()

@@ -67,7 +67,7 @@ func parseExpression(text string) (*cron.SpecSchedule, error) {
 	parsed, err := cron.MustNewParser(syntax).WithMaxSearchYears(searchYears).Parse(withLastWeekdays(text))
 	if err != nil {
 		err = explain(err)
-		if len(strings.Fields(text)) == len(allFields()) {
+		if len(strings.Fields(text)) == 6 {
 			return nil, fmt.Errorf("%w (the first of six fields is the second; a time zone goes in --zone)", err)
 		}
 		return nil, err

@@ -189,9 +189,9 @@ func clientRules() []mutation {
 		{
 			name: "drop-records-by-default",
 			why:  "R1: a plain subscription would miss most of a burst.",
-			file: "client/subscribe_options.go",
-			old:  "s.policy = PolicyCatchUp",
-			new:  "s.policy = PolicyDropNew",
+			file: "broker/stream/start.go",
+			old:  "case wire.PolicyDropNew:",
+			new:  "case wire.PolicyDropNew, wire.PolicyDefault:",
 
 			caught: by("cluster/tests/streams", "TestPlainSubscriptionGetsAWholeBurst"),
 		},

@@ -149,7 +149,7 @@ var chapters = []struct {
 	words string
 }{
 	{"Connections", "connections token transport quota"},
-	{"Publishing", "publishes publish inflight inbox errors dedup"},
+	{"Publishing", "publishes publish inflight inbox errors dedup erasures"},
 	{"Subscriptions", "subscriptions subscription deliveries delivery gaps gap catch slow cursor cursors last history"},
 	{"Queues", "consumers consume settle group groups queue schedule"},
 	{"Logs and disk", "append flush journal log reclaimed repaired disk open sealed state scrub"},
