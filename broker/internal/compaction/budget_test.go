@@ -4,6 +4,7 @@ package compaction
 
 import (
 	"log/slog"
+	"math"
 	"testing"
 	"time"
 
@@ -31,7 +32,7 @@ func (b *broker) Free(string) (uint64, error) { return b.free, nil }
 func (b *broker) clock() time.Time            { return b.now }
 
 func (b *broker) shard() *Reservation {
-	return &Reservation{Budget: &b.budget, Space: b.space, Memory: hot.NewKeyMemory(1000), Clock: b.clock, Copies: 1}
+	return &Reservation{Budget: &b.budget, Space: b.space, Memory: hot.NewKeyMemory(1000), Clock: b.clock, Copies: 1, FollowerSpare: math.MaxInt64}
 }
 
 func TestCompactionsBySizeRunOneAtATimeOnAFullDisk(t *testing.T) {
