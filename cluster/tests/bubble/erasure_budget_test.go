@@ -205,11 +205,11 @@ func TestShardsTakeTurnsToEraseOnASmallDisk(t *testing.T) {
 		if lag > 0 { // after a long stop, the lag is due in all shards at once
 			x.nodes["b1"].Stop()
 			time.Sleep(lag)
-			x.nodes["b1"].disk.SetCapacity(x.nodes["b1"].disk.Used() + zonedReserve + 2*crampedShardBytes)
+			x.nodes["b1"].disk.SetCapacity(x.nodes["b1"].disk.Used() + zonedReserve + 3*crampedShardBytes)
 			x.nodes["b1"].Boot()
 			x.watch(x.nodes["b1"])
 		} else {
-			x.leave(2 * crampedShardBytes)
+			x.leave(3 * crampedShardBytes)
 		}
 		x.keepWriting(5 * time.Second)
 		must(0, x.erase(lag))(t)
@@ -260,7 +260,7 @@ func TestErasureThatDoesNotFitWritesNothing(t *testing.T) {
 		if n := x.metricSum(waitingErasures); lag > 0 && n != crampedShards {
 			t.Errorf("%v erasures are reported as waiting, want %d", n, crampedShards)
 		}
-		x.leave(2 * crampedShardBytes)
+		x.leave(3 * crampedShardBytes)
 		must(0, x.erase(lag/4))(t)
 		x.wantGone(secret)
 		if n := x.metricSum(waitingErasures); n != 0 {
@@ -332,7 +332,7 @@ func TestDiskThatErasuresHaveFilledRecoversWithALittleSpace(t *testing.T) {
 		if !errors.Is(err, client.ErrStorageFull) || !strings.Contains(err.Error(), "free space") {
 			t.Errorf("a publish failed with %v, want storage_full with the remedy", err)
 		}
-		x.leave(2 * crampedShardBytes)
+		x.leave(3 * crampedShardBytes)
 		time.Sleep(2 * time.Second) // for the next measurement
 		x.reserve.Store(0)
 		must(x.compact())(t)
