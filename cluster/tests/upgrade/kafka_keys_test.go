@@ -45,7 +45,8 @@ func fillKeys(t *testing.T, s site) map[string][]string {
 		control.LogSpec{Name: sharedCache, TTL: new(control.Duration(time.Hour))})
 	must(t, err)
 	for _, log := range []string{mixedTopic, sharedCache} {
-		_, err := conn.Publisher(log).Publish(within(t), client.Record{Key: []byte("native"), Value: []byte("n"), Timestamp: wholeMillisecond})
+		native := client.Record{Key: []byte("native"), Value: []byte("n"), Timestamp: wholeMillisecond}
+		_, err := conn.Publisher(log).Publish(within(t), native, client.NoTTL()) // or it would get the log's TTL
 		must(t, err)
 		must(t, k.ProduceSync(within(t), &kgo.Record{Topic: log, Key: []byte("kafka"), Value: []byte("k")}).FirstErr())
 		setTTL(t, s, log, 0) // no TTL is long enough for a fixture

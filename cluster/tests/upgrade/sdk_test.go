@@ -63,6 +63,8 @@ func TestReleasedBinaryPythonClientPassesItsTests(t *testing.T) {
 		// The asyncio client sends the same requests as the blocking one. The example's test races with
 		// its own signal.
 		"-k", "not asyncio and not test_example and not test_every_setting_is_typed",
+		// A durable reader fails if its next records were deleted.
+		"--deselect", "tests/test_feeds.py::test_records_removed_during_a_disconnection_are_reported",
 	)
 }
 
@@ -75,6 +77,8 @@ func TestReleasedBinaryTypeScriptClientPassesItsTests(t *testing.T) {
 	}
 	omitted := []string{
 		"settings have a typed and a REST spelling",
+		// A durable reader fails if its next records were deleted.
+		"records that are removed during a disconnection are reported",
 	}
 	args := []string{
 		"--test", "--test-reporter=spec", "--test-concurrency=2",
