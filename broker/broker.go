@@ -175,7 +175,7 @@ func New(cfg Config) (*Broker, error) {
 		in.Peers.RelayToken = b.mesh.RelayToken
 		in.Peers.InTransit = b.mesh.InTransit
 	}
-	cfg.Limits.apply(&in)
+	applyLimits(cfg.Limits, &in)
 	b.ingress = ingress.New(in)
 	b.usage = usage.Meter{Host: b.host, Quotas: b.quotas, Held: b.ingress.CursorHeld}
 	if r := cmp.Or(cfg.ShardRegisterer, cfg.Registerer); r != nil {

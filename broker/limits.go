@@ -113,7 +113,9 @@ func (l Limits) WithDefaults() Limits {
 	return l
 }
 
-func (l Limits) apply(c *ingress.Config) {
+// applyLimits is no method of [Limits], because each package that holds those would then reach the whole broker,
+// and compile its generic types again.
+func applyLimits(l Limits, c *ingress.Config) {
 	l = l.WithDefaults()
 	c.MaxConnections, c.MaxPerAddress, c.MaxSubscriptions = l.Connections, l.ConnectionsPerAddress, l.Subscriptions
 	c.InFlightBroker, c.InFlightConnection = l.InFlight, l.InFlightConnection

@@ -178,7 +178,7 @@ func (f *feed) beginHistory(adds []*watch, pos fanout.Position) {
 		x.catching = true
 		h.next = min(h.next, x.offset)
 		h.watches = append(h.watches, x)
-		h.index.Add(x, []wire.Filter{x.filter})
+		keyfilter.Add(h.index, x, []wire.Filter{x.filter})
 	}
 	if len(h.watches) == 0 {
 		return
@@ -333,7 +333,7 @@ func (h *history) match(b batch.Batch) (hits []hit) {
 			continue
 		}
 		offset := b.BaseOffset() + uint64(i)
-		h.index.Match(m.Key, func(x *watch) {
+		keyfilter.Match(h.index, m.Key, func(x *watch) {
 			if !x.over && offset >= x.offset {
 				hits = append(hits, hit{x, i, m.Null})
 			}

@@ -121,7 +121,7 @@ func (r *router) addRules(g *Group) {
 		if filter.Len() == 0 {
 			r.everything = append(r.everything, x)
 		} else {
-			r.index.Add(x, keyfilter.List(filter))
+			keyfilter.Add(r.index, x, keyfilter.List(filter))
 		}
 	}
 	// The group's own scan corrects the later offsets.
@@ -135,7 +135,7 @@ func (r *router) removeRules(g *Group) {
 		if x.filter.Len() == 0 {
 			r.everything = slices.DeleteFunc(r.everything, func(y *rule) bool { return y == x })
 		} else {
-			r.index.Remove(x, keyfilter.List(x.filter))
+			keyfilter.Remove(r.index, x, keyfilter.List(x.filter))
 		}
 	}
 	g.routes.rules = nil
@@ -154,7 +154,7 @@ func (r *router) match(offset uint64, key []byte, selected func(*Group)) (matche
 		hit(x)
 	}
 	if key != nil && r.index != nil {
-		r.index.Match(key, hit)
+		keyfilter.Match(r.index, key, hit)
 	}
 	return matched
 }

@@ -91,7 +91,7 @@ func (t *cursors) full() bool {
 		return false
 	}
 	n := 0
-	for name := range t.rows {
+	for name := range t.versions() {
 		if _, ok := t.get(name); ok {
 			n++
 		}
@@ -281,7 +281,7 @@ func (t *cursors) delete(now int64, ev *DeleteCursor, eff *Effects) {
 // longestUnused returns the cursor with the earliest update. The table must not be empty.
 func (t *cursors) longestUnused() Cursor {
 	oldest := Cursor{Updated: math.MaxInt64}
-	for name := range t.rows {
+	for name := range t.versions() {
 		v, ok := t.get(name)
 		if !ok {
 			continue

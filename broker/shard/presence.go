@@ -176,7 +176,7 @@ func (t *lasts) unregister(now int64, ev *ClearLast, eff *Effects) {
 // publish appends a session's last will, which removes it from the table.
 func (t *lasts) publish(now int64, id uint64, eff *Effects) {
 	is, ok := t.get(id)
-	if row := t.rows[id]; !ok && len(row) > 0 { // the session has cleared its will, but that write may fail
+	if row := t.versions()[id]; !ok && len(row) > 0 { // the session has cleared its will, but that write may fail
 		row[len(row)-1].value.ended = true
 	}
 	if !ok || t.log.lost != nil {
@@ -220,7 +220,7 @@ func (t *lasts) publishOverdue(now int64, eff *Effects) {
 
 // allSilent marks every session as not seen since the shard opened.
 func (t *lasts) allSilent() {
-	for id := range t.rows {
+	for id := range t.versions() {
 		t.silent[id] = 0
 		t.next = 1
 	}
@@ -266,14 +266,14 @@ func (t *lasts) unset(sequence, id uint64, ended bool) {
 // cut rolls back the batches from sequence at onwards. A will that returns although its session is gone
 // is published at again (us).
 func (t *lasts) cut(at uint64, again int64) {
-	for _, p := range t.pending {
+	for _, p := range t.uncommitted() {
 		if v, _ := t.newest(p.key); v.value.ended && v.sequence >= at {
 			t.wait(p.key, again)
 		}
 	}
 	t.table.cut(at)
 	t.bytes = 0
-	for id := range t.rows {
+	for id := range t.versions() {
 		if v, ok := t.get(id); ok {
 			t.bytes += len(v.value.batch)
 		}

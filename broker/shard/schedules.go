@@ -81,7 +81,7 @@ func newSchedules(e env, records publisher, queue *groupDriver) *schedules {
 // nextAt returns when a tick can next be pushed (us), or 0 if none can until another event.
 func (t *schedules) nextAt() int64 {
 	switch {
-	case t.first == 0, t.log.refusal() != nil, t.log.full, len(t.pending) >= maxPendingTicks:
+	case t.first == 0, t.log.refusal() != nil, t.log.full, len(t.uncommitted()) >= maxPendingTicks:
 		return 0
 	case t.log.hold.active: // a tick by the held time would be followed by a second one after the jump
 		return 0
@@ -265,7 +265,7 @@ func scheduleSize(name string, s *batch.ScheduleSettings) int64 { return int64(l
 // cut rolls back the batches from sequence at onwards. Their ticks are owed again.
 func (t *schedules) cut(at uint64) {
 	changed := map[string]bool{}
-	for _, p := range t.pending {
+	for _, p := range t.uncommitted() {
 		if p.sequence >= at && !changed[p.key] {
 			changed[p.key] = true
 			t.unindex(p.key)
@@ -286,7 +286,7 @@ func (t *schedules) replay(sequence uint64, e batch.Schedule) {
 // recovered ends a replay, after which each schedule has one version.
 func (t *schedules) recovered() {
 	t.replaying = false
-	for name, row := range t.rows {
+	for name, row := range t.versions() {
 		t.unindex(name)
 		row[0].value = t.plan(row[0].value.Schedule)
 		t.index(name)

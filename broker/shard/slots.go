@@ -204,11 +204,11 @@ func (t *slots) evict(at int64) {
 		return
 	}
 	t.evictAt = at + time.Minute.Microseconds()
-	for producer, row := range t.rows {
+	for producer, row := range t.versions() {
 		v := &row[len(row)-1]
 		ended := v.value.State != batch.SlotOpen && !releasing(&v.value) && v.sequence < t.log.mark
 		if ended && at-v.value.Since > ProducerIdle.Microseconds() {
-			delete(t.rows, producer)
+			delete(t.versions(), producer)
 			delete(t.floors, producer)
 		}
 	}
@@ -354,7 +354,7 @@ func (t *slots) commit(mark uint64) {
 // cut rolls back the batches from sequence at onwards.
 func (t *slots) cut(at uint64, err *code.Error, eff *Effects) {
 	t.releases.cut(at)
-	if n := len(t.pending); n == 0 || t.pending[n-1].sequence < at {
+	if n := len(t.uncommitted()); n == 0 || t.uncommitted()[n-1].sequence < at {
 		return
 	}
 	t.table.cut(at)

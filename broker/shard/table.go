@@ -9,8 +9,35 @@ import (
 )
 
 // table is a map whose uncommitted changes can be rolled back. Appends see the newest value and
-// readers the committed one.
-type table[K cmp.Ordered, V any] struct {
+// readers the committed one. It is an interface so that the packages that use a [Core] do not compile the
+// methods of each table again.
+type table[K cmp.Ordered, V any] interface {
+	// len counts the keys, including those whose removal is pending.
+	len() int
+	// newest returns a key's latest version. That includes a pending removal, so that a response can
+	// wait for its commit.
+	newest(key K) (v version[V], known bool)
+	// get returns a key's latest version, or false if the key is absent or removed.
+	get(key K) (v version[V], ok bool)
+	// put records that the batch at sequence sets a key.
+	put(sequence uint64, key K, value V)
+	// remove records that the batch at sequence removes an existing key.
+	remove(sequence uint64, key K, was V)
+	// commit discards the versions that are superseded below mark.
+	commit(mark uint64)
+	// cut rolls back the changes from sequence at onwards.
+	cut(at uint64)
+	// keys lists the keys in order.
+	keys() []K
+	// committed returns a key's committed value.
+	committed(key K, mark uint64) (value V, ok bool)
+	// versions returns each key's versions, and uncommitted the pending changes. The caller must not modify them.
+	versions() map[K][]version[V]
+	uncommitted() []change[K]
+}
+
+// versionedMap implements [table].
+type versionedMap[K cmp.Ordered, V any] struct {
 	rows    map[K][]version[V] // ascending by sequence, never empty; the first is the newest committed, if there is one
 	pending []change[K]        // uncommitted versions, in order
 }
@@ -27,14 +54,17 @@ type change[K cmp.Ordered] struct {
 	key      K
 }
 
-func newTable[K cmp.Ordered, V any]() table[K, V] { return table[K, V]{rows: map[K][]version[V]{}} }
+func newTable[K cmp.Ordered, V any]() table[K, V] {
+	return &versionedMap[K, V]{rows: map[K][]version[V]{}}
+}
 
-// len counts the keys, including those whose removal is pending.
-func (t *table[K, V]) len() int { return len(t.rows) }
+func (t *versionedMap[K, V]) versions() map[K][]version[V] { return t.rows }
 
-// newest returns a key's latest version. That includes a pending removal, so that a response can
-// wait for its commit.
-func (t *table[K, V]) newest(key K) (v version[V], known bool) {
+func (t *versionedMap[K, V]) uncommitted() []change[K] { return t.pending }
+
+func (t *versionedMap[K, V]) len() int { return len(t.rows) }
+
+func (t *versionedMap[K, V]) newest(key K) (v version[V], known bool) {
 	row := t.rows[key]
 	if len(row) == 0 {
 		return version[V]{}, false
@@ -42,29 +72,25 @@ func (t *table[K, V]) newest(key K) (v version[V], known bool) {
 	return row[len(row)-1], true
 }
 
-// get returns a key's latest version, or false if the key is absent or removed.
-func (t *table[K, V]) get(key K) (v version[V], ok bool) {
+func (t *versionedMap[K, V]) get(key K) (v version[V], ok bool) {
 	v, known := t.newest(key)
 	return v, known && !v.gone
 }
 
-// put records that the batch at sequence sets a key.
-func (t *table[K, V]) put(sequence uint64, key K, value V) {
+func (t *versionedMap[K, V]) put(sequence uint64, key K, value V) {
 	t.add(key, version[V]{sequence: sequence, value: value})
 }
 
-// remove records that the batch at sequence removes an existing key.
-func (t *table[K, V]) remove(sequence uint64, key K, was V) {
+func (t *versionedMap[K, V]) remove(sequence uint64, key K, was V) {
 	t.add(key, version[V]{sequence: sequence, value: was, gone: true})
 }
 
-func (t *table[K, V]) add(key K, v version[V]) {
+func (t *versionedMap[K, V]) add(key K, v version[V]) {
 	t.rows[key] = append(t.rows[key], v)
 	t.pending = append(t.pending, change[K]{v.sequence, key})
 }
 
-// commit discards the versions that are superseded below mark.
-func (t *table[K, V]) commit(mark uint64) {
+func (t *versionedMap[K, V]) commit(mark uint64) {
 	n := 0
 	for n < len(t.pending) && t.pending[n].sequence < mark {
 		key := t.pending[n].key
@@ -78,8 +104,7 @@ func (t *table[K, V]) commit(mark uint64) {
 	t.pending = slices.Delete(t.pending, 0, n)
 }
 
-// cut rolls back the changes from sequence at onwards.
-func (t *table[K, V]) cut(at uint64) {
+func (t *versionedMap[K, V]) cut(at uint64) {
 	n := len(t.pending)
 	for n > 0 && t.pending[n-1].sequence >= at {
 		n--
@@ -93,7 +118,7 @@ func (t *table[K, V]) cut(at uint64) {
 
 // settle stores a row, or deletes it if it is empty or holds only a removal, which must be
 // committed.
-func (t *table[K, V]) settle(key K, row []version[V]) {
+func (t *versionedMap[K, V]) settle(key K, row []version[V]) {
 	if len(row) == 0 || len(row) == 1 && row[0].gone {
 		delete(t.rows, key)
 		return
@@ -101,11 +126,9 @@ func (t *table[K, V]) settle(key K, row []version[V]) {
 	t.rows[key] = row
 }
 
-// keys lists the keys in order.
-func (t *table[K, V]) keys() []K { return slices.Sorted(maps.Keys(t.rows)) }
+func (t *versionedMap[K, V]) keys() []K { return slices.Sorted(maps.Keys(t.rows)) }
 
-// committed returns a key's committed value.
-func (t *table[K, V]) committed(key K, mark uint64) (value V, ok bool) {
+func (t *versionedMap[K, V]) committed(key K, mark uint64) (value V, ok bool) {
 	for _, v := range slices.Backward(t.rows[key]) {
 		if v.sequence < mark {
 			return v.value, !v.gone

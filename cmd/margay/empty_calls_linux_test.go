@@ -211,7 +211,7 @@ func (n *stockedNode) controlCalls(c *control.Client) emptyCalls {
 		"control.Groups.Reset": func() []error { return []error{groups.Reset(ctx, "")} },
 		"control.Groups.Seek":  func() []error { return []error{groups.Seek(ctx, "g", ""), groups.Seek(ctx, "", "latest")} },
 		"control.Logs.Delete":  func() []error { return []error{c.Logs(control.PresetQueue).Delete(ctx, d, d, "", 0)} },
-		"control.Resources.Delete": func() []error {
+		"control.resources.Delete": func() []error {
 			return []error{
 				tenancy.Tenants().Delete(ctx, "", 0), tenancy.Namespaces("acme").Delete(ctx, "", 0), tenancy.Namespaces("").Delete(ctx, "spare", 0),
 				tenancy.Keys(d).Delete(ctx, "", 0), tenancy.Keys("").Delete(ctx, "app", 0),

@@ -17,37 +17,49 @@ import (
 
 // Resources is a collection of named resources in the API. Methods that take a version fail with
 // [code.Conflict] unless it is zero or the resource's current one.
-type Resources[Spec, Doc any] struct {
+type Resources[Spec, Doc any] interface {
+	// Create creates a resource. If an identical one exists, Create returns it, unless it is an API key.
+	// If the name is taken otherwise, it returns [code.AlreadyExists].
+	Create(ctx context.Context, spec Spec) (Doc, error)
+	// Get returns a resource, or [code.NotFound].
+	Get(ctx context.Context, name string) (Doc, error)
+	// All iterates over the resources in order of name. An error is the last element.
+	All(ctx context.Context) iter.Seq2[Doc, error]
+	// Delete deletes a resource. If it is in use, Delete returns [code.Conflict].
+	Delete(ctx context.Context, name string, version uint64) error
+}
+
+// MutableResources is a collection whose resources can be replaced.
+type MutableResources[Spec, Doc any] interface {
+	Resources[Spec, Doc]
+	// Replace replaces an existing resource. The spec must have the same name.
+	Replace(ctx context.Context, name string, version uint64, spec Spec) (Doc, error)
+}
+
+// resources implements [MutableResources]. No signature may name it, or each package that holds a
+// [Client] would compile its methods again.
+type resources[Spec, Doc any] struct {
 	client *Client
 	path   string
 }
 
-// Create creates a resource. If an identical one exists, Create returns it, unless it is an API key.
-// If the name is taken otherwise, it returns [code.AlreadyExists].
-func (r Resources[Spec, Doc]) Create(ctx context.Context, spec Spec) (Doc, error) {
+func (r resources[Spec, Doc]) Create(ctx context.Context, spec Spec) (Doc, error) {
 	return fetch[Doc](ctx, r.client, http.MethodPost, r.path, 0, spec)
 }
 
-// Get returns a resource, or [code.NotFound].
-func (r Resources[Spec, Doc]) Get(ctx context.Context, name string) (Doc, error) {
+func (r resources[Spec, Doc]) Get(ctx context.Context, name string) (Doc, error) {
 	return fetch[Doc](ctx, r.client, http.MethodGet, r.path+pathLevel(name), 0, nil)
 }
 
-// All iterates over the resources in order of name. An error is the last element.
-func (r Resources[Spec, Doc]) All(ctx context.Context) iter.Seq2[Doc, error] {
+func (r resources[Spec, Doc]) All(ctx context.Context) iter.Seq2[Doc, error] {
 	return allPages[Doc](ctx, r.client, r.path+"?limit=1000")
 }
 
-// Delete deletes a resource. If it is in use, Delete returns [code.Conflict].
-func (r Resources[Spec, Doc]) Delete(ctx context.Context, name string, version uint64) error {
+func (r resources[Spec, Doc]) Delete(ctx context.Context, name string, version uint64) error {
 	return r.client.do(ctx, http.MethodDelete, r.path+pathLevel(name), ifMatch(version), nil, nil)
 }
 
-// MutableResources is a collection whose resources can be replaced.
-type MutableResources[Spec, Doc any] struct{ Resources[Spec, Doc] }
-
-// Replace replaces an existing resource. The spec must have the same name.
-func (r MutableResources[Spec, Doc]) Replace(ctx context.Context, name string, version uint64, spec Spec) (Doc, error) {
+func (r resources[Spec, Doc]) Replace(ctx context.Context, name string, version uint64, spec Spec) (Doc, error) {
 	return fetch[Doc](ctx, r.client, http.MethodPut, r.path+pathLevel(name), version, spec)
 }
 
@@ -101,28 +113,27 @@ func (c *Client) Tenancy() Tenancy { return Tenancy{c} }
 
 // Tenants returns the tenants. Only operators may list, create and delete them.
 func (t Tenancy) Tenants() Resources[ScopeSpec, Scope] {
-	return Resources[ScopeSpec, Scope]{t.client, "/v1/tenants"}
+	return resources[ScopeSpec, Scope]{t.client, "/v1/tenants"}
 }
 
 // Namespaces returns a tenant's namespaces.
 func (t Tenancy) Namespaces(tenant string) Resources[ScopeSpec, Scope] {
-	return Resources[ScopeSpec, Scope]{t.client, tenantPath(tenant) + "/namespaces"}
+	return resources[ScopeSpec, Scope]{t.client, tenantPath(tenant) + "/namespaces"}
 }
 
 // Keys returns a tenant's API keys. Deleting a key revokes it and its tokens.
 func (t Tenancy) Keys(tenant string) Resources[APIKeySpec, APIKey] {
-	return Resources[APIKeySpec, APIKey]{t.client, tenantPath(tenant) + "/keys"}
+	return resources[APIKeySpec, APIKey]{t.client, tenantPath(tenant) + "/keys"}
 }
 
 // Roles returns a tenant's roles. Removing a grant from a role revokes the tokens that have the role.
 func (t Tenancy) Roles(tenant string) MutableResources[RoleSpec, Role] {
-	return MutableResources[RoleSpec, Role]{Resources[RoleSpec, Role]{t.client, tenantPath(tenant) + "/roles"}}
+	return resources[RoleSpec, Role]{t.client, tenantPath(tenant) + "/roles"}
 }
 
 // Providers returns a tenant's OpenID Connect providers. Only operators may change them.
 func (t Tenancy) Providers(tenant string) MutableResources[ProviderSpec, Provider] {
-	all := Resources[ProviderSpec, Provider]{t.client, tenantPath(tenant) + "/providers"}
-	return MutableResources[ProviderSpec, Provider]{all}
+	return resources[ProviderSpec, Provider]{t.client, tenantPath(tenant) + "/providers"}
 }
 
 // ExchangeIDToken exchanges an ID token from one of a tenant's providers for a Margay token. The

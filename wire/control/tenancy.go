@@ -218,7 +218,7 @@ type KeyUpdate struct {
 
 // UpdateKey changes an API key's logins, and ends the connections of one that it removes or replaces.
 func (t Tenancy) UpdateKey(ctx context.Context, tenant, name string, update KeyUpdate) (APIKey, error) {
-	return fetch[APIKey](ctx, t.client, http.MethodPatch, t.Keys(tenant).path+pathLevel(name), 0, update)
+	return fetch[APIKey](ctx, t.client, http.MethodPatch, tenantPath(tenant)+"/keys"+pathLevel(name), 0, update)
 }
 
 // SoleNamespace returns the one namespace that stored grants name, or else the default namespace.

@@ -74,7 +74,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 				"want", cfg.SocketBuffer, "cause", err)
 		}
 	}
-	transport, stray := cfg.transport(pc), make(strays, 1)
+	transport, stray := newTransport(cfg, pc), make(strays, 1)
 	transport.Tracer = stray
 	release := func() error {
 		err := closeTransport(transport)
@@ -84,7 +84,7 @@ func dialOne(ctx context.Context, pc net.PacketConn, target netip.AddrPort, t *t
 		return err
 	}
 	// Dial, not DialEarly: nothing is sent before the handshake is complete, so nothing can be replayed.
-	qc, err := transport.Dial(ctx, net.UDPAddrFromAddrPort(target), t, cfg.quic())
+	qc, err := transport.Dial(ctx, net.UDPAddrFromAddrPort(target), t, quicConfig(cfg))
 	if err != nil {
 		_ = release() // the dial error is more useful
 		return nil, err

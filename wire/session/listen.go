@@ -52,7 +52,7 @@ type quicListener struct {
 func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) {
 	cfg = cfg.WithDefaults()
 	l := &quicListener{
-		cfg: cfg, transport: cfg.transport(pc), ended: make(chan struct{}),
+		cfg: cfg, transport: newTransport(cfg, pc), ended: make(chan struct{}),
 		perAddr: map[netip.Addr]int{}, conns: map[*quicConn]struct{}{}, failures: newHandshakeFailures(t, cfg),
 	}
 	if err := tuneSocket(pc, cfg.SocketBuffer); err != nil {
@@ -68,7 +68,7 @@ func ListenQUIC(pc net.PacketConn, t *tls.Config, cfg Config) (Listener, error) 
 		l.lobby.computing(addressPort(hello.Conn.RemoteAddr()))
 		return nil
 	})
-	ln, err := l.transport.Listen(t, cfg.quic())
+	ln, err := l.transport.Listen(t, quicConfig(cfg))
 	if err != nil {
 		_ = l.closeTransport()
 		return nil, convert("listen "+pc.LocalAddr().String(), err)

@@ -15,7 +15,9 @@ import (
 	"margay.dev/wire/netdial"
 )
 
-func (c Config) quic() *quic.Config {
+// quicConfig and newTransport must not become methods of [Config]. Each package that holds a Config would
+// then reach quic-go's generic types, and compile their methods again.
+func quicConfig(c Config) *quic.Config {
 	return &quic.Config{
 		HandshakeIdleTimeout:           c.HandshakeTimeout / 2, // the whole handshake is given twice this
 		MaxIdleTimeout:                 c.Idle,
@@ -46,7 +48,7 @@ func (c Config) tls(t *tls.Config) *tls.Config {
 // can trigger a stateless reset.
 const connIDLength = 8
 
-func (c Config) transport(pc net.PacketConn) *quic.Transport {
+func newTransport(c Config, pc net.PacketConn) *quic.Transport {
 	t := &quic.Transport{Conn: withOffload(pc), ConnectionIDLength: connIDLength}
 	if c.ResetKey != nil {
 		t.StatelessResetKey = (*quic.StatelessResetKey)(c.ResetKey)

@@ -35,7 +35,7 @@ func TestReceiveOffloadKeepsPacketsApart(t *testing.T) {
 	u := udp(t)
 	defer u.Close()
 	u.SetReadDeadline(time.Now().Add(time.Minute))
-	transport := Config{}.transport(u)
+	transport := newTransport(Config{}, u)
 	c := transport.Conn.(*groConn)
 	messages := make([]ipv4.Message, 8)
 	for i := range messages {

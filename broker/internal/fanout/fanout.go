@@ -160,7 +160,7 @@ func (h *Hub) sort(e *Envelope, now int64) {
 			h.plain.keep = append(h.plain.keep, n)
 		}
 		if m.Key != nil && len(h.filtered) > 0 {
-			h.index.Match(m.Key, hit)
+			keyfilter.Match(h.index, m.Key, hit)
 		}
 	}
 	if parts {
@@ -204,7 +204,7 @@ func (h *Hub) join(q *Queue) {
 	if g == nil {
 		g = &group{selection: q.selection}
 		h.filtered[q.selection.name] = g
-		h.index.Add(g, g.selection.filters)
+		keyfilter.Add(h.index, g, g.selection.filters)
 	}
 	g.queues = append(g.queues, q)
 }
@@ -213,7 +213,7 @@ func (h *Hub) join(q *Queue) {
 func (h *Hub) forget(g *group) {
 	if h.filtered[g.selection.name] == g {
 		delete(h.filtered, g.selection.name)
-		h.index.Remove(g, g.selection.filters)
+		keyfilter.Remove(h.index, g, g.selection.filters)
 	}
 }
 

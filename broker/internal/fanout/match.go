@@ -93,10 +93,10 @@ func (s *Selection) matches(key []byte) bool {
 	}
 	if s.index == nil {
 		s.index = keyfilter.NewIndex[bool]()
-		s.index.Add(true, s.filters)
+		keyfilter.Add(s.index, true, s.filters)
 	}
 	hit := false
-	s.index.Match(key, func(bool) { hit = true })
+	keyfilter.Match(s.index, key, func(bool) { hit = true })
 	return hit
 }
 

@@ -5,6 +5,7 @@ package fanout
 import (
 	"slices"
 
+	"margay.dev/broker/internal/keyfilter"
 	"margay.dev/wire"
 )
 
@@ -42,8 +43,8 @@ func (h *Hub) regroup(q *Queue, s *Selection, gone, come []wire.Filter) bool {
 	if g == nil || len(g.queues) != 1 || g.queues[0] != q || h.filtered[s.name] != nil {
 		return false
 	}
-	h.index.Remove(g, gone)
-	h.index.Add(g, come)
+	keyfilter.Remove(h.index, g, gone)
+	keyfilter.Add(h.index, g, come)
 	delete(h.filtered, g.selection.name)
 	g.selection, q.selection = s, s
 	h.filtered[s.name] = g

@@ -12,6 +12,9 @@ import (
 
 // Index finds the values whose filters match a key. The time of a lookup depends on the key, not on
 // the number of filters.
+//
+// [Add], [Remove] and [Match] are functions, because each package that can reach an Index would compile its
+// methods again. An interface would make the callback of Match escape.
 type Index[T comparable] struct {
 	all      []T
 	exact    map[string][]T
@@ -22,7 +25,7 @@ type Index[T comparable] struct {
 }
 
 // Remove removes filters that were added for g.
-func (x *Index[T]) Remove(g T, filters []wire.Filter) {
+func Remove[T comparable](x *Index[T], g T, filters []wire.Filter) {
 	for _, f := range filters {
 		switch f.Kind {
 		case wire.FilterAll:
@@ -41,7 +44,7 @@ func (x *Index[T]) Remove(g T, filters []wire.Filter) {
 				}
 			}
 		case wire.FilterPattern:
-			x.topics.remove(f.Value, g)
+			removePattern(x.topics, f.Value, g)
 		}
 	}
 }
@@ -70,7 +73,7 @@ func NewIndex[T comparable]() *Index[T] {
 }
 
 // Add adds filters for g. Each filter must be added only once for the same g.
-func (x *Index[T]) Add(g T, filters []wire.Filter) {
+func Add[T comparable](x *Index[T], g T, filters []wire.Filter) {
 	for _, f := range filters {
 		switch f.Kind {
 		case wire.FilterAll:
@@ -87,12 +90,12 @@ func (x *Index[T]) Add(g T, filters []wire.Filter) {
 			}
 			x.prefixes[f.Value] = append(x.prefixes[f.Value], g)
 		case wire.FilterPattern:
-			x.topics.add(f.Value, g)
+			addPattern(x.topics, f.Value, g)
 		}
 	}
 }
 
-func (t *topic[T]) add(pattern string, g T) {
+func addPattern[T comparable](t *topic[T], pattern string, g T) {
 	for level := range strings.SplitSeq(pattern, "/") {
 		switch level {
 		case "#":
@@ -118,42 +121,42 @@ func (t *topic[T]) add(pattern string, g T) {
 	t.here = append(t.here, g)
 }
 
-// remove removes g's pattern, and reports whether t is now empty.
-func (t *topic[T]) remove(pattern string, g T) (empty bool) {
+// removePattern removes g's pattern, and reports whether t is now empty.
+func removePattern[T comparable](t *topic[T], pattern string, g T) (empty bool) {
 	is := func(x T) bool { return x == g }
 	level, rest, more := strings.Cut(pattern, "/")
 	if level == "#" {
 		t.rest = slices.DeleteFunc(t.rest, is)
-		return t.idle()
+		return isIdle(t)
 	}
 	next := t.levels[level]
 	if level == "+" {
 		next = t.plus
 	}
 	if next == nil {
-		return t.idle()
+		return isIdle(t)
 	}
 	if more {
-		empty = next.remove(rest, g)
+		empty = removePattern(next, rest, g)
 	} else {
 		next.here = slices.DeleteFunc(next.here, is)
-		empty = next.idle()
+		empty = isIdle(next)
 	}
 	if empty && level == "+" {
 		t.plus = nil
 	} else if empty {
 		delete(t.levels, level)
 	}
-	return t.idle()
+	return isIdle(t)
 }
 
-func (t *topic[T]) idle() bool {
+func isIdle[T comparable](t *topic[T]) bool {
 	return len(t.levels) == 0 && t.plus == nil && len(t.rest) == 0 && len(t.here) == 0
 }
 
 // Match calls hit for each value with a filter that matches key. A value with several matching
 // filters may be reported more than once.
-func (x *Index[T]) Match(key []byte, hit func(T)) {
+func Match[T comparable](x *Index[T], key []byte, hit func(T)) {
 	for _, g := range x.all {
 		hit(g)
 	}
@@ -168,10 +171,10 @@ func (x *Index[T]) Match(key []byte, hit func(T)) {
 			hit(g)
 		}
 	}
-	x.topics.match(key, hit)
+	matchPatterns(x.topics, key, hit)
 }
 
-func (t *topic[T]) match(key []byte, hit func(T)) {
+func matchPatterns[T comparable](t *topic[T], key []byte, hit func(T)) {
 	for _, g := range t.rest {
 		hit(g)
 	}
@@ -181,7 +184,7 @@ func (t *topic[T]) match(key []byte, hit func(T)) {
 			continue
 		}
 		if more {
-			next.match(rest, hit)
+			matchPatterns(next, rest, hit)
 			continue
 		}
 		for _, g := range next.here {

@@ -25,7 +25,10 @@ var zoneinfo string
 
 // Zones loads time zones from the embedded database, each once. It uses the machine's zone files only
 // through [NewerZones]. The zero value is ready, and safe for concurrent use.
-type Zones struct{ loaded sync.Map }
+type Zones struct {
+	mu     sync.Mutex
+	loaded map[string]*time.Location
+}
 
 // NewerZones returns the zones of a zoneinfo directory if its release is newer than the embedded one, and
 // otherwise the embedded zones. It also returns the release that it chose.
@@ -37,7 +40,7 @@ func NewerZones(dir fs.FS) (_ *Zones, release string, _ error) {
 	if err != nil {
 		return nil, "", err
 	}
-	z := new(Zones)
+	z := &Zones{loaded: map[string]*time.Location{}}
 	if release <= ZoneRelease {
 		return z, ZoneRelease, nil
 	}
@@ -45,7 +48,6 @@ func NewerZones(dir fs.FS) (_ *Zones, release string, _ error) {
 	if err != nil {
 		return nil, "", err
 	}
-	found := 0
 	for _, file := range archive.File {
 		data, err := fs.ReadFile(dir, file.Name)
 		if errors.Is(err, fs.ErrNotExist) { // distributions package the old names separately
@@ -58,10 +60,9 @@ func NewerZones(dir fs.FS) (_ *Zones, release string, _ error) {
 		if err != nil {
 			return nil, "", fmt.Errorf("read the time zone %s: %w", file.Name, err)
 		}
-		z.loaded.Store(file.Name, zone)
-		found++
+		z.loaded[file.Name] = zone
 	}
-	if found == 0 {
+	if len(z.loaded) == 0 {
 		return nil, "", errors.New("the directory has no compiled time zones")
 	}
 	return z, release, nil
@@ -85,8 +86,10 @@ func releaseOf(dir fs.FS) (string, error) {
 
 // Load returns the zone with an IANA name.
 func (z *Zones) Load(name string) (*time.Location, error) {
-	if zone, ok := z.loaded.Load(name); ok {
-		return zone.(*time.Location), nil
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	if zone, ok := z.loaded[name]; ok {
+		return zone, nil
 	}
 	archive, err := openZones()
 	if err != nil {
@@ -101,7 +104,10 @@ func (z *Zones) Load(name string) (*time.Location, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the time zone %s: %w", name, err)
 	}
-	z.loaded.Store(name, zone)
+	if z.loaded == nil {
+		z.loaded = map[string]*time.Location{}
+	}
+	z.loaded[name] = zone
 	return zone, nil
 }
 

@@ -69,8 +69,8 @@ func TestCreationRespectsTheLimitOnScopes(t *testing.T) {
 	s, _ := Open(t.Context(), commits, Options{})
 	for i := range 10_000 {
 		name := fmt.Sprint("s", i)
-		setNested(s.state.Tenants.records, "", name, Record[control.ScopeSpec]{})
-		setNested(s.state.Namespaces.records, "s0", name, Record[control.ScopeSpec]{})
+		setNested(s.state.Tenants.all(), "", name, Record[control.ScopeSpec]{})
+		setNested(s.state.Namespaces.all(), "s0", name, Record[control.ScopeSpec]{})
 	}
 	for scope, want := range map[[2]string]error{
 		{"s0", "s0"}: nil, {"s1", "new"}: nil, {"s0", "new"}: code.TooMany, {"new", "s0"}: code.TooMany,

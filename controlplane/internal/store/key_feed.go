@@ -32,7 +32,7 @@ func (st *State) KeysSince(after Head, needProviders bool) brokerapi.KeyChanges 
 	c.Full = after.Version == 0 || after.Version < from || !st.Knows(after)
 	if c.Full {
 		keys, roles = slices.Collect(maps.Keys(st.apiKeys)), nil
-		for tenant, named := range st.Roles.records {
+		for tenant, named := range st.Roles.all() {
 			for name := range named {
 				roles = append(roles, tenant+"/"+name)
 			}
@@ -66,7 +66,7 @@ func brokerKey(k catalog.APIKey) brokerapi.Key {
 
 func (st *State) brokerProviders() map[string]brokerapi.Provider {
 	all := map[string]brokerapi.Provider{}
-	for tenant, named := range st.Providers.records {
+	for tenant, named := range st.Providers.all() {
 		for name, p := range named {
 			all[tenant+"/"+name] = brokerapi.Provider{Spec: p.Spec, Source: p.Source}
 		}
@@ -77,7 +77,7 @@ func (st *State) brokerProviders() map[string]brokerapi.Provider {
 // ActiveProviders yields the providers by "tenant/name", except those that a restore brought back after their
 // revocation.
 func (st *State) ActiveProviders(yield func(string, control.ProviderSpec) bool) {
-	for tenant, named := range st.Providers.records {
+	for tenant, named := range st.Providers.all() {
 		for name, p := range named {
 			if !st.Revoked(p.Source) && !yield(tenant+"/"+name, p.Spec) {
 				return

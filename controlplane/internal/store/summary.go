@@ -80,7 +80,7 @@ func (st *State) summarize() control.CatalogHead {
 	return h
 }
 
-func (t *Table[Spec]) addTo(d *digest) {
+func (t *table[Spec]) addTo(d *digest) {
 	for tenant, records := range t.records {
 		for name, r := range records {
 			d.add(t.kind, tenant, name, r.Version)

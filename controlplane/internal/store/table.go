@@ -20,8 +20,27 @@ type Record[Spec any] struct {
 	Source string `json:"source,omitempty"`
 }
 
-// Table holds the records of one kind by tenant and name. Cluster-wide records have no tenant.
-type Table[Spec any] struct {
+// Table holds the records of one kind by tenant and name. Cluster-wide records have no tenant. It is an
+// interface so that the packages that use a [State] do not compile the methods of each table again.
+type Table[Spec any] interface {
+	// Of returns a tenant's records by name. The caller must not modify the map.
+	Of(tenant string) map[string]Record[Spec]
+	// Has reports whether a record exists.
+	Has(tenant, name string) bool
+	// Admit returns an error if a tenant cannot have n more records.
+	Admit(tenant string, n int) error
+	// Put adds or replaces a record and returns it with its new revision.
+	Put(tx *Tx, tenant, name string, r Record[Spec]) Record[Spec]
+	// Remove deletes a record if it exists.
+	Remove(tx *Tx, tenant, name string)
+
+	// all returns the table's own map of the records, by tenant and name.
+	all() map[string]map[string]Record[Spec]
+	// addRevoked adds the sources of the revoked records to a set.
+	addRevoked(st *State, sources map[string]bool)
+}
+
+type table[Spec any] struct {
 	kind    string
 	records map[string]map[string]Record[Spec]
 }
@@ -33,31 +52,29 @@ type anyTable interface {
 	addTo(*digest)
 }
 
-func newTable[Spec any](st *State, kind string) *Table[Spec] {
-	t := &Table[Spec]{kind: kind, records: map[string]map[string]Record[Spec]{}}
+func newTable[Spec any](st *State, kind string) Table[Spec] {
+	t := &table[Spec]{kind: kind, records: map[string]map[string]Record[Spec]{}}
 	st.tables[kind] = t
 	return t
 }
 
-// Of returns a tenant's records by name. The caller must not modify the map.
-func (t *Table[Spec]) Of(tenant string) map[string]Record[Spec] { return t.records[tenant] }
+func (t *table[Spec]) Of(tenant string) map[string]Record[Spec] { return t.records[tenant] }
 
-// Has reports whether a record exists.
-func (t *Table[Spec]) Has(tenant, name string) bool {
+func (t *table[Spec]) all() map[string]map[string]Record[Spec] { return t.records }
+
+func (t *table[Spec]) Has(tenant, name string) bool {
 	_, ok := t.records[tenant][name]
 	return ok
 }
 
-// Admit returns an error if a tenant cannot have n more records.
-func (t *Table[Spec]) Admit(tenant string, n int) error {
+func (t *table[Spec]) Admit(tenant string, n int) error {
 	if len(t.records[tenant])+n > maxRecords {
 		return code.New(code.TooMany, "there can be at most %d %ss", maxRecords, t.kind).WithClass(code.ClassFatal)
 	}
 	return nil
 }
 
-// addRevoked adds the sources of the revoked records to a set.
-func (t *Table[Spec]) addRevoked(st *State, sources map[string]bool) {
+func (t *table[Spec]) addRevoked(st *State, sources map[string]bool) {
 	for _, records := range t.records {
 		for _, r := range records {
 			if st.Revoked(r.Source) {
@@ -67,8 +84,7 @@ func (t *Table[Spec]) addRevoked(st *State, sources map[string]bool) {
 	}
 }
 
-// Put adds or replaces a record and returns it with its new revision.
-func (t *Table[Spec]) Put(tx *Tx, tenant, name string, r Record[Spec]) Record[Spec] {
+func (t *table[Spec]) Put(tx *Tx, tenant, name string, r Record[Spec]) Record[Spec] {
 	if r.Version = tx.next.Version; r.CreatedAt.IsZero() {
 		r.CreatedAt = tx.now
 	}
@@ -76,8 +92,7 @@ func (t *Table[Spec]) Put(tx *Tx, tenant, name string, r Record[Spec]) Record[Sp
 	return r
 }
 
-// Remove deletes a record if it exists.
-func (t *Table[Spec]) Remove(tx *Tx, tenant, name string) {
+func (t *table[Spec]) Remove(tx *Tx, tenant, name string) {
 	if t.Has(tenant, name) {
 		tx.removeRow(t.kind, tenant+"/"+name)
 	}
@@ -88,12 +103,12 @@ func (tx *Tx) removeRow(kind, key string) {
 	tx.commit.Removed = append(tx.commit.Removed, [2]string{kind, key})
 }
 
-func (t *Table[Spec]) decode(row Row) (func(), error) {
+func (t *table[Spec]) decode(row Row) (func(), error) {
 	tenant, name, _ := strings.Cut(row.Key, "/")
 	return decoded(row, func(r Record[Spec]) { setNested(t.records, tenant, name, r) })
 }
 
-func (t *Table[Spec]) drop(key string) {
+func (t *table[Spec]) drop(key string) {
 	tenant, name, _ := strings.Cut(key, "/")
 	deleteNested(t.records, tenant, name)
 }

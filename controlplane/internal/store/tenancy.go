@@ -39,21 +39,21 @@ const (
 
 // tenancy is the part of a [State] that decides who may do what.
 type tenancy struct {
-	Tenants, Namespaces *Table[control.ScopeSpec]
-	Roles               *Table[control.RoleSpec]
-	Providers           *Table[control.ProviderSpec]
+	Tenants, Namespaces Table[control.ScopeSpec]
+	Roles               Table[control.RoleSpec]
+	Providers           Table[control.ProviderSpec]
 	// Quotas are named "namespace/log". The tenant's own has an empty name.
-	Quotas *Table[control.Quota]
+	Quotas Table[control.Quota]
 	// Invitations have no tenant.
-	Invitations *Table[Invitation]
+	Invitations Table[Invitation]
 	// Standbys have no tenant.
-	Standbys *Table[Standby]
+	Standbys Table[Standby]
 
-	readOnly    *Table[control.ReadOnly]
-	members     *Table[Member]
-	authority   *Table[trust.Authority]
-	revocations *Table[revocation]
-	retention   *Table[control.AuditRetention]
+	readOnly    Table[control.ReadOnly]
+	members     Table[Member]
+	authority   Table[trust.Authority]
+	revocations Table[revocation]
+	retention   Table[control.AuditRetention]
 	tables      map[string]anyTable // by kind
 
 	keyIDs    map[string]map[string]string // by tenant and name
@@ -87,8 +87,8 @@ func (st *State) initTenancy() {
 	st.retention = newTable[control.AuditRetention](st, "audit_retention")
 
 	// The default tenant and its default namespace exist without a row.
-	setNested(st.Tenants.records, "", control.DefaultTenant, newScope(control.DefaultTenant, time.Time{}))
-	setNested(st.Namespaces.records, control.DefaultTenant, control.DefaultNamespace, newScope(control.DefaultNamespace, time.Time{}))
+	setNested(st.Tenants.all(), "", control.DefaultTenant, newScope(control.DefaultTenant, time.Time{}))
+	setNested(st.Namespaces.all(), control.DefaultTenant, control.DefaultNamespace, newScope(control.DefaultNamespace, time.Time{}))
 }
 
 func newScope(name string, created time.Time) Record[control.ScopeSpec] {

@@ -18,7 +18,7 @@ import (
 type Collection[Spec, Doc any] struct {
 	service *Service
 	kind    string
-	table   func(*store.State) *store.Table[Spec]
+	table   func(*store.State) store.Table[Spec]
 	name    func(Spec) string
 	show    func(Spec, control.Revision) Doc
 

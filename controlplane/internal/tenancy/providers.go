@@ -20,7 +20,7 @@ import (
 func (s *Service) Providers() Collection[control.ProviderSpec, control.Provider] {
 	return Collection[control.ProviderSpec, control.Provider]{
 		service: s, kind: "provider", normalize: normalizeProvider, covers: providerCovers,
-		table: func(st *store.State) *store.Table[control.ProviderSpec] { return st.Providers },
+		table: func(st *store.State) store.Table[control.ProviderSpec] { return st.Providers },
 		name:  func(p control.ProviderSpec) string { return p.Name },
 		show: func(p control.ProviderSpec, rev control.Revision) control.Provider {
 			return control.Provider{ProviderSpec: p, Revision: rev}

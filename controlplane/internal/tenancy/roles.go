@@ -26,7 +26,7 @@ const (
 func (s *Service) Roles() Collection[control.RoleSpec, control.Role] {
 	return Collection[control.RoleSpec, control.Role]{
 		service: s, kind: "role", release: releaseRole, covers: roleCovers, admit: s.admitRoles,
-		table: func(st *store.State) *store.Table[control.RoleSpec] { return st.Roles },
+		table: func(st *store.State) store.Table[control.RoleSpec] { return st.Roles },
 		name:  func(r control.RoleSpec) string { return r.Name },
 		show: func(r control.RoleSpec, rev control.Revision) control.Role {
 			return control.Role{RoleSpec: r, Revision: rev}

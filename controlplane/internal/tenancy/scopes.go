@@ -25,7 +25,7 @@ func showScope(s control.ScopeSpec, r control.Revision) control.Scope {
 func (s *Service) Tenants() Scopes {
 	return Scopes{
 		service: s, kind: "tenant", name: scopeName, show: showScope, release: releaseTenant,
-		table: func(st *store.State) *store.Table[control.ScopeSpec] { return st.Tenants },
+		table: func(st *store.State) store.Table[control.ScopeSpec] { return st.Tenants },
 	}
 }
 
@@ -49,7 +49,7 @@ func releaseTenant(tx *store.Tx, _, name string) error {
 func (s *Service) Namespaces() Scopes {
 	return Scopes{
 		service: s, kind: "namespace", name: scopeName, show: showScope, release: releaseNamespace,
-		table: func(st *store.State) *store.Table[control.ScopeSpec] { return st.Namespaces },
+		table: func(st *store.State) store.Table[control.ScopeSpec] { return st.Namespaces },
 	}
 }
 

@@ -85,7 +85,7 @@ func (a *app) providerCommand() *cobra.Command {
 	k := resourceKind[control.ProviderSpec, control.Provider]{
 		app: a, noun: "provider", sample: "acme/sso", bind: a.onTenant, header: "NAME ISSUER AUDIENCE MAPPINGS BLOCKED", row: providerRow,
 		open: func(c connect.Call) control.Resources[control.ProviderSpec, control.Provider] {
-			return c.Providers(c.Tenant).Resources
+			return c.Providers(c.Tenant)
 		},
 	}
 	var f providerFlags

@@ -54,7 +54,7 @@ func (a *app) roleCommand() *cobra.Command {
 	k := resourceKind[control.RoleSpec, control.Role]{
 		app: a, noun: "role", sample: "acme/device", bind: a.onTenant, header: "NAME VERSION GRANTS",
 		open: func(c connect.Call) control.Resources[control.RoleSpec, control.Role] {
-			return c.Roles(c.Tenant).Resources
+			return c.Roles(c.Tenant)
 		},
 		row: func(r control.Role) []any { return []any{r.Name, r.Version, (*grantList)(&r.Grants)} },
 	}

@@ -19,14 +19,27 @@ const namesWait = 2 * time.Second
 // realNames holds the real names of Kafka topics whose logs are stored under other names. It is safe
 // for concurrent use.
 type realNames struct {
-	byStored sync.Map // without tenant and namespace, which the hash does not depend on
+	mu       sync.Mutex
+	byStored map[string]string // without tenant and namespace, which the hash does not depend on
 	fetch    sync.Once
 }
 
 func (n *realNames) add(name string) {
 	if stored := control.StoredName(name); stored != name {
-		n.byStored.Store(path.Base(stored), path.Base(name))
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.byStored == nil {
+			n.byStored = map[string]string{}
+		}
+		n.byStored[path.Base(stored)] = path.Base(name)
 	}
+}
+
+func (n *realNames) of(stored string) (name string, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	name, ok = n.byStored[path.Base(stored)]
+	return name, ok
 }
 
 // Shown returns a log's name, which may be a full one, for the output. In text, that is the real name
@@ -36,14 +49,14 @@ func (conn *Connector) Shown(log string) string {
 	if conn.term.Format() != output.Text || !control.MayBeStoredName(log) {
 		return log
 	}
-	name, ok := conn.names.byStored.Load(path.Base(log))
+	name, ok := conn.names.of(log)
 	if !ok {
 		conn.names.fetch.Do(conn.fetchRealNames)
-		if name, ok = conn.names.byStored.Load(path.Base(log)); !ok {
+		if name, ok = conn.names.of(log); !ok {
 			return log
 		}
 	}
-	return control.RealName(log, name.(string))
+	return control.RealName(log, name)
 }
 
 func (conn *Connector) fetchRealNames() {
@@ -70,8 +83,10 @@ func (conn *Connector) WithRealNames(message string) string {
 	if conn.term.Format() == output.JSON {
 		return message
 	}
-	for stored, name := range conn.names.byStored.Range {
-		message = strings.ReplaceAll(message, stored.(string), name.(string))
+	conn.names.mu.Lock()
+	defer conn.names.mu.Unlock()
+	for stored, name := range conn.names.byStored {
+		message = strings.ReplaceAll(message, stored, name)
 	}
 	return message
 }
