@@ -77,7 +77,7 @@ var (
 		controlplane create cursors demo disk drain dump export failover fanout fetch find finish freeze gateway get handle
 		heal import incr info inspect invite keys kill lag latency link list lock log-level lose-packets move off on orphans
 		partition pause peek print probe profile pub push put raise rebalance register registry relay replay reply restore
-		resume rotate run schema serve set show silence sim slow-lookups standby start status stop storage sub sweep token
+		resume rotate run schema serve set show silence slow-lookups standby start status stop storage sub sweep token
 		top up usage use verify version wait watch`)
 	// otherCommands are like those, but share their last word with a destructive command.
 	otherCommands = []string{"bench work", "key update", "schedule update", "tier recover"}

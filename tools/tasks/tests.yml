@@ -182,6 +182,11 @@ tasks:
     cmds:
       - go run ./cluster/tests/mutations {{.CLI_ARGS}}
 
+  sim:
+    summary: run the deterministic fault simulation (`./task sim -- --cluster --seeds 500`)
+    cmds:
+      - go run ./cluster/tests/simulate {{.CLI_ARGS}}
+
   explore:
     summary: model-check a shard with a consumer group under every pair of faults; slow (`./task explore -- -minutes 60`)
     cmds:

@@ -44,7 +44,7 @@ func bySimulation(seeds int) catcher { return catcher{seeds: seeds} }
 
 func (c catcher) String() string {
 	if c.seeds > 0 {
-		return fmt.Sprintf("margay sim --seeds %d", c.seeds)
+		return fmt.Sprintf("./task sim -- --seeds %d", c.seeds)
 	}
 	return c.folder + ": " + c.test
 }

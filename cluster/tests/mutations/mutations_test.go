@@ -94,7 +94,7 @@ func smallModule(t *testing.T) *scratch {
 	t.Helper()
 	t.Setenv("GOWORK", "off")
 	root := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(root, "cmd", "margay"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(root, "cluster", "tests", "simulate"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
@@ -106,7 +106,7 @@ func smallModule(t *testing.T) *scratch {
 			import "os"
 			func exit(code int, text string) int { println(text); os.Exit(code); return 0 }
 			func kill() int { p, _ := os.FindProcess(os.Getpid()); p.Kill(); for {} }`,
-		"cmd/margay/main.go": `package main
+		"cluster/tests/simulate/main.go": `package main
 			import ("os"; "small")
 			func main() {
 				if small.Add(1, 2) != 3 { println("1 seeds violate a guarantee"); os.Exit(1) }

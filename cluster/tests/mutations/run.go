@@ -136,7 +136,7 @@ func (s *scratch) binary(c catcher) string { return filepath.Join(s.dir, c.folde
 func (s *scratch) buildCatcher(ctx context.Context, c catcher) outcome {
 	args := []string{"test", "-trimpath", "-ldflags=-w", "-vet=off", "-c", "-o", s.binary(c), "./" + c.folder}
 	if c.seeds > 0 {
-		args = []string{"build", "-trimpath", "-ldflags=-w", "-o", s.binary(c), "./cmd/margay"}
+		args = []string{"build", "-trimpath", "-ldflags=-w", "-o", s.binary(c), "./cluster/tests/simulate"}
 	}
 	out, err := s.build(ctx, args...)
 	return outcome{out: out, err: err}
@@ -150,7 +150,7 @@ func (s *scratch) runCatcher(ctx context.Context, c catcher, active string, time
 		args = append(args, "-test.short")
 	}
 	if c.seeds > 0 {
-		args, timeout = []string{"sim", "--seeds", fmt.Sprint(c.seeds)}, 5*timeout
+		args, timeout = []string{"--seeds", fmt.Sprint(c.seeds)}, 5*timeout
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout+10*time.Second)
 	defer cancel()

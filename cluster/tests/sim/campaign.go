@@ -30,19 +30,19 @@ type Campaign struct {
 
 // Summary is the outcome of a [Campaign].
 type Summary struct {
-	Seeds     uint64         `json:"seeds"`
-	Seconds   float64        `json:"seconds"`
-	Steps     int            `json:"steps"`
-	Acked     int            `json:"records_acknowledged"`
-	Reads     int            `json:"records_read"`
-	HandOuts  int            `json:"messages_handed_out"`
-	Settles   int            `json:"settlements_acknowledged"`
-	Starts    int            `json:"starts"`
-	Faults    map[string]int `json:"faults"`
-	Journaled int            `json:"journal_entries"`
-	Failures  []Result       `json:"failures"`
+	Seeds     uint64
+	Seconds   float64
+	Steps     int
+	Acked     int
+	Reads     int
+	HandOuts  int
+	Settles   int
+	Starts    int
+	Faults    map[string]int
+	Journaled int
+	Failures  []Result
 	// Replication is the sum of [Result.Replication].
-	Replication map[string]int `json:"replication,omitempty"`
+	Replication map[string]int
 }
 
 // Run runs seeds until all are done, the time limit has passed, or ctx ends.

@@ -25,7 +25,7 @@ func TestSchedulesPushEachTickOnce(t *testing.T) {
 		r := Run(seed, o)
 		ticks += r.Ticks
 		if len(r.Violations) > 0 {
-			t.Fatalf("margay sim --cluster=%t --seed %d:\n%s", o.Cluster, seed, strings.Join(r.Violations[:1], "\n"))
+			t.Fatalf("./task sim -- --cluster=%t --seed %d:\n%s", o.Cluster, seed, strings.Join(r.Violations[:1], "\n"))
 		}
 	}
 	if ticks == 0 {

@@ -48,23 +48,23 @@ type Options struct {
 
 // Result is the outcome of one seed.
 type Result struct {
-	Seed       uint64         `json:"seed"`
-	Hash       uint64         `json:"hash"` // hash of all events; equal for two runs of a seed
-	Steps      int            `json:"steps"`
-	Acked      int            `json:"records_acknowledged"`
-	Reads      int            `json:"records_read"`
-	HandOuts   int            `json:"messages_handed_out"`
-	Settles    int            `json:"settlements_acknowledged"`
-	Ticks      int            `json:"ticks"`  // ticks of schedules
-	Starts     int            `json:"starts"` // starts of broker processes
-	Journaled  int            `json:"journal_entries"`
-	Faults     map[string]int `json:"faults"` // by kind
-	Violations []string       `json:"violations"`
-	Last       []string       `json:"last"` // the last trace lines, if there are violations
+	Seed       uint64
+	Hash       uint64 // hash of all events; equal for two runs of a seed
+	Steps      int
+	Acked      int
+	Reads      int
+	HandOuts   int
+	Settles    int
+	Ticks      int // ticks of schedules
+	Starts     int // starts of broker processes
+	Journaled  int
+	Faults     map[string]int // by kind
+	Violations []string
+	Last       []string // the last trace lines, if there are violations
 	// Replication counts the elections, truncations, rebuilds, lost copies and moves of a cluster run,
 	// the uploads, remote reads and deleted objects of tiered streams, the outcomes that callers read,
 	// and the rare steps of the queue workload and the import workload.
-	Replication map[string]int `json:"replication,omitempty"`
+	Replication map[string]int
 }
 
 // Run runs one seed. It is safe to run several concurrently.

@@ -40,7 +40,7 @@ func campaign(t *testing.T, c sim.Campaign) sim.Summary {
 	c.Workers = runtime.GOMAXPROCS(0)
 	s := c.Run(t.Context())
 	for _, r := range s.Failures {
-		t.Errorf("margay sim --cluster=%t --seed %d:\n%s\nlast events:\n%s",
+		t.Errorf("./task sim -- --cluster=%t --seed %d:\n%s\nlast events:\n%s",
 			c.Cluster, r.Seed, strings.Join(r.Violations, "\n"), strings.Join(r.Last, "\n"))
 	}
 	if s.Acked == 0 || s.Reads == 0 || s.HandOuts == 0 || s.Settles == 0 || s.Starts <= int(s.Seeds)*2 {

@@ -98,7 +98,7 @@ func TestAliases(t *testing.T) {
 	}
 }
 
-func TestRootHelpGroupsEveryCommandAndHidesSim(t *testing.T) {
+func TestRootHelpGroupsEveryCommand(t *testing.T) {
 	var help strings.Builder
 	root := newRoot()
 	root.SetOut(&help)
@@ -106,10 +106,8 @@ func TestRootHelpGroupsEveryCommandAndHidesSim(t *testing.T) {
 	if err := root.Execute(); err != nil {
 		t.Fatal(err)
 	}
-	for _, unwanted := range []string{"Additional Commands:", "\n  sim "} {
-		if strings.Contains(help.String(), unwanted) {
-			t.Errorf("the help contains %q; see helpGroups:\n%s", unwanted, &help)
-		}
+	if strings.Contains(help.String(), "Additional Commands:") {
+		t.Errorf("a command has no group; see helpGroups:\n%s", &help)
 	}
 }
 

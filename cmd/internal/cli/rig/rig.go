@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rig implements the commands that test Margay: the demo, benchmarks, local clusters, chaos
-// runs and the simulator.
+// Package rig implements the commands that test Margay: the demo, benchmarks, local clusters and
+// chaos runs.
 package rig
 
 import (
@@ -19,6 +19,5 @@ func Commands(base *family.Base) []*cobra.Command {
 		a.demoCommand(),
 		a.benchCommand(),
 		a.clusterCommand(),
-		a.simCommand(),
 	}
 }
