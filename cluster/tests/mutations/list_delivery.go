@@ -33,7 +33,7 @@ func deliveryRules() []mutation {
 			name: "ignore-an-added-filter",
 			why:  "An added filter applies from the position that the call returns.",
 			file: "broker/internal/fanout/reselect.go",
-			old:  "	h.index.Add(g, come)\n",
+			old:  "	keyfilter.Add(h.index, g, come)\n",
 			new:  "	_ = come\n",
 
 			caught: by("broker/internal/fanout", "TestReselect"),

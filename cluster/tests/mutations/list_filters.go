@@ -45,8 +45,8 @@ func filterRules() []mutation {
 			name: "filter-give-every-message-to-every-group",
 			why:  "Q12: a group would hold the messages of another.",
 			file: "broker/group/router.go",
-			old:  "\t\tr.index.Match(key, hit)\n",
-			new:  "\t\tr.index.Match([]byte(\"a\"), hit)\n",
+			old:  "\t\tkeyfilter.Match(r.index, key, hit)\n",
+			new:  "\t\tkeyfilter.Match(r.index, []byte(\"a\"), hit)\n",
 
 			caught: by("cluster/tests/sim", "TestFilteredGroupsSurviveTheirLeaders"),
 		},
