@@ -97,25 +97,13 @@ type AwaitCall struct {
 	Wait bool
 }
 
-// Type returns TypeAwaitCall.
-func (*AwaitCall) Type() Type { return TypeAwaitCall }
-
-// Size returns the size of the body.
-func (*AwaitCall) Size() int { return 16 + 4 + 8 + 8 + 1 }
-
-// Append appends the body.
-func (f *AwaitCall) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Offset)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
-	return appendBool(dst, f.Wait)
-}
-
-// Parse reads the body.
-func (f *AwaitCall) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeAwaitCall}
-	*f = AwaitCall{Log: c.logID(), Shard: c.u32(), Offset: c.u64(), Generation: c.u64(), Wait: c.bool()}
-	return c.done()
+func (f *AwaitCall) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.u64(&f.Offset)
+	c.u64(&f.Generation)
+	c.bool(&f.Wait)
+	return c
 }
 
 // CallOutcome is the response to [AwaitCall].
@@ -128,35 +116,17 @@ type CallOutcome struct {
 	ErrorType string
 }
 
-// Type returns TypeCallOutcome.
-func (*CallOutcome) Type() Type { return TypeCallOutcome }
-
-// Size returns the size of the body.
-func (f *CallOutcome) Size() int {
-	n := 1 + blobSize(f.Value)
-	if f.State == batch.CallErrored {
-		n += stringSize(f.ErrorType)
+func (f *CallOutcome) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = CallOutcome{}
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *CallOutcome) Append(dst []byte) []byte {
-	dst = appendBlob(append(dst, byte(f.State)), f.Value)
+	enum(c, &f.State, batch.CallErrored)
+	c.blob(&f.Value)
 	if f.State == batch.CallErrored {
-		dst = appendString(dst, f.ErrorType)
+		c.text(&f.ErrorType, batch.MaxErrorType)
+		c.check(batch.ValidErrorType(f.ErrorType))
 	}
-	return dst
-}
-
-// Parse reads the body. Value aliases it.
-func (f *CallOutcome) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCallOutcome}
-	*f = CallOutcome{State: batch.CallState(c.enum(uint8(batch.CallErrored))), Value: c.blob()}
-	if f.State == batch.CallErrored {
-		f.ErrorType = c.errorType()
-	}
-	return c.done()
+	return c
 }
 
 // errorType reads the type of an error reply.

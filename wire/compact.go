@@ -2,11 +2,7 @@
 
 package wire
 
-import (
-	"encoding/binary"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // MaxCompactionReason bounds the text of a [Compaction] or an [Erased], in bytes.
 const MaxCompactionReason = 1024
@@ -20,23 +16,11 @@ type Compact struct {
 	ID uint64
 }
 
-// Type returns TypeCompact.
-func (*Compact) Type() Type { return TypeCompact }
-
-// Size returns the size of the body.
-func (*Compact) Size() int { return 16 + 4 + 8 }
-
-// Append appends the body.
-func (f *Compact) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return binary.LittleEndian.AppendUint64(dst, f.ID)
-}
-
-// Parse reads the body.
-func (f *Compact) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCompact}
-	*f = Compact{Log: c.logID(), Shard: c.u32(), ID: c.id()}
-	return c.done()
+func (f *Compact) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	return c
 }
 
 // CompactionState is the progress of a [Compact] on the shard's leader.
@@ -60,14 +44,11 @@ type CopyExtent struct {
 
 const copyExtentSize = 4 + 3*8
 
-func (x CopyExtent) append(dst []byte) []byte {
-	le := binary.LittleEndian
-	dst = le.AppendUint64(le.AppendUint32(dst, x.Shard), x.Start)
-	return le.AppendUint64(le.AppendUint64(dst, x.Length), x.Generation)
-}
-
-func (c *cursor) copyExtent() CopyExtent {
-	return CopyExtent{Shard: c.u32(), Start: c.u64(), Length: c.u64(), Generation: c.u64()}
+func (x *CopyExtent) fields(c *codec) {
+	c.u32(&x.Shard)
+	c.u64(&x.Start)
+	c.u64(&x.Length)
+	c.u64(&x.Generation)
 }
 
 // Kept counts what a compaction leaves in a shard.
@@ -89,34 +70,18 @@ type Compaction struct {
 	Kept   Kept
 }
 
-// Type returns TypeCompaction.
-func (*Compaction) Type() Type { return TypeCompaction }
-
-// Size returns the size of the body.
-func (f *Compaction) Size() int { return 1 + stringSize(f.Reason) + copyExtentSize + 7*8 }
-
-// Append appends the body.
-func (f *Compaction) Append(dst []byte) []byte {
-	dst = appendString(append(dst, byte(f.State)), f.Reason)
-	dst = f.Extent.append(dst)
-	k := &f.Kept
-	for _, n := range [...]uint64{k.Records, k.DeadLetters, k.Replies, k.Tombstones, k.DedupIDs, k.Schedules, k.LastRecords} {
-		dst = binary.LittleEndian.AppendUint64(dst, n)
-	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Compaction) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCompaction}
-	f.State = CompactionState(c.enum(uint8(CompactionHeld)))
-	f.Reason = c.text(MaxCompactionReason)
-	f.Extent = c.copyExtent()
-	f.Kept = Kept{
-		Records: c.u64(), DeadLetters: c.u64(), Replies: c.u64(), Tombstones: c.u64(),
-		DedupIDs: c.u64(), Schedules: c.u64(), LastRecords: c.u64(),
-	}
-	return c.done()
+func (f *Compaction) fields(c *codec) *codec {
+	enum(c, &f.State, CompactionHeld)
+	c.text(&f.Reason, MaxCompactionReason)
+	f.Extent.fields(c)
+	c.u64(&f.Kept.Records)
+	c.u64(&f.Kept.DeadLetters)
+	c.u64(&f.Kept.Replies)
+	c.u64(&f.Kept.Tombstones)
+	c.u64(&f.Kept.DedupIDs)
+	c.u64(&f.Kept.Schedules)
+	c.u64(&f.Kept.LastRecords)
+	return c
 }
 
 // Erase asks one broker to check its copies of a compacted log, and to remove the garbage from its other
@@ -127,30 +92,13 @@ type Erase struct {
 	Extents []CopyExtent
 }
 
-// Type returns TypeErase.
-func (*Erase) Type() Type { return TypeErase }
-
-// Size returns the size of the body.
-func (f *Erase) Size() int { return 16 + stringSize(f.Broker) + 4 + len(f.Extents)*copyExtentSize }
-
-// Append appends the body.
-func (f *Erase) Append(dst []byte) []byte {
-	dst = appendString(append(dst, f.Log[:]...), f.Broker)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Extents)))
-	for _, x := range f.Extents {
-		dst = x.append(dst)
+func (f *Erase) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.string(&f.Broker)
+	for i := range list(c, &f.Extents, copyExtentSize, unbounded) {
+		f.Extents[i].fields(c)
 	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Erase) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeErase}
-	*f = Erase{Log: c.logID(), Broker: c.string()}
-	for range c.count(copyExtentSize) {
-		f.Extents = append(f.Extents, c.copyExtent())
-	}
-	return c.done()
+	return c
 }
 
 // Erased is the response to [Erase].
@@ -161,18 +109,8 @@ type Erased struct {
 	Lost bool
 }
 
-// Type returns TypeErased.
-func (*Erased) Type() Type { return TypeErased }
-
-// Size returns the size of the body.
-func (f *Erased) Size() int { return stringSize(f.Pending) + 1 }
-
-// Append appends the body.
-func (f *Erased) Append(dst []byte) []byte { return appendBool(appendString(dst, f.Pending), f.Lost) }
-
-// Parse reads the body.
-func (f *Erased) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeErased}
-	*f = Erased{Pending: c.text(MaxCompactionReason), Lost: c.bool()}
-	return c.done()
+func (f *Erased) fields(c *codec) *codec {
+	c.text(&f.Pending, MaxCompactionReason)
+	c.bool(&f.Lost)
+	return c
 }

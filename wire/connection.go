@@ -2,11 +2,7 @@
 
 package wire
 
-import (
-	"encoding/binary"
-
-	"margay.dev/wire/code"
-)
+import "margay.dev/wire/code"
 
 // Hello is the client's first frame on the control lane.
 type Hello struct {
@@ -16,31 +12,13 @@ type Hello struct {
 	Client string
 }
 
-// Type returns TypeHello.
-func (*Hello) Type() Type { return TypeHello }
-
-// Size returns the size of the body.
-func (f *Hello) Size() int { return 12 + stringSize(f.Client) }
-
-// Append appends the body.
-func (f *Hello) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint16(dst, f.VersionMin)
-	dst = binary.LittleEndian.AppendUint16(dst, f.VersionMax)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Features))
-	return appendString(dst, f.Client)
-}
-
-// Parse reads the body.
-func (f *Hello) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeHello}
-	f.VersionMin = c.u16()
-	f.VersionMax = c.u16()
-	f.Features = Features(c.u64())
-	f.Client = c.string()
-	if f.VersionMin > f.VersionMax {
-		c.fail(ErrValue)
-	}
-	return c.done()
+func (f *Hello) fields(c *codec) *codec {
+	c.u16(&f.VersionMin)
+	c.u16(&f.VersionMax)
+	c.u64((*uint64)(&f.Features))
+	c.string(&f.Client)
+	c.check(f.VersionMin <= f.VersionMax)
+	return c
 }
 
 // Limits are a broker's limits. [HelloOk] carries them so that a client can reject locally what the
@@ -64,8 +42,6 @@ type HelloOk struct {
 	Node, Cluster       string
 }
 
-const helloOkFixed = 2 + 8 + 4*4 + 2 + 4 + 4 + 2*4
-
 // Check returns a fatal error if the broker is too old. The [Hello] must have offered [CommonFeatures].
 func (f *HelloOk) Check() error {
 	if !f.Features.Has(FeatureHeldKeys) { // release 0.14 withholds the other bit if it forwards publishes
@@ -74,46 +50,21 @@ func (f *HelloOk) Check() error {
 	return nil
 }
 
-// Type returns TypeHelloOk.
-func (*HelloOk) Type() Type { return TypeHelloOk }
-
-// Size returns the size of the body.
-func (f *HelloOk) Size() int { return helloOkFixed + stringSize(f.Node) + stringSize(f.Cluster) }
-
-// Append appends the body.
-func (f *HelloOk) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint16(dst, f.Version)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Features))
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxFrame)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxBatch)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxRecord)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxKey)
-	dst = binary.LittleEndian.AppendUint16(dst, f.Limits.MaxHeaders)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxHeaderBytes)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Limits.MaxInFlight)
-	dst = binary.LittleEndian.AppendUint32(dst, f.KeepAliveMs)
-	dst = binary.LittleEndian.AppendUint32(dst, f.IdleMs)
-	dst = appendString(dst, f.Node)
-	return appendString(dst, f.Cluster)
-}
-
-// Parse reads the body.
-func (f *HelloOk) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeHelloOk}
-	f.Version = c.u16()
-	f.Features = Features(c.u64())
-	f.Limits.MaxFrame = c.u32()
-	f.Limits.MaxBatch = c.u32()
-	f.Limits.MaxRecord = c.u32()
-	f.Limits.MaxKey = c.u32()
-	f.Limits.MaxHeaders = c.u16()
-	f.Limits.MaxHeaderBytes = c.u32()
-	f.Limits.MaxInFlight = c.u32()
-	f.KeepAliveMs = c.u32()
-	f.IdleMs = c.u32()
-	f.Node = c.string()
-	f.Cluster = c.string()
-	return c.done()
+func (f *HelloOk) fields(c *codec) *codec {
+	c.u16(&f.Version)
+	c.u64((*uint64)(&f.Features))
+	c.u32(&f.Limits.MaxFrame)
+	c.u32(&f.Limits.MaxBatch)
+	c.u32(&f.Limits.MaxRecord)
+	c.u32(&f.Limits.MaxKey)
+	c.u16(&f.Limits.MaxHeaders)
+	c.u32(&f.Limits.MaxHeaderBytes)
+	c.u32(&f.Limits.MaxInFlight)
+	c.u32(&f.KeepAliveMs)
+	c.u32(&f.IdleMs)
+	c.string(&f.Node)
+	c.string(&f.Cluster)
+	return c
 }
 
 // Features is the bit set that Hello and HelloOk exchange. A bit selects a behavior, or announces a request that
@@ -176,20 +127,9 @@ type Auth struct {
 	Token string
 }
 
-// Type returns TypeAuth.
-func (*Auth) Type() Type { return TypeAuth }
-
-// Size returns the size of the body.
-func (f *Auth) Size() int { return stringSize(f.Token) }
-
-// Append appends the body.
-func (f *Auth) Append(dst []byte) []byte { return appendString(dst, f.Token) }
-
-// Parse reads the body.
-func (f *Auth) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeAuth}
-	f.Token = c.string()
-	return c.done()
+func (f *Auth) fields(c *codec) *codec {
+	c.string(&f.Token)
+	return c
 }
 
 // AuthOk is the response to [Auth].
@@ -200,23 +140,10 @@ type AuthOk struct {
 	Subject string
 }
 
-// Type returns TypeAuthOk.
-func (*AuthOk) Type() Type { return TypeAuthOk }
-
-// Size returns the size of the body.
-func (f *AuthOk) Size() int { return 8 + stringSize(f.Subject) }
-
-// Append appends the body.
-func (f *AuthOk) Append(dst []byte) []byte {
-	return appendString(binary.LittleEndian.AppendUint64(dst, uint64(f.Expires)), f.Subject)
-}
-
-// Parse reads the body.
-func (f *AuthOk) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeAuthOk}
-	f.Expires = int64(c.u64())
-	f.Subject = c.string()
-	return c.done()
+func (f *AuthOk) fields(c *codec) *codec {
+	c.i64(&f.Expires)
+	c.string(&f.Subject)
+	return c
 }
 
 // Ping asks for a Pong, on any lane.
@@ -225,35 +152,6 @@ type Ping struct{}
 // Pong is the response to [Ping].
 type Pong struct{}
 
-// Type returns TypePing.
-func (*Ping) Type() Type { return TypePing }
-
-// Size returns 0: there is no body.
-func (*Ping) Size() int { return 0 }
-
-// Append appends nothing.
-func (*Ping) Append(dst []byte) []byte { return dst }
-
-// Parse accepts an empty body.
-func (*Ping) Parse(body []byte) error { return parseEmpty(TypePing, body) }
-
-// Type returns TypePong.
-func (*Pong) Type() Type { return TypePong }
-
-// Size returns 0: there is no body.
-func (*Pong) Size() int { return 0 }
-
-// Append appends nothing.
-func (*Pong) Append(dst []byte) []byte { return dst }
-
-// Parse accepts an empty body.
-func (*Pong) Parse(body []byte) error { return parseEmpty(TypePong, body) }
-
-func parseEmpty(t Type, body []byte) error {
-	c := cursor{body: body, typ: t}
-	return c.done()
-}
-
 // Goodbye tells the client on the control lane that its connection is being drained: open no more
 // lanes on it, and connect elsewhere or later.
 type Goodbye struct {
@@ -261,23 +159,10 @@ type Goodbye struct {
 	Message string
 }
 
-// Type returns TypeGoodbye.
-func (*Goodbye) Type() Type { return TypeGoodbye }
-
-// Size returns the size of the body.
-func (f *Goodbye) Size() int { return 2 + stringSize(f.Message) }
-
-// Append appends the body.
-func (f *Goodbye) Append(dst []byte) []byte {
-	return appendString(binary.LittleEndian.AppendUint16(dst, uint16(f.Code)), f.Message)
-}
-
-// Parse reads the body.
-func (f *Goodbye) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeGoodbye}
-	f.Code = code.Code(c.u16())
-	f.Message = c.string()
-	return c.done()
+func (f *Goodbye) fields(c *codec) *codec {
+	c.code(&f.Code)
+	c.string(&f.Message)
+	return c
 }
 
 // MaxConnectionInfos is the largest number of connections in one response.
@@ -291,23 +176,11 @@ type ConnectionList struct {
 	Limit  uint32 // 1 to MaxConnectionInfos
 }
 
-// Type returns TypeConnectionList.
-func (*ConnectionList) Type() Type { return TypeConnectionList }
-
-// Size returns the size of the body.
-func (f *ConnectionList) Size() int { return stringSize(f.Tenant) + stringSize(f.After) + 4 }
-
-// Append appends the body.
-func (f *ConnectionList) Append(dst []byte) []byte {
-	return binary.LittleEndian.AppendUint32(appendString(appendString(dst, f.Tenant), f.After), f.Limit)
-}
-
-// Parse reads the body.
-func (f *ConnectionList) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeConnectionList}
-	f.Tenant, f.After = c.nameOrNone(), c.nameOrNone()
-	f.Limit = uint32(c.within(uint64(c.u32()), 1, MaxConnectionInfos))
-	return c.done()
+func (f *ConnectionList) fields(c *codec) *codec {
+	c.nameOrNone(&f.Tenant)
+	c.nameOrNone(&f.After)
+	c.u32Within(&f.Limit, 1, MaxConnectionInfos)
+	return c
 }
 
 // Connections is the response to [ConnectionList].
@@ -326,52 +199,21 @@ type ConnectionInfo struct {
 	PublishedBytes  uint64 // received in publishes, including refused ones
 }
 
-const connectionNumbers = 8 + 4 + 8
+const minConnectionInfo = 2 + 4*1 + 8 + 4 + 8
 
-func (x *ConnectionInfo) texts() [5]string {
-	return [5]string{x.ID, x.Tenant, x.Subject, x.Remote, x.Client}
-}
-
-// Type returns TypeConnections.
-func (*Connections) Type() Type { return TypeConnections }
-
-// Size returns the size of the body.
-func (f *Connections) Size() int {
-	n := 4 + len(f.Connections)*connectionNumbers
-	for i := range f.Connections {
-		for _, s := range f.Connections[i].texts() {
-			n += stringSize(s)
-		}
-	}
-	return n
-}
-
-// Append appends the body.
-func (f *Connections) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Connections)))
-	for i := range f.Connections {
+func (f *Connections) fields(c *codec) *codec {
+	for i := range list(c, &f.Connections, minConnectionInfo, unbounded) {
 		x := &f.Connections[i]
-		for _, s := range x.texts() {
-			dst = appendString(dst, s)
-		}
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Connected))
-		dst = binary.LittleEndian.AppendUint32(dst, x.Subscriptions)
-		dst = binary.LittleEndian.AppendUint64(dst, x.PublishedBytes)
+		c.name(&x.ID)
+		c.string(&x.Tenant)
+		c.string(&x.Subject)
+		c.string(&x.Remote)
+		c.string(&x.Client)
+		c.i64(&x.Connected)
+		c.u32(&x.Subscriptions)
+		c.u64(&x.PublishedBytes)
 	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Connections) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeConnections}
-	f.Connections = f.Connections[:0]
-	for n := c.count(6 + connectionNumbers); n > 0 && c.err == nil; n-- {
-		f.Connections = append(f.Connections, ConnectionInfo{
-			ID: c.name(), Tenant: c.string(), Subject: c.string(), Remote: c.string(), Client: c.string(),
-			Connected: int64(c.u64()), Subscriptions: c.u32(), PublishedBytes: c.u64(),
-		})
-	}
-	return c.done()
+	return c
 }
 
 // ConnectionClose asks a broker to close a client connection. The response is [Done].
@@ -380,20 +222,8 @@ type ConnectionClose struct {
 	ID     string
 }
 
-// Type returns TypeConnectionClose.
-func (*ConnectionClose) Type() Type { return TypeConnectionClose }
-
-// Size returns the size of the body.
-func (f *ConnectionClose) Size() int { return stringSize(f.Tenant) + stringSize(f.ID) }
-
-// Append appends the body.
-func (f *ConnectionClose) Append(dst []byte) []byte {
-	return appendString(appendString(dst, f.Tenant), f.ID)
-}
-
-// Parse reads the body.
-func (f *ConnectionClose) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeConnectionClose}
-	f.Tenant, f.ID = c.nameOrNone(), c.name()
-	return c.done()
+func (f *ConnectionClose) fields(c *codec) *codec {
+	c.nameOrNone(&f.Tenant)
+	c.name(&f.ID)
+	return c
 }

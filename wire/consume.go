@@ -3,8 +3,6 @@
 package wire
 
 import (
-	"encoding/binary"
-
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -34,59 +32,17 @@ type Consume struct {
 	StrictStarts bool
 }
 
-// Type returns TypeConsume.
-func (*Consume) Type() Type { return TypeConsume }
-
-// Flags returns FlagStrictStarts if StrictStarts is set.
-func (f *Consume) Flags() uint8 {
-	if f.StrictStarts {
-		return FlagStrictStarts
-	}
-	return 0
-}
-
-// Size returns the size of the body.
-func (f *Consume) Size() int {
-	return 16 + stringSize(f.Group) + stringSize(f.Consumer) + 4 + 4 + 4 + 4*len(f.Shards)
-}
-
-// Append appends the body.
-func (f *Consume) Append(dst []byte) []byte {
-	dst = appendString(append(dst, f.Log[:]...), f.Group)
-	dst = appendString(dst, f.Consumer)
-	dst = binary.LittleEndian.AppendUint32(dst, f.MaxInFlight)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Concurrency)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for _, s := range f.Shards {
-		dst = binary.LittleEndian.AppendUint32(dst, s)
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Consume) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *Consume) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeConsume}
-	c.flags(flags)
-	f.StrictStarts = flags&FlagStrictStarts != 0
-	f.Log = c.logID()
-	f.Group = c.name()
-	f.Consumer = c.text(MaxName)
-	f.MaxInFlight = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
-	if f.Concurrency = c.u32(); f.Concurrency == 0 {
-		c.fail(ErrValue)
-	}
-	f.Shards = f.Shards[:0]
-	n := c.count(4)
-	if n == 0 {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		f.Shards = append(f.Shards, c.u32())
-	}
-	return c.done()
+func (f *Consume) fields(c *codec) *codec {
+	c.flagField(FlagStrictStarts, &f.StrictStarts)
+	c.logID(&f.Log)
+	c.name(&f.Group)
+	c.text(&f.Consumer, MaxName)
+	c.u32Within(&f.MaxInFlight, 0, MaxInFlight)
+	c.u32(&f.Concurrency)
+	c.check(f.Concurrency > 0)
+	c.shardNumbers(&f.Shards, unbounded)
+	c.check(len(f.Shards) > 0)
+	return c
 }
 
 // Consumed is the response to [Consume].
@@ -121,85 +77,34 @@ type Consuming struct {
 
 const consumingSize = 4 + 8 + 4
 
-// Type returns TypeConsumed.
-func (*Consumed) Type() Type { return TypeConsumed }
-
-// Flags returns FlagForks if there are forks, and FlagTemporary if the group is temporary.
-func (f *Consumed) Flags() (flags uint8) {
-	if len(f.Forks) > 0 {
-		flags |= FlagForks
+func (f *Consumed) fields(c *codec) *codec {
+	if c.parsing() {
+		f.Forks, f.Created = f.Forks[:0], f.Created[:0]
 	}
-	if len(f.Created) > 0 {
-		flags |= FlagTemporary
+	c.nonzero(&f.GroupID)
+	c.u64(&f.AckWaitUs)
+	for i := range list(c, &f.Shards, consumingSize, unbounded) {
+		c.u32(&f.Shards[i].Shard)
+		c.u64(&f.Shards[i].Generation)
+		c.u32(&f.Shards[i].Resets)
 	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *Consumed) Size() int {
-	n := 8 + 8 + 4 + consumingSize*len(f.Shards) + 8*len(f.Created)
-	if len(f.Forks) > 0 {
-		n += 4 + shardForkSize*len(f.Forks)
-	}
-	return n
-}
-
-// Append appends the body.
-func (f *Consumed) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, f.GroupID)
-	dst = binary.LittleEndian.AppendUint64(dst, f.AckWaitUs)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for _, s := range f.Shards {
-		dst = binary.LittleEndian.AppendUint32(dst, s.Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, s.Generation)
-		dst = binary.LittleEndian.AppendUint32(dst, s.Resets)
-	}
-	if len(f.Forks) > 0 {
-		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Forks)))
-	}
-	for _, fork := range f.Forks {
-		dst = binary.LittleEndian.AppendUint32(dst, fork.Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, fork.Generation)
-	}
-	for _, at := range f.Created {
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(at))
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Consumed) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *Consumed) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeConsumed}
-	c.flags(flags)
-	f.GroupID = c.id()
-	f.AckWaitUs = c.u64()
-	f.Shards = f.Shards[:0]
-	for n := c.count(consumingSize); n > 0 && c.err == nil; n-- {
-		f.Shards = append(f.Shards, Consuming{Shard: c.u32(), Generation: c.u64(), Resets: c.u32()})
-	}
-	f.Forks = f.Forks[:0]
-	if flags&FlagForks != 0 {
-		n := c.count(shardForkSize)
-		if n == 0 {
-			c.fail(ErrValue)
+	if c.flag(FlagForks, len(f.Forks) > 0) {
+		for i := range list(c, &f.Forks, shardForkSize, unbounded) {
+			c.u32(&f.Forks[i].Shard)
+			c.nonzero(&f.Forks[i].Generation)
 		}
-		for ; n > 0 && c.err == nil; n-- {
-			f.Forks = append(f.Forks, ShardFork{Shard: c.u32(), Generation: c.id()})
+		c.check(len(f.Forks) > 0)
+	}
+	if c.flag(FlagTemporary, len(f.Created) > 0) {
+		c.check(len(f.Shards) > 0)
+		if c.parsing() {
+			resize(&f.Created, len(f.Shards)) // this list has no count of its own
+		}
+		for i := range f.Created {
+			c.i64(&f.Created[i])
 		}
 	}
-	f.Created = f.Created[:0]
-	if flags&FlagTemporary != 0 {
-		if len(f.Shards) == 0 {
-			c.fail(ErrValue)
-		}
-		for range f.Shards {
-			f.Created = append(f.Created, int64(c.u64()))
-		}
-	}
-	return c.done()
+	return c
 }
 
 // Flow updates the consumer's credit and reports its progress. It has no response.
@@ -231,82 +136,25 @@ type Begun struct {
 
 const begunSize = 4 + 8
 
-// Type returns TypeFlow.
-func (*Flow) Type() Type { return TypeFlow }
-
-// Flags returns the flags for ByteLimit, StartWindow and Capacity.
-func (f *Flow) Flags() (flags uint8) {
-	if f.ByteLimit != 0 {
-		flags |= FlagByteLimit
+func (f *Flow) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = Flow{Begun: f.Begun}
 	}
-	if f.HasStartWindow {
-		flags |= FlagStartWindow
+	c.u32Within(&f.MaxInFlight, 0, MaxInFlight)
+	for i := range list(c, &f.Begun, begunSize, unbounded) {
+		c.u32(&f.Begun[i].Shard)
+		c.u64(&f.Begun[i].HandOut)
 	}
-	if f.HasCapacity {
-		flags |= FlagCapacity
+	if c.flag(FlagByteLimit, f.ByteLimit != 0) {
+		c.nonzero(&f.ByteLimit)
 	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *Flow) Size() int {
-	n := 4 + 4 + begunSize*len(f.Begun)
-	if f.ByteLimit != 0 {
-		n += 8
+	if c.flagField(FlagStartWindow, &f.HasStartWindow) {
+		c.u32Within(&f.StartWindow, 0, MaxInFlight)
 	}
-	if f.HasStartWindow {
-		n += 4
+	if c.flagField(FlagCapacity, &f.HasCapacity) {
+		c.u32Within(&f.Capacity, 0, MaxInFlight)
 	}
-	if f.HasCapacity {
-		n += 4
-	}
-	return n
-}
-
-// Append appends the body.
-func (f *Flow) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.MaxInFlight)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Begun)))
-	for _, b := range f.Begun {
-		dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, b.Shard), b.HandOut)
-	}
-	if f.ByteLimit != 0 {
-		dst = binary.LittleEndian.AppendUint64(dst, f.ByteLimit)
-	}
-	if f.HasStartWindow {
-		dst = binary.LittleEndian.AppendUint32(dst, f.StartWindow)
-	}
-	if f.HasCapacity {
-		dst = binary.LittleEndian.AppendUint32(dst, f.Capacity)
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Flow) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *Flow) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeFlow}
-	c.flags(flags)
-	f.MaxInFlight = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
-	f.Begun = f.Begun[:0]
-	for n := c.count(begunSize); n > 0 && c.err == nil; n-- {
-		f.Begun = append(f.Begun, Begun{Shard: c.u32(), HandOut: c.u64()})
-	}
-	f.ByteLimit = 0
-	if flags&FlagByteLimit != 0 {
-		f.ByteLimit = c.id()
-	}
-	f.StartWindow, f.HasStartWindow = 0, flags&FlagStartWindow != 0
-	if f.HasStartWindow {
-		f.StartWindow = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
-	}
-	f.Capacity, f.HasCapacity = 0, flags&FlagCapacity != 0
-	if f.HasCapacity {
-		f.Capacity = uint32(c.within(uint64(c.u32()), 0, MaxInFlight))
-	}
-	return c.done()
+	return c
 }
 
 // Receipt is a flag in [Begun.Shard]. The entry then gives the highest delivery number that has arrived
@@ -322,21 +170,6 @@ const ReasonLost = "its consumer was lost"
 // response is [ConsumeEnd] for all shards.
 type Leave struct{}
 
-// Type returns TypeLeave.
-func (*Leave) Type() Type { return TypeLeave }
-
-// Size returns the size of the body.
-func (*Leave) Size() int { return 0 }
-
-// Append appends the body.
-func (*Leave) Append(dst []byte) []byte { return dst }
-
-// Parse reads the body.
-func (*Leave) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeLeave}
-	return c.done()
-}
-
 // ConsumeEnd is the final response to [Consume], for one shard or for all. No frames for those
 // shards follow it.
 type ConsumeEnd struct {
@@ -346,25 +179,11 @@ type ConsumeEnd struct {
 	Message string
 }
 
-// Type returns TypeConsumeEnd.
-func (*ConsumeEnd) Type() Type { return TypeConsumeEnd }
-
-// Size returns the size of the body.
-func (f *ConsumeEnd) Size() int { return 4 + 2 + stringSize(f.Message) }
-
-// Append appends the body.
-func (f *ConsumeEnd) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	return appendString(binary.LittleEndian.AppendUint16(dst, uint16(f.Code)), f.Message)
-}
-
-// Parse reads the body.
-func (f *ConsumeEnd) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeConsumeEnd}
-	f.Shard = c.u32()
-	f.Code = code.Code(c.u16())
-	f.Message = c.string()
-	return c.done()
+func (f *ConsumeEnd) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.code(&f.Code)
+	c.string(&f.Message)
+	return c
 }
 
 // GroupChanged tells a consumer that its group was paused, reset, purged or reconfigured in a shard.
@@ -381,22 +200,9 @@ type GroupChanged struct {
 	AckWaitUs uint64
 }
 
-// Type returns TypeGroupChanged.
-func (*GroupChanged) Type() Type { return TypeGroupChanged }
-
-// Size returns the size of the body.
-func (*GroupChanged) Size() int { return 4 + 4 + 8 }
-
-// Append appends the body.
-func (f *GroupChanged) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint32(dst, f.Resets)
-	return binary.LittleEndian.AppendUint64(dst, f.AckWaitUs)
-}
-
-// Parse reads the body.
-func (f *GroupChanged) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeGroupChanged}
-	f.Shard, f.Resets, f.AckWaitUs = c.u32(), c.u32(), c.id()
-	return c.done()
+func (f *GroupChanged) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u32(&f.Resets)
+	c.nonzero(&f.AckWaitUs)
+	return c
 }

@@ -35,25 +35,13 @@ type ReadCopy struct {
 	From, Until uint64
 }
 
-// Type returns TypeReadCopy.
-func (*ReadCopy) Type() Type { return TypeReadCopy }
-
-// Size returns the size of the body.
-func (*ReadCopy) Size() int { return 16 + 4 + 1 + 8 + 8 }
-
-// Append appends the body.
-func (f *ReadCopy) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Kind)), f.From)
-	return binary.LittleEndian.AppendUint64(dst, f.Until)
-}
-
-// Parse reads the body.
-func (f *ReadCopy) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeReadCopy}
-	f.Log, f.Shard, f.Kind = c.logID(), c.u32(), CopyKind(c.enum(uint8(CopyObject)))
-	f.From, f.Until = c.u64(), c.u64()
-	return c.done()
+func (f *ReadCopy) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	enum(c, &f.Kind, CopyObject)
+	c.u64(&f.From)
+	c.u64(&f.Until)
+	return c
 }
 
 // CopyBounds is a range of sequences in a copy. Until is exclusive.
@@ -62,46 +50,23 @@ type CopyBounds struct {
 	Generation  uint64 // generation of the copy's last batch
 }
 
-// Type returns TypeCopyBounds.
-func (*CopyBounds) Type() Type { return TypeCopyBounds }
-
-// Size returns the size of the body.
-func (*CopyBounds) Size() int { return 3 * 8 }
-
-// Append appends the body.
-func (f *CopyBounds) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, f.From)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Until)
-	return binary.LittleEndian.AppendUint64(dst, f.Generation)
-}
-
-// Parse reads the body.
-func (f *CopyBounds) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCopyBounds}
-	f.From, f.Until, f.Generation = c.u64(), c.u64(), c.u64()
-	return c.done()
+func (f *CopyBounds) fields(c *codec) *codec {
+	c.u64(&f.From)
+	c.u64(&f.Until)
+	c.u64(&f.Generation)
+	return c
 }
 
 // CopyData carries the next bytes of a file or, if File is empty, whole digests.
 type CopyData struct {
 	File string
-	Data []byte
+	Data []byte // not empty
 }
 
-// Type returns TypeCopyData.
-func (*CopyData) Type() Type { return TypeCopyData }
-
-// Size returns the size of the body.
-func (f *CopyData) Size() int { return stringSize(f.File) + len(f.Data) }
-
-// Append appends the body.
-func (f *CopyData) Append(dst []byte) []byte { return append(appendString(dst, f.File), f.Data...) }
-
-// Parse reads the body; Data aliases it.
-func (f *CopyData) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCopyData}
-	f.File, f.Data = c.string(), c.rest()
-	return c.done()
+func (f *CopyData) fields(c *codec) *codec {
+	c.string(&f.File)
+	c.rest(&f.Data)
+	return c
 }
 
 // CopyFrom adds a shard to the lane's feed, at the end of the client's copy. A feed keeps copies of
@@ -124,26 +89,15 @@ func BatchDigest(b batch.Batch) uint64 {
 	return binary.LittleEndian.Uint64(sum[:]) | 1
 }
 
-// Type returns TypeCopyFrom.
-func (*CopyFrom) Type() Type { return TypeCopyFrom }
-
-// Size returns the size of the body.
-func (*CopyFrom) Size() int { return 16 + 4 + 5*8 }
-
-// Append appends the body.
-func (f *CopyFrom) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	for _, v := range [...]uint64{f.ID, f.Sequence, f.Offset, f.Generation, f.Digest} {
-		dst = binary.LittleEndian.AppendUint64(dst, v)
-	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *CopyFrom) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCopyFrom}
-	*f = CopyFrom{Log: c.logID(), Shard: c.u32(), ID: c.u64(), Sequence: c.u64(), Offset: c.u64(), Generation: c.u64(), Digest: c.u64()}
-	return c.done()
+func (f *CopyFrom) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.u64(&f.ID)
+	c.u64(&f.Sequence)
+	c.u64(&f.Offset)
+	c.u64(&f.Generation)
+	c.u64(&f.Digest)
+	return c
 }
 
 // CopyRound requests the changes to the shards of the lane's feed. The response is a series of
@@ -153,22 +107,10 @@ type CopyRound struct {
 	Offers bool   // also list the led shards that are not in the feed
 }
 
-// Type returns TypeCopyRound.
-func (*CopyRound) Type() Type { return TypeCopyRound }
-
-// Size returns the size of the body.
-func (*CopyRound) Size() int { return 8 + 1 }
-
-// Append appends the body.
-func (f *CopyRound) Append(dst []byte) []byte {
-	return appendBool(binary.LittleEndian.AppendUint64(dst, f.Stamp), f.Offers)
-}
-
-// Parse reads the body.
-func (f *CopyRound) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCopyRound}
-	*f = CopyRound{Stamp: c.u64(), Offers: c.bool()}
-	return c.done()
+func (f *CopyRound) fields(c *codec) *codec {
+	c.u64(&f.Stamp)
+	c.bool(&f.Offers)
+	return c
 }
 
 // FeedKind is the kind of a [CopyEvent].
@@ -200,30 +142,16 @@ type CopyEvent struct {
 	Data  []byte
 }
 
-// Type returns TypeCopyEvent.
-func (*CopyEvent) Type() Type { return TypeCopyEvent }
-
-// Size returns the size of the body.
-func (f *CopyEvent) Size() int { return 16 + 4 + 1 + 4*8 + blobSize(f.Data) }
-
-// Append appends the body.
-func (f *CopyEvent) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = append(binary.LittleEndian.AppendUint64(dst, f.ID), byte(f.Kind))
-	for _, v := range [...]uint64{f.Stamp, f.Value, f.Start} {
-		dst = binary.LittleEndian.AppendUint64(dst, v)
-	}
-	return appendBlob(dst, f.Data)
-}
-
-// Parse reads the body; Data aliases it.
-func (f *CopyEvent) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCopyEvent}
-	*f = CopyEvent{
-		Log: c.logID(), Shard: c.u32(), ID: c.u64(), Kind: FeedKind(c.enum(uint8(FeedDiverged))),
-		Stamp: c.u64(), Value: c.u64(), Start: c.u64(), Data: c.blob(),
-	}
-	return c.done()
+func (f *CopyEvent) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.u64(&f.ID)
+	enum(c, &f.Kind, FeedDiverged)
+	c.u64(&f.Stamp)
+	c.u64(&f.Value)
+	c.u64(&f.Start)
+	c.blob(&f.Data)
+	return c
 }
 
 // CopyOffer is the data of a [FeedOffer]: what a copy must know of a shard before it takes a batch.

@@ -2,16 +2,12 @@
 
 package wire
 
-import (
-	"encoding/binary"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // Commit moves the cursor of the lane's durable subscription. The response is [Committed], sent
 // once the move is durable.
 type Commit struct {
-	Shards []Committing
+	Shards []Committing // at least one
 }
 
 // Committing is the cursor's new position in one shard.
@@ -23,50 +19,17 @@ type Committing struct {
 
 const committingSize = 4 + 8
 
-// Type returns TypeCommit.
-func (*Commit) Type() Type { return TypeCommit }
-
-// Size returns the size of the body.
-func (f *Commit) Size() int { return 4 + committingSize*len(f.Shards) }
-
-// Append appends the body.
-func (f *Commit) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for i := range f.Shards {
-		dst = binary.LittleEndian.AppendUint32(dst, f.Shards[i].Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, f.Shards[i].Offset)
+func (f *Commit) fields(c *codec) *codec {
+	for i := range list(c, &f.Shards, committingSize, unbounded) {
+		c.u32(&f.Shards[i].Shard)
+		c.u64(&f.Shards[i].Offset)
 	}
-	return dst
-}
-
-// Parse reads the body. It rejects a commit without shards.
-func (f *Commit) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCommit}
-	f.Shards = f.Shards[:0]
-	n := c.count(committingSize)
-	if n == 0 {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		f.Shards = append(f.Shards, Committing{Shard: c.u32(), Offset: c.u64()})
-	}
-	return c.done()
+	c.check(len(f.Shards) > 0)
+	return c
 }
 
 // Committed is the response to [Commit]: the cursor's new position is durable.
 type Committed struct{}
-
-// Type returns TypeCommitted.
-func (*Committed) Type() Type { return TypeCommitted }
-
-// Size returns 0: there is no body.
-func (*Committed) Size() int { return 0 }
-
-// Append appends nothing.
-func (*Committed) Append(dst []byte) []byte { return dst }
-
-// Parse accepts an empty body.
-func (*Committed) Parse(body []byte) error { return parseEmpty(TypeCommitted, body) }
 
 // CursorList asks for the durable subscriptions of a log. The response is [Cursors].
 type CursorList struct {
@@ -77,29 +40,15 @@ type CursorList struct {
 	Shard    uint32
 }
 
-// Type returns TypeCursorList.
-func (*CursorList) Type() Type { return TypeCursorList }
-
-// Size returns the size of the body.
-func (f *CursorList) Size() int { return 16 + shardSize(f.HasShard) }
-
-// Append appends the body.
-func (f *CursorList) Append(dst []byte) []byte {
-	return appendShard(append(dst, f.Log[:]...), f.HasShard, f.Shard)
-}
-
-// Flags reports whether the body names a shard.
-func (f *CursorList) Flags() uint8 { return shardFlag(f.HasShard) }
-
-// Parse reads a body without flags.
-func (f *CursorList) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *CursorList) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeCursorList}
-	f.Log = c.logID()
-	f.HasShard, f.Shard = c.optionalShard(flags)
-	return c.done()
+func (f *CursorList) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = CursorList{}
+	}
+	c.logID(&f.Log)
+	if c.flagField(FlagShard, &f.HasShard) {
+		c.u32(&f.Shard)
+	}
+	return c
 }
 
 // Cursors is the response to [CursorList].
@@ -121,43 +70,17 @@ type CursorInfo struct {
 
 const minCursorInfo = 1 + 1 + 4 + 3*8 + 1
 
-// Type returns TypeCursors.
-func (*Cursors) Type() Type { return TypeCursors }
-
-// Size returns the size of the body.
-func (f *Cursors) Size() int {
-	n := 4
-	for i := range f.Cursors {
-		n += stringSize(f.Cursors[i].Name) + 4 + 3*8 + 1
-	}
-	return n
-}
-
-// Append appends the body.
-func (f *Cursors) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Cursors)))
-	for i := range f.Cursors {
+func (f *Cursors) fields(c *codec) *codec {
+	for i := range list(c, &f.Cursors, minCursorInfo, unbounded) {
 		x := &f.Cursors[i]
-		dst = appendString(dst, x.Name)
-		dst = binary.LittleEndian.AppendUint32(dst, x.Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, x.Offset)
-		dst = binary.LittleEndian.AppendUint64(dst, x.Generation)
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Updated))
-		dst = appendBool(dst, x.Held)
+		c.name(&x.Name)
+		c.u32(&x.Shard)
+		c.u64(&x.Offset)
+		c.u64(&x.Generation)
+		c.i64(&x.Updated)
+		c.bool(&x.Held)
 	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Cursors) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCursors}
-	f.Cursors = f.Cursors[:0]
-	for n := c.count(minCursorInfo); n > 0 && c.err == nil; n-- {
-		f.Cursors = append(f.Cursors, CursorInfo{
-			Name: c.name(), Shard: c.u32(), Offset: c.u64(), Generation: c.u64(), Updated: int64(c.u64()), Held: c.bool(),
-		})
-	}
-	return c.done()
+	return c
 }
 
 // CursorDelete deletes a durable subscription and ends any subscription that holds it. The response
@@ -174,36 +97,17 @@ type CursorDelete struct {
 	ID [16]byte
 }
 
-// Type returns TypeCursorDelete.
-func (*CursorDelete) Type() Type { return TypeCursorDelete }
-
-// Size returns the size of the body.
-func (f *CursorDelete) Size() int {
-	return 16 + stringSize(f.Name) + shardSize(f.HasShard) + len(f.ID)
-}
-
-// Append appends the body.
-func (f *CursorDelete) Append(dst []byte) []byte {
-	dst = appendShard(appendString(append(dst, f.Log[:]...), f.Name), f.HasShard, f.Shard)
-	return append(dst, f.ID[:]...)
-}
-
-// Flags returns FlagCommand, and FlagShard if the body names a shard.
-func (f *CursorDelete) Flags() uint8 { return shardFlag(f.HasShard) | FlagCommand }
-
-// Parse fails, because the frame always has a flag.
-func (f *CursorDelete) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *CursorDelete) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeCursorDelete}
-	f.Log = c.logID()
-	f.Name = c.name()
-	f.HasShard, f.Shard = c.optionalShard(flags)
-	c.require(flags, FlagCommand)
-	f.ID = c.logID()
-	if f.ID == [16]byte{} {
-		c.fail(ErrValue)
+func (f *CursorDelete) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = CursorDelete{}
 	}
-	return c.done()
+	c.logID(&f.Log)
+	c.name(&f.Name)
+	if c.flagField(FlagShard, &f.HasShard) {
+		c.u32(&f.Shard)
+	}
+	c.requireFlag(FlagCommand)
+	c.bytes16(&f.ID)
+	c.check(f.ID != [16]byte{})
+	return c
 }

@@ -134,31 +134,13 @@ type Gap struct {
 	Reason   GapReason
 }
 
-// Type returns TypeGap.
-func (*Gap) Type() Type { return TypeGap }
-
-// Size returns the size of the body.
-func (*Gap) Size() int { return 4 + 2*8 + 1 }
-
-// Append appends the body.
-func (f *Gap) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.From)
-	dst = binary.LittleEndian.AppendUint64(dst, f.To)
-	return append(dst, byte(f.Reason))
-}
-
-// Parse reads the body.
-func (f *Gap) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeGap}
-	f.Shard = c.u32()
-	f.From = c.u64()
-	f.To = c.u64()
-	f.Reason = GapReason(c.enum(uint8(GapUnreadable)))
-	if f.From >= f.To || f.Reason == 0 {
-		c.fail(ErrValue)
-	}
-	return c.done()
+func (f *Gap) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u64(&f.From)
+	c.u64(&f.To)
+	enum(c, &f.Reason, GapUnreadable)
+	c.check(f.From < f.To && f.Reason != 0)
+	return c
 }
 
 // Progress reports a subscriber's position when there is no delivery to do so. It is no keepalive: an idle
@@ -172,28 +154,12 @@ type Progress struct {
 	Generation uint64
 }
 
-// Type returns TypeProgress.
-func (*Progress) Type() Type { return TypeProgress }
-
-// Size returns the size of the body.
-func (*Progress) Size() int { return 4 + 3*8 }
-
-// Append appends the body.
-func (f *Progress) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Next)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Mark)
-	return binary.LittleEndian.AppendUint64(dst, f.Generation)
-}
-
-// Parse reads the body.
-func (f *Progress) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeProgress}
-	f.Shard = c.u32()
-	f.Next = c.u64()
-	f.Mark = c.u64()
-	f.Generation = c.u64()
-	return c.done()
+func (f *Progress) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u64(&f.Next)
+	c.u64(&f.Mark)
+	c.u64(&f.Generation)
+	return c
 }
 
 // AllShards in End.Shard ends the whole subscription.
@@ -217,35 +183,14 @@ type End struct {
 
 const resumeSize = 4 + 2*8
 
-// Type returns TypeEnd.
-func (*End) Type() Type { return TypeEnd }
-
-// Size returns the size of the body.
-func (f *End) Size() int { return 4 + 2 + stringSize(f.Message) + 4 + resumeSize*len(f.Resume) }
-
-// Append appends the body.
-func (f *End) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint16(dst, uint16(f.Code))
-	dst = appendString(dst, f.Message)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Resume)))
-	for i := range f.Resume {
-		dst = binary.LittleEndian.AppendUint32(dst, f.Resume[i].Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, f.Resume[i].Offset)
-		dst = binary.LittleEndian.AppendUint64(dst, f.Resume[i].Generation)
+func (f *End) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.code(&f.Code)
+	c.string(&f.Message)
+	for i := range list(c, &f.Resume, resumeSize, unbounded) {
+		c.u32(&f.Resume[i].Shard)
+		c.u64(&f.Resume[i].Offset)
+		c.u64(&f.Resume[i].Generation)
 	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *End) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeEnd}
-	f.Shard = c.u32()
-	f.Code = code.Code(c.u16())
-	f.Message = c.string()
-	f.Resume = f.Resume[:0]
-	for n := c.count(resumeSize); n > 0 && c.err == nil; n-- {
-		f.Resume = append(f.Resume, Resume{Shard: c.u32(), Offset: c.u64(), Generation: c.u64()})
-	}
-	return c.done()
+	return c
 }

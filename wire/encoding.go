@@ -143,17 +143,6 @@ func (c *cursor) blob() []byte {
 	return c.take(int(n))
 }
 
-// u32v reads a varint that must fit 32 bits.
-func (c *cursor) u32v() uint32 {
-	at, v := c.pos, c.uvarint()
-	if v > math.MaxUint32 {
-		c.pos = at
-		c.fail(ErrValue)
-		return 0
-	}
-	return uint32(v)
-}
-
 // within refuses a number out of these bounds.
 func (c *cursor) within(v, least, most uint64) uint64 {
 	if c.err == nil && (v < least || v > most) {
@@ -215,10 +204,14 @@ func (c *cursor) id() uint64 {
 
 // count reads a u32 number of entries of at least size bytes each, and refuses one that the rest of
 // the body cannot hold, before anything is allocated for it.
-func (c *cursor) count(size int) int {
-	n := c.u32()
-	if uint64(n)*uint64(size) > uint64(c.left()) {
+func (c *cursor) count(size int) int { return c.fitting(uint64(c.u32()), size) }
+
+// fitting is the check of [cursor.count], for a number n that has been read and fits 32 bits.
+func (c *cursor) fitting(n uint64, size int) int {
+	if n*uint64(size) > uint64(c.left()) {
 		c.fail(ErrShort)
+	}
+	if c.err != nil {
 		return 0
 	}
 	return int(n)
@@ -430,43 +423,6 @@ func (c *cursor) flags(flags uint8) {
 	if flags&^c.typ.flags() != 0 {
 		c.fail(ErrValue)
 	}
-}
-
-// require rejects a frame without a flag that every sender sets.
-func (c *cursor) require(flags, flag uint8) {
-	if flags&flag == 0 {
-		c.fail(ErrValue)
-	}
-}
-
-// shardFlag, shardSize, appendShard and optionalShard encode the field that FlagShard announces.
-func shardFlag(present bool) uint8 {
-	if present {
-		return FlagShard
-	}
-	return 0
-}
-
-func shardSize(present bool) int {
-	if present {
-		return 4
-	}
-	return 0
-}
-
-func appendShard(dst []byte, present bool, shard uint32) []byte {
-	if present {
-		return binary.LittleEndian.AppendUint32(dst, shard)
-	}
-	return dst
-}
-
-func (c *cursor) optionalShard(flags uint8) (present bool, shard uint32) {
-	c.flags(flags)
-	if flags&FlagShard == 0 {
-		return false, 0
-	}
-	return true, c.u32()
 }
 
 // shardCount reads a number of shards, which cannot be zero.

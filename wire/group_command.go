@@ -3,7 +3,7 @@
 package wire
 
 import (
-	"encoding/binary"
+	"math"
 
 	"margay.dev/wire/batch"
 )
@@ -51,6 +51,14 @@ type Position struct {
 	Time   int64  // time of PositionTime, Unix microseconds; otherwise 0
 }
 
+func (p *Position) fields(c *codec) {
+	enum(c, &p.Kind, PositionTime)
+	c.u64(&p.Offset)
+	c.i64(&p.Time)
+	c.check(p.Kind == PositionOffset || p.Offset == 0)
+	c.check(p.Kind == PositionTime || p.Time == 0)
+}
+
 // GroupCommand changes a group or its messages in one shard. A command resent with the same ID is
 // applied once. The response is [GroupDone], sent once the change is durable.
 type GroupCommand struct {
@@ -80,97 +88,33 @@ type GroupCommand struct {
 	Keep batch.GroupFields
 }
 
-// Type returns TypeGroupCommand.
-func (*GroupCommand) Type() Type { return TypeGroupCommand }
-
-// Flags returns FlagSettings if HasSettings is set, and FlagKeep if Keep is not empty.
-func (f *GroupCommand) Flags() (flags uint8) {
-	if f.HasSettings {
-		flags |= FlagSettings
+// Parsing does not check that the fields suit the command.
+func (f *GroupCommand) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = GroupCommand{Offsets: f.Offsets}
 	}
-	if f.Keep != 0 {
-		flags |= FlagKeep
+	c.bytes16(&f.ID)
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	enum(c, &f.Op, GroupReschedule)
+	c.nameOrNone(&f.Group)
+	c.check(f.Op != 0)
+	c.check(f.Group != "" || f.Op.ofAllGroups())
+	c.u64(&f.GroupID)
+	f.Position.fields(c)
+	for i := range list(c, &f.Offsets, 8, MaxCommandOffsets) {
+		c.u64(&f.Offsets[i])
 	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *GroupCommand) Size() int {
-	n := 16 + 16 + 4 + 1 + stringSize(f.Group) + 8 + 1 + 8 + 8 + 4 + 8*len(f.Offsets) + 4 + 8
-	if f.HasSettings {
-		n += f.Settings.Size()
+	c.u32(&f.Rate)
+	c.i64(&f.AtUs)
+	if c.flagField(FlagSettings, &f.HasSettings) {
+		c.groupSettings(&f.Settings)
 	}
-	if f.Keep != 0 {
-		n++
+	if c.flag(FlagKeep, f.Keep != 0) {
+		enum(c, &f.Keep, math.MaxUint8)
+		c.check(f.Keep != 0)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *GroupCommand) Append(dst []byte) []byte {
-	dst = append(append(dst, f.ID[:]...), f.Log[:]...)
-	dst = append(binary.LittleEndian.AppendUint32(dst, f.Shard), byte(f.Op))
-	dst = binary.LittleEndian.AppendUint64(appendString(dst, f.Group), f.GroupID)
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Position.Kind)), f.Position.Offset)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Position.Time))
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Offsets)))
-	for _, o := range f.Offsets {
-		dst = binary.LittleEndian.AppendUint64(dst, o)
-	}
-	dst = binary.LittleEndian.AppendUint32(dst, f.Rate)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.AtUs))
-	if f.HasSettings {
-		dst = f.Settings.AppendTo(dst)
-	}
-	if f.Keep != 0 {
-		dst = append(dst, byte(f.Keep))
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *GroupCommand) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body. It does not check that the fields suit the command.
-func (f *GroupCommand) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeGroupCommand}
-	c.flags(flags)
-	copy(f.ID[:], c.take(len(f.ID)))
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Op = GroupOp(c.enum(uint8(GroupReschedule)))
-	f.Group = c.nameOrNone()
-	if f.Op == 0 || f.Group == "" && !f.Op.ofAllGroups() {
-		c.fail(ErrValue)
-	}
-	f.GroupID = c.u64()
-	f.Position = c.position()
-	f.Offsets = f.Offsets[:0]
-	n := c.count(8)
-	if n > MaxCommandOffsets {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		f.Offsets = append(f.Offsets, c.u64())
-	}
-	f.Rate = c.u32()
-	f.AtUs = int64(c.u64())
-	if f.HasSettings, f.Settings = flags&FlagSettings != 0, (batch.GroupSettings{}); f.HasSettings {
-		f.Settings = c.groupSettings()
-	}
-	f.Keep = 0
-	if flags&FlagKeep != 0 {
-		f.Keep = batch.GroupFields(c.within(uint64(c.u8()), 1, 255))
-	}
-	return c.done()
-}
-
-func (c *cursor) position() Position {
-	p := Position{Kind: PositionKind(c.enum(uint8(PositionTime))), Offset: c.u64(), Time: int64(c.u64())}
-	if p.Kind != PositionOffset && p.Offset != 0 || p.Kind != PositionTime && p.Time != 0 {
-		c.fail(ErrValue)
-	}
-	return p
+	return c
 }
 
 // GroupDone is the response to [GroupCommand].
@@ -185,25 +129,10 @@ type GroupDone struct {
 	Created bool
 }
 
-// Type returns TypeGroupDone.
-func (*GroupDone) Type() Type { return TypeGroupDone }
-
-// Size returns the size of the body.
-func (*GroupDone) Size() int { return 8 + 8 + 1 + 1 }
-
-// Append appends the body.
-func (f *GroupDone) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, f.GroupID)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Count)
-	return appendBool(appendBool(dst, f.Again), f.Created)
-}
-
-// Parse reads the body.
-func (f *GroupDone) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeGroupDone}
-	f.GroupID = c.u64()
-	f.Count = c.u64()
-	f.Again = c.bool()
-	f.Created = c.bool()
-	return c.done()
+func (f *GroupDone) fields(c *codec) *codec {
+	c.u64(&f.GroupID)
+	c.u64(&f.Count)
+	c.bool(&f.Again)
+	c.bool(&f.Created)
+	return c
 }

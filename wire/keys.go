@@ -265,47 +265,20 @@ type List struct {
 	Limit uint32
 }
 
-// Type returns TypeList.
-func (*List) Type() Type { return TypeList }
-
-// Size returns the size of the body.
-func (f *List) Size() int {
-	n := 16 + 4 + 2 + filterSize(&f.Filter) + 1 + 4
-	if f.HasAfter {
-		n += stringSize(f.After)
+func (f *List) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = List{}
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *List) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = appendBool(appendBool(dst, f.Stale), f.KeysOnly)
-	dst = appendFilter(dst, &f.Filter)
-	if dst = appendBool(dst, f.HasAfter); f.HasAfter {
-		dst = appendString(dst, f.After)
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.bool(&f.Stale)
+	c.bool(&f.KeysOnly)
+	c.filter(&f.Filter, Filter.ValidateKeys)
+	if c.bool(&f.HasAfter) {
+		c.string(&f.After)
 	}
-	return binary.LittleEndian.AppendUint32(dst, f.Limit)
-}
-
-// Parse reads the body.
-func (f *List) Parse(body []byte) error { return f.parse(TypeList, body) }
-
-func (f *List) parse(t Type, body []byte) error {
-	c := cursor{body: body, typ: t}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Stale = c.bool()
-	f.KeysOnly = c.bool()
-	f.Filter = c.keys()
-	f.After = ""
-	if f.HasAfter = c.bool(); f.HasAfter {
-		f.After = c.string()
-	}
-	if f.Limit = c.u32(); f.Limit == 0 || f.Limit > MaxEntries {
-		c.fail(ErrValue)
-	}
-	return c.done()
+	c.u32Within(&f.Limit, 1, MaxEntries)
+	return c
 }
 
 // Listed is the response to [List].
@@ -321,41 +294,18 @@ type Listed struct {
 	Entries []Entry
 }
 
-// Type returns TypeListed.
-func (*Listed) Type() Type { return TypeListed }
-
-// Size returns the size of the body.
-func (f *Listed) Size() int {
-	n := 4 + 2*8 + 1 + entriesSize(f.Entries)
-	if f.More {
-		n += stringSize(f.Next)
+func (f *Listed) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = Listed{Entries: f.Entries}
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *Listed) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
-	dst = binary.LittleEndian.AppendUint64(dst, f.AsOf)
-	if dst = appendBool(dst, f.More); f.More {
-		dst = appendString(dst, f.Next)
+	c.u32(&f.Shard)
+	c.u64(&f.Generation)
+	c.u64(&f.AsOf)
+	if c.bool(&f.More) {
+		c.string(&f.Next)
 	}
-	return appendEntries(dst, f.Entries)
-}
-
-// Parse reads the body; the entries alias it.
-func (f *Listed) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeListed}
-	f.Shard = c.u32()
-	f.Generation = c.u64()
-	f.AsOf = c.u64()
-	f.Next = ""
-	if f.More = c.bool(); f.More {
-		f.Next = c.string()
-	}
-	f.Entries = c.entries(f.Entries[:0], MaxEntries, kindsOf(EntryValue, EntryKey))
-	return c.done()
+	c.entries(&f.Entries, MaxEntries, kindsOf(EntryValue, EntryKey))
+	return c
 }
 
 // Count asks how many keys of a shard match a filter. The response is [Counted].
@@ -366,25 +316,11 @@ type Count struct {
 	Filter Filter
 }
 
-// Type returns TypeCount.
-func (*Count) Type() Type { return TypeCount }
-
-// Size returns the size of the body.
-func (f *Count) Size() int { return 16 + 4 + filterSize(&f.Filter) }
-
-// Append appends the body.
-func (f *Count) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return appendFilter(dst, &f.Filter)
-}
-
-// Parse reads the body.
-func (f *Count) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCount}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Filter = c.keys()
-	return c.done()
+func (f *Count) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.filter(&f.Filter, Filter.ValidateKeys)
+	return c
 }
 
 // Counted is the response to [Count].
@@ -396,28 +332,12 @@ type Counted struct {
 	Count uint64
 }
 
-// Type returns TypeCounted.
-func (*Counted) Type() Type { return TypeCounted }
-
-// Size returns the size of the body.
-func (*Counted) Size() int { return 4 + 3*8 }
-
-// Append appends the body.
-func (f *Counted) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
-	dst = binary.LittleEndian.AppendUint64(dst, f.AsOf)
-	return binary.LittleEndian.AppendUint64(dst, f.Count)
-}
-
-// Parse reads the body.
-func (f *Counted) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCounted}
-	f.Shard = c.u32()
-	f.Generation = c.u64()
-	f.AsOf = c.u64()
-	f.Count = c.u64()
-	return c.done()
+func (f *Counted) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u64(&f.Generation)
+	c.u64(&f.AsOf)
+	c.u64(&f.Count)
+	return c
 }
 
 // ResponseLimit keeps large responses off a lane, where they would delay the small ones. It applies to every
@@ -430,40 +350,15 @@ type ResponseLimit struct {
 	PerValue bool
 }
 
-// Type returns TypeResponseLimit.
-func (*ResponseLimit) Type() Type { return TypeResponseLimit }
-
-// Size returns the size of the body.
-func (*ResponseLimit) Size() int { return 4 + 1 }
-
-// Append appends the body.
-func (f *ResponseLimit) Append(dst []byte) []byte {
-	return appendBool(binary.LittleEndian.AppendUint32(dst, f.Bytes), f.PerValue)
-}
-
-// Parse reads the body.
-func (f *ResponseLimit) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeResponseLimit}
-	f.Bytes = c.u32()
-	f.PerValue = c.bool()
-	return c.done()
+func (f *ResponseLimit) fields(c *codec) *codec {
+	c.u32(&f.Bytes)
+	c.bool(&f.PerValue)
+	return c
 }
 
 // Oversized replaces a response that exceeds the lane's [ResponseLimit]. The client repeats the request on
 // another lane.
 type Oversized struct{}
-
-// Type returns TypeOversized.
-func (*Oversized) Type() Type { return TypeOversized }
-
-// Size returns 0: there is no body.
-func (*Oversized) Size() int { return 0 }
-
-// Append appends nothing.
-func (*Oversized) Append(dst []byte) []byte { return dst }
-
-// Parse accepts an empty body.
-func (*Oversized) Parse(body []byte) error { return parseEmpty(TypeOversized, body) }
 
 // GotSmall is a [Got] with an [EntryKey] for each value that exceeds the lane's [ResponseLimit]. The client
 // gets those values on another lane.

@@ -5,6 +5,7 @@ package wire
 import (
 	"encoding/binary"
 	"math"
+	"math/bits"
 
 	"margay.dev/wire/batch"
 )
@@ -181,23 +182,10 @@ type ShardTime struct {
 	Now int64
 }
 
-// Type returns TypeShardTime.
-func (*ShardTime) Type() Type { return TypeShardTime }
-
-// Size returns the size of the body.
-func (*ShardTime) Size() int { return 4 + 8 }
-
-// Append appends the body.
-func (f *ShardTime) Append(dst []byte) []byte {
-	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, f.Shard), uint64(f.Now))
-}
-
-// Parse reads the body.
-func (f *ShardTime) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeShardTime}
-	f.Shard = c.u32()
-	f.Now = int64(c.u64())
-	return c.done()
+func (f *ShardTime) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.i64(&f.Now)
+	return c
 }
 
 // Bounds of one Browse.
@@ -258,88 +246,34 @@ func (f *Browse) Lookup() (offset uint64, ok bool) {
 	return f.After + 1, f.After+1 != 0
 }
 
-// Type returns TypeBrowse.
-func (*Browse) Type() Type { return TypeBrowse }
-
-// Flags returns the flags of the optional parts that are set.
-func (f *Browse) Flags() (flags uint8) {
-	if f.HasHeader {
-		flags |= FlagHeader
+func (f *Browse) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = Browse{}
 	}
-	if f.LongestFirst {
-		flags |= FlagLongestFirst
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nameOrNone(&f.Group)
+	enum(c, &f.States, messageStates)
+	if f.Group == "" {
+		c.check(f.States == MessageRecord)
+	} else {
+		c.check(f.States != 0 && f.States&MessageRecord == 0)
 	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *Browse) Size() int {
-	n := 16 + 4 + stringSize(f.Group) + 1 + 1 + 4 + filterSize(&f.Filter)
-	if f.HasAfter {
-		n += 8
+	if c.bool(&f.HasAfter) {
+		c.u64(&f.After)
 	}
-	if f.HasHeader {
-		n += stringSize(f.Header) + blobSize(f.HeaderValue)
+	c.u32Within(&f.Limit, 1, MaxBrowse)
+	c.filter(&f.Filter, Filter.ValidateKeys)
+	if c.flagField(FlagHeader, &f.HasHeader) {
+		c.text(&f.Header, batch.MaxHeaderBytes)
+		c.blob(&f.HeaderValue)
+		c.check(len(f.HeaderValue) <= batch.MaxHeaderBytes)
 	}
-	if f.LongestFirst {
-		n += 8
+	if c.flagField(FlagLongestFirst, &f.LongestFirst) {
+		c.i64(&f.AfterRank)
+		c.check(f.States == MessageInFlight && f.Filter.Kind == FilterAll && !f.HasHeader)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *Browse) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = append(appendString(dst, f.Group), byte(f.States))
-	if dst = appendBool(dst, f.HasAfter); f.HasAfter {
-		dst = binary.LittleEndian.AppendUint64(dst, f.After)
-	}
-	dst = appendFilter(binary.LittleEndian.AppendUint32(dst, f.Limit), &f.Filter)
-	if f.HasHeader {
-		dst = appendBlob(appendString(dst, f.Header), f.HeaderValue)
-	}
-	if f.LongestFirst {
-		dst = binary.LittleEndian.AppendUint64(dst, uint64(f.AfterRank))
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Browse) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body; HeaderValue aliases it.
-func (f *Browse) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeBrowse}
-	c.flags(flags)
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Group = c.nameOrNone()
-	f.States = MessageState(c.enum(messageStates))
-	if whole := f.States&MessageRecord != 0; f.States == 0 || whole != (f.Group == "") || whole && f.States != MessageRecord {
-		c.fail(ErrValue)
-	}
-	f.After = 0
-	if f.HasAfter = c.bool(); f.HasAfter {
-		f.After = c.u64()
-	}
-	f.Limit = uint32(c.within(uint64(c.u32()), 1, MaxBrowse))
-	f.Filter = c.keys()
-	f.Header, f.HeaderValue = "", nil
-	if f.HasHeader = flags&FlagHeader != 0; f.HasHeader {
-		f.Header = c.text(batch.MaxHeaderBytes)
-		if f.HeaderValue = c.blob(); len(f.HeaderValue) > batch.MaxHeaderBytes {
-			c.fail(ErrValue)
-		}
-	}
-	f.AfterRank = 0
-	f.LongestFirst = flags&FlagLongestFirst != 0
-	if f.LongestFirst {
-		f.AfterRank = int64(c.u64())
-		if f.States != MessageInFlight || f.Filter.Kind != FilterAll || f.HasHeader {
-			c.fail(ErrValue)
-		}
-	}
-	return c.done()
+	return c
 }
 
 // BrowsedMessage is a message with its state in a group, or a log record.
@@ -383,62 +317,38 @@ const (
 const minBrowsed = 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1 + 1
 
 // Size returns the message's encoded size in bytes, so that callers can bound a frame.
-func (m *BrowsedMessage) Size() int {
-	n := uvarintSize(m.Offset) + 1 + uvarintSize(uint64(m.Attempts)) + varintSize(m.Due) + varintSize(m.Expires) + stringSize(m.Consumer) +
-		1 + stringSize(m.Error) + varintSize(m.At) + varintSize(m.AppendTime) + uvarintSize(m.Generation) + 1 + 1 + blobSize(m.Headers)
-	if m.Key != nil {
-		n += blobSize(m.Key)
-	}
-	if m.Value != nil {
-		n += blobSize(m.Value)
-	}
-	return n
-}
+func (m *BrowsedMessage) Size() int { return m.fields(sizer()).size }
 
-func (m *BrowsedMessage) append(dst []byte) []byte {
-	dst = append(binary.AppendUvarint(dst, m.Offset), byte(m.State))
-	dst = binary.AppendUvarint(dst, uint64(m.Attempts))
-	dst = binary.AppendUvarint(dst, zigzag(m.Due))
-	dst = binary.AppendUvarint(dst, zigzag(m.Expires))
-	dst = append(appendString(dst, m.Consumer), byte(m.Reason))
-	dst = binary.AppendUvarint(appendString(dst, m.Error), zigzag(m.At))
-	dst = binary.AppendUvarint(dst, zigzag(m.AppendTime))
-	dst = append(binary.AppendUvarint(dst, m.Generation), m.Priority)
-	var has byte
+func (m *BrowsedMessage) fields(c *codec) *codec {
+	c.uvarint(&m.Offset)
+	enum(c, &m.State, MessageRecord)
+	c.check(bits.OnesCount8(uint8(m.State)) == 1)
+	c.uvarint32(&m.Attempts)
+	c.varint(&m.Due)
+	c.varint(&m.Expires)
+	c.text(&m.Consumer, MaxName)
+	enum(c, &m.Reason, batch.DeadExpired)
+	c.text(&m.Error, batch.MaxGroupReason)
+	c.varint(&m.At)
+	c.varint(&m.AppendTime)
+	c.uvarint(&m.Generation)
+	enum(c, &m.Priority, batch.MaxPriority)
+	var has uint8
 	if m.Key != nil {
 		has |= browsedKey
 	}
 	if m.Value != nil {
 		has |= browsedValue
 	}
-	dst = append(dst, has)
-	if m.Key != nil {
-		dst = appendBlob(dst, m.Key)
-	}
-	if m.Value != nil {
-		dst = appendBlob(dst, m.Value)
-	}
-	return appendBlob(dst, m.Headers)
-}
-
-func (c *cursor) browsed() BrowsedMessage {
-	m := BrowsedMessage{Offset: c.uvarint(), State: MessageState(c.enum(uint8(MessageRecord)))}
-	if m.State == 0 || m.State&(m.State-1) != 0 {
-		c.fail(ErrValue)
-	}
-	m.Attempts, m.Due, m.Expires, m.Consumer = c.u32v(), c.varint(), c.varint(), c.text(MaxName)
-	m.Reason = batch.DeadReason(c.enum(uint8(batch.DeadExpired)))
-	m.Error, m.At, m.AppendTime, m.Generation = c.text(batch.MaxGroupReason), c.varint(), c.varint(), c.uvarint()
-	m.Priority = c.enum(batch.MaxPriority)
-	has := c.enum(browsedKey | browsedValue)
+	enum(c, &has, browsedKey|browsedValue)
 	if has&browsedKey != 0 {
-		m.Key = c.blob()
+		c.blob(&m.Key)
 	}
 	if has&browsedValue != 0 {
-		m.Value = c.blob()
+		c.blob(&m.Value)
 	}
-	m.Headers = c.blob()
-	return m
+	c.blob(&m.Headers)
+	return c
 }
 
 // Browsed is the response to [Browse].
@@ -453,43 +363,13 @@ type Browsed struct {
 	Messages []BrowsedMessage
 }
 
-// Type returns TypeBrowsed.
-func (*Browsed) Type() Type { return TypeBrowsed }
-
-// Size returns the size of the body.
-func (f *Browsed) Size() int {
-	n := 4 + 8 + 1 + 8 + 4
-	for i := range f.Messages {
-		n += f.Messages[i].Size()
+func (f *Browsed) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u64(&f.Generation)
+	c.bool(&f.More)
+	c.u64(&f.Next)
+	for i := range list(c, &f.Messages, minBrowsed, MaxBrowse) {
+		f.Messages[i].fields(c)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *Browsed) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(dst, f.Shard), f.Generation)
-	dst = binary.LittleEndian.AppendUint64(appendBool(dst, f.More), f.Next)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Messages)))
-	for i := range f.Messages {
-		dst = f.Messages[i].append(dst)
-	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Browsed) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeBrowsed}
-	f.Shard = c.u32()
-	f.Generation = c.u64()
-	f.More = c.bool()
-	f.Next = c.u64()
-	f.Messages = f.Messages[:0]
-	n := c.count(minBrowsed)
-	if n > MaxBrowse {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		f.Messages = append(f.Messages, c.browsed())
-	}
-	return c.done()
+	return c
 }

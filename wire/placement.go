@@ -21,42 +21,17 @@ type Scatter struct {
 	Shards []uint32
 }
 
-// Type returns TypeScatter.
-func (*Scatter) Type() Type { return TypeScatter }
-
-// Size returns the size of the body.
-func (f *Scatter) Size() int { return 16 + 4 + 4*len(f.Shards) }
-
-// Append appends the body.
-func (f *Scatter) Append(dst []byte) []byte {
-	return appendShardNumbers(append(dst, f.Log[:]...), f.Shards)
-}
-
-// Parse reads the body.
-func (f *Scatter) Parse(body []byte) error { return f.parse(TypeScatter, body) }
-
-func (f *Scatter) parse(t Type, body []byte) error {
-	c := cursor{body: body, typ: t}
-	f.Log = c.logID()
-	f.Shards = c.shardNumbers(f.Shards[:0])
-	return c.done()
+func (f *Scatter) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.shardNumbers(&f.Shards, MaxPlacementShards)
+	return c
 }
 
 // Survey asks whether any of the listed shards, which the broker leads, is scattered or holds keys
 // that were misplaced without a [Scatter]. The response is [Placement].
 type Survey Scatter
 
-// Type returns TypeSurvey.
-func (*Survey) Type() Type { return TypeSurvey }
-
-// Size returns the size of the body.
-func (f *Survey) Size() int { return (*Scatter)(f).Size() }
-
-// Append appends the body.
-func (f *Survey) Append(dst []byte) []byte { return (*Scatter)(f).Append(dst) }
-
-// Parse reads the body.
-func (f *Survey) Parse(body []byte) error { return (*Scatter)(f).parse(TypeSurvey, body) }
+func (f *Survey) fields(c *codec) *codec { return (*Scatter)(f).fields(c) }
 
 // Placement is the response to [Scatter] and [Survey].
 type Placement struct {
@@ -66,23 +41,10 @@ type Placement struct {
 	Missing []uint32
 }
 
-// Type returns TypePlacement.
-func (*Placement) Type() Type { return TypePlacement }
-
-// Size returns the size of the body.
-func (f *Placement) Size() int { return 1 + 4 + 4*len(f.Missing) }
-
-// Append appends the body.
-func (f *Placement) Append(dst []byte) []byte {
-	return appendShardNumbers(appendBool(dst, f.Scattered), f.Missing)
-}
-
-// Parse reads the body.
-func (f *Placement) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypePlacement}
-	f.Scattered = c.bool()
-	f.Missing = c.shardNumbers(f.Missing[:0])
-	return c.done()
+func (f *Placement) fields(c *codec) *codec {
+	c.bool(&f.Scattered)
+	c.shardNumbers(&f.Missing, MaxPlacementShards)
+	return c
 }
 
 // PlaceOp is what a [Place] request does.
@@ -110,25 +72,11 @@ type Place struct {
 	Op    PlaceOp
 }
 
-// Type returns TypePlace.
-func (*Place) Type() Type { return TypePlace }
-
-// Size returns the size of the body.
-func (*Place) Size() int { return 16 + 4 + 1 }
-
-// Append appends the body.
-func (f *Place) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return append(dst, byte(f.Op))
-}
-
-// Parse reads the body.
-func (f *Place) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypePlace}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Op = PlaceOp(c.enum(uint8(PlaceUndo)))
-	return c.done()
+func (f *Place) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	enum(c, &f.Op, PlaceUndo)
+	return c
 }
 
 // Placed is the response to [Place]. It describes the shard afterwards.
@@ -140,43 +88,17 @@ type Placed struct {
 	Unexplained uint64
 }
 
-// Type returns TypePlaced.
-func (*Placed) Type() Type { return TypePlaced }
-
-// Size returns the size of the body.
-func (*Placed) Size() int { return 1 + 1 + 8 }
-
-// Append appends the body.
-func (f *Placed) Append(dst []byte) []byte {
-	return binary.LittleEndian.AppendUint64(appendBool(appendBool(dst, f.Scattered), f.ByKafka), f.Unexplained)
+func (f *Placed) fields(c *codec) *codec {
+	c.bool(&f.Scattered)
+	c.bool(&f.ByKafka)
+	c.u64(&f.Unexplained)
+	return c
 }
 
-// Parse reads the body.
-func (f *Placed) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypePlaced}
-	f.Scattered = c.bool()
-	f.ByKafka = c.bool()
-	f.Unexplained = c.u64()
-	return c.done()
-}
-
-func appendShardNumbers(dst []byte, shards []uint32) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(shards)))
-	for _, s := range shards {
-		dst = binary.LittleEndian.AppendUint32(dst, s)
+func (c *codec) shardNumbers(p *[]uint32, limit int) {
+	for i := range list(c, p, 4, limit) {
+		c.u32(&(*p)[i])
 	}
-	return dst
-}
-
-func (c *cursor) shardNumbers(into []uint32) []uint32 {
-	n := c.count(4)
-	if n > MaxPlacementShards {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		into = append(into, c.u32())
-	}
-	return into
 }
 
 // GetNewest is a [Get] for a log whose keys are scattered. It asks one shard for its newest record of
@@ -198,17 +120,7 @@ func (f *GetNewest) Parse(body []byte) error { return (*Get)(f).parse(TypeGetNew
 // ListNewest is to [List] what [GetNewest] is to [Get]. The response is [Newest].
 type ListNewest List
 
-// Type returns TypeListNewest.
-func (*ListNewest) Type() Type { return TypeListNewest }
-
-// Size returns the size of the body.
-func (f *ListNewest) Size() int { return (*List)(f).Size() }
-
-// Append appends the body.
-func (f *ListNewest) Append(dst []byte) []byte { return (*List)(f).Append(dst) }
-
-// Parse reads the body.
-func (f *ListNewest) Parse(body []byte) error { return (*List)(f).parse(TypeListNewest, body) }
+func (f *ListNewest) fields(c *codec) *codec { return (*List)(f).fields(c) }
 
 // Newest is the response to [GetNewest] and [ListNewest].
 type Newest struct {
@@ -246,7 +158,10 @@ func (f *Newest) Flags() (flags uint8) {
 
 // Size returns the size of the body.
 func (f *Newest) Size() int {
-	n := 8 + 1 + entriesSize(f.Entries) + shardSize(f.Shards != 0)
+	n := 8 + 1 + entriesSize(f.Entries)
+	if f.Shards != 0 {
+		n += 4
+	}
 	if f.More {
 		n += stringSize(f.Next)
 	}
@@ -270,7 +185,10 @@ func (f *Newest) Append(dst []byte) []byte {
 	for _, at := range f.Staged {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(at))
 	}
-	return appendShard(dst, f.Shards != 0, f.Shards)
+	if f.Shards != 0 {
+		dst = binary.LittleEndian.AppendUint32(dst, f.Shards)
+	}
+	return dst
 }
 
 // Parse reads a body without flags.

@@ -18,25 +18,11 @@ type ProducerState struct {
 	Producer uint64 // not 0
 }
 
-// Type returns TypeProducerState.
-func (*ProducerState) Type() Type { return TypeProducerState }
-
-// Size returns the size of the body.
-func (*ProducerState) Size() int { return 16 + 4 + 8 }
-
-// Append appends the body.
-func (f *ProducerState) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return binary.LittleEndian.AppendUint64(dst, f.Producer)
-}
-
-// Parse reads the body.
-func (f *ProducerState) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeProducerState}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Producer = c.id()
-	return c.done()
+func (f *ProducerState) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nonzero(&f.Producer)
+	return c
 }
 
 // ProducerLast is the response to [ProducerState].
@@ -47,47 +33,18 @@ type ProducerLast struct {
 	Known bool
 }
 
-// Type returns TypeProducerLast.
-func (*ProducerLast) Type() Type { return TypeProducerLast }
-
-// Size returns the size of the body.
-func (*ProducerLast) Size() int { return 2*8 + 1 }
-
-// Append appends the body.
-func (f *ProducerLast) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, f.LastSequence)
-	dst = binary.LittleEndian.AppendUint64(dst, f.BaseOffset)
-	return appendBool(dst, f.Known)
-}
-
-// Parse reads the body.
-func (f *ProducerLast) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeProducerLast}
-	f.LastSequence = c.u64()
-	f.BaseOffset = c.u64()
-	f.Known = c.bool()
-	return c.done()
+func (f *ProducerLast) fields(c *codec) *codec {
+	c.u64(&f.LastSequence)
+	c.u64(&f.BaseOffset)
+	c.bool(&f.Known)
+	return c
 }
 
 // ProducerClose tells a shard that a producer will send nothing more, not even a retry, so that the
 // shard can forget it early. The response is Done.
 type ProducerClose ProducerState
 
-// Type returns TypeProducerClose.
-func (*ProducerClose) Type() Type { return TypeProducerClose }
-
-// Size returns the size of the body.
-func (f *ProducerClose) Size() int { return (*ProducerState)(f).Size() }
-
-// Append appends the body.
-func (f *ProducerClose) Append(dst []byte) []byte { return (*ProducerState)(f).Append(dst) }
-
-// Parse reads the body.
-func (f *ProducerClose) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeProducerClose}
-	f.Log, f.Shard, f.Producer = c.logID(), c.u32(), c.id()
-	return c.done()
-}
+func (f *ProducerClose) fields(c *codec) *codec { return (*ProducerState)(f).fields(c) }
 
 // External identifies an external producer: one that numbers its writes itself, and may send them
 // through any connection, such as a gateway's. Its batches may arrive in any order.
@@ -175,31 +132,13 @@ type SetLast struct {
 	Batch batch.Batch
 }
 
-const setLastHead = 16 + 4 + 8 + 4
-
-// Type returns TypeSetLast.
-func (*SetLast) Type() Type { return TypeSetLast }
-
-// Size returns the size of the body.
-func (f *SetLast) Size() int { return setLastHead + len(f.Batch) }
-
-// Append appends the body.
-func (f *SetLast) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
-	dst = binary.LittleEndian.AppendUint32(dst, f.GraceMs)
-	return append(dst, f.Batch...)
-}
-
-// Parse reads the body; Batch aliases it.
-func (f *SetLast) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeSetLast}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.ID = c.id()
-	f.GraceMs = c.u32()
-	f.Batch = c.rest()
-	return c.done()
+func (f *SetLast) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	c.u32(&f.GraceMs)
+	c.rest((*[]byte)(&f.Batch))
+	return c
 }
 
 // ClearLast removes the last will set by [SetLast] without publishing it. The response is [Done],
@@ -210,25 +149,11 @@ type ClearLast struct {
 	ID    uint64
 }
 
-// Type returns TypeClearLast.
-func (*ClearLast) Type() Type { return TypeClearLast }
-
-// Size returns the size of the body.
-func (*ClearLast) Size() int { return 16 + 4 + 8 }
-
-// Append appends the body.
-func (f *ClearLast) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return binary.LittleEndian.AppendUint64(dst, f.ID)
-}
-
-// Parse reads the body.
-func (f *ClearLast) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeClearLast}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.ID = c.id()
-	return c.done()
+func (f *ClearLast) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	return c
 }
 
 // SlotOp is what a [Slot] request does.
@@ -255,32 +180,15 @@ type Slot struct {
 	Name   string // the transactional id
 }
 
-// Type returns TypeSlot.
-func (*Slot) Type() Type { return TypeSlot }
-
-// Size returns the size of the body.
-func (f *Slot) Size() int { return 16 + 4 + 1 + 8 + 2 + 8 + stringSize(f.Name) }
-
-// Append appends the body.
-func (f *Slot) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Op)), f.Producer)
-	dst = binary.LittleEndian.AppendUint16(dst, f.Epoch)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Number)
-	return appendString(dst, f.Name)
-}
-
-// Parse reads the body.
-func (f *Slot) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeSlot}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Op = SlotOp(c.enum(uint8(SlotAbort)))
-	f.Producer = c.id()
-	f.Epoch = c.u16()
-	f.Number = c.u64()
-	f.Name = c.text(batch.MaxSlotName)
-	return c.done()
+func (f *Slot) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	enum(c, &f.Op, SlotAbort)
+	c.nonzero(&f.Producer)
+	c.u16(&f.Epoch)
+	c.u64(&f.Number)
+	c.text(&f.Name, batch.MaxSlotName)
+	return c
 }
 
 // ListenerCall passes a request from one broker's Kafka listener to another's. Only brokers may send
@@ -290,37 +198,12 @@ type ListenerCall struct {
 	Body []byte
 }
 
-// Type returns TypeListenerCall.
-func (*ListenerCall) Type() Type { return TypeListenerCall }
-
-// Size returns the size of the body.
-func (f *ListenerCall) Size() int { return len(f.Body) }
-
-// Append appends the body.
-func (f *ListenerCall) Append(dst []byte) []byte { return append(dst, f.Body...) }
-
-// Parse reads the body.
-func (f *ListenerCall) Parse(body []byte) error { return f.parse(TypeListenerCall, body) }
-
-func (f *ListenerCall) parse(t Type, body []byte) error {
-	c := cursor{body: body, typ: t}
-	f.Body = c.rest()
-	return c.done()
+func (f *ListenerCall) fields(c *codec) *codec {
+	c.rest(&f.Body)
+	return c
 }
 
 // ListenerReply is the response to [ListenerCall].
 type ListenerReply ListenerCall
 
-// Type returns TypeListenerReply.
-func (*ListenerReply) Type() Type { return TypeListenerReply }
-
-// Size returns the size of the body.
-func (f *ListenerReply) Size() int { return len(f.Body) }
-
-// Append appends the body.
-func (f *ListenerReply) Append(dst []byte) []byte { return append(dst, f.Body...) }
-
-// Parse reads the body.
-func (f *ListenerReply) Parse(body []byte) error {
-	return (*ListenerCall)(f).parse(TypeListenerReply, body)
-}
+func (f *ListenerReply) fields(c *codec) *codec { return (*ListenerCall)(f).fields(c) }

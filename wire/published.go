@@ -123,18 +123,7 @@ type Waiting struct {
 	Replicating bool
 }
 
-// Type returns TypeWaiting.
-func (*Waiting) Type() Type { return TypeWaiting }
-
-// Size returns the size of the body.
-func (*Waiting) Size() int { return 1 }
-
-// Append appends the body.
-func (f *Waiting) Append(dst []byte) []byte { return appendBool(dst, f.Replicating) }
-
-// Parse reads the body.
-func (f *Waiting) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeWaiting}
-	f.Replicating = c.bool()
-	return c.done()
+func (f *Waiting) fields(c *codec) *codec {
+	c.bool(&f.Replicating)
+	return c
 }

@@ -2,11 +2,7 @@
 
 package wire
 
-import (
-	"encoding/binary"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // MaxName is the longest a name may be, in bytes.
 const MaxName = 64
@@ -33,35 +29,15 @@ func ValidName(s string) bool {
 	return true
 }
 
-// name reads a string that follows NameRule.
-func (c *cursor) name() string {
-	s := c.string()
-	if c.err == nil && !ValidName(s) {
-		c.fail(ErrValue)
-	}
-	return s
-}
-
 // Lookup resolves a name to a log and its shards' leaders. The response is [LogInfo].
 type Lookup struct {
 	// Name is "tenant/namespace/name".
 	Name string
 }
 
-// Type returns TypeLookup.
-func (*Lookup) Type() Type { return TypeLookup }
-
-// Size returns the size of the body.
-func (f *Lookup) Size() int { return stringSize(f.Name) }
-
-// Append appends the body.
-func (f *Lookup) Append(dst []byte) []byte { return appendString(dst, f.Name) }
-
-// Parse reads the body.
-func (f *Lookup) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeLookup}
-	f.Name = c.string()
-	return c.done()
+func (f *Lookup) fields(c *codec) *codec {
+	c.string(&f.Name)
+	return c
 }
 
 // Ack is the durability that a publish's acknowledgement promises.
@@ -146,76 +122,31 @@ type LogInfo struct {
 
 const routeMin = 1 + 8
 
-// Type returns TypeLogInfo.
-func (*LogInfo) Type() Type { return TypeLogInfo }
-
-// Flags returns the flags of the optional parts that follow the list.
-func (f *LogInfo) Flags() uint8 {
-	flags := FlagKeys
-	if f.Partitioner != PartitionerXXH64 {
-		flags |= FlagPartitioner
+func (f *LogInfo) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = LogInfo{Shards: f.Shards}
 	}
-	if f.FirstShards != 0 {
-		flags |= FlagFirstShards
+	c.logID(&f.Log)
+	c.string(&f.Name)
+	enum(c, &f.Ack, AckQuorum)
+	enum(c, &f.MinAck, AckQuorum)
+	enum(c, &f.Fsync, FsyncNever)
+	enum(c, &f.Storage, StorageMemory)
+	c.u64(&f.MapVersion)
+	c.routes(&f.Shards)
+	c.requireFlag(FlagKeys)
+	enum(c, &f.Keep, KeepUnsettled)
+	c.check(f.Keep != 0)
+	c.u64(&f.DefaultTTL)
+	if c.flag(FlagPartitioner, f.Partitioner != PartitionerXXH64) {
+		enum(c, &f.Partitioner, PartitionerMurmur2)
+		c.check(f.Partitioner != PartitionerXXH64)
 	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *LogInfo) Size() int {
-	n := 16 + stringSize(f.Name) + 4 + 8 + routesSize(f.Shards) + 1 + 8
-	if f.Partitioner != PartitionerXXH64 {
-		n++
+	if c.flag(FlagFirstShards, f.FirstShards != 0) {
+		c.u32(&f.FirstShards)
+		c.check(f.FirstShards != 0)
 	}
-	return n + shardSize(f.FirstShards != 0)
-}
-
-// Append appends the body.
-func (f *LogInfo) Append(dst []byte) []byte {
-	dst = append(dst, f.Log[:]...)
-	dst = appendString(dst, f.Name)
-	dst = append(dst, byte(f.Ack), byte(f.MinAck), byte(f.Fsync), byte(f.Storage))
-	dst = binary.LittleEndian.AppendUint64(dst, f.MapVersion)
-	dst = appendRoutes(dst, f.Shards)
-	dst = binary.LittleEndian.AppendUint64(append(dst, byte(f.Keep)), f.DefaultTTL)
-	if f.Partitioner != PartitionerXXH64 {
-		dst = append(dst, byte(f.Partitioner))
-	}
-	return appendShard(dst, f.FirstShards != 0, f.FirstShards)
-}
-
-// Parse fails, because the frame always has a flag.
-func (f *LogInfo) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *LogInfo) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeLogInfo}
-	c.flags(flags)
-	f.Log = c.logID()
-	f.Name = c.string()
-	f.Ack = Ack(c.enum(uint8(AckQuorum)))
-	f.MinAck = Ack(c.enum(uint8(AckQuorum)))
-	f.Fsync = Fsync(c.enum(uint8(FsyncNever)))
-	f.Storage = Storage(c.enum(uint8(StorageMemory)))
-	f.MapVersion = c.u64()
-	f.Shards = c.routes(f.Shards[:0])
-	c.require(flags, FlagKeys)
-	f.Keep = Keep(c.enum(uint8(KeepUnsettled)))
-	if f.Keep == 0 {
-		c.fail(ErrValue)
-	}
-	f.DefaultTTL = c.u64()
-	f.Partitioner = PartitionerXXH64
-	if flags&FlagPartitioner != 0 {
-		if f.Partitioner = Partitioner(c.enum(uint8(PartitionerMurmur2))); f.Partitioner == PartitionerXXH64 {
-			c.fail(ErrValue)
-		}
-	}
-	f.FirstShards = 0
-	if flags&FlagFirstShards != 0 {
-		f.FirstShards = c.shardCount()
-	}
-	return c.done()
+	return c
 }
 
 // Follow subscribes its lane to the routes of a log, or unsubscribes it if Stop is set. The broker
@@ -226,23 +157,10 @@ type Follow struct {
 	Stop bool
 }
 
-// Type returns TypeFollow.
-func (*Follow) Type() Type { return TypeFollow }
-
-// Size returns the size of the body.
-func (f *Follow) Size() int { return len(f.Log) + 1 }
-
-// Append appends the body.
-func (f *Follow) Append(dst []byte) []byte {
-	return appendBool(append(dst, f.Log[:]...), f.Stop)
-}
-
-// Parse reads the body.
-func (f *Follow) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeFollow}
-	f.Log = c.logID()
-	f.Stop = c.bool()
-	return c.done()
+func (f *Follow) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.bool(&f.Stop)
+	return c
 }
 
 // Routes lists the leaders of a followed log, by shard. Shards is empty if the log does not exist
@@ -253,25 +171,11 @@ type Routes struct {
 	Shards     []Route
 }
 
-// Type returns TypeRoutes.
-func (*Routes) Type() Type { return TypeRoutes }
-
-// Size returns the size of the body.
-func (f *Routes) Size() int { return 16 + 8 + routesSize(f.Shards) }
-
-// Append appends the body.
-func (f *Routes) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(append(dst, f.Log[:]...), f.MapVersion)
-	return appendRoutes(dst, f.Shards)
-}
-
-// Parse reads the body.
-func (f *Routes) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeRoutes}
-	f.Log = c.logID()
-	f.MapVersion = c.u64()
-	f.Shards = c.routes(f.Shards[:0])
-	return c.done()
+func (f *Routes) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u64(&f.MapVersion)
+	c.routes(&f.Shards)
+	return c
 }
 
 // Brokers lists the client addresses (host:port) of a cluster's brokers.
@@ -279,58 +183,19 @@ type Brokers struct {
 	Addresses []string
 }
 
-// Type returns TypeBrokers.
-func (*Brokers) Type() Type { return TypeBrokers }
-
-// Size returns the size of the body.
-func (f *Brokers) Size() int {
-	n := 4
-	for _, a := range f.Addresses {
-		n += stringSize(a)
+func (f *Brokers) fields(c *codec) *codec {
+	for i := range list(c, &f.Addresses, 1, unbounded) {
+		c.string(&f.Addresses[i])
 	}
-	return n
+	return c
 }
 
-// Append appends the body.
-func (f *Brokers) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Addresses)))
-	for _, a := range f.Addresses {
-		dst = appendString(dst, a)
+func (c *codec) routes(p *[]Route) {
+	routes := list(c, p, routeMin, unbounded)
+	for i := range routes {
+		c.string(&routes[i].Address)
+		c.u64(&routes[i].Generation)
 	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Brokers) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeBrokers}
-	f.Addresses = f.Addresses[:0]
-	for n := c.count(1); n > 0 && c.err == nil; n-- {
-		f.Addresses = append(f.Addresses, c.string())
-	}
-	return c.done()
-}
-
-func routesSize(routes []Route) int {
-	n := 4
-	for _, r := range routes {
-		n += stringSize(r.Address) + 8
-	}
-	return n
-}
-
-func appendRoutes(dst []byte, routes []Route) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(routes)))
-	for _, r := range routes {
-		dst = binary.LittleEndian.AppendUint64(appendString(dst, r.Address), r.Generation)
-	}
-	return dst
-}
-
-func (c *cursor) routes(into []Route) []Route {
-	for n := c.count(routeMin); n > 0 && c.err == nil; n-- {
-		into = append(into, Route{Address: c.string(), Generation: c.u64()})
-	}
-	return into
 }
 
 // RouteChanges lists the shards of a followed log whose routes differ from those that the lane has
@@ -348,39 +213,13 @@ type RouteChange struct {
 	Generation uint64
 }
 
-// Type returns TypeRouteChanges.
-func (*RouteChanges) Type() Type { return TypeRouteChanges }
-
-// Size returns the size of the body.
-func (f *RouteChanges) Size() int {
-	n := 16 + 8 + 4
-	for _, c := range f.Changes {
-		n += 4 + stringSize(c.Address) + 8
+func (f *RouteChanges) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u64(&f.MapVersion)
+	for i := range list(c, &f.Changes, 4+routeMin, unbounded) {
+		c.u32(&f.Changes[i].Shard)
+		c.string(&f.Changes[i].Address)
+		c.u64(&f.Changes[i].Generation)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *RouteChanges) Append(dst []byte) []byte {
-	dst = append(dst, f.Log[:]...)
-	dst = binary.LittleEndian.AppendUint64(dst, f.MapVersion)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Changes)))
-	for _, c := range f.Changes {
-		dst = binary.LittleEndian.AppendUint32(dst, c.Shard)
-		dst = appendString(dst, c.Address)
-		dst = binary.LittleEndian.AppendUint64(dst, c.Generation)
-	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *RouteChanges) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeRouteChanges}
-	f.Log = c.logID()
-	f.MapVersion = c.u64()
-	f.Changes = f.Changes[:0]
-	for n := c.count(4 + routeMin); n > 0 && c.err == nil; n-- {
-		f.Changes = append(f.Changes, RouteChange{Shard: c.u32(), Address: c.string(), Generation: c.u64()})
-	}
-	return c.done()
+	return c
 }

@@ -2,11 +2,7 @@
 
 package wire
 
-import (
-	"encoding/binary"
-
-	"margay.dev/wire/batch"
-)
+import "margay.dev/wire/batch"
 
 // ScheduleOp is the operation of a [ScheduleCommand].
 type ScheduleOp uint8
@@ -40,67 +36,23 @@ type ScheduleCommand struct {
 	Keep batch.ScheduleFields
 }
 
-// Type returns TypeScheduleCommand.
-func (*ScheduleCommand) Type() Type { return TypeScheduleCommand }
-
-// Flags returns FlagKeep if Keep is not empty.
-func (f *ScheduleCommand) Flags() uint8 {
-	if f.Keep != 0 {
-		return FlagKeep
+// Parsing does not check that the settings suit the operation.
+func (f *ScheduleCommand) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = ScheduleCommand{}
 	}
-	return 0
-}
-
-// Size returns the size of the body.
-func (f *ScheduleCommand) Size() int {
-	n := 16 + 16 + 4 + 1 + stringSize(f.Name) + f.Settings.Size()
-	if f.Keep != 0 {
-		n++
+	c.bytes16(&f.ID)
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	enum(c, &f.Op, ScheduleDelete)
+	c.check(f.Op != 0)
+	c.name(&f.Name)
+	c.scheduleSettings(&f.Settings)
+	if c.flag(FlagKeep, f.Keep != 0) {
+		enum(c, &f.Keep, batch.AllScheduleFields)
+		c.check(f.Keep != 0)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *ScheduleCommand) Append(dst []byte) []byte {
-	dst = append(append(dst, f.ID[:]...), f.Log[:]...)
-	dst = append(binary.LittleEndian.AppendUint32(dst, f.Shard), byte(f.Op))
-	dst = f.Settings.AppendTo(appendString(dst, f.Name))
-	if f.Keep != 0 {
-		dst = append(dst, byte(f.Keep))
-	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *ScheduleCommand) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body. It does not check that the settings suit the operation.
-func (f *ScheduleCommand) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeScheduleCommand}
-	c.flags(flags)
-	copy(f.ID[:], c.take(len(f.ID)))
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.Op = ScheduleOp(c.enum(uint8(ScheduleDelete)))
-	if f.Op == 0 {
-		c.fail(ErrValue)
-	}
-	f.Name = c.name()
-	f.Settings = c.scheduleSettings()
-	f.Keep = 0
-	if flags&FlagKeep != 0 {
-		f.Keep = batch.ScheduleFields(c.within(uint64(c.u8()), 1, uint64(batch.AllScheduleFields)))
-	}
-	return c.done()
-}
-
-func (c *cursor) scheduleSettings() batch.ScheduleSettings {
-	if c.err != nil {
-		return batch.ScheduleSettings{}
-	}
-	s, n, err := batch.ReadScheduleSettings(c.body[c.pos:])
-	c.read(n, err)
-	return s
+	return c
 }
 
 // ScheduleInfo describes a schedule. Times are Unix microseconds.
@@ -117,28 +69,17 @@ type ScheduleInfo struct {
 	Settings batch.ScheduleSettings
 }
 
-const (
-	scheduleInfoFixed = 1 + 3*8 + 1
-	minScheduleInfo   = 2 + scheduleInfoFixed + 1 + 7
-)
+const minScheduleInfo = 2 + 1 + 3*8 + 1 + 1 + 7
 
-func (x *ScheduleInfo) size() int {
-	return stringSize(x.Name) + scheduleInfoFixed + stringSize(x.Problem) + x.Settings.Size()
-}
-
-func (x *ScheduleInfo) appendTo(dst []byte) []byte {
-	dst = appendBool(appendString(dst, x.Name), x.Paused)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Next))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(x.Last))
-	dst = binary.LittleEndian.AppendUint64(dst, x.Ticks)
-	return x.Settings.AppendTo(appendBool(appendString(dst, x.Problem), x.Withheld))
-}
-
-func (c *cursor) scheduleInfo() ScheduleInfo {
-	return ScheduleInfo{
-		Name: c.name(), Paused: c.bool(), Next: int64(c.u64()), Last: int64(c.u64()), Ticks: c.u64(), Problem: c.string(),
-		Withheld: c.bool(), Settings: c.scheduleSettings(),
-	}
+func (x *ScheduleInfo) fields(c *codec) {
+	c.name(&x.Name)
+	c.bool(&x.Paused)
+	c.i64(&x.Next)
+	c.i64(&x.Last)
+	c.u64(&x.Ticks)
+	c.string(&x.Problem)
+	c.bool(&x.Withheld)
+	c.scheduleSettings(&x.Settings)
 }
 
 // ScheduleDone is the response to [ScheduleCommand].
@@ -151,23 +92,12 @@ type ScheduleDone struct {
 	Schedule ScheduleInfo
 }
 
-// Type returns TypeScheduleDone.
-func (*ScheduleDone) Type() Type { return TypeScheduleDone }
-
-// Size returns the size of the body.
-func (f *ScheduleDone) Size() int { return 1 + 1 + 8 + f.Schedule.size() }
-
-// Append appends the body.
-func (f *ScheduleDone) Append(dst []byte) []byte {
-	dst = appendBool(appendBool(dst, f.Created), f.Changed)
-	return f.Schedule.appendTo(binary.LittleEndian.AppendUint64(dst, f.Offset))
-}
-
-// Parse reads the body.
-func (f *ScheduleDone) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeScheduleDone}
-	*f = ScheduleDone{Created: c.bool(), Changed: c.bool(), Offset: c.u64(), Schedule: c.scheduleInfo()}
-	return c.done()
+func (f *ScheduleDone) fields(c *codec) *codec {
+	c.bool(&f.Created)
+	c.bool(&f.Changed)
+	c.u64(&f.Offset)
+	f.Schedule.fields(c)
+	return c
 }
 
 // ScheduleQuery lists the schedules of one shard by name. The response is [Schedules].
@@ -179,23 +109,13 @@ type ScheduleQuery struct {
 	Limit uint32 // the most to return; the broker may return fewer
 }
 
-// Type returns TypeScheduleQuery.
-func (*ScheduleQuery) Type() Type { return TypeScheduleQuery }
-
-// Size returns the size of the body.
-func (f *ScheduleQuery) Size() int { return 16 + 4 + stringSize(f.Name) + stringSize(f.After) + 4 }
-
-// Append appends the body.
-func (f *ScheduleQuery) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	return binary.LittleEndian.AppendUint32(appendString(appendString(dst, f.Name), f.After), f.Limit)
-}
-
-// Parse reads the body.
-func (f *ScheduleQuery) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeScheduleQuery}
-	*f = ScheduleQuery{Log: c.logID(), Shard: c.u32(), Name: c.nameOrNone(), After: c.nameOrNone(), Limit: c.u32()}
-	return c.done()
+func (f *ScheduleQuery) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nameOrNone(&f.Name)
+	c.nameOrNone(&f.After)
+	c.u32(&f.Limit)
+	return c
 }
 
 // Schedules is the response to [ScheduleQuery].
@@ -205,34 +125,10 @@ type Schedules struct {
 	Schedules []ScheduleInfo
 }
 
-// Type returns TypeSchedules.
-func (*Schedules) Type() Type { return TypeSchedules }
-
-// Size returns the size of the body.
-func (f *Schedules) Size() int {
-	n := 1 + 4
-	for i := range f.Schedules {
-		n += f.Schedules[i].size()
+func (f *Schedules) fields(c *codec) *codec {
+	c.bool(&f.More)
+	for i := range list(c, &f.Schedules, minScheduleInfo, unbounded) {
+		f.Schedules[i].fields(c)
 	}
-	return n
-}
-
-// Append appends the body.
-func (f *Schedules) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(appendBool(dst, f.More), uint32(len(f.Schedules)))
-	for i := range f.Schedules {
-		dst = f.Schedules[i].appendTo(dst)
-	}
-	return dst
-}
-
-// Parse reads the body.
-func (f *Schedules) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeSchedules}
-	f.More = c.bool()
-	f.Schedules = f.Schedules[:0]
-	for n := c.count(minScheduleInfo); n > 0 && c.err == nil; n-- {
-		f.Schedules = append(f.Schedules, c.scheduleInfo())
-	}
-	return c.done()
+	return c
 }

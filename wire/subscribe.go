@@ -3,8 +3,8 @@
 package wire
 
 import (
-	"encoding/binary"
 	"fmt"
+	"math"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/topic"
@@ -49,7 +49,7 @@ const (
 // one subscription.
 type Subscribe struct {
 	Log    batch.LogID
-	Shards []Start
+	Shards []Start // at least one
 	Policy Policy
 	// QueueRecords and QueueBytes bound the queue at the broker; 0 for its default.
 	QueueRecords, QueueBytes uint32
@@ -85,122 +85,41 @@ func (h Holder) Replaces(other Holder) bool {
 	return h.Generation > other.Generation || h.Generation == other.Generation && h.Epoch > other.Epoch
 }
 
-const (
-	startSize  = 4 + 1 + 8 + 8
-	holderSize = 4 + 8 + 8
-)
+const startSize = 4 + 1 + 8 + 8
 
-// Type returns TypeSubscribe.
-func (*Subscribe) Type() Type { return TypeSubscribe }
-
-// Flags returns the flags of the optional parts that follow the fixed ones.
-func (f *Subscribe) Flags() (flags uint8) {
-	if len(f.Filters) > 0 {
-		flags |= FlagFilters
+func (f *Subscribe) fields(c *codec) *codec {
+	if c.parsing() {
+		*f = Subscribe{Shards: f.Shards, Filters: f.Filters[:0]}
 	}
-	if f.Durable != "" {
-		flags |= FlagDurable
-	}
-	if f.Holder.Epoch != 0 {
-		flags |= FlagHolder
-	}
-	if f.HasCredit {
-		flags |= FlagCredit
-	}
-	return flags
-}
-
-// Size returns the size of the body.
-func (f *Subscribe) Size() int {
-	n := 16 + 4 + startSize*len(f.Shards) + 1 + 4 + 4 + 1
-	if len(f.Filters) > 0 {
-		n += filtersSize(f.Filters)
-	}
-	if f.Durable != "" {
-		n += stringSize(f.Durable)
-	}
-	if f.Holder.Epoch != 0 {
-		n += holderSize
-	}
-	if f.HasCredit {
-		n += 4
-	}
-	return n
-}
-
-// Append appends the body.
-func (f *Subscribe) Append(dst []byte) []byte {
-	dst = append(dst, f.Log[:]...)
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for i := range f.Shards {
+	c.logID(&f.Log)
+	for i := range list(c, &f.Shards, startSize, unbounded) {
 		s := &f.Shards[i]
-		dst = binary.LittleEndian.AppendUint32(dst, s.Shard)
-		dst = append(dst, byte(s.Kind))
-		dst = binary.LittleEndian.AppendUint64(dst, s.At)
-		dst = binary.LittleEndian.AppendUint64(dst, s.Generation)
+		c.u32(&s.Shard)
+		enum(c, &s.Kind, StartTime)
+		c.u64(&s.At)
+		c.u64(&s.Generation)
+		c.check(s.Kind >= StartOffset || s.At == 0)
 	}
-	dst = append(dst, byte(f.Policy))
-	dst = binary.LittleEndian.AppendUint32(dst, f.QueueRecords)
-	dst = binary.LittleEndian.AppendUint32(dst, f.QueueBytes)
-	dst = appendBool(dst, f.UntilMark)
-	if len(f.Filters) > 0 {
-		dst = appendFilters(dst, f.Filters)
+	c.check(len(f.Shards) > 0)
+	enum(c, &f.Policy, PolicyDisconnect)
+	c.u32(&f.QueueRecords)
+	c.u32(&f.QueueBytes)
+	c.bool(&f.UntilMark)
+	if c.flag(FlagFilters, len(f.Filters) > 0) {
+		c.filters(&f.Filters)
 	}
-	if f.Durable != "" {
-		dst = appendString(dst, f.Durable)
+	if c.flag(FlagDurable, f.Durable != "") {
+		c.name(&f.Durable)
 	}
-	if h := f.Holder; h.Epoch != 0 {
-		dst = binary.LittleEndian.AppendUint32(dst, h.Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, h.Generation)
-		dst = binary.LittleEndian.AppendUint64(dst, h.Epoch)
+	if c.flag(FlagHolder, f.Holder.Epoch != 0) {
+		c.u32(&f.Holder.Shard)
+		c.u64(&f.Holder.Generation)
+		c.nonzero(&f.Holder.Epoch)
 	}
-	if f.HasCredit {
-		dst = binary.LittleEndian.AppendUint32(dst, f.Credit)
+	if c.flagField(FlagCredit, &f.HasCredit) {
+		c.u32(&f.Credit)
 	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Subscribe) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body. It rejects a subscription without shards.
-func (f *Subscribe) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeSubscribe}
-	c.flags(flags)
-	f.Log = c.logID()
-	f.Shards = f.Shards[:0]
-	n := c.count(startSize)
-	if n == 0 {
-		c.fail(ErrValue)
-	}
-	for ; n > 0 && c.err == nil; n-- {
-		s := Start{Shard: c.u32(), Kind: StartKind(c.enum(uint8(StartTime))), At: c.u64(), Generation: c.u64()}
-		if s.Kind < StartOffset && s.At != 0 {
-			c.fail(ErrValue)
-		}
-		f.Shards = append(f.Shards, s)
-	}
-	f.Policy = Policy(c.enum(uint8(PolicyDisconnect)))
-	f.QueueRecords = c.u32()
-	f.QueueBytes = c.u32()
-	f.UntilMark = c.bool()
-	f.Filters, f.Durable, f.Holder = f.Filters[:0], "", Holder{}
-	if flags&FlagFilters != 0 {
-		f.Filters = c.filters(f.Filters)
-	}
-	if flags&FlagDurable != 0 {
-		f.Durable = c.name()
-	}
-	if flags&FlagHolder != 0 {
-		if f.Holder = (Holder{Shard: c.u32(), Generation: c.u64(), Epoch: c.u64()}); f.Holder.Epoch == 0 {
-			c.fail(ErrValue)
-		}
-	}
-	f.HasCredit, f.Credit = flags&FlagCredit != 0, 0
-	if f.HasCredit {
-		f.Credit = c.u32()
-	}
-	return c.done()
+	return c
 }
 
 // MaxFilters bounds the filters of one subscription.
@@ -296,51 +215,28 @@ func (f Filter) String() string {
 	return fmt.Sprintf("filter of kind %d", f.Kind)
 }
 
-func filtersSize(filters []Filter) int {
-	n := uvarintSize(uint64(len(filters)))
-	for i := range filters {
-		n += filterSize(&filters[i])
+// filters is a list of 1 to MaxFilters filters. Unlike that of other lists, its count is a varint.
+func (c *codec) filters(p *[]Filter) {
+	n := uint64(len(*p))
+	c.uvarint(&n)
+	c.check(n > 0 && n <= MaxFilters)
+	if c.parsing() {
+		resize(p, c.in.fitting(n, minFilter))
 	}
-	return n
+	for i := range *p {
+		c.filter(&(*p)[i], Filter.Validate)
+	}
 }
 
-func appendFilters(dst []byte, filters []Filter) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(filters)))
-	for i := range filters {
-		dst = appendFilter(dst, &filters[i])
-	}
-	return dst
-}
+const minFilter = 1 + 1
 
-// filters reads 1 to MaxFilters of them.
-func (c *cursor) filters(into []Filter) []Filter {
-	n := c.uvarint()
-	if n == 0 || n > MaxFilters {
-		c.fail(ErrValue)
+// filter is a single filter, which parsing rejects unless validate accepts it.
+func (c *codec) filter(f *Filter, validate func(Filter) error) {
+	enum(c, &f.Kind, math.MaxUint8)
+	c.string(&f.Value)
+	if c.parsing() && c.in.err == nil { // a failed validation allocates
+		c.check(validate(*f) == nil)
 	}
-	for ; n > 0 && c.err == nil; n-- {
-		f := Filter{Kind: FilterKind(c.u8()), Value: c.string()}
-		if c.err == nil && f.Validate() != nil {
-			c.fail(ErrValue)
-		}
-		into = append(into, f)
-	}
-	return into
-}
-
-func filterSize(f *Filter) int { return 1 + stringSize(f.Value) }
-
-func appendFilter(dst []byte, f *Filter) []byte {
-	return appendString(append(dst, byte(f.Kind)), f.Value)
-}
-
-// keys reads the single filter that selects keys of a cache.
-func (c *cursor) keys() Filter {
-	f := Filter{Kind: FilterKind(c.u8()), Value: c.string()}
-	if c.err == nil && f.ValidateKeys() != nil {
-		c.fail(ErrValue)
-	}
-	return f
 }
 
 // Started is where a subscription begins in one shard.
@@ -363,63 +259,23 @@ type Subscribed struct {
 	Durable bool
 }
 
-const (
-	startedSize = 4 + 3*8
-	durableSize = 1 + 8
-)
+const startedSize = 4 + 3*8
 
-// Type returns TypeSubscribed.
-func (*Subscribed) Type() Type { return TypeSubscribed }
-
-// Flags returns FlagDurable if Durable is set.
-func (f *Subscribed) Flags() uint8 {
-	if f.Durable {
-		return FlagDurable
-	}
-	return 0
-}
-
-// Size returns the size of the body.
-func (f *Subscribed) Size() int {
-	n := startedSize
-	if f.Durable {
-		n += durableSize
-	}
-	return 4 + n*len(f.Shards)
-}
-
-// Append appends the body.
-func (f *Subscribed) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(f.Shards)))
-	for i := range f.Shards {
+func (f *Subscribed) fields(c *codec) *codec {
+	for i := range list(c, &f.Shards, startedSize, unbounded) {
 		s := &f.Shards[i]
-		dst = binary.LittleEndian.AppendUint32(dst, s.Shard)
-		dst = binary.LittleEndian.AppendUint64(dst, s.Generation)
-		dst = binary.LittleEndian.AppendUint64(dst, s.Offset)
-		dst = binary.LittleEndian.AppendUint64(dst, s.Latest)
+		c.u32(&s.Shard)
+		c.u64(&s.Generation)
+		c.u64(&s.Offset)
+		c.u64(&s.Latest)
 	}
-	for i := 0; f.Durable && i < len(f.Shards); i++ {
-		dst = binary.LittleEndian.AppendUint64(appendBool(dst, f.Shards[i].Resumed), f.Shards[i].Epoch)
+	if c.flagField(FlagDurable, &f.Durable) {
+		for i := range f.Shards {
+			c.bool(&f.Shards[i].Resumed)
+			c.u64(&f.Shards[i].Epoch)
+		}
 	}
-	return dst
-}
-
-// Parse reads a body without flags.
-func (f *Subscribed) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *Subscribed) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeSubscribed}
-	c.flags(flags)
-	f.Durable = flags&FlagDurable != 0
-	f.Shards = f.Shards[:0]
-	for n := c.count(startedSize); n > 0 && c.err == nil; n-- {
-		f.Shards = append(f.Shards, Started{Shard: c.u32(), Generation: c.u64(), Offset: c.u64(), Latest: c.u64()})
-	}
-	for i := 0; f.Durable && i < len(f.Shards); i++ {
-		f.Shards[i].Resumed, f.Shards[i].Epoch = c.bool(), c.u64()
-	}
-	return c.done()
+	return c
 }
 
 // Credit lets the broker send more on the lane of a subscription with [Subscribe.HasCredit]. It has no
@@ -429,33 +285,10 @@ type Credit struct {
 	Bytes uint32
 }
 
-// Type returns TypeCredit.
-func (*Credit) Type() Type { return TypeCredit }
-
-// Size returns the size of the body.
-func (*Credit) Size() int { return 4 }
-
-// Append appends the body.
-func (f *Credit) Append(dst []byte) []byte { return binary.LittleEndian.AppendUint32(dst, f.Bytes) }
-
-// Parse reads the body.
-func (f *Credit) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeCredit}
-	f.Bytes = c.u32()
-	return c.done()
+func (f *Credit) fields(c *codec) *codec {
+	c.u32(&f.Bytes)
+	return c
 }
 
 // Unsubscribe ends the lane's subscription. The response is [End] for all shards.
 type Unsubscribe struct{}
-
-// Type returns TypeUnsubscribe.
-func (*Unsubscribe) Type() Type { return TypeUnsubscribe }
-
-// Size returns 0: there is no body.
-func (*Unsubscribe) Size() int { return 0 }
-
-// Append appends nothing.
-func (*Unsubscribe) Append(dst []byte) []byte { return dst }
-
-// Parse accepts an empty body.
-func (*Unsubscribe) Parse(body []byte) error { return parseEmpty(TypeUnsubscribe, body) }

@@ -3,8 +3,6 @@
 package wire
 
 import (
-	"encoding/binary"
-
 	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
@@ -36,35 +34,16 @@ type Watch struct {
 	Filter Filter
 }
 
-// Type returns TypeWatch.
-func (*Watch) Type() Type { return TypeWatch }
-
-// Size returns the size of the body.
-func (f *Watch) Size() int { return 16 + 4 + 8 + 1 + 2*8 + filterSize(&f.Filter) }
-
-// Append appends the body.
-func (f *Watch) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(append(dst, f.Log[:]...), f.Shard)
-	dst = append(binary.LittleEndian.AppendUint64(dst, f.ID), byte(f.Start))
-	dst = binary.LittleEndian.AppendUint64(dst, f.Offset)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
-	return appendFilter(dst, &f.Filter)
-}
-
-// Parse reads the body.
-func (f *Watch) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeWatch}
-	f.Log = c.logID()
-	f.Shard = c.u32()
-	f.ID = c.id()
-	f.Start = WatchStart(c.enum(uint8(WatchSnapshot)))
-	f.Offset = c.u64()
-	f.Generation = c.u64()
-	if f.Start != WatchOffset && f.Offset|f.Generation != 0 {
-		c.fail(ErrValue)
-	}
-	f.Filter = c.keys()
-	return c.done()
+func (f *Watch) fields(c *codec) *codec {
+	c.logID(&f.Log)
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	enum(c, &f.Start, WatchSnapshot)
+	c.u64(&f.Offset)
+	c.u64(&f.Generation)
+	c.check(f.Start == WatchOffset || f.Offset|f.Generation == 0)
+	c.filter(&f.Filter, Filter.ValidateKeys)
+	return c
 }
 
 // WatchHow identifies what a watch receives before its live changes.
@@ -92,42 +71,17 @@ type Watched struct {
 	LastLoss uint64
 }
 
-// Type returns TypeWatched.
-func (*Watched) Type() Type { return TypeWatched }
-
-// Size returns the size of the body.
-func (*Watched) Size() int { return 4 + 5*8 + 1 }
-
-// Flags returns FlagState.
-func (*Watched) Flags() uint8 { return FlagState }
-
-// Append appends the body.
-func (f *Watched) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Generation)
-	dst = binary.LittleEndian.AppendUint64(dst, f.From)
-	dst = append(dst, byte(f.How))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(f.Now))
-	return binary.LittleEndian.AppendUint64(dst, f.LastLoss)
-}
-
-// Parse fails, because the frame always has a flag.
-func (f *Watched) Parse(body []byte) error { return f.ParseFlags(0, body) }
-
-// ParseFlags reads the body.
-func (f *Watched) ParseFlags(flags uint8, body []byte) error {
-	c := cursor{body: body, typ: TypeWatched}
-	c.flags(flags)
-	f.Shard = c.u32()
-	f.ID = c.id()
-	f.Generation = c.u64()
-	f.From = c.u64()
-	f.How = WatchHow(c.enum(uint8(HowReset)))
-	c.require(flags, FlagState)
-	f.Now = int64(c.id())
-	f.LastLoss = c.u64()
-	return c.done()
+func (f *Watched) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	c.u64(&f.Generation)
+	c.u64(&f.From)
+	enum(c, &f.How, HowReset)
+	c.requireFlag(FlagState)
+	c.i64(&f.Now)
+	c.check(f.Now != 0)
+	c.u64(&f.LastLoss)
+	return c
 }
 
 // WatchEntries carries part of the snapshot or history that precedes a watch's live changes.
@@ -139,29 +93,12 @@ type WatchEntries struct {
 	Entries []Entry
 }
 
-// Type returns TypeWatchEntries.
-func (*WatchEntries) Type() Type { return TypeWatchEntries }
-
-// Size returns the size of the body.
-func (f *WatchEntries) Size() int { return 4 + 8 + entriesSize(f.Entries) }
-
-// Append appends the body.
-func (f *WatchEntries) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
-	return appendEntries(dst, f.Entries)
-}
-
-// Parse reads the body; the entries alias it.
-func (f *WatchEntries) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeWatchEntries}
-	f.Shard = c.u32()
-	f.ID = c.id()
-	f.Entries = c.entries(f.Entries[:0], MaxEntries, kindsOf(EntryValue, EntryDeleted, EntryExpired))
-	if len(f.Entries) == 0 {
-		c.fail(ErrValue)
-	}
-	return c.done()
+func (f *WatchEntries) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	c.entries(&f.Entries, MaxEntries, kindsOf(EntryValue, EntryDeleted, EntryExpired))
+	c.check(len(f.Entries) > 0)
+	return c
 }
 
 // WatchDone marks the end of a watch's WatchEntries. Live changes follow.
@@ -172,26 +109,11 @@ type WatchDone struct {
 	From uint64
 }
 
-// Type returns TypeWatchDone.
-func (*WatchDone) Type() Type { return TypeWatchDone }
-
-// Size returns the size of the body.
-func (*WatchDone) Size() int { return 4 + 2*8 }
-
-// Append appends the body.
-func (f *WatchDone) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
-	return binary.LittleEndian.AppendUint64(dst, f.From)
-}
-
-// Parse reads the body.
-func (f *WatchDone) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeWatchDone}
-	f.Shard = c.u32()
-	f.ID = c.id()
-	f.From = c.u64()
-	return c.done()
+func (f *WatchDone) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.nonzero(&f.ID)
+	c.u64(&f.From)
+	return c
 }
 
 // WatchEnd is the last frame of a watch.
@@ -206,32 +128,14 @@ type WatchEnd struct {
 	Resume, Generation uint64
 }
 
-// Type returns TypeWatchEnd.
-func (*WatchEnd) Type() Type { return TypeWatchEnd }
-
-// Size returns the size of the body.
-func (f *WatchEnd) Size() int { return 4 + 8 + 2 + stringSize(f.Message) + 2*8 }
-
-// Append appends the body.
-func (f *WatchEnd) Append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint32(dst, f.Shard)
-	dst = binary.LittleEndian.AppendUint64(dst, f.ID)
-	dst = binary.LittleEndian.AppendUint16(dst, uint16(f.Code))
-	dst = appendString(dst, f.Message)
-	dst = binary.LittleEndian.AppendUint64(dst, f.Resume)
-	return binary.LittleEndian.AppendUint64(dst, f.Generation)
-}
-
-// Parse reads the body.
-func (f *WatchEnd) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeWatchEnd}
-	f.Shard = c.u32()
-	f.ID = c.u64()
-	f.Code = code.Code(c.u16())
-	f.Message = c.string()
-	f.Resume = c.u64()
-	f.Generation = c.u64()
-	return c.done()
+func (f *WatchEnd) fields(c *codec) *codec {
+	c.u32(&f.Shard)
+	c.u64(&f.ID)
+	c.code(&f.Code)
+	c.string(&f.Message)
+	c.u64(&f.Resume)
+	c.u64(&f.Generation)
+	return c
 }
 
 // Unwatch ends a watch of the lane. The response is [WatchEnd].
@@ -239,18 +143,7 @@ type Unwatch struct {
 	ID uint64
 }
 
-// Type returns TypeUnwatch.
-func (*Unwatch) Type() Type { return TypeUnwatch }
-
-// Size returns the size of the body.
-func (*Unwatch) Size() int { return 8 }
-
-// Append appends the body.
-func (f *Unwatch) Append(dst []byte) []byte { return binary.LittleEndian.AppendUint64(dst, f.ID) }
-
-// Parse reads the body.
-func (f *Unwatch) Parse(body []byte) error {
-	c := cursor{body: body, typ: TypeUnwatch}
-	f.ID = c.id()
-	return c.done()
+func (f *Unwatch) fields(c *codec) *codec {
+	c.nonzero(&f.ID)
+	return c
 }
