@@ -199,6 +199,29 @@ func TestEncodingDoesNotAllocate(t *testing.T) {
 	}
 }
 
+// The codec must not move a local frame to the heap, because these are sent along with the records.
+func TestLocalFramesDoNotAllocate(t *testing.T) {
+	buf := make([]byte, 0, 64)
+	n := testing.AllocsPerRun(100, func() {
+		credit, progress, now, ping := Credit{Bytes: 1}, Progress{Next: 1}, ShardTime{Now: 1}, Ping{}
+		flow := Flow{ByteLimit: 1, HasCapacity: true}
+		for _, err := range [...]error{
+			credit.Parse(credit.Append(buf)),
+			progress.Parse(progress.Append(buf)),
+			now.Parse(now.Append(buf)),
+			ping.Parse(ping.Append(buf)),
+			flow.ParseFlags(flow.Flags(), flow.Append(buf)),
+		} {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	if n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+}
+
 // FuzzFrames parses any body as any type. It must not panic or allocate more than a small multiple
 // of the body, and an accepted frame has exactly one encoding.
 func FuzzFrames(f *testing.F) {
