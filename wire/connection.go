@@ -4,12 +4,45 @@ package wire
 
 import "margay.dev/wire/code"
 
+// A version of the protocol stands for the requests and fields that every peer of that version has, so
+// that they need no bit in [Features].
+const (
+	// Version is the newest version that this build speaks.
+	Version = 2
+	// version1 has the same frames. Only its feature bits show whether a peer can read all of them.
+	// Release 0.14 speaks only this; delete it in the next release.
+	version1 = 1
+)
+
 // Hello is the client's first frame on the control lane.
 type Hello struct {
 	VersionMin, VersionMax uint16
 	Features               Features
 	// Client names the library and its version, for logs and for the list of connections.
 	Client string
+}
+
+// NewHello returns a Hello that every supported broker accepts. client names the caller in the
+// broker's logs.
+func NewHello(client string, offered Features) *Hello {
+	return &Hello{VersionMin: version1, VersionMax: Version, Features: offered | CommonFeatures, Client: client}
+}
+
+// Negotiate returns the newest version that both sides speak, and the offered features that are among
+// served. It fails with [code.Unsupported] if the broker cannot serve the client.
+func (f *Hello) Negotiate(served Features) (version uint16, agreed Features, err error) {
+	version = min(f.VersionMax, Version)
+	if version < max(f.VersionMin, version1) {
+		return 0, 0, code.New(code.Unsupported, "the client supports protocol versions %d to %d, but this broker supports %d to %d",
+			f.VersionMin, f.VersionMax, version1, Version)
+	}
+	if version == version1 {
+		if f.Features.outdated() {
+			return 0, 0, code.New(code.Unsupported, "client %.64q is too old for this broker: upgrade the client, or the gateway that it uses", f.Client)
+		}
+		served |= CommonFeatures
+	}
+	return version, f.Features & served, nil
 }
 
 func (f *Hello) fields(c *codec) *codec {
@@ -42,9 +75,10 @@ type HelloOk struct {
 	Node, Cluster       string
 }
 
-// Check returns a fatal error if the broker is too old. The [Hello] must have offered [CommonFeatures].
+// Check returns a fatal error if the broker is too old. The [Hello] must have come from [NewHello].
 func (f *HelloOk) Check() error {
-	if !f.Features.Has(FeatureHeldKeys) { // release 0.14 withholds the other bit if it forwards publishes
+	// Release 0.14 withholds the other common feature if it forwards publishes.
+	if f.Version <= version1 && !f.Features.Has(featureHeldKeys) {
 		return code.New(code.Unsupported, "broker %s is too old for this client: upgrade the broker", f.Node)
 	}
 	return nil
@@ -72,7 +106,8 @@ func (f *HelloOk) fields(c *codec) *codec {
 // sends no request whose feature the broker did not advertise.
 type Features uint64
 
-// Never reuse a number: every bit below 60 is taken or retired.
+// A new feature may take bit 12, 14, 16, 18 to 21, 29, 40, 41, 43, 45, 52, 54, 58, 62 or 63. The other
+// unnamed bits become free when version 1 is deleted, because release 0.14 offers and accepts them.
 const (
 	// FeatureRouting: the client sends each request to the shard's leader, so the broker forwards none. Only the
 	// brokers of a cluster accept it. They then take FlagShard of CursorList and CursorDelete.
@@ -93,21 +128,23 @@ const (
 	// FeatureBatchConsumer: the client's consumers take messages in batches, and may fail a whole batch because
 	// of one message. The broker grants this only to clients in its own process.
 	FeatureBatchConsumer Features = 1 << 47
-	// FeatureRefusals: [Publish.Passable], and [code.Details.Refused] for keys that do not fit in a cache.
-	FeatureRefusals Features = 1 << 60
-	// FeatureHeldKeys: the broker may report [HeldKeys].
-	FeatureHeldKeys Features = 1 << 61
 )
 
-// CommonFeatures are those that every supported peer has, so no code branches on them. Each Hello offers them, and
-// a broker agrees to them, because release 0.14 reads both bits.
-const CommonFeatures = FeatureRefusals | FeatureHeldKeys
+// Version 2 stands for these features. Every supported peer has them, so no frame's handling depends on
+// them. Release 0.14 reads both bits; delete them in the next release.
+const (
+	featureRefusals Features = 1 << 60 // [Publish.Passable], and [code.Details.Refused] for a full cache
+	featureHeldKeys Features = 1 << 61 // the broker may report [HeldKeys]
+
+	// CommonFeatures are offered in each [NewHello], and accepted only in version 1.
+	CommonFeatures = featureRefusals | featureHeldKeys
+)
 
 // Has reports whether every feature of want is in the set.
 func (f Features) Has(want Features) bool { return f&want == want }
 
-// Outdated reports whether a Hello is from a release before 0.14, which cannot read every frame.
-func (f Features) Outdated() bool {
+// outdated reports whether a Hello of version 1 is from a release before 0.14, which cannot read every frame.
+func (f Features) outdated() bool {
 	const (
 		streams = 1 << 0                // every outdated client has this bit
 		retired = 0x0baf_04ff_9f82_a5ff // release 0.14 offers all of these in each Hello, and later ones none
@@ -118,7 +155,7 @@ func (f Features) Outdated() bool {
 	case !f.Has(retired):
 		return true
 	default: // the links between servers of release 0.14 offer neither of these bits
-		return f.Has(FeatureStarts) && !f.Has(FeatureHeldKeys)
+		return f.Has(FeatureStarts) && !f.Has(featureHeldKeys)
 	}
 }
 

@@ -20,8 +20,6 @@ import (
 )
 
 const (
-	// Version is the protocol version this build speaks; Hello offers a range of them.
-	Version = 1
 	// HeaderSize is the size of the fixed frame header.
 	HeaderSize = 16
 	// Magic opens every frame header: "MG" in little-endian order.
@@ -224,13 +222,16 @@ func (t Type) String() string {
 	return "type_" + strconv.Itoa(int(t))
 }
 
-// Frame is the body of a frame. Append and Size agree; Parse consumes the body exactly, checks every
-// length before it allocates, and aliases the body where its field is a byte slice. A frame that is
-// parsed into again reuses its slices. Parse reads a body without flags; see Flagged for the others.
+// Frame is the body of a frame. Most frames implement it with a [codec].
 type Frame interface {
 	Type() Type
+	// Size returns the number of bytes that Append adds.
 	Size() int
+	// Append appends the body. It checks no field.
 	Append(dst []byte) []byte
+	// Parse reads a body without flags; see [Flagged] for the others. It consumes the body exactly, and
+	// checks every length before it allocates. Byte slices alias the body, and strings are copies. A frame
+	// that is parsed into again reuses its lists.
 	Parse(body []byte) error
 }
 

@@ -10,7 +10,7 @@ import (
 	"margay.dev/wire/code"
 )
 
-// The features are those that the released programs offer.
+// The version and the features are those that the released programs offer.
 func TestOnlyOutdatedClientsAreRefused(t *testing.T) {
 	f := start(t, nil)
 	for _, tc := range []struct {
@@ -28,13 +28,13 @@ func TestOnlyOutdatedClientsAreRefused(t *testing.T) {
 		{"margay-go", wire.CommonFeatures | wire.FeatureRouting | wire.FeatureStarts, false},
 	} {
 		l := f.lane(f.dial())
-		hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: tc.offered, Client: tc.client}
+		hello := &wire.Hello{VersionMin: 1, VersionMax: 1, Features: tc.offered, Client: tc.client}
 		var ok wire.HelloOk
 		err := code.From(l.Call(hello, &ok))
 		if !tc.refused {
 			// A client of the previous release looks for these bits before it uses their features.
-			if err != nil || !ok.Features.Has(tc.offered&wire.CommonFeatures) {
-				t.Errorf("%s: agreed on %#x: %v", tc.client, ok.Features, err)
+			if err != nil || ok.Version != 1 || !ok.Features.Has(tc.offered&wire.CommonFeatures) {
+				t.Errorf("%s: agreed on version %d and %#x: %v", tc.client, ok.Version, ok.Features, err)
 			}
 			continue
 		}

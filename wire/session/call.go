@@ -21,9 +21,8 @@ func Greet(ctx context.Context, conn Conn, client string, offered wire.Features)
 	if err != nil {
 		return nil, err
 	}
-	hello := &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: offered | wire.CommonFeatures, Client: client}
 	var ok wire.HelloOk
-	if err := control.Call(hello, &ok); err != nil {
+	if err := control.Call(wire.NewHello(client, offered), &ok); err != nil {
 		return nil, err
 	}
 	if err := ok.Check(); err != nil {

@@ -126,9 +126,7 @@ func (c *Conn) greet(ctx context.Context) error {
 		return err
 	}
 	c.control = lane
-	hello := &wire.Hello{
-		VersionMin: wire.Version, VersionMax: wire.Version, Features: offered, Client: c.link.cfg.Client,
-	}
+	hello := wire.NewHello(c.link.cfg.Client, offered)
 	if c.link.cfg.Forwarding {
 		hello.Features &^= wire.FeatureRouting
 	}
@@ -359,4 +357,4 @@ func (c *Conn) refresh(ctx context.Context, cred Credential, corr uint64) error 
 }
 
 // offered is the set of features that the client supports.
-const offered = wire.CommonFeatures | wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts
+const offered = wire.FeatureRouting | wire.FeatureGroupChanges | wire.FeatureWaiting | wire.FeatureStarts

@@ -60,7 +60,7 @@ func TestDeclaredFrameSizesUseNoMemory(t *testing.T) {
 		conn := rawConn(t, p)
 		x := peer{conn, openLane(t, conn), sizes[i%len(sizes)], wire.MaxFrameBeforeAuth}
 		// Before authentication only the first lane is served, once it has sent something.
-		ask(t, x.lane, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Client: "e2e"}, &wire.HelloOk{})
+		ask(t, x.lane, wire.NewHello("e2e", 0), &wire.HelloOk{})
 		declare(x)
 		peers = append(peers, x)
 	}

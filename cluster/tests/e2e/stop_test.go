@@ -162,7 +162,7 @@ func authenticate(t *testing.T, p *process.Process, conn session.Conn) *session.
 		t.Fatal(err)
 	}
 	first := openLane(t, conn)
-	ask(t, first, &wire.Hello{VersionMin: wire.Version, VersionMax: wire.Version, Features: sessiontest.Features, Client: "e2e"}, &wire.HelloOk{})
+	ask(t, first, wire.NewHello("e2e", sessiontest.Features), &wire.HelloOk{})
 	ask(t, first, &wire.Auth{Token: tok.Token}, &wire.AuthOk{})
 	conn.SetMaxFrame(wire.MaxFrame)
 	return first
