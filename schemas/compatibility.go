@@ -9,7 +9,7 @@ import (
 	"margay.dev/schemas/internal/format"
 	"margay.dev/schemas/internal/format/avro"
 	"margay.dev/schemas/internal/format/jsonschema"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 	"margay.dev/schemas/internal/format/protobuf"
 )
 
@@ -62,7 +62,7 @@ func (l Level) Check(next, earlier *Schema) []Problem {
 
 func appendProblems(problems []Problem, reader, writer *Schema, forward bool) []Problem {
 	for _, p := range compare(reader, writer) {
-		problems = append(problems, Problem{jsontext.Printable(p.Path), jsontext.Printable(p.Reason), forward})
+		problems = append(problems, Problem{jsonvalue.Printable(p.Path), jsonvalue.Printable(p.Reason), forward})
 	}
 	return problems
 }

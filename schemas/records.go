@@ -4,14 +4,13 @@ package schemas
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
+	"uuid"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // The headers that hold a schema's id, if a serializer does not put it in front of the data.
@@ -32,19 +31,15 @@ type GUID [16]byte
 
 // ParseGUID parses the form that [GUID.String] returns, in any case.
 func ParseGUID(text string) (GUID, error) {
-	var g GUID
-	raw, _ := hex.DecodeString(strings.ReplaceAll(text, "-", "")) // checked below
-	copy(g[:], raw)
-	if !strings.EqualFold(g.String(), text) {
+	id, err := uuid.Parse(text)
+	if err != nil || len(text) != format.UUIDLength {
 		return GUID{}, fmt.Errorf("%.40q is not a GUID", text)
 	}
-	return g, nil
+	return GUID(id), nil
 }
 
 // String returns the GUID in the usual groups of 8, 4, 4, 4 and 12 hexadecimal digits.
-func (g GUID) String() string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])
-}
+func (g GUID) String() string { return uuid.UUID(g).String() }
 
 // ID names a schema by its number or by its GUID. The other field is zero.
 type ID struct {
@@ -134,10 +129,10 @@ func (s *Schema) decode(dst []byte, frame Frame, limit int) ([]byte, error) {
 	case s.protobuf != nil:
 		return s.protobuf.Decode(dst, frame.afterID, frame.data, frame.inHeader, limit)
 	}
-	if err := jsontext.Check(frame.data, format.MaxValueDepth); err != nil {
+	if err := jsonvalue.Check(frame.data, format.MaxValueDepth); err != nil {
 		return nil, err
 	}
-	return jsontext.AppendLine(dst, frame.data), nil
+	return jsonvalue.AppendLine(dst, frame.data), nil
 }
 
 // Encode converts a JSON document of at most [MaxDecoded] bytes to a key or value that starts with

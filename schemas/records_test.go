@@ -353,6 +353,7 @@ func TestBadJSONIsRefusedWithItsCause(t *testing.T) {
 			`{"array":[` + repeat(4097, "null", ",") + `]}`, "more than 4096 items",
 		},
 		{schemas.Avro, logical("string", "uuid"), `"nope"`, "want a UUID"},
+		{schemas.Avro, logical("string", "uuid"), `"f81d4fae7dec11d0a76500a0c91e6bf6"`, "want a UUID"},
 		{schemas.Avro, `"string"`, `"\ud800x"`, "half of a surrogate pair"},
 		{schemas.Avro, lines, `{"lines":[{"n":1,"n":2}]}`, `two members named "n"`},
 		{schemas.JSON, `{}`, `{"n":"x","a":{"n":1},"\u006e":1}`, `column 22: the object has two members named "n"`},

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 const (
@@ -72,7 +72,7 @@ func (g *gatherer) checkText(text string) error {
 	case strings.TrimSpace(text) == "":
 		return errors.New("the text is empty")
 	}
-	return jsontext.CheckUTF8([]byte(text))
+	return jsonvalue.CheckUTF8([]byte(text))
 }
 
 // sortReferences makes the meaning of a schema independent of their order, as its normal form is.

@@ -23,7 +23,7 @@ import (
 	"margay.dev/schemas/internal/format"
 	"margay.dev/schemas/internal/format/avro"
 	"margay.dev/schemas/internal/format/jsonschema"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 	"margay.dev/schemas/internal/format/protobuf"
 )
 
@@ -80,7 +80,7 @@ var ErrInvalid = errors.New("invalid schema")
 func invalid(cause error) error { return fmt.Errorf("%w: %w", ErrInvalid, printable(cause)) }
 
 // printable flattens an error that may quote a schema or a record.
-func printable(err error) error { return errors.New(jsontext.Printable(err.Error())) }
+func printable(err error) error { return errors.New(jsonvalue.Printable(err.Error())) }
 
 // Schema is a parsed schema with its references. It is safe for concurrent use.
 type Schema struct {
@@ -130,7 +130,7 @@ func Parse(source Source, resolve Resolver) (*Schema, error) {
 	if s.protobuf != nil {
 		s.text = s.protobuf.Text()
 	}
-	if err := s.setNormal(source.Metadata, jsontext.Canonical(normal)); err != nil {
+	if err := s.setNormal(source.Metadata, jsonvalue.Canonical(normal)); err != nil {
 		return nil, invalid(err)
 	}
 	return s, nil
@@ -179,7 +179,7 @@ func normalContext(f Format, references []Reference, rawMetadata json.RawMessage
 	if len(metadata) > 0 {
 		form["metadata"] = metadata
 	}
-	return strings.TrimSuffix(jsontext.Canonical(form), "}") + `,"schema":`, nil
+	return strings.TrimSuffix(jsonvalue.Canonical(form), "}") + `,"schema":`, nil
 }
 
 // parseMetadata drops the empty members, which some clients send and others omit.
@@ -190,16 +190,16 @@ func parseMetadata(text []byte) (map[string]any, error) {
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("it has %d bytes, and the limit is %d", len(text), MaxText)
 	}
-	value, err := jsontext.Parse(text, MaxDepth)
+	value, err := jsonvalue.Parse(text, MaxDepth)
 	if err != nil {
 		return nil, err
 	}
 	members, ok := value.(map[string]any)
 	if !ok && value != nil {
-		return nil, fmt.Errorf("want an object, not %s", jsontext.Describe(value))
+		return nil, fmt.Errorf("want an object, not %s", jsonvalue.Describe(value))
 	}
 	maps.DeleteFunc(members, func(_ string, member any) bool {
-		text := jsontext.Canonical(member)
+		text := jsonvalue.Canonical(member)
 		return text == "null" || text == "{}" || text == "[]"
 	})
 	return members, nil

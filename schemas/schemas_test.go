@@ -324,3 +324,15 @@ func TestWellKnownTypeCanBeRegistered(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+// A registry may have stored such a text, so it must keep its normal form.
+func TestSchemaMayRepeatANameOrHaveHalfOfASurrogatePair(t *testing.T) {
+	for text, same := range map[string]string{
+		`{"type":"string","type":"integer"}`: `{"type":"integer"}`,
+		`{"const":"\ud800"}`:                 `{"const":"\ufffd"}`,
+	} {
+		if parse(t, schemas.JSON, text).Fingerprint() != parse(t, schemas.JSON, same).Fingerprint() {
+			t.Errorf("%s differs from %s", text, same)
+		}
+	}
+}

@@ -24,6 +24,9 @@ const (
 	MaxProblems = 20
 	// ComparisonSteps bounds the work of a comparison. A step takes well under a microsecond.
 	ComparisonSteps = 1_000_000
+	// UUIDLength is the length of a UUID with its dashes. uuid.Parse also accepts other forms, which
+	// Java's clients do not.
+	UUIDLength = 36
 )
 
 // Errors for a record that exceeds a limit.

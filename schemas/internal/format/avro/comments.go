@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"strings"
 
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // WithoutComments replaces the comments that Java's parser accepts by spaces, so that lines and
@@ -21,7 +21,7 @@ func WithoutComments(source string) string {
 		end := i + 1
 		switch rest := text[i:]; {
 		case rest[0] == '"':
-			end = min(jsontext.ClosingQuote(text, i)+1, len(text))
+			end = min(jsonvalue.ClosingQuote(text, i)+1, len(text))
 			out = append(out, text[i:end]...)
 		case bytes.HasPrefix(rest, []byte("//")):
 			end = len(text)

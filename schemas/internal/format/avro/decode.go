@@ -11,11 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"time"
+	"uuid"
 
 	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // The input is a private copy, and the values end with the call.
@@ -97,11 +98,11 @@ func (s *Schema) appendJSON(dst []byte, n *node, value any) []byte {
 	case float64:
 		return appendFloat(dst, v, 64)
 	case string:
-		return jsontext.AppendString(dst, []byte(v))
+		return jsonvalue.AppendString(dst, []byte(v))
 	case []byte: // one character per byte, as in Avro's JSON encoding
 		dst = append(dst, '"')
 		for _, b := range v {
-			dst = jsontext.AppendRune(dst, rune(b))
+			dst = jsonvalue.AppendRune(dst, rune(b))
 		}
 		return append(dst, '"')
 	case *big.Rat:
@@ -111,7 +112,7 @@ func (s *Schema) appendJSON(dst []byte, n *node, value any) []byte {
 	case time.Duration:
 		return n.clock.appendTimeOfDay(dst, v)
 	case [16]byte:
-		return fmt.Appendf(dst, `"%x-%x-%x-%x-%x"`, v[:4], v[4:6], v[6:8], v[8:10], v[10:])
+		return jsonvalue.AppendString(dst, []byte(uuid.UUID(v).String()))
 	case []any:
 		return appendList(dst, "[]", len(v), func(dst []byte, i int) []byte { return s.appendJSON(dst, n.element, v[i]) })
 	case library.ArrayRecord:
@@ -145,7 +146,7 @@ func (s *Schema) appendObject(dst []byte, n *node, object map[string]any) []byte
 	}
 	keys := slices.Sorted(maps.Keys(object))
 	return appendList(dst, "{}", len(keys), func(dst []byte, i int) []byte {
-		return s.appendJSON(append(jsontext.AppendString(dst, []byte(keys[i])), ':'), n.element, object[keys[i]])
+		return s.appendJSON(append(jsonvalue.AppendString(dst, []byte(keys[i])), ':'), n.element, object[keys[i]])
 	})
 }
 
@@ -163,7 +164,7 @@ func (s *Schema) appendUnion(dst []byte, n *node, value any) []byte {
 	if n.isOptional() {
 		return s.appendJSON(dst, branch, value)
 	}
-	dst = append(jsontext.AppendString(append(dst, '{'), []byte(branch.tag())), ':')
+	dst = append(jsonvalue.AppendString(append(dst, '{'), []byte(branch.tag())), ':')
 	return append(s.appendJSON(dst, branch, value), '}')
 }
 

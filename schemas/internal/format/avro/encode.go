@@ -10,11 +10,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"uuid"
 
 	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 // Encode appends the record for a JSON document to dst. It accepts what [Schema.Decode] writes, and
 // unions with or without tags. A missing field gets its default.
 func (s *Schema) Encode(dst, document []byte) ([]byte, error) {
-	parsed, err := jsontext.ParseRecord(document, format.MaxValueDepth+1)
+	parsed, err := jsonvalue.ParseRecord(document, format.MaxValueDepth+1)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func newConverter(inputBytes int) *converter {
 }
 
 func mismatch(want string, value any) error {
-	return fmt.Errorf("want %s, not %s", want, jsontext.Describe(value))
+	return fmt.Errorf("want %s, not %s", want, jsonvalue.Describe(value))
 }
 
 func as[T any](value any, want string) (T, error) {
@@ -96,7 +97,7 @@ func (c *converter) value(n *node, value any, depth int) (any, error) {
 	}
 	c.size += min(n.Size, format.MaxRecord)
 	if n.LogicalType == "uuid" && !c.inDefault {
-		if !uuidSyntax.MatchString(s) {
+		if _, err := uuid.Parse(s); err != nil || len(s) != format.UUIDLength {
 			return nil, mismatch("a UUID", value)
 		}
 		return value, nil
@@ -120,7 +121,7 @@ func (c *converter) value(n *node, value any, depth int) (any, error) {
 		return c.binary(n, value)
 	case enum:
 		if _, ok := n.index[s]; !ok {
-			return nil, fmt.Errorf("want a symbol of %.80s, not %s", n.name, jsontext.Describe(value))
+			return nil, fmt.Errorf("want a symbol of %.80s, not %s", n.name, jsonvalue.Describe(value))
 		}
 		return value, nil
 	case record:
@@ -138,7 +139,7 @@ func (c *converter) integer(n *node, value any) (any, error) {
 	if s, isString := value.(string); isString && n.clock != nil && !c.inDefault {
 		return n.clock.parse(s)
 	}
-	v, ok := jsontext.Int(value)
+	v, ok := jsonvalue.Int(value)
 	if n.kind == integer && (!ok || v != int64(int32(v))) {
 		return nil, mismatch("an integer of 32 bits", value)
 	}
@@ -174,7 +175,7 @@ func (n *node) rounds(value any) bool {
 		return false
 	}
 	v, _ := strconv.ParseFloat(string(number), n.floatBits())
-	return jsontext.Canonical(number) != jsontext.Canonical(json.Number(strconv.FormatFloat(v, 'e', -1, n.floatBits())))
+	return jsonvalue.Canonical(number) != jsonvalue.Canonical(json.Number(strconv.FormatFloat(v, 'e', -1, n.floatBits())))
 }
 
 func (c *converter) binary(n *node, value any) (any, error) {
@@ -348,7 +349,7 @@ func (c *converter) untagged(n *node, value any, depth int) (converted any, err 
 	if err != nil && n.isOptional() {
 		return nil, err
 	}
-	return nil, fmt.Errorf(`no branch of the union accepts %s; to choose one, write {"TYPE": value}`, jsontext.Describe(value))
+	return nil, fmt.Errorf(`no branch of the union accepts %s; to choose one, write {"TYPE": value}`, jsonvalue.Describe(value))
 }
 
 func (c *converter) branch(branch *node, value any, depth int) (any, error) {

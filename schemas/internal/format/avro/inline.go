@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // Inlined is a schema in which each referenced type is defined at its first use, as in the classes
@@ -49,7 +49,7 @@ func (l *loader) inline(normal any, file *normalizer) Inlined {
 	if in.failed {
 		return Inlined{}
 	}
-	inlined := Inlined{Normal: sha256.Sum256([]byte(jsontext.Canonical(value)))}
+	inlined := Inlined{Normal: sha256.Sum256([]byte(jsonvalue.Canonical(value)))}
 	// The canonical text would turn the default 1.0 into an integer, which some parsers refuse.
 	var text strings.Builder
 	encoder := json.NewEncoder(&text)
@@ -101,7 +101,7 @@ func outline(definition map[string]any) string {
 		}
 		return mapTypes(typ, byName)
 	}
-	return jsontext.Canonical(mapTypes(definition, byName))
+	return jsonvalue.Canonical(mapTypes(definition, byName))
 }
 
 // spell turns a normal form into a schema. The form writes a name without a namespace as a short

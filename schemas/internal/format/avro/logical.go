@@ -5,14 +5,13 @@ package avro
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	library "github.com/twmb/avro"
 
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // Printing a decimal takes more than linear time in its length.
@@ -67,7 +66,7 @@ func copyLogicalType(bare, object map[string]any) {
 
 // smallInt returns 0 for an absent attribute, and -1 for one that is not an integer of 32 bits.
 func smallInt(attribute any) int {
-	v, ok := jsontext.Int(attribute)
+	v, ok := jsonvalue.Int(attribute)
 	if attribute != nil && (!ok || v != int64(int32(v))) {
 		return -1
 	}
@@ -105,20 +104,18 @@ func (c *clock) parse(value string) (time.Time, error) {
 	return t, nil
 }
 
-var uuidSyntax = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-
 // decimal returns a number that fits the type without rounding. Many programs write decimals as
 // strings, so it accepts those too.
 func (n *node) decimal(value any) (json.Number, error) {
 	number, ok := value.(json.Number)
 	if quoted, isString := value.(string); isString && len(quoted) <= 2*maxPrecision {
-		parsed, _ := jsontext.Parse([]byte(quoted), 0) // nil on an error
+		parsed, _ := jsonvalue.Parse([]byte(quoted), 0) // nil on an error
 		number, ok = parsed.(json.Number)
 	}
 	if !ok {
 		return "", mismatch("a decimal number", value)
 	}
-	digits, exponent := jsontext.Decimal(number)
+	digits, exponent := jsonvalue.Decimal(number)
 	zeros := exponent + n.Scale
 	if zeros < 0 || digits != "0" && len(strings.TrimPrefix(digits, "-"))+zeros > n.Precision {
 		return "", fmt.Errorf("%.40s does not fit decimal(%d, %d)", number, n.Precision, n.Scale)

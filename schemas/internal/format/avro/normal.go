@@ -11,7 +11,7 @@ import (
 	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 const (
@@ -53,7 +53,7 @@ func (z *normalizer) rewrite(value any, namespace string, depth int) (normal, ba
 	case map[string]any:
 		return z.object(v, namespace, depth)
 	}
-	return nil, nil, fmt.Errorf("a type must be a name, an object or an array, not %s", jsontext.Describe(value))
+	return nil, nil, fmt.Errorf("a type must be a name, an object or an array, not %s", jsonvalue.Describe(value))
 }
 
 func isPrimitive(name string) bool { return slices.Contains(kindNames[:record], name) }
@@ -199,7 +199,7 @@ func (z *normalizer) aliases(object map[string]any, namespace string) ([]string,
 	for i, value := range values {
 		name, ok := value.(string)
 		if !ok {
-			return nil, fmt.Errorf(`"aliases" must contain strings, not %s`, jsontext.Describe(value))
+			return nil, fmt.Errorf(`"aliases" must contain strings, not %s`, jsonvalue.Describe(value))
 		}
 		if names[i], err = z.qualify(name, namespace); err != nil {
 			return nil, err
@@ -274,7 +274,7 @@ func attribute[T any](object map[string]any, key, want string) (T, error) {
 	case !present:
 		return typed, fmt.Errorf("%q is missing", key)
 	case !ok:
-		return typed, fmt.Errorf("%q must be %s, not %s", key, want, jsontext.Describe(value))
+		return typed, fmt.Errorf("%q must be %s, not %s", key, want, jsonvalue.Describe(value))
 	}
 	return typed, nil
 }

@@ -12,7 +12,7 @@ import (
 	library "github.com/twmb/avro"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // A record takes three levels of JSON, and a default takes some more.
@@ -93,7 +93,7 @@ func (l *loader) load(file *format.File, lenient bool) (normal, bare any, err er
 		}
 		l.references = append(l.references, part{label, bare})
 	}
-	value, err := jsontext.Parse([]byte(WithoutComments(file.Text)), maxJSONDepth)
+	value, err := jsonvalue.Parse([]byte(WithoutComments(file.Text)), maxJSONDepth)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -115,7 +115,7 @@ func (l *loader) envelope(bare any) string {
 	for i, reference := range l.references {
 		references = append(references, bareField(fmt.Sprint("r", i), reference.bare))
 	}
-	return jsontext.Canonical(map[string]any{"type": "record", "name": envelopeName, "fields": []any{
+	return jsonvalue.Canonical(map[string]any{"type": "record", "name": envelopeName, "fields": []any{
 		bareField("references", []any{"null", map[string]any{"type": "record", "name": referencesName, "fields": references}}),
 		bareField(valueField, bare),
 	}})
@@ -140,7 +140,7 @@ func (l *loader) explain(refusal error, root any) error {
 // path. It destroys the bare type.
 func (l *loader) locate(bare any) error {
 	var inside []part
-	if _, err := library.Parse(jsontext.Canonical(hollow(bare, &inside)), l.options...); err != nil {
+	if _, err := library.Parse(jsonvalue.Canonical(hollow(bare, &inside)), l.options...); err != nil {
 		return libraryError(err)
 	}
 	for _, p := range inside {

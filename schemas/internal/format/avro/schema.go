@@ -14,7 +14,7 @@ import (
 
 	library "github.com/twmb/avro"
 
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // Schema is a parsed Avro schema.
@@ -97,7 +97,7 @@ func (s *Schema) link(t *library.SchemaNode, named map[string]*node) *node {
 		n.index = map[string]int{}
 		for i := range n.fields {
 			f := &n.fields[i]
-			f.key = append(jsontext.AppendString(nil, []byte(f.name)), ':')
+			f.key = append(jsonvalue.AppendString(nil, []byte(f.name)), ':')
 			f.typ = s.link(&t.Fields[i].Type, named)
 			n.index[f.name] = i
 		}

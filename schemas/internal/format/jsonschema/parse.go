@@ -16,7 +16,7 @@ import (
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 const (
@@ -47,7 +47,7 @@ type Schema struct {
 // of draft 7. If lenient, any JSON is accepted, because decoding does not need the schema; its
 // fault is then reported by [Schema.Encode] and [Compare].
 func Parse(file *format.File, lenient bool) (*Schema, any, error) {
-	normal, err := jsontext.Parse([]byte(file.Text), format.MaxDepth)
+	normal, err := jsonvalue.Parse([]byte(file.Text), format.MaxDepth)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -149,7 +149,7 @@ func resolve(base, name string) string {
 // read parses a file once, and returns its $id.
 func (l *loader) read(file *format.File) (id string, err error) {
 	if _, done := l.documents[file]; !done {
-		if l.documents[file], err = jsontext.Parse([]byte(file.Text), format.MaxDepth); err != nil {
+		if l.documents[file], err = jsonvalue.Parse([]byte(file.Text), format.MaxDepth); err != nil {
 			return "", err
 		}
 	}
@@ -217,7 +217,7 @@ func (l *loader) noteKeywords(location string, object map[string]any) {
 		l.dynamicAnchors = append(l.dynamicAnchors, location)
 	}
 	if extra, ok := object["additionalItems"]; ok && object["items"] == nil && extra != true {
-		l.strayItems[location] = jsontext.Canonical(extra)
+		l.strayItems[location] = jsonvalue.Canonical(extra)
 	}
 	for _, keyword := range []string{"$id", "id"} {
 		if id, _ := object[keyword].(string); id != "" && id[0] != '#' {

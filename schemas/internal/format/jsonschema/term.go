@@ -8,7 +8,7 @@ import (
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // term is a schema in a form that can be compared: one kind of constraint, or a combination of
@@ -134,7 +134,7 @@ func (b *builder) conjuncts(s *library.Schema) []*term {
 func enumeration(s *library.Schema, values ...any) *term {
 	t := &term{op: enumerated, schema: s, values: map[string]bool{}}
 	for _, value := range values {
-		t.values[jsontext.Canonical(value)] = true
+		t.values[jsonvalue.Canonical(value)] = true
 	}
 	return t
 }

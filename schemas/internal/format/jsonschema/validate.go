@@ -18,7 +18,7 @@ import (
 	"golang.org/x/text/message"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // Encode appends a JSON document to dst, as one line, if the schema accepts it.
@@ -26,14 +26,14 @@ func (s *Schema) Encode(dst, document []byte) ([]byte, error) {
 	if s.broken != nil {
 		return nil, fmt.Errorf("the schema is invalid: %w", s.broken)
 	}
-	value, err := jsontext.ParseRecord(document, format.MaxValueDepth)
+	value, err := jsonvalue.ParseRecord(document, format.MaxValueDepth)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.validator.validate(value, len(document)); err != nil {
 		return nil, err
 	}
-	return jsontext.AppendLine(dst, document), nil
+	return jsonvalue.AppendLine(dst, document), nil
 }
 
 // validator gives the library's validation a budget. References can make its work exponential, and
@@ -96,7 +96,7 @@ func size(value any) int {
 	case string:
 		return len(v) / bytesPerStep
 	case json.Number: // the library parses it as an exact fraction
-		digits, exponent := jsontext.Decimal(v)
+		digits, exponent := jsonvalue.Decimal(v)
 		return (len(digits) + max(exponent, -exponent)) / 16
 	case []any:
 		return len(v)

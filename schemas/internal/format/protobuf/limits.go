@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // The compiler copies a name into the full name of everything below it.
@@ -44,7 +44,7 @@ func checkText(text []byte) error {
 		}
 		switch c {
 		case '"', '\'':
-			i = jsontext.ClosingQuote(text, i)
+			i = jsonvalue.ClosingQuote(text, i)
 		case '/':
 			end := commentEnd(text, i)
 			if end < len(text) && text[end] == '\n' {
@@ -68,13 +68,13 @@ func checkText(text []byte) error {
 			dots++
 		}
 		if depth > format.MaxDepth || dots > format.MaxDepth {
-			return jsontext.ErrorAt(text, i, fmt.Sprintf("nested more than %d levels deep", format.MaxDepth))
+			return jsonvalue.ErrorAt(text, i, fmt.Sprintf("nested more than %d levels deep", format.MaxDepth))
 		}
 		if columns.Exhausted() {
-			return jsontext.ErrorAt(text, i, "the lines are too long; add line breaks")
+			return jsonvalue.ErrorAt(text, i, "the lines are too long; add line breaks")
 		}
 		if word > maxWord {
-			return jsontext.ErrorAt(text, i, fmt.Sprintf("a name is longer than %d characters", maxWord))
+			return jsonvalue.ErrorAt(text, i, fmt.Sprintf("a name is longer than %d characters", maxWord))
 		}
 	}
 	return nil

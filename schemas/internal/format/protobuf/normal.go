@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // normalForm returns the file's descriptor as a JSON value, without what differs between the
@@ -47,14 +47,14 @@ func (s *Schema) normalForm() (any, error) {
 	}
 	sortScope(file.MessageType, file.EnumType, file.Extension)
 	form := s.unplacedForm(file)
-	s.unplaced = sha256.Sum256([]byte(jsontext.Canonical(form)))
+	s.unplaced = sha256.Sum256([]byte(jsonvalue.Canonical(form)))
 	// The form keeps the labels, because stored ids derive from it.
 	extensions := appendExtensions(slices.Clone(file.GetExtension()), file.GetMessageType())
 	if file.GetSyntax() == "proto3" && len(extensions) > 0 {
 		for _, extension := range extensions {
 			extension.Proto3Optional = nil
 		}
-		s.unlabelled = sha256.Sum256([]byte(jsontext.Canonical(s.unplacedForm(file))))
+		s.unlabelled = sha256.Sum256([]byte(jsonvalue.Canonical(s.unplacedForm(file))))
 	}
 	// Producers number messages by their own file, and consumers by the registry's text.
 	if len(s.indexes) > 0 {

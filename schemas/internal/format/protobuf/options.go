@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // optionRule is how a file's options are read. Confluent's registry does not compile options, so it
@@ -101,7 +101,7 @@ func tokenEnd(text []byte, i int) int {
 	last := i
 	switch c := text[i]; {
 	case c == '"', c == '\'':
-		last = jsontext.ClosingQuote(text, i)
+		last = jsonvalue.ClosingQuote(text, i)
 	case c == '/':
 		last = commentEnd(text, i)
 	case isWordByte(c):

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"margay.dev/schemas/internal/format"
-	"margay.dev/schemas/internal/format/jsontext"
+	"margay.dev/schemas/internal/format/jsonvalue"
 )
 
 // Decode appends a record to dst as JSON. afterID is what follows the schema's id: the message indexes,
@@ -82,7 +82,7 @@ func (s *Schema) decode(dst []byte, candidates []protoreflect.MessageDescriptor,
 	if err != nil {
 		return nil, libraryError(err)
 	}
-	return jsontext.AppendLine(dst, text), nil
+	return jsonvalue.AppendLine(dst, text), nil
 }
 
 // Encode appends the indexes of the named message to dst, and then the record for a JSON document.
@@ -94,7 +94,7 @@ func (s *Schema) Encode(dst []byte, name string, document []byte) ([]byte, error
 	if err := checkIndexes(message); err != nil {
 		return nil, err
 	}
-	if err := jsontext.Check(document, format.MaxValueDepth); err != nil {
+	if err := jsonvalue.Check(document, format.MaxValueDepth); err != nil {
 		return nil, err
 	}
 	record, err := s.fromJSON(message, document)

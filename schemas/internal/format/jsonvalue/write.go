@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package jsontext
+package jsonvalue
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -62,18 +63,9 @@ func AppendString(dst, text []byte) []byte {
 // AppendLine appends a valid JSON document without its white space, and escapes the control
 // characters that JSON allows in a string. It keeps the order of members and the text of numbers.
 func AppendLine(dst, text []byte) []byte {
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; c {
-		case ' ', '\t', '\r', '\n':
-		case '"':
-			end := ClosingQuote(text, i)
-			dst = appendEscaped(dst, text[i:end+1])
-			i = end
-		default:
-			dst = append(dst, c)
-		}
-	}
-	return dst
+	var line bytes.Buffer
+	_ = json.Compact(&line, text) // the document is valid
+	return appendEscaped(dst, line.Bytes())
 }
 
 func appendEscaped(dst, text []byte) []byte {
@@ -126,7 +118,7 @@ func appendCanonical(dst []byte, value any) []byte {
 		}
 		return append(dst, '}')
 	}
-	panic(fmt.Sprintf("jsontext: %T is not a JSON value", value))
+	panic(fmt.Sprintf("jsonvalue: %T is not a JSON value", value))
 }
 
 // appendNumber writes 1, 1.0 and 1e0 alike, because JavaScript clients cannot keep them apart.

@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package jsontext reads untrusted JSON within bounds, and writes JSON that is safe on a terminal.
-package jsontext
+// Package jsonvalue reads untrusted JSON within bounds, and writes JSON that is safe on a terminal.
+package jsonvalue
 
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -31,18 +33,55 @@ func Parse(text []byte, maxDepth int) (any, error) {
 	return value, err
 }
 
+// ParseRecord is like [Parse], and also refuses what the value would lose: all but the last of the
+// members with one name, and half of a surrogate pair.
+func ParseRecord(text []byte, maxDepth int) (any, error) {
+	value, err := Parse(text, maxDepth)
+	if err != nil {
+		return nil, err
+	}
+	// With its default options, the decoder differs from Check in only those two rules.
+	_, err = jsontext.NewDecoder(bytes.NewBuffer(text)).ReadValue()
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](err)
+	if !ok {
+		return value, err
+	}
+	reason := "the string has half of a surrogate pair"
+	if errors.Is(err, jsontext.ErrDuplicateName) {
+		reason = fmt.Sprintf("the object has two members named %.80q", syntax.JSONPointer.LastToken())
+	}
+	return nil, ErrorAt(text, int(syntax.ByteOffset), reason)
+}
+
 // Check returns an error, with the line and column, unless text is one JSON document within the
 // bounds on nesting and numbers.
 func Check(text []byte, maxDepth int) error {
 	if err := CheckUTF8(text); err != nil {
 		return err
 	}
-	if err := checkBounds(text, maxDepth); err != nil {
-		return err
+	// Stored schemas and records may repeat a name, or have half of a surrogate pair.
+	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for {
+		token, err := d.ReadToken()
+		end := int(d.InputOffset())
+		switch _, documents := d.StackIndex(0); {
+		case errors.Is(err, io.EOF) && documents == 1:
+			return nil
+		case err != nil:
+			return syntaxError(text)
+		case d.StackDepth() > maxDepth:
+			return ErrorAt(text, end-1, fmt.Sprintf("nested more than %d levels deep", maxDepth))
+		case token.Kind() == jsontext.KindNumber:
+			if number := strings.TrimPrefix(token.String(), "-"); !withinBounds(number) {
+				return ErrorAt(text, end-len(number), "the number has too many digits, or too large an exponent")
+			}
+		}
 	}
-	if json.Valid(text) {
-		return nil
-	}
+}
+
+// syntaxError explains why text is not one JSON document. The decoder of tokens cannot, because it
+// accepts a stream of any number of documents.
+func syntaxError(text []byte) error {
 	err := json.Unmarshal(text, new(json.RawMessage))
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return ErrorAt(text, max(int(syntax.Offset)-1, 0), "not JSON: "+syntax.Error())
@@ -72,31 +111,6 @@ func ErrorAt(text []byte, offset int, reason string) error {
 	return fmt.Errorf("line %d, column %d: %s", line, column, reason)
 }
 
-// checkBounds leaves errors of syntax to the caller.
-func checkBounds(text []byte, maxDepth int) error {
-	depth := 0
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '"':
-			i = ClosingQuote(text, i)
-		case c == '{' || c == '[':
-			depth++
-			if depth > maxDepth {
-				return ErrorAt(text, i, fmt.Sprintf("nested more than %d levels deep", maxDepth))
-			}
-		case c == '}' || c == ']':
-			depth--
-		case '0' <= c && c <= '9':
-			length := len(text[i:]) - len(bytes.TrimLeft(text[i:], "0123456789.eE+-"))
-			if !withinBounds(text[i : i+length]) {
-				return ErrorAt(text, i, "the number has too many digits, or too large an exponent")
-			}
-			i += length - 1
-		}
-	}
-	return nil
-}
-
 // ClosingQuote returns the offset of the quote that matches text[open], or len(text).
 func ClosingQuote(text []byte, open int) int {
 	for i := open + 1; i < len(text); i++ {
@@ -110,15 +124,15 @@ func ClosingQuote(text []byte, open int) int {
 	return len(text)
 }
 
-func withinBounds(number []byte) bool {
+func withinBounds(number string) bool {
 	if len(number) > maxNumberLength {
 		return false
 	}
-	e := bytes.IndexAny(number, "eE")
+	e := strings.IndexAny(number, "eE")
 	if e < 0 {
 		return true
 	}
-	exponent, _ := strconv.Atoi(string(number[e+1:])) // on overflow, the nearest int
+	exponent, _ := strconv.Atoi(number[e+1:]) // on overflow, the nearest int
 	return -maxExponent <= exponent && exponent <= maxExponent
 }
 
