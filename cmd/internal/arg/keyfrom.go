@@ -5,9 +5,11 @@ package arg
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -55,20 +57,11 @@ func fromRegexp(rule string) (KeyFunc, error) {
 
 // fromPointer follows RFC 6901.
 func fromPointer(rule string) (KeyFunc, error) {
-	if rule != "" && rule[0] != '/' {
-		return nil, fmt.Errorf("key rule json:%s: a JSON pointer must start with /", rule)
+	pointer := jsontext.Pointer(rule)
+	if !pointer.IsValid() {
+		return nil, fmt.Errorf("key rule json:%s: a JSON pointer must start with /, and ~ must be followed by 0 (for ~) or 1 (for /)", rule)
 	}
-	var path []string
-	if rule != "" {
-		path = strings.Split(rule[1:], "/")
-	}
-	for i, step := range path {
-		plain, err := unescapeStep(step)
-		if err != nil {
-			return nil, fmt.Errorf("key rule json:%s: %w", rule, err)
-		}
-		path[i] = plain
-	}
+	path := slices.Collect(pointer.Tokens())
 	return func(value []byte) ([]byte, error) {
 		key, err := follow(value, path)
 		if err != nil {
@@ -76,15 +69,6 @@ func fromPointer(rule string) (KeyFunc, error) {
 		}
 		return key, nil
 	}, nil
-}
-
-func unescapeStep(step string) (string, error) {
-	for i := range len(step) {
-		if step[i] == '~' && (i+1 == len(step) || step[i+1] != '0' && step[i+1] != '1') {
-			return "", errors.New("~ must be followed by 0 (for ~) or 1 (for /)")
-		}
-	}
-	return strings.NewReplacer("~1", "/", "~0", "~").Replace(step), nil
 }
 
 func follow(value []byte, path []string) ([]byte, error) {
