@@ -5,9 +5,9 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -40,47 +40,22 @@ func strictJSON() huma.Format {
 func checkKeys(b []byte) error { return scanKeys(b, false) }
 
 func scanKeys(b []byte, allowNull bool) error {
-	d := json.NewDecoder(bytes.NewReader(b))
-	var open []map[string]bool // the fields seen in each object around, nil for an array
-	key := false               // whether the next token is a field's name
+	// The parser accepts invalid UTF-8, so that must not end the scan.
+	d := jsontext.NewDecoder(bytes.NewBuffer(b), jsontext.AllowInvalidUTF8(true))
 	for {
-		t, err := d.Token()
-		if errors.Is(err, io.EOF) {
-			return nil
+		token, err := d.ReadToken()
+		if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok && errors.Is(err, jsontext.ErrDuplicateName) {
+			return fmt.Errorf("field %.100q appears twice", syntax.JSONPointer.LastToken())
 		}
-		if err != nil {
-			return nil //nolint:nilerr // json.Unmarshal says it better
+		parent, tokens := d.StackIndex(d.StackDepth())
+		isName := parent == jsontext.KindBeginObject && tokens%2 == 1
+		switch {
+		case err != nil:
+			return nil //nolint:nilerr // the body has ended, or json.Unmarshal reports the error
+		case token.Kind() == jsontext.KindNull && !allowNull:
+			return errors.New("null is not allowed: omit the field, or PATCH with Content-Type " + mergePatchType + " to restore its default")
+		case isName && token.String() != strings.ToLower(token.String()):
+			return fmt.Errorf("field %.100q: names must be in lower case", token.String())
 		}
-		switch v := t.(type) {
-		case nil:
-			if !allowNull {
-				return errors.New("null is not allowed: omit the field, or PATCH with Content-Type " + mergePatchType + " to restore its default")
-			}
-		case json.Delim:
-			switch v {
-			case '{':
-				open = append(open, map[string]bool{})
-			case '[':
-				open = append(open, nil)
-			default:
-				open = open[:len(open)-1]
-			}
-			key = len(open) > 0 && open[len(open)-1] != nil
-			continue
-		case string:
-			if key {
-				seen := open[len(open)-1]
-				if v != strings.ToLower(v) {
-					return fmt.Errorf("field %.100q: names must be in lower case", v)
-				}
-				if seen[v] {
-					return fmt.Errorf("field %.100q appears twice", v)
-				}
-				seen[v] = true
-				key = false
-				continue
-			}
-		}
-		key = len(open) > 0 && open[len(open)-1] != nil
 	}
 }

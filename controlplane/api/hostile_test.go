@@ -72,6 +72,7 @@ func TestCheckKeys(t *testing.T) {
 		`{}`: true, `[]`: true, `"A"`: true, `{"a":"A","b":["A",{"a":1}],"c":{"a":{"a":"B"}},"d":"d"}`: true, `{"a":["A","A"],"b":1}`: true,
 		`{"A":1}`: false, `{"a":1,"a":2}`: false, `{"b":{"a":1},"a":2,"b":3}`: false, `[{"x":{"Y":1}}]`: false, `{"a":[1,{"b":1,"b":2}]}`: false,
 		`{"a":{},"a":1}`: false, `{"a":null}`: false, `[null]`: false, `null`: false, `{"a":[],"B":1}`: false, `{"a`: true, `}`: true, `{"a":1]`: true,
+		`{"a":"\ud800"}`: true, `{"a":"\ud800","a":1}`: false, "{\"a\":\"\xff\",\"B\":1}": false,
 	} {
 		if err := checkKeys([]byte(body)); (err == nil) != ok {
 			t.Errorf("%s: %v", body, err)
