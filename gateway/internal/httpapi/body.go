@@ -6,7 +6,10 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -35,6 +38,28 @@ func (c *call) refuseBody() error {
 		return badRequest("this operation takes no body: use query parameters")
 	}
 	return nil
+}
+
+// decodeJSON decodes one JSON value. It refuses a field that is unknown, in another case or repeated.
+// Its errors name the field by its path, and no Go type.
+func decodeJSON(text []byte, v any, options ...json.Options) error {
+	// A client that shortens a reason may leave half of a surrogate pair. That must not fail its settlements.
+	err := json.Unmarshal(text, v, json.RejectUnknownMembers(true), jsontext.AllowInvalidUTF8(true), json.JoinOptions(options...))
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return fmt.Errorf("invalid JSON at offset %d: %w", syntax.ByteOffset, syntax.Err)
+	}
+	wrong, ok := errors.AsType[*json.SemanticError](err)
+	switch {
+	case !ok:
+		return err
+	case wrong.JSONPointer == "":
+		return errors.New("want a JSON object")
+	case errors.Is(err, json.ErrUnknownName):
+		return fmt.Errorf("unknown field %.100q", wrong.JSONPointer[1:])
+	case wrong.Err == nil:
+		return fmt.Errorf("field %.100q has a value of the wrong type", wrong.JSONPointer[1:])
+	}
+	return fmt.Errorf("field %.100q: %w", wrong.JSONPointer[1:], wrong.Err)
 }
 
 // compressed reports whether the body is in gzip. It refuses any other content coding.

@@ -5,7 +5,6 @@ package httpapi
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -215,8 +214,7 @@ func (d *lineDecoder) unmarshal(v any, want string) error {
 	if len(raw) > 8*batch.MaxHeaderBytes { // allows for escapes
 		return errors.New("too large")
 	}
-	strict := json.NewDecoder(bytes.NewReader(raw))
-	if strict.DisallowUnknownFields(); strict.Decode(v) != nil {
+	if decodeJSON(raw, v) != nil {
 		return errors.New("want " + want)
 	}
 	return nil

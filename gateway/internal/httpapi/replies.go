@@ -3,10 +3,8 @@
 package httpapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -328,9 +326,7 @@ func parseTickets(body []byte) ([]client.Ticket, error) {
 		return nil, tooMany
 	}
 	var list ticketList
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	if d.Decode(&list) != nil || len(list.Tickets) == 0 || len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
+	if decodeJSON(body, &list) != nil || len(list.Tickets) == 0 {
 		return nil, badRequest(`want a body such as {"tickets": ["0/17@3-9f2c41ab"]}`)
 	}
 	if len(list.Tickets) > maxAwaitedTickets {

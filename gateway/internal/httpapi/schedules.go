@@ -3,12 +3,11 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"margay.dev/client"
@@ -169,17 +168,10 @@ func parseSchedule(body []byte) (name string, cfg client.ScheduleConfig, _ error
 	var s scheduleSpec
 	var value json.RawMessage
 	s.Value = &value // the decoder fills the pointer, which keeps the JSON as written
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	err := d.Decode(&s)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
-		return "", cfg, badRequest("%s cannot be this %.80s", strings.TrimPrefix(wrong.Field, "ScheduleSettings."), wrong.Value)
-	}
+	// The value is the caller's own JSON, which may repeat a name.
+	err := decodeJSON(body, &s, jsontext.AllowDuplicateNames(true))
 	if err != nil {
 		return "", cfg, badRequest("the body is not a schedule: %.300s", err)
-	}
-	if len(bytes.TrimSpace(body[d.InputOffset():])) > 0 {
-		return "", cfg, badRequest("the body continues after the schedule")
 	}
 	cfg = client.ScheduleConfig{Cron: s.Cron, Zone: s.Zone, Every: time.Duration(s.Every), TTL: time.Duration(s.TTL), Priority: s.Priority}
 	if cfg.Value, err = scheduleValue(value, s.Encoding); err != nil {

@@ -3,12 +3,11 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 	"unicode/utf8"
 
@@ -35,7 +34,6 @@ type settlement struct {
 	reply []byte // the decoded Value
 }
 
-// settlementList describes the body in the OpenAPI document. [parseSettlements] reads it.
 type settlementList struct {
 	Items []settlement `json:"items" nullable:"false" maxItems:"1000"`
 }
@@ -88,40 +86,36 @@ func (s *settlement) prepare(isText bool) (err error) {
 	return err
 }
 
-// parseSettlements reads one item at a time, so that a body of many tiny ones is refused cheaply.
-func parseSettlements(body []byte) (items []settlement, _ error) {
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	next := func(want json.Token) bool {
-		got, err := d.Token()
-		return err == nil && got == want
+func parseSettlements(body []byte) ([]settlement, error) {
+	var list settlementList
+	count := 0
+	// Decoding stops at the first item too many, so that a body of many tiny ones is refused cheaply.
+	limit := json.UnmarshalFromFunc(func(*jsontext.Decoder, *settlement) error {
+		if count++; count > maxSettlements {
+			return code.TooLarge
+		}
+		return errors.ErrUnsupported // selects the default decoding
+	})
+	switch err := decodeJSON(body, &list, json.WithUnmarshalers(limit)); {
+	case errors.Is(err, code.TooLarge):
+		return nil, code.New(code.TooLarge, "the body exceeds the limit of %d items; nothing was settled", maxSettlements)
+	case err != nil:
+		return nil, badRequest("the body is not a list of settlements: %.300s; nothing was settled", err)
+	case list.Items == nil:
+		return nil, badRequest(`want a body such as {"items": [{"receipt": "R", "action": "ack"}]}; nothing was settled`)
 	}
-	isText := utf8.Valid(body)
-	wellFormed := next(json.Delim('{')) && next("items") && next(json.Delim('['))
-	for seen := map[string]bool{}; wellFormed && d.More(); {
-		if len(items) == maxSettlements {
-			return nil, code.New(code.TooLarge, "the body exceeds the limit of %d items; nothing was settled", maxSettlements)
+	isText, seen := utf8.Valid(body), map[string]bool{}
+	for i := range list.Items {
+		s := &list.Items[i]
+		if seen[s.Receipt] {
+			return nil, badRequest("items[%d]: the receipt is repeated; nothing was settled", i)
 		}
-		var s settlement
-		err := d.Decode(&s)
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			err = fmt.Errorf("got a JSON %s: want an object whose fields are strings", wrong.Value)
-		} else if err == nil && seen[s.Receipt] {
-			err = errors.New("the receipt is repeated")
-		} else if err == nil {
-			err = s.prepare(isText)
-		}
-		if err != nil {
-			return nil, badRequest("items[%d]: %.300s; nothing was settled", len(items), err)
-		}
-		items, seen[s.Receipt] = append(items, s), true
-	}
-	if wellFormed && next(json.Delim(']')) && next(json.Delim('}')) {
-		if _, err := d.Token(); errors.Is(err, io.EOF) {
-			return items, nil
+		seen[s.Receipt] = true
+		if err := s.prepare(isText); err != nil {
+			return nil, badRequest("items[%d]: %.300s; nothing was settled", i, err)
 		}
 	}
-	return nil, badRequest(`want a body such as {"items": [{"receipt": "R", "action": "ack"}]}; nothing was settled`)
+	return list.Items, nil
 }
 
 func settleBatch(ctx context.Context, c *call, in *GroupPath) error {

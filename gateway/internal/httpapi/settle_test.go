@@ -89,7 +89,7 @@ func testMalformedSettlementSettlesNothing(t *testing.T) {
 		items(good, m.item("done")), items(good, m.item("ack", `"delay":"1s"`)), items(good, m.item("nack", `"by":"1s"`)),
 		items(good, m.item("release", `"reason":"x"`)), items(good, m.item("nack", `"delay":"-1s"`)),
 		items(good, m.item("nack", `"delay":5`)), items(good, m.item("extend", `"by":"13h"`)), items(good, `{"action":"ack"}`),
-		items(good, m.item("ack", `"id":1`)),
+		items(good, m.item("ack", `"id":1`)), `{"items":null}`, `{"items":[],"items":[]}`,
 	} {
 		f.want(400, settleAll, body)
 	}
