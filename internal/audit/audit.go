@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package audit describes the destructive commands that a node records. The broker, the Kafka listener
-// and the schema registry report them to a [Recorder]. The node keeps their entries in its outbox, and
+// and the schema registry report them to a [Recorder]. The node keeps their entries in its spool, and
 // forwards them to the control plane at [Path].
 package audit
 

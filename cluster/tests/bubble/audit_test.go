@@ -17,7 +17,7 @@ import (
 	"margay.dev/wire/token"
 )
 
-func isOutbox(name string) bool { return path.Base(name) == "audit.outbox" }
+func isSpool(name string) bool { return path.Base(name) == "audit.outbox" }
 
 // apiAs returns a client with a new API key that may do everything in the default namespace.
 func apiAs(t *testing.T, n *Node, name string) *control.Client {
@@ -64,7 +64,7 @@ func publishAndTrim(t *testing.T, c *client.Client) {
 	must(c.Trim(soon(t), "s", client.TrimBeforeOffset(0, ack.Offset+1)))(t)
 }
 
-func outboxWarnings(t *testing.T, n *Node) []control.StatusWarning {
+func spoolWarnings(t *testing.T, n *Node) []control.StatusWarning {
 	t.Helper()
 	return slices.DeleteFunc(must(n.API().Status(soon(t)))(t).Warnings, func(w control.StatusWarning) bool {
 		return w.Name != control.WarningAuditOutbox
@@ -143,7 +143,7 @@ func TestCommandsWaitForTheirAuditEntry(t *testing.T) {
 		state := func() string {
 			return fmt.Sprint(must(c.Offsets(soon(t), "s"))(t)[0].Earliest, len(must(c.Queue("s").Groups(soon(t)))(t)))
 		}
-		n.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Path: isOutbox, Hook: func(faultfs.Call) { time.Sleep(500 * time.Millisecond) }})
+		n.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.Sync}, Path: isSpool, Hook: func(faultfs.Call) { time.Sleep(500 * time.Millisecond) }})
 		operator := n.Connect()
 		for _, command := range []func() error{
 			func() error { _, err := operator.Trim(soon(t), "s", client.TrimBeforeOffset(0, 1)); return err },
@@ -167,19 +167,19 @@ func TestTrimRunsIfItsAuditEntryCannotBeWritten(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		entry.Create(control.StreamSpec{Name: "s"})
 		for _, n := range brokers {
-			n.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: isOutbox, Err: syscall.ENOSPC})
+			n.Faults().Add(&faultfs.Rule{Ops: []faultfs.Op{faultfs.WriteAt}, Path: isSpool, Err: syscall.ENOSPC})
 		}
 		publishAndTrim(t, connectAs(t, entry, "ann"))
 		time.Sleep(15 * time.Second)
 		wantBrokerEntries(t, entry, "default/ann trim-records ok shards=0 before=1")
-		if w := outboxWarnings(t, entry); len(w) != 1 || !strings.Contains(w[0].Reason, "no space") {
+		if w := spoolWarnings(t, entry); len(w) != 1 || !strings.Contains(w[0].Reason, "no space") {
 			t.Errorf("the warnings are %+v", w)
 		}
 		for _, n := range brokers {
 			n.Faults().Clear()
 		}
 		time.Sleep(30 * time.Second)
-		if w := outboxWarnings(t, entry); len(w) != 0 {
+		if w := spoolWarnings(t, entry); len(w) != 0 {
 			t.Errorf("after the repair the warnings are %+v", w)
 		}
 	})

@@ -4,8 +4,8 @@ package main
 
 // auditRules keep a destructive command from running without a trace.
 func auditRules() []mutation {
-	const folder = "node/internal/outbox"
-	const outbox, file, format = folder + "/outbox.go", folder + "/file.go", folder + "/format.go"
+	const folder = "node/internal/spool"
+	const spool, file, format = folder + "/spool.go", folder + "/file.go", folder + "/format.go"
 	powerCuts := by(folder, "TestPowerCutAtEachFileCall")
 	failedCalls := by(folder, "TestPowerCutsAfterEachFailedCallAndKill")
 	return []mutation{
@@ -13,15 +13,15 @@ func auditRules() []mutation {
 			name: "audit-act-before-the-entry-is-flushed",
 			why:  "A power cut would leave a command that has run without an entry.",
 			file: folder + "/writer.go",
-			old:  "o.write(records, len(fresh) > 0)",
-			new:  "o.write(records, false)",
+			old:  "sp.write(records, len(fresh) > 0)",
+			new:  "sp.write(records, false)",
 
 			caught: powerCuts,
 		},
 		{
-			name: "audit-do-not-wait-for-the-outbox",
+			name: "audit-do-not-wait-for-the-spool",
 			why:  "The shard would act while the entry is only in memory.",
-			file: outbox,
+			file: spool,
 			old:  "	if !e.awaitFlush(patience) {\n",
 			new:  "	if !e.awaitFlush(0 * patience) {\n",
 
@@ -55,8 +55,8 @@ func auditRules() []mutation {
 			caught: by(folder, "TestFailedAppendIsWrittenAgain"),
 		},
 		{
-			name: "audit-leave-the-outboxs-name-unflushed",
-			why:  "A power cut would lose a new outbox with all of its entries.",
+			name: "audit-leave-the-spools-name-unflushed",
+			why:  "A power cut would lose a new spool with all of its entries.",
 			file: file,
 			old:  "errors.Join(f.handle.Sync(), f.fs.SyncDir(path.Dir(f.name)))",
 			new:  "f.handle.Sync()",
@@ -68,14 +68,14 @@ func auditRules() []mutation {
 			why:  "An outage of the control plane would lose the entries.",
 			file: folder + "/sender.go",
 			old:  "		return true, err\n",
-			new:  "		o.remove(batch)\n		return true, err\n",
+			new:  "		sp.remove(batch)\n		return true, err\n",
 
 			caught: by(folder, "TestEntriesWaitThroughAnOutageAndRestarts"),
 		},
 		{
 			name: "audit-seal-an-entry-while-a-shard-runs",
 			why:  "The entry would be sent without that shard's result.",
-			file: outbox,
+			file: spool,
 			old:  "due := e.running == 0 && e.state == open",
 			new:  "due := e.state == open",
 
@@ -91,7 +91,7 @@ func auditRules() []mutation {
 			caught: by(folder, "TestSummaryCountsOnlyOneResult"),
 		},
 		{
-			name: "audit-drain-without-the-outbox",
+			name: "audit-drain-without-the-spool",
 			why:  "A broker would be removed with entries that only it has.",
 			file: "controlplane/internal/coordinator/handler.go",
 			old:  "out.Draining = st.Nodes[from.node].Draining",

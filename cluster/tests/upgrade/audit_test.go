@@ -16,7 +16,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-const outboxFile = "audit.outbox"
+const spoolFile = "audit.outbox"
 
 // auditedTrims counts the audit log's entries of successful trims.
 func auditedTrims(t *testing.T, s site) (n int) {
@@ -30,7 +30,7 @@ func auditedTrims(t *testing.T, s site) (n int) {
 	return n
 }
 
-func TestWriteFixturesOfOutbox(t *testing.T) {
+func TestWriteFixturesOfSpool(t *testing.T) {
 	needWriting(t)
 	c := cluster.Start(t, cluster.Config{Binary: *released, Brokers: 1})
 	c.Create(control.PresetStream, control.LogSpec{Name: "orders"})
@@ -41,26 +41,26 @@ func TestWriteFixturesOfOutbox(t *testing.T) {
 	_, err = conn.Trim(within(t), "orders", client.TrimBeforeOffset(0, 1))
 	must(t, err)
 	c.Stop("b1")
-	path := filepath.Join(newFixture(t, "outbox", held{}), outboxFile)
-	must(t, os.WriteFile(path, readFile(t, c.Process("b1").Data, outboxFile), 0o600))
-	trimOutbox(t, path)
+	path := filepath.Join(newFixture(t, "outbox", held{}), spoolFile)
+	must(t, os.WriteFile(path, readFile(t, c.Process("b1").Data, spoolFile), 0o600))
+	trimSpool(t, path)
 }
 
-// trimOutbox removes the preallocated end of an outbox, if there is one. Missing bytes count as zeros.
-func trimOutbox(t *testing.T, path string) {
+// trimSpool removes the preallocated end of a spool, if there is one. Missing bytes count as zeros.
+func trimSpool(t *testing.T, path string) {
 	t.Helper()
 	if content, err := os.ReadFile(path); err == nil {
 		must(t, os.Truncate(path, int64(len(bytes.TrimRight(content, "\x00")))))
 	}
 }
 
-func TestReleasedOutboxIsForwarded(t *testing.T) {
+func TestReleasedSpoolIsForwarded(t *testing.T) {
 	t.Parallel()
 	for _, fixture := range fixturesOf(t, "outbox") {
 		t.Run(fixtureName(fixture), func(t *testing.T) {
 			n := margaytest.Start(t)
 			n.Stop()
-			must(t, os.WriteFile(filepath.Join(n.Dir(), outboxFile), readFile(t, fixture, outboxFile), 0o600))
+			must(t, os.WriteFile(filepath.Join(n.Dir(), spoolFile), readFile(t, fixture, spoolFile), 0o600))
 			n.StartAgain()
 			s := site{context: n.Context()}
 			await.Poll{Every: 50 * time.Millisecond}.True(t, "the trim's entry", func() bool { return auditedTrims(t, s) == 1 })

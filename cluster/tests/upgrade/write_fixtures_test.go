@@ -44,7 +44,7 @@ func keep(t *testing.T, fixture, name, data string) {
 	t.Helper()
 	copyDir(t, filepath.Join(fixture, name), data)
 	must(t, os.RemoveAll(filepath.Join(fixture, name, "LOCK")))
-	trimOutbox(t, filepath.Join(fixture, name, outboxFile))
+	trimSpool(t, filepath.Join(fixture, name, spoolFile))
 }
 
 // fillSite writes every kind of contents to an empty node or cluster.

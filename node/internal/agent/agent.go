@@ -56,8 +56,8 @@ type Config struct {
 	Stored func() ([]control.ShardRef, error) // lists the shards on disk
 	// RecordedFormat returns the format version in the data directory. It must not block.
 	RecordedFormat func() control.Format
-	// Outbox returns the broker's audit outbox. It is called only during [Agent.Run].
-	Outbox func() Outbox
+	// Spool returns the broker's audit spool. It is called only during [Agent.Run].
+	Spool func() Spool
 	// StoreJobs is nil if Tier is.
 	StoreJobs brokerapi.StoreJobs
 	// Tier is nil if the broker has no store for tiered logs.

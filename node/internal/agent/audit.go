@@ -10,8 +10,8 @@ import (
 	"margay.dev/wire/control"
 )
 
-// Outbox holds a broker's audit entries, which must reach the control plane before a drain ends.
-type Outbox interface {
+// Spool holds a broker's audit entries, which must reach the control plane before a drain ends.
+type Spool interface {
 	Awaited() int
 	SetDraining(draining bool)
 }

@@ -101,8 +101,8 @@ func (a *Agent) sendHeartbeats(ctx context.Context, in *instance) error {
 		if a.cfg.Tier != nil {
 			r.Tier = a.cfg.Tier.Report()
 		}
-		if a.cfg.Outbox != nil {
-			r.AuditEntries = a.cfg.Outbox().Awaited()
+		if a.cfg.Spool != nil {
+			r.AuditEntries = a.cfg.Spool().Awaited()
 		}
 		r.RunsStoreJobs, r.StoreResults = a.cfg.StoreJobs != nil, a.runStoreJobs(jobs)
 		_, r.Measures = a.broker.(measurer)
@@ -152,8 +152,8 @@ func (a *Agent) applyReceipt(receipt *brokerapi.Receipt) {
 	if receipt.Tier != nil && a.cfg.Tier != nil {
 		a.cfg.Tier.Submit(*receipt.Tier, a.wakeHeartbeats)
 	}
-	if a.cfg.Outbox != nil {
-		a.cfg.Outbox().SetDraining(receipt.Draining)
+	if a.cfg.Spool != nil {
+		a.cfg.Spool().SetDraining(receipt.Draining)
 	}
 }
 

@@ -271,7 +271,7 @@ func (m *Role) registration(self brokerapi.Node) agent.Config {
 	cfg.Stored = n.StoredShards
 	cfg.Wall = n.Config.Wall
 	cfg.RecordedFormat = n.RecordedFormat
-	cfg.Outbox = func() agent.Outbox { return n.Audit }
+	cfg.Spool = func() agent.Spool { return n.Audit }
 	if m.onRealDisk {
 		cfg.Volume = datadir.Volume(n.Config.Dir)
 	}

@@ -25,8 +25,8 @@ import (
 	"margay.dev/node/internal/hostport"
 	"margay.dev/node/internal/keypair"
 	"margay.dev/node/internal/metrics"
-	"margay.dev/node/internal/outbox"
 	"margay.dev/node/internal/sockets"
+	"margay.dev/node/internal/spool"
 	"margay.dev/node/internal/status"
 	"margay.dev/node/internal/tiering"
 	"margay.dev/node/internal/web"
@@ -66,7 +66,7 @@ type Node struct {
 	Tier         *tiering.Tier
 
 	// Audit records destructive commands. It is set before [Listener.Open].
-	Audit *outbox.Outbox
+	Audit *spool.Spool
 
 	// These fields are set before [Role.Run].
 	Frontend frontend.Frontend
@@ -206,7 +206,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 	if err := n.Role.Open(ctx, &cfg, sc.ResetKey); err != nil {
 		return err
 	}
-	n.Audit = outbox.Open(outbox.Config{
+	n.Audit = spool.Open(spool.Config{
 		FS:         n.Config.FS,
 		Dir:        n.Config.Dir,
 		Node:       n.ID.Node,

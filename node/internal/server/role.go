@@ -82,7 +82,7 @@ type ControlPlane struct {
 	CreateSchemas func(context.Context) error
 	// Local is the control plane of a single node. It is nil in a cluster.
 	Local LocalLogins
-	// RecordAudit commits the entries of the node's audit outbox.
+	// RecordAudit commits the entries of the node's audit spool.
 	RecordAudit func(context.Context, []control.AuditEntry) error
 }
 

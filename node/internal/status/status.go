@@ -14,7 +14,7 @@ import (
 
 	"margay.dev/broker"
 	"margay.dev/broker/host"
-	"margay.dev/node/internal/outbox"
+	"margay.dev/node/internal/spool"
 	"margay.dev/node/internal/tiering"
 	"margay.dev/storage"
 	"margay.dev/wire/control"
@@ -35,7 +35,7 @@ type Node struct {
 	Broker   *broker.Broker
 	Dir      *storage.Dir
 	Tier     *tiering.Tier
-	Audit    *outbox.Outbox
+	Audit    *spool.Spool
 	Registry prometheus.Gatherer
 
 	Ready             func() bool                  // reports whether the node has started and is not stopping

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"context"
@@ -16,34 +16,34 @@ const writeRetry = 5 * time.Second
 var errSlowDisk = errors.New("the disk does not respond")
 
 // runWriter is the only user of the file. Commands that arrive during a flush share the next one.
-func (o *Outbox) runWriter(ctx context.Context) {
+func (sp *Spool) runWriter(ctx context.Context) {
 	var retry <-chan time.Time
-	if !o.file.isOpen() {
+	if !sp.file.isOpen() {
 		retry = time.After(writeRetry)
 	}
 	for {
 		select {
-		case <-o.wakeWriter:
+		case <-sp.wakeWriter:
 		case <-retry:
 		case <-ctx.Done():
-			_ = o.writeChanges() // logged
+			_ = sp.writeChanges() // logged
 			return
 		}
 		retry = nil
-		if o.writeChanges() != nil {
+		if sp.writeChanges() != nil {
 			retry = time.After(writeRetry)
 		}
 	}
 }
 
 // writeChanges stores the changed entries. It flushes if one of them is new.
-func (o *Outbox) writeChanges() error {
-	records, fresh, failing := o.takeChanges()
+func (sp *Spool) writeChanges() error {
+	records, fresh, failing := sp.takeChanges()
 	if len(records) == 0 && !failing {
 		return nil
 	}
-	err := o.write(records, len(fresh) > 0)
-	o.noteWrite(err)
+	err := sp.write(records, len(fresh) > 0)
+	sp.noteWrite(err)
 	for _, e := range fresh {
 		e.durable = err == nil
 		close(e.written)
@@ -52,10 +52,10 @@ func (o *Outbox) writeChanges() error {
 }
 
 // takeChanges also returns the entries that await their first flush, and whether the latest write failed.
-func (o *Outbox) takeChanges() (records []record, fresh []*entry, failing bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, e := range o.changed {
+func (sp *Spool) takeChanges() (records []record, fresh []*entry, failing bool) {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	for _, e := range sp.changed {
 		e.changed = false
 		if e.awaitsFlush() {
 			fresh = append(fresh, e)
@@ -66,47 +66,47 @@ func (o *Outbox) takeChanges() (records []record, fresh []*entry, failing bool) 
 			records = append(records, record{Entry: new(e.stored)})
 		}
 	}
-	o.changed = nil
+	sp.changed = nil
 	if len(records) > 0 {
-		o.writeStarted = time.Now()
+		sp.writeStarted = time.Now()
 	}
-	return records, fresh, o.writeErr != nil
+	return records, fresh, sp.writeErr != nil
 }
 
-func (o *Outbox) write(records []record, flush bool) error {
-	if !o.file.isOpen() {
-		stored, err := o.file.open()
+func (sp *Spool) write(records []record, flush bool) error {
+	if !sp.file.isOpen() {
+		stored, err := sp.file.open()
 		if err != nil {
 			return err
 		}
-		o.adopt(stored)
+		sp.adopt(stored)
 	}
-	if appended, err := o.file.append(records, flush); appended {
+	if appended, err := sp.file.append(records, flush); appended {
 		return err
 	}
-	return o.file.rewrite(o.snapshot())
+	return sp.file.rewrite(sp.snapshot())
 }
 
-func (o *Outbox) snapshot() []control.AuditEntry {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	entries := make([]control.AuditEntry, len(o.waiting))
-	for i, e := range o.waiting {
+func (sp *Spool) snapshot() []control.AuditEntry {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	entries := make([]control.AuditEntry, len(sp.waiting))
+	for i, e := range sp.waiting {
 		entries[i] = e.stored
 	}
 	return entries
 }
 
 // noteWrite records the result of a write, and logs when writes begin or cease to fail.
-func (o *Outbox) noteWrite(err error) {
-	o.mu.Lock()
-	failed := o.writeErr != nil
-	o.writeErr, o.writeStarted = err, time.Time{}
-	o.mu.Unlock()
+func (sp *Spool) noteWrite(err error) {
+	sp.mu.Lock()
+	failed := sp.writeErr != nil
+	sp.writeErr, sp.writeStarted = err, time.Time{}
+	sp.mu.Unlock()
 	switch {
 	case err != nil && !failed:
-		o.cfg.Logger.Warn("cannot write the audit outbox; commands still run, and their entries wait in memory", "error", err)
+		sp.cfg.Logger.Warn("cannot write the audit spool; commands still run, and their entries wait in memory", "error", err)
 	case err == nil && failed:
-		o.cfg.Logger.Info("the audit outbox is writable again")
+		sp.cfg.Logger.Info("the audit spool is writable again")
 	}
 }

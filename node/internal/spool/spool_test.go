@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"fmt"
@@ -89,7 +89,7 @@ func TestEqualCommandsAreCountedAfterTheTenth(t *testing.T) {
 	})
 }
 
-func TestCountingCannotFillTheOutbox(t *testing.T) {
+func TestCountingCannotFillTheSpool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, newDisk(t), &plane{}, 0)
 		for range 11 {
@@ -149,7 +149,7 @@ func TestCrashBeforeTheResultLeavesTheCaller(t *testing.T) {
 	})
 }
 
-func TestFullOutboxCountsCommands(t *testing.T) {
+func TestFullSpoolCountsCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const commands = 7000
 		b := start(t, newDisk(t), &plane{down: true}, 0)
@@ -185,7 +185,7 @@ func TestFullOutboxCountsCommands(t *testing.T) {
 	})
 }
 
-func TestCommandsRunIfTheOutboxIsUnwritable(t *testing.T) {
+func TestCommandsRunIfTheSpoolIsUnwritable(t *testing.T) {
 	for _, op := range []faultfs.Op{faultfs.Create, faultfs.Size, faultfs.WriteAt, faultfs.Sync, faultfs.SyncDir} {
 		synctest.Test(t, func(t *testing.T) {
 			b := start(t, newDisk(t), &plane{}, 0, &faultfs.Rule{Ops: []faultfs.Op{op}, Err: syscall.EIO})
@@ -229,7 +229,7 @@ func TestDiskThatHangsDelaysOnlyTheFirstCommand(t *testing.T) {
 	})
 }
 
-func TestOutboxNeedsNoSpaceOnAFullDisk(t *testing.T) {
+func TestSpoolNeedsNoSpaceOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := start(t, newDisk(t), &plane{}, smallHalf)
 		b.disk.SetCapacity(b.disk.Used())

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ import (
 func example(tb testing.TB) []byte {
 	tb.Helper()
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
-	page, err := os.ReadFile("../../../docs/formats/outbox.md")
+	page, err := os.ReadFile("../../../docs/formats/spool.md")
 	if err != nil {
 		tb.Fatal(err)
 	}

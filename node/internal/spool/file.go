@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"crypto/rand"
@@ -13,7 +13,7 @@ import (
 	"margay.dev/wire/control"
 )
 
-// file is the outbox on disk. Lines are appended to one half. When that is full, the entries that still wait
+// file is the spool on disk. Lines are appended to one half. When that is full, the entries that still wait
 // are rewritten to the other, so the file needs no space beyond what it has preallocated.
 type file struct {
 	fs       vfs.FS

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"bytes"
@@ -15,10 +15,10 @@ import (
 	"margay.dev/wire/control"
 )
 
-// This file is the format that docs/formats/outbox.md describes. It does no I/O.
+// This file is the format that docs/formats/spool.md describes. It does no I/O.
 
 const (
-	// FileName is the outbox's name in the data directory.
+	// FileName is the spool's name in the data directory. Existing directories have it, so it must not change.
 	FileName = "audit.outbox"
 	// defaultHalfSize is part of the format: the second half starts there.
 	defaultHalfSize = 2 << 20

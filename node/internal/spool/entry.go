@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"cmp"
@@ -27,12 +27,12 @@ const (
 	sent                       // the control plane has committed the entry, or another entry counts it
 )
 
-// entry is an audit entry in the outbox. The outbox's lock guards its fields.
+// entry is an audit entry in the spool. The spool's lock guards its fields.
 type entry struct {
 	stored  control.AuditEntry
 	state   entryState
 	size    int  // bytes that count against maxHeld
-	changed bool // the entry is in [Outbox.changed]
+	changed bool // the entry is in [Spool.changed]
 
 	written chan struct{} // closed after the first attempt to flush the entry; nil if it needs none
 	durable bool          // the first flush succeeded; readable without the lock once written is closed

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"fmt"
@@ -79,7 +79,7 @@ func TestCommandsWithDifferentSettingsAreNotCounted(t *testing.T) {
 func TestCommandsThatChangeNothingDisplaceNoOthers(t *testing.T) {
 	for callers, most := range map[int]int{1: 12, 500: 102} {
 		synctest.Test(t, func(t *testing.T) {
-			const commands = 6000 // more than the outbox holds
+			const commands = 6000 // more than the spool holds
 			b := start(t, newDisk(t), &plane{}, 0)
 			for i := range commands {
 				c := trim(fmt.Sprint("/cursors/", i), 0, 0)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"bytes"
@@ -88,9 +88,9 @@ func (l *logBuffer) has(parts ...string) bool {
 	})
 }
 
-// broker is one process with an outbox. It runs in virtual time.
+// broker is one process with a spool. It runs in virtual time.
 type broker struct {
-	*Outbox
+	*Spool
 	t      *testing.T
 	disk   *memfs.FS
 	faults *faultfs.FS
@@ -112,7 +112,7 @@ func newDisk(t *testing.T) *memfs.FS {
 func start(t *testing.T, disk *memfs.FS, p *plane, halfSize int, rules ...*faultfs.Rule) *broker {
 	t.Helper()
 	b := &broker{t: t, disk: disk, faults: faultfs.Wrap(disk, rules...), plane: p}
-	b.Outbox = Open(Config{
+	b.Spool = Open(Config{
 		FS: b.faults, Dir: dataDir, Node: "b1", Send: p.send, Wall: time.Now,
 		Logger: slog.New(slog.NewTextHandler(&b.log, nil)), halfSize: halfSize,
 	})

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"maps"
@@ -19,7 +19,7 @@ import (
 //     A caller's futile commands are equal whatever their resource, because it can invent any number of names.
 //  3. After [maxFutile] entries of futile commands, one summary for each result counts those of all callers.
 //
-// The caller of each function holds the outbox's lock.
+// The caller of each function holds the spool's lock.
 
 const (
 	// maxEqual is the number of equal commands that get an entry each. Kafka Streams trims every 30 s,
@@ -27,7 +27,7 @@ const (
 	maxEqual = 10
 	// summaryInterval is how long one entry counts further commands. A pause of that length resets the count.
 	summaryInterval = time.Hour
-	// maxSummaries bounds the entries that count at once, so that they cannot fill the outbox.
+	// maxSummaries bounds the entries that count at once, so that they cannot fill the spool.
 	maxSummaries = 512
 	// maxFutile bounds the entries of futile commands in each summaryInterval.
 	maxFutile = 100
@@ -79,100 +79,100 @@ func (b *futileBudget) take(now time.Time) bool {
 }
 
 // conclude gives an open entry its result, and then seals it, holds it or counts it in another.
-func (o *Outbox) conclude(e *entry) {
+func (sp *Spool) conclude(e *entry) {
 	now := time.Now()
 	e.results.describe(&e.stored)
 	if first := e.series.retried; first.isCounting() {
 		if e.results.retryable() && e.stored.Result == first.stored.Result && now.Sub(first.heldSince) < maxRetryHold {
-			o.countRetry(first, e)
+			sp.countRetry(first, e)
 			return
 		}
-		o.seal(first) // so that it precedes the attempt that has ended the retries
+		sp.seal(first) // so that it precedes the attempt that has ended the retries
 	}
-	t := o.tallies.of(tallyKeyOf(e), now)
+	t := sp.tallies.of(tallyKeyOf(e), now)
 	t.commands++
 	switch {
 	case t.summary.isCounting():
-		o.countIn(t.summary, e)
-	case o.stopped || o.draining:
-		o.seal(e)
-	case e.results.futile() && !o.futile.take(now):
-		o.countFutile(e)
-	case o.summaries >= maxSummaries:
-		o.seal(e)
+		sp.countIn(t.summary, e)
+	case sp.stopped || sp.draining:
+		sp.seal(e)
+	case e.results.futile() && !sp.futile.take(now):
+		sp.countFutile(e)
+	case sp.summaries >= maxSummaries:
+		sp.seal(e)
 	case t.commands > maxEqual:
 		t.summary = e
 		if !e.results.futile() {
 			e.series.summary = e
 		}
-		o.hold(e, summaryInterval)
+		sp.hold(e, summaryInterval)
 	case e.results.retryable():
 		e.series.retried = e
-		o.hold(e, retryWindow)
+		sp.hold(e, retryWindow)
 	default:
-		o.seal(e)
+		sp.seal(e)
 	}
 }
 
 // concludeFutile makes space, so that a burst of futile commands cannot cost another command its entry.
-func (o *Outbox) concludeFutile() {
+func (sp *Spool) concludeFutile() {
 	var futile []*entry
-	for _, e := range o.waiting {
+	for _, e := range sp.waiting {
 		if e.state == open && e.running == 0 && e.results.futile() {
 			futile = append(futile, e)
 		}
 	}
 	for _, e := range futile {
-		o.conclude(e)
+		sp.conclude(e)
 	}
 }
 
 // hold lets an entry count later commands for some time.
-func (o *Outbox) hold(e *entry, period time.Duration) {
+func (sp *Spool) hold(e *entry, period time.Duration) {
 	e.stopTimer()
 	e.state, e.heldSince = counting, time.Now()
-	o.summaries++
-	o.noteChange(e)
+	sp.summaries++
+	sp.noteChange(e)
 	e.timer = time.AfterFunc(period, func() {
-		o.mu.Lock()
-		defer o.unlock()
+		sp.mu.Lock()
+		defer sp.unlock()
 		if e.state == counting {
-			o.seal(e)
+			sp.seal(e)
 		}
 	})
 }
 
 // countIn replaces an entry by a count in a summary, which takes its detail.
-func (o *Outbox) countIn(summary, e *entry) {
+func (sp *Spool) countIn(summary, e *entry) {
 	summary.stored.Repeats++
 	if e.stored.Resource != summary.stored.Resource || summary.stored.Detail == severalResources {
 		summary.stored.Detail = severalResources
 	} else {
 		summary.stored.Detail = e.stored.Detail
 	}
-	o.noteChange(summary)
+	sp.noteChange(summary)
 	e.stopTimer()
-	o.release(e)
-	at := slices.Index(o.waiting, e)
-	o.waiting = slices.Delete(o.waiting, at, at+1)
+	sp.release(e)
+	at := slices.Index(sp.waiting, e)
+	sp.waiting = slices.Delete(sp.waiting, at, at+1)
 }
 
 // countRetry keeps the shards of all attempts, because each shard is retried at its own pace.
-func (o *Outbox) countRetry(first, e *entry) {
-	o.countIn(first, e)
+func (sp *Spool) countRetry(first, e *entry) {
+	sp.countIn(first, e)
 	maps.Copy(first.parts.shards, e.parts.shards)
 	first.stored.Detail = first.parts.detail()
 	first.timer.Reset(retryWindow)
 }
 
 // countFutile counts a command in the summary that names no caller.
-func (o *Outbox) countFutile(e *entry) {
+func (sp *Spool) countFutile(e *entry) {
 	s := e.stored
 	e.stored = control.AuditEntry{Time: s.Time, Node: s.Node, Key: s.Key, Action: audit.Overflow, Result: s.Result}
-	if summary := o.futile.summaries[s.Result]; summary.isCounting() {
-		o.countIn(summary, e)
+	if summary := sp.futile.summaries[s.Result]; summary.isCounting() {
+		sp.countIn(summary, e)
 		return
 	}
-	o.futile.summaries[s.Result] = e
-	o.hold(e, summaryInterval)
+	sp.futile.summaries[s.Result] = e
+	sp.hold(e, summaryInterval)
 }

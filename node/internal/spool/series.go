@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"cmp"
@@ -66,7 +66,7 @@ type series struct {
 	summary *entry    // the latest entry that was held to count its commands that took effect
 
 	// These fields describe the latest command.
-	entry     *entry // nil if the outbox was full
+	entry     *entry // nil if the spool was full
 	requestID string
 	*parts
 }

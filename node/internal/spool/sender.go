@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package outbox
+package spool
 
 import (
 	"context"
@@ -25,25 +25,25 @@ const (
 )
 
 // runSender forwards sealed entries until ctx ends, and reports whether its latest attempt succeeded.
-func (o *Outbox) runSender(ctx context.Context) (reachable bool) {
+func (sp *Spool) runSender(ctx context.Context) (reachable bool) {
 	reachable = true
 	for pause := sendPause; ; {
-		found, err := o.sendBatch(ctx, sendTimeout)
+		found, err := sp.sendBatch(ctx, sendTimeout)
 		switch {
 		case ctx.Err() != nil:
 			return reachable
 		case err != nil:
 			if reachable {
-				o.cfg.Logger.Warn("cannot forward audit entries; they wait in the outbox", "error", err)
+				sp.cfg.Logger.Warn("cannot forward audit entries; they wait in the spool", "error", err)
 			}
-			o.noteFailedSend()
+			sp.noteFailedSend()
 			reachable = false
 			pause = wait.Double(pause, sendPause, maxSendRetry)
 		case found:
 			reachable, pause = true, sendPause
 		default:
 			select {
-			case <-o.wakeSender:
+			case <-sp.wakeSender:
 			case <-ctx.Done():
 			}
 			continue
@@ -52,37 +52,37 @@ func (o *Outbox) runSender(ctx context.Context) (reachable bool) {
 	}
 }
 
-func (o *Outbox) sendLast(ctx context.Context) {
+func (sp *Spool) sendLast(ctx context.Context) {
 	for found := true; found; { // no entry is added any more
 		var err error
-		if found, err = o.sendBatch(context.WithoutCancel(ctx), lastSendTimeout); err != nil {
-			o.cfg.Logger.Info("audit entries wait in the outbox for the next start", "error", err)
+		if found, err = sp.sendBatch(context.WithoutCancel(ctx), lastSendTimeout); err != nil {
+			sp.cfg.Logger.Info("audit entries wait in the spool for the next start", "error", err)
 			return
 		}
 	}
 }
 
 // Awaited returns the number of entries that a drain of the broker must wait for.
-func (o *Outbox) Awaited() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.failingSince.IsZero() && time.Since(o.failingSince) > maxDrainWait {
+func (sp *Spool) Awaited() int {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	if !sp.failingSince.IsZero() && time.Since(sp.failingSince) > maxDrainWait {
 		return 0
 	}
-	return len(o.waiting)
+	return len(sp.waiting)
 }
 
-func (o *Outbox) noteFailedSend() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.failingSince.IsZero() {
-		o.failingSince = time.Now()
+func (sp *Spool) noteFailedSend() {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	if sp.failingSince.IsZero() {
+		sp.failingSince = time.Now()
 	}
 }
 
 // sendBatch forwards the oldest sealed entries, and reports whether there were any.
-func (o *Outbox) sendBatch(ctx context.Context, timeout time.Duration) (found bool, _ error) {
-	batch := o.sealedEntries()
+func (sp *Spool) sendBatch(ctx context.Context, timeout time.Duration) (found bool, _ error) {
+	batch := sp.sealedEntries()
 	if len(batch) == 0 || ctx.Err() != nil {
 		return false, nil
 	}
@@ -92,17 +92,17 @@ func (o *Outbox) sendBatch(ctx context.Context, timeout time.Duration) (found bo
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := o.cfg.Send(ctx, entries); err != nil {
+	if err := sp.cfg.Send(ctx, entries); err != nil {
 		return true, err
 	}
-	o.remove(batch)
+	sp.remove(batch)
 	return true, nil
 }
 
-func (o *Outbox) sealedEntries() (batch []*entry) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, e := range o.waiting {
+func (sp *Spool) sealedEntries() (batch []*entry) {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	for _, e := range sp.waiting {
 		if e.state == sealed && len(batch) < audit.MaxBatch {
 			batch = append(batch, e)
 		}
@@ -111,22 +111,22 @@ func (o *Outbox) sealedEntries() (batch []*entry) {
 }
 
 // remove frees the space of entries that the control plane has committed.
-func (o *Outbox) remove(batch []*entry) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.failingSince = time.Time{}
+func (sp *Spool) remove(batch []*entry) {
+	sp.mu.Lock()
+	defer sp.mu.Unlock()
+	sp.failingSince = time.Time{}
 	for _, e := range batch {
-		o.release(e)
+		sp.release(e)
 	}
-	o.waiting = slices.DeleteFunc(o.waiting, func(e *entry) bool { return e.state == sent })
-	if o.overflow != nil {
-		o.seal(o.overflow)
+	sp.waiting = slices.DeleteFunc(sp.waiting, func(e *entry) bool { return e.state == sent })
+	if sp.overflow != nil {
+		sp.seal(sp.overflow)
 	}
 }
 
-// release frees an entry's space and removes it from the file. The caller removes it from [Outbox.waiting].
-func (o *Outbox) release(e *entry) {
+// release frees an entry's space and removes it from the file. The caller removes it from [Spool.waiting].
+func (sp *Spool) release(e *entry) {
 	e.state = sent
-	o.resize(e, 0)
-	o.noteChange(e)
+	sp.resize(e, 0)
+	sp.noteChange(e)
 }
