@@ -3,7 +3,6 @@
 package jsonvalue
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -63,9 +62,18 @@ func AppendString(dst, text []byte) []byte {
 // AppendLine appends a valid JSON document without its white space, and escapes the control
 // characters that JSON allows in a string. It keeps the order of members and the text of numbers.
 func AppendLine(dst, text []byte) []byte {
-	var line bytes.Buffer
-	_ = json.Compact(&line, text) // the document is valid
-	return appendEscaped(dst, line.Bytes())
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; c {
+		case ' ', '\t', '\r', '\n':
+		case '"':
+			end := ClosingQuote(text, i)
+			dst = appendEscaped(dst, text[i:end+1])
+			i = end
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return dst
 }
 
 func appendEscaped(dst, text []byte) []byte {
