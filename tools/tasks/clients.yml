@@ -3,19 +3,24 @@ version: "3"
 
 tasks:
   web:
-    summary: format the console's source and rebuild its embedded assets; needs Node.js
+    summary: generate the console's API types, format its source and rebuild its embedded assets; needs Node.js
     dir: gateway/web
+    deps: [build]
     cmds:
       - npm ci
+      - npm run types
       - npm run format
       - npm run build
 
   lint-web:
-    summary: lint and type-check the console, and check that its assets are current; needs Node.js
+    summary: lint and type-check the console, and check that its API types and assets are current; needs Node.js
     dir: gateway/web
     run: once
+    deps: [build]
     cmds:
       - npm ci
+      - npm run types -- ../../bin/openapi.ts
+      - diff -u src/api/openapi.ts ../../bin/openapi.ts || { echo "the console's API types are out of date; run ./task web"; exit 1; }
       - npm run lint
       - npm run build -- --outDir ../../bin/console
       - diff -rq ../../bin/console ../internal/console/dist || { echo 'the embedded assets are out of date; run ./task web'; exit 1; }
@@ -23,7 +28,7 @@ tasks:
   test-web:
     summary: run `lint-web`, and test the console in a browser; needs Node.js, Chromium and kcat
     dir: gateway/web
-    deps: [build, lint-web]
+    deps: [lint-web]
     cmds:
       - npm test
 

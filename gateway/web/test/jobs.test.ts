@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
-import type { Job } from "../src/api/jobs";
+import type { Job } from "../src/api/types";
 import { Browser } from "./browser";
 import { Margay } from "./margay";
 

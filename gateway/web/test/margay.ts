@@ -37,8 +37,10 @@ export class Margay {
   }
 
   /** Starts a server, and returns what it prints once it is ready. */
-  async serve(command: string): Promise<string> {
-    const ready = once(this.start(command).stdout, "data", { signal: AbortSignal.timeout(90_000) });
+  async serve(command: string, timeoutMs = 90_000): Promise<string> {
+    const ready = once(this.start(command).stdout, "data", {
+      signal: AbortSignal.timeout(timeoutMs),
+    });
     return String(await ready).trim();
   }
 

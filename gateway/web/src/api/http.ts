@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Problem } from "./types";
+import type { Failure } from "./types";
 
 const timeoutMs = 40_000;
 
 /** Returns a problem with a line for each of its faults. nameOf translates a fault's path. */
-export function describeProblem({ detail, errors = [] }: Problem, nameOf = (path: string) => path) {
+export function describeProblem({ detail, errors = [] }: Failure, nameOf = (path: string) => path) {
   const faults = errors.map(({ path, message }) => {
     const text = message.replace(/^invalid value: /, "");
     return path === "body" ? text : `${nameOf(path)}: ${text}`;
@@ -17,7 +17,7 @@ export function describeProblem({ detail, errors = [] }: Problem, nameOf = (path
 /** A failed request. Its status is 0 if there was no response. */
 export class ApiError extends Error {
   constructor(
-    readonly problem: Problem,
+    readonly problem: Failure,
     message = describeProblem(problem),
   ) {
     super(message);
@@ -46,6 +46,6 @@ export async function http(path: string, init: RequestInit): Promise<Response> {
   );
   if (response.ok) return response;
   const { status } = response;
-  const problem: Partial<Problem> = await response.json().catch(() => ({}));
+  const problem: Partial<Failure> = await response.json().catch(() => ({}));
   throw new ApiError({ detail: `the server returned status ${status}`, ...problem, status });
 }

@@ -4,34 +4,10 @@
 
 import { readJson } from "../hooks/query";
 import { get, logPath, withQuery } from "./client";
-import type { Content, Log } from "./types";
+import type { JobPage, Log } from "./types";
 
 export const jobStates = ["ready", "delayed", "in_flight", "dead"] as const;
 export type JobState = (typeof jobStates)[number];
-
-export interface Job extends Content {
-  id: string;
-  append_time: string;
-  /** Failed attempts so far. */
-  attempts: number;
-  /** The attempt that is in flight. */
-  attempt?: number;
-  worker?: string;
-  /** When the job was started, or became a dead letter. */
-  since?: string;
-  prefetched?: boolean;
-  due?: string;
-  expires?: string;
-  reason?: string;
-  error?: string;
-}
-
-export interface JobPage {
-  items: Job[];
-  next?: string;
-  /** The gateway's time, because the browser's clock may be wrong. */
-  now: string;
-}
 
 export const jobsPath = (log: Log, group: string) =>
   `${logPath(log, "queues")}/groups/${encodeURIComponent(group)}/jobs`;

@@ -3,7 +3,7 @@
 import { toBase64, toBytes } from "../text/bytes";
 import { type Params, send, withQuery } from "./client";
 import { toError } from "./http";
-import type { Content, Encoding } from "./types";
+import type { Content } from "./types";
 
 /** Returns the path of a route for the schemas of "TENANT/NAMESPACE". */
 export const schemasPath = (namespace: string, route: string) =>
@@ -47,7 +47,7 @@ export interface Decoded extends NoRegistry {
 const maxItems = 100;
 const maxCharacters = 2_000_000;
 
-const asBase64 = (text: string, encoding?: Encoding) =>
+const asBase64 = (text: string, encoding?: string) =>
   encoding === "base64" ? text : toBase64(toBytes(text));
 
 /** Returns a key or a value if a header or its first byte suggests a schema. */

@@ -3,23 +3,14 @@
 import { useEffect, useState } from "preact/hooks";
 import { request, withQuery } from "../api/client";
 import { toError } from "../api/http";
-import type { StoredRecord } from "../api/types";
+import type { SearchPage, StoredRecord } from "../api/types";
 import { type Listing, pageSize, revision, usePager } from "./query";
 import { useStore } from "./store";
 
 /** The gateway bounds each request, and this bounds a page. */
 const maxRequests = 10;
 
-interface Found {
-  items: StoredRecord[];
-  next?: string;
-  searched: number;
-  left: number;
-  /** The unavailable shards that the search leaves out. */
-  missing?: number[];
-}
-
-type State = Listing<StoredRecord, Found> & { busy?: boolean };
+type State = Listing<StoredRecord, SearchPage> & { busy?: boolean };
 
 /** Fills one page of a search at a time, and shows matches as they arrive. */
 export function useSearch(path: string): State {
@@ -29,13 +20,13 @@ export function useSearch(path: string): State {
   const [state, setState] = useState<State & { id?: string }>({});
   useEffect(() => {
     const stop = new AbortController();
-    let data: Found | undefined;
+    let data: SearchPage | undefined;
     const load = async () => {
       for (let n = 1, busy = true; busy; n++) {
         const items = data?.items ?? [];
         const params = { limit: pageSize - items.length, cursor: data?.next ?? cursor };
         const signal = AbortSignal.any([stop.signal, AbortSignal.timeout(30_000)]);
-        const page: Found = await (await request(withQuery(path, params), { signal })).json();
+        const page: SearchPage = await (await request(withQuery(path, params), { signal })).json();
         if (stop.signal.aborted) return;
         const searched = (data?.searched ?? 0) + page.searched;
         data = { ...page, items: [...items, ...page.items], searched };

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Encoding } from "../api/types";
-
 export function toBytes(text: string, encoding?: string): Uint8Array<ArrayBuffer> {
   if (encoding !== "base64") return new TextEncoder().encode(text);
   try {
@@ -15,7 +13,7 @@ export const toBase64 = (data: Uint8Array) =>
   btoa(Array.from(data, (b) => String.fromCharCode(b)).join(""));
 
 /** Returns the data as a string, or undefined if it is not UTF-8. */
-export function toText(text: string, encoding?: Encoding): string | undefined {
+export function toText(text: string, encoding?: string): string | undefined {
   if (encoding !== "base64") return text;
   try {
     return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(

@@ -3,7 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useContext, useMemo } from "preact/hooks";
 import { type Decoded, schemaAddress } from "../api/schemas";
-import type { Content, Encoding } from "../api/types";
+import type { Content } from "../api/types";
 import { subjectOf, Topic, useDecoded } from "../hooks/decoded";
 import { escapeControls, indentJSON, toBase64, toBytes, toHex, toText } from "../text/bytes";
 import { bytes } from "../text/format";
@@ -18,7 +18,7 @@ const detailLength = 64_000;
 
 interface DataProps {
   text?: string | null;
-  encoding?: Encoding;
+  encoding?: string;
   limit?: number;
   /** Text to mark. The line starts shortly before it. */
   find?: string;
@@ -138,7 +138,7 @@ export function ValueDetails({
   decoded,
 }: {
   value: string;
-  encoding?: Encoding;
+  encoding?: string;
   facts: Details;
   decoded?: Decoded;
 }) {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { send, tenantPath, withQuery } from "../../api/client";
-import type { Caller, Connection } from "../../api/types";
+import type { Caller, Connection, ConnectionPage } from "../../api/types";
 import { useParams } from "../../hooks/browser";
 import { usePages } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
@@ -42,7 +42,7 @@ function NoMatch({ more }: { more: boolean }) {
 export function ConnectionsPage({ caller }: { caller: Caller }) {
   const path = `${caller.operator ? "/v1" : tenantPath(caller.tenant)}/connections`;
   const search = useParams()("filter").trim();
-  const connections = usePages<Connection, { unreachable?: string[] }>(
+  const connections = usePages<Connection, ConnectionPage>(
     withQuery(path, { search, clients_only: true }),
     5000,
   );

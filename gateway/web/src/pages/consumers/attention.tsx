@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { withQuery } from "../../api/client";
-import type { Consumer, Page } from "../../api/types";
+import type { Consumer, ConsumerPage } from "../../api/types";
 import { useQuery } from "../../hooks/query";
 import { count } from "../../text/format";
 import { latestGrowth, stuckCause, timelineOf, timeOfDay } from "../../text/history";
@@ -18,7 +18,7 @@ const everyMs = 10_000;
 
 /** The consumers that have got stuck most recently. It is absent if none is. */
 export function StuckConsumers() {
-  const { data } = useQuery<Page<Consumer> & { totals?: { stuck?: number } }>(
+  const { data } = useQuery<ConsumerPage>(
     withQuery("/v1/consumers", { sort: "stuck", limit }),
     everyMs,
   );
@@ -56,7 +56,7 @@ function describeGrowth({ history }: Consumer) {
 
 /** The groups with the most dead letters, and when those last grew. It is absent if none has any. */
 export function GroupsWithDeadLetters() {
-  const { data } = useQuery<Page<Consumer>>(
+  const { data } = useQuery<ConsumerPage>(
     withQuery("/v1/consumers", { kind: "group", sort: "dead", limit, history: historyMinutes }),
     everyMs,
   );

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { logAddress, withQuery } from "../../api/client";
-import type { Consumer, Page } from "../../api/types";
+import type { Consumer, ConsumerPage, ConsumerTotals, Page } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { realName } from "../../hooks/names";
 import { usePages, useQuery } from "../../hooks/query";
@@ -97,13 +97,7 @@ function delayedColumn(page?: Page<Consumer>): Column<Consumer>[] {
   return [{ title: "Delayed", kind: "number", cell: (c) => <Delayed consumer={c} /> }];
 }
 
-interface Totals {
-  lag: number;
-  dead: number;
-  exact: boolean;
-}
-
-function Summary({ totals: { lag, dead, exact } }: { totals: Totals }) {
+function Summary({ totals: { lag, dead, exact } }: { totals: ConsumerTotals }) {
   const about = exact ? "" : "about ";
   return (
     <>
@@ -121,7 +115,7 @@ function Summary({ totals: { lag, dead, exact } }: { totals: Totals }) {
 
 /** The consumers with the most lag, and the sums over all of them. */
 export function LaggingConsumers() {
-  const consumers = useQuery<Page<Consumer> & { totals?: Totals }>("/v1/consumers?limit=5", 10_000);
+  const consumers = useQuery<ConsumerPage>("/v1/consumers?limit=5", 10_000);
   const totals = consumers.data?.totals;
   const tools = (
     <>
@@ -151,7 +145,7 @@ export function LaggingConsumers() {
 export function ConsumersPage() {
   const param = useParams();
   const [search, kind, sort] = [param("filter").trim(), param("kind"), param("sort") || "lag"];
-  const consumers = usePages<Consumer, { incomplete?: string[] }>(
+  const consumers = usePages<Consumer, ConsumerPage>(
     withQuery("/v1/consumers", { search, kind, sort, history: trendMinutes }),
     undefined,
   );

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { namespacePath, send } from "../../api/client";
-import type { KafkaTransaction } from "../../api/types";
+import type { KafkaTransaction, KafkaTransactionPage } from "../../api/types";
 import { usePages } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
 import { absent, listSome } from "../../text/format";
@@ -41,7 +41,7 @@ function Name({ transaction: t }: { transaction: KafkaTransaction }) {
 
 /** The unfinished transactions of Kafka producers. It shows nothing while there are none. */
 export function KafkaTransactions() {
-  const listing = usePages<KafkaTransaction, { incomplete?: boolean }>("/v1/kafka-transactions");
+  const listing = usePages<KafkaTransaction, KafkaTransactionPage>("/v1/kafka-transactions");
   if (!listing.data?.total && !listing.data?.incomplete) return null;
   return (
     <Card title="Open Kafka transactions">

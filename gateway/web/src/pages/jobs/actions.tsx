@@ -3,8 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { get, logPath, send, withQuery } from "../../api/client";
 import { ApiError, hasStatus } from "../../api/http";
-import { batchesOf, type Job, listIds } from "../../api/jobs";
-import type { Log } from "../../api/types";
+import { batchesOf, listIds } from "../../api/jobs";
+import type { Affected, Job, Log } from "../../api/types";
 import { count, listSome, plural } from "../../text/format";
 import { Data } from "../../ui/content";
 import { Action, type Review } from "../../ui/dialog";
@@ -69,7 +69,7 @@ const irreversible = "This cannot be undone.";
 async function settleBatch({ log, group }: Scope, { verb }: Settlement, ids: string[]) {
   const path = `${groupPath(log, group)}/dead-letters/${verb.toLowerCase()}`;
   try {
-    return (await send<{ count: number }>("POST", path, { ids })).count;
+    return (await send<Affected>("POST", path, { ids })).count;
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
     // The dead letters have all left, unless the group has. Reading the group fails in that case.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Job, JobState } from "../../api/jobs";
+import type { JobState } from "../../api/jobs";
+import type { Job } from "../../api/types";
 import { escapeControls } from "../../text/bytes";
 import { elapsed } from "../../text/elapsed";
 import { plural, timestamp } from "../../text/format";

@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 import { withQuery } from "../../api/client";
-import { type Job, type JobState, jobsPath, readJobs } from "../../api/jobs";
-import type { Group, Log } from "../../api/types";
+import { type JobState, jobsPath, readJobs } from "../../api/jobs";
+import type { Group, Job, Log } from "../../api/types";
 import { setParams, useParams } from "../../hooks/browser";
 import { pageSize, usePager, useQuery } from "../../hooks/query";
 import { Data } from "../../ui/content";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { logPath, may, send, withQuery } from "../../api/client";
-import type { Log } from "../../api/types";
+import type { Log, TrimResult } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { capitalize, plural } from "../../text/format";
 import { Action, type Review } from "../../ui/dialog";
@@ -9,15 +9,9 @@ import type { Fields } from "../../ui/form";
 import { Facts } from "../../ui/layout";
 import { describePosition, formatPosition, PositionFields, positionOf } from "../../ui/position";
 
-interface Trimmed {
-  deleted: number;
-  kept: number;
-  before: string;
-}
-
 export function Trim({ log }: { log: Log }) {
   const trim = (before: string, dry_run?: true) =>
-    send<Trimmed>("POST", withQuery(`${logPath(log, "streams")}/trim`, { before, dry_run }));
+    send<TrimResult>("POST", withQuery(`${logPath(log, "streams")}/trim`, { before, dry_run }));
   const review = async (fields: Fields): Promise<Review> => {
     const point = positionOf(fields);
     // Counting the records before a time takes reading them.

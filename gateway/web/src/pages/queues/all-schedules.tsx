@@ -2,16 +2,13 @@
 
 import { may, namespacePath, type Params, withQuery } from "../../api/client";
 import { toError } from "../../api/http";
-import type { Log, Page } from "../../api/types";
+import type { Log, Page, SchedulePage, ScheduleSummary } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { pageSize, readJson, usePager, useQuery } from "../../hooks/query";
 import { Empty, Warning } from "../../ui/feedback";
 import { Card, PageHeader } from "../../ui/layout";
 import { Table } from "../../ui/table";
-import { type Summary, tickColumns, timetableText } from "./schedules";
-
-type Row = Summary & { queue: string; warning?: string };
-type Rows = { items: Row[]; next?: string; unreachable: { queue: string; error: string }[] };
+import { tickColumns, timetableText } from "./schedules";
 
 /** Returns each TENANT/NAMESPACE in which the caller may see schedules, in order. */
 async function readScopes(signal: AbortSignal): Promise<string[]> {
@@ -30,9 +27,9 @@ async function readScopes(signal: AbortSignal): Promise<string[]> {
 }
 
 /** Reads a page across namespaces. A position is a scope, a space, and the cursor in that scope. */
-async function readRows(position: string, signal: AbortSignal): Promise<Rows> {
+async function readRows(position: string, signal: AbortSignal): Promise<SchedulePage> {
   const [first = "", within] = position.split(" ");
-  const rows: Rows = { items: [], unreachable: [] };
+  const rows: SchedulePage = { items: [], unreachable: [] };
   // Each request that meets an outage takes seconds, so a page may have to end early.
   const end = performance.now() + 8000;
   for (const scope of (await readScopes(signal)).filter((s) => s >= first)) {
@@ -54,7 +51,11 @@ async function readRows(position: string, signal: AbortSignal): Promise<Rows> {
   return rows;
 }
 
-async function readScope(scope: string, params: Params, signal: AbortSignal): Promise<Rows> {
+async function readScope(
+  scope: string,
+  params: Params,
+  signal: AbortSignal,
+): Promise<SchedulePage> {
   const [tenant = "", namespace = ""] = scope.split("/");
   try {
     return await readJson(
@@ -67,7 +68,7 @@ async function readScope(scope: string, params: Params, signal: AbortSignal): Pr
   }
 }
 
-function When({ row }: { row: Row }) {
+function When({ row }: { row: ScheduleSummary }) {
   return (
     <>
       <div>{timetableText(row)}</div>
@@ -90,7 +91,7 @@ export function SchedulesPage() {
         </Warning>
       ))}
       <Card title="All schedules">
-        <Table<Row>
+        <Table<ScheduleSummary>
           listing={{ ...rows, pager }}
           id={(s) => `${s.queue}/${s.name}`}
           empty={

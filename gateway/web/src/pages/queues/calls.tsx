@@ -11,6 +11,9 @@ import { Badge } from "../../ui/feedback";
 import { Field, type Fields, Form } from "../../ui/form";
 import { Facts } from "../../ui/layout";
 
+/** Only an outcome in a list can have an error instead of a state. */
+type KnownOutcome = CallOutcome & Required<Pick<CallOutcome, "state">>;
+
 const wait = "20s"; // below the timeout of a request
 
 const notes: Record<string, string> = {
@@ -21,7 +24,7 @@ const notes: Record<string, string> = {
 
 const whole = (text?: string) => (text ? <Data text={text} limit={text.length} /> : undefined);
 
-function Outcome({ outcome }: { outcome: CallOutcome }) {
+function Outcome({ outcome }: { outcome: KnownOutcome }) {
   const { ticket, value, encoding, reason, error_reply: error } = outcome;
   const state = error ? "error" : outcome.state;
   const facts = {
@@ -42,13 +45,13 @@ function Outcome({ outcome }: { outcome: CallOutcome }) {
 
 interface AskProps {
   label: string;
-  ask(fields: Fields): Promise<CallOutcome>;
+  ask(fields: Fields): Promise<KnownOutcome>;
   children: ComponentChildren;
 }
 
 /** A form that stays open, and shows the outcome of its latest submission. */
 function Ask({ label, ask, children }: AskProps) {
-  const [outcome, setOutcome] = useState<CallOutcome | "waiting">();
+  const [outcome, setOutcome] = useState<KnownOutcome | "waiting">();
   const submit = async (fields: Fields) => {
     setOutcome("waiting");
     try {
@@ -75,7 +78,7 @@ function Ask({ label, ask, children }: AskProps) {
 }
 
 export function SendCall({ log }: { log: Log }) {
-  const ask = async (fields: Fields): Promise<CallOutcome> => {
+  const ask = async (fields: Fields): Promise<KnownOutcome> => {
     const path = withQuery(`${logPath(log, "queues")}/call`, {
       key: fields("key"),
       reply_from: fields("group").trim(),
@@ -113,7 +116,7 @@ export function SendCall({ log }: { log: Log }) {
 
 export function FindReply({ log }: { log: Log }) {
   const ask = (fields: Fields) =>
-    get<CallOutcome>(
+    get<KnownOutcome>(
       withQuery(`${logPath(log, "queues")}/reply`, { ticket: fields("ticket").trim() }),
     );
   const form = (

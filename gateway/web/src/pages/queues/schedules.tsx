@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { create, get, logPath, may, send } from "../../api/client";
-import type { Encoding, Log } from "../../api/types";
+import type { Log, Schedule, ScheduleSummary } from "../../api/types";
 import { realName } from "../../hooks/names";
 import { usePages } from "../../hooks/query";
 import { withEncoding } from "../../text/bytes";
@@ -14,22 +14,8 @@ import { Field, type Fields, NameField } from "../../ui/form";
 import { Card } from "../../ui/layout";
 import { type Column, Table } from "../../ui/table";
 
-interface Schedule {
-  name: string;
-  cron?: string;
-  zone?: string;
-  every?: string;
-  value: string;
-  encoding?: Encoding;
-  paused: boolean;
-  next?: string;
-  last?: string;
-  ticks: number;
-  problem?: string;
-  withheld?: boolean;
-}
-
-export type Summary = Omit<Schedule, "value">;
+/** What a schedule has in common with its row in the listing of a namespace. */
+type Summary = Omit<ScheduleSummary, "queue">;
 
 export const timetableText = (s: Summary) =>
   s.cron ? `${s.cron} in ${s.zone ?? "UTC"}` : `every ${s.every}`;

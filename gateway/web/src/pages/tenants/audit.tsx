@@ -3,7 +3,7 @@
 import { useMemo } from "preact/hooks";
 import { tenantPath, withQuery } from "../../api/client";
 import { toError } from "../../api/http";
-import type { Caller, Page } from "../../api/types";
+import type { AuditEntry, Caller, Page } from "../../api/types";
 import { useParams } from "../../hooks/browser";
 import { pageSize, usePager, useQuery } from "../../hooks/query";
 import { escapeControls } from "../../text/bytes";
@@ -17,23 +17,7 @@ import { Card, Facts, PageHeader } from "../../ui/layout";
 import { QueryForm } from "../../ui/query";
 import { type Column, Table } from "../../ui/table";
 
-interface Entry {
-  id: number;
-  time: string;
-  actor?: string;
-  subject?: string;
-  address: string;
-  action: string;
-  resource: string;
-  result: string;
-  tenant?: string;
-  request_id?: string;
-  repeats?: number;
-  node?: string;
-  detail?: string;
-}
-
-function showEntry(e: Entry) {
+function showEntry(e: AuditEntry) {
   const text = (value?: string) => (value ? <Data text={value} limit={value.length} /> : undefined);
   const facts = {
     ID: e.id,
@@ -57,7 +41,7 @@ function showEntry(e: Entry) {
 const shorten = (resource: string) =>
   resource.replace(/^\/v1\/tenants\/([^/]+)\/namespaces\//, "$1/").replace(/^\/v1\//, "");
 
-const columns: Column<Entry>[] = [
+const columns: Column<AuditEntry>[] = [
   { title: "Time", folds: true, cell: (e) => <time dateTime={e.time}>{timestamp(e.time)}</time> },
   {
     title: "Actor",
@@ -124,7 +108,7 @@ function AuditEntries({ caller }: { caller: Caller }) {
   const path = withQuery(`${base}/audit`, { ...values, since: since.time });
   const pager = usePager(path);
   const pagePath = withQuery(path, { order: "newest", limit: pageSize, cursor: pager.cursor });
-  const query = useQuery<Page<Entry>>(since.error ? undefined : pagePath, 5000);
+  const query = useQuery<Page<AuditEntry>>(since.error ? undefined : pagePath, 5000);
   const actions = useQuery<Page<string>>(`${base}/audit/actions`, 15_000).data?.items ?? [];
   // The address may name an action that no entry has.
   const offered = [...new Set(["", values.action ?? "", ...actions])].sort();
