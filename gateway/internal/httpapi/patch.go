@@ -3,11 +3,9 @@
 package httpapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -49,9 +47,9 @@ func patchedFields(body []byte) ([]string, error) {
 	return slices.Sorted(maps.Keys(fields)), nil
 }
 
-// unknownSetting refuses a name that the JSON decoder has accepted, because the decoder ignores case.
+// unknownSetting refuses a field that was decoded, but that a patch would ignore.
 func unknownSetting(name string) error {
-	return badRequest("%.80q is not a setting: names are in lower case", name)
+	return badRequest("%.80q is not a setting that can be changed", name)
 }
 
 func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
@@ -93,12 +91,7 @@ func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 
 func parseGroupSettings(body []byte) (*control.GroupSettings, error) {
 	var s control.GroupSettings
-	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
-	err := d.Decode(&s)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, badRequest("%s cannot be this %.80s", wrong.Field, wrong.Value)
-	}
+	err := decodeJSON(body, &s)
 	switch {
 	case err != nil:
 		return nil, badRequest("the body is not a group's settings: %.300s", err)
