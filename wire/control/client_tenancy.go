@@ -247,7 +247,7 @@ func (t Tenancy) apply(ctx context.Context, m Manifest, query string) (Diff, err
 	return fetch[Diff](ctx, t.client, http.MethodPost, scopePath(tenant)+"/apply?"+query, 0, withEmptyLists(m))
 }
 
-// WarningAuditOutbox is the [StatusWarning.Name] for a broker whose audit outbox is full or cannot be written.
+// WarningAuditOutbox is the [StatusWarning.Name] for a broker whose audit spool is full or cannot be written.
 const WarningAuditOutbox = "audit_outbox"
 
 // AuditFilter selects the audit entries that match all of its fields. The zero value selects every entry.
