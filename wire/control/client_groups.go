@@ -45,28 +45,6 @@ type GroupTotals struct {
 	LostIsUpperBound bool `json:"lost_is_upper_bound,omitempty" doc:"Whether lost may include messages that the group's filter does not select"`
 }
 
-// GroupSettings holds a group's settings. In a request, zero fields take their defaults.
-type GroupSettings struct {
-	AckWait           Duration   `json:"ack_wait,omitempty" doc:"Time allowed to settle a message: 100ms to 12h, default 30s"`
-	MaxAttempts       *int       `json:"max_attempts,omitempty" minimum:"0" doc:"Failed attempts before a message becomes a dead letter: default 10, 0 for no limit"`
-	Backoff           []Duration `json:"backoff,omitzero" doc:"Delays before each redelivery; the last one repeats"`
-	Order             string     `json:"order,omitempty" enum:"none,key" doc:"With key, the messages of a key are delivered one at a time"`
-	FairKeys          bool       `json:"fair_keys" required:"false" doc:"Serve keys round-robin"`
-	PriorityAge       Duration   `json:"priority_age" required:"false" doc:"Wait after which lower priorities share a quarter of the deliveries: default 1m"`
-	DeadLetterExpired bool       `json:"dead_letter_expired" required:"false" doc:"Turn expired messages into dead letters"`
-	MaxDeadLetters    int        `json:"max_dead_letters,omitempty" doc:"Dead letters at which delivery stops: default 10,000"`
-	Filter            *KeyFilter `json:"filter,omitempty" doc:"Selects the group's messages by key. If it is omitted, a new group gets every message and an existing one keeps its filter; {} removes the filter"`
-	DeleteAfter       *Duration  `json:"delete_after,omitempty" doc:"Makes the group temporary: it is deleted after this long without a consumer, 1s to 365d. If it is omitted, a new group is permanent and an existing one keeps its setting; 0s makes a group permanent" example:"5m"`
-	Throttle          *Throttle  `json:"throttle,omitempty" doc:"Limits how many messages are held at once and how fast they are delivered, over all consumers. It is replaced as a whole. If it is omitted, a new group has none and an existing one keeps its throttle; {} removes the throttle"`
-}
-
-// KeyFilter selects the messages whose key matches any of its parts. Without parts, it selects all.
-type KeyFilter struct {
-	Keys     []string `json:"keys,omitempty" doc:"Whole keys"`
-	Prefixes []string `json:"prefixes,omitempty" doc:"Beginnings of keys"`
-	Patterns []string `json:"patterns,omitempty" doc:"Topic patterns, in which + matches one level and # the rest" example:"[\"orders/eu/#\"]"`
-}
-
 // GroupConsumer is a connected consumer of a group.
 type GroupConsumer struct {
 	Name     string `json:"name"`
@@ -231,63 +209,4 @@ func (g Groups) Discard(ctx context.Context, group string, s DeadLetterSelection
 	var n Affected
 	err := g.do(ctx, http.MethodPost, group, "/dead-letters/discard", s, &n)
 	return n.Count, err
-}
-
-// CursorDocument is the position of a durable subscription in one shard.
-type CursorDocument struct {
-	Name       string    `json:"name"`
-	Shard      uint32    `json:"shard"`
-	Offset     uint64    `json:"offset" doc:"Offset of the next record to read"`
-	Generation uint64    `json:"generation"`
-	Lag        uint64    `json:"lag" doc:"Retained records that have not been read"`
-	Held       bool      `json:"held" doc:"Whether a subscription has the cursor open"`
-	Updated    time.Time `json:"updated" doc:"When the cursor was last opened or moved"`
-}
-
-// Cursors returns a log's cursors in order of shard and name.
-func (c *Client) Cursors(ctx context.Context, tenant, namespace, log string) ([]CursorDocument, error) {
-	return list[CursorDocument](ctx, c, c.Logs("log").one(tenant, namespace, log)+"/cursors")
-}
-
-// DeleteCursor deletes a durable subscription in all shards and ends its reader.
-func (c *Client) DeleteCursor(ctx context.Context, tenant, namespace, log, cursor string) error {
-	return c.do(asCommand(ctx), http.MethodDelete, c.Logs("log").one(tenant, namespace, log)+"/cursors"+pathLevel(cursor), "", nil, nil)
-}
-
-// ScheduleSummary describes a schedule, without the value and the headers of its messages.
-type ScheduleSummary struct {
-	Queue    string    `json:"queue"`
-	Name     string    `json:"name"`
-	Cron     string    `json:"cron,omitempty"`
-	Zone     string    `json:"zone,omitempty" doc:"IANA time zone of cron; absent for UTC"`
-	Every    Duration  `json:"every,omitempty"`
-	TTL      Duration  `json:"ttl,omitempty" doc:"Of each message"`
-	Priority uint8     `json:"priority,omitempty"`
-	Paused   bool      `json:"paused"`
-	Next     time.Time `json:"next,omitzero" doc:"The next tick; absent in a pause"`
-	Last     time.Time `json:"last,omitzero" doc:"The latest tick that was pushed"`
-	Ticks    uint64    `json:"ticks" doc:"Ticks pushed so far, without manual runs"`
-	Problem  string    `json:"problem,omitempty" doc:"Why ticks cannot be pushed"`
-	Warning  string    `json:"warning,omitempty" doc:"Why the cron expression may not mean what its author meant"`
-}
-
-// UnreachableQueue is a queue whose schedules could not be read.
-type UnreachableQueue struct {
-	Queue string `json:"queue"`
-	Error string `json:"error"`
-}
-
-// SchedulePage is one page of a namespace's schedules, in order of queue and name.
-type SchedulePage struct {
-	Items       []ScheduleSummary  `json:"items" nullable:"false"`
-	Unreachable []UnreachableQueue `json:"unreachable" nullable:"false" doc:"Queues whose schedules are missing from this page"`
-	Next        string             `json:"next,omitempty" doc:"The cursor of the next page, if there is one. Even an empty page can have one"`
-}
-
-// Schedules returns a page of the schedules that the caller may see in a namespace. An empty cursor selects
-// the first page.
-func (c *Client) Schedules(ctx context.Context, tenant, namespace, cursor string) (p SchedulePage, err error) {
-	path := "/v1/tenants/" + url.PathEscape(tenant) + "/namespaces/" + url.PathEscape(namespace) + "/schedules"
-	err = c.do(ctx, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), "", nil, &p)
-	return p, err
 }
