@@ -3,7 +3,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,52 +148,11 @@ func pointer(d control.LogDocument, err error) (*control.LogDocument, error) {
 // differ returns an error that lists the settings of spec that the log does not have.
 func (s logs) differ(spec *control.LogSpec, have *control.LogDocument) error {
 	var diffs []string
-	interval := control.Duration(0)
-	if have.FsyncInterval != nil {
-		interval = *have.FsyncInterval
+	for _, d := range spec.Differences(s.preset, have) {
+		diffs = append(diffs, fmt.Sprintf("%s is %s, asked %s", d.Name, d.Have, d.Want))
 	}
-	if spec.Shards != nil && !have.HadShards(*spec.Shards) { // a program from before an addition must still start
-		diffs = diff(diffs, "shards", spec.Shards, have.Shards)
-	}
-	diffs = diff(diffs, "replicas", spec.Replicas, have.Replicas)
-	diffs = diff(diffs, "ack", spec.Ack, have.Ack)
-	diffs = diff(diffs, "min_ack", spec.MinAck, have.MinAck)
-	diffs = diff(diffs, "fsync", spec.Fsync, have.Fsync)
-	diffs = diff(diffs, "fsync_interval", spec.FsyncInterval, interval)
-	diffs = diff(diffs, "storage", spec.Storage, have.Storage)
-	diffs = diff(diffs, "keep", spec.Keep, have.Keep)
-	diffs = diff(diffs, "max_keys", spec.MaxKeys, have.MaxKeys)
-	diffs = diff(diffs, "ttl", spec.TTL, have.TTL)
-	diffs = diff(diffs, "tombstone_retention", spec.TombstoneRetention, have.TombstoneRetention)
-	diffs = diff(diffs, "max_age", spec.MaxAge, have.MaxAge)
-	diffs = diff(diffs, "max_bytes", spec.MaxBytes, have.MaxBytes)
-	diffs = diff(diffs, "on_full", spec.OnFull, have.OnFull)
-	diffs = diff(diffs, "dedup_window", spec.DedupWindow, have.DedupWindow)
-	diffs = diff(diffs, "max_dedup_ids", spec.MaxDedupIDs, have.MaxDedupIDs)
-	diffs = diff(diffs, "segment_bytes", spec.SegmentBytes, have.SegmentBytes)
-	diffs = diff(diffs, "segment_age", spec.SegmentAge, have.SegmentAge)
-	if have.FirstShards != 1 || spec.Shards != nil && *spec.Shards > 1 { // otherwise it may have changed with the added shards
-		diffs = diff(diffs, "partitioner", spec.Partitioner, cmp.Or(have.Partitioner, control.PartitionerXXH64))
-	}
-	diffs = diff(diffs, "kafka_name", spec.KafkaName, have.KafkaName)
-	diffs = diff(diffs, "compaction_lag", spec.CompactionLag, have.CompactionLag)
-	diffs = diff(diffs, "max_compaction_lag", spec.MaxCompactionLag, have.MaxCompactionLag)
-	diffs = diff(diffs, "append_timestamps", spec.AppendTimestamps, have.AppendTimestamps)
-	diffs = diff(diffs, "kafka_configs", spec.KafkaConfigs, have.KafkaConfigs)
-	diffs = diff(diffs, "import_source", spec.ImportSource, have.ImportSource)
-	diffs = diff(diffs, "unmatched", spec.Unmatched, cmp.Or(have.Unmatched, control.UnmatchedKeep))
-	diffs = diff(diffs, "tiered", spec.Tiered, have.Tiered)
-	diffs = diff(diffs, "local_max_age", spec.LocalMaxAge, have.LocalMaxAge)
-	diffs = diff(diffs, "local_max_bytes", spec.LocalMaxBytes, have.LocalMaxBytes)
 	if len(diffs) == 0 {
 		return nil
 	}
 	return code.New(code.Conflict, "%s %s exists with other settings: %s", s.preset, spec.Name, strings.Join(diffs, ", "))
-}
-
-func diff[T comparable](to []string, name string, want *T, have T) []string {
-	if want == nil || *want == have {
-		return to
-	}
-	return append(to, fmt.Sprintf("%s is %v, asked %v", name, have, *want))
 }

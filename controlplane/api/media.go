@@ -9,7 +9,6 @@ import (
 	"io"
 	"mime"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -110,46 +109,6 @@ func splitNulls(patch []byte) (rest []byte, nulls []string, err error) {
 
 // withDefaults makes a patch of l set the named settings to their defaults.
 func withDefaults(patch control.LogPatch, l *control.Log, names []string) (control.LogPatch, error) {
-	// The defaults of fsync_interval and max_keys depend on the values of fsync and keep after the patch.
-	after := func(name, current string, patched *string) string {
-		switch {
-		case patched != nil:
-			return *patched
-		case slices.Contains(names, name):
-			return ""
-		}
-		return current
-	}
-	defaults := control.Log{
-		Preset: l.Preset, Replicas: l.Replicas, Fsync: after("fsync", l.Fsync, patch.Fsync), Keep: after("keep", l.Keep, patch.Keep),
-	}
-	defaults.SetDefaults()
-	defaults.Partitioner = defaults.DefaultPartitioner()
-	if l.Storage == control.StorageDisk {
-		defaults.TombstoneRetention = defaults.DefaultTombstones()
-	}
-	if l.Tiered || patch.Tiered != nil && *patch.Tiered {
-		defaults.LocalMaxAge = control.DefaultLocalMaxAge
-	}
-	// Each field of a patch points to a value for the log's field of the same name.
-	fields := reflect.VisibleFields(reflect.TypeFor[control.LogPatch]())
-	for _, name := range names {
-		i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Tag.Get("json") == name+",omitempty" })
-		if name == "move_keys" { // a consent rather than a setting, and absent by default
-			continue
-		}
-		if name == "max_compaction_lag" { // the log has no field for it
-			patched := *l
-			_ = patch.Apply(&patched) // the update reports the problems
-			patch.MaxCompactionLag = new(control.Duration(patched.DefaultMaxLag()))
-			continue
-		}
-		if i < 0 {
-			return patch, code.New(code.BadRequest, "%.100q is not a setting that can be changed", name)
-		}
-		value := reflect.New(fields[i].Type.Elem())
-		value.Elem().Set(reflect.ValueOf(defaults).FieldByName(fields[i].Name).Convert(value.Elem().Type()))
-		reflect.ValueOf(&patch).Elem().Field(i).Set(value)
-	}
-	return patch, nil
+	err := patch.Reset(l, names)
+	return patch, err
 }

@@ -16,33 +16,18 @@ import (
 // DefaultLocalMaxAge is the [Log.LocalMaxAge] of a log that is tiered without one.
 const DefaultLocalMaxAge = 24 * time.Hour
 
-// setTier applies the settings that a request gives. The default age applies only when tiering begins,
-// because zero means that there is no limit.
-func (l *Log) setTier(tiered *bool, maxAge *Duration, maxBytes *int64) {
-	if tiered != nil && *tiered && !l.Tiered {
-		l.Tiered, l.LocalMaxAge = true, DefaultLocalMaxAge
-	}
-	setDuration(&l.LocalMaxAge, maxAge)
-	set(&l.LocalMaxBytes, maxBytes)
-}
-
 func (p *LogPatch) applyTier(l *Log, fixed *problems) {
 	if p.Tiered != nil && !*p.Tiered && l.Tiered {
 		fixed.add("tiered", "cannot be turned off, because the store may hold the only copy of old records: "+
 			"set local_max_age and local_max_bytes to 0 to keep new records on the disks too")
 	}
-	l.setTier(p.Tiered, p.LocalMaxAge, p.LocalMaxBytes)
+	if p.Tiered != nil && *p.Tiered {
+		l.Tiered = true
+	}
 }
 
 func (l *Log) validateTier(ps *problems) {
 	if !l.Tiered {
-		const nothing = "applies only to a tiered stream: leave it out, or set tiered"
-		if l.LocalMaxAge != 0 {
-			ps.add("local_max_age", nothing)
-		}
-		if l.LocalMaxBytes != 0 {
-			ps.add("local_max_bytes", nothing)
-		}
 		return
 	}
 	switch {
@@ -57,9 +42,6 @@ func (l *Log) validateTier(ps *problems) {
 	if l.OnFull == OnFullDropOldest {
 		ps.add("on_full", "%q would delete the records in the store first, which frees no disk space: "+
 			"a tiered stream needs on_full %q", l.OnFull, OnFullRefuse)
-	}
-	if l.LocalMaxAge != 0 && l.LocalMaxAge < MinMaxAge {
-		ps.add("local_max_age", "%v is below the minimum of %v; 0 means no limit", Duration(l.LocalMaxAge), Duration(MinMaxAge))
 	}
 }
 

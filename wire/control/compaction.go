@@ -50,8 +50,8 @@ func (l *Log) SetMaxCompactionLag(lag time.Duration) {
 	l.KafkaConfigs = FormatKafkaConfigs(configs)
 }
 
-// DefaultMaxLag returns the [Log.MaxCompactionLag] of a new log.
-func (l *Log) DefaultMaxLag() time.Duration {
+// defaultMaxLag returns the [Log.MaxCompactionLag] of a new log.
+func (l *Log) defaultMaxLag() time.Duration {
 	if l.Keep != KeepNewest || l.Storage != StorageDisk || l.IsKafkaTopic() {
 		return 0
 	}
@@ -68,15 +68,14 @@ func (s *LogSpec) applyMaxLag(l *Log, ps *problems) {
 		l.changeMaxLag(*s.MaxCompactionLag, ps)
 		l.validateLags(ps)
 	case s.KafkaConfigs == nil:
-		l.SetMaxCompactionLag(l.DefaultMaxLag())
+		l.SetMaxCompactionLag(l.defaultMaxLag())
 	}
 }
 
-// applyLags changes both compaction lags. It compares them only if one changes, because a stored log may have
-// them in the wrong order.
-func (p *LogPatch) applyLags(l *Log, ps *problems) {
-	least, most := l.CompactionLag, l.MaxCompactionLag()
-	setDuration(&l.CompactionLag, p.CompactionLag)
+// applyLags changes the longest compaction lag. It compares that with the least one only if either has changed,
+// because a stored log may have them in the wrong order. least is the log's CompactionLag before the patch.
+func (p *LogPatch) applyLags(l *Log, least time.Duration, ps *problems) {
+	most := l.MaxCompactionLag()
 	if p.MaxCompactionLag != nil {
 		l.changeMaxLag(*p.MaxCompactionLag, ps)
 	}

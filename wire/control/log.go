@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -196,51 +197,37 @@ func (l *Log) SegmentSize() int64 {
 	return size
 }
 
-// SetDefaults fills unset fields with the defaults of the log's preset.
+// SetDefaults fills in the defaults of the fields that are unset and cannot be zero.
 func (l *Log) SetDefaults() {
-	def := func(s *string, v string) {
-		if *s == "" {
-			*s = v
+	l.Tenant, l.Namespace = cmp.Or(l.Tenant, DefaultTenant), cmp.Or(l.Namespace, DefaultNamespace)
+	l.Preset = cmp.Or(l.Preset, PresetStream)
+	for _, s := range LogSettings() {
+		if value := s.Get(l); isZero(value) && s.fault(value) != "" {
+			s.Set(l, s.defaultFor(l))
 		}
-	}
-	def(&l.Tenant, DefaultTenant)
-	def(&l.Namespace, DefaultNamespace)
-	def(&l.Preset, PresetStream)
-	def(&l.Ack, AckQuorum)
-	if l.Replicas > 1 && (l.Ack == AckQuorum || l.Ack == AckLeader) {
-		def(&l.MinAck, l.Ack)
-	}
-	def(&l.MinAck, AckNone)
-	def(&l.Fsync, FsyncAlways)
-	def(&l.Storage, StorageDisk)
-	def(&l.OnFull, OnFullRefuse)
-	switch l.Preset {
-	case PresetCache:
-		def(&l.Keep, KeepNewest)
-	case PresetQueue:
-		def(&l.Keep, KeepUnsettled)
-	}
-	def(&l.Keep, KeepAll)
-	if l.Keep == KeepNewest && l.MaxKeys == 0 {
-		l.MaxKeys = DefaultMaxKeys
-	}
-	if l.DedupWindow == 0 {
-		l.DedupWindow = DefaultDedupWindow
-	}
-	if l.Shards == 0 {
-		l.Shards = 1
-	}
-	if l.Replicas == 0 {
-		l.Replicas = 1
-	}
-	if l.Fsync == FsyncInterval && l.FsyncInterval == 0 {
-		l.FsyncInterval = DefaultFsyncInterval
 	}
 }
 
-// DefaultPartitioner returns the partitioner of a new log. Unlike the values of [Log.SetDefaults], it
+func (l *Log) defaultMinAck() string {
+	if l.Replicas > 1 && (l.Ack == AckQuorum || l.Ack == AckLeader) {
+		return l.Ack
+	}
+	return AckNone
+}
+
+func (l *Log) defaultKeep() string {
+	switch l.Preset {
+	case PresetCache:
+		return KeepNewest
+	case PresetQueue:
+		return KeepUnsettled
+	}
+	return KeepAll
+}
+
+// defaultPartitioner returns the partitioner of a new log. Unlike the values of [Log.SetDefaults], it
 // must not replace an empty one, which stands for XXH64 in every stored log.
-func (l *Log) DefaultPartitioner() string {
+func (l *Log) defaultPartitioner() string {
 	if l.Keep == KeepNewest {
 		// Such a log refuses a Kafka producer's misplaced keys, so its conditions and watches keep working.
 		return PartitionerXXH64
@@ -248,9 +235,9 @@ func (l *Log) DefaultPartitioner() string {
 	return PartitionerMurmur2
 }
 
-// DefaultTombstones returns the TombstoneRetention of a log that gets its Keep now. A Kafka
+// defaultTombstones returns the TombstoneRetention of a log that gets its Keep now. A Kafka
 // consumer has no other way to learn of a deletion.
-func (l *Log) DefaultTombstones() time.Duration {
+func (l *Log) defaultTombstones() time.Duration {
 	if l.Keep == KeepNewest && l.Storage == StorageDisk {
 		return DefaultTombstoneRetention
 	}
@@ -275,51 +262,49 @@ func (l *Log) ValidateFor(brokers int) []Problem {
 	ps.name("tenant", l.Tenant)
 	ps.name("namespace", l.Namespace)
 	ps.name("name", l.Name)
-	ps.oneOf("preset", l.Preset, PresetStream, PresetCache, PresetQueue)
-	if l.Shards < 1 || l.Shards > MaxShards {
-		ps.add("shards", "%d is not between 1 and %d", l.Shards, MaxShards)
+	if presets := []string{PresetStream, PresetCache, PresetQueue}; !slices.Contains(presets, l.Preset) {
+		ps.add("preset", "%.100q is not one of %q", l.Preset, presets)
 	}
-	l.validateGrown(&ps)
-	l.validateReplicas(&ps, brokers)
-	if l.Partitioner != "" {
-		ps.oneOf("partitioner", l.Partitioner, PartitionerXXH64, PartitionerMurmur2)
-	}
+	// These rules involve several settings, or more than a range.
+	var rules problems
+	l.validateGrown(&rules)
+	l.validateReplicas(&rules, brokers)
 	if l.KafkaName != "" && !ValidKafkaName(l.KafkaName) {
-		ps.add("kafka_name", "%.100q is not a valid topic name: %s", l.KafkaName, KafkaNameRule)
+		rules.add("kafka_name", "%.100q is not a valid topic name: %s", l.KafkaName, KafkaNameRule)
 	}
-	ps.kafkaConfigs(l.KafkaConfigs)
-	ps.oneOf("ack", l.Ack, AckLeader, AckQuorum)
-	ps.oneOf("min_ack", l.MinAck, AckNone, AckLeader, AckQuorum)
+	rules.kafkaConfigs(l.KafkaConfigs)
 	if l.Ack == AckLeader && l.MinAck == AckQuorum {
-		ps.add("min_ack", "%q is stronger than the log's ack setting %q: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
+		rules.add("min_ack", "%q is stronger than the log's ack setting %q: use %q or %q", l.MinAck, l.Ack, AckNone, AckLeader)
 	}
-	ps.oneOf("fsync", l.Fsync, FsyncAlways, FsyncInterval, FsyncNever)
-	if l.Fsync == FsyncInterval {
-		if l.FsyncInterval < MinFsyncInterval || l.FsyncInterval > MaxFsyncInterval {
-			ps.add("fsync_interval", "%v is not between %v and %v", l.FsyncInterval, Duration(MinFsyncInterval), Duration(MaxFsyncInterval))
+	l.validateNewest(&rules)
+	l.validateMemory(&rules)
+	l.validateSizeLimits(&rules)
+	l.validateTier(&rules)
+	l.validateImportSource(&rules)
+	return append(ps, l.validateEach(rules)...)
+}
+
+// validateEach checks each setting against its declaration, and returns the problems in the declarations' order.
+// If rules has a problem with a setting, that takes the place of the check, because it says more.
+func (l *Log) validateEach(rules problems) (ps problems) {
+	for _, s := range LogSettings() {
+		value := s.Get(l)
+		switch i := slices.IndexFunc(rules, func(p Problem) bool { return p.Path == s.Name }); {
+		case i >= 0:
+			ps = append(ps, rules[i])
+			rules = slices.Delete(rules, i, i+1)
+		case s.appliesTo(l):
+			if fault := s.fault(value); fault != "" {
+				ps.add(s.Name, "%s", fault)
+			}
+		case isZero(value), value == s.Implied:
+		case s.needs.Name == "keep" && !slices.Contains([]string{KeepAll, KeepNewest, KeepUnsettled}, l.Keep):
+			// The setting may apply once keep is corrected.
+		default:
+			ps.add(s.Name, "does not apply with %s %#v: leave it out, or use %[1]s %#[3]v", s.needs.Name, s.needs.Get(l), s.needs.value)
 		}
-	} else if l.FsyncInterval != 0 {
-		ps.add("fsync_interval", "does not apply with fsync %q: leave it out, or use fsync %q", l.Fsync, FsyncInterval)
 	}
-	ps.oneOf("storage", l.Storage, StorageDisk, StorageMemory)
-	ps.oneOf("keep", l.Keep, KeepAll, KeepNewest, KeepUnsettled)
-	ps.oneOf("on_full", l.OnFull, OnFullRefuse, OnFullDropOldest)
-	if l.DedupWindow < MinDedupWindow || l.DedupWindow > MaxDedupWindow {
-		ps.add("dedup_window", "%v is not between %v and %v", Duration(l.DedupWindow), Duration(MinDedupWindow), Duration(MaxDedupWindow))
-	}
-	if l.MaxDedupIDs < 0 || l.MaxDedupIDs > MaxMaxDedupIDs {
-		ps.add("max_dedup_ids", "%d is not between 0 and %d; 0 means %d", l.MaxDedupIDs, MaxMaxDedupIDs, DefaultMaxDedupIDs)
-	}
-	if l.Keep == KeepNewest {
-		l.validateNewest(&ps)
-	} else {
-		l.validateRetained(&ps)
-	}
-	l.validateSegments(&ps)
-	l.validateTier(&ps)
-	l.validateUnmatched(&ps)
-	l.validateImportSource(&ps)
-	return ps
+	return append(ps, rules...)
 }
 
 func (l *Log) validateReplicas(ps *problems, brokers int) {
@@ -338,23 +323,8 @@ func (l *Log) validateReplicas(ps *problems, brokers int) {
 
 // validateNewest rejects settings that would remove a key before it expires or is deleted.
 func (l *Log) validateNewest(ps *problems) {
-	if l.MaxKeys < 1 || l.MaxKeys > MaxMaxKeys {
-		ps.add("max_keys", "%d is not between 1 and %d", l.MaxKeys, MaxMaxKeys)
-	}
-	if l.TTL != 0 && (l.TTL < MinTTL || l.TTL > MaxTTL) {
-		ps.add("ttl", "%v is not between %v and %v; 0s means no expiry", Duration(l.TTL), Duration(MinTTL), Duration(MaxTTL))
-	}
-	switch kept := Duration(l.TombstoneRetention); {
-	case kept < 0 || l.TombstoneRetention > MaxTTL:
-		ps.add("tombstone_retention", "%v is not between 0s and %v", kept, Duration(MaxTTL))
-	case kept > 0 && l.Storage == StorageMemory:
-		ps.add("tombstone_retention", "%v must be 0s with storage %q, where deleting keys must free memory", kept, l.Storage)
-	}
-	switch lag := Duration(l.CompactionLag); {
-	case lag < 0 || l.CompactionLag > MaxTTL:
-		ps.add("compaction_lag", "%v is not between 0s and %v", lag, Duration(MaxTTL))
-	case lag > 0 && l.Storage == StorageMemory:
-		ps.add("compaction_lag", "%v must be 0s with storage %q, where replacing a value must free memory", lag, l.Storage)
+	if l.Keep != KeepNewest {
+		return
 	}
 	const ends = "with keep %q a key stays until it expires or is deleted, and the size is bounded by max_keys"
 	if l.MaxAge != 0 {
@@ -368,48 +338,31 @@ func (l *Log) validateNewest(ps *problems) {
 	}
 }
 
-// validateRetained checks the settings of a log with age and size retention.
-func (l *Log) validateRetained(ps *problems) {
-	const nothing = "does not apply with keep %q: leave it out, or use keep %q"
-	known := l.Keep == KeepAll || l.Keep == KeepUnsettled // an invalid Keep is reported separately
-	if known && l.MaxKeys != 0 {
-		ps.add("max_keys", nothing, l.Keep, KeepNewest)
-	}
-	if known && l.TTL != 0 {
-		ps.add("ttl", nothing+"; a record may have a TTL of its own", l.Keep, KeepNewest)
-	}
-	if known && l.TombstoneRetention != 0 {
-		ps.add("tombstone_retention", nothing, l.Keep, KeepNewest)
-	}
-	if known && l.CompactionLag != 0 {
-		ps.add("compaction_lag", nothing, l.Keep, KeepNewest)
-	}
-	if l.Keep == KeepUnsettled && l.Storage == StorageMemory {
+// validateMemory rejects the settings that need a disk.
+func (l *Log) validateMemory(ps *problems) {
+	switch {
+	case l.Storage != StorageMemory:
+	case l.Keep == KeepNewest:
+		if l.TombstoneRetention > 0 {
+			ps.add("tombstone_retention", "%v must be 0s with storage %q, where deleting keys must free memory", Duration(l.TombstoneRetention), l.Storage)
+		}
+		if l.CompactionLag > 0 {
+			ps.add("compaction_lag", "%v must be 0s with storage %q, where replacing a value must free memory", Duration(l.CompactionLag), l.Storage)
+		}
+	case l.Keep == KeepUnsettled:
 		ps.add("storage", "%q loses messages and settlements on restart, and has no groups: keep %q needs storage %q",
 			l.Storage, l.Keep, StorageDisk)
-		return
-	}
-	if l.Storage == StorageMemory && l.OnFull == OnFullDropOldest {
+	case l.OnFull == OnFullDropOldest:
 		ps.add("on_full", "does not apply with storage %q, which always drops its oldest "+
 			"records when full: leave it out", l.Storage)
 	}
-	if l.MaxAge != 0 && l.MaxAge < MinMaxAge {
-		ps.add("max_age", "%v is below the minimum of %v; 0 means no limit", l.MaxAge, MinMaxAge)
-	}
 }
 
-func (l *Log) validateSegments(ps *problems) {
-	if l.SegmentAge != 0 && l.SegmentAge < MinSegmentAge {
-		ps.add("segment_age", "%v is below the minimum of %v; 0 means the default", l.SegmentAge, MinSegmentAge)
-	}
-	segment := l.SegmentBytes
-	if segment != 0 && (segment < MinSegmentBytes || segment > MaxSegmentBytes) {
-		ps.add("segment_bytes", "%d is not between the minimum of %d and %d; 0 means the default", segment, MinSegmentBytes, int64(MaxSegmentBytes))
-		segment = 0
-	}
+// validateSizeLimits requires a limit of at least one segment, because retention deletes only whole ones.
+func (l *Log) validateSizeLimits(ps *problems) {
 	least, what := int64(MinMaxBytes), "the minimum"
-	if segment != 0 {
-		least, what = segment, "one segment: at least segment_bytes,"
+	if MinSegmentBytes <= l.SegmentBytes && l.SegmentBytes <= MaxSegmentBytes {
+		least, what = l.SegmentBytes, "one segment: at least segment_bytes,"
 	}
 	if l.Keep != KeepNewest && l.MaxBytes != 0 && l.MaxBytes < least {
 		ps.add("max_bytes", "%d is below %s %d; 0 means no limit", l.MaxBytes, what, least)
@@ -431,13 +384,6 @@ func (ps *problems) name(path, v string) {
 	}
 }
 
-func (ps *problems) oneOf(path, v string, choices ...string) {
-	if slices.Contains(choices, v) {
-		return
-	}
-	ps.add(path, "%.100q is not one of %q", v, choices)
-}
-
 // Values of Log.Unmatched, a queue's rule for a new message that no group selects. In a queue without
 // groups, that is every message.
 const (
@@ -445,26 +391,6 @@ const (
 	UnmatchedRefuse = "refuse" // fail the push
 	UnmatchedDrop   = "drop"   // acknowledge and count it, but never deliver it
 )
-
-// setUnmatched applies the rule of a request, which may be nil.
-func (l *Log) setUnmatched(rule *string) {
-	set(&l.Unmatched, rule)
-	if l.Unmatched == UnmatchedKeep {
-		l.Unmatched = ""
-	}
-}
-
-func (l *Log) validateUnmatched(ps *problems) {
-	switch l.Unmatched {
-	case "", UnmatchedKeep:
-	case UnmatchedRefuse, UnmatchedDrop:
-		if l.Keep != KeepUnsettled {
-			ps.add("unmatched", "%q applies only to a queue, which has keep %q: leave it out", l.Unmatched, KeepUnsettled)
-		}
-	default:
-		ps.oneOf("unmatched", l.Unmatched, UnmatchedKeep, UnmatchedRefuse, UnmatchedDrop)
-	}
-}
 
 // ShardRef names one shard of one log.
 type ShardRef struct {

@@ -4,7 +4,9 @@ package control
 
 import (
 	"cmp"
-	"time"
+	"slices"
+
+	"margay.dev/wire/code"
 )
 
 // Log builds a catalog entry from the spec and returns it with all validation errors. Only omitted
@@ -15,52 +17,48 @@ func (s *LogSpec) Log(preset, tenant, namespace string) (Log, []Problem) {
 
 // LogFor is like [LogSpec.Log] for a cluster with the given number of brokers.
 func (s *LogSpec) LogFor(preset, tenant, namespace string, brokers int) (Log, []Problem) {
-	l := Log{Tenant: tenant, Namespace: namespace, Name: s.Name, Preset: preset}
+	l := Log{Tenant: tenant, Namespace: namespace, Name: s.Name, Preset: cmp.Or(preset, PresetStream)}
 	if brokers >= DefaultReplicas {
 		l.Replicas = DefaultReplicas
 	}
-	// Some defaults depend on these.
-	set(&l.Ack, s.Ack)
-	set(&l.Replicas, s.Replicas)
-	set(&l.Fsync, s.Fsync)
-	set(&l.Keep, s.Keep)
-	l.SetDefaults()
-	set(&l.Tenant, &tenant)
-	set(&l.Namespace, &namespace)
-	set(&l.Fsync, s.Fsync)
-	set(&l.Shards, s.Shards)
-	set(&l.Replicas, s.Replicas)
-	set(&l.Ack, s.Ack)
-	set(&l.MinAck, s.MinAck)
-	set(&l.Storage, s.Storage)
-	set(&l.Keep, s.Keep)
-	set(&l.MaxKeys, s.MaxKeys)
-	set(&l.MaxDedupIDs, s.MaxDedupIDs)
-	set(&l.OnFull, s.OnFull)
-	set(&l.MaxBytes, s.MaxBytes)
-	set(&l.SegmentBytes, s.SegmentBytes)
-	setDuration(&l.FsyncInterval, s.FsyncInterval)
-	setDuration(&l.TTL, s.TTL)
-	l.TombstoneRetention = l.DefaultTombstones()
-	setDuration(&l.TombstoneRetention, s.TombstoneRetention)
-	setDuration(&l.CompactionLag, s.CompactionLag)
-	setDuration(&l.MaxAge, s.MaxAge)
-	setDuration(&l.DedupWindow, s.DedupWindow)
-	setDuration(&l.SegmentAge, s.SegmentAge)
-	set(&l.KafkaName, s.KafkaName)
-	set(&l.ImportSource, s.ImportSource)
-	set(&l.KafkaConfigs, s.KafkaConfigs)
-	set(&l.AppendTimestamps, s.AppendTimestamps)
-	l.setUnmatched(s.Unmatched)
-	l.setTier(s.Tiered, s.LocalMaxAge, s.LocalMaxBytes)
-	l.Partitioner = l.DefaultPartitioner()
-	set(&l.Partitioner, s.Partitioner)
-	if l.Partitioner == PartitionerXXH64 {
-		l.Partitioner = ""
+	for _, setting := range LogSettings() {
+		setting.Set(&l, cmp.Or(setting.Get(s), setting.defaultFor(&l)))
 	}
+	l.dropImplied()
 	var ps problems
 	s.applyMaxLag(&l, &ps)
 	return l, append(ps, l.ValidateFor(brokers)...)
+}
+
+// dropImplied empties the words that a [Log] holds as "".
+func (l *Log) dropImplied() {
+	if l.Partitioner == PartitionerXXH64 {
+		l.Partitioner = ""
+	}
+	if l.Unmatched == UnmatchedKeep {
+		l.Unmatched = ""
+	}
+}
+
+// Spec returns a spec that creates a log with the same settings. It omits a zero unless that has a meaning,
+// or would otherwise become a default.
+func (l *Log) Spec() LogSpec {
+	spec, document := LogSpec{Name: l.Name}, NewLogDocument(l)
+	// A spec states the longest lag once, and not also as the config that stores it.
+	if l.Keep == KeepNewest {
+		others := *l
+		others.SetMaxCompactionLag(0)
+		document.KafkaConfigs = others.KafkaConfigs
+	}
+	for _, s := range LogSettings() {
+		switch value := s.Get(&document); {
+		case !isZero(value):
+			s.Set(&spec, value)
+		case s.appliesTo(l) && (s.Zero != "" || s.Default != nil || s.defaultOf != nil):
+			s.Set(&spec, cmp.Or(s.Implied, value))
+		}
+	}
+	return spec
 }
 
 // Apply changes the log and lists everything that is wrong with the result on a single node.
@@ -70,6 +68,7 @@ func (p *LogPatch) Apply(l *Log) []Problem { return p.ApplyFor(l, 1) }
 // more replicas than that may keep them.
 func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	brokers = max(brokers, l.Replicas)
+	before := *l
 	var fixed problems
 	p.applyShards(l, &fixed)
 	if p.Storage != nil && *p.Storage != l.Storage {
@@ -78,34 +77,43 @@ func (p *LogPatch) ApplyFor(l *Log, brokers int) []Problem {
 	p.applyKeep(l, &fixed)
 	p.applyTier(l, &fixed)
 	p.applyImportSource(l, &fixed)
-	set(&l.Replicas, p.Replicas)
-	set(&l.Ack, p.Ack)
-	if l.Replicas > 1 && l.Ack == AckLeader && l.MinAck == AckQuorum {
-		l.MinAck = AckLeader // its default follows the rule
-	}
-	set(&l.MinAck, p.MinAck)
-	set(&l.MaxKeys, p.MaxKeys)
-	set(&l.MaxDedupIDs, p.MaxDedupIDs)
-	set(&l.OnFull, p.OnFull)
-	set(&l.MaxBytes, p.MaxBytes)
-	set(&l.SegmentBytes, p.SegmentBytes)
-	set(&l.KafkaConfigs, p.KafkaConfigs)
-	set(&l.AppendTimestamps, p.AppendTimestamps)
-	l.setUnmatched(p.Unmatched)
-	if p.Fsync != nil && *p.Fsync != l.Fsync {
-		l.Fsync, l.FsyncInterval = *p.Fsync, 0
-		if l.Fsync == FsyncInterval {
-			l.FsyncInterval = DefaultFsyncInterval
+	for _, s := range LogSettings() {
+		// A setting gets its default only when it begins to apply, because its zero may be deliberate later.
+		if s.appliesTo(l) != s.appliesTo(&before) {
+			s.Set(l, s.defaultFor(l))
+		}
+		if value := s.Get(p); value != nil && s.Change != ChangeGuarded {
+			s.Set(l, value)
 		}
 	}
-	setDuration(&l.FsyncInterval, p.FsyncInterval)
-	setDuration(&l.TTL, p.TTL)
-	setDuration(&l.TombstoneRetention, p.TombstoneRetention)
-	p.applyLags(l, &fixed)
-	setDuration(&l.MaxAge, p.MaxAge)
-	setDuration(&l.DedupWindow, p.DedupWindow)
-	setDuration(&l.SegmentAge, p.SegmentAge)
+	l.dropImplied()
+	if p.MinAck == nil && l.Replicas > 1 && l.Ack == AckLeader && l.MinAck == AckQuorum {
+		l.MinAck = AckLeader // its default follows the rule
+	}
+	p.applyLags(l, before.CompactionLag, &fixed)
 	return append(fixed, l.ValidateFor(brokers)...)
+}
+
+// Reset makes the patch give the named settings the defaults that they have in l after the patch. It returns
+// [code.BadRequest] if a name is not that of a field of the patch.
+func (p *LogPatch) Reset(l *Log, names []string) error {
+	for _, name := range names {
+		// move_keys is a consent rather than a setting, and absent by default.
+		known := slices.ContainsFunc(LogSettings(), func(s LogSetting) bool { return s.Name == name && s.field(p).IsValid() })
+		if !known && name != "move_keys" {
+			return code.New(code.BadRequest, "%.100q is not a setting that can be changed", name)
+		}
+	}
+	after, zero := *l, LogDocument{FsyncInterval: new(Duration)}
+	for _, s := range LogSettings() {
+		if slices.Contains(names, s.Name) {
+			s.Set(p, cmp.Or(s.defaultFor(&after), s.Get(&zero)))
+		}
+		if value := s.Get(p); value != nil {
+			s.Set(&after, value)
+		}
+	}
+	return nil
 }
 
 // applyKeep allows Keep to change only from KeepAll, because only such a log has the records that
@@ -125,67 +133,37 @@ func (p *LogPatch) applyKeep(l *Log, fixed *problems) {
 		return
 	}
 	l.Keep = *p.Keep
-	if l.Keep == KeepNewest {
-		l.MaxKeys = DefaultMaxKeys
-		l.TombstoneRetention = l.DefaultTombstones()
-	}
 }
 
-func set[T any](dst, v *T) {
-	if v != nil {
-		*dst = *v
+// differences returns the settings in which two logs differ. It skips those that given omits, unless given is nil.
+func differences(have, want *LogDocument, given *LogSpec) (list []Difference) {
+	for _, s := range LogSettings() {
+		switch d := (Difference{s.Name, s.Text(have), s.Text(want)}); {
+		case d.Have == d.Want:
+		case given != nil && s.Get(given) == nil:
+		case s.Name == "shards" && have.HadShards(want.Shards): // a program from before an addition must still start
+		case s.Name == "partitioner" && have.FirstShards == 1 && want.Shards == 1: // it may have changed with the added shards
+		default:
+			list = append(list, d)
+		}
 	}
-}
-
-func setDuration(dst *time.Duration, v *Duration) {
-	if v != nil {
-		*dst = time.Duration(*v)
-	}
+	return list
 }
 
 // SettingsDiffer returns a problem for each setting that differs between have and want.
-func SettingsDiffer(have, want *Log) []Problem {
-	var ps problems
-	diff := func(path string, h, w any) {
-		if h != w {
-			ps.add(path, "is %v, asked for %v", h, w)
-		}
+func SettingsDiffer(have, want *Log) (ps []Problem) {
+	for _, d := range differences(new(NewLogDocument(have)), new(NewLogDocument(want)), nil) {
+		ps = append(ps, d.Problem())
 	}
-	diff("preset", have.Preset, want.Preset)
-	if !have.HadShards(want.Shards) {
-		diff("shards", have.Shards, want.Shards)
-	}
-	diff("replicas", have.Replicas, want.Replicas)
-	diff("ack", have.Ack, want.Ack)
-	diff("min_ack", have.MinAck, want.MinAck)
-	diff("fsync", have.Fsync, want.Fsync)
-	diff("fsync_interval", Duration(have.FsyncInterval), Duration(want.FsyncInterval))
-	diff("storage", have.Storage, want.Storage)
-	diff("keep", have.Keep, want.Keep)
-	diff("max_keys", have.MaxKeys, want.MaxKeys)
-	diff("ttl", Duration(have.TTL), Duration(want.TTL))
-	diff("tombstone_retention", Duration(have.TombstoneRetention), Duration(want.TombstoneRetention))
-	diff("max_age", Duration(have.MaxAge), Duration(want.MaxAge))
-	diff("max_bytes", have.MaxBytes, want.MaxBytes)
-	diff("on_full", have.OnFull, want.OnFull)
-	diff("unmatched", cmp.Or(have.Unmatched, UnmatchedKeep), cmp.Or(want.Unmatched, UnmatchedKeep))
-	diff("tiered", have.Tiered, want.Tiered)
-	diff("local_max_age", Duration(have.LocalMaxAge), Duration(want.LocalMaxAge))
-	diff("local_max_bytes", have.LocalMaxBytes, want.LocalMaxBytes)
-	diff("dedup_window", Duration(have.DedupWindow), Duration(want.DedupWindow))
-	diff("max_dedup_ids", cmp.Or(have.MaxDedupIDs, DefaultMaxDedupIDs), cmp.Or(want.MaxDedupIDs, DefaultMaxDedupIDs))
-	diff("segment_bytes", have.SegmentBytes, want.SegmentBytes)
-	diff("segment_age", Duration(have.SegmentAge), Duration(want.SegmentAge))
-	if have.FirstShards != 1 || want.Shards != 1 { // otherwise it may have changed with the added shards
-		diff("partitioner", cmp.Or(have.Partitioner, PartitionerXXH64), cmp.Or(want.Partitioner, PartitionerXXH64))
-	}
-	diff("kafka_name", have.KafkaName, want.KafkaName)
-	diff("compaction_lag", Duration(have.CompactionLag), Duration(want.CompactionLag))
-	diff("max_compaction_lag", Duration(have.MaxCompactionLag()), Duration(want.MaxCompactionLag()))
-	diff("append_timestamps", have.AppendTimestamps, want.AppendTimestamps)
-	diff("kafka_configs", have.KafkaConfigs, want.KafkaConfigs)
-	diff("import_source", cmp.Or(have.ImportSource, "absent"), cmp.Or(want.ImportSource, "absent"))
 	return ps
+}
+
+// Differences returns the settings that the spec gives, and that an existing log of the preset does not have.
+// An operator may have changed the others, and an application that declares its log at every start must still
+// start.
+func (s *LogSpec) Differences(preset string, have *LogDocument) []Difference {
+	want, _ := s.Log(preset, have.Tenant, have.Namespace) // an invalid value differs from that of any log
+	return differences(have, new(NewLogDocument(&want)), s)
 }
 
 // Grown reports whether shards have been added to the log.

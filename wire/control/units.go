@@ -163,3 +163,16 @@ func FormatBytes(n int64) string {
 	}
 	return strconv.FormatInt(n, 10)
 }
+
+// ExactSize formats a size exactly, in the binary or decimal unit that is shortest to write.
+func ExactSize(n int64) string {
+	best := FormatBytes(n)
+	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
+		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
+		if n >= unit && n%(unit/100) == 0 && len(s) < len(best) {
+			best = s
+		}
+	}
+	return best
+}
+

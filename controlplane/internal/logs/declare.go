@@ -5,23 +5,12 @@ package logs
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"slices"
 
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
-
-// onlyGiven drops the differences in settings that a spec omits. An operator may have changed those, and
-// an application that declares its log at every start must still start.
-func onlyGiven(differences []control.Problem, spec *control.LogSpec) []control.Problem {
-	var given map[string]json.RawMessage
-	text, _ := json.Marshal(spec) // it has only plain values
-	_ = json.Unmarshal(text, &given)
-	return slices.DeleteFunc(differences, func(p control.Problem) bool { return given[p.Path] == nil })
-}
 
 // Set creates a log, or gives the existing one the settings of spec. Omitted settings return to their
 // defaults, except those that cannot change back, the replicas, the rule for unmatched messages, the
@@ -86,51 +75,22 @@ func (s *Service) replace(ctx context.Context, have *control.Log, spec control.L
 
 // withLasting completes a spec with the settings that [Service.Set] does not reset.
 func withLasting(spec control.LogSpec, have *control.Log) control.LogSpec {
-	spec.Shards = cmp.Or(spec.Shards, &have.Shards)
-	spec.Replicas = cmp.Or(spec.Replicas, &have.Replicas)
-	spec.Storage = cmp.Or(spec.Storage, &have.Storage)
-	spec.Keep = cmp.Or(spec.Keep, &have.Keep)
-	spec.Tiered = cmp.Or(spec.Tiered, &have.Tiered)
-	spec.Partitioner = cmp.Or(spec.Partitioner, &have.Partitioner)
-	spec.Unmatched = cmp.Or(spec.Unmatched, &have.Unmatched) // a program that does not state it leaves it to the operator
-	spec.ImportSource = cmp.Or(spec.ImportSource, &have.ImportSource)
-	spec.KafkaName = cmp.Or(spec.KafkaName, &have.KafkaName)
-	spec.KafkaConfigs = cmp.Or(spec.KafkaConfigs, &have.KafkaConfigs)
-	spec.AppendTimestamps = cmp.Or(spec.AppendTimestamps, &have.AppendTimestamps)
+	for _, s := range control.LogSettings() {
+		if s.Change != control.ChangeFree {
+			s.Set(&spec, cmp.Or(s.Get(&spec), s.Get(have)))
+		}
+	}
 	return spec
 }
 
 // patchTo returns the patch that results in want. It has a lasting setting only if spec gives it.
-func patchTo(want *control.Log, spec *control.LogSpec) control.LogPatch {
-	return control.LogPatch{
-		Shards:           spec.Shards,
-		Replicas:         spec.Replicas,
-		Storage:          spec.Storage,
-		Keep:             spec.Keep,
-		Tiered:           spec.Tiered,
-		Partitioner:      spec.Partitioner,
-		Unmatched:        spec.Unmatched,
-		ImportSource:     spec.ImportSource,
-		KafkaConfigs:     spec.KafkaConfigs,
-		AppendTimestamps: spec.AppendTimestamps,
-		MaxCompactionLag: spec.MaxCompactionLag,
-
-		Ack:                &want.Ack,
-		MinAck:             &want.MinAck,
-		Fsync:              &want.Fsync,
-		MaxKeys:            &want.MaxKeys,
-		MaxBytes:           &want.MaxBytes,
-		OnFull:             &want.OnFull,
-		SegmentBytes:       &want.SegmentBytes,
-		MaxDedupIDs:        &want.MaxDedupIDs,
-		LocalMaxBytes:      &want.LocalMaxBytes,
-		FsyncInterval:      new(control.Duration(want.FsyncInterval)),
-		TTL:                new(control.Duration(want.TTL)),
-		MaxAge:             new(control.Duration(want.MaxAge)),
-		DedupWindow:        new(control.Duration(want.DedupWindow)),
-		SegmentAge:         new(control.Duration(want.SegmentAge)),
-		TombstoneRetention: new(control.Duration(want.TombstoneRetention)),
-		CompactionLag:      new(control.Duration(want.CompactionLag)),
-		LocalMaxAge:        new(control.Duration(want.LocalMaxAge)),
+func patchTo(want *control.Log, spec *control.LogSpec) (patch control.LogPatch) {
+	for _, s := range control.LogSettings() {
+		if s.Change == control.ChangeFree {
+			s.Set(&patch, s.Get(want))
+		} else {
+			s.Set(&patch, s.Get(spec))
+		}
 	}
+	return patch
 }

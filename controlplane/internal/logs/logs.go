@@ -74,7 +74,11 @@ func (s *Service) Create(ctx context.Context, preset, tenant, namespace string, 
 	case have.Preset != preset:
 		return control.Log{}, false, errOtherPreset(&have)
 	}
-	if differ := onlyGiven(control.SettingsDiffer(&have, &want), &given); len(differ) > 0 {
+	var differ []control.Problem
+	for _, d := range given.Differences(preset, new(control.NewLogDocument(&have))) {
+		differ = append(differ, d.Problem())
+	}
+	if len(differ) > 0 {
 		return control.Log{}, false, refuse(code.AlreadyExists, fmt.Sprintf("%s %s exists with other settings", preset, want.FullName()), differ)
 	}
 	if oneCopy && !have.OneCopy { // it has one copy by default, and the caller will ask the same again

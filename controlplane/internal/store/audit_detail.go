@@ -19,30 +19,18 @@ type setting struct {
 // auditedSettings lists the settings whose values an audit entry may show. It omits those that hold free text.
 // The settings that can delete records come first, so that a cut leaves them.
 func auditedSettings(l *control.Log) []setting {
-	return []setting{
-		{"max_age", control.Duration(l.MaxAge)},
-		{"max_bytes", l.MaxBytes},
-		{"max_keys", l.MaxKeys},
-		{"ttl", control.Duration(l.TTL)},
-		{"on_full", l.OnFull},
-		{"unmatched", l.Unmatched},
-		{"tombstone_retention", control.Duration(l.TombstoneRetention)},
-		{"compaction_lag", control.Duration(l.CompactionLag)},
-		{"max_compaction_lag", control.Duration(l.MaxCompactionLag())},
-		{"tiered", l.Tiered},
-		{"local_max_age", control.Duration(l.LocalMaxAge)},
-		{"local_max_bytes", l.LocalMaxBytes},
-		{"shards", l.Shards},
-		{"replicas", l.Replicas},
-		{"ack", l.Ack},
-		{"min_ack", l.MinAck},
-		{"fsync", l.Fsync},
-		{"fsync_interval", control.Duration(l.FsyncInterval)},
-		{"dedup_window", control.Duration(l.DedupWindow)},
-		{"max_dedup_ids", l.MaxDedupIDs},
-		{"segment_bytes", l.SegmentBytes},
-		{"segment_age", control.Duration(l.SegmentAge)},
+	document := control.NewLogDocument(l)
+	var first, rest []setting
+	for _, s := range control.LogSettings() {
+		switch shown := (setting{s.Name, s.Text(&document)}); {
+		case s.Type == control.SettingText:
+		case s.CanLose():
+			first = append(first, shown)
+		default:
+			rest = append(rest, shown)
+		}
 	}
+	return append(first, rest...)
 }
 
 // withChangedSettings adds to a request's entry the settings that the transaction changes. It compares rows,

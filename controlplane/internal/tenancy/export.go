@@ -91,27 +91,7 @@ func exportedSpec(l *control.Log) control.LogSpec {
 }
 
 // specOf returns all the settings of a log.
-func specOf(l *control.Log) control.LogSpec {
-	spec := convert[control.LogSpec](control.NewLogDocument(l))
-	spec.Partitioner = new(cmp.Or(l.Partitioner, control.PartitionerXXH64)) // the document omits xxh64
-	if l.Keep == control.KeepNewest {
-		// The document omits zeros, and an omitted retention would become the default.
-		spec.TTL, spec.TombstoneRetention = new(control.Duration(l.TTL)), new(control.Duration(l.TombstoneRetention))
-		spec.MaxCompactionLag = new(control.Duration(l.MaxCompactionLag()))
-		// A manifest states the lag once, and not also as the config that stores it.
-		others := *l
-		others.SetMaxCompactionLag(0)
-		spec.KafkaConfigs = nil
-		if others.KafkaConfigs != "" {
-			spec.KafkaConfigs = &others.KafkaConfigs
-		}
-	}
-	if l.Tiered {
-		// The document omits zeros. Without the age, a log that is created from the spec would get the default.
-		spec.LocalMaxAge, spec.LocalMaxBytes = new(control.Duration(l.LocalMaxAge)), new(l.LocalMaxBytes)
-	}
-	return spec
-}
+func specOf(l *control.Log) control.LogSpec { return l.Spec() }
 
 // convert copies the fields that two API documents have in common.
 func convert[To any](from any) (to To) {

@@ -31,7 +31,7 @@ func (l quotaLimit) text() string {
 	case *l.value == 0:
 		return "unlimited"
 	case l.isSize():
-		return human.ExactSize(*l.value)
+		return control.ExactSize(*l.value)
 	}
 	return human.Figure(l.value)
 }

@@ -49,18 +49,6 @@ func Estimate(n uint64, exact bool) string {
 // RoundSize formats a size for display.
 func RoundSize(n int64) string { return bytesize.Round(n) }
 
-// ExactSize formats a size exactly, in the binary or decimal unit that is shortest to write.
-func ExactSize(n int64) string {
-	best := control.FormatBytes(n)
-	for unit, prefix := int64(1e6), "MGT"; prefix != ""; unit, prefix = unit*1000, prefix[1:] {
-		s := strconv.FormatFloat(float64(n)/float64(unit), 'f', -1, 64) + prefix[:1] + "B"
-		if n >= unit && n%(unit/100) == 0 && len(s) < len(best) {
-			best = s
-		}
-	}
-	return best
-}
-
 // Measurement explains why the usage of subject is not current.
 func Measurement(subject string, m control.Measurement) string {
 	state := m.State

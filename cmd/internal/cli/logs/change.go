@@ -5,12 +5,10 @@ package logs
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
-	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/wire/control"
 )
@@ -57,14 +55,10 @@ func (a *app) lossOfUpdate(cmd *cobra.Command, l *logChange, p *control.LogPatch
 		return "", l.about(cmd.Context(), err)
 	}
 	next := d
-	if d.FsyncInterval != nil { // decoding writes through the pointer
-		next.FsyncInterval = new(*d.FsyncInterval)
+	for _, s := range control.LogSettings() {
+		s.Set(&next, cmp.Or(s.Get(p), s.Get(&d)))
 	}
-	changes, _ := json.Marshal(p) // it has only plain values
-	if err := json.Unmarshal(changes, &next); err != nil {
-		return "", fmt.Errorf("compare the settings of %s: %w", l.fullName(), err)
-	}
-	lost := loss.OfLogUpdate(&d, &next)
+	lost := control.LossOfLogUpdate(&d, &next)
 	if lost != "" {
 		l.version = cmp.Or(l.version, d.Version)
 	}

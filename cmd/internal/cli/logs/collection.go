@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -51,8 +52,16 @@ func (k collection) examples(lines ...string) string {
 	return "  margay " + k.preset + " " + strings.Join(lines, "\n  margay "+k.preset+" ")
 }
 
+// settings returns the settings that have flags. Only the given flags are sent; the rest keep the server's
+// default or the current value. The server does all other validation and reports all faults at once.
+func (k collection) settings() []control.LogSetting {
+	return slices.DeleteFunc(control.LogSettings(), func(s control.LogSetting) bool {
+		return s.Help == "" || (s.StreamOnly && k.preset != control.PresetStream)
+	})
+}
+
 func (a *app) logCreateCommand(k collection) *cobra.Command {
-	var set logFlags
+	var set command.SettingFlags
 	var topic bool
 	cmd := &cobra.Command{
 		Use:         "create NAME",
@@ -68,7 +77,8 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 			}
 			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
 				noTenant, noNamespace := warn.MissingScope(cmd.Context(), c, tenant, namespace)
-				spec := set.spec(cmd.Flags(), name)
+				spec := control.LogSpec{Name: name}
+				set.CopyTo(&spec)
 				if renamed {
 					spec.KafkaName = new(path.Base(args[0]))
 				}
@@ -88,7 +98,9 @@ func (a *app) logCreateCommand(k collection) *cobra.Command {
 			})
 		},
 	}
-	set.define(cmd, k, true)
+	for _, s := range k.settings() {
+		set.Define(cmd, s.Setting, true)
+	}
 	cmd.Flags().BoolVar(&topic, "kafka-topic", false, "allow any name that a Kafka topic can have, such as Payments.EU")
 	return cmd
 }
@@ -167,7 +179,8 @@ func (a *app) listLogs(cmd *cobra.Command, k collection, c *control.Client, tena
 }
 
 func (a *app) logUpdateCommand(k collection) *cobra.Command {
-	var set logFlags
+	var set command.SettingFlags
+	var patch control.LogPatch
 	var version uint64
 	cmd := &cobra.Command{
 		Use:               "update NAME",
@@ -177,15 +190,23 @@ func (a *app) logUpdateCommand(k collection) *cobra.Command {
 		Annotations:       command.Writes(),
 		ValidArgsFunction: a.Conn.CompleteLogs(k.preset),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !set.any(cmd.Flags()) {
+			if given := set.CopyTo(&patch); len(given) == 0 {
 				return exit.Misuse("nothing to change: name at least one setting")
 			}
 			return a.Conn.WithLog(args[0], func(c *control.Client, tenant, namespace, name string) error {
-				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, set.patch(cmd.Flags()))
+				return a.updateLog(cmd, &logChange{c, k, tenant, namespace, name, version}, patch)
 			})
 		},
 	}
-	set.define(cmd, k, false)
+	for _, s := range k.settings() {
+		if s.Name == "shards" && k.preset == control.PresetStream {
+			s.Help, s.CreateOnly = "higher number of shards (partitions); the new ones start empty; needs --move-keys", false
+			cmd.Flags().BoolVar(&patch.MoveKeys, "move-keys", false, command.MoveKeysHelp)
+		}
+		if !s.CreateOnly {
+			set.Define(cmd, s.Setting, false)
+		}
+	}
 	cmd.Flags().Uint64Var(&version, "if-version", 0, "update only if the settings have this version")
 	terminal.AddYesFlag(cmd)
 	return cmd

@@ -145,7 +145,7 @@ func (a *app) printLog(k collection, d *control.LogDocument, extra ...[]string) 
 	}
 	segment := "default"
 	if d.SegmentBytes > 0 {
-		segment = human.ExactSize(d.SegmentBytes)
+		segment = control.ExactSize(d.SegmentBytes)
 	}
 	shards := strconv.Itoa(d.Shards)
 	if d.FirstShards != 0 {
@@ -265,7 +265,7 @@ func limitBytes(n int64) string {
 	if n == 0 {
 		return "no limit"
 	}
-	return human.ExactSize(n)
+	return control.ExactSize(n)
 }
 
 // maxKeys and ttl apply only to logs that keep the newest record of each key.

@@ -6,12 +6,10 @@
 package loss
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
 
-	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
 )
@@ -21,67 +19,8 @@ func Lowers[T ~int | ~int64](from, to T) bool {
 	return to > 0 && (from <= 0 || to < from)
 }
 
-// OfLogUpdate describes the effects of a log's new settings that a later change cannot undo. Both
-// documents may omit the settings that stay. Adding shards has its own flag for consent.
-func OfLogUpdate(from, to *control.LogDocument) string {
-	var losses []string
-	if to.Tiered && !from.Tiered {
-		losses = append(losses, "ends gets, lists, watches, conditions and counters on the stream's keys")
-	}
-	if from.Keep == control.KeepAll && to.Keep == control.KeepNewest {
-		losses = append(losses, "deletes every record but the newest of each key")
-	}
-	if from.Keep == control.KeepAll && to.Keep == control.KeepUnsettled {
-		losses = append(losses, "deletes the records that every group has settled")
-	}
-	if Lowers(from.MaxAge, to.MaxAge) {
-		losses = append(losses, "deletes the records older than "+to.MaxAge.String())
-	}
-	// A document that omits these two settings may be of a log that deletes.
-	refusesPushes := cmp.Or(to.Keep, from.Keep) == control.KeepUnsettled && cmp.Or(to.OnFull, from.OnFull) == control.OnFullRefuse
-	if Lowers(from.MaxBytes, to.MaxBytes) && !refusesPushes {
-		losses = append(losses, "deletes the oldest records beyond "+human.ExactSize(to.MaxBytes)+" in a shard, "+
-			"unless it is a queue that refuses pushes instead")
-	}
-	if to.OnFull == control.OnFullDropOldest && from.OnFull != to.OnFull {
-		losses = append(losses, "deletes the oldest records whenever space runs out")
-	}
-	if Lowers(from.TTL, to.TTL) { // other records have their own TTL
-		losses = append(losses, "deletes any records older than "+to.TTL.String()+" that Kafka clients have stored")
-	}
-	if to.TombstoneRetention < from.TombstoneRetention {
-		losses = append(losses, "deletes the tombstones older than "+to.TombstoneRetention.String())
-	}
-	if to.CompactionLag < from.CompactionLag {
-		losses = append(losses, "deletes the replaced records older than "+to.CompactionLag.String())
-	}
-	if to.Replicas < from.Replicas {
-		losses = append(losses, "deletes copies, so that each shard has "+human.Count(to.Replicas, "replica"))
-	}
-	if to.Unmatched == control.UnmatchedDrop && from.Unmatched != to.Unmatched {
-		losses = append(losses, "drops each new message that no group selects")
-	}
-	if flushesLater(from, to) {
-		losses = append(losses, "loses the acknowledged records that are not yet flushed whenever the power fails")
-	}
-	if to.Ack == control.AckLeader && from.Ack != to.Ack {
-		losses = append(losses, "loses the acknowledged records that only the leader has whenever it fails")
-	}
-	return strings.Join(losses, ", and ")
-}
-
-// flushesLater reports whether an acknowledged record can stay unflushed for longer.
-func flushesLater(from, to *control.LogDocument) bool {
-	switch {
-	case to.Fsync == control.FsyncAlways, from.Fsync == control.FsyncNever:
-		return false
-	case to.Fsync != from.Fsync:
-		return true
-	case from.FsyncInterval == nil, to.FsyncInterval == nil:
-		return false
-	}
-	return *to.FsyncInterval > *from.FsyncInterval
-}
+// OfLogUpdate is [control.LossOfLogUpdate].
+func OfLogUpdate(from, to *control.LogDocument) string { return control.LossOfLogUpdate(from, to) }
 
 // Group holds the settings of a consumer group that can delete or skip messages.
 type Group struct {
