@@ -4,13 +4,13 @@ package client
 
 import (
 	"context"
-	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
 	"margay.dev/wire"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
@@ -27,130 +27,6 @@ func (q *Queue) Group(name string) *Group { return &Group{q, name} }
 
 // Name returns the group's name.
 func (g *Group) Name() string { return g.name }
-
-// Unlimited, as [GroupConfig.MaxAttempts], allows any number of attempts.
-const Unlimited = -1
-
-// GroupConfig holds a group's settings. Zero fields take their defaults.
-type GroupConfig struct {
-	// AckWait is the time allowed to settle a message or extend its claim, from 100 ms to 12 h. The
-	// default is 30 s.
-	AckWait time.Duration
-	// MaxAttempts is the number of failed attempts after which a message becomes a dead letter, or
-	// [Unlimited]. The default is 10.
-	MaxAttempts int
-	// Backoff lists the delays before each redelivery; the last one repeats. It may hold 16 values
-	// from 1 ms to 24 h. The default is 100 ms, 1 s, 5 s, 30 s, 1 min.
-	Backoff []time.Duration
-	// OrderByKey delivers each key's messages one at a time, in order. A message awaiting
-	// redelivery blocks later ones with its key. Records without a key are not ordered.
-	OrderByKey bool
-	// FairKeys serves keys round-robin.
-	FairKeys bool
-	// DeadLetterExpired turns expired messages into dead letters instead of settling them.
-	DeadLetterExpired bool
-	// PriorityAge is the wait after which lower priorities share a quarter of the deliveries, up to
-	// 24 h. The default is 1 min.
-	PriorityAge time.Duration
-	// MaxDeadLetters is the number of dead letters at which delivery stops, from 1 to 100,000. The
-	// default is 10,000.
-	MaxDeadLetters int
-	// From is where a new group starts. The default is the earliest message.
-	From Place
-	// Filter selects the group's messages by key. If it is nil, a new group gets every message, and an
-	// existing one keeps its filter. An empty one removes the filter.
-	//
-	// A changed filter applies from the group's position: its first waiting message, or the end of the log,
-	// but after all that it has claimed or settled. A seek applies it to earlier messages too. A queue
-	// applies its setting unmatched to the messages that no group selects.
-	Filter *KeyFilter
-	// DeleteAfter makes the group temporary: it is deleted, as by [Group.Delete], after this long without a
-	// consumer, from 1 s to 365 days. Time in which it is paused, or no consumer could join, does not count. If
-	// DeleteAfter is zero, a new group is permanent, and an existing one keeps its setting. [Permanent] removes it.
-	DeleteAfter time.Duration `json:",omitempty"`
-	// Throttle limits how many messages the group's consumers hold at once, and how fast they get them. If it is
-	// nil, a new group has none, and an existing one keeps its throttle. An empty one removes the throttle. A
-	// change applies from the next delivery, and ends no claim.
-	Throttle *Throttle `json:",omitempty"`
-
-	// storedThrottle is what Throttle was when it was read from the broker, or last applied by [Group.Change]. Copies
-	// share Throttle, so only this shows an edit in place. It is nil unless a throttle was read.
-	storedThrottle *Throttle
-}
-
-// settings validates the configuration and converts it to its wire form.
-func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
-	s := batch.DefaultGroupSettings()
-	var faults []string
-	us := func(what string, d time.Duration, into *uint64) {
-		if d < 0 {
-			faults = append(faults, fmt.Sprintf("%s of %v is negative", what, d))
-		} else if d > 0 {
-			*into = uint64((d + time.Microsecond - 1) / time.Microsecond)
-		}
-	}
-	us("AckWait", c.AckWait, &s.AckWait)
-	us("PriorityAge", c.PriorityAge, &s.PriorityAge)
-	if len(c.Backoff) > 0 {
-		s.Backoff = make([]uint64, len(c.Backoff))
-		for i, d := range c.Backoff {
-			us("Backoff", d, &s.Backoff[i])
-		}
-	}
-	switch n := c.MaxAttempts; {
-	case n == Unlimited:
-		s.MaxAttempts = 0
-	case n > 0 && int64(n) <= math.MaxUint32:
-		s.MaxAttempts = uint32(n)
-	case n != 0:
-		faults = append(faults, fmt.Sprintf("MaxAttempts of %d: want at least 1, or Unlimited", n))
-	}
-	switch n := c.MaxDeadLetters; {
-	case n > 0 && n <= batch.MaxDead:
-		s.MaxDead = uint32(n)
-	case n != 0:
-		faults = append(faults, fmt.Sprintf("MaxDeadLetters of %d: want 1 to %d", n, batch.MaxDead))
-	}
-	s.OrderByKey, s.FairKeys, s.DeadExpired = c.OrderByKey, c.FairKeys, c.DeadLetterExpired
-	s.Filter = (*batch.KeyFilter)(c.Filter).Sorted()
-	switch c.DeleteAfter {
-	case 0:
-	case Permanent:
-		s.DeleteAfter = new(uint64)
-	default:
-		s.DeleteAfter = new(uint64)
-		us("DeleteAfter", c.DeleteAfter, s.DeleteAfter)
-	}
-	throttle, unfit := c.Throttle.wireForm()
-	s.Throttle, faults = throttle, append(faults, unfit...)
-	const subject = "group settings: "
-	if err := s.Validate(); err != nil {
-		faults = append(faults, strings.TrimPrefix(err.Error(), subject))
-	}
-	if len(faults) > 0 {
-		return s, code.New(code.BadRequest, subject+"%s", strings.Join(faults, "; "))
-	}
-	return s, nil
-}
-
-// configOf converts wire settings to a configuration with all defaults filled in.
-func configOf(s *batch.GroupSettings) GroupConfig {
-	c := GroupConfig{
-		AckWait: micros(s.AckWait), MaxAttempts: int(s.MaxAttempts), OrderByKey: s.OrderByKey, FairKeys: s.FairKeys,
-		DeadLetterExpired: s.DeadExpired, PriorityAge: micros(s.PriorityAge), MaxDeadLetters: int(s.MaxDead),
-		Filter: (*KeyFilter)(presentFilter(s)), Throttle: throttleOf(s.Throttle), storedThrottle: throttleOf(s.Throttle),
-	}
-	if s.MaxAttempts == 0 {
-		c.MaxAttempts = Unlimited
-	}
-	if s.Temporary() {
-		c.DeleteAfter = micros(*s.DeleteAfter)
-	}
-	for _, us := range s.Backoff {
-		c.Backoff = append(c.Backoff, micros(us))
-	}
-	return c
-}
 
 func micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/int64(time.Microsecond)))) * time.Microsecond
@@ -404,4 +280,56 @@ func sum(counts []uint64) (n uint64) {
 		n += c
 	}
 	return n
+}
+
+// Place is a position at which a group starts or resumes. The zero value means the default.
+type Place struct {
+	shards  []uint32 // none: all of them
+	at      wire.Position
+	offsets map[uint32]uint64 // by shard; they take the place of at
+}
+
+// in returns the position in a shard, which has no kind if the place does not cover the shard.
+func (p Place) in(shard uint32) wire.Position {
+	if offset, has := p.offsets[shard]; has {
+		return wire.Position{Kind: wire.PositionOffset, Offset: offset}
+	}
+	if len(p.shards) > 0 && !slices.Contains(p.shards, shard) {
+		return wire.Position{}
+	}
+	return p.at
+}
+
+// lacksPosition reports whether the place has no position in one of the shards.
+func (p Place) lacksPosition(shards []uint32) bool {
+	return slices.ContainsFunc(shards, func(shard uint32) bool { return p.in(shard).Kind == wire.PositionNone })
+}
+
+// PlaceEarliest returns the position of the oldest retained message.
+func PlaceEarliest() Place { return Place{at: wire.Position{Kind: wire.PositionEarliest}} }
+
+// PlaceLatest returns the position after the newest message.
+func PlaceLatest() Place { return Place{at: wire.Position{Kind: wire.PositionLatest}} }
+
+// PlaceOffset returns the position of one message in one shard. Other shards are unaffected.
+func PlaceOffset(shard uint32, offset uint64) Place {
+	return Place{shards: []uint32{shard}, at: wire.Position{Kind: wire.PositionOffset, Offset: offset}}
+}
+
+// PlaceOffsets is like [PlaceOffset] for several shards. A new group needs an offset for each shard that its queue was
+// created with. With the ends at which messages were counted, it skips no later message, unlike [PlaceLatest].
+func PlaceOffsets(byShard map[uint32]uint64) Place {
+	return Place{shards: slices.Sorted(maps.Keys(byShard)), offsets: maps.Clone(byShard)}
+}
+
+// PlaceTime returns the position of the first message appended at or after t, by the broker's
+// clock.
+func PlaceTime(t time.Time) Place {
+	return Place{at: wire.Position{Kind: wire.PositionTime, Time: t.UnixMicro()}}
+}
+
+// InShard limits a position to one shard, for [Group.Seek]. Other shards are unaffected.
+func (p Place) InShard(shard uint32) Place {
+	p.shards = []uint32{shard}
+	return p
 }

@@ -3,13 +3,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"math"
 	"reflect"
 	"slices"
-	"strconv"
 	"time"
 
 	"margay.dev/wire"
@@ -17,6 +15,123 @@ import (
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
+
+// Unlimited, as [GroupConfig.MaxAttempts], allows any number of attempts.
+const Unlimited = -1
+
+// GroupConfig holds a group's settings. Zero fields take their defaults.
+type GroupConfig struct {
+	// AckWait is the time allowed to settle a message or extend its claim, from 100 ms to 12 h. The
+	// default is 30 s.
+	AckWait time.Duration
+	// MaxAttempts is the number of failed attempts after which a message becomes a dead letter, or
+	// [Unlimited]. The default is 10.
+	MaxAttempts int
+	// Backoff lists the delays before each redelivery; the last one repeats. It may hold 16 values
+	// from 1 ms to 24 h. The default is 100 ms, 1 s, 5 s, 30 s, 1 min.
+	Backoff []time.Duration
+	// OrderByKey delivers each key's messages one at a time, in order. A message awaiting
+	// redelivery blocks later ones with its key. Records without a key are not ordered.
+	OrderByKey bool
+	// FairKeys serves keys round-robin.
+	FairKeys bool
+	// DeadLetterExpired turns expired messages into dead letters instead of settling them.
+	DeadLetterExpired bool
+	// PriorityAge is the wait after which lower priorities share a quarter of the deliveries, up to
+	// 24 h. The default is 1 min.
+	PriorityAge time.Duration
+	// MaxDeadLetters is the number of dead letters at which delivery stops, from 1 to 100,000. The
+	// default is 10,000.
+	MaxDeadLetters int
+	// From is where a new group starts. The default is the earliest message.
+	From Place
+	// Filter selects the group's messages by key. If it is nil, a new group gets every message, and an
+	// existing one keeps its filter. An empty one removes the filter.
+	//
+	// A changed filter applies from the group's position: its first waiting message, or the end of the log,
+	// but after all that it has claimed or settled. A seek applies it to earlier messages too. A queue
+	// applies its setting unmatched to the messages that no group selects.
+	Filter *KeyFilter
+	// DeleteAfter makes the group temporary: it is deleted, as by [Group.Delete], after this long without a
+	// consumer, from 1 s to 365 days. Time in which it is paused, or no consumer could join, does not count. If
+	// DeleteAfter is zero, a new group is permanent, and an existing one keeps its setting. [Permanent] removes it.
+	DeleteAfter time.Duration `json:",omitempty"`
+	// Throttle limits how many messages the group's consumers hold at once, and how fast they get them. If it is
+	// nil, a new group has none, and an existing one keeps its throttle. An empty one removes the throttle. A
+	// change applies from the next delivery, and ends no claim.
+	Throttle *Throttle `json:",omitempty"`
+
+	// storedThrottle is what Throttle was when it was read from the broker, or last applied by [Group.Change]. Copies
+	// share Throttle, so only this shows an edit in place. It is nil unless a throttle was read.
+	storedThrottle *Throttle
+}
+
+// Document returns the settings in the form of the REST API and of manifests. Zero fields stay omitted.
+func (c *GroupConfig) Document() control.GroupSettings {
+	s := control.GroupSettings{
+		AckWait: control.Duration(c.AckWait), Backoff: []control.Duration{}, Order: control.OrderNone, FairKeys: c.FairKeys,
+		PriorityAge: control.Duration(c.PriorityAge), DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters,
+		Filter: (*control.KeyFilter)(c.Filter), Throttle: (*control.Throttle)(c.Throttle),
+		MaxAttempts: optional(c.MaxAttempts, Unlimited),
+		DeleteAfter: optional(control.Duration(c.DeleteAfter), control.Duration(Permanent)),
+	}
+	if c.OrderByKey {
+		s.Order = control.OrderKey
+	}
+	for _, d := range c.Backoff {
+		s.Backoff = append(s.Backoff, control.Duration(d))
+	}
+	return s
+}
+
+// optional converts a field in which zero means omitted, and none stands for an explicit zero.
+func optional[T ~int | ~int64](value, none T) *T {
+	switch value {
+	case 0:
+		return nil
+	case none:
+		return new(T)
+	}
+	return &value
+}
+
+// GroupConfigOf is the reverse of [GroupConfig.Document]. Validate settings from outside the program first: a
+// max_attempts of -1 would become [Unlimited].
+func GroupConfigOf(s control.GroupSettings) GroupConfig {
+	c := GroupConfig{
+		AckWait: time.Duration(s.AckWait), OrderByKey: s.Order == control.OrderKey, FairKeys: s.FairKeys,
+		PriorityAge: time.Duration(s.PriorityAge), DeadLetterExpired: s.DeadLetterExpired, MaxDeadLetters: s.MaxDeadLetters,
+		Filter: (*KeyFilter)(s.Filter), Throttle: (*Throttle)(s.Throttle),
+	}
+	if s.MaxAttempts != nil {
+		c.MaxAttempts = cmp.Or(*s.MaxAttempts, Unlimited)
+	}
+	if s.DeleteAfter != nil {
+		c.DeleteAfter = cmp.Or(time.Duration(*s.DeleteAfter), Permanent)
+	}
+	for _, d := range s.Backoff {
+		c.Backoff = append(c.Backoff, time.Duration(d))
+	}
+	return c
+}
+
+// settings validates the configuration and converts it to its wire form.
+func (c *GroupConfig) settings() (batch.GroupSettings, *Error) {
+	s, err := new(c.Document()).Stored()
+	if err != nil {
+		return s, code.New(code.BadRequest, "%w", err)
+	}
+	return s, nil
+}
+
+// configOf converts wire settings to a configuration with all defaults filled in.
+func configOf(s *batch.GroupSettings) GroupConfig {
+	c := GroupConfigOf(control.NewGroupSettings(s).WithoutRemovals())
+	if c.Throttle != nil {
+		c.storedThrottle = new(*c.Throttle)
+	}
+	return c
+}
 
 // Change keeps every setting in which to equals from, and applies the others as [Group.Set] would. Pass the
 // [GroupInfo.Config] that you have read, and a copy with your changes. Concurrent changes of other settings
@@ -151,44 +266,14 @@ func (q *Queue) groupState(ctx context.Context, log batch.LogID, shard uint32, g
 // differences describes each setting in which c differs from want, unless it is zero in given. It uses the
 // names of the REST API, whose callers read it too. c and want must have their defaults filled in.
 func (c *GroupConfig) differences(want GroupConfig, given *GroupConfig) (list []string) {
-	wanted, asked, zero := want.named(), given.named(), new(GroupConfig).named()
-	for i, have := range c.named() {
-		isRemoval := (have.name == "filter" && given.Filter != nil) || (have.name == "throttle" && given.Throttle != nil)
-		isGiven := asked[i] != zero[i] || isRemoval
-		if isGiven && have.value != wanted[i].value {
-			list = append(list, fmt.Sprintf("%s is %s, asked for %s", have.name, have.value, wanted[i].value))
+	have, wanted, asked, zero := c.Document(), want.Document(), given.Document(), new(GroupConfig).Document()
+	for _, s := range control.GroupSettingList() {
+		isGiven := !reflect.DeepEqual(s.Get(&asked), s.Get(&zero))
+		if isGiven && s.Text(&have) != s.Text(&wanted) {
+			list = append(list, fmt.Sprintf("%s is %s, asked for %s", s.Name, s.Text(&have), s.Text(&wanted)))
 		}
 	}
 	return list
-}
-
-type namedSetting struct{ name, value string }
-
-func (c *GroupConfig) named() []namedSetting {
-	attempts, order := strconv.Itoa(c.MaxAttempts), "none"
-	if c.MaxAttempts == Unlimited {
-		attempts = "unlimited"
-	}
-	if c.OrderByKey {
-		order = "key"
-	}
-	backoff := make([]string, len(c.Backoff))
-	for i, d := range c.Backoff {
-		backoff[i] = control.Duration(d).String()
-	}
-	return []namedSetting{
-		{"ack_wait", control.Duration(c.AckWait).String()},
-		{"max_attempts", attempts},
-		{"backoff", fmt.Sprint(backoff)},
-		{"order", order},
-		{"fair_keys", strconv.FormatBool(c.FairKeys)},
-		{"priority_age", control.Duration(c.PriorityAge).String()},
-		{"dead_letter_expired", strconv.FormatBool(c.DeadLetterExpired)},
-		{"max_dead_letters", strconv.Itoa(c.MaxDeadLetters)},
-		{"filter", c.Filter.String()},
-		{"delete_after", control.Duration(c.DeleteAfter).String()},
-		{"throttle", c.Throttle.String()},
-	}
 }
 
 // createMissing creates the group after a join failed with notFound. If a forced promotion may have
@@ -276,102 +361,4 @@ func (t *Throttle) String() string { return (*control.Throttle)(t).String() }
 func (t *Throttle) Validate() error {
 	_, err := (&GroupConfig{Throttle: t}).settings()
 	return orNil(err)
-}
-
-// wireForm converts a throttle, which may be nil. It reports the values that the wire form cannot hold, and
-// leaves the bounds to [batch.Throttle.Validate].
-func (t *Throttle) wireForm() (_ *batch.Throttle, faults []string) {
-	if t == nil {
-		return nil, nil
-	}
-	count := func(name string, n int) uint32 {
-		if n < 0 || int64(n) > math.MaxUint32 {
-			faults = append(faults, fmt.Sprintf("throttle's %s of %d is out of range: use 0 for no limit", name, n))
-			return 0
-		}
-		return uint32(n)
-	}
-	limits := func(prefix string, running int, rate Rate, burst int) batch.ThrottleLimits {
-		if rate.Per < 0 {
-			faults = append(faults, fmt.Sprintf("throttle's %srate has the negative period %v", prefix, rate.Per))
-		}
-		period := max(rate.Per, 0)
-		us := period / time.Microsecond
-		if period%time.Microsecond != 0 { // a shorter period would exceed the rate
-			us++
-		}
-		return batch.ThrottleLimits{
-			MaxRunning: count(prefix+"max_running", running), Rate: count(prefix+"rate", rate.Count), Period: uint64(us),
-			Burst: count(prefix+"burst", burst),
-		}
-	}
-	out := &batch.Throttle{
-		Group: limits("", t.MaxRunning, t.Rate, t.Burst),
-		Key:   limits("key_", t.KeyMaxRunning, t.KeyRate, t.KeyBurst),
-	}
-	return out, faults
-}
-
-// throttleOf converts a group's throttle. It returns nil if the group has none.
-func throttleOf(t *batch.Throttle) *Throttle {
-	if t.IsZero() {
-		return nil
-	}
-	rate := func(l batch.ThrottleLimits) Rate { return Rate{Count: int(l.Rate), Per: micros(l.Period)} }
-	return &Throttle{
-		MaxRunning: int(t.Group.MaxRunning), Rate: rate(t.Group), Burst: int(t.Group.Burst),
-		KeyMaxRunning: int(t.Key.MaxRunning), KeyRate: rate(t.Key), KeyBurst: int(t.Key.Burst),
-	}
-}
-
-// Place is a position at which a group starts or resumes. The zero value means the default.
-type Place struct {
-	shards  []uint32 // none: all of them
-	at      wire.Position
-	offsets map[uint32]uint64 // by shard; they take the place of at
-}
-
-// in returns the position in a shard, which has no kind if the place does not cover the shard.
-func (p Place) in(shard uint32) wire.Position {
-	if offset, has := p.offsets[shard]; has {
-		return wire.Position{Kind: wire.PositionOffset, Offset: offset}
-	}
-	if len(p.shards) > 0 && !slices.Contains(p.shards, shard) {
-		return wire.Position{}
-	}
-	return p.at
-}
-
-// lacksPosition reports whether the place has no position in one of the shards.
-func (p Place) lacksPosition(shards []uint32) bool {
-	return slices.ContainsFunc(shards, func(shard uint32) bool { return p.in(shard).Kind == wire.PositionNone })
-}
-
-// PlaceEarliest returns the position of the oldest retained message.
-func PlaceEarliest() Place { return Place{at: wire.Position{Kind: wire.PositionEarliest}} }
-
-// PlaceLatest returns the position after the newest message.
-func PlaceLatest() Place { return Place{at: wire.Position{Kind: wire.PositionLatest}} }
-
-// PlaceOffset returns the position of one message in one shard. Other shards are unaffected.
-func PlaceOffset(shard uint32, offset uint64) Place {
-	return Place{shards: []uint32{shard}, at: wire.Position{Kind: wire.PositionOffset, Offset: offset}}
-}
-
-// PlaceOffsets is like [PlaceOffset] for several shards. A new group needs an offset for each shard that its queue was
-// created with. With the ends at which messages were counted, it skips no later message, unlike [PlaceLatest].
-func PlaceOffsets(byShard map[uint32]uint64) Place {
-	return Place{shards: slices.Sorted(maps.Keys(byShard)), offsets: maps.Clone(byShard)}
-}
-
-// PlaceTime returns the position of the first message appended at or after t, by the broker's
-// clock.
-func PlaceTime(t time.Time) Place {
-	return Place{at: wire.Position{Kind: wire.PositionTime, Time: t.UnixMicro()}}
-}
-
-// InShard limits a position to one shard, for [Group.Seek]. Other shards are unaffected.
-func (p Place) InShard(shard uint32) Place {
-	p.shards = []uint32{shard}
-	return p
 }

@@ -5,8 +5,8 @@ package ingress
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
 	"margay.dev/wire/batch"
 	"margay.dev/wire/control"
@@ -16,61 +16,37 @@ import (
 // can delete messages come first, so that a cut leaves them. Of a filter it gives only the number of parts,
 // because keys are contents.
 func settingsText(s *batch.GroupSettings, keep batch.GroupFields) string {
-	var texts []string
-	add := func(name string, value any) { texts = append(texts, fmt.Sprintf("%s=%v", name, value)) }
-	addUnlessKept := func(field batch.GroupFields, name string, value any) {
-		if keep&field == 0 {
-			add(name, value)
+	settings := control.NewGroupSettings(s)
+	var first, rest, last []string
+	for _, setting := range control.GroupSettingList() {
+		value := setting.Get(&settings)
+		if value == nil || keep&setting.Keep != 0 {
+			continue
+		}
+		switch value := value.(type) {
+		case control.KeyFilter:
+			first = append(first, fmt.Sprint("filter_parts=", s.Filter.Len()))
+		case control.Throttle:
+			first = append(first, throttleText(&value))
+		case []control.Duration: // it can be long
+			delays := strings.ReplaceAll(strings.Trim(fmt.Sprint(value), "[]"), " ", "+")
+			last = append(last, setting.Name+"="+cmp.Or(delays, "none"))
+		default:
+			text := fmt.Sprintf("%s=%v", setting.Name, value)
+			if setting.Lowering != "" {
+				first = append(first, text)
+			} else {
+				rest = append(rest, text)
+			}
 		}
 	}
-	if s.DeleteAfter != nil {
-		add("delete_after", durationText(*s.DeleteAfter))
-	}
-	if s.Filter != nil {
-		add("filter_parts", s.Filter.Len())
-	}
-	if s.Throttle != nil {
-		texts = append(texts, throttleTexts(s.Throttle)...)
-	}
-	order := "none"
-	if s.OrderByKey {
-		order = "key"
-	}
-	backoff := make([]string, len(s.Backoff))
-	for i, us := range s.Backoff {
-		backoff[i] = durationText(us)
-	}
-	addUnlessKept(batch.GroupDeadExpired, "dead_letter_expired", s.DeadExpired)
-	addUnlessKept(batch.GroupMaxAttempts, "max_attempts", s.MaxAttempts)
-	addUnlessKept(batch.GroupMaxDead, "max_dead_letters", s.MaxDead)
-	addUnlessKept(batch.GroupAckWait, "ack_wait", durationText(s.AckWait))
-	addUnlessKept(batch.GroupOrderByKey, "order", order)
-	addUnlessKept(batch.GroupFairKeys, "fair_keys", s.FairKeys)
-	addUnlessKept(batch.GroupPriorityAge, "priority_age", durationText(s.PriorityAge))
-	addUnlessKept(batch.GroupBackoff, "backoff", cmp.Or(strings.Join(backoff, "+"), "none"))
-	return strings.Join(texts, " ")
+	return strings.Join(slices.Concat(first, rest, last), " ")
 }
 
-func throttleTexts(t *batch.Throttle) []string {
-	if t.IsZero() {
-		return []string{"throttle=none"}
+// throttleText lists the limits as in "max_running=4 rate=100/1m".
+func throttleText(t *control.Throttle) string {
+	if *t == (control.Throttle{}) {
+		return "throttle=none"
 	}
-	return append(limitTexts("", t.Group), limitTexts("key_", t.Key)...)
-}
-
-func limitTexts(prefix string, l batch.ThrottleLimits) (texts []string) {
-	if l.MaxRunning > 0 {
-		texts = append(texts, fmt.Sprintf("%smax_running=%d", prefix, l.MaxRunning))
-	}
-	if l.Rate > 0 {
-		texts = append(texts, fmt.Sprintf("%srate=%d/%s", prefix, l.Rate, durationText(l.Period)))
-	}
-	if l.Burst > 0 {
-		texts = append(texts, fmt.Sprintf("%sburst=%d", prefix, l.Burst))
-	}
-	return texts
-}
-
-func durationText(us uint64) string {
-	return control.Duration(time.Duration(us) * time.Microsecond).String()
+	return strings.NewReplacer(", ", " ", " ", "=").Replace(t.String())
 }

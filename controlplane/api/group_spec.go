@@ -26,16 +26,13 @@ func (s *groupSpec) UnmarshalJSON(text []byte) error {
 // [LogReaders.CreateGroup] takes those for omitted.
 func (s *groupSpec) checkTurnedOff(have *control.GroupSettings) error {
 	var differences []string
-	if s.Settings.Order == "none" && have.Order == "key" {
-		differences = append(differences, "order is key, asked for none")
-	}
-	note := func(name string, is bool) {
-		if asked, given := s.given.Settings[name].(bool); given && is && !asked {
-			differences = append(differences, name+" is true, asked for false")
+	for _, setting := range control.GroupSettingList() {
+		asked := s.given.Settings[setting.Name]
+		turnsOff := asked == false || (asked != nil && asked == setting.Implied)
+		if is, want := setting.Text(have), setting.Text(&s.Settings); turnsOff && is != want {
+			differences = append(differences, setting.Name+" is "+is+", asked for "+want)
 		}
 	}
-	note("fair_keys", have.FairKeys)
-	note("dead_letter_expired", have.DeadLetterExpired)
 	if len(differences) == 0 {
 		return nil
 	}

@@ -3,7 +3,6 @@
 package dataplane
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -13,14 +12,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-const orderByKey = "key"
-
 // GroupDocument converts a group to the JSON form that the REST API and the CLI share.
 func GroupDocument(g *client.GroupInfo) control.GroupDocument {
 	d := control.GroupDocument{
 		Name: g.Name, ID: fmt.Sprintf("%016x", g.ID), Resets: g.Resets, Created: g.Created.UTC(), Paused: g.Paused, Throttled: g.Throttled,
 		Ready: g.Ready, InFlight: g.InFlight, Delayed: g.Delayed, Dead: g.Dead, Exact: g.Exact, Oldest: g.Oldest.UTC(),
-		Totals: control.GroupTotals(g.Totals), Settings: groupSettings(&g.Config),
+		Totals: control.GroupTotals(g.Totals), Settings: g.Config.Document(),
 		Consumers: []control.GroupConsumer{}, Shards: []control.GroupShard{},
 	}
 	for _, c := range g.Consumers {
@@ -55,42 +52,7 @@ func heldReason(h client.Held) string {
 	return "held up"
 }
 
-func groupSettings(c *client.GroupConfig) control.GroupSettings {
-	s := control.GroupSettings{
-		AckWait: control.Duration(c.AckWait), MaxAttempts: new(max(c.MaxAttempts, 0)), Backoff: []control.Duration{},
-		Order: "none", FairKeys: c.FairKeys, PriorityAge: control.Duration(c.PriorityAge),
-		DeadLetterExpired: c.DeadLetterExpired, MaxDeadLetters: c.MaxDeadLetters, Filter: (*control.KeyFilter)(c.Filter),
-		Throttle: (*control.Throttle)(c.Throttle),
-	}
-	if c.OrderByKey {
-		s.Order = orderByKey
-	}
-	if c.DeleteAfter > 0 {
-		s.DeleteAfter = new(control.Duration(c.DeleteAfter))
-	}
-	for _, d := range c.Backoff {
-		s.Backoff = append(s.Backoff, control.Duration(d))
-	}
-	return s
-}
-
-func groupConfig(s control.GroupSettings) client.GroupConfig {
-	c := client.GroupConfig{
-		AckWait: time.Duration(s.AckWait), OrderByKey: s.Order == orderByKey, FairKeys: s.FairKeys,
-		PriorityAge: time.Duration(s.PriorityAge), DeadLetterExpired: s.DeadLetterExpired, MaxDeadLetters: s.MaxDeadLetters,
-		Filter: (*client.KeyFilter)(s.Filter), Throttle: (*client.Throttle)(s.Throttle),
-	}
-	if s.MaxAttempts != nil {
-		c.MaxAttempts = cmp.Or(*s.MaxAttempts, client.Unlimited)
-	}
-	if s.DeleteAfter != nil {
-		c.DeleteAfter = cmp.Or(time.Duration(*s.DeleteAfter), client.Permanent)
-	}
-	for _, d := range s.Backoff {
-		c.Backoff = append(c.Backoff, time.Duration(d))
-	}
-	return c
-}
+func groupConfig(s control.GroupSettings) client.GroupConfig { return client.GroupConfigOf(s) }
 
 var deadReasons = map[client.DeadReason]string{
 	client.DeadAttempts: "attempts", client.DeadRejected: "rejected", client.DeadExpired: "expired",

@@ -141,15 +141,15 @@ func (g Groups) List(ctx context.Context) ([]GroupDocument, error) {
 // code.Conflict.
 func (g Groups) Create(ctx context.Context, spec GroupSpec) (d GroupDocument, err error) {
 	// GroupSettings writes false, as a response must. In this request, that would be a demand.
-	type settings struct {
-		GroupSettings
-		FairKeys          bool `json:"fair_keys,omitempty"`
-		DeadLetterExpired bool `json:"dead_letter_expired,omitempty"`
-	}
 	body := struct {
 		GroupSpec
-		Settings settings `json:"settings,omitzero"`
-	}{spec, settings{spec.Settings, spec.Settings.FairKeys, spec.Settings.DeadLetterExpired}}
+		Settings map[string]any `json:"settings,omitempty"`
+	}{spec, map[string]any{}}
+	for _, s := range GroupSettingList() {
+		if field := s.field(&spec.Settings); !field.IsZero() {
+			body.Settings[s.Name] = field.Interface()
+		}
+	}
 	err = g.client.do(asCommand(ctx), http.MethodPost, g.path, "", body, &d)
 	return d, err
 }

@@ -51,6 +51,9 @@ const (
 	SettingSwitch   SettingType = "switch"
 	SettingWord     SettingType = "word"
 	SettingText     SettingType = "text" // free text, which an audit entry must not show
+
+	SettingDurations SettingType = "durations"
+	SettingObject    SettingType = "object" // a pointer to a struct, with a String method that accepts nil
 )
 
 // Flag returns the name of the setting's flag, without the leading dashes.
@@ -96,6 +99,9 @@ func (s *Setting) Set(document, value any) {
 
 // Text formats the setting's value in a struct. Values with the same text have the same effect.
 func (s *Setting) Text(document any) string {
+	if s.Type == SettingObject {
+		return fmt.Sprint(s.field(document).Interface())
+	}
 	value := s.Get(document)
 	if isZero(value) && s.Implied != nil {
 		value = s.Implied
@@ -119,7 +125,7 @@ func (s *Setting) format(n int64) string {
 // DefaultText describes the default, or returns "" if that is zero.
 func (s *Setting) DefaultText() string {
 	if value := cmp.Or(s.Default, s.Implied); s.DefaultRule == "" && !isZero(value) {
-		return fmt.Sprint(value)
+		return strings.ReplaceAll(strings.Trim(fmt.Sprint(value), "[]"), " ", ",") // a list as its flag takes it
 	}
 	return s.DefaultRule
 }

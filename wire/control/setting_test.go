@@ -63,7 +63,11 @@ func sample(s *Setting) any {
 	case SettingSwitch:
 		return true
 	case SettingWord:
-		return s.Choices[len(s.Choices)-1]
+		return s.Choices[slices.IndexFunc(s.Choices, func(word string) bool { return word != s.Default && word != s.Implied })]
+	case SettingDurations:
+		return []Duration{Duration(time.Hour)}
+	case SettingObject:
+		return map[string]any{"filter": KeyFilter{Keys: []string{"k"}}, "throttle": Throttle{MaxRunning: 7}}[s.Name]
 	case SettingText:
 		return "a=b"
 	default:
@@ -184,7 +188,7 @@ func TestLoweringNeedsConsentAndRaisingDoesNot(t *testing.T) {
 func TestReferencePage(t *testing.T) {
 	_ = os.Getenv("MARGAY_TEST_RUN") // prevents caching: Go does not see files outside the module
 	path := filepath.Join("..", "..", "docs", "reference", "settings.md")
-	want := referenceHead + referenceTable(logSettings())
+	want := referenceHead + referenceTable(logSettings()) + referenceGroups + referenceTable(groupSettings())
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
@@ -205,6 +209,12 @@ The tables give the names that REST and manifests use. A flag has dashes in plac
 ## Streams, caches and queues
 `
 
+const referenceGroups = `
+## Groups
+
+A group also has a [filter](logs.md#groups-with-filters) and a [throttle](throttles.md).
+`
+
 func referenceTable(settings []Setting) string {
 	var b strings.Builder
 	b.WriteString("\n| Setting | Values | Default | Meaning |\n| --- | --- | --- | --- |\n")
@@ -213,11 +223,15 @@ func referenceTable(settings []Setting) string {
 			continue
 		}
 		values := cmp.Or(strings.Join(s.Choices, ", "), strings.TrimSuffix(string(s.Type)+": "+s.Range(), ": "))
+		zero := s.format(0)
+		if s.Type == SettingSwitch {
+			zero = "false"
+		}
 		meaning := strings.ToUpper(s.Help[:1]) + s.Help[1:]
 		if s.Lowering != "" {
 			meaning += ". Lowering it needs consent"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, values, s.DefaultText(), meaning)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, values, cmp.Or(s.DefaultText(), zero), meaning)
 	}
-	return regexp.MustCompile(` (--[a-z][a-z-]*)`).ReplaceAllString(b.String(), " `$1`")
+	return regexp.MustCompile(` (--[a-z][a-z-]*( newest| unsettled| interval)?)`).ReplaceAllString(b.String(), " `$1`")
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"margay.dev/wire/batch"
 )
 
 // Throttle limits a group's deliveries over all its consumers. A zero field sets no limit.
@@ -136,4 +138,35 @@ func (r *Rate) UnmarshalText(b []byte) error {
 	}
 	*r = v
 	return nil
+}
+
+// newThrottle converts a stored throttle, which may be nil.
+func newThrottle(t *batch.Throttle) *Throttle {
+	if t == nil {
+		return nil
+	}
+	rate := func(l batch.ThrottleLimits) Rate {
+		return Rate{Count: int(l.Rate), Per: time.Duration(fromMicros(l.Period))}
+	}
+	return &Throttle{
+		MaxRunning: int(t.Group.MaxRunning), Rate: rate(t.Group), Burst: int(t.Group.Burst),
+		KeyMaxRunning: int(t.Key.MaxRunning), KeyRate: rate(t.Key), KeyBurst: int(t.Key.Burst),
+	}
+}
+
+// throttle is the reverse of [newThrottle].
+func (c *converter) throttle(t *Throttle) *batch.Throttle {
+	if t == nil {
+		return nil
+	}
+	limits := func(prefix string, running int, rate Rate, burst int) batch.ThrottleLimits {
+		return batch.ThrottleLimits{
+			MaxRunning: c.count(prefix+"max_running", running), Burst: c.count(prefix+"burst", burst),
+			Rate: c.count(prefix+"rate", rate.Count), Period: c.micros(prefix+"rate period", Duration(rate.Per)),
+		}
+	}
+	return &batch.Throttle{
+		Group: limits("throttle's ", t.MaxRunning, t.Rate, t.Burst),
+		Key:   limits("throttle's key_", t.KeyMaxRunning, t.KeyRate, t.KeyBurst),
+	}
 }

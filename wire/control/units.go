@@ -175,4 +175,3 @@ func ExactSize(n int64) string {
 	}
 	return best
 }
-

@@ -3,13 +3,11 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
-	"time"
 
 	"margay.dev/client"
 	"margay.dev/wire/code"
@@ -47,9 +45,9 @@ func patchedFields(body []byte) ([]string, error) {
 	return slices.Sorted(maps.Keys(fields)), nil
 }
 
-// unknownSetting refuses a field that was decoded, but that a patch would ignore.
+// unknownSetting refuses a name that the JSON decoder has accepted, because the decoder ignores case.
 func unknownSetting(name string) error {
-	return badRequest("%.80q is not a setting that can be changed", name)
+	return badRequest("%.80q is not a setting: names are in lower case", name)
 }
 
 func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
@@ -67,19 +65,16 @@ func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 	if err != nil {
 		return err
 	}
-	if err := patch.Filter.CheckWildcards(); err != nil {
-		return badRequest("%w", err)
-	}
 	group := c.session.queue(c.log).Group(in.Group)
 	current, err := group.Info(ctx)
 	if err != nil {
 		return err
 	}
-	want, err := patchedGroup(current.Config, patch, fields)
-	if err != nil {
+	want := current.Config.Document()
+	if err := want.Patch(patch, fields); err != nil {
 		return err
 	}
-	if err := group.Change(ctx, current.Config, want); err != nil {
+	if err := group.Change(ctx, current.Config, client.GroupConfigOf(want)); err != nil {
 		return err
 	}
 	if warnings := patch.Filter.WildcardWarnings(); len(warnings) > 0 {
@@ -91,61 +86,10 @@ func patchGroup(ctx context.Context, c *call, in *GroupPath) error {
 
 func parseGroupSettings(body []byte) (*control.GroupSettings, error) {
 	var s control.GroupSettings
-	err := decodeJSON(body, &s)
-	switch {
-	case err != nil:
+	if err := decodeJSON(body, &s); err != nil {
 		return nil, badRequest("the body is not a group's settings: %.300s", err)
-	case s.Order != "" && s.Order != "none" && s.Order != "key":
-		return nil, badRequest("order %.80q: want none or key", s.Order)
-	case s.MaxAttempts != nil && *s.MaxAttempts < 0: // the client would take -1 for Unlimited
-		return nil, badRequest("max_attempts is negative: use 0 for no limit")
-	case s.DeleteAfter != nil && *s.DeleteAfter < 0: // and this for Permanent
-		return nil, badRequest("delete_after is negative: use 0s for a permanent group")
 	}
 	return &s, nil
-}
-
-// patchedGroup returns cfg with the named fields of patch.
-func patchedGroup(cfg client.GroupConfig, patch *control.GroupSettings, fields []string) (client.GroupConfig, error) {
-	for _, field := range fields {
-		switch field {
-		case "ack_wait":
-			cfg.AckWait = time.Duration(patch.AckWait)
-		case "max_attempts":
-			cfg.MaxAttempts = 0
-			if patch.MaxAttempts != nil {
-				cfg.MaxAttempts = cmp.Or(*patch.MaxAttempts, client.Unlimited)
-			}
-		case "backoff":
-			cfg.Backoff = nil
-			for _, delay := range patch.Backoff {
-				cfg.Backoff = append(cfg.Backoff, time.Duration(delay))
-			}
-		case "order":
-			cfg.OrderByKey = patch.Order == "key"
-		case "fair_keys":
-			cfg.FairKeys = patch.FairKeys
-		case "priority_age":
-			cfg.PriorityAge = time.Duration(patch.PriorityAge)
-		case "dead_letter_expired":
-			cfg.DeadLetterExpired = patch.DeadLetterExpired
-		case "max_dead_letters":
-			cfg.MaxDeadLetters = patch.MaxDeadLetters
-		case "filter":
-			// A nil filter would keep the group's.
-			cfg.Filter = cmp.Or((*client.KeyFilter)(patch.Filter), &client.KeyFilter{})
-		case "throttle": // and so would a nil throttle
-			cfg.Throttle = cmp.Or((*client.Throttle)(patch.Throttle), &client.Throttle{})
-		case "delete_after":
-			cfg.DeleteAfter = client.Permanent
-			if patch.DeleteAfter != nil && *patch.DeleteAfter != 0 {
-				cfg.DeleteAfter = time.Duration(*patch.DeleteAfter)
-			}
-		default:
-			return cfg, unknownSetting(field)
-		}
-	}
-	return cfg, nil
 }
 
 func patchSchedule(ctx context.Context, c *call, in *SchedulePath) error {

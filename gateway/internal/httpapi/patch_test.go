@@ -45,7 +45,7 @@ func testGroupPatchChangesOnlyTheNamedSetting(t *testing.T) {
 		"dead_letter_expired":true,"max_dead_letters":7,"filter":{"keys":["k"]},"delete_after":"1h",
 		"throttle":{"max_running":4,"key_rate":"5/1s"}}`)
 	if n := reflect.TypeFor[control.GroupSettings]().NumField(); len(changes) != n {
-		t.Fatalf("a group has %d settings: add the new ones to patchedGroup and to this test", n)
+		t.Fatalf("a group has %d settings: add the new ones to this test", n)
 	}
 	want := maps.Clone(defaults)
 	patch := func(name string, value any) {

@@ -52,6 +52,8 @@ func (f *SettingFlags) Define(cmd *cobra.Command, s control.Setting, showDefault
 		value = flags.VarPF(new(ByteSize), name, "", help).Value
 	case control.SettingDuration:
 		value = flags.VarPF(new(Duration), name, "", help).Value
+	case control.SettingDurations:
+		value = flags.VarPF(new(durations), name, "", help).Value
 	default:
 		value = flags.String(name, "", help)
 	}

@@ -82,3 +82,29 @@ func (d *Duration) Set(s string) error {
 	*d = Duration(v)
 	return nil
 }
+
+// durations is a flag that holds a list of durations.
+type durations []control.Duration
+
+func (d *durations) String() string {
+	words := make([]string, len(*d))
+	for i, x := range *d {
+		words[i] = x.String()
+	}
+	return strings.Join(words, ",")
+}
+
+func (d *durations) Type() string { return "durations" }
+
+func (d *durations) Set(s string) error {
+	var all durations
+	for word := range strings.SplitSeq(s, ",") {
+		x, err := control.ParseDuration(strings.TrimSpace(word))
+		if err != nil {
+			return err
+		}
+		all = append(all, control.Duration(x))
+	}
+	*d = all
+	return nil
+}

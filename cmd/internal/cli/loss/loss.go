@@ -6,8 +6,6 @@
 package loss
 
 import (
-	"slices"
-	"strings"
 	"time"
 
 	"margay.dev/wire/batch"
@@ -30,28 +28,8 @@ type Group struct {
 
 // OfGroupUpdate is like [OfLogUpdate] for the group with the given name.
 func OfGroupUpdate(name string, from, to Group) string {
-	var losses []string
-	if Lowers(from.DeleteAfter, to.DeleteAfter) {
-		losses = append(losses, "deletes the group "+name+" with its waiting messages and its dead letters "+
-			"once it has had no consumer for "+control.Duration(to.DeleteAfter).String())
+	settings := func(g Group) *control.GroupSettings {
+		return &control.GroupSettings{Filter: (*control.KeyFilter)(g.Filter), DeleteAfter: new(control.Duration(max(g.DeleteAfter, 0)))}
 	}
-	if mayNarrow(from.Filter, to.Filter) {
-		losses = append(losses, "skips any waiting messages of the group "+name+" that its new filter does not select")
-	}
-	return strings.Join(losses, ", and ")
-}
-
-// mayNarrow reports whether a filter may miss a key that its predecessor selects.
-func mayNarrow(from, to *batch.KeyFilter) bool {
-	switch {
-	case to.Len() == 0: // it selects every key
-		return false
-	case from.Len() == 0:
-		return true
-	}
-	return lacksAny(to.Keys, from.Keys) || lacksAny(to.Prefixes, from.Prefixes) || lacksAny(to.Patterns, from.Patterns)
-}
-
-func lacksAny(list, items []string) bool {
-	return slices.ContainsFunc(items, func(item string) bool { return !slices.Contains(list, item) })
+	return control.LossOfGroupUpdate(name, settings(from), settings(to))
 }

@@ -14,12 +14,10 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
-	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
@@ -134,11 +132,11 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	case !errors.Is(err, code.NotFound):
 		return err
 	}
-	if err := set.apply(cmd.Flags(), &want); err != nil {
+	if want, err = set.apply(cmd.Flags(), want); err != nil {
 		return err
 	}
 	if have != nil {
-		if differ := settingsDiffer(&have.Config, &want); len(differ) > 0 {
+		if differ := settingsDiffer(have.Config.Document(), want.Document()); len(differ) > 0 {
 			return &exit.Error{
 				Err:  code.New(code.AlreadyExists, "group %s of %s exists with other settings: %s", g.Name(), q.name, strings.Join(differ, ", ")),
 				Data: "the request was not applied; nothing was changed",
@@ -160,7 +158,7 @@ func (a *app) createGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if have, err = g.Info(ctx); err != nil {
 		return err
 	}
-	warn.OfWildcards(a.Terminal, g.Name(), (*control.KeyFilter)(&set.filter))
+	warn.OfWildcards(a.Terminal, g.Name(), &set.filter)
 	if a.Format() == output.Text {
 		return a.Line("group %s of %s is ready: %s", a.Bold(g.Name()), q.name, groupSummary(have))
 	}
@@ -269,18 +267,16 @@ func (a *app) updateGroup(ctx context.Context, cmd *cobra.Command, q *queued, g 
 	if err != nil {
 		return err
 	}
-	want := before.Config
-	if err := set.apply(cmd.Flags(), &want); err != nil {
+	want, err := set.apply(cmd.Flags(), before.Config)
+	if err != nil {
 		return err
 	}
-	lost := loss.OfGroupUpdate(g.Name(),
-		loss.Group{Filter: (*batch.KeyFilter)(before.Config.Filter), DeleteAfter: before.Config.DeleteAfter},
-		loss.Group{Filter: (*batch.KeyFilter)(want.Filter), DeleteAfter: want.DeleteAfter})
+	lost := control.LossOfGroupUpdate(g.Name(), new(before.Config.Document()), new(want.Document()))
 	err = a.WithConsent(cmd, lost, func() error { return a.saveGroup(cmd.Context(), q, g, before.Config, want) })
 	if err != nil {
 		return err
 	}
-	warn.OfWildcards(a.Terminal, g.Name(), (*control.KeyFilter)(&set.filter))
+	warn.OfWildcards(a.Terminal, g.Name(), &set.filter)
 	if want.Filter.String() != before.Config.Filter.String() {
 		warn.OfNewFilter(a.Terminal, q.name, g.Name())
 	}

@@ -150,7 +150,7 @@ func (a *app) printGroup(g *client.GroupInfo) error {
 		{"ack wait", control.Duration(c.AckWait).String()},
 		{"attempts", attemptsWord(c.MaxAttempts)},
 		{"backoff", backoffWord(c.Backoff)},
-		{"order", orderWord(c.OrderByKey)},
+		{"order", c.Document().Order},
 		{"fair keys", strconv.FormatBool(c.FairKeys)},
 		{"priority age", control.Duration(c.PriorityAge).String()},
 		{"expired are", expired},

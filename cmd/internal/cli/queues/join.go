@@ -19,7 +19,6 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/internal/userinput"
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const joinHelp = `If the group does not exist, it is created with --from, --delete-after and the filter of --key,
@@ -46,7 +45,7 @@ func (f *joinFlags) define(cmd *cobra.Command, consumer string) {
 	flags.StringVar(&f.name, "name", "", "name of this "+consumer+" in listings (default: host name and process id)")
 	flags.StringVar(&f.from, "from", "earliest", "where a new group starts: earliest, latest, OFFSET or TIME")
 	command.Complete(cmd, "from", "earliest", "latest")
-	f.settings.defineScope(flags)
+	f.settings.defineScope(cmd)
 	terminal.AddYesFlag(cmd)
 	f.cmd = cmd
 }
@@ -59,15 +58,16 @@ func (a *app) checkJoin(flags *pflag.FlagSet, f *joinFlags) error {
 	if !slices.ContainsFunc([]string{"from", "delete-after", "key", "prefix", "pattern"}, flags.Changed) {
 		return nil
 	}
-	if flags.Changed("delete-after") && f.settings.deleteAfter == 0 {
-		return exit.Misuse("--delete-after 0s: want 1s to 365d, or omit the flag for a permanent group")
-	}
-	start, err := a.parseGroupPlace(f.from, 0, false, 1) // the client refuses an offset if there are more shards
+	config, err := f.settings.apply(flags, client.GroupConfig{})
 	if err != nil {
 		return err
 	}
-	f.config, f.start = &client.GroupConfig{From: start.place()}, start
-	return f.settings.apply(flags, f.config)
+	if config.DeleteAfter == client.Permanent {
+		return exit.Misuse("--delete-after 0s: want 1s to 365d, or omit the flag for a permanent group")
+	}
+	f.start, err = a.parseGroupPlace(f.from, 0, false, 1) // the client refuses an offset if there are more shards
+	config.From, f.config = f.start.place(), &config
+	return err
 }
 
 // join consumes from a group, and reports if it created the group. ctx bounds the set-up.
@@ -108,7 +108,7 @@ func (a *app) join(ctx context.Context, q *queued, f *joinFlags, options ...clie
 	}
 	if isNew {
 		a.Note("%s: created group %s, starting at %s", q.full, f.group, strings.Replace(f.from, "earliest", "the earliest message", 1))
-		warn.OfWildcards(a.Terminal, f.group, (*control.KeyFilter)(&f.settings.filter))
+		warn.OfWildcards(a.Terminal, f.group, &f.settings.filter)
 	}
 	return g, nil
 }
