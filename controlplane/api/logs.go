@@ -248,7 +248,8 @@ func (k collection[Spec, Patch, Doc, List]) listLogs(ctx context.Context, in *li
 func (k collection[Spec, Patch, Doc, List]) update(ctx context.Context, in *updateInput[Patch]) (*logOutput[Doc], error) {
 	var l control.Log
 	err := k.api.conditionally(ctx, k.preset, in.key(), func(current *control.Log) error {
-		patch, err := withDefaults(k.patch(in.Body), current, of(ctx).resets)
+		patch := k.patch(in.Body)
+		err := patch.Reset(current, of(ctx).resets)
 		if err == nil {
 			l, err = k.api.cfg.Logs.Update(ctx, k.preset, in.key(), current.Version, patch)
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humachi"
 
 	"margay.dev/wire/code"
-	"margay.dev/wire/control"
 )
 
 const (
@@ -105,10 +104,4 @@ func splitNulls(patch []byte) (rest []byte, nulls []string, err error) {
 	}
 	rest, err = json.Marshal(members)
 	return rest, nulls, err
-}
-
-// withDefaults makes a patch of l set the named settings to their defaults.
-func withDefaults(patch control.LogPatch, l *control.Log, names []string) (control.LogPatch, error) {
-	err := patch.Reset(l, names)
-	return patch, err
 }

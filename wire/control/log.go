@@ -314,9 +314,7 @@ func (l *Log) validateReplicas(ps *problems, brokers int) {
 	case l.Replicas == 1:
 	case brokers <= 1:
 		ps.add("replicas", "%d copies need a cluster; one node holds one copy: use replicas 1", l.Replicas)
-	case l.Replicas > MaxReplicas:
-		ps.add("replicas", "%d is above the maximum of %d", l.Replicas, MaxReplicas)
-	case l.Replicas > brokers:
+	case l.Replicas > brokers && l.Replicas <= MaxReplicas: // more brokers would not help beyond that
 		ps.add("replicas", "%d copies need as many brokers, and the cluster has %d", l.Replicas, brokers)
 	}
 }

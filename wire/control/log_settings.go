@@ -22,7 +22,7 @@ type LogSetting struct {
 	// settings that are declared before this one.
 	defaultOf func(*Log) any
 	// loss describes what a change can lose, or returns "". It is for the cases that Lowering cannot express.
-	loss func(from, to *LogDocument) string
+	loss lossRule
 }
 
 // Change is the way in which a setting of an existing log can change.
@@ -37,6 +37,8 @@ const (
 	// ChangeGuarded is like ChangeLasting, but the setting changes only by a rule of its own in [LogPatch.ApplyFor].
 	ChangeGuarded
 )
+
+type lossRule func(s *Setting, from, to *LogDocument) string
 
 // condition is the value that a setting must have.
 type condition struct {
@@ -64,7 +66,7 @@ func LogSettings() []LogSetting {
 		{
 			Name: "ack", Type: SettingWord, Choices: []string{AckLeader, AckQuorum}, Default: AckQuorum,
 			Help: "replicas that must store a record before it is committed: leader or quorum",
-			loss: lossOfAck,
+			loss: becoming(AckLeader, "loses the acknowledged records that only the leader has whenever it fails"),
 		},
 		{
 			Name: "min_ack", Type: SettingWord, Choices: []string{AckNone, AckLeader, AckQuorum},
@@ -104,13 +106,13 @@ func LogSettings() []LogSetting {
 		{
 			Name: "on_full", Type: SettingWord, Choices: []string{OnFullRefuse, OnFullDropOldest}, Default: OnFullRefuse,
 			Help: "when the disk is full, or a queue is at --max-bytes: refuse new records, or drop-oldest to delete old ones (not with --keep newest)",
-			loss: lossOfOnFull,
+			loss: becoming(OnFullDropOldest, "deletes the oldest records whenever space runs out"),
 		},
 		{
 			Name: "unmatched", Type: SettingWord, Choices: []string{UnmatchedKeep, UnmatchedRefuse, UnmatchedDrop}, Implied: UnmatchedKeep,
 			Change: ChangeLasting, needs: &condition{Name: "keep", value: KeepUnsettled},
 			Help: "with --keep unsettled: if no group selects a new message, keep it, refuse the push, or drop and count it",
-			loss: lossOfUnmatched,
+			loss: becoming(UnmatchedDrop, "drops each new message that no group selects"),
 		},
 		{
 			Name: "dedup_window", Type: SettingDuration, Min: int64(MinDedupWindow), Max: int64(MaxDedupWindow),
@@ -175,7 +177,7 @@ func LogSettings() []LogSetting {
 		{
 			Name: "tiered", Type: SettingSwitch, Change: ChangeGuarded, StreamOnly: true,
 			Help: "copy closed segments to the brokers' store, so that the stream can outgrow their disks; cannot be turned off",
-			loss: lossOfTiering,
+			loss: becoming(true, "ends gets, lists, watches, conditions and counters on the stream's keys"),
 		},
 		{
 			Name: "local_max_age", Type: SettingDuration, Min: int64(MinMaxAge), Zero: noLimit, Default: Duration(DefaultLocalMaxAge),
@@ -216,7 +218,7 @@ func LossOfLogUpdate(from, to *LogDocument) string {
 	for _, s := range LogSettings() {
 		switch {
 		case s.loss != nil:
-			losses = append(losses, s.loss(from, to))
+			losses = append(losses, s.loss(&s.Setting, from, to))
 		case s.Name == "max_bytes" && refusesPushes: // the limit deletes nothing
 		default:
 			losses = append(losses, s.lossOfLowering(from, to))
@@ -236,23 +238,14 @@ func lossIf(happens bool, loss string) string {
 	return ""
 }
 
-func lossOfAck(from, to *LogDocument) string {
-	return lossIf(to.Ack == AckLeader && from.Ack != to.Ack, "loses the acknowledged records that only the leader has whenever it fails")
+// becoming returns the rule that a change to one value has a loss.
+func becoming(value any, loss string) lossRule {
+	return func(s *Setting, from, to *LogDocument) string {
+		return lossIf(s.Get(to) == value && s.Get(from) != value, loss)
+	}
 }
 
-func lossOfOnFull(from, to *LogDocument) string {
-	return lossIf(to.OnFull == OnFullDropOldest && from.OnFull != to.OnFull, "deletes the oldest records whenever space runs out")
-}
-
-func lossOfUnmatched(from, to *LogDocument) string {
-	return lossIf(to.Unmatched == UnmatchedDrop && from.Unmatched != to.Unmatched, "drops each new message that no group selects")
-}
-
-func lossOfTiering(from, to *LogDocument) string {
-	return lossIf(to.Tiered && !from.Tiered, "ends gets, lists, watches, conditions and counters on the stream's keys")
-}
-
-func lossOfKeep(from, to *LogDocument) string {
+func lossOfKeep(_ *Setting, from, to *LogDocument) string {
 	if to.Keep == KeepNewest {
 		return lossIf(from.Keep == KeepAll, "deletes every record but the newest of each key")
 	}
@@ -260,7 +253,7 @@ func lossOfKeep(from, to *LogDocument) string {
 }
 
 // lossOfFsync covers fsync_interval too: either can leave an acknowledged record unflushed for longer.
-func lossOfFsync(from, to *LogDocument) string {
+func lossOfFsync(_ *Setting, from, to *LogDocument) string {
 	const loss = "loses the acknowledged records that are not yet flushed whenever the power fails"
 	switch {
 	case to.Fsync == FsyncAlways, from.Fsync == FsyncNever:
