@@ -13,8 +13,10 @@ func TestWeakerSettingsNeedConsent(t *testing.T) {
 	h := newHome(t)
 	h.serve()
 	h.ok("queue", "create", "q")
+	h.wantOutput("queue update q --max-bytes 1GiB", 0, "") // a full queue refuses pushes, and deletes nothing
+	h.ok("stream", "create", "s")
+	h.wantOutput("stream update s --max-bytes 1GiB", 2, "deletes the oldest records")
 	for _, c := range []struct{ flags, loss string }{
-		{"--max-bytes 1GiB", "deletes the oldest records"},
 		{"--unmatched drop", "no group selects"},
 		{"--ack leader", "only the leader has"},
 		{"--fsync interval", "not yet flushed"},
