@@ -40,11 +40,12 @@ func (c *call) refuseBody() error {
 	return nil
 }
 
-// decodeJSON decodes one JSON value. It refuses a field that is unknown, in another case or repeated.
+// decodeJSON decodes one JSON value. It refuses a field that is unknown or repeated, and ignores the case of names.
 // Its errors name the field by its path, and no Go type.
 func decodeJSON(text []byte, v any, options ...json.Options) error {
 	// A client that shortens a reason may leave half of a surrogate pair. That must not fail its settlements.
-	err := json.Unmarshal(text, v, json.RejectUnknownMembers(true), jsontext.AllowInvalidUTF8(true), json.JoinOptions(options...))
+	err := json.Unmarshal(text, v, jsontext.AllowInvalidUTF8(true),
+		json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true), json.JoinOptions(options...))
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		return fmt.Errorf("invalid JSON at offset %d: %w", syntax.ByteOffset, syntax.Err)
 	}

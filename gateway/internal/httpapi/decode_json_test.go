@@ -14,13 +14,21 @@ func TestInvalidJSONBodyNamesTheCause(t *testing.T) {
 		`{"items":[]} x`:                 "invalid JSON at offset 13: invalid character 'x'",
 		`{"items":[],"items":[]}`:        "invalid JSON at offset 12: duplicate object member name",
 		`[]`:                             "want a JSON object",
-		`{"items":[{"Receipt":"R"}]}`:    `unknown field "items/0/Receipt"`,
+		`{"items":[{"voucher":"R"}]}`:    `unknown field "items/0/voucher"`,
 		`{"items":[{},{"receipt":1}]}`:   `field "items/1/receipt" has a value of the wrong type`,
 		`{"items":[{"delay":"a week"}]}`: `field "items/0/delay": duration "a week"`,
 	} {
 		if err := decodeJSON([]byte(body), new(settlementList)); !strings.HasPrefix(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", body, err, want)
 		}
+	}
+}
+
+// A Go program whose structs have no tags sends these names.
+func TestNamesOfFieldsMayHaveAnyCase(t *testing.T) {
+	got, err := parseSettlements([]byte(`{"Items":[{"Receipt":"R","Action":"ack"}]}`))
+	if err != nil || got[0].Receipt != "R" {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }
 
