@@ -33,15 +33,17 @@ func (l Loss) String() string {
 		most, l.FromOffset, l.ToOffset, l.FromSequence, l.ToSequence, l.Reason)
 }
 
-// plan is what a repair is going to do.
+// plan lists the changes that a repair will make.
 type plan struct {
-	pieces  []piece // all that stays, in order
+	pieces  []piece // the batches that stay, in order
 	changes []change
-	saves   []piece       // the pieces that are copied into new segments
-	gaps    []storage.Gap // including those of earlier repairs
-	losses  []Loss
-	resume  *file          // the newest segment with an intact checkpoint, or nil
-	moved   batch.LogStart // the latest start that a piece moves the log to
+	saves   []piece // the pieces that are copied into new segments
+	// gaps is the new content of the gaps file, including the gaps of earlier repairs. It is nil if the
+	// file stays as it is.
+	gaps   []storage.Gap
+	losses []Loss
+	resume *file          // the newest segment with an intact checkpoint, or nil
+	moved  batch.LogStart // the latest start that a piece moves the log to
 	// beforeCheckpoint is the gap at whose end the repair writes a checkpoint, or nil if it writes none.
 	beforeCheckpoint *storage.Gap
 	// needsOlder means that segments before the oldest file were part of the state that the log returns to.
@@ -52,14 +54,22 @@ type plan struct {
 type change struct {
 	f      *file
 	keep   int64 // bytes that stay; 0 removes the file
-	header bool  // its header is written again
+	header bool  // the repair writes the file's header again
 }
 
-// piece is a run that the repair keeps.
+// piece is a run of intact batches that the repair keeps.
 type piece struct {
 	intactRange
 	f *file
 }
+
+// ending describes what follows the last piece.
+type ending struct {
+	lost          bool // the log may have had further batches
+	addCheckpoint bool // the repair appends a segment with a new checkpoint
+}
+
+func (e ending) hasGap() bool { return e.lost || e.addCheckpoint }
 
 // plan keeps every intact batch, and makes gaps of the missing ranges. The log can resume only from a checkpoint,
 // so one is added if the last piece has none.
@@ -74,14 +84,11 @@ func (s *findings) plan() (*plan, error) {
 	}
 	last := s.last()
 	p := &plan{pieces: s.pieces(last)}
-	lost := last != nil && last.verdict.Action == recovery.Refuse
-	if lost && last.scan.HeaderErr != nil && last.scan.Damage == nil && last.scan.Checkpoint != 0 {
-		lost = false // only its header is damaged, and that is written again
-	}
-	lost = lost || s.marked != nil || s.missingEnd() != nil
+	lost := s.hasLostEnd(last)
 	// The next start would finish the truncation, and so remove a new checkpoint. Only a replica truncates.
 	for s.cut != nil && p.lacksCheckpoint() {
-		p.pieces, lost = p.pieces[:len(p.pieces)-1], true
+		p.pieces = p.pieces[:len(p.pieces)-1]
+		lost = true
 	}
 	for _, x := range p.pieces {
 		if x.checkpoint {
@@ -89,11 +96,26 @@ func (s *findings) plan() (*plan, error) {
 		}
 		p.moved = laterStart(p.moved, x.start)
 	}
-	p.needsOlder = len(s.found) > 0 && !s.report().Sound && s.beforeGaps(s.found[0].base) > p.startFor(p.resume).Sequence
-	// A group would wait for ever for a message that is lost before the log's start, such as a relocated one.
+	if len(s.found) > 0 && !s.report().Sound {
+		p.needsOlder = s.beforeGaps(s.found[0].base) > p.startFor(p.resume).Sequence
+	}
+	// A group would wait forever for a message that is lost before the log's start, such as a relocated one.
 	correctsGroups := s.hasGroups && s.cut == nil && p.hasNewHole(s)
-	p.fill(s, lost, p.lacksCheckpoint() || correctsGroups)
+	p.fill(s, ending{lost: lost, addCheckpoint: p.lacksCheckpoint() || correctsGroups})
 	return p, nil
+}
+
+// hasLostEnd reports whether batches may be missing at the end of the log. last may be nil.
+func (s *findings) hasLostEnd(last *file) bool {
+	if s.marked != nil || s.missingEnd() != nil {
+		return true
+	}
+	if last == nil || last.verdict.Action != recovery.Refuse {
+		return false
+	}
+	// A damaged header loses nothing, because the repair writes it again.
+	onlyHeader := last.scan.HeaderErr != nil && last.scan.Damage == nil && last.scan.Checkpoint != 0
+	return !onlyHeader
 }
 
 // lacksCheckpoint reports whether the log could not resume from its last piece.
@@ -115,8 +137,8 @@ func (p *plan) hasNewHole(s *findings) bool {
 	return false
 }
 
-// startFor returns the position from which the files must hold a log whose newest checkpoint is in a segment, or in
-// none. A [Checkpointer] ignores a local start that follows damage.
+// startFor returns the position from which the files must hold the log. resume is the segment with the
+// newest checkpoint, or nil. A [Checkpointer] ignores a local start that follows damage.
 func (p *plan) startFor(resume *file) batch.LogStart {
 	if resume == nil {
 		return p.moved
@@ -130,7 +152,8 @@ func (s *findings) pieces(last *file) (pieces []piece) {
 	for _, f := range kept {
 		if f.scan.Batches > 0 {
 			r := f.leading
-			r.main, r.checkpoint = true, f.scan.Checkpoint != 0
+			r.main = true
+			r.checkpoint = f.scan.Checkpoint != 0
 			pieces = append(pieces, piece{r, f})
 		}
 	}
@@ -139,7 +162,7 @@ func (s *findings) pieces(last *file) (pieces []piece) {
 			continue
 		}
 		for _, r := range f.runs {
-			if i, ok := s.placeOf(r, pieces); ok {
+			if i, ok := s.indexOf(r, pieces); ok {
 				pieces = slices.Insert(pieces, i, piece{r, f})
 			}
 		}
@@ -147,15 +170,16 @@ func (s *findings) pieces(last *file) (pieces []piece) {
 	return pieces
 }
 
-// placeOf returns the index of a run among pieces. A run has none if an earlier repair has copied it or has
-// accepted its loss, or if it contradicts a neighbor.
-func (s *findings) placeOf(r intactRange, pieces []piece) (i int, ok bool) {
+// indexOf returns the index at which a run belongs among pieces. It reports false if the run must be left out.
+func (s *findings) indexOf(r intactRange, pieces []piece) (i int, ok bool) {
 	i, _ = slices.BinarySearchFunc(pieces, r.from, func(x piece, from uint64) int { return cmp.Compare(x.from, from) })
 	switch {
 	case slices.ContainsFunc(s.gaps, func(g storage.Gap) bool { return g.FromSequence < r.to && r.from < g.ToSequence }):
-	case slices.ContainsFunc(s.found, func(f *file) bool { return f.base == r.from }): // its file would replace that one
-	case i > 0 && !pieces[i-1].precedesWithGap(r):
-	case i < len(pieces) && !r.precedes(pieces[i].intactRange):
+		// An earlier repair has accepted the run's loss.
+	case slices.ContainsFunc(s.found, func(f *file) bool { return f.base == r.from }):
+		// The run's new segment would replace that file, which may be an earlier repair's copy of the run.
+	case i > 0 && !pieces[i-1].precedesWithGap(r): // it contradicts the previous piece
+	case i < len(pieces) && !r.precedes(pieces[i].intactRange): // it contradicts the next piece
 	default:
 		return i, true
 	}
@@ -164,54 +188,57 @@ func (s *findings) placeOf(r intactRange, pieces []piece) (i int, ok bool) {
 
 // isDamaged reports whether a segment has damage, as opposed to a torn tail.
 func (s *findings) isDamaged(f *file) bool {
-	return f.verdict.Action == recovery.Refuse || f.verdict.Action == recovery.Cut && s.marked != nil
+	return f.verdict.Action == recovery.Refuse || (f.verdict.Action == recovery.Cut && s.marked != nil)
 }
 
 // fill turns pieces into changes of files and gaps between them.
-func (p *plan) fill(s *findings, endIsLost, addCheckpoint bool) {
-	// The next start leaves the segments before a gap as they are, so the repair must remove a torn tail itself.
-	endsInGap := endIsLost || addCheckpoint
-	pieces := p.pieces
+func (p *plan) fill(s *findings, end ending) {
+	p.changeFiles(s, end)
+	for i := 1; i < len(p.pieces); i++ {
+		a, b := p.pieces[i-1], p.pieces[i]
+		if a.to != b.from {
+			p.addGap(s, storage.Gap{
+				FromSequence: a.to, ToSequence: b.from, FromOffset: a.toOff, ToOffset: b.fromOff, Generation: a.generation, AppendTime: a.time,
+			})
+		}
+	}
+	if end.hasGap() {
+		g := p.endWithGap(s)
+		if end.addCheckpoint {
+			p.beforeCheckpoint = &g
+		}
+	}
+	if len(p.pieces) > 0 {
+		p.addLeadingGap(s, p.pieces[0].intactRange, p.startFor(p.resume))
+	}
+}
+
+// changeFiles lists the pieces to copy, and the segments to remove or rewrite.
+func (p *plan) changeFiles(s *findings, end ending) {
 	kept := map[*file]int64{}
-	for _, x := range pieces {
+	for _, x := range p.pieces {
 		if x.main {
 			kept[x.f] = x.end
 		} else {
 			p.saves = append(p.saves, x)
 		}
 	}
+	// The next start leaves the segments before a gap as they are, so the repair must remove a torn tail itself.
 	for _, f := range s.found {
 		keep := kept[f]
-		damaged := s.isDamaged(f) || (addCheckpoint && f.verdict.Action == recovery.Cut)
+		damaged := s.isDamaged(f) || (end.addCheckpoint && f.verdict.Action == recovery.Cut)
 		switch {
-		case f.incomplete && !endsInGap:
+		case f.incomplete && !end.hasGap(): // the next start removes it
 		case f.incomplete, keep == 0:
 			p.changes = append(p.changes, change{f: f})
 		case damaged && keep < f.size, f.scan.HeaderErr != nil:
 			p.changes = append(p.changes, change{f: f, keep: keep, header: f.scan.HeaderErr != nil})
 		}
 	}
-	for i := 1; i < len(pieces); i++ {
-		a, b := pieces[i-1], pieces[i]
-		if a.to != b.from {
-			p.gap(s, storage.Gap{
-				FromSequence: a.to, ToSequence: b.from, FromOffset: a.toOff, ToOffset: b.fromOff, Generation: a.generation, AppendTime: a.time,
-			}, false)
-		}
-	}
-	if endsInGap {
-		g := p.finalGap(s)
-		if addCheckpoint {
-			p.beforeCheckpoint = &g
-		}
-	}
-	if len(pieces) > 0 {
-		p.leadingGap(s, pieces[0].intactRange, p.startFor(p.resume))
-	}
 }
 
-// finalGap records the loss of whatever may have followed the last piece, and returns the gap.
-func (p *plan) finalGap(s *findings) storage.Gap {
+// endWithGap records the loss of whatever may have followed the last piece, and returns the gap.
+func (p *plan) endWithGap(s *findings) storage.Gap {
 	if len(p.pieces) == 0 {
 		g := s.end(0)
 		if len(s.found) > 0 {
@@ -219,7 +246,7 @@ func (p *plan) finalGap(s *findings) storage.Gap {
 		} else if m := s.missingEnd(); m != nil {
 			g.FromSequence, g.FromOffset = m.Sequence, m.Offset
 		}
-		return p.gap(s, g, true)
+		return p.addFinalGap(s, g)
 	}
 	x := p.pieces[len(p.pieces)-1]
 	g := storage.Gap{FromSequence: x.to, FromOffset: x.toOff}
@@ -232,16 +259,20 @@ func (p *plan) finalGap(s *findings) storage.Gap {
 	}
 	end := s.end(x.f.base)
 	g.ToSequence, g.ToOffset, g.Generation, g.AppendTime = end.ToSequence, end.ToOffset, end.Generation, end.AppendTime
-	return p.gap(s, g, true)
+	return p.addFinalGap(s, g)
 }
 
 // endsWith reports whether nothing suggests that the log was longer than its last piece.
 func (s *findings) endsWith(x piece) bool {
 	switch {
-	case x.f != s.found[len(s.found)-1], s.marked != nil, s.flushed.Length > x.to:
-		return false
+	case x.f != s.found[len(s.found)-1]:
+		return false // the piece is not from the newest segment
+	case s.marked != nil:
+		return false // a damaged journal may have held later batches
+	case s.flushed.Length > x.to:
+		return false // later batches were flushed
 	case slices.ContainsFunc(s.gaps, func(g storage.Gap) bool { return g.ToSequence > x.to }):
-		return false
+		return false // an earlier repair has seen a longer log
 	case x.main:
 		return !s.isDamaged(x.f)
 	}
@@ -264,9 +295,9 @@ func (p *plan) needsFetch(s *findings) bool {
 	return false
 }
 
-// leadingGap records the loss of everything between the first batch that the files must hold, and the
+// addLeadingGap records the loss of everything between the first batch that the files must hold, and the
 // first that stays. The archive of a tiered log is before both.
-func (p *plan) leadingGap(s *findings, first intactRange, start batch.LogStart) {
+func (p *plan) addLeadingGap(s *findings, first intactRange, start batch.LogStart) {
 	if p.gaps == nil && storage.MissingStart(s.fs, s.dir, s.gaps, start, first.from) == nil {
 		return
 	}
@@ -284,45 +315,72 @@ func (p *plan) leadingGap(s *findings, first intactRange, start batch.LogStart) 
 	}
 	// The new gap covers the earlier ones before it.
 	p.gaps = slices.DeleteFunc(append([]storage.Gap{}, gaps...), func(g storage.Gap) bool { return g.FromSequence < first.from })
-	p.gap(s, storage.Gap{
+	p.addGap(s, storage.Gap{
 		FromSequence: start.Sequence, ToSequence: first.from, FromOffset: min(start.Offset, first.fromOff), ToOffset: first.fromOff,
-	}, false)
+	})
 }
 
-// gap records a gap and its loss, unless an earlier repair did. atMost marks the gap at the end of the log. It
-// returns the gap that is recorded.
-func (p *plan) gap(s *findings, g storage.Gap, atMost bool) storage.Gap {
-	if p.gaps == nil {
-		p.gaps = append([]storage.Gap{}, s.gaps...)
+// addGap records a gap whose end is known, and its loss, unless an earlier repair did.
+func (p *plan) addGap(s *findings, g storage.Gap) {
+	p.adoptGaps(s)
+	for _, old := range p.gaps {
+		if old.FromSequence == g.FromSequence && old.ToSequence == g.ToSequence {
+			return
+		}
 	}
+	g.Reason = s.reasonFor(g)
+	p.record(s, g)
+	p.losses = append(p.losses, lossOf(g))
+}
+
+// addFinalGap is like [plan.addGap] for the gap at the end of the log, whose own end is an upper bound. It
+// returns the gap that is recorded.
+func (p *plan) addFinalGap(s *findings, g storage.Gap) storage.Gap {
+	p.adoptGaps(s)
 	for _, old := range p.gaps {
 		// Keep an earlier repair's final gap, which was computed from more data, unless the log has
 		// grown since.
-		isFinal := atMost && !slices.ContainsFunc(s.found, func(f *file) bool { return f.base >= old.ToSequence })
-		if old.FromSequence == g.FromSequence && (old.ToSequence == g.ToSequence || isFinal && s.flushed.Length <= old.ToSequence) {
+		if old.FromSequence == g.FromSequence && (old.ToSequence == g.ToSequence || !s.continuesAfter(old)) {
 			return old
 		}
 	}
-	g.Reason = "damaged data deleted by a repair"
+	g.Reason = s.reasonFor(g)
+	p.record(s, g)
+	loss := lossOf(g)
+	loss.AtMost = true
+	p.losses = append(p.losses, loss)
+	return g
+}
+
+// continuesAfter reports whether a segment or the flush note shows that the log has grown past a gap.
+func (s *findings) continuesAfter(g storage.Gap) bool {
+	return s.flushed.Length > g.ToSequence || slices.ContainsFunc(s.found, func(f *file) bool { return f.base >= g.ToSequence })
+}
+
+// reasonFor describes the first damage in a gap.
+func (s *findings) reasonFor(g storage.Gap) string {
 	for _, problem := range s.report().Problems {
 		if problem.Severity == Damage && problem.Sequence >= g.FromSequence && problem.Sequence < g.ToSequence {
-			g.Reason = problem.Reason
-			break
+			return problem.Reason
 		}
 	}
-	p.record(s, g)
-	p.losses = append(p.losses, Loss{
-		FromSequence: g.FromSequence, ToSequence: g.ToSequence, FromOffset: g.FromOffset, ToOffset: g.ToOffset,
-		AtMost: atMost, Reason: g.Reason,
-	})
-	return g
+	return "damaged data deleted by a repair"
+}
+
+func lossOf(g storage.Gap) Loss {
+	return Loss{FromSequence: g.FromSequence, ToSequence: g.ToSequence, FromOffset: g.FromOffset, ToOffset: g.ToOffset, Reason: g.Reason}
+}
+
+// adoptGaps starts p.gaps as a copy of the earlier repairs' gaps, unless it is set.
+func (p *plan) adoptGaps(s *findings) {
+	if p.gaps == nil {
+		p.gaps = append([]storage.Gap{}, s.gaps...) // slices.Clone would keep nil, which means no change
+	}
 }
 
 // record adds a gap in place of the earlier ones within it. Recovery expects one gap between two segments.
 func (p *plan) record(s *findings, g storage.Gap) {
-	if p.gaps == nil {
-		p.gaps = slices.Clone(s.gaps)
-	}
+	p.adoptGaps(s)
 	p.gaps = slices.DeleteFunc(p.gaps, func(old storage.Gap) bool {
 		return old.FromSequence >= g.FromSequence && old.ToSequence <= g.ToSequence
 	})
@@ -355,14 +413,16 @@ func (s *findings) end(from uint64) storage.Gap {
 		}
 	}
 	unread := int64(0)
-	if s.marked != nil {
+	if s.marked != nil { // a damaged journal has lost an unknown number of batches
 		unread = maxSegmentBytes
 	}
 	if g.ToSequence < s.flushed.Length { // files are missing or shortened, by an unknown amount
-		g.ToSequence, g.ToOffset, unread = s.flushed.Length, max(g.ToOffset, s.flushed.NextOffset), maxSegmentBytes
+		g.ToSequence, g.ToOffset = s.flushed.Length, max(g.ToOffset, s.flushed.NextOffset)
+		unread = maxSegmentBytes
 	}
 	if g.ToOffset < s.skipped { // a skip may be unreadable, so the number of lost records is unknown too
-		g.ToOffset, unread = s.skipped, maxSegmentBytes
+		g.ToOffset = s.skipped
+		unread = maxSegmentBytes
 	}
 	for _, f := range s.found {
 		end := f.scan.Summary.Size
