@@ -51,7 +51,7 @@ type Consumer struct {
 	Transit Transit
 	// Progress is asked when a claim has expired. If it is nil, every message counts as sent.
 	Progress Progress
-	// Starts is nil for a consumer that starts messages without asking, like the Kafka listener; see ranking.go.
+	// Starts is nil for a consumer that starts messages without asking, like the Kafka listener; see [ranking].
 	Starts Starts
 	// Batches is set if the consumer takes messages in batches, and may fail a whole batch because of one.
 	// It narrows its batches down to the culprit itself, so it gets suspects like other messages.

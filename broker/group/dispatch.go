@@ -86,7 +86,7 @@ func (d *dispatcher) send(to *Consumer, items []Handed, offer bool) {
 // consumer and the amount, or nil.
 func (d *dispatcher) nextConsumer(turn *int, want int) (*Consumer, int) {
 	if t := d.g.throttle; t != nil {
-		want = min(want, t.room())
+		want = min(want, t.allowance())
 	}
 	if want == 0 {
 		d.deliveredAt = d.g.env.asOf // a throttle is no stall

@@ -152,7 +152,7 @@ func (g *Group) keysFillMemory() bool {
 	case w == nil:
 		return false
 	case !w.backlog.idle(): // a loaded message could start, if the throttle could remember its key
-		return g.throttle != nil && g.throttle.keyRoom() <= 0
+		return g.throttle != nil && g.throttle.keyAllowance() <= 0
 	}
 	unloaded := g.passed.gap(w.loader.scan) < g.env.log.end
 	return unloaded && w.loader.full && w.backlog.keyedItems > 0

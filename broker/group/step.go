@@ -3,7 +3,6 @@
 package group
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -162,12 +161,8 @@ func (s *Groups) Stall(sequence uint64) {
 func (s *Groups) Next() int64 { return s.wake }
 
 func (s *Groups) next() int64 {
-	at := int64(math.MaxInt64)
-	soonest := func(t int64) {
-		if t != 0 {
-			at = min(at, t)
-		}
-	}
+	at := never
+	soonest := func(t int64) { at = min(at, orNever(t)) }
 	if !s.env.expiryScan.blocked() { // the end of what blocks it causes a turn
 		soonest(s.env.expiryScan.at)
 	}
@@ -180,7 +175,7 @@ func (s *Groups) next() int64 {
 		soonest(1)
 	}
 	for _, t := range s.env.throttles {
-		soonest(t.nextTimer())
+		at = min(at, t.nextTimer())
 	}
 	for _, g := range s.env.awake.list {
 		if g.suspended() {
@@ -192,7 +187,7 @@ func (s *Groups) next() int64 {
 		soonest(w.backlog.later.due())
 		soonest(w.claims.next())
 		if g.throttle != nil {
-			soonest(g.throttle.nextDelivery())
+			at = min(at, g.throttle.nextDelivery())
 		}
 		if g.orphanWait.until > s.env.asOf {
 			soonest(g.orphanWait.until)
@@ -204,10 +199,10 @@ func (s *Groups) next() int64 {
 			soonest(w.lookedAt + LookKept)
 		}
 	}
-	if at == math.MaxInt64 {
+	if at == never {
 		return 0
 	}
-	return at
+	return int64(at)
 }
 
 // Commit reports that the batches below mark are committed.

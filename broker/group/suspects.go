@@ -103,7 +103,7 @@ func (d *dispatcher) deliverSuspects(to *Consumer) {
 	waiting := &g.work.backlog
 	want := min(len(waiting.suspects), maxChunk)
 	if g.throttle != nil {
-		want = min(want, g.throttle.room())
+		want = min(want, g.throttle.allowance())
 	}
 	credit := 1 + d.takeCredit(to, want-1)
 	chunk := waiting.suspects[:credit]

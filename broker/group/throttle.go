@@ -3,7 +3,6 @@
 package group
 
 import (
-	"math"
 	"slices"
 
 	"margay.dev/wire/batch"
@@ -17,8 +16,8 @@ import (
 //  4. The consumer must be able to start the message at once. A prefetched message would take a slot from an idle
 //     consumer, and would start together with the others that have piled up.
 //
-// Nothing of it is stored. It belongs to the [Group] and not to its work, because a gateway joins once for each
-// receive, and each deactivation would reset it.
+// A throttle's state is not stored. It belongs to the [Group] and not to its work, because a gateway joins once for
+// each receive, and each deactivation would reset it.
 type throttle struct {
 	g       *Group
 	setting batch.Throttle // the setting that the limits below were derived from
@@ -31,13 +30,14 @@ type throttle struct {
 	keys          keyThrottle
 	inheritedKeys keyInheritance
 
-	timed bool // it is in env.throttles
+	timed bool // env.throttles lists this throttle
 }
 
 // share is a shard's position among those that divide a group's limits. The zero value is the only shard.
 type share struct{ index, count uint32 }
 
-// of returns the shard's part of a limit. It is at least 1 unless the limit is 0, or the shard would never deliver.
+// of returns the shard's part of a limit. If the limit is 0, which means none, so is the part. Otherwise the part
+// is at least 1, because a shard with less would never deliver.
 func (s share) of(limit uint32) int {
 	if limit == 0 {
 		return 0
@@ -52,13 +52,15 @@ func (s share) of(limit uint32) int {
 
 // SetShare sets the shard's number and the log's number of shards, which divide the limits of each throttle.
 func (s *Groups) SetShare(index, count uint32) {
-	if next := (share{index, count}); next != s.env.share {
+	next := share{index: index, count: count}
+	if next != s.env.share {
 		s.env.share = next
 		s.env.dirty = true
 	}
 }
 
-// updateThrottle precedes the deliveries of a turn.
+// updateThrottle applies changed settings, and frees the slots that are no longer needed. It must precede a
+// turn's deliveries.
 func (g *Group) updateThrottle() {
 	g.syncThrottle()
 	if t := g.throttle; t != nil {
@@ -78,6 +80,7 @@ func (g *Group) syncThrottle() {
 	case t != nil && t.setting == *setting && t.share == g.env.share:
 		return
 	default:
+		// Keep an existing throttle: its running jobs and recent deliveries count under the new limits.
 		if t == nil {
 			g.throttle = &throttle{g: g}
 		}
@@ -87,11 +90,12 @@ func (g *Group) syncThrottle() {
 		return
 	}
 	for _, c := range g.work.dispatcher.consumers {
-		c.starved = false // its credit may have run out by the other rule
+		c.starved = false // a throttle changes which of its credit counts
 	}
-	g.work.backlog.resumeAll()
+	g.work.backlog.resumeAll() // the old limits may have held keys back
 }
 
+// configure derives the limits from a setting and the shard's share of it.
 func (t *throttle) configure(setting batch.Throttle, part share) {
 	t.setting, t.share = setting, part
 	t.maxRunning = part.of(setting.Group.MaxRunning)
@@ -101,13 +105,13 @@ func (t *throttle) configure(setting batch.Throttle, part share) {
 	t.configureKeys(setting.Key)
 }
 
-// room returns how many messages the group's limits permit now.
-func (t *throttle) room() int {
-	room := min(t.rate.permits(t.bucket, t.g.env.asOf), t.keyRoom())
+// allowance returns how many deliveries the group's limits permit now.
+func (t *throttle) allowance() int {
+	n := min(t.rate.permits(t.bucket, t.g.env.asOf), t.keyAllowance())
 	if t.maxRunning > 0 {
-		room = min(room, t.maxRunning-t.taken())
+		n = min(n, t.maxRunning-t.taken())
 	}
-	return max(room, 0)
+	return max(n, 0) // a lowered limit may be exceeded already
 }
 
 // delivered counts the group's latest delivery.
@@ -119,10 +123,11 @@ func (t *throttle) delivered(key uint64) {
 	}
 }
 
-// released returns a claim's part of the rates, unless its job is known or feared to have started. A consumer that
-// joins only to leave again, as Handle may when it starts, would otherwise cost up to an hour.
+// released refunds a claim's part of the rates, unless its job may have started. A consumer that joins only to
+// leave again, as Handle may when it starts, would otherwise delay the next delivery by up to an hour.
 func (t *throttle) released(c *claim) {
-	if _, resting := t.slots.resting[c.deliveryID]; resting || c.extended {
+	_, resting := t.slots.resting[c.deliveryID]
+	if resting || c.extended { // the job may have started, and a refund could permit a second start (Q26)
 		return
 	}
 	t.bucket.refund(t.rate, c.deliveryID)
@@ -138,37 +143,29 @@ func (g *Group) describeThrottle(i *Info) {
 	}
 	i.Slots = g.env.share.of(g.settings.Throttle.Group.MaxRunning)
 	if t := g.throttle; t != nil && i.Ready > 0 && !i.Held.stopsDelivery() {
-		i.Throttled = t.room() == 0 || t.withholdsKey()
+		i.Throttled = t.allowance() == 0 || t.withholdsKey()
 	}
 }
 
-// nextDelivery returns when the rate permits a waiting message (us), or 0 if none waits for that.
-func (t *throttle) nextDelivery() int64 {
+// nextDelivery returns when the rate permits the delivery of a message that waits for it.
+func (t *throttle) nextDelivery() micros {
 	waiting := &t.g.work.backlog
 	if waiting.idle() && len(waiting.suspects) == 0 {
-		return 0
+		return never // no message waits
 	}
 	if t.rate.permits(t.bucket, t.g.env.asOf) > 0 {
-		return 0
+		return never // the rate is not what holds the messages back
 	}
-	return t.rate.readyAt(t.bucket)
+	return micros(t.rate.readyAt(t.bucket))
 }
 
-// nextTimer returns when a slot or a key next changes by itself (us), or 0 for never.
-func (t *throttle) nextTimer() int64 {
-	at := int64(math.MaxInt64)
-	for _, next := range [...]int64{t.slots.timers.first(), t.slots.inherited.until, t.inheritedKeys.until, t.keys.timers.first()} {
-		if next != 0 {
-			at = min(at, next)
-		}
-	}
-	if at == math.MaxInt64 {
-		return 0
-	}
-	return at
+// nextTimer returns when a slot or a key next changes by itself.
+func (t *throttle) nextTimer() micros {
+	return min(t.slots.timers.first(), orNever(t.slots.inherited.until), t.keys.timers.first(), orNever(t.inheritedKeys.until))
 }
 
-// watch must follow the start of a timer. Timers also run while the group is asleep or inactive.
+// watch lists the throttle for [Groups.fireThrottleTimers], and must follow the start of each timer. The list is
+// the shard's, because timers also run while the group is asleep or inactive.
 func (t *throttle) watch() {
 	if !t.timed {
 		t.timed = true
@@ -182,7 +179,7 @@ func (s *Groups) fireThrottleTimers() {
 		g := t.g
 		// A group whose deletion is uncommitted may still return.
 		exists := s.groups.byID[g.id] == g || slices.Contains(s.groups.deleting, g)
-		if !exists || g.throttle != t {
+		if !exists || g.throttle != t { // the group, or its throttle, was removed
 			t.timed = false
 			return true
 		}
@@ -190,7 +187,7 @@ func (s *Groups) fireThrottleTimers() {
 		t.expireInheritedKeys()
 		t.reviewDueKeys()
 		g.charge(g.usage())
-		t.timed = t.nextTimer() != 0
+		t.timed = t.nextTimer() != never
 		return !t.timed
 	})
 }
@@ -200,7 +197,7 @@ func (t *throttle) postpone(jump int64) {
 	t.slots.postpone(jump)
 	t.bucket.postpone(jump)
 	t.keys.postpone(jump)
-	if t.inheritedKeys.until != 0 {
+	if t.inheritedKeys.until != 0 { // zero means that no job is inherited
 		t.inheritedKeys.until += jump
 	}
 }

@@ -152,9 +152,9 @@ func (t *throttle) reviewDueKeys() {
 	}
 }
 
-// keyRoom returns how many more keys the throttle may remember. Forgetting one early would break its rate, so the
-// group waits instead.
-func (t *throttle) keyRoom() int {
+// keyAllowance returns how many more keys the throttle may remember. Forgetting one early would break its rate, so
+// the group waits instead.
+func (t *throttle) keyAllowance() int {
 	if t.keys.rate.interval == 0 { // the claims bound the keys
 		return math.MaxInt32
 	}

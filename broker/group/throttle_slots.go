@@ -234,7 +234,7 @@ func (g *Group) inheritSlots() {
 		return
 	}
 	count := int(g.unsettled(g.takeover.end) + g.possibleOrphans())
-	if !g.updatedWithin(excessLasts, g.env.asOf) { // see throttle_excess.go
+	if !g.updatedWithin(excessLasts, g.env.asOf) { // otherwise more jobs than slots may be running
 		count = min(count, t.maxRunning)
 	}
 	if count == 0 || g.env.predecessor == 0 {

@@ -2,7 +2,24 @@
 
 package group
 
-import "container/heap"
+import (
+	"container/heap"
+	"math"
+)
+
+// micros is a point in the shard's time, in Unix microseconds.
+type micros int64
+
+// never is later than every other time, so min ignores it.
+const never micros = math.MaxInt64
+
+// orNever converts a time in microseconds for which zero means that nothing is due.
+func orNever(at int64) micros {
+	if at == 0 {
+		return never
+	}
+	return micros(at)
+}
 
 // timerBytes is the estimated size of a [timer].
 const timerBytes = 24
@@ -36,12 +53,12 @@ func (h *timerHeap) Pop() any {
 
 func (h *timerHeap) add(at int64, id uint64) { heap.Push(h, timer{at, id}) }
 
-// first returns the earliest time, or 0 if the heap is empty.
-func (h timerHeap) first() int64 {
+// first returns the earliest time.
+func (h timerHeap) first() micros {
 	if len(h) == 0 {
-		return 0
+		return never
 	}
-	return h[0].at
+	return micros(h[0].at)
 }
 
 func (h timerHeap) due(now int64) bool { return len(h) > 0 && h[0].at <= now }

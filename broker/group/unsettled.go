@@ -20,7 +20,7 @@ import (
 //  4. So step 3 applies only if two attempts would remain, and costs a message at most one. Any other message is
 //     started on demand.
 //
-// The Kafka listener starts any message without asking; see ranking.go.
+// The Kafka listener starts any message without asking; see [ranking].
 
 // startRule returns how a consumer may start a message that has failed so many attempts.
 func (g *Group) startRule(to *Consumer, failed uint32, lastError string) (prefetched, onDemand bool) {
