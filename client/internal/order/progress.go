@@ -4,7 +4,17 @@ package order
 
 import "time"
 
-// Acknowledged counts an acknowledgement as progress, and precedes [Line.Stored]. Only the oldest
+// A batch on a slow link can miss its deadline although nothing is wrong. With [Config.Stall], a deadline
+// therefore passes only after that long without progress. Progress is one of:
+//
+//   - An acknowledgement of the oldest batch.
+//   - Bytes that the connection sends while the oldest batch has yet to reach the shard.
+//   - The shard's report that it is replicating over a slow link.
+//
+// The last two count only for [Config.MaxTransfer]. Without that bound, a batch could be resent after the
+// shard has forgotten its producer, and be stored twice.
+
+// Acknowledged counts an acknowledgement as progress. Call it before [Line.Stored]. Only the oldest
 // outstanding response counts, because later ones must not hide that it is missing.
 //
 // A batch whose deadline this postpones is still safe to resend. It follows the acknowledged one, so a
@@ -16,14 +26,16 @@ func (l *Line[T]) Acknowledged(ticket uint64, now time.Time) {
 	}
 }
 
-// Transferring counts it as progress that the connection was slowly sending bytes at the given time.
+// Transferring reports that the connection was slowly sending bytes at the given time. That counts as
+// progress if the bytes may be those of the oldest batch.
 func (l *Line[T]) Transferring(at time.Time) {
 	if !at.After(l.progress) || len(l.items) == 0 {
 		return
 	}
-	switch oldest := l.items[0]; {
-	case !oldest.onWire:
-	case oldest.held: // the bytes are those of other batches, perhaps for other shards
+	oldest := l.items[0]
+	switch {
+	case !oldest.onWire: // the batch is not being sent
+	case oldest.held: // the batch has arrived, so the bytes are those of others, perhaps for other shards
 	case l.failures > 1, oldest.holds > 1: // resending to a shard that keeps refusing or stalling is no progress
 	default:
 		l.advance(at)
@@ -34,7 +46,7 @@ func (l *Line[T]) Transferring(at time.Time) {
 // is replicating, that counts as progress.
 func (l *Line[T]) Waiting(ticket uint64, replicating bool, now time.Time) {
 	for _, it := range l.items[:l.cursor] {
-		if it.onWire && it.Ticket <= ticket && !it.held {
+		if it.onWire && it.Ticket <= ticket && !it.held { // a repeated report must not count as another attempt
 			it.held = true
 			it.holds++
 		}
@@ -46,7 +58,8 @@ func (l *Line[T]) Waiting(ticket uint64, replicating bool, now time.Time) {
 
 // advance records progress of the oldest batch, within [Config.MaxTransfer].
 func (l *Line[T]) advance(at time.Time) {
-	if limit := later(l.items[0].taken, l.acked).Add(l.cfg.MaxTransfer); at.After(limit) {
+	limit := later(l.items[0].taken, l.acked).Add(l.cfg.MaxTransfer)
+	if at.After(limit) {
 		at = limit
 	}
 	l.progress = later(l.progress, at)

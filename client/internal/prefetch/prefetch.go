@@ -72,7 +72,7 @@ type Shell interface {
 //   - Isolation runs a suspect alone; see suspect.go.
 //   - Receipts keep claims from expiring on a slow link; see transit.go.
 //   - The capacity keeps a throttled group from delivering what would have to wait; see capacity.go and turn.go.
-//   - The sweep releases deliveries that have waited too long; see sweep.go.
+//   - The sweep releases deliveries that have waited too long; see [Buffer.Sweep].
 //
 // They keep these invariants, of which the first four give Q2:
 //
