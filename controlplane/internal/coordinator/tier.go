@@ -39,6 +39,7 @@ type tierOrders struct {
 	current atomic.Pointer[tierOrder]
 }
 
+// tierOrder is an order and the brokers that must carry it out.
 type tierOrder struct {
 	brokerapi.TierOrder
 	brokers []string
@@ -47,11 +48,13 @@ type tierOrder struct {
 // tierOutcome is one broker's result.
 type tierOutcome struct {
 	brokerapi.TierResult
-	broker, store string
+	broker string
+	store  string // URL of the broker's store; empty if the broker has not reported
 }
 
 func newTierOrders() *tierOrders { return &tierOrders{slot: make(chan struct{}, 1)} }
 
+// orderFor returns the order for the receipt of a broker's heartbeat, or nil if there is none.
 func (t *tierOrders) orderFor(broker string) *brokerapi.TierOrder {
 	if o := t.current.Load(); o != nil && slices.Contains(o.brokers, broker) {
 		return &o.TierOrder
@@ -59,6 +62,7 @@ func (t *tierOrders) orderFor(broker string) *brokerapi.TierOrder {
 	return nil
 }
 
+// acquire takes the slot. A receipt has space for one order, so a second would displace the first.
 func (t *tierOrders) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case t.slot <- struct{}{}:
@@ -118,29 +122,33 @@ func (c *Coordinator) ClaimTier(ctx context.Context, req control.TierClaimReques
 	return control.TierClaim{Store: outcomes[0].store, Brokers: brokers}, nil
 }
 
-// tierBrokers returns the live brokers in order of name, if there are any and all name the same store.
+// tierBrokers returns the live brokers in order of name. It fails if there are none, or if they do not all name
+// the same store. action begins the error's message.
 func (c *Coordinator) tierBrokers(ctx context.Context, action string) (brokers []string, err error) {
-	if c.local == nil {
-		c.awaitExpected(ctx)
-	}
-	var live fleet
-	err = c.store.View(ctx, func(st *store.State) error {
-		if c.local != nil {
+	if c.local != nil { // a single node sends no heartbeats, and its broker is up whenever this runs
+		err = c.store.View(ctx, func(st *store.State) error {
 			brokers = slices.Collect(maps.Keys(st.Nodes))
 			return nil
-		}
-		if live = c.fleet().live(st); len(live) == 0 {
-			return code.New(code.Unavailable, "%s: no broker is up", action)
-		}
+		})
+		return brokers, err
+	}
+	c.awaitExpected(ctx) // just after a start, a broker that is up would otherwise be left out
+	var live fleet
+	err = c.store.View(ctx, func(st *store.State) error {
+		live = c.fleet().live(st)
 		return nil
 	})
-	if err != nil || c.local != nil {
-		return brokers, err
+	if err != nil {
+		return nil, err
+	}
+	if len(live) == 0 {
+		return nil, code.New(code.Unavailable, "%s: no broker is up", action)
 	}
 	brokers = slices.Sorted(maps.Keys(live))
 	return brokers, checkSameStore(action, brokers, live)
 }
 
+// checkSameStore returns an error unless all the brokers have the same tier.url. There must be at least one.
 func checkSameStore(action string, brokers []string, live fleet) error {
 	without := slices.DeleteFunc(slices.Clone(brokers), func(name string) bool { return live[name].Tier != nil })
 	if len(without) > 0 {
@@ -157,10 +165,10 @@ func checkSameStore(action string, brokers []string, live fleet) error {
 	return nil
 }
 
-// storeCheck fails if logs are tiered and the live brokers name different stores. A copy of a store has
-// a valid claim, so no broker can notice that by itself. It returns no check if they agree.
+// storeCheck returns a failed check if logs are tiered and the live brokers name different stores, and
+// otherwise none. A copy of a store has a valid claim, so no broker can notice the difference by itself.
 func storeCheck(live fleet) []control.StatusCheck {
-	users := map[string][]string{}
+	users := map[string][]string{} // brokers, by the URL of their store
 	for _, name := range slices.Sorted(maps.Keys(live)) {
 		if s := live[name].Status; s != nil && s.Tier != nil {
 			users[s.Tier.Store] = append(users[s.Tier.Store], name)
@@ -180,7 +188,7 @@ func storeCheck(live fleet) []control.StatusCheck {
 
 // orderTier returns an outcome for each of the brokers, in their order. The caller holds the slot.
 func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order brokerapi.TierOrder) []tierOutcome {
-	order.ID = rand.Text()
+	order.ID = rand.Text() // heartbeats also report on earlier orders, and on those of other instances
 	reports := map[string]*brokerapi.TierReport{}
 	switch {
 	case c.local == nil:
@@ -188,13 +196,13 @@ func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order bro
 		defer c.tier.current.Store(nil)
 		c.awaitBrokers(ctx, waitFor(order), func(r report, up bool) bool {
 			if !up || !slices.Contains(brokers, r.Node) {
-				return true
+				return true // no result will come from this broker
 			}
 			reports[r.Node] = r.Tier
 			_, done := resultOf(r.Tier, order.ID)
 			return done
 		})
-	case c.LocalTier != nil:
+	case c.LocalTier != nil: // a single node
 		reports[brokers[0]] = new(c.LocalTier(ctx, order))
 	}
 	outcomes := make([]tierOutcome, len(brokers))
@@ -209,20 +217,23 @@ func (c *Coordinator) orderTier(ctx context.Context, brokers []string, order bro
 	return outcomes
 }
 
+// resultOf returns the result of the order with an id, if r has it. r may be nil.
 func resultOf(r *brokerapi.TierReport, id string) (brokerapi.TierResult, bool) {
-	if r != nil {
-		for _, result := range r.Results {
-			if result.ID == id {
-				return result, true
-			}
+	if r == nil {
+		return brokerapi.TierResult{}, false
+	}
+	for _, result := range r.Results {
+		if result.ID == id {
+			return result, true
 		}
 	}
 	return brokerapi.TierResult{}, false
 }
 
 // tierFaults returns an error that gives each distinct problem once, with the brokers that have it.
+// It returns nil if there is no problem.
 func tierFaults(action string, outcomes []tierOutcome) error {
-	having := map[string][]string{}
+	having := map[string][]string{} // brokers, by problem
 	owned := 0
 	for _, o := range outcomes {
 		if o.Problem != "" {
