@@ -12,8 +12,8 @@ import (
 )
 
 // Members are assigned brokers, and get the partitions of their topics that those brokers lead. A client fetches
-// from all of its brokers at once but processes one response at a time, so the fewer it has, the fewer locks run
-// unseen.
+// from all of its brokers at once but processes one response at a time, so the locks on the other responses'
+// records run down meanwhile. The fewer brokers it has, the fewer records wait in that way.
 //
 // The members with one subscription form a team, which covers all partitions of its topics by itself:
 //
@@ -39,18 +39,27 @@ type Assigned struct {
 // teamKey identifies a subscription. No topic's name has a space.
 func teamKey(topics []string) string { return strings.Join(topics, " ") }
 
-// readyTopic has the partitions of a topic that have the queue group. A session fails on any other.
+// readyTopic lists those partitions of a topic that have the queue group. A session fails on any other.
 type readyTopic struct {
 	name    string
 	log     batch.LogID
-	leaders []string // by partition; empty for none
+	leaders []string // each partition's leader, or noLeader
 }
 
+const noLeader = ""
+
+// readyTopics returns those of the named topics that may be assigned.
 func (g *Group) readyTopics(names []string) (ready []readyTopic) {
 	for _, name := range names {
 		history, leaders := g.current(name)
-		if t := g.topics[name]; len(leaders) > 0 && t.Log == history.Log && t.Partitions > 0 {
-			ready = append(ready, readyTopic{name, t.Log, leaders[:min(t.Partitions, len(leaders))]})
+		t := g.topics[name]
+		switch {
+		case len(leaders) == 0: // the topic does not exist
+		case t.Log != history.Log: // the queue group was in an earlier topic with this name, if in any
+		case t.Partitions <= 0: // no partition is known to have the queue group
+		default:
+			// Partitions that were added later have no queue group yet.
+			ready = append(ready, readyTopic{name: name, log: t.Log, leaders: leaders[:min(t.Partitions, len(leaders))]})
 		}
 	}
 	return ready
@@ -61,7 +70,7 @@ func (m *member) assignment(topics []readyTopic) (all []Assigned) {
 	for _, t := range topics {
 		a := Assigned{Topic: t.name, Log: t.log}
 		for partition, leader := range t.leaders {
-			if leader == "" || slices.Contains(m.brokers, leader) {
+			if leader == noLeader || slices.Contains(m.brokers, leader) {
 				a.Partitions = append(a.Partitions, int32(partition))
 			}
 		}
@@ -93,7 +102,7 @@ func balance(now time.Time, team []*member, topics []readyTopic) {
 		if now.Sub(m.heard) <= missedHeartbeats*m.interval() {
 			active = append(active, m)
 		} else {
-			m.brokers = nil
+			m.brokers = nil // it has probably crashed; see [missedHeartbeats]
 		}
 	}
 	led := map[string]int{} // number of partitions, by broker
@@ -102,10 +111,10 @@ func balance(now time.Time, team []*member, topics []readyTopic) {
 			led[leader]++
 		}
 	}
-	delete(led, "")
+	delete(led, noLeader)
 	brokers := slices.Sorted(maps.Keys(led))
 	switch {
-	case len(brokers) == 0 || len(active) == 0:
+	case len(brokers) == 0 || len(active) == 0: // nothing to divide, or nobody to take it
 	case len(active) >= len(brokers):
 		spreadMembers(active, brokers, led)
 	default:
@@ -113,7 +122,7 @@ func balance(now time.Time, team []*member, topics []readyTopic) {
 	}
 }
 
-// spreadMembers gives each member one broker.
+// spreadMembers gives each member one broker. led has the number of partitions that each broker leads.
 func spreadMembers(members []*member, brokers []string, led map[string]int) {
 	weights := make([]int, len(brokers))
 	for i, name := range brokers {
@@ -145,30 +154,32 @@ func spreadBrokers(members []*member, brokers []string) {
 	}
 }
 
-// spread puts items into bins, in proportion to the bins' weights and at least one into each. binOf has each
-// item's bin, or -1 for none. If a bin has too many items, the last ones move.
+// spread puts items into bins, in proportion to the bins' weights and at least one into each. There must be at
+// least as many items as bins. binOf has each item's bin, or -1 for none, and spread updates it. If a bin has too
+// many items, the last ones move.
 func spread(binOf, weights []int) {
-	present := make([]int, len(weights))
+	present := make([]int, len(weights)) // number of items in each bin
 	for _, bin := range binOf {
 		if bin >= 0 {
 			present[bin]++
 		}
 	}
-	free := slices.Repeat([]int{1}, len(weights))
+	quotas := slices.Repeat([]int{1}, len(weights))
 	for range len(binOf) - len(weights) {
-		free[neediest(weights, free, present)]++
+		quotas[neediest(weights, quotas, present)]++
 	}
+	// The items that can stay use up the quotas first, so that no item displaces one of them.
 	var moving []int
 	for item, bin := range binOf {
-		if bin >= 0 && free[bin] > 0 {
-			free[bin]--
+		if bin >= 0 && quotas[bin] > 0 {
+			quotas[bin]--
 		} else {
 			moving = append(moving, item)
 		}
 	}
 	for _, item := range moving {
-		bin := slices.IndexFunc(free, func(n int) bool { return n > 0 })
-		free[bin]--
+		bin := slices.IndexFunc(quotas, func(n int) bool { return n > 0 })
+		quotas[bin]--
 		binOf[item] = bin
 	}
 }
@@ -177,8 +188,10 @@ func spread(binOf, weights []int) {
 // already has a further item, which then need not move.
 func neediest(weights, quotas, present []int) (best int) {
 	for bin := range weights {
+		// This compares weight/quota without a division, whose rounding would make unequal bins equal.
 		lead := weights[bin]*quotas[best] - weights[best]*quotas[bin]
-		if lead > 0 || lead == 0 && present[bin] > quotas[bin] && present[best] <= quotas[best] {
+		savesMove := present[bin] > quotas[bin] && present[best] <= quotas[best]
+		if lead > 0 || (lead == 0 && savesMove) {
 			best = bin
 		}
 	}
