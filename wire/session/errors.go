@@ -16,8 +16,8 @@ import (
 	"margay.dev/wire/code"
 )
 
-// alertNoProtocol is the TLS alert for "no application protocol in common".
-const alertNoProtocol = 0x100 + 120
+// quicAlertBase is added to a TLS alert to give its QUIC error code (RFC 9001, section 4.8).
+const quicAlertBase = 0x100
 
 // ErrPeerClosed is wrapped by the error of a connection that the peer closed normally, with code 0
 // or [code.Closed].
@@ -94,7 +94,7 @@ func transportCode(e *quic.TransportError) code.Code {
 	switch {
 	case e.ErrorCode == quic.ConnectionRefused:
 		return code.Unavailable // at a limit, or shutting down
-	case e.ErrorCode == alertNoProtocol:
+	case e.ErrorCode == quicAlertBase+alertNoApplicationProtocol:
 		return code.Unsupported
 	case e.ErrorCode.IsCryptoError():
 		return code.Unauthenticated // one side rejected the other's certificate

@@ -23,6 +23,16 @@ var (
 	errGivenUp = errors.New("cancelled locally")
 )
 
+// These TLS alerts have the numbers of RFC 8446, section 6. Those from alertBadCertificate to
+// alertAccessDenied refuse a certificate or its holder, apart from 47 (illegal_parameter).
+const (
+	alertBadCertificate        = 42
+	alertAccessDenied          = 49
+	alertProtocolVersion       = 70
+	alertCertificateRequired   = 116
+	alertNoApplicationProtocol = 120
+)
+
 // tlsCode returns the code for a TLS error, or 0 for any other error.
 func tlsCode(err error) code.Code {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
@@ -35,9 +45,9 @@ func tlsCode(err error) code.Code {
 	switch {
 	case !ok:
 		return 0
-	case alert == 120, alert == 70: // no application protocol, or no version, in common
+	case alert == alertNoApplicationProtocol, alert == alertProtocolVersion:
 		return code.Unsupported
-	case alert >= 42 && alert <= 49, alert == 116: // certificate alerts
+	case alertBadCertificate <= alert && alert <= alertAccessDenied, alert == alertCertificateRequired:
 		return code.Unauthenticated
 	}
 	return code.Protocol
