@@ -69,16 +69,20 @@ func failedWith(text, lastError string, reason DeadReason) bool {
 	if text == "" {
 		return true
 	}
-	var word string
+	return strings.Contains(strings.ToLower(cmp.Or(lastError, Internal.ReasonName(reason))), text)
+}
+
+// ReasonName returns the word by which listings show a dead letter's reason, or "" if there is none.
+func (hook) ReasonName(reason DeadReason) string {
 	switch reason {
 	case DeadAttempts:
-		word = "attempts"
+		return "attempts"
 	case DeadRejected:
-		word = "rejected"
+		return "rejected"
 	case DeadExpired:
-		word = "expired"
+		return "expired"
 	}
-	return strings.Contains(strings.ToLower(cmp.Or(lastError, word)), text)
+	return ""
 }
 
 // FindOption selects messages: [Key], [Prefix], [Pattern], [WithHeader], [WithError], [OfGroup] or

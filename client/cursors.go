@@ -10,6 +10,7 @@ import (
 
 	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
 	"margay.dev/wire/wait"
 )
 
@@ -60,6 +61,31 @@ func (c *Client) Cursors(ctx context.Context, stream string) ([]Cursor, error) {
 	return withAddedShards(out, info, func(shard uint32) bool { return !c.router.Clustered() || slices.Contains(shards, shard) }), nil
 }
 
+// CursorsWithLag is like [Client.Cursors], and counts the records that each cursor has not read. The lag is
+// zero in a shard that a partial read leaves out.
+func (hook) CursorsWithLag(ctx context.Context, c *Client, stream string) ([]control.CursorDocument, error) {
+	cursors, err := c.Cursors(ctx, stream)
+	if err != nil || len(cursors) == 0 {
+		return nil, err
+	}
+	shards, err := c.Offsets(ctx, stream)
+	if err != nil {
+		return nil, err
+	}
+	holes, err := c.Holes(ctx, stream, shards)
+	if err != nil {
+		return nil, err
+	}
+	all := make([]control.CursorDocument, len(cursors))
+	for i, x := range cursors {
+		all[i] = control.CursorDocument{Name: x.Name, Shard: x.Shard, Offset: x.Offset, Generation: x.Generation, Held: x.Held, Updated: x.Updated.UTC()}
+		if s := slices.IndexFunc(shards, func(o Offsets) bool { return o.Shard == x.Shard }); s >= 0 {
+			all[i].Lag = holes.Records(shards[s], x.Offset, shards[s].Latest)
+		}
+	}
+	return all, nil
+}
+
 // withAddedShards adds a cursor at offset 0 wherever a name from shard 0 has none in an added shard
 // that was listed, because its subscription will start there.
 func withAddedShards(all []Cursor, info *wire.LogInfo, listed func(shard uint32) bool) []Cursor {
@@ -87,6 +113,9 @@ func withAddedShards(all []Cursor, info *wire.LogInfo, listed func(shard uint32)
 //
 // It needs the grant manage. Subscribe is enough for the cursor that is named like the caller's API key.
 func (c *Client) DeleteCursor(ctx context.Context, stream, name string) error {
+	if !wire.ValidName(name) {
+		return code.New(code.BadRequest, "cursor %.100q is not a valid name: %s", name, wire.NameRule)
+	}
 	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
 	defer cancel()
 	info, e := c.lookup(ctx, stream)

@@ -5,14 +5,44 @@ package client
 import (
 	"context"
 	"math"
+	"strings"
 	"time"
 
 	"margay.dev/wire"
+	"margay.dev/wire/batch"
 	"margay.dev/wire/code"
 )
 
 // This file holds the commands on chosen messages. An empty choice, as from a search without matches, never
 // means all messages, and an empty name never means all groups.
+
+// MessageIDs parses the ids by which a user chooses messages. An id may lack its shard only if the queue has
+// one, because the same offset is another message in each shard.
+func (hook) MessageIDs(ctx context.Context, q *Queue, texts []string) ([]MessageID, error) {
+	ids := make([]MessageID, len(texts))
+	short := ""
+	for i, text := range texts {
+		id, err := ParseMessageID(text)
+		if err != nil {
+			return nil, code.New(code.BadRequest, "message %.60q: want SHARD/OFFSET, or OFFSET if the queue has one shard", text)
+		}
+		ids[i] = id
+		if !strings.Contains(text, "/") {
+			short = text
+		}
+	}
+	if short == "" {
+		return ids, nil
+	}
+	info, err := q.c.Info(ctx, q.name)
+	if err != nil {
+		return nil, err
+	}
+	if info.Shards > 1 {
+		return nil, code.New(code.BadRequest, "message %s: each of the %d shards has its own offsets, so write SHARD/%s", short, info.Shards, short)
+	}
+	return ids, nil
+}
 
 // RedriveOptions configures [Group.Redrive]. Exactly one of Messages and All is required.
 type RedriveOptions struct {
@@ -63,8 +93,11 @@ func (g *Group) Cancel(ctx context.Context, messages ...MessageID) (uint64, erro
 }
 
 // Reschedule sets the due time of the given messages for this group, except those in flight, and
-// returns the number changed.
+// returns the number changed. Like a record's delay, the wait may be at most about 285 years.
 func (g *Group) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
+	if err := checkDue(due); err != nil {
+		return 0, err
+	}
 	return g.changeMessages(ctx, &wire.GroupCommand{Op: wire.GroupReschedule, AtUs: due.UnixMicro()}, messages)
 }
 
@@ -76,8 +109,18 @@ func (q *Queue) Cancel(ctx context.Context, messages ...MessageID) (uint64, erro
 
 // Reschedule is like [Group.Reschedule] for every group. A message counts once per group.
 func (q *Queue) Reschedule(ctx context.Context, due time.Time, messages ...MessageID) (uint64, error) {
+	if err := checkDue(due); err != nil {
+		return 0, err
+	}
 	n, err := (&Group{q: q}).runOnMessages(ctx, &wire.GroupCommand{Op: wire.GroupReschedule, AtUs: due.UnixMicro()}, messages)
 	return n, orNil(err)
+}
+
+func checkDue(due time.Time) error {
+	if time.Until(due) > batch.MaxSchedule {
+		return code.New(code.BadRequest, "the message must be due within %v", batch.MaxSchedule)
+	}
+	return nil
 }
 
 // changeMessages is [Group.runOnMessages] for exactly one group.

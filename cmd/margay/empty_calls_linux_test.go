@@ -104,6 +104,7 @@ func (n *stockedNode) clientCalls() emptyCalls {
 			n.must(errOf(c.Trim(ctx, "s", client.TrimBeforeOffset(0, 0))))
 			return []error{
 				errOf(c.Trim(ctx, "s", client.TrimPoint{})),
+				errOf(c.Trim(ctx, "s", client.TrimBeforeOffsets(nil))),
 				errOf(c.Trim(ctx, "s", client.TrimBeforeTime(time.Time{}))),
 				errOf(c.Trim(ctx, "s", client.TrimBeforeTime(time.Now(), []uint32{}...))),
 				errOf(c.Trim(ctx, "", client.TrimBeforeTime(time.Now()))),

@@ -108,10 +108,9 @@ func listJobs(ctx context.Context, c *call, in *jobListInput) error {
 }
 
 func viewJob(m *client.QueueRecord, state string) job {
-	reasons := map[client.DeadReason]string{client.DeadAttempts: "attempts", client.DeadRejected: "rejected", client.DeadExpired: "expired"}
 	v := job{
 		ID: m.ID().String(), Record: viewRecord(&m.Record), State: state, Attempts: m.Attempts, Worker: m.Consumer,
-		Since: m.Since.UTC(), Expires: m.Expires.UTC(), Priority: m.Priority, Reason: reasons[m.Reason], Error: m.Error,
+		Since: m.Since.UTC(), Expires: m.Expires.UTC(), Priority: m.Priority, Reason: client.Internal.ReasonName(m.Reason), Error: m.Error,
 	}
 	if m.State == client.InFlight {
 		v.Attempt = m.Attempts + 1

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/wire/batch"
 	"margay.dev/wire/token"
 )
 
@@ -148,9 +147,6 @@ func rescheduleMessage(ctx context.Context, c *call, in *rescheduleInput) error 
 	due := now.Add(in.Delay.value)
 	if hasTime {
 		due = in.At
-	}
-	if due.After(now.Add(batch.MaxSchedule)) {
-		return badRequest("the message must be due within %v", batch.MaxSchedule)
 	}
 	if due.Before(now) { // the zero time and others before 1970 cannot be stored
 		due = now

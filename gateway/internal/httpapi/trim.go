@@ -5,13 +5,12 @@ package httpapi
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"margay.dev/client"
-	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 )
@@ -61,23 +60,17 @@ func (in *trimInput) run(ctx context.Context, c *call) (result trimResult, _ err
 	if err != nil {
 		return result, err
 	}
-	var changed atomic.Bool
-	err = eachOf(ctx, trims, func(ctx context.Context, t *shardTrim) error {
-		if in.DryRun {
+	if in.DryRun {
+		err = eachOf(ctx, trims, func(ctx context.Context, t *shardTrim) error {
 			sc := scan{search: &search{client: c.session.client, log: c.log}, Offsets: t.Offsets}
 			at, err := sc.resolve(ctx, t.before)
 			t.start = max(at, t.Earliest)
 			return err
-		}
-		err := t.apply(ctx, c)
-		if err == nil || code.From(err).Class != code.ClassFatal {
-			changed.Store(true)
-		}
-		return err
-	})
-	if err != nil && changed.Load() {
-		return result, code.From(err).WithClass(code.ClassUnknown)
-	} else if err != nil {
+		})
+	} else {
+		err = applyTrims(ctx, c, trims)
+	}
+	if err != nil {
 		return result, err
 	}
 	starts := make([]string, len(trims))
@@ -90,16 +83,25 @@ func (in *trimInput) run(ctx context.Context, c *call) (result trimResult, _ err
 	return result, nil
 }
 
-func (t *shardTrim) apply(ctx context.Context, c *call) error {
-	point := client.TrimBeforeOffset(t.Shard, t.before.Offset)
-	if t.before.Kind == control.StartAtTime {
-		point = client.TrimBeforeTime(t.before.Time, t.Shard)
+// applyTrims trims the shards, and sets their starts. The trims are in order of shard, and either all have the
+// same time or each has an offset.
+func applyTrims(ctx context.Context, c *call, trims []*shardTrim) error {
+	offsets := map[uint32]uint64{}
+	for _, t := range trims {
+		offsets[t.Shard] = t.before.Offset
+	}
+	point := client.TrimBeforeOffsets(offsets)
+	if before := trims[0].before; before.Kind == control.StartAtTime {
+		point = client.TrimBeforeTime(before.Time, slices.Sorted(maps.Keys(offsets))...)
 	}
 	done, err := c.session.client.Trim(ctx, c.log, point)
-	if err == nil {
-		t.start = done[0].Earliest
+	if err != nil {
+		return err
 	}
-	return err
+	for i, t := range trims {
+		t.start = done[i].Earliest
+	}
+	return nil
 }
 
 // plan checks the whole request before any shard is trimmed.

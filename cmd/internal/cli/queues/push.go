@@ -5,8 +5,7 @@ package queues
 import (
 	"cmp"
 	"context"
-	"strconv"
-	"strings"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -232,26 +232,12 @@ func (q *queued) about(err error) error { return connect.AboutPreset(control.Pre
 
 // messageIDs parses message IDs. The shard may be omitted if the queue has only one.
 func (q *queued) messageIDs(ctx context.Context, args []string) ([]client.MessageID, error) {
-	ids := make([]client.MessageID, len(args))
-	short := ""
-	for i, s := range args {
-		id, err := client.ParseMessageID(s)
-		if err != nil {
-			return nil, exit.Misuse("message %q: want SHARD/OFFSET, or OFFSET if the queue has one shard", s)
-		}
-		if ids[i] = id; !strings.Contains(s, "/") {
-			short = s
-		}
+	ids, err := client.Internal.MessageIDs(ctx, q.Queue, args)
+	if errors.Is(err, code.BadRequest) {
+		return nil, exit.Misuse("%s", code.From(err).Message)
 	}
-	if short == "" {
-		return ids, nil
-	}
-	info, err := q.c.Info(ctx, q.full)
 	if err != nil {
 		return nil, q.about(err)
-	}
-	if info.Shards > 1 {
-		return nil, exit.Misuse("message %s: each of the %s has its own offsets, so write SHARD/%s", short, strconv.Itoa(info.Shards)+" shards", short)
 	}
 	return ids, nil
 }

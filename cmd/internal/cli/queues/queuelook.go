@@ -209,24 +209,12 @@ func stateWord(s client.MessageState) string {
 	return ""
 }
 
-func reasonWord(r client.DeadReason) string {
-	switch r {
-	case client.DeadAttempts:
-		return "attempts"
-	case client.DeadRejected:
-		return "rejected"
-	case client.DeadExpired:
-		return "expired"
-	}
-	return ""
-}
-
 func (a *app) printQueued(m *client.QueueRecord) error {
 	switch a.Format() {
 	case output.JSON:
 		return a.JSON(queuedView{
 			ID: m.ID().String(), State: stateWord(m.State), Attempts: m.Attempts, Due: human.UTC(m.Due), Expires: human.UTC(m.Expires),
-			Consumer: m.Consumer, Reason: reasonWord(m.Reason), Error: m.Error, Since: human.UTC(m.Since), Priority: m.Priority,
+			Consumer: m.Consumer, Reason: client.Internal.ReasonName(m.Reason), Error: m.Error, Since: human.UTC(m.Since), Priority: m.Priority,
 			RecordView: a.records.ViewDecoded(&m.Record),
 		})
 	case output.Raw:

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -104,25 +103,13 @@ type cursorView struct {
 }
 
 func (a *app) listCursors(ctx context.Context, c *client.Client, full string) error {
-	all, err := c.Cursors(ctx, full)
+	all, err := client.Internal.CursorsWithLag(ctx, c, full)
 	if err != nil {
 		return fmt.Errorf("cursors of %s: %w", full, err)
 	}
-	shards, err := c.Offsets(ctx, full)
-	if err != nil {
-		return fmt.Errorf("offsets of %s: %w", full, err)
-	}
-	holes, err := c.Holes(ctx, full, shards)
-	if err != nil {
-		return fmt.Errorf("holes of %s: %w", full, err)
-	}
 	var rows [][]string
 	for _, x := range all {
-		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, 0, x.Held, human.UTC(x.Updated)}
-		if i := slices.IndexFunc(shards, func(o client.Offsets) bool { return o.Shard == x.Shard }); i >= 0 {
-			o := shards[i]
-			v.Behind = holes.Records(o, x.Offset, o.Latest)
-		}
+		v := cursorView{x.Name, x.Shard, x.Offset, x.Generation, x.Lag, x.Held, human.UTC(x.Updated)}
 		switch a.Format() {
 		case output.JSON:
 			err = a.JSON(v)

@@ -90,56 +90,54 @@ func (a *app) trim(ctx context.Context, stream string, f *trimFlags) error {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
 	defer cancel()
-	points, err := f.points(ctx, c, full, start)
+	point, err := f.point(ctx, c, full, start)
 	if err != nil {
 		return aboutTrim(err, name)
 	}
-	for _, p := range points {
-		done, err := c.Trim(ctx, full, p)
-		if e := a.printTrimmed(full, done); e != nil {
-			return e
-		}
-		if err != nil {
-			return aboutTrim(err, name)
-		}
+	done, err := c.Trim(ctx, full, point)
+	if e := a.printTrimmed(full, done); e != nil {
+		return e
+	}
+	if err != nil {
+		return aboutTrim(err, name)
 	}
 	return nil
 }
 
-// points returns the trims that the flags request.
-func (f *trimFlags) points(ctx context.Context, c *client.Client, stream string, start control.Start) ([]client.TrimPoint, error) {
+// point returns the trim that the flags request.
+func (f *trimFlags) point(ctx context.Context, c *client.Client, stream string, start control.Start) (none client.TrimPoint, _ error) {
 	var one []uint32
 	if f.oneShard {
 		one = []uint32{f.shard}
 	}
 	if start.Kind == control.StartAtTime {
-		return []client.TrimPoint{client.TrimBeforeTime(start.Time, one...)}, nil
+		return client.TrimBeforeTime(start.Time, one...), nil
 	}
 	info, err := c.Info(ctx, stream)
 	switch {
 	case err != nil:
-		return nil, err
+		return none, err
 	case f.oneShard && int64(f.shard) >= int64(info.Shards):
-		return nil, connect.NoShard(f.shard, info.Shards)
+		return none, connect.NoShard(f.shard, info.Shards)
 	case start.Kind == control.StartAtOffset && info.Shards > 1 && !f.oneShard:
-		return nil, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, info.Shards)
+		return none, exit.Misuse("--before %d: each of the stream's %d shards has its own offsets; choose one with --shard", start.Offset, info.Shards)
 	case start.Kind == control.StartAtOffset:
-		return []client.TrimPoint{client.TrimBeforeOffset(f.shard, start.Offset)}, nil
+		return client.TrimBeforeOffset(f.shard, start.Offset), nil
 	}
 	shards, err := c.Offsets(ctx, stream)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
-	var points []client.TrimPoint
+	ends := map[uint32]uint64{}
 	for _, s := range shards {
 		if !f.oneShard || s.Shard == f.shard {
-			points = append(points, client.TrimBeforeOffset(s.Shard, s.Latest))
+			ends[s.Shard] = s.Latest
 		}
 	}
-	if len(points) == 0 {
-		return nil, code.New(code.Unavailable, "shard %d is not served", f.shard)
+	if len(ends) == 0 {
+		return none, code.New(code.Unavailable, "shard %d is not served", f.shard)
 	}
-	return points, nil
+	return client.TrimBeforeOffsets(ends), nil
 }
 
 func (a *app) printTrimmed(stream string, done []client.Trimmed) error {
