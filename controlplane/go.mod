@@ -21,6 +21,7 @@ require (
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0
+	margay.dev/client v0.0.0
 	margay.dev/internal v0.0.0
 	margay.dev/wire v0.0.0
 )
@@ -47,11 +48,15 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.75.0 // indirect
 	github.com/prometheus/procfs v0.23.0 // indirect
+	github.com/quic-go/quic-go v0.67.0 // indirect
+	github.com/tidwall/btree v1.8.2 // indirect
 	github.com/xdg-go/stringprep v1.0.5 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
 	golang.org/x/oauth2 v0.38.0 // indirect
 	golang.org/x/text v0.45.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
+	margay.dev/router v0.0.0 // indirect
 )
 
 replace margay.dev/wire => ../wire
@@ -59,3 +64,5 @@ replace margay.dev/wire => ../wire
 replace margay.dev/router => ../router
 
 replace margay.dev/internal => ../internal
+
+replace margay.dev/client => ../client

@@ -89,8 +89,8 @@ type InstanceConfig struct {
 	// there if their context lists only the control plane. It is optional.
 	Gateways []string
 	// WrapAPI, if set, returns the handler that replaces the REST API, so that it can add routes. [Run] calls
-	// it at most once, before BrokersChanged and on the same goroutine.
-	WrapAPI func(rest http.Handler) http.Handler
+	// it at most once.
+	WrapAPI func(rest *api.API) http.Handler
 	// Ready, if set, is called once the catalog is open and the API is served.
 	Ready func(InstanceInfo)
 	// BrokersChanged, if set, is called with the brokers' client addresses before Ready, and

@@ -68,8 +68,8 @@ func New(cfg Config, controlPlane http.Handler, proxies httpserver.Proxies) (*Ga
 }
 
 // NewManagement returns a handler that passes all other requests to controlPlane. The caller must
-// give it the brokers' addresses, and close it.
-func NewManagement(cfg ManagementConfig, controlPlane http.Handler) *Management {
+// close it.
+func NewManagement(cfg ManagementConfig, controlPlane httpapi.ControlPlane) *Management {
 	return httpapi.NewManagement(cfg, controlPlane)
 }
 

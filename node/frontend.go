@@ -23,6 +23,7 @@ type Frontend struct {
 // Backend describes a single node to its [Frontend].
 type Backend struct {
 	API          http.Handler // the control plane's routes
+	BareAPI      http.Handler // API without the node's middleware, as a separate control plane has it; for tests
 	Broker, HTTP string       // the broker's address and the base URL, as reachable from this process
 	CA           []byte       // the node's CAs as PEM; empty if the system's roots apply
 	ServerName   string       // a name in the node's certificate; empty if each host that is dialed must match

@@ -150,12 +150,8 @@ func (a *API) operation(op huma.Operation) huma.Operation {
 	return op
 }
 
-func (a *API) methodNotAllowed(w http.ResponseWriter, r *http.Request) {
-	path := r.URL.RawPath
-	if path == "" {
-		path = r.URL.Path
-	}
-	var allowed []string
+// Methods returns the methods that the API serves at an escaped path.
+func (a *API) Methods(path string) (allowed []string) {
 	for _, m := range []string{http.MethodDelete, http.MethodGet, http.MethodPatch, http.MethodPost, http.MethodPut} {
 		if a.router.Match(chi.NewRouteContext(), m, path) {
 			if allowed = append(allowed, m); m == http.MethodGet {
@@ -163,6 +159,11 @@ func (a *API) methodNotAllowed(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
+	return allowed
+}
+
+func (a *API) methodNotAllowed(w http.ResponseWriter, r *http.Request) {
+	allowed := a.Methods(cmp.Or(r.URL.RawPath, r.URL.Path))
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
 	p := control.NewProblem(code.New(code.Unsupported, "method not allowed for this path: use %s", strings.Join(allowed, " or ")), requestID(r.Context()))
 	p.Status, p.Title = http.StatusMethodNotAllowed, http.StatusText(http.StatusMethodNotAllowed)

@@ -27,25 +27,25 @@ func (a *API) audit(ctx huma.Context, next func(huma.Context)) {
 	r, _ := humachi.Unwrap(ctx)
 	req := of(ctx.Context())
 	req.param = ctx.Param
-	op, checksAnother := audit.OperationOf(ctx.Context())
-	if !checksAnother {
-		op = audit.Operation{ID: ctx.Operation().OperationID, Path: r.URL.EscapedPath()}
-	}
-	req.intent.Entry = control.AuditEntry{
-		Address: req.address, Action: op.ID, Resource: fmt.Sprintf("%.400s", op.Path),
-		Result: control.AuditOK, RequestID: req.id,
-	}
-	if a.cfg.Tenancy == nil {
-		next(ctx)
-		return
-	}
-	if req.method != http.MethodGet {
+	req.beginEntry(ctx.Operation().OperationID, r.URL.EscapedPath())
+	if a.cfg.Tenancy != nil && req.method != http.MethodGet {
 		ctx = huma.WithContext(ctx, store.WithIntent(ctx.Context(), &req.intent))
 	}
 	next(ctx)
-	if req.needsEntry() {
-		e := req.intent.Entry
-		e.Result = cmp.Or(req.problem, e.Result)
+	a.endEntry(req)
+}
+
+func (r *request) beginEntry(operationID, path string) {
+	r.intent.Entry = control.AuditEntry{
+		Address: r.address, Action: operationID, Resource: fmt.Sprintf("%.400s", path), Result: control.AuditOK, RequestID: r.id,
+	}
+}
+
+// endEntry records the entry of a request that has ended, if it needs one.
+func (a *API) endEntry(r *request) {
+	if a.cfg.Tenancy != nil && r.needsEntry() {
+		e := r.intent.Entry
+		e.Result = cmp.Or(r.problem, e.Result)
 		a.cfg.Tenancy.Record(e)
 	}
 }
@@ -104,12 +104,6 @@ func (r *request) callerForBrokers() *control.AuditEntry {
 		return &control.AuditEntry{}
 	}
 	return &r.intent.Entry
-}
-
-// noteGroup adds a group's name to the entry of its creation. If the group existed, there is no entry.
-func (r *request) noteGroup(readers LogReaders, name string) {
-	r.creates(name)
-	r.idempotent = !readers.CreatedGroup()
 }
 
 type auditInput struct {

@@ -9,60 +9,44 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/client"
 	"margay.dev/controlplane/catalog"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
 	"margay.dev/wire/wait"
 )
 
-// DataPlane reaches the state that brokers keep outside the catalog. The API authorizes each request
-// before it calls a method.
+// DataPlane connects the API to the brokers, for the state that they keep outside the catalog. It also
+// supplies what only other modules know, such as the state of Kafka clients.
 type DataPlane interface {
-	// OpenLog connects to the brokers for requests about the log with the given full name.
-	OpenLog(ctx context.Context, b Brokers, log string) (LogReaders, error)
-	// Connections returns a page of the connections that q selects.
-	Connections(ctx context.Context, b Brokers, q ConnectionQuery) (control.ConnectionPage, error)
-	// CloseConnection closes a connection of a tenant, or of any if it is empty. If it finds the
-	// connection, it describes it, even with an error.
-	CloseConnection(ctx context.Context, b Brokers, tenant, id string) (control.ConnectionDocument, error)
-	// ReadSchedules fills in the result of each listing, with at most limit schedules.
-	ReadSchedules(ctx context.Context, b Brokers, listings []ScheduleListing, limit int) error
-	// Compact begins or continues the compaction with an id, and returns its progress within [brokerTimeout].
-	Compact(ctx context.Context, b Brokers, log string, id uint64) (control.Compaction, error)
+	// Connect returns a client that presents b.Token. The caller must close it.
+	Connect(ctx context.Context, b Brokers, opts ...client.Option) (*client.Client, error)
+	// Seeds returns the addresses at which Connect dials the brokers.
+	Seeds(nodes []control.NodeDocument) []string
+	// Share is like Connect, but requests with the same b.LogState get the same client. The caller must call
+	// release once, instead of closing it. With keep, the client may stay open for a further request.
+	Share(ctx context.Context, b Brokers) (c *client.Client, release func(keep bool), err error)
+	// WithLane lets f send requests to one broker, on a connection of its own.
+	WithLane(ctx context.Context, n control.NodeDocument, token string, f func(BrokerCall) error) error
+	// CronWarning returns advice about a cron expression that is probably a mistake, or "".
+	CronWarning(cron string) string
 	// OpenKafkaGroups reaches the state of Kafka clients.
 	OpenKafkaGroups(b Brokers) KafkaGroups
 	SchemaPlane
 }
 
+// BrokerCall sends one request to a broker, and reads its response.
+type BrokerCall func(request, response wire.Frame) error
+
 // Brokers lists the brokers' addresses in order of name, with a token for one request to them.
 type Brokers struct {
 	Nodes []control.NodeDocument
 	Token string
-	// LogState identifies the log of an OpenLog call, and the version of its settings. Concurrent calls
+	// LogState identifies the log of a Share call, and the version of its settings. Concurrent calls
 	// with the same value may share connections. If it is empty, they may not.
 	LogState string
-}
-
-// LogReaders manages the consumer groups and cursors of one log. See [control.Groups].
-type LogReaders interface {
-	Groups(ctx context.Context) ([]control.GroupDocument, error)
-	Group(ctx context.Context, group string) (control.GroupDocument, error)
-	CreateGroup(ctx context.Context, spec control.GroupSpec) error
-	// CreatedGroup reports whether CreateGroup has created the group, and not found it.
-	CreatedGroup() bool
-	UpdateGroup(ctx context.Context, group string, s control.GroupSettings) error
-	DeleteGroup(ctx context.Context, group string) error
-	PauseGroup(ctx context.Context, group string) error
-	ResumeGroup(ctx context.Context, group string) error
-	ResetGroup(ctx context.Context, group string) error
-	SeekGroup(ctx context.Context, group, to string) error
-	DeadLetters(ctx context.Context, group, after string, limit int) (control.Page[control.DeadLetter], error)
-	Redrive(ctx context.Context, group string, r control.Redrive) (uint64, error)
-	Discard(ctx context.Context, group string, s control.DeadLetterSelection) (uint64, error)
-	Cursors(ctx context.Context) ([]control.CursorDocument, error)
-	DeleteCursor(ctx context.Context, cursor string) error
-	Close()
 }
 
 const (
@@ -95,7 +79,7 @@ func (a *API) registerDataPlane() {
 	d.registerConnections()
 	d.registerSchedules()
 	d.registerCompaction()
-	a.kafka = kafkaRoutes{d, a.cfg.DataPlane}
+	a.kafka = kafkaRoutes{d}
 	a.kafka.register()
 	a.kafka.registerTransactions()
 	a.kafka.registerKeyPlacement()
@@ -137,6 +121,19 @@ func (d dataRoutes) withGrants(ctx context.Context, grants []token.Grant, f func
 	return d.fail(ctx, err)
 }
 
+// withClient is like withGrants, but gives f a client of its own. The handler must have checked that the
+// caller may do what f does, because the brokers check only the grants.
+func (d dataRoutes) withClient(ctx context.Context, grants []token.Grant, f func(context.Context, *client.Client) error) error {
+	return d.withGrants(ctx, grants, func(ctx context.Context, b Brokers) error {
+		c, err := d.cfg.DataPlane.Connect(ctx, b)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		return f(ctx, c)
+	})
+}
+
 // logOperation describes an operation below a log's path that requires any one of the actions.
 func logOperation(tag string, actions ...token.Action) func(id, method, suffix, summary string) huma.Operation {
 	return func(id, method, suffix, summary string) huma.Operation {
@@ -153,8 +150,17 @@ type namesLog[In any] interface {
 	key() catalog.Name
 }
 
-// registerOnLog registers an operation on the readers of the log in its path.
-func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, LogReaders, *In) (*Out, error)) {
+// openLog is the log in a request's path, with a client that may manage it.
+type openLog struct {
+	client *client.Client
+	name   string // full name
+}
+
+func (l openLog) queue() *client.Queue            { return l.client.Queue(l.name) }
+func (l openLog) group(name string) *client.Group { return l.queue().Group(name) }
+
+// registerOnLog registers an operation on the groups or cursors of the log in its path.
+func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation, handle func(context.Context, openLog, *In) (*Out, error)) {
 	someKeys := permissionOf(&op).someKeys
 	huma.Register(d.huma, d.operation(withIdempotencyKey(op)), func(ctx context.Context, in *In) (out *Out, err error) {
 		name := P(in).key()
@@ -175,12 +181,13 @@ func registerOnLog[In, Out any, P namesLog[In]](d dataRoutes, op huma.Operation,
 		}
 		err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
 			b.LogState = state
-			readers, err := d.cfg.DataPlane.OpenLog(ctx, b, log)
+			c, release, err := d.cfg.DataPlane.Share(ctx, b)
 			if err != nil {
 				return err
 			}
-			defer readers.Close()
-			out, err = handle(ctx, readers, in)
+			// The other replicas of an application are about to declare the same group.
+			defer func() { release(err == nil && op.OperationID == createGroupID) }()
+			out, err = handle(ctx, openLog{c, log}, in)
 			return err
 		})
 		return out, err

@@ -51,10 +51,7 @@ type kafkaResetInput struct {
 }
 
 // kafkaRoutes serves Kafka groups. Its zero value has none.
-type kafkaRoutes struct {
-	dataRoutes
-	plane DataPlane
-}
+type kafkaRoutes struct{ dataRoutes }
 
 func (k kafkaRoutes) register() {
 	op := func(id, method, suffix, summary string) huma.Operation {
@@ -100,7 +97,7 @@ func (k kafkaRoutes) reset(ctx context.Context, in *kafkaResetInput) (*payload[c
 		req.note("offsets", movedOffsets(&g, &in.Body))
 		return g, err
 	}
-	if !in.Body.Create || k.plane == nil {
+	if !in.Body.Create {
 		return k.onGroup(ctx, &in.KafkaGroupInput, reset)
 	}
 	if err := k.prepareNewGroup(ctx, log, in.Body.DryRun); err != nil {
@@ -140,7 +137,7 @@ func (k kafkaRoutes) prepareNewGroup(ctx context.Context, log catalog.Name, dryR
 // inUse reports whether any Kafka client has used a group or a transaction. Otherwise there is nothing to ask brokers.
 func (k kafkaRoutes) inUse(ctx context.Context) bool {
 	tenant, namespace, name, err := control.SplitName(control.KafkaGroupsLog, "", "")
-	if err != nil || k.plane == nil {
+	if err != nil || k.API == nil {
 		return false
 	}
 	_, err = k.cfg.Cluster.Shards(ctx, catalog.Name{Tenant: tenant, Namespace: namespace, Name: name})
@@ -153,7 +150,7 @@ func (k kafkaRoutes) with(ctx context.Context, f func(context.Context, KafkaGrou
 		{Actions: []token.Action{token.Subscribe, token.Consume}, Resource: token.AllResources},
 	}
 	return k.withGrants(ctx, grants, func(ctx context.Context, b Brokers) error {
-		groups := k.plane.OpenKafkaGroups(b)
+		groups := k.cfg.DataPlane.OpenKafkaGroups(b)
 		defer groups.Close()
 		return f(ctx, groups)
 	})

@@ -48,7 +48,7 @@ func (k kafkaRoutes) onKeyPlacement(ctx context.Context, in *LogInput, call keyP
 	log := control.FullName(name.Tenant, name.Namespace, name.Name)
 	var out payload[control.KeyPlacement]
 	err := k.withBrokers(ctx, token.Grant{Actions: []token.Action{token.Manage}, Resource: log}, func(ctx context.Context, b Brokers) (err error) {
-		operator := k.plane.OpenKafkaGroups(b)
+		operator := k.cfg.DataPlane.OpenKafkaGroups(b)
 		defer operator.Close()
 		out.Body, err = call(operator, ctx, log)
 		return err

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"margay.dev/client"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -21,8 +23,8 @@ import (
 // unreachable one takes no time from the others.
 const queuesPerSchedulePage = 32
 
-// ScheduleListing is a request for the schedules of one queue, and its result.
-type ScheduleListing struct {
+// scheduleListing is a request for the schedules of one queue, and its result.
+type scheduleListing struct {
 	Queue   string                 // full name
 	After   string                 // only names above this one
 	Visible func(name string) bool // whether the caller may see a schedule
@@ -43,29 +45,35 @@ func (d dataRoutes) registerSchedules() {
 		}
 		if len(listings) > 0 {
 			grant := token.Grant{Actions: []token.Action{token.Manage}, Resource: control.FullName(in.Tenant, in.Namespace, "*")}
-			err = d.withBrokers(ctx, grant, func(ctx context.Context, b Brokers) error {
-				return d.cfg.DataPlane.ReadSchedules(ctx, b, listings, in.Limit)
+			// A shared client has the grant for only one log.
+			err = d.withClient(ctx, []token.Grant{grant}, func(ctx context.Context, c *client.Client) error {
+				var reads sync.WaitGroup
+				for i := range listings {
+					reads.Go(func() { listings[i].Err = d.readSchedules(ctx, c, &listings[i], in.Limit) })
+				}
+				reads.Wait()
+				return nil
 			})
 		}
-		return brokerResult(schedulePage(listings, in.Limit, next), err)
+		return respond(schedulePage(listings, in.Limit, next), err)
 	})
 }
 
 // scheduleListings returns the queues of a page, and the cursor after them if more follow. A cursor is
 // QUEUE after a whole queue, and QUEUE/SCHEDULE within one.
-func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []ScheduleListing, next string, _ error) {
+func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listings []scheduleListing, next string, _ error) {
 	queue, schedule, within := strings.Cut(in.Cursor, "/")
 	if in.Cursor != "" && (!control.ValidName(queue) || within && !control.ValidName(schedule)) {
 		return nil, "", code.New(code.BadRequest, "invalid cursor: use the next field of the previous page")
 	}
 	claims := claimsOf(ctx)
-	if x, ok := scheduleListing(claims, control.FullName(in.Tenant, in.Namespace, queue)); ok && within {
+	if x, ok := visibleSchedules(claims, control.FullName(in.Tenant, in.Namespace, queue)); ok && within {
 		x.After = schedule
 		listings = append(listings, x)
 	}
 	q := catalog.Query{Class: catalog.Unsettled, Prefix: control.FullName(in.Tenant, in.Namespace, "")}
 	q.Match = func(log string) bool {
-		_, allowed := scheduleListing(claims, log)
+		_, allowed := visibleSchedules(claims, log)
 		return allowed
 	}
 	page, err := d.cfg.Logs.List(ctx, q, q.Prefix+queue, queuesPerSchedulePage+1)
@@ -76,21 +84,43 @@ func (d dataRoutes) scheduleListings(ctx context.Context, in *listInput) (listin
 		if len(listings) == queuesPerSchedulePage {
 			return listings, path.Base(listings[len(listings)-1].Queue), nil
 		}
-		x, _ := scheduleListing(claims, page[i].FullName())
+		x, _ := visibleSchedules(claims, page[i].FullName())
 		listings = append(listings, x)
 	}
 	return listings, "", nil
 }
 
-// scheduleListing applies the brokers' rule: a consumer or a manager sees all of a queue's schedules, and a
+// visibleSchedules applies the brokers' rule: a consumer or a manager sees all of a queue's schedules, and a
 // publisher those whose names it may use as keys.
-func scheduleListing(claims *token.Claims, queue string) (_ ScheduleListing, allowed bool) {
+func visibleSchedules(claims *token.Claims, queue string) (_ scheduleListing, allowed bool) {
 	all := claims.Allows(token.Consume, queue) || claims.Allows(token.Manage, queue)
 	visible := func(name string) bool { return all || claims.AllowsKey(token.Publish, queue, []byte(name)) }
-	return ScheduleListing{Queue: queue, Visible: visible}, all || claims.Allows(token.Publish, queue)
+	return scheduleListing{Queue: queue, Visible: visible}, all || claims.Allows(token.Publish, queue)
 }
 
-func schedulePage(listings []ScheduleListing, limit int, next string) control.SchedulePage {
+// readSchedules adds at most limit schedules to the listing.
+func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing *scheduleListing, limit int) error {
+	for x, err := range c.Queue(listing.Queue).Schedules(ctx, listing.After) {
+		if err != nil {
+			return err
+		}
+		if !listing.Visible(x.Name) {
+			continue
+		}
+		cfg := &x.Config
+		listing.Schedules = append(listing.Schedules, control.ScheduleSummary{
+			Name: x.Name, Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
+			Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem,
+			Warning: d.cfg.DataPlane.CronWarning(cfg.Cron),
+		})
+		if len(listing.Schedules) == limit {
+			break
+		}
+	}
+	return nil
+}
+
+func schedulePage(listings []scheduleListing, limit int, next string) control.SchedulePage {
 	page := control.SchedulePage{Items: []control.ScheduleSummary{}, Unreachable: []control.UnreachableQueue{}, Next: next}
 	for _, x := range listings {
 		queue := path.Base(x.Queue)

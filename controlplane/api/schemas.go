@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"margay.dev/client"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/code"
@@ -20,14 +21,13 @@ import (
 // SchemaPlane is the part of [DataPlane] that reaches the state of the schema registry.
 type SchemaPlane interface {
 	// NamespacesWithSubjects returns those of a tenant's namespaces that have subjects, even soft-deleted ones.
-	NamespacesWithSubjects(ctx context.Context, b Brokers, tenant string) ([]string, error)
-	// AllNamespacesWithSubjects is like NamespacesWithSubjects for all tenants. Each result is "TENANT/NAMESPACE".
-	AllNamespacesWithSubjects(ctx context.Context, b Brokers) ([]string, error)
+	// If tenant is empty, it returns those of all tenants as "TENANT/NAMESPACE".
+	NamespacesWithSubjects(ctx context.Context, c *client.Client, tenant string) ([]string, error)
 	// Subjects returns a namespace's subjects in order, including the soft-deleted ones.
-	Subjects(ctx context.Context, b Brokers, tenant, namespace string) ([]string, error)
+	Subjects(ctx context.Context, c *client.Client, tenant, namespace string) ([]string, error)
 	// EndSchemaSettings removes the levels and modes of a deleted namespace, or of all of a tenant's if namespace is
 	// empty. It skips a namespace that has subjects.
-	EndSchemaSettings(ctx context.Context, b Brokers, tenant, namespace string) error
+	EndSchemaSettings(ctx context.Context, c *client.Client, tenant, namespace string) error
 }
 
 // maxNamed bounds the subjects or namespaces that a message names.
@@ -72,19 +72,19 @@ func (a *API) hasRegistry(ctx context.Context) bool {
 	return !errors.Is(err, catalog.ErrNotFound)
 }
 
-func schemasGrant(actions ...token.Action) token.Grant {
-	return token.Grant{Actions: actions, Resource: control.SchemasLog}
+func schemasGrant(actions ...token.Action) []token.Grant {
+	return []token.Grant{{Actions: actions, Resource: control.SchemasLog}}
 }
 
 // requireNoSubjects checks a namespace, or all of a tenant's if namespace is empty. Grants admit clients to a
 // namespace that the catalog lacks, so a tenant needs its own check.
 func (a *API) requireNoSubjects(ctx context.Context, tenant, namespace string) error {
 	var used, subjects []string
-	err := a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) (err error) {
-		used, err = a.cfg.DataPlane.NamespacesWithSubjects(ctx, b, tenant)
+	err := a.data.withClient(ctx, schemasGrant(token.Read), func(ctx context.Context, c *client.Client) (err error) {
+		used, err = a.cfg.DataPlane.NamespacesWithSubjects(ctx, c, tenant)
 		used = slices.DeleteFunc(used, func(n string) bool { return namespace != "" && n != namespace })
 		if err == nil && len(used) > 0 {
-			subjects, err = a.cfg.DataPlane.Subjects(ctx, b, tenant, used[0])
+			subjects, err = a.cfg.DataPlane.Subjects(ctx, c, tenant, used[0])
 		}
 		return err
 	})
@@ -113,8 +113,8 @@ func nameSome(names []string) string {
 }
 
 func (a *API) endSchemaSettings(ctx context.Context, tenant, namespace string) error {
-	err := a.data.withBrokers(ctx, schemasGrant(token.Read, token.Write), func(ctx context.Context, b Brokers) error {
-		return a.cfg.DataPlane.EndSchemaSettings(ctx, b, tenant, namespace)
+	err := a.data.withClient(ctx, schemasGrant(token.Read, token.Write), func(ctx context.Context, c *client.Client) error {
+		return a.cfg.DataPlane.EndSchemaSettings(ctx, c, tenant, namespace)
 	})
 	if err == nil {
 		return nil

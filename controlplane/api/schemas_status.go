@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"margay.dev/client"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -68,8 +69,8 @@ func (a *API) readSchemaSurvey(ctx context.Context) {
 		return
 	}
 	// The status reports the cause of a failure by itself.
-	_ = a.data.withBrokers(ctx, schemasGrant(token.Read), func(ctx context.Context, b Brokers) error {
-		used, err := a.cfg.DataPlane.AllNamespacesWithSubjects(ctx, b)
+	_ = a.data.withClient(ctx, schemasGrant(token.Read), func(ctx context.Context, c *client.Client) error {
+		used, err := a.cfg.DataPlane.NamespacesWithSubjects(ctx, c, "")
 		if err == nil {
 			a.schemas.namespaces.Store(&used)
 		}

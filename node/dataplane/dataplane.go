@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dataplane lets the control plane's REST API serve consumer groups, dead letters, cursors
-// and connections. It connects to the brokers as an ordinary client, when a request needs them.
+// Package dataplane connects the control plane's REST API to the brokers, as an ordinary client. It has no
+// routes: those are in [api].
 //
 // This package is not an API: it changes freely between releases.
 package dataplane
@@ -12,12 +12,25 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net"
+	"slices"
 	"strings"
-	"sync"
+	"time"
 
+	"margay.dev/broker"
 	"margay.dev/client"
 	"margay.dev/controlplane/api"
+	"margay.dev/wire"
 	"margay.dev/wire/code"
+	"margay.dev/wire/control"
+	"margay.dev/wire/session"
+	"margay.dev/wire/wait"
+)
+
+const (
+	// tcpHeadStart is how long only a broker's TCP port is tried.
+	tcpHeadStart = 400 * time.Millisecond
+	// downTimeout bounds a request to a broker that counts as down.
+	downTimeout = time.Second
 )
 
 // Dialer implements [api.DataPlane]. Its fields must not change once it is in use.
@@ -55,40 +68,106 @@ func (d *Dialer) tlsConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: d.ServerName}
 }
 
-// OpenLog implements [api.DataPlane].
-func (d *Dialer) OpenLog(ctx context.Context, b api.Brokers, log string) (api.LogReaders, error) {
+// Share implements [api.DataPlane].
+func (d *Dialer) Share(ctx context.Context, b api.Brokers) (*client.Client, func(keep bool), error) {
 	shared := d.clients.acquire(b.LogState)
-	r := &readers{log: log}
-	r.release = sync.OnceFunc(func() { d.clients.release(shared, d.KeepIdle && r.declared) })
-	c, err := shared.get(ctx, func() (*client.Client, error) { return d.connect(ctx, b) })
+	release := func(keep bool) { d.clients.release(shared, keep && d.KeepIdle) }
+	c, err := shared.get(ctx, func() (*client.Client, error) { return d.Connect(ctx, b) })
 	if err != nil {
-		r.release()
-		return nil, err
+		release(false)
+		return nil, nil, err
 	}
-	r.client, r.queue = c, c.Queue(log)
-	return r, nil
+	return c, release, nil
 }
 
-// connect uses whichever transport connects first.
-func (d *Dialer) connect(ctx context.Context, b api.Brokers) (*client.Client, error) {
-	var seeds []string
-	for _, n := range b.Nodes {
-		address := cmp.Or(d.Address, n.Address)
-		if d.Dial == nil {
-			seeds = append(seeds, "margay://"+address)
-		}
-		seeds = append(seeds, "margay+tls://"+address)
-	}
+// Connect implements [api.DataPlane]. It uses whichever transport connects first.
+func (d *Dialer) Connect(ctx context.Context, b api.Brokers, opts ...client.Option) (*client.Client, error) {
+	seeds := d.Seeds(b.Nodes)
 	if len(seeds) == 0 {
 		return nil, code.New(code.Unavailable, "no broker is registered")
 	}
-	opts := []client.Option{client.WithToken(b.Token), client.WithTLSConfig(d.tlsConfig())}
+	// A later option wins. The caller may replace the credential, but only the dialer knows whom to trust.
+	opts = slices.Concat([]client.Option{client.WithToken(b.Token)}, opts, []client.Option{client.WithTLSConfig(d.tlsConfig())})
 	if d.Dial != nil {
 		opts = append(opts, client.WithTCPConn(d.dialTCP))
 	}
 	return client.Internal.Connect(ctx, strings.Join(seeds, ","), opts...)
 }
 
+// Seeds implements [api.DataPlane].
+func (d *Dialer) Seeds(nodes []control.NodeDocument) (seeds []string) {
+	for _, n := range nodes {
+		address := cmp.Or(d.Address, n.Address)
+		if d.Dial == nil {
+			seeds = append(seeds, "margay://"+address)
+		}
+		seeds = append(seeds, "margay+tls://"+address)
+	}
+	return seeds
+}
+
+// CronWarning implements [api.DataPlane].
+func (*Dialer) CronWarning(cron string) string { return new(broker.ScheduleRules).Warning(cron) }
+
 func (d *Dialer) dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return d.Dial(ctx, "tcp", address)
+}
+
+// WithLane implements [api.DataPlane].
+func (d *Dialer) WithLane(ctx context.Context, n control.NodeDocument, token string, f func(api.BrokerCall) error) error {
+	if n.State == control.NodeDown { // it may only have missed a heartbeat
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, downTimeout)
+		defer cancel()
+	}
+	conn, err := d.dial(ctx, cmp.Or(d.Address, n.Address))
+	if err != nil {
+		return code.New(code.Unavailable, "connect to broker %s: %s", n.Name, code.From(err).Message)
+	}
+	defer func() { _ = conn.Close(code.Closed, "") }()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close(code.Timeout, "the request timed out") })()
+	conn.SetMaxFrame(wire.MaxFrame)
+	lane, err := session.Greet(ctx, conn, "margay-controlplane", 0)
+	if err != nil {
+		return err
+	}
+	defer lane.Reset(code.Closed)
+	if err := lane.Call(&wire.Auth{Token: token}, &wire.AuthOk{}); err != nil {
+		return err
+	}
+	return f(lane.Call)
+}
+
+// dial returns the first connection over either transport. Neither attempt ends because the other has
+// begun, so a slow link or a lost packet does not cost both.
+func (d *Dialer) dial(ctx context.Context, address string) (session.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	trust := d.tlsConfig()
+	if d.Dial != nil {
+		return session.DialTLS(ctx, d.dialTCP, address, trust, session.Config{})
+	}
+	var overTCP session.Conn
+	var tcpErr error
+	tcpEnded := make(chan struct{})
+	go func() {
+		defer close(tcpEnded)
+		overTCP, tcpErr = session.DialTLS(ctx, nil, address, trust, session.Config{})
+		if tcpErr == nil {
+			cancel()
+		}
+	}()
+	wait.SleepOrWake(ctx, tcpHeadStart, tcpEnded)
+	overQUIC, err := session.DialQUIC(ctx, nil, address, trust, session.Config{})
+	if err == nil {
+		cancel()
+	}
+	<-tcpEnded
+	if tcpErr != nil {
+		return overQUIC, err
+	}
+	if err == nil {
+		_ = overQUIC.Close(0, "") // it was never used
+	}
+	return overTCP, nil
 }

@@ -9,29 +9,16 @@ import (
 	"strings"
 
 	"margay.dev/client"
-	"margay.dev/controlplane/api"
 	"margay.dev/schemas/registry"
 	"margay.dev/wire/control"
 )
 
-// NamespacesWithSubjects implements [api.SchemaPlane].
-func (d *Dialer) NamespacesWithSubjects(ctx context.Context, b api.Brokers, tenant string) ([]string, error) {
-	return d.headsWithSubjects(ctx, b, registry.TenantPrefix(tenant))
-}
-
-// AllNamespacesWithSubjects is like [Dialer.NamespacesWithSubjects] for all tenants. Each result is
-// "TENANT/NAMESPACE".
-func (d *Dialer) AllNamespacesWithSubjects(ctx context.Context, b api.Brokers) ([]string, error) {
-	return d.headsWithSubjects(ctx, b, registry.HeadPrefix)
-}
-
-// headsWithSubjects returns what follows the prefix in the keys of those heads.
-func (d *Dialer) headsWithSubjects(ctx context.Context, b api.Brokers, prefix string) (used []string, _ error) {
-	c, err := d.connect(ctx, b)
-	if err != nil {
-		return nil, err
+// NamespacesWithSubjects implements [margay.dev/controlplane/api.SchemaPlane].
+func (*Dialer) NamespacesWithSubjects(ctx context.Context, c *client.Client, tenant string) (used []string, _ error) {
+	prefix := registry.HeadPrefix
+	if tenant != "" {
+		prefix = registry.TenantPrefix(tenant)
 	}
-	defer c.Close()
 	for head, err := range listSchemas(ctx, c)(prefix) {
 		if err != nil {
 			return nil, err
@@ -60,12 +47,7 @@ func listSchemas(ctx context.Context, c *client.Client) registry.Lister {
 }
 
 // Subjects returns a namespace's subjects in order, including the soft-deleted ones.
-func (d *Dialer) Subjects(ctx context.Context, b api.Brokers, tenant, namespace string) ([]string, error) {
-	c, err := d.connect(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
+func (*Dialer) Subjects(ctx context.Context, c *client.Client, tenant, namespace string) ([]string, error) {
 	head, err := c.Cache(control.SchemasLog).Get(ctx, registry.TenantPrefix(tenant)+namespace)
 	if err != nil {
 		return nil, err
@@ -75,12 +57,7 @@ func (d *Dialer) Subjects(ctx context.Context, b api.Brokers, tenant, namespace 
 
 // EndSchemaSettings removes the levels and modes of a deleted namespace, or of all of a tenant's if namespace is
 // empty. It skips a namespace that has subjects.
-func (d *Dialer) EndSchemaSettings(ctx context.Context, b api.Brokers, tenant, namespace string) error {
-	c, err := d.connect(ctx, b)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (*Dialer) EndSchemaSettings(ctx context.Context, c *client.Client, tenant, namespace string) error {
 	prefix := registry.TenantPrefix(tenant)
 	for head, err := range listSchemas(ctx, c)(prefix) {
 		if err != nil {

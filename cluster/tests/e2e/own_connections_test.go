@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"margay.dev/client"
 	"margay.dev/cluster/process"
 	"margay.dev/controlplane/api"
 	"margay.dev/node/dataplane"
@@ -55,14 +56,19 @@ func TestConcurrentGroupRequestsShareConnections(t *testing.T) {
 	dialer := &dataplane.Dialer{CA: []byte(p.Context().CA)}
 	brokers := api.Brokers{Nodes: []control.NodeDocument{{Address: p.Address()}}, Token: token.Token, LogState: "1"}
 	ctx := within(t)
-	open := make(chan api.LogReaders, replicas)
+	type request struct {
+		group   *client.Group
+		release func(keep bool)
+	}
+	open := make(chan request, replicas)
 	var starting sync.WaitGroup
 	for range replicas {
 		starting.Go(func() {
-			readers, err := dialer.OpenLog(ctx, brokers, "orders")
+			c, release, err := dialer.Share(ctx, brokers)
 			if err == nil {
-				open <- readers
-				err = readers.CreateGroup(ctx, control.GroupSpec{Name: "workers"})
+				group := c.Queue("orders").Group("workers")
+				open <- request{group, release}
+				_, err = group.Declare(ctx, client.GroupConfig{})
 			}
 			if err != nil {
 				t.Error(err)
@@ -79,11 +85,11 @@ func TestConcurrentGroupRequestsShareConnections(t *testing.T) {
 		})
 	}
 	awaitConnections(2)
-	for readers := range open {
-		if err := readers.UpdateGroup(ctx, "workers", control.GroupSettings{}); err != nil {
+	for r := range open {
+		if err := r.group.Update(ctx, client.GroupConfig{}); err != nil {
 			t.Errorf("after other requests have ended: %v", err)
 		}
-		readers.Close()
+		r.release(true)
 	}
 	awaitConnections(0)
 }

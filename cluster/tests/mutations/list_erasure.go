@@ -68,7 +68,7 @@ func erasureRules() []mutation {
 		{
 			name: "erase-without-the-word-of-every-broker",
 			why:  "A broker that is down, behind or of an earlier release would count as erased.",
-			file: "node/dataplane/compact.go", old: `if erased.Pending != "" {`, new: "if false {",
+			file: "controlplane/api/compact.go", old: `if erased.Pending != "" {`, new: "if false {",
 			caught: by(bubble, "TestCompactNamesABrokerThatIsDown"),
 		},
 		{

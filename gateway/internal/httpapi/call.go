@@ -93,6 +93,11 @@ func (c *call) count() {
 
 func (c *call) prepare(op *huma.Operation) error {
 	c.setWriteDeadline(time.Time{}) // each write sets its own
+	if m := c.g.cfg.management; m != nil {
+		if err := m.authenticate(c); err != nil {
+			return err
+		}
+	}
 	if c.r.ContentLength > maxBody {
 		return bodyTooLarge()
 	}

@@ -38,6 +38,26 @@ func testGroupRoutesAreBelowQueues(t *testing.T) {
 	}
 }
 
+func TestDeadLetterNeedsItsShardIfThereAreSeveral(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		f := start(t, Config{})
+		f.want(201, "POST /queues", `{"name":"one","shards":1}`)
+		for _, queue := range []string{"/queues/q", "/queues/one"} {
+			f.want(201, "POST "+queue+"/groups", `{"name":"g"}`)
+		}
+		for _, command := range []string{"redrive", "discard"} {
+			path := "/groups/g/dead-letters/" + command
+			if r := f.want(400, "POST /queues/q"+path, `{"ids":["0"]}`); !strings.Contains(r.body, "write SHARD/0") {
+				t.Errorf("%s: got %s", command, r.body)
+			}
+			short, full := f.try("POST /queues/one"+path, `{"ids":["0"]}`), f.try("POST /queues/one"+path, `{"ids":["0/0"]}`)
+			if short.status != full.status {
+				t.Errorf("%s with one shard: got %s without it, and %s with it", command, short.body, full.body)
+			}
+		}
+	})
+}
+
 func TestDeadLettersNameTheirEncodings(t *testing.T) {
 	simulate(t, testDeadLettersNameTheirEncodings)
 }

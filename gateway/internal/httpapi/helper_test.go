@@ -19,6 +19,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cluster"
 	"margay.dev/cluster/margaytest"
+	"margay.dev/controlplane/api"
 	"margay.dev/node"
 	"margay.dev/wire/await"
 	"margay.dev/wire/control"
@@ -151,6 +152,7 @@ type fixture struct {
 	node    *margaytest.Node
 	gateway *Gateway
 	plane   http.Handler // the control plane without the gateway
+	api     *api.API     // plane without the node's middleware
 	control *control.Client
 }
 
@@ -179,6 +181,7 @@ func start(t *testing.T, cfg Config) *fixture {
 		n.Frontend = func(b node.Backend) (node.Frontend, error) {
 			cfg.Brokers, cfg.ControlPlanes, cfg.CA, cfg.Registerer = []string{b.Broker}, []string{b.HTTP}, b.CA, b.Registerer
 			f.gateway, f.plane = must(New(cfg)), b.API
+			f.api, _ = b.BareAPI.(*api.API) // nil on a joined node
 			return node.Frontend{Handler: f.gateway.Handler(b.API), Close: f.gateway.Close}, nil
 		}
 	}))

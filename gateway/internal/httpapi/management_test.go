@@ -5,26 +5,42 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"margay.dev/client"
+	"margay.dev/controlplane/api"
 	"margay.dev/wire/control"
 )
 
+// testPlane is a control plane whose brokers a test can make unreachable.
+type testPlane struct {
+	*api.API
+	noBrokers atomic.Bool
+}
+
+func (p *testPlane) Connect(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+	if p.noBrokers.Load() {
+		return nil, errors.New("no broker is registered")
+	}
+	return p.API.Connect(ctx, opts...)
+}
+
 // management serves the node's control plane as `margay controlplane` does.
-func (f *fixture) management(namesGateways bool) (*Management, caller) {
-	cfg := f.gateway.cfg
-	m := NewManagement(ManagementConfig{CA: cfg.CA, NamesGateways: namesGateways, transport: cfg.Transport}, f.plane)
-	m.SetBrokers(cfg.Brokers)
+func (f *fixture) management(namesGateways bool) (*testPlane, caller) {
+	plane := &testPlane{API: f.api}
+	m := NewManagement(ManagementConfig{NamesGateways: namesGateways}, plane)
 	server := f.newServer(m)
 	server.Start()
 	f.t.Cleanup(func() { m.Close(); server.Close() })
-	return m, f.callerAt(server.URL)
+	return plane, f.callerAt(server.URL)
 }
 
 func TestControlPlaneManagesLogs(t *testing.T) { simulate(t, testControlPlaneManagesLogs) }
@@ -124,12 +140,13 @@ func testControlPlaneChecksManagers(t *testing.T) {
 	m, plane := f.management(false)
 	const purge = "POST /queues/q/purge"
 	plane.as("").want(401, purge, "")
+	plane.as("").want(405, "PUT /queues/q/purge", "") // as on every other route
 	plane.as(f.key("worker", "consume:default/q").credential).want(403, purge, "")
 
 	manager := plane.as(f.key("manager", "manage:default/q").credential)
-	m.SetBrokers(nil)
+	m.noBrokers.Store(true)
 	manager.want(503, purge, "")
-	m.SetBrokers(f.gateway.cfg.Brokers)
+	m.noBrokers.Store(false)
 	manager.want(200, purge, "")
 
 	must(0, f.control.Tenancy().Keys("default").Delete(context.Background(), "manager", 0))

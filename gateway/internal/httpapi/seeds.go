@@ -5,7 +5,6 @@ package httpapi
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -32,7 +31,7 @@ type seeds struct {
 // dial connects a client for the credential.
 func (s *seeds) dial(ctx context.Context, credential string, opts []client.Option) (*client.Client, error) {
 	if m := s.cfg.management; m != nil {
-		return dialRegistered(ctx, m, opts)
+		return m.plane.Connect(ctx, opts...)
 	}
 	first := s.cfg.Brokers
 	if replaced := s.replaced.Load(); replaced != nil {
@@ -53,16 +52,6 @@ func (s *seeds) dial(ctx context.Context, credential string, opts []client.Optio
 		s.replaced.Store(&current)
 	}
 	return c, nil
-}
-
-// dialRegistered connects to the brokers in the catalog, which a control plane need not discover.
-func dialRegistered(ctx context.Context, m *Management, opts []client.Option) (*client.Client, error) {
-	first := *m.brokers.Load()
-	if len(first) == 0 {
-		return nil, errors.New("no broker is registered")
-	}
-	source := client.WithSeedSource(func(context.Context) ([]string, error) { return *m.brokers.Load(), nil })
-	return client.Internal.Connect(ctx, strings.Join(first, ","), append(opts, source)...)
 }
 
 // others returns every address at which a broker may be.

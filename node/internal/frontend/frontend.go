@@ -22,6 +22,7 @@ type Frontend struct {
 // Backend has the fields of [margay.dev/node.Backend], which documents them.
 type Backend struct {
 	API          http.Handler
+	BareAPI      http.Handler // API without the node's middleware, as a separate control plane has it; for tests
 	Broker, HTTP string
 	CA           []byte
 	ServerName   string

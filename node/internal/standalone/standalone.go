@@ -284,6 +284,7 @@ func (s *Role) Describe(info *server.Info) {
 func (s *Role) Backend() frontend.Backend {
 	n := s.node
 	return frontend.Backend{
+		BareAPI:    s.control.Handler(),
 		CA:         []byte(s.context.CA),
 		ServerName: hostport.Host(n.Address),
 		Broker:     hostport.Advertised("", n.BoundAddress(), s.WildcardHost()),

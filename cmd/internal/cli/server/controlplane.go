@@ -21,6 +21,7 @@ import (
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/exit"
 	"margay.dev/controlplane"
+	"margay.dev/controlplane/api"
 	"margay.dev/controlplane/catalog"
 	"margay.dev/controlplane/identity"
 	"margay.dev/controlplane/leaderrack"
@@ -209,15 +210,14 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 	_, release := a.hangups() // SIGHUP needs no action, but must not end the process
 	defer release()
 	var management *gateway.Management
-	cfg.WrapAPI = func(rest http.Handler) http.Handler {
-		settings := gateway.ManagementConfig{CA: brokers.CA, NamesGateways: len(cfg.Gateways) > 0, Logger: cfg.Logger}
+	cfg.WrapAPI = func(rest *api.API) http.Handler {
+		settings := gateway.ManagementConfig{NamesGateways: len(cfg.Gateways) > 0, Logger: cfg.Logger}
 		management = gateway.NewManagement(settings, rest)
 		return management
 	}
 	var ready bool
 	var failure error // error of the callbacks, which Run calls on this goroutine
 	cfg.BrokersChanged = func(info controlplane.InstanceInfo, addresses []string) {
-		management.SetBrokers(overBothTransports(addresses))
 		if f.contextFile == "" {
 			return
 		}
@@ -249,14 +249,6 @@ func (a *app) runControlPlane(ctx context.Context, f *controlPlaneFlags) error {
 		}
 	}
 	return err
-}
-
-// overBothTransports returns seeds that reach the brokers by QUIC or TLS, whichever connects first.
-func overBothTransports(addresses []string) (seeds []string) {
-	for _, address := range addresses {
-		seeds = append(seeds, "margay://"+address, "margay+tls://"+address)
-	}
-	return seeds
 }
 
 // writeContext replaces a context file, but keeps the registry that a user has set in it.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataplane
+package api
 
 import (
 	"errors"
@@ -9,13 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"margay.dev/controlplane/api"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 )
 
 // brokerWith lists n connections of the keys app0, app1, ...
-func brokerWith(n int) caller {
+func brokerWith(n int) BrokerCall {
 	all := make([]wire.ConnectionInfo, n)
 	for i := range all {
 		all[i] = wire.ConnectionInfo{ID: fmt.Sprint("c-", i), Tenant: "acme", Subject: fmt.Sprint("app", i)}
@@ -34,7 +33,7 @@ func brokerWith(n int) caller {
 
 func TestSearchOfManyConnectionsIsBoundedAndResumes(t *testing.T) {
 	broker := brokerWith(30_000)
-	q := api.ConnectionQuery{Search: "ACME/app9999", Limit: 25}
+	q := connectionQuery{Search: "ACME/app9999", Limit: 25}
 	first, err := scanConnections(broker, "b1", q)
 	if err != nil || len(first.found) > 0 || first.resume == "" {
 		t.Fatalf("the first scan returned %+v, %v", first, err)

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package dataplane
+package api
 
 import (
 	"fmt"
@@ -54,23 +54,6 @@ func heldReason(h client.Held) string {
 
 func groupConfig(s control.GroupSettings) client.GroupConfig { return client.GroupConfigOf(s) }
 
-var deadReasons = map[client.DeadReason]string{
-	client.DeadAttempts: "attempts", client.DeadRejected: "rejected", client.DeadExpired: "expired",
-}
-
-// deadLetter converts a message and returns the size of its contents.
-func deadLetter(m *client.QueueRecord) (d control.DeadLetter, size int) {
-	d = control.DeadLetter{
-		ID: m.ID().String(), Key: m.Key, Value: m.Value, Appended: m.AppendTime.UTC(), Since: m.Since.UTC(),
-		Attempts: m.Attempts, Reason: deadReasons[m.Reason], Error: m.Error,
-	}
-	for _, h := range m.Headers {
-		d.Headers = append(d.Headers, control.RecordHeader(h))
-		size += len(h.Key) + len(h.Value)
-	}
-	return d, size + len(m.Key) + len(m.Value)
-}
-
 func parsePosition(s string) (client.Place, error) {
 	switch s {
 	case "":
@@ -87,17 +70,4 @@ func parsePosition(s string) (client.Place, error) {
 		return client.PlaceOffset(id.Shard, id.Offset), nil
 	}
 	return client.Place{}, code.New(code.BadRequest, "position %.100q: want earliest, latest, an RFC 3339 time or SHARD/OFFSET", s)
-}
-
-func parseSelection(s control.DeadLetterSelection) (ids []client.MessageID, err error) {
-	if s.All == (len(s.IDs) > 0) {
-		return nil, code.New(code.BadRequest, `select dead letters with either "ids" or "all": true`)
-	}
-	ids = make([]client.MessageID, len(s.IDs))
-	for i, text := range s.IDs {
-		if ids[i], err = client.ParseMessageID(text); err != nil {
-			return nil, err
-		}
-	}
-	return ids, nil
 }
