@@ -23,7 +23,7 @@ func (s *groupSpec) UnmarshalJSON(text []byte) error {
 }
 
 // checkTurnedOff returns a conflict if the group has an option that the request turns off.
-// [LogReaders.CreateGroup] takes those for omitted.
+// [margay.dev/client.Group.Declare] takes those for omitted.
 func (s *groupSpec) checkTurnedOff(have *control.GroupSettings) error {
 	var differences []string
 	for _, setting := range control.GroupSettingList() {

@@ -12,7 +12,7 @@ import (
 	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/human"
 	"margay.dev/cmd/internal/output"
-	"margay.dev/node/dataplane"
+	"margay.dev/controlplane/api"
 	"margay.dev/wire/control"
 )
 
@@ -70,7 +70,7 @@ func filterCell(f *client.KeyFilter) string {
 func heldUp(g *client.GroupInfo) string {
 	where := map[string][]string{}
 	var order []string
-	for _, s := range dataplane.GroupDocument(g).Shards {
+	for _, s := range api.GroupDocument(g).Shards {
 		why := s.Held
 		if why == "" && s.Throttled {
 			why = "throttled"
@@ -134,7 +134,7 @@ func groupSummary(g *client.GroupInfo) string {
 func (a *app) printGroup(g *client.GroupInfo) error {
 	switch a.Format() {
 	case output.JSON:
-		return a.JSON(dataplane.GroupDocument(g))
+		return a.JSON(api.GroupDocument(g))
 	case output.Raw:
 		return a.Raw([]byte(g.Name))
 	case output.Text: // handled below
