@@ -354,19 +354,12 @@ func (q *Queue) PreparePurge(ctx context.Context) (*PurgePlan, error) {
 // Run deletes the messages that were pushed before the plan was prepared, so it is safe to repeat. After an
 // error, some shards may be purged.
 func (p *PurgePlan) Run(ctx context.Context) error {
-	ctx, cancel := withDefaultTimeout(ctx, DefaultRequestTimeout)
-	defer cancel()
-	shards := make([]uint32, len(p.Shards))
-	for i := range p.Shards {
-		shards[i] = p.Shards[i].Shard
+	ends := map[uint32]uint64{}
+	for _, s := range p.Shards {
+		ends[s.Shard] = s.Latest
 	}
-	if err := changeShards(shards, func(i int) *Error {
-		_, err := p.q.c.Trim(ctx, p.q.name, TrimBeforeOffset(shards[i], p.Shards[i].Latest))
-		return AsError(err)
-	}); err != nil {
-		return err
-	}
-	return nil
+	_, err := p.q.c.Trim(ctx, p.q.name, TrimBeforeOffsets(ends))
+	return err
 }
 
 // countBelow asks each shard for the number of messages below its end.
