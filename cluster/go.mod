@@ -14,7 +14,7 @@ require (
 	golang.org/x/sync v0.25.0
 	golang.org/x/sys v0.51.0
 	margay.dev/broker v0.0.0
-	margay.dev/client v0.0.0-00010101000000-000000000000
+	margay.dev/client v0.0.0
 	margay.dev/controlplane v0.0.0
 	margay.dev/internal v0.0.0
 	margay.dev/node v0.0.0

@@ -10,7 +10,7 @@ require (
 	golang.org/x/sync v0.25.0
 	gopkg.in/ini.v1 v1.68.0
 	margay.dev/broker v0.0.0
-	margay.dev/client v0.0.0-00010101000000-000000000000
+	margay.dev/client v0.0.0
 	margay.dev/controlplane v0.0.0
 	margay.dev/internal v0.0.0
 	margay.dev/kafka v0.0.0
