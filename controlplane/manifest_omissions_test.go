@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 	"margay.dev/wire/token"
@@ -83,4 +84,38 @@ func TestCallersThatCannotSendAnEmptyValueMayOmitIt(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %d", agent, res.Code, res.Body, want)
 		}
 	}
+}
+
+func TestMediaTypeDecidesOnConsentButNotOnShorthands(t *testing.T) {
+	s := newShop(t)
+	const lowersAge = `"namespaces": [{"name": "prod", "streams": [{"name": "orders", "max_age": "1m", "max_bytes": "1GiB"}]}]`
+	for _, c := range []struct {
+		fields, mediaType string
+		status            int
+		want              string
+	}{
+		{lowersAge, control.YAMLType, http.StatusBadRequest, "this permanently deletes"},
+		{lowersAge, "text/plain", http.StatusUnsupportedMediaType, "unsupported"},
+		{lowersAge, "application/json", http.StatusOK, "1073741824"},
+		{`"quota": null`, "application/json", http.StatusBadRequest, "null is not allowed"},
+		{`"quota": null`, control.YAMLType, http.StatusOK, `"changes":[]`},
+		{`"quotas": {}`, "application/json", http.StatusUnprocessableEntity, "tenants[0].quotas"},
+		{`"quota": {"logs": -1}`, control.YAMLType, http.StatusUnprocessableEntity, "tenants[0].quota.logs"},
+	} {
+		if res := s.applyJSON("", c.fields, "Content-Type", c.mediaType); res.Code != c.status || !strings.Contains(res.Body.String(), c.want) {
+			t.Errorf("%s as %s: got %d %s, want %d with %q", c.fields, c.mediaType, res.Code, res.Body, c.status, c.want)
+		}
+	}
+	if diff, err := s.Apply(t.Context(), control.Manifest{}, ""); err != nil || len(diff.Changes) > 0 {
+		t.Errorf("an empty manifest: got %+v, %v", diff, err)
+	}
+}
+
+func TestManifestMakesNoChangeThatWasNotPlanned(t *testing.T) {
+	s, ctx := newShop(t), t.Context()
+	m := control.Manifest{Tenants: []control.TenantManifest{{Name: "shop", Quota: &control.Quota{Logs: 4, Connections: 9}}}}
+	planned := value(s.Diff(ctx, m))
+	value(s.SetQuota(ctx, "shop", 0, control.Quota{Logs: 3, Connections: 9, BytesIn: 1 << 20})) // m would remove the new limit
+	_, err := s.server.Load().tenancy.Apply(ctx, &m, tenancy.ApplyOptions{Operator: true, Planned: planned.Changes})
+	s.expect(code.Conflict, err)
 }

@@ -22,4 +22,6 @@ type (
 	Quota = control.Quota
 	// Manifest is the configuration of tenants, as exported and applied.
 	Manifest = control.Manifest
+	// ApplyOptions qualify [control.Tenancy.ApplyFile], which applies the file of `margay apply`.
+	ApplyOptions = control.ApplyOptions
 )

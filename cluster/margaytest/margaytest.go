@@ -88,6 +88,20 @@ func Start(t testing.TB, opts ...Option) *Node {
 	return n
 }
 
+// StartWithManifest is like [Start], and then applies a file for `margay apply`, with its groups and schedules.
+func StartWithManifest(t testing.TB, path string, opts ...Option) *Node {
+	t.Helper()
+	file, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatalf("read the manifest: %v", err)
+	}
+	n := Start(t, opts...)
+	if _, err := n.control(patience).Tenancy().ApplyFile(t.Context(), file, control.ApplyOptions{}); err != nil {
+		t.Fatalf("apply %s: %v", path, err)
+	}
+	return n
+}
+
 type testLog struct{ t testing.TB }
 
 func (l testLog) Write(p []byte) (int, error) {
@@ -240,8 +254,13 @@ func (n *Node) Connect(opts ...client.Option) *client.Client {
 // Control returns a client of the REST API with all permissions. It is closed when the test ends.
 func (n *Node) Control() *control.Client {
 	n.t.Helper()
+	return n.control(control.DefaultTimeout)
+}
+
+func (n *Node) control(timeout time.Duration) *control.Client {
+	n.t.Helper()
 	cfg := n.info.Context.Client()
-	cfg.Dial = n.Network().DialContext
+	cfg.Dial, cfg.Timeout = n.Network().DialContext, timeout
 	c, err := control.NewClient(cfg)
 	if err != nil {
 		n.t.Fatalf("create control client: %v", err)

@@ -38,10 +38,10 @@ func serve[In, Out any](a *API, r route, handler func(context.Context, *In) (*Ou
 	}
 	huma.Register(a.huma, a.operation(op), func(ctx context.Context, in *In) (*Out, error) {
 		out, err := handler(ctx, in)
-		if err != nil {
+		if _, converted := errors.AsType[*failure](err); err != nil && !converted {
 			return nil, a.fail(ctx, err)
 		}
-		return out, nil
+		return out, err
 	})
 }
 

@@ -30,7 +30,7 @@ type request struct {
 	resets  []string                 // settings that a merge patch sets to null
 	param   func(name string) string // returns a path parameter
 
-	bulkBody []byte // the body, if the operation allows more than maxBody
+	manifest manifestBody // the body, if the operation takes a manifest
 
 	intent     store.Intent
 	idempotent bool   // a success without a commit needs no audit entry

@@ -5,17 +5,12 @@ package api
 import (
 	"context"
 	"net/http"
-	"strings"
 
 	"margay.dev/controlplane/catalog"
-	"margay.dev/controlplane/internal/tenancy"
 	"margay.dev/wire/control"
 )
 
-const (
-	tenantPath  = "/v1/tenants/{tenant}"
-	maxManifest = 8 << 20 // bytes
-)
+const tenantPath = "/v1/tenants/{tenant}"
 
 func (a *API) registerTenancy() {
 	t := a.cfg.Tenancy
@@ -78,57 +73,6 @@ func (a *API) registerQuota(kind, parent string, write map[string]any) {
 		doc, err := a.cfg.Tenancy.SetQuota(ctx, target(ctx), of(ctx).evaluate, in.Body)
 		return &logOutput[control.QuotaDocument]{ETag: doc.ETag(), Body: doc}, err
 	})
-}
-
-type applyInput struct {
-	DryRun   bool   `query:"dry_run" doc:"Only validate the manifest and return the diff"`
-	Digest   string `query:"digest" doc:"Proceed only if the diff still has this digest"`
-	MoveKeys bool   `query:"move_keys" doc:"Consent to more shards for existing streams, which moves their keys"`
-	Body     control.Manifest
-}
-
-func (a *API) registerManifest(kind, parent string, needs map[string]any) {
-	serve(a, route{
-		id: "export-" + kind, method: http.MethodGet, path: parent + "/export", tag: "manifests", needs: needs,
-		summary: "Export the configuration of the " + kind + ". It contains neither API keys nor records.",
-	}, func(ctx context.Context, _ *struct{}) (*payload[control.Manifest], error) {
-		return respond(a.cfg.Tenancy.Export(ctx, of(ctx).param("tenant")))
-	})
-	serve(a, route{
-		id: "apply-" + kind, method: http.MethodPost, path: parent + "/apply", tag: "manifests", needs: needs, maxBody: maxManifest,
-		summary: "Apply a manifest to the " + kind + ". Creates and updates, but never deletes. An invalid manifest changes nothing, " +
-			"nor does one that omits a setting of an existing role, provider or quota.",
-	}, func(ctx context.Context, in *applyInput) (*payload[control.Diff], error) {
-		of(ctx).intent.Recorded.Store(true) // each change gets an entry of its own
-		of(ctx).preview = in.DryRun
-		options := tenancy.ApplyOptions{
-			Tenant: of(ctx).param("tenant"), Operator: claimsOf(ctx).Operator(), DryRun: in.DryRun, Digest: in.Digest,
-			MoveKeys: in.MoveKeys,
-		}
-		if !mayOmitSettings(of(ctx).header) {
-			options.JSON = of(ctx).bulkBody
-		}
-		diff, err := a.cfg.Tenancy.Apply(ctx, &in.Body, options)
-		if err == nil {
-			diff.Warnings = a.manifestWarnings(ctx, &in.Body)
-		}
-		return respond(diff, err)
-	})
-}
-
-// mayOmitSettings reports whether a manifest comes from a caller that cannot send an empty value, and so removes
-// a setting by omitting it. This guards against mistakes only: the caller could also replace the resource.
-func mayOmitSettings(h http.Header) bool {
-	agent := h.Get("User-Agent")
-	if strings.HasPrefix(agent, "margay/") { // `margay apply` compares the diff with its file, and then sends the digest
-		return true
-	}
-	// The rest recognizes the Go client of release 0.14; delete it in the next release.
-	if h.Get("Prefer") != "" {
-		return false
-	}
-	unnamed := strings.HasPrefix(agent, "Go-http-client/") && h.Get("Accept") == jsonType+", "+control.ProblemType
-	return unnamed || strings.HasPrefix(agent, "margay-go")
 }
 
 func (a *API) registerSigningKeys() {

@@ -209,8 +209,10 @@ func (c *Client) do(ctx context.Context, method, path, match string, in, out any
 func (c *Client) once(ctx context.Context, method, path, token, match string, in, out any) (err error) {
 	ctx, cancel := wait.WithStallTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	r := request{method: method, path: path, token: token, match: match}
-	if in != nil {
+	r := request{method: method, path: path, token: token, match: match, mediaType: "application/json"}
+	if file, ok := in.(yamlBody); ok {
+		r.body, r.mediaType = file, YAMLType
+	} else if in != nil {
 		if r.body, err = json.Marshal(in); err != nil {
 			return code.New(code.BadRequest, "%s %s: %w", method, path, err)
 		}
@@ -251,7 +253,7 @@ func (c *Client) sendDated(ctx context.Context, base *url.URL, r request) respon
 	}
 	if r.body != nil {
 		req.Body = wait.Body(ctx, req.Body)
-		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set("Content-Type", r.mediaType)
 	}
 	req.Header.Set("Accept", "application/json, "+ProblemType)
 	set := func(k, v string) {

@@ -42,6 +42,7 @@ var errForeign = errors.New("from a proxy or another server")
 type request struct {
 	method, path, token, match string
 	body                       []byte
+	mediaType                  string // the body's Content-Type
 }
 
 // repeatable reports whether the request changes nothing, so that it may be sent several times.

@@ -146,50 +146,6 @@ type AuditRetention struct {
 	MaxEntries int      `json:"max_entries" minimum:"100" maximum:"1000000" doc:"Applies separately to changes, to refusals and to the entries of brokers. Initially 20000" example:"20000"`
 }
 
-// Manifest is the configuration of tenants, as exported and applied. It contains no API keys.
-type Manifest struct {
-	Tenants []TenantManifest `json:"tenants,omitempty"`
-}
-
-// TenantManifest is one tenant of a [Manifest].
-type TenantManifest struct {
-	Name       string              `json:"name"`
-	Quota      *Quota              `json:"quota,omitempty"`
-	Roles      []RoleSpec          `json:"roles,omitempty"`
-	Providers  []ProviderSpec      `json:"providers,omitempty"`
-	Namespaces []NamespaceManifest `json:"namespaces,omitempty"`
-}
-
-// NamespaceManifest is one namespace of a [Manifest].
-type NamespaceManifest struct {
-	Name    string        `json:"name"`
-	Streams []LogManifest `json:"streams,omitempty"`
-	Caches  []LogManifest `json:"caches,omitempty"`
-	Queues  []LogManifest `json:"queues,omitempty"`
-}
-
-// LogManifest is one log of a [Manifest]. An existing log keeps the settings that it omits.
-type LogManifest struct {
-	LogSpec
-	Quota *Quota `json:"quota,omitempty"`
-}
-
-// Diff lists what applying a [Manifest] changes.
-type Diff struct {
-	Digest  string      `json:"digest" doc:"Identifies these changes"`
-	Changes []DiffEntry `json:"changes"`
-
-	Warnings []string `json:"warnings,omitempty" doc:"Grants on tenants or namespaces that do not exist"`
-}
-
-// DiffEntry is the creation or update of one resource.
-type DiffEntry struct {
-	Action string   `json:"action" doc:"create or update"`
-	Kind   string   `json:"kind"`
-	Name   string   `json:"name"`
-	Fields []string `json:"fields,omitempty" doc:"Each changed field with its old and new value"`
-}
-
 // Quota limits a tenant or a log across the whole cluster. A zero field means no limit.
 type Quota struct {
 	BytesIn     int64 `json:"bytes_in,omitempty" minimum:"0" doc:"Bytes written per second"`

@@ -28,8 +28,13 @@ func selectionRules() []mutation {
 		},
 		{
 			name: "selection-manifest-removes-omitted-settings", why: "A manifest with one setting would unblock a provider's users.",
-			file: "controlplane/internal/tenancy/omissions.go", old: "if len(lost) > 0 {", new: "if false {",
+			file: "controlplane/manifest/diff.go", old: "if len(faults) == 0 {", new: "if true {",
 			caught: by("controlplane", "TestManifestRemovesOnlyTheSettingsThatItStates"),
+		},
+		{
+			name: "selection-manifest-makes-unplanned-changes", why: "It would remove a setting that was set after its omissions were checked.",
+			file: "controlplane/internal/tenancy/apply.go", old: "!p.isWithin(o.Planned)", new: "false",
+			caught: by("controlplane", "TestManifestMakesNoChangeThatWasNotPlanned"),
 		},
 	}
 }

@@ -107,8 +107,8 @@ var limitsTestedElsewhere = map[string]string{
 	"gateway/internal/httpapi TestFullDedupTableRefusesByName": "MaxMaxDedupIDs",
 	"client TestEverNewNamesExhaustNothing":                    "maxActivePublishers",
 
-	"cmd/internal/manifest TestErrorsNameTheLine":                            "maxFile",
-	"cmd/internal/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
+	"controlplane/manifest TestErrorsNameTheLine":                            "maxFile",
+	"controlplane/manifest TestOversizedManifestIsRefusedBeforeItIsExpanded": "maxValues",
 
 	"cluster/tests/kafka TestTransactionalIDAndTimeoutLimits":               "MaxSlotName MinTimeout MaxTimeout",
 	"kafka/internal/txn TestParticipantsAndWaitingRequestsAreBounded":       "MaxParticipants",

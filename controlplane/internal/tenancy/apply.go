@@ -17,19 +17,24 @@ import (
 // applyWorkers is how many logs are changed at once. Each change waits for the brokers.
 const applyWorkers = 32
 
+// DiffChanged returns the error for a manifest that needs other changes than were planned.
+func DiffChanged() error {
+	return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
+}
+
 // ApplyOptions qualify a call of [Service.Apply].
 type ApplyOptions struct {
 	Tenant   string // if set, the only tenant that the manifest may name
 	Operator bool   // allows new tenants, and changes to their quotas and providers
 	DryRun   bool
-	Digest   string // if set, the digest that the diff must have
-	MoveKeys bool   // allows more shards for existing streams
-	// JSON is the manifest as it was sent. If it is set, no role, provider or quota may lose a setting that it omits.
-	JSON []byte
+	MoveKeys bool // allows more shards for existing streams
+	// Planned holds the changes of a dry run, which the caller has checked for omissions and losses. Any other
+	// change is a conflict. Some may have been made meanwhile, as when replicas apply one manifest together.
+	Planned []control.DiffEntry
 }
 
-// Apply creates and updates the resources of a manifest. It validates all of them first. It then
-// commits everything but the logs at once, and each log separately.
+// Apply creates and updates the resources of a manifest, but not its groups and schedules. It validates
+// all of them first. It then commits everything but the logs at once, and each log separately.
 func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions) (control.Diff, error) {
 	if !o.DryRun {
 		if err := s.admitTiered(ctx, m, o.Tenant); err != nil {
@@ -60,21 +65,14 @@ func (s *Service) Apply(ctx context.Context, m *control.Manifest, o ApplyOptions
 
 // commitPlan validates a manifest, and commits everything but its logs.
 func (s *Service) commitPlan(ctx context.Context, m *control.Manifest, o ApplyOptions) (*plan, error) {
-	var stated statedSettings
-	if o.JSON != nil {
-		var err error
-		if stated, err = readStated(o.JSON); err != nil {
-			return nil, err
-		}
-	}
 	var p *plan
 	err := s.Store.Transact(ctx, func(tx *store.Tx) error {
-		p = &plan{service: s, state: tx.State, options: o, stated: stated, seen: map[string]bool{}}
+		p = &plan{service: s, state: tx.State, options: o, seen: map[string]bool{}}
 		if err := p.addManifest(m); err != nil {
 			return err
 		}
-		if o.Digest != "" && o.Digest != p.diff().Digest {
-			return code.New(code.Conflict, "the catalog %w: review the diff again", catalog.ErrVersion)
+		if !o.DryRun && !p.isWithin(o.Planned) {
+			return DiffChanged()
 		}
 		for _, step := range p.steps {
 			if step.write != nil && !o.DryRun {

@@ -33,8 +33,7 @@ type plan struct {
 	service *Service
 	state   *store.State
 	options ApplyOptions
-	stated  statedSettings // nil if the manifest may omit settings
-	brokers int            // number of brokers that accept new shards
+	brokers int // number of brokers that accept new shards
 
 	seen     map[string]bool // kinds and full names in the manifest
 	newLogs  int             // number of logs that the plan creates for the current tenant
@@ -62,6 +61,15 @@ func (p *plan) diff() control.Diff {
 	}
 	d.Digest = hex.EncodeToString(hash.Sum(nil)[:16])
 	return d
+}
+
+// isWithin reports whether each step is one of the changes.
+func (p *plan) isWithin(changes []control.DiffEntry) bool {
+	listed := map[string]bool{}
+	for _, c := range changes {
+		listed[fmt.Sprintf("%q", c)] = true
+	}
+	return !slices.ContainsFunc(p.steps, func(s step) bool { return !listed[fmt.Sprintf("%q", s.DiffEntry)] })
 }
 
 // check notes err as a problem and reports whether it is nil.
@@ -172,7 +180,6 @@ func (c Collection[Spec, Doc]) plan(p *plan, tenant string, specs []Spec) {
 			created++
 		}
 		p.add(exists, c.kind, name, changedFields(before, spec), step{write: func(tx *store.Tx) { c.put(tx, tenant, spec) }})
-		p.checkOmissions(c.kind, name, before, spec)
 	}
 	if c.admit != nil {
 		p.check(c.admit(p.state, tenant, valid))
@@ -186,7 +193,6 @@ func (p *plan) addQuota(target catalog.Name, q *control.Quota) {
 	if q != nil && p.check(checkQuota(target, *q)) {
 		name, fields := path.Join(target.Tenant, target.Namespace, target.Name), changedFields(quotaOf(p.state, target).Spec, q)
 		p.add(true, "quota", name, fields, step{write: func(tx *store.Tx) { putQuota(tx, target, *q) }})
-		p.checkOmissions("quota", name, quotaOf(p.state, target).Spec, q)
 	}
 }
 

@@ -12,13 +12,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"margay.dev/broker"
+	"margay.dev/client"
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/cli/warn"
 	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/manifest"
 	"margay.dev/cmd/internal/output"
+	"margay.dev/controlplane/manifest"
 	"margay.dev/internal/userinput"
 	"margay.dev/wire/control"
 )
@@ -36,21 +38,14 @@ backup' saves those. If a log's groups or schedules cannot be read, the command 
 		},
 	}
 	scope := connect.ScopeFlag(cmd)
-	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups and schedules, which take a request for each log and which the REST API's manifests lack")
+	noGroups := cmd.Flags().Bool("no-groups", false, "omit consumer groups and schedules, which take a request for each log")
 	return a.Conn.OnCluster(cmd, func(ctx context.Context, c connect.Call) error {
-		catalog, err := c.Export(ctx, scope(c))
-		if err != nil {
-			return err
-		}
-		m, err := manifest.FileOf(catalog)
+		m, err := c.Export(ctx, scope(c))
 		if err != nil {
 			return err
 		}
 		if !*noGroups {
-			if err := exportGroups(ctx, c.Client, m); err != nil {
-				return incompleteExport(err)
-			}
-			if err := a.exportSchedules(ctx, c.Target, m); err != nil {
+			if err := manifest.AddGroupsAndSchedules(ctx, a.cluster(c, applyFlags{}), m); err != nil {
 				return incompleteExport(err)
 			}
 		}
@@ -108,64 +103,30 @@ func (a *app) applyManifest(ctx context.Context, cmd *cobra.Command, c connect.C
 	if err != nil {
 		return exit.Misuse("-f %s: %w", f.file, err)
 	}
-	m, err := file.Catalog()
+	cluster := a.cluster(c, f)
+	plan, err := manifest.NewPlan(ctx, cluster, file)
 	if err != nil {
-		return err
+		return withAdvice(err)
 	}
-	compare, apply := c.Diff, c.Apply
-	if f.moveKeys {
-		compare, apply = c.DiffMovingKeys, c.ApplyMovingKeys
-	}
-	diff, err := compare(ctx, m)
-	if err != nil {
-		return err
-	}
-	groups, err := diffGroups(ctx, c.Client, file)
-	if err != nil {
-		return err
-	}
-	schedules, err := a.diffSchedules(ctx, c.Target, file)
-	if err != nil {
-		return err
-	}
-	a.warnOfNewSingleCopies(ctx, c, file, diff)
-	for _, g := range groups {
-		diff.Changes = append(diff.Changes, g.DiffEntry)
-	}
-	for i := range schedules {
-		diff.Changes = append(diff.Changes, schedules[i].DiffEntry)
-	}
-	if err := checkOmissions(file, diff.Changes); err != nil {
-		return err
-	}
-	if err := errors.Join(a.printDiff(diff), a.Flush()); err != nil {
+	a.warnOfNewSingleCopies(ctx, c, file, plan)
+	if err := errors.Join(a.printDiff(plan.Diff), a.Flush()); err != nil {
 		return err
 	}
 	// A person needs the warnings before the question. A script parses the standard error of a failure
 	// as one JSON object, so it gets them after the change.
 	warnsFirst := f.dryRun || a.Format() != output.JSON
 	if warnsFirst {
-		warn.FromServer(a.Terminal, diff.Warnings)
-		a.warnOfFilters(groups)
+		a.warnOfPlan(plan)
 	}
-	if f.dryRun || len(diff.Changes) == 0 {
+	if f.dryRun || len(plan.Diff.Changes) == 0 {
 		return nil
 	}
-	if err := a.confirmChanges(cmd, diff.Changes, groups); err != nil {
-		return err
+	if err := plan.Apply(ctx, func(loss string) error { return a.confirmChanges(cmd, loss) }); err != nil {
+		return withAdvice(err)
 	}
-	if _, err := apply(ctx, m, diff.Digest); err != nil {
-		return err
-	}
-	if err := applyGroups(ctx, c.Client, groups); err != nil {
-		return err
-	}
-	if err := a.applySchedules(ctx, c.Target, schedules); err != nil {
-		return err
-	}
+	a.warnOfUnselectedTicks(ctx, cluster, plan.Schedules)
 	if !warnsFirst {
-		warn.FromServer(a.Terminal, diff.Warnings)
-		a.warnOfFilters(groups)
+		a.warnOfPlan(plan)
 	}
 	if a.Format() != output.Text {
 		return nil
@@ -173,12 +134,47 @@ func (a *app) applyManifest(ctx context.Context, cmd *cobra.Command, c connect.C
 	return a.Line("applied")
 }
 
-// confirmChanges applies the rule for changes that lose data. In a terminal, it asks for the others too.
-func (a *app) confirmChanges(cmd *cobra.Command, changes []control.DiffEntry, groups []groupChange) error {
-	lost, err := lossOfChanges(changes, groups)
-	if err != nil {
-		return err
+// cluster makes the single requests, and does not send the whole file: any release of the cluster takes those.
+func (a *app) cluster(c connect.Call, f applyFlags) manifest.Cluster {
+	diff, apply := c.Diff, c.Apply
+	if f.moveKeys {
+		diff, apply = c.DiffMovingKeys, c.ApplyMovingKeys
 	}
+	return manifest.Cluster{
+		Diff: diff,
+		Apply: func(ctx context.Context, m control.Manifest, planned control.Diff) error {
+			_, err := apply(ctx, m, planned.Digest)
+			return err
+		},
+		Groups: func(l manifest.Log) manifest.Groups { return c.Client.Groups(l.Tenant, l.Namespace, l.Name) },
+		WithClient: func(ctx context.Context, run func(context.Context, *client.Client) error) error {
+			brokers, err := a.Conn.Connect(ctx, c.Target)
+			if err != nil {
+				return err
+			}
+			defer brokers.Close()
+			return run(ctx, brokers)
+		},
+		Timeout: a.Global.Timeout, Retries: 2,
+	}
+}
+
+// withAdvice gives a [manifest.Error] its exit code and report.
+func withAdvice(err error) error {
+	e, ok := errors.AsType[*manifest.Error](err)
+	switch {
+	case !ok:
+		return err
+	case e.Kind == manifest.AppliedInPart:
+		return &exit.Error{Err: err, Code: exit.Unknown, Data: "the manifest was applied in part", Do: "remove the cause, and apply the manifest again"}
+	case e.Kind == manifest.OmitsSettings:
+		return &exit.Error{Err: err, Code: exit.Refused, Data: "nothing was changed", Do: manifest.OmissionRemedy}
+	}
+	return exit.Misuse("%w", err)
+}
+
+// confirmChanges applies the rule for changes that lose data. In a terminal, it asks for the others too.
+func (a *app) confirmChanges(cmd *cobra.Command, lost string) error {
 	if lost != "" {
 		return a.WithConsent(cmd, lost, func() error { return nil })
 	}
@@ -193,14 +189,14 @@ func (a *app) readManifest(name string) (manifest.File, error) {
 	case "":
 		return manifest.File{}, errors.New("a file is required")
 	case "-":
-		return manifest.Read(a.Streams.In)
+		return manifest.Read(a.Streams.In, new(broker.ScheduleRules))
 	}
 	f, err := os.Open(userinput.ExpandHome(name, a.Process.Getenv("HOME")))
 	if err != nil {
 		return manifest.File{}, err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	return manifest.Read(f)
+	return manifest.Read(f, new(broker.ScheduleRules))
 }
 
 func (a *app) printDiff(diff control.Diff) error {
@@ -217,14 +213,34 @@ func (a *app) printDiff(diff control.Diff) error {
 	return nil
 }
 
-// warnOfNewSingleCopies warns if a manifest creates logs that get one replica by default.
-func (a *app) warnOfNewSingleCopies(ctx context.Context, c connect.Call, f manifest.File, diff control.Diff) {
-	created := map[string]bool{}
-	for _, change := range diff.Changes {
-		created[change.Name] = created[change.Name] || change.Action == "create"
+func (a *app) warnOfPlan(plan *manifest.Plan) {
+	warn.FromServer(a.Terminal, plan.Diff.Warnings)
+	for _, x := range plan.Groups {
+		if x.NewFilter && x.Action == "update" {
+			warn.OfNewFilter(a.Terminal, x.Log.FullName(), x.Group.Name)
+		}
 	}
-	for l := range f.Logs() {
-		if l.Replicas != nil || !created[l.FullName()] {
+}
+
+// warnOfUnselectedTicks warns of the changed schedules whose messages no group selects.
+func (a *app) warnOfUnselectedTicks(ctx context.Context, cluster manifest.Cluster, changes []manifest.ScheduleChange) {
+	if len(changes) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	defer cancel()
+	_ = cluster.WithClient(ctx, func(ctx context.Context, c *client.Client) error { // the manifest is applied either way
+		for _, x := range changes {
+			warn.IfUnselected(ctx, a.Terminal, c.Queue(x.Queue), x.Queue, x.Schedule)
+		}
+		return nil
+	})
+}
+
+// warnOfNewSingleCopies warns if a manifest creates logs that get one replica by default.
+func (a *app) warnOfNewSingleCopies(ctx context.Context, c connect.Call, f manifest.File, plan *manifest.Plan) {
+	for l := range manifest.Logs(f.Manifest) {
+		if l.Replicas != nil || !plan.Creates(l) {
 			continue
 		}
 		if brokers := warn.ClusterSize(ctx, c.Client, c.Target); brokers > 0 && brokers < control.DefaultReplicas {

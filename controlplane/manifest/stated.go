@@ -13,9 +13,12 @@ import (
 // setting identifies one setting of one resource, by the kind and the full name that a diff shows.
 type setting struct{ kind, resource, name string }
 
-// States reports whether the file gives a value, even an empty one, for a setting of a role, provider,
+// AllowOmissions lets the file remove a setting by omitting it.
+func (f *File) AllowOmissions() { f.stated = nil }
+
+// states reports whether the file gives a value, even an empty one, for a setting of a role, provider,
 // quota, group, throttle or schedule. A throttle has the name of its group. A null counts as omitted.
-func (f File) States(kind, resource, name string) bool {
+func (f File) states(kind, resource, name string) bool {
 	if kind == "schedule" {
 		switch name {
 		case "cron", "every": // a schedule has exactly one of them
@@ -54,11 +57,11 @@ func replacedKind(t reflect.Type) string {
 		return "provider"
 	case reflect.TypeFor[control.Quota]():
 		return "quota"
-	case reflect.TypeFor[Group]():
+	case reflect.TypeFor[control.GroupManifest]():
 		return "group"
 	case reflect.TypeFor[control.Throttle]():
 		return "throttle"
-	case reflect.TypeFor[Schedule]():
+	case reflect.TypeFor[control.ScheduleManifest]():
 		return "schedule"
 	}
 	return ""

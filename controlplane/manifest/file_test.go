@@ -27,15 +27,15 @@ func TestSavedFormsReadAlike(t *testing.T) {
 	const want = `{"tenants":[{"name":"007","quota":{"bytes_in":1048576,"logs":1000},` +
 		`"roles":[{"name":"null","grants":[{"actions":["publish"],"resource":"prod/t","keys":["device/{id}/#"]}]}],` +
 		`"namespaces":[{"name":"prod","streams":[{"name":"a","max_age":"7d"},{"name":"b","max_age":"7d"}]}]}]}`
-	m, _ := Read(strings.NewReader(sample))
-	formatted, _ := Format(m)
+	m, _ := Read(strings.NewReader(sample), nil)
+	formatted, _ := Format(m.Manifest)
 	crlf := strings.ReplaceAll(sample, "\n", "\r\n")
 	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(crlf)
 	for _, text := range []string{
 		sample, crlf, "\ufeff" + crlf, utf16, "\ufeff---\n" + sample + "---\n", want, string(formatted),
 		strings.ReplaceAll(want, "/", `\/`), strings.Replace(want, "1000", "1000.0", 1),
 	} {
-		m, err := Read(strings.NewReader(text))
+		m, err := Read(strings.NewReader(text), nil)
 		if got, _ := json.Marshal(m); err != nil || string(got) != want {
 			t.Errorf("%q: got %s, %v", text, got, err)
 		}
@@ -61,7 +61,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 		{sample, "# nothing\n", "no tenants"},
 		{sample, strings.Repeat(" ", maxFile+1), "larger than"},
 	} {
-		if _, err := Read(strings.NewReader(strings.Replace(sample, c[0], c[1], 1))); err == nil || !strings.Contains(err.Error(), c[2]) {
+		if _, err := Read(strings.NewReader(strings.Replace(sample, c[0], c[1], 1)), nil); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("with %.40q: got %v, want %q", c[1], err, c[2])
 		}
 	}

@@ -5,8 +5,8 @@ package manifest
 const (
 	// maxFile bounds a manifest, in bytes.
 	maxFile = 16 << 20
-	// maxValues bounds its fields and list items. It is what the server takes, plus an allowance for
-	// groups, which the server does not receive.
+	// maxValues bounds its fields and list items. It is what one request may have, plus an allowance
+	// for groups, which `margay apply` sends separately.
 	maxValues = 600_000
 	// maxList bounds one list, as the server bounds all of them together.
 	maxList = 100_000

@@ -4,10 +4,8 @@ package manifest
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"time"
 
@@ -16,94 +14,12 @@ import (
 	"margay.dev/wire/control"
 )
 
-// File is a [control.Manifest] whose logs also list their consumer groups and schedules. The brokers
-// store those, so they are not part of the catalog's manifest.
-type File struct {
-	Tenants []Tenant `json:"tenants,omitempty"`
-
-	stated map[setting]bool // see [File.States]
-}
-
-// Tenant is one tenant of a [File].
-type Tenant struct {
-	control.TenantManifest
-	Namespaces []Namespace `json:"namespaces,omitempty"`
-}
-
-// Namespace is one namespace of a [File].
-type Namespace struct {
-	Name    string `json:"name"`
-	Streams []Log  `json:"streams,omitempty"`
-	Caches  []Log  `json:"caches,omitempty"`
-	Queues  []Log  `json:"queues,omitempty"`
-}
-
-// Log is one log of a [File].
-type Log struct {
-	control.LogManifest
-	Groups    []Group    `json:"groups,omitempty"`
-	Schedules []Schedule `json:"schedules,omitempty"`
-}
-
-// Group is a consumer group. Omitted settings take their defaults.
-type Group struct {
-	Name string `json:"name"`
-	From string `json:"from,omitempty"` // where it starts if it is created
-	control.GroupSettings
-}
-
-// FileOf returns m as a file without groups.
-func FileOf(m control.Manifest) (f File, err error) {
-	err = convert(m, &f)
-	return f, err
-}
-
-// Catalog returns the file without its groups and schedules.
-func (f File) Catalog() (m control.Manifest, err error) {
-	err = convert(f, &m)
-	return m, err
-}
-
-func convert(from, to any) error {
-	b, err := json.Marshal(from)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(b, to)
-}
-
-// PlacedLog is a log of a [File] with its tenant and namespace.
-type PlacedLog struct {
-	Tenant, Namespace string
-	*Log
-}
-
-// FullName returns "tenant/namespace/name".
-func (l PlacedLog) FullName() string { return control.FullName(l.Tenant, l.Namespace, l.Name) }
-
-// Logs yields the file's logs, which the caller may change.
-func (f File) Logs() iter.Seq[PlacedLog] {
-	return func(yield func(PlacedLog) bool) {
-		for _, t := range f.Tenants {
-			for _, n := range t.Namespaces {
-				for _, logs := range [][]Log{n.Streams, n.Caches, n.Queues} {
-					for i := range logs {
-						if !yield(PlacedLog{t.Name, n.Name, &logs[i]}) {
-							return
-						}
-					}
-				}
-			}
-		}
-	}
-}
-
 // checkGroups validates the groups, so that an invalid file changes nothing.
-func (f File) checkGroups() error {
-	for l := range f.Logs() {
+func checkGroups(m control.Manifest) error {
+	for l := range Logs(m) {
 		seen := map[string]bool{}
 		for _, g := range l.Groups {
-			err := g.check()
+			err := checkGroup(g)
 			if seen[g.Name] {
 				err = errors.New("it appears twice")
 			} else if l.Storage != nil && *l.Storage == control.StorageMemory {
@@ -118,8 +34,8 @@ func (f File) checkGroups() error {
 	return nil
 }
 
-func (g Group) check() error {
-	s := g.Effective()
+func checkGroup(g control.GroupManifest) error {
+	s := effective(g)
 	_, badTime := time.Parse(time.RFC3339, g.From)
 	switch {
 	case !control.ValidName(g.Name):
@@ -149,8 +65,8 @@ func (g Group) check() error {
 	return stored.Validate()
 }
 
-// Effective returns the group's settings with defaults applied.
-func (g Group) Effective() control.GroupSettings {
+// effective returns the group's settings with defaults applied.
+func effective(g control.GroupManifest) control.GroupSettings {
 	s, defaults := g.GroupSettings, batch.DefaultGroupSettings()
 	duration := func(us uint64) control.Duration { return control.Duration(time.Duration(us) * time.Microsecond) }
 	s.AckWait, s.PriorityAge = cmp.Or(s.AckWait, duration(defaults.AckWait)), cmp.Or(s.PriorityAge, duration(defaults.PriorityAge))

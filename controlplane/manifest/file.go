@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package manifest reads and writes the YAML form of a [File]. Its keys are the names of the JSON
-// fields. Sizes may have a unit, and grants may use the notation of the command line.
 package manifest
 
 import (
@@ -26,8 +24,24 @@ import (
 	"margay.dev/wire/yamltext"
 )
 
+// File is a manifest that [Read] has validated.
+type File struct {
+	control.Manifest
+
+	stated map[setting]bool // see [File.states]; nil if the file may omit settings
+	rules  ScheduleRules
+}
+
+// NeedsBrokers reports whether the file has groups or schedules.
+func (f File) NeedsBrokers() bool {
+	return len(logsWhere(f.Manifest, func(l Log) bool { return len(l.Groups)+len(l.Schedules) > 0 })) > 0
+}
+
+// ErrNoTenants is the error of [Read] for an empty manifest.
+var ErrNoTenants = errors.New("the manifest lists no tenants")
+
 // Format returns m as YAML.
-func Format(m File) ([]byte, error) {
+func Format(m control.Manifest) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, err
@@ -51,8 +65,10 @@ func clearStyle(n *yaml.Node) {
 	}
 }
 
-// Read reads YAML or JSON in UTF-8 or UTF-16. It joins the tenants of all documents.
-func Read(r io.Reader) (m File, err error) {
+// Read reads YAML or JSON in UTF-8 or UTF-16. Its keys are the names of the JSON fields. Sizes may have a
+// unit, and grants may use the notation of the command line. Read joins the tenants of all documents.
+// If rules is nil, it refuses schedules.
+func Read(r io.Reader, rules ScheduleRules) (m File, err error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxFile+1))
 	if err != nil {
 		return m, err
@@ -71,11 +87,12 @@ func Read(r io.Reader) (m File, err error) {
 		return m, withSpaceHint(text, err)
 	}
 	if len(m.Tenants) == 0 {
-		return m, errors.New("the manifest lists no tenants")
+		return m, ErrNoTenants
 	}
-	if err := m.checkGroups(); err != nil {
+	if err := checkGroups(m.Manifest); err != nil {
 		return m, err
 	}
+	m.rules = rules
 	return m, m.checkSchedules()
 }
 
@@ -102,7 +119,7 @@ func parse(text []byte) (m File, _ error) {
 		if isNull(doc.Content[0]) { // an empty document, as after a final "---"
 			continue
 		}
-		if err := d.decode(doc.Content[0], reflect.ValueOf(&m).Elem(), "manifest"); err != nil {
+		if err := d.decode(doc.Content[0], reflect.ValueOf(&m.Manifest).Elem(), "manifest"); err != nil {
 			return m, err
 		}
 	}

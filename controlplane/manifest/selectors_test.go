@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"margay.dev/wire/control"
 )
 
 // groupWith is followed by line 9, which has a setting of a group.
@@ -20,11 +22,11 @@ const groupWith = `tenants:
       - name: g
 `
 
-func readGroup(setting string) (Group, error) {
+func readGroup(setting string) (control.GroupManifest, error) {
 	const indent = "        "
-	f, err := Read(strings.NewReader(groupWith + indent + strings.ReplaceAll(setting, "\n", "\n"+indent)))
+	f, err := Read(strings.NewReader(groupWith+indent+strings.ReplaceAll(setting, "\n", "\n"+indent)), nil)
 	if err != nil {
-		return Group{}, err
+		return control.GroupManifest{}, err
 	}
 	return f.Tenants[0].Namespaces[0].Queues[0].Groups[0], nil
 }
@@ -80,7 +82,7 @@ func TestNoBreakSpaceInAValueStaysAsTyped(t *testing.T) {
 
 func TestGrantWhoseExceptionIsLostIsRefused(t *testing.T) {
 	const text = "tenants:\n- name: t\n  roles:\n  - name: r\n    grants:\n    - actions: publish\n      resource: n/q\n      keys: '+'\n      except: #admin\n"
-	if _, err := Read(strings.NewReader(text)); !strings.Contains(fmt.Sprint(err), "line 9: except: the value is missing") {
+	if _, err := Read(strings.NewReader(text), nil); !strings.Contains(fmt.Sprint(err), "line 9: except: the value is missing") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -93,7 +95,7 @@ func TestFilterMayBeEmptyOnPurposeAndHaveUnusedLists(t *testing.T) {
 		"filter:\n  prefixes: '#general'":                 `{"prefixes":["#general"]}`,
 	} {
 		g, err := readGroup(setting)
-		if got, _ := json.Marshal(g.Effective().Filter); err != nil || string(got) != want {
+		if got, _ := json.Marshal(effective(g).Filter); err != nil || string(got) != want {
 			t.Errorf("%q: got %s, %v; want %s", setting, got, err, want)
 		}
 	}

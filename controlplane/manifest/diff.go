@@ -1,28 +1,56 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package manifests
+package manifest
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"margay.dev/cmd/internal/cli/loss"
-	"margay.dev/cmd/internal/exit"
-	"margay.dev/cmd/internal/manifest"
 	"margay.dev/wire/control"
 )
 
 // This file finds what a manifest would lose: data, which needs consent, and omitted settings, which
-// are refused. It reads the diff, because the diff's digest ensures that exactly those changes are made.
+// are refused. It reads the diff, because [Cluster.Apply] makes no other changes.
 
 // maxNamed bounds the resources that one question or error names.
 const maxNamed = 10
 
 func isLog(kind string) bool {
 	return kind == control.PresetStream || kind == control.PresetCache || kind == control.PresetQueue
+}
+
+// changedSettings describes each setting that differs, as the catalog's diff does.
+func changedSettings[S any](have, want S) (changes []string) {
+	before, after := jsonFields(have), jsonFields(want)
+	all := maps.Clone(before)
+	maps.Copy(all, after)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if was, is := cmp.Or(string(before[name]), "none"), cmp.Or(string(after[name]), "none"); was != is {
+			changes = append(changes, fmt.Sprintf("%s: %s -> %s", name, was, is))
+		}
+	}
+	return changes
+}
+
+// newSettings describes the settings of something new, except those that blank has too.
+func newSettings[S any](blank, want S) (changes []string) {
+	unset, fields := jsonFields(blank), jsonFields(want)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if string(fields[name]) != string(unset[name]) {
+			changes = append(changes, fmt.Sprintf("%s: none -> %s", name, fields[name]))
+		}
+	}
+	return changes
+}
+
+func jsonFields(settings any) (fields map[string]json.RawMessage) {
+	text, _ := json.Marshal(settings) // plain data
+	_ = json.Unmarshal(text, &fields)
+	return fields
 }
 
 // sidesOf returns the old and the new values of an update's fields, which have the form "name: OLD -> NEW".
@@ -45,9 +73,8 @@ func cutValue(text string) (value json.RawMessage, rest string) {
 	return value, text[len(value):]
 }
 
-// lossOfChanges describes the data that the updates of logs and groups can delete or skip.
-func lossOfChanges(changes []control.DiffEntry, groups []groupChange) (string, error) {
-	var losses []string
+// lossesOfLogs describes the data that the updates of logs can delete or skip.
+func lossesOfLogs(changes []control.DiffEntry) (losses []string, _ error) {
 	for _, change := range changes {
 		if change.Action != "update" || !isLog(change.Kind) {
 			continue
@@ -56,23 +83,25 @@ func lossOfChanges(changes []control.DiffEntry, groups []groupChange) (string, e
 		var logs [2]control.LogDocument
 		text, _ := json.Marshal([]any{from, to}) // sidesOf returns valid JSON
 		if err := json.Unmarshal(text, &logs); err != nil {
-			return "", fmt.Errorf("read the changes of %s: %w", change.Name, err)
+			return nil, fmt.Errorf("read the changes of %s: %w", change.Name, err)
 		}
-		if lost := loss.OfLogUpdate(&logs[0], &logs[1]); lost != "" {
+		if lost := lossOfLogUpdate(&logs[0], &logs[1]); lost != "" {
 			losses = append(losses, lost+" ("+change.Name+")")
 		}
 	}
-	for i := range groups {
-		if groups[i].loss != "" {
-			losses = append(losses, groups[i].loss)
-		}
-	}
-	return joinFirst(losses), nil
+	return losses, nil
 }
+
+// OmissionRemedy is the advice for an [Error] of the kind [OmitsSettings].
+const OmissionRemedy = "copy them from `margay export`, or remove them explicitly, as with `filter: {}`, `throttle: {}`, " +
+	"`order: none`, `max_running: 0`, `ttl: 0s` or `blocked: []`"
 
 // checkOmissions refuses updates that change a setting which the file does not state. A file with one
 // setting of a group would otherwise remove its filter, and one of a provider would unblock its users.
-func checkOmissions(f manifest.File, changes []control.DiffEntry) error {
+func checkOmissions(f File, changes []control.DiffEntry) error {
+	if f.stated == nil {
+		return nil
+	}
 	var faults []string
 	for _, change := range changes {
 		if change.Action != "update" || isLog(change.Kind) { // a log keeps its omitted settings
@@ -85,19 +114,13 @@ func checkOmissions(f manifest.File, changes []control.DiffEntry) error {
 	if len(faults) == 0 {
 		return nil
 	}
-	return &exit.Error{
-		Err:  fmt.Errorf("the manifest omits settings that are in use: %s", joinFirst(faults)),
-		Code: exit.Refused,
-		Data: "nothing was changed",
-		Do: "copy them from `margay export`, or remove them explicitly, as with `filter: {}`, `throttle: {}`, " +
-			"`order: none`, `max_running: 0`, `ttl: 0s` or `blocked: []`",
-	}
+	return &Error{OmitsSettings, fmt.Errorf("the manifest omits settings that are in use: %s", joinFirst(faults))}
 }
 
-func omittedSettings(f manifest.File, change control.DiffEntry) (omitted []string) {
+func omittedSettings(f File, change control.DiffEntry) (omitted []string) {
 	from, _ := sidesOf(change)
 	for _, name := range slices.Sorted(maps.Keys(from)) {
-		if !f.States(change.Kind, change.Name, name) {
+		if !f.states(change.Kind, change.Name, name) {
 			omitted = append(omitted, name)
 			continue
 		}
@@ -106,7 +129,7 @@ func omittedSettings(f manifest.File, change control.DiffEntry) (omitted []strin
 		}
 		// A throttle is replaced as a whole, so each of its limits counts as a setting.
 		for _, limit := range slices.Sorted(maps.Keys(jsonFields(from[name]))) {
-			if !f.States(name, change.Name, limit) {
+			if !f.states(name, change.Name, limit) {
 				omitted = append(omitted, name+"."+limit)
 			}
 		}

@@ -19,7 +19,7 @@ func TestOversizedManifestIsRefusedBeforeItIsExpanded(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := Read(strings.NewReader(c.text))
+		_, err := Read(strings.NewReader(c.text), nil)
 		runtime.ReadMemStats(&after)
 		if used := (after.TotalAlloc - before.TotalAlloc) >> 20; used > 100 || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: allocated %d MiB and got %.100v, want %q", c.name, used, err, c.want)
@@ -34,7 +34,7 @@ func TestManifestWithAsManyResourcesAsTheServerTakesIsRead(t *testing.T) {
 	for i := range logs {
 		fmt.Fprintf(&text, "    - {name: q%d, shards: 2, max_age: 1w, groups: [{name: g}]}\n", i)
 	}
-	f, err := Read(strings.NewReader(text.String()))
+	f, err := Read(strings.NewReader(text.String()), nil)
 	if err != nil || len(f.Tenants[0].Namespaces[0].Queues) != logs {
 		t.Fatal(err)
 	}
