@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/client"
 	"margay.dev/controlplane/catalog"
+	"margay.dev/controlplane/manifest"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -35,6 +36,8 @@ type DataPlane interface {
 	// OpenKafkaGroups reaches the state of Kafka clients.
 	OpenKafkaGroups(b Brokers) KafkaGroups
 	SchemaPlane
+	// ScheduleRules returns the brokers' rules for schedules, which a manifest is checked against.
+	ScheduleRules() manifest.ScheduleRules
 }
 
 // BrokerCall sends one request to a broker, and reads its response.

@@ -29,10 +29,10 @@ func (a *API) prepare(ctx huma.Context, next func(huma.Context)) {
 	r, w := humachi.Unwrap(ctx)
 	op, req := ctx.Operation(), of(r.Context())
 	var err error
-	if op.RequestBody != nil {
-		if err = req.acceptBody(w, r); err == nil && op.MaxBodyBytes > maxBody {
-			err = req.limitValues(r, op.MaxBodyBytes)
-		}
+	if op.MaxBodyBytes == maxManifest {
+		err = a.acceptManifest(w, r)
+	} else if op.RequestBody != nil {
+		err = req.acceptBody(w, r)
 	}
 	if query := r.URL.Query(); err == nil && query.Has("dry_run") && query.Get("dry_run") == "" {
 		// The library would take it for false.

@@ -34,6 +34,7 @@ var arrows = []arrow{
 	{"broker/group", []string{"wire/batch", "wire/code", "router", "broker/internal/keyfilter"}},
 	{"controlplane", []string{"internal", "wire", "router"}},
 	{"controlplane/api", []string{"internal", "wire", "router", "controlplane", "client"}}, // some routes need the brokers
+	{"controlplane/manifest", []string{"internal", "wire", "client"}},
 	{"kafka", []string{"internal", "wire", "router"}},
 	{"kafka/internal/explore", []string{"wire", "kafka", "broker/shard", "cluster/tests/explore"}}, // tests of both sides' cores
 	{"schemas", []string{"internal", "wire", "client"}},
