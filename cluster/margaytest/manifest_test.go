@@ -145,9 +145,9 @@ func TestEachPartOfAManifestNeedsItsOwnGrant(t *testing.T) {
 		wantRefusal(t, applyAs("no-log", newGroup, "admin", "manage,consume:prod/orders"), code.PermissionDenied, "list the groups of shop/prod/jobs")
 		wantRefusal(t, applyAs("no-values", newGroup, "admin", "manage:prod/jobs"), code.PermissionDenied, "may not read the value")
 		newValue := shopWith(t, "sales", "costs")
-		wantRefusal(t, applyAs("no-publish", newValue, "admin", "consume:prod/jobs"), code.PermissionDenied, "update schedule shop/prod/jobs/report")
+		wantRefusal(t, applyAs("no-manage", newValue, "admin", "consume,publish:prod/jobs"), code.PermissionDenied, "in part: update schedule shop/prod/jobs/report")
 		wantShopUnchanged(t, n)
-		if err := applyAs("all", shopWith(t, "{name: workers,", "{name: second,", "sales", "costs"), "admin", "consume,publish:prod/jobs"); err != nil {
+		if err := applyAs("all", shopWith(t, "{name: workers,", "{name: second,", "sales", "costs"), "admin", "consume,publish,manage:prod/jobs"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute) // until the entries are stored
