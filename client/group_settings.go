@@ -355,10 +355,3 @@ type Rate = control.Rate
 
 // String lists the limits by their names in the REST API, or returns "none". The receiver may be nil.
 func (t *Throttle) String() string { return (*control.Throttle)(t).String() }
-
-// Validate reports all limits that are out of bounds. It cannot check MaxRunning against the number of shards. The
-// receiver may be nil.
-func (t *Throttle) Validate() error {
-	_, err := (&GroupConfig{Throttle: t}).settings()
-	return orNil(err)
-}

@@ -31,8 +31,6 @@ type DataPlane interface {
 	Share(ctx context.Context, b Brokers) (c *client.Client, release func(keep bool), err error)
 	// WithLane lets f send requests to one broker, on a connection of its own.
 	WithLane(ctx context.Context, n control.NodeDocument, token string, f func(BrokerCall) error) error
-	// CronWarning returns advice about a cron expression that is probably a mistake, or "".
-	CronWarning(cron string) string
 	// OpenKafkaGroups reaches the state of Kafka clients.
 	OpenKafkaGroups(b Brokers) KafkaGroups
 	SchemaPlane

@@ -52,8 +52,6 @@ func heldReason(h client.Held) string {
 	return "held up"
 }
 
-func groupConfig(s control.GroupSettings) client.GroupConfig { return client.GroupConfigOf(s) }
-
 func parsePosition(s string) (client.Place, error) {
 	switch s {
 	case "":

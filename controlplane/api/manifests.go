@@ -194,7 +194,7 @@ func (g manifestGroups) List(ctx context.Context) (docs []control.GroupDocument,
 // Create returns no document, because a manifest needs none.
 func (g manifestGroups) Create(ctx context.Context, spec control.GroupSpec) (control.GroupDocument, error) {
 	return control.GroupDocument{}, g.withQueue(ctx, func(ctx context.Context, q *client.Queue) (err error) {
-		cfg := groupConfig(spec.Settings)
+		cfg := client.GroupConfigOf(spec.Settings)
 		if cfg.From, err = parsePosition(spec.From); err != nil {
 			return err
 		}
@@ -207,7 +207,9 @@ func (g manifestGroups) Create(ctx context.Context, spec control.GroupSpec) (con
 }
 
 func (g manifestGroups) Update(ctx context.Context, group string, s control.GroupSettings) error {
-	err := g.withQueue(ctx, func(ctx context.Context, q *client.Queue) error { return q.Group(group).Update(ctx, groupConfig(s)) })
+	err := g.withQueue(ctx, func(ctx context.Context, q *client.Queue) error {
+		return q.Group(group).Update(ctx, client.GroupConfigOf(s))
+	})
 	if err == nil {
 		g.record(ctx, "set-group-settings", group+"/settings")
 	}

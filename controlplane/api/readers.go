@@ -56,7 +56,7 @@ func (d dataRoutes) registerGroups() {
 			if err := checkWildcards(in.Body.Filter); err != nil {
 				return nil, err
 			}
-			return filterWarning(in.Body.Filter), l.group(in.Group).Update(ctx, groupConfig(in.Body))
+			return filterWarning(in.Body.Filter), l.group(in.Group).Update(ctx, client.GroupConfigOf(in.Body))
 		})
 	registerOnLog(d, op("seek-group", http.MethodPost, "/{group}/seek", "Move a group; earlier messages count as settled"),
 		func(ctx context.Context, l openLog, in *groupBodyInput[control.GroupSeek]) (*struct{}, error) {
@@ -81,7 +81,7 @@ func createGroup(ctx context.Context, l openLog, in *createGroupInput) (_ *paylo
 	if err := checkWildcards(in.Body.Settings.Filter); err != nil {
 		return nil, err
 	}
-	req, group, cfg := of(ctx), l.group(in.Body.Name), groupConfig(in.Body.Settings)
+	req, group, cfg := of(ctx), l.group(in.Body.Name), client.GroupConfigOf(in.Body.Settings)
 	req.creates(in.Body.Name)
 	if cfg.From, err = parsePosition(in.Body.From); err != nil {
 		return nil, err

@@ -111,7 +111,7 @@ func (d dataRoutes) readSchedules(ctx context.Context, c *client.Client, listing
 		listing.Schedules = append(listing.Schedules, control.ScheduleSummary{
 			Name: x.Name, Cron: cfg.Cron, Zone: cfg.Zone, Every: control.Duration(cfg.Every), TTL: control.Duration(cfg.TTL), Priority: cfg.Priority,
 			Paused: x.Paused, Next: x.Next.UTC(), Last: x.Last.UTC(), Ticks: x.Ticks, Problem: x.Problem,
-			Warning: d.cfg.DataPlane.CronWarning(cfg.Cron),
+			Warning: d.cfg.DataPlane.ScheduleRules().Warning(cfg.Cron),
 		})
 		if len(listing.Schedules) == limit {
 			break

@@ -85,7 +85,7 @@ func lossesOfLogs(changes []control.DiffEntry) (losses []string, _ error) {
 		if err := json.Unmarshal(text, &logs); err != nil {
 			return nil, fmt.Errorf("read the changes of %s: %w", change.Name, err)
 		}
-		if lost := lossOfLogUpdate(&logs[0], &logs[1]); lost != "" {
+		if lost := control.LossOfLogUpdate(&logs[0], &logs[1]); lost != "" {
 			losses = append(losses, lost+" ("+change.Name+")")
 		}
 	}

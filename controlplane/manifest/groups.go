@@ -153,7 +153,7 @@ func checkMaxRunning(l Log, stored []control.GroupDocument, g control.GroupManif
 // diffGroup compares a group with the stored ones. Without a difference, the result has no action.
 func diffGroup(l Log, stored []control.GroupDocument, g control.GroupManifest) GroupChange {
 	x := GroupChange{Kind: "group", Name: l.FullName() + "/" + g.Name, Log: l, Group: g}
-	want := effective(g)
+	want := g.Effective()
 	x.Group.DeleteAfter, x.Group.Throttle = want.DeleteAfter, want.Throttle
 	at := slices.IndexFunc(stored, func(have control.GroupDocument) bool { return have.Name == g.Name })
 	if at < 0 {
@@ -171,7 +171,7 @@ func diffGroup(l Log, stored []control.GroupDocument, g control.GroupManifest) G
 		x.Action = "update"
 	}
 	x.NewFilter = !(*batch.KeyFilter)(have.Filter).Equal((*batch.KeyFilter)(want.Filter))
-	x.loss = lossOfGroupUpdate(x.Name, &have, &want)
+	x.loss = control.LossOfGroupUpdate(x.Name, &have, &want)
 	// An update keeps these three settings if it omits them, so their removal needs empty values.
 	if want.Filter == nil && have.Filter != nil {
 		x.Group.Filter = &control.KeyFilter{}

@@ -95,7 +95,7 @@ func TestFilterMayBeEmptyOnPurposeAndHaveUnusedLists(t *testing.T) {
 		"filter:\n  prefixes: '#general'":                 `{"prefixes":["#general"]}`,
 	} {
 		g, err := readGroup(setting)
-		if got, _ := json.Marshal(effective(g).Filter); err != nil || string(got) != want {
+		if got, _ := json.Marshal(g.Effective().Filter); err != nil || string(got) != want {
 			t.Errorf("%q: got %s, %v; want %s", setting, got, err, want)
 		}
 	}

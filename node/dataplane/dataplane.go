@@ -19,6 +19,7 @@ import (
 	"margay.dev/broker"
 	"margay.dev/client"
 	"margay.dev/controlplane/api"
+	"margay.dev/controlplane/manifest"
 	"margay.dev/wire"
 	"margay.dev/wire/code"
 	"margay.dev/wire/control"
@@ -106,8 +107,8 @@ func (d *Dialer) Seeds(nodes []control.NodeDocument) (seeds []string) {
 	return seeds
 }
 
-// CronWarning implements [api.DataPlane].
-func (*Dialer) CronWarning(cron string) string { return new(broker.ScheduleRules).Warning(cron) }
+// ScheduleRules implements [api.DataPlane].
+func (*Dialer) ScheduleRules() manifest.ScheduleRules { return new(broker.ScheduleRules) }
 
 func (d *Dialer) dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return d.Dial(ctx, "tcp", address)

@@ -115,7 +115,7 @@ const cliFolder = "cmd/internal/cli"
 
 // cliParts are the packages below cliFolder that its other packages may import. The rest are families of
 // commands, which only cliFolder itself imports.
-var cliParts = []string{"command", "connect", "encode", "family", "human", "loss", "publish", "records", "registries", "terminal", "warn"}
+var cliParts = []string{"command", "connect", "encode", "family", "human", "publish", "records", "registries", "terminal", "warn"}
 
 const ours = "margay.dev/"
 

@@ -235,3 +235,12 @@ func referenceTable(settings []Setting) string {
 	}
 	return regexp.MustCompile(` (--[a-z][a-z-]*( newest| unsettled| interval)?)`).ReplaceAllString(b.String(), " `$1`")
 }
+
+func TestLowerSizeLimitNeedsConsentUnlessTheQueueRefusesPushes(t *testing.T) {
+	for onFull, deletes := range map[string]bool{OnFullRefuse: false, OnFullDropOldest: true, "": true} {
+		from := &LogDocument{Keep: KeepUnsettled, OnFull: onFull}
+		if lost := LossOfLogUpdate(from, &LogDocument{MaxBytes: 1 << 20}); (lost != "") != deletes {
+			t.Errorf("on_full %q: the loss is %q", onFull, lost)
+		}
+	}
+}

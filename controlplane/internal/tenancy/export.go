@@ -77,7 +77,7 @@ func sortedSpecs[Spec any](records map[string]store.Record[Spec]) (specs []Spec)
 // exportedSpec omits the defaults that depend on the number of brokers. Otherwise the export of a single
 // node would cut the copies of a cluster's logs, and let their publishers ask for weaker acks.
 func exportedSpec(l *control.Log) control.LogSpec {
-	spec := specOf(l)
+	spec := l.Spec()
 	switch {
 	case l.Replicas == 1 && !l.OneCopy:
 		spec.Replicas = nil
@@ -89,9 +89,6 @@ func exportedSpec(l *control.Log) control.LogSpec {
 	}
 	return spec
 }
-
-// specOf returns all the settings of a log.
-func specOf(l *control.Log) control.LogSpec { return l.Spec() }
 
 // convert copies the fields that two API documents have in common.
 func convert[To any](from any) (to To) {

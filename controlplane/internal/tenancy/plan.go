@@ -240,7 +240,7 @@ func (p *plan) addLog(preset string, name catalog.Name, spec control.LogSpec) []
 	}
 	problems := append(patch.ApplyFor(&next, p.brokers), logs.ConfigProblems(patch.KafkaConfigs)...)
 	if next != old && len(problems) == 0 {
-		p.add(true, preset, name.String(), changedFields(specOf(&old), specOf(&next)), step{run: func(ctx context.Context) error {
+		p.add(true, preset, name.String(), changedFields(old.Spec(), next.Spec()), step{run: func(ctx context.Context) error {
 			_, err := p.service.Logs.Update(ctx, preset, name, old.Version, patch)
 			return err
 		}})

@@ -15,7 +15,6 @@ import (
 	"margay.dev/cmd/internal/cli/command"
 	"margay.dev/cmd/internal/cli/connect"
 	"margay.dev/cmd/internal/cli/human"
-	"margay.dev/cmd/internal/cli/loss"
 	"margay.dev/cmd/internal/cli/terminal"
 	"margay.dev/cmd/internal/output"
 	"margay.dev/wire/control"
@@ -94,7 +93,7 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 		}
 		if err == nil && r != old {
 			lost := ""
-			if loss.Lowers(old.MaxAge, r.MaxAge) || loss.Lowers(old.MaxEntries, r.MaxEntries) {
+			if lowers(old.MaxAge, r.MaxAge) || lowers(old.MaxEntries, r.MaxEntries) {
 				lost = "deletes the audit entries beyond the new limits"
 			}
 			err = a.WithConsent(cmd, lost, func() error { return c.SetAuditRetention(ctx, r) })
@@ -105,4 +104,9 @@ func (a *app) auditRetentionCommand() *cobra.Command {
 		return a.PrintOutcome(r, fmt.Sprintf("%v\t%d", r.MaxAge, r.MaxEntries),
 			fmt.Sprintf("the audit log keeps up to %d changes, and as many refusals and entries of brokers, for %v", r.MaxEntries, r.MaxAge))
 	})
+}
+
+// lowers reports whether a limit becomes stricter. Zero or less is no limit.
+func lowers[T ~int | ~int64](from, to T) bool {
+	return to > 0 && (from <= 0 || to < from)
 }
