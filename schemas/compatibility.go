@@ -72,7 +72,7 @@ func compare(reader, writer *Schema) []format.Problem {
 	case reader.format != writer.format:
 		return []format.Problem{{Reason: fmt.Sprintf("the reader's type is %s, and the writer's %s", reader.format, writer.format)}}
 	case reader.format == Avro:
-		return avro.Compare(reader.avro, writer.avro)
+		return avro.Compare(avroOf(reader), avroOf(writer))
 	case reader.format == Protobuf:
 		return protobuf.Compare(reader.protobuf, writer.protobuf)
 	}

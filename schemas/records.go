@@ -125,7 +125,7 @@ func (s *Schema) decode(dst []byte, frame Frame, limit int) ([]byte, error) {
 	case len(frame.data) > MaxDecoded:
 		return nil, format.ErrTooLarge
 	case s.avro != nil:
-		return s.avro.Decode(dst, frame.data, limit)
+		return avroOf(s).Decode(dst, frame.data, limit)
 	case s.protobuf != nil:
 		return s.protobuf.Decode(dst, frame.afterID, frame.data, frame.inHeader, limit)
 	}
@@ -152,7 +152,7 @@ func (s *Schema) Encode(id int32, message string, text []byte) ([]byte, error) {
 	case message != "":
 		err = fmt.Errorf("only a Protobuf schema has messages, and this one is %s", s.format)
 	case s.avro != nil:
-		out, err = s.avro.Encode(out, text)
+		out, err = avroOf(s).Encode(out, text)
 	default:
 		out, err = s.json.Encode(out, text)
 	}

@@ -93,10 +93,14 @@ type Schema struct {
 	textBytes   int          // including the references
 
 	// The field for the format is set.
-	avro     *avro.Schema
+	avro     any // see [avroOf]
 	protobuf *protobuf.Schema
 	json     *jsonschema.Schema
 }
+
+// avroOf returns the parsed form of an Avro schema. No field or method of [Schema] has that type, because each
+// package that uses a schema would then compile the Avro library's generic types again.
+func avroOf(s *Schema) *avro.Schema { return s.avro.(*avro.Schema) }
 
 // Parse parses a schema. It calls resolve once for each version that the schema refers to, directly
 // or not; resolve may be nil if there is none.
@@ -217,10 +221,10 @@ func (s *Schema) Text() string { return s.text }
 // use. It returns [Schema.Text] for the other formats, for a schema without references, and for one
 // that uses two different types of one name or would be nested more than [MaxDepth] levels deep.
 func (s *Schema) Resolved() string {
-	if s.avro == nil || s.avro.Inlined.Text == "" {
+	if s.avro == nil || avroOf(s).Inlined.Text == "" {
 		return s.text
 	}
-	return s.avro.Inlined.Text
+	return avroOf(s).Inlined.Text
 }
 
 // Inlines reports whether an Avro schema without references equals the [Schema.Resolved] text of one
@@ -229,7 +233,7 @@ func (s *Schema) Inlines(stored *Schema) bool {
 	if s.avro == nil || stored.avro == nil || len(*s.references) > 0 {
 		return false
 	}
-	return stored.avro.Inlined.Normal == sha256.Sum256([]byte(s.definition()))
+	return avroOf(stored).Inlined.Normal == sha256.Sum256([]byte(s.definition()))
 }
 
 // Descriptor returns a Protobuf schema as a FileDescriptorProto in base64. For the other formats, it
@@ -276,7 +280,7 @@ func (s *Schema) HasExtensionsOf(stored *Schema, movedMaps bool) bool {
 func (s *Schema) Size() int {
 	const overhead = 4 << 10
 	if s.avro != nil {
-		return overhead + 128*s.textBytes + len(s.normal) + len(s.avro.Inlined.Text)
+		return overhead + 128*s.textBytes + len(s.normal) + len(avroOf(s).Inlined.Text)
 	}
 	return overhead + 48*s.textBytes + len(s.normal)
 }
