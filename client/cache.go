@@ -423,13 +423,3 @@ type CacheCondition interface {
 func IfCacheID(id batch.LogID) CacheCondition {
 	return condition(func(o *recordOptions) { o.log = &id })
 }
-
-// checkLog refuses a record that is meant for another log than the lane's.
-func (l *lane) checkLog(rec *Record) *Error {
-	p, r := l.p, l.r
-	if id := rec.options.log; id != nil && *id != r.info.Log {
-		p.drop(r) // the route may be the older of the two
-		return code.New(code.Deleted, "write to %s: the write is for log %s, but the name refers to log %s", p.name, *id, r.info.Log)
-	}
-	return nil
-}

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"margay.dev/wire"
@@ -21,8 +20,12 @@ func needsCacheRules(info *wire.LogInfo, rec *Record) bool {
 	return info.Keep == wire.KeepNewest && !rec.options.prepared
 }
 
-// checkCacheRecord refuses a record that a get of its key would not find.
-func checkCacheRecord(name string, info *wire.LogInfo, rec *Record) *Error {
+// prepareForCache gives a value the default TTL, unless the caller has chosen its lifetime. It refuses a
+// record that a get of its key would not find.
+func prepareForCache(name string, info *wire.LogInfo, rec *Record, defaultTTL time.Duration) *Error {
+	if rec.TTL == 0 && rec.options.givenTTL == nil && rec.Value != nil {
+		rec.TTL = defaultTTL
+	}
 	switch {
 	case len(rec.Key) == 0:
 		return code.New(code.BadRequest, "publish to %s: the key is empty or missing, and the log keeps only the newest "+
@@ -32,43 +35,6 @@ func checkCacheRecord(name string, info *wire.LogInfo, rec *Record) *Error {
 			"keeps only the newest record of each key: leave the shard key out", name, rec.Key)
 	}
 	return nil
-}
-
-// takesDefaultTTL reports whether the record is a value for which the caller has chosen no lifetime.
-func (r *Record) takesDefaultTTL() bool {
-	return r.TTL == 0 && r.options.givenTTL == nil && r.Value != nil
-}
-
-// applyCacheRules checks a record for a cache, and gives it the default TTL. It ignores other logs.
-func (p *Publisher) applyCacheRules(ctx context.Context, r *route, rec *Record) *Error {
-	if !needsCacheRules(r.info, rec) {
-		return nil
-	}
-	return prepareForCache(p.name, r.info, rec, p.defaultTTL(ctx, r))
-}
-
-// withCacheRules is like [Publisher.applyCacheRules] for records that belong to the application, and so
-// returns copies.
-func (p *Publisher) withCacheRules(ctx context.Context, r *route, recs []Record) ([]Record, *Error) {
-	if !needsCacheRules(r.info, &recs[0]) { // a Cache prepares only lone records
-		return recs, nil
-	}
-	ttl := p.defaultTTL(ctx, r)
-	recs = slices.Clone(recs)
-	for i := range recs {
-		if err := prepareForCache(p.name, r.info, &recs[i], ttl); err != nil {
-			return nil, err
-		}
-	}
-	return recs, nil
-}
-
-// prepareForCache gives rec the default TTL if it takes that, and checks it.
-func prepareForCache(name string, info *wire.LogInfo, rec *Record, defaultTTL time.Duration) *Error {
-	if rec.takesDefaultTTL() {
-		rec.TTL = defaultTTL
-	}
-	return checkCacheRecord(name, info, rec)
 }
 
 const (

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"math"
 	"slices"
 	"time"
@@ -153,15 +152,6 @@ func (f *flight) finished() bool {
 	}
 }
 
-// addExternal queues one record, which has an attempt among its options.
-func (p *Publisher) addExternal(ctx context.Context, rec *Record) (Future, error) {
-	acks, flights, err := p.queueExternal(ctx, rec.options.attempt, []Record{*rec})
-	if err != nil {
-		return Future{}, err
-	}
-	return Future{f: flights[0]}, acks[0].Err
-}
-
 // queueExternal queues one batch for each shard of a write.
 func (p *Publisher) queueExternal(ctx context.Context, a *Attempt, recs []Record) ([]BatchAck, []*flight, error) {
 	if len(recs) == 0 || a.Sequence == 0 || a.Producer == [16]byte{} || a.Shards < 0 {
@@ -170,32 +160,8 @@ func (p *Publisher) queueExternal(ctx context.Context, a *Attempt, recs []Record
 	for i := range recs {
 		recs[i].options.attempt = a
 	}
-	for {
-		r, err := p.resolve(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		var acks []BatchAck
-		var flights []*flight
-		if err = r.lanes[0].checkLogs(recs); err == nil {
-			err = p.checkShards(ctx, r, a, recs)
-		}
-		if err == nil {
-			acks, flights, err = p.queueBatches(ctx, r, recs)
-		}
-		if !errors.Is(err, errOutgrown) {
-			return acks, flights, err
-		}
-	}
-}
-
-func (l *lane) checkLogs(recs []Record) error {
-	for i := range recs {
-		if err := l.checkLog(&recs[i]); err != nil {
-			return err
-		}
-	}
-	return nil
+	q, err := p.accept(ctx, recs, write{})
+	return q.acks, q.flights, err
 }
 
 // checkShards refuses a write that must not be placed among the attempt's number of shards.

@@ -23,7 +23,8 @@ import (
 // A named publisher never changes its route. Its sequences count per shard, so a replay must place
 // each record where it went the first time.
 
-// errOutgrown means that an operation has done nothing, and must start over with a new route.
+// errOutgrown means that an operation has done nothing, and must start over with a new route. A publish also
+// gets it if the route's lanes have ended for another reason.
 var errOutgrown = errors.New("shards were added")
 
 // originalShards returns the number of shards that a log was created with.

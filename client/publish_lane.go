@@ -34,8 +34,8 @@ var errLaneEnded = errors.New("publish lane has ended")
 //
 // A record takes these steps:
 //
-//  1. Accept, on the caller's goroutine: resolve the log to a [route], check the record, charge the
-//     client's buffer and choose the lane. Only the lookup and the buffer can block.
+//  1. [Publisher.accept], on the caller's goroutine: resolve the log to a [route], check the record,
+//     charge the client's buffer and choose the lane.
 //  2. Add the record to the lane's open batch, a [flight]. A [Future] is a flight and an index in it.
 //  3. Seal the batch when it is full, or as soon as run may send it. A batch therefore grows only
 //     while the [window.Pace] holds it, the broker's window is full, or the lane is down.
@@ -120,9 +120,6 @@ func newLane(p *Publisher, r *route, shard uint32) *lane {
 // add appends a record to the open batch. The caller has charged its size, and must release it on
 // error.
 func (l *lane) add(rec *Record, size int64) (Future, error) {
-	if err := l.checkLog(rec); err != nil {
-		return Future{}, err
-	}
 	if rec.alone() {
 		single := []Record{*rec}
 		single[0].options.apart = true
@@ -163,8 +160,9 @@ func (l *lane) add(rec *Record, size int64) (Future, error) {
 	l.open.shardKeyed = l.open.shardKeyed || rec.ShardKey != nil
 	l.open.bound = l.open.bound || rec.options.log != nil
 	l.open.charged += size
-	l.open.keyless = l.open.keyless || rec.free()
-	l.added(l.open, rec.free(), rec.options.awaited)
+	free := rec.free()
+	l.open.keyless = l.open.keyless || free
+	l.added(l.open, free, rec.options.awaited)
 	l.wakeWriter(now)
 	return f, nil
 }

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"margay.dev/router/hash"
 	"margay.dev/wire"
 	"margay.dev/wire/batch"
-	"margay.dev/wire/code"
 )
 
 // Publisher publishes to one stream. Records with the same key keep their order, and retries do not
@@ -94,102 +92,6 @@ func (c *Client) newPublisher(name string, opts ...PublisherOption) *Publisher {
 	}
 	c.publishers[p] = struct{}{}
 	return p
-}
-
-// Publish stores a record and waits for its acknowledgement. If ctx ends while the record is in
-// flight, Publish returns an error of class [Unknown] and the publish continues.
-func (p *Publisher) Publish(ctx context.Context, rec Record, opts ...RecordOption) (Ack, error) {
-	if len(opts) > 0 {
-		rec = rec.With(opts...)
-	}
-	rec.options.awaited = true
-	f, err := p.add(ctx, &rec)
-	if err != nil {
-		return Ack{}, inLog(err, p.name)
-	}
-	ack, err := f.Wait(ctx)
-	return ack, inLog(err, p.name)
-}
-
-// PublishAsync queues a record and returns its [Future]. It blocks only for buffer space and the
-// first lookup; ctx bounds only that wait. The caller may reuse the record's bytes afterwards.
-//
-// For a while after shards were added, it also waits until the shards that a record's key has left
-// have been searched for its DedupID.
-func (p *Publisher) PublishAsync(ctx context.Context, rec Record, opts ...RecordOption) Future {
-	if len(opts) > 0 {
-		rec = rec.With(opts...)
-	}
-	f, err := p.add(ctx, &rec)
-	if err != nil {
-		return p.future(f, code.From(err).InLog(p.name))
-	}
-	return p.future(f, nil)
-}
-
-func (p *Publisher) add(ctx context.Context, rec *Record) (Future, error) {
-	if err := p.namedErr.Load(); err != nil {
-		return Future{}, err
-	}
-	rec.options.startDeadline()
-	if rec.options.attempt != nil {
-		return p.addExternal(ctx, rec)
-	}
-	f, err := p.accept(ctx, rec)
-	if err != nil && p.cfg.producer != 0 && rec.options.sequenced {
-		p.stopNamed(rec, err)
-	}
-	return f, err
-}
-
-// stopNamed stops a named publisher at the first record that it rejects, because no sequence may be
-// skipped. Flush reports the error too.
-func (p *Publisher) stopNamed(rec *Record, err error) {
-	p.namedErr.CompareAndSwap(nil, code.New(code.Closed, "publish to %s: the publisher stopped because sequence %d was rejected and cannot be skipped: %s",
-		p.name, rec.options.sequence, code.From(err).Message))
-}
-
-func (p *Publisher) accept(ctx context.Context, rec *Record) (Future, error) {
-	givenTTL := rec.TTL
-	for {
-		r, err := p.resolve(ctx)
-		if err != nil {
-			return Future{}, err
-		}
-		rec.TTL = givenTTL // an earlier round may have set the default of a log that is gone
-		if err := p.applyCacheRules(ctx, r, rec); err != nil {
-			return Future{}, err
-		}
-		if err := rec.check(&r.limits); err != nil {
-			return Future{}, err
-		}
-		if err := p.checkOptions(rec); err != nil {
-			return Future{}, err
-		}
-		if err := p.checkNamedKey(r, rec); err != nil {
-			return Future{}, err
-		}
-		original, err := p.findMoved(ctx, r, rec)
-		if errors.Is(err, errOutgrown) {
-			continue
-		}
-		if original != nil || err != nil {
-			return Future{f: original}, err
-		}
-		size := rec.size()
-		if err := p.charge(ctx, size); err != nil {
-			return Future{}, err
-		}
-		f, addErr := r.laneOf(rec).add(rec, size)
-		if addErr == nil {
-			return f, nil
-		}
-		p.c.budget.Release(size)
-		if !errors.Is(addErr, errLaneEnded) {
-			return Future{}, addErr
-		}
-		p.drop(r)
-	}
 }
 
 // joinContexts returns a context that ends when either argument does.
@@ -295,36 +197,6 @@ func (p *Publisher) install(r *route) bool {
 
 // drop forgets a route whose log is gone; the next record looks the name up again.
 func (p *Publisher) drop(r *route) { p.route.CompareAndSwap(r, nil) }
-
-func (r *route) laneOf(rec *Record) *lane {
-	key, bound := rec.binding()
-	switch {
-	case rec.options.attempt != nil:
-		return r.lanes[rec.options.attempt.shardOf(r.info, rec)]
-	case rec.options.stray != nil && int(*rec.options.stray) < len(r.lanes): // a recreated cache may have fewer
-		return r.lanes[*rec.options.stray]
-	case bound:
-		return r.lanes[shardOfKey(r.info, key)]
-	case rec.options.sequenced:
-		return r.lanes[rec.options.sequence%uint64(originalShards(r.info))]
-	}
-	return r.stickyLane()
-}
-
-// stickyLane returns the lane for records without a key. It skips unavailable shards, unless all are.
-func (r *route) stickyLane() *lane {
-	first := r.sticky.Load()
-	if l := r.lanes[first]; !l.health.avoided.Load() {
-		return l
-	}
-	for i := range r.lanes {
-		if l := r.lanes[(int(first)+i)%len(r.lanes)]; !l.health.avoided.Load() {
-			r.sticky.CompareAndSwap(first, l.shard)
-			return l
-		}
-	}
-	return r.lanes[first]
-}
 
 // advanceSticky moves records without a key to the next shard once a batch of them is closed.
 func (r *route) advanceSticky(from uint32) {

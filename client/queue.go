@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -158,10 +157,10 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	m.claim.Op = opPublishing
 	c, deliveryID := m.claim.Token()
 	g.mu.Unlock()
-	acks, err := g.q.pub.publishSettling(ctx, g.log, m.Shard, recs, &batch.Settlement{
+	acks, err := g.q.pub.publishSettling(ctx, recs, &settledMessage{log: g.log, shard: m.Shard, settlement: batch.Settlement{
 		Group: c.Group, Resets: c.Resets, Generation: c.Generation,
 		Tokens: []batch.SettledToken{{HandOut: deliveryID, Offset: m.Offset}},
-	})
+	}})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err != nil {
@@ -173,69 +172,13 @@ func (m *Message) AckAndPublish(ctx context.Context, recs ...Record) ([]Ack, err
 	return acks, nil
 }
 
-// publishSettling atomically stores records and a settlement in one shard.
-func (p *Publisher) publishSettling(ctx context.Context, log batch.LogID, shard uint32, recs []Record, s *batch.Settlement) ([]Ack, error) {
-	for {
-		acks, err := p.settleOnRoute(ctx, log, shard, recs, s)
-		if !errors.Is(err, errOutgrown) {
-			return acks, err
-		}
-	}
-}
-
-func (p *Publisher) settleOnRoute(ctx context.Context, log batch.LogID, shard uint32, recs []Record, s *batch.Settlement) ([]Ack, error) {
-	r, err := p.resolve(ctx)
+// publishSettling atomically stores records and a settlement in the shard of the settled message.
+func (p *Publisher) publishSettling(ctx context.Context, recs []Record, m *settledMessage) ([]Ack, error) {
+	q, err := p.accept(ctx, withStartedDeadlines(recs), write{settles: m})
 	if err != nil {
 		return nil, err
 	}
-	if r.info.Log != log {
-		return nil, code.New(code.Deleted, "publish to %s: the message's queue was deleted", p.name)
-	}
-	if int(shard) >= len(r.lanes) { // the consumer has noticed the added shard first
-		p.outgrow(r)
-		return nil, errOutgrown
-	}
-	recs, refused := p.withCacheRules(ctx, r, recs)
-	if refused != nil {
-		return nil, refused
-	}
-	var size int64
-	pick := make([]int, len(recs))
-	for i := range recs {
-		pick[i] = i
-		rec := &recs[i]
-		if err := p.checkOptions(rec); err != nil {
-			return nil, err
-		}
-		if err := rec.check(&r.limits); err != nil {
-			return nil, err
-		}
-		if rec.DedupID != "" {
-			return nil, code.New(code.BadRequest, "publish with a settlement: record %d has a DedupID", i)
-		}
-		if key, bound := rec.binding(); bound && !wasHome(r.info, key, shard) {
-			return nil, code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, but the message is in shard %d; set ShardKey or publish it separately",
-				i, shardOfKey(r.info, key), shard)
-		}
-		size += rec.size()
-	}
-	if len(recs) > r.limits.Records {
-		return nil, code.New(code.TooLarge, "publish with a settlement: %d records exceed the limit of %d", len(recs), r.limits.Records).
-			With(code.DetailLimit, uint64(r.limits.Records))
-	}
-	if err := p.charge(ctx, size); err != nil {
-		return nil, err
-	}
-	f, err := r.lanes[shard].addBatch(recs, pick, size, s)
-	if err != nil {
-		p.c.budget.Release(size)
-		if errors.Is(err, errLaneEnded) && r.outgrown.Load() {
-			p.drop(r)
-			return nil, errOutgrown
-		}
-		return nil, code.From(err)
-	}
-	first, err := f.wait(ctx, 0)
+	first, err := q.future.Wait(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -245,6 +188,31 @@ func (p *Publisher) settleOnRoute(ctx context.Context, log batch.LogID, shard ui
 		acks[i].Offset += uint64(i)
 	}
 	return acks, nil
+}
+
+// settledMessage is the message that [Message.AckAndPublish] acks.
+type settledMessage struct {
+	log        batch.LogID
+	shard      uint32
+	settlement batch.Settlement
+}
+
+// checkRecords refuses records that cannot share the settlement's batch.
+func (m *settledMessage) checkRecords(r *route, recs []Record) error {
+	for i := range recs {
+		if recs[i].DedupID != "" {
+			return code.New(code.BadRequest, "publish with a settlement: record %d has a DedupID", i)
+		}
+		if key, bound := recs[i].binding(); bound && !wasHome(r.info, key, m.shard) {
+			return code.New(code.BadRequest, "publish with a settlement: the key of record %d belongs to shard %d, but the message is in shard %d; set ShardKey or publish it separately",
+				i, shardOfKey(r.info, key), m.shard)
+		}
+	}
+	if len(recs) > r.limits.Records {
+		return code.New(code.TooLarge, "publish with a settlement: %d records exceed the limit of %d", len(recs), r.limits.Records).
+			With(code.DetailLimit, uint64(r.limits.Records))
+	}
+	return nil
 }
 
 // Dropped returns the number of messages that the queue has ever dropped, because its setting unmatched was

@@ -252,24 +252,3 @@ func (p *Publisher) ShardOf(ctx context.Context, rec Record, opts ...RecordOptio
 	}
 	return r.laneOf(&rec).shard, nil
 }
-
-// checkOptions rejects invalid combinations of options before anything is sent.
-func (p *Publisher) checkOptions(rec *Record) error {
-	o := &rec.options
-	switch {
-	case (o.attempt != nil) != p.cfg.external || p.cfg.external && rec.DedupID != o.dedupID:
-		return code.New(code.BadRequest, "publish record: exactly the writes of an External take an Attempt, and only those to a cache a dedup id")
-	case o.conditional && rec.Key == nil:
-		return code.New(code.BadRequest, "publish record: IfVersion requires a key")
-	case o.sequenced != (p.cfg.producer != 0):
-		if o.sequenced {
-			return code.New(code.BadRequest, "publish record: Sequence requires a publisher with a ProducerName")
-		}
-		return code.New(code.BadRequest, "publish record: every record of producer %q needs a Sequence", p.cfg.producerName)
-	case o.sequenced && o.sequence == 0:
-		return code.New(code.BadRequest, "publish record: Sequence begins at 1")
-	case o.sequenced && rec.DedupID != "":
-		return code.New(code.BadRequest, "publish record: Sequence and DedupID cannot be combined")
-	}
-	return nil
-}

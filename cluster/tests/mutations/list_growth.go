@@ -53,7 +53,7 @@ func growthRules() []mutation {
 		{
 			name: "growth-place-named-records-by-the-new-count",
 			why:  "A replay would store some records twice (S7).",
-			file: "client/publisher.go",
+			file: "client/publish.go",
 			old:  "%uint64(originalShards(r.info))]",
 			new:  "%uint64(len(r.lanes))]",
 
