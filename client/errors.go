@@ -16,7 +16,9 @@ import (
 )
 
 // Error has a stable code, a [Class] and a message. Every error from this package is or wraps an
-// *Error.
+// *Error. Its fields and methods:
+//
+//	go doc margay.dev/wire/code.Error
 type Error = code.Error
 
 // Class tells whether a failed request may have been applied, and whether a retry can help.

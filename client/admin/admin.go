@@ -14,31 +14,58 @@ import (
 )
 
 // Stream is a stream with all of its settings.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogDocument
 type Stream = control.Stream
 
 // StreamSpec describes a stream to create. A nil field takes its default, and [Client.EnsureStream]
 // does not compare it. For example: StreamSpec{Name: "orders", Shards: new(4)}.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogSpec
 type StreamSpec = control.StreamSpec
 
 // StreamPatch lists the settings to change. Nil fields keep their values.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogPatch
 type StreamPatch = control.StreamPatch
 
 // Cache is a cache with all of its settings.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogDocument
 type Cache = control.Cache
 
 // CacheSpec describes a cache to create. Nil fields behave as in [StreamSpec].
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogSpec
 type CacheSpec = control.CacheSpec
 
 // CachePatch lists the settings to change. Nil fields keep their values.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogPatch
 type CachePatch = control.CachePatch
 
 // Queue is a queue with all of its settings.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogDocument
 type Queue = control.Queue
 
 // QueueSpec describes a queue to create. Nil fields behave as in [StreamSpec].
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogSpec
 type QueueSpec = control.QueueSpec
 
 // QueuePatch lists the settings to change. Nil fields keep their values.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.LogPatch
 type QueuePatch = control.QueuePatch
 
 // Duration is the type of duration settings: new(admin.Duration(30 * time.Minute)).
@@ -63,6 +90,7 @@ type Config struct {
 // Client manages the logs and tenants of one node or cluster. It is safe for concurrent use.
 type Client struct {
 	// Tenancy adds the methods for tenants, credentials, quotas, the audit log and manifests.
+	// List them with: go doc margay.dev/wire/control.Tenancy
 	control.Tenancy
 
 	cfg  Config

@@ -7,6 +7,13 @@
 // [Client.EnsureStream], [Client.EnsureCache] or [Client.EnsureQueue] at start. These create the log
 // if it is missing, retry transient failures, and never change an existing log.
 //
+// # Types
+//
+// Most types are aliases of the REST API's documents, so go doc shows their fields in package
+// [margay.dev/wire/control]. For example, [Node] is control.NodeDocument:
+//
+//	go doc margay.dev/wire/control.NodeDocument
+//
 // # Names
 //
 // A name has the form "name", "namespace/name" or "tenant/namespace/name". Omitted parts come from

@@ -12,12 +12,18 @@ import (
 type Move = control.MoveDocument
 
 // MoveRequest asks to move one copy of a shard, its leadership, or both.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.MoveRequest
 type MoveRequest = control.MoveRequest
 
 // Drain is the progress of emptying a broker.
 type Drain = control.Drain
 
 // PromoteRequest asks to restart a shard from one broker's copy.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.PromoteRequest
 type PromoteRequest = control.PromoteRequest
 
 // Promotion describes a forced promotion and what it loses.

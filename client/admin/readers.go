@@ -9,6 +9,9 @@ import (
 )
 
 // Groups manages the consumer groups and dead letters of one log.
+// Its methods:
+//
+//	go doc margay.dev/wire/control.Groups
 type Groups = control.Groups
 
 // Cursor is the position and lag of a durable subscription in one shard.

@@ -10,6 +10,9 @@ import (
 )
 
 // UsageQuery selects logs by their full names, and orders the results.
+// Its fields:
+//
+//	go doc margay.dev/wire/control.UsageQuery
 type UsageQuery = control.UsageQuery
 
 // LogUsage iterates over the selected logs with their size and traffic. An error is the last
