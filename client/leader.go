@@ -88,7 +88,7 @@ func (l *leaderLane) classify(err error) *Error {
 // yields reports whether the lane has met a limit that other classes have helped to reach. Its successor then
 // opens on a further connection.
 func (l *leaderLane) yields(e *Error) bool {
-	return atSubscriptionLimit(e) && l.conn.YieldSubscriptions(l.class)
+	return e.Is(code.SubscriptionLimit) && l.conn.YieldSubscriptions(l.class)
 }
 
 // errYielded is not a limit's error, so that the caller retries however long the refusal took to arrive.

@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -31,12 +30,6 @@ func atLimit(err *Error) bool {
 		return true
 	}
 	return err.Code == code.ProducersFull || err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit)
-}
-
-// atSubscriptionLimit reports whether a connection has all the subscriptions, watch lanes and consumers that
-// the broker allows. Only the message distinguishes that from a shard's limits.
-func atSubscriptionLimit(err *Error) bool {
-	return err.Code == code.TooMany && err.Details.Set.Has(code.DetailLimit) && strings.HasSuffix(err.Message, " subscriptions")
 }
 
 // stillAtLimit reports whether a set-up that began at start should fail with err.

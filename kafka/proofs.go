@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"strings"
 
 	"margay.dev/internal/brokerapi"
 	"margay.dev/kafka/internal/sasl"
@@ -35,7 +34,7 @@ func isUnauthenticated(err error) bool {
 // isThrottledRefusal reports whether the control plane has refused a credential after many others. It
 // counts them by address, which all clients of a broker share.
 func isThrottledRefusal(err error) bool {
-	return errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid")
+	return errors.Is(err, code.TooManyFailedLogins)
 }
 
 // keyProof is an API key.

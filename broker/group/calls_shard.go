@@ -150,7 +150,8 @@ func (s *Groups) replier(name string, found repliers, offset uint64, key []byte)
 	s.env.router.matchNew(offset, key, found.add)
 	switch {
 	case found.n > 1:
-		return nil, code.New(code.BadRequest, "call refused: several groups would receive it (%s): name the one that replies", found.names())
+		return nil, code.New(code.BadRequest, "call refused: several groups would receive it (%s): name the one that replies", found.names()).
+			WithSubcode(code.SeveralGroups)
 	case found.n == 1:
 		return found.groups[0], nil
 	case s.Len() == 0:

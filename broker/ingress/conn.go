@@ -249,7 +249,7 @@ func (c *conn) subscription(ctx context.Context, l *session.Lane, granted func(*
 	}
 	if limit := c.srv.cfg.MaxSubscriptions; len(c.cancels) >= limit {
 		return nil, nil, code.New(code.TooMany, "the connection has reached its limit of %d subscriptions", limit).
-			With(code.DetailLimit, uint64(limit)).Retry(retryTooMany)
+			WithSubcode(code.SubscriptionLimit).With(code.DetailLimit, uint64(limit)).Retry(retryTooMany)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	c.cancels[l], c.granted[l] = cancel, granted

@@ -63,8 +63,8 @@ func TestConsumerEndsWithItsGrant(t *testing.T) {
 	x := f.consume(c, 10)
 	var e wire.Error
 	f.want(f.lane(c), &wire.Consume{Log: f.log.ID, Group: "workers", MaxInFlight: 1, Concurrency: 1, Shards: []uint32{0}}, &e)
-	if e.Code != code.TooMany {
-		t.Errorf("consumer over the connection's limit: got %+v, want TooMany", e)
+	if e.Code != code.TooMany || e.Details.Subcode != code.SubscriptionLimit {
+		t.Errorf("consumer over the connection's limit: got %+v, want TooMany with SubscriptionLimit", e)
 	}
 	f.push(pub, values(3)...)
 	x.take(3)
@@ -78,5 +78,13 @@ func TestConsumerEndsWithItsGrant(t *testing.T) {
 		if m.attempt != 1 {
 			t.Errorf("redelivered %v, want attempt 1", m)
 		}
+	}
+}
+
+func TestLookupWithoutAnyGrantHasItsSubcode(t *testing.T) {
+	f := startWith(t, hosttest.Log(nil), func(cfg *ingress.Config) { cfg.Verifier = only{} })
+	_, l := f.granted(token.Read) // it applies only to caches
+	if e := f.wantRefusal(l, &wire.Lookup{Name: f.log.FullName()}, code.PermissionDenied); e.Details.Subcode != code.NoGrant {
+		t.Errorf("got %+v, want the subcode %v", e, code.NoGrant)
 	}
 }

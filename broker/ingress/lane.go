@@ -374,7 +374,7 @@ func (l *lane) mayLookup(rl *router.Log, found bool) error {
 	if isCache(rl) {
 		needs = "read to get or watch keys, or write to change them"
 	}
-	return code.New(code.PermissionDenied, "the token has no grant on %s: it needs %s", rl.Name, needs)
+	return code.New(code.PermissionDenied, "the token has no grant on %s: it needs %s", rl.Name, needs).WithSubcode(code.NoGrant)
 }
 
 // logInfo describes a log to a client.

@@ -11,6 +11,7 @@ import (
 
 	"margay.dev/broker/group"
 	"margay.dev/wire/batch"
+	"margay.dev/wire/code"
 )
 
 // callWithin pushes calls to g, whose TTLs are their callers' deadlines.
@@ -176,7 +177,7 @@ func TestPermanentGroupRepliesBeforeATemporaryOne(t *testing.T) {
 	wantRefusal := func(groups string) {
 		t.Helper()
 		err := r.tryCall("", keyed("a"))
-		if err == nil || !strings.Contains(err.Message, "several groups would receive it ("+groups+")") {
+		if err == nil || err.Details.Subcode != code.SeveralGroups || !strings.Contains(err.Message, "several groups would receive it ("+groups+")") {
 			t.Errorf("got %v, want a refusal that names %s", err, groups)
 		}
 	}

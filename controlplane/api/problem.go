@@ -43,7 +43,7 @@ func setHeaders(h http.Header, doc *control.ProblemDocument) {
 	if doc.Status == http.StatusUnauthorized {
 		h.Set("WWW-Authenticate", `Bearer realm="margay"`)
 	}
-	if doc.Status == http.StatusTooManyRequests && strings.HasSuffix(doc.Detail, tooManyFailures) {
+	if code.SubcodeNamed(doc.Subcode) == code.TooManyFailedLogins {
 		h.Set("Connection", "close") // a crowd with stale keys would use up the server's connections
 	}
 }

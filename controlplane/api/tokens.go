@@ -25,9 +25,6 @@ const (
 	jwksPath  = "/.well-known/jwks.json"
 )
 
-// tooManyFailures ends the refusal of a throttled login.
-const tooManyFailures = "too many logins from this address have failed"
-
 // tokenRequest extends [control.TokenRequest] with the OpenID Connect exchange.
 type tokenRequest struct {
 	APIKey   *string `json:"api_key,omitempty" doc:"The API key" example:"mgk_..."`
@@ -154,7 +151,8 @@ func (a *API) refuseIDToken(ctx context.Context, r tokenRequest, cause error) er
 func (a *API) refuseLogin(ctx context.Context, credential string, cause error) error {
 	req, now := of(ctx), a.cfg.Wall()
 	if wait := a.logins.take(req.address, now); wait > 0 {
-		return code.New(code.Overloaded, "the %s is not valid, and %s", credential, tooManyFailures).Retry(wait)
+		return code.New(code.Overloaded, "the %s is not valid, and too many logins from this address have failed", credential).
+			WithSubcode(code.TooManyFailedLogins).Retry(wait)
 	}
 	a.cfg.Logger.Warn("login failed", "request", req.id, "peer", req.address, "error", fmt.Sprintf("%.500s", cause))
 	return code.New(code.Unauthenticated, "the %s is not valid", credential)

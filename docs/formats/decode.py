@@ -878,7 +878,7 @@ CONSUMER = [("name", "label"), ("in_flight", "I"), ("credit", "I")]
 GROUP_INFO = [("id", "id"), ("name", "name"), ("resets", "I"), ("settings", "settings"), ("totals", "totals"), ("created", "q")]
 GROUP_INFO += [(n, "Q") for n in ("start", "next", "end", "ready", "in_flight", "delayed", "dead", "ranges")]
 GROUP_INFO += [("oldest_append", "q"), ("held", 6), ("exact", "bool"), ("consumers", CONSUMER), ("throttled", "throttled")]
-DETAILS = ("earliest", "latest", "last_sequence", "resume_at", "limit", "shard", "index")
+DETAILS = ("earliest", "latest", "last_sequence", "resume_at", "limit", "shard", "index", "subcode")
 FRAMES = {
     1: ("hello", [("version_min", "H"), ("version_max", "H"), ("features", "Q"), ("client", "text")]),
     2: (

@@ -27,9 +27,11 @@ const (
 	// DetailIndex is the record, counted in its batch, or the item of a list that the error is
 	// about.
 	DetailIndex Detail = 7
+	// DetailSubcode is the error's [Subcode].
+	DetailSubcode Detail = 8
 
 	// LastDetail is the last that this build knows; they are numbered without a gap.
-	LastDetail = DetailIndex
+	LastDetail = DetailSubcode
 )
 
 // String returns the name of the detail as documentation and logs write it.
@@ -49,6 +51,8 @@ func (d Detail) String() string {
 		return "shard"
 	case DetailIndex:
 		return "index"
+	case DetailSubcode:
+		return "subcode"
 	}
 	return "detail_" + strconv.Itoa(int(d))
 }
@@ -58,6 +62,7 @@ type Details struct {
 	Set                                                    DetailSet
 	Earliest, Latest, LastSequence, ResumeAt, Limit, Index uint64
 	Shard                                                  uint32
+	Subcode                                                Subcode
 	// Refused lists all records of a batch that the error applies to. If the batch is out of order, those
 	// are the records that no group selects. It has no bit in Set.
 	Refused Indexes
@@ -89,6 +94,8 @@ func (d *Details) Get(k Detail) (uint64, bool) {
 		return uint64(d.Shard), true
 	case DetailIndex:
 		return d.Index, true
+	case DetailSubcode:
+		return uint64(d.Subcode), true
 	}
 	return 0, false
 }
@@ -110,6 +117,8 @@ func (d *Details) Put(k Detail, v uint64) {
 		d.Shard = uint32(v)
 	case DetailIndex:
 		d.Index = v
+	case DetailSubcode:
+		d.Subcode = Subcode(v)
 	default:
 		return
 	}

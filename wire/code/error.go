@@ -14,7 +14,9 @@ import (
 
 // Error is the error carried by a frame or a REST response.
 type Error struct {
-	Code  Code
+	// Code is the stable kind of the error. Test for it with [errors.Is].
+	Code Code
+	// Class tells whether the request may have been applied, and whether a retry can help.
 	Class Class
 	// Message describes the error for people. Programs should use Code, Class and Details.
 	Message string
@@ -23,7 +25,8 @@ type Error struct {
 	// Address and Generation identify the leader, for NotLeader. They are zero if it is unknown.
 	Address    string
 	Generation uint64
-	Details    Details
+	// Details has the numbers that belong to the code, such as the limit that was exceeded.
+	Details Details
 
 	cause error
 	log   string // name of the log that the error concerns, or ""; it stays in this process
@@ -113,8 +116,11 @@ func (e *Error) Remedy() string {
 	return e.Code.Remedy()
 }
 
-// Is makes errors.Is(err, code.NotFound) true for any error of that code.
+// Is makes errors.Is(err, code.NotFound) true for any error of that code, and likewise for a [Subcode].
 func (e *Error) Is(target error) bool {
+	if s, ok := target.(Subcode); ok {
+		return e.hasSubcode(s)
+	}
 	c, ok := target.(Code)
 	return ok && c == e.Code
 }

@@ -62,7 +62,16 @@ anything was sent is refused).
 	}
 	b.WriteString(`
 Details: earliest and latest (offsets that can be read, the latest exclusive), last sequence (of the producer),
-resume at (an offset), limit (the bound that was exceeded), shard, index (of a record in its batch, or of an item in its list).
+resume at (an offset), limit (the bound that was exceeded), shard, index (of a record in its batch, or of an item in its list),
+subcode.
+
+A subcode marks one cause of a code. A REST response has its name in the field "subcode".
+
+| number | subcode |
+| --- | --- |
 `)
+	for s := Subcode(1); int(s) < len(subcodeNames); s++ {
+		fmt.Fprintf(&b, "| %d | `%s` |\n", s, s.Error())
+	}
 	return b.String()
 }

@@ -19,6 +19,7 @@ type ProblemDocument struct {
 	Title      string    `json:"title" doc:"The status in words"`
 	Status     int       `json:"status" doc:"The HTTP status"`
 	Code       string    `json:"code" doc:"Stable name of the error" example:"not_found"`
+	Subcode    string    `json:"subcode,omitempty" doc:"Stable name of the cause, if programs must tell it from others of the same code"`
 	Class      string    `json:"class" doc:"refused: not applied, may succeed later; fatal: not applied, fails again unchanged; unknown: may have been applied"`
 	Detail     string    `json:"detail" doc:"What happened"`
 	Remedy     string    `json:"remedy" doc:"What to do"`
@@ -33,8 +34,8 @@ func NewProblem(e *code.Error, requestID string, details ...Problem) *ProblemDoc
 	status := HTTPStatus(e.Code)
 	p := &ProblemDocument{
 		Title: http.StatusText(status), Status: status,
-		Code: e.Code.Error(), Class: e.Class.String(), Detail: e.Message, Remedy: e.Remedy(),
-		RequestID: requestID, Errors: details,
+		Code: e.Code.Error(), Subcode: e.Details.Subcode.Error(), Class: e.Class.String(),
+		Detail: e.Message, Remedy: e.Remedy(), RequestID: requestID, Errors: details,
 	}
 	if e.RetryAfter > 0 {
 		d := Duration(e.RetryAfter)
@@ -64,7 +65,7 @@ func (p *ProblemDocument) Err() *code.Error {
 	if p.RequestID != "" {
 		msg.WriteString(" [request " + p.RequestID + "]")
 	}
-	e := code.New(c, "%s", msg.String())
+	e := code.New(c, "%s", msg.String()).WithSubcode(code.SubcodeNamed(p.Subcode))
 	for _, class := range []code.Class{code.ClassRefused, code.ClassFatal, code.ClassUnknown} {
 		if class.String() == p.Class {
 			e.Class = class

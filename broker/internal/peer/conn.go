@@ -26,7 +26,7 @@ const (
 	OutboundBytes = lowWater + wire.MaxFrame + 1<<20
 )
 
-// The text of errReplaced is sent to the peer, and [timedOut] looks for it, so it must not change.
+// The text of errReplaced is sent to the peer. Release 0.14 looks for it, so it must not change yet.
 var errReplaced = errors.New("the connection to the other broker timed out or was replaced")
 
 // link implements [host.Link]. Requests travel on the data lane. Pings and all responses travel on
@@ -97,9 +97,9 @@ func (m *Mesh) serve(ctx context.Context, conn session.Conn, dialed string) erro
 		why := context.Cause(ctx)
 		if errors.Is(why, errReplaced) || errors.Is(why, errStalled) || errors.Is(why, context.Canceled) {
 			// Over TLS, Close would wait for a silent peer, and so delay the next dial or the shutdown.
-			session.Abandon(conn, code.Unavailable, why.Error())
+			session.Abandon(conn, closeCode(why), why.Error())
 		}
-		_ = conn.Close(code.Unavailable, why.Error()) // also ends the reads
+		_ = conn.Close(closeCode(why), why.Error()) // also ends the reads
 	})
 	timeout := time.AfterFunc(helloTimeout, func() { cancel(errNoHello) })
 	s, err := m.handshake(ctx, conn, l, dialed)

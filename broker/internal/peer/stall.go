@@ -136,10 +136,22 @@ func usesQUIC(conn session.Conn) bool {
 	return udp
 }
 
+// closeCode returns the code that tells the peer why its session has ended.
+func closeCode(why error) code.Code {
+	if errors.Is(why, errReplaced) {
+		return code.Timeout
+	}
+	return code.Unavailable
+}
+
 // timedOut reports whether a session has ended because either side heard nothing.
 func timedOut(err error) bool {
-	// The peer's timeout may come first, and then arrives as the reason for closing the connection.
-	return errors.Is(err, errNoHello) || errors.Is(err, code.Timeout) || strings.Contains(err.Error(), errReplaced.Error())
+	// The peer's timeout may come first, and then arrives as its [closeCode].
+	if errors.Is(err, errNoHello) || errors.Is(err, errReplaced) || errors.Is(err, code.Timeout) {
+		return true
+	}
+	// Release 0.14 sends only the text; delete it in the next release.
+	return strings.Contains(err.Error(), errReplaced.Error())
 }
 
 // judgeSession takes the cause with which a dialed session over TLS has ended, and its age. It returns why

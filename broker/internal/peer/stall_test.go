@@ -6,11 +6,14 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"margay.dev/wire/code"
 )
 
 // A peer's restart makes dials overlap, and their sessions then replace each other at both ends.
 func TestReplacedSessionsAreNoStall(t *testing.T) {
-	fromPeer := errors.New("unavailable: " + errReplaced.Error())
+	fromPeer := code.New(closeCode(errReplaced), "the peer has closed the connection")
+	from014 := errors.New("unavailable: " + errReplaced.Error())
 	for name, c := range map[string]struct {
 		ages []time.Duration
 		want error
@@ -20,7 +23,7 @@ func TestReplacedSessionsAreNoStall(t *testing.T) {
 		"the second is replaced": {ages: []time.Duration{2 * time.Second, time.Millisecond}},
 		"both time out":          {ages: []time.Duration{2 * time.Second, 2 * time.Second}, want: errEarlyTimeouts},
 	} {
-		for _, cause := range []error{errReplaced, fromPeer} {
+		for _, cause := range []error{errReplaced, fromPeer, from014} {
 			var m Mesh
 			var got error
 			for _, age := range c.ages {

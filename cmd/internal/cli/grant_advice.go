@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,8 +14,8 @@ import (
 
 // adviseGrant names the one right that a command needs, if the key has none on the log. The broker then
 // refuses the lookup, which does not tell it what the command would have asked next.
-func adviseGrant(cmd *cobra.Command, r *exit.Report) {
-	if r.Code != code.PermissionDenied.Error() || !strings.Contains(r.Coded, "has no grant on") {
+func adviseGrant(cmd *cobra.Command, err error, r *exit.Report) {
+	if !errors.Is(err, code.NoGrant) {
 		return
 	}
 	var right string

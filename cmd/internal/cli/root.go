@@ -64,7 +64,7 @@ func Main(ctx context.Context, p command.Process) int {
 		return int(status)
 	}
 	r := exit.Describe(err, effectOf(cmd))
-	adviseGrant(cmd, &r)
+	adviseGrant(cmd, err, &r)
 	r.What, r.Coded, r.Do = a.Conn.WithRealNames(r.What), a.Conn.WithRealNames(r.Coded), a.Conn.WithRealNames(r.Do)
 	a.Fail(r)
 	return r.Exit

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"strings"
 	"syscall"
 
 	"margay.dev/wire/code"
@@ -198,7 +197,7 @@ func Describe(err error, effect Effect) Report {
 	if r.Exit == Usage {
 		r.Code, r.Class = "usage", code.ClassFatal.String()
 	}
-	if r.Data == "" && strings.Contains(r.Coded, "whose rise has begun") { // the error has no code of its own
+	if r.Data == "" && errors.Is(err, code.FormatRising) {
 		r.Data = "the format version will rise; nothing else was changed"
 	}
 	if r.Data == "" {
@@ -222,7 +221,7 @@ func remedy(err error, c code.Code) string {
 	if c == code.Internal && isLocalFileError(err) {
 		return "check the file or device that the error names, and the free space of its disk"
 	}
-	if c == code.NotFound && strings.Contains(err.Error(), "see `margay ") { // many such names have no tenant
+	if errors.Is(err, code.UnscopedName) { // the code's own remedy speaks of tenants
 		return "check the name, with the command that the error names"
 	}
 	switch c {

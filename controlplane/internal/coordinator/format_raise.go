@@ -112,8 +112,8 @@ func (c *Coordinator) checkRisen(version control.Format) (err error) {
 		if holders := c.formatView(st).unrecorded(); len(holders) > 0 {
 			cause = holdersText(holders)
 		}
-		// The command line recognizes "whose rise has begun".
-		err = code.New(code.Unavailable, "the cluster has yet to reach format version %d, whose rise has begun and cannot be undone: %s", version, cause)
+		err = code.New(code.Unavailable, "the cluster has yet to reach format version %d, whose rise has begun and cannot be undone: %s", version, cause).
+			WithSubcode(code.FormatRising)
 	})
 	return err
 }

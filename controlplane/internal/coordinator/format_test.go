@@ -142,7 +142,9 @@ func TestRiseDoesNotWaitForADeadBroker(t *testing.T) {
 func TestFormatIsUsedOnlyOnceEveryDirectoryHasRecordedIt(t *testing.T) {
 	withNextRelease(t, func(r *rig) {
 		r.nodes["b2"].readOnly = true
-		r.refused(r.raise(), code.Unavailable, "b2 has yet to record version 10")
+		err := r.raise()
+		r.refused(err, code.Unavailable, "b2 has yet to record version 10")
+		r.wantSubcode(err, code.FormatRising)
 		r.expectFormat(control.FormatMinimum, "b2")
 		r.refused(r.restartWith("b1", withoutNextFormat), code.PermissionDenied, "upgrade") // it has recorded the version
 		if s := r.Status(r.ctx).Format; s.Next != nextFormat {

@@ -23,7 +23,7 @@ const (
 )
 
 func unknownNode(node string) error {
-	return code.New(code.NotFound, "no broker is named %.100q: see `margay node list`", node)
+	return code.New(code.NotFound, "no broker is named %.100q: see `margay node list`", node).WithSubcode(code.UnscopedName)
 }
 
 // accepting counts the brokers that may receive copies.

@@ -109,7 +109,9 @@ func TestDrainAndRemove(t *testing.T) {
 	withRig(t, 3, control.Log{Replicas: 3}, func(r *rig) {
 		r.refused(r.DrainNode(r.ctx, "b1"), code.Conflict, "orders shard 0")
 		r.refused(r.RemoveNode(r.ctx, "b1"), code.Conflict, "orders shard 0")
-		r.refused(r.DrainNode(r.ctx, "b9"), code.NotFound, "b9")
+		unknown := r.DrainNode(r.ctx, "b9")
+		r.refused(unknown, code.NotFound, "b9")
+		r.wantSubcode(unknown, code.UnscopedName)
 		r.wipe("b4")
 		r.wipe("b5")
 		r.slow = true

@@ -110,6 +110,13 @@ func (r *rig) refused(err error, want code.Code, text string) {
 	}
 }
 
+func (r *rig) wantSubcode(err error, want code.Subcode) {
+	r.t.Helper()
+	if err == nil || code.From(err).Details.Subcode != want {
+		r.t.Errorf("got %v, want the subcode %v", err, want)
+	}
+}
+
 func (r *rig) wipe(node string) {
 	if r.nodes[node] == nil {
 		r.nodes[node] = &fakeNode{}

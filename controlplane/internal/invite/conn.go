@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"margay.dev/wire/code"
@@ -120,7 +119,7 @@ func (c *Conn) Join(ctx context.Context, r Request) (w Welcome, err error) {
 	r.Formats = control.SupportedFormats(0)
 	_, err = c.Post(ctx, Path, r, &w)
 	// The member's own remedy, which is to upgrade this node to an earlier release, would mislead.
-	if err != nil && strings.Contains(err.Error(), "this release needs at least") {
+	if errors.Is(err, code.EarlierFormat) {
 		return w, code.New(code.PermissionDenied, "%w", control.EarlierFormatError("its members have refused this node"))
 	}
 	return w, err

@@ -24,6 +24,7 @@ import (
 	"margay.dev/controlplane/internal/boltdb"
 	"margay.dev/controlplane/internal/store"
 	"margay.dev/internal/brokerapi"
+	"margay.dev/wire/code"
 	"margay.dev/wire/control"
 )
 
@@ -122,6 +123,16 @@ func TestReleaseThatCannotServeTheFormatIsNotAdmitted(t *testing.T) {
 	r.refuses("supports up to 8: upgrade it", once, "id1", "", "b.example")
 	_, err := r.Redeem(t.Context(), Request{Secret: once.secret[:], ID: "id2", Address: "c.example:7423", Formats: control.SupportedFormats(0)})
 	must(t, err)
+}
+
+func TestRefusalOfALaterReleaseHasItsSubcode(t *testing.T) {
+	r := newRig(t)
+	r.formats = control.FormatRange{Min: control.NewestFormat() + 1, Max: control.NewestFormat() + 1}
+	secret := r.invite(1).secret
+	_, err := r.Redeem(t.Context(), Request{Secret: secret[:], ID: "id1", Address: "b.example:7423", Formats: r.formats})
+	if err == nil || code.From(err).Details.Subcode != code.EarlierFormat {
+		t.Errorf("got %v, want the subcode %v", err, code.EarlierFormat)
+	}
 }
 
 func TestRunningMemberIsNotReplaced(t *testing.T) {

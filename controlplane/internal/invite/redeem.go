@@ -148,7 +148,11 @@ func (s *Service) admitPeer(tx *store.Tx, r Request) (Welcome, error) {
 func (s *Service) admit(tx *store.Tx, r Request, credential string) (w Welcome, err error) {
 	// A member that cannot read the catalog would use up the invitation, and might replace a silent one.
 	if err := r.Formats.Check(tx.RequiredFormat()); err != nil {
-		return w, code.New(code.PermissionDenied, "the cluster %w", err)
+		refusal := code.New(code.PermissionDenied, "the cluster %w", err)
+		if tx.RequiredFormat() < r.Formats.Min {
+			refusal = refusal.WithSubcode(code.EarlierFormat)
+		}
+		return w, refusal
 	}
 	if w.Name, err = s.chooseName(tx.State, r); err != nil {
 		return w, err

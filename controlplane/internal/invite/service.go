@@ -165,7 +165,7 @@ func (s *Service) Revoke(ctx context.Context, id string) error {
 	return s.Store.Transact(ctx, func(tx *store.Tx) error {
 		r, ok := tx.Invitations.Of("")[id]
 		if !ok {
-			return code.New(code.NotFound, "no invitation has that id: see `margay node invite list`")
+			return code.New(code.NotFound, "no invitation has that id: see `margay node invite list`").WithSubcode(code.UnscopedName)
 		}
 		r.Spec.Revoked = true
 		tx.Invitations.Put(tx, "", id, r)

@@ -105,7 +105,7 @@ func exchangeAt(plane *control.Client) client.TokenSource {
 // refusedExchange makes the refusal of an invalid key final. The control plane throttles only invalid keys,
 // by address. All callers share the gateway's address, and retries would keep others from being verified.
 func refusedExchange(err error) error {
-	if errors.Is(err, code.Overloaded) && strings.Contains(err.Error(), "is not valid") {
+	if errors.Is(err, code.TooManyFailedLogins) {
 		return code.New(code.Unauthenticated, "the API key is not valid")
 	}
 	return err

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -197,8 +196,7 @@ func (q *queued) aboutCall(err error) error {
 		if e := client.AsError(err); e != nil && e.Code == code.NotFound && e.Details.Set.Has(code.DetailIndex) {
 			f.Do = "see `margay call --help`" // the queue exists
 		}
-		// The error has no code of its own.
-		if errors.Is(err, code.BadRequest) && strings.Contains(err.Error(), "several groups") {
+		if errors.Is(err, code.SeveralGroups) {
 			f.Do = "add --reply-from GROUP; `margay group list " + q.name + "` shows the groups"
 		}
 		return f
