@@ -107,6 +107,11 @@ func (p *Publisher) resolve(ctx context.Context) (*route, error) {
 	if r := p.route.Load(); r != nil && ctx.Err() == nil {
 		return r, nil
 	}
+	return p.lookUpRoute(ctx)
+}
+
+// lookUpRoute is a function of its own, because its deferred calls would slow every return of resolve down.
+func (p *Publisher) lookUpRoute(ctx context.Context) (*route, error) {
 	if p.bad != nil {
 		return nil, p.bad
 	}
